@@ -3,6 +3,7 @@
 use crate::fence::exit_code;
 use crate::process::{self, Invocation, OnSpawn};
 use crate::reason::{extract_reason, reason_suffix};
+use anyhow::{Result, bail};
 use hearth_types::output::one_line;
 use std::ffi::OsString;
 use std::path::Path;
@@ -19,7 +20,7 @@ const GRACE: Duration = Duration::from_secs(1);
 ///
 /// # Errors
 /// Returns a one-line reason if the script cannot be run, exits with a non-zero code, or is killed.
-pub async fn run(program: &Path, mut env: Vec<(OsString, OsString)>, timeout: Duration) -> Result<String, String> {
+pub async fn run(program: &Path, mut env: Vec<(OsString, OsString)>, timeout: Duration) -> Result<String> {
     for (name, value) in &mut env {
         if ["CRM_alert_", "HEARTH_alert_"].iter().any(|prefix| name.to_string_lossy().starts_with(prefix)) {
             *value = one_line(&value.to_string_lossy()).into();
@@ -39,11 +40,11 @@ pub async fn call(
     env: Vec<(OsString, OsString)>,
     timeout: Duration,
     on_spawn: OnSpawn<'_>,
-) -> Result<String, String> {
+) -> Result<String> {
     let invocation = Invocation { program: program.to_owned(), args, env, stdin: None, timeout, grace: GRACE };
-    let finished = process::run_recorded(&invocation, on_spawn).await.map_err(|error| error.to_string())?;
+    let finished = process::run_recorded(&invocation, on_spawn).await?;
     match exit_code(&finished, "the program", timeout)? {
         0 => Ok(extract_reason(&finished.output)),
-        code => Err(format!("the program exited with {code}{}", reason_suffix(&finished))),
+        code => bail!("the program exited with {code}{}", reason_suffix(&finished)),
     }
 }

@@ -10,6 +10,7 @@ use crate::operation::format_duration;
 use crate::process::{self, Ending, Invocation};
 use crate::reason;
 use crate::script::Scripts;
+use anyhow::{Context, Result, anyhow, bail};
 use hearth_types::output::OUTPUT_SEPARATOR;
 use hearth_types::resource::check::{Check, Server};
 use hearth_types::{OpAction, OpOutcome, OpRequest, ResourceId};
@@ -79,7 +80,7 @@ async fn monitor(scripts: &Scripts, check: &Check<'_>, timeout: Duration) -> OpO
     }
 
     tokio::time::sleep(RETRY_DELAY).await;
-    attempt(scripts, check, attempt_timeout).await.map_or_else(failed, |()| OpOutcome::Ok)
+    attempt(scripts, check, attempt_timeout).await.map_or_else(|error| failed(format!("{error:#}")), |()| OpOutcome::Ok)
 }
 
 async fn start(scripts: &Scripts, check: &Check<'_>, timeout: Duration, marker: &Path) -> OpOutcome {
@@ -89,7 +90,7 @@ async fn start(scripts: &Scripts, check: &Check<'_>, timeout: Duration, marker: 
         let remaining = deadline.saturating_duration_since(Instant::now());
         let Err(reason) = attempt(scripts, check, remaining.min(ATTEMPT_TIMEOUT)).await else { break };
         if Instant::now() + backoff >= deadline {
-            return failed(format!("the check did not pass within {}: {reason}", format_duration(timeout)));
+            return failed(format!("the check did not pass within {}: {reason:#}", format_duration(timeout)));
         }
         tokio::time::sleep(backoff).await;
         backoff = (backoff * 2).min(MAX_BACKOFF);
@@ -104,7 +105,7 @@ async fn start(scripts: &Scripts, check: &Check<'_>, timeout: Duration, marker: 
 }
 
 /// Runs the check once. The error is a message for the operator.
-pub(crate) async fn attempt(scripts: &Scripts, check: &Check<'_>, timeout: Duration) -> Result<(), String> {
+pub(crate) async fn attempt(scripts: &Scripts, check: &Check<'_>, timeout: Duration) -> Result<()> {
     let operation = async {
         match check {
             Check::Connect(server) => connect(server).await.map(drop),
@@ -112,7 +113,7 @@ pub(crate) async fn attempt(scripts: &Scripts, check: &Check<'_>, timeout: Durat
                 let stream = connect(server).await?;
                 fetch_page(stream, *tls, server, path, *text)
                     .await
-                    .map_err(|reason| format!("{} {reason}", describe(check)))
+                    .map_err(|reason| anyhow!("{} {reason:#}", describe(check)))
             }
             Check::Process(name) => crate::node_check::find_process(name).map(drop),
             Check::Carrier(interface) => crate::node_check::check_carrier(interface),
@@ -122,7 +123,7 @@ pub(crate) async fn attempt(scripts: &Scripts, check: &Check<'_>, timeout: Durat
 
     // A command has its own timeout, which also kills the processes that it started.
     let limit = if matches!(check, Check::Command { .. }) { timeout * 2 + ATTEMPT_TIMEOUT } else { timeout };
-    let timed_out = |_| Err(format!("{} did not respond within {}", describe(check), format_duration(timeout)));
+    let timed_out = |_| bail!("{} did not respond within {}", describe(check), format_duration(timeout));
     tokio::time::timeout(limit, operation).await.unwrap_or_else(timed_out)
 }
 
@@ -134,25 +135,18 @@ fn describe(check: &Check<'_>) -> String {
     }
 }
 
-async fn connect(server: &Server<'_>) -> Result<TcpStream, String> {
-    let refused = |error| format!("{server} cannot be reached: {error}");
-    TcpStream::connect((server.host, server.port)).await.map_err(refused)
+async fn connect(server: &Server<'_>) -> Result<TcpStream> {
+    TcpStream::connect((server.host, server.port)).await.with_context(|| format!("{server} cannot be reached"))
 }
 
 /// Requests a page. The error completes a sentence that starts with the URL.
-async fn fetch_page(
-    stream: TcpStream,
-    tls: bool,
-    server: &Server<'_>,
-    path: &str,
-    text: Option<&str>,
-) -> Result<(), String> {
+async fn fetch_page(stream: TcpStream, tls: bool, server: &Server<'_>, path: &str, text: Option<&str>) -> Result<()> {
     let authority = server.to_string();
     let host = authority.strip_suffix(if tls { ":443" } else { ":80" }).unwrap_or(&authority);
     let request = Request { tls, is_head: false, host, target: path };
-    let response = http::send(stream, request).await.map_err(|error| format!("did not respond: {error}"))?;
+    let response = http::send(stream, request).await.map_err(|error| anyhow!("did not respond: {error}"))?;
     if !response.status.is_success() && !response.status.is_redirection() {
-        return Err(format!("responded with HTTP status {}", response.status.as_u16()));
+        bail!("responded with HTTP status {}", response.status.as_u16());
     }
 
     let Some(text) = text else { return Ok(()) };
@@ -160,11 +154,11 @@ async fn fetch_page(
     let contains = move |excerpt: &Excerpt| String::from_utf8_lossy(&excerpt.bytes).contains(&expected);
     match response.search(SEARCH_WINDOW, contains).await {
         true => Ok(()),
-        false => Err(format!("responded without the expected text `{text}`")),
+        false => bail!("responded without the expected text `{text}`"),
     }
 }
 
-async fn run_command(scripts: &Scripts, program: &str, args: &[String], timeout: Duration) -> Result<(), String> {
+async fn run_command(scripts: &Scripts, program: &str, args: &[String], timeout: Duration) -> Result<()> {
     let env = scripts.base_environment();
     let path = env.get("PATH").and_then(|path| path.to_str()).unwrap_or_default();
     let found = match program.starts_with('/') {
@@ -173,24 +167,24 @@ async fn run_command(scripts: &Scripts, program: &str, args: &[String], timeout:
     };
 
     let invocation = Invocation {
-        program: found.ok_or_else(|| format!("there is no program {program} in {path}"))?,
+        program: found.with_context(|| format!("there is no program {program} in {path}"))?,
         args: args.iter().map(Into::into).collect(),
         env: env.iter().map(|(name, value)| (name.into(), value.clone())).collect(),
         stdin: None,
         timeout,
         grace: Duration::ZERO,
     };
-    let finished = process::run(&invocation, Cancel::never()).await.map_err(|error| error.to_string())?;
+    let finished = process::run(&invocation, Cancel::never()).await?;
 
     // Prefer a line that reports an error to the advice that may follow it.
     let error = reason::first_error(&finished.output).map(|error| format!("{OUTPUT_SEPARATOR}{error}"));
     let output = || error.unwrap_or_else(|| reason::reason_suffix(&finished));
     match finished.ending {
         Ending::Exited(0) => Ok(()),
-        Ending::Exited(code) => Err(format!("{program} exited with {code}{}", output())),
-        Ending::Signalled(signal) => Err(format!("{program} was killed by signal {signal}{}", output())),
+        Ending::Exited(code) => bail!("{program} exited with {code}{}", output()),
+        Ending::Signalled(signal) => bail!("{program} was killed by signal {signal}{}", output()),
         Ending::TimedOut { .. } | Ending::Cancelled => {
-            Err(format!("{program} did not finish within {}", format_duration(timeout)))
+            bail!("{program} did not finish within {}", format_duration(timeout))
         }
     }
 }

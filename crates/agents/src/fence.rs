@@ -14,6 +14,7 @@ use crate::metadata::AgentMetadata;
 use crate::operation::format_duration;
 use crate::process::{self, Ending, Finished, Invocation};
 use crate::reason::{first_error, reason_suffix};
+use anyhow::{Result, bail};
 use hearth_types::FenceTask;
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -92,7 +93,7 @@ pub struct DeviceHistory {
 ///
 /// # Errors
 /// Returns a one-line reason if the device does not confirm the task.
-pub async fn run(device: &Device, task: FenceTask, node: &str, timeout: Duration) -> Result<String, String> {
+pub async fn run(device: &Device, task: FenceTask, node: &str, timeout: Duration) -> Result<String> {
     let command = FenceCommand { device, node, timeout, deadline: Instant::now() + timeout };
     if task != FenceTask::On {
         command.confirm_target().await?;
@@ -107,7 +108,7 @@ pub async fn run(device: &Device, task: FenceTask, node: &str, timeout: Duration
 ///
 /// # Errors
 /// Returns the reason if fencing would fail.
-pub fn validate(device: &Device, node: &str) -> Result<Vec<String>, String> {
+pub fn validate(device: &Device, node: &str) -> Result<Vec<String>> {
     let command = FenceCommand { device, node, timeout: Duration::ZERO, deadline: Instant::now() };
     match (device.protocol, &device.metadata) {
         (Protocol::Agent, _) if device.is_unlisted => command.validate(command.require_node_parameter()?),
@@ -120,7 +121,7 @@ pub fn validate(device: &Device, node: &str) -> Result<Vec<String>, String> {
 ///
 /// # Errors
 /// Fails if the device does not report whether the node is on.
-pub async fn query_power_status(device: &Device, node: &str, timeout: Duration) -> Result<(), String> {
+pub async fn query_power_status(device: &Device, node: &str, timeout: Duration) -> Result<()> {
     let command = FenceCommand { device, node, timeout, deadline: Instant::now() + timeout };
     command.confirm_target().await?;
     if !command.uses_registration() && command.has_status_action() {
@@ -134,7 +135,7 @@ pub async fn query_power_status(device: &Device, node: &str, timeout: Duration) 
 ///
 /// # Errors
 /// Returns the reason if unfencing fails.
-pub async fn unfence(device: &Device, node: &str, usable: bool, timeout: Duration) -> Result<bool, String> {
+pub async fn unfence(device: &Device, node: &str, usable: bool, timeout: Duration) -> Result<bool> {
     let is_needed = device
         .metadata
         .as_ref()
@@ -149,9 +150,9 @@ pub async fn unfence(device: &Device, node: &str, usable: bool, timeout: Duratio
 ///
 /// # Errors
 /// Returns the reason if the metadata are unavailable.
-pub async fn query_metadata(program: &Path, timeout: Duration) -> Result<AgentMetadata, String> {
+pub async fn query_metadata(program: &Path, timeout: Duration) -> Result<AgentMetadata> {
     if !supports_metadata(program) {
-        return Err("the agent does not appear to support the metadata action".to_owned());
+        bail!("the agent does not appear to support the metadata action");
     }
 
     // Some agents read only their arguments, and others only standard input. Never pass arguments alone: an agent that
@@ -180,7 +181,7 @@ struct FenceCommand<'a> {
 }
 
 impl FenceCommand<'_> {
-    async fn run_agent(&self, task: FenceTask) -> Result<String, String> {
+    async fn run_agent(&self, task: FenceTask) -> Result<String> {
         match task {
             FenceTask::Off => self.power_off().await,
             FenceTask::Reboot if self.uses_registration() => {
@@ -204,7 +205,7 @@ impl FenceCommand<'_> {
                 let on = FenceCommand { timeout, deadline: self.deadline.min(Instant::now() + timeout), ..*self };
                 Ok(match on.run_action("on").await {
                     Ok(_) => format!("{off}, and the node was powered on again"),
-                    Err(reason) => format!("{off}, but the node could not be powered on again: {reason}"),
+                    Err(reason) => format!("{off}, but the node could not be powered on again: {reason:#}"),
                 })
             }
             FenceTask::Reboot => self.reboot().await,
@@ -219,21 +220,21 @@ impl FenceCommand<'_> {
                         .as_ref()
                         .is_some_and(|metadata| metadata.needs_unfencing() || metadata.uses_registration()) =>
             {
-                Err(NO_POWER_STATUS.to_owned())
+                bail!(NO_POWER_STATUS)
             }
-            FenceTask::Status => match self.status().await? {
-                Some(false) => Ok("the device reports that the node is off".to_owned()),
-                _ => Err("the device reports that the node is on".to_owned()),
+            FenceTask::Status => match self.query_is_on().await? {
+                false => Ok("the device reports that the node is off".to_owned()),
+                true => bail!("the device reports that the node is on"),
             },
         }
     }
 
-    async fn run_plugin(&self, task: FenceTask) -> Result<String, String> {
+    async fn run_plugin(&self, task: FenceTask) -> Result<String> {
         match task {
             FenceTask::Off => self.run_action("off").await,
             FenceTask::On => self.run_action("on").await,
             FenceTask::Reboot => self.run_action("reset").await,
-            FenceTask::Status => Err(NO_POWER_STATUS.to_owned()),
+            FenceTask::Status => bail!(NO_POWER_STATUS),
             FenceTask::Check => {
                 self.run_action("status").await?;
                 let hosts = self.call("gethosts").await?;
@@ -242,30 +243,28 @@ impl FenceCommand<'_> {
                     hosts.stdout.split([' ', ',', '\n', '\t']).any(|host| host.eq_ignore_ascii_case(target));
                 match exit_code(&hosts, "gethosts", self.timeout)? {
                     0 if is_listed => Ok(format!("the device is working and can fence {target}")),
-                    0 => Err(format!("the device is working, but gethosts does not list {target}")),
-                    code => Err(format!("gethosts exited with {code}{}", reason_suffix(&hosts))),
+                    0 => bail!("the device is working, but gethosts does not list {target}"),
+                    code => bail!("gethosts exited with {code}{}", reason_suffix(&hosts)),
                 }
             }
         }
     }
 
     /// Powers the node off and verifies the result with `status`. An agent without that action is trusted.
-    async fn power_off(&self) -> Result<String, String> {
+    async fn power_off(&self) -> Result<String> {
         let node = self.node;
         if !self.supports("off") {
-            return Err(format!(
-                "the agent does not support the action off, so it cannot confirm that {node} is fenced"
-            ));
+            bail!("the agent does not support the action off, so it cannot confirm that {node} is fenced");
         }
         if self.uses_registration() && !self.is_registered().await? {
-            return Err(format!("{node} has no key registered on the shared disks, so its access cannot be revoked"));
+            bail!("{node} has no key registered on the shared disks, so its access cannot be revoked");
         }
 
         let history = &self.device.history;
         let is_unreliable = history.status_unreliable.load(Ordering::Relaxed);
         let is_outcome_unknown = history.outcome_unknown.load(Ordering::Relaxed) && self.has_status_action();
         // An agent that hung after powering the node off would hang again.
-        if is_outcome_unknown && !is_unreliable && self.status().await == Ok(Some(false)) {
+        if is_outcome_unknown && !is_unreliable && self.reports_off().await {
             return Ok("the device reports that the node is off".to_owned());
         }
 
@@ -278,19 +277,19 @@ impl FenceCommand<'_> {
 
     /// Confirms `off` from the agent's output, for a device whose status is unreliable. "Already off" is not a
     /// confirmation.
-    fn confirm_off_by_output(&self, finished: &Finished) -> Result<String, String> {
+    fn confirm_off_by_output(&self, finished: &Finished) -> Result<String> {
         if finished.output.to_ascii_lowercase().contains("already off") {
             let node = self.node;
-            return Err(format!(
+            bail!(
                 "the device reports that {node} was already off, as it did while {node} was running: it controls \
                  another machine"
-            ));
+            );
         }
         confirm_by_output("off", finished)
     }
 
     /// Powers the node off and on again. A node that stays off still counts as fenced.
-    async fn reboot(&self) -> Result<String, String> {
+    async fn reboot(&self) -> Result<String> {
         let Some(finished) = self.unless_left_off(self.call_with_retries("reboot")).await else {
             return Ok(timeouts::LEFT_OFF.into());
         };
@@ -298,15 +297,15 @@ impl FenceCommand<'_> {
         let confirmation = confirm_by_output("reboot", &finished?);
         let Err(reason) = confirmation else { return confirmation };
 
-        if self.has_status_action() && self.status().await == Ok(Some(false)) {
-            return Ok(format!("the device reports that the node is off; {reason}"));
+        if self.has_status_action() && self.reports_off().await {
+            return Ok(format!("the device reports that the node is off; {reason:#}"));
         }
         self.device.history.outcome_unknown.store(true, Ordering::Relaxed);
         Err(reason)
     }
 
     /// Polls `status` after a confirmed `off`, because some devices confirm an action that they have only begun.
-    async fn verify_off(&self, finished: &Finished) -> Result<String, String> {
+    async fn verify_off(&self, finished: &Finished) -> Result<String> {
         let (deadline, mut is_on) = (self.deadline.min(Instant::now() + timeouts::POWER_OFF_TIMEOUT), false);
         loop {
             match self.call("status").await?.ending {
@@ -316,14 +315,14 @@ impl FenceCommand<'_> {
                 _ => {}
             }
             if Instant::now() + RETRY_DELAY >= deadline {
-                return Err(format!("off was confirmed, but the device reports that {} is on", self.node));
+                bail!("off was confirmed, but the device reports that {} is on", self.node);
             }
             tokio::time::sleep(RETRY_DELAY).await;
         }
     }
 
     /// Tests whether fencing would work, as far as possible without powering anything off.
-    async fn check(&self) -> Result<String, String> {
+    async fn check(&self) -> Result<String> {
         let Some(metadata) = &self.device.metadata else { return self.run_action("monitor").await };
         let mut messages =
             vec![match metadata.supports("monitor") || self.device.action_aliases.contains_key("monitor") {
@@ -335,15 +334,15 @@ impl FenceCommand<'_> {
         let node = self.node;
         if self.uses_registration() {
             if !self.is_registered().await? {
-                return Err(format!(
+                bail!(
                     "{node} has no key registered on the shared disks, so its access could not be revoked; hearthd on \
                      {node} registers a key when it joins"
-                ));
+                );
             }
         } else if !metadata.supports("status") {
             messages
                 .push("the agent has no status action, so Hearth cannot verify that a fenced node is off".to_owned());
-        } else if self.record_power_status().await? == Some(false) {
+        } else if !self.record_power_status().await? {
             messages.push(format!(
                 "the device reports that {node} is off: if the node is running, the configured port \
                 belongs to another machine"
@@ -355,11 +354,11 @@ impl FenceCommand<'_> {
     }
 
     /// Predicts from the metadata alone whether fencing would work, and returns warnings.
-    fn validate(&self, metadata: &AgentMetadata) -> Result<Vec<String>, String> {
+    fn validate(&self, metadata: &AgentMetadata) -> Result<Vec<String>> {
         let mut notes = match (metadata.supports("off"), metadata.supports("reboot")) {
-            (false, false) => return Err("the agent supports neither off nor reboot".to_owned()),
+            (false, false) => bail!("the agent supports neither off nor reboot"),
             (false, true) if self.uses_cycle_method() => {
-                return Err("`method=cycle` cannot confirm fencing, and the agent has no off action".to_owned());
+                bail!("`method=cycle` cannot confirm fencing, and the agent has no off action");
             }
             (true, false) if !self.uses_registration() => {
                 vec![format!("the agent does not support reboot, so {} would stay off", self.node)]
@@ -374,9 +373,9 @@ impl FenceCommand<'_> {
     }
 
     /// Returns true if the node has a key that can be revoked, or had one when it was last alive.
-    async fn is_registered(&self) -> Result<bool, String> {
+    async fn is_registered(&self) -> Result<bool> {
         let registered = &self.device.history.registered;
-        if !registered.load(Ordering::Relaxed) && self.status().await? == Some(true) {
+        if !registered.load(Ordering::Relaxed) && self.query_is_on().await? {
             registered.store(true, Ordering::Relaxed);
         }
         Ok(registered.load(Ordering::Relaxed))
@@ -384,30 +383,35 @@ impl FenceCommand<'_> {
 
     /// Queries and records the power status of a node that should be on. For a device that needs unfencing, "off" may
     /// only mean that the node is locked out, so it is not recorded.
-    async fn record_power_status(&self) -> Result<Option<bool>, String> {
-        let is_on = self.status().await?;
+    async fn record_power_status(&self) -> Result<bool> {
+        let is_on = self.query_is_on().await?;
         let needs_unfencing = self.device.metadata.as_ref().is_some_and(|metadata| metadata.needs_unfencing());
-        self.device.history.reported_off.store(is_on == Some(false) && !needs_unfencing, Ordering::Relaxed);
+        self.device.history.reported_off.store(!is_on && !needs_unfencing, Ordering::Relaxed);
         Ok(is_on)
     }
 
-    /// Runs the `status` action, and returns `Some(true)` if the node is on.
-    async fn status(&self) -> Result<Option<bool>, String> {
+    /// Runs the `status` action, and returns true if the node is on.
+    async fn query_is_on(&self) -> Result<bool> {
         let finished = self.call("status").await?;
         match exit_code(&finished, "status", self.timeout)? {
-            0 => Ok(Some(true)),
-            EXIT_POWER_OFF => Ok(Some(false)),
-            code => Err(format!("status of {} exited with {code}{}", self.node, reason_suffix(&finished))),
+            0 => Ok(true),
+            EXIT_POWER_OFF => Ok(false),
+            code => bail!("status of {} exited with {code}{}", self.node, reason_suffix(&finished)),
         }
     }
 
+    /// Returns true only if the `status` action works and reports that the node is off.
+    async fn reports_off(&self) -> bool {
+        matches!(self.query_is_on().await, Ok(false))
+    }
+
     /// Runs an action, and fails unless the device confirms it.
-    async fn run_action(&self, action: &str) -> Result<String, String> {
+    async fn run_action(&self, action: &str) -> Result<String> {
         confirm_by_output(action, &self.call_with_retries(action).await?)
     }
 
     /// Runs an action until it exits with 0, at most as often as configured.
-    async fn call_with_retries(&self, action: &str) -> Result<Finished, String> {
+    async fn call_with_retries(&self, action: &str) -> Result<Finished> {
         let mut attempts_left = self.device.max_attempts.get(action).copied().unwrap_or(1);
         loop {
             let finished = self.call(action).await?;
@@ -420,7 +424,7 @@ impl FenceCommand<'_> {
             // As in Pacemaker, the remaining time must be enough for another attempt.
             let remaining = self.deadline.saturating_duration_since(Instant::now());
             if attempts_left == 0 || remaining < self.timeout.mul_f32(0.3) + RETRY_DELAY {
-                return Err(format!("{action} exited with {code}{}", reason_suffix(&finished)));
+                bail!("{action} exited with {code}{}", reason_suffix(&finished));
             }
             tokio::time::sleep(RETRY_DELAY).await;
         }
@@ -489,7 +493,7 @@ impl FenceCommand<'_> {
         options
     }
 
-    async fn call(&self, action: &str) -> Result<Finished, String> {
+    async fn call(&self, action: &str) -> Result<Finished> {
         let Device { program, protocol, params, port, action_aliases, history, .. } = self.device;
         let powers_off = matches!(action, "off" | "reboot");
         let action = action_aliases.get(action).map_or(action, String::as_str);
@@ -517,9 +521,9 @@ impl FenceCommand<'_> {
 
 /// Accepts exit code 0 as a confirmation unless the output reports an error. Scripts often fail to propagate an exit
 /// code.
-fn confirm_by_output(action: &str, finished: &Finished) -> Result<String, String> {
+fn confirm_by_output(action: &str, finished: &Finished) -> Result<String> {
     match first_error(&finished.output) {
-        Some(reason) => Err(format!("{action} exited with 0, but reported: {reason}")),
+        Some(reason) => bail!("{action} exited with 0, but reported: {reason}"),
         None => Ok(format!("{action} is confirmed")),
     }
 }
@@ -529,19 +533,18 @@ fn environment() -> Vec<(OsString, OsString)> {
     vec![("PATH".into(), path.into()), ("LC_ALL".into(), "C".into())]
 }
 
-async fn spawn(invocation: Invocation) -> Result<Finished, String> {
+async fn spawn(invocation: Invocation) -> Result<Finished> {
     // A fence command is never cancelled, because the device may already have carried it out.
-    let (_handle, cancel) = Cancel::pair();
-    process::run(&invocation, cancel).await.map_err(|error| error.to_string())
+    Ok(process::run(&invocation, Cancel::never()).await?)
 }
 
-pub(crate) fn exit_code(finished: &Finished, action: &str, timeout: Duration) -> Result<i32, String> {
+pub(crate) fn exit_code(finished: &Finished, action: &str, timeout: Duration) -> Result<i32> {
     match finished.ending {
         Ending::Exited(code) => Ok(code),
         Ending::TimedOut { .. } => {
-            Err(format!("{action} did not finish within {}{}", format_duration(timeout), reason_suffix(finished)))
+            bail!("{action} did not finish within {}{}", format_duration(timeout), reason_suffix(finished))
         }
-        Ending::Signalled(signal) => Err(format!("{action} was killed by signal {signal}{}", reason_suffix(finished))),
-        Ending::Cancelled => Err(format!("{action} was cancelled")),
+        Ending::Signalled(signal) => bail!("{action} was killed by signal {signal}{}", reason_suffix(finished)),
+        Ending::Cancelled => bail!("{action} was cancelled"),
     }
 }

@@ -4,6 +4,7 @@
 //! Only the root element is common to all agents. Some print warnings around it, declare a document type, or omit a
 //! section. Unreadable metadata are reported, and the agent is then used as if it had none.
 
+use anyhow::{Context, Result, anyhow};
 use roxmltree::{Document, Node};
 use std::time::Duration;
 
@@ -51,20 +52,20 @@ impl AgentMetadata {
     ///
     /// # Errors
     /// Returns a message for the operator if the output contains no valid metadata.
-    pub fn parse(text: &str) -> Result<AgentMetadata, String> {
+    pub fn parse(text: &str) -> Result<AgentMetadata> {
         // Removing the NUL bytes makes UTF-16 output readable as ASCII.
         let text = text.replace('\0', "");
-        let begin = text.find(&format!("<{ROOT}")).ok_or("the agent printed no metadata")?;
+        let begin = text.find(&format!("<{ROOT}")).context("the agent printed no metadata")?;
         let end = format!("</{ROOT}>");
-        let after = text.rfind(&end).ok_or("the agent's metadata have no closing tag")? + end.len();
-        let xml = text.get(begin..after).ok_or("the agent's metadata have no opening tag")?;
+        let after = text.rfind(&end).context("the agent's metadata have no closing tag")? + end.len();
+        let xml = text.get(begin..after).context("the agent's metadata have no opening tag")?;
 
         let stripped;
         let document = match Document::parse(xml) {
             Ok(document) => document,
             Err(error) => {
                 stripped = strip_descriptions(xml);
-                Document::parse(&stripped).map_err(|_| format!("the agent's metadata are not valid XML: {error}"))?
+                Document::parse(&stripped).map_err(|_| anyhow!("the agent's metadata are not valid XML: {error}"))?
             }
         };
 
@@ -309,7 +310,7 @@ mod tests {
             BODY.chars().flat_map(|character| [character, '\0']).collect(),
         ];
         for text in wrapped {
-            assert_eq!(AgentMetadata::parse(&text).as_ref(), Ok(&metadata), "{text}");
+            assert_eq!(AgentMetadata::parse(&text).expect(&text), metadata, "{text}");
         }
         for text in ["", "usage: fence_x", "<resource-agent name='x'>", "<resource-agent><a></resource-agent>"] {
             assert!(AgentMetadata::parse(text).is_err(), "{text}");

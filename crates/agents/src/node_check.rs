@@ -2,6 +2,7 @@
 
 use crate::check::attempt;
 use crate::script::Scripts;
+use anyhow::{Context, Result, anyhow, bail};
 use hearth_types::resource::check::{Check, Hysteresis, Schedule};
 use nix::net::if_::InterfaceFlags;
 use std::sync::Arc;
@@ -16,9 +17,9 @@ const COMM_MAX: usize = 15;
 ///
 /// # Errors
 /// Returns the reason for the failure.
-pub async fn run_once(scripts: &Scripts, token: &str, timeout: Duration) -> Result<(), String> {
+pub async fn run_once(scripts: &Scripts, token: &str, timeout: Duration) -> Result<()> {
     let args = Check::arguments(token);
-    attempt(scripts, &Check::parse(&args).map_err(|(reason, _)| reason)?, timeout).await
+    attempt(scripts, &Check::parse(&args).map_err(|(reason, _)| anyhow!(reason))?, timeout).await
 }
 
 /// Runs a check until the future is dropped, and calls `report` with its first state and with each change.
@@ -26,7 +27,7 @@ pub async fn watch(
     scripts: watch::Receiver<Arc<Scripts>>,
     token: &str,
     schedule: Schedule,
-    report: impl Fn(Result<(), String>),
+    report: impl Fn(Result<()>),
 ) {
     let args = Check::arguments(token);
     let process =
@@ -54,7 +55,7 @@ pub async fn watch(
 }
 
 /// Waits until no process has that name, and returns the reason. Returns `None` if the kernel cannot watch a process.
-async fn wait_for_last_exit(name: &str) -> Option<String> {
+async fn wait_for_last_exit(name: &str) -> Option<anyhow::Error> {
     loop {
         let pid = match find_process(name) {
             Ok(pid) => pid,
@@ -69,7 +70,7 @@ async fn wait_for_last_exit(name: &str) -> Option<String> {
 }
 
 /// Returns the id of a live process with that name.
-pub(crate) fn find_process(name: &str) -> Result<libc::pid_t, String> {
+pub(crate) fn find_process(name: &str) -> Result<libc::pid_t> {
     let wanted = &name.as_bytes()[..name.len().min(COMM_MAX)];
     let is_wanted = |pid: &libc::pid_t| {
         // The file reads `PID (NAME) STATE ...`, and the name may contain parentheses.
@@ -80,18 +81,17 @@ pub(crate) fn find_process(name: &str) -> Result<libc::pid_t, String> {
         })
     };
 
-    let entries = std::fs::read_dir("/proc").map_err(|error| format!("/proc cannot be read: {error}"))?;
+    let entries = std::fs::read_dir("/proc").context("/proc cannot be read")?;
     let mut pids = entries.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok());
-    pids.find(is_wanted).ok_or_else(|| format!("no process {name} is running"))
+    pids.find(is_wanted).with_context(|| format!("no process {name} is running"))
 }
 
 /// Succeeds if the interface is up and has a link.
-pub(crate) fn check_carrier(interface: &str) -> Result<(), String> {
-    let mut interfaces =
-        nix::ifaddrs::getifaddrs().map_err(|error| format!("the interfaces cannot be listed: {error}"))?;
+pub(crate) fn check_carrier(interface: &str) -> Result<()> {
+    let mut interfaces = nix::ifaddrs::getifaddrs().context("the interfaces cannot be listed")?;
     let found = interfaces
         .find(|entry| entry.interface_name == interface)
-        .ok_or_else(|| format!("there is no interface {interface}"))?;
+        .with_context(|| format!("there is no interface {interface}"))?;
     let has_link = found.flags.contains(InterfaceFlags::IFF_UP | InterfaceFlags::IFF_RUNNING);
-    if has_link { Ok(()) } else { Err(format!("no link on {interface}")) }
+    if has_link { Ok(()) } else { bail!("no link on {interface}") }
 }

@@ -5,6 +5,7 @@ use crate::fence::exit_code;
 use crate::process::{self, Invocation};
 use crate::reason::reason_suffix;
 use crate::script::{self, Scripts};
+use anyhow::{Context, Result, bail};
 use hearth_types::address::Location;
 use hearth_types::{
     AddressSpec, AgentClass, OnStopFail, OpAction, OpId, OpOptions, OpOutcome, OpRequest, OpTimeouts, ResourceKind,
@@ -31,7 +32,7 @@ impl Program<'_> {
     ///
     /// # Errors
     /// Returns the reason if the location cannot be determined.
-    pub async fn locate(&self, scripts: &Scripts, timeout: Duration) -> Result<Location, String> {
+    pub async fn locate(&self, scripts: &Scripts, timeout: Duration) -> Result<Location> {
         if self.is_agent() {
             let is_here = self.run_agent(scripts, OpAction::Monitor, timeout).await?;
             return Ok(if is_here { Location::Here } else { Location::Elsewhere });
@@ -41,7 +42,7 @@ impl Program<'_> {
             "here" => Ok(Location::Here),
             "elsewhere" => Ok(Location::Elsewhere),
             "nowhere" => Ok(Location::Nowhere),
-            _ => Err(format!("`{} where` printed something other than here, elsewhere or nowhere", self.name)),
+            _ => bail!("`{} where` printed something other than here, elsewhere or nowhere", self.name),
         }
     }
 
@@ -49,7 +50,7 @@ impl Program<'_> {
     ///
     /// # Errors
     /// Returns the reason if the request fails. A failed request may still take effect.
-    pub async fn assign(&self, scripts: &Scripts, timeout: Duration) -> Result<(), String> {
+    pub async fn assign(&self, scripts: &Scripts, timeout: Duration) -> Result<()> {
         match self.is_agent() {
             true => self.run_agent(scripts, OpAction::Start, timeout).await.map(drop),
             false => self.run(scripts, "take", timeout).await.map(drop),
@@ -61,10 +62,10 @@ impl Program<'_> {
     }
 
     /// Returns the program's standard output.
-    async fn run(&self, scripts: &Scripts, subcommand: &str, timeout: Duration) -> Result<String, String> {
+    async fn run(&self, scripts: &Scripts, subcommand: &str, timeout: Duration) -> Result<String> {
         let program = match self.name.starts_with('/') {
             true => PathBuf::from(self.name),
-            false => scripts.locate(self.name).ok_or_else(|| format!("{} is not installed", self.name))?.1,
+            false => scripts.locate(self.name).with_context(|| format!("{} is not installed", self.name))?.1,
         };
 
         let mut env = scripts.base_environment();
@@ -79,16 +80,16 @@ impl Program<'_> {
             grace: Duration::ZERO,
         };
 
-        let finished = process::run(&invocation, Cancel::never()).await.map_err(|error| error.to_string())?;
+        let finished = process::run(&invocation, Cancel::never()).await?;
         let call = format!("`{subcommand}`");
         match exit_code(&finished, &call, timeout)? {
             0 => Ok(finished.stdout),
-            code => Err(format!("{call} exited with {code}{}", reason_suffix(&finished))),
+            code => bail!("{call} exited with {code}{}", reason_suffix(&finished)),
         }
     }
 
     /// Returns false if the agent reports that it is not running.
-    async fn run_agent(&self, scripts: &Scripts, action: OpAction, timeout: Duration) -> Result<bool, String> {
+    async fn run_agent(&self, scripts: &Scripts, action: OpAction, timeout: Duration) -> Result<bool> {
         let resource = ResourceSpec {
             id: format!("assigned-{}", self.address.ip).into(),
             class: AgentClass::Heartbeat,
@@ -107,8 +108,8 @@ impl Program<'_> {
         match script::run(scripts, &request, &mut Cancel::never(), &mut None).await {
             OpOutcome::Ok => Ok(true),
             OpOutcome::NotRunning if action == OpAction::Monitor => Ok(false),
-            OpOutcome::Failed { message, .. } | OpOutcome::TimedOut { message } => Err(message),
-            other => Err(format!("{} {action} ended unexpectedly: {other:?}", self.name)),
+            OpOutcome::Failed { message, .. } | OpOutcome::TimedOut { message } => bail!(message),
+            other => bail!("{} {action} ended unexpectedly: {other:?}", self.name),
         }
     }
 }

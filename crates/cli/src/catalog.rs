@@ -30,7 +30,7 @@ pub(crate) fn run(options: &AgentsOptions, style: &OutputStyle) -> Result<Exit, 
     let text = match catalog.find(without_class.unwrap_or(name)) {
         Some(agent) => {
             let info = catalog.describe(&agent).map_err(|error| {
-                CliError::new(Exit::Error, format!("cannot read the description of {}: {error}", agent.name))
+                CliError::new(Exit::Error, format!("cannot read the description of {}: {error:#}", agent.name))
             })?;
             if options.json { agent_json(&agent, &info) } else { agent_text(&agent, &info, style) }
         }

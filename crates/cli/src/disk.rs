@@ -5,6 +5,7 @@ use crate::output::write_stdout;
 use clap::{Args, Subcommand};
 use hearth_runtime::{files, slots};
 use hearth_types::NodeName;
+use std::fmt::Display;
 use std::path::{Path, PathBuf};
 
 #[derive(Debug, Subcommand)]
@@ -56,8 +57,8 @@ pub(crate) fn run(command: &DiskCommand) -> Result<Exit, CliError> {
     }
 }
 
-fn disk_error(device: &Path, reason: &str) -> CliError {
-    CliError::new(Exit::Error, format!("{}: {reason}", device.display()))
+fn disk_error(device: &Path, reason: &dyn Display) -> CliError {
+    CliError::new(Exit::Error, format!("{}: {reason:#}", device.display()))
 }
 
 fn init(options: &DiskInitOptions) -> Result<Exit, CliError> {

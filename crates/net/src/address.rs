@@ -17,6 +17,7 @@ use super::onlink::{self, HEARTH_PROTOCOL};
 use super::relay::Handover;
 use super::rules::octets;
 use crate::{ScopedIp, sysctl};
+use anyhow::{Context, Result, anyhow, bail};
 use hearth_types::{AddressSpec, OpAction, OpOutcome, OpRequest, ResourceKind, Timestamp};
 use nix::sys::socket::SockProtocol;
 use nix::time::{ClockId, clock_gettime};
@@ -28,6 +29,7 @@ use std::time::{Duration, Instant};
 
 /// The kernel's size limit for an address label, including the terminating NUL.
 const MAX_LABEL_SIZE: usize = 16;
+const READ_FAILED: &str = "the kernel's list of addresses cannot be read";
 
 /// The native agent for IPaddr, IPaddr2 and IPv6addr. All calls take microseconds and may be made from any thread.
 #[derive(Debug)]
@@ -105,7 +107,7 @@ impl AddressAgent {
         let ips = requests.iter().filter_map(|request| Some(request.resource.address()?.ip));
         let snapshot = match self.snapshot(ips.max_by_key(IpAddr::is_ipv6).unwrap_or(Ipv4Addr::UNSPECIFIED.into())) {
             Ok(snapshot) => snapshot,
-            Err(error) => return vec![failed(error); requests.len()],
+            Err(error) => return vec![to_outcome(Err(error)); requests.len()],
         };
 
         let networks = snapshot.reduce_to_networks();
@@ -116,19 +118,13 @@ impl AddressAgent {
         requests.iter().map(check_request).collect()
     }
 
-    fn snapshot(&self, ip: IpAddr) -> Result<Arc<Snapshot>, String> {
-        self.cache.snapshot(ip).map_err(format_read_error)
+    fn snapshot(&self, ip: IpAddr) -> Result<Arc<Snapshot>> {
+        self.cache.snapshot(ip).context(READ_FAILED)
     }
 
     /// Runs a probe or a monitor. A probe checks whether the address is present at all, and a monitor whether it is
     /// working on the interface with the index `home`.
-    fn check(
-        &self,
-        action: OpAction,
-        spec: &AddressSpec,
-        home: Option<u32>,
-        snapshot: &Snapshot,
-    ) -> Result<bool, String> {
+    fn check(&self, action: OpAction, spec: &AddressSpec, home: Option<u32>, snapshot: &Snapshot) -> Result<bool> {
         match action {
             OpAction::Monitor => self.monitor(spec, home, snapshot),
             _ => Ok(snapshot.find_address(spec).any(|(address, _)| self.is_ours(address))),
@@ -137,7 +133,7 @@ impl AddressAgent {
 
     /// Adds the prefix route that the kernel omitted, unless the route of a local address on the same interface covers the
     /// network.
-    fn add_prefix_route(&self, ip: IpAddr, held: &HeldAddress) -> Result<(), String> {
+    fn add_prefix_route(&self, ip: IpAddr, held: &HeldAddress) -> Result<()> {
         let source =
             held.overlapping.filter(|(_, prefix)| ip.is_ipv4() && *prefix > held.prefix).map(|(local_ip, _)| local_ip);
         let is_host = held.prefix == if ip.is_ipv4() { 32 } else { 128 };
@@ -148,7 +144,7 @@ impl AddressAgent {
         // A longer prefix than the parent's would win despite its metric.
         let prefix = held.overlapping.map_or(held.prefix, |(_, local_prefix)| local_prefix.min(held.prefix));
         onlink::add(&self.netlink, &Address::new(held.index, ip, prefix), source)
-            .map_err(|error| format!("cannot add a route to the network of {ip}/{}: {error}", held.prefix))
+            .with_context(|| format!("cannot add a route to the network of {ip}/{}", held.prefix))
     }
 
     /// Returns true if this node holds an address that clients reach by an announced route, such as one on loopback.
@@ -156,20 +152,20 @@ impl AddressAgent {
         self.held.lock().values().any(|held| held.is_routed)
     }
 
-    fn monitor(&self, spec: &AddressSpec, home: Option<u32>, snapshot: &Snapshot) -> Result<bool, String> {
+    fn monitor(&self, spec: &AddressSpec, home: Option<u32>, snapshot: &Snapshot) -> Result<bool> {
         let holders = || snapshot.find_address(spec).filter(|(address, _)| self.is_ours(address));
         let Some((address, link)) = holders().find(|(address, _)| home.is_none_or(|home| home == address.index)) else {
             return match holders().next() {
-                Some((_, link)) => Err(format!("{} is on the wrong interface, {}", spec.ip, link.name)),
+                Some((_, link)) => bail!("{} is on the wrong interface, {}", spec.ip, link.name),
                 None => Ok(false),
             };
         };
 
         if !link.is_up() {
-            return Err(format!("{} is on {}, which is down", spec.ip, link.name));
+            bail!("{} is on {}, which is down", spec.ip, link.name);
         }
         if address.flags & libc::IFA_F_DADFAILED != 0 {
-            return Err(format!("another host on the network of {} has {} (duplicate address)", link.name, spec.ip));
+            bail!("another host on the network of {} has {} (duplicate address)", link.name, spec.ip);
         }
         Ok(true)
     }
@@ -178,29 +174,21 @@ impl AddressAgent {
     ///
     /// `lifetime` is rounded up to whole seconds; `None` makes the address permanent. Fails without adding the address
     /// once `not_after` has passed.
-    pub fn start(
-        &self,
-        spec: &AddressSpec,
-        lifetime: Option<Duration>,
-        not_after: Option<Timestamp>,
-    ) -> Result<(), String> {
+    pub fn start(&self, spec: &AddressSpec, lifetime: Option<Duration>, not_after: Option<Timestamp>) -> Result<()> {
         self.handover.reclaim(spec.ip);
         self.restore_interface(spec)?;
         let snapshot = self.snapshot(spec.ip)?;
         if let Some((address, holder)) = self.find_foreign(spec, &snapshot) {
             let (ip, prefix, name) = (spec.ip, address.prefix, &holder.name);
-            return Err(format!(
+            bail!(
                 "{ip} is already configured on {name}, but not by hearthd, so it is left alone. Remove it from \
                  haresources, or, if nothing else needs it, run `ip addr del {ip}/{prefix} dev {name}`"
-            ));
+            );
         }
 
         let (link, prefix) = snapshot.placement(spec)?;
         if !link.is_up() {
-            return Err(format!(
-                "{} is down, so {} cannot be served; run: ip link set {} up",
-                link.name, spec.ip, link.name
-            ));
+            bail!("{} is down, so {} cannot be served; run: ip link set {} up", link.name, spec.ip, link.name);
         }
 
         let is_in_place = |address: &Address| {
@@ -211,8 +199,7 @@ impl AddressAgent {
         {
             // The address is on the wrong interface or has another prefix, and would answer from there too.
             promote_secondaries(holder, spec.ip)?;
-            self.delete(address)
-                .map_err(|error| format!("{} cannot be moved off {}: {error}", spec.ip, holder.name))?;
+            self.delete(address).with_context(|| format!("{} cannot be moved off {}", spec.ip, holder.name))?;
         }
 
         promote_secondaries(link, spec.ip)?;
@@ -225,7 +212,7 @@ impl AddressAgent {
         let added_at = Instant::now();
         self.added().insert(spec.into());
         add_or_replace(&self.netlink, spec.ip, &held, lifetime)
-            .map_err(|error| format!("the kernel refused {}/{} on {}: {error}", spec.ip, held.prefix, link.name))?;
+            .with_context(|| format!("the kernel refused {}/{} on {}", spec.ip, held.prefix, link.name))?;
         self.add_prefix_route(spec.ip, &held)?;
 
         entries.insert(
@@ -236,13 +223,7 @@ impl AddressAgent {
     }
 
     /// Returns the entry for an address that is on `link` or about to be added there.
-    fn new_entry(
-        &self,
-        spec: &AddressSpec,
-        link: &Link,
-        prefix: u8,
-        snapshot: &Snapshot,
-    ) -> Result<HeldAddress, String> {
+    fn new_entry(&self, spec: &AddressSpec, link: &Link, prefix: u8, snapshot: &Snapshot) -> Result<HeldAddress> {
         let parent = self.parent_of(link, snapshot);
         Ok(HeldAddress {
             label: make_label(spec, link)?,
@@ -259,7 +240,7 @@ impl AddressAgent {
     }
 
     /// Removes the address from every interface. Returns true if it was present.
-    pub fn withdraw(&self, ip: impl Into<ScopedIp>) -> Result<bool, String> {
+    pub fn withdraw(&self, ip: impl Into<ScopedIp>) -> Result<bool> {
         let ip = ip.into();
         let snapshot = self.snapshot(ip.ip)?;
         self.withdraw_with_snapshot(ip, &snapshot)
@@ -267,13 +248,14 @@ impl AddressAgent {
 
     /// Removes several addresses, and returns an error message for each failure.
     pub fn withdraw_all(&self, ips: &[ScopedIp]) -> Vec<String> {
-        match Snapshot::read() {
+        let errors = match read_snapshot() {
             Ok(snapshot) => ips.iter().filter_map(|ip| self.withdraw_with_snapshot(*ip, &snapshot).err()).collect(),
-            Err(error) => vec![format_read_error(error)],
-        }
+            Err(error) => vec![error],
+        };
+        errors.iter().map(|error| format!("{error:#}")).collect()
     }
 
-    fn withdraw_with_snapshot(&self, ip: ScopedIp, snapshot: &Snapshot) -> Result<bool, String> {
+    fn withdraw_with_snapshot(&self, ip: ScopedIp, snapshot: &Snapshot) -> Result<bool> {
         let ours: Vec<_> = snapshot.find_address(ip).filter(|(address, _)| self.is_ours(address)).collect();
         self.held.lock_for_change().remove(&ip);
 
@@ -281,7 +263,7 @@ impl AddressAgent {
         for (address, link) in ours {
             was_present = true;
             promote_secondaries(link, ip.ip)?;
-            self.delete(address).map_err(|error| format!("{ip} cannot be removed from {}: {error}", link.name))?;
+            self.delete(address).with_context(|| format!("{ip} cannot be removed from {}", link.name))?;
         }
 
         self.added().remove(&ip);
@@ -364,11 +346,11 @@ fn make_request(
     netlink.commit(builder.bytes(), sequence, sequence).map_err(|refusal| refusal.error)
 }
 
-fn to_outcome(result: Result<bool, String>) -> OpOutcome {
+fn to_outcome(result: Result<bool>) -> OpOutcome {
     match result {
         Ok(true) => OpOutcome::Ok,
         Ok(false) => OpOutcome::NotRunning,
-        Err(message) => failed(message),
+        Err(error) => failed(format!("{error:#}")),
     }
 }
 
@@ -376,8 +358,8 @@ fn failed(message: String) -> OpOutcome {
     OpOutcome::Failed { code: None, message }
 }
 
-fn format_read_error(error: io::Error) -> String {
-    format!("the kernel's list of addresses cannot be read: {error}")
+fn read_snapshot() -> Result<Snapshot> {
+    Snapshot::read().context(READ_FAILED)
 }
 
 fn whole_seconds(duration: Duration) -> Duration {
@@ -385,34 +367,31 @@ fn whole_seconds(duration: Duration) -> Duration {
 }
 
 /// Fails if `not_after` has passed. The lease is checked at the last moment before an address is added (R-LEASE-5).
-fn check_deadline(ip: IpAddr, not_after: Option<Timestamp>) -> Result<(), String> {
+fn check_deadline(ip: IpAddr, not_after: Option<Timestamp>) -> Result<()> {
     let Some(limit) = not_after else { return Ok(()) };
-    let now = clock_gettime(ClockId::CLOCK_BOOTTIME).map_err(|error| format!("the clock cannot be read: {error}"))?;
+    let now = clock_gettime(ClockId::CLOCK_BOOTTIME).context("the clock cannot be read")?;
     let now = Timestamp(now.tv_sec() as u64 * 1_000_000_000 + now.tv_nsec() as u64);
     if now >= limit {
-        return Err(format!(
-            "the lease for {ip} expired {} ms ago, so nothing was changed",
-            now.since(limit).as_millis()
-        ));
+        bail!("the lease for {ip} expired {} ms ago, so nothing was changed", now.since(limit).as_millis());
     }
     Ok(())
 }
 
 /// Enables `promote_secondaries` on the interface. Otherwise, when the primary address of a network expires or is
 /// removed, the kernel removes the other addresses of that network too (R-LEASE-11).
-fn promote_secondaries(link: &Link, ip: IpAddr) -> Result<(), String> {
+fn promote_secondaries(link: &Link, ip: IpAddr) -> Result<()> {
     if ip.is_ipv6() {
         return Ok(());
     }
     sysctl::raise("ipv4", &link.name, "promote_secondaries", 1)
-        .map_err(|error| format!("{error}: other addresses of {} would vanish with {ip}", link.name))
+        .map_err(|error| anyhow!("{error:#}: other addresses of {} would vanish with {ip}", link.name))
 }
 
-fn make_label(spec: &AddressSpec, link: &Link) -> Result<Option<String>, String> {
+fn make_label(spec: &AddressSpec, link: &Link) -> Result<Option<String>> {
     let Some(label) = spec.label.as_ref().filter(|_| spec.ip.is_ipv4()) else { return Ok(None) };
     let label = format!("{}:{label}", link.name);
     if label.len() >= MAX_LABEL_SIZE {
-        return Err(format!("the label {label} exceeds the kernel's limit of {} characters", MAX_LABEL_SIZE - 1));
+        bail!("the label {label} exceeds the kernel's limit of {} characters", MAX_LABEL_SIZE - 1);
     }
     Ok(Some(label))
 }

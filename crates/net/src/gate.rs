@@ -9,6 +9,7 @@ mod ticker;
 use super::netlink::{Netlink, Refusal};
 use super::rules::{self, Batch, GateRules, TABLE, fallback};
 use crate::{ScopedIp, sysctl};
+use anyhow::{Result, anyhow, bail};
 pub use mode::GateMode;
 use mode::{TABLES, Table};
 use nix::sys::socket::SockProtocol;
@@ -185,7 +186,8 @@ impl Gate {
             self.build()?;
             report.built = true;
         }
-        report.notes = interfaces.iter().filter_map(|interface| enable_arp_ignore(interface).err()).collect();
+        let errors = interfaces.iter().filter_map(|interface| enable_arp_ignore(interface).err());
+        report.notes = errors.map(|error| format!("{error:#}")).collect();
         Ok(report)
     }
 
@@ -310,10 +312,10 @@ impl Gate {
     ///
     /// A damaged gate is restored, and the error describes what was found. Addresses that should answer then need a
     /// tick at once. Call this before each tick, and when [`AsFd::as_fd`] becomes readable.
-    pub fn check_integrity(&mut self) -> Result<(), String> {
+    pub fn check_integrity(&mut self) -> Result<()> {
         let is_modified = self.was_modified();
         let Some(expected) = &self.expected_contents else {
-            return Err("the address gate is not installed: it was never created, or the kernel refused it".into());
+            bail!("the address gate is not installed: it was never created, or the kernel refused it");
         };
         if !is_modified {
             return Ok(());
@@ -325,15 +327,14 @@ impl Gate {
         match self.read_tables() {
             Ok(found) if found == *expected => return Ok(()),
             Ok(_) => {}
-            Err(error) => return Err(format!("the address gate cannot be read: {error}")),
+            Err(error) => bail!("the address gate cannot be read: {error}"),
         }
 
         match self.build() {
             Ok(()) => {
-                Err("another program changed or removed the nftables table of the address gate; it has been restored"
-                    .into())
+                bail!("another program changed or removed the nftables table of the address gate; it has been restored")
             }
-            Err(error) => Err(format!("the address gate is damaged and cannot be restored: {error}")),
+            Err(error) => bail!("the address gate is damaged and cannot be restored: {error}"),
         }
     }
 
@@ -471,9 +472,9 @@ pub(super) fn commit(owner: &Netlink, batch: Batch) -> Result<(), GateError> {
 
 /// Makes an interface answer ARP only for its own addresses. Otherwise a second interface on the same network would
 /// answer for a closed address.
-fn enable_arp_ignore(interface: &str) -> Result<(), String> {
+fn enable_arp_ignore(interface: &str) -> Result<()> {
     sysctl::raise("ipv4", interface, "arp_ignore", 1).map_err(|error| {
-        format!("{error}: a second interface on the same network may answer ARP for a virtual IP that must be silent")
+        anyhow!("{error:#}: a second interface on the same network may answer ARP for a virtual IP that must be silent")
     })
 }
 

@@ -34,7 +34,7 @@ pub use gate::{Gate, GateError, GateMode, GateReport, TickOutcome, Ticker};
 pub use held::HeldAddresses;
 pub use icmp::Pinger;
 pub use interface_cache::InterfaceCache;
-pub use link::{Address, Link, Snapshot};
+pub use link::{Address, Link, PlacementError, Snapshot};
 pub(crate) use netlink::Netlink as Socket;
 pub use packet::checksum;
 pub use probe::{AddressProber, ECHO_RESPONDER, ProbeEvent, ProbeTarget};

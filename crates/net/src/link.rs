@@ -315,11 +315,10 @@ impl Snapshot {
 
     /// Returns the interface and prefix length with which this node would serve the address.
     ///
-    /// Values that `spec` omits come from the local network that contains the address; the longest prefix wins. The
-    /// error is a message for the operator.
-    pub fn placement(&self, spec: &AddressSpec) -> Result<(&Link, u8), String> {
+    /// Values that `spec` omits come from the local network that contains the address; the longest prefix wins.
+    pub fn placement(&self, spec: &AddressSpec) -> Result<(&Link, u8), PlacementError> {
         let host_prefix = if spec.ip.is_ipv4() { 32 } else { 128 };
-        let reduce_to_networks = self.addresses.iter().filter(|local| {
+        let networks = self.addresses.iter().filter(|local| {
             local.ip != spec.ip
                 && local.prefix < host_prefix
                 && !is_link_local(local.ip)
@@ -327,32 +326,43 @@ impl Snapshot {
         });
 
         if let Some(name) = &spec.interface {
-            let link = self.link(name).ok_or_else(|| format!("this node has no interface {name}"))?;
+            let link = self.link(name).ok_or_else(|| PlacementError::NoSuchInterface(name.clone()))?;
             let longest = |link: &Link| {
-                reduce_to_networks
-                    .clone()
-                    .filter(|address| address.index == link.index)
-                    .map(|address| address.prefix)
-                    .max()
+                networks.clone().filter(|address| address.index == link.index).map(|address| address.prefix).max()
             };
             let network_prefix = longest(link).or_else(|| longest(self.macvlan_parent(link)?));
-            let prefix = spec.prefix.or(network_prefix).ok_or_else(|| {
-                format!("no network of {name} contains {}: write the prefix, as in {}/24/{name}", spec.ip, spec.ip)
-            })?;
+            let prefix = spec
+                .prefix
+                .or(network_prefix)
+                .ok_or_else(|| PlacementError::UnknownPrefix { interface: name.clone(), ip: spec.ip })?;
             return Ok((link, prefix));
         }
 
-        reduce_to_networks
+        networks
             .filter_map(|local| Some((local, self.links.get(&local.index).filter(|link| !link.is_loopback())?)))
             .max_by_key(|(local, link)| (link.is_up(), local.prefix, std::cmp::Reverse(link.index)))
             .map(|(local, link)| (link, spec.prefix.unwrap_or(local.prefix)))
-            .ok_or_else(|| {
-                format!(
-                    "no interface on this node is in a network that contains {}: name the interface after the prefix",
-                    spec.ip
-                )
-            })
+            .ok_or(PlacementError::NoNetwork(spec.ip))
     }
+}
+
+/// The reason why this node has no place for a virtual IP.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum PlacementError {
+    /// The configured interface does not exist.
+    #[error("this node has no interface {0}")]
+    NoSuchInterface(String),
+    /// No prefix is configured, and no network of the interface contains the address.
+    #[error("no network of {interface} contains {ip}: write the prefix, as in {ip}/24/{interface}")]
+    UnknownPrefix {
+        /// The configured interface.
+        interface: String,
+        /// The virtual IP.
+        ip: IpAddr,
+    },
+    /// No interface is configured, and no local network contains the address.
+    #[error("no interface on this node is in a network that contains {0}: name the interface after the prefix")]
+    NoNetwork(IpAddr),
 }
 
 fn is_link_local(ip: IpAddr) -> bool {
@@ -437,9 +447,13 @@ pub(crate) mod tests {
         assert_eq!(placement(&spec("fd00::50", None, None)), Ok(("eth1".into(), 64)));
         assert_eq!(placement(&spec("10.1.2.50", None, Some("eth0"))), Ok(("eth0".into(), 8)));
         assert_eq!(placement(&spec("192.0.2.1", Some(24), Some("eth0"))), Ok(("eth0".into(), 24)));
-        assert!(placement(&spec("192.0.2.1", None, Some("eth0"))).unwrap_err().contains("write the prefix"));
-        assert!(placement(&spec("192.0.2.1", Some(24), None)).unwrap_err().contains("name the interface"));
-        assert!(placement(&spec("10.1.2.50", None, Some("eth9"))).unwrap_err().contains("no interface eth9"));
+        assert!(
+            placement(&spec("192.0.2.1", None, Some("eth0"))).unwrap_err().to_string().contains("write the prefix")
+        );
+        assert!(placement(&spec("192.0.2.1", Some(24), None)).unwrap_err().to_string().contains("name the interface"));
+        assert!(
+            placement(&spec("10.1.2.50", None, Some("eth9"))).unwrap_err().to_string().contains("no interface eth9")
+        );
     }
 
     /// Harm: whenever an address is added or removed, each of hundreds of addresses is compared with hundreds of

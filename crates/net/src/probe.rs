@@ -8,9 +8,10 @@ mod responders;
 use super::address::looks_like_virtual_ip;
 use super::carrier::Carrier;
 use super::icmp::Pinger;
-use super::link::{Address, Link, Snapshot, network_contains};
+use super::link::{Address, Link, PlacementError, Snapshot, network_contains};
 use super::netlink::Netlink;
 use super::packet::{self, ARP, IPV4, IPV6};
+use anyhow::{Context, Result, bail};
 use hearth_types::AddressSpec;
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
@@ -61,9 +62,8 @@ pub struct ProbeTarget<K> {
 }
 
 impl<K> ProbeTarget<K> {
-    /// Creates a target for a virtual IP, on the interface where it would be served. The error is a message for the
-    /// operator.
-    pub fn for_virtual_ip(key: K, spec: &AddressSpec, snapshot: &Snapshot) -> Result<ProbeTarget<K>, String> {
+    /// Creates a target for a virtual IP, on the interface where it would be served.
+    pub fn for_virtual_ip(key: K, spec: &AddressSpec, snapshot: &Snapshot) -> Result<ProbeTarget<K>, PlacementError> {
         let (link, prefix) = snapshot.placement(spec)?;
         Ok(ProbeTarget {
             key,
@@ -369,7 +369,9 @@ impl<K: Clone + Ord> ProbeWorker<K> {
             match (probed, pinged) {
                 _ if self.states[position].responders.is_undecided() => {}
                 (Ok(true), _) | (_, Ok(true)) => keys.push(target.key),
-                (Err(reason), _) | (_, Err(reason)) => self.emit(ProbeEvent::Failed { key: target.key, reason }),
+                (Err(error), _) | (_, Err(error)) => {
+                    self.emit(ProbeEvent::Failed { key: target.key, reason: format!("{error:#}") })
+                }
                 (Ok(false), Ok(false)) => {}
             }
         }
@@ -388,17 +390,17 @@ impl<K: Clone + Ord> ProbeWorker<K> {
         position: usize,
         snapshot: &Snapshot,
         used: &mut BTreeSet<(u32, u16)>,
-    ) -> Result<bool, String> {
+    ) -> Result<bool> {
         let Some(name) = &target.interface else { return Ok(false) };
-        let (ip, link) = (target.ip, snapshot.link(name).ok_or_else(|| format!("there is no interface {name}"))?);
+        let (ip, link) = (target.ip, snapshot.link(name).with_context(|| format!("there is no interface {name}"))?);
         if !link.is_up() || snapshot.carrier(name) == Carrier::Down {
-            return Err(format!("no link on {name}, so it cannot be probed for {ip}"));
+            bail!("no link on {name}, so it cannot be probed for {ip}");
         }
         if !link.has_neighbours() {
             return Ok(true);
         }
 
-        let mac = link.mac().ok_or_else(|| {
+        let mac = link.mac().with_context(|| {
             format!("{name} is not Ethernet, so it cannot be probed for {ip} (`wire_check no` skips the probe)")
         })?;
         let source = if target.uses_local_source {
@@ -407,7 +409,7 @@ impl<K: Clone + Ord> ProbeWorker<K> {
             source_for(snapshot, link, ip)
         };
         if target.uses_local_source && source.is_none() {
-            return Err(format!("{name} has no address of its own from which to probe for {ip}"));
+            bail!("{name} has no address of its own from which to probe for {ip}");
         }
 
         let protocols: &[u16] = if ip.is_ipv4() { &[ARP, IPV4] } else { &[IPV6] };
@@ -418,7 +420,7 @@ impl<K: Clone + Ord> ProbeWorker<K> {
         let mut frames = self.states[position].responders.next_round(sender);
         let unicast = target.virtual_mac.zip(frames.first());
         frames.extend(unicast.map(|(mac, (protocol, probe))| (*protocol, [&mac, &probe[mac.len()..]].concat())));
-        self.send(link.index, frames).map_err(|error| format!("cannot probe for {ip} on {name}: {error}"))?;
+        self.send(link.index, frames).with_context(|| format!("cannot probe for {ip} on {name}"))?;
         Ok(true)
     }
 
@@ -433,13 +435,13 @@ impl<K: Clone + Ord> ProbeWorker<K> {
         Ok(())
     }
 
-    fn ping(&mut self, ip: IpAddr) -> Result<bool, String> {
-        let failed = |error: io::Error| format!("cannot ping {ip}: {error}");
+    fn ping(&mut self, ip: IpAddr) -> Result<bool> {
+        let failed = || format!("cannot ping {ip}");
         let pinger = match self.pinger.take() {
             Some(pinger) => pinger,
-            None => Pinger::new().map_err(failed)?,
+            None => Pinger::new().with_context(failed)?,
         };
-        let sent = self.pinger.insert(pinger).send(ip).map_err(failed)?;
+        let sent = self.pinger.insert(pinger).send(ip).with_context(failed)?;
         self.pings.push_back((ip, sent));
         if self.pings.len() > MAX_PENDING_PINGS {
             self.pings.pop_front();

@@ -210,18 +210,16 @@ impl RelayWorker {
         is_connected
     }
 
-    fn release(&mut self, releases: BTreeMap<IpAddr, (ServiceLocation, Instant)>) -> Result<Vec<IpAddr>, String> {
-        let to_message = |error: io::Error| error.to_string();
+    fn release(&mut self, releases: BTreeMap<IpAddr, (ServiceLocation, Instant)>) -> anyhow::Result<Vec<IpAddr>> {
         let mut interfaces = self.interfaces.clone();
         for (location, _) in releases.values() {
             for protocol in [ARP, IPV4, IPV6] {
                 if let Entry::Vacant(entry) = self.sockets.entry((location.index, protocol)) {
-                    entry.insert(open_relay_socket(location.index, protocol).map_err(to_message)?);
+                    entry.insert(open_relay_socket(location.index, protocol)?);
                 }
             }
             if location.source_mac != location.service_mac {
-                sys::accept_mac(&self.sockets[&(location.index, ARP)], location.index, location.service_mac)
-                    .map_err(to_message)?;
+                sys::accept_mac(&self.sockets[&(location.index, ARP)], location.index, location.service_mac)?;
             }
             interfaces.insert(location.interface.clone());
         }
@@ -242,7 +240,7 @@ impl RelayWorker {
             add_changes(&mut batch);
             commit(&self.netlink, batch)
         };
-        result.map_err(|error| error.to_string())?;
+        result?;
         self.interfaces = interfaces;
 
         let mut neighbour_requests = BTreeSet::new();

@@ -9,7 +9,9 @@ use crate::queue::SimEvent;
 use crate::shared_disk::PathMode;
 use crate::world::World;
 use hearth_controller::{Input, TiebreakerCommand, TiebreakerResponse};
-use hearth_slots::{BLOCK_SIZE, Device, DiskLock, LockBlock, LockOutcome, LockProposal, SECTOR_SIZE};
+use hearth_slots::{
+    BLOCK_SIZE, Device, DeviceError, DiskError, DiskLock, LockBlock, LockOutcome, LockProposal, SECTOR_SIZE,
+};
 use hearth_types::{DiskLockHolder, DiskLockRequest, NodeName, Timestamp};
 use std::time::Duration;
 
@@ -130,7 +132,7 @@ impl World {
             }
             _ => thread.lock.step(disk, &request, wall_ms, || now),
         };
-        Some((number, result))
+        Some((number, result.map_err(|error| error.to_string())))
     }
 
     pub(crate) fn report_lock_result(
@@ -149,12 +151,12 @@ impl World {
 struct BrokenPath;
 
 impl Device for BrokenPath {
-    fn read(&mut self, _: u64, _: &mut [u8]) -> Result<(), String> {
-        Err("input/output error".to_owned())
+    fn read(&mut self, _: u64, _: &mut [u8]) -> Result<(), DeviceError> {
+        Err(DeviceError::new("input/output error"))
     }
 
-    fn write(&mut self, _: u64, _: &[u8]) -> Result<(), String> {
-        Err("input/output error".to_owned())
+    fn write(&mut self, _: u64, _: &[u8]) -> Result<(), DeviceError> {
+        Err(DeviceError::new("input/output error"))
     }
 }
 
@@ -165,7 +167,7 @@ fn acquire_without_recheck(
     node: usize,
     name: &NodeName,
     found_free: bool,
-) -> Result<Option<DiskLockHolder>, String> {
+) -> Result<Option<DiskLockHolder>, DiskError> {
     let offset_of = |slot: usize| ((1 + slot * 4 + 2) * SECTOR_SIZE) as u64;
     let mut sector = [0; SECTOR_SIZE];
     if found_free {
@@ -178,7 +180,7 @@ fn acquire_without_recheck(
 
     for (slot, holder) in [(node, DiskLockHolder::Local), (1 - node, DiskLockHolder::Peer)] {
         disk.read(offset_of(slot), &mut sector)?;
-        let block = LockBlock::decode(&sector, [1; 16], slot as u16).map_err(|error| error.to_string())?;
+        let block = LockBlock::decode(&sector, [1; 16], slot as u16)?;
         if block.voted > 0 {
             return Ok(Some(holder));
         }

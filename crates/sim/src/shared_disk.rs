@@ -12,7 +12,7 @@ use crate::queue::SimEvent;
 use crate::world::World;
 use hearth_config::SLOT_IO_TIMEOUT;
 use hearth_controller::{Input, SlotCommand, SlotRead};
-use hearth_slots::{Device, DiskFencer, ResetSettings, WatchdogKind};
+use hearth_slots::{Device, DeviceError, DiskFencer, ResetSettings, WatchdogKind};
 use hearth_types::{FenceId, FenceTask, NodeName, Timestamp};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -78,14 +78,20 @@ impl SharedDisk {
 }
 
 impl Device for SharedDisk {
-    fn read(&mut self, offset: u64, buffer: &mut [u8]) -> Result<(), String> {
-        let stored = self.0.get(offset as usize..offset as usize + buffer.len()).ok_or("beyond the end")?;
+    fn read(&mut self, offset: u64, buffer: &mut [u8]) -> Result<(), DeviceError> {
+        let stored = self
+            .0
+            .get(offset as usize..offset as usize + buffer.len())
+            .ok_or_else(|| DeviceError::new("beyond the end"))?;
         buffer.copy_from_slice(stored);
         Ok(())
     }
 
-    fn write(&mut self, offset: u64, bytes: &[u8]) -> Result<(), String> {
-        let stored = self.0.get_mut(offset as usize..offset as usize + bytes.len()).ok_or("beyond the end")?;
+    fn write(&mut self, offset: u64, bytes: &[u8]) -> Result<(), DeviceError> {
+        let stored = self
+            .0
+            .get_mut(offset as usize..offset as usize + bytes.len())
+            .ok_or_else(|| DeviceError::new("beyond the end"))?;
         stored.copy_from_slice(bytes);
         Ok(())
     }
@@ -152,7 +158,8 @@ impl World {
         };
         let timeout = command.watchdog.map_or(Duration::ZERO, |(timeout, _)| timeout);
         let settings = ResetSettings { poll_timeout: command.timeout, watchdog, timeout };
-        let found = fencer.poll(&mut self.site.shared_disk, &settings, now.0 / 1_000_000, || now)?;
+        let found = fencer.poll(&mut self.site.shared_disk, &settings, now.0 / 1_000_000, || now);
+        let found = found.map_err(|error| error.to_string())?;
         Ok(SlotRead { began_at: found.began_at, timeout: settings.poll_timeout, pill: found.pill })
     }
 
@@ -178,12 +185,12 @@ impl World {
             if pending.task == FenceTask::Check
                 && let Ok(message) = fencer.check(&pending.target, pending.heard_at, now)
             {
-                finished.push((*id, Ok(message)));
+                finished.push((*id, message));
             }
         }
 
-        for (id, result) in finished {
-            self.finish_disk_fence(node, id, result);
+        for (id, proof) in finished {
+            self.finish_disk_fence(node, id, Ok(proof));
         }
     }
 
@@ -214,7 +221,9 @@ impl World {
         let number = self.site.now.0.max(1);
         let result = match path {
             PathMode::Broken => Err("input/output error".to_owned()),
-            _ => fencer.fence(&mut self.site.shared_disk, (id, &name), (number, 0), heard_at, || now),
+            _ => fencer
+                .fence(&mut self.site.shared_disk, (id, &name), (number, 0), heard_at, || now)
+                .map_err(|error| error.to_string()),
         };
         match result {
             Ok(()) => {
@@ -245,7 +254,7 @@ impl World {
         let pending_check = host.slot.pending.get(&id).filter(|pending| pending.task == FenceTask::Check);
         let checked = pending_check.map(|pending| (pending.target.clone(), pending.heard_at));
         let reason = host.slot.fencer.as_mut().and_then(|(_, fencer)| match checked {
-            Some((target, heard_at)) => fencer.check(&target, heard_at, now).err(),
+            Some((target, heard_at)) => fencer.check(&target, heard_at, now).err().map(|error| error.to_string()),
             None => fencer.abandon(id),
         });
         self.finish_disk_fence(node, id, Err(reason.unwrap_or_else(|| "the disk does not answer".to_owned())));

@@ -4,7 +4,6 @@
 use crate::Id;
 use alloc::format;
 use alloc::string::String;
-use core::fmt;
 use core::time::Duration;
 use hearth_types::NodeName;
 use hearth_types::fence::reset::decode_reset_time;
@@ -21,32 +20,23 @@ const STATUS_MAGIC: &[u8; 8] = b"HRTHEART";
 const PILL_MAGIC: &[u8; 8] = b"HRTHPILL";
 
 /// The reason why a block cannot be decoded.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BlockError {
     /// The block contains only zeros.
+    #[error("the disk is not initialised; run `hearth disk init`")]
     Blank,
     /// The block does not start with the expected magic number.
+    #[error("the disk contains data other than Hearth's slots")]
     Foreign,
     /// The header has a format version that this program does not support.
+    #[error("the disk has format version {0}, but this Hearth supports version {FORMAT_VERSION}")]
     Version(u16),
     /// The checksum is wrong, or a field has an impossible value.
+    #[error("a sector on the disk is damaged")]
     Torn,
     /// The block belongs to another disk or slot.
+    #[error("a sector on the disk belongs to another disk or slot")]
     Misplaced,
-}
-
-impl fmt::Display for BlockError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            BlockError::Blank => f.write_str("the disk is not initialised; run `hearth disk init`"),
-            BlockError::Foreign => f.write_str("the disk contains data other than Hearth's slots"),
-            BlockError::Version(version) => {
-                write!(f, "the disk has format version {version}, but this Hearth supports version {FORMAT_VERSION}")
-            }
-            BlockError::Torn => f.write_str("a sector on the disk is damaged"),
-            BlockError::Misplaced => f.write_str("a sector on the disk belongs to another disk or slot"),
-        }
-    }
 }
 
 /// An encoder that writes the fields of a block in sequence, followed by a checksum.

@@ -5,13 +5,12 @@
 //! there is none), and reads the peer's block again. If the peer has not promised a higher round by then, the proposal
 //! is decided for the whole term.
 
-use crate::blocks::{Header, StatusBlock};
-use crate::fencer::Device;
-use crate::layout::{describe_damage, lock_offset, read_sectors, status_offset, write_block};
+use crate::blocks::StatusBlock;
+use crate::device::Device;
+use crate::error::DiskError;
+use crate::layout::{lock_offset, read_header, read_sectors, status_offset, write_block};
 use crate::lock_block::{LockBlock, LockProposal};
 use crate::{Id, MAX_SLOTS};
-use alloc::format;
-use alloc::string::{String, ToString};
 use hearth_types::{DiskLockHolder, DiskLockRequest, NodeName, Timestamp};
 
 /// The number of rounds that one attempt starts before it yields to the peer.
@@ -84,14 +83,14 @@ impl DiskLock {
     /// more steps.
     ///
     /// # Errors
-    /// The attempt has ended without a result. The message is for the operator.
+    /// The attempt has ended without a result.
     pub fn step(
         &mut self,
         disk: &mut impl Device,
         request: &DiskLockRequest,
         wall_ms: u64,
         clock: impl Fn() -> Timestamp,
-    ) -> Result<Option<LockOutcome>, String> {
+    ) -> Result<Option<LockOutcome>, DiskError> {
         let result = self.access(disk, request, wall_ms, &clock);
         if !matches!(result, Ok(None)) {
             (self.next, self.rounds) = (NextAccess::Locate, 0);
@@ -108,7 +107,7 @@ impl DiskLock {
         request: &DiskLockRequest,
         wall_ms: u64,
         clock: &impl Fn() -> Timestamp,
-    ) -> Result<Option<LockOutcome>, String> {
+    ) -> Result<Option<LockOutcome>, DiskError> {
         if let (NextAccess::Locate, _) | (_, None) = (self.next, self.locations) {
             self.locate_slots(disk)?;
             self.next = NextAccess::Inspect;
@@ -152,8 +151,8 @@ impl DiskLock {
     }
 
     /// Reads the disk's id, and locates both slots unless they are already known for this disk.
-    fn locate_slots(&mut self, disk: &mut impl Device) -> Result<(), String> {
-        let header = Header::decode(&read_sectors(disk, 0, 1)?).map_err(|damage| describe_damage(&damage))?;
+    fn locate_slots(&mut self, disk: &mut impl Device) -> Result<(), DiskError> {
+        let header = read_header(disk)?;
         if self.local_block.as_ref().is_some_and(|local_block| local_block.disk != header.disk) {
             // A lock from a different disk, or from before the disk was reinitialised, is void.
             (self.local_block, self.decided, self.locations) = (None, None, None);
@@ -173,14 +172,14 @@ impl DiskLock {
             }
         }
 
-        let missing = |name: &NodeName| format!("the disk has no slot for {name}; create one with `hearth disk add`");
+        let missing = |name: &NodeName| DiskError::NoSlot(name.clone());
         let local_slot = local_slot.ok_or_else(|| missing(&self.local))?;
         let peer_slot = peer_slot.ok_or_else(|| missing(&self.peer))?;
         self.locations = Some(SlotLocations { disk: header.disk, local_slot, peer_slot });
         Ok(())
     }
 
-    fn write(&mut self, disk: &mut impl Device, locations: SlotLocations, wall_ms: u64) -> Result<(), String> {
+    fn write(&mut self, disk: &mut impl Device, locations: SlotLocations, wall_ms: u64) -> Result<(), DiskError> {
         let Some(local_block) = self.local_block.as_mut() else { return Ok(()) };
         local_block.wall_ms = wall_ms;
         write_block(disk, lock_offset(locations.local_slot), &local_block.encode())
@@ -193,14 +192,10 @@ impl DiskLock {
         stored: LockBlock,
         peer_block: LockBlock,
         request: &DiskLockRequest,
-    ) -> Result<Option<LockOutcome>, String> {
+    ) -> Result<Option<LockOutcome>, DiskError> {
         let last_written = self.local_block.take().unwrap_or_else(|| stored.clone());
         if stored.progress() > last_written.progress() {
-            // Another host is using this node's name.
-            return Err(format!(
-                "the disk lock of {} is newer than what this node wrote; another host may be using the same node name",
-                self.local
-            ));
+            return Err(DiskError::ForeignLockWrite(self.local.clone()));
         }
 
         let is_stored = stored.progress() == last_written.progress();
@@ -257,9 +252,9 @@ impl DiskLock {
         stored: &LockBlock,
         peer_block: &LockBlock,
         request: &DiskLockRequest,
-    ) -> Result<Option<LockOutcome>, String> {
+    ) -> Result<Option<LockOutcome>, DiskError> {
         let Some(local_block) = self.local_block.as_mut().filter(|local_block| *local_block == stored) else {
-            return Err(format!("the disk lock of {} does not contain what was just written to it", self.local));
+            return Err(DiskError::LockMismatch(self.local.clone()));
         };
 
         let is_peer_term_newer = peer_block.term > local_block.term;
@@ -329,11 +324,10 @@ fn should_end_term(request: &DiskLockRequest, holder: &DiskLockHolder) -> bool {
     )
 }
 
-/// The blocks of both machines.
-fn read_blocks(disk: &mut impl Device, locations: SlotLocations) -> Result<(LockBlock, LockBlock), String> {
+/// Reads the lock blocks of this node and its peer.
+fn read_blocks(disk: &mut impl Device, locations: SlotLocations) -> Result<(LockBlock, LockBlock), DiskError> {
     let local_bytes = read_sectors(disk, lock_offset(locations.local_slot), 1)?;
     let peer_bytes = read_sectors(disk, lock_offset(locations.peer_slot), 1)?;
-    let decode =
-        |bytes: &[u8], slot| LockBlock::decode(bytes, locations.disk, slot).map_err(|damage| damage.to_string());
+    let decode = |bytes: &[u8], slot| LockBlock::decode(bytes, locations.disk, slot);
     Ok((decode(&local_bytes, locations.local_slot)?, decode(&peer_bytes, locations.peer_slot)?))
 }

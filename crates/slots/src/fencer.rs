@@ -1,8 +1,10 @@
 //! Fencing through the shared disk: polls this node's mailbox, and writes poison pills for other nodes. Every call may
 //! block for as long as the disk takes.
 
-use crate::blocks::{Header, Pill, ResetSettings, StatusBlock, WatchdogKind};
-use crate::layout::{describe_damage, mailbox_offset, read_sectors, status_offset, write_block};
+use crate::blocks::{Pill, ResetSettings, StatusBlock, WatchdogKind};
+use crate::device::Device;
+use crate::error::DiskError;
+use crate::layout::{mailbox_offset, read_header, read_sectors, status_offset, write_block};
 use crate::pending_fence::{PendingFence, time_until_reset};
 use crate::{Id, SECTOR_SIZE};
 use alloc::collections::BTreeMap;
@@ -11,20 +13,6 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::time::Duration;
 use hearth_types::{FenceId, NodeName, Timestamp};
-
-/// A block device. Every access covers whole sectors and bypasses all caches. Error messages are for the operator.
-pub trait Device {
-    /// Fills `buffer` with the bytes at `offset`.
-    ///
-    /// # Errors
-    /// The bytes could not be read.
-    fn read(&mut self, offset: u64, buffer: &mut [u8]) -> Result<(), String>;
-    /// Writes `bytes` at `offset`, and returns once they are durable.
-    ///
-    /// # Errors
-    /// The write is not known to be durable.
-    fn write(&mut self, offset: u64, bytes: &[u8]) -> Result<(), String>;
-}
 
 /// The result of a successful poll of this node's slot.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -73,7 +61,7 @@ pub struct DiskFencer {
     local_slot: Option<LocalSlot>,
     peers: BTreeMap<NodeName, PeerSlot>,
     pending: Vec<PendingFence>,
-    finished: Vec<(FenceId, Result<String, String>)>,
+    finished: Vec<(FenceId, String)>,
 }
 
 impl DiskFencer {
@@ -88,14 +76,14 @@ impl DiskFencer {
     /// using.
     ///
     /// # Errors
-    /// The slot could not be found, written or read. The message is for the operator.
+    /// The slot could not be found, written or read.
     pub fn poll(
         &mut self,
         disk: &mut impl Device,
         settings: &ResetSettings,
         wall_ms: u64,
         clock: impl Fn() -> Timestamp,
-    ) -> Result<MailboxPoll, String> {
+    ) -> Result<MailboxPoll, DiskError> {
         let result = self.try_poll(disk, settings, wall_ms, &clock);
         if result.is_err() {
             // After any error, locate the slot again. Its status block records which pill this boot ignores.
@@ -110,15 +98,15 @@ impl DiskFencer {
         settings: &ResetSettings,
         wall_ms: u64,
         clock: &impl Fn() -> Timestamp,
-    ) -> Result<MailboxPoll, String> {
+    ) -> Result<MailboxPoll, DiskError> {
         let local_slot = match self.local_slot.take() {
             Some(local_slot) => local_slot,
             None => self.locate_slots(disk, clock())?,
         };
 
-        let header = Header::decode(&read_sectors(disk, 0, 1)?).map_err(|damage| describe_damage(&damage))?;
+        let header = read_header(disk)?;
         if header.disk != local_slot.disk {
-            return Err("the disk was reinitialised".to_string());
+            return Err(DiskError::Reinitialised);
         }
 
         let sequence = local_slot.sequence + 1;
@@ -136,15 +124,12 @@ impl DiskFencer {
 
         let began_at = clock();
         let sectors = read_sectors(disk, status_offset(local_slot.slot), 2)?;
-        let stored = StatusBlock::decode(&sectors, local_slot.disk, local_slot.slot)
-            .map_err(|damage| describe_damage(&damage))?;
+        let stored = StatusBlock::decode(&sectors, local_slot.disk, local_slot.slot)?;
         if (stored.boot, stored.sequence) != (self.boot, sequence) {
-            // Another host is using this node's name, or the disk is losing writes.
-            return Err(format!("the slot of {} does not contain what was just written to it", self.local));
+            return Err(DiskError::StatusMismatch(self.local.clone()));
         }
 
-        let mailbox = Pill::decode(&sectors[SECTOR_SIZE..], local_slot.disk, local_slot.slot)
-            .map_err(|damage| describe_damage(&damage))?;
+        let mailbox = Pill::decode(&sectors[SECTOR_SIZE..], local_slot.disk, local_slot.slot)?;
         let is_new_pill = mailbox.number != 0 && mailbox.number != local_slot.ignored_pill;
         let sender = || mailbox.sender.as_ref().map_or_else(|| "somebody".to_string(), ToString::to_string);
         let pill = is_new_pill.then(sender);
@@ -156,8 +141,8 @@ impl DiskFencer {
     }
 
     /// Locates all slots, and restores the state that this boot has already recorded in the local one.
-    fn locate_slots(&mut self, disk: &mut impl Device, now: Timestamp) -> Result<LocalSlot, String> {
-        let header = Header::decode(&read_sectors(disk, 0, 1)?).map_err(|damage| describe_damage(&damage))?;
+    fn locate_slots(&mut self, disk: &mut impl Device, now: Timestamp) -> Result<LocalSlot, DiskError> {
+        let header = read_header(disk)?;
         let mut local_slot = None;
         for slot in 0..header.slots {
             let sectors = read_sectors(disk, status_offset(slot), 2)?;
@@ -180,8 +165,7 @@ impl DiskFencer {
                 continue;
             }
 
-            let mailbox =
-                Pill::decode(&sectors[SECTOR_SIZE..], header.disk, slot).map_err(|damage| describe_damage(&damage))?;
+            let mailbox = Pill::decode(&sectors[SECTOR_SIZE..], header.disk, slot)?;
             // A pill that was there before this boot's first poll was meant for an earlier boot.
             let is_first_poll = status.boot != self.boot;
             let (sequence, ignored_pill) =
@@ -189,11 +173,10 @@ impl DiskFencer {
             local_slot = Some(LocalSlot { disk: header.disk, slot, sequence, ignored_pill });
         }
 
-        let local = &self.local;
-        local_slot.ok_or_else(|| format!("the disk has no slot for {local}; create one with `hearth disk add`"))
+        local_slot.ok_or_else(|| DiskError::NoSlot(self.local.clone()))
     }
 
-    fn poll_peers(&mut self, disk: &mut impl Device, id: Id, clock: &impl Fn() -> Timestamp) -> Result<(), String> {
+    fn poll_peers(&mut self, disk: &mut impl Device, id: Id, clock: &impl Fn() -> Timestamp) -> Result<(), DiskError> {
         for peer in self.peers.values_mut() {
             let bytes = read_sectors(disk, status_offset(peer.slot), 1)?;
             // A damaged block counts as unchanged.
@@ -210,7 +193,7 @@ impl DiskFencer {
     fn evaluate_pending(&mut self, mut pending_fence: PendingFence, now: Timestamp) {
         let status = self.peers.get(&pending_fence.target).map(|peer| &peer.status);
         match status.and_then(|status| pending_fence.evaluate(now, status)) {
-            Some(proof) => self.finished.push((pending_fence.id, Ok(proof))),
+            Some(proof) => self.finished.push((pending_fence.id, proof)),
             None => self.pending.push(pending_fence),
         }
     }
@@ -222,7 +205,7 @@ impl DiskFencer {
     /// from `target`.
     ///
     /// # Errors
-    /// The pill was not written, or is not known to be. The message is for the operator.
+    /// The pill was not written, or is not known to be.
     pub fn fence(
         &mut self,
         disk: &mut impl Device,
@@ -230,22 +213,21 @@ impl DiskFencer {
         (number, wall_ms): (u64, u64),
         last_contact: Option<Timestamp>,
         clock: impl Fn() -> Timestamp,
-    ) -> Result<(), String> {
-        let local_slot = self.local_slot.as_ref().ok_or("this node has not found its own slot on the disk")?;
+    ) -> Result<(), DiskError> {
+        let local_slot = self.local_slot.as_ref().ok_or(DiskError::LocalSlotNotFound)?;
         let (disk_id, local) = (local_slot.disk, self.local.clone());
 
         let bytes = read_sectors(disk, mailbox_offset(local_slot.slot), 1)?;
-        let mailbox = Pill::decode(&bytes, disk_id, local_slot.slot).map_err(|damage| describe_damage(&damage))?;
+        let mailbox = Pill::decode(&bytes, disk_id, local_slot.slot)?;
         if mailbox.number != 0 && mailbox.number != local_slot.ignored_pill {
             // R-PAIR-2: the node that writes its pill first survives.
-            return Err("this node has received a poison pill itself".to_string());
+            return Err(DiskError::PillReceived);
         }
 
-        let peer = self.peers.get_mut(target).ok_or_else(|| format!("the disk has no slot for {target}"))?;
+        let peer = self.peers.get_mut(target).ok_or_else(|| DiskError::NoTargetSlot(target.clone()))?;
         let sectors = read_sectors(disk, status_offset(peer.slot), 2)?;
-        let status = StatusBlock::decode(&sectors, disk_id, peer.slot).map_err(|damage| describe_damage(&damage))?;
-        let mailbox =
-            Pill::decode(&sectors[SECTOR_SIZE..], disk_id, peer.slot).map_err(|damage| describe_damage(&damage))?;
+        let status = StatusBlock::decode(&sectors, disk_id, peer.slot)?;
+        let mailbox = Pill::decode(&sectors[SECTOR_SIZE..], disk_id, peer.slot)?;
 
         // If this node has already written a pill for that boot, possibly before a daemon restart, the target was known
         // to poll then.
@@ -262,12 +244,9 @@ impl DiskFencer {
 
         let bytes = read_sectors(disk, status_offset(peer.slot), 2)?;
         if Pill::decode(&bytes[SECTOR_SIZE..], disk_id, peer.slot).as_ref() != Ok(&pill) {
-            return Err(format!("the mailbox of {target} does not contain what was just written to it"));
+            return Err(DiskError::MailboxMismatch(target.clone()));
         }
-        peer.update(
-            written_at,
-            StatusBlock::decode(&bytes, disk_id, peer.slot).map_err(|damage| describe_damage(&damage))?,
-        );
+        peer.update(written_at, StatusBlock::decode(&bytes, disk_id, peer.slot)?);
         self.evaluate_pending(PendingFence::new(id, target.clone(), boot, written_at), written_at);
         Ok(())
     }
@@ -275,27 +254,29 @@ impl DiskFencer {
     /// Checks whether a pill for `target` would work according to the last poll, and returns a description if so.
     ///
     /// # Errors
-    /// A pill would not prove that `target` is fenced. The message is for the operator.
-    pub fn check(&self, target: &NodeName, last_contact: Option<Timestamp>, now: Timestamp) -> Result<String, String> {
+    /// A pill would not prove that `target` is fenced.
+    pub fn check(
+        &self,
+        target: &NodeName,
+        last_contact: Option<Timestamp>,
+        now: Timestamp,
+    ) -> Result<String, DiskError> {
         if self.local_slot.is_none() {
-            return Err("this node cannot use its own slot on the disk".to_string());
+            return Err(DiskError::LocalSlotUnusable);
         }
-        let peer = self.peers.get(target).ok_or_else(|| format!("the disk has no slot for {target}"))?;
+        let peer = self.peers.get(target).ok_or_else(|| DiskError::NoTargetSlot(target.clone()))?;
         check_target_polls(target, &peer.status, peer.changed_at, last_contact)?;
 
         let age = peer.changed_at.map_or(Duration::ZERO, |at| now.since(at));
         let watchdog = peer.status.describe_watchdog();
         match peer.status.settings.watchdog {
             WatchdogKind::Hardware => Ok(format!("{target} read its slot {:.1} s ago, {watchdog}", age.as_secs_f32())),
-            _ => Err(format!(
-                "{target} reads its slot, but reports {watchdog}, so a poison pill would not prove that it is fenced"
-            )),
+            _ => Err(DiskError::NoHardwareWatchdog(target.clone(), watchdog)),
         }
     }
 
-    /// Returns the fence operations that have finished since the last call, each with its proof of success or the
-    /// reason why there is none.
-    pub fn take_finished(&mut self) -> Vec<(FenceId, Result<String, String>)> {
+    /// Returns the fence operations that have succeeded since the last call, each with its proof.
+    pub fn take_finished(&mut self) -> Vec<(FenceId, String)> {
         core::mem::take(&mut self.finished)
     }
 
@@ -320,21 +301,12 @@ fn check_target_polls(
     status: &StatusBlock,
     changed_at: Option<Timestamp>,
     last_contact: Option<Timestamp>,
-) -> Result<(), String> {
-    let Some(changed_at) = changed_at else {
-        return Err(format!(
-            "{target} has not been seen reading its slot, so a poison pill would not prove that it is fenced"
-        ));
-    };
-
+) -> Result<(), DiskError> {
+    let changed_at = changed_at.ok_or_else(|| DiskError::TargetNeverPolled(target.clone()))?;
     let limit = time_until_reset(&status.settings);
     match last_contact {
         Some(last_contact) if last_contact.since(changed_at) > limit => {
-            let age = last_contact.since(changed_at).as_secs();
-            Err(format!(
-                "{target} sent heartbeats for {age} s after it last read its slot, so a poison pill would not prove \
-                 that it is fenced"
-            ))
+            Err(DiskError::TargetStoppedPolling(target.clone(), last_contact.since(changed_at)))
         }
         _ => Ok(()),
     }

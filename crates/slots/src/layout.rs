@@ -2,10 +2,10 @@
 
 use crate::Id;
 use crate::blocks::{BLOCK_SIZE, BlockError, Header, Pill, StatusBlock};
-use crate::fencer::Device;
+use crate::device::Device;
+use crate::error::DiskError;
 use crate::lock_block::LockBlock;
 use crate::packets::PacketBlock;
-use alloc::string::{String, ToString};
 use alloc::vec;
 use alloc::vec::Vec;
 use hearth_types::NodeName;
@@ -39,29 +39,29 @@ pub(crate) fn packet_offset(slot: u16) -> u64 {
     status_offset(slot) + 3 * SECTOR_SIZE as u64
 }
 
-pub(crate) fn write_block(disk: &mut impl Device, offset: u64, block: &[u8; BLOCK_SIZE]) -> Result<(), String> {
+pub(crate) fn write_block(disk: &mut impl Device, offset: u64, block: &[u8; BLOCK_SIZE]) -> Result<(), DiskError> {
     let mut sector = [0; SECTOR_SIZE];
     sector[..BLOCK_SIZE].copy_from_slice(block);
-    disk.write(offset, &sector)
+    Ok(disk.write(offset, &sector)?)
 }
 
 /// Reads `sectors` consecutive sectors in one access.
-pub(crate) fn read_sectors(disk: &mut impl Device, offset: u64, sectors: usize) -> Result<Vec<u8>, String> {
+pub(crate) fn read_sectors(disk: &mut impl Device, offset: u64, sectors: usize) -> Result<Vec<u8>, DiskError> {
     let mut bytes = vec![0; sectors * SECTOR_SIZE];
     disk.read(offset, &mut bytes)?;
     Ok(bytes)
 }
 
-pub(crate) fn describe_damage(damage: &BlockError) -> String {
-    damage.to_string()
+pub(crate) fn read_header(disk: &mut impl Device) -> Result<Header, DiskError> {
+    Ok(Header::decode(&read_sectors(disk, 0, 1)?)?)
 }
 
 /// Initialises a disk with a slot for each of `owners`, leaving the other slots free. The header is written last, so an
 /// interrupted run leaves the disk uninitialised.
 ///
 /// # Errors
-/// The device failed. The message is for the operator.
-pub fn init_disk(device: &mut impl Device, disk: Id, slots: u16, owners: &[NodeName]) -> Result<(), String> {
+/// The device failed.
+pub fn init_disk(device: &mut impl Device, disk: Id, slots: u16, owners: &[NodeName]) -> Result<(), DiskError> {
     device.write(0, &[0; SECTOR_SIZE])?;
     for slot in 0..slots {
         let owner = owners.get(usize::from(slot)).cloned();
@@ -75,21 +75,21 @@ pub fn init_disk(device: &mut impl Device, disk: Id, slots: u16, owners: &[NodeN
 /// Assigns the first free slot to `owner`.
 ///
 /// # Errors
-/// The node already has a slot, no slot is free, or the device failed. The message is for the operator.
-pub fn add_slot(device: &mut impl Device, owner: &NodeName) -> Result<(), String> {
-    let contents = read_disk(device)?.map_err(|damage| describe_damage(&damage))?;
+/// The node already has a slot, no slot is free, or the device failed.
+pub fn add_slot(device: &mut impl Device, owner: &NodeName) -> Result<(), DiskError> {
+    let contents = read_disk(device)?;
     let mut free = None;
     for (slot, contents) in (0..).zip(&contents.slots) {
         match &contents.status {
             Ok(status) if status.owner.as_ref() == Some(owner) => {
-                return Err(alloc::format!("{owner} already has slot {slot}"));
+                return Err(DiskError::SlotExists(owner.clone(), slot));
             }
             Ok(status) if status.owner.is_none() => free = free.or(Some(slot)),
             _ => {}
         }
     }
 
-    let slot = free.ok_or("no slot is free")?;
+    let slot = free.ok_or(DiskError::NoFreeSlot)?;
     let disk = contents.header.disk;
     write_block(device, mailbox_offset(slot), &Pill::empty(disk, slot).encode())?;
     write_block(device, lock_offset(slot), &LockBlock::empty(disk, slot, 0).encode())?;
@@ -121,12 +121,9 @@ pub struct DiskContents {
 /// Reads and decodes the whole disk.
 ///
 /// # Errors
-/// The outer error is a device failure. The inner error means that the disk has no valid Hearth header.
-pub fn read_disk(device: &mut impl Device) -> Result<Result<DiskContents, BlockError>, String> {
-    let header = match Header::decode(&read_sectors(device, 0, 1)?) {
-        Ok(header) => header,
-        Err(damage) => return Ok(Err(damage)),
-    };
+/// The device failed, or the disk has no valid Hearth header.
+pub fn read_disk(device: &mut impl Device) -> Result<DiskContents, DiskError> {
+    let header = read_header(device)?;
 
     let mut slots = Vec::new();
     for slot in 0..header.slots {
@@ -141,5 +138,5 @@ pub fn read_disk(device: &mut impl Device) -> Result<Result<DiskContents, BlockE
             packets: PacketBlock::decode(&bytes[3 * SECTOR_SIZE..], header.disk, slot),
         });
     }
-    Ok(Ok(DiskContents { header, slots }))
+    Ok(DiskContents { header, slots })
 }

@@ -24,7 +24,9 @@
 extern crate alloc;
 
 mod blocks;
+mod device;
 mod disk_lock;
+mod error;
 mod fencer;
 mod layout;
 mod lock_block;
@@ -33,8 +35,10 @@ mod pending_fence;
 mod transport;
 
 pub use blocks::{BLOCK_SIZE, BlockError, Header, MAX_NAME_LEN, Pill, ResetSettings, StatusBlock, WatchdogKind};
+pub use device::{Device, DeviceError};
 pub use disk_lock::{DiskLock, LockOutcome};
-pub use fencer::{Device, DiskFencer, MailboxPoll};
+pub use error::DiskError;
+pub use fencer::{DiskFencer, MailboxPoll};
 pub use layout::{DiskContents, MAX_SLOTS, SECTOR_SIZE, SlotContents, add_slot, init_disk, read_disk, required_size};
 pub use lock_block::{LockBlock, LockProposal};
 pub use packets::PacketBlock;

@@ -5,13 +5,12 @@
 //! Packets that do not fit are queued. As on a network, the sender must repeat a packet that is lost.
 
 use crate::Id;
-use crate::blocks::{BlockError, Header, StatusBlock};
-use crate::fencer::Device;
-use crate::layout::{describe_damage, packet_offset, read_sectors, status_offset};
+use crate::blocks::{BlockError, StatusBlock};
+use crate::device::Device;
+use crate::error::DiskError;
+use crate::layout::{packet_offset, read_header, read_sectors, status_offset};
 use crate::packets::PacketBlock;
 use alloc::collections::{BTreeMap, VecDeque};
-use alloc::format;
-use alloc::string::String;
 use alloc::vec::Vec;
 use core::time::Duration;
 use hearth_types::{NodeName, Timestamp};
@@ -120,8 +119,8 @@ impl DiskTransport {
     /// Writes the local packet block.
     ///
     /// # Errors
-    /// The device failed, or the disk has no slot for this node. The message is for the operator.
-    pub fn write(&mut self, disk: &mut impl Device, now: Timestamp, wall_ms: u64) -> Result<(), String> {
+    /// The device failed, or the disk has no slot for this node.
+    pub fn write(&mut self, disk: &mut impl Device, now: Timestamp, wall_ms: u64) -> Result<(), DiskError> {
         let (id, slot) = self.locations(disk).map(|locations| (locations.disk, locations.local_index))?;
         let retention = self.retention;
         self.published.retain(|published| now.since(published.since) < retention);
@@ -137,14 +136,14 @@ impl DiskTransport {
         let block = PacketBlock { disk: id, slot, incarnation: self.incarnation, wall_ms, packets };
         self.is_dirty = false;
         let result = disk.write(packet_offset(slot), &block.encode());
-        self.reset_on_error(result)
+        self.reset_on_error(result.map_err(DiskError::from))
     }
 
     /// Returns the peers' packets that have not been received yet, in each peer's sequence order.
     ///
     /// # Errors
-    /// The device failed, or the disk's content is invalid. The message is for the operator.
-    pub fn poll(&mut self, disk: &mut impl Device) -> Result<Vec<Vec<u8>>, String> {
+    /// The device failed, or the disk's content is invalid.
+    pub fn poll(&mut self, disk: &mut impl Device) -> Result<Vec<Vec<u8>>, DiskError> {
         self.polls += 1;
         if self.polls >= POLLS_PER_RESCAN {
             (self.polls, self.locations) = (0, None);
@@ -164,7 +163,7 @@ impl DiskTransport {
                 }
                 // The owner is writing the sector right now.
                 Err(BlockError::Torn) => {}
-                Err(damage) => return self.reset_on_error(Err(describe_damage(&damage))),
+                Err(damage) => return self.reset_on_error(Err(damage.into())),
             }
         }
         Ok(received)
@@ -185,33 +184,35 @@ impl DiskTransport {
     }
 
     /// Forgets the slot locations after any error, because the disk may have been replaced.
-    fn reset_on_error<T>(&mut self, result: Result<T, String>) -> Result<T, String> {
+    fn reset_on_error<T>(&mut self, result: Result<T, DiskError>) -> Result<T, DiskError> {
         if result.is_err() {
             self.locations = None;
         }
         result
     }
 
-    fn locations(&mut self, disk: &mut impl Device) -> Result<&TransportSlots, String> {
-        if self.locations.is_none() {
-            let header = Header::decode(&read_sectors(disk, 0, 1)?).map_err(|damage| describe_damage(&damage))?;
-            let (mut local_index, mut peer_slots) = (None, Vec::new());
-            for slot in 0..header.slots {
-                let Ok(status) = StatusBlock::decode(&read_sectors(disk, status_offset(slot), 1)?, header.disk, slot)
-                else {
-                    continue;
-                };
-                match status.owner {
-                    Some(owner) if owner == self.local => local_index = Some(slot),
-                    Some(_) => peer_slots.push(slot),
-                    None => {}
-                }
-            }
+    fn locations(&mut self, disk: &mut impl Device) -> Result<&TransportSlots, DiskError> {
+        let locations = match self.locations.take() {
+            Some(locations) => locations,
+            None => self.locate_slots(disk)?,
+        };
+        Ok(self.locations.insert(locations))
+    }
 
-            let missing = || format!("the disk has no slot for {}; create one with `hearth disk add`", self.local);
-            let local_index = local_index.ok_or_else(missing)?;
-            self.locations = Some(TransportSlots { disk: header.disk, local_index, peer_slots });
+    fn locate_slots(&self, disk: &mut impl Device) -> Result<TransportSlots, DiskError> {
+        let header = read_header(disk)?;
+        let (mut local_index, mut peer_slots) = (None, Vec::new());
+        for slot in 0..header.slots {
+            let bytes = read_sectors(disk, status_offset(slot), 1)?;
+            let Ok(status) = StatusBlock::decode(&bytes, header.disk, slot) else { continue };
+            match status.owner {
+                Some(owner) if owner == self.local => local_index = Some(slot),
+                Some(_) => peer_slots.push(slot),
+                None => {}
+            }
         }
-        self.locations.as_ref().ok_or_else(String::new)
+
+        let local_index = local_index.ok_or_else(|| DiskError::NoSlot(self.local.clone()))?;
+        Ok(TransportSlots { disk: header.disk, local_index, peer_slots })
     }
 }

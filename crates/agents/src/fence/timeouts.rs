@@ -57,7 +57,7 @@ impl FenceCommand<'_> {
         // A single status query may fall between the agent's `off` and its `on`, so two are required.
         let mut was_off = false;
         loop {
-            let is_off = self.status().await == Ok(Some(false));
+            let is_off = self.reports_off().await;
             if std::mem::replace(&mut was_off, is_off) && is_off {
                 return;
             }

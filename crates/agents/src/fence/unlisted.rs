@@ -6,12 +6,13 @@ use super::{FenceCommand, Protocol, exit_code};
 use crate::metadata::AgentMetadata;
 use crate::process::procfs;
 use crate::reason::reason_suffix;
+use anyhow::{Result, bail};
 
 const REMEDY: &str = "name its nodes with pcmk_host_list or pcmk_host_map";
 
 impl FenceCommand<'_> {
     /// Returns an error unless a host list names the node, or the device confirms that it controls it.
-    pub(super) async fn confirm_target(&self) -> Result<(), String> {
+    pub(super) async fn confirm_target(&self) -> Result<()> {
         if !self.device.is_unlisted {
             return Ok(());
         }
@@ -27,26 +28,26 @@ impl FenceCommand<'_> {
         } else if metadata.declares("list") || self.device.action_aliases.contains_key("list") {
             self.require_in_list("list").await
         } else if metadata.declares("status") {
-            self.status().await.map(drop)
+            self.query_is_on().await.map(drop)
         } else {
             Ok(())
         }
     }
 
     /// Returns the agent's metadata, or an error if the agent cannot be told which node to fence.
-    pub(super) fn require_node_parameter(&self) -> Result<&AgentMetadata, String> {
+    pub(super) fn require_node_parameter(&self) -> Result<&AgentMetadata> {
         let Some(metadata) = self.device.metadata.as_deref() else {
-            return Err(format!("the agent has no metadata that show which nodes it controls; {REMEDY}"));
+            bail!("the agent has no metadata that show which nodes it controls; {REMEDY}");
         };
         match self.device.argument.is_some() || metadata.selects_node() {
             true => Ok(metadata),
             false => {
-                Err(format!("the agent always controls the same machine, which may not be {}; {REMEDY}", self.node))
+                bail!("the agent always controls the same machine, which may not be {}; {REMEDY}", self.node)
             }
         }
     }
 
-    async fn require_in_list(&self, action: &str) -> Result<(), String> {
+    async fn require_in_list(&self, action: &str) -> Result<()> {
         let list = match self.device.protocol {
             Protocol::Agent => self.call_with_retries(action).await?,
             Protocol::Plugin => self.call(action).await?,
@@ -54,22 +55,22 @@ impl FenceCommand<'_> {
         let mut names = list.stdout.split(|character: char| character.is_whitespace() || ",;".contains(character));
         match exit_code(&list, action, self.timeout)? {
             0 if names.any(|name| name.eq_ignore_ascii_case(self.node)) => Ok(()),
-            0 => Err(format!("{action} does not list {}; {REMEDY}", self.node)),
-            code => Err(format!("{action} exited with {code}{}", reason_suffix(&list))),
+            0 => bail!("{action} does not list {}; {REMEDY}", self.node),
+            code => bail!("{action} exited with {code}{}", reason_suffix(&list)),
         }
     }
 
     /// The sbd programs report success once the message is on the disk, even if no daemon reads it. The daemon usually starts and
     /// stops with corosync, so a node that has none is evidence that the target has none either.
-    async fn require_sbd_daemon(&self) -> Result<(), String> {
+    async fn require_sbd_daemon(&self) -> Result<()> {
         if !["external/sbd", "fence_sbd"].iter().any(|name| self.device.program.ends_with(name)) {
             return Ok(());
         }
 
-        let processes = procfs::in_background(procfs::all).await.map_err(|error| error.to_string())?;
+        let processes = procfs::in_background(procfs::all).await?;
         match processes.iter().any(|process| process.name == "sbd" && process.is_alive()) {
             true => Ok(()),
-            false => Err("the sbd daemon is not running; start it on every node, or use `stonith disk` instead".into()),
+            false => bail!("the sbd daemon is not running; start it on every node, or use `stonith disk` instead"),
         }
     }
 }

@@ -3,6 +3,7 @@
 
 use super::table::parse_device_number;
 use super::{if_exists, list_dir};
+use anyhow::{Context, Result, bail};
 use nix::errno::Errno;
 use nix::fcntl::{OFlag, open};
 use nix::sys::stat::{Mode, major, minor};
@@ -25,11 +26,11 @@ pub(super) enum DiskUsage {
 /// Tests whether a disk is in use by opening it exclusively. The kernel refuses that if the disk is mounted in any
 /// namespace, and also if device-mapper or md has claimed it. In the latter case, the stacked devices are tested
 /// instead.
-pub(super) fn usage(disk: &Path) -> Result<DiskUsage, String> {
+pub(super) fn usage(disk: &Path) -> Result<DiskUsage> {
     usage_in(Path::new("/sys"), disk, 8)
 }
 
-fn usage_in(sys: &Path, disk: &Path, depth: u8) -> Result<DiskUsage, String> {
+fn usage_in(sys: &Path, disk: &Path, depth: u8) -> Result<DiskUsage> {
     // Open read-only, because closing a device that was open for writing makes udev probe it again.
     let flags = OFlag::O_RDONLY | OFlag::O_EXCL | OFlag::O_NONBLOCK | OFlag::O_CLOEXEC;
     match open(disk, flags, Mode::empty()) {
@@ -38,7 +39,7 @@ fn usage_in(sys: &Path, disk: &Path, depth: u8) -> Result<DiskUsage, String> {
             return Ok(DiskUsage::Free);
         }
         Err(Errno::EBUSY) => {}
-        Err(errno) => return Err(format!("cannot check whether {} is in use: {}", disk.display(), errno.desc())),
+        Err(errno) => bail!("cannot check whether {} is in use: {}", disk.display(), errno.desc()),
     }
 
     let holders = number_of(disk).map(|number| holder_names(sys, number)).transpose()?.unwrap_or_default();
@@ -55,17 +56,14 @@ fn usage_in(sys: &Path, disk: &Path, depth: u8) -> Result<DiskUsage, String> {
 
 /// Tests whether a disk, or any loop device over an image file, is in use. `device` is the number under which it was
 /// mounted.
-pub(super) fn usage_of_disk_or_image(disk: &Path, device: u64) -> Result<DiskUsage, String> {
+pub(super) fn usage_of_disk_or_image(disk: &Path, device: u64) -> Result<DiskUsage> {
     let sys = Path::new("/sys");
     match if_exists(disk, fs::metadata(disk))? {
         Some(metadata) if metadata.file_type().is_block_device() => return usage(disk),
         None if disk.starts_with("/dev")
             && require_sysfs(sys).and_then(|()| read_number(&sysfs_dir(sys, device)))?.is_some() =>
         {
-            return Err(format!(
-                "cannot check whether {} is in use: the device exists, but its file is gone",
-                disk.display()
-            ));
+            bail!("cannot check whether {} is in use: the device exists, but its file is gone", disk.display());
         }
         _ => {}
     }
@@ -97,7 +95,7 @@ fn sysfs_dir(sys: &Path, device: u64) -> PathBuf {
 }
 
 /// Returns the names of the devices stacked on this device or, for a partition without any, on its disk.
-fn holder_names(sys: &Path, device: u64) -> Result<Vec<String>, String> {
+fn holder_names(sys: &Path, device: u64) -> Result<Vec<String>> {
     let dir = sysfs_dir(sys, device);
     let direct = file_names(&dir.join("holders"))?;
     if !direct.is_empty() || !dir.join("partition").exists() {
@@ -107,17 +105,17 @@ fn holder_names(sys: &Path, device: u64) -> Result<Vec<String>, String> {
     file_names(&dir.join("../holders"))
 }
 
-fn file_names(directory: &Path) -> Result<Vec<String>, String> {
+fn file_names(directory: &Path) -> Result<Vec<String>> {
     Ok(list_dir(directory)?.iter().filter_map(|path| Some(path.file_name()?.to_string_lossy().into_owned())).collect())
 }
 
 /// Fails if sysfs is not mounted, because every disk would then seem to have no relatives and no loop devices.
-fn require_sysfs(sys: &Path) -> Result<(), String> {
+fn require_sysfs(sys: &Path) -> Result<()> {
     let path = sys.join("dev/block");
-    fs::read_dir(&path).map(drop).map_err(|error| format!("cannot read {}: {error}", path.display()))
+    fs::read_dir(&path).map(drop).with_context(|| format!("cannot read {}", path.display()))
 }
 
-fn read_text(path: &Path) -> Result<Option<String>, String> {
+fn read_text(path: &Path) -> Result<Option<String>> {
     match fs::read(path).map(|bytes| String::from_utf8_lossy(&bytes).into_owned()) {
         // The device is being removed.
         Err(error) if error.raw_os_error() == Some(Errno::ENODEV as i32) => Ok(None),
@@ -127,11 +125,11 @@ fn read_text(path: &Path) -> Result<Option<String>, String> {
 
 /// Returns all devices that expose the same data as this one: the disks of one btrfs, and the paths of a multipath disk
 /// together with the device-mapper device that combines them.
-pub(super) fn related_devices(device: u64) -> Result<BTreeSet<u64>, String> {
+pub(super) fn related_devices(device: u64) -> Result<BTreeSet<u64>> {
     related_devices_in(Path::new("/sys"), device)
 }
 
-fn related_devices_in(sys: &Path, device: u64) -> Result<BTreeSet<u64>, String> {
+fn related_devices_in(sys: &Path, device: u64) -> Result<BTreeSet<u64>> {
     require_sysfs(sys)?;
 
     let mut related = BTreeSet::from([device]);
@@ -157,7 +155,7 @@ fn related_devices_in(sys: &Path, device: u64) -> Result<BTreeSet<u64>, String> 
     Ok(related)
 }
 
-fn read_number(dir: &Path) -> Result<Option<u64>, String> {
+fn read_number(dir: &Path) -> Result<Option<u64>> {
     Ok(read_text(&dir.join("dev"))?.and_then(|text| parse_device_number(&text)))
 }
 
@@ -197,7 +195,7 @@ pub(super) fn file_system_of_loop(name: &str) -> Option<u64> {
 }
 
 /// Returns the name and backing file of each loop device that `matches` accepts.
-pub(super) fn loop_devices(matches: impl Fn(&str, &Path) -> bool) -> Result<Vec<(String, PathBuf)>, String> {
+pub(super) fn loop_devices(matches: impl Fn(&str, &Path) -> bool) -> Result<Vec<(String, PathBuf)>> {
     require_sysfs(Path::new("/sys"))?;
     let mut loops = Vec::new();
     for name in file_names(Path::new("/sys/block"))? {
@@ -209,7 +207,7 @@ pub(super) fn loop_devices(matches: impl Fn(&str, &Path) -> bool) -> Result<Vec<
 }
 
 /// Returns the device number of a device in /sys/block.
-pub(super) fn number_by_name(name: &str) -> Result<Option<u64>, String> {
+pub(super) fn number_by_name(name: &str) -> Result<Option<u64>> {
     read_number(&Path::new("/sys/block").join(name))
 }
 
@@ -289,12 +287,8 @@ mod tests {
         let mut on_sdc = stack(8, 32);
         on_sdc.sort();
         assert_eq!(on_sdc, ["dm-5", "dm-6", "sdc1"]);
-        assert_eq!(holder_names(sys.path(), makedev(8, 0)), Ok(vec!["dm-0".to_owned()]));
-        assert_eq!(holder_names(sys.path(), makedev(253, 1)), Ok(Vec::new()));
-        assert_eq!(
-            holder_names(sys.path(), makedev(8, 33)).map(|file_names| file_names.len()),
-            Ok(2),
-            "the holders of the partition's disk"
-        );
+        assert_eq!(holder_names(sys.path(), makedev(8, 0)).unwrap(), ["dm-0"]);
+        assert_eq!(holder_names(sys.path(), makedev(253, 1)).unwrap(), [""; 0]);
+        assert_eq!(holder_names(sys.path(), makedev(8, 33)).unwrap().len(), 2, "the holders of the partition's disk");
     }
 }

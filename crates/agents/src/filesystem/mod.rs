@@ -23,6 +23,7 @@ pub use records::set_run_dir;
 use crate::cancel::Cancel;
 use crate::operation::format_duration;
 use crate::process::Invocation;
+use anyhow::{Context, Result, anyhow, bail};
 use hearth_types::{MountPolicy, OpAction, OpOutcome};
 use records::MountRecord;
 use source::Source;
@@ -128,7 +129,7 @@ pub async fn run(
     };
 
     tokio::select! {
-        outcome = work => outcome.unwrap_or_else(failed),
+        outcome = work => outcome.unwrap_or_else(|error| OpOutcome::Failed { code: None, message: format!("{error:#}") }),
         _ = tokio::time::sleep_until((deadline + CLEANUP_MARGIN).into()) => OpOutcome::TimedOut {
             message: format!(
                 "{action} of {} took longer than {}; a system call is hanging",
@@ -140,25 +141,21 @@ pub async fn run(
     }
 }
 
-fn failed(message: String) -> OpOutcome {
-    OpOutcome::Failed { code: None, message }
-}
-
 /// Runs a probe, or a monitor if `is_monitor` is set. A monitor also fails if the mount is covered, moved or read-only.
-async fn probe(mount: &Mount, is_monitor: bool) -> Result<OpOutcome, String> {
+async fn probe(mount: &Mount, is_monitor: bool) -> Result<OpOutcome> {
     let status = query_status(mount).await?;
     let entry = match status.state {
         MountState::Mounted(entry) => entry,
         MountState::Covered(_, top) if is_monitor => {
-            return Err(format!("{} is mounted, but {} was mounted over it", mount.describe(), top.describe()));
+            bail!("{} is mounted, but {} was mounted over it", mount.describe(), top.describe());
         }
         MountState::Covered(entry, _) => entry,
         MountState::DiskBusy => {
-            return Err(format!(
+            bail!(
                 "{} was unmounted, but its disk is still in use on this node: by a container, or by a process that \
                  had files open during a lazy unmount (umount -l)",
                 mount.describe()
-            ));
+            );
         }
         MountState::Elsewhere(entry) => return Err(mounted_elsewhere_error(mount, &entry)),
         MountState::Absent | MountState::Occupied(_) => {
@@ -179,26 +176,26 @@ async fn probe(mount: &Mount, is_monitor: bool) -> Result<OpOutcome, String> {
     let writable = matches!(entry.fstype.as_str(), "ext2" | "ext3" | "ext4" | "xfs" | "btrfs" | "f2fs");
     let read_only = entry.super_options.split(',').any(|option| option == "ro");
     if is_monitor && writable && read_only && !mount.has_option("ro") {
-        return Err(format!(
+        bail!(
             "{} is mounted, but became read-only after an error; see the kernel log, then check the file system",
             mount.describe()
-        ));
+        );
     }
     Ok(OpOutcome::Ok)
 }
 
-fn mounted_elsewhere_error(mount: &Mount, entry: &Entry) -> String {
+fn mounted_elsewhere_error(mount: &Mount, entry: &Entry) -> anyhow::Error {
     let directory = entry.directory.display();
-    format!(
+    anyhow!(
         "{} is mounted elsewhere on this node: on {directory}; unmount it there (umount {directory}) first",
         mount.device
     )
 }
 
 /// Inspects a mount off the async threads, because resolving a name may block on a disk.
-async fn query_status(mount: &Mount) -> Result<MountStatus, String> {
+async fn query_status(mount: &Mount) -> Result<MountStatus> {
     if mount::is_pending(&mount.directory) {
-        return Err(format!("an earlier attempt to mount {} is still hanging in the kernel", mount.describe()));
+        bail!("an earlier attempt to mount {} is still hanging in the kernel", mount.describe());
     }
     let source = source::find(mount).await?;
     let mount = mount.clone();
@@ -206,7 +203,7 @@ async fn query_status(mount: &Mount) -> Result<MountStatus, String> {
 }
 
 /// Determines the state of a mount, and updates or removes its record.
-fn inspect(mount: &Mount, source: Source) -> Result<MountStatus, String> {
+fn inspect(mount: &Mount, source: Source) -> Result<MountStatus> {
     let record = records::load(mount)?;
     let is_listed =
         |entries: &[Entry]| record.as_ref().is_some_and(|record| entries.iter().any(|entry| record.matches(entry)));
@@ -218,7 +215,7 @@ fn inspect(mount: &Mount, source: Source) -> Result<MountStatus, String> {
 
     let others = if is_listed(&entries) { Vec::new() } else { records::load_others(mount)? };
     let resolved = resolve(&entries, &mount.directory);
-    let directory = resolved.clone().unwrap_or_else(|_| mount.directory.clone());
+    let directory = resolved.as_ref().unwrap_or(&mount.directory).clone();
     let state = classify(mount, &source, &directory, &entries, record.as_ref(), &others);
 
     let record = match &state {
@@ -241,7 +238,7 @@ fn inspect(mount: &Mount, source: Source) -> Result<MountStatus, String> {
                 return Ok(MountStatus { state: MountState::DiskBusy, source, directory, record });
             }
             if let Some(reason) = source.query_error.as_ref().or(resolved.as_ref().err()) {
-                return Err(format!("cannot tell whether {} is mounted: {reason}", mount.describe()));
+                bail!("cannot tell whether {} is mounted: {reason:#}", mount.describe());
             }
             records::remove(mount);
             None
@@ -252,29 +249,29 @@ fn inspect(mount: &Mount, source: Source) -> Result<MountStatus, String> {
 }
 
 /// Returns `None` if the error proves that `path` does not exist. Any other error leaves that unknown and is passed on.
-fn if_exists<T>(path: &Path, result: io::Result<T>) -> Result<Option<T>, String> {
+fn if_exists<T>(path: &Path, result: io::Result<T>) -> Result<Option<T>> {
     use nix::libc::{ELOOP, ENAMETOOLONG, ENOENT, ENOTDIR};
     match result {
         Ok(value) => Ok(Some(value)),
         Err(error) if matches!(error.raw_os_error(), Some(ENOENT | ENOTDIR | ELOOP | ENAMETOOLONG)) => Ok(None),
-        Err(error) => Err(format!("cannot read {}: {error}", path.display())),
+        Err(error) => Err(error).with_context(|| format!("cannot read {}", path.display())),
     }
 }
 
 /// Returns the paths in a directory, or none if it does not exist.
-fn list_dir(directory: &Path) -> Result<Vec<PathBuf>, String> {
+fn list_dir(directory: &Path) -> Result<Vec<PathBuf>> {
     let paths = fs::read_dir(directory).and_then(|entries| entries.map(|entry| Ok(entry?.path())).collect());
     Ok(if_exists(directory, paths)?.unwrap_or_default())
 }
 
 /// Runs work that may block in the kernel on a thread where it delays nothing else.
-async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, String> {
-    tokio::task::spawn_blocking(work).await.map_err(|error| format!("internal error: {error}"))
+async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T> {
+    tokio::task::spawn_blocking(work).await.context("internal error")
 }
 
 /// Returns the directory as the mount table names it, with symbolic links resolved. A path that is already a mount
 /// point is not accessed, because an unresponsive network file system would block the caller.
-fn resolve(entries: &[Entry], directory: &Path) -> Result<PathBuf, String> {
+fn resolve(entries: &[Entry], directory: &Path) -> Result<PathBuf> {
     if table::on_top(entries, directory).is_some() {
         return Ok(directory.to_path_buf());
     }

@@ -5,6 +5,7 @@ use super::{Mount, MountState, blocking, mounted_elsewhere_error, prepare, query
 use crate::cancel::Cancel;
 use crate::operation::format_duration;
 use crate::process::{self, Ending, procfs};
+use anyhow::{Result, anyhow, bail};
 use hearth_types::OpOutcome;
 use nix::errno::Errno;
 use nix::mount::MsFlags;
@@ -103,11 +104,11 @@ impl Drop for Pending {
 }
 
 /// Mounts the file system. Succeeds if it is already mounted.
-pub(super) async fn start(mount: &Mount, deadline: Instant) -> Result<OpOutcome, String> {
+pub(super) async fn start(mount: &Mount, deadline: Instant) -> Result<OpOutcome> {
     let mut status = query_status(mount).await?;
     if !mount.directory.is_absolute() || status.directory.parent().is_none() {
         let directory = mount.directory.display();
-        return Err(format!("{directory} cannot be a mount point: it must be a full path and not the root directory"));
+        bail!("{directory} cannot be a mount point: it must be a full path and not the root directory");
     }
 
     // A disk that a preceding resource has just activated gets its device file a moment later.
@@ -125,17 +126,17 @@ pub(super) async fn start(mount: &Mount, deadline: Instant) -> Result<OpOutcome,
             return Err(mounted_elsewhere_error(mount, &entry));
         }
         MountState::Covered(_, other) => {
-            return Err(format!("{} is mounted, but {} was mounted over it", mount.describe(), other.describe()));
+            bail!("{} is mounted, but {} was mounted over it", mount.describe(), other.describe());
         }
         MountState::DiskBusy => {
-            return Err(format!("the disk of {} is still in use by an earlier mount of it", mount.describe()));
+            bail!("the disk of {} is still in use by an earlier mount of it", mount.describe());
         }
         MountState::Occupied(other) => {
-            return Err(format!(
+            bail!(
                 "mount point {} is in use by {}; unmount that or choose another directory",
                 mount.directory.display(),
                 other.describe()
-            ));
+            );
         }
         MountState::Absent => {}
     }
@@ -153,9 +154,9 @@ pub(super) async fn start(mount: &Mount, deadline: Instant) -> Result<OpOutcome,
     match query_status(mount).await?.state {
         MountState::Mounted(_) => Ok(OpOutcome::Ok),
         MountState::Covered(_, other) => {
-            Err(format!("{} was mounted over {} meanwhile", other.describe(), mount.describe()))
+            bail!("{} was mounted over {} meanwhile", other.describe(), mount.describe())
         }
-        _ => Err(format!("mounting {} reported success, but it is not in the mount table", mount.describe())),
+        _ => bail!("mounting {} reported success, but it is not in the mount table", mount.describe()),
     }
 }
 
@@ -196,7 +197,7 @@ fn split_options(options: &str) -> (MsFlags, String) {
     (flags, data.join(","))
 }
 
-async fn mount_by_syscall(mount: &Mount, name: String, deadline: Instant) -> Result<(), String> {
+async fn mount_by_syscall(mount: &Mount, name: String, deadline: Instant) -> Result<()> {
     let config = mount.clone();
     let pending = Pending::new(&mount.directory);
     let result = blocking(move || {
@@ -216,7 +217,7 @@ async fn mount_by_syscall(mount: &Mount, name: String, deadline: Instant) -> Res
     });
 
     let result = tokio::time::timeout_at(deadline.into(), result).await;
-    let result = result.map_err(|_| format!("mounting {} timed out: the system call is hanging", mount.describe()))?;
+    let result = result.map_err(|_| anyhow!("mounting {} timed out: the system call is hanging", mount.describe()))?;
     result?.map_err(|errno| {
         let hint = match errno {
             Errno::EINVAL => "wrong file system type, bad option, or bad superblock; see the kernel log",
@@ -229,11 +230,11 @@ async fn mount_by_syscall(mount: &Mount, name: String, deadline: Instant) -> Res
             Errno::EPERM => "not allowed; mounting needs CAP_SYS_ADMIN",
             _ => errno.desc(),
         };
-        format!("cannot mount {} as {}: {hint} ({errno:?})", mount.describe(), mount.fstype)
+        anyhow!("cannot mount {} as {}: {hint} ({errno:?})", mount.describe(), mount.fstype)
     })
 }
 
-async fn mount_by_helper(mount: &Mount, source: &Source, deadline: Instant) -> Result<(), String> {
+async fn mount_by_helper(mount: &Mount, source: &Source, deadline: Instant) -> Result<()> {
     let directory = mount.directory.display().to_string();
     let device = if source.is_disk() { &source.name } else { &mount.device };
     let mut args = Vec::new();
@@ -247,17 +248,17 @@ async fn mount_by_helper(mount: &Mount, source: &Source, deadline: Instant) -> R
 
     let remaining = deadline.saturating_duration_since(Instant::now());
     let Some(mut invocation) = system_program("mount", &args, remaining) else {
-        return Err(format!("mounting {} needs mount(8), which is not installed", mount.describe()));
+        bail!("mounting {} needs mount(8), which is not installed", mount.describe());
     };
 
     let marker = format!("HEARTH_MOUNT={directory}");
     invocation.env.push(("HEARTH_MOUNT".into(), directory.clone().into()));
     let pending = Pending::new(&mount.directory);
-    let finished = process::run(&invocation, Cancel::never()).await.map_err(|error| error.to_string())?;
+    let finished = process::run(&invocation, Cancel::never()).await?;
     match finished.ending {
         Ending::Exited(0) => Ok(()),
         Ending::Exited(code) => {
-            Err(format!("cannot mount {}: mount(8) exited with {code}: {}", mount.describe(), finished.output))
+            bail!("cannot mount {}: mount(8) exited with {code}: {}", mount.describe(), finished.output)
         }
         Ending::TimedOut { gone: false } => {
             // The helper was killed but is stuck in the kernel, and may still complete the mount later.
@@ -269,18 +270,16 @@ async fn mount_by_helper(mount: &Mount, source: &Source, deadline: Instant) -> R
                 }
                 drop(pending);
             });
-            Err(format!(
+            bail!(
                 "mounting {}: mount(8) was sent SIGKILL after {}, but is hanging in the kernel",
                 mount.describe(),
                 format_duration(remaining)
-            ))
+            )
         }
-        Ending::TimedOut { .. } => Err(format!(
-            "mounting {} took longer than {} and was aborted",
-            mount.describe(),
-            format_duration(remaining)
-        )),
-        _ => Err(format!("mounting {}: mount(8) was killed: {}", mount.describe(), finished.output)),
+        Ending::TimedOut { .. } => {
+            bail!("mounting {} took longer than {} and was aborted", mount.describe(), format_duration(remaining))
+        }
+        _ => bail!("mounting {}: mount(8) was killed: {}", mount.describe(), finished.output),
     }
 }
 

@@ -4,6 +4,7 @@ use super::source::{self, Source, SourceKind};
 use super::{Mount, blocking, system_program, table};
 use crate::cancel::Cancel;
 use crate::process::{self, Ending};
+use anyhow::{Context, Result, bail};
 use nix::errno::Errno;
 use nix::fcntl::{OFlag, PosixFadviseAdvice, open, posix_fadvise};
 use nix::sys::stat::{Mode, SFlag};
@@ -23,7 +24,7 @@ const NO_FSCK: &[&str] = &[
 const FSCK_UNCORRECTED: i32 = 4;
 
 /// Does everything that must precede the mount call.
-pub(super) async fn run(mount: &Mount, source: &Source, deadline: Instant) -> Result<(), String> {
+pub(super) async fn run(mount: &Mount, source: &Source, deadline: Instant) -> Result<()> {
     let disk = source.disk().filter(|_| matches!(source.kind, SourceKind::Disk(_)));
     let (config, cached) = (mount.clone(), disk.map(Path::to_path_buf));
     blocking(move || {
@@ -47,16 +48,16 @@ fn drop_cache(disk: &Path) {
     }
 }
 
-fn make_mount_point(mount: &Mount) -> Result<(), String> {
+fn make_mount_point(mount: &Mount) -> Result<()> {
     let directory = mount.directory.display();
     // Avoid `fs::metadata`, which would trigger a systemd automount.
     match nix::sys::stat::stat(&mount.directory) {
         Ok(stat) if SFlag::from_bits_truncate(stat.st_mode) & SFlag::S_IFMT == SFlag::S_IFDIR => Ok(()),
         // A file can be bound over a file.
         Ok(_) if mount.is_bind_mount() => Ok(()),
-        Ok(_) => Err(format!("mount point {directory} is not a directory")),
-        Err(Errno::ENOENT) => create(mount).map_err(|error| format!("cannot create mount point {directory}: {error}")),
-        Err(errno) => Err(format!("mount point {directory}: {}", errno.desc())),
+        Ok(_) => bail!("mount point {directory} is not a directory"),
+        Err(Errno::ENOENT) => create(mount).with_context(|| format!("cannot create mount point {directory}")),
+        Err(errno) => bail!("mount point {directory}: {}", errno.desc()),
     }
 }
 
@@ -70,23 +71,23 @@ fn create(mount: &Mount) -> io::Result<()> {
 }
 
 /// Fails if something is mounted below the mount point. The new mount would hide it, and it could no longer be unmounted.
-fn refuse_to_hide(mount: &Mount) -> Result<(), String> {
+fn refuse_to_hide(mount: &Mount) -> Result<()> {
     let entries = table::read()?;
     let directory = super::resolve(&entries, &mount.directory)?;
     let parent = table::containing(&entries, &directory).map(|entry| entry.id);
     match entries.iter().find(|entry| Some(entry.parent) == parent && entry.directory.starts_with(&directory)) {
-        Some(entry) => Err(format!(
+        Some(entry) => bail!(
             "cannot mount {}: it would hide {}, which is mounted on {}; unmount that first",
             mount.describe(),
             entry.describe(),
             entry.directory.display()
-        )),
+        ),
         None => Ok(()),
     }
 }
 
 /// Runs `fsck -p` unless the type needs no check.
-async fn fsck(mount: &Mount, disk: &Path, deadline: Instant) -> Result<(), String> {
+async fn fsck(mount: &Mount, disk: &Path, deadline: Instant) -> Result<()> {
     let fstype = match mount.fstype.as_str() {
         configured if !matches!(configured, "" | "auto") && !configured.contains(',') => configured.to_owned(),
         _ => source::read_tag(disk, "TYPE").await?,
@@ -96,20 +97,22 @@ async fn fsck(mount: &Mount, disk: &Path, deadline: Instant) -> Result<(), Strin
         return Ok(());
     }
 
-    let (disk, remaining) = (disk.display().to_string(), deadline.saturating_duration_since(Instant::now()));
-    let failure = |reason: &str| format!("{} was not mounted: {reason}", mount.describe());
-    let invocation = system_program("fsck", &["-T", "-t", &fstype, &disk, "--", "-p"], remaining);
-    let invocation = invocation.ok_or_else(|| failure("fsck(8) is not installed; install it, or set run_fsck=no"))?;
-    let finished = process::run(&invocation, Cancel::never()).await.map_err(|error| failure(&error.to_string()))?;
+    run_fsck(&disk.display().to_string(), &fstype, deadline)
+        .await
+        .with_context(|| format!("{} was not mounted", mount.describe()))
+}
+
+async fn run_fsck(disk: &str, fstype: &str, deadline: Instant) -> Result<()> {
+    let remaining = deadline.saturating_duration_since(Instant::now());
+    let invocation = system_program("fsck", &["-T", "-t", fstype, disk, "--", "-p"], remaining)
+        .context("fsck(8) is not installed; install it, or set run_fsck=no")?;
+    let finished = process::run(&invocation, Cancel::never()).await?;
     match finished.ending {
         Ending::Exited(code) if code < FSCK_UNCORRECTED => Ok(()),
-        Ending::Exited(code) => Err(failure(&format!(
-            "fsck exited with {code}; repair the file system on one node only: {}",
-            finished.output
-        ))),
-        Ending::TimedOut { .. } => {
-            Err(failure("fsck did not finish in time; raise the start timeout, or set run_fsck=no"))
+        Ending::Exited(code) => {
+            bail!("fsck exited with {code}; repair the file system on one node only: {}", finished.output)
         }
-        _ => Err(failure(&format!("fsck was killed: {}", finished.output))),
+        Ending::TimedOut { .. } => bail!("fsck did not finish in time; raise the start timeout, or set run_fsck=no"),
+        _ => bail!("fsck was killed: {}", finished.output),
     }
 }

@@ -5,6 +5,7 @@
 
 use super::table::Entry;
 use super::{Mount, if_exists, list_dir};
+use anyhow::{Context, Result, bail};
 use std::fs;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::os::unix::fs::MetadataExt;
@@ -102,30 +103,30 @@ fn no_force_marker(dir: &Path, mount: &Mount) -> PathBuf {
     record_path(dir, mount).with_extension("spare")
 }
 
-fn boot_id() -> Result<String, String> {
+fn boot_id() -> Result<String> {
     let path = "/proc/sys/kernel/random/boot_id";
-    Ok(fs::read_to_string(path).map_err(|error| format!("cannot read {path}: {error}"))?.trim().to_string())
+    Ok(fs::read_to_string(path).with_context(|| format!("cannot read {path}"))?.trim().to_string())
 }
 
-fn read(path: &Path) -> Result<Option<MountRecord>, String> {
+fn read(path: &Path) -> Result<Option<MountRecord>> {
     let Some(text) = if_exists(path, fs::read(path))? else { return Ok(None) };
     let boot = boot_id()?;
     match MountRecord::parse(&text, &boot) {
-        None if text.starts_with(boot.as_bytes()) => Err(format!(
+        None if text.starts_with(boot.as_bytes()) => bail!(
             "{} is damaged; make sure that the disk is not in use on this node, then remove the file",
             path.display()
-        )),
+        ),
         record => Ok(record),
     }
 }
 
 /// Returns the record of a mount, or `None` if it was not mounted here since the last boot or is gone.
-pub(super) fn load(mount: &Mount) -> Result<Option<MountRecord>, String> {
+pub(super) fn load(mount: &Mount) -> Result<Option<MountRecord>> {
     RECORD_DIR.get().map_or(Ok(None), |dir| read(&record_path(dir, mount)))
 }
 
 /// Returns the records of all other mounts. Skipping an unreadable record can only make this mount count as in use.
-pub(super) fn load_others(mount: &Mount) -> Result<Vec<MountRecord>, String> {
+pub(super) fn load_others(mount: &Mount) -> Result<Vec<MountRecord>> {
     let Some(dir) = RECORD_DIR.get() else { return Ok(Vec::new()) };
     let excluded = record_path(dir, mount);
     let files = list_dir(dir)?.into_iter().filter(|path| *path != excluded && path.extension().is_none());
@@ -142,12 +143,12 @@ pub(super) fn may_signal(mount: &Mount) -> bool {
 pub(super) fn save(mount: &Mount, record: &MountRecord) {
     let Some(dir) = RECORD_DIR.get() else { return };
     if let Err(error) = write(dir, mount, record) {
-        tracing::warn!(folder = %dir.display(), %error, "cannot record which disk is mounted");
+        tracing::warn!(folder = %dir.display(), error = %format_args!("{error:#}"), "cannot record which disk is mounted");
     }
 }
 
-fn write(dir: &Path, mount: &Mount, record: &MountRecord) -> std::io::Result<()> {
-    let (path, text) = (record_path(dir, mount), record.serialize(&boot_id().map_err(std::io::Error::other)?));
+fn write(dir: &Path, mount: &Mount, record: &MountRecord) -> Result<()> {
+    let (path, text) = (record_path(dir, mount), record.serialize(&boot_id()?));
     if !fs::read(&path).is_ok_and(|stored| stored == text) {
         let temp_path = path.with_extension("new");
         fs::create_dir_all(dir)
@@ -157,10 +158,11 @@ fn write(dir: &Path, mount: &Mount, record: &MountRecord) -> std::io::Result<()>
 
     let marker = no_force_marker(dir, mount);
     match mount.policy.map(|policy| (policy.force_unmount, marker.exists())) {
-        Some((false, false)) => fs::write(marker, ""),
-        Some((true, true)) => fs::remove_file(marker),
-        _ => Ok(()),
+        Some((false, false)) => fs::write(marker, "")?,
+        Some((true, true)) => fs::remove_file(marker)?,
+        _ => {}
     }
+    Ok(())
 }
 
 /// Removes the record of a mount that is gone and whose disk is free.

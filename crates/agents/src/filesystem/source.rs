@@ -4,6 +4,7 @@ use super::table::{self, Entry};
 use super::{Mount, blocking, disk, if_exists, system_program};
 use crate::cancel::Cancel;
 use crate::process::{self, Ending};
+use anyhow::{Context, Result, bail};
 use nix::sys::stat::major;
 use std::collections::BTreeSet;
 use std::fs;
@@ -15,14 +16,14 @@ use std::time::Duration;
 const BLKID_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The resolved device of a mount.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub(super) struct Source {
     /// The name that is passed to the mount call.
     pub name: String,
     pub kind: SourceKind,
     /// The error of a failed query, if `kind` is incomplete. A mount that is not recognised may then still be this
     /// device.
-    pub query_error: Option<String>,
+    pub query_error: Option<anyhow::Error>,
 }
 
 /// The kind of a mount source.
@@ -144,7 +145,7 @@ fn same_share(first: &str, second: &str) -> bool {
 
 /// Resolves the device. A failed query is recorded in [`Source::query_error`], so that a known mount can still be
 /// stopped.
-pub(super) async fn find(mount: &Mount) -> Result<Source, String> {
+pub(super) async fn find(mount: &Mount) -> Result<Source> {
     let name = match parse_tag(&mount.device) {
         Some((tag, value)) => find_by_tag(tag, value).await,
         None => Ok(Some(mount.device.clone())),
@@ -171,12 +172,7 @@ pub(super) async fn find(mount: &Mount) -> Result<Source, String> {
 
 /// Returns the disk at the mount point if it is another one with the same tag: a snapshot and its origin, or two paths to
 /// one disk without multipath.
-async fn find_disk_with_same_tag(
-    mount: &Mount,
-    source: &Source,
-    tag: &str,
-    value: &str,
-) -> Result<Option<u64>, String> {
+async fn find_disk_with_same_tag(mount: &Mount, source: &Source, tag: &str, value: &str) -> Result<Option<u64>> {
     let directory = mount.directory.clone();
     let top = blocking(move || {
         let entries = table::read()?;
@@ -190,7 +186,7 @@ async fn find_disk_with_same_tag(
     let Some(entry) = top.await??.filter(is_candidate) else { return Ok(None) };
 
     let path = disk::path_of(entry.device)
-        .ok_or_else(|| format!("{} at the mount point has no device file", entry.describe()))?;
+        .with_context(|| format!("{} at the mount point has no device file", entry.describe()))?;
     let name = match tag {
         "PARTUUID" => "PART_ENTRY_UUID",
         "PARTLABEL" => "PART_ENTRY_NAME",
@@ -200,24 +196,24 @@ async fn find_disk_with_same_tag(
 }
 
 /// Returns the value of a tag such as `TYPE`, read from the disk itself. It is empty if the disk has no such tag.
-pub(super) async fn read_tag(disk: &Path, name: &str) -> Result<String, String> {
+pub(super) async fn read_tag(disk: &Path, name: &str) -> Result<String> {
     Ok(blkid(&["-p", "-o", "value", "-s", name, &disk.display().to_string()]).await?.unwrap_or_default())
 }
 
 /// Returns the first line that blkid(8) prints, or `None` if it reports that nothing matches.
-async fn blkid(args: &[&str]) -> Result<Option<String>, String> {
-    let mut invocation = system_program("blkid", args, BLKID_TIMEOUT).ok_or("blkid(8) is not installed")?;
+async fn blkid(args: &[&str]) -> Result<Option<String>> {
+    let mut invocation = system_program("blkid", args, BLKID_TIMEOUT).context("blkid(8) is not installed")?;
     // Disable the cache, which may describe the previous contents of a disk. The option `-c` alone does not disable it
     // (util-linux 2.38).
     invocation.env.push(("BLKID_FILE".into(), "/dev/null".into()));
-    let finished = process::run(&invocation, Cancel::never()).await.map_err(|error| format!("blkid: {error}"))?;
+    let finished = process::run(&invocation, Cancel::never()).await.context("blkid")?;
     match finished.ending {
         Ending::Exited(0) => Ok(finished.stdout.lines().next().map(str::to_owned)),
         Ending::Exited(2) => Ok(None),
         Ending::TimedOut { .. } => {
-            Err(format!("blkid did not finish within {}", crate::operation::format_duration(BLKID_TIMEOUT)))
+            bail!("blkid did not finish within {}", crate::operation::format_duration(BLKID_TIMEOUT))
         }
-        _ => Err(format!("blkid failed: {}", finished.output)),
+        _ => bail!("blkid failed: {}", finished.output),
     }
 }
 
@@ -239,7 +235,7 @@ fn parse_tag(device: &str) -> Option<(&str, &str)> {
     })
 }
 
-fn resolve_name(name: String, is_bind_mount: bool) -> Result<Source, String> {
+fn resolve_name(name: String, is_bind_mount: bool) -> Result<Source> {
     if !name.starts_with('/') {
         return Ok(Source::new(name, SourceKind::Other));
     }
@@ -259,7 +255,7 @@ fn resolve_name(name: String, is_bind_mount: bool) -> Result<Source, String> {
     } else if metadata.file_type().is_block_device() {
         SourceKind::Disk(disk::related_devices(metadata.rdev()).unwrap_or_else(|reason| {
             // Without sysfs, an exclusive open can still prove that nothing uses the disk under any name.
-            query_error = Some(reason).filter(|_| disk::usage(&path) != Ok(disk::DiskUsage::Free));
+            query_error = Some(reason).filter(|_| !matches!(disk::usage(&path), Ok(disk::DiskUsage::Free)));
             BTreeSet::from([metadata.rdev()])
         }))
     } else if metadata.is_file() {
@@ -274,7 +270,7 @@ fn resolve_name(name: String, is_bind_mount: bool) -> Result<Source, String> {
 }
 
 /// Returns the device number of the file system that holds a path, and the path within that file system.
-fn locate_in_file_system(path: &Path) -> Result<Option<(u64, PathBuf)>, String> {
+fn locate_in_file_system(path: &Path) -> Result<Option<(u64, PathBuf)>> {
     Ok(table::containing(&table::read()?, path).and_then(|entry| {
         let relative = path.strip_prefix(&entry.directory).ok()?;
         // Joining an empty path would add a slash.
@@ -284,7 +280,7 @@ fn locate_in_file_system(path: &Path) -> Result<Option<(u64, PathBuf)>, String> 
 }
 
 /// Finds the device with a tag through udev's links, or through blkid(8) if udev is not running.
-async fn find_by_tag(tag: &str, value: &str) -> Result<Option<String>, String> {
+async fn find_by_tag(tag: &str, value: &str) -> Result<Option<String>> {
     let value = value.trim_matches('"');
     let link = PathBuf::from(format!("/dev/disk/by-{}/{}", tag.to_lowercase(), link_name(value)));
     if if_exists(&link, fs::metadata(&link))?.is_some() {

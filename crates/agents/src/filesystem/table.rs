@@ -1,5 +1,6 @@
 //! Mount tables, from /proc/PID/mountinfo.
 
+use anyhow::{Context, Result};
 use nix::sys::stat::makedev;
 use std::collections::BTreeSet;
 use std::fs;
@@ -57,10 +58,9 @@ impl Entry {
 }
 
 /// Returns the mount table of this process in mount order. Of two mounts on one directory, the later one is on top.
-pub(super) fn read() -> Result<Vec<Entry>, String> {
-    let text =
-        fs::read("/proc/self/mountinfo").map_err(|error| format!("cannot read /proc/self/mountinfo: {error}"))?;
-    parse_complete(&text).ok_or_else(|| "/proc/self/mountinfo is empty or has a line that is not understood".to_owned())
+pub(super) fn read() -> Result<Vec<Entry>> {
+    let text = fs::read("/proc/self/mountinfo").context("cannot read /proc/self/mountinfo")?;
+    parse_complete(&text).context("/proc/self/mountinfo is empty or has a line that is not understood")
 }
 
 /// Parses a whole table. Returns `None` if it is empty or has a malformed line, which might describe the mount in question.

@@ -7,6 +7,7 @@ use super::table::{self, Entry};
 use super::{Mount, MountState, blocking, disk, mounted_elsewhere_error, namespaces, query_status, system_program};
 use crate::cancel::Cancel;
 use crate::process::{self, procfs};
+use anyhow::{Result, anyhow, bail};
 use hearth_types::OpOutcome;
 use nix::errno::Errno;
 use nix::mount::{MntFlags, umount2};
@@ -33,16 +34,13 @@ const MAX_SEARCH_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Unmounts the file system. Succeeds once it is not mounted and its disk is free. `remark` receives the actions that
 /// this took, such as killed processes.
-pub(super) async fn stop(mount: &Mount, deadline: Instant, remark: &mut Option<String>) -> Result<OpOutcome, String> {
+pub(super) async fn stop(mount: &Mount, deadline: Instant, remark: &mut Option<String>) -> Result<OpOutcome> {
     let status = query_status(mount).await?;
     let disks = status.source.device_numbers();
     let target = match (status.state, status.record) {
         (MountState::Mounted(entry) | MountState::Covered(entry, _), Some(record)) => {
             if entry.directory.parent().is_none() {
-                return Err(format!(
-                    "{} is the root file system of this node, and will not be unmounted",
-                    mount.describe()
-                ));
+                bail!("{} is the root file system of this node, and will not be unmounted", mount.describe());
             }
             let base = Target::for_detached_mount(record, disks);
             target_for_mounted(base, &entry, &table::read()?, &records::load_others(mount)?)
@@ -65,7 +63,7 @@ pub(super) fn disk_busy_reason(
     record: &MountRecord,
     entries: &[Entry],
     others: &[MountRecord],
-) -> Result<Option<String>, String> {
+) -> Result<Option<String>> {
     let Some(disk) = record.disk.as_ref().filter(|_| !shares_disk(record, entries, others)) else { return Ok(None) };
     Ok(match disk::usage_of_disk_or_image(disk, record.device)? {
         disk::DiskUsage::Free => None,
@@ -146,7 +144,7 @@ impl Unmounter<'_> {
     }
 
     /// Unmounts and evicts holders until all mounts are gone and the disk is free, or the deadline is reached.
-    async fn run(&mut self) -> Result<(), String> {
+    async fn run(&mut self) -> Result<()> {
         let (mut search_at, mut search_interval) = (Instant::now() + FIRST_SEARCH_DELAY, INITIAL_SEARCH_INTERVAL);
         let mut backoff = Duration::from_millis(5);
         let mut found = Holders::default();
@@ -175,7 +173,7 @@ impl Unmounter<'_> {
     }
 
     /// Runs one unmount pass: first the mounts on top of the target, then the target itself.
-    async fn unmount(&mut self) -> Result<UnmountProgress, String> {
+    async fn unmount(&mut self) -> Result<UnmountProgress> {
         let (mount, target) = (self.mount.clone(), self.target.clone());
         // Aborting requests can lose writes, so the file system first gets time to become idle.
         let force = FORCEABLE.contains(&mount.fstype.as_str()) && Instant::now() >= self.last_resort_at;
@@ -186,7 +184,7 @@ impl Unmounter<'_> {
 
     /// Evicts the holders. The steps that lose no data come first: swapping in, removing stacked and loop devices, and
     /// unmounting in other namespaces. SIGTERM and then SIGKILL follow.
-    async fn evict_holders(&mut self, found: &Holders) -> Result<(), String> {
+    async fn evict_holders(&mut self, found: &Holders) -> Result<()> {
         for file in &found.swaps {
             let file = file.display().to_string();
             if self.run_helper("swapoff", &[&file]).await {
@@ -285,7 +283,7 @@ impl Unmounter<'_> {
         actions.join("; ")
     }
 
-    fn failure(&self, reason: &str, found: &Holders) -> String {
+    fn failure(&self, reason: &str, found: &Holders) -> anyhow::Error {
         let mut parts = vec![reason.to_string()];
         if !found.processes.is_empty() {
             parts.push(format!("still held by {}", procfs::format_list(&found.processes)));
@@ -312,13 +310,13 @@ impl Unmounter<'_> {
             parts.push("no process was signalled because of force_unmount=false".into());
         }
         parts.extend(Some(self.summary()).filter(|summary| !summary.is_empty()));
-        format!("cannot unmount {}: {}", self.mount.describe(), parts.join("; "))
+        anyhow!("cannot unmount {}: {}", self.mount.describe(), parts.join("; "))
     }
 }
 
 /// Unmounts the target's mounts in reverse mount order, and stops at the first busy one. Also returns a description of
 /// each unmount other than that of the target itself.
-fn unmount_once(mount: &Mount, target: &Target, force: bool) -> Result<(UnmountProgress, Vec<String>), String> {
+fn unmount_once(mount: &Mount, target: &Target, force: bool) -> Result<(UnmountProgress, Vec<String>)> {
     let entries = table::read()?;
     let ids = target.mount_ids(&entries, true);
     let mut actions = Vec::new();
@@ -336,7 +334,7 @@ fn unmount_once(mount: &Mount, target: &Target, force: bool) -> Result<(UnmountP
             Ok(()) if entry.id == target.record.id => {}
             Ok(()) => actions.push(format!("{} unmounted from {directory}", entry.describe())),
             Err(Errno::EBUSY) => return Ok((UnmountProgress::Busy(format!("{directory} is busy")), actions)),
-            Err(errno) => return Err(format!("cannot unmount {directory}: {} ({errno:?})", errno.desc())),
+            Err(errno) => bail!("cannot unmount {directory}: {} ({errno:?})", errno.desc()),
         }
     }
 

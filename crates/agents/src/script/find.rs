@@ -1,6 +1,7 @@
 //! Finds the script, OCF agent or unit file of a resource.
 
 use super::Scripts;
+use anyhow::{Result, bail};
 use hearth_types::{AgentClass, ResourceSpec, ScriptName};
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -106,7 +107,7 @@ fn find_unit_file(name: &str) -> Option<PathBuf> {
 }
 
 /// Finds the script of a resource.
-pub(super) fn find(scripts: &Scripts, resource: &ResourceSpec) -> Result<ScriptFile, String> {
+pub(super) fn find(scripts: &Scripts, resource: &ResourceSpec) -> Result<ScriptFile> {
     match ScriptName::parse(&resource.agent) {
         ScriptName::Ocf { provider, kind } => find_ocf_agent(scripts, provider, kind),
         ScriptName::Plain(_) | ScriptName::Unit(_) => find_plain_script(scripts, resource.class, &resource.agent),
@@ -118,25 +119,25 @@ fn is_valid_name(name: &str) -> bool {
 }
 
 /// Finds an OCF agent in the directory of its provider.
-fn find_ocf_agent(scripts: &Scripts, provider: &str, kind: &str) -> Result<ScriptFile, String> {
+fn find_ocf_agent(scripts: &Scripts, provider: &str, kind: &str) -> Result<ScriptFile> {
     if !is_valid_name(provider) || !is_valid_name(kind) {
-        return Err(format!("`ocf:{provider}:{kind}` is not the name of an agent: write ocf:heartbeat:pgsql"));
+        bail!("`ocf:{provider}:{kind}` is not the name of an agent: write ocf:heartbeat:pgsql");
     }
 
     let directory = scripts.ocf_root.join("resource.d").join(provider);
     let path = directory.join(kind);
     match is_executable(&path) {
         Some(true) => Ok(ScriptFile { path, convention: Convention::Ocf, directory }),
-        Some(false) => Err(format!("{} is not an executable file; run chmod +x on it", path.display())),
-        None => Err(format!("there is no OCF agent {}; install the package that provides it", path.display())),
+        Some(false) => bail!("{} is not an executable file; run chmod +x on it", path.display()),
+        None => bail!("there is no OCF agent {}; install the package that provides it", path.display()),
     }
 }
 
 /// Finds the first executable regular file of this name in the search path of [`Scripts`], or else the OCF agent of
 /// this name. For the LSB class, only init.d is searched.
-fn find_plain_script(scripts: &Scripts, class: AgentClass, agent: &str) -> Result<ScriptFile, String> {
+fn find_plain_script(scripts: &Scripts, class: AgentClass, agent: &str) -> Result<ScriptFile> {
     if !is_valid_name(agent) {
-        return Err(format!("`{agent}` is not the name of a script"));
+        bail!("`{agent}` is not the name of a script");
     }
 
     let mut unusable = None;
@@ -162,10 +163,10 @@ fn find_plain_script(scripts: &Scripts, class: AgentClass, agent: &str) -> Resul
     if ocf_agent.is_ok() {
         return ocf_agent;
     }
-    Err(match unusable {
-        Some(path) => format!("{} is not an executable file; run chmod +x on it", path.display()),
-        None => format!("there is no script {agent} in {}", format_search_path(scripts, class)),
-    })
+    match unusable {
+        Some(path) => bail!("{} is not an executable file; run chmod +x on it", path.display()),
+        None => bail!("there is no script {agent} in {}", format_search_path(scripts, class)),
+    }
 }
 
 /// Returns whether a path is an executable file, or `None` if it does not exist.

@@ -57,9 +57,9 @@ enum Agent {
     Script(ScriptFile),
     Unit(Service),
     /// A unit that cannot exist here, with the reason.
-    NoUnit(String),
+    NoUnit(anyhow::Error),
     /// Neither a script nor a unit, with the reason.
-    NoScript(String),
+    NoScript(anyhow::Error),
 }
 
 /// Finds the agent of a resource. A plain name refers to a script, or else to the unit of that name.
@@ -76,9 +76,9 @@ async fn find_agent(
         ScriptName::Ocf { .. } => None,
     };
 
-    let message = match find::find(scripts, resource) {
+    let error = match find::find(scripts, resource) {
         Ok(script) => return Ok(Agent::Script(script)),
-        Err(message) => message,
+        Err(error) => error,
     };
 
     if let Some(Ok(service)) = name.map(unit) {
@@ -88,7 +88,7 @@ async fn find_agent(
             return Ok(Agent::Unit(service));
         }
     }
-    Ok(Agent::NoScript(message))
+    Ok(Agent::NoScript(error))
 }
 
 /// Returns true if a resource that has arguments comes from crm syntax. In haresources they are part of the id, after `::`.
@@ -156,8 +156,8 @@ async fn dispatch(
     let script = match agent {
         Agent::Script(script) => script,
         Agent::Unit(service) => return unit::run(&service, request, remark).await,
-        Agent::NoUnit(message) => return Ok(unit::missing(message)),
-        Agent::NoScript(message) => return absent::run(scripts, &processes, request, message).await,
+        Agent::NoUnit(error) => return Ok(unit::missing(format!("{error:#}"))),
+        Agent::NoScript(error) => return absent::run(scripts, &processes, request, format!("{error:#}")).await,
     };
 
     let extended = ocf::extend_timeout(scripts, request, &script).await;

@@ -7,6 +7,7 @@ use crate::metadata::AgentMetadata;
 use crate::operation::format_duration;
 use crate::process::{self, Ending, Invocation, hash};
 use crate::reason;
+use anyhow::{Result, bail};
 use hearth_types::{Instance, OpAction, OpRequest, OpTimeouts, meta_variable};
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -178,14 +179,14 @@ pub(super) async fn cached_metadata(scripts: &Scripts, path: &Path) -> Option<Ar
 ///
 /// # Errors
 /// Returns the reason if the metadata are unavailable.
-pub async fn query_metadata(scripts: &Scripts, path: &Path) -> Result<AgentMetadata, String> {
+pub async fn query_metadata(scripts: &Scripts, path: &Path) -> Result<AgentMetadata> {
     let env = scripts.base_environment().into_iter().map(|(name, value)| (name.into(), value)).collect();
     let (program, args) = (path.to_owned(), vec!["meta-data".into()]);
     let invocation = Invocation { program, args, env, stdin: None, timeout: METADATA_TIMEOUT, grace: GRACE };
-    let finished = process::run(&invocation, Cancel::never()).await.map_err(|error| error.to_string())?;
+    let finished = process::run(&invocation, Cancel::never()).await?;
     match finished.ending {
         Ending::Exited(_) => AgentMetadata::parse(&finished.stdout),
-        _ => Err(format!("the agent did not print its metadata within {}", format_duration(METADATA_TIMEOUT))),
+        _ => bail!("the agent did not print its metadata within {}", format_duration(METADATA_TIMEOUT)),
     }
 }
 

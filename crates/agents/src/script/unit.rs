@@ -10,6 +10,7 @@ use crate::operation::format_duration;
 use crate::process::procfs::{self, Stat};
 use crate::process::{Ending, Finished};
 use crate::reason::reason_suffix;
+use anyhow::{Context, Result, bail};
 use hearth_types::{OpAction, OpOutcome, OpRequest};
 use nix::sys::signal::Signal;
 use std::io;
@@ -37,16 +38,11 @@ fn full_name(name: &str) -> Option<String> {
 }
 
 /// Returns the unit of that name, or the reason why there can be none on this node.
-pub(super) fn service_by_name(
-    scripts: &Scripts,
-    name: &str,
-    timeout: Duration,
-    cancel: &Cancel,
-) -> Result<Service, String> {
-    let name = full_name(name).ok_or_else(|| format!("`{name}` is not the name of a systemd unit"))?;
+pub(super) fn service_by_name(scripts: &Scripts, name: &str, timeout: Duration, cancel: &Cancel) -> Result<Service> {
+    let name = full_name(name).with_context(|| format!("`{name}` is not the name of a systemd unit"))?;
     match Control::new(scripts, timeout, cancel) {
         Some(control) => Ok(Service { control, name }),
-        None => Err(format!("{name} cannot run: this node was not booted with systemd")),
+        None => bail!("{name} cannot run: this node was not booted with systemd"),
     }
 }
 

@@ -1,7 +1,7 @@
 //! Fence agents and plugins: the input that they receive, and which of their responses count as a confirmation. A false
 //! confirmation leads to two owners, and a missed one blocks the takeover.
 
-use hearth_agents::fence::{Device, DeviceHistory, Protocol, query_metadata, run, unfence};
+use hearth_agents::fence::{self, Device, DeviceHistory, Protocol, query_metadata, unfence};
 use hearth_types::FenceTask;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -65,6 +65,11 @@ const POWER: &str = "<action name='on' automatic='0'/><action name='off'/><actio
 
 fn content(site: &TempDir, name: &str) -> String {
     std::fs::read_to_string(site.path().join(name)).unwrap_or_default()
+}
+
+/// Runs a fence task, and returns an error as the text that the operator sees.
+async fn run(device: &Device, task: FenceTask, node: &str, timeout: Duration) -> Result<String, String> {
+    fence::run(device, task, node, timeout).await.map_err(|error| format!("{error:#}"))
 }
 
 #[tokio::test]
@@ -277,7 +282,7 @@ async fn node_is_unfenced_on_join_only_if_the_device_requires_it() {
         ("automatic='0'", true, ""),
     ] {
         let (site, device) = agent("<parameter name='plug'/>", &actions_with(attributes), "", &[]);
-        assert_eq!(unfence(&with_metadata(device).await, "b", usable, LONG).await, Ok(!expected_calls.is_empty()));
+        assert_eq!(unfence(&with_metadata(device).await, "b", usable, LONG).await.unwrap(), !expected_calls.is_empty());
         assert_eq!(content(&site, "told").replace(" \n", "\n"), expected_calls, "{attributes}");
     }
 }
@@ -331,6 +336,7 @@ async fn script_that_treats_unknown_actions_as_off_is_not_asked_for_metadata() {
         query_metadata(&device.program, LONG)
             .await
             .unwrap_err()
+            .to_string()
             .contains("does not appear to support the metadata action")
     );
     assert_eq!(content(&site, "told"), "");

@@ -210,7 +210,9 @@ async fn alert_scripts_report_the_event() {
         ];
         env.extend(variables.map(|(name, value)| (name.to_owned(), value.into())));
         let env = env.into_iter().map(|(name, value)| (name.into(), value)).collect();
-        hearth_agents::alert::run(&shipped.join(script), env, Duration::from_secs(10)).await
+        hearth_agents::alert::run(&shipped.join(script), env, Duration::from_secs(10))
+            .await
+            .map_err(|error| format!("{error:#}"))
     };
 
     let mail_to = "resources/heartbeat/MailTo";

@@ -1,7 +1,8 @@
 //! Queries the load of a real server with HAProxy's agent protocol, whose response is one line of tokens (`75%`,
 //! `ready`, `drain`).
 
-use super::{HealthChecker, format_duration};
+use super::{HealthChecker, no_response};
+use anyhow::{Context, Result, bail};
 use hearth_agents::cancel::Cancel;
 use hearth_agents::process::{self, Ending, Invocation};
 use hearth_director::balance::{Check, CheckKind, CheckTiming, Load, LoadAgent};
@@ -18,15 +19,15 @@ impl HealthChecker {
     ///
     /// # Errors
     /// Returns a short reason if the agent does not respond, or its response has no known token.
-    pub async fn query_load(&self, server: SocketAddr, agent: &LoadAgent) -> Result<Load, String> {
+    pub async fn query_load(&self, server: SocketAddr, agent: &LoadAgent) -> Result<Load> {
         let response = match agent {
             LoadAgent::Port(port) => self.read_agent_line(server, *port).await?,
             LoadAgent::Program(program) => run_agent_program(program, server).await?,
         };
-        parse_agent_response(&response).ok_or_else(|| format!("`{}` is not a valid agent response", response.trim()))
+        parse_agent_response(&response).with_context(|| format!("`{}` is not a valid agent response", response.trim()))
     }
 
-    async fn read_agent_line(&self, server: SocketAddr, port: u16) -> Result<String, String> {
+    async fn read_agent_line(&self, server: SocketAddr, port: u16) -> Result<String> {
         let timing = CheckTiming {
             interval: AGENT_TIMEOUT,
             connect_timeout: AGENT_TIMEOUT,
@@ -38,14 +39,12 @@ impl HealthChecker {
         let mut stream = self.connect(&check, port).await?;
         let read =
             super::read_until(&mut stream, |received| received.contains(&b'\n') || received.len() >= MAX_LINE_LEN);
-        let result = timeout(AGENT_TIMEOUT, read)
-            .await
-            .map_err(|_| format!("no response within {}", format_duration(AGENT_TIMEOUT)))?;
-        result.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()).map_err(|error| super::describe_error(&error))
+        let result = timeout(AGENT_TIMEOUT, read).await.map_err(|_| no_response(AGENT_TIMEOUT))?;
+        result.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()).map_err(super::describe_error)
     }
 }
 
-async fn run_agent_program(program: &str, server: SocketAddr) -> Result<String, String> {
+async fn run_agent_program(program: &str, server: SocketAddr) -> Result<String> {
     let invocation = Invocation {
         program: program.into(),
         args: vec![server.ip().to_string().into(), server.port().to_string().into()],
@@ -54,10 +53,10 @@ async fn run_agent_program(program: &str, server: SocketAddr) -> Result<String, 
         timeout: AGENT_TIMEOUT,
         grace: super::GRACE,
     };
-    let finished = process::run(&invocation, Cancel::never()).await.map_err(|error| error.to_string())?;
+    let finished = process::run(&invocation, Cancel::never()).await?;
     match finished.ending {
         Ending::Exited(0) => Ok(finished.output),
-        _ => Err(format!("{program} failed")),
+        _ => bail!("{program} failed"),
     }
 }
 

@@ -1,7 +1,8 @@
 //! The DNS check: builds the query and evaluates the response.
 
+use super::describe_error;
 use super::pattern::Pattern;
-use super::{CheckResult, describe_error};
+use anyhow::{Result, anyhow, bail};
 use simple_dns::rdata::RData;
 use simple_dns::{CLASS, Name, Packet, PacketFlag, Question, RCODE, TYPE, header_buffer};
 use std::io;
@@ -13,7 +14,7 @@ use tokio::net::TcpStream;
 const QUERY_ID: u16 = 0x4861;
 
 /// Runs the check on an open TCP connection.
-pub(super) async fn over_tcp(mut stream: TcpStream, name: &str, expect: Option<&str>) -> CheckResult {
+pub(super) async fn over_tcp(mut stream: TcpStream, name: &str, expect: Option<&str>) -> Result<()> {
     let query = build_query(name, expect)?;
     let exchange = async {
         stream.write_all(&[&(query.len() as u16).to_be_bytes()[..], &query].concat()).await?;
@@ -21,11 +22,11 @@ pub(super) async fn over_tcp(mut stream: TcpStream, name: &str, expect: Option<&
         stream.read_exact(&mut response).await?;
         io::Result::Ok(response)
     };
-    evaluate(&exchange.await.map_err(|error| describe_error(&error))?, name, expect)
+    evaluate(&exchange.await.map_err(describe_error)?, name, expect)
 }
 
 /// Builds a PTR query for an address, an A or AAAA query for a name, and an NS query for the root if `name` is empty.
-pub(super) fn build_query(name: &str, expect: Option<&str>) -> Result<Vec<u8>, String> {
+pub(super) fn build_query(name: &str, expect: Option<&str>) -> Result<Vec<u8>> {
     let (name, kind) = match name.parse::<IpAddr>() {
         Ok(IpAddr::V4(ip)) => {
             let [a, b, c, d] = ip.octets();
@@ -40,7 +41,7 @@ pub(super) fn build_query(name: &str, expect: Option<&str>) -> Result<Vec<u8>, S
         Err(_) => (name.to_owned(), TYPE::A),
     };
 
-    let invalid = |_| format!("`{name}` is not a valid DNS name");
+    let invalid = |_| anyhow!("`{name}` is not a valid DNS name");
     let mut packet = Packet::new_query(QUERY_ID);
     packet.set_flags(PacketFlag::RECURSION_DESIRED);
     packet.questions.push(Question::new(Name::new(&name).map_err(invalid)?, kind.into(), CLASS::IN.into(), false));
@@ -56,11 +57,11 @@ fn expects_ipv6(pattern: &str) -> bool {
 }
 
 /// Accepts a message whose header marks it as the response to our query.
-pub(super) fn check_header(message: &[u8]) -> CheckResult {
+pub(super) fn check_header(message: &[u8]) -> Result<()> {
     let is_ours = header_buffer::id(message).is_ok_and(|id| id == QUERY_ID);
     match is_ours && has_flag(message, PacketFlag::RESPONSE) {
         true => Ok(()),
-        false => Err("the response is not valid DNS".into()),
+        false => bail!("the response is not valid DNS"),
     }
 }
 
@@ -74,18 +75,18 @@ fn has_flag(message: &[u8], flag: PacketFlag) -> bool {
 }
 
 /// Checks the response code and compares the answer records with `expect`.
-pub(super) fn evaluate(response: &[u8], name: &str, expect: Option<&str>) -> CheckResult {
+pub(super) fn evaluate(response: &[u8], name: &str, expect: Option<&str>) -> Result<()> {
     check_header(response)?;
 
-    let invalid = |error| format!("the response is not valid DNS ({error})");
+    let invalid = |error| anyhow!("the response is not valid DNS ({error})");
     match header_buffer::rcode(response).map_err(invalid)? {
         RCODE::NoError => {}
         // A healthy authoritative server refuses the query for the root.
         RCODE::Refused if name.is_empty() => {}
-        RCODE::ServerFailure => return Err(format!("the server cannot resolve {name} (SERVFAIL)")),
-        RCODE::NameError => return Err(format!("{name} does not exist (NXDOMAIN)")),
-        RCODE::Refused => return Err("the server refused the query (REFUSED)".into()),
-        code => return Err(format!("the server returned DNS error {code:?}")),
+        RCODE::ServerFailure => bail!("the server cannot resolve {name} (SERVFAIL)"),
+        RCODE::NameError => bail!("{name} does not exist (NXDOMAIN)"),
+        RCODE::Refused => bail!("the server refused the query (REFUSED)"),
+        code => bail!("the server returned DNS error {code:?}"),
     }
 
     let Some(expect) = expect else { return Ok(()) };
@@ -99,8 +100,8 @@ pub(super) fn evaluate(response: &[u8], name: &str, expect: Option<&str>) -> Che
     };
     match found.iter().any(is_expected) {
         true => Ok(()),
-        false if found.is_empty() => Err(format!("the server has no record for {name}")),
-        false => Err(format!("the server resolves {name} to {}", found.join(", "))),
+        false if found.is_empty() => bail!("the server has no record for {name}"),
+        false => bail!("the server resolves {name} to {}", found.join(", ")),
     }
 }
 
@@ -129,12 +130,12 @@ mod tests {
 
     #[test]
     fn answer_records_are_compared_with_the_expected_value() {
-        assert_eq!(evaluate(&response(0), "example.org", Some("192.0.2.1")), Ok(()));
-        assert_eq!(evaluate(&response(0), "example.org", None), Ok(()));
-        assert_eq!(evaluate(&response(0), "example.org", Some(r"^192\.0\.2\.")), Ok(()));
+        evaluate(&response(0), "example.org", Some("192.0.2.1")).unwrap();
+        evaluate(&response(0), "example.org", None).unwrap();
+        evaluate(&response(0), "example.org", Some(r"^192\.0\.2\.")).unwrap();
         assert!(evaluate(&response(0), "example.org", Some("192.0.2.10")).is_err());
         let mismatch = evaluate(&response(0), "example.org", Some("192.0.2.9"));
-        assert_eq!(mismatch, Err("the server resolves example.org to 192.0.2.1".into()));
+        assert_eq!(format!("{:#}", mismatch.unwrap_err()), "the server resolves example.org to 192.0.2.1");
         assert!(evaluate(&response(2), "example.org", None).is_err());
     }
 

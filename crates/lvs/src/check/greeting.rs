@@ -1,6 +1,7 @@
 //! Checks of servers that can be recognised by their first message.
 
-use super::{CheckResult, describe_error, mysql, read_until};
+use super::{describe_error, mysql, read_until};
+use anyhow::{Result, bail};
 use hearth_director::balance::Protocol;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
@@ -32,11 +33,11 @@ fn handshake_for(protocol: Protocol) -> Option<Handshake> {
 }
 
 /// Checks that the server's first message is that of `protocol`.
-pub(super) async fn check_greeting(mut stream: TcpStream, protocol: Protocol) -> CheckResult {
+pub(super) async fn check_greeting(mut stream: TcpStream, protocol: Protocol) -> Result<()> {
     let Some(Handshake { request, accepted_prefixes, farewell }) = handshake_for(protocol) else {
         return mysql::log_in(stream).await;
     };
-    stream.write_all(request).await.map_err(|error| describe_error(&error))?;
+    stream.write_all(request).await.map_err(describe_error)?;
 
     let longest = accepted_prefixes.iter().map(|prefix| prefix.len()).max().unwrap_or_default();
     let is_accepted = |response: &[u8]| {
@@ -45,7 +46,7 @@ pub(super) async fn check_greeting(mut stream: TcpStream, protocol: Protocol) ->
             .any(|prefix| response.get(..prefix.len()).is_some_and(|start| start.eq_ignore_ascii_case(prefix)))
     };
     let response = read_until(&mut stream, |received| is_accepted(received) || received.len() >= longest);
-    let response = response.await.map_err(|error| describe_error(&error))?;
+    let response = response.await.map_err(describe_error)?;
 
     if is_accepted(&response) {
         // The greeting counts even if the server has closed the connection since.
@@ -54,9 +55,9 @@ pub(super) async fn check_greeting(mut stream: TcpStream, protocol: Protocol) ->
     }
 
     if response.is_empty() {
-        return Err("the server closed the connection".into());
+        bail!("the server closed the connection");
     }
     let excerpt = String::from_utf8_lossy(&response).into_owned();
     let excerpt: String = excerpt.chars().filter(|character| !character.is_control()).take(60).collect();
-    Err(format!("the server did not send the {protocol} greeting: {excerpt}"))
+    bail!("the server did not send the {protocol} greeting: {excerpt}")
 }

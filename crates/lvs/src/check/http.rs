@@ -2,6 +2,7 @@
 
 use super::describe_error;
 use super::pattern::Pattern;
+use anyhow::{Result, bail};
 use hearth_agents::http::{self, Request, Response, split_port};
 use hearth_director::balance::{HttpCheck, split_url};
 use std::net::SocketAddr;
@@ -17,10 +18,10 @@ pub(super) type Redirect = (HttpCheck, u16);
 
 /// Requests the page on an open connection. A redirect counts as success unless a pattern is configured; in that case it
 /// is returned for the caller to follow.
-pub(super) async fn fetch(stream: TcpStream, page: &HttpCheck, to: SocketAddr) -> Result<Option<Redirect>, String> {
+pub(super) async fn fetch(stream: TcpStream, page: &HttpCheck, to: SocketAddr) -> Result<Option<Redirect>> {
     let host = page.host.clone().unwrap_or_else(|| default_host(page, to));
     let request = Request { tls: page.over_tls, is_head: page.is_head, host: &host, target: &page.path };
-    let response = http::send(stream, request).await.map_err(|error| describe_error(&error))?;
+    let response = http::send(stream, request).await.map_err(describe_error)?;
 
     let status = response.status;
     let is_redirect = page.statuses.is_empty() && status.is_redirection();
@@ -39,7 +40,7 @@ pub(super) async fn fetch(stream: TcpStream, page: &HttpCheck, to: SocketAddr) -
         return Ok(Some(redirect));
     }
     let location = location.map(|location| format!(" to {location}")).unwrap_or_default();
-    Err(format!("HTTP status {}{location}", status.as_u16()))
+    bail!("HTTP status {}{location}", status.as_u16())
 }
 
 fn default_host(page: &HttpCheck, to: SocketAddr) -> String {
@@ -54,7 +55,7 @@ fn default_port(over_tls: bool) -> u16 {
     if over_tls { 443 } else { 80 }
 }
 
-async fn check_body(mut response: Response, pattern: Option<&str>) -> Result<(), String> {
+async fn check_body(mut response: Response, pattern: Option<&str>) -> Result<()> {
     let Some(pattern) = pattern else {
         // Reading the body detects a server that hangs after its headers, and avoids resetting the connection.
         let mut length = 0;

@@ -10,9 +10,11 @@ mod ping;
 mod text;
 mod udp;
 
+use anyhow::{Result, anyhow, bail};
 use hearth_agents::cancel::Cancel;
 use hearth_agents::http::tls;
 use hearth_agents::process::{self, Ending, Invocation};
+use hearth_agents::runner::format_duration;
 use hearth_director::balance::{Check, CheckKind, HttpCheck};
 use nix::ifaddrs::getifaddrs;
 use pattern::Pattern;
@@ -33,9 +35,6 @@ const GRACE: Duration = Duration::from_secs(1);
 const REDIRECTS_MAX: usize = 7;
 const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
-/// The result of a health check. The error is a short description of the failure.
-pub type CheckResult = Result<(), String>;
-
 /// A runner of health checks. Any number of checks may run concurrently. Needs a tokio runtime with timers and I/O.
 #[derive(Default)]
 pub struct HealthChecker {
@@ -51,31 +50,31 @@ impl HealthChecker {
     }
 
     /// Runs one check, which ends within the check's connect and response timeouts.
-    pub async fn run(&self, check: &Check) -> CheckResult {
-        let pace = check.timing;
+    pub async fn run(&self, check: &Check) -> Result<()> {
+        let timing = check.timing;
         match &check.kind {
             CheckKind::AlwaysUp => Ok(()),
-            CheckKind::AlwaysDown => Err("disabled in the configuration".into()),
-            CheckKind::Ping => ping::ping(check.ip, pace.connect_timeout).await,
+            CheckKind::AlwaysDown => bail!("disabled in the configuration"),
+            CheckKind::Ping => ping::ping(check.ip, timing.connect_timeout).await,
             CheckKind::Datagram => self.check_udp_port(check).await,
             CheckKind::Dns { name, expect, over_tcp: false } => self.dns_over_udp(check, name, expect.as_deref()).await,
             CheckKind::Text { send, pattern, over_tcp: false } => {
                 let pattern = Pattern::new(pattern.as_deref().unwrap_or_default())?;
                 let accept = |datagram: &[u8]| text::check_datagram(datagram, &pattern);
-                udp::exchange(&self.connect_udp(check).await?, send.as_bytes(), pace.response_timeout, accept)
+                udp::exchange(&self.connect_udp(check).await?, send.as_bytes(), timing.response_timeout, accept)
                     .await
                     .map(drop)
             }
             CheckKind::Command { program, arguments } => {
-                run_check_program(program, arguments, pace.connect_timeout.max(pace.response_timeout)).await
+                run_check_program(program, arguments, timing.connect_timeout.max(timing.response_timeout)).await
             }
             CheckKind::Http(page) => self.check_http(check, page).await,
-            _ => within(pace.response_timeout, converse(self.connect(check, check.port).await?, check)).await,
+            _ => within(timing.response_timeout, converse(self.connect(check, check.port).await?, check)).await,
         }
     }
 
     /// Queries a name server over UDP, and again over TCP if the expected record may have been cut off.
-    async fn dns_over_udp(&self, check: &Check, name: &str, expect: Option<&str>) -> CheckResult {
+    async fn dns_over_udp(&self, check: &Check, name: &str, expect: Option<&str>) -> Result<()> {
         let (socket, query) = (self.connect_udp(check).await?, dns::build_query(name, expect)?);
         let response = udp::exchange(&socket, &query, check.timing.response_timeout, dns::check_header).await?;
         let result = dns::evaluate(&response, name, expect);
@@ -86,7 +85,7 @@ impl HealthChecker {
     }
 
     /// Fetches and checks a page, following redirects if necessary.
-    async fn check_http(&self, check: &Check, first_page: &HttpCheck) -> CheckResult {
+    async fn check_http(&self, check: &Check, first_page: &HttpCheck) -> Result<()> {
         let (mut page, mut port) = (first_page.clone(), check.port);
         for _ in 0..=REDIRECTS_MAX {
             let (stream, to) = (self.connect(check, port).await?, SocketAddr::new(check.ip, port));
@@ -95,10 +94,10 @@ impl HealthChecker {
                 Some(next) => (page, port) = next,
             }
         }
-        Err(format!("more than {REDIRECTS_MAX} redirects"))
+        bail!("more than {REDIRECTS_MAX} redirects")
     }
 
-    async fn connect(&self, check: &Check, port: u16) -> Result<TcpStream, String> {
+    async fn connect(&self, check: &Check, port: u16) -> Result<TcpStream> {
         let to = SocketAddr::new(check.ip, port);
         let open = || -> io::Result<TcpSocket> {
             let socket = if to.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
@@ -108,11 +107,8 @@ impl HealthChecker {
             Ok(socket)
         };
 
-        let socket = open().map_err(|error| describe_error(&error))?;
-        match timeout(check.timing.connect_timeout, socket.connect(to)).await {
-            Ok(result) => result.map_err(|error| describe_error(&error)),
-            Err(_) => Err(format!("no response within {}", format_duration(check.timing.connect_timeout))),
-        }
+        let socket = open().map_err(describe_error)?;
+        within(check.timing.connect_timeout, async { socket.connect(to).await.map_err(describe_error) }).await
     }
 
     /// Returns a source address for reaching `to` if the kernel would choose a virtual IP. `None` leaves the choice to
@@ -141,31 +137,31 @@ impl HealthChecker {
         addresses.iter().find(|(name, ip)| name == interface && is_permanent(ip)).map(|(_, ip)| *ip)
     }
 
-    async fn connect_udp(&self, check: &Check) -> Result<tokio::net::UdpSocket, String> {
+    async fn connect_udp(&self, check: &Check) -> Result<tokio::net::UdpSocket> {
         let source =
             self.source_address(check.ip).map_or_else(|| wildcard_address(check.ip), |ip| SocketAddr::new(ip, 0));
-        let socket = tokio::net::UdpSocket::bind(source).await.map_err(|error| describe_error(&error))?;
-        socket.connect((check.ip, check.port)).await.map_err(|error| describe_error(&error))?;
+        let socket = tokio::net::UdpSocket::bind(source).await.map_err(describe_error)?;
+        socket.connect((check.ip, check.port)).await.map_err(describe_error)?;
         Ok(socket)
     }
 
     /// Checks a UDP port. UDP has no connections, so a host that answers a ping and does not refuse the port counts as
     /// healthy.
-    async fn check_udp_port(&self, check: &Check) -> CheckResult {
+    async fn check_udp_port(&self, check: &Check) -> Result<()> {
         let socket = self.connect_udp(check).await?;
-        socket.send(&[]).await.map_err(|error| describe_error(&error))?;
+        socket.send(&[]).await.map_err(describe_error)?;
         ping::ping(check.ip, check.timing.connect_timeout).await?;
         // Any ICMP error for the datagram has arrived before the reply to the ping.
         match socket.take_error() {
-            Ok(Some(error)) if error.kind() == ErrorKind::ConnectionRefused => Err(describe_error(&error)),
+            Ok(Some(error)) if error.kind() == ErrorKind::ConnectionRefused => Err(describe_error(error)),
             _ => Ok(()),
         }
     }
 }
 
 /// Fails if `exchange` takes longer than `limit`.
-async fn within<T>(limit: Duration, exchange: impl Future<Output = Result<T, String>>) -> Result<T, String> {
-    timeout(limit, exchange).await.unwrap_or_else(|_| Err(format!("no response within {}", format_duration(limit))))
+async fn within<T>(limit: Duration, exchange: impl Future<Output = Result<T>>) -> Result<T> {
+    timeout(limit, exchange).await.map_err(|_| no_response(limit))?
 }
 
 fn wildcard_address(ip: IpAddr) -> SocketAddr {
@@ -183,9 +179,9 @@ fn interface_ip(entry: &nix::ifaddrs::InterfaceAddress) -> Option<IpAddr> {
     v4.or_else(|| address.as_sockaddr_in6().map(|v6| IpAddr::V6(v6.ip())))
 }
 
-async fn converse(stream: TcpStream, check: &Check) -> CheckResult {
+async fn converse(stream: TcpStream, check: &Check) -> Result<()> {
     match &check.kind {
-        CheckKind::Tls => tls::probe(stream).await.map_err(|error| describe_error(&error)),
+        CheckKind::Tls => tls::probe(stream).await.map_err(describe_error),
         CheckKind::Dns { name, expect, .. } => dns::over_tcp(stream, name, expect.as_deref()).await,
         CheckKind::Greeting(protocol) => greeting::check_greeting(stream, *protocol).await,
         CheckKind::Text { send, pattern, .. } => text::over_tcp(stream, send, pattern.as_deref()).await,
@@ -194,7 +190,7 @@ async fn converse(stream: TcpStream, check: &Check) -> CheckResult {
 }
 
 /// Runs a check program, which passes if it exits with 0 within `limit`.
-pub async fn run_check_program(program: &str, arguments: &[String], limit: Duration) -> CheckResult {
+pub async fn run_check_program(program: &str, arguments: &[String], limit: Duration) -> Result<()> {
     let invocation = Invocation {
         program: program.into(),
         args: arguments.iter().map(Into::into).collect(),
@@ -204,14 +200,14 @@ pub async fn run_check_program(program: &str, arguments: &[String], limit: Durat
         grace: GRACE,
     };
 
-    let finished = process::run(&invocation, Cancel::never()).await.map_err(|error| error.to_string())?;
+    let finished = process::run(&invocation, Cancel::never()).await?;
     let last_line = finished.output.lines().last().map(|line| format!(": {line}")).unwrap_or_default();
     match finished.ending {
         Ending::Exited(0) => Ok(()),
-        Ending::Exited(code) => Err(format!("the check program exited with {code}{last_line}")),
-        Ending::Signalled(signal) => Err(format!("the check program was killed by signal {signal}")),
+        Ending::Exited(code) => bail!("the check program exited with {code}{last_line}"),
+        Ending::Signalled(signal) => bail!("the check program was killed by signal {signal}"),
         Ending::TimedOut { .. } | Ending::Cancelled => {
-            Err(format!("the check program took longer than {}", format_duration(limit)))
+            bail!("the check program took longer than {}", format_duration(limit))
         }
     }
 }
@@ -233,19 +229,20 @@ async fn read_until(
     Ok(response)
 }
 
-fn describe_error(error: &io::Error) -> String {
+/// Converts a socket error to the short text that the status shows for a real server.
+fn describe_error(error: io::Error) -> anyhow::Error {
     match error.kind() {
-        ErrorKind::ConnectionRefused => "connection refused".into(),
-        ErrorKind::ConnectionReset | ErrorKind::BrokenPipe => "the server closed the connection".into(),
-        ErrorKind::HostUnreachable => "host unreachable (no route, or no ARP reply)".into(),
-        ErrorKind::NetworkUnreachable => "network unreachable".into(),
-        ErrorKind::TimedOut => "silent".into(),
-        _ => error.to_string(),
+        ErrorKind::ConnectionRefused => anyhow!("connection refused"),
+        ErrorKind::ConnectionReset | ErrorKind::BrokenPipe => anyhow!("the server closed the connection"),
+        ErrorKind::HostUnreachable => anyhow!("host unreachable (no route, or no ARP reply)"),
+        ErrorKind::NetworkUnreachable => anyhow!("network unreachable"),
+        ErrorKind::TimedOut => anyhow!("silent"),
+        _ => anyhow!("{error}"),
     }
 }
 
-fn format_duration(duration: Duration) -> String {
-    hearth_agents::runner::format_duration(duration)
+fn no_response(limit: Duration) -> anyhow::Error {
+    anyhow!("no response within {}", format_duration(limit))
 }
 
 #[cfg(test)]
@@ -264,7 +261,7 @@ mod tests {
             CheckTiming { interval: timeout, connect_timeout: timeout, response_timeout: timeout, fall: 1, rise: 1 };
         let check = Check { ip, port, kind: CheckKind::Datagram, timing };
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-        let run_check = || runtime.block_on(HealthChecker::default().run(&check));
+        let run_check = || runtime.block_on(HealthChecker::default().run(&check)).map_err(|error| format!("{error:#}"));
         assert_eq!(run_check(), Ok(()));
         drop(socket);
         assert_eq!(run_check(), Err("connection refused".into()));

@@ -1,7 +1,8 @@
 //! The MySQL and MariaDB check, which tests whether the server responds to a login. A client that only reads the
 //! greeting counts as a connection error, and after a hundred of those the server blocks this node.
 
-use super::{CheckResult, describe_error};
+use super::describe_error;
+use anyhow::{Result, anyhow, bail};
 use std::io;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
@@ -27,14 +28,14 @@ const HOST_REJECTED_ERRORS: [u16; 2] = [1129, 1130];
 const TOO_MANY_CONNECTIONS_ERRORS: [u16; 2] = [1040, 1203];
 
 /// Logs in on an open connection.
-pub(super) async fn log_in(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> CheckResult {
+pub(super) async fn log_in(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> Result<()> {
     let (greeting, mut sequence) = read_packet(&mut stream).await?;
     match greeting[..] {
         [ERROR, ..] if HOST_REJECTED_ERRORS.contains(&error_code(&greeting)) => return Ok(()),
-        [ERROR, ..] => return Err(error_message(&greeting)),
+        [ERROR, ..] => bail!(error_message(&greeting)),
         [9, ..] => return Ok(()),
         [10, ..] => {}
-        _ => return Err("the server did not send the MySQL greeting".into()),
+        _ => bail!("the server did not send the MySQL greeting"),
     }
 
     let mut request =
@@ -43,7 +44,7 @@ pub(super) async fn log_in(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> C
     request.extend([USER, &[0, 0]].concat());
     for _ in 0..STEPS_MAX {
         let header = [&(request.len() as u32).to_le_bytes()[..3], &[sequence.wrapping_add(1)]].concat();
-        stream.write_all(&[header, request].concat()).await.map_err(|error| describe_error(&error))?;
+        stream.write_all(&[header, request].concat()).await.map_err(describe_error)?;
 
         let response;
         (response, sequence) = read_packet(&mut stream).await?;
@@ -54,7 +55,7 @@ pub(super) async fn log_in(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> C
                 return Ok(());
             }
             Some(&ERROR) if TOO_MANY_CONNECTIONS_ERRORS.contains(&error_code(&response)) => {
-                return Err(error_message(&response));
+                bail!(error_message(&response));
             }
             Some(&ERROR) => return Ok(()),
             // The server requests another authentication method. The password is empty in all of them.
@@ -64,7 +65,7 @@ pub(super) async fn log_in(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> C
     Ok(())
 }
 
-async fn read_packet(stream: &mut (impl AsyncRead + Unpin)) -> Result<(Vec<u8>, u8), String> {
+async fn read_packet(stream: &mut (impl AsyncRead + Unpin)) -> Result<(Vec<u8>, u8)> {
     let read = async {
         let mut header = [0; 4];
         stream.read_exact(&mut header).await?;
@@ -77,8 +78,8 @@ async fn read_packet(stream: &mut (impl AsyncRead + Unpin)) -> Result<(Vec<u8>, 
         io::Result::Ok((body, sequence))
     };
     read.await.map_err(|error| match error.kind() {
-        io::ErrorKind::UnexpectedEof => "the server did not send the MySQL greeting".into(),
-        _ => describe_error(&error),
+        io::ErrorKind::UnexpectedEof => anyhow!("the server did not send the MySQL greeting"),
+        _ => describe_error(error),
     })
 }
 
@@ -95,14 +96,14 @@ mod tests {
     use super::*;
 
     /// Returns the result of checking a server that sends these packets.
-    fn check_against(packets: &[&[u8]]) -> CheckResult {
+    fn check_against(packets: &[&[u8]]) -> Result<(), String> {
         let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
         runtime.block_on(async {
             let (client, mut server) = tokio::io::duplex(4096);
             for (sequence, body) in packets.iter().enumerate() {
                 server.write_all(&[&[body.len() as u8, 0, 0, sequence as u8 * 2], *body].concat()).await.unwrap();
             }
-            log_in(client).await
+            log_in(client).await.map_err(|error| format!("{error:#}"))
         })
     }
 

@@ -1,7 +1,7 @@
 //! The patterns that a response must match. They are regular expressions in Perl's syntax, because ldirectord is
 //! written in Perl.
 
-use super::CheckResult;
+use anyhow::{Result, anyhow};
 use hearth_agents::http::Excerpt;
 use regex_lite::{Error, Regex};
 
@@ -21,19 +21,19 @@ pub(super) struct Pattern {
 }
 
 impl Pattern {
-    pub(super) fn new(source: &str) -> Result<Pattern, String> {
+    pub(super) fn new(source: &str) -> Result<Pattern> {
         let is_plain = !source.contains(|character| r"\.+*?()|[]{}^$".contains(character));
-        let regex = (!is_plain).then(|| compile_perl_regex(source)).transpose().map_err(|error| error.to_string())?;
+        let regex = (!is_plain).then(|| compile_perl_regex(source)).transpose()?;
         Ok(Pattern { source: source.to_owned(), regex })
     }
 
     /// Returns the reason that is reported when a response does not match `source`.
-    pub(super) fn mismatch(source: &str) -> String {
-        format!("the response does not match `{source}`")
+    pub(super) fn mismatch(source: &str) -> anyhow::Error {
+        anyhow!("the response does not match `{source}`")
     }
 
     /// Fails unless the complete response matches.
-    pub(super) fn check(&self, response: &[u8]) -> CheckResult {
+    pub(super) fn check(&self, response: &[u8]) -> Result<()> {
         if self.matches_response(response) { Ok(()) } else { Err(Pattern::mismatch(&self.source)) }
     }
 
@@ -120,7 +120,7 @@ fn is_multiline(pattern: &str) -> bool {
 mod tests {
     use super::*;
 
-    fn matches(response: &[u8], pattern: &str) -> CheckResult {
+    fn matches(response: &[u8], pattern: &str) -> Result<()> {
         Pattern::new(pattern)?.check(response)
     }
 
@@ -150,7 +150,7 @@ mod tests {
             ("[[:digit:]$]{2}\\x{41}", "7$A"),
             ("Mü[ü~~]ler", "Müüler"),
         ] {
-            assert_eq!(matches(response.as_bytes(), pattern), Ok(()), "{pattern}");
+            matches(response.as_bytes(), pattern).expect(pattern);
         }
         for (pattern, response) in [("OK$", "OK\nnot"), ("^OK$", "OK\n\n"), ("a{2}", "a{2}"), ("x", "y")] {
             assert!(matches(response.as_bytes(), pattern).is_err(), "{pattern}");

@@ -1,6 +1,7 @@
 //! The ICMP echo check, which tests whether a host is reachable at all.
 
-use super::{CheckResult, describe_error, format_duration};
+use super::{describe_error, format_duration};
+use anyhow::{Result, bail};
 use hearth_net::checksum;
 use socket2::{Domain, Protocol, SockAddr, Socket, Type};
 use std::io;
@@ -18,20 +19,20 @@ const ATTEMPTS: u32 = 3;
 static NEXT_SERIAL: AtomicU64 = AtomicU64::new(1);
 
 /// Pings `ip` until it replies or `limit` has passed.
-pub(super) async fn ping(ip: IpAddr, limit: Duration) -> CheckResult {
-    let socket = open_socket(ip).map_err(|error| describe_error(&error))?;
+pub(super) async fn ping(ip: IpAddr, limit: Duration) -> Result<()> {
+    let socket = open_socket(ip).map_err(describe_error)?;
     let payload = (u64::from(std::process::id()) << 32 | NEXT_SERIAL.fetch_add(1, Ordering::Relaxed)).to_be_bytes();
     for _ in 0..ATTEMPTS {
         if let Err(error) = socket.send(&build_echo_request(ip, payload)).await {
-            return Err(describe_error(&error));
+            return Err(describe_error(error));
         }
         match timeout(limit / ATTEMPTS, wait_for_reply(&socket, payload)).await {
             Ok(Ok(())) => return Ok(()),
-            Ok(Err(error)) => return Err(describe_error(&error)),
+            Ok(Err(error)) => return Err(describe_error(error)),
             Err(_) => {}
         }
     }
-    Err(format!("no ping reply within {}", format_duration(limit)))
+    bail!("no ping reply within {}", format_duration(limit))
 }
 
 /// Opens a socket that receives only from `ip`. It is wrapped as a `UdpSocket`, so that tokio polls it like any

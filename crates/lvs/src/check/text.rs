@@ -1,7 +1,8 @@
 //! ldirectord's `simpletcp` check: sends a text over TCP or UDP and searches the response line by line.
 
 use super::pattern::Pattern;
-use super::{CheckResult, MAX_RESPONSE_LEN, describe_error};
+use super::{MAX_RESPONSE_LEN, describe_error};
+use anyhow::{Result, bail};
 use hearth_agents::http::Excerpt;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -11,7 +12,7 @@ const MAX_LINE: usize = 1 << 20;
 
 /// Sends `request`, closes the sending side of the connection, and reads until a line matches. Without a pattern, any
 /// response passes.
-pub(super) async fn over_tcp(mut stream: TcpStream, request: &str, pattern: Option<&str>) -> CheckResult {
+pub(super) async fn over_tcp(mut stream: TcpStream, request: &str, pattern: Option<&str>) -> Result<()> {
     let pattern = Pattern::new(pattern.unwrap_or_default())?;
     // A server may respond and close without reading the request, so only the response counts.
     let _ = stream.write_all(request.as_bytes()).await;
@@ -23,8 +24,8 @@ pub(super) async fn over_tcp(mut stream: TcpStream, request: &str, pattern: Opti
     loop {
         let received = match stream.read(&mut buffer).await {
             Ok(length @ 1..) => &buffer[..length],
-            Ok(0) if start.bytes.is_empty() => return Err("the server closed the connection without a response".into()),
-            Err(error) if start.bytes.is_empty() => return Err(describe_error(&error)),
+            Ok(0) if start.bytes.is_empty() => bail!("the server closed the connection without a response"),
+            Err(error) if start.bytes.is_empty() => return Err(describe_error(error)),
             _ if !line.is_empty() && pattern.matches_response(&line) => return Ok(()),
             _ => return pattern.check(&start.bytes),
         };
@@ -46,7 +47,7 @@ pub(super) async fn over_tcp(mut stream: TcpStream, request: &str, pattern: Opti
 }
 
 /// Fails unless the datagram, or one of its lines, matches.
-pub(super) fn check_datagram(datagram: &[u8], pattern: &Pattern) -> CheckResult {
+pub(super) fn check_datagram(datagram: &[u8], pattern: &Pattern) -> Result<()> {
     match datagram.split_inclusive(|byte| *byte == b'\n').any(|line| pattern.matches_response(line)) {
         true => Ok(()),
         false => pattern.check(datagram),

@@ -1,6 +1,7 @@
 //! A request and its response over UDP, with retransmission.
 
-use super::{describe_error, format_duration};
+use super::{describe_error, no_response};
+use anyhow::Result;
 use std::io;
 use std::time::Duration;
 use tokio::net::UdpSocket;
@@ -17,9 +18,9 @@ pub(super) async fn exchange(
     socket: &UdpSocket,
     request: &[u8],
     limit: Duration,
-    accept: impl Fn(&[u8]) -> Result<(), String>,
-) -> Result<Vec<u8>, String> {
-    let mut reason = format!("no response within {}", format_duration(limit));
+    accept: impl Fn(&[u8]) -> Result<()>,
+) -> Result<Vec<u8>> {
+    let mut reason = no_response(limit);
     let mut resend = interval((limit / MIN_ATTEMPTS).clamp(Duration::from_millis(1), MAX_INTERVAL));
     let receive = async {
         let mut buffer = vec![0; MAX_DATAGRAM];
@@ -38,5 +39,5 @@ pub(super) async fn exchange(
         }
     };
     let result = timeout(limit, receive).await;
-    result.map_err(|_| reason)?.map_err(|error| describe_error(&error))
+    result.map_err(|_| reason)?.map_err(describe_error)
 }

@@ -3,7 +3,6 @@
 use crate::servers::{self, read_request};
 use hearth_director::balance::{Check, CheckKind, CheckTiming, HttpCheck, Protocol};
 use hearth_lvs::HealthChecker;
-use hearth_lvs::check::CheckResult;
 use simple_dns::rdata::{A, RData};
 use simple_dns::{CLASS, Packet, PacketFlag, QTYPE, RCODE, ResourceRecord, TYPE};
 use std::io::{self, Read, Write};
@@ -14,12 +13,15 @@ const DEADLINE: Duration = Duration::from_secs(60);
 /// The timeout of checks that are expected to time out.
 const SHORT: Duration = Duration::from_millis(300);
 
-async fn check_within(response_timeout: Duration, port: u16, kind: CheckKind) -> CheckResult {
+async fn check_within(response_timeout: Duration, port: u16, kind: CheckKind) -> Result<(), String> {
     let timing = CheckTiming { interval: DEADLINE, connect_timeout: DEADLINE, response_timeout, fall: 1, rise: 1 };
-    HealthChecker::default().run(&Check { ip: Ipv4Addr::LOCALHOST.into(), port, kind, timing }).await
+    HealthChecker::default()
+        .run(&Check { ip: Ipv4Addr::LOCALHOST.into(), port, kind, timing })
+        .await
+        .map_err(|error| format!("{error:#}"))
 }
 
-async fn check(port: u16, kind: CheckKind) -> CheckResult {
+async fn check(port: u16, kind: CheckKind) -> Result<(), String> {
     check_within(DEADLINE, port, kind).await
 }
 
@@ -27,7 +29,7 @@ fn page(pattern: &str) -> HttpCheck {
     HttpCheck { path: "/".into(), pattern: (!pattern.is_empty()).then(|| pattern.into()), ..HttpCheck::default() }
 }
 
-async fn check_response(response: &str, pattern: &str) -> CheckResult {
+async fn check_response(response: &str, pattern: &str) -> Result<(), String> {
     let response = response.to_owned();
     check(servers::http(move |_| response.clone()), CheckKind::Http(page(pattern))).await
 }

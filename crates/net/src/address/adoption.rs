@@ -3,6 +3,7 @@
 use super::AddressAgent;
 use crate::ScopedIp;
 use crate::link::{Address, Snapshot, network_contains};
+use anyhow::{Result, bail};
 use hearth_types::AddressSpec;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -59,17 +60,17 @@ impl AddressAgent {
     ///
     /// # Errors
     /// The reason why the address stays foreign.
-    pub fn adopt(&self, spec: &AddressSpec, snapshot: &Snapshot, paths: &[HeartbeatEndpoint]) -> Result<(), String> {
+    pub fn adopt(&self, spec: &AddressSpec, snapshot: &Snapshot, paths: &[HeartbeatEndpoint]) -> Result<()> {
         let Some((address, link)) = self.find_foreign(spec, snapshot) else { return Ok(()) };
         if paths.iter().any(|path| path.uses(address, snapshot)) {
-            return Err("heartbeats use it".into());
+            bail!("heartbeats use it");
         }
         if address.valid_for.is_some() {
-            return Err("it has a lifetime, so another program may be renewing it".into());
+            bail!("it has a lifetime, so another program may be renewing it");
         }
         let (home, _) = snapshot.placement(spec)?;
         if home.index != link.index {
-            return Err(format!("it is on {} instead of {}", link.name, home.name));
+            bail!("it is on {} instead of {}", link.name, home.name);
         }
 
         super::promote_secondaries(link, spec.ip)?;

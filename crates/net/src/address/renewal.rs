@@ -1,9 +1,10 @@
 //! Renews the kernel lifetimes of the local virtual IPs for as long as they may answer (R-LEASE-11).
 
-use super::{AddressAgent, add_or_replace, check_deadline, format_read_error, whole_seconds};
+use super::{AddressAgent, add_or_replace, check_deadline, read_snapshot, whole_seconds};
 use crate::ScopedIp;
 use crate::held::HeldAddress;
 use crate::link::Snapshot;
+use anyhow::{Context, Result, bail};
 use hearth_types::{AddressSpec, Timestamp};
 use std::collections::VecDeque;
 use std::sync::PoisonError;
@@ -34,10 +35,10 @@ impl AddressAgent {
         lifetime: Duration,
         min_remaining: Duration,
         not_after: Timestamp,
-    ) -> Result<(), String> {
+    ) -> Result<()> {
         let is_held = self.held.lock().contains_key(&spec.into());
         if !is_held {
-            self.take_over(spec, &Snapshot::read().map_err(format_read_error)?)?;
+            self.take_over(spec, &read_snapshot()?)?;
         }
         // Count a change, because the renewal invalidates the order of the queue.
         drop(self.held.lock_for_change());
@@ -141,19 +142,19 @@ impl AddressAgent {
         for (old_expiry, ip) in queue.expiries.drain(..due).collect::<Vec<_>>() {
             let renewed = self.renew_held(ip, lifetime, min_remaining, not_after);
             // A failed renewal keeps its old expiry, so the next call retries it.
-            let expiry = renewed.map_err(|error| errors.push(error)).unwrap_or(old_expiry);
+            let expiry = renewed.map_err(|error| errors.push(format!("{error:#}"))).unwrap_or(old_expiry);
             queue.expiries.insert(queue.expiries.partition_point(|(other, _)| *other <= expiry), (expiry, ip));
         }
         errors
     }
 
     /// Starts holding an address that a previous daemon added, or that was adopted.
-    fn take_over(&self, spec: &AddressSpec, snapshot: &Snapshot) -> Result<(), String> {
+    fn take_over(&self, spec: &AddressSpec, snapshot: &Snapshot) -> Result<()> {
         let mut occurrences = snapshot.find_address(spec);
         let Some((address, link)) =
             occurrences.find(|(address, _)| self.was_added_by_hearthd(address) || self.is_adopted(address))
         else {
-            return Err(format!("{} is not on any interface here, so its lifetime cannot be renewed", spec.ip));
+            bail!("{} is not on any interface here, so its lifetime cannot be renewed", spec.ip);
         };
 
         let has_route = address.flags & libc::IFA_F_NOPREFIXROUTE == 0;
@@ -176,7 +177,7 @@ impl AddressAgent {
         lifetime: Duration,
         min_remaining: Duration,
         not_after: Timestamp,
-    ) -> Result<Option<Instant>, String> {
+    ) -> Result<Option<Instant>> {
         let mut entries = self.held.lock_for_renewal();
         let Some(held) = entries.get_mut(&ip) else { return Ok(None) };
         let now = Instant::now();
@@ -184,7 +185,7 @@ impl AddressAgent {
             return Ok(held.valid_until);
         }
         if held.has_expired(now) {
-            return Err(format!("the lifetime of {ip} has expired and can no longer be renewed"));
+            bail!("the lifetime of {ip} has expired and can no longer be renewed");
         }
 
         check_deadline(ip.ip, Some(not_after))?;
@@ -193,7 +194,7 @@ impl AddressAgent {
             true => self.re_add_last(ip.ip, held, lifetime),
             false => add_or_replace(&self.renewals, ip.ip, held, Some(lifetime)),
         };
-        renewed.map_err(|error| format!("the lifetime of {ip} cannot be renewed: {error}"))?;
+        renewed.with_context(|| format!("the lifetime of {ip} cannot be renewed"))?;
 
         (held.valid_until, held.is_lost, held.is_lifetime_changed) =
             (Some(now + whole_seconds(lifetime)), false, false);

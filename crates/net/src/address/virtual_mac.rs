@@ -1,9 +1,10 @@
 //! The native agent of `VirtualMAC`: a macvlan interface, and the kernel settings that it depends on (R-LEASE-16).
 
-use super::{AddressAgent, format_read_error, to_outcome};
+use super::{AddressAgent, read_snapshot, to_outcome};
 use crate::link::{LINK_HEADER, Link, Snapshot};
 use crate::netlink::{ACK, CREATE, MessageBuilder, Netlink, REQUEST};
 use crate::sysctl;
+use anyhow::{Context, Result, anyhow, bail};
 use hearth_types::{AddressSpec, OpAction, OpOutcome, VirtualMac};
 use nix::sys::socket::SockProtocol;
 use std::collections::BTreeMap;
@@ -45,7 +46,9 @@ impl AddressAgent {
     /// Restores the settings of the started virtual MACs, and returns the errors. udev applies the files of sysctl.d to every
     /// new interface shortly after it appears.
     pub fn restore_virtual_mac_settings(&self) -> Vec<String> {
-        self.virtual_macs().started.values().filter_map(|spec| apply_settings(spec).err()).collect()
+        let virtual_macs = self.virtual_macs();
+        let errors = virtual_macs.started.values().filter_map(|spec| apply_settings(spec).err());
+        errors.map(|error| format!("{error:#}")).collect()
     }
 
     /// Returns true if another interface has the name of this virtual MAC, so that it cannot start.
@@ -67,7 +70,7 @@ impl AddressAgent {
     }
 
     /// Creates the interface of an address again if it is a started virtual MAC that another program has deleted.
-    pub(super) fn restore_interface(&self, address: &AddressSpec) -> Result<(), String> {
+    pub(super) fn restore_interface(&self, address: &AddressSpec) -> Result<()> {
         let started = address.interface.as_ref().and_then(|name| self.virtual_macs().started.get(name).cloned());
         match started {
             Some(spec) if self.snapshot(address.ip)?.link(&spec.name).is_none() => self.start_virtual_mac(&spec),
@@ -79,52 +82,52 @@ impl AddressAgent {
         self.virtual_macs.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn start_virtual_mac(&self, spec: &VirtualMac) -> Result<(), String> {
+    fn start_virtual_mac(&self, spec: &VirtualMac) -> Result<()> {
         let VirtualMac { name, parent, .. } = spec;
-        let snapshot = Snapshot::read().map_err(format_read_error)?;
-        let lower = snapshot.link(parent).ok_or_else(|| format!("this node has no interface {parent}"))?;
+        let snapshot = read_snapshot()?;
+        let lower = snapshot.link(parent).with_context(|| format!("this node has no interface {parent}"))?;
 
         match snapshot.link(name) {
             Some(link) if is_instance(link, spec) => {}
             Some(_) => {
-                return Err(format!(
+                bail!(
                     "an interface {name} already exists with another type or MAC address, so it is left alone. Choose \
                      another name, or, if nothing else needs it, run `ip link delete {name}`"
-                ));
+                );
             }
             None => create(spec, lower.index).map_err(|error| match error.raw_os_error() {
-                Some(libc::EOPNOTSUPP) => format!("cannot create {name}: install the kernel module {MACVLAN_KIND}"),
-                _ => format!("the kernel refused to create {name} on {parent}: {error}"),
+                Some(libc::EOPNOTSUPP) => anyhow!("cannot create {name}: install the kernel module {MACVLAN_KIND}"),
+                _ => anyhow!("the kernel refused to create {name} on {parent}: {error}"),
             })?,
         }
 
         apply_settings(spec)?;
         send_link_request(libc::RTM_SETLINK, 0, libc::IFF_UP as u32, name, |_| {})
-            .map_err(|error| format!("cannot bring {name} up: {error}"))?;
+            .with_context(|| format!("cannot bring {name} up"))?;
         self.virtual_macs().started.insert(name.clone(), spec.clone());
         Ok(())
     }
 
-    fn stop_virtual_mac(&self, spec: &VirtualMac) -> Result<(), String> {
+    fn stop_virtual_mac(&self, spec: &VirtualMac) -> Result<()> {
         self.virtual_macs().started.retain(|_, started| started != spec);
-        if !Snapshot::read().map_err(format_read_error)?.link(&spec.name).is_some_and(|link| is_instance(link, spec)) {
+        if !read_snapshot()?.link(&spec.name).is_some_and(|link| is_instance(link, spec)) {
             return Ok(());
         }
         match send_link_request(libc::RTM_DELLINK, 0, 0, &spec.name, |_| {}) {
             Err(error) if error.raw_os_error() != Some(libc::ENODEV) => {
-                Err(format!("cannot delete {}: {error}", spec.name))
+                bail!("cannot delete {}: {error}", spec.name)
             }
             _ => Ok(()),
         }
     }
 
-    fn inspect_virtual_mac(&self, action: OpAction, spec: &VirtualMac) -> Result<bool, String> {
-        let snapshot = Snapshot::read().map_err(format_read_error)?;
+    fn inspect_virtual_mac(&self, action: OpAction, spec: &VirtualMac) -> Result<bool> {
+        let snapshot = read_snapshot()?;
         let Some(link) = snapshot.link(&spec.name).filter(|link| is_instance(link, spec)) else { return Ok(false) };
         self.virtual_macs().started.insert(spec.name.clone(), spec.clone());
         let settings = apply_settings(spec);
         match action {
-            OpAction::Monitor if !link.is_up() => Err(format!("{} is down", spec.name)),
+            OpAction::Monitor if !link.is_up() => bail!("{} is down", spec.name),
             OpAction::Monitor => settings.map(|()| true),
             _ => Ok(true),
         }
@@ -166,7 +169,7 @@ fn send_link_request(
     netlink.commit(builder.bytes(), sequence, sequence).map_err(|refusal| refusal.error)
 }
 
-fn apply_settings(VirtualMac { name, parent, .. }: &VirtualMac) -> Result<(), String> {
+fn apply_settings(VirtualMac { name, parent, .. }: &VirtualMac) -> Result<()> {
     // Each interface must use only its own addresses in ARP, or neighbours would learn the other one's MAC address for them.
     for interface in [name, parent] {
         sysctl::raise("ipv4", interface, "arp_ignore", 1)?;

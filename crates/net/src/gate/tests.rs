@@ -38,22 +38,22 @@ fn check_restore_and_upgrade(mode: GateMode, table: &str) {
     let mut gate = Gate::open_with_mode(mode::open_socket().unwrap(), mode, lease).unwrap();
     gate.configure(&[ip], &[]).unwrap();
     assert!(Gate::is_installed());
-    assert_eq!(gate.check_integrity(), Ok(()));
+    gate.check_integrity().unwrap();
 
     run("nft flush ruleset");
     assert!(gate.tick(&served, &|| lease).is_err());
     assert!(gate.close_addresses(&[ip]).is_err());
-    let error = gate.check_integrity().unwrap_err();
+    let error = gate.check_integrity().unwrap_err().to_string();
     assert!(error.contains("restored"), "{error}");
     assert_eq!(gate.tick(&served, &|| lease).unwrap(), TickOutcome::Renewed(lease * 15 / 16));
-    assert_eq!(gate.check_integrity(), Ok(()));
+    gate.check_integrity().unwrap();
 
     run(&format!("nft delete chain {table} tick"));
-    assert!(gate.check_integrity().unwrap_err().contains("restored"));
+    assert!(gate.check_integrity().unwrap_err().to_string().contains("restored"));
     run(&format!("nft add element {table} leased4 {{ 10.77.0.51 }}"));
-    assert!(gate.check_integrity().unwrap_err().contains("restored"));
+    assert!(gate.check_integrity().unwrap_err().to_string().contains("restored"));
     run("nft add table inet hearth");
-    assert_eq!(gate.check_integrity(), Ok(()));
+    gate.check_integrity().unwrap();
 
     // A newer daemon that can protect the table replaces it.
     let mut newer = Gate::open(lease).unwrap();

@@ -121,17 +121,23 @@ fn a_lifetime_is_renewed_and_an_expired_address_is_not_brought_back() {
     for ip in ["10.77.0.50", "fd77::50"] {
         let spec = spec(ip);
         assert!(
-            agent.renew(&spec, second, Duration::MAX, now() + second).unwrap_err().contains("not on any interface")
+            agent
+                .renew(&spec, second, Duration::MAX, now() + second)
+                .unwrap_err()
+                .to_string()
+                .contains("not on any interface")
         );
         agent.start(&spec, Some(second), None).unwrap();
         agent.renew(&spec, 2 * second, Duration::MAX, now() + second).unwrap();
         assert!(list_addresses().contains("valid_lft 2sec"), "{}", list_addresses());
-        assert!(agent.renew(&spec, second, Duration::MAX, now()).unwrap_err().contains("the lease for"));
+        assert!(agent.renew(&spec, second, Duration::MAX, now()).unwrap_err().to_string().contains("the lease for"));
         agent.renew(&spec, second, Duration::MAX, now() + second).unwrap();
         wait_until("the kernel to remove the address", || {
             Snapshot::read().unwrap().find_address(spec.ip).next().is_none()
         });
-        assert!(agent.renew(&spec, second, Duration::MAX, now() + second).unwrap_err().contains("has expired"));
+        assert!(
+            agent.renew(&spec, second, Duration::MAX, now() + second).unwrap_err().to_string().contains("has expired")
+        );
         assert!(!list_addresses().contains(ip));
     }
     assert!(list_addresses().contains("10.77.0.1/24"), "the node's own address must remain");
@@ -174,7 +180,7 @@ fn an_address_on_the_wrong_interface_or_with_another_prefix_is_moved() {
         matches!(outcome, OpOutcome::Failed { ref message, .. } if message.contains("which is down")),
         "{outcome:?}"
     );
-    assert!(agent.start(&spec, None, None).unwrap_err().contains("ip link set eth0 up"));
+    assert!(agent.start(&spec, None, None).unwrap_err().to_string().contains("ip link set eth0 up"));
 }
 
 /// Harm: hundreds of addresses that were added together are renewed together, and heartbeats wait for all of them.

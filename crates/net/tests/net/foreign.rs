@@ -21,14 +21,14 @@ fn an_address_that_hearthd_did_not_add_is_left_alone() {
         let agent = AddressAgent::new().unwrap();
         let spec = spec(ip);
         let before = stdout_of("ip addr show dev eth0");
-        let error = agent.start(&spec, Some(Duration::from_secs(2)), None).unwrap_err();
+        let error = agent.start(&spec, Some(Duration::from_secs(2)), None).unwrap_err().to_string();
         assert!(error.contains("not by hearthd") && error.contains(&format!("ip addr del {ip}/")), "{error}");
         assert!(
             agent
                 .renew(&spec, Duration::from_secs(2), Duration::MAX, crate::address::now() + Duration::from_secs(9))
                 .is_err()
         );
-        assert_eq!(agent.withdraw(spec.ip), Ok(false));
+        assert!(!agent.withdraw(spec.ip).unwrap());
         assert_eq!(agent.foreign_addresses(&[spec.ip.into()]).unwrap().len(), 1);
         assert_eq!(stdout_of("ip addr show dev eth0"), before);
     }
@@ -38,7 +38,7 @@ fn an_address_that_hearthd_did_not_add_is_left_alone() {
     agent.start(&service, Some(Duration::from_secs(30)), None).unwrap();
     let next = AddressAgent::new().unwrap();
     assert!(next.foreign_addresses(&[service.ip.into()]).unwrap().is_empty(), "a previous daemon added the address");
-    assert_eq!(next.withdraw(service.ip), Ok(true));
+    assert!(next.withdraw(service.ip).unwrap());
 }
 
 /// Harm: neither of two nodes that are both director and real server can add the virtual IP, or a node is no longer a
@@ -55,7 +55,7 @@ fn a_real_server_may_be_the_director() {
         assert!(!is_on("eth0") && agent.loopback_addresses(&ips).unwrap() == ips);
         agent.start(&service, Some(Duration::from_secs(30)), None).unwrap();
         assert!(is_on("eth0") && is_on("lo"));
-        assert_eq!(agent.withdraw(service.ip), Ok(true));
+        assert!(agent.withdraw(service.ip).unwrap());
         assert!(!is_on("eth0") && is_on("lo"), "{}", stdout_of("ip addr"));
     }
 }
@@ -83,7 +83,7 @@ fn an_ipv6_address_does_not_change_the_existing_network_route() {
         .renew(&service, Duration::from_secs(2), Duration::MAX, crate::address::now() + Duration::from_secs(9))
         .unwrap();
     assert!(expires() && has_long_lifetime(), "{}", stdout_of("ip -6 route"));
-    assert_eq!(agent.withdraw(service.ip), Ok(true));
+    assert!(agent.withdraw(service.ip).unwrap());
     assert!(has_long_lifetime(), "{}", stdout_of("ip -6 route"));
 }
 
@@ -125,7 +125,7 @@ fn addresses_that_hearthd_did_not_add_are_foreign_except_on_loopback() {
     assert!(!is_foreign(&agent, &service) && is_foreign(&agent, &on_lo));
     run("ip addr add 10.77.0.50/24 dev eth0 valid_lft 60 preferred_lft 60");
     assert!(is_foreign(&agent, &service), "a short lifetime does not make it ours");
-    assert_eq!(agent.withdraw(service.ip), Ok(false));
+    assert!(!agent.withdraw(service.ip).unwrap());
     let successor = AddressAgent::new().unwrap();
     successor.inherit_unmarked().unwrap();
     assert!(!is_foreign(&successor, &service), "a previous daemon may have added it");

@@ -285,7 +285,7 @@ fn a_flush_of_all_rules_neither_opens_nor_breaks_the_gate() {
     serve(&peer);
     run("nft flush ruleset");
     assert_eq!(peer.run(|| ping_for(ip(V4), Duration::from_millis(60))), []);
-    assert_eq!(gate.check_integrity(), Ok(()));
+    gate.check_integrity().unwrap();
     let replies = peer.spawn(|| ping_for(ip(V4), Duration::from_millis(200)));
     gate.tick(&served([V4]), &|| LEASE).unwrap();
     run("nft flush ruleset");
@@ -296,7 +296,7 @@ fn a_flush_of_all_rules_neither_opens_nor_breaks_the_gate() {
     let refused =
         std::process::Command::new("nft").args(["delete", "table", "netdev", "handle", handle]).output().unwrap();
     assert!(String::from_utf8_lossy(&refused.stderr).contains("not permitted"), "{refused:?}");
-    assert_eq!(gate.check_integrity(), Ok(()));
+    gate.check_integrity().unwrap();
 }
 
 #[test]
@@ -318,7 +318,7 @@ fn the_gate_outlives_its_owner_and_the_next_one_takes_it_over_without_a_gap() {
     // With another lease duration the marks would mean other times, so the old table ignores them.
     assert!(Gate::open(LEASE / 2).unwrap().tick(&served([V4]), &|| LEASE).is_err());
     let mut second = Gate::open(LEASE).unwrap();
-    assert!(second.check_integrity().unwrap_err().contains("is not installed"));
+    assert!(second.check_integrity().unwrap_err().to_string().contains("is not installed"));
 
     let is_done = Arc::new(AtomicBool::new(false));
     let is_done_in_peer = is_done.clone();
@@ -360,7 +360,7 @@ fn new_interfaces_get_chains_and_vanished_ones_do_no_harm() {
     let mut gate = install_gate();
     run("ip link del one");
     let _ = gate.check_integrity();
-    assert_eq!(gate.check_integrity(), Ok(()));
+    gate.check_integrity().unwrap();
     gate.tick(&served([V4]), &|| LEASE).unwrap();
     run("ip link add three type veth peer name four");
     assert!(gate.configure(&[key(V4), key(V6)], &interfaces()).unwrap().built);
@@ -386,7 +386,7 @@ fn owner_process() {
         return;
     }
     let mut gate = install_gate();
-    while gate.check_integrity() == Ok(()) {
+    while gate.check_integrity().is_ok() {
         gate.tick(&served([V4]), &|| LEASE).unwrap();
         let mut fds = [PollFd::new(gate.as_fd(), PollFlags::POLLIN)];
         poll(&mut fds, PollTimeout::try_from(LEASE / 8).unwrap()).unwrap();

@@ -52,7 +52,7 @@ fn a_link_local_address_is_a_different_one_on_each_interface() {
     assert!(!reaches("eth0", &first));
     wait_until("the open address is sending", || reaches("eth1", &second));
 
-    assert_eq!(agent.withdraw(&specs[0]), Ok(true));
+    assert!(agent.withdraw(&specs[0]).unwrap());
     assert_eq!(specs.each_ref().map(probe), [OpOutcome::NotRunning, OpOutcome::Ok]);
 }
 

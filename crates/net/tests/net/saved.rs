@@ -69,7 +69,7 @@ fn the_gate_and_a_probe_port_load_at_boot_and_beside_the_daemon() {
     for prefix in ["", "flush ruleset\n"] {
         load(&format!("{prefix}{saved}"));
         drop(gate.check_integrity());
-        assert_eq!(gate.check_integrity(), Ok(()));
+        gate.check_integrity().unwrap();
         tick(&mut gate, &addresses);
         wait_until("the address responds", || responds(&peer));
         gate.close_addresses(&addresses).unwrap();

@@ -42,7 +42,7 @@ fn a_virtual_ip_is_not_the_source_whatever_its_prefix() {
     ] {
         let agent = start_addresses(&[on_eth0(ip, prefix)]);
         assert_eq!(source_for(neighbour), local_ip, "{ip}/{prefix}");
-        assert_eq!(agent.withdraw(crate::gate::key(ip)), Ok(true));
+        assert!(agent.withdraw(crate::gate::key(ip)).unwrap());
         assert_eq!(routes(), before, "{ip}/{prefix}");
     }
 }

@@ -97,7 +97,7 @@ async fn deliver_alerts(
             for (program, recipient) in &receivers {
                 let environment = environment(&base_environment, &file, (name, &text, is_bad), *recipient);
                 if let Err(reason) = alert::run(Path::new(program), environment, alerts.timeout).await {
-                    tracing::warn!("{program} failed to deliver the alert `{name}`: {reason}");
+                    tracing::warn!("{program} failed to deliver the alert `{name}`: {reason:#}");
                 }
             }
         }

@@ -18,7 +18,7 @@ use connections::Scans;
 use hearth_config::Config;
 use hearth_director::balance::{Load, LoadAgent, Service, VirtualServer};
 use hearth_director::{CheckId, Director, Input, Output, Role, WeightOverrides};
-use hearth_lvs::check::{CheckResult, run_check_program};
+use hearth_lvs::check::run_check_program;
 use hearth_lvs::translate::{self, AddressPairs};
 use hearth_lvs::{HealthChecker, Ipvs, SyncDaemon};
 use hearth_types::Timestamp;
@@ -53,7 +53,7 @@ struct DirectorProcess {
     run_files: RunFiles,
     director: Director,
     checker: Arc<HealthChecker>,
-    check_tx: mpsc::UnboundedSender<(CheckId, CheckResult)>,
+    check_tx: mpsc::UnboundedSender<(CheckId, Result<(), String>)>,
     host_prober: HostProber,
     /// The channel for the responses of load agents.
     load_tx: mpsc::UnboundedSender<LoadReport>,
@@ -164,7 +164,7 @@ impl DirectorProcess {
         name: &str,
         run_files: RunFiles,
         sync: Option<SyncDaemon>,
-        (check_tx, load_tx): (mpsc::UnboundedSender<(CheckId, CheckResult)>, mpsc::UnboundedSender<LoadReport>),
+        (check_tx, load_tx): (mpsc::UnboundedSender<(CheckId, Result<(), String>)>, mpsc::UnboundedSender<LoadReport>),
         host_prober: HostProber,
         reporter: EventReporter,
     ) -> DirectorProcess {
@@ -294,7 +294,7 @@ impl DirectorProcess {
                 Output::StartCheck(id, check) => {
                     let (checker, check_tx) = (self.checker.clone(), self.check_tx.clone());
                     tokio::spawn(async move {
-                        let result = checker.run(&check).await;
+                        let result = checker.run(&check).await.map_err(|error| format!("{error:#}"));
                         // Fails only when the process is exiting.
                         let _ = check_tx.send((id, result));
                     });
@@ -442,7 +442,7 @@ impl DirectorProcess {
             if self.pending_load_queries.insert((server, agent.clone())) {
                 let (checker, load_tx) = (self.checker.clone(), self.load_tx.clone());
                 tokio::spawn(async move {
-                    let load = checker.query_load(server, &agent).await;
+                    let load = checker.query_load(server, &agent).await.map_err(|error| format!("{error:#}"));
                     // Fails only when the process is exiting.
                     let _ = load_tx.send((server, agent, load));
                 });
@@ -476,6 +476,6 @@ async fn run_command(line: String, action: &'static str) {
     let Some(program) = words.next() else { return };
     let arguments: Vec<String> = words.chain([action.to_owned()]).collect();
     if let Err(reason) = run_check_program(&program, &arguments, COMMAND_TIMEOUT).await {
-        tracing::warn!("`{line} {action}`: {reason}");
+        tracing::warn!("`{line} {action}`: {reason:#}");
     }
 }

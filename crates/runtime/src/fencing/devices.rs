@@ -2,6 +2,7 @@
 
 use crate::messages::LoopSender;
 use crate::os::clock;
+use anyhow::{anyhow, bail};
 use hearth_agents::fence::{self, Device, DeviceHistory, Protocol};
 use hearth_agents::metadata::AgentMetadata;
 use hearth_config::{ClusterConfig, FenceDevice, FenceKind, FenceSettings, Fencing};
@@ -19,7 +20,7 @@ const METADATA_TIMEOUT: Duration = Duration::from_secs(10);
 /// The shorter limit that applies when a node must be fenced and the metadata is not cached yet.
 const URGENT_METADATA_TIMEOUT: Duration = Duration::from_secs(2);
 
-type MetadataResult = Result<Arc<AgentMetadata>, String>;
+type MetadataResult = Result<Arc<AgentMetadata>, Arc<anyhow::Error>>;
 
 /// The metadata of fence agents, by program. Every device check refreshes it, so that fencing does not have to wait for
 /// it.
@@ -47,7 +48,7 @@ impl MetadataCache {
             FenceTask::Check | FenceTask::On | FenceTask::Status => METADATA_TIMEOUT,
             FenceTask::Off | FenceTask::Reboot => URGENT_METADATA_TIMEOUT,
         };
-        let result = fence::query_metadata(program, timeout).await.map(Arc::new);
+        let result = fence::query_metadata(program, timeout).await.map(Arc::new).map_err(Arc::new);
         self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(program.to_owned(), result.clone());
         result
     }
@@ -165,12 +166,13 @@ pub(crate) fn start(
                 check_device(device, other_targets, &command, (&metadata_cache, &tracker), &name).await
             }
             Some(device) => run_agent(device, &command, local_use, &metadata_cache, &tracker).await,
-            None => Err("the configuration changed in the meantime".to_owned()),
+            None => Err(anyhow!("the configuration changed in the meantime")),
         };
 
         if local_use.is_some() {
             tracker.unfencing_count.send_modify(|count| *count -= 1);
         }
+        let result = result.map_err(|error| format!("{error:#}"));
         to_loop.send_input(Input::FenceFinished { id: command.id, result, duration: started_at.elapsed() });
     });
 }
@@ -197,13 +199,13 @@ async fn check_device(
     command: &FenceCommand,
     (metadata_cache, tracker): (&MetadataCache, &FenceTracker),
     name: &str,
-) -> Result<String, String> {
+) -> anyhow::Result<String> {
     let (node, history) = (&command.node, device.history.clone());
     let is_running = command.heard_at.is_some_and(|at| clock::now().since(at) < RECENT_HEARTBEAT);
     let message = run_agent(device, command, None, metadata_cache, tracker).await?;
     tracker.record_check(name, node, &history);
     if is_running && history.reported_off.load(Ordering::Relaxed) {
-        return Err(format!("it reports {node} as off while {node} is running: it controls another machine, or none"));
+        bail!("it reports {node} as off while {node} is running: it controls another machine, or none");
     }
 
     for (target, mut device) in other_targets {
@@ -226,14 +228,14 @@ async fn run_agent(
     local_use: Option<bool>,
     metadata_cache: &MetadataCache,
     tracker: &FenceTracker,
-) -> Result<String, String> {
+) -> anyhow::Result<String> {
     let FenceCommand { node, task, timeout, .. } = command;
     let mut note = String::new();
     if device.protocol == Protocol::Agent {
         match metadata_cache.get(&device.program, *task).await {
             Ok(metadata) => device.metadata = Some(metadata),
-            Err(reason) if local_use.is_some() && fence::supports_metadata(&device.program) => return Err(reason),
-            Err(reason) if *task == FenceTask::Check => note = format!("; its metadata could not be read: {reason}"),
+            Err(reason) if local_use.is_some() && fence::supports_metadata(&device.program) => bail!("{reason:#}"),
+            Err(reason) if *task == FenceTask::Check => note = format!("; its metadata could not be read: {reason:#}"),
             Err(_) => {}
         }
     }
@@ -318,7 +320,7 @@ pub fn preview_fencing(fencing: &Fencing) -> Vec<String> {
             let name = &configured.name;
             lines.extend(match fence::validate(&device, target.as_str()) {
                 Ok(notes) => notes.into_iter().map(|note| format!("{name} for {target}: {note}")).collect(),
-                Err(reason) => vec![format!("{name} would NOT fence {target}: {reason}")],
+                Err(reason) => vec![format!("{name} would NOT fence {target}: {reason:#}")],
             });
         }
     }

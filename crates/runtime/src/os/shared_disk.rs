@@ -1,6 +1,6 @@
 //! Direct I/O on the shared disk, which bypasses all caches and transfers whole, aligned sectors.
 
-use hearth_slots::{Device, SECTOR_SIZE};
+use hearth_slots::{Device, DeviceError, SECTOR_SIZE};
 use nix::sys::stat::{SFlag, fstat};
 use std::fs::File;
 use std::os::fd::AsFd;
@@ -20,14 +20,16 @@ impl SharedDisk {
     ///
     /// # Errors
     /// A message for the operator if the disk cannot be opened for direct I/O.
-    pub(crate) fn open(path: &Path) -> Result<SharedDisk, String> {
+    pub(crate) fn open(path: &Path) -> Result<SharedDisk, DeviceError> {
         let flags = libc::O_DIRECT | libc::O_DSYNC | libc::O_CLOEXEC;
         let opened = File::options().read(true).write(true).custom_flags(flags).open(path);
-        let file = opened.map_err(|error| format!("it cannot be opened: {error}"))?;
-        let kind = fstat(file.as_fd()).map_err(|error| format!("it cannot be accessed: {error}"))?.st_mode;
+        let file = opened.map_err(|error| DeviceError::new(format_args!("it cannot be opened: {error}")))?;
+        let kind = fstat(file.as_fd())
+            .map_err(|error| DeviceError::new(format_args!("it cannot be accessed: {error}")))?
+            .st_mode;
         match SFlag::from_bits_truncate(kind) & SFlag::S_IFMT {
             SFlag::S_IFBLK | SFlag::S_IFREG => Ok(SharedDisk { file, buffer: Vec::new() }),
-            _ => Err("it is not a block device".to_owned()),
+            _ => Err(DeviceError::new("it is not a block device")),
         }
     }
 
@@ -40,21 +42,24 @@ impl SharedDisk {
 }
 
 impl Device for SharedDisk {
-    fn read(&mut self, offset: u64, into: &mut [u8]) -> Result<(), String> {
+    fn read(&mut self, offset: u64, into: &mut [u8]) -> Result<(), DeviceError> {
         self.aligned_buffer(into.len());
         let SharedDisk { file, buffer } = self;
         let padding = buffer.as_ptr().align_offset(SECTOR_SIZE).min(SECTOR_SIZE);
         let aligned = &mut buffer[padding..padding + into.len()];
-        file.read_exact_at(aligned, offset).map_err(|error| format!("it cannot be read: {error}"))?;
+        file.read_exact_at(aligned, offset)
+            .map_err(|error| DeviceError::new(format_args!("it cannot be read: {error}")))?;
         into.copy_from_slice(aligned);
         Ok(())
     }
 
-    fn write(&mut self, offset: u64, bytes: &[u8]) -> Result<(), String> {
+    fn write(&mut self, offset: u64, bytes: &[u8]) -> Result<(), DeviceError> {
         self.aligned_buffer(bytes.len()).copy_from_slice(bytes);
         let padding = self.buffer.as_ptr().align_offset(SECTOR_SIZE).min(SECTOR_SIZE);
         let aligned = &self.buffer[padding..padding + bytes.len()];
-        self.file.write_all_at(aligned, offset).map_err(|error| format!("it cannot be written: {error}"))
+        self.file
+            .write_all_at(aligned, offset)
+            .map_err(|error| DeviceError::new(format_args!("it cannot be written: {error}")))
     }
 }
 
@@ -74,12 +79,17 @@ mod tests {
         let mut bytes = [0; 2 * SECTOR_SIZE];
         disk.read(SECTOR_SIZE as u64, &mut bytes).unwrap();
         assert_eq!((bytes[0], bytes[SECTOR_SIZE - 1], bytes[SECTOR_SIZE]), (7, 7, 0));
-        assert!(disk.read(8 * SECTOR_SIZE as u64, &mut bytes).is_err_and(|error| error.contains("cannot be read")));
+        assert!(
+            disk.read(8 * SECTOR_SIZE as u64, &mut bytes)
+                .is_err_and(|error| error.to_string().contains("cannot be read"))
+        );
     }
 
     #[test]
     fn missing_file_and_character_device_are_refused() {
-        assert!(SharedDisk::open(Path::new("/dev/none")).is_err_and(|error| error.contains("cannot be opened")));
+        assert!(
+            SharedDisk::open(Path::new("/dev/none")).is_err_and(|error| error.to_string().contains("cannot be opened"))
+        );
         assert!(SharedDisk::open(Path::new("/dev/tty")).is_err());
     }
 }

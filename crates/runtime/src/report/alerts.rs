@@ -120,7 +120,7 @@ impl AlertDispatcher {
 /// Runs `program` for each queued alert in turn, until the queue is closed.
 async fn deliver_alerts(program: String, mut jobs: mpsc::Receiver<AlertJob>, to_loop: LoopSender) {
     while let Some(AlertJob { id, environment, timeout, queued_at }) = jobs.recv().await {
-        let result = alert::run(Path::new(&program), environment, timeout).await;
+        let result = alert::run(Path::new(&program), environment, timeout).await.map_err(|error| format!("{error:#}"));
         to_loop.send_input(Input::AlertFinished { id, result, duration: queued_at.elapsed() });
     }
 }

@@ -40,7 +40,10 @@ impl NodeChecks {
             self.tasks.entry(name.clone()).or_insert_with(|| {
                 let (scripts, to_loop) = (self.scripts.subscribe(), self.to_loop.clone());
                 let watch = async move {
-                    let report = |result| to_loop.send_input(Input::CheckResult { name: name.clone(), result });
+                    let report = |result: anyhow::Result<()>| {
+                        let result = result.map_err(|error| format!("{error:#}"));
+                        to_loop.send_input(Input::CheckResult { name: name.clone(), result });
+                    };
                     node_check::watch(scripts, &name, schedule, report).await;
                 };
                 (schedule, tokio::spawn(watch))

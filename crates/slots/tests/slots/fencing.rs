@@ -1,8 +1,8 @@
 //! Tests of fencing between two daemons on one disk: the blocks, the polls, and when a poison pill proves a reset.
 
 use hearth_slots::{
-    BLOCK_SIZE, BlockError, Device, DiskFencer, Header, Id, MAX_SLOTS, MailboxPoll, Pill, ResetSettings, SECTOR_SIZE,
-    StatusBlock, WatchdogKind, init_disk, read_disk, required_size, time_until_reset,
+    BLOCK_SIZE, BlockError, Device, DeviceError, DiskError, DiskFencer, Header, Id, MAX_SLOTS, MailboxPoll, Pill,
+    ResetSettings, SECTOR_SIZE, StatusBlock, WatchdogKind, init_disk, read_disk, required_size, time_until_reset,
 };
 use hearth_types::{FenceId, NodeName, Timestamp};
 use proptest::prelude::*;
@@ -38,17 +38,17 @@ impl SharedDisk {
 }
 
 impl Device for SharedDisk {
-    fn read(&mut self, offset: u64, buffer: &mut [u8]) -> Result<(), String> {
+    fn read(&mut self, offset: u64, buffer: &mut [u8]) -> Result<(), DeviceError> {
         if self.broken.get() {
-            return Err("input/output error".into());
+            return Err(DeviceError::new("input/output error"));
         }
         buffer.copy_from_slice(&self.bytes.borrow()[offset as usize..][..buffer.len()]);
         Ok(())
     }
 
-    fn write(&mut self, offset: u64, bytes: &[u8]) -> Result<(), String> {
+    fn write(&mut self, offset: u64, bytes: &[u8]) -> Result<(), DeviceError> {
         if self.broken.get() {
-            return Err("input/output error".into());
+            return Err(DeviceError::new("input/output error"));
         }
         self.bytes.borrow_mut()[offset as usize..][..bytes.len()].copy_from_slice(bytes);
         Ok(())
@@ -66,7 +66,7 @@ fn at(ms: u64) -> Timestamp {
     Timestamp(ms * MS)
 }
 
-fn poll(fencer: &mut DiskFencer, disk: &mut SharedDisk, ms: u64) -> Result<MailboxPoll, String> {
+fn poll(fencer: &mut DiskFencer, disk: &mut SharedDisk, ms: u64) -> Result<MailboxPoll, DiskError> {
     fencer.poll(disk, &SETTINGS, ms, || at(ms))
 }
 
@@ -95,7 +95,7 @@ impl Pair {
         assert_eq!(poll(&mut self.b, &mut self.disk_b, ms).unwrap().pill, None);
     }
 
-    fn fence_b(&mut self, ms: u64, last_contact_ms: u64) -> Result<(), String> {
+    fn fence_b(&mut self, ms: u64, last_contact_ms: u64) -> Result<(), DiskError> {
         let operation = (FenceId(5), &NodeName::new("b"));
         self.a.fence(&mut self.disk_a, operation, (ms + 1, ms), Some(at(last_contact_ms)), || at(ms))
     }
@@ -107,7 +107,7 @@ impl Pair {
         assert!(ended.len() < 2);
         ended.pop().map(|(id, proof)| {
             assert_eq!(id, FenceId(5));
-            proof.unwrap()
+            proof
         })
     }
 }
@@ -168,14 +168,14 @@ fn no_pill_is_written_for_a_node_that_does_not_poll() {
     let mut fresh = pair();
     poll(&mut fresh.a, &mut fresh.disk_a, 3000).unwrap();
     let error = fresh.fence_b(40_000, 39_000).unwrap_err();
-    assert!(error.contains("sent heartbeats for"), "{error}");
+    assert!(error.to_string().contains("sent heartbeats for"), "{error}");
 
     // A daemon that has never seen the block change cannot know that b polls.
     let mut restarted_sender = pair();
     restarted_sender.a = DiskFencer::new("a".into(), BOOT_A);
     poll(&mut restarted_sender.a, &mut restarted_sender.disk_a, 3000).unwrap();
     let error = restarted_sender.fence_b(3500, 2500).unwrap_err();
-    assert!(error.contains("has not been seen reading"), "{error}");
+    assert!(error.to_string().contains("has not been seen reading"), "{error}");
     let checked = restarted_sender.a.check(&"b".into(), None, at(4000));
     assert!(checked.is_err());
 }
@@ -240,7 +240,7 @@ fn a_poll_fails_on_a_reinitialised_disk_or_without_a_slot() {
     assert!(poll(&mut pair.a, &mut pair.disk_a, 4000).is_ok(), "the next poll finds the new slot");
     let mut other = DiskFencer::new("c".into(), [4; 16]);
     let error = poll(&mut other, &mut pair.disk_a, 0).unwrap_err();
-    assert!(error.contains("no slot for c"), "{error}");
+    assert!(error.to_string().contains("no slot for c"), "{error}");
 }
 
 #[test]
@@ -250,7 +250,7 @@ fn two_nodes_do_not_fence_each_other() {
     pair.fence_b(3000, 2500).unwrap();
     let operation = (FenceId(6), &NodeName::new("a"));
     let error = pair.b.fence(&mut pair.disk_b, operation, (9, 0), Some(at(2500)), || at(3001)).unwrap_err();
-    assert!(error.contains("has received a poison pill itself"), "{error}");
+    assert!(error.to_string().contains("has received a poison pill itself"), "{error}");
     assert_eq!(poll(&mut pair.a, &mut pair.disk_a, 3500).unwrap().pill, None);
 }
 
@@ -258,7 +258,7 @@ fn two_nodes_do_not_fence_each_other() {
 fn a_torn_mailbox_is_never_treated_as_empty() {
     let mut pair = pair();
     pair.fence_b(3000, 2500).unwrap();
-    let contents = read_disk(&mut pair.disk_a).unwrap().unwrap();
+    let contents = read_disk(&mut pair.disk_a).unwrap();
     assert!(contents.slots[1].pill.as_ref().is_ok_and(|pill| pill.number == 3001));
     // The mailbox of the second slot follows the header, the four sectors of the first slot, and the status block.
     pair.disk_b.bytes.borrow_mut()[6 * SECTOR_SIZE + 30] ^= 1;

@@ -2,8 +2,8 @@
 //! node believes that it holds the lock.
 
 use hearth_slots::{
-    BLOCK_SIZE, BlockError, Device, DiskLock, Id, LockBlock, LockOutcome, LockProposal, SECTOR_SIZE, init_disk,
-    read_disk, required_size,
+    BLOCK_SIZE, BlockError, Device, DeviceError, DiskError, DiskLock, Id, LockBlock, LockOutcome, LockProposal,
+    SECTOR_SIZE, init_disk, read_disk, required_size,
 };
 use hearth_types::{DiskLockHolder, DiskLockRequest, NodeName, Timestamp};
 use proptest::prelude::*;
@@ -39,10 +39,10 @@ impl FaultyDisk {
 }
 
 impl Device for FaultyDisk {
-    fn read(&mut self, offset: u64, buffer: &mut [u8]) -> Result<(), String> {
+    fn read(&mut self, offset: u64, buffer: &mut [u8]) -> Result<(), DeviceError> {
         buffer.copy_from_slice(&self.bytes.borrow()[offset as usize..][..buffer.len()]);
         match self.fault.get() {
-            Fault::Fails => Err("input/output error".into()),
+            Fault::Fails => Err(DeviceError::new("input/output error")),
             Fault::Torn => {
                 buffer[100] ^= 0x55;
                 Ok(())
@@ -51,11 +51,11 @@ impl Device for FaultyDisk {
         }
     }
 
-    fn write(&mut self, offset: u64, bytes: &[u8]) -> Result<(), String> {
+    fn write(&mut self, offset: u64, bytes: &[u8]) -> Result<(), DeviceError> {
         if self.fault.get() != Fault::Fails {
             self.bytes.borrow_mut()[offset as usize..][..bytes.len()].copy_from_slice(bytes);
         }
-        if self.fault.get() == Fault::None { Ok(()) } else { Err("input/output error".into()) }
+        if self.fault.get() == Fault::None { Ok(()) } else { Err(DeviceError::new("input/output error")) }
     }
 }
 
@@ -90,7 +90,7 @@ impl LockNode {
         }
     }
 
-    fn step(&mut self, disk: &mut FaultyDisk, at: u64) -> Result<Option<LockOutcome>, String> {
+    fn step(&mut self, disk: &mut FaultyDisk, at: u64) -> Result<Option<LockOutcome>, DiskError> {
         let (request, is_current) = self.attempt.take().unwrap_or_else(|| (self.request.clone(), true));
         let outcome = self.lock.step(disk, &request, at, || Timestamp(at));
         match &outcome {
@@ -220,7 +220,7 @@ fn a_reinitialised_disk_voids_the_lock() {
     assert_eq!(a.attempt(&mut disk).holder, DiskLockHolder::Peer);
     init_disk(&mut disk.clone(), [8; 16], 4, &["a".into(), "c".into()]).unwrap();
     let error = (0..9).find_map(|at| a.step(&mut disk, at).err()).unwrap();
-    assert!(error.contains("no slot for b"), "{error}");
+    assert!(error.to_string().contains("no slot for b"), "{error}");
 }
 
 #[test]
@@ -228,7 +228,7 @@ fn the_lock_appears_in_the_disk_contents() {
     let (mut a, _, mut disk) = pair();
     a.set_request(HOLD);
     a.attempt(&mut disk);
-    let contents = read_disk(&mut disk).unwrap().unwrap();
+    let contents = read_disk(&mut disk).unwrap();
     assert_eq!(contents.slots[0].lock.as_ref().unwrap().proposal, Some(LockProposal { node: "a".into(), epoch: 3 }));
     assert_eq!(contents.slots[1].lock, Ok(LockBlock::empty(DISK, 1, 0)));
 }

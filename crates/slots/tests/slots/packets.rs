@@ -1,8 +1,8 @@
 //! Tests of packets sent over a shared disk: each arrives once, and old ones are not delivered.
 
 use hearth_slots::{
-    BlockError, Device, DiskTransport, Id, PacketBlock, Pill, SECTOR_SIZE, StatusBlock, init_disk, read_disk,
-    required_size,
+    BlockError, Device, DeviceError, DiskTransport, Id, PacketBlock, Pill, SECTOR_SIZE, StatusBlock, init_disk,
+    read_disk, required_size,
 };
 use hearth_types::{NodeName, Timestamp};
 use proptest::prelude::*;
@@ -23,13 +23,20 @@ impl Disk {
 }
 
 impl Device for Disk {
-    fn read(&mut self, offset: u64, buffer: &mut [u8]) -> Result<(), String> {
-        buffer.copy_from_slice(self.0.get(offset as usize..offset as usize + buffer.len()).ok_or("beyond the end")?);
+    fn read(&mut self, offset: u64, buffer: &mut [u8]) -> Result<(), DeviceError> {
+        buffer.copy_from_slice(
+            self.0
+                .get(offset as usize..offset as usize + buffer.len())
+                .ok_or_else(|| DeviceError::new("beyond the end"))?,
+        );
         Ok(())
     }
 
-    fn write(&mut self, offset: u64, bytes: &[u8]) -> Result<(), String> {
-        let target = self.0.get_mut(offset as usize..offset as usize + bytes.len()).ok_or("beyond the end")?;
+    fn write(&mut self, offset: u64, bytes: &[u8]) -> Result<(), DeviceError> {
+        let target = self
+            .0
+            .get_mut(offset as usize..offset as usize + bytes.len())
+            .ok_or_else(|| DeviceError::new("beyond the end"))?;
         target.copy_from_slice(bytes);
         Ok(())
     }
@@ -112,7 +119,7 @@ fn a_node_without_a_slot_gets_an_error_and_sends_once_it_has_one() {
     let (mut a, mut b) = (transport("a", 1), transport("b", 2));
     a.poll(&mut disk).unwrap();
     let error = b.poll(&mut disk).unwrap_err();
-    assert!(error.contains("no slot for b; create one with `hearth disk add`"), "{error}");
+    assert!(error.to_string().contains("no slot for b; create one with `hearth disk add`"), "{error}");
 
     hearth_slots::add_slot(&mut disk, &"b".into()).unwrap();
     b.push(None, vec![1]);
@@ -141,7 +148,7 @@ fn stored_disks_are_read() {
         }
     }
 
-    let contents = read_disk(&mut disk).unwrap().unwrap();
+    let contents = read_disk(&mut disk).unwrap();
     let [a, b] = &contents.slots[..] else { panic!("two slots") };
     let owner = |status: &Result<StatusBlock, BlockError>| status.as_ref().unwrap().owner.clone().unwrap();
     assert_eq!((owner(&a.status), owner(&b.status)), ("a".into(), "b".into()));

@@ -1,8 +1,8 @@
 //! Two daemons use a shared disk whose bytes are being corrupted. Every read must either succeed or return an error.
 
 use hearth_slots::{
-    Device, DiskFencer, Header, PacketBlock, Pill, ResetSettings, SECTOR_SIZE, StatusBlock, WatchdogKind, init_disk,
-    read_disk, required_size,
+    Device, DeviceError, DiskFencer, Header, PacketBlock, Pill, ResetSettings, SECTOR_SIZE, StatusBlock, WatchdogKind,
+    init_disk, read_disk, required_size,
 };
 use hearth_types::{FenceId, NodeName, Timestamp};
 use std::time::Duration;
@@ -10,14 +10,16 @@ use std::time::Duration;
 struct MemoryDisk(Vec<u8>);
 
 impl Device for MemoryDisk {
-    fn read(&mut self, at: u64, buffer: &mut [u8]) -> Result<(), String> {
-        let region = self.0.get(at as usize..at as usize + buffer.len()).ok_or("beyond the end")?;
+    fn read(&mut self, at: u64, buffer: &mut [u8]) -> Result<(), DeviceError> {
+        let region =
+            self.0.get(at as usize..at as usize + buffer.len()).ok_or_else(|| DeviceError::new("beyond the end"))?;
         buffer.copy_from_slice(region);
         Ok(())
     }
 
-    fn write(&mut self, at: u64, bytes: &[u8]) -> Result<(), String> {
-        let region = self.0.get_mut(at as usize..at as usize + bytes.len()).ok_or("beyond the end")?;
+    fn write(&mut self, at: u64, bytes: &[u8]) -> Result<(), DeviceError> {
+        let region =
+            self.0.get_mut(at as usize..at as usize + bytes.len()).ok_or_else(|| DeviceError::new("beyond the end"))?;
         region.copy_from_slice(bytes);
         Ok(())
     }

@@ -252,8 +252,8 @@ pub async fn try_new_checks(
 
     let scripts = &crate::config::setup::script_settings(new, dirs);
     let runs = checks.into_iter().map(|(name, timeout)| async move {
-        let reason = hearth_agents::node_check::run_once(scripts, name, timeout.min(READ_TIMEOUT)).await.err()?;
-        Some((name.to_owned(), crate::secrets::mask_external(&reason)))
+        let error = hearth_agents::node_check::run_once(scripts, name, timeout.min(READ_TIMEOUT)).await.err()?;
+        Some((name.to_owned(), crate::secrets::mask_external(&format!("{error:#}"))))
     });
     futures_util::future::join_all(runs.collect::<Vec<_>>()).await.into_iter().flatten().collect()
 }

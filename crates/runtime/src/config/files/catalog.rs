@@ -107,18 +107,17 @@ impl Catalog {
     ///
     /// # Errors
     /// Fails if the agent's metadata or file cannot be read.
-    pub fn describe(&self, agent: &Agent) -> Result<AgentInfo, String> {
+    pub fn describe(&self, agent: &Agent) -> anyhow::Result<AgentInfo> {
         let Some(path) = &agent.path else {
             return Ok(find_native(&agent.name).map(describe_native).unwrap_or_default());
         };
 
-        let runtime =
-            || tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(|error| error.to_string());
+        let runtime = || tokio::runtime::Builder::new_current_thread().enable_all().build();
         let metadata = match agent.class {
             "ocf" => runtime()?.block_on(script::query_metadata(&self.scripts, path))?,
             "stonith" => runtime()?.block_on(hearth_agents::fence::query_metadata(path, FENCE_TIMEOUT))?,
             _ => {
-                let bytes = std::fs::read(path).map_err(|error| error.to_string())?;
+                let bytes = std::fs::read(path)?;
                 return Ok(AgentInfo {
                     description: extract_description(&String::from_utf8_lossy(&bytes)),
                     parameters: Vec::new(),

@@ -5,7 +5,7 @@ mod table;
 
 use crate::os::clock;
 use hearth_controller::{Input, Output};
-use hearth_net::address::MAX_UNMARKED_LIFETIME;
+use hearth_net::MAX_UNMARKED_LIFETIME;
 use hearth_net::{AddressAgent, Gate, ScopedIp, Snapshot, TickOutcome};
 use hearth_types::{AddressSpec, OpAction, ResourceId, ResourceSpec, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
@@ -47,7 +47,7 @@ pub(crate) trait GateOps {
 
 impl GateOps for Gate {
     fn check_integrity(&mut self) -> Result<(), String> {
-        Gate::check_integrity(self)
+        Gate::check_integrity(self).map_err(|error| format!("{error:#}"))
     }
 
     fn configure(&mut self, addresses: &[ScopedIp]) -> Result<Vec<String>, String> {

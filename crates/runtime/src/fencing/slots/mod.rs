@@ -12,9 +12,10 @@ use crate::messages::LoopSender;
 use crate::os::clock;
 use crate::os::random::random_id;
 use crate::os::shared_disk::SharedDisk;
+use anyhow::{anyhow, bail};
 use hearth_config::{SLOT_IO_TIMEOUT, SLOT_READ_INTERVAL};
 use hearth_controller::{Input, SlotCommand, SlotRead};
-use hearth_slots::{DiskFencer, Id, MailboxPoll, ResetSettings, WatchdogKind};
+use hearth_slots::{DiskError, DiskFencer, Id, MailboxPoll, ResetSettings, WatchdogKind};
 use hearth_types::{FenceId, FenceTask, NodeName, Timestamp};
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -209,10 +210,8 @@ impl SlotWorker {
             timeout: command.watchdog.map_or(Duration::ZERO, |(timeout, _)| timeout),
         };
 
-        let result = self.open().and_then(|()| {
-            let Some(disk) = &mut self.disk else { return Err("it is not open".to_owned()) };
-            self.fencer.poll(disk, &settings, clock::wall_now_ms(), clock::now)
-        });
+        let result = open_once(&mut self.disk, &self.path)
+            .and_then(|disk| self.fencer.poll(disk, &settings, clock::wall_now_ms(), clock::now));
         if result.is_err() {
             // Reopen the device, because a storage path that has returned is a new device.
             self.disk = None;
@@ -223,14 +222,7 @@ impl SlotWorker {
         }
         let read =
             result.map(|MailboxPoll { began_at, pill }| SlotRead { began_at, timeout: settings.poll_timeout, pill });
-        self.to_loop.send_input(Input::SlotRead(read));
-    }
-
-    fn open(&mut self) -> Result<(), String> {
-        if self.disk.is_none() {
-            self.disk = Some(SharedDisk::open(&self.path)?);
-        }
-        Ok(())
+        self.to_loop.send_input(Input::SlotRead(read.map_err(|error| error.to_string())));
     }
 
     fn start_pill(&mut self, pending: PendingPill) {
@@ -241,20 +233,20 @@ impl SlotWorker {
             return;
         }
 
-        let result = self.open().and_then(|()| {
-            let number = random_id().map_err(|error| error.to_string())?;
-            let Some(disk) = &mut self.disk else { return Err("it is not open".to_owned()) };
-            self.fencer.fence(disk, (id, &target), (number, clock::wall_now_ms()), last_seen_at, clock::now)
-        });
-        if let Err(reason) = result {
-            self.report_result(id, Err(reason));
+        if let Err(error) = self.write_pill(id, &target, last_seen_at) {
+            self.report_result(id, Err(format!("{error:#}")));
         }
+    }
+
+    fn write_pill(&mut self, id: FenceId, target: &NodeName, last_seen_at: Option<Timestamp>) -> anyhow::Result<()> {
+        let disk = open_once(&mut self.disk, &self.path)?;
+        Ok(self.fencer.fence(disk, (id, target), (random_id()?, clock::wall_now_ms()), last_seen_at, clock::now)?)
     }
 
     /// Reports the requests that have finished or timed out.
     fn report_finished(&mut self) {
-        for (id, result) in self.fencer.take_finished() {
-            self.report_result(id, result);
+        for (id, proof) in self.fencer.take_finished() {
+            self.report_result(id, Ok(proof));
         }
 
         let now = clock::now();
@@ -272,7 +264,7 @@ impl SlotWorker {
             match checked {
                 // Wait for a peer that has only just begun to poll its slot.
                 Some(Err(_)) if !is_late => {}
-                Some(result) => self.report_result(id, result),
+                Some(result) => self.report_result(id, result.map_err(|error| error.to_string())),
                 None if is_late => {
                     let reason = self.fencer.abandon(id).unwrap_or_else(|| "the operation timed out".to_owned());
                     self.report_result(id, Err(reason));
@@ -291,36 +283,43 @@ impl SlotWorker {
     }
 }
 
+/// Returns the disk, which is opened first unless it is open.
+fn open_once<'a>(disk: &'a mut Option<SharedDisk>, path: &Path) -> Result<&'a mut SharedDisk, DiskError> {
+    match disk {
+        Some(disk) => Ok(disk),
+        none => Ok(none.insert(SharedDisk::open(path)?)),
+    }
+}
+
 /// Initialises a disk with a slot for each of `owners`. Refuses a disk that contains data, unless `force` is set.
 ///
 /// # Errors
 /// Fails with a message for the operator if the disk is unusable, too small or not empty.
-pub fn init(path: &Path, owners: &[NodeName], force: bool) -> Result<(), String> {
+pub fn init(path: &Path, owners: &[NodeName], force: bool) -> anyhow::Result<()> {
     let mut disk = SharedDisk::open(path)?;
     let slots = hearth_slots::MAX_SLOTS;
     let mut area = vec![0; hearth_slots::required_size(slots) as usize];
     hearth_slots::Device::read(&mut disk, 0, &mut area)
-        .map_err(|reason| format!("{reason}; {} KiB are needed", hearth_slots::required_size(slots) / 1024))?;
+        .map_err(|reason| anyhow!("{reason}; {} KiB are needed", hearth_slots::required_size(slots) / 1024))?;
 
     if !force && area.iter().any(|byte| *byte != 0) {
-        let message = match hearth_slots::Header::decode(&area) {
-            Ok(_) => "it already contains Hearth slots; `hearth disk show` lists them",
-            Err(_) => "its first bytes contain other data",
-        };
-        return Err(message.to_owned());
+        match hearth_slots::Header::decode(&area) {
+            Ok(_) => bail!("it already contains Hearth slots; `hearth disk show` lists them"),
+            Err(_) => bail!("its first bytes contain other data"),
+        }
     }
 
     let mut id = [0; 16];
     let result = File::open("/dev/urandom").and_then(|mut random| random.read_exact(&mut id));
-    result.map_err(|error| error.to_string())?;
-    hearth_slots::init_disk(&mut disk, id, slots, owners)
+    result?;
+    Ok(hearth_slots::init_disk(&mut disk, id, slots, owners)?)
 }
 
 /// Assigns a slot to one more node.
 ///
 /// # Errors
 /// Fails with a message for the operator if the slot cannot be added.
-pub fn add(path: &Path, owner: &NodeName) -> Result<(), String> {
+pub fn add(path: &Path, owner: &NodeName) -> Result<(), DiskError> {
     hearth_slots::add_slot(&mut SharedDisk::open(path)?, owner)
 }
 
@@ -328,9 +327,9 @@ pub fn add(path: &Path, owner: &NodeName) -> Result<(), String> {
 ///
 /// # Errors
 /// Fails with a message for the operator if the disk cannot be read or has no slots.
-pub fn show(path: &Path) -> Result<Vec<String>, String> {
+pub fn show(path: &Path) -> Result<Vec<String>, DiskError> {
     let mut disk = SharedDisk::open(path)?;
-    let contents = hearth_slots::read_disk(&mut disk)?.map_err(|damage| damage.to_string())?;
+    let contents = hearth_slots::read_disk(&mut disk)?;
     let mut lines = vec![format!("{} slots, disk {}", contents.header.slots, hex(&contents.header.disk))];
     let now = clock::wall_now_ms();
 

@@ -8,10 +8,10 @@ use crate::messages::LoopSender;
 use crate::os::clock;
 use crate::os::shared_disk::SharedDisk;
 use hearth_controller::{Input, TiebreakerCommand, TiebreakerResponse};
-use hearth_slots::{DiskLock, LockOutcome};
+use hearth_slots::{DiskError, DiskLock, LockOutcome};
 use hearth_types::{DiskLockRequest, NodeName};
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
 use std::time::{Duration, Instant};
 
@@ -90,7 +90,7 @@ struct LockWorker {
 impl LockWorker {
     /// Makes one attempt, which blocks for as long as the disk takes.
     fn attempt(&mut self, command: &TiebreakerCommand) -> Result<TiebreakerResponse, String> {
-        let outcome = self.execute(&command.want);
+        let outcome = self.execute(&command.want).map_err(|error| error.to_string());
         if outcome.is_err() {
             // Reopen the device, because a storage path that has returned is a new device.
             self.disk = None;
@@ -102,11 +102,8 @@ impl LockWorker {
         })
     }
 
-    fn execute(&mut self, request: &DiskLockRequest) -> Result<LockOutcome, String> {
-        let disk = match &mut self.disk {
-            Some(disk) => disk,
-            none => none.insert(SharedDisk::open(Path::new(&self.path))?),
-        };
+    fn execute(&mut self, request: &DiskLockRequest) -> Result<LockOutcome, DiskError> {
+        let disk = super::open_once(&mut self.disk, &self.path)?;
         loop {
             if let Some(outcome) = self.lock.step(disk, request, clock::wall_now_ms(), clock::now)? {
                 return Ok(outcome);

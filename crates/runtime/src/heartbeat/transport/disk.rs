@@ -6,7 +6,7 @@ use crate::os::clock;
 use crate::os::random::random_id;
 use crate::os::shared_disk::SharedDisk;
 use anyhow::anyhow;
-use hearth_slots::DiskTransport;
+use hearth_slots::{DiskError, DiskTransport};
 use hearth_types::{NodeName, Timestamp};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use std::io::{self, ErrorKind};
@@ -195,7 +195,7 @@ impl DiskWorker {
                 self.disk = None;
                 poll_at = clock::now() + REOPEN_INTERVAL;
                 if !self.has_failed {
-                    self.notify(FAILED, reason.as_bytes());
+                    self.notify(FAILED, reason.to_string().as_bytes());
                 }
             } else if self.has_failed && self.disk.is_some() {
                 self.notify(RECOVERED, &[]);
@@ -222,7 +222,7 @@ impl DiskWorker {
     }
 
     /// Writes new packets, and polls the disk if that is due.
-    fn write_and_poll(&mut self, poll_at: &mut Timestamp, interval: Duration) -> Result<(), String> {
+    fn write_and_poll(&mut self, poll_at: &mut Timestamp, interval: Duration) -> Result<(), DiskError> {
         let now = clock::now();
         let is_poll_due = now >= *poll_at;
         if self.disk.is_none() && !is_poll_due {

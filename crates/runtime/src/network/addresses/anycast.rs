@@ -25,11 +25,11 @@ impl Loopback for KernelLoopback {
     }
 
     fn add(&mut self, address: &AddressSpec, lifetime: Duration) -> Result<(), String> {
-        self.0.start(address, Some(lifetime), None).map(drop)
+        self.0.start(address, Some(lifetime), None).map_err(|error| format!("{error:#}"))
     }
 
     fn withdraw(&mut self, address: &AddressSpec) -> Result<(), String> {
-        self.0.withdraw(address).map(drop)
+        self.0.withdraw(address).map(drop).map_err(|error| format!("{error:#}"))
     }
 }
 
@@ -78,7 +78,8 @@ async fn serve(context: Context, mut kernel: KernelLoopback, settings: AnycastSe
     let checks = join_all(settings.line.checks.iter().enumerate().map(|(index, check)| {
         let sender = &sender;
         // The receiver lives as long as the checks.
-        let report = move |result| drop(sender.send((index, result)));
+        let report =
+            move |result: anyhow::Result<()>| drop(sender.send((index, result.map_err(|error| format!("{error:#}")))));
         node_check::watch(context.scripts.clone(), &check.attribute, check.schedule, report)
     }));
 

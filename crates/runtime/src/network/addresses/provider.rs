@@ -29,10 +29,12 @@ pub(super) async fn run(mut context: Context, mut client: ProviderClient, on_ass
         let call = client.next_call(&context.duties.borrow(), !context.lease.has_passed(), clock::now());
         match call {
             Some(ProviderCall::Where) => {
-                client.on_where(program.locate(&scripts, provider.where_timeout).await, clock::now())
+                let result = program.locate(&scripts, provider.where_timeout).await;
+                client.on_where(result.map_err(|error| format!("{error:#}")), clock::now())
             }
             Some(ProviderCall::Take) => {
-                client.on_take(program.assign(&scripts, provider.take_timeout).await, clock::now())
+                let result = program.assign(&scripts, provider.take_timeout).await;
+                client.on_take(result.map_err(|error| format!("{error:#}")), clock::now())
             }
             None => {}
         }

@@ -127,7 +127,7 @@ impl Network {
 
         for address in resources.iter().filter_map(ResourceSpec::address) {
             if let Err(reason) = self.agent.adopt(address, &snapshot, &endpoints) {
-                tracing::warn!("{} is not adopted: {reason}", address.ip);
+                tracing::warn!("{} is not adopted: {reason:#}", address.ip);
             }
         }
         self.needs_refresh = true;
@@ -297,7 +297,7 @@ impl Network {
         for (resource, address) in &self.addresses {
             let address = self.virtual_macs.on_network(address, &networks, &self.agent);
             let interface =
-                address.and_then(|address| networks.placement(&address).map(|(link, _)| link.name.clone())).ok();
+                address.ok().and_then(|address| networks.placement(&address).ok()).map(|(link, _)| link.name.clone());
             if self.interfaces.get(resource) != Some(&interface) {
                 self.interfaces.insert(resource.clone(), interface.clone());
                 self.to_loop.send_input(Input::AddressInterface { resource: resource.clone(), interface });
@@ -344,11 +344,13 @@ impl Network {
             let Some(address) = self.addresses.get(resource) else { continue };
             let virtual_mac = self.virtual_macs.for_address(address).map(|virtual_mac| virtual_mac.mac);
             let address = self.virtual_macs.on_network(address, &networks, &self.agent);
-            match address.and_then(|address| {
-                ProbeTarget::for_virtual_ip(ProbeSubject::Resource(resource.clone()), &address, &networks)
-            }) {
+            let subject = ProbeSubject::Resource(resource.clone());
+            match address.and_then(|address| Ok(ProbeTarget::for_virtual_ip(subject, &address, &networks)?)) {
                 Ok(target) => targets.push(ProbeTarget { virtual_mac, ..target }),
-                Err(error) => self.to_loop.send_input(Input::AddressProbeFailed { resource: resource.clone(), error }),
+                Err(error) => {
+                    let error = format!("{error:#}");
+                    self.to_loop.send_input(Input::AddressProbeFailed { resource: resource.clone(), error });
+                }
             }
         }
 

@@ -35,10 +35,10 @@ impl VirtualMacs {
         address: &'a AddressSpec,
         snapshot: &Snapshot,
         agent: &AddressAgent,
-    ) -> Result<Cow<'a, AddressSpec>, String> {
+    ) -> anyhow::Result<Cow<'a, AddressSpec>> {
         match self.for_address(address) {
             Some(spec) if agent.is_name_taken(spec, snapshot) => {
-                Err(format!("another interface has the name of the virtual MAC {}", spec.name))
+                anyhow::bail!("another interface has the name of the virtual MAC {}", spec.name)
             }
             Some(spec) if self.is_scripted || snapshot.link(&spec.name).is_none_or(|link| link.is_up()) => {
                 Ok(Cow::Owned(AddressSpec { interface: Some(spec.parent.clone()), ..address.clone() }))

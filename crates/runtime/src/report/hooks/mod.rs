@@ -167,7 +167,9 @@ impl Worker {
         let deadline = clock::now() + hook.timeout;
         let mut save_call =
             |Leader { pid, started }| self.store.save(&self.table, Some(Call { pid, started, deadline }));
-        hearth_agents::alert::call(program, args, environment, hook.timeout, &mut save_call).await
+        hearth_agents::process::run_program(program, args, environment, hook.timeout, &mut save_call)
+            .await
+            .map_err(|error| format!("{error:#}"))
     }
 
     fn report(&self, entry: &HookEntry, state: HookState, reason: &str, retry_after: Option<Duration>) {
