@@ -1,9 +1,16 @@
 //! Runs operations on virtual IPs and virtual MACs through the network crate.
 
-use crate::runner::{AddressFuture, AddressOps};
+use crate::operation::AddressFuture;
 use hearth_net::AddressAgent;
 use hearth_types::{AddressSpec, OpAction, OpOutcome, OpRequest, VirtualMac};
 use std::sync::Arc;
+
+/// Operations on addresses, implemented for [`hearth_net::AddressAgent`].
+pub trait AddressOps: Send + Sync {
+    /// Runs the requested operation on `address`, which is the address of the request's resource. The caller drops the
+    /// future at the request's timeout, or immediately on cancellation.
+    fn run<'a>(&'a self, request: &'a OpRequest, address: &'a AddressSpec) -> AddressFuture<'a>;
+}
 
 impl AddressOps for AddressAgent {
     fn run<'a>(&'a self, request: &'a OpRequest, address: &'a AddressSpec) -> AddressFuture<'a> {

@@ -1,7 +1,7 @@
 //! The interface through which operations reach virtual servers.
 
 use crate::operation::AddressFuture;
-use hearth_types::{OpRequest, ResourceSpec};
+use hearth_types::{OpRequest, ResourceKind,  ResourceSpec};
 use std::sync::OnceLock;
 
 /// Operations on virtual server resources, implemented by the component that manages the virtual servers.
@@ -23,6 +23,7 @@ pub fn set_backend(backend: Box<dyn BalanceOps>) {
     let _ = BACKEND.set(backend);
 }
 
-pub(crate) fn backend() -> Option<&'static dyn BalanceOps> {
-    BACKEND.get().map(|backend| &**backend)
+/// Returns the backend that manages the resource, if the resource is a virtual server.
+pub(crate) fn backend_for(resource: &ResourceSpec) -> Option<&'static dyn BalanceOps> {
+    BACKEND.get().map(|backend| &**backend).filter(|backend| resource.kind == ResourceKind::Script && backend.handles(resource))
 }

@@ -4,13 +4,13 @@
 //! lasts until the next boot, records that the check has started. A probe reads this file, because a node that does not
 //! own an address can reach the service too, and must not conclude that the service is running locally.
 
+use anyhow::{Context, Result, anyhow, bail};
+use nix::net::if_::InterfaceFlags;
 use crate::cancel::Cancel;
 use crate::http::{self, Excerpt, Request};
 use crate::operation::format_duration;
-use crate::process::{self, Ending, Invocation};
-use crate::reason;
+use crate::process::{self, Ending, Invocation, reason};
 use crate::script::Scripts;
-use anyhow::{Context, Result, anyhow, bail};
 use hearth_types::output::OUTPUT_SEPARATOR;
 use hearth_types::resource::check::{Check, Server};
 use hearth_types::{OpAction, OpOutcome, OpRequest, ResourceId};
@@ -29,6 +29,8 @@ const INITIAL_BACKOFF: Duration = Duration::from_millis(50);
 const MAX_BACKOFF: Duration = Duration::from_secs(1);
 /// Bytes of a page that are held in memory while searching for the expected text.
 const SEARCH_WINDOW: usize = 256 << 10;
+/// The kernel keeps this many bytes of a process name.
+const COMM_MAX: usize = 15;
 
 /// Runs one operation on a check resource.
 pub(crate) async fn run(scripts: &Scripts, request: &OpRequest, cancel: &mut Cancel) -> OpOutcome {
@@ -115,8 +117,8 @@ pub(crate) async fn attempt(scripts: &Scripts, check: &Check<'_>, timeout: Durat
                     .await
                     .map_err(|reason| anyhow!("{} {reason:#}", describe(check)))
             }
-            Check::Process(name) => crate::node_check::find_process(name).map(drop),
-            Check::Carrier(interface) => crate::node_check::check_carrier(interface),
+            Check::Process(name) => find_process(name).map(drop),
+            Check::Carrier(interface) => check_carrier(interface),
             Check::Command { program, args } => run_command(scripts, program, args, timeout).await,
         }
     };
@@ -187,4 +189,31 @@ async fn run_command(scripts: &Scripts, program: &str, args: &[String], timeout:
             bail!("{program} did not finish within {}", format_duration(timeout))
         }
     }
+}
+
+/// Returns the id of a live process with that name.
+pub(crate) fn find_process(name: &str) -> Result<libc::pid_t> {
+    let wanted = &name.as_bytes()[..name.len().min(COMM_MAX)];
+    let is_wanted = |pid: &libc::pid_t| {
+        // The file reads `PID (NAME) STATE ...`, and the name may contain parentheses.
+        let stat = std::fs::read(format!("/proc/{pid}/stat")).unwrap_or_default();
+        let name = stat.iter().position(|byte| *byte == b'(').zip(stat.iter().rposition(|byte| *byte == b')'));
+        name.is_some_and(|(open, close)| {
+            stat.get(open + 1..close) == Some(wanted) && !matches!(stat.get(close + 2), Some(b'Z' | b'X'))
+        })
+    };
+
+    let entries = std::fs::read_dir("/proc").context("/proc cannot be read")?;
+    let mut pids = entries.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok());
+    pids.find(is_wanted).with_context(|| format!("no process {name} is running"))
+}
+
+/// Succeeds if the interface is up and has a link.
+fn check_carrier(interface: &str) -> Result<()> {
+    let mut interfaces = nix::ifaddrs::getifaddrs().context("the interfaces cannot be listed")?;
+    let found = interfaces
+        .find(|entry| entry.interface_name == interface)
+        .with_context(|| format!("there is no interface {interface}"))?;
+    let has_link = found.flags.contains(InterfaceFlags::IFF_UP | InterfaceFlags::IFF_RUNNING);
+    if has_link { Ok(()) } else { bail!("no link on {interface}") }
 }

@@ -9,12 +9,11 @@ mod glue;
 mod timeouts;
 mod unlisted;
 
+use anyhow::{Result, bail};
 use crate::cancel::Cancel;
 use crate::metadata::AgentMetadata;
-use crate::operation::format_duration;
 use crate::process::{self, Ending, Finished, Invocation};
-use crate::reason::{first_error, reason_suffix};
-use anyhow::{Result, bail};
+use crate::process::reason::{first_error, reason_suffix};
 use hearth_types::FenceTask;
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -161,7 +160,7 @@ pub async fn query_metadata(program: &Path, timeout: Duration) -> Result<AgentMe
     let program = program.to_owned();
     let finished = spawn(Invocation { program, args, env: environment(), stdin, timeout, grace: GRACE }).await?;
     AgentMetadata::parse(&finished.stdout)
-        .map_err(|reason| exit_code(&finished, "metadata", timeout).err().unwrap_or(reason))
+        .map_err(|reason| finished.exit_code("metadata", timeout).err().unwrap_or(reason))
 }
 
 /// Returns true if the program mentions `metadata` or imports the fence-agents library. A script that was written for a
@@ -241,7 +240,7 @@ impl FenceCommand<'_> {
                 let target = self.device.port.as_deref().unwrap_or(self.node);
                 let is_listed =
                     hosts.stdout.split([' ', ',', '\n', '\t']).any(|host| host.eq_ignore_ascii_case(target));
-                match exit_code(&hosts, "gethosts", self.timeout)? {
+                match hosts.exit_code("gethosts", self.timeout)? {
                     0 if is_listed => Ok(format!("the device is working and can fence {target}")),
                     0 => bail!("the device is working, but gethosts does not list {target}"),
                     code => bail!("gethosts exited with {code}{}", reason_suffix(&hosts)),
@@ -393,7 +392,7 @@ impl FenceCommand<'_> {
     /// Runs the `status` action, and returns true if the node is on.
     async fn query_is_on(&self) -> Result<bool> {
         let finished = self.call("status").await?;
-        match exit_code(&finished, "status", self.timeout)? {
+        match finished.exit_code("status", self.timeout)? {
             0 => Ok(true),
             EXIT_POWER_OFF => Ok(false),
             code => bail!("status of {} exited with {code}{}", self.node, reason_suffix(&finished)),
@@ -415,7 +414,7 @@ impl FenceCommand<'_> {
         let mut attempts_left = self.device.max_attempts.get(action).copied().unwrap_or(1);
         loop {
             let finished = self.call(action).await?;
-            let code = exit_code(&finished, action, self.timeout)?;
+            let code = finished.exit_code(action, self.timeout)?;
             if code == 0 {
                 return Ok(finished);
             }
@@ -536,15 +535,4 @@ fn environment() -> Vec<(OsString, OsString)> {
 async fn spawn(invocation: Invocation) -> Result<Finished> {
     // A fence command is never cancelled, because the device may already have carried it out.
     Ok(process::run(&invocation, Cancel::never()).await?)
-}
-
-pub(crate) fn exit_code(finished: &Finished, action: &str, timeout: Duration) -> Result<i32> {
-    match finished.ending {
-        Ending::Exited(code) => Ok(code),
-        Ending::TimedOut { .. } => {
-            bail!("{action} did not finish within {}{}", format_duration(timeout), reason_suffix(finished))
-        }
-        Ending::Signalled(signal) => bail!("{action} was killed by signal {signal}{}", reason_suffix(finished)),
-        Ending::Cancelled => bail!("{action} was cancelled"),
-    }
 }

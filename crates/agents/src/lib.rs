@@ -30,7 +30,6 @@ mod operation;
 pub mod process;
 pub mod provider;
 mod queue;
-mod reason;
 pub mod runner;
 pub mod script;
 mod sys;

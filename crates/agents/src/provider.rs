@@ -1,9 +1,8 @@
 //! Calls the program of `assigned::`, which asks a provider where a virtual IP points, or requests it for this node.
 
 use crate::cancel::Cancel;
-use crate::fence::exit_code;
 use crate::process::{self, Invocation};
-use crate::reason::reason_suffix;
+use crate::process::reason::reason_suffix;
 use crate::script::{self, Scripts};
 use anyhow::{Context, Result, bail};
 use hearth_types::address::Location;
@@ -82,7 +81,7 @@ impl Program<'_> {
 
         let finished = process::run(&invocation, Cancel::never()).await?;
         let call = format!("`{subcommand}`");
-        match exit_code(&finished, &call, timeout)? {
+        match finished.exit_code(&call, timeout)? {
             0 => Ok(finished.stdout),
             code => bail!("{call} exited with {code}{}", reason_suffix(&finished)),
         }

@@ -1,7 +1,7 @@
 //! Runs one operation on one resource, and dispatches it to the right kind of agent.
 
 use crate::address;
-use crate::balance::{self, BalanceOps};
+use crate::balance;
 use crate::cancel::Cancel;
 use crate::check;
 use crate::exit_watch::{ExitCallback, ExitWatcher};
@@ -10,22 +10,17 @@ use crate::queue::Queue;
 use crate::script::{self, Scripts};
 use hearth_net::AddressAgent;
 use hearth_types::{
-    AddressSpec, AgentClass, MountPolicy, OpAction, OpOutcome, OpRequest, OpResult, ResourceKind, ResourceModel,
-    ResourceSpec, ScriptName, Timestamp,
+     AgentClass, MountPolicy, OpAction, OpOutcome, OpRequest, OpResult, ResourceKind, ResourceModel,
+     ScriptName, Timestamp,
 };
 use nix::time::{ClockId, clock_gettime};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+pub use crate::address::AddressOps;
 pub use crate::operation::{AddressFuture, format_duration};
 
-/// Operations on addresses, implemented for [`hearth_net::AddressAgent`].
-pub trait AddressOps: Send + Sync {
-    /// Runs the requested operation on `address`, which is the address of the request's resource. The caller drops the
-    /// future at the request's timeout, or immediately on cancellation.
-    fn run<'a>(&'a self, request: &'a OpRequest, address: &'a AddressSpec) -> AddressFuture<'a>;
-}
 
 /// All resource agents of this node.
 pub struct Agents {
@@ -100,7 +95,7 @@ impl Agents {
         let exit_watcher = self
             .exit_watcher
             .as_ref()
-            .filter(|_| balance_backend(&request.resource).is_none() && request.resource.virtual_mac().is_none());
+            .filter(|_| balance::backend_for(&request.resource).is_none() && request.resource.virtual_mac().is_none());
         if let Some(exit_watcher) = exit_watcher {
             exit_watcher.before_operation(request);
         }
@@ -155,7 +150,7 @@ impl Agents {
             script::hold_mount(&self.scripts, directory.as_ref(), cancel).await;
         }
 
-        if let Some(balance) = balance_backend(&request.resource) {
+        if let Some(balance) = balance::backend_for(&request.resource) {
             return with_timeout(balance.run(request), request, &request.resource.agent, cancel).await;
         }
         if let Some((agent, spec)) = self.virtual_macs.clone().zip(request.resource.virtual_mac()) {
@@ -185,10 +180,6 @@ impl Agents {
     }
 }
 
-/// Returns the backend that manages the resource, if the resource is a virtual server.
-pub(crate) fn balance_backend(resource: &ResourceSpec) -> Option<&'static dyn BalanceOps> {
-    balance::backend().filter(|backend| resource.kind == ResourceKind::Script && backend.handles(resource))
-}
 
 /// Runs an operation that has no timeout of its own until it completes, times out or is cancelled.
 async fn with_timeout(work: AddressFuture<'_>, request: &OpRequest, name: &str, cancel: &mut Cancel) -> OpOutcome {

@@ -1,8 +1,8 @@
 //! Configures a host as a real server, which has the virtual IP too but must not advertise it on the network.
 
 use super::settings;
-use hearth_net::address::looks_like_virtual_ip;
 use hearth_net::link::{ADDRESS_HEADER, Address, Link, Snapshot};
+use hearth_net::looks_like_virtual_ip;
 use hearth_net::netlink::{ACK, CREATE, MessageBuilder, Netlink, REPLACE, REQUEST};
 use nix::sys::socket::SockProtocol;
 use std::io;

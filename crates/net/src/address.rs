@@ -1,23 +1,24 @@
 //! Starts, stops, probes and monitors virtual IPs over netlink. The addresses have a kernel lifetime (R-LEASE-11).
 
 mod adoption;
+mod handover;
 mod ownership;
 mod precedence;
 mod renewal;
 mod virtual_mac;
 
 pub use adoption::HeartbeatEndpoint;
-pub use ownership::{MAX_UNMARKED_LIFETIME, looks_like_virtual_ip};
 
 use super::held::{HeldAddress, HeldAddresses};
 use super::interface_cache::InterfaceCache;
 use super::link::{Address, IFA_PROTO, Link, Snapshot};
+use super::marker::HEARTH_PROTOCOL;
 use super::netlink::{ACK, CREATE, MessageBuilder, Netlink, REPLACE, REQUEST};
-use super::onlink::{self, HEARTH_PROTOCOL};
-use super::relay::Handover;
+use super::onlink;
 use super::rules::octets;
 use crate::{ScopedIp, sysctl};
 use anyhow::{Context, Result, anyhow, bail};
+use handover::Handover;
 use hearth_types::{AddressSpec, OpAction, OpOutcome, OpRequest, ResourceKind, Timestamp};
 use nix::sys::socket::SockProtocol;
 use nix::time::{ClockId, clock_gettime};
@@ -45,7 +46,7 @@ pub struct AddressAgent {
     /// Addresses that something else added and hearthd has taken over.
     adopted: Mutex<BTreeMap<ScopedIp, adoption::Adopted>>,
     cache: Arc<InterfaceCache>,
-    pub(super) handover: Handover,
+    handover: Handover,
     /// The queue of the latest renewal.
     renewal_queue: Mutex<Option<renewal::RenewalQueue>>,
     virtual_macs: Mutex<virtual_mac::VirtualMacs>,

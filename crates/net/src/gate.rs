@@ -6,8 +6,8 @@ mod listing;
 mod mode;
 mod ticker;
 
-use super::netlink::{Netlink, Refusal};
-use super::rules::{self, Batch, GateRules, TABLE, fallback};
+use super::netlink::Netlink;
+use super::rules::{self, Batch, GateError, GateRules, TABLE, commit, fallback};
 use crate::{ScopedIp, sysctl};
 use anyhow::{Result, anyhow, bail};
 pub use mode::GateMode;
@@ -18,7 +18,6 @@ use std::io;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::sync::Arc;
 use std::time::Duration;
-use thiserror::Error;
 pub use ticker::{TickOutcome, Ticker};
 
 /// The bit of the nf_tables event group.
@@ -26,46 +25,6 @@ const NFTABLES_EVENTS: u32 = 1 << 6;
 
 /// The set of addresses that may answer as long as ticks arrive.
 const OPEN_SET: rules::SetSelector = |family| family.open;
-
-/// The reason why the address gate could not be installed or changed.
-#[derive(Debug, Error)]
-pub enum GateError {
-    /// The kernel does not support the gate, so addresses are protected only by their kernel lifetime (R-LEASE-11).
-    #[error(
-        "this kernel does not support the address gate (it refused {step}: {error}), so a frozen node keeps answering \
-         until the lifetime of its virtual IPs expires. The gate needs Linux 4.18 or later with nf_tables"
-    )]
-    Unsupported {
-        /// The step that the kernel refused.
-        step: String,
-        /// The kernel's error.
-        error: io::Error,
-    },
-    /// Another running process owns the table.
-    #[error("another process holds the nftables table netdev {TABLE}: is a second hearthd running here?")]
-    OwnedByOtherProcess,
-    /// The kernel refused a change. The previous rules remain installed.
-    #[error("cannot configure the address gate: the kernel refused {step}: {error}")]
-    Refused {
-        /// The step that the kernel refused.
-        step: String,
-        /// The kernel's error.
-        error: io::Error,
-    },
-    /// A socket failed.
-    #[error("cannot access the address gate: {0} (hearthd needs CAP_NET_ADMIN and CAP_NET_RAW)")]
-    Socket(#[from] io::Error),
-}
-
-impl GateError {
-    /// Returns the error number with which the kernel refused a change.
-    pub(crate) fn refusal_code(&self) -> Option<i32> {
-        match self {
-            GateError::Refused { error, .. } => error.raw_os_error(),
-            _ => None,
-        }
-    }
-}
 
 /// The result of configuring the gate successfully.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -458,16 +417,6 @@ fn change_tables(owner: &Netlink, tables: &[Table], add_messages: impl Fn(&mut B
         add_messages(&mut batch);
     }
     commit(owner, batch)
-}
-
-pub(super) fn commit(owner: &Netlink, batch: Batch) -> Result<(), GateError> {
-    let (bytes, first, steps) = batch.finish();
-    let last = first + steps.len() as u32 - 1;
-    owner.reserve(last);
-    owner.commit(&bytes, first, last).map_err(|Refusal { sequence, error }| {
-        let step = steps.get((sequence.wrapping_sub(first)) as usize).cloned().unwrap_or_else(|| "a part".into());
-        GateError::Refused { step, error }
-    })
 }
 
 /// Makes an interface answer ARP only for its own addresses. Otherwise a second interface on the same network would

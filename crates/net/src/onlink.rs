@@ -6,12 +6,11 @@
 
 use super::netlink::{ACK, APPEND, CREATE, MessageBuilder, Netlink, REPLACE, REQUEST};
 use crate::link::{Address, network_address};
+use crate::marker::HEARTH_PROTOCOL;
 use crate::rules::octets;
 use std::io;
 use std::net::IpAddr;
 
-/// The `proto` number that marks Hearth's routes and addresses.
-pub(super) const HEARTH_PROTOCOL: u8 = 104;
 /// A metric that loses to all other routes: the kernel's own have 256, and static ones 1024.
 const METRIC: u32 = 4096;
 

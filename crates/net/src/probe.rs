@@ -5,10 +5,10 @@
 
 mod responders;
 
-use super::address::looks_like_virtual_ip;
 use super::carrier::Carrier;
 use super::icmp::Pinger;
 use super::link::{Address, Link, PlacementError, Snapshot, network_contains};
+use super::marker::looks_like_virtual_ip;
 use super::netlink::Netlink;
 use super::packet::{self, ARP, IPV4, IPV6};
 use anyhow::{Context, Result, bail};

@@ -4,17 +4,13 @@
 //! queued until a node of the cluster announces the address, and are then forwarded to that node with only their MAC
 //! addresses changed. Relaying ends after one second, and the thread sleeps until the next move.
 
-mod handover;
 mod unread;
 
-use super::gate::commit;
 use super::netlink::Netlink;
 use super::packet::{self, ARP, IPV4, IPV6};
 use super::rules::relay::{OTHER_HOST, RELAYED_SET, TABLE};
-use super::rules::{Batch, NETDEV, owned};
+use super::rules::{Batch, NETDEV, commit, owned};
 use crate::{ScopedIp, sys};
-pub(super) use handover::Handover;
-use handover::ServiceLocation;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::socket::{MsgFlags, SockProtocol, recv};
 use socket2::{SockFilter, Socket};
@@ -31,11 +27,11 @@ use unread::SocketDrain;
 
 /// How long an address is relayed after its stop was only prepared. If the stop does not follow, its requests are
 /// handled locally again.
-const PREPARE_TIMEOUT: Duration = Duration::from_millis(50);
+pub(crate) const PREPARE_TIMEOUT: Duration = Duration::from_millis(50);
 /// The age beyond which a request is not forwarded, because the client has retried or given up.
-const MAX_REQUEST_AGE: Duration = Duration::from_millis(100);
+pub(crate) const MAX_REQUEST_AGE: Duration = Duration::from_millis(100);
 /// How long an address is relayed after its stop. By then all neighbours have learned its new location.
-const RELAY_DURATION: Duration = Duration::from_secs(1);
+pub(crate) const RELAY_DURATION: Duration = Duration::from_secs(1);
 /// The maximum total size of the queued requests, in bytes.
 const MAX_QUEUED_BYTES: usize = 4 << 20;
 /// The maximum number of frames that are read from one socket in one loop iteration.
@@ -46,7 +42,21 @@ const OFFLOAD_HEADER_LEN: usize = 10;
 const MAX_FRAME_LEN: usize = (64 << 10) + 256;
 type MacAddress = [u8; 6];
 
-enum RelayCommand {
+/// The interface on which an address was served, and the means to identify the other nodes on it.
+pub(crate) struct ServiceLocation {
+    /// The interface that receives and forwards the requests. For a virtual MAC, which is about to be deleted, it is the parent.
+    pub index: u32,
+    pub interface: String,
+    pub service_mac: MacAddress,
+    /// The MAC address of `index`.
+    pub source_mac: MacAddress,
+    /// The ARP or ND requests for the nodes of the cluster on this network, each with its protocol.
+    pub neighbour_requests: Vec<(u16, Vec<u8>)>,
+    pub node_ips: BTreeSet<IpAddr>,
+}
+
+/// A command for the relay thread.
+pub(crate) enum RelayCommand {
     /// Starts relaying an address. Without `done`, the stop is only being prepared. Otherwise `done` receives all
     /// relayed addresses, which can then be stopped without further waiting.
     Release { ip: IpAddr, location: ServiceLocation, done: Option<oneshot::Sender<BTreeSet<IpAddr>>> },
@@ -90,12 +100,12 @@ impl Relay {
         Ok(Relay { commands, wake })
     }
 
-    fn send(&self, command: RelayCommand) {
+    pub(crate) fn send(&self, command: RelayCommand) {
         // Sending fails only if the thread has ended. A waiting caller notices that because its `done` channel closes.
         let _ = self.commands.send(command);
     }
 
-    fn wake(&self) {
+    pub(crate) fn wake(&self) {
         // If the socket is full, the thread wakes anyway.
         let _ = (&self.wake).write(&[0]);
     }

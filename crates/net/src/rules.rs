@@ -8,6 +8,7 @@ pub mod relay;
 mod rule;
 pub mod saved;
 mod traffic_block;
+mod transaction;
 
 use super::netlink::{ACK, APPEND, CREATE, MessageBuilder, REQUEST};
 use crate::ScopedIp;
@@ -19,6 +20,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 pub use gate::{ARM_STEP, GateRules, arm_timeout, renewal_steps, tick_mark};
 pub use port::PortGuard;
 pub use traffic_block::TrafficBlock;
+pub use transaction::{GateError, commit};
 
 /// The name of the netdev gate in a saved rule set, and in earlier releases.
 pub const TABLE: &str = "hearth";
@@ -146,6 +148,15 @@ const FLAG_KEY: u32 = 1;
 pub type SetSelector = fn(&AddressFamilySets) -> &'static str;
 /// The maximum number of addresses in one message, which keeps their list below 64 KiB.
 const ELEMENTS_MAX: usize = 1000;
+
+/// Encodes `text` for use after the first letter of a table or chain name. nft prints these names without quotes.
+pub fn identifier(text: &str) -> String {
+    let encode = |byte: u8| match byte {
+        _ if byte.is_ascii_alphanumeric() || b"._-".contains(&byte) => char::from(byte).to_string(),
+        _ => format!("/{byte:02x}"),
+    };
+    text.bytes().map(encode).collect()
+}
 
 /// Returns the bytes of an address in network order.
 pub fn octets(ip: IpAddr) -> Vec<u8> {

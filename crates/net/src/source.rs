@@ -6,9 +6,8 @@
 //! suspect, and a long-lived address of the same network replaces it.
 
 use crate::ScopedIp;
-use crate::address::looks_like_virtual_ip;
 use crate::link::{Address, Snapshot, network_contains};
-use crate::onlink::HEARTH_PROTOCOL;
+use crate::marker::{HEARTH_PROTOCOL, looks_like_virtual_ip};
 use nix::sys::socket::{ControlMessage, MsgFlags, SockaddrStorage, sendmsg};
 use socket2::{Domain, SockAddr, Socket, Type};
 use std::collections::BTreeMap;

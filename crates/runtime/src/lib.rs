@@ -48,7 +48,7 @@ pub use fencing::devices::preview_fencing as foreseen_fences;
 pub use fencing::slots;
 pub use fencing::timeouts::read_fence_timeouts;
 pub use hearth_agents::http;
-pub use hearth_net::address::looks_like_virtual_ip;
+pub use hearth_net::looks_like_virtual_ip;
 pub use hearth_net::{Gate, GateError, GateMode, Snapshot, TrafficBlock};
 pub use os::clock;
 pub use os::random::random_bytes;

@@ -10,6 +10,11 @@ use hearth_types::fence::reset::decode_reset_time;
 
 /// The size of a block in bytes. A disk writes this many bytes atomically, whatever its sector size.
 pub const BLOCK_SIZE: usize = 512;
+/// The sector size in bytes. Every block starts its own sector, so that writing one never rewrites another, whatever
+/// the disk's physical sector size.
+pub const SECTOR_SIZE: usize = 4096;
+/// The maximum number of slots on a disk, which equals the maximum number of nodes in a cluster.
+pub const MAX_SLOTS: u16 = 32;
 /// The maximum length of a node name on the disk in bytes, which is the limit of `uname -n`.
 pub const MAX_NAME_LEN: usize = 64;
 /// The version of the on-disk format. Any other version is refused.
@@ -162,7 +167,7 @@ impl Header {
             return Err(BlockError::Version(version));
         }
         let slots = reader.u16()?;
-        if slots > crate::MAX_SLOTS {
+        if slots > MAX_SLOTS {
             return Err(BlockError::Torn);
         }
         Ok(Header { slots, disk: reader.read_array()? })

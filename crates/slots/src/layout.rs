@@ -1,7 +1,7 @@
 //! The offsets of the blocks on the disk, and functions to initialise and inspect a disk.
 
 use crate::Id;
-use crate::blocks::{BLOCK_SIZE, BlockError, Header, Pill, StatusBlock};
+use crate::blocks::{BLOCK_SIZE, BlockError, Header, Pill, SECTOR_SIZE, StatusBlock};
 use crate::device::Device;
 use crate::error::DiskError;
 use crate::lock_block::LockBlock;
@@ -10,11 +10,6 @@ use alloc::vec;
 use alloc::vec::Vec;
 use hearth_types::NodeName;
 
-/// The sector size in bytes. Every block starts its own sector, so that writing one never rewrites another, whatever
-/// the disk's physical sector size.
-pub const SECTOR_SIZE: usize = 4096;
-/// The maximum number of slots on a disk, which equals the maximum number of nodes in a cluster.
-pub const MAX_SLOTS: u16 = 32;
 /// The number of sectors in a slot: status block, mailbox, lock block and packet block.
 const SECTORS_PER_SLOT: u64 = 4;
 

@@ -34,12 +34,15 @@ mod packets;
 mod pending_fence;
 mod transport;
 
-pub use blocks::{BLOCK_SIZE, BlockError, Header, MAX_NAME_LEN, Pill, ResetSettings, StatusBlock, WatchdogKind};
+pub use blocks::{
+    BLOCK_SIZE, BlockError, Header, MAX_NAME_LEN, MAX_SLOTS, Pill, ResetSettings, SECTOR_SIZE, StatusBlock,
+    WatchdogKind,
+};
 pub use device::{Device, DeviceError};
 pub use disk_lock::{DiskLock, LockOutcome};
 pub use error::DiskError;
 pub use fencer::{DiskFencer, MailboxPoll};
-pub use layout::{DiskContents, MAX_SLOTS, SECTOR_SIZE, SlotContents, add_slot, init_disk, read_disk, required_size};
+pub use layout::{DiskContents, SlotContents, add_slot, init_disk, read_disk, required_size};
 pub use lock_block::{LockBlock, LockProposal};
 pub use packets::PacketBlock;
 pub use pending_fence::time_until_reset;

@@ -2,10 +2,10 @@
 //!
 //! Otherwise a device that is wired to one machine would switch that one off, and report success for a node that keeps running.
 
-use super::{FenceCommand, Protocol, exit_code};
+use super::{FenceCommand, Protocol};
 use crate::metadata::AgentMetadata;
 use crate::process::procfs;
-use crate::reason::reason_suffix;
+use crate::process::reason::reason_suffix;
 use anyhow::{Result, bail};
 
 const REMEDY: &str = "name its nodes with pcmk_host_list or pcmk_host_map";
@@ -53,7 +53,7 @@ impl FenceCommand<'_> {
             Protocol::Plugin => self.call(action).await?,
         };
         let mut names = list.stdout.split(|character: char| character.is_whitespace() || ",;".contains(character));
-        match exit_code(&list, action, self.timeout)? {
+        match list.exit_code(action, self.timeout)? {
             0 if names.any(|name| name.eq_ignore_ascii_case(self.node)) => Ok(()),
             0 => bail!("{action} does not list {}; {REMEDY}", self.node),
             code => bail!("{action} exited with {code}{}", reason_suffix(&list)),

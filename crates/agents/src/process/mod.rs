@@ -8,18 +8,24 @@ pub mod cgroup;
 mod launcher;
 mod leader;
 pub mod procfs;
+mod program;
 mod reaper;
+pub(crate) mod reason;
 mod tracker;
 mod watch;
 
 pub(crate) use cgroup::hash;
 pub use leader::Leader;
+pub use program::run_program;
 pub use reaper::{Reaper, become_subreaper};
 pub use tracker::ProcessTracker;
 pub use watch::ProcessWatch;
 
 use crate::cancel::Cancel;
 use capture::Capture;
+use anyhow::bail;
+use reason::reason_suffix;
+use crate::operation::format_duration;
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 use std::ffi::OsString;
@@ -97,6 +103,18 @@ pub struct Finished {
     pub output: String,
 }
 
+impl Finished {
+    /// Returns the exit code, or an error that describes how `action` ended without one.
+    pub(crate) fn exit_code(&self, action: &str, timeout: Duration) -> anyhow::Result<i32> {
+        match self.ending {
+            Ending::Exited(code) => Ok(code),
+            Ending::TimedOut { .. } => bail!("{action} did not finish within {}{}", format_duration(timeout), reason_suffix(self)),
+            Ending::Signalled(signal) => bail!("{action} was killed by signal {signal}{}", reason_suffix(self)),
+            Ending::Cancelled => bail!("{action} was cancelled"),
+        }
+    }
+}
+
 /// The error for a child that could not be started.
 #[derive(Debug, Error)]
 #[error("cannot run {program}: {cause}")]
@@ -118,10 +136,6 @@ pub async fn run(invocation: &Invocation, cancel: Cancel) -> Result<Finished, Sp
 /// A callback that receives a child as soon as it is running.
 pub type OnSpawn<'a> = &'a mut (dyn FnMut(Leader) + Send);
 
-/// Runs a child like [`run`], and passes it to `on_spawn` first.
-pub(crate) async fn run_recorded(invocation: &Invocation, on_spawn: OnSpawn<'_>) -> Result<Finished, SpawnError> {
-    run_boxed(invocation, None, Cancel::never(), Some(on_spawn)).await
-}
 
 /// Runs a child like [`run`], for a script that leaves a service running. The child starts in the service's control
 /// group, without the limits of this process. On a timeout or cancellation, every process that it started is killed, in

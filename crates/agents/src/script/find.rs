@@ -1,22 +1,12 @@
 //! Finds the script, OCF agent or unit file of a resource.
 
-use super::Scripts;
+use super::{Convention, ScriptFile, Scripts};
 use anyhow::{Result, bail};
 use hearth_types::{AgentClass, ResourceSpec, ScriptName};
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
-/// A script that is installed on this node.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ScriptFile {
-    /// The absolute path of the script.
-    pub path: PathBuf,
-    /// The calling convention.
-    pub convention: Convention,
-    /// The directory that contains the script.
-    pub directory: PathBuf,
-}
 
 /// The provider of OCF agents that are named without one.
 const DEFAULT_PROVIDER: &str = "heartbeat";
@@ -35,17 +25,6 @@ const UNIT_DIRS: [&str; 7] = [
     "/run/systemd/generator.late",
 ];
 
-/// The calling convention of a script, which also determines how its status is interpreted.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Convention {
-    /// Called as `SCRIPT args... action`. The output determines the status.
-    Heartbeat,
-    /// Called as `SCRIPT action`. The exit code determines the status. Every script in an init.d directory is called
-    /// this way, whatever the resource's class.
-    Lsb,
-    /// Called as `SCRIPT action`, with the parameters in the environment. The OCF exit code determines the status.
-    Ocf,
-}
 
 impl Scripts {
     /// Returns the class and file of the agent that would run a resource of this name. Finds a unit file even if

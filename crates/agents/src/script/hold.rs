@@ -12,7 +12,7 @@ use super::state::Unit;
 use super::systemd::Control;
 use crate::cancel::Cancel;
 use crate::process::Ending;
-use crate::reason::reason_suffix;
+use crate::process::reason::reason_suffix;
 use std::collections::BTreeSet;
 use std::fs;
 use std::io;

@@ -4,6 +4,7 @@ mod absent;
 mod bus;
 mod distrust;
 mod environment;
+mod file;
 mod find;
 mod hold;
 mod ocf;
@@ -20,7 +21,7 @@ mod unit;
 
 pub use bus::SuspendInhibitor;
 pub use environment::Scripts;
-pub use find::{Convention, ScriptFile};
+pub use file::{Convention, ScriptFile};
 pub use hold::RELEASED_UNITS;
 pub(crate) use hold::hold_mount;
 pub use ocf::query_metadata;

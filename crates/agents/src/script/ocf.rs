@@ -1,12 +1,11 @@
 //! OCF agents: their environment and metadata, and the meaning of their exit codes and output.
 
-use super::find::{Convention, ScriptFile};
+use super::file::{Convention, ScriptFile};
 use super::{GRACE, ScriptOperation, Scripts};
 use crate::cancel::Cancel;
 use crate::metadata::AgentMetadata;
 use crate::operation::format_duration;
-use crate::process::{self, Ending, Invocation, hash};
-use crate::reason;
+use crate::process::{self, Ending, Invocation, hash, reason};
 use anyhow::{Result, bail};
 use hearth_types::{Instance, OpAction, OpRequest, OpTimeouts, meta_variable};
 use std::collections::BTreeMap;

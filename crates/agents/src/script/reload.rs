@@ -1,6 +1,7 @@
 //! Applies changed parameters without a restart.
 
-use super::find::{self, Convention};
+use super::file::Convention;
+use super::find;
 use super::{ScriptOperation, Scripts, ocf};
 use crate::cancel::Cancel;
 use hearth_types::{OpOutcome, ResourceKind, ResourceSpec, ScriptName};
@@ -21,7 +22,7 @@ pub async fn reload_action(scripts: &Scripts, resource: &ResourceSpec, changed: 
 pub(crate) fn is_run_by_ocf_agent(resource: &ResourceSpec) -> bool {
     resource.kind == ResourceKind::Script
         && matches!(ScriptName::parse(&resource.agent), ScriptName::Ocf { .. })
-        && crate::runner::balance_backend(resource).is_none()
+        && crate::balance::backend_for(resource).is_none()
 }
 
 /// Returns the outcome of a reload for which the agent was not called.

@@ -2,7 +2,7 @@
 
 use super::ScriptOperation;
 use super::distrust::StatusDistrust;
-use super::find::Convention;
+use super::file::Convention;
 use super::status::Verdict;
 use crate::cancel::Cancel;
 use crate::process::{Ending, Finished};

@@ -1,6 +1,6 @@
 //! Interprets the result of a script's status action.
 
-use super::find::Convention;
+use super::file::Convention;
 use crate::process::{Ending, Finished};
 
 /// The exit code of an OCF monitor for a resource that is not running.

@@ -2,7 +2,7 @@
 
 use super::ScriptOperation;
 use super::distrust::StatusDistrust;
-use super::find::Convention;
+use super::file::Convention;
 use super::hold;
 use super::service::{self, StopSet};
 use super::state::Unit;

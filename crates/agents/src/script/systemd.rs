@@ -8,7 +8,7 @@ use super::state::{PROPERTIES, Unit};
 use crate::cancel::Cancel;
 use crate::operation::format_duration;
 use crate::process::{self, Ending, Finished, Invocation, SpawnError};
-use crate::reason::reason_suffix;
+use crate::process::reason::reason_suffix;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};

@@ -5,7 +5,7 @@ use super::bus::Job;
 use super::state::Unit;
 use super::systemd::Control;
 use crate::process::Ending;
-use crate::reason::reason_suffix;
+use crate::process::reason::reason_suffix;
 use std::collections::BTreeSet;
 use std::fs;
 use std::io;

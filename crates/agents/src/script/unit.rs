@@ -9,7 +9,7 @@ use crate::cancel::Cancel;
 use crate::operation::format_duration;
 use crate::process::procfs::{self, Stat};
 use crate::process::{Ending, Finished};
-use crate::reason::reason_suffix;
+use crate::process::reason::reason_suffix;
 use anyhow::{Context, Result, bail};
 use hearth_types::{OpAction, OpOutcome, OpRequest};
 use nix::sys::signal::Signal;

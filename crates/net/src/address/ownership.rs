@@ -3,23 +3,11 @@
 use super::AddressAgent;
 use crate::ScopedIp;
 use crate::link::{Address, Link, Snapshot};
-use crate::onlink::HEARTH_PROTOCOL;
+use crate::marker::looks_like_virtual_ip;
 use hearth_types::AddressSpec;
 use std::collections::BTreeSet;
 use std::io;
 use std::sync::{MutexGuard, PoisonError};
-use std::time::Duration;
-
-/// The longest lifetime of an address that may have been added by hearthd without a protocol number.
-pub const MAX_UNMARKED_LIFETIME: Duration = Duration::from_secs(600);
-
-/// Returns true if the address looks like one that a hearthd added.
-pub fn looks_like_virtual_ip(address: &Address) -> bool {
-    match address.protocol {
-        Some(number) => number == HEARTH_PROTOCOL,
-        None => address.valid_for.is_some_and(|remaining| remaining <= MAX_UNMARKED_LIFETIME),
-    }
-}
 
 impl AddressAgent {
     /// Treats the short-lived addresses that have no protocol number as those of the previous daemon. Linux before 5.18 and

@@ -44,10 +44,9 @@
 //! because `out` drops by sender.
 
 use super::rule::{NETWORK, Rule};
-use super::saved::identifier;
 use super::{
     ALIVE_SET, ARMED_SET, ARP, AddressFamilySets, BYPASS_SET, Batch, Direction, EGRESS, FAMILIES, FLAG_KEY,
-    HEARTH_MARK, INCOMING, INET,
+    HEARTH_MARK, INCOMING, INET, identifier,
 };
 use super::{DropReason, INGRESS, LINK_LOCAL, MARK_KEY, MARK_PREFIX, NETDEV, OUTGOING, V4, V6, VIRTUAL_MAC};
 use crate::scoped::{ScopedIp, padded};

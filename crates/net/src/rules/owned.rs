@@ -4,8 +4,8 @@
 //! second table, which ends with that process. With the same name, the kernel would refuse the whole rule set while
 //! hearthd is running.
 
+use super::transaction::{GateError, commit};
 use super::{Batch, OWNER, TableFamily};
-use crate::gate::{GateError, commit};
 use crate::netlink::Netlink;
 use std::sync::atomic::{AtomicBool, Ordering};
 

@@ -15,8 +15,7 @@
 //! connections are served locally for as long as this node has the address.
 
 use super::rule::{NETWORK, REGISTER, Rule, TRANSPORT, VALUE};
-use super::saved::identifier;
-use super::{AddressFamilySets, Batch, CREATE, INGRESS, NEW_SET, SET_NAME, SetSelector, V4, V6};
+use super::{AddressFamilySets, Batch, CREATE, INGRESS, NEW_SET, SET_NAME, SetSelector, V4, V6, identifier};
 
 pub const TABLE: &str = "hearth-relay";
 /// The set of addresses that have been released and are being relayed.

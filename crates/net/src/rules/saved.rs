@@ -3,10 +3,10 @@
 //! `nft -f` loads a file completely or not at all, so one table that it refuses leaves the node without a firewall. Every rule
 //! must therefore be one that nft can print and parse, and every name must be an identifier.
 
+use super::transaction::commit;
 use super::{ARP, Batch, INET, NETDEV, TABLE, TableFamily, fallback, owned};
-use crate::address::looks_like_virtual_ip;
-use crate::gate::commit;
 use crate::link::Snapshot;
+use crate::marker::looks_like_virtual_ip;
 use crate::netlink::{Netlink, parse_text};
 use nix::sys::socket::SockProtocol;
 use std::io;
@@ -68,13 +68,4 @@ pub fn remove_saved_tables() -> io::Result<()> {
         }
     }
     Ok(())
-}
-
-/// Encodes `text` for use after the first letter of a table or chain name. nft prints these names without quotes.
-pub fn identifier(text: &str) -> String {
-    let encode = |byte: u8| match byte {
-        _ if byte.is_ascii_alphanumeric() || b"._-".contains(&byte) => char::from(byte).to_string(),
-        _ => format!("/{byte:02x}"),
-    };
-    text.bytes().map(encode).collect()
 }

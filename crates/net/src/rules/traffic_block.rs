@@ -9,8 +9,8 @@
 //! }
 //! ```
 
+use super::transaction::{GateError, commit};
 use super::{Batch, CREATE, EGRESS, ELEMENT, FLAG_KEY, INGRESS, MARK_KEY, NETDEV, NEW_ELEMENT, SET_NAME, owned};
-use crate::gate::{GateError, commit};
 use crate::netlink::Netlink;
 use nix::sys::socket::SockProtocol;
 use std::io;

@@ -2,7 +2,7 @@
 //!
 //! Fence agents prefix each log line with a timestamp, print the reason first, and end with usage advice.
 
-use crate::process::Finished;
+use super::Finished;
 use hearth_types::output::{OUTPUT_SEPARATOR, one_line, reason_line};
 
 /// The maximum number of characters of a program's output that a message quotes.

@@ -1,10 +1,10 @@
 //! The address agent's side of a planned move: it notifies the relay before an address is removed, and describes the
 //! address's neighbours.
 
-use super::{MAX_REQUEST_AGE, MacAddress, PREPARE_TIMEOUT, RELAY_DURATION, Relay, RelayCommand};
-use crate::address::AddressAgent;
+use super::AddressAgent;
 use crate::link::{Link, Snapshot};
 use crate::probe::neighbour_source;
+use crate::relay::{MAX_REQUEST_AGE, PREPARE_TIMEOUT, RELAY_DURATION, Relay, RelayCommand, ServiceLocation};
 use crate::{ProbeTarget, ScopedIp, packet};
 use hearth_types::{OpOutcome, OpRequest};
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,7 +18,7 @@ const MAX_NODE_ADDRESSES: usize = 64;
 
 /// The address agent's state for handing addresses over.
 #[derive(Debug, Default)]
-pub(crate) struct Handover {
+pub(super) struct Handover {
     relay: OnceLock<Relay>,
     node_ips: Mutex<BTreeSet<IpAddr>>,
     /// The time at which each address was released. The relay thread is not contacted about any other address.
@@ -37,7 +37,7 @@ impl Handover {
     }
 
     /// Stops relaying an address that is served here again or still, so that all its requests are handled locally.
-    pub(crate) fn reclaim(&self, ip: IpAddr) {
+    pub(super) fn reclaim(&self, ip: IpAddr) {
         let released = self.released.lock().unwrap_or_else(PoisonError::into_inner).remove(&ip);
         if let Some(relay) =
             self.relay.get().filter(|_| released.is_some_and(|released_at| released_at.elapsed() < 2 * RELAY_DURATION))
@@ -146,19 +146,6 @@ impl AddressAgent {
             node_ips,
         })
     }
-}
-
-/// The interface on which an address was served, and the means to identify the other nodes on it.
-pub(super) struct ServiceLocation {
-    /// The interface that receives and forwards the requests. For a virtual MAC, which is about to be deleted, it is the parent.
-    pub index: u32,
-    pub interface: String,
-    pub service_mac: MacAddress,
-    /// The MAC address of `index`.
-    pub source_mac: MacAddress,
-    /// The ARP or ND requests for the nodes of the cluster on this network, each with its protocol.
-    pub neighbour_requests: Vec<(u16, Vec<u8>)>,
-    pub node_ips: BTreeSet<IpAddr>,
 }
 
 /// Returns the frame, with its protocol, that queries the MAC address of the node `ip` on `link`. Returns `None` if
