@@ -1,12 +1,11 @@
 //! Runs alert scripts. Like Pacemaker's alert agents, they receive all their input through the environment.
 
-use anyhow::Result;
 use crate::process::run_program;
+use anyhow::Result;
 use hearth_types::output::one_line;
 use std::ffi::OsString;
 use std::path::Path;
 use std::time::Duration;
-
 
 /// Runs a script without arguments through [`run_program`].
 ///

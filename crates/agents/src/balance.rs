@@ -1,7 +1,7 @@
 //! The interface through which operations reach virtual servers.
 
 use crate::operation::AddressFuture;
-use hearth_types::{OpRequest, ResourceKind,  ResourceSpec};
+use hearth_types::{OpRequest, ResourceKind, ResourceSpec};
 use std::sync::OnceLock;
 
 /// Operations on virtual server resources, implemented by the component that manages the virtual servers.
@@ -25,5 +25,8 @@ pub fn set_backend(backend: Box<dyn BalanceOps>) {
 
 /// Returns the backend that manages the resource, if the resource is a virtual server.
 pub(crate) fn backend_for(resource: &ResourceSpec) -> Option<&'static dyn BalanceOps> {
-    BACKEND.get().map(|backend| &**backend).filter(|backend| resource.kind == ResourceKind::Script && backend.handles(resource))
+    BACKEND
+        .get()
+        .map(|backend| &**backend)
+        .filter(|backend| resource.kind == ResourceKind::Script && backend.handles(resource))
 }

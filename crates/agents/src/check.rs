@@ -4,16 +4,16 @@
 //! lasts until the next boot, records that the check has started. A probe reads this file, because a node that does not
 //! own an address can reach the service too, and must not conclude that the service is running locally.
 
-use anyhow::{Context, Result, anyhow, bail};
-use nix::net::if_::InterfaceFlags;
 use crate::cancel::Cancel;
 use crate::http::{self, Excerpt, Request};
 use crate::operation::format_duration;
 use crate::process::{self, Ending, Invocation, reason};
 use crate::script::Scripts;
+use anyhow::{Context, Result, anyhow, bail};
 use hearth_types::output::OUTPUT_SEPARATOR;
 use hearth_types::resource::check::{Check, Server};
 use hearth_types::{OpAction, OpOutcome, OpRequest, ResourceId};
+use nix::net::if_::InterfaceFlags;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};

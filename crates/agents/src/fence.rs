@@ -9,11 +9,11 @@ mod glue;
 mod timeouts;
 mod unlisted;
 
-use anyhow::{Result, bail};
 use crate::cancel::Cancel;
 use crate::metadata::AgentMetadata;
-use crate::process::{self, Ending, Finished, Invocation};
 use crate::process::reason::{first_error, reason_suffix};
+use crate::process::{self, Ending, Finished, Invocation};
+use anyhow::{Result, bail};
 use hearth_types::FenceTask;
 use std::collections::BTreeMap;
 use std::ffi::OsString;

@@ -23,6 +23,7 @@ mod check;
 mod exit_watch;
 pub mod fence;
 pub mod filesystem;
+mod hash;
 pub mod http;
 pub mod metadata;
 pub mod node_check;

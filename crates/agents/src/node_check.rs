@@ -1,14 +1,13 @@
 //! Runs a check of `needs::` or `prefers::` again and again, and reports when its state changes.
 
-use anyhow::{Result, anyhow};
 use crate::check::{attempt, find_process};
 use crate::script::Scripts;
+use anyhow::{Result, anyhow};
 use hearth_types::resource::check::{Check, Hysteresis, Schedule};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::MissedTickBehavior;
-
 
 /// Runs the check that a token such as `needs::process:haproxy` describes, once.
 ///

@@ -1,8 +1,8 @@
 //! Calls the program of `assigned::`, which asks a provider where a virtual IP points, or requests it for this node.
 
 use crate::cancel::Cancel;
-use crate::process::{self, Invocation};
 use crate::process::reason::reason_suffix;
+use crate::process::{self, Invocation};
 use crate::script::{self, Scripts};
 use anyhow::{Context, Result, bail};
 use hearth_types::address::Location;

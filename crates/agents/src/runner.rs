@@ -10,8 +10,8 @@ use crate::queue::Queue;
 use crate::script::{self, Scripts};
 use hearth_net::AddressAgent;
 use hearth_types::{
-     AgentClass, MountPolicy, OpAction, OpOutcome, OpRequest, OpResult, ResourceKind, ResourceModel,
-     ScriptName, Timestamp,
+    AgentClass, MountPolicy, OpAction, OpOutcome, OpRequest, OpResult, ResourceKind, ResourceModel, ScriptName,
+    Timestamp,
 };
 use nix::time::{ClockId, clock_gettime};
 use std::collections::BTreeMap;
@@ -20,7 +20,6 @@ use std::time::{Duration, Instant};
 
 pub use crate::address::AddressOps;
 pub use crate::operation::{AddressFuture, format_duration};
-
 
 /// All resource agents of this node.
 pub struct Agents {
@@ -179,7 +178,6 @@ impl Agents {
         }
     }
 }
-
 
 /// Runs an operation that has no timeout of its own until it completes, times out or is cancelled.
 async fn with_timeout(work: AddressFuture<'_>, request: &OpRequest, name: &str, cancel: &mut Cancel) -> OpOutcome {

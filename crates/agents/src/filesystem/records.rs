@@ -5,6 +5,7 @@
 
 use super::table::Entry;
 use super::{Mount, if_exists, list_dir};
+use crate::hash::stable_hash;
 use anyhow::{Context, Result, bail};
 use std::fs;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
@@ -91,11 +92,8 @@ impl MountRecord {
 
 /// Returns the path of a mount's record. There is one file for each pair of device and directory.
 fn record_path(dir: &Path, mount: &Mount) -> PathBuf {
-    let bytes = mount.device.bytes().chain([0]).chain(mount.directory.as_os_str().as_bytes().iter().copied());
-    // The hash is FNV-1a, because the next version of Hearth must find the same file.
-    let hash =
-        bytes.fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3));
-    dir.join(format!("{hash:016x}"))
+    let key = [mount.device.as_bytes(), b"\0", mount.directory.as_os_str().as_bytes()].concat();
+    dir.join(format!("{:016x}", stable_hash(key)))
 }
 
 /// Returns the path of the empty file that records `force_unmount=false`.

@@ -5,6 +5,7 @@
 //! systemd, that is the subtree that the unit delegates. A restarted daemon finds the groups by name.
 
 use super::procfs::{Stat, unreadable};
+use crate::hash::stable_hash;
 use nix::unistd::{AccessFlags, Pid, access};
 use std::fs;
 use std::io;
@@ -26,7 +27,7 @@ impl Cgroup {
 
         // Nodes that share a kernel may share the hierarchy, but each has its own pid namespace.
         let pid_namespace = fs::read_link("/proc/self/ns/pid").unwrap_or_default();
-        let cluster = hash(&format!("{cluster} {}", pid_namespace.display()));
+        let cluster = stable_hash(format!("{cluster} {}", pid_namespace.display()));
         let directory = base.join(format!("hearth-{cluster:016x}"));
 
         // Every user can read the name of a control group, and the arguments of a resource may be passwords.
@@ -176,12 +177,7 @@ fn file_name(label: &str, resource: &str) -> String {
     let is_safe = |character: char| character.is_ascii_alphanumeric() || "-_:".contains(character);
     let readable: String =
         label.chars().map(|character| if is_safe(character) { character } else { '_' }).take(100).collect();
-    format!("{readable}.{:08x}", hash(resource) as u32)
-}
-
-/// Computes FNV-1a, because any later version of the daemon must get the same value.
-pub(crate) fn hash(text: &str) -> u64 {
-    text.bytes().fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3))
+    format!("{readable}.{:08x}", stable_hash(resource) as u32)
 }
 
 #[cfg(test)]

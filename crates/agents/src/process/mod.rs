@@ -14,7 +14,6 @@ pub(crate) mod reason;
 mod tracker;
 mod watch;
 
-pub(crate) use cgroup::hash;
 pub use leader::Leader;
 pub use program::run_program;
 pub use reaper::{Reaper, become_subreaper};
@@ -22,12 +21,12 @@ pub use tracker::ProcessTracker;
 pub use watch::ProcessWatch;
 
 use crate::cancel::Cancel;
-use capture::Capture;
-use anyhow::bail;
-use reason::reason_suffix;
 use crate::operation::format_duration;
+use anyhow::bail;
+use capture::Capture;
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
+use reason::reason_suffix;
 use std::ffi::OsString;
 use std::io::Write;
 use std::os::unix::process::ExitStatusExt;
@@ -108,7 +107,9 @@ impl Finished {
     pub(crate) fn exit_code(&self, action: &str, timeout: Duration) -> anyhow::Result<i32> {
         match self.ending {
             Ending::Exited(code) => Ok(code),
-            Ending::TimedOut { .. } => bail!("{action} did not finish within {}{}", format_duration(timeout), reason_suffix(self)),
+            Ending::TimedOut { .. } => {
+                bail!("{action} did not finish within {}{}", format_duration(timeout), reason_suffix(self))
+            }
             Ending::Signalled(signal) => bail!("{action} was killed by signal {signal}{}", reason_suffix(self)),
             Ending::Cancelled => bail!("{action} was cancelled"),
         }
@@ -135,7 +136,6 @@ pub async fn run(invocation: &Invocation, cancel: Cancel) -> Result<Finished, Sp
 
 /// A callback that receives a child as soon as it is running.
 pub type OnSpawn<'a> = &'a mut (dyn FnMut(Leader) + Send);
-
 
 /// Runs a child like [`run`], for a script that leaves a service running. The child starts in the service's control
 /// group, without the limits of this process. On a timeout or cancellation, every process that it started is killed, in

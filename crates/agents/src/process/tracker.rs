@@ -1,7 +1,8 @@
 //! Finds all processes of one resource, however they were started.
 
-use super::cgroup::{Cgroup, hash};
+use super::cgroup::Cgroup;
 use super::procfs::{self, Stat};
+use crate::hash::stable_hash;
 use nix::sys::signal::Signal;
 use std::collections::BTreeSet;
 use std::io;
@@ -37,7 +38,7 @@ impl ProcessTracker {
 
     /// Returns a key that identifies the resource in file names.
     pub(crate) fn file_key(&self) -> String {
-        format!("{:016x}", hash(&self.markers.join(" ")))
+        format!("{:016x}", stable_hash(self.markers.join(" ")))
     }
 
     /// Returns true if the resource was started in a control group, which then contains all its processes.

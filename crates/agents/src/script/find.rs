@@ -7,7 +7,6 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
-
 /// The provider of OCF agents that are named without one.
 const DEFAULT_PROVIDER: &str = "heartbeat";
 
@@ -24,7 +23,6 @@ const UNIT_DIRS: [&str; 7] = [
     "/run/systemd/generator",
     "/run/systemd/generator.late",
 ];
-
 
 impl Scripts {
     /// Returns the class and file of the agent that would run a resource of this name. Finds a unit file even if

@@ -3,9 +3,10 @@
 use super::file::{Convention, ScriptFile};
 use super::{GRACE, ScriptOperation, Scripts};
 use crate::cancel::Cancel;
+use crate::hash::stable_hash;
 use crate::metadata::AgentMetadata;
 use crate::operation::format_duration;
-use crate::process::{self, Ending, Invocation, hash, reason};
+use crate::process::{self, Ending, Invocation, reason};
 use anyhow::{Result, bail};
 use hearth_types::{Instance, OpAction, OpRequest, OpTimeouts, meta_variable};
 use std::collections::BTreeMap;
@@ -119,7 +120,7 @@ fn instance_name(id: &str, kind: &str) -> String {
     match id.strip_prefix("ocf:").and_then(|tail| tail.split_once(':')) {
         _ if is_plain => id.to_owned(),
         Some((_, tail)) if tail == kind => kind.to_owned(),
-        _ => format!("{kind}-{:08x}", hash(id) as u32),
+        _ => format!("{kind}-{:08x}", stable_hash(id) as u32),
     }
 }
 
