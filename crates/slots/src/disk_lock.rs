@@ -108,15 +108,9 @@ impl DiskLock {
         wall_ms: u64,
         clock: &impl Fn() -> Timestamp,
     ) -> Result<Option<LockOutcome>, DiskError> {
-        if let (NextAccess::Locate, _) | (_, None) = (self.next, self.locations) {
-            self.locate_slots(disk)?;
-            self.next = NextAccess::Inspect;
-            return Ok(None);
-        }
-
-        let Some(locations) = self.locations else { return Ok(None) };
+        let Some(locations) = self.locations else { return self.begin_attempt(disk) };
         match self.next {
-            NextAccess::Locate => Ok(None),
+            NextAccess::Locate => self.begin_attempt(disk),
             NextAccess::Inspect => {
                 let began_at = clock();
                 let (stored, peer_block) = read_blocks(disk, locations)?;
@@ -148,6 +142,12 @@ impl DiskLock {
                 Ok(Some(self.outcome(began_at)))
             }
         }
+    }
+
+    fn begin_attempt(&mut self, disk: &mut impl Device) -> Result<Option<LockOutcome>, DiskError> {
+        self.locate_slots(disk)?;
+        self.next = NextAccess::Inspect;
+        Ok(None)
     }
 
     /// Reads the disk's id, and locates both slots unless they are already known for this disk.

@@ -45,7 +45,12 @@ impl StatusDistrust {
             };
             tracing::warn!(resource = %id, "{} is unreliable: {reason}; {fallback}", operation.status_command());
         }
+        self.store(operation);
+    }
 
+    /// Stores the state of a resource whose status is already distrusted.
+    pub(super) fn store(self, operation: &ScriptOperation<'_>) {
+        let id = &operation.request.resource.id;
         let Some(path) = state_path(operation) else { return };
         let created = path.parent().map_or(Ok(()), fs::create_dir_all);
         if let Err(error) = created.and_then(|()| fs::write(&path, self.serialize())) {

@@ -288,7 +288,7 @@ async fn status_after_failed_stop(operation: &ScriptOperation<'_>, timeout: Dura
 /// Records that a resource with an unreliable status is stopped. The status stays distrusted.
 fn record_stopped(operation: &ScriptOperation<'_>) {
     if let Some(distrust) = operation.distrust {
-        StatusDistrust { started: false, ..distrust }.save(operation, "as before");
+        StatusDistrust { started: false, ..distrust }.store(operation);
     }
 }
 

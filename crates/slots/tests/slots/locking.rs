@@ -296,8 +296,6 @@ proptest! {
     ) {
         let (promised, voted) = (rounds.0.max(rounds.1), rounds.0.min(rounds.1));
         let proposal = (voted > 0).then(|| LockProposal { node: NodeName::new(&name), epoch: numbers.0 });
-        let epoch = proposal.as_ref().map_or(0, |proposal| proposal.epoch);
-        let proposal = proposal.map(|proposal| LockProposal { epoch, ..proposal });
         let block = LockBlock { disk: DISK, slot, term, promised, voted, proposal, wall_ms: numbers.1 };
         prop_assert_eq!(LockBlock::decode(&block.encode(), DISK, slot), Ok(block.clone()));
         prop_assert_eq!(LockBlock::decode(&block.encode(), DISK, slot + 1), Err(BlockError::Misplaced));
