@@ -7,31 +7,13 @@ pub use report::{Report, ReportKind};
 use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::vec::Vec;
-use core::fmt;
 use hearth_types::{
     EpochName, GroupId, Incarnation, Index, MembershipGeneration, NodeIdentity, NodeName, OpAction, PermitKind,
     ResourceId, ResourceModel,
 };
 use serde::{Deserialize, Serialize};
 
-use crate::{Maintenance, MaintenanceSubject, Override, Voter};
-
-/// Identifies an operator's request, so that it is applied only once (R-LEDGER-9).
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct RequestId {
-    /// The node that received the request.
-    pub origin: NodeName,
-    /// The incarnation of that node.
-    pub incarnation: Incarnation,
-    /// The request number, which starts at 1 and increases within the incarnation.
-    pub number: u64,
-}
-
-impl fmt::Display for RequestId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}#{}", self.origin, self.number)
-    }
-}
+use crate::{Maintenance, MaintenanceSubject, Override, RequestId, RequestKind, RequestLabel, Voter};
 
 /// The scope of an [`Entry::Clear`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -426,6 +408,15 @@ pub enum Entry {
 }
 
 impl Entry {
+    /// Returns the node that this entry releases from quarantine, or `None` for any other entry.
+    pub fn released_node(&self) -> Option<NodeName> {
+        let Entry::Failback { groups, by, .. } = self else { return None };
+        match RequestLabel::decode(by)?.kind {
+            RequestKind::Release { node } if groups.is_empty() => Some(NodeName::new(node)),
+            _ => None,
+        }
+    }
+
     /// Returns the entries of a batch, or else this entry alone.
     pub fn parts(&self) -> &[Entry] {
         match self {

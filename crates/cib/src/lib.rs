@@ -23,6 +23,7 @@ mod attribute;
 mod change;
 mod commands;
 mod configure;
+mod confirmation;
 mod digest;
 mod duplicates;
 mod edits;
@@ -39,8 +40,8 @@ mod nodes;
 mod overrides;
 mod placement;
 mod rejection;
-mod release;
 mod report;
+mod request;
 mod responses;
 mod rewrite;
 mod running;
@@ -53,8 +54,9 @@ mod wire;
 pub use attribute::{ATTRIBUTES_WIRE_VERSION, AttributeChange, AttributeOwner, Attributes, MAX_ATTRIBUTE_BYTES};
 pub use change::{ChangeKind, LastChange};
 pub use commands::{Author, Command};
+pub use confirmation::FenceConfirmation;
 pub use duplicates::Duplicates;
-pub use entry::{ClearSubject, Entry, Report, ReportKind, RequestId, VersionSupport};
+pub use entry::{ClearSubject, Entry, Report, ReportKind, VersionSupport};
 pub use failure_expiry::FAILURE_EXPIRY_WIRE_VERSION;
 pub use graph::Outlook;
 pub use maintenance::{MAINTENANCE_WIRE_VERSION, Maintenance, MaintenanceState, MaintenanceSubject};
@@ -62,11 +64,9 @@ pub use migration::{MIGRATION_WIRE_VERSION, Migration, MigrationStage};
 pub use model::IndexedModel;
 pub use nodes::VOTERS_MAX;
 pub use overrides::{OVERRIDES_WIRE_VERSION, Override, Overrides};
-pub use placement::{
-    ADOPTION_AUTHOR, DRILL_SUFFIX, END_PLACEMENT_WIRE_VERSION, FAILBACK_PREFIX, MOVE_PREFIX, PlacementKind,
-};
+pub use placement::{ADOPTION_AUTHOR, END_PLACEMENT_WIRE_VERSION, PlacementKind};
 pub use rejection::Rejection;
-pub use release::release_request_text;
+pub use request::{DRILL_SUFFIX, RequestId, RequestKind, RequestLabel};
 pub use rewrite::{CrmFile, CrmFileContents, MAX_CRM_FILE_BYTES, REWRITE_WIRE_VERSION};
 pub use state::{
     Assignment, ClusterState, Failure, MAX_ANCESTORS, MIN_VOTERS_FOR_LEASES, MemberState, NodeState,

@@ -1,23 +1,16 @@
 //! The kinds of requested placements, and the entry that ends one (R-TAKE-15).
 //!
-//! The kind follows from [`RequestedPlacement::by`], which every release stores in the same form. The texts below are therefore
-//! a stored format.
+//! The kind follows from [`RequestedPlacement::by`], which every release stores in the same form.
 
 use hearth_types::{GroupId, Index};
 
-use crate::{ClusterState, Rejection, RequestedPlacement};
+use crate::{ClusterState, Rejection, RequestKind, RequestLabel, RequestedPlacement};
 
 /// The first wire version with [`crate::Entry::EndPlacement`].
 pub const END_PLACEMENT_WIRE_VERSION: u8 = 7;
 
-/// The author of the placements that pin adopted groups.
+/// The author of the placements that pin adopted groups. It is a stored format.
 pub const ADOPTION_AUTHOR: &str = "adoption";
-/// The text before the name of the user who ran `hearth failback`.
-pub const FAILBACK_PREFIX: &str = "failback by ";
-/// The text before the name of the user who ran `hearth move`.
-pub const MOVE_PREFIX: &str = "move by ";
-/// The text after the name of the user who ran `hearth drill`.
-pub const DRILL_SUFFIX: &str = " as a drill";
 
 /// The origin of a requested placement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,10 +28,10 @@ pub enum PlacementKind {
 impl RequestedPlacement {
     /// Returns the origin of the placement.
     pub fn kind(&self) -> PlacementKind {
-        match self.by.as_str() {
-            ADOPTION_AUTHOR => PlacementKind::Adoption,
-            by if by.starts_with(FAILBACK_PREFIX) => PlacementKind::Failback,
-            by if by.starts_with(MOVE_PREFIX) && by.ends_with(DRILL_SUFFIX) => PlacementKind::DrillReturn,
+        match RequestLabel::decode(&self.by) {
+            None if self.by == ADOPTION_AUTHOR => PlacementKind::Adoption,
+            Some(label) if label.kind == RequestKind::Failback => PlacementKind::Failback,
+            Some(label) if label.kind == RequestKind::Move && label.is_drill() => PlacementKind::DrillReturn,
             _ => PlacementKind::Move,
         }
     }

@@ -1,6 +1,6 @@
-//! Tests the texts that are stored formats: the latest change, and the request that ends a quarantine.
+//! Tests the texts that are stored formats: the latest change, the labels of requests, and fence confirmations.
 
-use hearth_cib::{ChangeKind, LastChange, release_request_text};
+use hearth_cib::{ChangeKind, FenceConfirmation, LastChange, RequestKind, RequestLabel};
 use hearth_types::Index;
 
 /// Harm: a text is reworded, and the nodes of a mixed cluster compute different digests from the same log.
@@ -36,7 +36,6 @@ fn stored_texts_never_change() {
     ] {
         assert_eq!(kind.template(), stored);
     }
-    assert_eq!(release_request_text(&"a".into(), "root"), "release of a by root");
 }
 
 #[test]
@@ -57,5 +56,37 @@ fn a_stored_change_is_reworded_for_display() {
     }
     for unchanged in ["", "a joined", "a is off: its power was lost", "epoch moved to b: a is out of memory"] {
         assert_eq!(describe(unchanged), unchanged);
+    }
+}
+
+/// Harm: a node of another release mistakes a failback for a move, or ignores the end of a quarantine.
+#[test]
+fn request_labels_keep_their_stored_form() {
+    for (kind, requester, stored) in [
+        (RequestKind::Move, "root on a as a drill", "move by root on a as a drill"),
+        (RequestKind::Takeover, "root", "takeover by root"),
+        (RequestKind::Standby, "root", "standby by root"),
+        (RequestKind::Failback, "root", "failback by root"),
+        (RequestKind::Release { node: "a" }, "root", "release of a by root"),
+    ] {
+        let label = RequestLabel { kind, requester };
+        assert_eq!(label.encode(), stored);
+        assert_eq!(RequestLabel::decode(stored), Some(label));
+    }
+    for other in ["", "adoption", "confirmed by root", "release of a", "move reports that it was switched off"] {
+        assert_eq!(RequestLabel::decode(other), None, "{other}");
+    }
+}
+
+#[test]
+fn fence_confirmations_keep_their_stored_form() {
+    for (stored, prefix) in [
+        ("ipmi reports that it was switched off", "the fence device "),
+        ("pdu1 and pdu2 report that it was switched off", "the fence devices "),
+        ("confirmed by root", ""),
+    ] {
+        let confirmation = FenceConfirmation::decode(stored);
+        assert_eq!(confirmation.encode(), stored);
+        assert_eq!(confirmation.to_string(), format!("{prefix}{stored}"));
     }
 }

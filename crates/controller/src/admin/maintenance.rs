@@ -260,10 +260,10 @@ pub(crate) fn maintenance_request(
 ) -> Result<CommandProposal, Reply> {
     let (subject, text) = validate_command(cluster, writable, &command)?;
     let mode = if command.begins { "on" } else { "off" };
-    let description = format!("maintenance {mode} for {subject} by {requester}");
+    let description = format!("maintenance {mode} for {subject}");
 
     let request = requests.next_request(cluster);
     let window = Maintenance { by: requester.to_owned(), since: command.since, since_ms: command.since_ms };
     let entry = Entry::Maintain { request: request.clone(), subject, begins: command.begins, author: window };
-    Ok(CommandProposal::new(request, entry, CommandGoal::Message(text)).with_event("record", &description))
+    Ok(CommandProposal::new(request, entry, CommandGoal::Message(text)).with_event("record", description, requester))
 }

@@ -22,7 +22,7 @@ use crate::epoch::EpochState;
 use crate::lease::Lease;
 use crate::requests::names::{NameTarget, find};
 use crate::requests::{CommandGoal, CommandProposal, Requests};
-use hearth_cib::{ClearSubject, ClusterState, Entry, FAILBACK_PREFIX};
+use hearth_cib::{ClearSubject, ClusterState, Entry, RequestKind, RequestLabel};
 use hearth_control::{GroupSelector, Reply};
 use hearth_scheduler::LiveView;
 use hearth_types::{GroupId, GroupSpec, NodeName};
@@ -282,7 +282,7 @@ pub(crate) fn move_request(
     cluster: &Cluster,
     dc: &Dc,
     moves: MoveSpec,
-    requester: String,
+    label: RequestLabel<'_>,
     wait: bool,
 ) -> Result<CommandProposal, Reply> {
     let MoveSpec { mut groups, to, away_from } = moves;
@@ -304,13 +304,16 @@ pub(crate) fn move_request(
         (None, None) => CommandGoal::Applied,
     };
 
-    let mut entry =
-        Entry::Move { request: request.clone(), groups: groups.clone(), to, away_from, by: requester.clone() };
+    let mut entry = Entry::Move { request: request.clone(), groups: groups.clone(), to, away_from, by: label.encode() };
     match check_move(dc, cluster, &entry, &groups, &goal) {
         Ok(idle) => exclude_groups(&idle, &mut groups, &mut entry),
         Err(refusal) => return Err(refusal.to_reply(cluster)),
     }
-    Ok(CommandProposal { groups, wait, ..CommandProposal::new(request, entry, goal) }.with_event("record", &requester))
+    Ok(CommandProposal { groups, wait, ..CommandProposal::new(request, entry, goal) }.with_event(
+        "record",
+        label.kind,
+        label.requester,
+    ))
 }
 
 /// Builds the request that returns every group to its preferred node.
@@ -334,15 +337,16 @@ pub(crate) fn failback_request(
     let is_unpinned = |group: &&GroupSpec| (is_pinned(state, &group.id) || was_moved(group)) && !is_away(group);
     let unpinned: Vec<GroupId> = state.model.groups.iter().filter(is_unpinned).map(|group| group.id.clone()).collect();
 
+    let label = RequestLabel { kind: RequestKind::Failback, requester };
     if groups.is_empty() && !unpinned.is_empty() {
-        let (request, requester) = (requests.next_request(cluster), format!("{FAILBACK_PREFIX}{requester}"));
+        let request = requests.next_request(cluster);
         let text = match unpinned.iter().any(|group| is_pinned(state, group)) {
             true => "The adopted groups are no longer pinned, and may move now.",
             false => "Earlier moves have ended. No group is running away from its preferred node.",
         };
-        let entry = Entry::Failback { request: request.clone(), groups: unpinned, by: requester.clone() };
+        let entry = Entry::Failback { request: request.clone(), groups: unpinned, by: label.encode() };
         let goal = CommandGoal::Message(text.to_owned());
-        return Ok(CommandProposal::new(request, entry, goal).with_event("record", &requester));
+        return Ok(CommandProposal::new(request, entry, goal).with_event("record", label.kind, label.requester));
     }
 
     if groups.is_empty() {
@@ -354,8 +358,7 @@ pub(crate) fn failback_request(
     }
 
     let request = requests.next_request(cluster);
-    let requester = format!("{FAILBACK_PREFIX}{requester}");
-    let mut entry = Entry::Failback { request: request.clone(), groups: groups.clone(), by: requester.clone() };
+    let mut entry = Entry::Failback { request: request.clone(), groups: groups.clone(), by: label.encode() };
     match check_move(dc, cluster, &entry, &groups, &CommandGoal::Preferred) {
         Ok(idle) => exclude_groups(&idle, &mut groups, &mut entry),
         Err(refusal) => return Err(refusal.to_reply(cluster)),
@@ -363,8 +366,11 @@ pub(crate) fn failback_request(
     if let Entry::Failback { groups: named, .. } = &mut entry {
         named.extend(unpinned);
     }
-    Ok(CommandProposal { groups, wait, ..CommandProposal::new(request, entry, CommandGoal::Preferred) }
-        .with_event("record", &requester))
+    Ok(CommandProposal { groups, wait, ..CommandProposal::new(request, entry, CommandGoal::Preferred) }.with_event(
+        "record",
+        label.kind,
+        label.requester,
+    ))
 }
 
 /// Builds the request that clears the failures of one resource or group, or all failures.

@@ -197,9 +197,12 @@ pub(crate) fn override_request(
     require_wire_version(cluster)?;
     let OverrideCommand { change, groups } = command;
     let request = requests.next_request(cluster);
-    let description = format!("{change} by {requester}");
+    let description = change.to_string();
     let entry = Entry::Override { request: request.clone(), change: change.clone(), by: requester.to_owned() };
     let goal = CommandGoal::Overridden { change, checked: None };
-    Ok(CommandProposal { groups, wait, ..CommandProposal::new(request, entry, goal) }
-        .with_event("record", &description))
+    Ok(CommandProposal { groups, wait, ..CommandProposal::new(request, entry, goal) }.with_event(
+        "record",
+        description,
+        requester,
+    ))
 }

@@ -4,7 +4,7 @@ use crate::cluster::Cluster;
 use crate::dc::flap_damping::FlapDamping;
 use crate::effects::refused;
 use crate::requests::{CommandGoal, CommandProposal, Requests};
-use hearth_cib::{Entry, release_request_text};
+use hearth_cib::{Entry, RequestKind, RequestLabel};
 use hearth_control::Reply;
 use hearth_types::{NodeName, Timestamp};
 
@@ -24,8 +24,11 @@ pub(crate) fn release_request(
     }
 
     let request = requests.next_request(cluster);
-    let text = release_request_text(&node, requester);
-    let entry = Entry::Failback { request: request.clone(), groups: Vec::new(), by: text };
-    Ok(CommandProposal::new(request, entry, CommandGoal::Released(node.clone()))
-        .with_event(&node, &format!("end the quarantine of {node} by {requester}")))
+    let label = RequestLabel { kind: RequestKind::Release { node: node.as_str() }, requester };
+    let entry = Entry::Failback { request: request.clone(), groups: Vec::new(), by: label.encode() };
+    Ok(CommandProposal::new(request, entry, CommandGoal::Released(node.clone())).with_event(
+        &node,
+        format!("end the quarantine of {node}"),
+        requester,
+    ))
 }

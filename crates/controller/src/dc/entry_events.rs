@@ -6,7 +6,7 @@ use crate::cluster::Cluster;
 use crate::dc::Dc;
 use crate::effects::Effects;
 use crate::fencing::losses::parse_legacy_fence_batch;
-use hearth_cib::{Entry, MaintenanceSubject, Override, Rejection, ReportKind};
+use hearth_cib::{Entry, FenceConfirmation, MaintenanceSubject, Override, Rejection, ReportKind, RequestLabel};
 use hearth_control::EventAssignment;
 use hearth_types::fence::reset::decode_reset_time;
 use hearth_types::{GroupId, NodeName, OpAction, ResourceId, Timestamp};
@@ -275,7 +275,7 @@ fn move_ended(
 }
 
 fn failback_requested(entry: &Entry, requester: &str) -> String {
-    let user = requester.split_once(" by ").map_or(requester, |(_, user)| user);
+    let user = RequestLabel::decode(requester).map_or(requester, |label| label.requester);
     match entry.released_node() {
         Some(node) => format!("{user} requested the end of the quarantine of {node}."),
         None => format!("{user} requested a failback of groups to their preferred nodes."),
@@ -306,7 +306,7 @@ fn override_applied(change: &Override, requester: &str) -> (Severity, &'static s
 }
 
 fn node_off(node: &NodeName, confirmation: &str) -> (Severity, &'static str, String, String) {
-    let confirmation = crate::fencing::describe_confirmation(confirmation);
+    let confirmation = FenceConfirmation::decode(confirmation);
     (
         Severity::Warning,
         "fence-counts",

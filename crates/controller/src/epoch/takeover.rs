@@ -114,7 +114,7 @@ impl EpochState {
             entries.push(unclean(reason, running, heartbeat.map(|heartbeat| heartbeat.identity)));
         }
 
-        let confirmation = fencing.fencing_confirmation(cluster, peer);
+        let confirmation = fencing.fencing_confirmation(cluster, peer).map(|confirmation| confirmation.encode());
         if let Some(confirmation) = confirmation.filter(|_| stored_kind == PermitKind::Fenced) {
             let peer_state = cluster.cluster_state().and_then(|state| state.nodes.get(*peer));
             let generation = peer_state.map(|node| node.generation).unwrap_or_default();

@@ -174,8 +174,8 @@ pub(super) fn permit_reason(
     match (evidence, kind) {
         (Evidence::Released, _) => format!("{peer} started without saved state and is running no resources"),
         (Evidence::Fenced, _) => {
-            let confirmation = fencing.fencing_confirmation(cluster, peer).unwrap_or_default();
-            format!("{peer} is off: {}", crate::fencing::describe_confirmation(&confirmation))
+            let confirmation = fencing.fencing_confirmation(cluster, peer).map(|confirmation| confirmation.to_string());
+            format!("{peer} is off: {}", confirmation.unwrap_or_default())
         }
         (Evidence::Expired, _) => format!("{peer} is unreachable, and this node holds the disk lock"),
         (Evidence::Assumed, PermitKind::Tiebreaker) => {

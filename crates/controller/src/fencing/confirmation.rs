@@ -3,7 +3,7 @@
 use crate::cluster::Cluster;
 use crate::fencing::results::FenceAttempt;
 use crate::fencing::{FenceTarget, Fencing};
-use hearth_cib::ClusterState;
+use hearth_cib::{ClusterState, FenceConfirmation};
 use hearth_config::FenceKind;
 use hearth_fencer::Fence;
 use hearth_types::{Index, NodeName, ResourceId, Timestamp};
@@ -70,21 +70,19 @@ pub(super) fn is_uncontradicted(cluster: &Cluster, peer: &NodeName, target: &Fen
 }
 
 impl Fencing {
-    /// Describes the confirmation that `peer` has been off since it was lost, or returns `None` if there is none.
+    /// Returns the confirmation that `peer` has been off since it was lost, or `None` if there is none.
     ///
     /// The confirmation comes from an operator, or from all devices of a level in response to commands issued after the
     /// peer's last packet.
-    pub(crate) fn fencing_confirmation(&self, cluster: &Cluster, peer: &NodeName) -> Option<String> {
+    pub(crate) fn fencing_confirmation(&self, cluster: &Cluster, peer: &NodeName) -> Option<FenceConfirmation> {
         if let Some(confirmation) = self.operator_confirmations.get(peer) {
-            return Some(confirmation.clone());
+            return Some(FenceConfirmation::Statement(confirmation.clone()));
         }
 
         let target = self.fences.get(peer).filter(|target| is_confirmation_valid(cluster, peer, target))?;
-        let names: Option<Vec<&str>> =
-            target.fence.level().iter().map(|index| Some(&*cluster.fence_devices().get(*index)?.name)).collect();
-        let names = names.filter(|names| !names.is_empty())?;
-        let verb = if names.len() > 1 { "report" } else { "reports" };
-        Some(format!("{} {verb} that it was switched off", names.join(" and ")))
+        let name = |index: &usize| Some(cluster.fence_devices().get(*index)?.name.clone());
+        let names: Vec<String> = target.fence.level().iter().map(name).collect::<Option<_>>()?;
+        (!names.is_empty()).then_some(FenceConfirmation::Devices(names))
     }
 
     /// Returns true if a command to switch the node off is under way, or has succeeded since its last packet. Such a node is

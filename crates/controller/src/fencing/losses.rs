@@ -49,7 +49,7 @@ impl Fencing {
             let entry = self
                 .fencing_confirmation(cluster, &node)
                 .filter(|_| same_generation)
-                .and_then(|confirmation| self.fenced_entry(cluster, &node, confirmation, None));
+                .and_then(|confirmation| self.fenced_entry(cluster, &node, confirmation.encode(), None));
             let Some((entry, pending)) = entry.zip(cluster.state_with_pending()) else { continue };
 
             let active_count = |state: &ClusterState| state.active_on(&node).count();
@@ -117,7 +117,8 @@ impl Fencing {
         let cannot_record =
             |confirmation: String, node: &NodeName| self.fenced_entry(cluster, node, confirmation, None).is_none();
         let is_waiting = |node: &&NodeName| {
-            self.fencing_confirmation(cluster, node).is_some_and(|confirmation| cannot_record(confirmation, node))
+            self.fencing_confirmation(cluster, node)
+                .is_some_and(|confirmation| cannot_record(confirmation.encode(), node))
                 && needs_fence(state, node)
         };
         let text = |node: &NodeName| {

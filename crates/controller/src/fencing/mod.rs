@@ -295,14 +295,3 @@ impl Fencing {
         format!("{}; {hint}", self.describe_progress(cluster, now, peer))
     }
 }
-
-/// Returns the displayed form of a stored [`Fencing::fencing_confirmation`].
-pub(crate) fn describe_confirmation(stored: &str) -> String {
-    if stored.ends_with(" reports that it was switched off") {
-        format!("the fence device {stored}")
-    } else if stored.ends_with(" report that it was switched off") {
-        format!("the fence devices {stored}")
-    } else {
-        stored.to_owned()
-    }
-}

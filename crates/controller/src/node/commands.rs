@@ -21,7 +21,7 @@ use crate::fencing::commands::resolve_silent_peer;
 use crate::node::Node;
 use crate::requests::{CommandProposal, DeferredTakeover};
 use crate::resources::node_attributes;
-use hearth_cib::{DRILL_SUFFIX, MOVE_PREFIX};
+use hearth_cib::{DRILL_SUFFIX, RequestKind, RequestLabel};
 use hearth_config::{Config, NodeListChange};
 use hearth_control::{GroupSelector, Reply, Request};
 use hearth_types::{NodeName, Timestamp};
@@ -189,11 +189,12 @@ impl Node {
         }
 
         let local = Some(self.cluster.local().clone());
-        let (moves, by) = match takeover {
-            true => (MoveSpec { groups, to: local, away_from: None }, format!("takeover by {by}")),
-            false => (MoveSpec { groups, to: None, away_from: local }, format!("standby by {by}")),
+        let (moves, kind) = match takeover {
+            true => (MoveSpec { groups, to: local, away_from: None }, RequestKind::Takeover),
+            false => (MoveSpec { groups, to: None, away_from: local }, RequestKind::Standby),
         };
-        let proposal = move_request(&mut self.requests, &self.cluster, &self.dc, moves, by, wait);
+        let label = RequestLabel { kind, requester: by };
+        let proposal = move_request(&mut self.requests, &self.cluster, &self.dc, moves, label, wait);
         self.submit_command(now, token, proposal);
     }
 
@@ -207,7 +208,8 @@ impl Node {
         let moves = writable_state(&self.cluster, &self.lease, &self.epoch)
             .and_then(|state| resolve_move(&self.cluster, state, name.as_deref(), from.as_deref(), to));
         let proposal = moves.and_then(|moves| {
-            move_request(&mut self.requests, &self.cluster, &self.dc, moves, format!("{MOVE_PREFIX}{by}"), wait)
+            let label = RequestLabel { kind: RequestKind::Move, requester: by };
+            move_request(&mut self.requests, &self.cluster, &self.dc, moves, label, wait)
         });
         self.submit_command(now, token, proposal);
     }
@@ -219,7 +221,7 @@ impl Node {
         self.submit_command(
             now,
             token,
-            proposal.map(|proposal| proposal.with_event("record", &format!("clear the failures{scope} by {by}"))),
+            proposal.map(|proposal| proposal.with_event("record", format!("clear the failures{scope}"), by)),
         );
     }
 

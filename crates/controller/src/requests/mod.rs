@@ -15,6 +15,7 @@ use hearth_control::{GroupSelector, Reply, TimelineEvent};
 use hearth_scheduler::LiveView;
 use hearth_types::{GroupId, GroupSpec, Index, NodeName, Timestamp};
 use serde::{Deserialize, Serialize};
+use std::fmt::Display;
 use std::time::Duration;
 
 /// The most commands that may be pending at once. Further ones are refused. Each usually has an operator waiting at a
@@ -152,13 +153,13 @@ impl CommandProposal {
     }
 
     /// Adds the timeline event that reports `command` as accepted for `subject`.
-    pub(crate) fn with_event(self, subject: impl ToString, command: &str) -> CommandProposal {
+    pub(crate) fn with_event(self, subject: impl ToString, command: impl Display, requester: &str) -> CommandProposal {
         CommandProposal {
             event: Some((
                 Severity::Info,
                 "ordered",
                 subject.to_string(),
-                format!("Command accepted: {}.", describe_command(command)),
+                format!("Command accepted: {command}, requested by {requester}."),
             )),
             ..self
         }
@@ -304,11 +305,6 @@ impl Requests {
     pub(crate) fn take_deferred(&mut self) -> Vec<DeferredTakeover> {
         std::mem::take(&mut self.deferred)
     }
-}
-
-/// Returns the displayed form of `COMMAND by USER`, which is the form that the cluster state stores.
-fn describe_command(stored: &str) -> String {
-    stored.replacen(" by ", ", requested by ", 1)
 }
 
 /// Returns the refusal of a command that names something which was removed meanwhile. The DC would never accept its entry.
