@@ -40,7 +40,7 @@ pub use explain::{explain_scores, unit_placements};
 pub use foreign::ForeignAddress;
 pub use incremental::{ComputedPlacement, IncrementalPlanner};
 pub use obstacles::DEFAULT_FAILURE_THRESHOLD;
-pub use provider::{is_overdue, provider_attribute};
+pub use provider::{ProviderStatus, is_overdue, provider_attribute};
 pub use steps::destination::{Destination, DestinationBlocker, destinations};
 pub use targets::Demand;
 pub use targets::confined::confined_groups;

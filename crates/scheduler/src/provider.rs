@@ -9,12 +9,71 @@ use hearth_types::NodeName;
 
 const PREFIX: &str = "assigned::";
 
-/// Returns the name of the node attribute for a provider. Its value is one of these tokens, which may be followed by a
-/// colon and an error:
-///
-/// * on the owner: `here`, `unknown`, `yielded`, `waiting` or `overdue`;
-/// * on a standby: `standby` (its queries fail), `missed` (it was overdue as the owner), or `ready` (a query has succeeded
-///   while the owner is overdue).
+/// The state of an address at its provider, as one node reports it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ProviderStatus {
+    /// The address points to this node, which owns it.
+    Here,
+    /// The address pointed to this node, and the latest query has failed.
+    Unknown,
+    /// The peer keeps taking the address back, so this node has stopped requesting it.
+    Yielded,
+    /// This node owns the address, but the provider has not confirmed that.
+    Waiting,
+    /// As `Waiting`, but for so long that another node should try.
+    Overdue,
+    /// This node is a standby, and its queries fail.
+    Standby,
+    /// This node is a standby, and was overdue as the owner.
+    Missed,
+    /// This node is a standby, and a query has succeeded while the owner is overdue.
+    Ready,
+}
+
+impl ProviderStatus {
+    const ALL: [ProviderStatus; 8] = [
+        Self::Here,
+        Self::Unknown,
+        Self::Yielded,
+        Self::Waiting,
+        Self::Overdue,
+        Self::Standby,
+        Self::Missed,
+        Self::Ready,
+    ];
+
+    /// Decodes the value of a [`provider_attribute`] into its status and error. Returns `None` for an unknown status.
+    pub fn decode(value: &str) -> Option<(ProviderStatus, Option<&str>)> {
+        let (token, error) = match value.split_once(':') {
+            Some((token, error)) => (token, Some(error.strip_prefix(' ').unwrap_or(error))),
+            None => (value, None),
+        };
+        Some((Self::ALL.into_iter().find(|status| status.token() == token)?, error))
+    }
+
+    /// Returns the value of a [`provider_attribute`] with this status and an optional error. It is a stored format.
+    pub fn encode(self, error: Option<&str>) -> String {
+        match error {
+            Some(error) => format!("{}: {error}", self.token()),
+            None => self.token().into(),
+        }
+    }
+
+    fn token(self) -> &'static str {
+        match self {
+            Self::Here => "here",
+            Self::Unknown => "unknown",
+            Self::Yielded => "yielded",
+            Self::Waiting => "waiting",
+            Self::Overdue => "overdue",
+            Self::Standby => "standby",
+            Self::Missed => "missed",
+            Self::Ready => "ready",
+        }
+    }
+}
+
+/// Returns the name of the node attribute that holds the [`ProviderStatus`] of an address.
 pub fn provider_attribute(ip: IpAddr) -> String {
     format!("{PREFIX}{ip}")
 }
@@ -31,25 +90,22 @@ pub(crate) fn has_changed(state: &ClusterState, before: &ClusterState) -> bool {
     !now.eq(before)
 }
 
-/// Returns the status token of a node's attribute for a provider.
-fn provider_status<'a>(state: &'a ClusterState, node: &NodeName, attribute: &str) -> Option<&'a str> {
-    state.attribute(node, attribute)?.split(':').next()
-}
-
 /// Returns true if `node` owns the address and has been waiting too long for the provider.
 pub fn is_overdue(state: &ClusterState, node: &NodeName, ip: IpAddr) -> bool {
-    provider_status(state, node, &provider_attribute(ip)) == Some("overdue")
+    let report = state.attribute(node, &provider_attribute(ip)).and_then(ProviderStatus::decode);
+    matches!(report, Some((ProviderStatus::Overdue, _)))
 }
 
 /// Returns why another node is a better owner of the address, phrased to follow the name of `node`.
 pub(crate) fn drawback(state: &ClusterState, view: &LiveView, node: &NodeName, ip: IpAddr) -> Option<String> {
-    let attribute = provider_attribute(ip);
-    let is_overdue = |other: &NodeName| provider_status(state, other, &attribute) == Some("overdue");
-    match provider_status(state, node, &attribute) {
-        Some("overdue" | "missed") => Some(format!("did not get {ip} from the provider")),
-        Some("standby") => Some(format!("gets no response from the provider of {ip}")),
+    let Some(value) = state.attribute(node, &provider_attribute(ip)) else {
         // During an outage of the provider, a move would only take the service away from where the address still points.
-        None if view.alive.iter().any(is_overdue) => Some(format!("has not reached the provider of {ip} yet")),
+        let is_owner_overdue = view.alive.iter().any(|other| is_overdue(state, other, ip));
+        return is_owner_overdue.then(|| format!("has not reached the provider of {ip} yet"));
+    };
+    match ProviderStatus::decode(value)?.0 {
+        ProviderStatus::Overdue | ProviderStatus::Missed => Some(format!("did not get {ip} from the provider")),
+        ProviderStatus::Standby => Some(format!("gets no response from the provider of {ip}")),
         _ => None,
     }
 }

@@ -2,11 +2,11 @@
 
 use crate::cluster::Cluster;
 use crate::report::summary::{Headline, join_names};
-use crate::resources::addressing::{anycast_attribute, probe_attribute};
+use crate::resources::addressing::{AnycastStatus, anycast_attribute, probe_attribute};
 use hearth_cib::{ClusterState, VERIFICATION_WIRE_VERSION};
 use hearth_config::Provider;
 use hearth_control::{AttributeScope, GroupHealth, GroupView, Health, RunState, Status};
-use hearth_scheduler::provider_attribute;
+use hearth_scheduler::{ProviderStatus, provider_attribute};
 use hearth_types::NodeName;
 use std::net::IpAddr;
 
@@ -106,17 +106,21 @@ fn differing_settings(cluster: &Cluster, status: &Status) -> Option<Finding> {
 fn provider_wait(provider: &Provider, owner: &str, value: Option<&str>) -> Option<Finding> {
     let ip = provider.address.ip;
     let waiting = format!("Waiting for the provider to assign {ip} to {owner}");
-    let (health, text) = match value.map(|value| value.split_once(": ").unwrap_or((value, ""))) {
-        Some(("here" | "unknown", _)) => return None,
-        Some(("yielded", _)) => {
+    let (health, text) = match value.and_then(ProviderStatus::decode) {
+        Some((ProviderStatus::Here | ProviderStatus::Unknown, _)) => return None,
+        Some((ProviderStatus::Yielded, _)) => {
             let text = format!(
                 "{owner} has yielded {ip}, because the other node keeps taking it back. Repair the heartbeat paths, or, if \
                  that node is down, assign the address to {owner} at the provider."
             );
             (Health::Failed, text)
         }
-        Some(("overdue", "")) => (Health::Failed, format!("{waiting}, which has taken too long.")),
-        Some(("waiting" | "overdue", error)) if !error.is_empty() => (Health::Failed, format!("{waiting}: {error}.")),
+        Some((ProviderStatus::Overdue, None | Some(""))) => {
+            (Health::Failed, format!("{waiting}, which has taken too long."))
+        }
+        Some((ProviderStatus::Waiting | ProviderStatus::Overdue, Some(error))) if !error.is_empty() => {
+            (Health::Failed, format!("{waiting}: {error}."))
+        }
         _ => (Health::Degraded, format!("{waiting}.")),
     };
     Some(Finding { health, text })
@@ -125,8 +129,9 @@ fn provider_wait(provider: &Provider, owner: &str, value: Option<&str>) -> Optio
 fn provider_errors(status: &Status, ip: IpAddr) -> Vec<Finding> {
     let name = provider_attribute(ip);
     let finding = |node| {
-        let value = attribute(status, node, &name)?;
-        if let Some(error) = value.strip_prefix("missed") {
+        let (reported, error) = ProviderStatus::decode(attribute(status, node, &name)?)?;
+        if reported == ProviderStatus::Missed {
+            let error = error.map(|error| format!(": {error}")).unwrap_or_default();
             let text = format!(
                 "The provider did not assign {ip} to {node}{error}. A failover to {node} may not work; fix the cause, then \
                  run `hearth clear`."
@@ -134,9 +139,9 @@ fn provider_errors(status: &Status, ip: IpAddr) -> Vec<Finding> {
             return Some(Finding { health: Health::Degraded, text });
         }
 
-        let effect = match value.split_once(": ")? {
-            ("unknown", error) => format!("the service keeps running: {error}"),
-            ("standby", error) => format!("a failover to {node} may not work: {error}"),
+        let effect = match (reported, error?) {
+            (ProviderStatus::Unknown, error) => format!("the service keeps running: {error}"),
+            (ProviderStatus::Standby, error) => format!("a failover to {node} may not work: {error}"),
             _ => return None,
         };
         Some(Finding {
@@ -149,10 +154,13 @@ fn provider_errors(status: &Status, ip: IpAddr) -> Vec<Finding> {
 
 fn anycast(status: &Status, ip: IpAddr) -> Finding {
     let name = anycast_attribute(ip);
+    let reported = |node: &str| attribute(status, node, &name).and_then(AnycastStatus::decode);
     let serving: Vec<&str> =
-        online_nodes(status).filter(|node| attribute(status, node, &name) == Some("yes")).collect();
-    let failure =
-        online_nodes(status).find_map(|node| Some((node, attribute(status, node, &name)?.strip_prefix("no: ")?)));
+        online_nodes(status).filter(|node| reported(node) == Some(AnycastStatus::Serving)).collect();
+    let failure = online_nodes(status).find_map(|node| match reported(node)? {
+        AnycastStatus::Failed(reason) => Some((node, reason)),
+        _ => None,
+    });
     let detail = failure.map(|(node, reason)| format!(" It is withdrawn on {node}: {reason}.")).unwrap_or_default();
 
     match (&serving[..], failure) {

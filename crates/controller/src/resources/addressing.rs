@@ -11,7 +11,7 @@ use crate::effects::Effects;
 use crate::{Output, Severity};
 use hearth_cib::{ClearSubject, ClusterState, MemberState, ResourceState};
 use hearth_executor::LocalState;
-use hearth_scheduler::{is_overdue, provider_attribute};
+use hearth_scheduler::{ProviderStatus, is_overdue, provider_attribute};
 use hearth_types::output::one_line;
 use hearth_types::{GroupId, GroupSpec, OpAction, ResourceId, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -139,7 +139,37 @@ pub(crate) fn probe_attribute(port: u16) -> String {
     format!("probe::{port}")
 }
 
-/// Returns the name of the node attribute for an anycast address. Its value is `yes`, `drained`, or `no:` and a reason.
+/// Whether a node serves an anycast address.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum AnycastStatus<'a> {
+    Serving,
+    /// The node is in standby or shutting down.
+    Drained,
+    /// The node has withdrawn the address because of this failure.
+    Failed(&'a str),
+}
+
+impl AnycastStatus<'_> {
+    /// Decodes the value of an [`anycast_attribute`]. Returns `None` for an unknown status.
+    pub(crate) fn decode(value: &str) -> Option<AnycastStatus<'_>> {
+        match value {
+            "yes" => Some(AnycastStatus::Serving),
+            "drained" => Some(AnycastStatus::Drained),
+            _ => value.strip_prefix("no: ").map(AnycastStatus::Failed),
+        }
+    }
+
+    /// Returns the value of an [`anycast_attribute`]. It is a stored format.
+    fn encode(self) -> String {
+        match self {
+            AnycastStatus::Serving => "yes".to_owned(),
+            AnycastStatus::Drained => "drained".to_owned(),
+            AnycastStatus::Failed(reason) => format!("no: {reason}"),
+        }
+    }
+}
+
+/// Returns the name of the node attribute that holds the [`AnycastStatus`] of an address.
 pub(crate) fn anycast_attribute(ip: IpAddr) -> String {
     format!("anycast::{ip}")
 }
@@ -155,44 +185,52 @@ struct Change {
 }
 
 fn provider_change(ip: IpAddr, state: &ProviderState, previous: Option<&str>) -> Change {
-    let failed = |kind: &str, error: &str, effect: &str| {
+    let failed = |status: ProviderStatus, error: &str, effect: &str| {
         let text = format!("The provider of {ip} does not answer: {}. {effect}", brief(error));
-        (Some(format!("{kind}: {}", brief(error))), Some((Severity::Warning, "provider-unknown", text)))
+        (Some(status.encode(Some(&brief(error)))), Some((Severity::Warning, "provider-unknown", text)))
     };
-    let plain = |value: &str, severity, name, text| (Some(value.to_owned()), Some((severity, name, text)));
-    let had_missed = previous.and_then(|value| value.strip_prefix("overdue").or_else(|| value.strip_prefix("missed")));
+    let plain =
+        |status: ProviderStatus, severity, name, text| (Some(status.encode(None)), Some((severity, name, text)));
+    let missed = previous
+        .and_then(ProviderStatus::decode)
+        .filter(|(status, _)| matches!(status, ProviderStatus::Overdue | ProviderStatus::Missed));
     let (value, event) = match state {
         // A query does not show that a request would work now: the token may be read-only.
-        ProviderState::Standby(None) | ProviderState::Ready if had_missed.is_some() => {
-            (had_missed.map(|error| format!("missed{error}")), None)
+        ProviderState::Standby(None) | ProviderState::Ready if missed.is_some() => {
+            (missed.map(|(_, error)| ProviderStatus::Missed.encode(error)), None)
         }
-        ProviderState::Ready => (Some("ready".to_owned()), None),
+        ProviderState::Ready => (Some(ProviderStatus::Ready.encode(None)), None),
         ProviderState::Overdue(error) => {
-            let error = error.as_deref().map(|error| format!(": {}", brief(error))).unwrap_or_default();
+            let error = error.as_deref().map(brief);
+            let detail = error.as_ref().map(|error| format!(": {error}")).unwrap_or_default();
             let text = format!(
-                "The provider has not assigned {ip} to this node{error}. The group will move if another node reaches the \
+                "The provider has not assigned {ip} to this node{detail}. The group will move if another node reaches the \
                  provider."
             );
-            plain(&format!("overdue{error}"), Severity::Error, "provider-overdue", text)
+            (Some(ProviderStatus::Overdue.encode(error.as_deref())), Some((Severity::Error, "provider-overdue", text)))
         }
         ProviderState::Standby(None) => {
             let text = format!("This node is a standby for {ip}, and no query to its provider has failed.");
             (None, previous.and(Some((Severity::Debug, "provider-standby", text))))
         }
-        ProviderState::Standby(Some(error)) => failed("standby", error, "A failover to this node may not work."),
-        ProviderState::Waiting(Some(error)) => failed("waiting", error, "Clients may not reach this node; retrying."),
-        ProviderState::Unknown(error) => failed("unknown", error, "The service keeps running."),
+        ProviderState::Standby(Some(error)) => {
+            failed(ProviderStatus::Standby, error, "A failover to this node may not work.")
+        }
+        ProviderState::Waiting(Some(error)) => {
+            failed(ProviderStatus::Waiting, error, "Clients may not reach this node; retrying.")
+        }
+        ProviderState::Unknown(error) => failed(ProviderStatus::Unknown, error, "The service keeps running."),
         ProviderState::Waiting(None) => {
             let text = format!("Waiting for the provider to assign {ip} to this node.");
-            plain("waiting", Severity::Info, "provider-waiting", text)
+            plain(ProviderStatus::Waiting, Severity::Info, "provider-waiting", text)
         }
         ProviderState::Here => {
-            plain("here", Severity::Info, "provider-assigned", format!("{ip} is assigned to this node."))
+            plain(ProviderStatus::Here, Severity::Info, "provider-assigned", format!("{ip} is assigned to this node."))
         }
         ProviderState::Yielded => {
             let text =
                 format!("The other node keeps taking {ip} back, so it must be alive. This node yields the address.");
-            plain("yielded", Severity::Error, "provider-yielded", text)
+            plain(ProviderStatus::Yielded, Severity::Error, "provider-yielded", text)
         }
     };
     Change { value, event }
@@ -201,12 +239,15 @@ fn provider_change(ip: IpAddr, state: &ProviderState, previous: Option<&str>) ->
 fn anycast_change(ip: IpAddr, reason: Option<String>, is_failure: bool) -> Change {
     let Some(reason) = reason.as_deref().map(brief) else {
         let event = (Severity::Info, "anycast-added", format!("This node serves the anycast address {ip}."));
-        return Change { value: Some("yes".to_owned()), event: Some(event) };
+        return Change { value: Some(AnycastStatus::Serving.encode()), event: Some(event) };
     };
-    let (severity, value) =
-        if is_failure { (Severity::Warning, format!("no: {reason}")) } else { (Severity::Info, "drained".to_owned()) };
+    let (severity, status) = if is_failure {
+        (Severity::Warning, AnycastStatus::Failed(&reason))
+    } else {
+        (Severity::Info, AnycastStatus::Drained)
+    };
     let text = format!("This node does not serve the anycast address {ip}: {reason}.");
-    Change { value: Some(value), event: Some((severity, "anycast-withdrawn", text)) }
+    Change { value: Some(status.encode()), event: Some((severity, "anycast-withdrawn", text)) }
 }
 
 impl Resources {
@@ -338,7 +379,9 @@ impl Resources {
                 }
             };
             if let Some(value) = self.address_attributes.get_mut(&provider_attribute(provider.address.ip)) {
-                value.take_if(|value| is_subject && value.starts_with("missed"));
+                value.take_if(|value| {
+                    is_subject && matches!(ProviderStatus::decode(value), Some((ProviderStatus::Missed, _)))
+                });
             }
         }
     }
