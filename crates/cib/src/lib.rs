@@ -24,7 +24,6 @@ mod change;
 mod commands;
 mod configure;
 mod confirmation;
-mod digest;
 mod duplicates;
 mod edits;
 mod entry;

@@ -4,33 +4,35 @@ use crate::{Config, HeartbeatPath};
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
+use core::hash::Hasher;
 use core::time::Duration;
+use fnv::FnvHasher;
 use hearth_model::Rules;
 use hearth_types::{AutoFailback, GroupSpec, NodeName, OnStopFail, ResourceKind, ResourceModel, ResourceSpec};
 
 /// An FNV-1a hash over length-prefixed fields. Its value is the same in every version of Hearth.
-pub(crate) struct Fnv(u64);
+pub(crate) struct FieldHasher(FnvHasher);
 
-impl Fnv {
-    pub(crate) fn new() -> Fnv {
-        Fnv(0xcbf2_9ce4_8422_2325)
+impl FieldHasher {
+    pub(crate) fn new() -> FieldHasher {
+        FieldHasher(FnvHasher::default())
     }
 
     pub(crate) fn value(&self) -> u64 {
-        self.0
+        self.0.finish()
     }
 
     fn byte(&mut self, byte: u8) {
-        self.0 = (self.0 ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3);
+        self.0.write(&[byte]);
     }
 
     fn number(&mut self, number: u64) {
-        number.to_be_bytes().into_iter().for_each(|byte| self.byte(byte));
+        self.0.write(&number.to_be_bytes());
     }
 
     fn text(&mut self, text: &str) {
         self.number(text.len() as u64);
-        text.bytes().for_each(|byte| self.byte(byte));
+        self.0.write(text.as_bytes());
     }
 
     pub(crate) fn texts<'a>(&mut self, texts: impl ExactSizeIterator<Item = &'a str>) {
@@ -51,7 +53,7 @@ impl Fnv {
 /// * the watchdog, `self_fence`, `realtime`, logging, `env`, alerts and keys
 pub fn digest(config: &Config) -> (u64, u64) {
     let cluster = &config.cluster;
-    let mut hash = Fnv::new();
+    let mut hash = FieldHasher::new();
     hash.text(&cluster.name);
     hash.texts(cluster.nodes.iter().map(|node| node.as_str()));
     hash.number(cluster.heartbeat_paths.len() as u64);
@@ -90,23 +92,23 @@ pub fn digest(config: &Config) -> (u64, u64) {
         }
     }
 
-    (hash.0, resources_digest(&config.resources, &config.model.rules, &config.model.graph, &config.addressing))
+    (hash.value(), resources_digest(&config.resources, &config.model.rules, &config.model.graph, &config.addressing))
 }
 
 /// Returns a digest of the settings that each node reads from its own files, and that every possible owner needs. `None` if there
 /// are none. The arguments of hooks are left out, because they may differ between nodes.
 pub fn local_settings_digest(config: &Config) -> Option<u64> {
-    let mut hash = Fnv::new();
+    let mut hash = FieldHasher::new();
     addressing(&mut hash, &config.addressing);
     for (group, hooks) in &config.hooks {
         hash.text(group.as_str());
         hash.texts(hooks.iter().map(|hook| hook.program.as_str()));
     }
-    Some(hash.0).filter(|value| *value != Fnv::new().0)
+    Some(hash.value()).filter(|value| *value != FieldHasher::new().value())
 }
 
 /// Hashes the addressing settings. Adds nothing if there are none, so that older daemons compute the same digest.
-fn addressing(hash: &mut Fnv, addressing: &crate::Addressing) {
+fn addressing(hash: &mut FieldHasher, addressing: &crate::Addressing) {
     for (id, provider) in &addressing.providers {
         hash.texts([id.as_str(), &provider.word].into_iter());
     }
@@ -120,7 +122,7 @@ fn addressing(hash: &mut Fnv, addressing: &crate::Addressing) {
     }
 }
 
-fn hash_path(hash: &mut Fnv, path: &HeartbeatPath) {
+fn hash_path(hash: &mut FieldHasher, path: &HeartbeatPath) {
     let (kind, number) = match path {
         HeartbeatPath::Ucast { port, .. } => ("ucast", u32::from(*port)),
         HeartbeatPath::Bcast { port, .. } => ("bcast", u32::from(*port)),
@@ -140,7 +142,7 @@ fn hash_path(hash: &mut Fnv, path: &HeartbeatPath) {
 }
 
 fn resources_digest(model: &ResourceModel, rules: &Rules, graph: &crate::Graph, settings: &crate::Addressing) -> u64 {
-    let mut hash = Fnv::new();
+    let mut hash = FieldHasher::new();
     hash.byte(match model.auto_failback {
         AutoFailback::Off => 0,
         AutoFailback::On => 1,
@@ -170,11 +172,11 @@ fn resources_digest(model: &ResourceModel, rules: &Rules, graph: &crate::Graph, 
     graph.failback_delay().into_iter().for_each(|delay| hash.duration(delay));
 
     addressing(&mut hash, settings);
-    hash.0
+    hash.value()
 }
 
 /// Hashes a resource. The pattern names every field, so that a new one cannot be forgotten.
-fn hash_resource(hash: &mut Fnv, spec: &ResourceSpec) {
+fn hash_resource(hash: &mut FieldHasher, spec: &ResourceSpec) {
     let ResourceSpec { id, class, agent, args, kind, owns, timeouts, monitor, on_stop_fail, wire_check } = spec;
     hash.text(id.as_str());
     hash.text(&class.to_string());

@@ -1,6 +1,8 @@
 //! Seeded random numbers. Each purpose has its own generator, so that an additional draw for one purpose does not
 //! change the numbers of another.
 
+use fnv::FnvHasher;
+use std::hash::Hasher;
 use std::time::Duration;
 
 /// A splitmix64 generator.
@@ -10,10 +12,9 @@ pub struct Rng(u64);
 impl Rng {
     /// Returns the generator for a seed and a purpose. Changing the text of `purpose` changes the numbers.
     pub fn new(seed: u64, purpose: &str) -> Rng {
-        let mixed = purpose.bytes().fold(seed.wrapping_mul(0x2545_f491_4f6c_dd1d), |hash, byte| {
-            (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
-        });
-        let mut rng = Rng(mixed.wrapping_add(0x1234_5678));
+        let mut hasher = FnvHasher::with_key(seed.wrapping_mul(0x2545_f491_4f6c_dd1d));
+        hasher.write(purpose.as_bytes());
+        let mut rng = Rng(hasher.finish().wrapping_add(0x1234_5678));
         rng.next_u64();
         rng
     }

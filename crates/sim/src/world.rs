@@ -11,11 +11,13 @@ use crate::queue::{EventQueue, SimEvent};
 use crate::record::{Recorder, Recording};
 use crate::rng::Rng;
 use crate::site::{OperatorCommand, Site};
+use fnv::FnvHasher;
 use hearth_control::Request;
 use hearth_controller::{Carrier, Controller, Input, Output, Start};
 use hearth_types::{Incarnation, LinkId, NodeIdentity, ResourceId, Timestamp};
 use hearth_wire::Message;
 use std::fmt::Write as _;
+use std::hash::Hasher;
 use std::time::Duration;
 
 /// The wall time at which every simulation begins, in milliseconds since 1970.
@@ -435,7 +437,9 @@ fn hash(digest: &mut u64, trace_lines: &mut Option<Vec<String>>, arguments: std:
     let mut text = String::new();
     // Writing to a string cannot fail.
     let _ = text.write_fmt(arguments);
-    *digest = text.bytes().fold(*digest, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3));
+    let mut hasher = FnvHasher::with_key(*digest);
+    hasher.write(text.as_bytes());
+    *digest = hasher.finish();
     if let Some(trace_lines) = trace_lines {
         trace_lines.push(text);
     }

@@ -3,6 +3,8 @@
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::hash::Hasher;
+use fnv::FnvHasher;
 use hearth_types::{EpochName, Incarnation, Index, MembershipGeneration, MessageNumber, NodeIdentity, NodeName};
 use minicbor::{Decode, Encode};
 use serde::{Deserialize, Serialize};
@@ -366,8 +368,11 @@ impl Segment {
     /// for a slow serial line. A collision costs one retransmission.
     pub fn dedup_key(&self) -> u64 {
         let numbers = [self.to_incarnation.0, self.session, self.number, u64::from(self.wants_response)];
-        let bytes = self.to.as_str().bytes().chain(numbers.into_iter().flat_map(u64::to_be_bytes));
-        // FNV-1a.
-        bytes.fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3))
+        let mut hasher = FnvHasher::default();
+        hasher.write(self.to.as_str().as_bytes());
+        for number in numbers {
+            hasher.write(&number.to_be_bytes());
+        }
+        hasher.finish()
     }
 }

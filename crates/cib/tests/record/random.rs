@@ -172,7 +172,7 @@ proptest! {
             check(&before, &cluster.0, &entry);
         }
 
-        prop_assert_eq!(cluster.0.digest(), replica.digest());
+        prop_assert_eq!(format!("{:?}", cluster.0), format!("{replica:?}"));
         let json = serde_json::to_string(&cluster.0).unwrap();
         prop_assert_eq!(serde_json::from_str::<ClusterState>(&json).unwrap(), replica);
     }

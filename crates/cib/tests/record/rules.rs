@@ -515,7 +515,7 @@ fn states_and_entries_survive_serialisation() {
 
     let json = serde_json::to_string(&cluster.0).unwrap();
     let decoded: ClusterState = serde_json::from_str(&json).unwrap();
-    assert_eq!((decoded.digest(), &decoded), (cluster.0.digest(), &cluster.0));
+    assert_eq!((format!("{decoded:?}"), &decoded), (format!("{:?}", cluster.0), &cluster.0));
 
     let bytes = minicbor_serde::to_vec(&cluster.0).unwrap();
     let decoded: ClusterState = minicbor_serde::from_slice(&bytes).unwrap();

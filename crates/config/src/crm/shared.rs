@@ -3,7 +3,7 @@
 
 use super::extensions::has_extensions;
 use super::resources::{DeviceNames, has_resources};
-use crate::digest::Fnv;
+use crate::digest::FieldHasher;
 use crate::lex::lines;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -30,7 +30,7 @@ pub fn crm_digest(text: &str) -> u64 {
         }
     }
 
-    let mut hash = Fnv::new();
+    let mut hash = FieldHasher::new();
     for words in logical_lines.iter().filter(|words| !words.is_empty()) {
         hash.texts(words.iter().map(String::as_str));
     }
@@ -50,7 +50,7 @@ pub(crate) fn graph_source(text: &str, rules: &Rules, failing: &FailurePolicy, c
     devices.sort_unstable();
     devices.extend(can_fence.then_some("can fence"));
 
-    let mut hash = Fnv::new();
+    let mut hash = FieldHasher::new();
     hash.texts(devices.into_iter());
     let (digest, failing) = (rules.digest(), failing.configured().clone());
     GraphSource { text: text.into(), digest, devices: hash.value(), failing, ..GraphSource::default() }
