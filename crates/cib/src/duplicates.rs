@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 use hearth_types::{MultipleActive, NodeName, ResourceId};
 use serde::{Deserialize, Serialize};
 
-use crate::{ClusterState, Overrides};
+use crate::ClusterState;
 
 /// The instances of a resource that were running at the same time.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,13 +30,6 @@ impl Duplicates {
             MultipleActive::Block => "block",
         };
         format!("was found running on {} (multiple-active={value})", nodes.join(" and "))
-    }
-}
-
-impl Overrides {
-    /// Returns the instances because of which `response` is in force for a resource.
-    pub fn duplicates_of(&self, id: &ResourceId, response: MultipleActive) -> Option<&Duplicates> {
-        self.duplicates.get(id).filter(|duplicates| duplicates.nodes.len() > 1 && duplicates.response == response)
     }
 }
 

@@ -5,7 +5,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::fmt;
-use hearth_types::{GroupSpec, NodeName, ResourceId, ResourceSpec};
+use hearth_types::{GroupSpec, MultipleActive, NodeName, ResourceId, ResourceSpec};
 use serde::{Deserialize, Serialize};
 
 use crate::{ChangeKind, ClusterState, Duplicates, IndexedModel, Rejection};
@@ -47,6 +47,11 @@ pub struct Overrides {
 }
 
 impl Overrides {
+    /// Returns the instances because of which `response` is in force for a resource.
+    pub fn duplicates_of(&self, id: &ResourceId, response: MultipleActive) -> Option<&Duplicates> {
+        self.duplicates.get(id).filter(|duplicates| duplicates.nodes.len() > 1 && duplicates.response == response)
+    }
+
     /// Returns true if there is no override.
     pub fn is_empty(&self) -> bool {
         self.standby.is_empty() && self.disabled.is_empty() && self.restarting.is_empty() && self.duplicates.is_empty()

@@ -4,8 +4,8 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 use hearth_types::{
-    AssignmentId, EpochName, GroupId, Incarnation, Index, MembershipGeneration, NodeIdentity, NodeName, OpAction,
-    PermitKind, ResourceId, ResourceSpec, Table, TableSet,
+    AssignmentId, EpochName, GroupId, Incarnation, Index, MembershipGeneration, NodeIdentity, NodeName,
+    OLDEST_WIRE_VERSION, OpAction, PermitKind, ResourceId, ResourceSpec, Table, TableSet,
 };
 use serde::{Deserialize, Serialize};
 
@@ -241,7 +241,7 @@ pub struct ClusterState {
     pub last_change: Option<LastChange>,
     /// The wire version in use (R-WIRE-6). A stored state without this field has the oldest version, which is therefore
     /// omitted.
-    #[serde(default = "crate::wire::oldest", skip_serializing_if = "crate::wire::is_oldest")]
+    #[serde(default = "oldest_wire_version", skip_serializing_if = "is_oldest_wire_version")]
     pub wire_version: u8,
     /// The parts of the cluster that are in maintenance (R-TAKE-10).
     #[serde(default, skip_serializing_if = "MaintenanceState::is_empty")]
@@ -291,7 +291,7 @@ impl ClusterState {
             attributes: crate::Attributes::default(),
             requests: BTreeMap::new(),
             last_change: None,
-            wire_version: crate::wire::oldest(),
+            wire_version: OLDEST_WIRE_VERSION,
             maintenance: MaintenanceState::default(),
             crm_file: None,
             limits: Table::new(),
@@ -383,4 +383,15 @@ impl ClusterState {
     pub fn descends_from(&self, ancestor: &EpochName) -> bool {
         &self.epoch == ancestor || self.ancestors.contains(ancestor)
     }
+}
+
+/// Returns the wire version of a stored state that names none.
+fn oldest_wire_version() -> u8 {
+    OLDEST_WIRE_VERSION
+}
+
+/// Returns true if the wire version is the default, which is not serialised.
+#[allow(clippy::trivially_copy_pass_by_ref, reason = "serde calls it with a reference to the field")]
+fn is_oldest_wire_version(version: &u8) -> bool {
+    *version == OLDEST_WIRE_VERSION
 }

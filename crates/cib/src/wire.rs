@@ -1,6 +1,6 @@
 //! The wire version in use, which is raised when every node supports the next one and is never lowered (R-WIRE-6).
 
-use hearth_types::{OLDEST_WIRE_VERSION, PermitKind};
+use hearth_types::PermitKind;
 
 use crate::state::MemberState;
 use crate::{ChangeKind, ClusterState, Rejection, VersionSupport};
@@ -15,17 +15,6 @@ pub const WATCHDOG_WIRE_VERSION: u8 = 4;
 /// The first wire version in which a fence makes a node clean, and also applies to an unclean node that has never been
 /// a member.
 pub const CLEAN_WHEN_OFF_WIRE_VERSION: u8 = 5;
-
-/// Returns the version of a stored state that names none.
-pub(crate) fn oldest() -> u8 {
-    OLDEST_WIRE_VERSION
-}
-
-/// Returns true if the version is the default, which is not serialised.
-#[allow(clippy::trivially_copy_pass_by_ref, reason = "serde calls it with a reference to the field")]
-pub(crate) fn is_oldest(version: &u8) -> bool {
-    *version == OLDEST_WIRE_VERSION
-}
 
 impl ClusterState {
     /// Rejects an entry that needs a newer wire version than the one in use. An older daemon could not read its own log

@@ -12,6 +12,12 @@ pub const SCHEDULING_ALLOWANCE: Duration = Duration::from_millis(100);
 /// (R-LEASE-8).
 pub(crate) const DEADTIME_MIN: Duration = Duration::from_millis(50);
 
+/// The deadtime that applies unless ha.cf sets one, or other settings need a longer one.
+pub(crate) const DEFAULT_DEADTIME: Duration = Duration::from_secs(2);
+
+/// The shortest deadtime, in keepalives (R-LEASE-10).
+pub(crate) const MIN_DEADTIME_KEEPALIVES: u32 = 8;
+
 /// The time for which an address must go unanswered before it is taken over, if the deadtime is long enough (R-TAKE-6).
 const ADDRESS_SILENCE: Duration = Duration::from_millis(60);
 /// The number of probes for the address during that time.

@@ -1,7 +1,7 @@
 //! Consistency checks that span several lines of ha.cf: nodes, heartbeat paths and timing.
 
-use crate::budget::DEADTIME_MIN;
-use crate::ha_cf::HaCf;
+use crate::budget::{DEADTIME_MIN, DEFAULT_DEADTIME, MIN_DEADTIME_KEEPALIVES};
+use crate::ha_cf::{HaCf, min_serial_keepalive, slowest_serial_line};
 use crate::report::{Report, closest_match, error, note, warning};
 use crate::{
     Diagnostic, HeartbeatPath, Permits, SCHEDULING_ALLOWANCE, SERIAL_HEARTBEAT_BYTES, lease_budget, min_baud_for,
@@ -16,7 +16,6 @@ use core::time::Duration;
 
 /// The keepalive that applies unless ha.cf sets one or a serial line is too slow for it.
 const DEFAULT_KEEPALIVE: Duration = Duration::from_millis(200);
-pub(crate) const DEFAULT_DEADTIME: Duration = Duration::from_secs(2);
 const DEFAULT_INITDEAD: Duration = Duration::from_secs(10);
 const PATH_DIRECTIVES: &[&str] = &["bcast", "udp", "mcast", "mcast6", "ucast", "ucast6", "serial", "disk"];
 /// The maximum cluster size. A heartbeat that reports on more nodes would not fit into a packet.
@@ -25,8 +24,6 @@ const MAX_NODES: usize = 96;
 const MAX_VOTERS: usize = 7;
 /// The shortest watchdog timeout, in keepalives. The watchdog can be fed once per heartbeat.
 const MIN_WATCHDOG_KEEPALIVES: u32 = 4;
-/// The shortest deadtime, in keepalives (R-LEASE-10).
-pub(crate) const MIN_DEADTIME_KEEPALIVES: u32 = 8;
 
 /// Fills in the timing defaults, and reports settings that are inconsistent.
 pub(crate) fn check(file: &mut HaCf, report: &mut Report) {
@@ -361,21 +358,6 @@ fn check_self_fence(file: &HaCf, report: &mut Report) {
     let diagnostic = error("self-fence-beside-watchdog", span.clone(), title);
     let help = format!("remove the line; or, if this node has no {}, remove `watchdog`", watchdog.device);
     report.push(diagnostic.label("only for nodes without a watchdog").help(help));
-}
-
-/// Returns the baud rate and the source span of the slowest serial line.
-fn slowest_serial_line(file: &HaCf) -> Option<(u32, Range<usize>)> {
-    let speeds = file.cluster.heartbeat_paths.iter().filter_map(|path| match path {
-        HeartbeatPath::Serial { baud, .. } => Some(*baud),
-        _ => None,
-    });
-    speeds.zip(file.serial_spans.iter().cloned()).min_by_key(|(baud, _)| *baud)
-}
-
-/// Returns the keepalive that the slowest serial line needs, rounded up to 10 ms.
-pub(crate) fn min_serial_keepalive(file: &HaCf) -> Option<Duration> {
-    let needed = serial_heartbeat_time(slowest_serial_line(file)?.0) * 2;
-    Some(Duration::from_millis(10 * u64::try_from(needed.as_millis().div_ceil(10)).unwrap_or(u64::MAX / 10)))
 }
 
 /// Returns the keepalive for a file that sets none. The default is raised for a slow serial line, as far as a

@@ -17,7 +17,6 @@ use crate::lex::{Word, line_and_column, lines, uncommented, words};
 use crate::report::{Report, closest_match, error, warning};
 use crate::secret::contains_secret;
 use crate::{Environment, Sources, quotes};
-pub(crate) use addresses::missing_interface_diagnostic;
 pub(crate) use addressing::anycast_id;
 use alloc::borrow::ToOwned;
 use alloc::collections::{BTreeMap, BTreeSet};

@@ -70,3 +70,6 @@ pub(crate) fn line_and_column(text: &str, offset: usize) -> (usize, usize) {
     let line = before.matches('\n').count() + 1;
     (line, before.rsplit('\n').next().unwrap_or("").chars().count() + 1)
 }
+
+/// The punctuation that operators mistakenly put around and between words.
+pub(crate) const STRAY_PUNCTUATION: [char; 4] = ['"', '\'', ',', ';'];

@@ -17,6 +17,7 @@ mod characters;
 mod checks;
 mod crm;
 mod digest;
+mod directives;
 mod duration;
 mod edit;
 mod failure;

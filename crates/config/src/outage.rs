@@ -1,8 +1,7 @@
 //! Derives keepalive and deadtime from `max_outage` and `worst_pause`, two values that operators know (R-LEASE-10).
 
-use crate::budget::fencing_delay_without_proof;
-use crate::checks::{DEFAULT_DEADTIME, MIN_DEADTIME_KEEPALIVES, min_serial_keepalive};
-use crate::ha_cf::HaCf;
+use crate::budget::{DEFAULT_DEADTIME, MIN_DEADTIME_KEEPALIVES, fencing_delay_without_proof};
+use crate::ha_cf::{HaCf, min_serial_keepalive};
 use crate::report::{Report, error, note, warning};
 use crate::{SCHEDULING_ALLOWANCE, TAKEOVER_REACTION_TIME, Timing, fencing_delay, lease_budget};
 use alloc::format;

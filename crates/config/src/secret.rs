@@ -9,7 +9,7 @@ pub mod spans;
 pub use collector::Secrets;
 pub use redact::redacted;
 
-use crate::ha_cf::canonical_directive;
+use crate::directives::canonical_directive;
 use crate::lex::{Word, lines, words};
 use crate::report::closest_match;
 use crate::{Diagnostic, FileKind, Sources, quotes};

@@ -8,6 +8,7 @@
 extern crate alloc;
 
 mod assumptions;
+mod duration;
 mod limitations;
 mod options;
 mod read;

@@ -1,7 +1,5 @@
-//! Date and time expressions in rules. [`Model::resolve_date_rules`] evaluates them for a given time.
+//! Date and time expressions in rules. [`crate::Model::resolve_date_rules`] evaluates them for a given time.
 
-use crate::model::{Constraint, Meta, Model, Operation, Preference, Rule, RuleExpression, RuleScore};
-use crate::score::Score;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
@@ -42,17 +40,6 @@ pub enum DateField {
     Minutes,
     Seconds,
     Moon,
-}
-
-/// A set of resource and operation defaults, which may depend on a rule.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct DefaultsSet {
-    /// The rule under which the set applies. Without a rule, it always applies.
-    pub rule: Option<Rule>,
-    /// `rsc_defaults`.
-    pub meta: Meta,
-    /// `op_defaults`.
-    pub operation: Operation,
 }
 
 /// Pacemaker's name for each field.
@@ -187,7 +174,7 @@ impl DateTime {
 impl DateExpression {
     /// Returns true if the expression holds at `now` (seconds since 1970). `utc_offset` is that of local time, in
     /// seconds.
-    fn holds(&self, now: i64, utc_offset: i64) -> bool {
+    pub(crate) fn holds(&self, now: i64, utc_offset: i64) -> bool {
         match self {
             DateExpression::Between(from, to) => {
                 let to_utc = |time: &DateTime| time.seconds - time.utc_offset.unwrap_or(utc_offset);
@@ -248,57 +235,5 @@ pub fn parse_date_test<'a>(operator: &str, pairs: impl Iterator<Item = (&'a str,
         }
         "date_spec" | "spec" => Some(DateExpression::Fields(fields)),
         _ => None,
-    }
-}
-
-impl Model {
-    /// Evaluates every date expression at `now` (seconds since 1970), and recomputes the defaults. `utc_offset` is that
-    /// of local time, in seconds. Until this is called, no date expression holds.
-    pub fn resolve_date_rules(&mut self, now: i64, utc_offset: i64) {
-        for constraint in &mut self.constraints {
-            let Constraint::Location(location) = constraint else { continue };
-            for preference in &mut location.preferences {
-                if let Preference::Rule(rule) = preference {
-                    resolve_date_expressions(rule, now, utc_offset);
-                }
-            }
-        }
-
-        if self.sets.is_empty() {
-            return;
-        }
-        (self.defaults, self.operations) = (Meta::default(), Operation::default());
-        // Earlier sets take precedence.
-        for set in &mut self.sets {
-            if let Some(rule) = &mut set.rule {
-                resolve_date_expressions(rule, now, utc_offset);
-            }
-            if set.rule.as_ref().is_none_or(|rule| rule.holds(&|_| None)) {
-                self.defaults = self.defaults.with_fallback(&set.meta);
-                let (merged, fallback) = (&mut self.operations, &set.operation);
-                (merged.timeout, merged.on_fail) =
-                    (merged.timeout.or(fallback.timeout), merged.on_fail.or(fallback.on_fail));
-            }
-        }
-    }
-}
-
-/// Replaces each date expression with its result, which is encoded as an empty rule: an empty "and" is true, and an
-/// empty "or" is false.
-fn resolve_date_expressions(rule: &mut Rule, now: i64, utc_offset: i64) {
-    for test in &mut rule.tests {
-        match test {
-            RuleExpression::Date(when) => {
-                let any = !when.holds(now, utc_offset);
-                *test = RuleExpression::Rule(Rule {
-                    role: None,
-                    score: RuleScore::Score(Score::default()),
-                    any,
-                    tests: Vec::new(),
-                });
-            }
-            RuleExpression::Rule(inner) => resolve_date_expressions(inner, now, utc_offset),
-            _ => {}
-        }
     }
 }

@@ -1,7 +1,9 @@
 //! Evaluates the rules of location constraints, and the values of node attributes.
 
 use crate::compare::NumberFormat;
-use crate::model::{Comparison, Location, Model, Preference, Rule, RuleExpression, RuleScore};
+use crate::model::{
+    Comparison, Constraint, Location, Meta, Model, Operation, Preference, Rule, RuleExpression, RuleScore,
+};
 use crate::score::Score;
 use alloc::vec::Vec;
 
@@ -101,5 +103,57 @@ fn compare(actual: &str, comparison: Comparison, expected: &str, numbers: Option
         Comparison::AtMost => order.is_le(),
         Comparison::Greater => order.is_gt(),
         Comparison::AtLeast => order.is_ge(),
+    }
+}
+
+impl Model {
+    /// Evaluates every date expression at `now` (seconds since 1970), and recomputes the defaults. `utc_offset` is that
+    /// of local time, in seconds. Until this is called, no date expression holds.
+    pub fn resolve_date_rules(&mut self, now: i64, utc_offset: i64) {
+        for constraint in &mut self.constraints {
+            let Constraint::Location(location) = constraint else { continue };
+            for preference in &mut location.preferences {
+                if let Preference::Rule(rule) = preference {
+                    resolve_date_expressions(rule, now, utc_offset);
+                }
+            }
+        }
+
+        if self.sets.is_empty() {
+            return;
+        }
+        (self.defaults, self.operations) = (Meta::default(), Operation::default());
+        // Earlier sets take precedence.
+        for set in &mut self.sets {
+            if let Some(rule) = &mut set.rule {
+                resolve_date_expressions(rule, now, utc_offset);
+            }
+            if set.rule.as_ref().is_none_or(|rule| rule.holds(&|_| None)) {
+                self.defaults = self.defaults.with_fallback(&set.meta);
+                let (merged, fallback) = (&mut self.operations, &set.operation);
+                (merged.timeout, merged.on_fail) =
+                    (merged.timeout.or(fallback.timeout), merged.on_fail.or(fallback.on_fail));
+            }
+        }
+    }
+}
+
+/// Replaces each date expression with its result, which is encoded as an empty rule: an empty "and" is true, and an
+/// empty "or" is false.
+fn resolve_date_expressions(rule: &mut Rule, now: i64, utc_offset: i64) {
+    for test in &mut rule.tests {
+        match test {
+            RuleExpression::Date(when) => {
+                let any = !when.holds(now, utc_offset);
+                *test = RuleExpression::Rule(Rule {
+                    role: None,
+                    score: RuleScore::Score(Score::default()),
+                    any,
+                    tests: Vec::new(),
+                });
+            }
+            RuleExpression::Rule(inner) => resolve_date_expressions(inner, now, utc_offset),
+            _ => {}
+        }
     }
 }

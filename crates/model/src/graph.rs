@@ -12,6 +12,7 @@ mod orders;
 mod prerequisites;
 mod stop_time;
 
+pub use crate::ordered::Action;
 use crate::{Model, PlacementStrategy, is_true};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
@@ -43,15 +44,6 @@ impl Vertex {
     pub fn includes(&self, spec: &ResourceSpec) -> bool {
         spec.primitive() == self.resource && spec.is_promoted_role() == self.promoted
     }
-}
-
-/// An action on a vertex.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum Action {
-    /// Start or promotion.
-    Start,
-    /// Stop or demotion.
-    Stop,
 }
 
 /// How strictly an action waits for the action at the other end of an edge.

@@ -21,7 +21,7 @@ mod score;
 
 pub use compare::NumberFormat;
 pub use compiled::CompiledModel;
-pub use date::{DateExpression, DateField, DateTime, DefaultsSet, parse_date_test};
+pub use date::{DateExpression, DateField, DateTime, parse_date_test};
 pub use evaluate::{built_in_attribute, is_true, parse_boolean};
 pub use health::{HealthStrategy, NodeHealth};
 pub use model::*;

@@ -1,6 +1,6 @@
 //! The parsed form of resources.crm: resources, constraints and defaults. `None` means that an option is not set.
 
-use crate::date::{DateExpression, DefaultsSet};
+use crate::date::DateExpression;
 pub use crate::recovery::{MultipleActive, OnFail};
 use crate::score::Score;
 use alloc::string::String;
@@ -533,4 +533,15 @@ impl Model {
     pub fn primitives(&self) -> impl Iterator<Item = (&Unit, &Primitive)> {
         self.units.iter().flat_map(|unit| unit.members.iter().map(move |member| (unit, member)))
     }
+}
+
+/// A set of resource and operation defaults, which may depend on a rule.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct DefaultsSet {
+    /// The rule under which the set applies. Without a rule, it always applies.
+    pub rule: Option<Rule>,
+    /// `rsc_defaults`.
+    pub meta: Meta,
+    /// `op_defaults`.
+    pub operation: Operation,
 }

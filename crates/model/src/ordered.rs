@@ -1,9 +1,18 @@
 //! Expands order constraints into pairs of actions. The scoring engine, the planner and the executor's graph all read this result.
 
-use crate::graph::Action;
 use crate::{Action as ConfiguredAction, Constraint, Model, Name, OrderKind};
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
+use serde::{Deserialize, Serialize};
+
+/// An action on a vertex.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Action {
+    /// Start or promotion.
+    Start,
+    /// Stop or demotion.
+    Stop,
+}
 
 /// One side of an [`OrderedPair`]: an action of a whole unit, or of one of its members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

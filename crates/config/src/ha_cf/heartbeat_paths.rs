@@ -1,42 +1,23 @@
 //! Parses the lines that configure a heartbeat path or a ping node.
 
-use super::Reader;
-use crate::address::network_contains;
-use crate::haresources::missing_interface_diagnostic;
+use super::{HaCf, Reader};
+use crate::address::{explain_bad_ipv4, missing_interface_diagnostic, network_contains};
 use crate::lex::{Word, span_of_words};
 use crate::report::{error, warning};
-use crate::{HeartbeatPath, PingTarget};
+use crate::{HeartbeatPath, PingTarget, serial_heartbeat_time};
 use alloc::borrow::ToOwned;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use core::ops::Range;
+use core::time::Duration;
 use hearth_types::NodeName;
 
 /// The maximum number of heartbeat paths. A heartbeat identifies each path by one bit of a 64-bit number.
 const MAX_HEARTBEAT_PATHS: usize = 64;
 /// The maximum number of ping targets, which is the same as in Heartbeat.
 const MAX_PING_TARGETS: usize = 100;
-
-/// Returns an explanation if `text` is numeric but not a valid IPv4 address. The resolver would misread it: 010 as 8,
-/// or 10.1 as 10.0.0.1.
-pub(crate) fn explain_bad_ipv4(text: &str) -> Option<String> {
-    let is_numeric = text.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.');
-    if !is_numeric || text.parse::<IpAddr>().is_ok() {
-        return None;
-    }
-
-    let strip_zeros =
-        |part: &str| if part.len() > 1 { part.trim_start_matches('0').to_owned() } else { part.to_owned() };
-    let parts: Vec<String> = text.split('.').map(strip_zeros).collect();
-    let parts = parts.iter().map(|part| if part.is_empty() { "0" } else { part }).collect::<Vec<_>>().join(".");
-    Some(match parts.parse::<Ipv4Addr>() {
-        Ok(corrected) => {
-            format!("some programs read a number with a leading zero as octal: write {corrected}")
-        }
-        Err(_) => String::from("an address has four numbers from 0 to 255"),
-    })
-}
 
 /// Returns the diagnostic for an interface that cannot broadcast, either permanently or until it has an IPv4 address.
 fn no_broadcast_diagnostic(word: &Word<'_>, facts: &crate::InterfaceFacts) -> crate::Diagnostic {
@@ -347,4 +328,19 @@ impl Reader<'_> {
         };
         self.add_path(word, path);
     }
+}
+
+/// Returns the baud rate and the source span of the slowest serial line.
+pub(crate) fn slowest_serial_line(file: &HaCf) -> Option<(u32, Range<usize>)> {
+    let speeds = file.cluster.heartbeat_paths.iter().filter_map(|path| match path {
+        HeartbeatPath::Serial { baud, .. } => Some(*baud),
+        _ => None,
+    });
+    speeds.zip(file.serial_spans.iter().cloned()).min_by_key(|(baud, _)| *baud)
+}
+
+/// Returns the keepalive that the slowest serial line needs, rounded up to 10 ms.
+pub(crate) fn min_serial_keepalive(file: &HaCf) -> Option<Duration> {
+    let needed = serial_heartbeat_time(slowest_serial_line(file)?.0) * 2;
+    Some(Duration::from_millis(10 * u64::try_from(needed.as_millis().div_ceil(10)).unwrap_or(u64::MAX / 10)))
 }

@@ -1,8 +1,8 @@
 //! Explains common mistakes in ha.cf: lines that begin with no directive, and syntax from other file formats.
 
-use super::directives::DIRECTIVES;
-use super::{Reader, canonical_directive};
+use super::Reader;
 use crate::Diagnostic;
+use crate::directives::{DIRECTIVES, canonical_directive};
 use crate::lex::Word;
 use crate::report::error;
 use alloc::borrow::ToOwned;

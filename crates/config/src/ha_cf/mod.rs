@@ -1,7 +1,6 @@
 //! The parser for ha.cf, which has one directive per line.
 
 mod alert;
-mod directives;
 mod fence_type;
 mod heartbeat_paths;
 mod legacy;
@@ -10,6 +9,7 @@ mod stonith;
 mod values;
 
 use crate::characters::{report_lookalikes, report_unreadable, to_ascii_lookalikes};
+use crate::directives::{DIRECTIVES, FREE_FORM, REPEATABLE, SINGLE_VALUED, canonical_directive};
 use crate::failure;
 use crate::haresources::Defaults;
 use crate::lex::{Word, line_and_column, lines, uncommented, words};
@@ -25,9 +25,8 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::ops::Range;
 use core::time::Duration;
-use directives::{DIRECTIVES, FREE_FORM, REPEATABLE, SINGLE_VALUED};
 pub(crate) use fence_type::fence_program;
-pub(crate) use heartbeat_paths::explain_bad_ipv4;
+pub(crate) use heartbeat_paths::{min_serial_keepalive, slowest_serial_line};
 use hearth_types::{AutoFailback, NEWEST_WIRE_VERSION, NodeName, OpTimeouts};
 pub(crate) use stonith::{Param, ParsedDevice, fence_device, open_quotes_error};
 use values::parse_size;
@@ -85,11 +84,6 @@ struct Reader<'a> {
     report: &'a mut Report,
     /// True if the current line may be a wrapped continuation of the previous one, and so may contain a secret.
     in_device: bool,
-}
-
-/// Returns the directive that matches `name`, ignoring case.
-pub(crate) fn canonical_directive(name: &str) -> Option<&'static str> {
-    DIRECTIVES.iter().copied().find(|directive| directive.eq_ignore_ascii_case(name))
 }
 
 /// Parses ha.cf. Invalid lines are reported and skipped.

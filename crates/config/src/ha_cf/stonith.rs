@@ -1,7 +1,8 @@
 //! `stonith_host HOST TYPE NAME=VALUE...`, `stonith TYPE FILE` and `stonith disk DEVICE`: fence devices.
 
+use super::Reader;
 use super::fence_type::{controls_one_machine, fence_program};
-use super::{Reader, explain_bad_ipv4};
+use crate::address::explain_bad_ipv4;
 use crate::characters::{find_invisible, report_unreadable};
 use crate::duration;
 use crate::lex::{Word, span_of_words};

@@ -1,7 +1,7 @@
 //! Parses the values of the directives that take more than a list of names.
 
 use super::Reader;
-use super::directives::FACILITIES;
+use crate::directives::FACILITIES;
 use crate::lex::{Word, parse_boolean, span_of_words};
 use crate::report::{error, note, warning};
 use crate::{HeartbeatPath, SelfFence, WatchdogDevice, duration, quotes};

@@ -1,9 +1,7 @@
 //! Parses addresses in haresources syntax: `IP/PREFIX/INTERFACE/BROADCAST`.
 
 use super::{Draft, Reader, subspan};
-use crate::Environment;
-use crate::address::is_on_link;
-use crate::ha_cf::explain_bad_ipv4;
+use crate::address::{explain_bad_ipv4, is_on_link, missing_interface_diagnostic};
 use crate::lex::Word;
 use crate::report::{error, warning};
 use alloc::borrow::ToOwned;
@@ -11,11 +9,7 @@ use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::net::{IpAddr, Ipv4Addr};
-use core::ops::Range;
 use hearth_types::{AddressSpec, AgentClass, GroupSpec, ResourceKind};
-
-/// The punctuation that operators mistakenly put around and between words.
-pub(super) const STRAY_PUNCTUATION: [char; 4] = ['"', '\'', ',', ';'];
 
 /// The longest `INTERFACE:LABEL` that the kernel accepts.
 const LABEL_BYTES: usize = 15;
@@ -146,33 +140,6 @@ impl Reader<'_> {
         }
         Some(())
     }
-}
-
-/// Returns the diagnostic for an interface that this node does not have. It is only a warning if the interface may
-/// appear later.
-pub(crate) fn missing_interface_diagnostic(
-    span: Range<usize>,
-    name: &str,
-    environment: &dyn Environment,
-) -> crate::Diagnostic {
-    let names = environment.interfaces();
-    let title = format!("this node has no interface `{name}`");
-    // A name that differs from an existing one only in case or punctuation is a typo, not a future interface.
-    if let Some(suggestion) =
-        names.iter().find(|existing| existing.eq_ignore_ascii_case(name.trim_matches(STRAY_PUNCTUATION)))
-    {
-        return error("unknown-interface", span, title).help(format!("write: {suggestion}"));
-    }
-
-    // Linux limits interface names to 15 bytes.
-    if name.len() > 15 || name.contains(['/', ',', ';']) || name.parse::<IpAddr>().is_ok() {
-        return error("unknown-interface", span, title).help(format!("write one of: {}", names.join(", ")));
-    }
-
-    warning("unknown-interface", span, title)
-        .label("will be used as soon as it exists")
-        .help(format!("available interfaces: {}", names.join(", ")))
-        .nearest(name, names.iter().map(String::as_str))
 }
 
 pub(super) fn address_spec(text: &str) -> Result<AddressSpec, String> {

@@ -1,6 +1,6 @@
 //! Explains common mistakes in haresources: words that cannot be a resource on any node.
 
-use crate::lex::Word;
+use crate::lex::{STRAY_PUNCTUATION, Word};
 use crate::report::error;
 use crate::{Diagnostic, Environment};
 use alloc::format;
@@ -101,7 +101,7 @@ pub(super) fn explain_non_resource(
         return reject(title, "separate a script's arguments with `::`, without spaces: SCRIPT::ARG::ARG");
     }
 
-    let trimmed = agent.trim_matches(super::addresses::STRAY_PUNCTUATION);
+    let trimmed = agent.trim_matches(STRAY_PUNCTUATION);
     if trimmed.len() < agent.len() || agent.contains([',', ';']) {
         let fix = text.replace([',', ';'], " ").trim().to_string();
         let title = format!("`{text}`: resources must be separated by spaces only");

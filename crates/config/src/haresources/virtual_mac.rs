@@ -1,6 +1,7 @@
 //! Validates `VirtualMAC::NAME::PARENT::MAC`.
 
-use super::{Draft, Reader, missing_interface_diagnostic, subspan};
+use super::{Draft, Reader, subspan};
+use crate::address::missing_interface_diagnostic;
 use crate::lex::Word;
 use crate::report::{error, warning};
 use alloc::collections::BTreeSet;

@@ -1,7 +1,7 @@
 //! Copies of the configuration files that may leave the node.
 
 use super::spans::{crm_comments, in_definition, mask};
-use crate::ha_cf::canonical_directive;
+use crate::directives::canonical_directive;
 use crate::lex::{Word, lines, words};
 use crate::{FileKind, quotes};
 use alloc::string::String;

@@ -3,10 +3,10 @@
 use super::Context::{Colocation, Fence, FenceMeta, Location, Node, Order, Property, Rule, Set};
 use super::Values::{Any, Boolean, Is, Keywords, Number, Time, Zero};
 use super::{DEFAULT, Names, OptionRow, harmless, ignored, obeyed, refused};
-use crate::read::{parse_boolean, parse_duration};
-use hearth_model::HealthStrategy;
+use crate::duration::parse_duration;
 use hearth_model::PlacementStrategy;
 use hearth_model::Score;
+use hearth_model::{HealthStrategy, parse_boolean};
 
 const FENCING_ENABLED: Names = &["stonith-enabled", "fencing-enabled"];
 const FENCING_ACTION: Names = &["stonith-action", "fencing-action"];

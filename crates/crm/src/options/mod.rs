@@ -5,11 +5,11 @@
 mod cluster;
 mod resources;
 
-use crate::read::{parse_boolean, parse_duration};
+use crate::duration::parse_duration;
 use alloc::string::String;
 use alloc::vec::Vec;
 use hearth_model::Score;
-use hearth_model::{Meta, Model, Operation};
+use hearth_model::{Meta, Model, Operation, parse_boolean};
 
 /// The kind of definition or section in which an option appears.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -3,10 +3,10 @@
 use super::Context::{Action, Clone, Group, Operation, OperationDefaults, Resource};
 use super::Values::{Any, Boolean, Count, Is, Keywords, Number, Time, Zero};
 use super::{DEFAULT, OptionRow, harmless, ignored, obeyed, refused};
-use crate::read::{parse_boolean, parse_duration};
+use crate::duration::parse_duration;
 use alloc::format;
 use hearth_model::Score;
-use hearth_model::{MultipleActive, OnFail, Role, TargetRole};
+use hearth_model::{MultipleActive, OnFail, Role, TargetRole, parse_boolean};
 
 const COMMENT: &str = "it is a comment, and the agent does not receive it";
 const REMOTE: &str = "Hearth has no remote or guest nodes: run hearthd on that host, and list it in ha.cf";

@@ -3,7 +3,7 @@
 use super::draft::{Draft, parse_score};
 use super::rule::parse_rule;
 use super::statements::parse_id;
-use super::values::{Setting, parse_boolean, parse_role};
+use super::values::{Setting, parse_role};
 use crate::options::{Context, Lookup};
 use crate::report::UNSUPPORTED_OPTION;
 use alloc::format;
@@ -12,7 +12,7 @@ use alloc::vec::Vec;
 use hearth_model::Score;
 use hearth_model::{
     Action, Colocation, Constraint, ConstraintMembers, Location, Name, OrderConstraint, OrderKind, Preference,
-    ResourceSet, Role,
+    ResourceSet, Role, parse_boolean,
 };
 
 const LOCATION_USAGE: &str = "write: location ID RESOURCE 100: NODE, or rule -inf: ATTRIBUTE eq VALUE";

@@ -20,7 +20,6 @@ use draft::Draft;
 use hearth_model::Model;
 pub use lexer::{Definition, SHELL_COMMANDS, is_keyword, split_tokens};
 pub use outline::outline;
-pub(crate) use values::{parse_boolean, parse_duration};
 pub use xml::{Translation, is_xml, translate};
 
 /// Parses a file, and returns its model and diagnostics. Invalid definitions are reported and omitted, and the model

@@ -3,12 +3,11 @@
 use super::Translator;
 use super::input::Tag;
 use super::output::{suffixed, token};
-use crate::read::values::parse_boolean;
 use alloc::format;
 use alloc::vec;
 use alloc::vec::Vec;
-use hearth_model::Name;
 use hearth_model::Score;
+use hearth_model::{Name, parse_boolean};
 
 /// A `<resource_set>` with at least one member.
 struct ResourceSet<'a> {

@@ -1,7 +1,7 @@
 //! The directives and keywords of ha.cf.
 
 /// All known directives, including those that are ignored or rejected.
-pub(super) const DIRECTIVES: &[&str] = &[
+pub(crate) const DIRECTIVES: &[&str] = &[
     "node",
     "witness",
     "keepalive",
@@ -88,7 +88,7 @@ pub(super) const DIRECTIVES: &[&str] = &[
     "alert",
 ];
 /// The directives that may occur more than once.
-pub(super) const REPEATABLE: &[&str] = &[
+pub(crate) const REPEATABLE: &[&str] = &[
     "node",
     "witness",
     "bcast",
@@ -115,7 +115,7 @@ pub(super) const REPEATABLE: &[&str] = &[
     "alert",
 ];
 /// The directives that take exactly one word.
-pub(super) const SINGLE_VALUED: &[&str] = &[
+pub(crate) const SINGLE_VALUED: &[&str] = &[
     "udpport",
     "baud",
     "gate",
@@ -132,13 +132,18 @@ pub(super) const SINGLE_VALUED: &[&str] = &[
     "wire_version",
 ];
 /// The directives whose values may contain any character, including quotes.
-pub(super) const FREE_FORM: &[&str] =
+pub(crate) const FREE_FORM: &[&str] =
     &["cluster", "logfile", "debugfile", "alert", "apiauth", "respawn", "failfast", "env", "stonith", "stonith_host"];
 /// The values that `logfacility` accepts.
-pub(super) const FACILITIES: &[&str] = &[
+pub(crate) const FACILITIES: &[&str] = &[
     "auth", "authpriv", "cron", "daemon", "ftp", "kern", "lpr", "mail", "news", "syslog", "user", "uucp", "local0",
     "local1", "local2", "local3", "local4", "local5", "local6", "local7", "none",
 ];
+
+/// Returns the directive that matches `name`, ignoring case.
+pub(crate) fn canonical_directive(name: &str) -> Option<&'static str> {
+    DIRECTIVES.iter().copied().find(|directive| directive.eq_ignore_ascii_case(name))
+}
 
 #[cfg(test)]
 mod tests {
@@ -148,7 +153,7 @@ mod tests {
 
     #[test]
     fn every_directive_is_documented() {
-        let text = include_str!("../../../../docs/configuration.md");
+        let text = include_str!("../../../docs/configuration.md");
         let is_documented = |name: &&&str| text.contains(&format!("`{name}`")) || text.contains(&format!("`{name} "));
         let missing: Vec<_> = DIRECTIVES.iter().filter(|name| !is_documented(name)).collect();
         assert!(missing.is_empty(), "docs/configuration.md does not name {missing:?}");
