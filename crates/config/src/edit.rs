@@ -28,6 +28,23 @@ pub enum NodeListChange {
     },
 }
 
+/// Why a [`NodeListChange`] cannot be written into ha.cf.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[allow(missing_docs, reason = "the message of each variant describes it")]
+pub enum NodeListError {
+    #[error("`{0}` is not a valid node name")]
+    InvalidName(NodeName),
+    #[error(
+        "ha.cf has `ucast {interface}` lines, so the address of {node} on that interface is required (--ucast \
+         {interface}=ADDRESS)"
+    )]
+    MissingAddress { node: NodeName, interface: String },
+    #[error("ha.cf has no `ucast {interface}` line, so {node} needs no address on that interface")]
+    UnusedAddress { node: NodeName, interface: String },
+    #[error("ha.cf has no `node` line")]
+    NoNodeLine,
+}
+
 impl NodeListChange {
     /// Returns the node that is added or removed.
     pub fn node(&self) -> &NodeName {
@@ -50,9 +67,9 @@ impl NodeListChange {
     /// Returns the text of ha.cf with this change applied. The text is unchanged if it already has the change.
     ///
     /// # Errors
-    /// Returns a one-line message if the node cannot be written into the file, or if its addresses do not match the
+    /// Fails if the node cannot be written into the file, or if its addresses do not match the
     /// file's heartbeat paths.
-    pub fn edit(&self, ha_cf: &str) -> Result<String, String> {
+    pub fn edit(&self, ha_cf: &str) -> Result<String, NodeListError> {
         match self {
             NodeListChange::Add { node, ucast } => add(ha_cf, node, ucast),
             NodeListChange::Remove { node, addresses } => Ok(remove(ha_cf, node, addresses)),
@@ -76,12 +93,12 @@ fn directive(line: &str) -> Option<&str> {
     words(uncommented(line), 0, false).first().map(|word| word.text)
 }
 
-fn add(ha_cf: &str, node: &NodeName, ucast: &[(String, IpAddr)]) -> Result<String, String> {
+fn add(ha_cf: &str, node: &NodeName, ucast: &[(String, IpAddr)]) -> Result<String, NodeListError> {
     if lines(ha_cf).any(|(_, line)| lists_node(line, node)) {
         return Ok(ha_cf.to_string());
     }
     if !is_safe_word(node.as_str()) {
-        return Err(format!("`{node}` is not a valid node name"));
+        return Err(NodeListError::InvalidName(node.clone()));
     }
 
     let mut interfaces: Vec<&str> = Vec::new();
@@ -97,20 +114,17 @@ fn add(ha_cf: &str, node: &NodeName, ucast: &[(String, IpAddr)]) -> Result<Strin
     if let Some(missing) =
         interfaces.iter().find(|name| !ucast.iter().any(|(interface_name, _)| interface_name == *name))
     {
-        return Err(format!(
-            "ha.cf has `ucast {missing}` lines, so the address of {node} on that interface is required (--ucast \
-             {missing}=ADDRESS)"
-        ));
+        return Err(NodeListError::MissingAddress { node: node.clone(), interface: (*missing).to_string() });
     }
     if let Some((unused, _)) = ucast.iter().find(|(interface_name, _)| !interfaces.contains(&interface_name.as_str())) {
-        return Err(format!("ha.cf has no `ucast {unused}` line, so {node} needs no address on that interface"));
+        return Err(NodeListError::UnusedAddress { node: node.clone(), interface: unused.clone() });
     }
 
     let last_line_of = |kinds: &[&str]| {
         lines(ha_cf).filter(|(_, line)| directive(line).is_some_and(|name| kinds.contains(&name))).last()
     };
     let Some((last_node_line, _)) = last_line_of(&["node", "witness"]) else {
-        return Err("ha.cf has no `node` line".to_string());
+        return Err(NodeListError::NoNodeLine);
     };
     let last_ucast_line = last_line_of(&["ucast", "ucast6"]).map(|(at, _)| at);
 

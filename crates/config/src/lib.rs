@@ -55,7 +55,7 @@ pub use budget::{
 pub use characters::find_invisible;
 pub use crm::{crm_digest, find_changed_device, placeholder_groups, to_crm, with_devices_of, without_devices};
 pub use digest::{digest, local_settings_digest, node_list_refusal, reload_refusals};
-pub use edit::NodeListChange;
+pub use edit::{NodeListChange, NodeListError};
 pub use failure::failure_policy;
 pub use haresources::{
     Handling, Parameter, REPLACED_AGENTS, ReplacedAgent, has_virtual_mac_script, is_built_in, is_site_script,

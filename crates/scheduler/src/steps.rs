@@ -18,7 +18,7 @@ use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use hearth_cib::{ClusterState, Entry, MemberState};
+use hearth_cib::{ClusterState, Entry, MemberState, Rejection};
 use hearth_model::graph::Management;
 use hearth_types::{GroupId, GroupSpec, MembershipGeneration, NodeName, ResourceId};
 
@@ -28,6 +28,22 @@ use crate::obstacles::{NodeObstacles, check_results};
 use crate::targets::{Demand, Targets, compute_targets, demands, missing_predecessor};
 use crate::{Alternative, Cause, GroupPlacement, LiveView, Plan, PlannedAction};
 use candidates::{Candidate, best_tier};
+
+/// Why a step cannot be added to the plan yet. Users see the message as the reason for which a group is waiting.
+#[derive(Debug, thiserror::Error)]
+enum StepError {
+    #[error("{}", .0.without_rule_id())]
+    Rejected(Rejection),
+    #[error("{0} is being stopped")]
+    MemberStopping(ResourceId),
+    #[error("{member} is being stopped on {node}")]
+    OldInstanceStopping { member: ResourceId, node: NodeName },
+}
+
+/// Returns the reason for waiting if a step was not added to the plan.
+fn wait_reason(step: Result<(), StepError>) -> Option<String> {
+    step.err().map(|error| error.to_string())
+}
 
 /// The node that was chosen for a group, with the reason.
 struct NodeChoice {
@@ -125,7 +141,7 @@ impl<'a> Planner<'a> {
     }
 
     /// Adds an entry to the plan. If the cluster state rejects it, returns the reason and adds nothing.
-    fn propose(&mut self, entry: Entry, cause: Cause, reason: &str) -> Result<(), String> {
+    fn propose(&mut self, entry: Entry, cause: Cause, reason: &str) -> Result<(), StepError> {
         let index = self.cluster_state.applied.next();
         let old = match &entry {
             Entry::Assign { group, .. } | Entry::Migrate { group, .. } | Entry::Unassign { group, .. } => {
@@ -134,7 +150,7 @@ impl<'a> Planner<'a> {
             _ => None,
         };
         let old = old.map(|assignment| assignment.node.clone());
-        self.cluster_state.apply(index, &entry).map_err(|rejection| rejection.without_rule_id())?;
+        self.cluster_state.apply(index, &entry).map_err(StepError::Rejected)?;
 
         let new = match &entry {
             Entry::Assign { node, .. } | Entry::Migrate { node, .. } => Some(node),

@@ -46,7 +46,7 @@ pub use resource::{
 };
 pub use table::{Table, TableSet};
 pub use time::{Timestamp, with_clock_drift};
-pub use virtual_mac::VirtualMac;
+pub use virtual_mac::{VirtualMac, VirtualMacError};
 
 /// The oldest wire version that this code reads and writes (R-WIRE-6).
 ///

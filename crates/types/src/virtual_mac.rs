@@ -3,7 +3,6 @@
 //! The cluster state stores it as a script with arguments, which daemons of every release can read.
 
 use crate::{ResourceKind, ResourceSpec};
-use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
@@ -18,6 +17,22 @@ pub struct VirtualMac {
     pub mac: [u8; 6],
 }
 
+/// An invalid argument of a [`VirtualMac`].
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[allow(missing_docs, reason = "the message of each variant describes it")]
+pub enum VirtualMacError {
+    #[error("{agent} takes 3 arguments, not {0}", agent = VirtualMac::AGENT)]
+    ArgumentCount(usize),
+    #[error("`{0}` is not an interface name of 1 to 15 characters")]
+    InterfaceName(String),
+    #[error("{0} cannot be its own parent")]
+    OwnParent(String),
+    #[error("`{0}` is not a MAC address")]
+    Mac(String),
+    #[error("{0} is not a unicast MAC address")]
+    NotUnicast(String),
+}
+
 impl VirtualMac {
     /// The name of the agent.
     pub const AGENT: &str = "VirtualMAC";
@@ -25,23 +40,23 @@ impl VirtualMac {
     /// Parses the arguments of the resource.
     ///
     /// # Errors
-    /// A description of the first invalid argument.
-    pub fn parse<'a>(args: impl IntoIterator<Item = &'a String>) -> Result<VirtualMac, String> {
+    /// The first invalid argument.
+    pub fn parse<'a>(args: impl IntoIterator<Item = &'a String>) -> Result<VirtualMac, VirtualMacError> {
         let args: Vec<&String> = args.into_iter().collect();
         let [name, parent, mac] = args[..] else {
-            return Err(format!("{} takes 3 arguments, not {}", VirtualMac::AGENT, args.len()));
+            return Err(VirtualMacError::ArgumentCount(args.len()));
         };
 
         if let Some(invalid) = [name, parent].into_iter().find(|name| !is_interface_name(name)) {
-            return Err(format!("`{invalid}` is not an interface name of 1 to 15 characters"));
+            return Err(VirtualMacError::InterfaceName(invalid.clone()));
         }
         if name == parent {
-            return Err(format!("{name} cannot be its own parent"));
+            return Err(VirtualMacError::OwnParent(name.clone()));
         }
 
-        let bytes = parse_mac(mac).ok_or_else(|| format!("`{mac}` is not a MAC address"))?;
+        let bytes = parse_mac(mac).ok_or_else(|| VirtualMacError::Mac(mac.clone()))?;
         if bytes[0] & 1 != 0 || bytes == [0; 6] {
-            return Err(format!("{mac} is not a unicast MAC address"));
+            return Err(VirtualMacError::NotUnicast(mac.clone()));
         }
         Ok(VirtualMac { name: name.clone(), parent: parent.clone(), mac: bytes })
     }
@@ -71,8 +86,9 @@ fn parse_mac(text: &str) -> Option<[u8; 6]> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use alloc::string::ToString;
 
-    fn parse(text: &str) -> Result<VirtualMac, String> {
+    fn parse(text: &str) -> Result<VirtualMac, VirtualMacError> {
         VirtualMac::parse(&text.split(' ').map(String::from).collect::<Vec<_>>())
     }
 
@@ -89,7 +105,7 @@ mod tests {
             ("gw eth0 01:00:5e:00:00:12", "not a unicast"),
             ("gw eth0 00:00:00:00:00:00", "not a unicast"),
         ] {
-            assert!(parse(text).unwrap_err().contains(error), "{text}");
+            assert!(parse(text).unwrap_err().to_string().contains(error), "{text}");
         }
     }
 }

@@ -20,7 +20,7 @@ impl Reader<'_> {
         let spec = match address_spec(text) {
             Ok(spec) => spec,
             Err(reason) => {
-                let diagnostic = error("bad-address", word.span.clone(), reason);
+                let diagnostic = error("bad-address", word.span.clone(), reason.to_string());
                 let forms = "forms: IP, IP/PREFIX, IP/PREFIX/INTERFACE, IP/PREFIX/INTERFACE/BROADCAST";
                 self.report.push(diagnostic.help(forms));
                 return None;
@@ -142,19 +142,40 @@ impl Reader<'_> {
     }
 }
 
-pub(super) fn address_spec(text: &str) -> Result<AddressSpec, String> {
+/// An invalid part of an address.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum AddressError {
+    #[error("the address is missing")]
+    Missing,
+    #[error("`{0}` is not an address")]
+    Ip(String),
+    #[error("`{text}` is not an address: {explanation}")]
+    NumericIp { text: String, explanation: String },
+    #[error("`{0}` is not a prefix length or mask")]
+    Prefix(String),
+    #[error("too many `/` parts")]
+    TooManyParts,
+    #[error("`{0}` is not a broadcast address")]
+    Broadcast(String),
+    #[error("`broadcast={0}` is not an address, `+` or `-`")]
+    BroadcastParameter(String),
+    #[error("`broadcast=-` needs `cidr_netmask`")]
+    BroadcastNeedsPrefix,
+}
+
+pub(super) fn address_spec(text: &str) -> Result<AddressSpec, AddressError> {
     let parts: Vec<&str> = text.split('/').collect();
     if text.is_empty() {
-        return Err("the address is missing".to_string());
+        return Err(AddressError::Missing);
     }
 
-    let ip: IpAddr = parts[0].parse().map_err(|_| {
-        let reason = explain_bad_ipv4(parts[0]).map(|reason| format!(": {reason}")).unwrap_or_default();
-        format!("`{}` is not an address{reason}", parts[0])
+    let ip: IpAddr = parts[0].parse().map_err(|_| match explain_bad_ipv4(parts[0]) {
+        Some(explanation) => AddressError::NumericIp { text: parts[0].to_owned(), explanation },
+        None => AddressError::Ip(parts[0].to_owned()),
     })?;
     let prefix = match parts.get(1) {
         None | Some(&"") => None,
-        Some(mask) => Some(parse_prefix(mask, ip).ok_or_else(|| format!("`{mask}` is not a prefix length or mask"))?),
+        Some(mask) => Some(parse_prefix(mask, ip).ok_or_else(|| AddressError::Prefix((*mask).to_owned()))?),
     };
 
     let mut spec = AddressSpec { ip, prefix, interface: None, label: None, broadcast: None };
@@ -166,10 +187,10 @@ pub(super) fn address_spec(text: &str) -> Result<AddressSpec, String> {
     }
 
     if parts.len() > 4 {
-        return Err("too many `/` parts".to_string());
+        return Err(AddressError::TooManyParts);
     }
     if let Some(part) = broadcast.filter(|part| !part.is_empty()) {
-        spec.broadcast = Some(part.parse().map_err(|_| format!("`{part}` is not a broadcast address"))?);
+        spec.broadcast = Some(part.parse().map_err(|_| AddressError::Broadcast(part.to_owned()))?);
     }
     Ok(spec)
 }

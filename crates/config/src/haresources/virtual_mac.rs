@@ -6,7 +6,7 @@ use crate::lex::Word;
 use crate::report::{error, warning};
 use alloc::collections::BTreeSet;
 use alloc::format;
-use alloc::string::String;
+use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use hearth_types::{AgentClass, ResourceKind, VirtualMac};
 
@@ -18,7 +18,7 @@ impl Reader<'_> {
             Ok(spec) => spec,
             Err(reason) => {
                 let form = "write VirtualMAC::NAME::PARENT::MAC, as in VirtualMAC::vmac51::eth0::00:00:5e:00:01:33";
-                self.report.push(error("bad-virtual-mac", word.span.clone(), reason).help(form));
+                self.report.push(error("bad-virtual-mac", word.span.clone(), reason.to_string()).help(form));
                 return None;
             }
         };

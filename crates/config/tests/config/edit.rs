@@ -33,7 +33,7 @@ fn adding_a_node_appends_its_lines() {
 
 #[test]
 fn invalid_node_or_mismatched_addresses_are_rejected() {
-    let error = |change: NodeListChange, text: &str| change.edit(text).unwrap_err();
+    let error = |change: NodeListChange, text: &str| change.edit(text).unwrap_err().to_string();
     assert!(error(add("d", &[]), OLD).contains("--ucast eth0=ADDRESS"));
     assert!(error(add("d", &[("eth1", "192.0.2.4"), ("eth0", "192.0.2.4")]), OLD).contains("no `ucast eth1` line"));
     assert!(error(add("d", &[]), "bcast eth0\n").contains("no `node` line"));

@@ -1,7 +1,7 @@
 //! Handles groups with a failure that waits for an operator (`on_fail stop`, `on_fail block`). When the node shuts down
 //! cleanly, no other node gets such a group, and the node gets it back when it returns.
 
-use super::{NodeChoice, NodeObstacles, Planner};
+use super::{NodeChoice, NodeObstacles, Planner, wait_reason};
 use crate::Cause;
 use crate::targets::{GroupTarget, permitted_members};
 use alloc::format;
@@ -61,7 +61,7 @@ impl Planner<'_> {
                     .start_group(group, &GroupTarget { node: Some(node), node_index: index, members, ..target });
             }
             let choice = NodeChoice { node, cause: Cause::Placed, reason: reason.clone() };
-            let rejection = self.assign(group, choice).err();
+            let rejection = wait_reason(self.assign(group, choice));
             return (reason.clone(), Some(rejection.unwrap_or(reason)));
         }
 
@@ -85,7 +85,7 @@ impl Planner<'_> {
 
         let reason = format!("{node} is shutting down, and it {description}, so no other node will start it");
         let entry = Entry::Unassign { group: group.id.clone(), reason: reason.clone() };
-        let rejection = self.propose(entry, Cause::Leaving, &reason).err();
+        let rejection = wait_reason(self.propose(entry, Cause::Leaving, &reason));
         (reason.clone(), Some(rejection.unwrap_or(reason)))
     }
 

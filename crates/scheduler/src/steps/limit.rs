@@ -1,6 +1,6 @@
 //! Runs part of a group: the members before one that is disabled, is being restarted, cannot run or lacks a predecessor.
 
-use super::Planner;
+use super::{Planner, StepError, wait_reason};
 use crate::Cause;
 use crate::obstacles::NodeObstacles;
 use crate::targets::{GroupTarget, has_limits, missing_predecessor, missing_predecessor_except};
@@ -134,7 +134,7 @@ impl Planner<'_> {
     /// # Errors
     /// The cluster state refuses the limit, or a member that it would release is still stopping. That stop is completed, because
     /// the member may have lost a predecessor meanwhile.
-    pub(super) fn set_limit(&mut self, group: &GroupSpec, extent: &Extent) -> Result<(), String> {
+    pub(super) fn set_limit(&mut self, group: &GroupSpec, extent: &Extent) -> Result<(), StepError> {
         let included = self.cluster_state.included_members(group).len();
         if extent.members == included {
             return Ok(());
@@ -144,7 +144,7 @@ impl Planner<'_> {
         let is_active =
             |member: &&ResourceSpec| node.is_some_and(|node| self.cluster_state.flag(&member.id, node).is_some());
         if let Some(member) = group.resources.iter().take(extent.members).skip(included).find(is_active) {
-            return Err(format!("{} is being stopped", member.id));
+            return Err(StepError::MemberStopping(member.id.clone()));
         }
 
         let from = group.resources.get(extent.members).map(|member| member.id.clone());
@@ -169,7 +169,7 @@ impl Planner<'_> {
         }
 
         let entry = Entry::Unassign { group: group.id.clone(), reason: reason.clone() };
-        let rejection = self.propose(entry, Cause::Requested, &reason).err();
+        let rejection = wait_reason(self.propose(entry, Cause::Requested, &reason));
         Some((reason.clone(), Some(rejection.unwrap_or(reason))))
     }
 }

@@ -1,6 +1,6 @@
 //! The entries that bring a group to the node where it should be: start, stay, move or stop.
 
-use super::{NodeChoice, Planner, conditions};
+use super::{NodeChoice, Planner, StepError, conditions, wait_reason};
 use crate::Cause;
 use crate::obstacles::{NodeObstacles, Obstacle};
 use crate::targets::{ALL_MEMBERS, GroupTarget, has_limits, missing_predecessor, permitted_members};
@@ -32,7 +32,7 @@ impl Planner<'_> {
         let reason = choice.reason.clone();
         match self.set_limit(group, &extent).and_then(|()| self.assign(group, choice)) {
             Ok(()) => (reason, None),
-            Err(wait_reason) => (format!("waiting: {wait_reason}"), Some(wait_reason)),
+            Err(error) => (format!("waiting: {error}"), Some(error.to_string())),
         }
     }
 
@@ -86,7 +86,7 @@ impl Planner<'_> {
             false => format!("{current} {}, and no other node can run it", obstacle.text),
         };
         if let Some(extent) = extent {
-            let rejection = self.set_limit(group, &extent).err();
+            let rejection = wait_reason(self.set_limit(group, &extent));
             let uncovered = self.cover_members(group, current);
             let fault =
                 obstacle.as_ref().filter(|_| is_permitted_part && !group.is_instance() && !target.has_alternative());
@@ -120,7 +120,7 @@ impl Planner<'_> {
         };
 
         let entry = Entry::Unassign { group: group.id.clone(), reason: reason.clone() };
-        let rejection = self.propose(entry, cause, &reason).err();
+        let rejection = wait_reason(self.propose(entry, cause, &reason));
         (reason.clone(), Some(rejection.unwrap_or(reason)))
     }
 
@@ -143,7 +143,7 @@ impl Planner<'_> {
         NodeChoice { node: node.clone(), cause, reason }
     }
 
-    pub(super) fn assign(&mut self, group: &GroupSpec, choice: NodeChoice) -> Result<(), String> {
+    pub(super) fn assign(&mut self, group: &GroupSpec, choice: NodeChoice) -> Result<(), StepError> {
         // The cluster state would accept a stateless member while its old instance is still active. That is meant for
         // lost nodes only.
         let stopping = group.resources.iter().filter(|member| member.is_stateless()).find_map(|member| {
@@ -155,7 +155,7 @@ impl Planner<'_> {
             Some((&member.id, self.cluster_state.active_nodes(&member.id).filter(is_old).find(can_stop)?))
         });
         if let Some((member, node)) = stopping {
-            return Err(format!("{member} is being stopped on {node}"));
+            return Err(StepError::OldInstanceStopping { member: member.clone(), node: node.clone() });
         }
 
         let entry = Entry::Assign { group: group.id.clone(), node: choice.node, reason: choice.reason.clone() };
@@ -172,8 +172,8 @@ impl Planner<'_> {
         }
 
         let entry = Entry::Unassign { group: group.id.clone(), reason: choice.reason.clone() };
-        if let Err(wait_reason) = self.propose(entry, choice.cause, &choice.reason) {
-            return (self.assignment_reason(group), Some(wait_reason));
+        if let Err(error) = self.propose(entry, choice.cause, &choice.reason) {
+            return (self.assignment_reason(group), Some(error.to_string()));
         }
 
         let reason = format!("moving to {}: {}", choice.node, choice.reason);
@@ -194,7 +194,7 @@ impl Planner<'_> {
             return (reason, Some(wait_reason));
         }
 
-        let rejection = self.assign(group, choice).err();
+        let rejection = wait_reason(self.assign(group, choice));
         (reason, rejection)
     }
 
@@ -235,7 +235,7 @@ impl Planner<'_> {
         // The reason for the group's placement has not changed.
         let entry =
             Entry::Assign { group: group.id.clone(), node: node.clone(), reason: self.assignment_reason(group) };
-        self.propose(entry, Cause::Member, &reason).err()
+        wait_reason(self.propose(entry, Cause::Member, &reason))
     }
 
     /// Describes a requested placement that cannot be satisfied while the group stays on `current`.

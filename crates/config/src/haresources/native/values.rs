@@ -2,7 +2,7 @@
 
 use super::Usage;
 use super::table::{is_off, is_true};
-use crate::haresources::addresses::{address_spec, parse_prefix, split_label};
+use crate::haresources::addresses::{AddressError, address_spec, parse_prefix, split_label};
 use crate::haresources::mounts::{MountWords, mount_keys};
 use crate::haresources::{Draft, Reader};
 use crate::lex::Word;
@@ -10,7 +10,7 @@ use crate::report::{error, warning};
 use alloc::borrow::ToOwned;
 use alloc::collections::BTreeSet;
 use alloc::format;
-use alloc::string::String;
+use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::net::{IpAddr, Ipv4Addr};
 use hearth_types::{AddressSpec, MountPolicy};
@@ -92,7 +92,7 @@ fn address_of<'a>(usage: &Usage<'a>) -> Result<AddressSpec, (Word<'a>, String)> 
     }
 
     // The real IPv6addr takes `ADDRESS/PREFIX` here, and lets `cidr_netmask` override the prefix.
-    let mut spec = address_spec(ip.text).map_err(|reason| (ip, reason))?;
+    let mut spec = address_spec(ip.text).map_err(|error| (ip, error.to_string()))?;
     let non_empty = |name: &str| {
         Some(usage.value(name)).filter(|value| !value.text.is_empty() && usage.agent.parameter(name).is_some())
     };
@@ -105,22 +105,22 @@ fn address_of<'a>(usage: &Usage<'a>) -> Result<AddressSpec, (Word<'a>, String)> 
     }
     spec.label = spec.label.take().or_else(|| non_empty("iflabel").map(|label| label.text.to_owned()));
     if let Some(value) = non_empty("broadcast") {
-        spec.broadcast = broadcast(value.text, &spec).map_err(|reason| (value, reason))?;
+        spec.broadcast = broadcast(value.text, &spec).map_err(|error| (value, error.to_string()))?;
     }
 
     Ok(spec)
 }
 
 /// Returns the broadcast address. `None` is the last address of the network, which `+` also stands for.
-fn broadcast(value: &str, spec: &AddressSpec) -> Result<Option<IpAddr>, String> {
+fn broadcast(value: &str, spec: &AddressSpec) -> Result<Option<IpAddr>, AddressError> {
     match (value, spec.ip, spec.prefix) {
         ("+", ..) | ("-", IpAddr::V6(_), _) => Ok(None),
         ("-", IpAddr::V4(ip), Some(length)) => {
             let host_bits = u32::MAX.checked_shr(length.into()).unwrap_or(0);
             Ok(Some(Ipv4Addr::from_bits(ip.to_bits() & !host_bits).into()))
         }
-        ("-", ..) => Err("`broadcast=-` needs `cidr_netmask`".into()),
-        _ => value.parse().map(Some).map_err(|_| format!("`broadcast={value}` is not an address, `+` or `-`")),
+        ("-", ..) => Err(AddressError::BroadcastNeedsPrefix),
+        _ => value.parse().map(Some).map_err(|_| AddressError::BroadcastParameter(value.to_owned())),
     }
 }
 

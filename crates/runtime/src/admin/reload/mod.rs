@@ -329,7 +329,7 @@ fn edit_node_list(
     let path = running.dirs.config.join("ha.cf");
     let (text, form) =
         files::decode_for_edit(&files::read_for_edit(&path).map_err(|error| refused(error.to_string()))?);
-    let bytes = form.encode(&change.edit(&text).map_err(refused)?);
+    let bytes = form.encode(&change.edit(&text).map_err(|error| refused(error.to_string()))?);
     sources.ha_cf = Some(files::decoded(&bytes).map_err(|error| refused(error.to_string()))?);
     Ok(bytes)
 }
