@@ -1,9 +1,13 @@
 //! Date and time expressions in rules. [`crate::Model::resolve_date_rules`] evaluates them for a given time.
 
 use alloc::vec::Vec;
+use jiff::{SignedDuration, Span, civil};
 use serde::{Deserialize, Serialize};
 
 const DAY: i64 = 86_400;
+const UNIX_EPOCH: civil::DateTime = civil::datetime(1970, 1, 1, 0, 0, 0, 0);
+/// The longest number of months that jiff can add.
+const MAX_MONTHS: i64 = 239_976;
 
 /// The condition of a date expression in a rule.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -67,85 +71,81 @@ impl DateField {
 
     /// Returns the value of this field at a local time, given in seconds since 1970.
     fn value_at(self, seconds: i64) -> i64 {
-        let (days, second) = (seconds.div_euclid(DAY), seconds.rem_euclid(DAY));
-        let (year, month, day) = civil_from_days(days);
-        let year_day = days - days_from_civil(year, 1, 1) + 1;
-        let week_day = (days + 3).rem_euclid(7) + 1;
-
-        // An ISO week belongs to the year that contains its Thursday.
-        let thursday = days + 4 - week_day;
-        let week_year = civil_from_days(thursday).0;
-
+        let time = to_civil(seconds);
         match self {
-            DateField::Years => year,
-            DateField::Months => month,
-            DateField::MonthDays => day,
-            DateField::YearDays => year_day,
-            DateField::WeekYears => week_year,
-            DateField::Weeks => (thursday - days_from_civil(week_year, 1, 1)) / 7 + 1,
-            DateField::WeekDays => week_day,
-            DateField::Hours => second / 3_600,
-            DateField::Minutes => second / 60 % 60,
-            DateField::Seconds => second % 60,
-            DateField::Moon => {
-                let golden = year % 19 + 1;
-                let epact = (11 * golden + 18) % 30;
-                let epact = epact + i64::from((epact == 25 && golden > 11) || epact == 24);
-                (((year_day + epact) * 6 + 11) % 177 / 22) & 7
-            }
+            DateField::Years => time.year().into(),
+            DateField::Months => time.month().into(),
+            DateField::MonthDays => time.day().into(),
+            DateField::YearDays => time.day_of_year().into(),
+            DateField::WeekYears => time.iso_week_date().year().into(),
+            DateField::Weeks => time.iso_week_date().week().into(),
+            DateField::WeekDays => time.weekday().to_monday_one_offset().into(),
+            DateField::Hours => time.hour().into(),
+            DateField::Minutes => time.minute().into(),
+            DateField::Seconds => time.second().into(),
+            DateField::Moon => moon_phase(time.date()),
         }
     }
 }
 
-/// Converts a calendar date to the number of days since 1970.
-fn days_from_civil(year: i64, month: i64, day: i64) -> i64 {
-    // Count years from March, so that a leap day is the last day of its year.
-    let (year, month) = if month > 2 { (year, month - 3) } else { (year - 1, month + 9) };
-    let leaps = year.div_euclid(4) - year.div_euclid(100) + year.div_euclid(400);
-    365 * year + leaps + (153 * month + 2) / 5 + day - 1 - 719_468
+/// Returns the phase of the moon from 0 (new) to 7, as Pacemaker approximates it.
+fn moon_phase(date: civil::Date) -> i64 {
+    let golden = i64::from(date.year()) % 19 + 1;
+    let epact = (11 * golden + 18) % 30;
+    let epact = epact + i64::from((epact == 25 && golden > 11) || epact == 24);
+    (((i64::from(date.day_of_year()) + epact) * 6 + 11) % 177 / 22) & 7
 }
 
-/// Converts a number of days since 1970 to the year, month and day.
-fn civil_from_days(days: i64) -> (i64, i64, i64) {
-    let mut year = 1970 + days.div_euclid(366);
-    while days_from_civil(year + 1, 1, 1) <= days {
-        year += 1;
+/// Converts seconds since 1970 to a calendar time. The result saturates at the years -9999 and 9999.
+fn to_civil(seconds: i64) -> civil::DateTime {
+    UNIX_EPOCH.saturating_add(SignedDuration::from_secs(seconds))
+}
+
+/// Converts a calendar time to seconds since 1970.
+fn to_seconds(time: civil::DateTime) -> i64 {
+    time.duration_since(UNIX_EPOCH).as_secs()
+}
+
+/// Parses a decimal number without a sign.
+fn parse_number<T: core::str::FromStr>(text: &str) -> Option<T> {
+    text.parse().ok().filter(|_| text.bytes().all(|byte| byte.is_ascii_digit()))
+}
+
+/// Parses `2030-01-31`, `2030-031` or `20300131`. Returns `None` for a day that does not exist.
+fn parse_date(text: &str) -> Option<civil::Date> {
+    let date = |year, month, day| civil::Date::new(parse_number(year)?, parse_number(month)?, parse_number(day)?).ok();
+    match text.split('-').collect::<Vec<_>>()[..] {
+        [year, month, day] => date(year, month, day),
+        [year, day] => date(year, "1", "1")?.with().day_of_year(parse_number(day)?).build().ok(),
+        [digits] if digits.len() == 8 && digits.is_ascii() => date(&digits[..4], &digits[4..6], &digits[6..]),
+        _ => None,
     }
-    let month = (1..=12).rev().find(|month| days_from_civil(year, *month, 1) <= days).unwrap_or(1);
-    (year, month, days - days_from_civil(year, month, 1) + 1)
+}
+
+/// Parses a time of day or an unsigned UTC offset into seconds: `08`, `08:30`, `08:30:00`, `0830` or `083000`.
+fn parse_clock(text: &str) -> Option<i64> {
+    let parts: Vec<&str> = match text.len() {
+        4 | 6 if !text.contains(':') => {
+            (0..text.len()).step_by(2).map(|at| text.get(at..at + 2)).collect::<Option<_>>()?
+        }
+        _ => text.split(':').collect(),
+    };
+
+    // ISO 8601 allows 24:00 for the end of a day, and a 60th second for a leap second.
+    let mut fields = [(3_600, 24), (60, 59), (1, 60)].into_iter();
+    let to_seconds = |part| {
+        let (unit, max) = fields.next()?;
+        parse_number::<i64>(part).filter(|value| *value <= max).map(|value| value * unit)
+    };
+    parts.into_iter().map(to_seconds).sum()
 }
 
 impl DateTime {
     /// Parses `2030-01-31`, `2030-031` or `20300131`, optionally followed by a time (`T08:00:00` or ` 08:00`) and a UTC
-    /// offset (`Z` or `+01:00`).
+    /// offset (`Z` or `+01:00`). The colons are optional.
     pub fn parse(text: &str) -> Option<DateTime> {
         let (date, rest) = text.trim().split_once(['T', ' ']).unwrap_or((text.trim(), ""));
-        let number = |text: &str| {
-            let is_number = !text.is_empty() && text.len() < 6 && text.bytes().all(|byte| byte.is_ascii_digit());
-            text.parse::<i64>().ok().filter(|_| is_number)
-        };
-
-        let parts: Vec<&str> = date.split('-').collect();
-        let days = match parts[..] {
-            [year, month, day] => {
-                days_from_civil(number(year)?, number(month).filter(|month| (1..=12).contains(month))?, number(day)?)
-            }
-            [year, day] => days_from_civil(number(year)?, 1, 1) + number(day)? - 1,
-            [digits] if digits.len() == 8 && digits.is_ascii() => days_from_civil(
-                number(&digits[..4])?,
-                number(&digits[4..6]).filter(|month| (1..=12).contains(month))?,
-                number(&digits[6..])?,
-            ),
-            _ => return None,
-        };
-
-        let parse_clock = |text: &str| {
-            let mut seconds = 0;
-            for (index, part) in text.split(':').enumerate() {
-                seconds += number(part)? * [3_600, 60, 1].get(index)?;
-            }
-            Some(seconds)
-        };
+        let midnight = to_seconds(parse_date(date)?.into());
 
         let rest = rest.trim();
         let (time, utc_offset) = match rest.find(['Z', '+', '-']) {
@@ -158,16 +158,14 @@ impl DateTime {
         };
 
         let seconds = if time.is_empty() { 0 } else { parse_clock(time)? };
-        Some(DateTime { seconds: days * DAY + seconds, utc_offset })
+        Some(DateTime { seconds: midnight + seconds, utc_offset })
     }
 
-    /// Adds the years and months first, and then the seconds.
+    /// Adds the years and months first, and then the seconds. A day that the resulting month lacks becomes its last day.
     pub fn add_duration(self, years: i64, months: i64, seconds: i64) -> DateTime {
-        let (year, month, day) = civil_from_days(self.seconds.div_euclid(DAY));
-        let month = year.saturating_add(years).clamp(0, 9_999) * 12 + month - 1 + months.clamp(-99_999, 99_999);
-        let days = days_from_civil(month.div_euclid(12), month.rem_euclid(12) + 1, day);
-        let seconds = seconds.clamp(-(DAY << 24), DAY << 24);
-        DateTime { seconds: days * DAY + self.seconds.rem_euclid(DAY) + seconds, ..self }
+        let months = years.saturating_mul(12).saturating_add(months).clamp(-MAX_MONTHS, MAX_MONTHS);
+        let time = to_civil(self.seconds).saturating_add(Span::new().months(months));
+        DateTime { seconds: to_seconds(time.saturating_add(SignedDuration::from_secs(seconds))), ..self }
     }
 }
 

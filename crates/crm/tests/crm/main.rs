@@ -1,5 +1,6 @@
 //! The integration tests of `hearth-crm`.
 
+mod dates;
 mod options;
 mod pasted;
 mod reader;
