@@ -1,6 +1,7 @@
 //! Adds a node to the text of ha.cf or removes one, and leaves all other lines unchanged.
 
-use crate::lex::{lines, uncommented, words};
+use crate::directives::canonical_directive;
+use crate::lex::{Word, lines, uncommented, words};
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
@@ -83,14 +84,27 @@ fn is_safe_word(word: &str) -> bool {
     !word.is_empty() && word.len() <= 64 && word.chars().all(is_allowed)
 }
 
-fn lists_node(line: &str, node: &NodeName) -> bool {
-    let tokens = words(uncommented(line), 0, false);
-    let is_node_line = tokens.first().is_some_and(|first| matches!(first.text, "node" | "witness"));
-    is_node_line && tokens.iter().skip(1).any(|word| NodeName::new(word.text) == *node)
+/// Splits a line into words as the parser does, at whitespace and commas.
+fn line_words(line: &str) -> Vec<Word<'_>> {
+    words(uncommented(line), 0, true)
 }
 
-fn directive(line: &str) -> Option<&str> {
-    words(uncommented(line), 0, false).first().map(|word| word.text)
+/// Returns the directive of a line in its canonical spelling.
+fn directive(line: &str) -> Option<&'static str> {
+    canonical_directive(line_words(line).first()?.text)
+}
+
+fn lists_node(line: &str, node: &NodeName) -> bool {
+    matches!(directive(line), Some("node" | "witness"))
+        && line_words(line).iter().skip(1).any(|word| NodeName::new(word.text) == *node)
+}
+
+/// Returns the interface and the peer of a `ucast` line. The peer is a host name or an address, without its scope.
+fn ucast_values(line: &str) -> Option<(&str, &str)> {
+    match (directive(line)?, &line_words(line)[..]) {
+        ("ucast" | "ucast6", [_, interface, peer, ..]) => Some((interface.text, peer.text.split('%').next()?)),
+        _ => None,
+    }
 }
 
 fn add(ha_cf: &str, node: &NodeName, ucast: &[(String, IpAddr)]) -> Result<String, NodeListError> {
@@ -102,12 +116,9 @@ fn add(ha_cf: &str, node: &NodeName, ucast: &[(String, IpAddr)]) -> Result<Strin
     }
 
     let mut interfaces: Vec<&str> = Vec::new();
-    for (_, line) in lines(ha_cf) {
-        if let [first, interface, ..] = &words(uncommented(line), 0, false)[..]
-            && matches!(first.text, "ucast" | "ucast6")
-            && !interfaces.contains(&interface.text)
-        {
-            interfaces.push(interface.text);
+    for (interface, _) in lines(ha_cf).filter_map(|(_, line)| ucast_values(line)) {
+        if !interfaces.contains(&interface) {
+            interfaces.push(interface);
         }
     }
 
@@ -154,15 +165,8 @@ fn remove(ha_cf: &str, node: &NodeName, addresses: &[IpAddr]) -> String {
     let mut text = String::new();
     for raw_line in ha_cf.split_inclusive('\n') {
         let line = raw_line.trim_end_matches(['\n', '\r']);
-        let tokens = words(uncommented(line), 0, false);
-        let targets_node = match &tokens[..] {
-            [first, _, peer, ..] if matches!(first.text, "ucast" | "ucast6") => {
-                let host = peer.text.split('%').next().unwrap_or(peer.text);
-                host.parse::<IpAddr>().is_ok_and(|address| addresses.contains(&address))
-            }
-            _ => false,
-        };
-        if targets_node {
+        let is_node = |peer: &str| peer.parse().is_ok_and(|address| addresses.contains(&address));
+        if ucast_values(line).is_some_and(|(_, peer)| is_node(peer)) {
             continue;
         }
 
@@ -171,6 +175,7 @@ fn remove(ha_cf: &str, node: &NodeName, addresses: &[IpAddr]) -> String {
             continue;
         }
 
+        let tokens = line_words(line);
         let remaining: Vec<&str> =
             tokens.iter().skip(1).map(|word| word.text).filter(|word| NodeName::new(word) != *node).collect();
         if remaining.is_empty() {

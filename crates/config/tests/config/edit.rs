@@ -51,3 +51,15 @@ fn removing_a_node_removes_its_name_and_addresses() {
     assert_eq!(remove("x", &[]).edit(OLD).unwrap(), OLD);
     assert_eq!(remove("w", &[]).edit("witness w\nnode a b").unwrap(), "node a b");
 }
+
+/// Harm: the command succeeds although the node is still listed, or lists a node twice.
+#[test]
+fn every_spelling_that_the_parser_accepts_is_edited() {
+    assert_eq!(remove("b", &[]).edit("NODE a B c\n").unwrap(), "NODE a c\n");
+    assert_eq!(remove("b", &[]).edit("node a,b, c # three\n").unwrap(), "node a c # three\n");
+    assert_eq!(remove("b", &["192.0.2.2"]).edit("node a b\nUcast eth0,192.0.2.2\n").unwrap(), "node a\n");
+
+    assert_eq!(add("b", &[]).edit("node a,b\n").unwrap(), "node a,b\n");
+    let new = add("b", &[("eth0", "192.0.2.2")]).edit("Node a\nUCAST eth0,192.0.2.1\n").unwrap();
+    assert_eq!(new, "Node a\nnode b\nUCAST eth0,192.0.2.1\nucast eth0 192.0.2.2\n");
+}
