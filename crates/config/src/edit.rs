@@ -24,7 +24,8 @@ pub enum NodeListChange {
     Remove {
         /// The name of the node to remove.
         node: NodeName,
-        /// The source addresses of the node's packets. The `ucast` lines for them are removed too.
+        /// The source addresses of the node's packets. The `ucast` lines for them, and for the node's name, are
+        /// removed too.
         addresses: Vec<IpAddr>,
     },
 }
@@ -165,7 +166,10 @@ fn remove(ha_cf: &str, node: &NodeName, addresses: &[IpAddr]) -> String {
     let mut text = String::new();
     for raw_line in ha_cf.split_inclusive('\n') {
         let line = raw_line.trim_end_matches(['\n', '\r']);
-        let is_node = |peer: &str| peer.parse().is_ok_and(|address| addresses.contains(&address));
+        let is_node = |peer: &str| match peer.parse() {
+            Ok(address) => addresses.contains(&address),
+            Err(_) => NodeName::new(peer) == *node,
+        };
         if ucast_values(line).is_some_and(|(_, peer)| is_node(peer)) {
             continue;
         }

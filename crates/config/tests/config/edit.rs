@@ -63,3 +63,10 @@ fn every_spelling_that_the_parser_accepts_is_edited() {
     let new = add("b", &[("eth0", "192.0.2.2")]).edit("Node a\nUCAST eth0,192.0.2.1\n").unwrap();
     assert_eq!(new, "Node a\nnode b\nUCAST eth0,192.0.2.1\nucast eth0 192.0.2.2\n");
 }
+
+/// Harm: ha.cf keeps a host name that stops resolving when the removed node is retired.
+#[test]
+fn removing_a_node_removes_the_ucast_lines_with_its_name() {
+    let old = "node a b bb\nucast eth0 a\nucast eth0 B\nucast6 eth1 b%eth1\nucast eth0 bb\n";
+    assert_eq!(remove("b", &[]).edit(old).unwrap(), "node a bb\nucast eth0 a\nucast eth0 bb\n");
+}
