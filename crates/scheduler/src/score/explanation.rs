@@ -29,6 +29,8 @@ pub enum ScoreReason {
     Offline,
     /// The cluster is not symmetric, and no location names the node.
     NotNamed,
+    /// This location has `resource-discovery=exclusive`, and no such location names the node.
+    ExclusiveLocation(Name),
     /// The `#health` attributes of the node.
     Health,
     /// The node lacks capacity.
@@ -41,9 +43,10 @@ impl ScoreReason {
     /// Returns the constraint that the score comes from.
     pub fn constraint(&self) -> Option<&Name> {
         match self {
-            ScoreReason::Location(name) | ScoreReason::Colocation(name) | ScoreReason::DependentColocation(name) => {
-                Some(name)
-            }
+            ScoreReason::Location(name)
+            | ScoreReason::ExclusiveLocation(name)
+            | ScoreReason::Colocation(name)
+            | ScoreReason::DependentColocation(name) => Some(name),
             _ => None,
         }
     }
@@ -60,6 +63,9 @@ impl fmt::Display for ScoreReason {
             ScoreReason::Failures => f.write_str("a failure or another obstacle on the node"),
             ScoreReason::Offline => f.write_str("the node is offline or in standby"),
             ScoreReason::NotNamed => f.write_str("no location constraint names the node (symmetric-cluster=false)"),
+            ScoreReason::ExclusiveLocation(name) => {
+                write!(f, "location {} names only other nodes (resource-discovery=exclusive)", name.text)
+            }
             ScoreReason::Health => f.write_str("node health (node-health-strategy)"),
             ScoreReason::Capacity => f.write_str("not enough capacity (utilization)"),
             ScoreReason::Predecessor(first) => write!(f, "{first} must start first, and is not running there"),
@@ -163,6 +169,16 @@ fn base_components(indexed: &IndexedModel<'_>, facts: &PlacementFacts, unit: usi
             components[node].push(component(score, ScoreReason::Location(constraint_id(indexed, index))))
         };
         indexed.for_each_preference(&indexed.items[item].locations, false, record_location);
+
+        for (node, index) in indexed.exclusive_bans(item) {
+            let ban = ScoreComponent {
+                score: Score::NEVER,
+                reason: ScoreReason::ExclusiveLocation(constraint_id(indexed, index)),
+            };
+            if !components[node].contains(&ban) {
+                components[node].push(ban);
+            }
+        }
     }
 
     for (node, components) in components.iter_mut().enumerate() {

@@ -3,6 +3,7 @@
 use crate::score::arithmetic::{INFINITY, add};
 use crate::score::indexed::IndexedModel;
 use alloc::vec;
+use alloc::vec::Vec;
 use hearth_model::{Constraint, Preference, Role, RuleScore, Score, built_in_attribute, is_true};
 
 impl IndexedModel<'_> {
@@ -68,10 +69,7 @@ impl IndexedModel<'_> {
     pub(crate) fn location_scores(&self, item: usize, scores: &mut [i32]) {
         scores.fill(0);
         let item = &self.items[item];
-        let constraints = &self.model.constraints;
-        let is_exclusive =
-            |index: usize| matches!(&constraints[index], Constraint::Location(location) if location.exclusive);
-        let has_exclusive = item.locations.iter().chain(&item.group_locations).any(|index| is_exclusive(*index));
+        let has_exclusive = item.locations.iter().chain(&item.group_locations).any(|index| self.is_exclusive(*index));
         if self.model.properties.symmetric != Some(false) && !has_exclusive {
             return self
                 .for_each_preference(&item.locations, false, |node, score, _| scores[node] = add(scores[node], score));
@@ -80,11 +78,28 @@ impl IndexedModel<'_> {
         let mut named = vec![false; scores.len()];
         self.for_each_preference(&item.locations, false, |node, score, index| {
             scores[node] = add(scores[node], score);
-            named[node] |= !has_exclusive || is_exclusive(index);
+            named[node] |= !has_exclusive || self.is_exclusive(index);
         });
         self.for_each_preference(&item.group_locations, false, |node, _, index| {
-            named[node] |= !has_exclusive || is_exclusive(index)
+            named[node] |= !has_exclusive || self.is_exclusive(index)
         });
         scores.iter_mut().zip(&named).filter(|(_, named)| !**named).for_each(|(score, _)| *score = -INFINITY);
+    }
+
+    /// Returns the nodes that `resource-discovery=exclusive` bans for an item, each with the index of the first such
+    /// constraint.
+    pub(crate) fn exclusive_bans(&self, item: usize) -> Vec<(usize, usize)> {
+        let item = &self.items[item];
+        let locations = item.locations.iter().chain(&item.group_locations).copied();
+        let exclusive: Vec<usize> = locations.filter(|index| self.is_exclusive(*index)).collect();
+        let Some(&first) = exclusive.first() else { return Vec::new() };
+
+        let mut named = vec![false; self.nodes.len()];
+        self.for_each_preference(&exclusive, false, |node, _, _| named[node] = true);
+        (0..named.len()).filter(|node| !named[*node]).map(|node| (node, first)).collect()
+    }
+
+    fn is_exclusive(&self, constraint: usize) -> bool {
+        matches!(&self.model.constraints[constraint], Constraint::Location(location) if location.exclusive)
     }
 }

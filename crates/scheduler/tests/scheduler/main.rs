@@ -7,4 +7,5 @@ mod story;
 mod cases;
 mod checks;
 mod constraints;
+mod explanation;
 mod random;
