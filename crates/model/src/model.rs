@@ -1,4 +1,6 @@
 //! The parsed form of resources.crm: resources, constraints and defaults. `None` means that an option is not set.
+//!
+//! In one file: these types are the parts of one serialised structure, and refer to each other.
 
 use crate::date::DateExpression;
 pub use crate::recovery::{MultipleActive, OnFail};
