@@ -71,13 +71,14 @@ fn attribute(owner: AttributeOwner) -> Vec<AttributeChange> {
 
 /// Returns every entry that concerns node b, in valid and invalid variants.
 fn entries(cluster: &Cluster) -> Vec<(&'static str, Entry)> {
+    [membership_entries(cluster), other_entries(cluster)].concat()
+}
+
+/// Returns the entries that configure, admit or remove node b.
+fn membership_entries(cluster: &Cluster) -> Vec<(&'static str, Entry)> {
     let node = cluster.0.nodes[&NodeName::from(B)].clone();
     let (identity, incarnation) = (node.identity.unwrap_or(NodeIdentity(2)), node.incarnation);
     let (generation, name) = (node.generation, || NodeName::from(B));
-    let request = |number| RequestId { origin: name(), incarnation, number };
-    let next = epoch(cluster.0.epoch.number + 1);
-    let without: Vec<Voter> = cluster.0.voters.iter().filter(|voter| voter.name != name()).cloned().collect();
-    let support = |newest| vec![VersionSupport { node: "a".into(), incarnation: Incarnation(10), newest }];
     let addresses = BTreeSet::from([ResourceId::from("10.0.0.1")]);
 
     vec![
@@ -128,6 +129,20 @@ fn entries(cluster: &Cluster) -> Vec<(&'static str, Entry)> {
         ("", Entry::Left { node: name() }),
         ("", Entry::Unclean { node: name(), reason: "split".into(), running: vec!["web".into()], identity: None }),
         ("", Entry::ConfirmedClean { node: name() }),
+    ]
+}
+
+/// Returns the entries for the resources, attributes, commands and epochs of node b.
+fn other_entries(cluster: &Cluster) -> Vec<(&'static str, Entry)> {
+    let name = || NodeName::from(B);
+    let node = &cluster.0.nodes[&name()];
+    let (identity, incarnation) = (node.identity.unwrap_or(NodeIdentity(2)), node.incarnation);
+    let request = |number| RequestId { origin: name(), incarnation, number };
+    let next = epoch(cluster.0.epoch.number + 1);
+    let without: Vec<Voter> = cluster.0.voters.iter().filter(|voter| voter.name != name()).cloned().collect();
+    let support = |newest| vec![VersionSupport { node: "a".into(), incarnation: Incarnation(10), newest }];
+
+    vec![
         ("", Cluster::assign("10.0.0.1", B)),
         ("to it", Entry::Migrate { group: "10.0.0.1".into(), node: name(), reason: "test".into() }),
         ("", Cluster::unassign("10.0.0.1")),
