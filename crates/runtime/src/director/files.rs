@@ -100,7 +100,8 @@ pub fn read(directory: &Path, name: &str) -> DirectorConfig {
 
         let included: Vec<_> = balancer.included_files.iter().filter(|file| !names.contains(file)).cloned().collect();
         names.extend(included);
-        names.truncate(MAX_FILES);
+        let ignored = names.split_off(names.len().min(MAX_FILES));
+        diagnostics.extend(ignored.iter().map(|name| ignored_file_warning(&text, name)));
         merged.autoreload |= balancer.autoreload;
         merged.maintenance_dir = merged.maintenance_dir.or(balancer.maintenance_dir);
         merged.servers.extend(balancer.servers);
@@ -109,6 +110,19 @@ pub fn read(directory: &Path, name: &str) -> DirectorConfig {
 
     config.balancer = (is_valid && config.missing.is_empty()).then_some(merged);
     config
+}
+
+/// Returns the warning for the file `name`, which `text` includes after [`MAX_FILES`] has been reached.
+fn ignored_file_warning(text: &str, name: &str) -> BalancerDiagnostic {
+    BalancerDiagnostic {
+        level: Level::Warning,
+        code: "too-many-files",
+        span: text.rfind(name).map_or(0..0, |at| at..at + name.len()),
+        title: format!("{name} is ignored, because a director reads at most {MAX_FILES} files"),
+        label: "its virtual servers are not installed".into(),
+        help: "merge some of the files".into(),
+        fix: None,
+    }
 }
 
 /// Returns an error for the first pattern that is not a valid regular expression. Such a pattern would mark every real
@@ -233,4 +247,27 @@ pub fn group_warnings(group: &GroupSpec, balancer: &BalancerConfig, system: &dyn
 pub fn directors<'a>(config: &'a Config, system: &System) -> impl Iterator<Item = (&'a GroupSpec, String)> {
     let built_in = config.resources.resources().filter(|(_, resource)| !system.is_site_script(resource));
     built_in.filter_map(|(group, resource)| Some((group, file_of(resource)?)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::fs;
+
+    /// Harm: virtual servers are missing, and `hearth check` finds nothing wrong.
+    #[test]
+    fn files_beyond_the_limit_are_reported() {
+        let directory = tempfile::tempdir().unwrap();
+        let server = |port| format!("virtual=192.0.2.50:{port}\n real=192.0.2.11:{port} gate\n checktype=connect\n");
+        let mut text = String::new();
+        for number in 1..=32 {
+            text += &format!("execute={number}.cf\n");
+            fs::write(directory.path().join(format!("{number}.cf")), server(number)).unwrap();
+        }
+        fs::write(directory.path().join("main.cf"), text + &server(80)).unwrap();
+
+        let config = read(directory.path(), "main.cf");
+        assert!(config.render(false).contains("32.cf is ignored"), "{}", config.render(false));
+        assert_eq!(config.balancer.expect("the other files stay in service").servers.len(), 32);
+    }
 }
