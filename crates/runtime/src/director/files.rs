@@ -36,6 +36,8 @@ pub struct DirectorConfig {
     pub files: Vec<DirectorFile>,
     /// One message for each file that is missing or is not readable as text.
     pub missing: Vec<String>,
+    /// The paths whose change, creation or removal may change this result.
+    pub(super) searched_paths: Vec<PathBuf>,
     /// The merged configuration, or `None` if there is any error.
     pub balancer: Option<BalancerConfig>,
 }
@@ -62,9 +64,13 @@ pub fn is_built_in(directory: &Path, resource: &ResourceSpec) -> bool {
         && !System::new(directory).is_site_script(resource)
 }
 
+fn candidate_paths(directory: &Path, name: &str) -> [PathBuf; 2] {
+    [directory.join(name), directory.join("conf").join(name)]
+}
+
 /// Returns the path of the file `name` in `directory` or its `conf` subdirectory. Returns the former if neither exists.
 fn locate(directory: &Path, name: &str) -> PathBuf {
-    let candidates = [directory.join(name), directory.join("conf").join(name)];
+    let candidates = candidate_paths(directory, name);
     candidates.iter().find(|path| path.is_file()).unwrap_or(&candidates[0]).clone()
 }
 
@@ -77,6 +83,7 @@ pub fn read(directory: &Path, name: &str) -> DirectorConfig {
 
     while let Some(name) = names.get(index).cloned() {
         index += 1;
+        config.searched_paths.extend(candidate_paths(directory, &name));
         let path = locate(directory, &name);
         let text = match read_text(&path) {
             Ok(Some(text)) => text,

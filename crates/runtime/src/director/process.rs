@@ -3,6 +3,8 @@
 mod connections;
 mod requests;
 mod role;
+#[cfg(test)]
+mod tests;
 
 use super::events::EventReporter;
 use super::files::{DirectorConfig, read};
@@ -243,9 +245,7 @@ impl DirectorProcess {
 
     /// Applies a configuration that has been read. A file with errors changes nothing.
     fn apply_config(&mut self, config: DirectorConfig, is_first: bool) -> anyhow::Result<String> {
-        let with_time =
-            |path: PathBuf| (path.clone(), std::fs::metadata(&path).and_then(|metadata| metadata.modified()).ok());
-        self.modification_times = config.files.iter().map(|file| with_time(file.path.clone())).collect();
+        self.modification_times = config.searched_paths.iter().map(|path| (path.clone(), modified(path))).collect();
 
         let errors = config.errors();
         let Some(balancer) = config.balancer else {
@@ -284,6 +284,13 @@ impl DirectorProcess {
             self.resume();
         }
         result
+    }
+
+    async fn reload_if_modified(&mut self) {
+        if self.is_watched && self.modification_times.iter().any(|(path, time)| modified(path) != *time) {
+            // Errors have been logged.
+            drop(self.reload().await);
+        }
     }
 
     fn handle_input(&mut self, input: Input) {
@@ -369,9 +376,7 @@ impl DirectorProcess {
 
     /// Polls everything that produces no events. Returns false if the director is no longer needed.
     async fn tick(&mut self, ticks: u64) -> bool {
-        if self.is_watched && self.modification_times.iter().any(|(path, time)| modified(path) != *time) {
-            drop(self.reload().await);
-        }
+        self.reload_if_modified().await;
         if let Some(weights) = self.maintenance.poll() {
             self.maintenance_weights = weights;
             self.apply_weights();
