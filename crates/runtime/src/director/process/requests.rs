@@ -53,11 +53,13 @@ impl DirectorProcess {
             bail!("{} has no real server {selected}", self.name);
         }
 
+        let mut weights = self.operator_weights.clone();
         match weight {
-            Some(weight) => self.operator_weights.insert(selected, weight),
-            None => self.operator_weights.remove(&selected),
+            Some(weight) => weights.insert(selected, weight),
+            None => weights.remove(&selected),
         };
-        self.save_weights()?;
+        self.save_weights(&weights)?;
+        self.operator_weights = weights;
         self.apply_weights();
 
         Ok(match weight {
@@ -71,9 +73,8 @@ impl DirectorProcess {
         self.directories.state.join(format!("director-{}", self.run_files.name()))
     }
 
-    fn save_weights(&self) -> anyhow::Result<()> {
-        let lines: String =
-            self.operator_weights.iter().map(|(target, weight)| format!("{target} {weight}\n")).collect();
+    fn save_weights(&self, weights: &WeightOverrides) -> anyhow::Result<()> {
+        let lines: String = weights.iter().map(|(target, weight)| format!("{target} {weight}\n")).collect();
         let saved = std::fs::write(self.weights_file(), lines);
         saved.with_context(|| format!("{} cannot be written", self.weights_file().display()))
     }

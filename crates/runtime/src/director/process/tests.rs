@@ -36,3 +36,19 @@ async fn autoreload_survives_a_briefly_missing_file() {
     process.reload_if_modified().await;
     assert_eq!(process.director.servers()[0].service.port(), 81);
 }
+
+/// Harm: a drain that was reported as failed takes effect with the next change of any weight.
+#[tokio::test]
+async fn a_weight_that_cannot_be_saved_never_takes_effect() {
+    let root = tempfile::tempdir().unwrap();
+    let mut process = start_director(root.path()).await;
+
+    let (reply_tx, reply_rx) = tokio::sync::oneshot::channel();
+    let drain = hearth_control::BalanceRequest::Weight { server: "192.0.2.11".into(), weight: Some(0) };
+    process.handle_request(drain, reply_tx).await;
+    let hearth_control::BalanceReply::Refused { reason } = reply_rx.await.unwrap() else { panic!("it was saved") };
+    assert!(reason.contains("cannot be written: No such file"), "{reason}");
+
+    process.apply_weights();
+    assert_eq!(process.director.weight_override(&process.director.servers()[0].servers[0]), None);
+}
