@@ -6,20 +6,21 @@ use hearth_config::Environment;
 use hearth_director::{Target, WeightOverrides};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-use std::sync::mpsc::{Receiver, Sender, channel};
+use std::sync::mpsc::{Receiver, channel};
 
 /// The watcher of the maintenance directory. It resolves host names in the background.
 pub(super) struct Maintenance {
     pub(super) directory: Option<PathBuf>,
     config: PathBuf,
     names: BTreeSet<String>,
-    results: (Sender<WeightOverrides>, Receiver<WeightOverrides>),
+    /// Receives the weights for `names`. Each listing has its own channel, because resolutions finish in any order.
+    result: Option<Receiver<WeightOverrides>>,
 }
 
 impl Maintenance {
     /// Creates a watcher that has no directory yet. Host names are resolved as for the files in the directory `config`.
     pub(super) fn new(config: &Path) -> Maintenance {
-        Maintenance { directory: None, config: config.to_owned(), names: BTreeSet::new(), results: channel() }
+        Maintenance { directory: None, config: config.to_owned(), names: BTreeSet::new(), result: None }
     }
 
     /// Returns weight 0 for each server in maintenance if a new result is available, and otherwise `None`. Must be
@@ -30,16 +31,18 @@ impl Maintenance {
         let names: BTreeSet<String> = entries.map(|entry| entry.file_name().to_string_lossy().into_owned()).collect();
         if names != self.names {
             self.names.clone_from(&names);
-            let (config, sender) = (self.config.clone(), self.results.0.clone());
+            let (sender, receiver) = channel();
+            self.result = Some(receiver);
+            let config = self.config.clone();
             tokio::task::spawn_blocking(move || {
                 let system = System::new(&config);
                 let weights =
                     names.iter().flat_map(|name| resolve_targets(name, &system)).map(|target| (target, 0)).collect();
-                // Fails only when the process is exiting.
+                // Fails if the directory has changed again, or the process is exiting.
                 let _ = sender.send(weights);
             });
         }
-        self.results.1.try_iter().last()
+        self.result.as_ref()?.try_recv().ok()
     }
 }
 
@@ -51,4 +54,43 @@ fn resolve_targets(name: &str, system: &System) -> Vec<Target> {
     let port = name.rsplit_once(':').and_then(|(host, port)| Some((host, Some(port.parse().ok()?))));
     let (host, port) = port.unwrap_or((name, None));
     system.resolve(host).unwrap_or_default().into_iter().map(|ip| Target { ip, port }).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::sync::mpsc::Sender;
+
+    /// Harm: a slow name server delivers an old listing last, and a server stays drained after its file was removed.
+    #[test]
+    fn the_result_for_an_outdated_listing_is_discarded() {
+        // One thread runs the blocking tasks in order, so the test controls when each result arrives.
+        let runtime = tokio::runtime::Builder::new_current_thread().max_blocking_threads(1).build().unwrap();
+        let _context = runtime.enter();
+        let hold_tasks = || {
+            let (release, released) = channel::<()>();
+            runtime.spawn_blocking(move || released.recv());
+            release
+        };
+        let run_tasks = |release: Sender<()>| {
+            drop(release);
+            runtime.block_on(runtime.spawn_blocking(|| ())).unwrap();
+        };
+
+        let directory = tempfile::tempdir().unwrap();
+        let mut maintenance = Maintenance::new(directory.path());
+        maintenance.directory = Some(directory.path().to_owned());
+        let file = directory.path().join("192.0.2.11");
+
+        std::fs::write(&file, "").unwrap();
+        let release = hold_tasks();
+        assert_eq!(maintenance.poll(), None);
+        run_tasks(release);
+
+        std::fs::remove_file(&file).unwrap();
+        let release = hold_tasks();
+        assert_eq!(maintenance.poll(), None);
+        run_tasks(release);
+        assert_eq!(maintenance.poll(), Some(WeightOverrides::new()));
+    }
 }
