@@ -58,7 +58,41 @@ fn interface(path: &HeartbeatPath) -> Option<&str> {
     match path {
         HeartbeatPath::Ucast { interface, .. }
         | HeartbeatPath::Bcast { interface, .. }
-        | HeartbeatPath::Mcast { interface, .. } => Some(interface),
-        _ => None,
+        | HeartbeatPath::Mcast { interface, .. }
+        | HeartbeatPath::Mcast6 { interface, .. } => Some(interface),
+        HeartbeatPath::Serial { .. } | HeartbeatPath::Disk { .. } => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Harm: a reload replaces a working heartbeat path with one over a mistyped interface.
+    #[test]
+    fn a_mistyped_interface_is_refused_for_every_kind_of_path() {
+        let system = System::new(std::path::Path::new("/nonexistent"));
+        let config = |path: &str| {
+            let sources = hearth_config::Sources {
+                ha_cf: Some(format!("{path}\nnode a b\nrealtime no\n")),
+                haresources: Some(String::new()),
+                authkeys: Some("auth 1\n1 sha256 hidden-from-everybody\n".into()),
+                authkeys_mode: Some(0o600),
+                nodeinfo: Some("a".into()),
+                ..Default::default()
+            };
+            let parsed = hearth_config::parse(&sources, &system);
+            parsed.config.unwrap_or_else(|| panic!("{:?}", parsed.diagnostics))
+        };
+
+        let old = config("ucast lo 203.0.113.7");
+        for path in [
+            "ucast typo0 203.0.113.7",
+            "bcast typo0",
+            "mcast typo0 239.0.0.1 694 1 0",
+            "mcast6 typo0 ff02::694 694 1 0",
+        ] {
+            assert!(check_lost_path(&old, &config(path), &system).is_some(), "{path}");
+        }
     }
 }
