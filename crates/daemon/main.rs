@@ -7,7 +7,7 @@ mod options;
 
 use clap::Parser;
 use hearth_runtime::{
-    Directories, exit, load_config, print_error, raise_startup_priority, run, supervise, wait_for_names,
+    DaemonError, Directories, exit, load_config, print_error, raise_startup_priority, run, supervise, wait_for_names,
 };
 use options::Options;
 use std::process::{Command, ExitCode};
@@ -81,10 +81,11 @@ fn run_daemon(options: Options) -> ExitCode {
             print_error(&notes);
             config
         }
-        Err(error) => {
-            print_error(&error.to_string());
+        Err(DaemonError::Diagnostics(text)) => {
+            print_error(&text);
             return exit::EXIT_CONFIG.into();
         }
+        Err(error) => return exit::report_exit(started_at, options.supervised, Err(error)).into(),
     };
 
     if options.check {

@@ -30,7 +30,7 @@ enum Attempt {
 /// # Errors
 /// The files have any other error.
 pub fn wait_for_names(dirs: &Directories, node: Option<&str>) -> Result<Option<(Config, String)>, DaemonError> {
-    let failed = |error: io::Error| DaemonError::System { context: "hearthd cannot wait for host names".into(), error };
+    let failed = |error: io::Error| DaemonError::System { context: "cannot wait for host names".into(), error };
     let (mut attempt, mut reported) = (try_read(dirs, node)?, None);
     let signals = SigSet::from_iter([Signal::SIGTERM, Signal::SIGINT, Signal::SIGHUP]);
 
