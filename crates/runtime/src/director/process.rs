@@ -47,7 +47,7 @@ const ORPHAN_TIMEOUT: Duration = Duration::from_secs(60);
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A real server, its load agent, and the result of querying that agent.
-type LoadReport = (SocketAddr, LoadAgent, Result<Load, String>);
+type LoadReport = (SocketAddr, LoadAgent, anyhow::Result<Load>);
 
 struct DirectorProcess {
     directories: Directories,
@@ -447,7 +447,7 @@ impl DirectorProcess {
             if self.pending_load_queries.insert((server, agent.clone())) {
                 let (checker, load_tx) = (self.checker.clone(), self.load_tx.clone());
                 tokio::spawn(async move {
-                    let load = checker.query_load(server, &agent).await.map_err(|error| format!("{error:#}"));
+                    let load = checker.query_load(server, &agent).await;
                     // Fails only when the process is exiting.
                     let _ = load_tx.send((server, agent, load));
                 });
@@ -461,11 +461,11 @@ impl DirectorProcess {
         }
     }
 
-    fn on_load_report(&mut self, server: SocketAddr, agent: LoadAgent, load: Result<Load, String>) {
+    fn on_load_report(&mut self, server: SocketAddr, agent: LoadAgent, load: anyhow::Result<Load>) {
         self.pending_load_queries.remove(&(server, agent.clone()));
-        if let Err(reason) = &load {
+        if let Err(error) = &load {
             self.warn_once(format!(
-                "the agent of {server} does not report its load, so its full weight is used: {reason}"
+                "the agent of {server} does not report its load, so its full weight is used: {error:#}"
             ));
         }
         self.handle_input(Input::LoadReported(server, agent, load.ok()));

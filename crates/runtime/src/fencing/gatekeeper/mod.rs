@@ -4,6 +4,7 @@
 mod table;
 
 use crate::os::clock;
+use anyhow::Context;
 use hearth_controller::{Input, Output};
 use hearth_net::MAX_UNMARKED_LIFETIME;
 use hearth_net::{AddressAgent, Gate, ScopedIp, Snapshot, TickOutcome};
@@ -27,10 +28,10 @@ const STOP_GRACE: Duration = Duration::from_millis(100);
 /// The operations of the address gate, which tests replace with a fake. Errors are messages for the operator.
 pub(crate) trait GateOps {
     /// See [`Gate::check_integrity`].
-    fn check_integrity(&mut self) -> Result<(), String>;
+    fn check_integrity(&mut self) -> anyhow::Result<()>;
     /// Makes the gate filter exactly these addresses on every interface. Returns notes about anything that could not be
     /// set up although the gate is installed.
-    fn configure(&mut self, addresses: &[ScopedIp]) -> Result<Vec<String>, String>;
+    fn configure(&mut self, addresses: &[ScopedIp]) -> anyhow::Result<Vec<String>>;
     /// See [`Gate::set_virtual_macs`].
     fn set_virtual_macs(&mut self, virtual_macs: BTreeMap<ScopedIp, String>);
     /// See [`Gate::tick`].
@@ -38,22 +39,21 @@ pub(crate) trait GateOps {
         &mut self,
         addresses: &Arc<BTreeSet<ScopedIp>>,
         remaining: &dyn Fn() -> Duration,
-    ) -> Result<TickOutcome, String>;
+    ) -> anyhow::Result<TickOutcome>;
     /// See [`Gate::close_addresses`].
-    fn close_addresses(&mut self, addresses: &[ScopedIp]) -> Result<(), String>;
+    fn close_addresses(&mut self, addresses: &[ScopedIp]) -> anyhow::Result<()>;
     /// See [`Gate::set_lease`].
-    fn set_lease(&mut self, lease: Duration) -> Result<(), String>;
+    fn set_lease(&mut self, lease: Duration) -> anyhow::Result<()>;
 }
 
 impl GateOps for Gate {
-    fn check_integrity(&mut self) -> Result<(), String> {
-        Gate::check_integrity(self).map_err(|error| format!("{error:#}"))
+    fn check_integrity(&mut self) -> anyhow::Result<()> {
+        Gate::check_integrity(self)
     }
 
-    fn configure(&mut self, addresses: &[ScopedIp]) -> Result<Vec<String>, String> {
-        let snapshot = Snapshot::read().map_err(|error| format!("interfaces cannot be read: {error}"))?;
-        let report = Gate::configure(self, addresses, &snapshot.gate_interfaces());
-        report.map(|report| report.notes).map_err(|error| error.to_string())
+    fn configure(&mut self, addresses: &[ScopedIp]) -> anyhow::Result<Vec<String>> {
+        let snapshot = Snapshot::read().context("interfaces cannot be read")?;
+        Ok(Gate::configure(self, addresses, &snapshot.gate_interfaces())?.notes)
     }
 
     fn set_virtual_macs(&mut self, virtual_macs: BTreeMap<ScopedIp, String>) {
@@ -64,16 +64,16 @@ impl GateOps for Gate {
         &mut self,
         addresses: &Arc<BTreeSet<ScopedIp>>,
         remaining: &dyn Fn() -> Duration,
-    ) -> Result<TickOutcome, String> {
-        Gate::tick(self, addresses, remaining).map_err(|error| error.to_string())
+    ) -> anyhow::Result<TickOutcome> {
+        Ok(Gate::tick(self, addresses, remaining)?)
     }
 
-    fn close_addresses(&mut self, addresses: &[ScopedIp]) -> Result<(), String> {
-        Gate::close_addresses(self, addresses).map_err(|error| error.to_string())
+    fn close_addresses(&mut self, addresses: &[ScopedIp]) -> anyhow::Result<()> {
+        Ok(Gate::close_addresses(self, addresses)?)
     }
 
-    fn set_lease(&mut self, lease: Duration) -> Result<(), String> {
-        Gate::set_lease(self, lease).map_err(|error| error.to_string())
+    fn set_lease(&mut self, lease: Duration) -> anyhow::Result<()> {
+        Ok(Gate::set_lease(self, lease)?)
     }
 }
 
@@ -203,7 +203,7 @@ impl Gatekeeper {
         if wanted || is_left_over {
             match Gate::open(lease) {
                 Ok(gate) => gatekeeper.gate = Some(gate),
-                Err(error) => gatekeeper.pending_inputs.push(gate_failure(error.to_string())),
+                Err(error) => gatekeeper.pending_inputs.push(gate_failure(error)),
             }
         }
         gatekeeper
@@ -419,7 +419,7 @@ impl<D: GateOps, A: AddressOps> Gatekeeper<D, A> {
         let clock = self.clock;
         let remaining = || end.since(clock());
         let mut attempts = (0..MAX_TICK_ATTEMPTS).map(|_| gate.tick(ips, &remaining));
-        let outcome = attempts.find(|outcome| *outcome != Ok(TickOutcome::TooLate));
+        let outcome = attempts.find(|outcome| !matches!(outcome, Ok(TickOutcome::TooLate)));
         if let Some(Err(error)) = outcome {
             inputs.push(gate_failure(error));
             self.set_intact(false);
@@ -456,7 +456,7 @@ impl<D: GateOps, A: AddressOps> Gatekeeper<D, A> {
         }
 
         if let Some(Err(error)) = self.gate.as_mut().map(|gate| gate.close_addresses(&ips)) {
-            tracing::error!("cannot close the address gate, so the addresses are only being removed: {error}");
+            tracing::error!("cannot close the address gate, so the addresses are only being removed: {error:#}");
         }
         for error in self.agent.withdraw(&ips) {
             tracing::error!("{error}");
@@ -486,8 +486,8 @@ impl<D: GateOps, A: AddressOps> Gatekeeper<D, A> {
     }
 }
 
-fn gate_failure(error: String) -> Input {
-    Input::GateChecked { is_intact: false, error: Some(error) }
+fn gate_failure(error: impl std::fmt::Display) -> Input {
+    Input::GateChecked { is_intact: false, error: Some(format!("{error:#}")) }
 }
 
 fn address(spec: &ResourceSpec) -> Option<ScopedIp> {

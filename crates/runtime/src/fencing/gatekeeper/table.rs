@@ -3,6 +3,7 @@
 
 use super::{AddressOps, GateOps, Gatekeeper, ResourceSet, STOP_GRACE};
 use crate::table::{Cells, compare};
+use anyhow::bail;
 use hearth_controller::{Input, Output};
 use hearth_net::{ScopedIp, TickOutcome};
 use hearth_types::{
@@ -51,9 +52,9 @@ struct FakeKernel {
 }
 
 impl FakeKernel {
-    fn call(&self, description: impl Into<String>) -> Result<(), String> {
+    fn call(&self, description: impl Into<String>) -> anyhow::Result<()> {
         record_call(description);
-        if self.refuses { Err("refused".into()) } else { Ok(()) }
+        if self.refuses { bail!("refused") } else { Ok(()) }
     }
 }
 
@@ -64,23 +65,23 @@ struct FakeGate {
 }
 
 impl GateOps for FakeGate {
-    fn check_integrity(&mut self) -> Result<(), String> {
+    fn check_integrity(&mut self) -> anyhow::Result<()> {
         record_call("look");
         if self.behaviour.failing_checks == 0 {
             return Ok(());
         }
         self.behaviour.failing_checks -= 1;
-        Err("changed".into())
+        bail!("changed")
     }
 
-    fn configure(&mut self, addresses: &[ScopedIp]) -> Result<Vec<String>, String> {
+    fn configure(&mut self, addresses: &[ScopedIp]) -> anyhow::Result<Vec<String>> {
         self.behaviour.call(format!("hold {} addresses", addresses.len()))?;
         Ok(self.behaviour.has_notes.then(|| "no arp_ignore".to_owned()).into_iter().collect())
     }
 
     fn set_virtual_macs(&mut self, _: BTreeMap<ScopedIp, String>) {}
 
-    fn tick(&mut self, _: &Arc<BTreeSet<ScopedIp>>, remaining: &dyn Fn() -> Duration) -> Result<TickOutcome, String> {
+    fn tick(&mut self, _: &Arc<BTreeSet<ScopedIp>>, remaining: &dyn Fn() -> Duration) -> anyhow::Result<TickOutcome> {
         let duration = STEP * (MAX_TICK.min(remaining()).as_millis() / STEP.as_millis()) as u32;
         if duration.is_zero() {
             return Ok(TickOutcome::LeaseTooShort);
@@ -101,11 +102,11 @@ impl GateOps for FakeGate {
         Ok(TickOutcome::Renewed(duration))
     }
 
-    fn close_addresses(&mut self, _: &[ScopedIp]) -> Result<(), String> {
+    fn close_addresses(&mut self, _: &[ScopedIp]) -> anyhow::Result<()> {
         self.behaviour.call("shut")
     }
 
-    fn set_lease(&mut self, _: Duration) -> Result<(), String> {
+    fn set_lease(&mut self, _: Duration) -> anyhow::Result<()> {
         self.behaviour.call("other marks")
     }
 }

@@ -144,13 +144,13 @@ impl Worker {
             let result = self.call(&entry, state).await;
             let retry_after = self.table.end_call(index, result.is_ok(), clock::now());
             self.store.save(&self.table, None);
-            if let Err(reason) = result {
-                self.report(&entry, state, &reason, retry_after);
+            if let Err(error) = result {
+                self.report(&entry, state, &format!("{error:#}"), retry_after);
             }
         }
     }
 
-    async fn call(&mut self, entry: &HookEntry, state: HookState) -> Result<String, String> {
+    async fn call(&mut self, entry: &HookEntry, state: HookState) -> anyhow::Result<String> {
         let hook = &entry.hook;
         if entry.is_retired && !Path::new(&hook.program).exists() {
             tracing::info!(
@@ -167,9 +167,7 @@ impl Worker {
         let deadline = clock::now() + hook.timeout;
         let mut save_call =
             |Leader { pid, started }| self.store.save(&self.table, Some(Call { pid, started, deadline }));
-        hearth_agents::process::run_program(program, args, environment, hook.timeout, &mut save_call)
-            .await
-            .map_err(|error| format!("{error:#}"))
+        hearth_agents::process::run_program(program, args, environment, hook.timeout, &mut save_call).await
     }
 
     fn report(&self, entry: &HookEntry, state: HookState, reason: &str, retry_after: Option<Duration>) {
