@@ -53,8 +53,7 @@ fn spawn_worker(
 ) -> io::Result<Sender<Option<TiebreakerCommand>>> {
     let (commands, command_rx) = mpsc::channel();
     std::thread::Builder::new().name("tiebreaker".into()).stack_size(crate::os::sys::STACK_SIZE).spawn(move || {
-        let lock = DiskLock::new(local, first.other.clone());
-        run(LockWorker { path: PathBuf::from(&first.device), disk: None, lock }, &command_rx, &to_loop);
+        run(LockWorker::new(local, &first), &command_rx, &to_loop);
     })?;
     Ok(commands)
 }
@@ -82,14 +81,26 @@ fn run(mut worker: LockWorker, commands: &Receiver<Option<TiebreakerCommand>>, t
 
 /// The state of the tiebreaker thread.
 struct LockWorker {
+    local: NodeName,
+    peer: NodeName,
     path: PathBuf,
     disk: Option<SharedDisk>,
     lock: DiskLock,
 }
 
 impl LockWorker {
+    fn new(local: NodeName, command: &TiebreakerCommand) -> LockWorker {
+        let lock = DiskLock::new(local.clone(), command.other.clone());
+        LockWorker { local, peer: command.other.clone(), path: PathBuf::from(&command.device), disk: None, lock }
+    }
+
     /// Makes one attempt, which blocks for as long as the disk takes.
     fn attempt(&mut self, command: &TiebreakerCommand) -> Result<TiebreakerResponse, String> {
+        if command.other != self.peer {
+            // The peer was replaced. A node that reads the wrong slot could take a lock that its peer holds.
+            *self = LockWorker::new(self.local.clone(), command);
+        }
+
         let outcome = self.execute(&command.want).map_err(|error| error.to_string());
         if outcome.is_err() {
             // Reopen the device, because a storage path that has returned is a new device.
@@ -109,5 +120,35 @@ impl LockWorker {
                 return Ok(outcome);
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use hearth_types::DiskLockHolder;
+
+    /// Harm: after its peer was replaced, a node still reads the former peer's slot, and both nodes hold the lock.
+    #[test]
+    #[ignore = "needs root: ./run test"]
+    fn a_node_competes_with_its_new_peer() {
+        // Avoid /tmp, which may be a tmpfs: some kernels do not support direct I/O there.
+        let file = tempfile::NamedTempFile::new_in(env!("CARGO_MANIFEST_DIR")).unwrap();
+        file.as_file().set_len(1 << 20).unwrap();
+        super::super::init(file.path(), &["a", "b", "c"].map(NodeName::new), false).unwrap();
+        let command = |other: &str, want| TiebreakerCommand {
+            number: 1,
+            device: file.path().display().to_string(),
+            other: NodeName::new(other),
+            want,
+            interval: Duration::ZERO,
+        };
+        let hold = || DiskLockRequest::Hold { epoch: 1, peer_is_off: false };
+
+        let mut a = LockWorker::new(NodeName::new("a"), &command("b", DiskLockRequest::Idle));
+        a.attempt(&command("b", DiskLockRequest::Idle)).unwrap();
+        let mut c = LockWorker::new(NodeName::new("c"), &command("a", hold()));
+        assert_eq!(c.attempt(&command("a", hold())).unwrap().holder, DiskLockHolder::Local);
+        assert_eq!(a.attempt(&command("c", hold())).unwrap().holder, DiskLockHolder::Peer);
     }
 }
