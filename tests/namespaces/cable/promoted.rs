@@ -239,7 +239,7 @@ fn cluster_recovers_when_the_promoted_instance_dies() {
     testbed.cluster.lab.host("a").unwrap().run(&["rm", "/run/db.role"]).unwrap();
     let recovered = wait_until(Duration::from_secs(20), Duration::from_millis(20), || {
         let status = testbed.cluster.status("b").ok()?;
-        let is_noticed = !status.counters.failures.is_empty();
+        let is_noticed = status.counters.as_ref().is_some_and(|counters| !counters.failures.is_empty());
         (is_noticed && status.groups.iter().all(|group| group.state == "started")).then_some(())
     });
     if recovered.is_none() {
