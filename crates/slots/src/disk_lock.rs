@@ -193,8 +193,10 @@ impl DiskLock {
         peer_block: LockBlock,
         request: &DiskLockRequest,
     ) -> Result<Option<LockOutcome>, DiskError> {
-        let last_written = self.local_block.take().unwrap_or_else(|| stored.clone());
+        let last_written = self.local_block.clone().unwrap_or_else(|| stored.clone());
         if stored.progress() > last_written.progress() {
+            // Keep the local block, so that later attempts fail too. Otherwise they would adopt the other host's
+            // vote, and both hosts would hold the lock.
             return Err(DiskError::ForeignLockWrite(self.local.clone()));
         }
 

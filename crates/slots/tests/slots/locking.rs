@@ -184,6 +184,26 @@ fn the_lock_of_a_node_that_is_certainly_off_can_be_taken() {
     assert_eq!(a.attempt(&mut disk).holder, DiskLockHolder::Peer, "the former holder must see that it lost the lock");
 }
 
+/// Harm: two hosts with the same node name both hold the lock, and both continue without the peer.
+#[test]
+fn a_node_does_not_adopt_the_lock_of_another_host_with_its_name() {
+    let (mut a, _, mut disk) = pair();
+    let mut clone = LockNode::new("a", "b");
+    for node in [&mut a, &mut clone] {
+        node.set_request(HOLD);
+        assert_eq!(node.attempt(&mut disk).holder, DiskLockHolder::Local);
+    }
+
+    for attempt in 0..3 {
+        let result = (0..100).find_map(|at| a.step(&mut disk, at).transpose());
+        assert_eq!(result, Some(Err(DiskError::ForeignLockWrite("a".into()))), "attempt {attempt}");
+    }
+
+    // The operator has switched the other host off.
+    a.restart();
+    assert_eq!(a.attempt(&mut disk).holder, DiskLockHolder::Local);
+}
+
 #[test]
 fn a_delayed_vote_does_not_create_two_holders() {
     let (mut a, mut b, mut disk) = pair();
