@@ -194,7 +194,7 @@ fn mounted_elsewhere_error(mount: &Mount, entry: &Entry) -> anyhow::Error {
 
 /// Inspects a mount off the async threads, because resolving a name may block on a disk.
 async fn query_status(mount: &Mount) -> Result<MountStatus> {
-    if mount::is_pending(&mount.directory) {
+    if mount::is_hanging(&mount.directory).await {
         bail!("an earlier attempt to mount {} is still hanging in the kernel", mount.describe());
     }
     let source = source::find(mount).await?;

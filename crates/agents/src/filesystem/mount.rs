@@ -2,13 +2,13 @@
 
 use super::source::{Source, SourceKind};
 use super::{Mount, MountState, blocking, mounted_elsewhere_error, prepare, query_status, system_program};
-use crate::cancel::Cancel;
 use crate::operation::format_duration;
-use crate::process::{self, Ending, procfs};
+use crate::process::{self, Ending, Leader, procfs};
 use anyhow::{Result, anyhow, bail};
 use hearth_types::OpOutcome;
 use nix::errno::Errno;
 use nix::mount::MsFlags;
+use nix::unistd::Pid;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
@@ -75,6 +75,12 @@ const NEED_HELPER: &[&str] =
 const DEVICE_APPEAR_TIMEOUT: Duration = Duration::from_secs(3);
 /// The number of retries of a mount whose disk is busy.
 const BUSY_RETRIES: u32 = 10;
+/// The time that the mount call of an abandoned start has to return. Without it, the stop that follows a cancelled start
+/// would fail, which may get the node fenced.
+const PENDING_TIMEOUT: Duration = Duration::from_secs(2);
+const PENDING_POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// The longest interval between two checks for a killed helper, each of which reads all of /proc.
+const MAX_HELPER_POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The OCF exit code for "not installed", which is reported if the device does not exist on this node.
 pub(super) const NOT_INSTALLED: i32 = 5;
 
@@ -82,9 +88,16 @@ pub(super) const NOT_INSTALLED: i32 = 5;
 /// a mount point is unknown until the call returns.
 static PENDING: Mutex<BTreeSet<PathBuf>> = Mutex::new(BTreeSet::new());
 
-/// Returns true if a mount call for this mount point has not returned yet.
-pub(super) fn is_pending(directory: &Path) -> bool {
-    PENDING.lock().unwrap_or_else(PoisonError::into_inner).contains(directory)
+/// Waits up to [`PENDING_TIMEOUT`] for a mount call on this mount point to return. Returns true if the call is hanging.
+pub(super) async fn is_hanging(directory: &Path) -> bool {
+    let deadline = Instant::now() + PENDING_TIMEOUT;
+    while PENDING.lock().unwrap_or_else(PoisonError::into_inner).contains(directory) {
+        if Instant::now() >= deadline {
+            return true;
+        }
+        tokio::time::sleep(PENDING_POLL_INTERVAL).await;
+    }
+    false
 }
 
 /// A guard that keeps a mount point in [`PENDING`] until it is dropped.
@@ -100,6 +113,28 @@ impl Pending {
 impl Drop for Pending {
     fn drop(&mut self) {
         PENDING.lock().unwrap_or_else(PoisonError::into_inner).remove(&self.0);
+    }
+}
+
+/// A guard that keeps a mount point pending after it is dropped, until the process group of mount(8) is gone. A helper
+/// that was killed on a timeout or cancellation may be stuck in the kernel, and may still complete the mount.
+struct HelperGuard {
+    pending: Option<Pending>,
+    group: Option<Pid>,
+}
+
+impl Drop for HelperGuard {
+    fn drop(&mut self) {
+        let (Some(group), Ok(runtime)) = (self.group, tokio::runtime::Handle::try_current()) else { return };
+        let pending = self.pending.take();
+        runtime.spawn(async move {
+            let mut backoff = PENDING_POLL_INTERVAL;
+            while procfs::is_group_alive(group) {
+                tokio::time::sleep(backoff).await;
+                backoff = MAX_HELPER_POLL_INTERVAL.min(backoff * 2);
+            }
+            drop(pending);
+        });
     }
 }
 
@@ -247,29 +282,24 @@ async fn mount_by_helper(mount: &Mount, source: &Source, deadline: Instant) -> R
     args.extend(["--", device.as_str(), directory.as_str()]);
 
     let remaining = deadline.saturating_duration_since(Instant::now());
-    let Some(mut invocation) = system_program("mount", &args, remaining) else {
+    let Some(invocation) = system_program("mount", &args, remaining) else {
         bail!("mounting {} needs mount(8), which is not installed", mount.describe());
     };
 
-    let marker = format!("HEARTH_MOUNT={directory}");
-    invocation.env.push(("HEARTH_MOUNT".into(), directory.clone().into()));
-    let pending = Pending::new(&mount.directory);
-    let finished = process::run(&invocation, Cancel::never()).await?;
+    let mut guard = HelperGuard { pending: Some(Pending::new(&mount.directory)), group: None };
+    let mut on_spawn = |leader: Leader| guard.group = Some(Pid::from_raw(leader.pid));
+    let finished = process::run_recorded(&invocation, &mut on_spawn).await?;
+    if finished.ending != (Ending::TimedOut { gone: false }) {
+        // A process that remains after mount(8) has ended, such as a FUSE server, belongs to the mount.
+        guard.group = None;
+    }
+
     match finished.ending {
         Ending::Exited(0) => Ok(()),
         Ending::Exited(code) => {
             bail!("cannot mount {}: mount(8) exited with {code}: {}", mount.describe(), finished.output)
         }
         Ending::TimedOut { gone: false } => {
-            // The helper was killed but is stuck in the kernel, and may still complete the mount later.
-            tokio::spawn(async move {
-                while !procfs::find_by_environment(std::slice::from_ref(&marker))
-                    .is_ok_and(|survivors| survivors.is_empty())
-                {
-                    tokio::time::sleep(Duration::from_millis(500)).await;
-                }
-                drop(pending);
-            });
             bail!(
                 "mounting {}: mount(8) was sent SIGKILL after {}, but is hanging in the kernel",
                 mount.describe(),

@@ -137,6 +137,11 @@ pub async fn run(invocation: &Invocation, cancel: Cancel) -> Result<Finished, Sp
 /// A callback that receives a child as soon as it is running.
 pub type OnSpawn<'a> = &'a mut (dyn FnMut(Leader) + Send);
 
+/// Runs a child like [`run`], and passes it to `on_spawn` first.
+pub(crate) async fn run_recorded(invocation: &Invocation, on_spawn: OnSpawn<'_>) -> Result<Finished, SpawnError> {
+    run_boxed(invocation, None, Cancel::never(), Some(on_spawn)).await
+}
+
 /// Runs a child like [`run`], for a script that leaves a service running. The child starts in the service's control
 /// group, without the limits of this process. On a timeout or cancellation, every process that it started is killed, in
 /// any session. That may take twice the grace period.

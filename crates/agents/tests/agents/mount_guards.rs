@@ -166,3 +166,61 @@ fn without_sysfs_only_a_free_disk_counts_as_stopped() {
         assert!(shell("umount /sys"));
     });
 }
+
+/// Replaces mount(8) in this namespace with a script, and cancels a start of `mount` once `is_ready` accepts the
+/// script's process.
+async fn cancel_start(site: &Site, mount: &Mount, script: &str, is_ready: impl Fn(&str) -> bool) {
+    let program = site.file("mount");
+    write_program(&program, &format!("#!/bin/sh\necho $$ >{}\n{script}\n", site.file("pid").display()));
+    assert!(shell(&format!("mount --bind {} /bin/mount", program.display())));
+
+    let (handle, mut cancel) = Cancel::pair();
+    let cancel_when_ready = async {
+        let stat = || std::fs::read_to_string(format!("/proc/{}/stat", site.content("pid").trim()));
+        eventually("the helper to block", || stat().is_ok_and(|stat| is_ready(&stat))).await;
+        handle.cancel();
+    };
+    let mut remark = None;
+    let start = filesystem::run(mount, OpAction::Start, Duration::from_secs(60), &mut cancel, &mut remark);
+    assert_eq!(tokio::join!(start, cancel_when_ready).0, OpOutcome::Cancelled);
+}
+
+/// A frozen file system, on which a write cannot be killed. Dropping the value thaws it.
+struct Frozen<'a>(&'a Path);
+
+impl Drop for Frozen<'_> {
+    fn drop(&mut self) {
+        shell(&format!("fsfreeze --unfreeze {}", self.0.display()));
+    }
+}
+
+/// Harm: the stop succeeds, another node mounts the disk, and then the mount completes on this node.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn a_stop_fails_while_the_helper_of_a_cancelled_start_hangs_in_the_kernel() {
+    in_mount_namespace(async {
+        let other = Mounted::on_disk().await;
+        let mount = mount("tmpfs", &make_dir(&other.site, "late"), "auto", MountPolicy::default());
+        assert!(shell(&format!("fsfreeze --freeze {}", other.mount_point.display())));
+        let frozen = Frozen(&other.mount_point);
+        let script = format!("exec mkdir {}/blocked", other.mount_point.display());
+        cancel_start(&other.site, &mount, &script, |stat| stat.contains("(mkdir) D")).await;
+
+        let error = failure_message(run(&mount, OpAction::Stop, 20).await);
+        assert!(error.contains("still hanging in the kernel"), "{error}");
+        drop(frozen);
+        assert_eq!(run(&mount, OpAction::Stop, 20).await, OpOutcome::Ok);
+    });
+}
+
+/// Harm: the node is fenced, because the stop fails while the killed helper is exiting.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn a_stop_succeeds_right_after_a_cancelled_start() {
+    in_mount_namespace(async {
+        let site = Site::new();
+        let mount = mount("tmpfs", &make_dir(&site, "late"), "auto", MountPolicy::default());
+        cancel_start(&site, &mount, "exec sleep 600", |stat| stat.contains("(sleep)")).await;
+        assert_eq!(run(&mount, OpAction::Stop, 20).await, OpOutcome::Ok);
+    });
+}
