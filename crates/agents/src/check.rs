@@ -117,7 +117,7 @@ pub(crate) async fn attempt(scripts: &Scripts, check: &Check<'_>, timeout: Durat
                     .await
                     .map_err(|reason| anyhow!("{} {reason:#}", describe(check)))
             }
-            Check::Process(name) => find_process(name).map(drop),
+            Check::Process(name) => find_process(name).await.map(drop),
             Check::Carrier(interface) => check_carrier(interface),
             Check::Command { program, args } => run_command(scripts, program, args, timeout).await,
         }
@@ -191,8 +191,13 @@ async fn run_command(scripts: &Scripts, program: &str, args: &[String], timeout:
     }
 }
 
-/// Returns the id of a live process with that name.
-pub(crate) fn find_process(name: &str) -> Result<libc::pid_t> {
+/// Returns the id of a live process with that name. The search runs on another thread, because reading /proc may block.
+pub(crate) async fn find_process(name: &str) -> Result<libc::pid_t> {
+    let name = name.to_owned();
+    tokio::task::spawn_blocking(move || search_proc(&name)).await?
+}
+
+fn search_proc(name: &str) -> Result<libc::pid_t> {
     let wanted = &name.as_bytes()[..name.len().min(COMM_MAX)];
     let is_wanted = |pid: &libc::pid_t| {
         // The file reads `PID (NAME) STATE ...`, and the name may contain parentheses.

@@ -53,7 +53,7 @@ pub async fn watch(
 /// Waits until no process has that name, and returns the reason. Returns `None` if the kernel cannot watch a process.
 async fn wait_for_last_exit(name: &str) -> Option<anyhow::Error> {
     loop {
-        let pid = match find_process(name) {
+        let pid = match find_process(name).await {
             Ok(pid) => pid,
             Err(reason) => return Some(reason),
         };

@@ -133,3 +133,23 @@ async fn ports_and_commands_can_be_checked() {
     let timed_out = site.run(slow).await;
     assert!(fails_with(&timed_out, "sleep did not finish within 200 ms"), "{timed_out:?}");
 }
+
+/// Harm: a check that blocks in /proc never times out, and delays the other operations on its thread.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn a_process_check_times_out_if_proc_blocks() {
+    crate::mounts::in_mount_namespace(async {
+        let site = Site::new();
+        assert!(crate::mounts::shell("mount -t tmpfs none /proc && mkdir /proc/7 && mkfifo /proc/7/stat"));
+        // Reading the FIFO blocks until its only writer is closed.
+        let writer = std::fs::File::options().read(true).write(true).open("/proc/7/stat").expect("a FIFO");
+        let (finished, wait) = std::sync::mpsc::channel::<()>();
+        std::thread::spawn(move || drop((wait.recv_timeout(Duration::from_secs(10)), writer)));
+
+        let timeout = Duration::from_millis(100);
+        let result = hearth_agents::node_check::run_once(&site.scripts, "needs::process:db", timeout).await;
+        drop(finished);
+        nix::mount::umount2("/proc", nix::mount::MntFlags::MNT_DETACH).expect("an unmount");
+        assert_eq!(format!("{:#}", result.unwrap_err()), "db did not respond within 100 ms");
+    });
+}
