@@ -83,8 +83,10 @@ pub fn find_problems(addresses: &[IpAddr], tunnel: bool) -> io::Result<Vec<Strin
     for (name, wanted, effect) in needed {
         let current = std::fs::read_to_string(format!("/proc/sys/{name}")).unwrap_or_default();
         let current = current.trim();
-        // For both ARP settings, a higher value is even stricter.
-        let is_satisfied = if *wanted == "0" { current == "0" } else { current >= *wanted };
+        let is_satisfied = match name.ends_with("/arp_ignore") {
+            true => current.parse().is_ok_and(hearth_net::hides_other_addresses),
+            false => current == *wanted,
+        };
         if !is_satisfied {
             let current = if current.is_empty() { "missing" } else { current };
             problems.push(format!("{} is {current}; with {wanted} this machine {effect}", name.replace('/', ".")));

@@ -422,7 +422,7 @@ fn change_tables(owner: &Netlink, tables: &[Table], add_messages: impl Fn(&mut B
 /// Makes an interface answer ARP only for its own addresses. Otherwise a second interface on the same network would
 /// answer for a closed address.
 fn enable_arp_ignore(interface: &str) -> Result<()> {
-    sysctl::raise("ipv4", interface, "arp_ignore", 1).map_err(|error| {
+    sysctl::enable_arp_ignore(interface).and_then(|()| sysctl::check_arp_ignore(interface)).map_err(|error| {
         anyhow!("{error:#}: a second interface on the same network may answer ARP for a virtual IP that must be silent")
     })
 }

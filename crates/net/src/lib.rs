@@ -45,4 +45,5 @@ pub use rules::saved::{FULLNAT_PREFIX, remove_saved_tables};
 pub use rules::{GateError, PortGuard, TrafficBlock, identifier, octets};
 pub use scoped::ScopedIp;
 pub use source::SourceSelector;
+pub use sysctl::hides_other_addresses;
 pub use watch::{AddressLoss, NetEvent, NetworkWatcher};

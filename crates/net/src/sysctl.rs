@@ -33,6 +33,30 @@ pub(crate) fn raise(family: &str, interface: &str, name: &str, minimum: u32) -> 
     }
 }
 
+/// Returns true if an interface with this value of `arp_ignore` answers no ARP request for an address of another
+/// interface. The values are not ordered: 3 hides only addresses of host scope, and 4 to 7 are reserved and hide none.
+pub fn hides_other_addresses(arp_ignore: u32) -> bool {
+    matches!(arp_ignore, 1 | 2 | 8)
+}
+
+/// Sets `arp_ignore` to 1, unless its value already hides the addresses of other interfaces.
+pub(crate) fn enable_arp_ignore(interface: &str) -> Result<()> {
+    match read("ipv4", interface, "arp_ignore")? {
+        Some(current) if !hides_other_addresses(current) => set("ipv4", interface, "arp_ignore", 1),
+        _ => Ok(()),
+    }
+}
+
+/// Fails if the value of `arp_ignore` for all interfaces defeats that of `interface`. The kernel uses the higher one.
+pub(crate) fn check_arp_ignore(interface: &str) -> Result<()> {
+    match (read("ipv4", "all", "arp_ignore")?, read("ipv4", interface, "arp_ignore")?) {
+        (Some(all), Some(own)) if all > own && !hides_other_addresses(all) => {
+            bail!("net.ipv4.conf.all.arp_ignore is {all}, which overrides the value of {interface} (set it to 0 or 1)")
+        }
+        _ => Ok(()),
+    }
+}
+
 fn path(family: &str, interface: &str, name: &str) -> String {
     format!("/proc/sys/net/{family}/conf/{interface}/{name}")
 }

@@ -2,6 +2,7 @@
 
 mod checks;
 mod forwarding;
+mod real_server;
 mod scans;
 mod servers;
 mod translation;

@@ -172,7 +172,7 @@ fn send_link_request(
 fn apply_settings(VirtualMac { name, parent, .. }: &VirtualMac) -> Result<()> {
     // Each interface must use only its own addresses in ARP, or neighbours would learn the other one's MAC address for them.
     for interface in [name, parent] {
-        sysctl::raise("ipv4", interface, "arp_ignore", 1)?;
+        sysctl::enable_arp_ignore(interface)?;
         sysctl::raise("ipv4", interface, "arp_announce", 2)?;
     }
 
