@@ -79,6 +79,9 @@ fn parse_unread_socket<'a>(line: &'a str, ips: &[IpAddr]) -> Option<&'a str> {
         numbers.iter().map(|number| format!("{number:08X}")).collect()
     };
     let is_zero = |text: &str| text.bytes().all(|byte| byte == b'0');
+    // An IPv6 socket can be bound to an IPv4 address, or to the IPv4 wildcard, in the form ::ffff:a.b.c.d.
+    let mapped_prefix = format!("{:016X}{:08X}", 0, u32::from_ne_bytes([0, 0, 0xff, 0xff]));
+    let local = local.strip_prefix(&mapped_prefix).unwrap_or(local);
     let is_affected = is_zero(local) || ips.iter().any(|ip| to_proc_format(ip) == local);
     (is_affected && !is_zero(unread)).then_some(inode)
 }
@@ -87,6 +90,16 @@ fn parse_unread_socket<'a>(line: &'a str, ips: &[IpAddr]) -> Option<&'a str> {
 mod tests {
     use super::*;
     use std::net::UdpSocket;
+
+    /// Harm: a service that uses only IPv6 sockets, as Java does, loses its pending requests in a planned move.
+    #[test]
+    fn a_socket_with_an_ipv4_mapped_address_is_awaited() {
+        let word = |bytes| format!("{:08X}", u32::from_ne_bytes(bytes));
+        let local = [[0; 4], [0; 4], [0, 0, 0xff, 0xff], [192, 0, 2, 1]].map(word).concat();
+        let line = format!("7: {local}:0035 {:032}:0000 07 00000000:00000300 00:00000000 00000000 0 0 4711 2", 0);
+        assert_eq!(parse_unread_socket(&line, &[[192, 0, 2, 1].into()]), Some("4711"));
+        assert_eq!(parse_unread_socket(&line, &[[192, 0, 2, 2].into()]), None);
+    }
 
     /// Harm: a service that is waiting for the CPU loses its pending requests, or a dead service slows down every move.
     #[test]
