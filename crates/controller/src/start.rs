@@ -18,6 +18,7 @@ use crate::node::Node;
 use crate::requests::Requests;
 use crate::resources::Resources;
 use hearth_config::Config;
+use hearth_ledger::RestoreError;
 use hearth_types::{Incarnation, NodeIdentity, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -54,10 +55,11 @@ pub struct Start {
 }
 
 /// The reason why a node cannot be created.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Debug, thiserror::Error)]
 pub enum StartError {
     /// The state file cannot be parsed or used. It is not overwritten.
-    State(String),
+    #[error(transparent)]
+    State(#[from] RestoreError),
 }
 
 /// The kind of timer that causes a deadline.
@@ -103,7 +105,7 @@ pub(crate) fn create_node(start: Start) -> Result<Node, StartError> {
     let Start { config, fresh_identity, incarnation, seed, state, log, volatile, volatile_lease, now, version, .. } =
         start;
     let params = log_params(&config, digest.0, fresh_identity, seed);
-    let replica = Replica::restore(params, state.as_deref(), &log).map_err(StartError::State)?;
+    let replica = Replica::restore(params, state.as_deref(), &log)?;
     let boot_note: BootNote = volatile.and_then(|text| serde_json::from_str(&text).ok()).unwrap_or_default();
 
     // A sole voter resumes by itself only if it has had no contact with the peer since it began to run alone (R-MEM-8).

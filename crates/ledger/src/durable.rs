@@ -62,6 +62,31 @@ const MAX_ABANDONED_EPOCHS: usize = 4 * MAX_ANCESTORS;
 /// The current format version of the state file.
 pub(crate) const FORMAT: u32 = 1;
 
+/// The reason why the stored state cannot be used. Journal lines are numbered from 1.
+#[derive(Debug, thiserror::Error)]
+pub enum RestoreError {
+    /// The state file cannot be parsed.
+    #[error("the state file: {0}")]
+    MalformedState(serde_json::Error),
+    /// The state file has a format version that this daemon does not know.
+    #[error("the state file has format {0}, this daemon reads {FORMAT}")]
+    UnknownFormat(u32),
+    /// A line of the journal cannot be parsed.
+    #[error("line {0} of the log: {1}")]
+    MalformedLine(usize, serde_json::Error),
+    /// A line of the journal changes the log of an epoch, but the state file has no epoch.
+    #[error("line {0} of the log belongs to no epoch")]
+    LineWithoutEpoch(usize),
+    /// Another node has written the state (R-JOIN-5).
+    #[error("it belongs to node {stored}, and this node is {local}: a copied disk, or a renamed machine")]
+    OtherNode {
+        /// The name in the state file.
+        stored: NodeName,
+        /// The name of this node.
+        local: NodeName,
+    },
+}
+
 impl DurableState {
     pub(crate) fn fresh(name: NodeName, identity: NodeIdentity) -> DurableState {
         DurableState {
@@ -101,19 +126,15 @@ impl DurableState {
     }
 
     /// Parses a state file and replays the journal lines written after it.
-    ///
-    /// # Errors
-    /// Returns a description of the part that cannot be parsed. Nothing is changed on disk.
-    pub(crate) fn read(state_file: &str, lines: &[String]) -> Result<DurableState, String> {
-        let mut durable: DurableState =
-            serde_json::from_str(state_file).map_err(|error| format!("the state file: {error}"))?;
+    pub(crate) fn read(state_file: &str, lines: &[String]) -> Result<DurableState, RestoreError> {
+        let mut durable: DurableState = serde_json::from_str(state_file).map_err(RestoreError::MalformedState)?;
         if durable.format != FORMAT {
-            return Err(format!("the state file has format {}, this daemon reads {FORMAT}", durable.format));
+            return Err(RestoreError::UnknownFormat(durable.format));
         }
 
-        for (number, text) in lines.iter().enumerate() {
+        for (number, text) in (1..).zip(lines) {
             let line: JournalLine =
-                serde_json::from_str(text).map_err(|error| format!("line {} of the log: {error}", number + 1))?;
+                serde_json::from_str(text).map_err(|error| RestoreError::MalformedLine(number, error))?;
 
             // A torn write may have stored an entry without its `Revoked` lines, so derive them from the entry.
             let mut lost = Vec::new();
@@ -131,7 +152,7 @@ impl DurableState {
                     durable.revoke(&node, generation);
                 }
                 (line, Some(epoch)) => epoch.log.replay(line),
-                (_, None) => return Err(format!("line {} of the log belongs to no epoch", number + 1)),
+                (_, None) => return Err(RestoreError::LineWithoutEpoch(number)),
             }
         }
         Ok(durable)

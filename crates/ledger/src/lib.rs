@@ -32,6 +32,7 @@ mod revoke;
 mod rollback;
 mod storage;
 
+pub use durable::RestoreError;
 pub use lazy_text::LazyText;
 pub use learners::is_learner_of;
 pub use merge::{LocalFiles, Merge, NeedsWireVersion};

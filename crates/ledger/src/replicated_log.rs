@@ -4,7 +4,7 @@ mod first_epoch;
 mod outbox;
 mod view;
 
-use crate::durable::{DurableState, EpochState, NextEpoch};
+use crate::durable::{DurableState, EpochState, NextEpoch, RestoreError};
 use crate::founding::Founding;
 use crate::lazy_text::LazyText;
 use crate::message::LogMessage;
@@ -177,17 +177,18 @@ impl ReplicatedLog {
     ///
     /// # Errors
     /// The state cannot be parsed or belongs to another node. Nothing has been changed.
-    pub fn restore(params: LogParams, state_file: Option<&str>, lines: &[String]) -> Result<ReplicatedLog, String> {
+    pub fn restore(
+        params: LogParams,
+        state_file: Option<&str>,
+        lines: &[String],
+    ) -> Result<ReplicatedLog, RestoreError> {
         let durable = match state_file {
             Some(text) => DurableState::read(text, lines)?,
             None => DurableState::fresh(params.local.clone(), params.fresh_identity),
         };
 
         if durable.name != params.local {
-            return Err(format!(
-                "it belongs to node {}, and this node is {}: a copied disk, or a renamed machine",
-                durable.name, params.local
-            ));
+            return Err(RestoreError::OtherNode { stored: durable.name, local: params.local });
         }
 
         let founding = Founding::new(

@@ -483,11 +483,12 @@ impl NodeChanges {
 }
 
 /// Parses the arguments of `hearth node add`.
-pub(crate) fn parse_addition(node: &str, ucast: &[(String, String)]) -> Result<NodeListChange, String> {
+pub(crate) fn parse_addition(node: &str, ucast: &[(String, String)]) -> Result<NodeListChange, Reply> {
     let address = |(interface, address): &(String, String)| {
-        let parsed = address.parse::<IpAddr>().map_err(|_| format!("`{address}` is not an IP address"))?;
+        let refusal = |_| refused(format!("`{address}` is not an IP address"), None, false);
+        let parsed = address.parse::<IpAddr>().map_err(refusal)?;
         Ok((interface.clone(), parsed))
     };
-    let ucast = ucast.iter().map(address).collect::<Result<Vec<_>, String>>()?;
+    let ucast = ucast.iter().map(address).collect::<Result<Vec<_>, Reply>>()?;
     Ok(NodeListChange::Add { node: NodeName::new(node), ucast })
 }

@@ -4,7 +4,7 @@
 //! with other fields of `Cluster`, so the other parts reach them only through its methods.
 
 use hearth_cib::Entry;
-use hearth_ledger::{Deadtimes, JoinRequest, LogMessage, LogOutput, LogParams, Note, ReplicatedLog};
+use hearth_ledger::{Deadtimes, JoinRequest, LogMessage, LogOutput, LogParams, Note, ReplicatedLog, RestoreError};
 use hearth_types::{Incarnation, Index, NodeIdentity, NodeName, PermitKind, Timestamp};
 use serde::{Deserialize, Deserializer, Serialize};
 use std::ops::Deref;
@@ -33,7 +33,11 @@ pub(crate) enum Transfer {
 /// The life cycle.
 impl Replica {
     /// Restores the replica from its state file and journal lines, or creates an empty one without a state file.
-    pub(crate) fn restore(params: LogParams, state_file: Option<&str>, lines: &[String]) -> Result<Replica, String> {
+    pub(crate) fn restore(
+        params: LogParams,
+        state_file: Option<&str>,
+        lines: &[String],
+    ) -> Result<Replica, RestoreError> {
         let mut log = ReplicatedLog::restore(params, state_file, lines)?;
         if !log.has_no_epoch() && !log.is_member() {
             // The node left the cluster cleanly, so it is no longer a member of the stored epoch.

@@ -165,7 +165,7 @@ fn pings(cluster: &Cluster, now: Timestamp) -> Pings {
 
 fn disk_lock(cluster: &Cluster, lease: &Lease, peer: &NodeName, now: Timestamp) -> Option<DiskLock> {
     cluster.config().cluster.tiebreaker_disk.as_ref()?;
-    let since = lease.disk_lock_held_since(cluster, now).ok()?;
+    let since = lease.disk_lock_held_since(cluster, now)?;
     let reset = if lease.confirmed() { Duration::ZERO } else { unseen_peer_reset_wait(cluster, peer) };
     Some(DiskLock {
         lease_expires_at: since + lock_wait(cluster, peer).max(reset),

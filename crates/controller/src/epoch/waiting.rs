@@ -83,7 +83,7 @@ impl Waiting {
             }
             WaitReason::ProbingHost => format!("this node is still checking whether the addresses of {peer} answer"),
             WaitReason::NoLock => {
-                format!("{peer} is unreachable, and {}", lease.disk_lock_held_since(cluster, now).err()?)
+                format!("{peer} is unreachable, and {}", lease.missing_lock_reason(cluster, now)?)
             }
             WaitReason::LeaseNotExpired => {
                 format!("{peer} is unreachable and this node holds the disk lock, but {peer} may not have stopped yet")

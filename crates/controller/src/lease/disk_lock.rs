@@ -374,37 +374,34 @@ impl Lease {
         }
     }
 
-    /// Returns the time since which this node has held the disk lock, or a message for the operator that explains why
-    /// it does not.
-    pub(crate) fn disk_lock_held_since(&self, cluster: &Cluster, now: Timestamp) -> Result<Timestamp, String> {
+    /// Returns the time since which this node has held the disk lock, or `None` if it does not hold it.
+    pub(crate) fn disk_lock_held_since(&self, cluster: &Cluster, now: Timestamp) -> Option<Timestamp> {
+        let is_usable = self.disk_lock.command.is_some() && version_without_lock(cluster).is_none();
+        let is_favoured = self.favoured_until(cluster).is_some_and(|until| now < until);
+        self.disk_lock.held_since.filter(|_| is_usable && is_favoured)
+    }
+
+    /// Explains to the operator why this node does not hold the disk lock. Returns `None` if it does.
+    pub(crate) fn missing_lock_reason(&self, cluster: &Cluster, now: Timestamp) -> Option<String> {
+        if self.disk_lock_held_since(cluster, now).is_some() {
+            return None;
+        }
         let lock = &self.disk_lock;
-        let Some(command) = &lock.command else { return Err("there is no tiebreaker".to_owned()) };
-        if let Some(version) = cluster
-            .cluster_state()
-            .map(|state| state.wire_version)
-            .filter(|version| *version < hearth_cib::WATCHDOG_WIRE_VERSION)
-        {
-            // A daemon on that version does not stop when it loses the lock, and its watchdog is not in the cluster
-            // state (R-WIRE-6).
+        let Some(TiebreakerCommand { device, other, .. }) = &lock.command else {
+            return Some("there is no tiebreaker".to_owned());
+        };
+
+        Some(if let Some(version) = version_without_lock(cluster) {
             let remedy = "upgrade hearthd on both, and remove `wire_version` from ha.cf";
-            return Err(format!(
-                "protocol version {version} is in use, which has no disk lock (tiebreaker {}); {remedy}",
-                command.device
-            ));
-        }
-
-        let favoured = self.favoured_until(cluster).is_some_and(|until| now < until);
-        if let Some(since) = lock.held_since.filter(|_| favoured) {
-            return Ok(since);
-        }
-
-        Err(match (lock.holder(), &lock.error) {
-            (_, Some(error)) => format!("the tiebreaker {} cannot be used: {error}", command.device),
-            (Some(DiskLockHolder::Peer), _) => format!("{} holds the disk lock on {}", command.other, command.device),
-            _ if cluster.has_no_epoch() && !cluster.replica().abandoned_epochs().is_empty() => {
-                format!("{} continues, and this node must rejoin it", command.other)
-            }
-            _ => format!("this node is requesting the disk lock on {}", command.device),
+            format!("protocol version {version} is in use, which has no disk lock (tiebreaker {device}); {remedy}")
+        } else if let Some(error) = &lock.error {
+            format!("the tiebreaker {device} cannot be used: {error}")
+        } else if lock.holder() == Some(DiskLockHolder::Peer) {
+            format!("{other} holds the disk lock on {device}")
+        } else if cluster.has_no_epoch() && !cluster.replica().abandoned_epochs().is_empty() {
+            format!("{other} continues, and this node must rejoin it")
+        } else {
+            format!("this node is requesting the disk lock on {device}")
         })
     }
 
@@ -456,4 +453,11 @@ impl Lease {
         self.disk_lock.command.clone_from(&new_command);
         fx.out.push(Output::Tiebreaker { command: new_command });
     }
+}
+
+/// Returns the protocol version in use if it has no disk lock. A daemon on such a version does not stop when it loses the
+/// lock, and its watchdog is not in the cluster state (R-WIRE-6).
+fn version_without_lock(cluster: &Cluster) -> Option<u8> {
+    let version = cluster.cluster_state()?.wire_version;
+    (version < hearth_cib::WATCHDOG_WIRE_VERSION).then_some(version)
 }

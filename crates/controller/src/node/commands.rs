@@ -274,14 +274,13 @@ impl Node {
         &mut self,
         now: Timestamp,
         token: u64,
-        change: Result<NodeListChange, String>,
+        change: Result<NodeListChange, Reply>,
         by: &str,
     ) {
         if let Some(reply) = change.as_ref().ok().and_then(|change| reply_if_already_listed(&self.cluster, change)) {
             return self.fx.reply(token, reply, false);
         }
         let state = writable_state(&self.cluster, &self.lease, &self.epoch);
-        let change = change.map_err(|reason| refused(reason, None, false));
         match change.and_then(|change| self.node_changes.validate_change(&self.cluster, state, change)) {
             Ok(change) => self.node_changes.begin(&mut self.fx, now, token, change, by),
             Err(refusal) => self.fx.reply(token, refusal, false),

@@ -60,6 +60,19 @@ pub(crate) struct AttributeRequest {
     pub delay: Duration,
 }
 
+/// The reason why a change to an attribute is refused.
+#[derive(Debug, thiserror::Error)]
+enum AttributeError {
+    #[error("an attribute needs a name, and may have at most {MAX_ATTRIBUTE_BYTES} bytes")]
+    InvalidLength,
+    #[error("unknown node {0}")]
+    UnknownNode(NodeName),
+    #[error("there are too many private attributes")]
+    TooManyPrivate,
+    #[error("too many changes are waiting to be committed by the cluster")]
+    TooManyPending,
+}
+
 impl PendingAttributes {
     fn enqueue(&mut self, change: AttributeChange, due_at: Timestamp) {
         let existing = self
@@ -179,7 +192,7 @@ impl PendingAttributes {
     ) {
         let reply = match self.accept_change(cluster, agreement, now, request) {
             Ok(()) => Reply::Done { text: String::new(), took_ms: 0, notes: Vec::new() },
-            Err(reason) => refused(reason, None, false),
+            Err(error) => refused(error.to_string(), None, false),
         };
         fx.reply(token, reply, false);
     }
@@ -190,10 +203,10 @@ impl PendingAttributes {
         agreement: &mut Agreement,
         now: Timestamp,
         request: AttributeRequest,
-    ) -> Result<(), String> {
+    ) -> Result<(), AttributeError> {
         let AttributeRequest { of, name, value, delay } = request;
         if name.is_empty() || name.len().max(value.as_ref().map_or(0, String::len)) > MAX_ATTRIBUTE_BYTES {
-            return Err(format!("an attribute needs a name, and may have at most {MAX_ATTRIBUTE_BYTES} bytes"));
+            return Err(AttributeError::InvalidLength);
         }
 
         let nodes = cluster.config().cluster.nodes.iter();
@@ -203,7 +216,7 @@ impl PendingAttributes {
             (_, holder) => holder.as_ref().and_then(AttributeOwner::node).cloned(),
         };
         if let Some(node) = node.as_ref().filter(|node| !nodes.clone().any(|name| name == *node)) {
-            return Err(format!("unknown node {node}"));
+            return Err(AttributeError::UnknownNode(node.clone()));
         }
 
         let Some(owner) = holder else {
@@ -211,7 +224,7 @@ impl PendingAttributes {
             let private = self.private.entry(node).or_default();
             match value {
                 Some(value) if private.len() < WAITING_MAX => drop(private.insert(name, value)),
-                Some(_) => return Err("there are too many private attributes".to_owned()),
+                Some(_) => return Err(AttributeError::TooManyPrivate),
                 None => drop(private.remove(&name)),
             }
             for peer in cluster.config().cluster.nodes.clone() {
@@ -227,7 +240,7 @@ impl PendingAttributes {
             return Ok(());
         }
         if !is_pending && self.waiting.len() >= WAITING_MAX {
-            return Err("too many changes are waiting to be committed by the cluster".to_owned());
+            return Err(AttributeError::TooManyPending);
         }
         self.enqueue(AttributeChange { owner, name, value }, now + delay.min(DELAY_MAX));
         Ok(())
