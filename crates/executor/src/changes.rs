@@ -8,8 +8,8 @@ use hearth_types::{OpAction, OpOutcome, OpResult, ResourceId, ResourceSpec, Time
 
 use crate::evaluation::{Evaluation, Intent};
 use crate::executor::emit_event;
-use crate::finish::failure_of;
 use crate::local::{LocalResource, ResourcePhase, RunningOp};
+use crate::outcome::failure_of;
 use crate::{Executor, ExecutorOutput, ResourceEventKind};
 
 /// The exit code of a reload that was not attempted because the agent does not support it for these parameters.

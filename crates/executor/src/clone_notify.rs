@@ -3,20 +3,10 @@
 
 use alloc::vec::Vec;
 use hearth_types::{OpAction, OpOutcome, OpResult, ResourceId};
-use serde::{Deserialize, Serialize};
 
 use crate::evaluation::{Evaluation, Intent};
-use crate::local::{LocalResource, RunningOp};
+use crate::local::{LocalResource, PendingNotification, RunningOp};
 use crate::{Executor, ExecutorOutput};
-
-/// An action that is waiting until the other clone instances have been notified of it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct PendingNotification {
-    pub action: OpAction,
-    /// True if all instances have been notified.
-    #[serde(rename = "is_heard")]
-    is_acknowledged: bool,
-}
 
 impl Executor {
     /// Sends the pre-notification of `action` if one is needed. Returns true while the action must wait for it.

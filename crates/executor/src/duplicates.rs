@@ -3,23 +3,13 @@
 use core::time::Duration;
 use hearth_cib::{OVERRIDES_WIRE_VERSION, ReportKind};
 use hearth_types::{MultipleActive, ResourceId, Timestamp};
-use serde::{Deserialize, Serialize};
 
 use crate::Executor;
-use crate::local::{LocalResource, ResourcePhase};
+use crate::local::{LocalResource, ResourcePhase, Sighting};
 use crate::outbox::local_member;
 
 /// How long an instance that has been stopped is still reported. Later, the other instance may have started after that stop.
 const REPORTED_WITHIN: Duration = Duration::from_secs(60);
-
-/// The progress of the report on such an instance.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Sighting {
-    /// The instance was found at this time, and the report waits until this node is a member.
-    Found(Timestamp),
-    /// The instance has been reported.
-    Reported,
-}
 
 impl Executor {
     fn multiple_active(&self, id: &ResourceId) -> MultipleActive {

@@ -1,27 +1,24 @@
 //! The executor's state, and how each input changes it. `reconcile` decides which operations follow.
-//!
-//! In one file: the state, its input dispatcher and the handlers that only update that state belong together.
 
 use alloc::collections::{BTreeMap, BTreeSet};
-use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use hearth_cib::{ClusterState, MemberState};
 use hearth_model::graph::Graph;
 use hearth_types::{
-    AssignmentId, EpochName, FailurePolicy, GroupId, Incarnation, MembershipGeneration, NodeName, OpAction, OpId,
-    ResourceId, Timestamp,
+    AssignmentId, EpochName, FailurePolicy, GroupId, Incarnation, MembershipGeneration, NodeName, OpId, ResourceId,
+    Timestamp,
 };
 use serde::{Deserialize, Serialize};
 
 use crate::index::ResourceIndex;
-use crate::local::{LocalResource, REPAIR_PERIOD, ResourcePhase, is_default};
+use crate::local::{DirtyReason, LocalResource, ResourcePhase, is_default};
 use crate::outbox::{Outbox, local_member};
 use crate::started::StartedList;
 use crate::{
-    AddressChange, ExecutorInput, ExecutorOutput, ExecutorPolicy, ExecutorTimer, LocalState, NodeContext, OpenFailure,
-    OutgoingReport, Permissions, ResourceEvent, ResourceEventKind, StartedResource, UnmetCheck,
+    ExecutorInput, ExecutorOutput, ExecutorPolicy, ExecutorTimer, LocalState, NodeContext, OpenFailure, OutgoingReport,
+    Permissions, ResourceEvent, ResourceEventKind, StartedResource, UnmetCheck,
 };
 
 /// The state machine that runs this node's part of the plan.
@@ -74,7 +71,7 @@ pub struct Executor {
     pub(crate) foreign: BTreeMap<ResourceId, String>,
     /// The foreign addresses that the driver has been asked to adopt.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    adopted_foreign: BTreeSet<ResourceId>,
+    pub(crate) adopted_foreign: BTreeSet<ResourceId>,
     pub(crate) adoptable: BTreeMap<ResourceId, StartedResource>,
     pub(crate) started: StartedList,
     /// The failures from the previous daemon that are waiting for an operator, until they can be reported to the
@@ -94,7 +91,7 @@ pub struct Executor {
     /// heartbeat.
     due: Option<(Timestamp, ExecutorTimer)>,
     #[serde(rename = "running")]
-    served_addresses: Arc<BTreeSet<ResourceId>>,
+    pub(crate) served_addresses: Arc<BTreeSet<ResourceId>>,
     #[serde(skip)]
     pub(crate) index: ResourceIndex,
     /// The resources that the latest cluster state has removed.
@@ -155,11 +152,6 @@ impl Executor {
     /// that does not descend from `epoch`, because their ids mean nothing there.
     pub fn restore_spent_assignments(&mut self, epoch: EpochName, spent: BTreeMap<ResourceId, AssignmentId>) {
         self.inherited_spent = Some((epoch, spent));
-    }
-
-    /// Records that the driver is adopting a foreign address, which is then probed when its conflict ends.
-    pub fn expect_adoption(&mut self, address: ResourceId) {
-        self.adopted_foreign.insert(address);
     }
 
     /// Handles one input, and appends the resulting outputs to `out` in order.
@@ -241,30 +233,6 @@ impl Executor {
         out.extend(core::mem::take(&mut self.obsolete_monitors).into_iter().map(ExecutorOutput::CancelOp));
     }
 
-    /// Updates the cached set of served addresses. Only `ids` can have changed, unless the lease has changed or
-    /// adoption is in progress.
-    fn update_served_addresses(&mut self, had_lease: bool, ids: &[ResourceId]) {
-        if had_lease != self.has_lease || !self.adoptable.is_empty() {
-            if !self.compute_served_addresses().eq(self.served_addresses.iter()) {
-                self.served_addresses = Arc::new(self.compute_served_addresses().cloned().collect());
-            }
-            return;
-        }
-
-        for id in ids.iter().chain(&self.dropped) {
-            let is_served =
-                self.is_served(id) && !self.resources.get(id).is_some_and(|resource| self.is_found_address(resource));
-            if is_served != self.served_addresses.contains(id) {
-                let running = Arc::make_mut(&mut self.served_addresses);
-                if is_served {
-                    running.insert(id.clone())
-                } else {
-                    running.remove(id)
-                };
-            }
-        }
-    }
-
     /// Returns true once the executor has received a cluster state. It runs no operation before that.
     pub fn has_cluster_state(&self) -> bool {
         self.cluster_state.is_some()
@@ -277,7 +245,6 @@ impl Executor {
 
     /// Returns true from a failed start or promotion until the stop that cleans up after it has ended.
     pub fn has_failed_start(&self, resource: &ResourceId) -> bool {
-        use crate::local::{DirtyReason, ResourcePhase};
         self.resources
             .get(resource)
             .is_some_and(|local| matches!(local.state, ResourcePhase::Dirty(DirtyReason::StartFailed { .. })))
@@ -313,25 +280,6 @@ impl Executor {
     pub fn held_resources(&self) -> BTreeSet<ResourceId> {
         let held_resources = self.resources.iter().filter(|(_, resource)| resource.is_held());
         held_resources.map(|(id, _)| id.clone()).chain(self.adoptable.keys().cloned()).collect()
-    }
-
-    /// Returns the addresses that are running or starting on this node, which the address gate should let through.
-    pub fn running_addresses(&self) -> &Arc<BTreeSet<ResourceId>> {
-        &self.served_addresses
-    }
-
-    pub(crate) fn compute_served_addresses(&self) -> impl Iterator<Item = &ResourceId> {
-        let is_served = |(_, resource): &(&ResourceId, &LocalResource)| {
-            let stays_installed = matches!(resource.state, ResourcePhase::Running | ResourcePhase::Missing)
-                && !resource.is_doing(OpAction::Stop);
-            resource.is_address()
-                && (stays_installed || resource.is_doing(OpAction::Start))
-                && !self.is_found_address(resource)
-        };
-        let served = self.resources.iter().filter(is_served).map(|(id, _)| id);
-        // The previous daemon's addresses stay open until they have been probed (R-LEASE-8).
-        let unprobed = self.adoptable.values().map(|resource| &resource.spec).filter(|spec| spec.address().is_some());
-        served.chain(unprobed.map(|spec| &spec.id)).filter(|_| self.has_lease)
     }
 
     /// Returns true if this incarnation has probed every resource and the cluster state shows all its reports, so that
@@ -391,83 +339,6 @@ impl Executor {
         }
     }
 
-    /// Handles a change that the kernel or another program has made to an address.
-    pub(crate) fn on_address_changed(
-        &mut self,
-        now: Timestamp,
-        id: &ResourceId,
-        change: AddressChange,
-        out: &mut Vec<ExecutorOutput>,
-    ) {
-        self.mark_dirty(id);
-        let Some(resource) = self.resources.get_mut(id) else { return };
-        if resource.is_doing(OpAction::Start) {
-            resource.pending_change = Some(change);
-            return;
-        }
-        if !matches!(resource.state, ResourcePhase::Running | ResourcePhase::Missing)
-            || resource.is_doing(OpAction::Stop)
-        {
-            return;
-        }
-
-        let (kind, text) = match change {
-            AddressChange::Removed => {
-                (ResourceEventKind::AddressDisturbed, "another program removed the address; restoring it")
-            }
-            AddressChange::LifetimeChanged => (
-                ResourceEventKind::AddressDisturbed,
-                "another program changed the lifetime of the address; correcting it",
-            ),
-            AddressChange::InterfaceGone => (
-                ResourceEventKind::AddressDisturbed,
-                "its interface is gone; the address will be restored when the interface is back",
-            ),
-            AddressChange::Expired => (
-                ResourceEventKind::AddressExpired,
-                "the address expired in the kernel; it will be restored if no other machine uses it",
-            ),
-        };
-
-        if change == AddressChange::Expired {
-            // The address was not renewed, so another node may have it by now. It must be acquired again, not repaired
-            // (R-LEASE-11).
-            resource.set_stopped();
-            resource.needs_conflict_probe = true;
-        } else {
-            resource.state = ResourcePhase::Missing;
-            // Without an interface, delay the first attempt until one is reported or the repair period has passed.
-            let first = if change == AddressChange::InterfaceGone { now + REPAIR_PERIOD } else { now };
-            resource.retry_at = resource.repaired_at.map_or(first, |at| first.max(at + REPAIR_PERIOD));
-        }
-        emit_event(out, kind, Some(id), text);
-    }
-
-    fn on_interface_changed(&mut self, now: Timestamp, id: &ResourceId, present: bool) {
-        self.mark_dirty(id);
-        if let Some(resource) = self.resources.get_mut(id) {
-            if present && resource.state == ResourcePhase::Missing {
-                resource.retry_at = now;
-            }
-            resource.has_interface = present;
-        }
-    }
-
-    /// A conflict also ends when the node that has the address goes silent, so the network is probed before the next start.
-    /// If it ends because the driver has adopted the address, this node is probed as well.
-    fn set_foreign(&mut self, now: Timestamp, foreign: BTreeMap<ResourceId, String>) {
-        for id in core::mem::replace(&mut self.foreign, foreign).keys() {
-            if let Some(resource) = self.resources.get_mut(id) {
-                resource.needs_conflict_probe = true;
-                let is_adopted = !self.foreign.contains_key(id) && self.adopted_foreign.remove(id);
-                if is_adopted && resource.state == ResourcePhase::Stopped {
-                    resource.monitor_at = Some(now);
-                }
-            }
-        }
-        self.invalidate_index();
-    }
-
     /// Schedules an immediate monitor or probe, whose result decides what the event means.
     fn on_process_ended(&mut self, now: Timestamp, id: &ResourceId) {
         self.mark_dirty(id);
@@ -478,77 +349,6 @@ impl Executor {
             self.resources.get_mut(id).filter(is_monitored).filter(|resource| !resource.is_within_start_delay(now))
         {
             resource.monitor_at = Some(now);
-        }
-    }
-
-    /// Withdraws all addresses at once when the lease has ended or the cluster has declared this node lost (R-LEASE-5,
-    /// R-MEM-6).
-    pub(crate) fn enforce_lease(&mut self, out: &mut Vec<ExecutorOutput>) {
-        let local_node = self.cluster_state.as_ref().and_then(|state| state.nodes.get(&self.local));
-        // An adopting node that joins late counts as lost until its first admission.
-        let is_lost = local_node.is_some_and(|node| node.member == MemberState::Lost) && !self.context.is_adopting;
-        let has_lease = self.permissions.keep && !is_lost;
-
-        let had_lease = core::mem::replace(&mut self.has_lease, has_lease);
-        if has_lease && !had_lease {
-            self.restore_withdrawn_addresses(out);
-        }
-        if !had_lease || has_lease {
-            return;
-        }
-
-        self.resources
-            .values_mut()
-            .for_each(|resource| (resource.stop_retry_at, resource.notification) = (Timestamp::ZERO, None));
-        let may_be_installed = |resource: &&LocalResource| {
-            resource.is_address() && (resource.state != ResourcePhase::Stopped || resource.is_doing(OpAction::Start))
-        };
-        let withdrawn: Vec<ResourceId> =
-            self.resources.values().filter(may_be_installed).map(|resource| resource.spec.id.clone()).collect();
-        if !withdrawn.is_empty() {
-            let reason = if is_lost {
-                "The cluster has declared this node down"
-            } else {
-                "No other node acknowledges this node's heartbeats"
-            };
-            let text = format!("{reason}: removing all addresses immediately");
-            let is_seen = |id| {
-                self.adoptable.contains_key(id) || self.resources.get(id).is_some_and(LocalResource::is_known_held)
-            };
-            let seen = withdrawn.iter().any(is_seen);
-            out.push(ExecutorOutput::WithdrawAddresses(withdrawn));
-            // After a boot, addresses that have not been probed yet are also withdrawn, but without an event.
-            if seen {
-                emit_event(out, ResourceEventKind::RightsEnded, None, &text);
-            }
-        }
-
-        let is_installed = |resource: &&mut LocalResource| {
-            resource.is_address() && matches!(resource.state, ResourcePhase::Running | ResourcePhase::Missing)
-        };
-        self.resources
-            .values_mut()
-            .filter(is_installed)
-            .for_each(|resource| resource.withdrawn = !resource.is_doing(OpAction::Start));
-    }
-
-    /// Makes withdrawn addresses that are still wanted here start again once the lease is back, after a conflict probe,
-    /// because another node may have taken them. Addresses that are no longer wanted, or could not be removed, are left
-    /// to their stop operation.
-    fn restore_withdrawn_addresses(&mut self, out: &mut Vec<ExecutorOutput>) {
-        let is_withdrawn = |resource: &LocalResource| {
-            resource.withdrawn
-                && !resource.is_doing(OpAction::Stop)
-                && !matches!(resource.state, ResourcePhase::Dirty(_))
-        };
-        let withdrawn = self.resources.iter().filter(|(_, resource)| is_withdrawn(resource));
-        let ids: Vec<ResourceId> = withdrawn.map(|(id, _)| id.clone()).filter(|id| self.is_wanted(id)).collect();
-        for id in &ids {
-            let Some(resource) = self.resources.get_mut(id) else { continue };
-            resource.set_stopped();
-            resource.needs_conflict_probe = true;
-            let text = "the lease lapsed briefly; the address will be restored if no other machine uses it";
-            emit_event(out, ResourceEventKind::AddressExpired, Some(id), text);
         }
     }
 }

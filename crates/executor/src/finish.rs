@@ -10,6 +10,7 @@ use hearth_types::{OnFail, OpAction, OpOutcome, OpResult, ResourceId, Timestamp}
 use crate::changes::is_same_definition;
 use crate::executor::emit_event;
 use crate::local::{CANCEL_RETRY, DirtyReason, EARLY_ANNOUNCE_PERIOD, REPAIR_PERIOD, ResourcePhase, RunningOp};
+use crate::outcome::{failure_of, timed_out};
 use crate::reporting::align_announcement;
 use crate::{AddressChange, Executor, ExecutorOutput, ResourceEventKind};
 
@@ -397,22 +398,4 @@ fn describe_response(response: OnFail) -> String {
         OnFail::Demote => "demote the instance",
     };
     format!("; the configured response is to {effect} (on_fail {response})")
-}
-
-/// Returns the exit code and message of a failed operation, or `None` if it succeeded.
-pub(crate) fn failure_of(outcome: &OpOutcome) -> Option<(Option<i32>, String)> {
-    match outcome {
-        OpOutcome::Ok => None,
-        OpOutcome::NotRunning => Some((None, "it is not running".to_string())),
-        OpOutcome::Failed { code, message } => Some((*code, message.clone())),
-        OpOutcome::TimedOut { message } => Some((None, timed_out(message))),
-        OpOutcome::Cancelled => Some((None, "cancelled".to_string())),
-    }
-}
-
-fn timed_out(message: &str) -> String {
-    match message.trim() {
-        "" => "timed out".to_string(),
-        output => format!("timed out; output: {output}"),
-    }
 }

@@ -5,7 +5,7 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use hearth_cib::{ClusterState, MemberState};
-use hearth_types::{GroupId, OpAction, OpId, ResourceId, ResourceSpec, Timestamp};
+use hearth_types::{GroupId, OpId, ResourceId, ResourceSpec, Timestamp};
 
 use crate::local::{LocalResource, ResourcePhase};
 use crate::outbox::local_member;
@@ -371,17 +371,5 @@ impl Executor {
             return Some((Timestamp(self.now.0 + 1), ExecutorTimer::Retry));
         }
         self.index.due.first().map(|(at, timer, _)| (*at, *timer))
-    }
-
-    /// Returns true if an address is running or starting on this node, so that the address gate should let it through.
-    pub(crate) fn is_served(&self, id: &ResourceId) -> bool {
-        let is_active = self.resources.get(id).is_some_and(|resource| {
-            let stays_installed = matches!(resource.state, ResourcePhase::Running | ResourcePhase::Missing)
-                && !resource.is_doing(OpAction::Stop);
-            resource.is_address() && (stays_installed || resource.is_doing(OpAction::Start))
-        });
-        // The previous daemon's addresses stay open until they have been probed (R-LEASE-8).
-        let is_unprobed = || self.adoptable.get(id).is_some_and(|adoptable| adoptable.spec.address().is_some());
-        self.has_lease && (is_active || is_unprobed())
     }
 }

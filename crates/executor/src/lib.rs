@@ -20,6 +20,7 @@
 
 extern crate alloc;
 
+mod addresses;
 mod blocker;
 mod cancel;
 mod changes;
@@ -40,6 +41,7 @@ mod migration;
 mod monitors;
 mod node_checks;
 mod outbox;
+mod outcome;
 mod peers;
 mod reconcile;
 mod remote;

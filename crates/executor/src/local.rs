@@ -8,8 +8,6 @@ use hearth_model::graph::Operations;
 use hearth_types::{AssignmentId, GroupId, OpAction, OpId, ResourceId, ResourceSpec, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use crate::clone_notify::PendingNotification;
-use crate::duplicates::Sighting;
 use crate::evaluation::Effect;
 use crate::{AddressChange, LocalState};
 
@@ -348,3 +346,21 @@ pub(crate) const EARLY_ANNOUNCEMENTS: u32 = 3;
 pub(crate) const EARLY_ANNOUNCE_PERIOD: Duration = Duration::from_secs(1);
 /// The interval between later announcements (R-TAKE-7).
 pub(crate) const ANNOUNCE_PERIOD: Duration = Duration::from_secs(60);
+
+/// An action that is waiting until the other clone instances have been notified of it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct PendingNotification {
+    pub action: OpAction,
+    /// True if all instances have been notified.
+    #[serde(rename = "is_heard")]
+    pub is_acknowledged: bool,
+}
+
+/// The progress of the report on an instance that Hearth did not start.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Sighting {
+    /// The instance was found at this time, and the report waits until this node is a member.
+    Found(Timestamp),
+    /// The instance has been reported.
+    Reported,
+}

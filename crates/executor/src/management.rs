@@ -7,8 +7,8 @@ use hearth_model::graph::Management;
 use hearth_types::{MultipleActive, OnFail, OpAction, OpOutcome, ResourceId};
 
 use crate::executor::emit_event;
-use crate::finish::failure_of;
 use crate::local::{LocalResource, ResourcePhase, RunningOp};
+use crate::outcome::failure_of;
 use crate::{Executor, ExecutorOutput, ResourceEventKind};
 
 impl Executor {

@@ -9,8 +9,8 @@ use hearth_types::{NodeName, OpAction, OpResult, ResourceId, ResourceSpec, Times
 
 use crate::evaluation::{Evaluation, Intent};
 use crate::executor::emit_event;
-use crate::finish::failure_of;
 use crate::local::{DirtyReason, ResourcePhase, RunningOp};
+use crate::outcome::failure_of;
 use crate::{Executor, ExecutorOutput, ResourceEventKind};
 
 /// This node's role in a live migration.

@@ -11,10 +11,10 @@ use hearth_types::{
 
 use crate::executor::emit_event;
 use crate::failing::FENCE_WAIT;
-use crate::finish::failure_of;
 use crate::local::{
     CANCEL_RETRY, DirtyReason, LocalResource, RESTART_PERIOD, ResourcePhase, RunningOp, STOP_RETRY, URGENT_RETRY,
 };
+use crate::outcome::failure_of;
 use crate::{Executor, ExecutorOutput, ResourceEventKind};
 
 impl Executor {

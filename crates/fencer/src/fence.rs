@@ -276,11 +276,6 @@ impl Fence {
         self.left_off.clear();
     }
 
-    /// Returns true if any command has been issued.
-    pub fn has_begun(&self) -> bool {
-        self.running.is_some() || self.confirmed.is_some() || self.failure.is_some()
-    }
-
     /// Returns the time at which [`Fence::due`] changes without any other event.
     pub fn next_deadline(&self, now: Timestamp) -> Option<Timestamp> {
         let is_waiting = self.running.is_none() && self.confirmed.is_none() && !self.levels.is_empty();

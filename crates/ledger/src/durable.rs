@@ -1,8 +1,7 @@
 //! The state that survives a restart of the daemon: a state file, and the journal lines written after it.
 
 use crate::founding::AcceptorState;
-use crate::revoke::collect_losses;
-use crate::storage::{EpochLog, JournalLine};
+use crate::storage::{EpochLog, JournalLine, collect_losses};
 use hearth_cib::{ClusterState, MAX_ANCESTORS, Voter};
 use hearth_types::{EpochName, MembershipGeneration, NodeIdentity, NodeName};
 use serde::{Deserialize, Serialize};

@@ -54,11 +54,14 @@ impl ReplicatedLog {
     /// Returns the voters of the next epoch while this node has accepted a stop-sign but has not seen it decided
     /// (R-LEASE-12). Otherwise the list is empty.
     pub fn pending_voters(&self) -> Vec<NodeName> {
-        let stored_epoch = self.durable.epoch.as_ref().filter(|_| self.paxos.is_some());
-        let next: Option<NextEpoch> = stored_epoch
-            .and_then(|stored_epoch| stored_epoch.log.stopsign())
-            .and_then(|stopsign| serde_json::from_slice(stopsign.metadata.as_deref()?).ok());
+        let next = self.paxos.as_ref().and_then(|_| self.accepted_next_epoch());
         next.map(|next| next.voters.into_iter().map(|voter| voter.name).collect()).unwrap_or_default()
+    }
+
+    /// Returns the epoch that the accepted stop-sign names, whether or not that is decided.
+    fn accepted_next_epoch(&self) -> Option<NextEpoch> {
+        let stopsign = self.durable.epoch.as_ref()?.log.stopsign()?;
+        serde_json::from_slice(stopsign.metadata.as_deref()?).ok()
     }
 
     /// Starts the next epoch from a snapshot of the cluster state, once the end of the current one is decided. Returns
@@ -97,14 +100,8 @@ impl ReplicatedLog {
         self.apply_decided();
         self.apply_accepted();
 
-        let accepted_next: Option<NextEpoch> = self
-            .durable
-            .epoch
-            .as_ref()
-            .and_then(|stored_epoch| stored_epoch.log.stopsign())
-            .and_then(|stopsign| serde_json::from_slice(stopsign.metadata.as_deref()?).ok());
         let local_voter = Voter { name: self.params.local.clone(), identity: self.durable.identity };
-        if let Some(next) = accepted_next.filter(|next| next.voters.contains(&local_voter)) {
+        if let Some(next) = self.accepted_next_epoch().filter(|next| next.voters.contains(&local_voter)) {
             self.enter_next_epoch(next);
         }
 

@@ -2,7 +2,7 @@
 //! entry that it accepts, decided or not, and stored beside the log so that they outlive the entry.
 
 use crate::replicated_log::ReplicatedLog;
-use crate::storage::JournalLine;
+use crate::storage::{JournalLine, collect_losses};
 use hearth_cib::{ClusterState, Entry, MemberState};
 use hearth_types::{MembershipGeneration, NodeName};
 
@@ -48,14 +48,5 @@ impl ReplicatedLog {
         for (node, member) in state.nodes.iter().filter(|(_, member)| member.member == MemberState::Lost) {
             self.durable.revoke(node, member.generation);
         }
-    }
-}
-
-/// Appends every node that `entry` declares lost to `out`, with its membership generation.
-pub(crate) fn collect_losses(entry: &Entry, out: &mut Vec<(NodeName, MembershipGeneration)>) {
-    match entry {
-        Entry::Lost { node, generation } => out.push((node.clone(), *generation)),
-        Entry::Batch(entries) => entries.iter().for_each(|entry| collect_losses(entry, out)),
-        _ => {}
     }
 }

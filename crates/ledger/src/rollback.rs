@@ -12,13 +12,11 @@
 
 use crate::durable::DurableState;
 use crate::replicated_log::ReplicatedLog;
-use crate::storage::JournalLine;
+use crate::storage::{COUNTERS_NOTE, JournalLine};
 use hearth_types::{Incarnation, NodeIdentity};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// The key of the durable note that holds the highest write counter of each identity.
-pub(crate) const COUNTERS_NOTE: &str = "marks";
 /// The number of tracked identities at which those of non-voters are forgotten.
 const MAX_TRACKED_IDENTITIES: usize = 64;
 

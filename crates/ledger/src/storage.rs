@@ -8,6 +8,9 @@ use omnipaxos::storage::{NoSnapshot, StopSign, Storage, StorageOp, StorageResult
 use serde::{Deserialize, Serialize};
 use std::sync::{Arc, Mutex, PoisonError};
 
+/// The key of the durable note that holds the highest write counter of each identity.
+pub(crate) const COUNTERS_NOTE: &str = "marks";
+
 /// A log entry as omnipaxos carries it. It is reference-counted because omnipaxos clones it at every step.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(transparent)]
@@ -58,7 +61,7 @@ impl JournalLine {
     pub(crate) fn must_be_durable(&self) -> bool {
         match self {
             JournalLine::Decided(_) => false,
-            JournalLine::Note(key, _) => key != crate::rollback::COUNTERS_NOTE,
+            JournalLine::Note(key, _) => key != COUNTERS_NOTE,
             JournalLine::Atomic(lines) => lines.iter().any(JournalLine::must_be_durable),
             _ => true,
         }
@@ -297,6 +300,15 @@ impl Storage<LogItem> for EpochLog {
 
     fn get_snapshot(&self) -> StorageResult<Option<NoSnapshot>> {
         Ok(None)
+    }
+}
+
+/// Appends every node that `entry` declares lost to `out`, with its membership generation.
+pub(crate) fn collect_losses(entry: &Entry, out: &mut Vec<(NodeName, MembershipGeneration)>) {
+    match entry {
+        Entry::Lost { node, generation } => out.push((node.clone(), *generation)),
+        Entry::Batch(entries) => entries.iter().for_each(|entry| collect_losses(entry, out)),
+        _ => {}
     }
 }
 

@@ -152,10 +152,12 @@ impl Membership {
         let Some(peer) = self.peers.get_mut(&heartbeat.from) else { return false };
         let names_local_incarnation = report.is_some_and(|report| report.incarnation == self.params.incarnation);
 
+        let local_report = report.filter(|_| names_local_incarnation);
+        let echoed = local_report.map_or(MessageNumber(0), |report| report.received);
+
         // A replaced incarnation is accepted again only if the peer is dead and the incarnation has answered a
         // challenge.
         if peer.replaced.contains(&heartbeat.incarnation) {
-            let echoed = report.filter(|_| names_local_incarnation).map_or(MessageNumber(0), |report| report.received);
             if peer.liveness != Liveness::Dead {
                 // R-WIRE-4: delayed and replayed packets are harmless. Rising numbers from a sender that echoes
                 // heartbeats sent after the replacement reveal a second host with the same name.
@@ -177,7 +179,6 @@ impl Membership {
 
         let is_returning = peer.replaced.contains(&heartbeat.incarnation);
         if !is_returning && peer.incarnation.is_some_and(|current| current != heartbeat.incarnation) {
-            let echoed = report.filter(|_| names_local_incarnation).map_or(MessageNumber(0), |report| report.received);
             if !peer.verify_challenge(heartbeat.incarnation, echoed, next) && names_local_incarnation {
                 // R-WIRE-4: naming the local incarnation is not enough, because a replay of an earlier incarnation of
                 // the peer can do that too.
@@ -185,21 +186,8 @@ impl Membership {
             }
         }
 
-        if !names_local_incarnation {
-            // The sender has not seen the local incarnation, so it is either new or a replay. It only becomes a
-            // candidate, which the next reports name.
-            if peer.incarnation.is_none_or(|current| current != heartbeat.incarnation) {
-                let is_same_candidate = peer.candidate == Some(heartbeat.incarnation);
-                peer.candidate_newest =
-                    if is_same_candidate { peer.candidate_newest.max(heartbeat.number) } else { heartbeat.number };
-                peer.candidate = Some(heartbeat.incarnation);
-            }
-
-            // The current incarnation named this node when it was accepted, so an older heartbeat that does not is a
-            // replay (R-WIRE-4).
-            if peer.incarnation != Some(heartbeat.incarnation) || heartbeat.number <= peer.newest {
-                return false;
-            }
+        if !names_local_incarnation && !peer.accept_without_echo(heartbeat) {
+            return false;
         }
 
         let was_gone = peer.has_gone();
@@ -227,7 +215,6 @@ impl Membership {
             out.push(PeerEvent::LinkUp { node: heartbeat.from.clone(), link });
         }
 
-        let local_report = report.filter(|_| names_local_incarnation);
         if let (Some(report), Some(sent_at)) = (local_report, echoed_sent_at) {
             // Subtract the time that the peer waited before responding, or the sample would measure the `keepalive`
             // instead of the path.
@@ -513,10 +500,5 @@ impl Membership {
     /// Returns true if another host is using this node's name.
     pub fn is_local_name_duplicated(&self) -> bool {
         self.local_duplicate.is_duplicated()
-    }
-
-    /// Returns true if a fresh heartbeat from any peer has arrived after `since`.
-    pub fn has_received_since(&self, since: Timestamp) -> bool {
-        self.peers.iter().any(|(_, peer)| peer.last_received_at > since)
     }
 }

@@ -185,6 +185,22 @@ impl PeerView {
         matches!(self.liveness, Liveness::Alive | Liveness::OneWay)
     }
 
+    /// Handles a heartbeat that does not name the local incarnation. Returns true if it is fresh nevertheless.
+    pub(crate) fn accept_without_echo(&mut self, heartbeat: &Heartbeat) -> bool {
+        if self.incarnation == Some(heartbeat.incarnation) {
+            // The current incarnation named this node when it was accepted, so an older heartbeat that does not is a
+            // replay (R-WIRE-4).
+            return heartbeat.number > self.newest;
+        }
+
+        // The sender is either new or a replay. It only becomes a candidate, which the next reports name.
+        let is_same_candidate = self.candidate == Some(heartbeat.incarnation);
+        self.candidate_newest =
+            if is_same_candidate { self.candidate_newest.max(heartbeat.number) } else { heartbeat.number };
+        self.candidate = Some(heartbeat.incarnation);
+        false
+    }
+
     /// Returns true if an unknown incarnation has proved that it is live, because `echoed` answers its challenge.
     ///
     /// On first sight, the incarnation is challenged to echo `next`, the number of the next local heartbeat.

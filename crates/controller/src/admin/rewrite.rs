@@ -238,7 +238,7 @@ impl Rewriting {
         if !is_in_effect && written.is_some_and(includes_change) {
             let help = "see `hearth status` and `hearth timeline`";
             return if waited >= WRITE_TIMEOUT {
-                failed("not every file was changed within 30 s".to_owned(), help)
+                failed(format!("not every file was changed within {} s", WRITE_TIMEOUT.as_secs()), help)
             } else {
                 None
             };

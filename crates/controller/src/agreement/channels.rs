@@ -3,17 +3,14 @@
 
 use crate::agreement::Agreement;
 use crate::agreement::message::PeerMessage;
-use crate::alerts::triggers::note_silent;
 use crate::cluster::Cluster;
 use crate::cluster::paths::SegmentKind;
 use crate::cluster::replica::Transfer;
 use crate::effects::Effects;
 use crate::effects::event::DISK_FAILED;
 use crate::{Output, Severity};
-use hearth_cib::Entry;
 use hearth_config::HeartbeatPath;
 use hearth_ledger::LogMessage;
-use hearth_membership::PeerEvent;
 use hearth_types::{Incarnation, NodeName, Timestamp};
 use hearth_wire::{Channel, Heartbeat, Message, Received, Segment};
 use std::sync::Arc;
@@ -51,114 +48,6 @@ impl Agreement {
         }
     }
 
-    /// Advances the liveness timers of all peers and links, and handles the resulting changes.
-    pub(crate) fn evaluate_membership(&mut self, cluster: &mut Cluster, fx: &mut Effects, now: Timestamp) {
-        let mut changes = Vec::new();
-        cluster.members_mut().tick(now, &mut changes);
-        self.handle_membership_changes(cluster, fx, now, changes);
-    }
-
-    pub(crate) fn handle_membership_changes(
-        &mut self,
-        cluster: &mut Cluster,
-        fx: &mut Effects,
-        now: Timestamp,
-        changes: Vec<PeerEvent>,
-    ) {
-        for change in changes {
-            self.handle_membership_change(cluster, fx, now, change);
-        }
-    }
-
-    fn handle_membership_change(&mut self, cluster: &mut Cluster, fx: &mut Effects, now: Timestamp, change: PeerEvent) {
-        let ms = |duration: Duration| duration.as_millis();
-        match change {
-            PeerEvent::Appeared { node, silence } => {
-                fx.heartbeat_now = true;
-                let text = match silence {
-                    None => format!("Receiving heartbeats from {node}."),
-                    Some(duration) => format!("Receiving heartbeats from {node} again after {} ms.", ms(duration)),
-                };
-                fx.events.record_cause(now, Severity::Info, "node-appeared", &node, text);
-                cluster.note_peer_contact();
-            }
-            PeerEvent::Restarted { node, was_gone, .. } => {
-                let text = format!("hearthd on {node} was restarted.");
-                // The return of a node that was known to be down is expected, so it is not a warning.
-                let severity = if was_gone { Severity::Info } else { Severity::Warning };
-                fx.events.record_cause(now, severity, "node-restarted", &node, text);
-                // The incarnation that wanted to leave has ended, and the new one wants to be a member.
-                cluster.set_leaving(&node, false);
-                if cluster.replica().dc().as_ref() == Some(&node) {
-                    cluster.replica_mut().campaign();
-                }
-            }
-            PeerEvent::Returned { node, .. } => {
-                let text = format!("The second node named {node} is gone, so the original is accepted again.");
-                fx.events.record_cause(now, Severity::Warning, "node-returned", &node, text);
-                // The messages that were sent to the duplicate are lost.
-                self.close_channel(&node);
-                fx.heartbeat_now = true;
-                if cluster.replica().dc().as_ref() == Some(&node) {
-                    cluster.replica_mut().campaign();
-                }
-            }
-            PeerEvent::Died { node, silence } => {
-                if cluster.has_announced_exit(&node) {
-                    let text = format!("{node} no longer sends heartbeats because hearthd was stopped there.");
-                    fx.events.record_cause(now, Severity::Info, "node-stopped", &node, text);
-                } else {
-                    let text = format!("{node} is dead: no heartbeat on any link for {} ms.", ms(silence));
-                    fx.events.record_cause(now, Severity::Error, "node-died", &node, text);
-                }
-                self.close_channel(&node);
-                cluster.set_leaving(&node, false);
-                note_silent(&mut fx.alerts, cluster, now, &node);
-                // The other voters need this node's report of the loss (R-LEASE-2).
-                fx.heartbeat_now |= cluster.is_majority_mode();
-            }
-            PeerEvent::OneWay { node } => {
-                let text =
-                    format!("This node receives heartbeats from {node}, but {node} does not receive this node's.");
-                fx.events.record_cause(now, Severity::Warning, "node-one-way", &node, text);
-            }
-            PeerEvent::TwoWay { node } => {
-                let text = format!("{node} is receiving this node's heartbeats again.");
-                fx.events.record_cause(now, Severity::Info, "node-two-way", &node, text);
-                cluster.note_peer_contact();
-            }
-            // A node that has shut down cleanly sends nothing, so there is no reason to warn about its links.
-            PeerEvent::Late { node, .. } | PeerEvent::LinkDied { node, .. } if cluster.has_announced_exit(&node) => {}
-            PeerEvent::Late { node, silence } => {
-                let text = format!("No heartbeat from {node} for {} ms.", ms(silence));
-                fx.events.record_cause(now, Severity::Warning, "node-late", &node, text);
-            }
-            PeerEvent::LateEnded { node, silence, cause } => {
-                let text = format!("Receiving heartbeats from {node} again after {} ms: {cause}.", ms(silence));
-                fx.events.record_cause(now, Severity::Warning, "node-late-ended", &node, text);
-            }
-            PeerEvent::LinkUp { node, link } => {
-                let text = format!("Link {} to {node} is up.", cluster.link_name(link));
-                fx.events.note(now, Severity::Info, "link-up", &node, text);
-                fx.announce_burst = true;
-            }
-            PeerEvent::LinkDied { node, link } => {
-                let text = format!("Link {} to {node} is down.", cluster.link_name(link));
-                fx.events.note(now, Severity::Warning, "link-died", &node, text);
-            }
-            PeerEvent::DuplicateName { node } => {
-                let text = format!(
-                    "Two nodes use the name {node}: both are ignored. Change the host name of one, then restart hearthd there."
-                );
-                fx.events.record_cause(now, Severity::Error, "node-cloned", &node, text);
-            }
-            PeerEvent::DuplicateGone { node } => {
-                let text = format!("The second node named {node} is gone.");
-                fx.events.record_cause(now, Severity::Info, "clone-gone", &node, text);
-            }
-        }
-    }
-
     /// Returns true if only a serial line reaches the peer, and data is still in transit on it.
     ///
     /// An election at such a time would invalidate that data, and the responses would saturate the line.
@@ -177,38 +66,6 @@ impl Agreement {
         let baud_rates = cluster.config().cluster.heartbeat_paths.iter().filter_map(HeartbeatPath::baud);
         let serial_gaps = baud_rates.map(|baud| hearth_config::serial_heartbeat_time(baud) * 2);
         serial_gaps.filter(|_| is_serial_only).max().map_or(default, |duration| duration.max(default))
-    }
-
-    /// Returns the interval after which a message to the DC is sent again. If this node is the DC, the slowest peer
-    /// determines the interval, because a proposal must wait for the peers' responses.
-    pub(crate) fn dc_retry_interval(&self, cluster: &Cluster, default: Duration) -> Duration {
-        match cluster.replica().dc() {
-            Some(dc) if dc != *cluster.local() => cluster.retry_interval(&dc, default),
-            _ => self.channels.keys().map(|node| cluster.retry_interval(node, default)).max().unwrap_or(default),
-        }
-    }
-
-    /// Sends a message to the DC, through another voter if the DC is not reachable directly. Returns false if there is
-    /// no route.
-    pub(crate) fn send_to_dc(&mut self, cluster: &Cluster, message: PeerMessage) -> bool {
-        let Some(dc) = cluster.known_dc().filter(|dc| *dc != *cluster.local()) else { return false };
-        if cluster.members().is_alive(&dc) || !cluster.is_majority_mode() {
-            self.send_to(cluster, &dc, &message);
-            return true;
-        }
-
-        let Some(state) = cluster.cluster_state() else { return false };
-        let relay = state
-            .voters
-            .iter()
-            .find(|voter| cluster.voter_heartbeat(voter).is_some_and(|heartbeat| heartbeat.dc.is_some()));
-        let Some(relay) = relay.map(|voter| voter.name.clone()) else { return false };
-        self.send_to(
-            cluster,
-            &relay,
-            &PeerMessage::Relay { origin: cluster.local().clone(), message: Box::new(message) },
-        );
-        true
     }
 
     /// Requests decided entries from the sender of `heartbeat` if that voter is ahead and this node has no contact with
@@ -322,48 +179,6 @@ impl Agreement {
             cluster.replica_mut().reconnected(&segment.from);
         }
         Some(received)
-    }
-
-    /// Handles a message for the DC from a node that cannot reach the DC directly. Returns the message if this node is
-    /// the DC, and forwards it otherwise.
-    ///
-    /// A message is forwarded only once, so that it cannot loop. An origin in the cluster state is accepted even if the
-    /// local ha.cf does not list it, because it could otherwise neither report nor leave.
-    pub(crate) fn relay(
-        &mut self,
-        cluster: &Cluster,
-        from: &NodeName,
-        origin: &NodeName,
-        message: PeerMessage,
-    ) -> Option<PeerMessage> {
-        let is_agreed = || cluster.cluster_state().is_some_and(|state| state.nodes.contains_key(origin));
-        let is_known = cluster.config().cluster.nodes.contains(origin) || is_agreed();
-        if !is_known || matches!(message, PeerMessage::Relay { .. }) {
-            return None;
-        }
-
-        if cluster.is_dc() {
-            return Some(message);
-        }
-        let dc = cluster.replica().dc().filter(|dc| cluster.members().is_alive(dc));
-        if let Some(dc) = dc.filter(|_| from == origin) {
-            self.send_to(cluster, &dc, &PeerMessage::Relay { origin: origin.clone(), message: Box::new(message) });
-        }
-        None
-    }
-
-    /// Proposes entries if this node is the DC, and otherwise sends them to the DC. Returns false if no DC is
-    /// reachable.
-    pub(crate) fn submit(&mut self, cluster: &mut Cluster, entries: Vec<Entry>) -> bool {
-        match cluster.replica().dc() {
-            Some(dc) if dc == *cluster.local() => {
-                for entry in entries {
-                    cluster.propose_once(entry);
-                }
-                true
-            }
-            _ => self.send_to_dc(cluster, PeerMessage::Propose(entries)),
-        }
     }
 
     /// Emits the segments that are due on all channels, on every suitable heartbeat path.

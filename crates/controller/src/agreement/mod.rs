@@ -2,8 +2,10 @@
 //! back until the writes that they depend on are durable.
 
 pub(crate) mod channels;
+mod dc_route;
 pub(crate) mod election;
 pub(crate) mod message;
+mod peer_events;
 pub(crate) mod persist_barrier;
 pub(crate) mod retries;
 

@@ -9,7 +9,7 @@ use crate::fencing::losses::parse_legacy_fence_batch;
 use hearth_cib::{Entry, FenceConfirmation, MaintenanceSubject, Override, Rejection, ReportKind, RequestLabel};
 use hearth_control::EventAssignment;
 use hearth_types::fence::reset::decode_reset_time;
-use hearth_types::{GroupId, NodeName, OpAction, ResourceId, Timestamp};
+use hearth_types::{GroupId, NodeName, OpAction, PermitKind, ResourceId, Timestamp};
 use std::collections::BTreeSet;
 
 impl Dc {
@@ -65,11 +65,7 @@ fn report_entry(cluster: &Cluster, fx: &mut Effects, now: Timestamp, entry: &Ent
             let text = format!("{node} has finished probing its resources.");
             (Severity::Info, "node-probed", node.to_string(), text)
         }
-        Entry::Forced { node, permit, .. } => {
-            let permit = cluster.decode_permit(*permit);
-            let text = format!("{node} is down; its groups can fail over (permit: {permit}).");
-            (Severity::Warning, "node-lost", node.to_string(), text)
-        }
+        Entry::Forced { node, permit, .. } => continued_without(node, cluster.decode_permit(*permit)),
         Entry::Lost { node, .. } => (Severity::Error, "node-lost", node.to_string(), format!("{node} is down.")),
         Entry::Renew { node, .. } => {
             (Severity::Info, "node-renewed", node.to_string(), format!("{node} was not down and remains a member."))
@@ -79,11 +75,7 @@ fn report_entry(cluster: &Cluster, fx: &mut Effects, now: Timestamp, entry: &Ent
             let text = format!("{node} has been reset by its watchdog, so its groups can fail over.");
             (Severity::Warning, "watchdog-proven", node.to_string(), text)
         }
-        Entry::LeaseExpired { node, addresses, .. } => {
-            let names: Vec<&str> = addresses.iter().map(ResourceId::as_str).collect();
-            let text = format!("The lease of {node} has expired: {} can move.", names.join(", "));
-            (Severity::Warning, "lease-proven", node.to_string(), text)
-        }
+        Entry::LeaseExpired { node, addresses, .. } => lease_expired(node, addresses),
         Entry::Resigned { node, .. } => {
             let text = format!("{node} started without its saved state and is running no resources.");
             (Severity::Warning, "resigned", node.to_string(), text)
@@ -143,6 +135,17 @@ fn report_entry(cluster: &Cluster, fx: &mut Effects, now: Timestamp, entry: &Ent
         }
     };
     fx.events.note(now, severity, name, subject, text);
+}
+
+fn continued_without(node: &NodeName, permit: PermitKind) -> (Severity, &'static str, String, String) {
+    let text = format!("{node} is down; its groups can fail over (permit: {permit}).");
+    (Severity::Warning, "node-lost", node.to_string(), text)
+}
+
+fn lease_expired(node: &NodeName, addresses: &BTreeSet<ResourceId>) -> (Severity, &'static str, String, String) {
+    let names: Vec<&str> = addresses.iter().map(ResourceId::as_str).collect();
+    let text = format!("The lease of {node} has expired: {} can move.", names.join(", "));
+    (Severity::Warning, "lease-proven", node.to_string(), text)
 }
 
 fn watchdog_changed(node: &NodeName, timeout_ms: Option<u32>) -> (Severity, &'static str, String, String) {

@@ -4,8 +4,8 @@ use crate::cluster::Cluster;
 use crate::epoch::EpochState;
 use crate::fencing::Fencing;
 use crate::lease::Lease;
-use crate::lease::disk_lock::{lock_wait, peer_reset_proven_at, peer_reset_time, unseen_peer_reset_wait};
 use crate::lease::participation::may_resume_alone;
+use crate::lease::peer_reset::{lock_wait, peer_reset_proven_at, peer_reset_time, unseen_peer_reset_wait};
 use hearth_fencer::{
     ClusterSize, DiskLock, HostProbe, LocalFault, OtherRules, PeerEvidence, Pings, SignOfLife, Situation,
     TakeoverPolicy,

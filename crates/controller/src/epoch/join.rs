@@ -9,7 +9,7 @@ use crate::cluster::Cluster;
 use crate::cluster::replica::Transfer;
 use crate::effects::Effects;
 use crate::effects::alert::AlertKind;
-use crate::epoch::split_brain::OtherSide;
+use crate::epoch::split_brain::{MAX_STOP_WAIT, OtherSide};
 use crate::epoch::voters::{alive_learners, may_found};
 use crate::epoch::{EpochState, Waiting};
 use crate::lease::Lease;
@@ -19,9 +19,6 @@ use hearth_ledger::{JoinRequest, LogMessage, is_learner_of};
 use hearth_types::{NodeName, PermitKind, ResourceId, Timestamp};
 use hearth_wire::{Heartbeat, NodeStatus};
 use std::time::Duration;
-
-/// The time for which a node that has lost a split waits for its resources to stop before it asks to join.
-pub(super) const MAX_STOP_WAIT: Duration = Duration::from_secs(2);
 
 impl EpochState {
     /// Founds or rejoins an epoch if this node needs one. Returns false if it is in no condition to act.

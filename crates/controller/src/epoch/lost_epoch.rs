@@ -34,18 +34,6 @@ pub(crate) struct LostEpochs {
     pub diverged_nodes: BTreeSet<NodeName>,
 }
 
-/// Returns true if the diverged epochs are compared by offers, because no third node votes in either.
-///
-/// The test uses the voters and not `ha.cf`. Otherwise two nodes that each run alone while the node list is changing
-/// would never compare their epochs.
-pub(crate) fn involves_only_two_nodes(cluster: &Cluster, heartbeat: &Heartbeat) -> bool {
-    let Some(state) = cluster.cluster_state() else { return false };
-    let has_sole_voter = state.voters.len() == 1 || heartbeat.voters.len() == 1;
-    let mut voters = state.voters.iter().map(|voter| &voter.name).chain(&heartbeat.voters);
-    (has_sole_voter || !cluster.is_majority_mode())
-        && voters.all(|name| [cluster.local(), &heartbeat.from].contains(&name))
-}
-
 impl EpochState {
     /// Records the epochs that peers report.
     ///

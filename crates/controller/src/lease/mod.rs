@@ -10,6 +10,7 @@ pub(crate) mod heartbeat;
 mod invariants;
 pub(crate) mod liveness;
 pub(crate) mod participation;
+pub(crate) mod peer_reset;
 pub(crate) mod repeater;
 pub(crate) mod reports;
 pub(crate) mod rules;

@@ -5,7 +5,7 @@ use crate::agreement::message::PeerMessage;
 use crate::cluster::connectivity::describe_reply;
 use crate::cluster::heartbeat::has_same_content;
 use crate::lease::Participation;
-use crate::lease::disk_lock::store_peer_watchdog;
+use crate::lease::peer_reset::store_peer_watchdog;
 use crate::node::Node;
 use crate::{Output, Severity};
 use hearth_ledger::{EpochRelation, LogMessage};

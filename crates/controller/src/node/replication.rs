@@ -1,8 +1,9 @@
 //! Applies the outputs of the replicated log, and makes the proposals that are due while this node is the DC.
 
 use crate::agreement::message::PeerMessage;
+use crate::dc::admission::{propose_admissions, remove_leaving_nodes};
 use crate::dc::node_loss::{evaluate_losses, shrink_voters};
-use crate::dc::{propose_admissions, propose_graph, remove_leaving_nodes};
+use crate::dc::propose_graph;
 use crate::epoch::refused::propose_refused_peer_reports;
 use crate::epoch::voters::send_decided_to_learners;
 use crate::fencing::failed_stop::dc_needs_fencing;

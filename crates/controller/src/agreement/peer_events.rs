@@ -1,0 +1,120 @@
+//! Handles changes in the liveness of peers and links: reports them, and closes the channels that they end.
+
+use crate::Severity;
+use crate::agreement::Agreement;
+use crate::alerts::triggers::note_silent;
+use crate::cluster::Cluster;
+use crate::effects::Effects;
+use hearth_membership::PeerEvent;
+use hearth_types::Timestamp;
+use std::time::Duration;
+
+impl Agreement {
+    /// Advances the liveness timers of all peers and links, and handles the resulting changes.
+    pub(crate) fn evaluate_membership(&mut self, cluster: &mut Cluster, fx: &mut Effects, now: Timestamp) {
+        let mut changes = Vec::new();
+        cluster.members_mut().tick(now, &mut changes);
+        self.handle_membership_changes(cluster, fx, now, changes);
+    }
+
+    pub(crate) fn handle_membership_changes(
+        &mut self,
+        cluster: &mut Cluster,
+        fx: &mut Effects,
+        now: Timestamp,
+        changes: Vec<PeerEvent>,
+    ) {
+        for change in changes {
+            self.handle_membership_change(cluster, fx, now, change);
+        }
+    }
+
+    fn handle_membership_change(&mut self, cluster: &mut Cluster, fx: &mut Effects, now: Timestamp, change: PeerEvent) {
+        let ms = |duration: Duration| duration.as_millis();
+        match change {
+            PeerEvent::Appeared { node, silence } => {
+                fx.heartbeat_now = true;
+                let text = match silence {
+                    None => format!("Receiving heartbeats from {node}."),
+                    Some(duration) => format!("Receiving heartbeats from {node} again after {} ms.", ms(duration)),
+                };
+                fx.events.record_cause(now, Severity::Info, "node-appeared", &node, text);
+                cluster.note_peer_contact();
+            }
+            PeerEvent::Restarted { node, was_gone, .. } => {
+                let text = format!("hearthd on {node} was restarted.");
+                // The return of a node that was known to be down is expected, so it is not a warning.
+                let severity = if was_gone { Severity::Info } else { Severity::Warning };
+                fx.events.record_cause(now, severity, "node-restarted", &node, text);
+                // The incarnation that wanted to leave has ended, and the new one wants to be a member.
+                cluster.set_leaving(&node, false);
+                if cluster.replica().dc().as_ref() == Some(&node) {
+                    cluster.replica_mut().campaign();
+                }
+            }
+            PeerEvent::Returned { node, .. } => {
+                let text = format!("The second node named {node} is gone, so the original is accepted again.");
+                fx.events.record_cause(now, Severity::Warning, "node-returned", &node, text);
+                // The messages that were sent to the duplicate are lost.
+                self.close_channel(&node);
+                fx.heartbeat_now = true;
+                if cluster.replica().dc().as_ref() == Some(&node) {
+                    cluster.replica_mut().campaign();
+                }
+            }
+            PeerEvent::Died { node, silence } => {
+                if cluster.has_announced_exit(&node) {
+                    let text = format!("{node} no longer sends heartbeats because hearthd was stopped there.");
+                    fx.events.record_cause(now, Severity::Info, "node-stopped", &node, text);
+                } else {
+                    let text = format!("{node} is dead: no heartbeat on any link for {} ms.", ms(silence));
+                    fx.events.record_cause(now, Severity::Error, "node-died", &node, text);
+                }
+                self.close_channel(&node);
+                cluster.set_leaving(&node, false);
+                note_silent(&mut fx.alerts, cluster, now, &node);
+                // The other voters need this node's report of the loss (R-LEASE-2).
+                fx.heartbeat_now |= cluster.is_majority_mode();
+            }
+            PeerEvent::OneWay { node } => {
+                let text =
+                    format!("This node receives heartbeats from {node}, but {node} does not receive this node's.");
+                fx.events.record_cause(now, Severity::Warning, "node-one-way", &node, text);
+            }
+            PeerEvent::TwoWay { node } => {
+                let text = format!("{node} is receiving this node's heartbeats again.");
+                fx.events.record_cause(now, Severity::Info, "node-two-way", &node, text);
+                cluster.note_peer_contact();
+            }
+            // A node that has shut down cleanly sends nothing, so there is no reason to warn about its links.
+            PeerEvent::Late { node, .. } | PeerEvent::LinkDied { node, .. } if cluster.has_announced_exit(&node) => {}
+            PeerEvent::Late { node, silence } => {
+                let text = format!("No heartbeat from {node} for {} ms.", ms(silence));
+                fx.events.record_cause(now, Severity::Warning, "node-late", &node, text);
+            }
+            PeerEvent::LateEnded { node, silence, cause } => {
+                let text = format!("Receiving heartbeats from {node} again after {} ms: {cause}.", ms(silence));
+                fx.events.record_cause(now, Severity::Warning, "node-late-ended", &node, text);
+            }
+            PeerEvent::LinkUp { node, link } => {
+                let text = format!("Link {} to {node} is up.", cluster.link_name(link));
+                fx.events.note(now, Severity::Info, "link-up", &node, text);
+                fx.announce_burst = true;
+            }
+            PeerEvent::LinkDied { node, link } => {
+                let text = format!("Link {} to {node} is down.", cluster.link_name(link));
+                fx.events.note(now, Severity::Warning, "link-died", &node, text);
+            }
+            PeerEvent::DuplicateName { node } => {
+                let text = format!(
+                    "Two nodes use the name {node}: both are ignored. Change the host name of one, then restart hearthd there."
+                );
+                fx.events.record_cause(now, Severity::Error, "node-cloned", &node, text);
+            }
+            PeerEvent::DuplicateGone { node } => {
+                let text = format!("The second node named {node} is gone.");
+                fx.events.record_cause(now, Severity::Info, "clone-gone", &node, text);
+            }
+        }
+    }
+}

@@ -1,0 +1,156 @@
+//! Admits the nodes that have joined, and removes those that are shutting down (R-JOIN-3, R-LEAVE-1).
+
+use crate::Severity;
+use crate::cluster::Cluster;
+use crate::effects::Effects;
+use crate::epoch::EpochState;
+use crate::epoch::voters::learners;
+use crate::fencing::Fencing;
+use crate::fencing::failed_stop::waits_for_fence;
+use hearth_cib::{Entry, MemberState, NodeState, Rejection};
+use hearth_types::{Incarnation, MembershipGeneration, NodeIdentity, NodeName, PermitKind, ResourceId, Timestamp};
+use hearth_wire::{Heartbeat, NodeStatus};
+use std::sync::Arc;
+
+/// Removes each node that is shutting down from the voters or members, once no resource may be active there
+/// (R-LEAVE-1).
+pub(crate) fn remove_leaving_nodes(cluster: &mut Cluster) {
+    for name in cluster.leaving().clone() {
+        let Some(state) = cluster.state_with_pending() else { return };
+        let runs_nothing = state.active_on(&name).next().is_none();
+        let votes = state.voters.iter().any(|voter| voter.name == name);
+        let has_other_voters = state.voters.len() > 1;
+        let member = state.nodes.get(&name).map(|node| node.member);
+        if !runs_nothing {
+            continue;
+        }
+
+        if votes && has_other_voters && !cluster.is_majority_mode() {
+            if !cluster.replica().has_undecided() {
+                cluster.replica_mut().remove_voters(&[name]);
+            }
+        } else if (!votes || cluster.is_majority_mode()) && member == Some(MemberState::Admitted) {
+            cluster.propose(Entry::Left { node: name });
+        }
+    }
+}
+
+/// Proposes the admission of each node whose current incarnation is not a member yet (R-JOIN-3).
+pub(crate) fn propose_admissions(
+    cluster: &mut Cluster,
+    fencing: &Fencing,
+    epoch: &EpochState,
+    fx: &mut Effects,
+    now: Timestamp,
+) {
+    let Some(state) = cluster.state_with_pending() else { return };
+    // This runs for every heartbeat and usually no node is new, so the cheap test comes first.
+    let is_new = |name: &NodeName, identity: NodeIdentity, incarnation: Incarnation| {
+        let is_admitted = |node: &NodeState| {
+            // The identity can also change within one incarnation, if the node finds that its stored state was rolled
+            // back.
+            let same_daemon = node.incarnation == incarnation && node.identity == Some(identity);
+            same_daemon && node.member == MemberState::Admitted
+        };
+        state.nodes.get(name).is_some_and(|node| !is_admitted(node))
+    };
+
+    let mut candidates = Vec::new();
+    let identity = cluster.replica().identity();
+    if is_new(cluster.local(), identity, cluster.incarnation()) {
+        candidates.push((cluster.local().clone(), identity, cluster.incarnation(), Vec::new()));
+    }
+
+    let voters = state.voters.iter().map(|voter| (&voter.name, voter.identity));
+    for (name, identity) in voters.chain(learners(cluster, state)) {
+        let Some(peer) = cluster.members().peer(name).filter(|peer| peer.is_alive() && !peer.is_duplicated()) else {
+            continue;
+        };
+        let heartbeat = peer
+            .last_heartbeat
+            .as_ref()
+            .filter(|heartbeat| heartbeat.epoch.as_ref() == cluster.epoch() && heartbeat.identity == identity);
+        // R-JOIN-3: a lost node must first have applied its loss. A node that is dead for the other voters would be
+        // lost again.
+        let may_admit = |heartbeat: &&Arc<Heartbeat>| {
+            is_new(name, identity, heartbeat.incarnation)
+                && state.nodes.get(name).is_none_or(|node| heartbeat.decided >= node.lost)
+                && !cluster.is_incompatible(name)
+                && !waits_for_fence(cluster, state, name)
+                && cluster.rolled_back_from(name).is_none()
+                && may_readmit(cluster, heartbeat)
+        };
+        if let Some(heartbeat) = heartbeat.filter(may_admit) {
+            candidates.push((name.clone(), identity, heartbeat.incarnation, Vec::new()));
+        }
+    }
+
+    for (name, join) in epoch.join_requests() {
+        let current = cluster.members().peer(name).filter(|peer| peer.is_alive()).and_then(|peer| peer.incarnation);
+        let is_new = is_new(name, join.identity, join.incarnation);
+        if current == Some(join.incarnation) && !cluster.is_incompatible(name) && is_new {
+            candidates.push((name.clone(), join.identity, join.incarnation, join.may_run.clone()));
+        }
+    }
+
+    candidates.retain(|(name, ..)| !fencing.is_switching_off(cluster, name));
+    for (name, identity, incarnation, may_run) in candidates {
+        propose_admission(cluster, fx, now, name, identity, incarnation, may_run);
+    }
+}
+
+/// Returns true if a voter that is not admitted may be. With three or more nodes, it must be alive for a majority and
+/// must not be leaving.
+fn may_readmit(cluster: &Cluster, heartbeat: &Heartbeat) -> bool {
+    let is_leaving = heartbeat.status == NodeStatus::Leaving;
+    !cluster.is_majority_mode() || (cluster.is_alive_for_majority(&heartbeat.from) && !is_leaving)
+}
+
+fn propose_admission(
+    cluster: &mut Cluster,
+    fx: &mut Effects,
+    now: Timestamp,
+    name: NodeName,
+    identity: NodeIdentity,
+    incarnation: Incarnation,
+    may_run: Vec<ResourceId>,
+) {
+    let Some(state) = cluster.state_with_pending() else { return };
+    let Some(node_state) = state.nodes.get(&name) else { return };
+
+    // A voter that is leaving is still admitted, or it could not even report that it runs nothing.
+    let votes = state.voters.iter().any(|voter| voter.name == name);
+    if cluster.is_majority_mode() && node_state.identity.is_some_and(|bound| bound != identity) {
+        // The old identity must first be declared lost, and be released by the node's own report (R-LEDGER-3).
+        return;
+    }
+    let has_left = cluster.is_majority_mode() && node_state.member == MemberState::Left;
+    if cluster.leaving().contains(&name) && (!votes || has_left) {
+        return;
+    }
+
+    let is_first_admission = node_state.generation == MembershipGeneration::default();
+    let mut next = state.clone();
+    let entry = Entry::Admit { node: name.clone(), identity, incarnation };
+    if let Err(rejection) = next.apply(next.applied.next(), &entry) {
+        // The node has started without its state and reports what it is running. That report replaces its old flags
+        // (protocol section 5, `resigned`), and it becomes a new member (R-LEDGER-3).
+        let resignation = Entry::Forced { node: name.clone(), permit: PermitKind::Resigned, node_silent: false };
+        let has_new_identity =
+            matches!(rejection, Rejection::Identity { .. }) && next.apply(next.applied.next(), &resignation).is_ok();
+        if !has_new_identity {
+            fx.report_problem(now, Severity::Error, "admission-refused", name.as_str(), rejection.without_rule_id());
+            return;
+        }
+        cluster.propose(resignation);
+    }
+
+    // The node's resignation has cleared its old flags, so only this request shows what it is running now. A node that
+    // has never been a member cannot be the loser of a split: its probes decide what is adopted.
+    let adopts = is_first_admission && cluster.adopting_nodes().any(|node| *node == name);
+    if !adopts && !may_run.is_empty() && !next.is_unclean_with(&name, &may_run) {
+        let reason = "it ran resources independently during the split".to_owned();
+        cluster.propose(Entry::Unclean { node: name, reason, running: may_run, identity: Some(identity) });
+    }
+    cluster.propose(entry);
+}

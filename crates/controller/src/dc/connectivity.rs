@@ -1,0 +1,70 @@
+//! Records in the cluster state which addresses each node can serve, and how many ping nodes it reaches (R-MEM-9).
+
+use crate::cluster::Cluster;
+use crate::cluster::address_names::expand_address_list;
+use crate::dc::Dc;
+use hearth_cib::{ClusterState, Entry, MemberState};
+use hearth_types::{NodeName, ResourceId, Timestamp};
+use std::collections::BTreeSet;
+
+impl Dc {
+    /// Proposes what each node can serve, according to its heartbeats. Carrier changes are proposed at once, and ping
+    /// counts when they have been stable for the duration of a lease.
+    pub(crate) fn propose_connectivity(&mut self, cluster: &mut Cluster, now: Timestamp) {
+        let timing = cluster.config().cluster.timing;
+        let lease = timing.lease();
+        let local = (
+            cluster.connectivity().unservable(now, timing.carrier_grace),
+            cluster.connectivity().pings(now, timing.deadping),
+        );
+        let alive = cluster.members().peers().filter(|(_, peer)| peer.is_alive());
+        let heartbeats = alive.filter_map(|(name, peer)| Some((name, peer.last_heartbeat.as_deref()?)));
+
+        // The counts are compared with each other, so they are proposed together, once all have been stable for a lease
+        // (R-MEM-9).
+        let mut settled = true;
+        let counts = heartbeats.clone().map(|(name, heartbeat)| (name, heartbeat.pings.0));
+        for (name, count) in counts.chain([(cluster.local(), local.1.0)]) {
+            match self.ping_counts.get(name) {
+                Some((previous, since)) if *previous == count => settled &= now.since(*since) >= lease,
+                _ => {
+                    self.ping_counts.insert(name.clone(), (count, now));
+                    settled = false;
+                }
+            }
+        }
+
+        let Some(state) = cluster.state_with_pending() else { return };
+        let mut entries: Vec<Entry> = Vec::new();
+        entries.extend(connectivity_entry(state, cluster.local(), local.0.iter(), Some(local.1).filter(|_| settled)));
+        for (name, heartbeat) in heartbeats {
+            let pings = Some(heartbeat.pings).filter(|_| settled);
+            let unservable = expand_address_list(state, &heartbeat.unservable);
+            entries.extend(connectivity_entry(state, name, unservable.iter(), pings));
+        }
+
+        for entry in entries {
+            cluster.propose(entry);
+        }
+    }
+}
+
+/// Returns the entry that updates a node's connectivity in the cluster state, if it has changed. `pings` is `None`
+/// while the counts are not stable.
+fn connectivity_entry<'a>(
+    state: &ClusterState,
+    name: &NodeName,
+    unservable: impl Iterator<Item = &'a ResourceId> + Clone,
+    pings: Option<(u16, u16)>,
+) -> Option<Entry> {
+    let node = state.nodes.get(name).filter(|node| node.member == MemberState::Admitted)?;
+    let pings = pings.unwrap_or(node.pings);
+    let configured = unservable.filter(|id| state.model.resource(id).is_some());
+    if node.pings == pings && node.unservable.iter().eq(configured.clone()) {
+        return None;
+    }
+
+    let unservable: BTreeSet<ResourceId> = configured.cloned().collect();
+    let differs = node.unservable != unservable || node.pings != pings;
+    differs.then(|| Entry::Connectivity { node: name.clone(), unservable, pings })
+}
