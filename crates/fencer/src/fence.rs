@@ -269,11 +269,24 @@ impl Fence {
         self.left_off.extend(left_off);
     }
 
-    /// Forgets all stored device indices after they have changed, so that no device is switched on any more. A running
-    /// command is still awaited.
-    pub fn forget_devices(&mut self) {
+    /// Carries a confirmed fence over to a new list of devices. `new_index` returns the new index of a device, or `None`
+    /// if it was removed. No device is switched on any more, but a running command is still awaited.
+    ///
+    /// Returns false if the fence must be discarded, because it is not confirmed or a device that confirmed it is gone.
+    #[must_use]
+    pub fn renumber_devices(&mut self, new_index: impl Fn(usize) -> Option<usize>) -> bool {
+        let level: Option<Vec<usize>> = self.level().iter().map(|device| new_index(*device)).collect();
+        let (Some(level), Some(confirmation)) = (level, self.confirmed.as_mut()) else { return false };
+
+        // The other levels are not needed, because `expedite` replaces them before the fence starts again.
+        self.levels = [level].into();
+        (self.level, confirmation.level) = (0, 0);
+        if let Some(command) = self.running.as_mut() {
+            command.device = new_index(command.device).unwrap_or(command.device);
+        }
         self.power_on_queue.clear();
         self.left_off.clear();
+        true
     }
 
     /// Returns the time at which [`Fence::due`] changes without any other event.
@@ -474,7 +487,7 @@ mod tests {
     fn device_indices_of_an_old_configuration_are_not_reused() {
         let mut fence = fence(&[&[3], &[4]]);
         run_due_command(&mut fence, 1, success());
-        fence.forget_devices();
+        assert!(fence.renumber_devices(Some));
         fence.expedite(at(2), [[1].into()].into());
         assert_eq!(
             run_due_command(&mut fence, 2, success()),

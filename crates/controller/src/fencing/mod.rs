@@ -125,10 +125,16 @@ impl Fencing {
         self.required.clear();
     }
 
-    /// Drops all state that refers to devices by index, because the configured devices have changed.
-    pub(crate) fn handle_device_change(&mut self, cluster: &mut Cluster) {
-        self.fences.retain(|_, target| target.fence.confirmed().is_some());
-        self.fences.values_mut().for_each(|target| target.fence.forget_devices());
+    /// Drops the state that refers to devices by index, because the configured devices have changed from `before`.
+    ///
+    /// A confirmed fence stays if its devices do. Under its old indices, the confirmation of a disk could count as that
+    /// of a power switch, and the takeover would not wait for the reset.
+    pub(crate) fn handle_device_change(&mut self, cluster: &mut Cluster, before: &[FenceDevice]) {
+        let new_index = |index: usize| {
+            let old = before.get(index)?;
+            cluster.fence_devices().iter().position(|device| device.name == old.name && device.kind == old.kind)
+        };
+        self.fences.retain(|_, target| target.fence.renumber_devices(new_index));
         self.checks.clear();
         self.clear_status_queries(cluster);
         self.device_tests.clear();

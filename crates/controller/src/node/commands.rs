@@ -324,7 +324,7 @@ impl Node {
         let resources_differ = self.cluster.digest().1 != resources_before;
         self.fx.boot_note_dirty = true;
         if !before.cluster.fencing.has_same_devices(&self.cluster.config().cluster.fencing) {
-            self.fencing.handle_device_change(&mut self.cluster);
+            self.fencing.handle_device_change(&mut self.cluster, &before.cluster.fencing.devices);
         }
 
         self.fx.events.record_cause(

@@ -3,6 +3,7 @@
 #[path = "../../../../tests/cargo/tables/table.rs"]
 mod table;
 
+mod reload;
 mod tables;
 mod takeover;
 mod turns;
