@@ -52,6 +52,16 @@ pub(super) fn paths_to(paths: &[HeartbeatPath], is_peer_address: impl Fn(IpAddr)
     (0..paths.len()).filter(|index| !leads_elsewhere(&paths[*index])).collect()
 }
 
+/// Returns true if the peer's packets arrive on one of the `networks`, and its mask of `received_links` shows that this
+/// node's packets arrive on a network too.
+///
+/// The peer may number its paths differently. If it receives on more paths than there are serial lines, one of them is a
+/// network under any numbering.
+fn has_two_way_network(mut networks: impl Iterator<Item = LinkId>, received_links: u64, serial_lines: usize) -> bool {
+    let exceeds_serial_lines = received_links.count_ones() as usize > serial_lines;
+    networks.any(|link| exceeds_serial_lines || (link.0 < 64 && received_links & (1 << link.0) != 0))
+}
+
 impl Cluster {
     /// Returns true if a network path to the peer works in both directions: its packets arrive there, and it reports
     /// that this node's do too.
@@ -62,9 +72,10 @@ impl Cluster {
             .as_ref()
             .and_then(|heartbeat| heartbeat.peers.iter().find(|report| report.node == self.local));
         let received_links = report.map_or(0, |report| report.links);
-        peer.links.iter().any(|(link, status)| {
-            status.up && link.0 < 64 && received_links & (1 << link.0) != 0 && !self.is_serial(usize::from(link.0))
-        })
+        let up_links = peer.links.iter().filter(|(_, status)| status.up).map(|(link, _)| *link);
+        let networks = up_links.filter(|link| !self.is_serial(usize::from(link.0)));
+        let serial_lines = self.config.cluster.heartbeat_paths.iter().filter_map(HeartbeatPath::baud).count();
+        has_two_way_network(networks, received_links, serial_lines)
     }
 
     fn is_serial(&self, index: usize) -> bool {
@@ -155,6 +166,17 @@ impl Cluster {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// Harm: the log is replicated at the speed of the serial line although the network works (R-WIRE-8).
+    #[test]
+    fn a_network_is_found_if_the_peer_numbers_its_paths_differently() {
+        // This node lists the serial line and then the network. The peer lists two `ucast` lines before the serial line.
+        assert!(has_two_way_network([LinkId(1)].into_iter(), 0b101, 1));
+
+        assert!(has_two_way_network([LinkId(1)].into_iter(), 0b10, 1), "the serial line is down");
+        assert!(!has_two_way_network([LinkId(1)].into_iter(), 0b01, 1), "the peer receives only on the serial line");
+        assert!(!has_two_way_network([].into_iter(), 0b11, 1), "this node receives only on the serial line");
+    }
 
     /// Harm: a segment for one node is sent to 31 nodes, or to none.
     #[test]
