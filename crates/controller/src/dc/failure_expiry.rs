@@ -182,6 +182,7 @@ impl FlapDamping {
 impl Dc {
     pub(crate) fn track_failures(&mut self, cluster: &Cluster, now: Timestamp) {
         self.failures.sync(now, cluster.cluster_state());
+        self.flaps.forget_old_recurrences(now);
     }
 
     /// Proposes the expiry of failures that are old enough. Runs on the DC. The cluster state rejects the entry if the

@@ -72,8 +72,13 @@ impl FlapDamping {
         self.recurrences.retain(|recurrence| recurrence.node != *node);
     }
 
-    fn record_expiry(&mut self, now: Timestamp, resource: &ResourceId, node: &NodeName) {
+    /// Forgets the expiries that are too old for a new failure to count as a recurrence.
+    pub(super) fn forget_old_recurrences(&mut self, now: Timestamp) {
         self.recurrences.retain(|recurrence| now.since(recurrence.at) < WINDOW * 2);
+    }
+
+    fn record_expiry(&mut self, now: Timestamp, resource: &ResourceId, node: &NodeName) {
+        self.forget_old_recurrences(now);
         match self
             .recurrences
             .iter_mut()
@@ -231,5 +236,17 @@ mod tests {
         assert_eq!(flaps.timeout(&web, &NodeName::new("b"), base), base, "other nodes must keep the base timeout");
         let day = Duration::from_secs(86_400);
         assert_eq!(flaps.timeout(&web, &node, day), day, "a configured timeout must never be shortened");
+    }
+
+    #[test]
+    fn a_failure_days_later_does_not_get_the_doubled_timeout() {
+        let (mut flaps, node, web) = (FlapDamping::default(), NodeName::new("c"), ResourceId::from("web"));
+        let base = Duration::from_secs(60);
+        flaps.record_expiry(at(0), &web, &node);
+
+        flaps.forget_old_recurrences(at(7199));
+        assert_eq!(flaps.timeout(&web, &node, base), base * 2);
+        flaps.forget_old_recurrences(at(2 * 86_400));
+        assert_eq!(flaps.timeout(&web, &node, base), base);
     }
 }
