@@ -13,6 +13,7 @@ use crate::cluster::{Cluster, Shutdown};
 use crate::effects::Effects;
 use crate::effects::alert::AlertKind;
 use crate::epoch::EpochState;
+use crate::epoch::voters::involves_only_two_nodes;
 use crate::lease::Lease;
 use crate::requests::requests_of_this_epoch;
 use crate::resources::Resources;
@@ -536,16 +537,4 @@ impl EpochState {
         let overlap = now.since(split.since);
         self.report_overlap(cluster, fx, now, &split.peer, overlap);
     }
-}
-
-/// Returns true if the diverged epochs are compared by offers, because no third node votes in either.
-///
-/// The test uses the voters and not `ha.cf`. Otherwise two nodes that each run alone while the node list is changing
-/// would never compare their epochs.
-fn involves_only_two_nodes(cluster: &Cluster, heartbeat: &Heartbeat) -> bool {
-    let Some(state) = cluster.cluster_state() else { return false };
-    let has_sole_voter = state.voters.len() == 1 || heartbeat.voters.len() == 1;
-    let mut voters = state.voters.iter().map(|voter| &voter.name).chain(&heartbeat.voters);
-    (has_sole_voter || !cluster.is_majority_mode())
-        && voters.all(|name| [cluster.local(), &heartbeat.from].contains(&name))
 }

@@ -130,6 +130,18 @@ pub(crate) fn gone_voters(lease: &Lease, cluster: &Cluster, now: Timestamp, stat
     state.voters.iter().filter(|_| cluster.is_majority_mode()).filter(is_gone).map(|voter| voter.name.clone()).collect()
 }
 
+/// Returns true if the diverged epochs are compared by offers, because no third node votes in either.
+///
+/// The test uses the voters and not `ha.cf`. Otherwise two nodes that each run alone while the node list is changing
+/// would never compare their epochs.
+pub(super) fn involves_only_two_nodes(cluster: &Cluster, heartbeat: &Heartbeat) -> bool {
+    let Some(state) = cluster.cluster_state() else { return false };
+    let has_sole_voter = state.voters.len() == 1 || heartbeat.voters.len() == 1;
+    let mut voters = state.voters.iter().map(|voter| &voter.name).chain(&heartbeat.voters);
+    (has_sole_voter || !cluster.is_majority_mode())
+        && voters.all(|name| [cluster.local(), &heartbeat.from].contains(&name))
+}
+
 impl EpochState {
     /// Makes admitted nodes voters, one at a time, or learners if no vote is available. Runs on the DC.
     pub(crate) fn invite_voters(&mut self, cluster: &mut Cluster, lease: &Lease, now: Timestamp) {

@@ -88,10 +88,9 @@ pub fn run(
 
     let history = History::start(&dirs.state, start.incarnation).map_err(system_error("cannot start a thread"))?;
     let recorder = config.cluster.record.and_then(|size| start_recorder(&dirs, size, &start));
-    let controller = Controller::new(start).map_err(|error| match error {
-        StartError::State(error) => {
-            DaemonError::State { directory: dirs.state.display().to_string(), error: error.to_string() }
-        }
+    let controller = Controller::new(start).map_err(|StartError::State(error)| DaemonError::State {
+        directory: dirs.state.display().to_string(),
+        error: error.to_string(),
     })?;
 
     become_subreaper().map_err(system_error("cannot become the subreaper of scripts"))?;
