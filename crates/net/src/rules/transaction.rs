@@ -32,7 +32,14 @@ pub enum GateError {
     },
     /// A socket failed.
     #[error("cannot access the address gate: {0} (hearthd needs CAP_NET_ADMIN and CAP_NET_RAW)")]
-    Socket(#[from] io::Error),
+    Socket(io::Error),
+}
+
+// Not derived with `#[from]`, which would make the error a source, and a printed chain would then show it twice.
+impl From<io::Error> for GateError {
+    fn from(error: io::Error) -> GateError {
+        GateError::Socket(error)
+    }
 }
 
 impl GateError {
