@@ -31,22 +31,22 @@ fn archived_commit() -> Option<String> {
     (!ARCHIVED_COMMIT.starts_with('$')).then(|| ARCHIVED_COMMIT.to_owned())
 }
 
-/// Returns `HEAD`, and tells cargo which files change with it.
+/// Returns the commit id of `HEAD`, and tells cargo to rerun this script when `HEAD` changes.
 fn checked_out_commit() -> Option<String> {
-    let branch = git(&["symbolic-ref", "--quiet", "HEAD"]);
+    let branch = run_git(&["symbolic-ref", "--quiet", "HEAD"]);
     for name in ["HEAD", "reftable"].into_iter().chain(branch.as_deref()) {
-        let path = git(&["rev-parse", "--git-path", name])?;
+        let path = run_git(&["rev-parse", "--git-path", name])?;
         // Cargo treats a missing file as always changed. A packed branch has no file until its next commit.
         let levels = if name.starts_with("refs/") { usize::MAX } else { 1 };
         if let Some(path) = Path::new(&path).ancestors().take(levels).find(|path| path.exists()) {
             println!("cargo::rerun-if-changed={}", path.display());
         }
     }
-    git(&["rev-parse", "--verify", "HEAD"])
+    run_git(&["rev-parse", "--verify", "HEAD"])
 }
 
 /// Runs git on this directory's own repository, never on one that encloses a copy of the sources.
-fn git(arguments: &[&str]) -> Option<String> {
+fn run_git(arguments: &[&str]) -> Option<String> {
     let output = Command::new("git").arg("--git-dir=.git").args(arguments).output().ok()?;
     output.status.success().then(|| String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }

@@ -34,7 +34,7 @@ fn main() -> ExitCode {
 fn run_supervisor() -> ExitCode {
     let program = match std::env::current_exe() {
         Ok(program) => program,
-        Err(error) => return fail(&format!("the program's own path cannot be read: {error}")),
+        Err(error) => return report_failure(&format!("the program's own path cannot be read: {error}")),
     };
 
     let arguments: Vec<_> = std::env::args_os().skip(1).filter(|argument| argument != "--supervise").collect();
@@ -46,7 +46,7 @@ fn run_supervisor() -> ExitCode {
 
     match supervise(command) {
         Ok(code) => code.into(),
-        Err(error) => fail(&format!("the daemon cannot be supervised: {error}")),
+        Err(error) => report_failure(&format!("the daemon cannot be supervised: {error}")),
     }
 }
 
@@ -55,9 +55,9 @@ fn run_daemon(options: Options) -> ExitCode {
     let dirs = Directories { config: options.directory, state: options.state, run: options.run };
 
     if let Some(file) = &options.director {
-        return match hearth_runtime::director::run(&dirs, options.node.as_deref(), file) {
+        return match hearth_runtime::director::run_director(&dirs, options.node.as_deref(), file) {
             Ok(()) => ExitCode::SUCCESS,
-            Err(error) => fail(&format!("cannot manage the virtual servers of {file}: {error}")),
+            Err(error) => report_failure(&format!("cannot manage the virtual servers of {file}: {error}")),
         };
     }
 
@@ -93,14 +93,14 @@ fn run_daemon(options: Options) -> ExitCode {
     }
 
     if let Err(error) = hearth_runtime::director::install_backend(&dirs, &config.cluster.local) {
-        return fail(&format!("cannot manage virtual servers: {error}"));
+        return report_failure(&format!("cannot manage virtual servers: {error}"));
     }
     let commit = Some(env!("HEARTH_BUILD_COMMIT")).filter(|commit| !commit.is_empty());
     let result = run(config, dirs, options.node, env!("CARGO_PKG_VERSION"), commit, options.adopt);
     exit::report_exit(started_at, options.supervised, result).into()
 }
 
-fn fail(text: &str) -> ExitCode {
+fn report_failure(text: &str) -> ExitCode {
     print_error(&format!("hearthd: {text}\n"));
     exit::EXIT_FAILED.into()
 }

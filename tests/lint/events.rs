@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::path::Path;
 
-const SOURCES: [&str; 2] = ["crates/controller/src", "crates/director/src/state_machine.rs"];
+const EVENT_SOURCE_PATHS: [&str; 2] = ["crates/controller/src", "crates/director/src/state_machine.rs"];
 
 /// String literals that look like event names, but are alerts, node states, attribute values or serde options.
 const NOT_EVENTS: &str = "kebab-case local-settings node-back split-healed fence-device-stale resource-failed never-seen one-way drained \
@@ -18,7 +18,7 @@ const SEVERITIES: [(&str, &str); 4] =
     [("Error", "Errors"), ("Warning", "Warnings"), ("Info", "Information"), ("Debug", "Debugging")];
 
 /// Events whose name does not directly follow their severity in the code, by their highest severity.
-const INDIRECT: [(&str, &str); 3] = [
+const INDIRECT_EVENTS: [(&str, &str); 3] = [
     ("Error", "disk-failed superseded"),
     (
         "Warning",
@@ -45,21 +45,24 @@ fn read_sources(path: &Path, code: &mut String) {
 }
 
 /// Returns the contents of the string literal at the start of `text`, if they have the form of an event name.
-fn name_at(text: &str) -> Option<&str> {
+fn event_name_at(text: &str) -> Option<&str> {
     let (name, _) = text.strip_prefix('"')?.split_once('"')?;
     name.split('-').all(|word| !word.is_empty() && word.bytes().all(|byte| byte.is_ascii_lowercase())).then_some(name)
 }
 
 /// Returns every event with the index of its highest severity in [`SEVERITIES`].
-fn events(code: &str) -> BTreeMap<&str, usize> {
+fn find_events(code: &str) -> BTreeMap<&str, usize> {
     let mut events = BTreeMap::new();
     for (rank, (severity, _)) in SEVERITIES.iter().enumerate() {
         let marker = format!("Severity::{severity},");
-        let direct = code.split(&marker).skip(1).filter_map(|tail| name_at(tail.trim_start()));
+        let direct = code.split(&marker).skip(1).filter_map(|tail| event_name_at(tail.trim_start()));
         let indirect =
-            INDIRECT.iter().filter(|entry| entry.0 == *severity).flat_map(|entry| entry.1.split_whitespace());
+            INDIRECT_EVENTS.iter().filter(|entry| entry.0 == *severity).flat_map(|entry| entry.1.split_whitespace());
         for name in direct.chain(indirect).filter(|name| !NOT_EVENTS.split(' ').any(|other| other == *name)) {
-            assert!(code.contains(&format!("\"{name}\"")), "{name} is no longer emitted: remove it from INDIRECT");
+            assert!(
+                code.contains(&format!("\"{name}\"")),
+                "{name} is no longer emitted: remove it from INDIRECT_EVENTS"
+            );
             events.entry(name).or_insert(rank);
         }
     }
@@ -70,15 +73,15 @@ fn events(code: &str) -> BTreeMap<&str, usize> {
 #[test]
 fn the_manual_describes_every_event() {
     let (root, mut code) = (crate::root(), String::new());
-    for source in SOURCES {
+    for source in EVENT_SOURCE_PATHS {
         read_sources(&root.join(source), &mut code);
     }
 
-    let events = events(&code);
-    let literals = code.match_indices('"').filter_map(|(at, _)| name_at(&code[at..]));
+    let events = find_events(&code);
+    let literals = code.match_indices('"').filter_map(|(at, _)| event_name_at(&code[at..]));
     let is_known = |name: &str| events.contains_key(name) || NOT_EVENTS.split(' ').any(|other| other == name);
     let unknown: Vec<_> = literals.filter(|name| name.contains('-') && !is_known(name)).collect();
-    assert!(unknown.is_empty(), "add these to INDIRECT or NOT_EVENTS: {unknown:?}");
+    assert!(unknown.is_empty(), "add these to INDIRECT_EVENTS or NOT_EVENTS: {unknown:?}");
 
     let path = root.join("docs/events.md");
     let page = std::fs::read_to_string(&path).unwrap();

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::process::Command;
 
 /// The licences that shipped code may have.
-const ALLOWED: &[&str] = &[
+const ALLOWED_LICENCES: &[&str] = &[
     "0BSD",
     "Apache-2.0",
     "BSD-2-Clause",
@@ -25,7 +25,7 @@ const ALLOWED: &[&str] = &[
 ];
 
 /// The crates that must not be used, even indirectly, each with the reason.
-const BANNED: &[(&str, &str)] = &[
+const BANNED_CRATES: &[(&str, &str)] = &[
     ("openssl-sys", "no C library beyond libc"),
     ("aws-lc-sys", "no C library beyond libc"),
     ("libdbus-sys", "no C library beyond libc"),
@@ -64,7 +64,7 @@ fn packages(metadata: &Value) -> Vec<&Value> {
 
 /// Returns true if a licence expression permits an allowed choice. `OR` needs one allowed side, and `AND` needs both.
 /// `/` is the old spelling of `OR`.
-fn is_allowed(expression: &str) -> bool {
+fn is_licence_allowed(expression: &str) -> bool {
     let spaced = expression.replace('/', " OR ").replace('(', " ( ").replace(')', " ) ");
     let tokens: Vec<&str> = spaced.split_whitespace().collect();
     let mut position = 0;
@@ -105,7 +105,7 @@ fn parse_term(tokens: &[&str], position: &mut usize) -> bool {
         // An exception only grants more rights.
         *position += 2;
     }
-    ALLOWED.contains(token)
+    ALLOWED_LICENCES.contains(token)
 }
 
 #[test]
@@ -122,10 +122,10 @@ fn every_dependency_has_an_allowed_licence_and_origin() {
     for package in all {
         let (name, version, licence) =
             (string_field(package, "name"), string_field(package, "version"), string_field(package, "license"));
-        if !is_allowed(licence) {
+        if !is_licence_allowed(licence) {
             violations.push(format!("{name} {version}: licence `{licence}`"));
         }
-        if let Some((_, reason)) = BANNED.iter().find(|(banned, _)| *banned == name) {
+        if let Some((_, reason)) = BANNED_CRATES.iter().find(|(banned, _)| *banned == name) {
             violations.push(format!("{name} {version} is banned: {reason}"));
         }
         let source = package["source"].as_str();
@@ -147,9 +147,9 @@ fn licence_expressions_are_parsed_correctly() {
         "(MIT OR GPL-2.0) AND Unicode-3.0",
         "Apache-2.0 WITH LLVM-exception",
     ] {
-        assert!(is_allowed(good), "{good}");
+        assert!(is_licence_allowed(good), "{good}");
     }
     for bad in ["", "GPL-3.0", "MIT AND GPL-2.0", "(MIT OR ISC", "MIT ISC", "LGPL-2.1 WITH exception"] {
-        assert!(!is_allowed(bad), "{bad}");
+        assert!(!is_licence_allowed(bad), "{bad}");
     }
 }

@@ -1,22 +1,22 @@
 //! Keeps each rule of the resource model in one place.
 
 use crate::source::{
-    assert_no_violations, extract_code, find_word, line_of, literals, next_block, read, rust_files, test_ranges,
+    assert_no_violations, extract_code, find_word, line_of, literal_ranges, next_block, read, rust_files, test_ranges,
 };
 
 /// Crates in which an `@` can only belong to the id of a clone instance. Others also handle systemd units and URLs.
-const WITHOUT_OTHER_AT_SIGNS: [&str; 10] =
+const CRATES_WITHOUT_AT_SIGNS: [&str; 10] =
     ["model", "codec", "cib", "scheduler", "executor", "forecast", "dryrun", "controller", "control", "duties"];
 
 /// A source file of the product.
-struct Source {
+struct SourceFile {
     path: String,
     text: String,
     /// The text with comments and literals blanked.
     code: String,
 }
 
-impl Source {
+impl SourceFile {
     /// Returns a violation for each position that is outside the file's tests.
     fn violations_at(&self, positions: impl Iterator<Item = usize>, remedy: &str) -> Vec<String> {
         let tests = test_ranges(&self.path, &self.code);
@@ -27,7 +27,7 @@ impl Source {
 
 /// Checks the product's sources, apart from those below the paths in `owners`. The simulator is left out, because it
 /// plays the agents and checks the product independently.
-fn check(owners: &[&str], find: impl Fn(&Source) -> Vec<String>) {
+fn check_product_sources(owners: &[&str], find: impl Fn(&SourceFile) -> Vec<String>) {
     let paths = rust_files();
     let is_below =
         |path: &str, owner: &str| path.strip_prefix("crates/").is_some_and(|relative| relative.starts_with(owner));
@@ -37,38 +37,40 @@ fn check(owners: &[&str], find: impl Fn(&Source) -> Vec<String>) {
     let others = paths.into_iter().filter(is_product);
     let others = others.filter(|path| !owners.iter().chain(&["sim/"]).any(|owner| is_below(path, owner)));
     let sources =
-        others.map(|path| (read(&path), path)).map(|(text, path)| Source { code: extract_code(&text), path, text });
+        others.map(|path| (read(&path), path)).map(|(text, path)| SourceFile { code: extract_code(&text), path, text });
     assert_no_violations(sources.flat_map(|source| find(&source)).collect());
 }
 
 #[test]
 fn one_module_encodes_clone_instances() {
-    check(&["types/src/instance"], |source| {
-        let is_strict = WITHOUT_OTHER_AT_SIGNS.iter().any(|name| source.path.starts_with(&format!("crates/{name}/")));
+    check_product_sources(&["types/src/instance"], |source| {
+        let is_strict = CRATES_WITHOUT_AT_SIGNS.iter().any(|name| source.path.starts_with(&format!("crates/{name}/")));
         let encodes = |literal: &str| {
             ["CRM_meta", ":promoted"].iter().any(|marker| literal.contains(marker))
                 || (is_strict && literal.contains('@'))
         };
-        let found = literals(&source.text).into_iter().filter(|range| encodes(&source.text[range.clone()]));
+        let found = literal_ranges(&source.text).into_iter().filter(|range| encodes(&source.text[range.clone()]));
         source.violations_at(found.map(|range| range.start), "use `Instance` or `instance::arguments` of hearth_types")
     });
 }
 
-/// The parser may inspect the constraints as they are written, to report on them.
+/// Order constraints are expanded in one place. The crm parser is exempt, because it inspects the constraints as
+/// written to produce diagnostics.
 #[test]
 fn one_function_expands_orders() {
-    check(&["model/src/ordered.rs", "model/src/model.rs", "crm/"], |source| {
+    check_product_sources(&["model/src/ordered.rs", "model/src/model.rs", "crm/"], |source| {
         let found = source.code.match_indices("Constraint::Order(").map(|(at, _)| at);
         let reads_fields = |at: &usize| !source.code[*at..].starts_with("Constraint::Order(_)");
         source.violations_at(found.filter(reads_fields), "use `ordered_pairs`")
     });
 }
 
-/// Only the released serialised forms may have a field that holds the rules without the rest of the model.
+/// A struct must hold the whole `CompiledModel`, and not only its `Rules`. The serialised forms of earlier releases are
+/// exempt.
 #[test]
 fn the_parts_of_the_model_stay_together() {
     let owners = ["model/", "config/src/value/recorded.rs", "controller/src/report/answers.rs", "dryrun/src/lib.rs"];
-    check(&owners, |source| {
+    check_product_sources(&owners, |source| {
         let has_rules = |at: &usize| find_word(&source.code[next_block(&source.code, *at)], "Rules").next().is_some();
         source.violations_at(find_word(&source.code, "struct").filter(has_rules), "hold a `CompiledModel`")
     });
@@ -85,7 +87,7 @@ fn one_function_falls_back_to_the_local_model() {
 #[test]
 fn states_are_not_compared_with_strings() {
     // The states in `agents` are those of systemd units.
-    check(&["agents/"], |source| {
+    check_product_sources(&["agents/"], |source| {
         let is_compared = |(at, field): &(usize, &str)| {
             let before = source.text[..*at].rsplit('\n').next().unwrap_or_default();
             let after = &source.text[at + field.len()..];

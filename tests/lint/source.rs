@@ -66,7 +66,7 @@ pub fn extract_code(source: &str) -> String {
 }
 
 /// Returns the range of each string and character literal.
-pub fn literals(source: &str) -> Vec<Range<usize>> {
+pub fn literal_ranges(source: &str) -> Vec<Range<usize>> {
     let (mut found, mut at) = (Vec::new(), 0);
     while at < source.len() {
         let end = literal_end(source.as_bytes(), at);
@@ -178,7 +178,8 @@ pub fn line_of(text: &str, at: usize) -> usize {
     text[..at].matches('\n').count() + 1
 }
 
-/// Returns the number of lines that are not blank, so that no limit discourages paragraphs.
+/// Returns the number of lines that are not blank. Size limits use this count, so that they do not discourage blank
+/// lines.
 pub fn count_nonblank_lines(text: &str) -> usize {
     text.lines().filter(|line| !line.trim().is_empty()).count()
 }
@@ -197,5 +198,5 @@ fn the_source_scanner_ignores_comments_and_literals() {
     assert_eq!(find_word(&code, "fn").count(), 2);
     assert_eq!(code[next_block(&code, 0)].matches('{').count(), 1);
     assert!(next_block(&code, code.find("fn b").expect("the second function")).is_empty());
-    assert_eq!(literals(source).len(), 3);
+    assert_eq!(literal_ranges(source).len(), 3);
 }

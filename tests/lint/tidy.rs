@@ -15,15 +15,15 @@ const MAX_FILE_LINES: usize = 800;
 const MAX_UNJUSTIFIED_LINES: usize = 500;
 const MAX_FUNCTION_LINES: usize = 100;
 
-/// The files that may exceed the limit, each with the reason.
+/// The files that may exceed `MAX_FILE_LINES`, each with the reason.
 const LONG_FILES: &[(&str, &str)] = &[];
 
-/// The functions that may exceed the limit: file, name and reason.
+/// The functions that may exceed `MAX_FUNCTION_LINES`, as file, name and reason.
 const LONG_FUNCTIONS: &[(&str, &str, &str)] = &[];
 
 /// The test files that may call `sleep`, each with the reason. Sleeping is allowed only in a loop with a deadline that
 /// polls something without events, or when the duration itself is under test.
-const SLEEPERS: &[(&str, &str)] = &[
+const TESTS_ALLOWED_TO_SLEEP: &[(&str, &str)] = &[
     ("crates/agents/tests/reaper.rs", "polls /proc until a deadline"),
     ("crates/agents/tests/agents/scripts.rs", "polls /proc until a deadline"),
     ("crates/agents/tests/agents/support.rs", "polls a script's file until a deadline"),
@@ -125,8 +125,8 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ),
 ];
 
-/// The parts of the controller, in the order of docs/architecture.md. Each may use only those before it.
-const PARTS: &[&[&str]] = &[
+/// The top-level modules of the controller, in layers as in docs/architecture.md. A module may not use a later layer.
+const CONTROLLER_LAYERS: &[&[&str]] = &[
     &["effects", "background"],
     &["cluster"],
     &["alerts"],
@@ -145,7 +145,7 @@ const PARTS: &[&[&str]] = &[
 ];
 
 /// The crates that do not use the standard library.
-const CORE: &[&str] = &[
+const NO_STD_CRATES: &[&str] = &[
     "types",
     "wire",
     "config",
@@ -165,7 +165,7 @@ const CORE: &[&str] = &[
 ];
 
 /// The crates that must be deterministic although they use the standard library.
-const DETERMINISTIC: &[&str] = &["ledger", "controller", "duties", "recording", "sim"];
+const DETERMINISTIC_CRATES: &[&str] = &["ledger", "controller", "duties", "recording", "sim"];
 
 /// The rules of docs/protocol.md that have no test, each with the reason. They must be exactly those marked "(later"
 /// there.
@@ -262,7 +262,8 @@ fn no_manifest_disables_existing_tests() {
 #[test]
 fn tests_wait_for_events_instead_of_sleeping() {
     let mut violations = Vec::new();
-    for path in rust_files().into_iter().filter(|path| !SLEEPERS.iter().any(|(listed, _)| listed == path)) {
+    for path in rust_files().into_iter().filter(|path| !TESTS_ALLOWED_TO_SLEEP.iter().any(|(listed, _)| listed == path))
+    {
         let code = extract_code(&read(&path));
         for part in test_ranges(&path, &code) {
             for (at, _) in code[part.clone()].match_indices("sleep(") {
@@ -346,7 +347,7 @@ fn dependencies_point_one_way() {
 }
 
 /// Returns the modules of its own crate that a source file uses: the name after each `crate::`.
-fn used_parts(code: &str) -> BTreeSet<&str> {
+fn used_modules(code: &str) -> BTreeSet<&str> {
     let names = code.match_indices("crate::").map(|(at, start)| &code[at + start.len()..]);
     let ends = |tail: &str| tail.find(|character: char| character != '_' && !character.is_ascii_lowercase());
     names.filter_map(|tail| Some(&tail[..ends(tail)?])).filter(|name| !name.is_empty()).collect()
@@ -355,7 +356,7 @@ fn used_parts(code: &str) -> BTreeSet<&str> {
 #[test]
 fn parts_of_the_controller_use_only_those_before_them() {
     let (mut violations, directory) = (Vec::new(), "crates/controller/src/");
-    let layer_of = |name: &str| PARTS.iter().position(|parts| parts.contains(&name));
+    let layer_of = |name: &str| CONTROLLER_LAYERS.iter().position(|parts| parts.contains(&name));
 
     for path in rust_files().into_iter().filter(|path| path.starts_with(directory) && !path.ends_with("/lib.rs")) {
         let code = extract_code(&read(&path));
@@ -367,23 +368,23 @@ fn parts_of_the_controller_use_only_those_before_them() {
 
         let tests = test_ranges(&path, &code).first().map_or(code.len(), |tests| tests.start);
         let later =
-            used_parts(&code[..tests]).into_iter().filter(|name| layer_of(name).is_some_and(|other| other > layer));
+            used_modules(&code[..tests]).into_iter().filter(|name| layer_of(name).is_some_and(|other| other > layer));
         violations.extend(later.map(|other| format!("{path}: {part} uses {other}, which is in a later layer")));
     }
     assert_no_violations(violations);
 }
 
 /// Returns the identifier at the start of `text`.
-fn identifier(text: &str) -> &str {
+fn leading_identifier(text: &str) -> &str {
     &text[..text.find(|character: char| character != '_' && !character.is_alphanumeric()).unwrap_or(text.len())]
 }
 
-/// All methods of a part are in its directory, and no other part can set its fields. The exception is `Effects`, the
-/// buffer to which all parts write.
+/// Checks that each top-level module of the controller defines all methods of its types, and that no other module can
+/// set their fields. The exception is `Effects`, the buffer to which all modules write.
 #[test]
 fn parts_of_the_controller_own_their_state() {
     let (mut violations, directory) = (Vec::new(), "crates/controller/src/");
-    let part = |path: &str| identifier(&path[directory.len()..]).to_owned();
+    let part = |path: &str| leading_identifier(&path[directory.len()..]).to_owned();
     let paths = rust_files().into_iter().filter(|path| path.starts_with(directory));
     let sources: Vec<(String, String)> = paths.map(|path| (path.clone(), extract_code(&read(&path)))).collect();
 
@@ -393,7 +394,7 @@ fn parts_of_the_controller_own_their_state() {
 
     for (path, code) in &sources {
         for line in code.lines().filter(|line| line.starts_with("impl") && !line.contains(" for ")) {
-            let name = identifier(line.trim_end_matches(" {").rsplit(' ').next().unwrap_or_default());
+            let name = leading_identifier(line.trim_end_matches(" {").rsplit(' ').next().unwrap_or_default());
             if !sources.iter().any(|(other, code)| part(other) == part(path) && definition(code, name).is_some()) {
                 violations.push(format!("{path}: `impl {name}` is outside the directory that defines {name}"));
             }
@@ -402,7 +403,7 @@ fn parts_of_the_controller_own_their_state() {
 
     let node = extract_code(&read("crates/controller/src/node/mod.rs"));
     let fields = &node[next_block(&node, definition(&node, "Node").expect("the node"))];
-    let types = fields.split(": ").map(identifier).filter(|name| !name.is_empty() && *name != "Effects");
+    let types = fields.split(": ").map(leading_identifier).filter(|name| !name.is_empty() && *name != "Effects");
     assert!(types.clone().count() > 8, "too few parts were found in `Node`");
     for (name, (path, code)) in types.flat_map(|name| sources.iter().map(move |source| (name, source))) {
         if definition(code, name).is_some_and(|at| find_word(&code[next_block(code, at)], "pub").next().is_some()) {
@@ -520,7 +521,7 @@ fn every_dependency_is_used() {
 #[test]
 fn the_core_is_pure() {
     let mut violations = Vec::new();
-    for name in CORE {
+    for name in NO_STD_CRATES {
         let path = format!("crates/{name}/src/lib.rs");
         let code = extract_code(&read(&path));
         for mark in ["#![no_std]", "#![forbid(unsafe_code)]"] {
@@ -544,10 +545,10 @@ fn the_core_is_pure() {
             }
         };
 
-        if CORE.contains(&name) {
+        if NO_STD_CRATES.contains(&name) {
             forbid("std", "this crate must not use the standard library");
         }
-        if CORE.contains(&name) || DETERMINISTIC.contains(&name) {
+        if NO_STD_CRATES.contains(&name) || DETERMINISTIC_CRATES.contains(&name) {
             for word in [
                 "HashMap",
                 "HashSet",
@@ -578,7 +579,7 @@ fn unsafe_code_is_in_one_module_of_a_crate() {
 }
 
 /// Returns the requirement ids in a text, each with the line of its first occurrence.
-fn requirements(text: &str) -> BTreeMap<String, usize> {
+fn find_rule_ids(text: &str) -> BTreeMap<String, usize> {
     let mut found = BTreeMap::new();
     for (at, _) in text.match_indices("R-").filter(|(at, _)| is_word_at(text, *at, 1)) {
         let kind: String = text[at + 2..].chars().take_while(char::is_ascii_uppercase).collect();
@@ -592,7 +593,7 @@ fn requirements(text: &str) -> BTreeMap<String, usize> {
 }
 
 /// Returns the rules of docs/protocol.md, each with a flag that is true if it is marked as not yet implemented.
-fn clauses() -> BTreeMap<String, bool> {
+fn protocol_rules() -> BTreeMap<String, bool> {
     let text = read("docs/protocol.md");
     let rule_lines = text.lines().filter_map(|line| line.strip_prefix("* R-"));
     rule_lines
@@ -605,7 +606,7 @@ fn clauses() -> BTreeMap<String, bool> {
 
 #[test]
 fn every_built_requirement_has_a_test() {
-    let clauses = clauses();
+    let clauses = protocol_rules();
     assert!(clauses.len() > 40, "too few rules were found in docs/protocol.md");
 
     let (mut tested, mut violations) = (BTreeSet::new(), Vec::new());
@@ -613,12 +614,12 @@ fn every_built_requirement_has_a_test() {
         let text = read(&path);
         if let Some(code) = path.ends_with(".rs").then(|| extract_code(&text)) {
             let parts = test_ranges(&path, &code);
-            tested.extend(parts.into_iter().flat_map(|part| requirements(&text[part]).into_keys()));
+            tested.extend(parts.into_iter().flat_map(|part| find_rule_ids(&text[part]).into_keys()));
         } else if path.starts_with("tests/") {
-            tested.extend(requirements(&text).into_keys());
+            tested.extend(find_rule_ids(&text).into_keys());
         }
 
-        for (id, line) in requirements(&text) {
+        for (id, line) in find_rule_ids(&text) {
             if !clauses.contains_key(&id) {
                 violations.push(format!("{path}:{line}: {id} is not a rule of docs/protocol.md"));
             }
@@ -638,7 +639,7 @@ fn every_built_requirement_has_a_test() {
 }
 
 /// Returns the anchor that code hosting sites generate for a heading.
-fn anchor(heading: &str) -> String {
+fn heading_anchor(heading: &str) -> String {
     let kept = heading.chars().filter(|c| c.is_alphanumeric() || matches!(c, ' ' | '-' | '_'));
     kept.map(|c| if c == ' ' { '-' } else { c.to_ascii_lowercase() }).collect()
 }
@@ -662,7 +663,7 @@ fn markdown_links_are_valid() {
             } else if !fragment.is_empty() {
                 let page = std::fs::read_to_string(&file).expect("a page is text");
                 let mut headings = page.lines().filter(|line| line.starts_with('#'));
-                if !headings.any(|line| anchor(line.trim_start_matches('#').trim()) == fragment) {
+                if !headings.any(|line| heading_anchor(line.trim_start_matches('#').trim()) == fragment) {
                     violations.push(format!("{path}: {target} names no heading"));
                 }
             }
@@ -710,7 +711,7 @@ fn lists_of_exceptions_are_current() {
     }
 
     let sleeps = |path: &str| exists(path) && extract_code(&read(path)).contains("sleep(");
-    for (path, _) in SLEEPERS.iter().filter(|(path, _)| !sleeps(path)) {
+    for (path, _) in TESTS_ALLOWED_TO_SLEEP.iter().filter(|(path, _)| !sleeps(path)) {
         violations.push(format!("{path} does not sleep"));
     }
 
@@ -722,5 +723,5 @@ fn lists_of_exceptions_are_current() {
 
 #[test]
 fn requirement_ids_are_whole_words() {
-    assert_eq!(requirements("(R-MEM-1), R-X and XR-MEM-2").into_keys().collect::<Vec<_>>(), ["R-MEM-1"]);
+    assert_eq!(find_rule_ids("(R-MEM-1), R-X and XR-MEM-2").into_keys().collect::<Vec<_>>(), ["R-MEM-1"]);
 }

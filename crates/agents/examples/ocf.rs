@@ -71,11 +71,11 @@ fn main() -> ExitCode {
         agent: format!("ocf:{provider}:{kind}"),
         args: params.collect(),
         kind: ResourceKind::Script,
-        owns: BTreeSet::new(),
+        exclusive_objects: BTreeSet::new(),
         timeouts: OpTimeouts::default(),
         monitor: Some(Duration::from_secs(10)),
         on_stop_fail: OnStopFail::Block,
-        wire_check: false,
+        probe_before_add: false,
     };
 
     let timeout = Duration::from_secs(60);

@@ -23,7 +23,8 @@ impl AddressOps for AddressAgent {
 
 /// Runs one operation on a virtual MAC. It is never cancelled, so that no later operation can overtake it.
 pub(crate) async fn run_virtual_mac(agent: Arc<AddressAgent>, action: OpAction, spec: VirtualMac) -> OpOutcome {
-    // A start runs on this thread, so that the network watch never sees the interface before it is up.
+    // A start runs on the calling thread, so that the network watcher never sees the new interface before the interface
+    // is up.
     if action != OpAction::Stop {
         return agent.run_virtual_mac(action, &spec);
     }

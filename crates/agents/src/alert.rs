@@ -2,7 +2,7 @@
 
 use crate::process::run_program;
 use anyhow::Result;
-use hearth_types::output::one_line;
+use hearth_types::output::to_single_line;
 use std::ffi::OsString;
 use std::path::Path;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use std::time::Duration;
 pub async fn run(program: &Path, mut env: Vec<(OsString, OsString)>, timeout: Duration) -> Result<String> {
     for (name, value) in &mut env {
         if ["CRM_alert_", "HEARTH_alert_"].iter().any(|prefix| name.to_string_lossy().starts_with(prefix)) {
-            *value = one_line(&value.to_string_lossy()).into();
+            *value = to_single_line(&value.to_string_lossy()).into();
         }
     }
     run_program(program, Vec::new(), env, timeout, &mut drop).await

@@ -19,14 +19,14 @@ impl CancelHandle {
 
 impl Cancel {
     /// Creates a handle and its token.
-    pub fn pair() -> (CancelHandle, Cancel) {
+    pub fn with_handle() -> (CancelHandle, Cancel) {
         let (sender, receiver) = watch::channel(false);
         (CancelHandle(sender), Cancel(receiver))
     }
 
     /// Returns a token that is never cancelled.
     pub fn never() -> Cancel {
-        Cancel::pair().1
+        Cancel::with_handle().1
     }
 
     /// Returns true if the operation has been cancelled.

@@ -5,13 +5,13 @@
 //! own an address can reach the service too, and must not conclude that the service is running locally.
 
 use crate::cancel::Cancel;
-use crate::http::{self, Excerpt, Request};
+use crate::http::{self, BodyExcerpt, Request};
 use crate::operation::format_duration;
-use crate::process::{self, Ending, Invocation, reason};
+use crate::process::{self, Invocation, Termination, reason};
 use crate::script::Scripts;
 use anyhow::{Context, Result, anyhow, bail};
 use hearth_types::output::OUTPUT_SEPARATOR;
-use hearth_types::resource::check::{Check, Server};
+use hearth_types::resource::check::{HealthCheck, Server};
 use hearth_types::{OpAction, OpOutcome, OpRequest, ResourceId};
 use nix::net::if_::InterfaceFlags;
 use std::fs;
@@ -29,13 +29,13 @@ const INITIAL_BACKOFF: Duration = Duration::from_millis(50);
 const MAX_BACKOFF: Duration = Duration::from_secs(1);
 /// Bytes of a page that are held in memory while searching for the expected text.
 const SEARCH_WINDOW: usize = 256 << 10;
-/// The kernel keeps this many bytes of a process name.
-const COMM_MAX: usize = 15;
+/// The number of bytes of a process name that the kernel keeps.
+const MAX_PROCESS_NAME_BYTES: usize = 15;
 
 /// Runs one operation on a check resource.
 pub(crate) async fn run(scripts: &Scripts, request: &OpRequest, cancel: &mut Cancel) -> OpOutcome {
     let marker = marker_path(scripts, &request.resource.id);
-    let check = match Check::parse(&request.resource.args) {
+    let check = match HealthCheck::parse(&request.resource.args) {
         Ok(check) => check,
         Err((reason, remedy)) => return OpOutcome::Failed { code: None, message: format!("{reason}; {remedy}") },
     };
@@ -45,13 +45,13 @@ pub(crate) async fn run(scripts: &Scripts, request: &OpRequest, cancel: &mut Can
             OpAction::Probe => match marker.try_exists() {
                 Ok(true) => OpOutcome::Ok,
                 Ok(false) => OpOutcome::NotRunning,
-                Err(error) => failed(format!("{}: {error}", marker.display())),
+                Err(error) => failure_outcome(format!("{}: {error}", marker.display())),
             },
             OpAction::Monitor => monitor(scripts, &check, request.timeout).await,
             OpAction::Start => start(scripts, &check, request.timeout, &marker).await,
             OpAction::Stop => match fs::remove_file(&marker) {
                 Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-                    failed(format!("{}: {error}", marker.display()))
+                    failure_outcome(format!("{}: {error}", marker.display()))
                 }
                 _ => OpOutcome::Ok,
             },
@@ -71,28 +71,30 @@ fn marker_path(scripts: &Scripts, id: &ResourceId) -> PathBuf {
     Path::new(&dir).join(format!("hearth-check-{}", scripts.process_tracker(id).file_key()))
 }
 
-fn failed(message: String) -> OpOutcome {
+fn failure_outcome(message: String) -> OpOutcome {
     OpOutcome::Failed { code: None, message }
 }
 
-async fn monitor(scripts: &Scripts, check: &Check<'_>, timeout: Duration) -> OpOutcome {
+async fn monitor(scripts: &Scripts, check: &HealthCheck<'_>, timeout: Duration) -> OpOutcome {
     let attempt_timeout = (timeout.saturating_sub(RETRY_DELAY) / 2).min(ATTEMPT_TIMEOUT);
-    if attempt(scripts, check, attempt_timeout).await.is_ok() {
+    if attempt_check(scripts, check, attempt_timeout).await.is_ok() {
         return OpOutcome::Ok;
     }
 
     tokio::time::sleep(RETRY_DELAY).await;
-    attempt(scripts, check, attempt_timeout).await.map_or_else(|error| failed(format!("{error:#}")), |()| OpOutcome::Ok)
+    attempt_check(scripts, check, attempt_timeout)
+        .await
+        .map_or_else(|error| failure_outcome(format!("{error:#}")), |()| OpOutcome::Ok)
 }
 
-async fn start(scripts: &Scripts, check: &Check<'_>, timeout: Duration, marker: &Path) -> OpOutcome {
+async fn start(scripts: &Scripts, check: &HealthCheck<'_>, timeout: Duration, marker: &Path) -> OpOutcome {
     let deadline = Instant::now() + timeout;
     let mut backoff = INITIAL_BACKOFF;
     loop {
         let remaining = deadline.saturating_duration_since(Instant::now());
-        let Err(reason) = attempt(scripts, check, remaining.min(ATTEMPT_TIMEOUT)).await else { break };
+        let Err(reason) = attempt_check(scripts, check, remaining.min(ATTEMPT_TIMEOUT)).await else { break };
         if Instant::now() + backoff >= deadline {
-            return failed(format!("the check did not pass within {}: {reason:#}", format_duration(timeout)));
+            return failure_outcome(format!("the check did not pass within {}: {reason:#}", format_duration(timeout)));
         }
         tokio::time::sleep(backoff).await;
         backoff = (backoff * 2).min(MAX_BACKOFF);
@@ -107,33 +109,37 @@ async fn start(scripts: &Scripts, check: &Check<'_>, timeout: Duration, marker: 
 }
 
 /// Runs the check once. The error is a message for the operator.
-pub(crate) async fn attempt(scripts: &Scripts, check: &Check<'_>, timeout: Duration) -> Result<()> {
+pub(crate) async fn attempt_check(scripts: &Scripts, check: &HealthCheck<'_>, timeout: Duration) -> Result<()> {
     let operation = async {
         match check {
-            Check::Connect(server) => connect(server).await.map(drop),
-            Check::Http { tls, server, path, text } => {
+            HealthCheck::Connect(server) => connect(server).await.map(drop),
+            HealthCheck::Http { tls, server, path, text } => {
                 let stream = connect(server).await?;
                 fetch_page(stream, *tls, server, path, *text)
                     .await
-                    .map_err(|reason| anyhow!("{} {reason:#}", describe(check)))
+                    .map_err(|reason| anyhow!("{} {reason:#}", describe_target(check)))
             }
-            Check::Process(name) => find_process(name).await.map(drop),
-            Check::Carrier(interface) => check_carrier(interface),
-            Check::Command { program, args } => run_command(scripts, program, args, timeout).await,
+            HealthCheck::Process(name) => find_process(name).await.map(drop),
+            HealthCheck::Carrier(interface) => check_carrier(interface),
+            HealthCheck::Command { program, args } => run_command(scripts, program, args, timeout).await,
         }
     };
 
     // A command has its own timeout, which also kills the processes that it started.
-    let limit = if matches!(check, Check::Command { .. }) { timeout * 2 + ATTEMPT_TIMEOUT } else { timeout };
-    let timed_out = |_| bail!("{} did not respond within {}", describe(check), format_duration(timeout));
+    let limit = if matches!(check, HealthCheck::Command { .. }) { timeout * 2 + ATTEMPT_TIMEOUT } else { timeout };
+    let timed_out = |_| bail!("{} did not respond within {}", describe_target(check), format_duration(timeout));
     tokio::time::timeout(limit, operation).await.unwrap_or_else(timed_out)
 }
 
-fn describe(check: &Check<'_>) -> String {
+fn describe_target(check: &HealthCheck<'_>) -> String {
     match check {
-        Check::Connect(server) => server.to_string(),
-        Check::Http { tls, server, path, .. } => format!("{}://{server}{path}", if *tls { "https" } else { "http" }),
-        Check::Command { program: name, .. } | Check::Process(name) | Check::Carrier(name) => (*name).to_owned(),
+        HealthCheck::Connect(server) => server.to_string(),
+        HealthCheck::Http { tls, server, path, .. } => {
+            format!("{}://{server}{path}", if *tls { "https" } else { "http" })
+        }
+        HealthCheck::Command { program: name, .. } | HealthCheck::Process(name) | HealthCheck::Carrier(name) => {
+            (*name).to_owned()
+        }
     }
 }
 
@@ -153,8 +159,8 @@ async fn fetch_page(stream: TcpStream, tls: bool, server: &Server<'_>, path: &st
 
     let Some(text) = text else { return Ok(()) };
     let expected = text.to_owned();
-    let contains = move |excerpt: &Excerpt| String::from_utf8_lossy(&excerpt.bytes).contains(&expected);
-    match response.search(SEARCH_WINDOW, contains).await {
+    let contains = move |excerpt: &BodyExcerpt| String::from_utf8_lossy(&excerpt.bytes).contains(&expected);
+    match response.search_body(SEARCH_WINDOW, contains).await {
         true => Ok(()),
         false => bail!("responded without the expected text `{text}`"),
     }
@@ -181,11 +187,11 @@ async fn run_command(scripts: &Scripts, program: &str, args: &[String], timeout:
     // Prefer a line that reports an error to the advice that may follow it.
     let error = reason::first_error(&finished.output).map(|error| format!("{OUTPUT_SEPARATOR}{error}"));
     let output = || error.unwrap_or_else(|| reason::reason_suffix(&finished));
-    match finished.ending {
-        Ending::Exited(0) => Ok(()),
-        Ending::Exited(code) => bail!("{program} exited with {code}{}", output()),
-        Ending::Signalled(signal) => bail!("{program} was killed by signal {signal}{}", output()),
-        Ending::TimedOut { .. } | Ending::Cancelled => {
+    match finished.termination {
+        Termination::Exited(0) => Ok(()),
+        Termination::Exited(code) => bail!("{program} exited with {code}{}", output()),
+        Termination::Signalled(signal) => bail!("{program} was killed by signal {signal}{}", output()),
+        Termination::TimedOut { .. } | Termination::Cancelled => {
             bail!("{program} did not finish within {}", format_duration(timeout))
         }
     }
@@ -198,7 +204,7 @@ pub(crate) async fn find_process(name: &str) -> Result<libc::pid_t> {
 }
 
 fn search_proc(name: &str) -> Result<libc::pid_t> {
-    let wanted = &name.as_bytes()[..name.len().min(COMM_MAX)];
+    let wanted = &name.as_bytes()[..name.len().min(MAX_PROCESS_NAME_BYTES)];
     let is_wanted = |pid: &libc::pid_t| {
         // The file reads `PID (NAME) STATE ...`, and the name may contain parentheses.
         let stat = std::fs::read(format!("/proc/{pid}/stat")).unwrap_or_default();

@@ -8,11 +8,12 @@ use std::time::Duration;
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
-/// The minimum interval between two reports about one service. Some services start and end processes constantly.
+/// The minimum interval between two exit reports for one service. Some services spawn and terminate processes
+/// constantly.
 const MIN_REPORT_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The time for which live processes suffice as proof that a unit is running. Each query of systemd costs a process,
-/// which adds up to a tenth of a core with a hundred units.
+/// The time after a systemd query during which live processes are sufficient proof that a unit is running. Each query
+/// spawns a process, so querying at every monitor would use a tenth of a core with a hundred units.
 const MAX_QUERY_AGE: Duration = Duration::from_secs(60);
 
 /// The callback that is invoked when a process of a service has exited.

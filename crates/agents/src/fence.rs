@@ -4,6 +4,8 @@
 //! Fencing counts as successful only if the device confirms it explicitly: the program exits with 0 and prints no
 //! error, and a power switch does not report that the node is still on. A device that revokes access instead of cutting
 //! power must have granted that access before.
+//!
+//! In one file: the fence actions share the rules for what counts as a confirmation, and must be reviewed together.
 
 mod glue;
 mod timeouts;
@@ -12,7 +14,7 @@ mod unlisted;
 use crate::cancel::Cancel;
 use crate::metadata::AgentMetadata;
 use crate::process::reason::{first_error, reason_suffix};
-use crate::process::{self, Ending, Finished, Invocation};
+use crate::process::{self, Invocation, ProcessResult, Termination};
 use anyhow::{Result, bail};
 use hearth_types::FenceTask;
 use std::collections::BTreeMap;
@@ -23,7 +25,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 /// The time that a program has to exit after SIGTERM.
-const GRACE: Duration = Duration::from_secs(1);
+const SIGTERM_GRACE: Duration = Duration::from_secs(1);
 /// The delay between two attempts of a failed action.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// The timeout for powering a node on, if an earlier command had an unknown outcome.
@@ -37,7 +39,7 @@ const METADATA_MARKERS: [&str; 3] = ["metadata", "from fencing import", "import 
 
 /// The calling convention of a fence program.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Protocol {
+pub enum FenceProtocol {
     /// A `fence_*` agent, which reads its options from standard input.
     Agent,
     /// A cluster-glue plugin, which reads its options from the environment.
@@ -46,11 +48,11 @@ pub enum Protocol {
 
 /// A fence device, as configured for one target node.
 #[derive(Clone)]
-pub struct Device {
+pub struct FenceDeviceConfig {
     /// The path of the agent or plugin.
     pub program: PathBuf,
     /// The calling convention of the program.
-    pub protocol: Protocol,
+    pub protocol: FenceProtocol,
     /// The parameters that are passed with every action.
     pub params: Vec<(String, String)>,
     /// The device's name for the node. If `None`, the node name is passed, provided that the program has a parameter
@@ -60,7 +62,7 @@ pub struct Device {
     pub is_unlisted: bool,
     /// The parameter that names the node, or the string `none` to pass no name. If `None`, the program's metadata
     /// decide.
-    pub argument: Option<String>,
+    pub node_argument: Option<String>,
     /// The action names to pass to the program instead of the standard ones.
     pub action_aliases: BTreeMap<String, String>,
     /// The number of attempts for each action, within the command's timeout. An action that is not listed is attempted
@@ -68,11 +70,11 @@ pub struct Device {
     pub max_attempts: BTreeMap<String, u32>,
     /// The program's metadata, if they are available.
     pub metadata: Option<Arc<AgentMetadata>>,
-    /// The findings of earlier commands.
+    /// The state that earlier commands to this device have recorded about the node.
     pub history: Arc<DeviceHistory>,
 }
 
-/// The findings about one node that a device's earlier commands leave for later ones.
+/// Facts about one node that commands to a fence device record for use by later commands.
 #[derive(Debug, Default)]
 pub struct DeviceHistory {
     /// True if the node was registered with the device when the node was last alive. The device no longer reports this
@@ -87,19 +89,19 @@ pub struct DeviceHistory {
     pub status_unreliable: AtomicBool,
 }
 
-/// Runs one fence task on `node`. Always returns, at the latest about `GRACE` after `timeout`. Only `Ok` is a
+/// Runs one fence task on `node`. Always returns, at the latest about `SIGTERM_GRACE` after `timeout`. Only `Ok` is a
 /// confirmation; it describes what the device confirmed. Requires the tokio runtime.
 ///
 /// # Errors
 /// Returns a one-line reason if the device does not confirm the task.
-pub async fn run(device: &Device, task: FenceTask, node: &str, timeout: Duration) -> Result<String> {
+pub async fn run(device: &FenceDeviceConfig, task: FenceTask, node: &str, timeout: Duration) -> Result<String> {
     let command = FenceCommand { device, node, timeout, deadline: Instant::now() + timeout };
     if task != FenceTask::On {
         command.confirm_target().await?;
     }
     match device.protocol {
-        Protocol::Agent => command.run_agent(task).await,
-        Protocol::Plugin => command.run_plugin(task).await,
+        FenceProtocol::Agent => command.run_agent(task).await,
+        FenceProtocol::Plugin => command.run_plugin(task).await,
     }
 }
 
@@ -107,11 +109,11 @@ pub async fn run(device: &Device, task: FenceTask, node: &str, timeout: Duration
 ///
 /// # Errors
 /// Returns the reason if fencing would fail.
-pub fn validate(device: &Device, node: &str) -> Result<Vec<String>> {
+pub fn validate_device(device: &FenceDeviceConfig, node: &str) -> Result<Vec<String>> {
     let command = FenceCommand { device, node, timeout: Duration::ZERO, deadline: Instant::now() };
     match (device.protocol, &device.metadata) {
-        (Protocol::Agent, _) if device.is_unlisted => command.validate(command.require_node_parameter()?),
-        (Protocol::Agent, Some(metadata)) => command.validate(metadata),
+        (FenceProtocol::Agent, _) if device.is_unlisted => command.validate_metadata(command.require_node_parameter()?),
+        (FenceProtocol::Agent, Some(metadata)) => command.validate_metadata(metadata),
         _ => Ok(Vec::new()),
     }
 }
@@ -120,7 +122,7 @@ pub fn validate(device: &Device, node: &str) -> Result<Vec<String>> {
 ///
 /// # Errors
 /// Fails if the device does not report whether the node is on.
-pub async fn query_power_status(device: &Device, node: &str, timeout: Duration) -> Result<()> {
+pub async fn query_power_status(device: &FenceDeviceConfig, node: &str, timeout: Duration) -> Result<()> {
     let command = FenceCommand { device, node, timeout, deadline: Instant::now() + timeout };
     command.confirm_target().await?;
     if !command.uses_registration() && command.has_status_action() {
@@ -134,7 +136,7 @@ pub async fn query_power_status(device: &Device, node: &str, timeout: Duration) 
 ///
 /// # Errors
 /// Returns the reason if unfencing fails.
-pub async fn unfence(device: &Device, node: &str, usable: bool, timeout: Duration) -> Result<bool> {
+pub async fn unfence(device: &FenceDeviceConfig, node: &str, usable: bool, timeout: Duration) -> Result<bool> {
     let is_needed = device
         .metadata
         .as_ref()
@@ -158,7 +160,9 @@ pub async fn query_metadata(program: &Path, timeout: Duration) -> Result<AgentMe
     // ignores them would run its default action, which is to reboot.
     let (args, stdin) = (vec!["-o".into(), "metadata".into()], Some("action=metadata\n".to_owned()));
     let program = program.to_owned();
-    let finished = spawn(Invocation { program, args, env: environment(), stdin, timeout, grace: GRACE }).await?;
+    let finished =
+        run_fence_program(Invocation { program, args, env: fence_environment(), stdin, timeout, grace: SIGTERM_GRACE })
+            .await?;
     AgentMetadata::parse(&finished.stdout)
         .map_err(|reason| finished.exit_code("metadata", timeout).err().unwrap_or(reason))
 }
@@ -173,7 +177,7 @@ pub fn supports_metadata(program: &Path) -> bool {
 
 /// One command to a fence device, with its deadline.
 struct FenceCommand<'a> {
-    device: &'a Device,
+    device: &'a FenceDeviceConfig,
     node: &'a str,
     timeout: Duration,
     deadline: Instant,
@@ -187,7 +191,7 @@ impl FenceCommand<'_> {
                 let off = self.power_off().await?;
                 Ok(format!("{off}; {} has no access to the shared disks until it rejoins", self.node))
             }
-            FenceTask::Reboot if !self.supports("reboot") => {
+            FenceTask::Reboot if !self.supports_action("reboot") => {
                 let off = self.power_off().await?;
                 Ok(format!("{off}; the agent does not support reboot, so {} stays off", self.node))
             }
@@ -195,7 +199,8 @@ impl FenceCommand<'_> {
                 if self.uses_cycle_method() || self.reboot_is_unverified() || self.needs_verified_off() =>
             {
                 let off = self.power_off().await?;
-                // A node that failed to power on before may never do so, and the failover of its resources is waiting.
+                // If an earlier power-on failed, this one may never complete. Use a short timeout, because the failover
+                // of the node's resources is waiting.
                 let timeout = if self.device.history.outcome_unknown.load(Ordering::Relaxed) {
                     POWER_ON_TIMEOUT
                 } else {
@@ -209,8 +214,9 @@ impl FenceCommand<'_> {
             }
             FenceTask::Reboot => self.reboot().await,
             FenceTask::On => self.run_action("on").await,
-            FenceTask::Check => self.check().await,
-            // A node without a key on the disks may still be powered on.
+            FenceTask::Check => self.check_device().await,
+            // A device that only revokes disk access cannot report the power status: a node without access may still be
+            // on.
             FenceTask::Status
                 if !self.has_status_action()
                     || self
@@ -236,7 +242,7 @@ impl FenceCommand<'_> {
             FenceTask::Status => bail!(NO_POWER_STATUS),
             FenceTask::Check => {
                 self.run_action("status").await?;
-                let hosts = self.call("gethosts").await?;
+                let hosts = self.invoke_action("gethosts").await?;
                 let target = self.device.port.as_deref().unwrap_or(self.node);
                 let is_listed =
                     hosts.stdout.split([' ', ',', '\n', '\t']).any(|host| host.eq_ignore_ascii_case(target));
@@ -252,7 +258,7 @@ impl FenceCommand<'_> {
     /// Powers the node off and verifies the result with `status`. An agent without that action is trusted.
     async fn power_off(&self) -> Result<String> {
         let node = self.node;
-        if !self.supports("off") {
+        if !self.supports_action("off") {
             bail!("the agent does not support the action off, so it cannot confirm that {node} is fenced");
         }
         if self.uses_registration() && !self.is_registered().await? {
@@ -262,7 +268,8 @@ impl FenceCommand<'_> {
         let history = &self.device.history;
         let is_unreliable = history.status_unreliable.load(Ordering::Relaxed);
         let is_outcome_unknown = history.outcome_unknown.load(Ordering::Relaxed) && self.has_status_action();
-        // An agent that hung after powering the node off would hang again.
+        // The previous `off` may have hung after it powered the node off. Query the status first, because a second
+        // `off` would hang too.
         if is_outcome_unknown && !is_unreliable && self.reports_off().await {
             return Ok("the device reports that the node is off".to_owned());
         }
@@ -271,12 +278,16 @@ impl FenceCommand<'_> {
         if is_unreliable {
             return self.confirm_off_by_output(&finished);
         }
-        if self.supports("status") { self.verify_off(&finished).await } else { confirm_by_output("off", &finished) }
+        if self.supports_action("status") {
+            self.verify_off(&finished).await
+        } else {
+            confirm_by_output("off", &finished)
+        }
     }
 
     /// Confirms `off` from the agent's output, for a device whose status is unreliable. "Already off" is not a
     /// confirmation.
-    fn confirm_off_by_output(&self, finished: &Finished) -> Result<String> {
+    fn confirm_off_by_output(&self, finished: &ProcessResult) -> Result<String> {
         if finished.output.to_ascii_lowercase().contains("already off") {
             let node = self.node;
             bail!(
@@ -289,8 +300,8 @@ impl FenceCommand<'_> {
 
     /// Powers the node off and on again. A node that stays off still counts as fenced.
     async fn reboot(&self) -> Result<String> {
-        let Some(finished) = self.unless_left_off(self.call_with_retries("reboot")).await else {
-            return Ok(timeouts::LEFT_OFF.into());
+        let Some(finished) = self.abort_if_node_stays_off(self.call_with_retries("reboot")).await else {
+            return Ok(timeouts::LEFT_OFF_MESSAGE.into());
         };
 
         let confirmation = confirm_by_output("reboot", &finished?);
@@ -304,12 +315,12 @@ impl FenceCommand<'_> {
     }
 
     /// Polls `status` after a confirmed `off`, because some devices confirm an action that they have only begun.
-    async fn verify_off(&self, finished: &Finished) -> Result<String> {
+    async fn verify_off(&self, finished: &ProcessResult) -> Result<String> {
         let (deadline, mut is_on) = (self.deadline.min(Instant::now() + timeouts::POWER_OFF_TIMEOUT), false);
         loop {
-            match self.call("status").await?.ending {
-                Ending::Exited(EXIT_POWER_OFF) => return Ok("the device reports that the node is off".to_owned()),
-                Ending::Exited(0) => is_on = true,
+            match self.invoke_action("status").await?.termination {
+                Termination::Exited(EXIT_POWER_OFF) => return Ok("the device reports that the node is off".to_owned()),
+                Termination::Exited(0) => is_on = true,
                 _ if !is_on => return confirm_by_output("off", finished),
                 _ => {}
             }
@@ -321,15 +332,15 @@ impl FenceCommand<'_> {
     }
 
     /// Tests whether fencing would work, as far as possible without powering anything off.
-    async fn check(&self) -> Result<String> {
+    async fn check_device(&self) -> Result<String> {
         let Some(metadata) = &self.device.metadata else { return self.run_action("monitor").await };
         let mut messages =
-            vec![match metadata.supports("monitor") || self.device.action_aliases.contains_key("monitor") {
+            vec![match metadata.supports_action("monitor") || self.device.action_aliases.contains_key("monitor") {
                 true => self.run_action("monitor").await?,
                 false => "the agent offers no way to test the device".to_owned(),
             }];
 
-        let warnings = self.validate(metadata)?;
+        let warnings = self.validate_metadata(metadata)?;
         let node = self.node;
         if self.uses_registration() {
             if !self.is_registered().await? {
@@ -338,7 +349,7 @@ impl FenceCommand<'_> {
                      {node} registers a key when it joins"
                 );
             }
-        } else if !metadata.supports("status") {
+        } else if !metadata.supports_action("status") {
             messages
                 .push("the agent has no status action, so Hearth cannot verify that a fenced node is off".to_owned());
         } else if !self.record_power_status().await? {
@@ -353,8 +364,8 @@ impl FenceCommand<'_> {
     }
 
     /// Predicts from the metadata alone whether fencing would work, and returns warnings.
-    fn validate(&self, metadata: &AgentMetadata) -> Result<Vec<String>> {
-        let mut notes = match (metadata.supports("off"), metadata.supports("reboot")) {
+    fn validate_metadata(&self, metadata: &AgentMetadata) -> Result<Vec<String>> {
+        let mut notes = match (metadata.supports_action("off"), metadata.supports_action("reboot")) {
             (false, false) => bail!("the agent supports neither off nor reboot"),
             (false, true) if self.uses_cycle_method() => {
                 bail!("`method=cycle` cannot confirm fencing, and the agent has no off action");
@@ -365,7 +376,7 @@ impl FenceCommand<'_> {
             _ => Vec::new(),
         };
 
-        let options = self.options("");
+        let options = self.action_options("");
         let options: Vec<&str> = options.iter().map(|(name, _)| &**name).filter(|name| *name != "action").collect();
         notes.extend(metadata.check_parameters(&options));
         Ok(notes)
@@ -391,7 +402,7 @@ impl FenceCommand<'_> {
 
     /// Runs the `status` action, and returns true if the node is on.
     async fn query_is_on(&self) -> Result<bool> {
-        let finished = self.call("status").await?;
+        let finished = self.invoke_action("status").await?;
         match finished.exit_code("status", self.timeout)? {
             0 => Ok(true),
             EXIT_POWER_OFF => Ok(false),
@@ -410,10 +421,10 @@ impl FenceCommand<'_> {
     }
 
     /// Runs an action until it exits with 0, at most as often as configured.
-    async fn call_with_retries(&self, action: &str) -> Result<Finished> {
+    async fn call_with_retries(&self, action: &str) -> Result<ProcessResult> {
         let mut attempts_left = self.device.max_attempts.get(action).copied().unwrap_or(1);
         loop {
-            let finished = self.call(action).await?;
+            let finished = self.invoke_action(action).await?;
             let code = finished.exit_code(action, self.timeout)?;
             if code == 0 {
                 return Ok(finished);
@@ -429,13 +440,13 @@ impl FenceCommand<'_> {
         }
     }
 
-    fn supports(&self, action: &str) -> bool {
-        self.device.metadata.as_ref().is_none_or(|metadata| metadata.supports(action))
+    fn supports_action(&self, action: &str) -> bool {
+        self.device.metadata.as_ref().is_none_or(|metadata| metadata.supports_action(action))
     }
 
     /// Returns true if the agent's metadata allow the `status` action.
     fn has_status_action(&self) -> bool {
-        self.device.metadata.as_ref().is_some_and(|metadata| metadata.supports("status"))
+        self.device.metadata.as_ref().is_some_and(|metadata| metadata.supports_action("status"))
     }
 
     /// Returns true if earlier commands have shown that a verified `off` is more reliable than `reboot`.
@@ -453,23 +464,23 @@ impl FenceCommand<'_> {
     /// was off.
     fn uses_cycle_method(&self) -> bool {
         let is_cycle = |(name, value): &(String, String)| name == "method" && value.eq_ignore_ascii_case("cycle");
-        self.device.protocol == Protocol::Agent && self.device.params.iter().any(is_cycle)
+        self.device.protocol == FenceProtocol::Agent && self.device.params.iter().any(is_cycle)
     }
 
     /// Returns true if a `reboot` without effect would go unnoticed, and `off`, `status` and `on` can replace it.
     /// Returns false if ha.cf configures the `reboot` action, because the operator then wants that action.
     fn reboot_is_unverified(&self) -> bool {
-        let Device { metadata, action_aliases, max_attempts, .. } = self.device;
+        let FenceDeviceConfig { metadata, action_aliases, max_attempts, .. } = self.device;
         let can_verify =
-            |metadata: &AgentMetadata| ["off", "status", "on"].iter().all(|action| metadata.supports(action));
+            |metadata: &AgentMetadata| ["off", "status", "on"].iter().all(|action| metadata.supports_action(action));
         let is_configured = action_aliases.contains_key("reboot") || max_attempts.contains_key("reboot");
         !is_configured
             && metadata.as_ref().is_some_and(|metadata| can_verify(metadata) && !metadata.verifies_power_off())
     }
 
     /// Returns the options for an action, under the parameter names that the agent uses.
-    fn options(&self, action: &str) -> Vec<(String, String)> {
-        let Device { params, port, metadata, argument, .. } = self.device;
+    fn action_options(&self, action: &str) -> Vec<(String, String)> {
+        let FenceDeviceConfig { params, port, metadata, node_argument, .. } = self.device;
         let resolve_name = |name: &str| {
             metadata.as_ref().map_or_else(
                 || name.to_owned(),
@@ -480,7 +491,7 @@ impl FenceCommand<'_> {
             params.iter().map(|(name, value)| (resolve_name(name), value.clone())).collect();
 
         let node_parameter =
-            argument.as_deref().or_else(|| metadata.as_ref().and_then(|metadata| metadata.node_parameter()));
+            node_argument.as_deref().or_else(|| metadata.as_ref().and_then(|metadata| metadata.node_parameter()));
         let has_port_param = params.iter().any(|(name, _)| matches!(name.as_str(), "port" | "plug"));
         let node_name = node_parameter.filter(|_| !has_port_param).map(|_| self.node.to_owned());
         if let Some(target) = port.clone().or(node_name).filter(|_| node_parameter != Some("none")) {
@@ -492,26 +503,28 @@ impl FenceCommand<'_> {
         options
     }
 
-    async fn call(&self, action: &str) -> Result<Finished> {
-        let Device { program, protocol, params, port, action_aliases, history, .. } = self.device;
+    async fn invoke_action(&self, action: &str) -> Result<ProcessResult> {
+        let FenceDeviceConfig { program, protocol, params, port, action_aliases, history, .. } = self.device;
         let powers_off = matches!(action, "off" | "reboot");
         let action = action_aliases.get(action).map_or(action, String::as_str);
         let timeout = self.deadline.saturating_duration_since(Instant::now());
 
         let (env, stdin, (program, args)) = match protocol {
-            Protocol::Agent => {
-                let lines = self.options(action).into_iter().map(|(name, value)| format!("{name}={value}\n"));
-                (environment(), Some(lines.collect()), (program.clone(), Vec::new()))
+            FenceProtocol::Agent => {
+                let lines = self.action_options(action).into_iter().map(|(name, value)| format!("{name}={value}\n"));
+                (fence_environment(), Some(lines.collect()), (program.clone(), Vec::new()))
             }
-            Protocol::Plugin => {
-                let env =
-                    environment().into_iter().chain(params.iter().map(|(name, value)| (name.into(), value.into())));
-                (env.collect(), None, glue::command(program, action, port.as_deref().unwrap_or(self.node)))
+            FenceProtocol::Plugin => {
+                let env = fence_environment()
+                    .into_iter()
+                    .chain(params.iter().map(|(name, value)| (name.into(), value.into())));
+                (env.collect(), None, glue::command_line(program, action, port.as_deref().unwrap_or(self.node)))
             }
         };
 
-        let finished = spawn(Invocation { program, args, env, stdin, timeout, grace: GRACE }).await?;
-        if powers_off && matches!(finished.ending, Ending::TimedOut { .. }) {
+        let finished =
+            run_fence_program(Invocation { program, args, env, stdin, timeout, grace: SIGTERM_GRACE }).await?;
+        if powers_off && matches!(finished.termination, Termination::TimedOut { .. }) {
             history.outcome_unknown.store(true, Ordering::Relaxed);
         }
         Ok(finished)
@@ -520,19 +533,19 @@ impl FenceCommand<'_> {
 
 /// Accepts exit code 0 as a confirmation unless the output reports an error. Scripts often fail to propagate an exit
 /// code.
-fn confirm_by_output(action: &str, finished: &Finished) -> Result<String> {
+fn confirm_by_output(action: &str, finished: &ProcessResult) -> Result<String> {
     match first_error(&finished.output) {
         Some(reason) => bail!("{action} exited with 0, but reported: {reason}"),
         None => Ok(format!("{action} is confirmed")),
     }
 }
 
-fn environment() -> Vec<(OsString, OsString)> {
-    let path = format!("/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:{}", glue::HELPERS);
+fn fence_environment() -> Vec<(OsString, OsString)> {
+    let path = format!("/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:{}", glue::HELPER_DIR);
     vec![("PATH".into(), path.into()), ("LC_ALL".into(), "C".into())]
 }
 
-async fn spawn(invocation: Invocation) -> Result<Finished> {
+async fn run_fence_program(invocation: Invocation) -> Result<ProcessResult> {
     // A fence command is never cancelled, because the device may already have carried it out.
     Ok(process::run(&invocation, Cancel::never()).await?)
 }

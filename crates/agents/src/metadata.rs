@@ -8,13 +8,13 @@ use anyhow::{Context, Result, anyhow};
 use roxmltree::{Document, Node};
 use std::time::Duration;
 
-/// The name of the root element.
-const ROOT: &str = "resource-agent";
+/// The name of the root XML element of agent metadata.
+const ROOT_ELEMENT: &str = "resource-agent";
 
 /// A parameter that an agent declares.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Parameter {
-    /// The name, as the agent spells it.
+pub struct AgentParameter {
+    /// The parameter name, as the agent spells it.
     pub name: String,
     /// True if the parameter is mandatory.
     pub required: bool,
@@ -24,17 +24,17 @@ pub struct Parameter {
     pub description: String,
     /// The older name that this parameter replaces.
     obsoletes: Option<String>,
-    /// True if another parameter replaces this one.
+    /// True if the parameter is deprecated in favour of another one.
     deprecated: bool,
     reloadable: bool,
     unique: bool,
 }
 
-/// The metadata of an agent. A missing section implies neither that an action or parameter exists nor that it does not.
+/// The parsed metadata of an agent. If a section is missing, it is unknown which actions or parameters the agent has.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AgentMetadata {
     description: String,
-    parameters: Vec<Parameter>,
+    parameters: Vec<AgentParameter>,
     actions: Vec<String>,
     /// The major and minor version of the OCF standard that the agent declares; zero if it declares none.
     ocf_version: (u32, u32),
@@ -55,8 +55,8 @@ impl AgentMetadata {
     pub fn parse(text: &str) -> Result<AgentMetadata> {
         // Removing the NUL bytes makes UTF-16 output readable as ASCII.
         let text = text.replace('\0', "");
-        let begin = text.find(&format!("<{ROOT}")).context("the agent printed no metadata")?;
-        let end = format!("</{ROOT}>");
+        let begin = text.find(&format!("<{ROOT_ELEMENT}")).context("the agent printed no metadata")?;
+        let end = format!("</{ROOT_ELEMENT}>");
         let after = text.rfind(&end).context("the agent's metadata have no closing tag")? + end.len();
         let xml = text.get(begin..after).context("the agent's metadata have no opening tag")?;
 
@@ -76,7 +76,7 @@ impl AgentMetadata {
         for node in elements("parameter") {
             let Some(name) = node.attribute("name") else { continue };
             let content = node.children().find(|child| child.has_tag_name("content"));
-            metadata.parameters.push(Parameter {
+            metadata.parameters.push(AgentParameter {
                 name: name.to_owned(),
                 required: is_attribute_true(node, "required"),
                 default: content.and_then(|content| content.attribute("default")).map(str::to_owned),
@@ -108,17 +108,17 @@ impl AgentMetadata {
     }
 
     /// Returns the parameters that are not deprecated.
-    pub fn parameters(&self) -> impl Iterator<Item = &Parameter> {
+    pub fn parameters(&self) -> impl Iterator<Item = &AgentParameter> {
         self.parameters.iter().filter(|parameter| !parameter.deprecated)
     }
 
     /// Returns true if the agent declares this action, or declares no actions at all.
-    pub fn supports(&self, action: &str) -> bool {
-        self.actions.is_empty() || self.declares(action)
+    pub fn supports_action(&self, action: &str) -> bool {
+        self.actions.is_empty() || self.declares_action(action)
     }
 
     /// Returns true if the metadata list this action.
-    pub fn declares(&self, action: &str) -> bool {
+    pub fn declares_action(&self, action: &str) -> bool {
         self.actions.iter().any(|declared| declared == action)
     }
 
@@ -133,7 +133,7 @@ impl AgentMetadata {
             let declared = self.parameters.iter().find(|parameter| parameter.name == *name);
             declared.is_some_and(|parameter| if is_legacy { !parameter.unique } else { parameter.reloadable })
         };
-        (self.declares(action) && changed.iter().all(is_reloadable)).then_some(action)
+        (self.declares_action(action) && changed.iter().all(is_reloadable)).then_some(action)
     }
 
     /// Returns true if the action `on` must be run when a node joins.
@@ -154,7 +154,8 @@ impl AgentMetadata {
             .find(|name| self.has_parameter(name))
     }
 
-    /// Returns true if a parameter chooses among several machines. Agents that have `port_as_ip` declare `plug`, but ignore it.
+    /// Returns true if the agent has a parameter that selects which node to fence. Agents that have `port_as_ip`
+    /// declare `plug` but ignore it, so they do not count.
     pub fn selects_node(&self) -> bool {
         self.node_parameter().is_some() && !self.has_parameter("port_as_ip")
     }
@@ -163,7 +164,7 @@ impl AgentMetadata {
     /// parameter.
     pub fn declared_spelling<'a>(&'a self, name: &'a str) -> &'a str {
         let normalize = |name: &str| name.trim().to_ascii_lowercase().replace('-', "_");
-        let matches_name = |declared: &&Parameter| normalize(&declared.name) == normalize(name);
+        let matches_name = |declared: &&AgentParameter| normalize(&declared.name) == normalize(name);
         if self.has_parameter(name) {
             name
         } else {
@@ -177,7 +178,7 @@ impl AgentMetadata {
     }
 
     /// Returns the value of a parameter that is a duration: the one in `params`, or else the agent's default.
-    pub fn duration_of(&self, name: &str, params: &[(String, String)]) -> Option<Duration> {
+    pub fn duration_parameter(&self, name: &str, params: &[(String, String)]) -> Option<Duration> {
         let given = params.iter().find(|(given, _)| self.declared_spelling(given) == name).map(|(_, value)| value);
         parse_duration(
             given.or_else(|| self.parameters.iter().find(|declared| declared.name == name)?.default.as_ref())?,
@@ -218,10 +219,10 @@ impl AgentMetadata {
             .filter(|name| !self.has_parameter(name))
             .map(|name| format!("the agent has no parameter `{name}`"));
 
-        let is_given = |parameter: &Parameter| {
+        let is_given = |parameter: &AgentParameter| {
             names.iter().any(|name| *name == parameter.name || parameter.obsoletes.as_deref() == Some(name))
         };
-        let missing = |parameter: &&Parameter| {
+        let missing = |parameter: &&AgentParameter| {
             parameter.required && !parameter.deprecated && parameter.default.is_none() && !is_given(parameter)
         };
         let missing = self.parameters.iter().filter(missing);
@@ -231,7 +232,8 @@ impl AgentMetadata {
     }
 }
 
-/// Reads the element `version`. It works on the text, because the repair of malformed meta-data drops that element.
+/// Returns the OCF version in the `version` element. Searches the raw text, because the repair of malformed metadata
+/// drops that element.
 fn ocf_version(text: &str) -> Option<(u32, u32)> {
     let (version, _) = text.split_once("<version>")?.1.split_once('<')?;
     let mut numbers = version.trim().split('.').map(|number| number.parse().ok());
@@ -242,7 +244,12 @@ fn ocf_version(text: &str) -> Option<(u32, u32)> {
 fn description(node: Node<'_, '_>) -> String {
     let child = |tag: &str| node.children().find(|child| child.has_tag_name(tag)).and_then(|child| child.text());
     let texts = [node.attribute("shortdesc"), child("shortdesc"), child("longdesc")];
-    texts.into_iter().flatten().map(hearth_types::output::one_line).find(|text| !text.is_empty()).unwrap_or_default()
+    texts
+        .into_iter()
+        .flatten()
+        .map(hearth_types::output::to_single_line)
+        .find(|text| !text.is_empty())
+        .unwrap_or_default()
 }
 
 fn is_attribute_true(node: Node<'_, '_>, attribute: &str) -> bool {
@@ -253,7 +260,7 @@ fn is_attribute_true(node: Node<'_, '_>, attribute: &str) -> bool {
 /// Removes the descriptions from the metadata, because they are the most likely place for an unescaped `&` or `<`.
 fn strip_descriptions(text: &str) -> String {
     let begin = ["<parameters", "<actions"].iter().filter_map(|name| text.find(name)).min();
-    let mut xml = format!("<{ROOT}>{}", begin.and_then(|begin| text.get(begin..)).unwrap_or(text));
+    let mut xml = format!("<{ROOT_ELEMENT}>{}", begin.and_then(|begin| text.get(begin..)).unwrap_or(text));
     for name in ["longdesc", "shortdesc"] {
         let (open, close) = (format!("<{name}"), format!("</{name}>"));
         let mut kept = String::with_capacity(xml.len());
@@ -271,7 +278,7 @@ fn strip_descriptions(text: &str) -> String {
         xml = kept;
     }
 
-    // No relevant name contains an ampersand.
+    // Escaping every ampersand is safe, because no action or parameter name contains one.
     xml.replace('&', "&amp;")
 }
 
@@ -293,21 +300,21 @@ fn parse_duration(text: &str) -> Option<Duration> {
 mod tests {
     use super::{AgentMetadata, Duration};
 
-    const BODY: &str = "<resource-agent name='fence_x'><parameters>\
+    const SAMPLE_METADATA: &str = "<resource-agent name='fence_x'><parameters>\
          <parameter name='plug' required='1' obsoletes='port'><getopt mixed='-n, --plug=[id]'/><content type='string'/></parameter>\
          </parameters><actions><action name='on' automatic='0'/><action name='off'/></actions></resource-agent>";
 
     #[test]
     fn text_around_the_metadata_is_ignored() {
-        let metadata = AgentMetadata::parse(BODY).unwrap();
+        let metadata = AgentMetadata::parse(SAMPLE_METADATA).unwrap();
         assert_eq!(
-            (metadata.node_parameter(), metadata.supports("off"), metadata.supports("reboot")),
+            (metadata.node_parameter(), metadata.supports_action("off"), metadata.supports_action("reboot")),
             (Some("plug"), true, false)
         );
         let wrapped = [
-            format!("WARNING: old library\n<?xml version='1.0' encoding='ISO-8859-1'?>\n{BODY}\nbye\n"),
-            format!("<!DOCTYPE resource-agent SYSTEM \"ra-api-1.dtd\">{BODY}"),
-            BODY.chars().flat_map(|character| [character, '\0']).collect(),
+            format!("WARNING: old library\n<?xml version='1.0' encoding='ISO-8859-1'?>\n{SAMPLE_METADATA}\nbye\n"),
+            format!("<!DOCTYPE resource-agent SYSTEM \"ra-api-1.dtd\">{SAMPLE_METADATA}"),
+            SAMPLE_METADATA.chars().flat_map(|character| [character, '\0']).collect(),
         ];
         for text in wrapped {
             assert_eq!(AgentMetadata::parse(&text).expect(&text), metadata, "{text}");
@@ -326,7 +333,7 @@ mod tests {
                    <parameter name='power_timeout'/></parameters><actions><action name=' On ' on_target='YES'/>\
                    <action name='OFF' timeout='20'/></actions></resource-agent>";
         let metadata = AgentMetadata::parse(odd).unwrap();
-        assert!(metadata.supports("off") && !metadata.supports("reboot") && metadata.uses_registration());
+        assert!(metadata.supports_action("off") && !metadata.supports_action("reboot") && metadata.uses_registration());
         assert_eq!(
             (metadata.node_parameter(), metadata.timeout_for("off")),
             (Some("Plug"), Some(Duration::from_secs(20)))
@@ -342,7 +349,7 @@ mod tests {
     #[test]
     fn missing_section_imposes_no_restrictions() {
         let metadata = AgentMetadata::parse("<resource-agent name='x'><longdesc/></resource-agent>").unwrap();
-        assert!(metadata.supports("reboot") && !metadata.uses_registration());
+        assert!(metadata.supports_action("reboot") && !metadata.uses_registration());
         assert_eq!(
             (metadata.node_parameter(), metadata.current_name("port"), metadata.check_parameters(&["ip"]).len()),
             (None, "port", 0)

@@ -1,9 +1,9 @@
-//! Runs a check of `needs::` or `prefers::` again and again, and reports when its state changes.
+//! Runs a `needs::` or `prefers::` node check periodically, and reports when its state changes.
 
-use crate::check::{attempt, find_process};
+use crate::check::{attempt_check, find_process};
 use crate::script::Scripts;
 use anyhow::{Result, anyhow};
-use hearth_types::resource::check::{Check, Hysteresis, Schedule};
+use hearth_types::resource::check::{CheckSchedule, HealthCheck, Hysteresis};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -13,21 +13,22 @@ use tokio::time::MissedTickBehavior;
 ///
 /// # Errors
 /// Returns the reason for the failure.
-pub async fn run_once(scripts: &Scripts, token: &str, timeout: Duration) -> Result<()> {
-    let args = Check::arguments(token);
-    attempt(scripts, &Check::parse(&args).map_err(|(reason, _)| anyhow!(reason))?, timeout).await
+pub async fn run_check_once(scripts: &Scripts, token: &str, timeout: Duration) -> Result<()> {
+    let args = HealthCheck::parse_arguments(token);
+    attempt_check(scripts, &HealthCheck::parse(&args).map_err(|(reason, _)| anyhow!(reason))?, timeout).await
 }
 
 /// Runs a check until the future is dropped, and calls `report` with its first state and with each change.
-pub async fn watch(
+pub async fn run_periodically(
     scripts: watch::Receiver<Arc<Scripts>>,
     token: &str,
-    schedule: Schedule,
+    schedule: CheckSchedule,
     report: impl Fn(Result<()>),
 ) {
-    let args = Check::arguments(token);
-    let process =
-        Check::parse(&args).ok().and_then(|check| if let Check::Process(name) = check { Some(name) } else { None });
+    let args = HealthCheck::parse_arguments(token);
+    let process = HealthCheck::parse(&args)
+        .ok()
+        .and_then(|check| if let HealthCheck::Process(name) = check { Some(name) } else { None });
     let mut state = Hysteresis::new(schedule);
     let mut ticks = tokio::time::interval(schedule.interval);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -35,14 +36,14 @@ pub async fn watch(
     loop {
         ticks.tick().await;
         let current = scripts.borrow().clone();
-        let result = run_once(&current, token, schedule.timeout).await;
-        if state.record(result.is_ok(), false) {
+        let result = run_check_once(&current, token, schedule.timeout).await;
+        if state.record_result(result.is_ok(), false) {
             report(result);
         }
 
         if let Some(name) = process.filter(|_| state.passes() == Some(true))
             && let Some(reason) = wait_for_last_exit(name).await
-            && state.record(false, true)
+            && state.record_result(false, true)
         {
             report(Err(reason));
             ticks.reset();
@@ -50,7 +51,8 @@ pub async fn watch(
     }
 }
 
-/// Waits until no process has that name, and returns the reason. Returns `None` if the kernel cannot watch a process.
+/// Waits until no process is called `name`, and returns the failure message of the check. Returns `None` if the kernel
+/// cannot watch a process.
 async fn wait_for_last_exit(name: &str) -> Option<anyhow::Error> {
     loop {
         let pid = match find_process(name).await {

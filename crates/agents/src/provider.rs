@@ -1,11 +1,12 @@
-//! Calls the program of `assigned::`, which asks a provider where a virtual IP points, or requests it for this node.
+//! Calls the provider program of an `assigned::` address. The program queries the provider for the node to which a
+//! virtual IP is routed, or requests the address for this node.
 
 use crate::cancel::Cancel;
 use crate::process::reason::reason_suffix;
 use crate::process::{self, Invocation};
 use crate::script::{self, Scripts};
 use anyhow::{Context, Result, bail};
-use hearth_types::address::Location;
+use hearth_types::address::AddressLocation;
 use hearth_types::{
     AddressSpec, AgentClass, OnStopFail, OpAction, OpId, OpOptions, OpOutcome, OpRequest, OpTimeouts, ResourceKind,
     ResourceSpec, ScriptName,
@@ -15,9 +16,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A program or OCF agent, and the address that it assigns. Dropping a call ends its processes.
+/// A provider program or OCF agent, and the address that it assigns. Dropping the future of a call kills its processes.
 #[derive(Clone, Copy, Debug)]
-pub struct Program<'a> {
+pub struct ProviderProgram<'a> {
     /// A full path, the name of a script in resource.d, or `ocf:PROVIDER:TYPE`.
     pub name: &'a str,
     /// The arguments that precede the subcommand, or the agent's parameters.
@@ -26,45 +27,46 @@ pub struct Program<'a> {
     pub address: &'a AddressSpec,
 }
 
-impl Program<'_> {
-    /// Runs `where`, or an agent's `monitor`.
+impl ProviderProgram<'_> {
+    /// Queries where the address is routed, with the `where` subcommand or an OCF agent's `monitor` action.
     ///
     /// # Errors
     /// Returns the reason if the location cannot be determined.
-    pub async fn locate(&self, scripts: &Scripts, timeout: Duration) -> Result<Location> {
-        if self.is_agent() {
+    pub async fn locate_address(&self, scripts: &Scripts, timeout: Duration) -> Result<AddressLocation> {
+        if self.is_ocf_agent() {
             let is_here = self.run_agent(scripts, OpAction::Monitor, timeout).await?;
-            return Ok(if is_here { Location::Here } else { Location::Elsewhere });
+            return Ok(if is_here { AddressLocation::Here } else { AddressLocation::Elsewhere });
         }
 
-        match self.run(scripts, "where", timeout).await?.trim() {
-            "here" => Ok(Location::Here),
-            "elsewhere" => Ok(Location::Elsewhere),
-            "nowhere" => Ok(Location::Nowhere),
+        match self.run_subcommand(scripts, "where", timeout).await?.trim() {
+            "here" => Ok(AddressLocation::Here),
+            "elsewhere" => Ok(AddressLocation::Elsewhere),
+            "nowhere" => Ok(AddressLocation::Nowhere),
             _ => bail!("`{} where` printed something other than here, elsewhere or nowhere", self.name),
         }
     }
 
-    /// Runs `take`, or an agent's `start`. Success means that the provider has accepted the request.
+    /// Requests the address for this node, with the `take` subcommand or an OCF agent's `start` action. Success means
+    /// that the provider has accepted the request.
     ///
     /// # Errors
     /// Returns the reason if the request fails. A failed request may still take effect.
-    pub async fn assign(&self, scripts: &Scripts, timeout: Duration) -> Result<()> {
-        match self.is_agent() {
+    pub async fn assign_address(&self, scripts: &Scripts, timeout: Duration) -> Result<()> {
+        match self.is_ocf_agent() {
             true => self.run_agent(scripts, OpAction::Start, timeout).await.map(drop),
-            false => self.run(scripts, "take", timeout).await.map(drop),
+            false => self.run_subcommand(scripts, "take", timeout).await.map(drop),
         }
     }
 
-    fn is_agent(&self) -> bool {
+    fn is_ocf_agent(&self) -> bool {
         matches!(ScriptName::parse(self.name), ScriptName::Ocf { .. })
     }
 
-    /// Returns the program's standard output.
-    async fn run(&self, scripts: &Scripts, subcommand: &str, timeout: Duration) -> Result<String> {
+    /// Runs a subcommand of the provider program, and returns its standard output.
+    async fn run_subcommand(&self, scripts: &Scripts, subcommand: &str, timeout: Duration) -> Result<String> {
         let program = match self.name.starts_with('/') {
             true => PathBuf::from(self.name),
-            false => scripts.locate(self.name).with_context(|| format!("{} is not installed", self.name))?.1,
+            false => scripts.locate_agent(self.name).with_context(|| format!("{} is not installed", self.name))?.1,
         };
 
         let mut env = scripts.base_environment();
@@ -87,7 +89,7 @@ impl Program<'_> {
         }
     }
 
-    /// Returns false if the agent reports that it is not running.
+    /// Runs an action of the OCF agent. Returns false if a monitor reports that the resource is not running.
     async fn run_agent(&self, scripts: &Scripts, action: OpAction, timeout: Duration) -> Result<bool> {
         let resource = ResourceSpec {
             id: format!("assigned-{}", self.address.ip).into(),
@@ -95,11 +97,11 @@ impl Program<'_> {
             agent: self.name.to_owned(),
             args: self.args.to_vec(),
             kind: ResourceKind::Script,
-            owns: BTreeSet::new(),
+            exclusive_objects: BTreeSet::new(),
             timeouts: OpTimeouts::default(),
             monitor: None,
             on_stop_fail: OnStopFail::Ignore,
-            wire_check: false,
+            probe_before_add: false,
         };
 
         let (resource, options) = (Arc::new(resource), OpOptions::default());

@@ -1,5 +1,7 @@
-//! One queue of operations per resource, so that calls of its agent never overlap. A clone instance and its promoted role are
-//! two resources in the cluster state but one to the agent, so they share a queue. So does a primitive that is being cloned.
+//! One queue of operations per resource, so that calls of its agent never overlap.
+//!
+//! A clone instance and its promoted role are two resources in the cluster state, but the agent treats them as one, so
+//! they share a queue. A primitive that is being converted into a clone shares that queue too.
 
 use crate::cancel::Cancel;
 use crate::script::Scripts;
@@ -15,26 +17,26 @@ const MONITOR_GRACE: Duration = Duration::from_secs(1);
 
 /// The operations of one resource that are running or waiting.
 #[derive(Default)]
-pub(crate) struct Queue {
-    /// Held by the running operation. Waiters get it in order of arrival.
+pub(crate) struct OperationQueue {
+    /// The lock that the running operation holds. Waiting operations acquire it in order of arrival.
     running: tokio::sync::Mutex<()>,
     /// The number of stops and demotions that are running or waiting.
-    stops: watch::Sender<usize>,
+    pending_stops: watch::Sender<usize>,
 }
 
-/// Counts a stop in its queue until it is dropped.
-struct PendingStop<'a>(&'a Queue);
+/// A guard that counts a stop as pending in its queue until the guard is dropped.
+struct PendingStop<'a>(&'a OperationQueue);
 
 impl Drop for PendingStop<'_> {
     fn drop(&mut self) {
-        self.0.stops.send_modify(|count| *count -= 1);
+        self.0.pending_stops.send_modify(|count| *count -= 1);
     }
 }
 
-impl Queue {
+impl OperationQueue {
     /// Returns the queue of a request's resource. Queues belong to the process, because an operation may outlive a reload.
-    pub(crate) fn for_request(scripts: &Scripts, request: &OpRequest) -> Arc<Queue> {
-        static QUEUES: Mutex<BTreeMap<(PathBuf, ResourceId), Weak<Queue>>> = Mutex::new(BTreeMap::new());
+    pub(crate) fn for_request(scripts: &Scripts, request: &OpRequest) -> Arc<OperationQueue> {
+        static QUEUES: Mutex<BTreeMap<(PathBuf, ResourceId), Weak<OperationQueue>>> = Mutex::new(BTreeMap::new());
         let resource = &request.resource;
         let id = match resource.is_numbered() || resource.belongs_to_other_node(scripts.node.as_str()) {
             true => resource.id.clone(),
@@ -50,7 +52,8 @@ impl Queue {
         })
     }
 
-    /// Runs `operation` when those before it have ended. Returns `None` if it was cancelled while it was waiting.
+    /// Runs `operation` once all earlier operations in the queue have finished. Returns `None` if it was cancelled
+    /// while it was waiting.
     ///
     /// A monitor or probe yields to a stop: it is cancelled, and called again after the stop. Its caller only sees the
     /// last call, so an interruption never counts as a failure.
@@ -61,7 +64,7 @@ impl Queue {
         operation: impl Fn(Cancel) -> F,
     ) -> Option<T> {
         let _pending = (action == OpAction::Stop).then(|| {
-            self.stops.send_modify(|count| *count += 1);
+            self.pending_stops.send_modify(|count| *count += 1);
             PendingStop(self)
         });
 
@@ -74,11 +77,11 @@ impl Queue {
         loop {
             or_cancelled(self.wait_for_stops(|count| count == 0), &mut cancel).await?;
             let _running = or_cancelled(self.running.lock(), &mut cancel).await?;
-            if *self.stops.borrow() > 0 {
+            if *self.pending_stops.borrow() > 0 {
                 continue;
             }
 
-            let (interrupt, interrupted) = Cancel::pair();
+            let (interrupt, interrupted) = Cancel::with_handle();
             let mut call = std::pin::pin!(operation(interrupted));
             let overdue = async {
                 self.wait_for_stops(|count| count > 0).await;
@@ -98,8 +101,8 @@ impl Queue {
     }
 
     async fn wait_for_stops(&self, condition: impl Fn(usize) -> bool) {
-        // This fails only without a sender, and `self` holds one.
-        let _ = self.stops.subscribe().wait_for(|count| condition(*count)).await;
+        // `wait_for` fails only if the channel has no sender, and `self` holds one.
+        let _ = self.pending_stops.subscribe().wait_for(|count| condition(*count)).await;
     }
 }
 

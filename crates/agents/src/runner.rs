@@ -6,7 +6,7 @@ use crate::cancel::Cancel;
 use crate::check;
 use crate::exit_watch::{ExitCallback, ExitWatcher};
 use crate::filesystem;
-use crate::queue::Queue;
+use crate::queue::OperationQueue;
 use crate::script::{self, Scripts};
 use hearth_net::AddressAgent;
 use hearth_types::{
@@ -60,8 +60,8 @@ impl Agents {
         Agents { exit_watcher: Some(ExitWatcher::new(on_exit)), ..self }
     }
 
-    /// Takes over the process watches of the agents that these replace. A watch runs until its service stops, so a second set
-    /// of watches would hold a task and descriptors for every reload.
+    /// Takes over the exit watcher of the `previous` agents after a configuration reload. A watch runs until its
+    /// service stops, so a new watcher would leak a task and file descriptors at every reload.
     pub fn with_watches_of(self, previous: &Agents) -> Agents {
         Agents { exit_watcher: previous.exit_watcher.clone(), ..self }
     }
@@ -75,11 +75,11 @@ impl Agents {
     /// Requires a tokio runtime with time, I/O and signals.
     pub async fn run(&self, request: OpRequest, cancel: Cancel) -> OpResult {
         if request.resource.kind != ResourceKind::Script {
-            return self.run_now(&request, cancel).await;
+            return self.run_unqueued(&request, cancel).await;
         }
 
-        let queue = Queue::for_request(&self.scripts, &request);
-        let result = queue.run(request.action, &cancel, |cancel| self.run_now(&request, cancel)).await;
+        let queue = OperationQueue::for_request(&self.scripts, &request);
+        let result = queue.run(request.action, &cancel, |cancel| self.run_unqueued(&request, cancel)).await;
         result.unwrap_or(OpResult {
             id: request.id,
             outcome: OpOutcome::Cancelled,
@@ -88,7 +88,7 @@ impl Agents {
         })
     }
 
-    async fn run_now(&self, request: &OpRequest, mut cancel: Cancel) -> OpResult {
+    async fn run_unqueued(&self, request: &OpRequest, mut cancel: Cancel) -> OpResult {
         let started_at = Instant::now();
         let mut remark = None;
         let exit_watcher = self
@@ -113,17 +113,23 @@ impl Agents {
         OpResult { id: request.id, outcome, duration: started_at.elapsed(), remark }
     }
 
-    /// Boxes the future, because every caller would otherwise compile all agents again.
+    /// Dispatches the operation through a boxed future. Without the box, the code of all agents would be compiled again
+    /// for every caller.
     fn dispatch_boxed<'a>(
         &'a self,
         request: &'a OpRequest,
         cancel: &'a mut Cancel,
         remark: &'a mut Option<String>,
     ) -> AddressFuture<'a> {
-        Box::pin(self.dispatch(request, cancel, remark))
+        Box::pin(self.dispatch_to_agent(request, cancel, remark))
     }
 
-    async fn dispatch(&self, request: &OpRequest, cancel: &mut Cancel, remark: &mut Option<String>) -> OpOutcome {
+    async fn dispatch_to_agent(
+        &self,
+        request: &OpRequest,
+        cancel: &mut Cancel,
+        remark: &mut Option<String>,
+    ) -> OpOutcome {
         let is_ocf_agent = || matches!(ScriptName::parse(&request.resource.agent), ScriptName::Ocf { .. });
         if request.resource.belongs_to_other_node(self.scripts.node.as_str()) {
             // The agent would find this node's own clone instance, and mistake it for the other node's.
@@ -140,13 +146,13 @@ impl Agents {
             return OpOutcome::Failed { code: None, message };
         }
         if request.action == OpAction::Reload && !script::is_run_by_ocf_agent(&request.resource) {
-            return script::cannot_reload(&request.resource);
+            return script::reload_unsupported_outcome(&request.resource);
         }
 
         if let ResourceKind::Filesystem { directory, .. } = &request.resource.kind
             && matches!(request.action, OpAction::Probe | OpAction::Start)
         {
-            script::hold_mount(&self.scripts, directory.as_ref(), cancel).await;
+            script::install_mount_drop_in(&self.scripts, directory.as_ref(), cancel).await;
         }
 
         if let Some(balance) = balance::backend_for(&request.resource) {

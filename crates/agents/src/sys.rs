@@ -31,16 +31,16 @@ pub(crate) fn file_system_of_loop(device: &std::fs::File) -> Option<u64> {
 }
 
 /// The hard limit on open files that systemd gives a service.
-const OPEN_FILES: libc::rlim_t = 524_288;
+const OPEN_FILES_LIMIT: libc::rlim_t = 524_288;
 /// The kernel's default limit on locked memory, in bytes.
-const LOCKED_MEMORY: libc::rlim_t = 8 << 20;
+const LOCKED_MEMORY_LIMIT: libc::rlim_t = 8 << 20;
 
 /// Gives a process the limits and the scheduling class of an ordinary service instead of those inherited from this
 /// daemon. A change that the kernel refuses is skipped.
 pub(crate) fn reset_to_service_defaults(pid: nix::unistd::Pid) {
     let pid = pid.as_raw();
-    update_limit(pid, libc::RLIMIT_NOFILE, |soft, hard| (soft, hard.max(OPEN_FILES)));
-    update_limit(pid, libc::RLIMIT_MEMLOCK, |soft, hard| (soft.min(LOCKED_MEMORY), hard));
+    update_limit(pid, libc::RLIMIT_NOFILE, |soft, hard| (soft, hard.max(OPEN_FILES_LIMIT)));
+    update_limit(pid, libc::RLIMIT_MEMLOCK, |soft, hard| (soft.min(LOCKED_MEMORY_LIMIT), hard));
     update_limit(pid, libc::RLIMIT_RTPRIO, |_, _| (0, 0));
 
     let ordinary = libc::sched_param { sched_priority: 0 };

@@ -1,10 +1,10 @@
 //! Tests of the reaper. They need their own test program, because they make the whole process a subreaper.
 
 use hearth_agents::cancel::Cancel;
-use hearth_agents::process::{self, Ending, Invocation, Reaper, procfs};
+use hearth_agents::process::{self, Invocation, Reaper, Termination, procfs};
 use std::time::{Duration, Instant};
 
-fn shell(script: &str) -> Invocation {
+fn shell_invocation(script: &str) -> Invocation {
     Invocation {
         program: "/bin/sh".into(),
         args: vec!["-c".into(), script.into()],
@@ -15,9 +15,13 @@ fn shell(script: &str) -> Invocation {
     }
 }
 
-fn zombies() -> usize {
+fn zombie_count() -> usize {
     let test_pid = std::process::id() as i32;
-    procfs::all().expect("/proc").into_iter().filter(|stat| stat.parent == test_pid && stat.state == 'Z').count()
+    procfs::list_processes()
+        .expect("/proc")
+        .into_iter()
+        .filter(|stat| stat.parent == test_pid && stat.state == 'Z')
+        .count()
 }
 
 async fn eventually(description: &str, mut condition: impl FnMut() -> bool) {
@@ -36,42 +40,45 @@ async fn orphans_are_reaped_but_awaited_children_are_not() {
     let mut reaper = Reaper::new();
 
     // An orphan that exits is adopted, recorded by the first sweep, and reaped by the second.
-    let orphan = process::run(&shell("(exit 3) & sleep 0.05 & echo $!"), Cancel::never()).await.expect("a shell");
+    let orphan =
+        process::run(&shell_invocation("(exit 3) & sleep 0.05 & echo $!"), Cancel::never()).await.expect("a shell");
     let pid: i32 = orphan.stdout.parse().expect("a pid");
     eventually("the orphan is a zombie of ours", || {
-        procfs::Stat::of(pid).is_some_and(|stat| stat.state == 'Z' && stat.parent == std::process::id() as i32)
+        procfs::ProcessStat::try_read(pid)
+            .is_some_and(|stat| stat.state == 'Z' && stat.parent == std::process::id() as i32)
     })
     .await;
-    assert!(reaper.sweep() >= 1, "the zombie is recorded");
-    assert!(procfs::Stat::of(pid).is_some(), "but not yet reaped");
-    reaper.sweep();
-    assert!(procfs::Stat::of(pid).is_none(), "reaped");
+    assert!(reaper.sweep_zombies() >= 1, "the zombie is recorded");
+    assert!(procfs::ProcessStat::try_read(pid).is_some(), "but not yet reaped");
+    reaper.sweep_zombies();
+    assert!(procfs::ProcessStat::try_read(pid).is_none(), "reaped");
 
     // A child that other code in this process starts, and waits for at once.
     let reaping = tokio::spawn(Reaper::new().run());
-    let mut foreign_child = tokio::process::Command::new("sh").args(["-c", "exit 9"]).spawn().expect("a shell");
-    assert_eq!(foreign_child.wait().await.expect("its code is not lost").code(), Some(9));
+    let mut unregistered_child = tokio::process::Command::new("sh").args(["-c", "exit 9"]).spawn().expect("a shell");
+    assert_eq!(unregistered_child.wait().await.expect("its code is not lost").code(), Some(9));
 
     // Many children of this crate, while a reaper sweeps continuously.
     let sweeper = std::thread::spawn(move || {
         let deadline = Instant::now() + Duration::from_millis(1500);
         while Instant::now() < deadline {
-            reaper.sweep();
+            reaper.sweep_zombies();
         }
     });
     let mut running = tokio::task::JoinSet::new();
     for number in 0..100 {
         running.spawn(async move {
-            let result =
-                process::run(&shell(&format!("(true) & exit {number}")), Cancel::never()).await.expect("a shell");
-            assert_eq!(result.ending, Ending::Exited(number), "no exit code is lost");
+            let result = process::run(&shell_invocation(&format!("(true) & exit {number}")), Cancel::never())
+                .await
+                .expect("a shell");
+            assert_eq!(result.termination, Termination::Exited(number), "no exit code is lost");
         });
     }
     while let Some(result) = running.join_next().await {
         result.expect("no panic");
     }
     sweeper.join().expect("no panic");
-    eventually("no zombie is left", || zombies() == 0).await;
+    eventually("no zombie is left", || zombie_count() == 0).await;
     reaping.abort();
 
     // A stop script that polls until its process is gone, as most do, must not be delayed by the reaper.
@@ -80,10 +87,10 @@ async fn orphans_are_reaped_but_awaited_children_are_not() {
     let mut durations: Vec<Duration> = Vec::new();
     // A delay by the reaper would occur every time, whereas one by a busy host would not.
     while durations.len() < 5 && durations.iter().all(|duration| *duration > Duration::from_millis(800)) {
-        let service = process::run(&shell(script), Cancel::never()).await.expect("a shell");
+        let service = process::run(&shell_invocation(script), Cancel::never()).await.expect("a shell");
         let stop = format!("kill {0}; while kill -0 {0} 2>/dev/null; do sleep 0.005; done", service.stdout.trim());
         let started_at = Instant::now();
-        process::run(&shell(&stop), Cancel::never()).await.expect("a shell");
+        process::run(&shell_invocation(&stop), Cancel::never()).await.expect("a shell");
         durations.push(started_at.elapsed());
     }
     assert!(

@@ -27,20 +27,22 @@ impl ClusterState {
         let mut groups: BTreeSet<GroupId> =
             self.assignments.changed_keys(&old.assignments).into_iter().cloned().collect();
         groups.extend(self.placements.changed_keys(&old.placements).into_iter().cloned());
-        groups.extend(self.limits.changed_keys(&old.limits).into_iter().cloned());
+        groups.extend(self.group_limits.changed_keys(&old.group_limits).into_iter().cloned());
 
         let states = self.states.changed_keys(&old.states).into_iter().map(|(id, _)| id);
         let failures = self.failures.changed_keys(&old.failures).into_iter().map(|(id, ..)| id);
-        let outlooks = self.outlooks.changed_keys(&old.outlooks).into_iter().map(|(id, _)| id);
+        let outlooks = self.action_forecasts.changed_keys(&old.action_forecasts).into_iter().map(|(id, _)| id);
         groups.extend(states.chain(failures).chain(outlooks).filter_map(|id| self.group_of(id)));
 
-        // A flag also affects every resource that shares a key with the flagged one (R-TAKE-9).
+        // A changed may-be-active flag also affects every resource that shares an exclusive object with the flagged
+        // resource (R-TAKE-9).
         let flags = self.may_be_active.changed_keys(&old.may_be_active).into_iter().map(|(id, _)| id);
         let migrations = self.migrations.changed_keys(&old.migrations);
-        for id in flags.chain(migrations).chain(self.orphans.changed_keys(&old.orphans)) {
+        for id in flags.chain(migrations).chain(self.orphaned_resources.changed_keys(&old.orphaned_resources)) {
             groups.extend(self.group_of(id));
-            let owners = self.spec(id).into_iter().chain(old.orphans.get(id)).chain(self.orphans.get(id));
-            groups.extend(owners.flat_map(|spec| self.groups_sharing_keys(spec)));
+            let owners =
+                self.spec(id).into_iter().chain(old.orphaned_resources.get(id)).chain(self.orphaned_resources.get(id));
+            groups.extend(owners.flat_map(|spec| self.groups_sharing_exclusive_objects(spec)));
         }
         Some(groups)
     }
@@ -49,7 +51,7 @@ impl ClusterState {
         self.model.resource(id).map(|(group, _)| group.id.clone())
     }
 
-    fn groups_sharing_keys<'a>(&'a self, spec: &'a ResourceSpec) -> impl Iterator<Item = GroupId> + 'a {
-        self.model.resources_sharing_keys(spec).filter_map(|other| self.group_of(&other.id))
+    fn groups_sharing_exclusive_objects<'a>(&'a self, spec: &'a ResourceSpec) -> impl Iterator<Item = GroupId> + 'a {
+        self.model.resources_sharing_objects(spec).filter_map(|other| self.group_of(&other.id))
     }
 }

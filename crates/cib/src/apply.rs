@@ -21,25 +21,25 @@ impl ClusterState {
         // Work on a copy, so that a rejected entry or batch leaves no partial changes.
         let mut next = self.clone();
         match entry {
-            Entry::Batch(entries) => entries.iter().try_for_each(|entry| next.apply_single(entry))?,
-            entry => next.apply_single(entry)?,
+            Entry::Batch(entries) => entries.iter().try_for_each(|entry| next.apply_single_entry(entry))?,
+            entry => next.apply_single_entry(entry)?,
         }
         *self = next;
         Ok(())
     }
 
     /// Applies one entry at the index `applied`. After an error, the caller must discard the state.
-    fn apply_single(&mut self, entry: &Entry) -> Result<(), Rejection> {
+    fn apply_single_entry(&mut self, entry: &Entry) -> Result<(), Rejection> {
         match entry {
             Entry::Noop => Ok(()),
             Entry::Batch(_) => Err(Rejection::NestedBatch),
-            Entry::Configure { model, digest, nodes } => self.configure(model, *digest, nodes),
+            Entry::Configure { model, digest, nodes } => self.apply_configuration(model, *digest, nodes),
             Entry::Graph { digest, source } => self.set_graph(*digest, source),
-            Entry::Admit { node, identity, incarnation } => self.admit(node, *identity, *incarnation),
+            Entry::Admit { node, identity, incarnation } => self.admit_node(node, *identity, *incarnation),
             Entry::Probed { node, incarnation } => self.mark_probed(node, *incarnation),
             Entry::Forced { node, permit, node_silent } => self.continue_without_peer(node, *permit, *node_silent),
             Entry::Lost { node, generation } => self.declare_lost(node, *generation),
-            Entry::Renew { node, generation } => self.renew(node, *generation),
+            Entry::Renew { node, generation } => self.renew_generation(node, *generation),
             Entry::Leased { node, incarnation, epoch } => self.mark_leased(node, *incarnation, epoch),
             Entry::LeaseExpired { node, generation, addresses } => {
                 self.clear_after_lease_expiry(node, *generation, addresses)
@@ -49,11 +49,11 @@ impl ClusterState {
             }
             Entry::WatchdogReset { node, generation } => self.clear_after_watchdog_reset(node, *generation),
             Entry::Resigned { node, generation } => self.clear_after_resignation(node, *generation),
-            Entry::Fenced { node, generation, confirmation, upto, request } => {
+            Entry::Fenced { node, generation, confirmation, up_to_index, request } => {
                 if let Some(request) = request {
                     self.record_request(request)?;
                 }
-                self.clear_after_fence(node, *generation, confirmation, *upto)
+                self.clear_after_fence(node, *generation, confirmation, *up_to_index)
             }
             Entry::Left { node } => self.mark_left(node),
             Entry::Unclean { node, reason, running, identity } => self.mark_unclean(node, reason, running, *identity),
@@ -63,10 +63,12 @@ impl ClusterState {
                 self.set_attributes(node, *incarnation, *number, changes)
             }
             Entry::Epoch { name, voters, permit } => self.begin_epoch(name, voters, *permit),
-            Entry::Assign { group, node, reason } => self.assign(group, node, reason),
-            Entry::Migrate { group, node, reason } => self.migrate(group, node, reason),
-            Entry::Unassign { group, reason } => self.unassign(group, reason),
-            Entry::Limit { group, from, reason } => self.set_limit(group, from.as_ref(), reason),
+            Entry::Assign { group, node, reason } => self.assign_group(group, node, reason),
+            Entry::Migrate { group, node, reason } => self.begin_migration(group, node, reason),
+            Entry::Unassign { group, reason } => self.unassign_group(group, reason),
+            Entry::Limit { group, first_excluded, reason } => {
+                self.set_group_limit(group, first_excluded.as_ref(), reason)
+            }
             Entry::Override { request, change, by } => {
                 self.record_request(request)?;
                 self.apply_override(change, by)
@@ -81,21 +83,21 @@ impl ClusterState {
                 self.request_failback(request, groups, by)
             }
             Entry::EndPlacement { group, index, .. } => self.end_placement(group, *index),
-            Entry::Maintain { request, subject, begins, author } => {
+            Entry::Maintain { request, subject, is_enabled, author } => {
                 self.record_request(request)?;
-                self.set_maintenance(subject, *begins, author)
+                self.set_maintenance(subject, *is_enabled, author)
             }
-            Entry::Rewrite { request, before, digest, text, .. } => {
+            Entry::Rewrite { request, base_digest, digest, text, .. } => {
                 self.record_request(request)?;
-                self.rewrite(*before, *digest, text)
+                self.rewrite_crm_file(*base_digest, *digest, text)
             }
             Entry::Version { request, version } => {
                 self.record_request(request)?;
                 self.commit_version(version)
             }
             Entry::Verify { fallback } => self.begin_verification(fallback),
-            Entry::Verified { began, revert_reason, wall_ms } => {
-                self.end_verification(*began, revert_reason.as_deref(), *wall_ms)
+            Entry::Verified { began_at_index, revert_reason, wall_ms } => {
+                self.end_verification(*began_at_index, revert_reason.as_deref(), *wall_ms)
             }
             Entry::FailureExpired { resource, node, action, index } => {
                 self.expire_failure(resource, node, *action, *index)
@@ -103,7 +105,7 @@ impl ClusterState {
             Entry::RaiseWireVersion { version, support } => self.raise_wire_version(*version, support),
             Entry::Clear { request, subject } => {
                 self.record_request(request)?;
-                self.clear(subject)
+                self.clear_failures_and_placements(subject)
             }
         }
     }

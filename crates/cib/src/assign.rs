@@ -11,7 +11,7 @@ use crate::{ChangeKind, ClearSubject, ClusterState, MigrationStage, OVERRIDES_WI
 impl ClusterState {
     /// Checks that groups may be assigned to a node: it must be a member, be clean, and have probed its resources
     /// (R-TAKE-1, R-TAKE-4, R-LEDGER-6).
-    pub fn check_node(&self, name: &NodeName) -> Result<(), Rejection> {
+    pub fn check_node_assignable(&self, name: &NodeName) -> Result<(), Rejection> {
         let node = self.nodes.get(name).ok_or_else(|| Rejection::UnknownNode { node: name.clone() })?;
         if node.member != MemberState::Admitted {
             return Err(Rejection::NotAdmitted { node: name.clone(), state: node.member.as_str() });
@@ -19,7 +19,7 @@ impl ClusterState {
         if let Some(unclean) = &node.unclean {
             return Err(Rejection::NodeUnclean { node: name.clone(), reason: unclean.reason.clone() });
         }
-        if !node.probed {
+        if !node.has_probed {
             return Err(Rejection::NotProbed { node: name.clone() });
         }
         Ok(())
@@ -27,12 +27,13 @@ impl ClusterState {
 
     /// Checks that starting `group` on `node` cannot create a second owner.
     ///
-    /// No exclusive member may be active on another node (R-TAKE-3), and no other resource may hold one of its keys
-    /// (R-TAKE-9). [`ClusterState::check_node`] checks whether the node is usable at all.
-    pub fn check_exclusive(&self, group: &GroupSpec, node: &NodeName) -> Result<(), Rejection> {
+    /// No exclusive resource of the group may be active on another node (R-TAKE-3). No other resource may be using one
+    /// of its exclusive objects, such as an address or a device (R-TAKE-9). [`ClusterState::check_node_assignable`]
+    /// checks whether the node is usable at all.
+    pub fn check_no_second_owner(&self, group: &GroupSpec, node: &NodeName) -> Result<(), Rejection> {
         let mut group_keys: BTreeSet<&str> = BTreeSet::new();
         for member in &group.resources {
-            if member.owns.is_empty() {
+            if member.exclusive_objects.is_empty() {
                 continue;
             }
 
@@ -47,9 +48,10 @@ impl ClusterState {
                 return Err(Rejection::MayBeActive { resource: member.id.clone(), node: holder.clone() });
             }
 
-            self.check_keys(member, node)?;
-            if let Some(key) = member.owns.iter().find(|key| !group_keys.insert(key)) {
-                let other = group.resources.iter().find(|other| other.id != member.id && other.owns.contains(key));
+            self.check_exclusive_objects(member, node)?;
+            if let Some(key) = member.exclusive_objects.iter().find(|key| !group_keys.insert(key)) {
+                let other =
+                    group.resources.iter().find(|other| other.id != member.id && other.exclusive_objects.contains(key));
                 let other = other.unwrap_or(member).id.clone();
                 let (resource, key) = (member.id.clone(), key.clone());
                 return Err(Rejection::KeyInUse { resource, key, other, node: node.clone() });
@@ -58,14 +60,19 @@ impl ClusterState {
         Ok(())
     }
 
-    /// Checks that no resource that shares a key with `member` may be active, including removed ones (R-TAKE-9).
-    fn check_keys(&self, member: &ResourceSpec, node: &NodeName) -> Result<(), Rejection> {
-        let shares_key = |other: &&ResourceSpec| other.owns.intersection(&member.owns).next().is_some();
-        for other in self.model.resources_sharing_keys(member).chain(self.orphans.values().filter(shares_key)) {
+    /// Checks that no other resource may be active that uses one of the exclusive objects of `member`. Removed
+    /// resources that have not stopped yet count too (R-TAKE-9).
+    fn check_exclusive_objects(&self, member: &ResourceSpec, node: &NodeName) -> Result<(), Rejection> {
+        let shares_key =
+            |other: &&ResourceSpec| other.exclusive_objects.intersection(&member.exclusive_objects).next().is_some();
+        for other in
+            self.model.resources_sharing_objects(member).chain(self.orphaned_resources.values().filter(shares_key))
+        {
             // An edited resource that is active on this node under the same id is restarted in place.
             let holder = self.active_nodes(&other.id).find(|holder| other.id != member.id || *holder != node);
             if let Some(holder) = holder {
-                let key = other.owns.intersection(&member.owns).next().cloned().unwrap_or_default();
+                let key =
+                    other.exclusive_objects.intersection(&member.exclusive_objects).next().cloned().unwrap_or_default();
                 let (resource, other) = (member.id.clone(), other.id.clone());
                 return Err(Rejection::KeyInUse { resource, key, other, node: holder.clone() });
             }
@@ -73,22 +80,23 @@ impl ClusterState {
         Ok(())
     }
 
-    /// Assigns a group to a node, and sets the flags of its included members there (R-TAKE-1).
-    pub(crate) fn assign(&mut self, id: &GroupId, node: &NodeName, reason: &str) -> Result<(), Rejection> {
+    /// Assigns a group to a node, and flags each of its resources as possibly active there, unless the group's limit
+    /// excludes it (R-TAKE-1).
+    pub(crate) fn assign_group(&mut self, id: &GroupId, node: &NodeName, reason: &str) -> Result<(), Rejection> {
         let group = self.model.group(id).cloned().ok_or_else(|| Rejection::UnknownGroup { group: id.clone() })?;
-        self.check_node(node)?;
+        self.check_node_assignable(node)?;
         if let Some(assignment) = self.assignments.get(id).filter(|assignment| &assignment.node != node) {
             return Err(Rejection::AssignedElsewhere { group: id.clone(), node: assignment.node.clone() });
         }
-        self.check_exclusive(&group, node)?;
+        self.check_no_second_owner(&group, node)?;
         if !self.assignments.contains_key(id) && self.maintenance_of(id).is_some() && !self.is_adoption(&group, node) {
             return Err(Rejection::InMaintenance { group: id.clone() });
         }
 
-        // A fault has overridden the requested placement, so end it. No operator wants the group to move back each time
-        // a cable is reconnected.
+        // A fault has forced the group onto a node that the requested placement does not allow, so remove the
+        // placement. Otherwise the group would move back each time a cable is reconnected.
         let is_new_assignment = !self.assignments.contains_key(id);
-        if is_new_assignment && self.placements.get(id).is_some_and(|placement| !placement.allows(node)) {
+        if is_new_assignment && self.placements.get(id).is_some_and(|placement| !placement.allows_node(node)) {
             self.placements.remove(id);
         }
 
@@ -104,15 +112,17 @@ impl ClusterState {
         Ok(())
     }
 
-    /// Returns true if assigning a group to a node starts nothing, because all included members are running there.
+    /// Returns true if assigning the group to `node` would start nothing, because every resource that should run is
+    /// already running there.
     fn is_adoption(&self, group: &GroupSpec, node: &NodeName) -> bool {
         let is_running =
-            |member: &ResourceSpec| self.flag(&member.id, node).is_some() && self.is_started(&member.id, node);
+            |member: &ResourceSpec| self.active_flag(&member.id, node).is_some() && self.is_started(&member.id, node);
         self.wire_version >= OVERRIDES_WIRE_VERSION && self.included_members(group).iter().all(is_running)
     }
 
-    /// Withdraws the assignment of a group. Its flags remain until the node reports the stops.
-    pub(crate) fn unassign(&mut self, id: &GroupId, reason: &str) -> Result<(), Rejection> {
+    /// Withdraws the assignment of a group. Its resources stay flagged as possibly active until the node reports that
+    /// they have stopped.
+    pub(crate) fn unassign_group(&mut self, id: &GroupId, reason: &str) -> Result<(), Rejection> {
         let Some(assignment) = self.assignments.remove(id) else {
             return Err(Rejection::NotAssigned { group: id.clone() });
         };
@@ -141,7 +151,7 @@ impl ClusterState {
         }
         self.check_groups_exist(groups)?;
         if let Some(to) = to {
-            self.check_node(to)?;
+            self.check_node_assignable(to)?;
         }
         if let Some(node) = away_from {
             self.node_mut(node)?;
@@ -177,10 +187,9 @@ impl ClusterState {
     ) -> Result<(), Rejection> {
         self.check_groups_exist(groups)?;
         for id in groups {
-            let preferred = self
-                .model
-                .group(id)
-                .and_then(|group| group.preferred.iter().find(|node| self.check_node(node).is_ok()).cloned());
+            let preferred = self.model.group(id).and_then(|group| {
+                group.preferred_nodes.iter().find(|node| self.check_node_assignable(node).is_ok()).cloned()
+            });
             let is_assigned_to =
                 |preferred: &NodeName| self.assignments.get(id).is_some_and(|assignment| &assignment.node == preferred);
             match preferred.filter(|preferred| !is_assigned_to(preferred)) {
@@ -200,7 +209,7 @@ impl ClusterState {
         }
     }
 
-    pub(crate) fn clear(&mut self, subject: &ClearSubject) -> Result<(), Rejection> {
+    pub(crate) fn clear_failures_and_placements(&mut self, subject: &ClearSubject) -> Result<(), Rejection> {
         let (resources, group): (BTreeSet<ResourceId>, GroupId) = match subject {
             ClearSubject::All => {
                 self.failures.clear();

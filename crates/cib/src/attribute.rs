@@ -15,7 +15,7 @@ pub const ATTRIBUTES_WIRE_VERSION: u8 = 5;
 /// The maximum length of a name or a value, in bytes. The whole cluster state is sent to every new member.
 pub const MAX_ATTRIBUTE_BYTES: usize = 1024;
 /// The maximum number of attributes in the cluster state.
-pub const ATTRIBUTES_MAX: usize = 4096;
+pub const MAX_ATTRIBUTES: usize = 4096;
 
 /// The owner and the lifetime of an attribute.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -80,7 +80,7 @@ impl Attributes {
         self.last_updates.get(node).filter(|(stored, _)| *stored == incarnation).map_or(0, |(_, number)| *number)
     }
 
-    /// Returns the names of the attributes that a node has until it leaves.
+    /// Returns the names of a node's transient attributes, which last until the node leaves or is lost.
     pub fn transient_names<'a>(&'a self, node: &NodeName) -> impl Iterator<Item = &'a str> + use<'a> {
         let transient = AttributeOwner::Transient(node.clone());
         self.values.range(move |(owner, _)| owner.cmp(&transient)).map(|((_, name), _)| name.as_str())
@@ -129,7 +129,8 @@ impl ClusterState {
             return Err(Rejection::StaleAttributes { node: sender.clone() });
         }
 
-        let effective: Vec<&AttributeChange> = changes.iter().filter(|change| self.changes_attribute(change)).collect();
+        let effective: Vec<&AttributeChange> =
+            changes.iter().filter(|change| self.is_effective_attribute_change(change)).collect();
         if effective.is_empty() {
             return Err(Rejection::StaleAttributes { node: sender.clone() });
         }
@@ -146,7 +147,7 @@ impl ClusterState {
     }
 
     /// Returns true if `change` is valid, is within the limits, and differs from the current value.
-    pub fn changes_attribute(&self, change: &AttributeChange) -> bool {
+    pub fn is_effective_attribute_change(&self, change: &AttributeChange) -> bool {
         let AttributeChange { owner, name, value } = change;
         let member_state = |node: &NodeName| self.nodes.get(node).map(|node| node.member);
         let has_valid_owner = match owner {
@@ -158,7 +159,7 @@ impl ClusterState {
         let fits =
             name.len() <= MAX_ATTRIBUTE_BYTES && value.as_ref().is_none_or(|value| value.len() <= MAX_ATTRIBUTE_BYTES);
         let current = self.attributes.get(owner, name);
-        let has_space = current.is_some() || self.attributes.values.len() < ATTRIBUTES_MAX;
+        let has_space = current.is_some() || self.attributes.values.len() < MAX_ATTRIBUTES;
         has_valid_owner && fits && has_space && current != value.as_deref()
     }
 

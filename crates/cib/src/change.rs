@@ -2,7 +2,7 @@
 //!
 //! Every node computes the stored text itself, and the text is part of the cluster state. It must therefore stay the
 //! same in all releases, or the nodes of a mixed cluster would disagree about their state. To reword a change, edit
-//! `DISPLAYED`.
+//! `DISPLAY_TEMPLATES`.
 
 use crate::ClusterState;
 use alloc::string::{String, ToString};
@@ -11,19 +11,21 @@ use core::fmt::Display;
 use hearth_types::Index;
 use serde::{Deserialize, Serialize};
 
-/// A change that is worth showing to an operator.
+/// The latest change of the cluster state that is worth showing to an operator.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LastChange {
     /// The index of its log entry.
     pub index: Index,
-    /// The stored form. [`LastChange::describe`] returns the text for users.
+    /// The stored form. [`LastChange::display_text`] returns the text for users.
     pub text: String,
 }
 
 impl LastChange {
     /// Returns the change as a sentence for users.
-    pub fn describe(&self) -> String {
-        let reworded = DISPLAYED.iter().find_map(|(kind, template)| Some(fill(template, &kind.decode(&self.text)?)));
+    pub fn display_text(&self) -> String {
+        let reworded = DISPLAY_TEMPLATES
+            .iter()
+            .find_map(|(kind, template)| Some(fill_template(template, &kind.parse_values(&self.text)?)));
         reworded.unwrap_or_else(|| self.text.clone())
     }
 }
@@ -94,7 +96,7 @@ impl ChangeKind {
     }
 
     /// Returns the values in a stored text, or `None` if the text is of another kind.
-    fn decode(self, text: &str) -> Option<Vec<&str>> {
+    fn parse_values(self, text: &str) -> Option<Vec<&str>> {
         let mut literals = self.template().split(PLACEHOLDER).peekable();
         let mut rest = text.strip_prefix(literals.next()?)?;
         let mut values = Vec::new();
@@ -107,7 +109,8 @@ impl ChangeKind {
             rest = tail;
         }
 
-        // The first value is a single word. Otherwise the end of a free-form reason could match.
+        // Require the first value to be a single word. Otherwise a text of another kind could match, if its free-form
+        // reason happens to end like this template.
         (rest.is_empty() && values.first().is_none_or(|first| !first.contains(' '))).then_some(values)
     }
 }
@@ -115,7 +118,7 @@ impl ChangeKind {
 const PLACEHOLDER: &str = "{}";
 
 /// The changes that are displayed differently from their stored form. The first match applies.
-const DISPLAYED: &[(ChangeKind, &str)] = &[
+const DISPLAY_TEMPLATES: &[(ChangeKind, &str)] = &[
     (ChangeKind::ForcedEpoch, "epoch {} began; voters: {} (permit: {})"),
     (ChangeKind::Epoch, "epoch {} began; voters: {}"),
     (ChangeKind::FailureExpired, "the {} failure of {} on {} expired"),
@@ -129,7 +132,7 @@ const DISPLAYED: &[(ChangeKind, &str)] = &[
     (ChangeKind::Reset, "{} was reset by its watchdog"),
 ];
 
-fn fill(template: &str, values: &[impl Display]) -> String {
+fn fill_template(template: &str, values: &[impl Display]) -> String {
     let (mut text, mut values) = (String::new(), values.iter());
     for literal in template.split(PLACEHOLDER) {
         text.push_str(literal);
@@ -141,27 +144,28 @@ fn fill(template: &str, values: &[impl Display]) -> String {
 impl ClusterState {
     /// Records the latest change. `values` are those of the kind's template, in order.
     pub(crate) fn record_change(&mut self, kind: ChangeKind, values: &[&dyn Display]) {
-        // Both counts are fixed by the calling code, so no entry can break this.
+        // The calling code fixes both the template and the number of values, so no log entry can trigger this
+        // assertion.
         assert_eq!(kind.template().matches(PLACEHOLDER).count(), values.len(), "{}", kind.template());
-        self.last_change = Some(LastChange { index: self.applied, text: fill(kind.template(), values) });
+        self.last_change = Some(LastChange { index: self.applied, text: fill_template(kind.template(), values) });
     }
 
     /// Records the start of this epoch as the latest change.
     pub(crate) fn record_epoch_change(&mut self) {
-        self.last_change = Some(LastChange { index: self.applied, text: self.encode_epoch() });
+        self.last_change = Some(LastChange { index: self.applied, text: self.epoch_change_text() });
     }
 
     /// Returns the index at which this epoch began, if that is the latest change.
     pub fn epoch_change_index(&self) -> Option<Index> {
-        self.last_change.as_ref().filter(|change| change.text == self.encode_epoch()).map(|change| change.index)
+        self.last_change.as_ref().filter(|change| change.text == self.epoch_change_text()).map(|change| change.index)
     }
 
-    fn encode_epoch(&self) -> String {
+    fn epoch_change_text(&self) -> String {
         let names: Vec<&str> = self.voters.iter().map(|voter| voter.name.as_str()).collect();
         let (epoch, voters) = (self.epoch.to_string(), names.join(" and "));
         match self.permit {
-            Some(permit) => fill(ChangeKind::ForcedEpoch.template(), &[epoch, voters, permit.to_string()]),
-            None => fill(ChangeKind::Epoch.template(), &[epoch, voters]),
+            Some(permit) => fill_template(ChangeKind::ForcedEpoch.template(), &[epoch, voters, permit.to_string()]),
+            None => fill_template(ChangeKind::Epoch.template(), &[epoch, voters]),
         }
     }
 }

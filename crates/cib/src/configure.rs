@@ -9,7 +9,7 @@ use crate::state::Assignment;
 use crate::{ChangeKind, ClusterState, IndexedModel, Rejection};
 
 impl ClusterState {
-    pub(crate) fn configure(
+    pub(crate) fn apply_configuration(
         &mut self,
         model: &ResourceModel,
         digest: u64,
@@ -19,18 +19,18 @@ impl ClusterState {
         self.set_nodes(nodes)?;
 
         let before = core::mem::replace(&mut self.model, model.clone().into());
-        self.keep_orphans(&before);
-        self.carry_assignments(&before);
-        self.carry_migrations();
-        self.carry_address_probes(&before);
+        self.keep_orphaned_resources(&before);
+        self.carry_over_assignments(&before);
+        self.abort_unassigned_migrations();
+        self.carry_over_address_probes(&before);
         self.drop_obsolete_state(&before);
-        self.carry_maintenance(&before);
+        self.carry_over_maintenance(&before);
         self.drop_obsolete_limits();
-        self.carry_overrides(&before);
+        self.carry_over_overrides(&before);
         self.complete_abandoned_restarts();
 
         self.update_crm_file(digest);
-        self.remember_replaced(digest);
+        self.remember_replaced_digest(digest);
         if digest != self.digest {
             self.advance_verification(&before);
         }
@@ -54,7 +54,7 @@ impl ClusterState {
         let is_removed = |node: &&NodeName| !order.contains(node);
         let is_in_use = |node: &&NodeName| {
             self.voters.iter().any(|voter| &voter.name == *node)
-                || self.active_on(node).any(|resource| self.awaits_stop(resource, node))
+                || self.resources_active_on(node).any(|resource| self.awaits_stop(resource, node))
                 || self.assignments.values().any(|assignment| &assignment.node == *node)
         };
         let voters = self.voters.iter().map(|voter| &voter.name);
@@ -65,7 +65,7 @@ impl ClusterState {
         let abandoned =
             self.may_be_active.keys().filter(|(_, node)| self.nodes.contains_key(node) && is_removed(&node));
         for (resource, node) in abandoned.cloned().collect::<Vec<_>>() {
-            self.clear_flag(&resource, &node);
+            self.clear_active_flag(&resource, &node);
         }
 
         self.nodes.retain(|node, _| order.contains(node));
@@ -84,26 +84,28 @@ impl ClusterState {
         Ok(())
     }
 
-    /// Keeps the old definition of each resource that may still be active, if it was removed or its keys have changed
-    /// (R-TAKE-9).
-    fn keep_orphans(&mut self, before: &IndexedModel) {
+    /// Keeps the old definition of each resource that may still be active, if the resource was removed or its exclusive
+    /// objects have changed. No other resource can use the old objects until it has stopped (R-TAKE-9).
+    fn keep_orphaned_resources(&mut self, before: &IndexedModel) {
         for (_, old) in before.resources() {
-            let same_keys = self.model.resource(&old.id).is_some_and(|(_, new)| new.owns == old.owns);
+            let same_keys =
+                self.model.resource(&old.id).is_some_and(|(_, new)| new.exclusive_objects == old.exclusive_objects);
             if !same_keys && self.active_nodes(&old.id).next().is_some() {
-                self.orphans.get_or_insert(old.id.clone(), old.clone());
+                self.orphaned_resources.get_or_insert(old.id.clone(), old.clone());
             }
         }
 
-        // A resource that is configured with its old keys again is no longer an orphan.
+        // A resource that is configured with its old exclusive objects again is no longer an orphan.
         let model = &self.model;
-        self.orphans.retain(|id, old| model.resource(id).is_none_or(|(_, new)| new.owns != old.owns));
+        self.orphaned_resources
+            .retain(|id, old| model.resource(id).is_none_or(|(_, new)| new.exclusive_objects != old.exclusive_objects));
     }
 
     /// Carries the assignments over to the new model.
     ///
     /// A group is named after its first resource, so an edit can change the id of what the operator regards as the same
     /// group. Its members keep running where they are, and the next assignment covers added members.
-    fn carry_assignments(&mut self, before: &IndexedModel) {
+    fn carry_over_assignments(&mut self, before: &IndexedModel) {
         let mut assignment_by_member: BTreeMap<&ResourceId, &Assignment> = BTreeMap::new();
         for group in &before.groups {
             if let Some(assignment) = self.assignments.get(&group.id) {
@@ -115,9 +117,11 @@ impl ClusterState {
         for group in &self.model.groups {
             let existing = self.assignments.get(&group.id);
             let inherited = || group.resources.iter().find_map(|member| assignment_by_member.get(&member.id).copied());
-            // If a resource has new keys under its old id, drop the assignment, so that all checks are repeated.
-            let same_keys =
-                |member: &ResourceSpec| before.resource(&member.id).is_none_or(|(_, old)| old.owns == member.owns);
+            // If a resource keeps its id but has different exclusive objects, drop the assignment, so that the next one
+            // repeats all checks.
+            let same_keys = |member: &ResourceSpec| {
+                before.resource(&member.id).is_none_or(|(_, old)| old.exclusive_objects == member.exclusive_objects)
+            };
             if let Some(assignment) = existing.or_else(inherited).filter(|_| group.resources.iter().all(same_keys)) {
                 next.insert(group.id.clone(), assignment.clone());
             }
@@ -127,14 +131,15 @@ impl ClusterState {
 
     /// Carries the pending address probes (R-TAKE-6) over to the new model. They belong to the address, not to the
     /// resource id.
-    fn carry_address_probes(&mut self, before: &IndexedModel) {
+    fn carry_over_address_probes(&mut self, before: &IndexedModel) {
         let keys: BTreeSet<&str> = before
             .resources()
             .filter(|(_, old)| self.needs_address_probe.contains(&old.id))
-            .flat_map(|(_, old)| old.owns.iter().map(|key| key.as_str()))
+            .flat_map(|(_, old)| old.exclusive_objects.iter().map(|key| key.as_str()))
             .collect();
         let needs_probe = |spec: &ResourceSpec| {
-            self.needs_address_probe.contains(&spec.id) || spec.owns.iter().any(|key| keys.contains(key.as_str()))
+            self.needs_address_probe.contains(&spec.id)
+                || spec.exclusive_objects.iter().any(|key| keys.contains(key.as_str()))
         };
 
         self.needs_address_probe = self
@@ -161,7 +166,7 @@ impl ClusterState {
 
         self.placements.retain(|group, _| model.group(group).is_some());
         for node in self.nodes.values_mut() {
-            node.unservable.retain(is_configured);
+            node.unservable_resources.retain(is_configured);
         }
     }
 }

@@ -11,17 +11,17 @@ use crate::ClusterState;
 
 /// The instances of a resource that were running at the same time.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Duplicates {
-    /// The nodes of the instances. A single node is stored until the resource is assigned, because another one may
-    /// still report.
+pub struct DuplicateInstances {
+    /// The nodes on which the resource was found running. Even a single node is remembered until the resource is
+    /// assigned, because another node may still report an instance.
     pub nodes: BTreeSet<NodeName>,
-    /// The response, which is in force if there are several nodes.
+    /// The configured `multiple-active` response. It takes effect only if the resource was found on several nodes.
     pub response: MultipleActive,
 }
 
-impl Duplicates {
+impl DuplicateInstances {
     /// Returns a clause such as `was found running on a and b (multiple-active=block)`.
-    pub fn describe(&self) -> String {
+    pub fn describe_finding(&self) -> String {
         let nodes: Vec<&str> = self.nodes.iter().map(NodeName::as_str).collect();
         let value = match self.response {
             MultipleActive::StopUnexpected => "stop_unexpected",
@@ -36,7 +36,7 @@ impl Duplicates {
 impl ClusterState {
     /// Records an unassigned instance that a node has found. Returns a failure message if another node is running the
     /// resource too.
-    pub(crate) fn record_unexpected(
+    pub(crate) fn record_unexpected_instance(
         &mut self,
         id: &ResourceId,
         node: &NodeName,
@@ -44,13 +44,13 @@ impl ClusterState {
     ) -> Option<String> {
         self.model.resource(id)?;
         let mut nodes = self.overrides.duplicates.remove(id).unwrap_or_default().nodes;
-        // The last report of a lost node proves nothing.
+        // Count only members. The last report of a lost node does not show that the resource is still running there.
         nodes.extend(
             self.active_nodes(id).filter(|other| self.is_admitted(other) && self.is_started(id, other)).cloned(),
         );
         nodes.insert(node.clone());
 
-        let found = Duplicates { nodes, response };
+        let found = DuplicateInstances { nodes, response };
         let outcome = match response {
             _ if found.nodes.len() == 1 => None,
             MultipleActive::StopUnexpected => return None,
@@ -58,7 +58,10 @@ impl ClusterState {
                 if !self.has_stopped(id) {
                     self.overrides.restarting.insert(id.clone());
                 }
-                return Some(format!("it {}, so it was stopped everywhere and started again", found.describe()));
+                return Some(format!(
+                    "it {}, so it was stopped everywhere and started again",
+                    found.describe_finding()
+                ));
             }
             MultipleActive::StopOnly => {
                 self.overrides.restarting.insert(id.clone());
@@ -68,12 +71,12 @@ impl ClusterState {
         };
 
         let message =
-            outcome.map(|outcome| format!("it {}, and {outcome} until `hearth clear {id}`", found.describe()));
+            outcome.map(|outcome| format!("it {}, and {outcome} until `hearth clear {id}`", found.describe_finding()));
         self.overrides.duplicates.insert(id.clone(), found);
         message
     }
 
-    /// Ends the responses for the resources that an operator clears.
+    /// Ends the `multiple-active` response for each resource that an operator clears.
     pub(crate) fn clear_duplicates(&mut self, is_cleared: impl Fn(&ResourceId) -> bool) {
         let cleared: Vec<ResourceId> = self.overrides.duplicates.keys().filter(|id| is_cleared(id)).cloned().collect();
         for id in cleared {

@@ -3,12 +3,14 @@
 use crate::IndexedModel;
 use hearth_types::ResourceSpec;
 
-/// The wire version from which an edited resource keeps its stop and its maintenance.
+/// The first wire version in which an edited resource stays stopped, or in maintenance, if an operator had requested
+/// that.
 pub(crate) const EDITS_KEEP_COMMANDS_WIRE_VERSION: u8 = 7;
 
 impl IndexedModel {
-    /// Returns the resource that `old` has become, if its id is gone: the most similar new resource with the same agent.
-    pub(crate) fn find_edited(&self, before: &IndexedModel, old: &ResourceSpec) -> Option<&ResourceSpec> {
+    /// Returns the resource that `old` has become through an edit, which is the most similar new resource with the same
+    /// agent. Returns `None` if the id of `old` still exists.
+    pub(crate) fn find_edited_resource(&self, before: &IndexedModel, old: &ResourceSpec) -> Option<&ResourceSpec> {
         if self.resource(&old.id).is_some() {
             return None;
         }
@@ -17,7 +19,7 @@ impl IndexedModel {
             let shared_args = new.args.iter().filter(|arg| old.args.contains(arg)).count();
             let shared_prefix =
                 new.id.as_str().bytes().zip(old.id.as_str().bytes()).take_while(|(a, b)| a == b).count();
-            (!new.owns.is_disjoint(&old.owns), shared_args, shared_prefix)
+            (!new.exclusive_objects.is_disjoint(&old.exclusive_objects), shared_args, shared_prefix)
         };
 
         let added = self.resources().map(|(_, spec)| spec).filter(|spec| before.resource(&spec.id).is_none());

@@ -13,7 +13,7 @@ use hearth_types::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::{Maintenance, MaintenanceSubject, Override, RequestId, RequestKind, RequestLabel, Voter};
+use crate::{MaintenanceRequest, MaintenanceSubject, Override, RequestId, RequestKind, RequestLabel, Voter};
 
 /// The scope of an [`Entry::Clear`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -35,7 +35,8 @@ pub struct VersionSupport {
     /// The incarnation that reported it. Another incarnation may be a different release.
     pub incarnation: Incarnation,
     /// The newest supported wire version.
-    pub newest: u8,
+    #[serde(rename = "newest")]
+    pub newest_version: u8,
 }
 
 /// An entry of the replicated log, which describes one change of the cluster state.
@@ -55,9 +56,10 @@ pub enum Entry {
     },
     /// Sets the resource graph of the current configuration. Requires [`crate::OVERRIDES_WIRE_VERSION`].
     Graph {
-        /// The digest of that configuration. The entry is refused if another one is in force.
+        /// The digest of the configuration to which the graph belongs. The entry is rejected if another configuration
+        /// is in force.
         digest: u64,
-        /// The graph.
+        /// The resource graph, in its stored form.
         source: hearth_codec::GraphSource,
     },
     /// Makes a node a member, with its next generation (R-JOIN-3). Nothing is assigned to it until it has reported its
@@ -77,21 +79,21 @@ pub enum Entry {
         /// The node's incarnation.
         incarnation: Incarnation,
     },
-    /// Lets one node of a pair continue without its peer. The peer is lost, and its flags are cleared as far as the
-    /// permit allows (protocol section 5).
+    /// Lets one node of a pair continue without its peer. The peer is declared lost, and its may-be-active flags are
+    /// cleared as far as the permit allows (protocol section 5).
     Forced {
         /// The lost node.
         node: NodeName,
         /// The permit under which the other node continues.
         permit: PermitKind,
-        /// True if no address of the lost node answers probes, or it has reported its stops. Its file systems are then
-        /// cleared too.
+        /// True if no address of the lost node answers probes, or if the node has reported that its resources have
+        /// stopped. Its file systems may then be taken over too.
         ///
         /// With the permit `watchdog`, true means that the node has provably been reset, which clears all resources.
         /// Until then, only virtual IPs are cleared.
         node_silent: bool,
     },
-    /// Declares a node lost (R-LEASE-2). This clears no flag.
+    /// Declares a node lost (R-LEASE-2). Its resources stay flagged as possibly active there.
     Lost {
         /// The lost node.
         node: NodeName,
@@ -101,8 +103,8 @@ pub enum Entry {
     },
     /// Moves a live node to its next membership generation, and keeps its assignments (R-LEASE-3).
     ///
-    /// This is needed when a voter has revoked the current generation because of a `Lost` entry that was later
-    /// overwritten.
+    /// A voter that receives a `Lost` entry revokes the node's current generation. If that entry is later overwritten,
+    /// the node is still a member but needs a new generation.
     Renew {
         /// The node to renew.
         node: NodeName,
@@ -120,8 +122,8 @@ pub enum Entry {
         /// The epoch that the node has applied.
         epoch: EpochName,
     },
-    /// Records that the lease of a lost node has provably expired (R-LEASE-4). This clears only its virtual IPs, which
-    /// still need an address probe (R-TAKE-2).
+    /// Records that the lease of a lost node has provably expired (R-LEASE-4). This clears only the may-be-active flags
+    /// of its virtual IPs. Each address must still be probed before it is started elsewhere (R-TAKE-2).
     #[serde(rename = "proven")]
     LeaseExpired {
         /// The lost node.
@@ -145,8 +147,9 @@ pub enum Entry {
         /// more.
         timeout_ms: Option<u32>,
     },
-    /// Records that the watchdog of a lost node has provably reset it, unless all its resources had stopped (R-TAKE-2).
-    /// This clears every flag that the node had when it was lost. Requires [`crate::WATCHDOG_WIRE_VERSION`].
+    /// Records that a lost node has provably either stopped all its resources or been reset by its watchdog (R-TAKE-2).
+    /// This clears every may-be-active flag that the node had when it was lost. Requires
+    /// [`crate::WATCHDOG_WIRE_VERSION`].
     #[serde(rename = "reset")]
     WatchdogReset {
         /// The lost node.
@@ -164,7 +167,8 @@ pub enum Entry {
         #[serde(rename = "admission")]
         generation: MembershipGeneration,
     },
-    /// Records that a lost node is off or has been off, which clears the flags that it had until then (R-TAKE-1).
+    /// Records that a lost node has been powered off or rebooted, which clears the may-be-active flags that it had
+    /// until then (R-TAKE-1).
     ///
     /// The confirmation comes from an operator, or from a fence device for a command issued after the loss. Requires
     /// [`crate::FENCED_WIRE_VERSION`].
@@ -177,9 +181,11 @@ pub enum Entry {
         /// The source of the confirmation, for display.
         #[serde(rename = "how")]
         confirmation: String,
-        /// The last decided index that was known at the time of the confirmation, with no packet from the node since.
-        /// Flags up to this index are cleared, including those from the node's own reports after its loss.
-        upto: Index,
+        /// The last log index that was known to be decided when the fence was confirmed. No packet from the node has
+        /// arrived since. The may-be-active flags up to this index are cleared, including those that the node itself
+        /// reported after it was lost.
+        #[serde(rename = "upto")]
+        up_to_index: Index,
         /// The operator's request, if there is one.
         request: Option<RequestId>,
     },
@@ -238,10 +244,11 @@ pub enum Entry {
     },
     /// Restricts a group to its first members. The group keeps its node. Requires [`crate::OVERRIDES_WIRE_VERSION`].
     Limit {
-        /// The group.
+        /// The group to restrict.
         group: GroupId,
         /// The first member that must not run; `None` removes the limit.
-        from: Option<ResourceId>,
+        #[serde(rename = "from")]
+        first_excluded: Option<ResourceId>,
         /// The reason why that member must not run.
         reason: String,
     },
@@ -249,9 +256,9 @@ pub enum Entry {
     Override {
         /// The id of the request.
         request: RequestId,
-        /// The change.
+        /// The change of the overrides to apply.
         change: Override,
-        /// The operator.
+        /// The name of the operator who issued the command.
         by: String,
     },
     /// A node's report about one of its resources.
@@ -266,7 +273,7 @@ pub enum Entry {
         /// The number of ping nodes that the node reaches, and the number that are configured.
         pings: (u16, u16),
     },
-    /// All attribute changes by a node's agents that the cluster state does not show yet. Requires
+    /// Applies the attribute changes that a node's agents have made and that are not in the cluster state yet. Requires
     /// [`crate::ATTRIBUTES_WIRE_VERSION`].
     Attributes {
         /// The node on which the changes were made.
@@ -307,11 +314,12 @@ pub enum Entry {
     /// Ends a requested placement, and keeps the group's failures (R-TAKE-15). Requires
     /// [`crate::END_PLACEMENT_WIRE_VERSION`].
     EndPlacement {
-        /// The group.
+        /// The group whose requested placement ends.
         group: GroupId,
-        /// The entry that requested the placement.
+        /// The index of the log entry that requested the placement.
         index: Index,
-        /// The node and the check that has begun to fail there. `None` if the placement has served its purpose.
+        /// The node and the name of the node check whose failure ends the placement. `None` if the placement ends
+        /// because the group has arrived.
         failed_check: Option<(NodeName, String)>,
     },
     /// Clears failures and requested placements.
@@ -328,17 +336,19 @@ pub enum Entry {
         /// The cluster, node or group that is affected.
         subject: MaintenanceSubject,
         /// True to begin the maintenance, and false to end it.
-        begins: bool,
+        #[serde(rename = "begins")]
+        is_enabled: bool,
         /// The user who issued the command, and the time.
         #[serde(rename = "order")]
-        author: Maintenance,
+        author: MaintenanceRequest,
     },
     /// Replaces resources.crm on all nodes (R-JOIN-4). Requires [`crate::REWRITE_WIRE_VERSION`].
     Rewrite {
         /// The id of the request.
         request: RequestId,
         /// The digest of the text that was edited. The entry is rejected if a different text is current.
-        before: u64,
+        #[serde(rename = "before")]
+        base_digest: u64,
         /// The digest of the new text.
         digest: u64,
         /// The new text, without fence devices.
@@ -350,19 +360,20 @@ pub enum Entry {
     Version {
         /// The id of the request.
         request: RequestId,
-        /// The version.
+        /// The metadata of the new configuration version.
         version: hearth_types::ConfigVersion,
     },
     /// Begins to verify the [`Entry::Version`] or [`Entry::Rewrite`] of the same batch (R-JOIN-7). Requires
     /// [`crate::VERIFICATION_WIRE_VERSION`].
     Verify {
         /// The configuration that a revert restores.
-        fallback: crate::Fallback,
+        fallback: crate::RevertTarget,
     },
     /// Keeps or reverts a change (R-JOIN-7). Requires [`crate::VERIFICATION_WIRE_VERSION`].
     Verified {
-        /// The entry that began the verification.
-        began: Index,
+        /// The index of the log entry that began the verification.
+        #[serde(rename = "began")]
+        began_at_index: Index,
         /// The reason for reverting the change, or `None` to keep it.
         #[serde(rename = "harm")]
         revert_reason: Option<String>,
@@ -418,9 +429,9 @@ impl Entry {
     }
 
     /// Returns the entries of a batch, or else this entry alone.
-    pub fn parts(&self) -> &[Entry] {
+    pub fn flatten_batch(&self) -> &[Entry] {
         match self {
-            Entry::Batch(parts) => parts,
+            Entry::Batch(entries) => entries,
             single => core::slice::from_ref(single),
         }
     }

@@ -1,4 +1,4 @@
-//! The agreed resource graph, and the actions that the cluster state lets other nodes expect.
+//! The agreed resource graph, and the starts and stops that nodes can expect from each other.
 
 use hearth_codec::{AgreedGraph, GraphSource};
 use hearth_model::graph::Action;
@@ -7,13 +7,15 @@ use serde::{Deserialize, Serialize};
 
 use crate::{ClusterState, OVERRIDES_WIRE_VERSION, Rejection};
 
-/// The wire version from which a new graph also marks the promoted roles, so that replicas wait for their demotion.
+/// The first wire version in which a new graph also marks promoted roles as possibly restarting. The other instances of
+/// the clone then wait for the demotion.
 const PROMOTED_OUTLOOK_WIRE_VERSION: u8 = 7;
 
-/// A forecast for an instance that its assignment and its state do not reveal.
+/// A node's forecast of what it will do with an instance. Other nodes need it for ordering, because it does not follow
+/// from the instance's assignment and state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Outlook {
+pub enum ActionForecast {
     /// The node will restart the instance, or does not know yet whether it must.
     MayRestart,
     /// The instance will neither start nor stop soon, so optional order constraints do not wait for it.
@@ -21,10 +23,11 @@ pub enum Outlook {
 }
 
 impl ClusterState {
-    /// Stores the graph of the configuration with that digest.
+    /// Stores the resource graph of the configuration whose digest is `digest`.
     ///
-    /// The new configuration may restart any instance. One that is ordered across nodes is marked until its node has decided,
-    /// because otherwise the faster node would act out of order.
+    /// The new configuration may restart any instance. Each instance that is ordered with one on another node is
+    /// therefore marked as possibly restarting, until its node has decided. Otherwise the node that decides first would
+    /// act out of order.
     pub(crate) fn set_graph(&mut self, digest: u64, source: &GraphSource) -> Result<(), Rejection> {
         self.require_wire_version(OVERRIDES_WIRE_VERSION)?;
         if digest != self.digest {
@@ -40,35 +43,39 @@ impl ClusterState {
         };
 
         let observed = self.may_be_active.keys().filter(|(id, _)| is_observed(id));
-        self.outlooks = observed.map(|key| (key.clone(), Outlook::MayRestart)).collect();
+        self.action_forecasts = observed.map(|key| (key.clone(), ActionForecast::MayRestart)).collect();
         self.graph = Some(agreed);
         Ok(())
     }
 
-    pub(crate) fn set_outlook(&mut self, id: &ResourceId, node: &NodeName, outlook: Option<Outlook>) {
+    pub(crate) fn set_action_forecast(&mut self, id: &ResourceId, node: &NodeName, forecast: Option<ActionForecast>) {
         let key = (id.clone(), node.clone());
-        match outlook.filter(|_| self.may_be_active.contains_key(&key)) {
-            Some(outlook) => self.outlooks.insert(key, outlook),
-            None => self.outlooks.remove(&key),
+        match forecast.filter(|_| self.may_be_active.contains_key(&key)) {
+            Some(outlook) => self.action_forecasts.insert(key, outlook),
+            None => self.action_forecasts.remove(&key),
         };
     }
 
-    /// Returns the outlook of an instance. Only an instance that may be active has one.
-    pub fn outlook(&self, id: &ResourceId, node: &NodeName) -> Option<Outlook> {
-        if self.outlooks.is_empty() { None } else { self.outlooks.get(&(id.clone(), node.clone())).copied() }
+    /// Returns the node's forecast for an instance. Only an instance that may be active has a forecast.
+    pub fn action_forecast(&self, id: &ResourceId, node: &NodeName) -> Option<ActionForecast> {
+        if self.action_forecasts.is_empty() {
+            None
+        } else {
+            self.action_forecasts.get(&(id.clone(), node.clone())).copied()
+        }
     }
 
     /// Returns true if a node is performing an action on an instance, or is about to without a further decision of the planner.
-    pub fn expects(&self, action: Action, id: &ResourceId, node: &NodeName) -> bool {
-        if self.flag(id, node).is_none() || self.is_blocked(id, node) {
+    pub fn is_action_expected(&self, action: Action, id: &ResourceId, node: &NodeName) -> bool {
+        if self.active_flag(id, node).is_none() || self.is_blocked(id, node) {
             return false;
         }
 
         let is_wanted = self.assignment_for(id, node).is_some();
-        match (self.outlook(id, node), action) {
-            (Some(Outlook::Stalled), _) => false,
-            (Some(Outlook::MayRestart), Action::Stop) => true,
-            (Some(Outlook::MayRestart), Action::Start) => is_wanted,
+        match (self.action_forecast(id, node), action) {
+            (Some(ActionForecast::Stalled), _) => false,
+            (Some(ActionForecast::MayRestart), Action::Stop) => true,
+            (Some(ActionForecast::MayRestart), Action::Start) => is_wanted,
             (None, Action::Stop) => !is_wanted,
             (None, Action::Start) => is_wanted && !self.is_started(id, node),
         }

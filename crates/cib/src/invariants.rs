@@ -13,7 +13,7 @@ impl ClusterState {
     pub fn check_invariants(&self) -> Result<(), Violation> {
         self.check_members()?;
         self.check_assignments()?;
-        self.check_flags()
+        self.check_active_flags()
     }
 
     fn check_members(&self) -> Result<(), Violation> {
@@ -47,30 +47,32 @@ impl ClusterState {
         Ok(())
     }
 
-    fn check_flags(&self) -> Result<(), Violation> {
+    fn check_active_flags(&self) -> Result<(), Violation> {
         for ((resource, node), assignment) in &self.may_be_active {
             invariant!(self.spec(resource).is_some(), "the unknown resource {resource} may be active");
             invariant!(assignment.0 <= self.applied.0, "{resource} was assigned to {node} by a future entry");
             let member = self.nodes.get(node).map(|node| node.member);
             invariant!(member.is_some(), "{resource} may be active on the unknown node {node}");
-            invariant!(self.has_one_owner(resource), "{resource} was given to {node} and to another node");
+            invariant!(self.has_at_most_one_owner(resource), "{resource} was given to {node} and to another node");
         }
-        for resource in self.orphans.keys() {
+        for resource in self.orphaned_resources.keys() {
             invariant!(self.active_nodes(resource).next().is_some(), "the removed resource {resource} is still kept");
         }
         Ok(())
     }
 
-    /// Returns true if at most one node may run an exclusive resource by assignment alone (R-TAKE-3). Any other node on which it
-    /// may be active has reported it, or is part of its migration.
-    fn has_one_owner(&self, resource: &ResourceId) -> bool {
-        let is_exclusive = self.model.resource(resource).is_some_and(|(_, spec)| !spec.owns.is_empty());
+    /// Returns true unless an exclusive resource has been given to two nodes (R-TAKE-3).
+    ///
+    /// The resource may legitimately be flagged on a second node during a live migration, or if that node has reported
+    /// finding it. Such flags are not counted.
+    fn has_at_most_one_owner(&self, resource: &ResourceId) -> bool {
+        let is_exclusive = self.model.resource(resource).is_some_and(|(_, spec)| !spec.exclusive_objects.is_empty());
         if !is_exclusive || self.migrations.contains_key(resource) || self.active_nodes(resource).nth(1).is_none() {
             return true;
         }
         let is_unreported = |node: &&NodeName| {
             self.is_admitted(node)
-                && self.nodes.get(*node).is_some_and(|node| node.unclean.is_none() && node.probed)
+                && self.nodes.get(*node).is_some_and(|node| node.unclean.is_none() && node.has_probed)
                 && !self.states.contains_key(&(resource.clone(), (*node).clone()))
         };
         self.active_nodes(resource).filter(is_unreported).count() <= 1

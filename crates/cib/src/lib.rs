@@ -7,6 +7,9 @@
 //! The crate does not track node liveness, choose a placement (the scheduler does) or replicate the log (the ledger
 //! does). It has no clock. Its input is decided [`Entry`]s in index order.
 //!
+//! For each resource and node, the state keeps a *may-be-active flag*, or *flag* for short. An assignment sets the
+//! flag, and only evidence that the resource has stopped clears it.
+//!
 //! Invariants ([`ClusterState::check_invariants`] has the complete list):
 //! * `apply` is deterministic and accepts any input. A rejected entry changes only `applied`.
 //! * An exclusive resource is assigned to one node and may be active on at most one. The exceptions are a live
@@ -52,16 +55,16 @@ mod wire;
 
 pub use attribute::{ATTRIBUTES_WIRE_VERSION, AttributeChange, AttributeOwner, Attributes, MAX_ATTRIBUTE_BYTES};
 pub use change::{ChangeKind, LastChange};
-pub use commands::{Author, Command};
+pub use commands::{Author, PersistentCommand};
 pub use confirmation::FenceConfirmation;
-pub use duplicates::Duplicates;
+pub use duplicates::DuplicateInstances;
 pub use entry::{ClearSubject, Entry, Report, ReportKind, VersionSupport};
 pub use failure_expiry::FAILURE_EXPIRY_WIRE_VERSION;
-pub use graph::Outlook;
-pub use maintenance::{MAINTENANCE_WIRE_VERSION, Maintenance, MaintenanceState, MaintenanceSubject};
+pub use graph::ActionForecast;
+pub use maintenance::{MAINTENANCE_WIRE_VERSION, MaintenanceRequest, MaintenanceState, MaintenanceSubject};
 pub use migration::{MIGRATION_WIRE_VERSION, Migration, MigrationStage};
 pub use model::IndexedModel;
-pub use nodes::VOTERS_MAX;
+pub use nodes::MAX_VOTERS;
 pub use overrides::{OVERRIDES_WIRE_VERSION, Override, Overrides};
 pub use placement::{ADOPTION_AUTHOR, END_PLACEMENT_WIRE_VERSION, PlacementKind};
 pub use rejection::Rejection;
@@ -69,9 +72,9 @@ pub use request::{DRILL_SUFFIX, RequestId, RequestKind, RequestLabel};
 pub use rewrite::{CrmFile, CrmFileContents, MAX_CRM_FILE_BYTES, REWRITE_WIRE_VERSION};
 pub use state::{
     Assignment, ClusterState, Failure, MAX_ANCESTORS, MIN_VOTERS_FOR_LEASES, MemberState, NodeState,
-    RequestedPlacement, ResourceState, Unclean, Voter,
+    RequestedPlacement, ResourceState, UncleanMark, Voter,
 };
 pub use stateless::STATELESS_WIRE_VERSION;
-pub use verification::{Fallback, VERIFICATION_WIRE_VERSION, Verification, VerificationStage};
-pub use versions::{HISTORY_WIRE_VERSION, VERSIONS_KEPT, Versions};
+pub use verification::{ChangeVerification, RevertTarget, VERIFICATION_WIRE_VERSION, VerificationStage};
+pub use versions::{HISTORY_WIRE_VERSION, MAX_VERSIONS_KEPT, Versions};
 pub use wire::{CLEAN_WHEN_OFF_WIRE_VERSION, FENCED_WIRE_VERSION, WATCHDOG_WIRE_VERSION};

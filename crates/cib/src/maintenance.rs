@@ -23,68 +23,71 @@ pub enum MaintenanceSubject {
     Group(GroupId),
 }
 
-/// The user who began a maintenance, and the time.
+/// The user who turned maintenance mode on, and the time of the command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Maintenance {
+pub struct MaintenanceRequest {
     /// The name of the user.
     pub by: String,
-    /// The time, as that user's clock displayed it.
+    /// The time of the command, formatted on the user's node.
     pub since: String,
     /// The wall time in milliseconds since the Unix epoch, for display only.
     pub since_ms: u64,
 }
 
-/// The parts of the cluster that are in maintenance.
+/// The maintenance mode of the whole cluster, and of individual nodes and groups.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MaintenanceState {
     /// The maintenance of the whole cluster, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub all: Option<Maintenance>,
+    #[serde(rename = "all")]
+    pub whole_cluster: Option<MaintenanceRequest>,
     /// The nodes in maintenance.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub nodes: BTreeMap<NodeName, Maintenance>,
+    pub nodes: BTreeMap<NodeName, MaintenanceRequest>,
     /// The groups in maintenance.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub groups: BTreeMap<GroupId, Maintenance>,
-    /// The groups that had no node when their maintenance began, or have lost it since. They are not assigned until it
-    /// ends.
+    pub groups: BTreeMap<GroupId, MaintenanceRequest>,
+    /// The groups in maintenance that had no node when the maintenance began, or have lost their node since. They are
+    /// not assigned until the maintenance ends.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     #[serde(rename = "left")]
-    unplaced: BTreeSet<GroupId>,
+    unplaced_groups: BTreeSet<GroupId>,
 }
 
 impl MaintenanceState {
     /// Returns true if nothing is in maintenance.
     pub fn is_empty(&self) -> bool {
-        self.all.is_none() && self.nodes.is_empty() && self.groups.is_empty()
+        self.whole_cluster.is_none() && self.nodes.is_empty() && self.groups.is_empty()
     }
 
     /// Returns the maintenance that applies to a group regardless of its node.
-    fn of_group(&self, group: &GroupId) -> Option<&Maintenance> {
-        self.all.as_ref().or_else(|| self.groups.get(group))
+    fn request_for_group(&self, group: &GroupId) -> Option<&MaintenanceRequest> {
+        self.whole_cluster.as_ref().or_else(|| self.groups.get(group))
     }
 }
 
 impl ClusterState {
     /// Returns the maintenance that applies to a group, or `None` if the group is managed normally.
-    pub fn maintenance_of(&self, group: &GroupId) -> Option<&Maintenance> {
+    pub fn maintenance_of(&self, group: &GroupId) -> Option<&MaintenanceRequest> {
         if self.maintenance.is_empty() {
             return None;
         }
         match self.assignments.get(group) {
             Some(assignment) => {
                 let of_node = || self.maintenance.nodes.get(&assignment.node);
-                self.maintenance.of_group(group).or_else(of_node)
+                self.maintenance.request_for_group(group).or_else(of_node)
             }
             // A move that was in progress when the maintenance began is completed.
-            None => self.maintenance.of_group(group).filter(|_| self.maintenance.unplaced.contains(group)),
+            None => {
+                self.maintenance.request_for_group(group).filter(|_| self.maintenance.unplaced_groups.contains(group))
+            }
         }
     }
 
     /// Returns true if the whole cluster, or every one of its groups, is in maintenance.
     pub fn is_all_in_maintenance(&self) -> bool {
         let is_in_maintenance = |group: &hearth_types::GroupSpec| self.maintenance_of(&group.id).is_some();
-        self.maintenance.all.is_some()
+        self.maintenance.whole_cluster.is_some()
             || (!self.model.groups.is_empty() && self.model.groups.iter().all(is_in_maintenance))
     }
 
@@ -92,7 +95,7 @@ impl ClusterState {
         &mut self,
         subject: &MaintenanceSubject,
         begins: bool,
-        author: &Maintenance,
+        author: &MaintenanceRequest,
     ) -> Result<(), Rejection> {
         self.require_wire_version(MAINTENANCE_WIRE_VERSION)?;
         match subject {
@@ -118,7 +121,7 @@ impl ClusterState {
 
         // A repeated command keeps the author and the time of the first one.
         match subject {
-            MaintenanceSubject::All => maintenance.all.get_or_insert_with(|| author.clone()),
+            MaintenanceSubject::All => maintenance.whole_cluster.get_or_insert_with(|| author.clone()),
             MaintenanceSubject::Node(node) => maintenance.nodes.entry(node.clone()).or_insert_with(|| author.clone()),
             MaintenanceSubject::Group(id) => maintenance.groups.entry(id.clone()).or_insert_with(|| author.clone()),
         };
@@ -130,8 +133,8 @@ impl ClusterState {
         Ok(())
     }
 
-    /// Returns true if a group is between two nodes: it is being migrated, or it is unassigned and stopping without a
-    /// failed stop.
+    /// Returns true if a group is moving between two nodes. Either it is being migrated, or it has been unassigned and
+    /// is still stopping, and no stop has failed.
     pub fn is_in_transit(&self, id: &GroupId) -> bool {
         if self.migration_of(id).is_some_and(crate::Migration::is_in_progress) {
             return true;
@@ -152,23 +155,24 @@ impl ClusterState {
         !self.assignments.contains_key(id) && !self.model.group(id).is_some_and(is_active)
     }
 
-    /// Records that `groups` have lost their node. Those in maintenance are not assigned again until it ends.
+    /// Records that `groups` have lost their node. Any of them that is in maintenance is not assigned again until the
+    /// maintenance ends.
     pub(crate) fn mark_unplaced(&mut self, groups: BTreeSet<GroupId>) {
-        let in_maintenance = groups.into_iter().filter(|group| self.maintenance.of_group(group).is_some());
+        let in_maintenance = groups.into_iter().filter(|group| self.maintenance.request_for_group(group).is_some());
         let in_maintenance: BTreeSet<GroupId> = in_maintenance.collect();
-        self.maintenance.unplaced.extend(in_maintenance);
+        self.maintenance.unplaced_groups.extend(in_maintenance);
     }
 
     fn prune_unplaced(&mut self) {
-        let MaintenanceState { all, groups, unplaced, .. } = &mut self.maintenance;
-        unplaced.retain(|group| all.is_some() || groups.contains_key(group));
+        let MaintenanceState { whole_cluster, groups, unplaced_groups: unplaced, .. } = &mut self.maintenance;
+        unplaced.retain(|group| whole_cluster.is_some() || groups.contains_key(group));
     }
 
     /// Carries the maintenance over to a new model.
     ///
     /// A group is named after its first resource, so its maintenance follows its members if an edit changes its id. New
     /// groups are not started while the whole cluster is in maintenance.
-    pub(crate) fn carry_maintenance(&mut self, before: &IndexedModel) {
+    pub(crate) fn carry_over_maintenance(&mut self, before: &IndexedModel) {
         if self.maintenance.is_empty() {
             return;
         }
@@ -181,7 +185,8 @@ impl ClusterState {
                 members.filter_map(|member| self.model.resource(&member.id)).map(|(group, _)| &group.id).next();
             let edited = || {
                 let old = old.filter(|_| self.wire_version >= crate::edits::EDITS_KEEP_COMMANDS_WIRE_VERSION)?;
-                let edited_member = old.resources.iter().find_map(|member| self.model.find_edited(before, member))?;
+                let edited_member =
+                    old.resources.iter().find_map(|member| self.model.find_edited_resource(before, member))?;
                 let (group, _) = self.model.resource(&edited_member.id)?;
                 Some(&group.id)
             };
@@ -194,7 +199,7 @@ impl ClusterState {
 
         let (nodes, model) = (&self.nodes, &self.model);
         self.maintenance.nodes.retain(|node, _| nodes.contains_key(node));
-        self.maintenance.unplaced.retain(|group| model.group(group).is_some());
+        self.maintenance.unplaced_groups.retain(|group| model.group(group).is_some());
 
         let unplaced = self.model.groups.iter().map(|group| &group.id).filter(|id| self.is_unplaced(id));
         let unplaced = unplaced.cloned().collect();

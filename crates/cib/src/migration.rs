@@ -27,16 +27,16 @@ pub struct Migration {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum MigrationStage {
-    /// The source is sending the resource.
+    /// The source node is running `migrate_to`.
     Sending,
-    /// The destination is receiving the resource. When that completes, the migration ends and the source cleans up with
+    /// The target node is running `migrate_from`. When that completes, the migration ends and the source cleans up with
     /// a stop.
     #[serde(rename = "taking")]
     Receiving,
     /// The migration has failed, and the source is stopping the resource. After that, no more data can arrive.
     #[serde(rename = "ending")]
     StoppingSource,
-    /// The destination is stopping whatever has arrived.
+    /// The migration has failed, and the target node is stopping any partly migrated instance.
     #[serde(rename = "sweeping")]
     StoppingTarget,
 }
@@ -70,27 +70,28 @@ impl ClusterState {
         if self.maintenance_of(id).is_some() {
             return Err(Rejection::InMaintenance { group: id.clone() });
         }
-        self.check_node(from)?;
-        self.check_node(to)?;
+        self.check_node_assignable(from)?;
+        self.check_node_assignable(to)?;
 
         let not_migratable = || Rejection::NotMigratable { group: id.clone(), node: from.clone() };
         let [member] = &group.resources[..] else { return Err(not_migratable()) };
         let is_ocf = matches!(ScriptName::parse(&member.agent), ScriptName::Ocf { .. });
         let is_running = self.states.get(&(member.id.clone(), from.clone())) == Some(&ResourceState::Started);
-        let is_only_on_source = self.flag(&member.id, from).is_some() && self.active_nodes(&member.id).eq([from]);
-        let is_free = !self.migrations.contains_key(&member.id) && !self.orphans.contains_key(&member.id);
+        let is_only_on_source =
+            self.active_flag(&member.id, from).is_some() && self.active_nodes(&member.id).eq([from]);
+        let is_free = !self.migrations.contains_key(&member.id) && !self.orphaned_resources.contains_key(&member.id);
         let is_migratable = is_ocf && is_running && is_only_on_source && is_free;
-        if from == to || member.owns.is_empty() || !is_migratable {
+        if from == to || member.exclusive_objects.is_empty() || !is_migratable {
             return Err(not_migratable());
         }
         Ok((member, from))
     }
 
-    /// Begins a migration, and flags the resource on the destination as well.
-    pub(crate) fn migrate(&mut self, id: &GroupId, to: &NodeName, reason: &str) -> Result<(), Rejection> {
+    /// Begins a live migration, and flags the resource as possibly active on the target node as well.
+    pub(crate) fn begin_migration(&mut self, id: &GroupId, to: &NodeName, reason: &str) -> Result<(), Rejection> {
         let (member, from) = self.check_migration(id, to)?;
         let (member, from) = (member.id.clone(), from.clone());
-        if self.placements.get(id).is_some_and(|placement| !placement.allows(to)) {
+        if self.placements.get(id).is_some_and(|placement| !placement.allows_node(to)) {
             self.placements.remove(id);
         }
 
@@ -104,8 +105,8 @@ impl ClusterState {
         Ok(())
     }
 
-    /// Handles the source's report that it has sent the resource.
-    pub(crate) fn on_migration_sent(&mut self, resource: &ResourceId, node: &NodeName) {
+    /// Handles the source node's report that `migrate_to` has succeeded.
+    pub(crate) fn on_migrate_to_done(&mut self, resource: &ResourceId, node: &NodeName) {
         if let Some(migration) = self
             .migrations
             .get(resource)
@@ -127,8 +128,8 @@ impl ClusterState {
         }
     }
 
-    /// Aborts a migration. The source stops the resource first, and then the destination stops whatever may have
-    /// arrived.
+    /// Aborts a live migration. The source node stops the resource first. Then the target node stops any partly
+    /// migrated instance.
     pub(crate) fn abort_migration(&mut self, resource: &ResourceId) {
         let Some(migration) = self.migrations.get(resource).filter(|migration| migration.is_in_progress()).cloned()
         else {
@@ -145,8 +146,8 @@ impl ClusterState {
         self.advance_migration_cleanup(resource);
     }
 
-    /// Aborts the migrations that depend on a node that has left or whose daemon has restarted. A source that has sent
-    /// everything is no longer needed.
+    /// Aborts the migrations that depend on a node that has left or whose daemon has restarted. A migration no longer
+    /// depends on its source node once `migrate_to` has succeeded.
     pub(crate) fn abort_migrations_of(&mut self, name: &NodeName) {
         let is_affected = |migration: &Migration| {
             migration.to == *name || (migration.from == *name && migration.stage == MigrationStage::Sending)
@@ -158,7 +159,7 @@ impl ClusterState {
     }
 
     /// Aborts the migrations whose group is no longer assigned to the destination after a change of the model.
-    pub(crate) fn carry_migrations(&mut self) {
+    pub(crate) fn abort_unassigned_migrations(&mut self) {
         let is_assigned = |id: &ResourceId, migration: &Migration| {
             let group = self.model.resource(id).map(|(group, _)| &group.id);
             group
@@ -173,23 +174,27 @@ impl ClusterState {
         }
     }
 
-    /// Returns true if migrated data may still arrive on `node`. Its report of a stop must then not clear its flag.
-    pub(crate) fn may_still_arrive(&self, resource: &ResourceId, node: &NodeName) -> bool {
+    /// Returns true if a migration may still start the resource on `node`. A stop report from that node must then not
+    /// clear its may-be-active flag.
+    pub(crate) fn may_receive_migration(&self, resource: &ResourceId, node: &NodeName) -> bool {
         self.migrations
             .get(resource)
             .is_some_and(|migration| migration.to == *node && migration.stage != MigrationStage::StoppingTarget)
     }
 
-    /// Advances the cleanup of a migration after a flag of the resource has been cleared.
+    /// Advances the cleanup of a migration after one of the resource's may-be-active flags has been cleared.
     pub(crate) fn advance_migration_cleanup(&mut self, resource: &ResourceId) {
         let Some(migration) = self.migrations.get(resource).cloned() else { return };
-        let (source_flagged, target_flagged) =
-            (self.flag(resource, &migration.from).is_some(), self.flag(resource, &migration.to).is_some());
+        let (source_flagged, target_flagged) = (
+            self.active_flag(resource, &migration.from).is_some(),
+            self.active_flag(resource, &migration.to).is_some(),
+        );
         match migration.stage {
-            // The source stopped the resource before it was sent.
+            // The source node stopped the resource before `migrate_to` had completed.
             MigrationStage::Sending if !source_flagged => self.abort_migration(resource),
             MigrationStage::StoppingSource if !source_flagged && target_flagged => {
-                // Renew the destination's flag, so that its earlier reports cannot clear it.
+                // Move the target's may-be-active flag to the current index, so that a stop report from before this
+                // point cannot clear it.
                 let since = AssignmentId(self.applied.0);
                 self.may_be_active.insert((resource.clone(), migration.to.clone()), since);
                 self.migrations

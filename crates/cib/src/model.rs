@@ -1,5 +1,5 @@
-//! The configured resources with indexes by id and by key, so that a lookup among hundreds of resources needs no linear
-//! search.
+//! The configured resources, indexed by id and by exclusive object, so that a lookup among hundreds of resources needs
+//! no linear search.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
@@ -22,46 +22,49 @@ struct ModelIndex {
     /// The index of each resource's group and its position in that group. If an id is duplicated, the first one counts,
     /// as everywhere else.
     resources: BTreeMap<ResourceId, (usize, usize)>,
-    /// The owners of each key (R-TAKE-9), in configuration order.
-    owners: BTreeMap<String, Vec<(usize, usize)>>,
+    /// The positions of the resources that use each exclusive object (R-TAKE-9), in configuration order.
+    object_owners: BTreeMap<String, Vec<(usize, usize)>>,
 }
 
 impl IndexedModel {
     /// Returns the group with the given id.
     pub fn group(&self, id: &GroupId) -> Option<&GroupSpec> {
-        self.position(id).map(|index| &self.groups[index])
+        self.group_position(id).map(|index| &self.groups[index])
     }
 
     /// Returns the position of a group in the configuration.
-    pub fn position(&self, id: &GroupId) -> Option<usize> {
+    pub fn group_position(&self, id: &GroupId) -> Option<usize> {
         self.0.groups.get(id).copied()
     }
 
     /// Returns the resource with the given id, together with its group.
     pub fn resource(&self, id: &ResourceId) -> Option<(&GroupSpec, &ResourceSpec)> {
-        self.0.resources.get(id).map(|location| self.resolve(*location))
+        self.0.resources.get(id).map(|location| self.resource_at(*location))
     }
 
     /// Returns the position of a resource's group, and the position of the resource in that group.
-    pub fn location(&self, id: &ResourceId) -> Option<(usize, usize)> {
+    pub fn resource_position(&self, id: &ResourceId) -> Option<(usize, usize)> {
         self.0.resources.get(id).copied()
     }
 
-    /// Returns the instances of a vertex, each as its group and its position there.
+    /// Returns the resource instances that a vertex of the resource graph represents. Each is returned as its group and
+    /// its position in that group.
     pub fn instances<'a>(&'a self, vertex: &'a Vertex) -> impl Iterator<Item = (&'a GroupSpec, usize)> {
         let suffixed = self.0.resources.range(Instance::id_range(&vertex.resource, vertex.promoted));
-        let locations =
-            self.location(&vertex.resource.as_str().into()).into_iter().chain(suffixed.map(|(_, location)| *location));
-        let is_instance = move |location: &(usize, usize)| vertex.includes(self.resolve(*location).1);
+        let locations = self
+            .resource_position(&vertex.resource.as_str().into())
+            .into_iter()
+            .chain(suffixed.map(|(_, location)| *location));
+        let is_instance = move |location: &(usize, usize)| vertex.includes_resource(self.resource_at(*location).1);
         locations.filter(is_instance).map(|(group, position)| (&self.groups[group], position))
     }
 
-    /// Returns, in configuration order, all resources that share a key with `spec`. That includes `spec` itself if it
-    /// is configured.
-    pub fn resources_sharing_keys(&self, spec: &ResourceSpec) -> impl Iterator<Item = &ResourceSpec> {
+    /// Returns, in configuration order, all resources that share an exclusive object with `spec`. That includes `spec`
+    /// itself if it is configured.
+    pub fn resources_sharing_objects(&self, spec: &ResourceSpec) -> impl Iterator<Item = &ResourceSpec> {
         let locations: BTreeSet<(usize, usize)> =
-            spec.owns.iter().filter_map(|key| self.0.owners.get(key)).flatten().copied().collect();
-        locations.into_iter().map(|location| self.resolve(location).1)
+            spec.exclusive_objects.iter().filter_map(|key| self.0.object_owners.get(key)).flatten().copied().collect();
+        locations.into_iter().map(|location| self.resource_at(location).1)
     }
 
     /// Returns true if both models share their storage. This implies that they are equal, but equal models need not
@@ -70,7 +73,7 @@ impl IndexedModel {
         Arc::ptr_eq(&self.0, &other.0)
     }
 
-    fn resolve(&self, (group, position): (usize, usize)) -> (&GroupSpec, &ResourceSpec) {
+    fn resource_at(&self, (group, position): (usize, usize)) -> (&GroupSpec, &ResourceSpec) {
         let group = &self.groups[group];
         (group, &group.resources[position])
     }
@@ -91,8 +94,8 @@ impl From<ResourceModel> for IndexedModel {
             index.groups.entry(group.id.clone()).or_insert(group_index);
             for (position, spec) in group.resources.iter().enumerate() {
                 index.resources.entry(spec.id.clone()).or_insert((group_index, position));
-                for key in &spec.owns {
-                    index.owners.entry(key.clone()).or_default().push((group_index, position));
+                for key in &spec.exclusive_objects {
+                    index.object_owners.entry(key.clone()).or_default().push((group_index, position));
                 }
             }
         }

@@ -1,4 +1,5 @@
-//! Membership and epochs: which nodes are members, which are lost, and which flags each kind of evidence clears.
+//! Membership and epochs: which nodes are members, which are lost, and which may-be-active flags each kind of evidence
+//! clears.
 
 use alloc::collections::BTreeSet;
 use alloc::string::ToString;
@@ -8,12 +9,12 @@ use hearth_types::{
     ResourceKind,
 };
 
-use crate::state::{MAX_ANCESTORS, MemberState, Unclean, Voter};
+use crate::state::{MAX_ANCESTORS, MemberState, UncleanMark, Voter};
 use crate::wire::CLEAN_WHEN_OFF_WIRE_VERSION;
 use crate::{ChangeKind, ClusterState, FENCED_WIRE_VERSION, NodeState, Rejection, RequestId, WATCHDOG_WIRE_VERSION};
 
 /// The maximum number of voters in an epoch (R-LEDGER-2).
-pub const VOTERS_MAX: usize = 7;
+pub const MAX_VOTERS: usize = 7;
 
 impl MemberState {
     /// Returns a description of the state for messages.
@@ -30,7 +31,7 @@ impl MemberState {
 impl ClusterState {
     /// Makes a node a member with its next generation (R-JOIN-3). Its identity must match the one that is bound to its
     /// name (R-JOIN-5).
-    pub(crate) fn admit(
+    pub(crate) fn admit_node(
         &mut self,
         name: &NodeName,
         identity: NodeIdentity,
@@ -43,12 +44,12 @@ impl ClusterState {
         }
 
         if node.incarnation != incarnation {
-            node.reported = 0;
+            node.last_report_number = 0;
         }
         if node.identity != Some(identity) {
-            // This is another host, or one that has lost its state. It is not bound by its predecessor's report that it
-            // uses a lease.
-            node.leased = false;
+            // A different identity means another host, or one that has lost its state. The previous identity's promise
+            // to obey a lease does not apply to it.
+            node.uses_lease = false;
         }
 
         // Each incarnation must report its watchdog again.
@@ -56,15 +57,15 @@ impl ClusterState {
         node.identity = Some(identity);
         node.generation = node.generation.next();
         if node.member != MemberState::Admitted {
-            // Keep the ping counts across a mere restart. The new daemon has not pinged yet, which says nothing about
-            // the network.
-            node.pings = (0, 0);
+            // Reset the ping counts only if the node was not a member. After a mere daemon restart they are kept,
+            // because the new daemon has not pinged yet and a count of zero would look like a network fault.
+            node.ping_counts = (0, 0);
         }
 
         node.member = MemberState::Admitted;
         node.incarnation = incarnation;
-        node.probed = false;
-        node.unservable = BTreeSet::new();
+        node.has_probed = false;
+        node.unservable_resources = BTreeSet::new();
 
         // Failures from before the node rejoined are obsolete, so the resources may be tried there again.
         self.failures.retain(|(_, failed_on, _), _| failed_on != name);
@@ -80,7 +81,7 @@ impl ClusterState {
     fn may_rebind_identity(&self, name: &NodeName) -> bool {
         let is_member = self.nodes.get(name).is_none_or(|node| node.member == MemberState::Admitted);
         let is_voter = self.voters.iter().any(|voter| &voter.name == name);
-        !is_member && !is_voter && self.active_on(name).next().is_none()
+        !is_member && !is_voter && self.resources_active_on(name).next().is_none()
     }
 
     pub(crate) fn mark_probed(&mut self, name: &NodeName, incarnation: Incarnation) -> Result<(), Rejection> {
@@ -91,12 +92,12 @@ impl ClusterState {
         if node.incarnation != incarnation {
             return Err(Rejection::Incarnation { node: name.clone(), known: node.incarnation, named: incarnation });
         }
-        node.probed = true;
+        node.has_probed = true;
         Ok(())
     }
 
-    /// Declares the peer of a pair lost, and clears its flags as the column "resources cleared" of protocol section 5
-    /// specifies. This is allowed only with two nodes (R-LEDGER-4).
+    /// Declares the peer of a pair lost, and clears the may-be-active flags that the permit covers (protocol section 5,
+    /// column "resources cleared"). This is allowed only with two nodes (R-LEDGER-4).
     pub(crate) fn continue_without_peer(
         &mut self,
         name: &NodeName,
@@ -116,15 +117,16 @@ impl ClusterState {
         let has_resigned = permit == PermitKind::Resigned;
         // A node that is off has nothing mounted.
         let stopped = has_resigned || permit == PermitKind::Fenced;
-        for resource in self.active_on(name).cloned().collect::<Vec<_>>() {
+        for resource in self.resources_active_on(name).cloned().collect::<Vec<_>>() {
             let cleared = match self.spec(&resource).map(|spec| &spec.kind) {
                 Some(ResourceKind::Address(_)) => true,
                 Some(ResourceKind::Script) => permit != PermitKind::Watchdog || node_silent,
-                // Two nodes that mount one file system destroy it, so the peer's own addresses must at least be silent.
+                // A file system is destroyed if two nodes mount it. Take it over only if the peer has stopped, or if at
+                // least its own IP addresses no longer answer.
                 Some(ResourceKind::Filesystem { .. }) | None => stopped || node_silent,
             };
             if cleared {
-                self.clear_flag(&resource, name);
+                self.clear_active_flag(&resource, name);
                 self.states.remove(&(resource, name.clone()));
             }
         }
@@ -136,7 +138,8 @@ impl ClusterState {
         Ok(())
     }
 
-    /// Requires an address probe for every virtual IP that is not flagged on any node (R-TAKE-6).
+    /// Requires an address probe before the next start of every virtual IP that is not flagged as possibly active on
+    /// any node (R-TAKE-6).
     fn require_address_probes(&mut self) {
         let free: Vec<ResourceId> = self
             .model
@@ -147,7 +150,8 @@ impl ClusterState {
         self.needs_address_probe.extend(free);
     }
 
-    /// Declares a member lost, and withdraws its assignments. Its flags remain (R-LEASE-2).
+    /// Declares a member lost, and withdraws its assignments. Its resources stay flagged as possibly active there
+    /// (R-LEASE-2).
     pub(crate) fn declare_lost(&mut self, name: &NodeName, generation: MembershipGeneration) -> Result<(), Rejection> {
         let node = self.node_mut(name)?;
         if node.member != MemberState::Admitted {
@@ -164,7 +168,11 @@ impl ClusterState {
 
     /// Moves a member to its next generation. Entries that name the old one are then rejected, and nothing else changes
     /// (R-LEASE-3).
-    pub(crate) fn renew(&mut self, name: &NodeName, generation: MembershipGeneration) -> Result<(), Rejection> {
+    pub(crate) fn renew_generation(
+        &mut self,
+        name: &NodeName,
+        generation: MembershipGeneration,
+    ) -> Result<(), Rejection> {
         let node = self.node_mut(name)?;
         if node.member != MemberState::Admitted {
             return Err(Rejection::NotAdmitted { node: name.clone(), state: node.member.as_str() });
@@ -178,8 +186,8 @@ impl ClusterState {
         Ok(())
     }
 
-    /// Records that a node keeps its resources only while it has a lease, so that a proof of expiry applies to it
-    /// (R-LEASE-4).
+    /// Records a node's promise to keep its resources only while it has a lease. If the node is lost later, the expiry
+    /// of its lease then proves that its virtual IPs have stopped (R-LEASE-4).
     pub(crate) fn mark_leased(
         &mut self,
         name: &NodeName,
@@ -197,12 +205,12 @@ impl ClusterState {
         if node.incarnation != incarnation {
             return Err(Rejection::Incarnation { node: name.clone(), known: node.incarnation, named: incarnation });
         }
-        node.leased = true;
+        node.uses_lease = true;
         Ok(())
     }
 
-    /// Clears the flags of native virtual IPs on a node whose lease has expired, up to the entry that declared it lost
-    /// (R-TAKE-2).
+    /// Clears the may-be-active flags of native virtual IPs on a node whose lease has expired. Flags that were set
+    /// after the node was declared lost remain (R-TAKE-2).
     pub(crate) fn clear_after_lease_expiry(
         &mut self,
         name: &NodeName,
@@ -210,14 +218,14 @@ impl ClusterState {
         addresses: &BTreeSet<ResourceId>,
     ) -> Result<(), Rejection> {
         let node = self.check_lost_with_lease(name, generation)?;
-        let lost_at = AssignmentId(node.lost.0);
+        let lost_at = AssignmentId(node.lost_at_index.0);
         let is_cleared = |id: &&ResourceId| {
             self.spec(id).is_some_and(|spec| spec.address().is_some())
-                && self.flag(id, name).is_some_and(|flag| flag <= lost_at)
+                && self.active_flag(id, name).is_some_and(|flag| flag <= lost_at)
         };
 
         for resource in addresses.iter().filter(is_cleared).cloned().collect::<Vec<_>>() {
-            self.clear_flag(&resource, name);
+            self.clear_active_flag(&resource, name);
             self.states.remove(&(resource.clone(), name.clone()));
             if self.model.resource(&resource).is_some() {
                 self.needs_address_probe.insert(resource);
@@ -228,7 +236,8 @@ impl ClusterState {
         Ok(())
     }
 
-    /// Returns the state of a lost node, if a proof of expiry applies to it (R-LEASE-4).
+    /// Returns the state of a node, after checking that it was lost in `generation` and had promised to obey a lease.
+    /// Only then does the expiry of its lease prove anything (R-LEASE-4).
     fn check_lost_with_lease(
         &mut self,
         name: &NodeName,
@@ -245,7 +254,7 @@ impl ClusterState {
         if node.generation != generation {
             return Err(Rejection::WrongGeneration { node: name.clone(), known: node.generation, named: generation });
         }
-        if !node.leased {
+        if !node.uses_lease {
             return Err(Rejection::NotLeased { node: name.clone() });
         }
         Ok(node)
@@ -271,8 +280,8 @@ impl ClusterState {
         Ok(())
     }
 
-    /// Clears the flags of a node that its watchdog has reset, up to the entry that declared it lost (R-TAKE-2).
-    /// Virtual IPs still need an address probe.
+    /// Clears the may-be-active flags of a node that its watchdog has reset. Flags that were set after the node was
+    /// declared lost remain (R-TAKE-2). Virtual IPs still need an address probe.
     pub(crate) fn clear_after_watchdog_reset(
         &mut self,
         name: &NodeName,
@@ -284,18 +293,19 @@ impl ClusterState {
             return Err(Rejection::NoWatchdog { node: name.clone() });
         }
 
-        let lost_at = AssignmentId(node.lost.0);
-        self.clear_flags(name, lost_at);
+        let lost_at = AssignmentId(node.lost_at_index.0);
+        self.clear_active_flags(name, lost_at);
         self.record_change(ChangeKind::Reset, &[&name]);
         Ok(())
     }
 
-    /// Clears the flags, up to the assignment `last`, of a node that is off or has been off. An address probe detects
-    /// any host that still answers for a virtual IP (R-TAKE-6).
-    fn clear_flags(&mut self, name: &NodeName, last: AssignmentId) {
-        let is_covered = |id: &&ResourceId| self.flag(id, name).is_some_and(|flag| flag <= last);
-        for resource in self.active_on(name).filter(is_covered).cloned().collect::<Vec<_>>() {
-            self.clear_flag(&resource, name);
+    /// Clears the may-be-active flags of a node that has been powered off or reset, if they were set by assignment
+    /// `last` or earlier. Each cleared virtual IP must be probed before its next start, in case a host still answers
+    /// for it (R-TAKE-6).
+    fn clear_active_flags(&mut self, name: &NodeName, last: AssignmentId) {
+        let is_covered = |id: &&ResourceId| self.active_flag(id, name).is_some_and(|flag| flag <= last);
+        for resource in self.resources_active_on(name).filter(is_covered).cloned().collect::<Vec<_>>() {
+            self.clear_active_flag(&resource, name);
             self.states.remove(&(resource.clone(), name.clone()));
             if self.model.resource(&resource).is_some_and(|(_, spec)| spec.address().is_some()) {
                 self.needs_address_probe.insert(resource);
@@ -303,7 +313,8 @@ impl ClusterState {
         }
     }
 
-    /// Clears all flags and the identity of a node that has reported that it lost its state and runs nothing.
+    /// Clears all may-be-active flags and the identity of a node. The node has reported that it lost its state and is
+    /// running no resources.
     pub(crate) fn clear_after_resignation(
         &mut self,
         name: &NodeName,
@@ -318,9 +329,9 @@ impl ClusterState {
         }
 
         node.identity = None;
-        node.leased = false;
-        for resource in self.active_on(name).cloned().collect::<Vec<_>>() {
-            self.clear_flag(&resource, name);
+        node.uses_lease = false;
+        for resource in self.resources_active_on(name).cloned().collect::<Vec<_>>() {
+            self.clear_active_flag(&resource, name);
             self.states.remove(&(resource, name.clone()));
         }
 
@@ -328,8 +339,8 @@ impl ClusterState {
         Ok(())
     }
 
-    /// Clears the flags of a fenced node, up to the entry that declared it lost or to `upto`, whichever is later
-    /// (R-TAKE-1).
+    /// Clears the may-be-active flags of a fenced node. This covers the flags that were set up to the entry that
+    /// declared the node lost, or up to `upto` if that is later (R-TAKE-1).
     pub(crate) fn clear_after_fence(
         &mut self,
         name: &NodeName,
@@ -347,9 +358,9 @@ impl ClusterState {
             return Err(Rejection::WrongGeneration { node: name.clone(), known: node.generation, named: generation });
         }
 
-        let last = AssignmentId(node.lost.max(upto).0);
-        self.clear_flags(name, last);
-        if fence_makes_clean && self.active_on(name).next().is_none() {
+        let last = AssignmentId(node.lost_at_index.max(upto).0);
+        self.clear_active_flags(name, last);
+        if fence_makes_clean && self.resources_active_on(name).next().is_none() {
             self.node_mut(name)?.unclean = None;
         }
 
@@ -361,15 +372,15 @@ impl ClusterState {
         let index = self.applied;
         if let Some(node) = self.nodes.get_mut(name) {
             node.member = MemberState::Lost;
-            node.lost = index;
-            node.probed = false;
+            node.lost_at_index = index;
+            node.has_probed = false;
         }
-        self.release_groups(name);
+        self.withdraw_node_assignments(name);
         self.complete_abandoned_restarts();
     }
 
     /// Withdraws a node's assignments, and ends the placements and migrations that involve it.
-    fn release_groups(&mut self, name: &NodeName) {
+    fn withdraw_node_assignments(&mut self, name: &NodeName) {
         self.clear_transient_attributes(name);
         let assignments = &self.assignments;
         self.placements.retain(|group, placement| {
@@ -387,21 +398,22 @@ impl ClusterState {
 
     pub(crate) fn mark_left(&mut self, name: &NodeName) -> Result<(), Rejection> {
         self.node_mut(name)?;
-        if let Some(resource) = self.active_on(name).next().cloned() {
+        if let Some(resource) = self.resources_active_on(name).next().cloned() {
             return Err(Rejection::StillActive { resource, node: name.clone() });
         }
 
         let node = self.node_mut(name)?;
         node.member = MemberState::Left;
-        node.probed = false;
+        node.has_probed = false;
         node.unclean = None;
-        self.release_groups(name);
+        self.withdraw_node_assignments(name);
         self.states.retain(|(_, node), _| node != name);
         self.record_change(ChangeKind::Left, &[&name]);
         Ok(())
     }
 
-    /// Marks a node as unclean, withdraws its assignments, and flags the resources in `running` there (R-LEDGER-6).
+    /// Marks a node as unclean, withdraws its assignments, and flags the resources in `running` as possibly active
+    /// there (R-LEDGER-6).
     pub(crate) fn mark_unclean(
         &mut self,
         name: &NodeName,
@@ -413,16 +425,16 @@ impl ClusterState {
         let may_rebind = self.may_rebind_identity(name);
         let node = self.node_mut(name)?;
         if may_rebind {
-            // Bind the new identity now. The flags below are the new host's own, and must not keep it from joining
-            // (R-LEDGER-3).
+            // Bind the new identity now. The may-be-active flags that are set below belong to the new host, and would
+            // otherwise prevent it from joining (R-LEDGER-3).
             node.identity = identity.or(node.identity);
         }
 
-        node.unclean = Some(Unclean { reason: reason.to_string(), index });
-        self.release_groups(name);
+        node.unclean = Some(UncleanMark { reason: reason.to_string(), index });
+        self.withdraw_node_assignments(name);
 
-        // A flag for an unknown resource could never be cleared by a report. The node stops such resources according to
-        // its own cluster state.
+        // Skip resources that this cluster state does not know, because no report could ever clear their flags. The
+        // node stops them according to its own cluster state.
         let known_resources: Vec<&ResourceId> =
             running.iter().filter(|resource| self.spec(resource).is_some()).collect();
         for resource in known_resources {
@@ -438,7 +450,7 @@ impl ClusterState {
         if self.node_mut(name)?.unclean.is_none() {
             return Err(Rejection::NotUnclean { node: name.clone() });
         }
-        if let Some(resource) = self.active_on(name).next().cloned() {
+        if let Some(resource) = self.resources_active_on(name).next().cloned() {
             return Err(Rejection::StillActive { resource, node: name.clone() });
         }
         self.node_mut(name)?.unclean = None;
@@ -459,8 +471,8 @@ impl ClusterState {
             return Err(Rejection::NotAdmitted { node: name.clone(), state: node.member.as_str() });
         }
 
-        node.unservable = configured;
-        node.pings = pings;
+        node.unservable_resources = configured;
+        node.ping_counts = pings;
         Ok(())
     }
 
@@ -476,7 +488,7 @@ impl ClusterState {
         }
 
         let names: BTreeSet<&NodeName> = voters.iter().map(|voter| &voter.name).collect();
-        if names.len() != voters.len() || voters.is_empty() || voters.len() > VOTERS_MAX {
+        if names.len() != voters.len() || voters.is_empty() || voters.len() > MAX_VOTERS {
             return Err(Rejection::Voters { count: voters.len() });
         }
         for voter in voters {
@@ -493,7 +505,7 @@ impl ClusterState {
         self.permit = permit;
         if !self.has_leases() {
             // Leases do not apply in a smaller epoch, so no node is bound by one any more (R-LEASE-4).
-            self.nodes.values_mut().for_each(|node| node.leased = false);
+            self.nodes.values_mut().for_each(|node| node.uses_lease = false);
         }
 
         self.record_epoch_change();
@@ -517,15 +529,16 @@ impl ClusterState {
         Ok(())
     }
 
-    /// Clears a flag regardless of its assignment id, and removes an orphan that has no flag left (R-TAKE-9).
-    pub(crate) fn clear_flag(&mut self, resource: &ResourceId, node: &NodeName) {
+    /// Clears the may-be-active flag of a resource on a node, regardless of its assignment id. If that was the last
+    /// flag of an orphaned resource, the orphan is removed (R-TAKE-9).
+    pub(crate) fn clear_active_flag(&mut self, resource: &ResourceId, node: &NodeName) {
         self.may_be_active.remove(&(resource.clone(), node.clone()));
-        self.set_outlook(resource, node, None);
+        self.set_action_forecast(resource, node, None);
         self.advance_migration_cleanup(resource);
         self.complete_restart(resource);
 
         if self.active_nodes(resource).next().is_none() {
-            self.orphans.remove(resource);
+            self.orphaned_resources.remove(resource);
             if self.model.resource(resource).is_none() {
                 self.states.retain(|(id, _), _| id != resource);
                 self.failures.retain(|(id, _, _), _| id != resource);

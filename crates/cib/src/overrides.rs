@@ -8,7 +8,7 @@ use core::fmt;
 use hearth_types::{GroupSpec, MultipleActive, NodeName, ResourceId, ResourceSpec};
 use serde::{Deserialize, Serialize};
 
-use crate::{ChangeKind, ClusterState, Duplicates, IndexedModel, Rejection};
+use crate::{ChangeKind, ClusterState, DuplicateInstances, IndexedModel, Rejection};
 
 /// The first wire version with overrides, limits and [`crate::ReportKind::Stale`]. An older daemon could not read them.
 pub const OVERRIDES_WIRE_VERSION: u8 = 6;
@@ -23,9 +23,9 @@ pub enum Override {
     Online(NodeName),
     /// Stops the resources with these [`ResourceSpec::primitive`] names.
     Disable(Vec<String>),
-    /// Lets these resources run again.
+    /// Allows the resources with these primitive names to run again.
     Enable(Vec<String>),
-    /// Stops these instances once. Those that are not active are ignored.
+    /// Restarts these instances. Instances that are not active are ignored.
     Restart(Vec<ResourceId>),
 }
 
@@ -41,14 +41,16 @@ pub struct Overrides {
     /// The instances that have yet to stop for a restart. With `multiple-active=stop_only` the restart waits for `hearth clear`.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub restarting: BTreeSet<ResourceId>,
-    /// The resources that `multiple-active` stops or withholds until an operator clears them.
+    /// The resources that were found running on several nodes. Their `multiple-active` response keeps them stopped or
+    /// unmanaged until an operator clears them.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub duplicates: BTreeMap<ResourceId, Duplicates>,
+    pub duplicates: BTreeMap<ResourceId, DuplicateInstances>,
 }
 
 impl Overrides {
-    /// Returns the instances because of which `response` is in force for a resource.
-    pub fn duplicates_of(&self, id: &ResourceId, response: MultipleActive) -> Option<&Duplicates> {
+    /// Returns the duplicate instances of a resource, if it was found on several nodes and `response` is the configured
+    /// response.
+    pub fn duplicates_of(&self, id: &ResourceId, response: MultipleActive) -> Option<&DuplicateInstances> {
         self.duplicates.get(id).filter(|duplicates| duplicates.nodes.len() > 1 && duplicates.response == response)
     }
 
@@ -96,7 +98,7 @@ impl ClusterState {
 
     /// Adapts the overrides to a new model. An edited resource stays disabled, and a member that is added to a group that was
     /// disabled as a whole is disabled too.
-    pub(crate) fn carry_overrides(&mut self, before: &IndexedModel) {
+    pub(crate) fn carry_over_overrides(&mut self, before: &IndexedModel) {
         if self.overrides.is_empty() {
             return;
         }
@@ -116,7 +118,7 @@ impl ClusterState {
         if self.wire_version >= EDITS_KEEP_COMMANDS_WIRE_VERSION {
             let disabled_successor = |(_, old): (_, &ResourceSpec)| {
                 let by = self.overrides.disabled_by(old)?;
-                Some((self.model.find_edited(before, old)?.primitive().into(), by.into()))
+                Some((self.model.find_edited_resource(before, old)?.primitive().into(), by.into()))
             };
             let inherited: Vec<(String, String)> = before.resources().filter_map(disabled_successor).collect();
             self.overrides.disabled.extend(inherited);

@@ -19,9 +19,9 @@ pub enum PlacementKind {
     Move,
     /// The group was found running on the node.
     Adoption,
-    /// The group should return to its preferred node, and the placement ends there.
+    /// The group should return to its preferred node. The placement ends when the group arrives.
     Failback,
-    /// The group should return to the node that it had before a drill, and the placement ends there.
+    /// The group should return to the node that it had before a drill. The placement ends when the group arrives.
     DrillReturn,
 }
 
@@ -38,7 +38,8 @@ impl RequestedPlacement {
 }
 
 impl ClusterState {
-    /// Removes the placement that the entry at `index` has requested. A newer one stays.
+    /// Removes the placement that the log entry at `index` requested. The entry is rejected if a newer placement has
+    /// replaced that one.
     pub(crate) fn end_placement(&mut self, group: &GroupId, index: Index) -> Result<(), Rejection> {
         self.require_wire_version(END_PLACEMENT_WIRE_VERSION)?;
         if self.placements.get(group).is_none_or(|placement| placement.index != index) {

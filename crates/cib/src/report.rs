@@ -23,40 +23,40 @@ impl ClusterState {
             let (known, named) = (node.incarnation, report.incarnation);
             return Err(Rejection::Incarnation { node: name.clone(), known, named });
         }
-        if report.number != node.reported.saturating_add(1) {
-            let (number, reported) = (report.number, node.reported);
+        if report.number != node.last_report_number.saturating_add(1) {
+            let (number, reported) = (report.number, node.last_report_number);
             return Err(Rejection::ReportOrder { node: name.clone(), number, reported });
         }
 
-        node.reported = report.number;
+        node.last_report_number = report.number;
         self.apply_report_kind(report);
         Ok(())
     }
 
     fn apply_report_kind(&mut self, report: &Report) {
-        let (resource, node, upto) = (&report.resource, &report.node, report.upto);
+        let (resource, node, upto) = (&report.resource, &report.node, report.up_to_assignment);
         match &report.kind {
             ReportKind::Started => {
-                self.forget_replaced_keys(resource, node);
-                self.set_flag(resource, node, upto);
-                self.set_state(resource, node, ResourceState::Started);
+                self.release_replaced_objects(resource, node);
+                self.set_active_flag(resource, node, upto);
+                self.set_resource_state(resource, node, ResourceState::Started);
                 self.needs_address_probe.remove(resource);
                 self.on_migration_arrived(resource, node);
             }
             ReportKind::Running => {
-                self.set_flag(resource, node, upto);
-                self.set_state(resource, node, ResourceState::Started);
+                self.set_active_flag(resource, node, upto);
+                self.set_resource_state(resource, node, ResourceState::Started);
             }
             ReportKind::ProbeFailed { code, message } => {
-                self.set_flag(resource, node, upto);
-                self.set_state(resource, node, ResourceState::Unknown);
+                self.set_active_flag(resource, node, upto);
+                self.set_resource_state(resource, node, ResourceState::Unknown);
                 self.record_failure(report, OpAction::Probe, *code, message);
             }
-            ReportKind::Stopped | ReportKind::NotRunning => self.apply_stop(resource, node, upto),
-            ReportKind::Sent => self.on_migration_sent(resource, node),
-            ReportKind::Stale if self.flag(resource, node).is_none() => {}
-            ReportKind::Stale => self.set_state(resource, node, ResourceState::Stale),
-            ReportKind::Outlook(outlook) => self.set_outlook(resource, node, *outlook),
+            ReportKind::Stopped | ReportKind::NotRunning => self.apply_confirmed_stop(resource, node, upto),
+            ReportKind::Sent => self.on_migrate_to_done(resource, node),
+            ReportKind::Stale if self.active_flag(resource, node).is_none() => {}
+            ReportKind::Stale => self.set_resource_state(resource, node, ResourceState::Stale),
+            ReportKind::Outlook(outlook) => self.set_action_forecast(resource, node, *outlook),
             ReportKind::MigrationFailed { code, message } => {
                 let is_source = self.migrations.get(resource).is_some_and(|migration| migration.from == *node);
                 let action = if is_source { OpAction::MigrateTo } else { OpAction::MigrateFrom };
@@ -65,17 +65,18 @@ impl ClusterState {
             }
             ReportKind::StartFailed { code, message } => {
                 self.record_failure(report, OpAction::Start, *code, message);
-                self.apply_stop(resource, node, upto);
+                self.apply_confirmed_stop(resource, node, upto);
                 self.end_failed_placement(resource, node);
             }
             ReportKind::StopFailed { code, message } => {
                 self.record_failure(report, OpAction::Stop, *code, message);
                 let spec = self.spec(resource);
-                if spec.is_some_and(|spec| spec.owns.is_empty() && spec.on_stop_fail == OnStopFail::Ignore) {
-                    self.apply_stop(resource, node, upto);
+                if spec.is_some_and(|spec| spec.exclusive_objects.is_empty() && spec.on_stop_fail == OnStopFail::Ignore)
+                {
+                    self.apply_confirmed_stop(resource, node, upto);
                 } else {
-                    self.set_flag(resource, node, upto);
-                    self.set_state(resource, node, ResourceState::Blocked);
+                    self.set_active_flag(resource, node, upto);
+                    self.set_resource_state(resource, node, ResourceState::Blocked);
                 }
             }
             ReportKind::StopForced { message } => {
@@ -84,22 +85,23 @@ impl ClusterState {
             }
             ReportKind::MonitorFailed { code, message } => {
                 self.record_failure(report, OpAction::Monitor, *code, message);
-                self.set_state(resource, node, ResourceState::Failed);
+                self.set_resource_state(resource, node, ResourceState::Failed);
             }
             ReportKind::ActionFailed { action, code, message } => {
                 self.record_failure(report, *action, *code, message);
-                self.set_state(resource, node, ResourceState::Failed);
+                self.set_resource_state(resource, node, ResourceState::Failed);
             }
             ReportKind::Unexpected { response } => {
-                if let Some(message) = self.record_unexpected(resource, node, *response) {
+                if let Some(message) = self.record_unexpected_instance(resource, node, *response) {
                     self.record_failure(report, OpAction::Probe, None, &message);
                 }
             }
         }
     }
 
-    /// Releases the old keys of an edited resource that has been restarted in place. Its flag is never cleared during that restart.
-    fn forget_replaced_keys(&mut self, resource: &ResourceId, node: &NodeName) {
+    /// Releases the old exclusive objects of an edited resource that has been restarted in place. This must be done
+    /// explicitly, because the may-be-active flag is not cleared during such a restart.
+    fn release_replaced_objects(&mut self, resource: &ResourceId, node: &NodeName) {
         let was_stale = self.states.get(&(resource.clone(), node.clone())) == Some(&ResourceState::Stale);
         let is_only_here = self.active_nodes(resource).all(|active| active == node);
         if self.wire_version >= crate::VERIFICATION_WIRE_VERSION
@@ -107,33 +109,37 @@ impl ClusterState {
             && is_only_here
             && self.model.resource(resource).is_some()
         {
-            self.orphans.remove(resource);
+            self.orphaned_resources.remove(resource);
         }
     }
 
-    /// Flags a resource because the node has reported that it may be active, regardless of what was cleared earlier.
+    /// Flags a resource as possibly active because the node has reported so, even if the flag had been cleared earlier.
     ///
     /// An unknown resource is not flagged, because its flag could never be cleared.
-    fn set_flag(&mut self, resource: &ResourceId, node: &NodeName, upto: AssignmentId) {
+    fn set_active_flag(&mut self, resource: &ResourceId, node: &NodeName, upto: AssignmentId) {
         if self.spec(resource).is_some() {
             self.may_be_active.get_or_insert((resource.clone(), node.clone()), upto);
         }
     }
 
-    /// Records a confirmed stop, and clears the flag if it is at or below `upto`, the last assignment that the node had
-    /// applied when it issued the stop. A later assignment may have started the resource again.
-    fn apply_stop(&mut self, resource: &ResourceId, node: &NodeName, upto: AssignmentId) {
-        match self.flag(resource, node) {
+    /// Records a confirmed stop, and clears the resource's may-be-active flag.
+    ///
+    /// `upto` is the last assignment that the node had applied when it issued the stop. A flag from a later assignment
+    /// is kept, because that assignment may have started the resource again.
+    fn apply_confirmed_stop(&mut self, resource: &ResourceId, node: &NodeName, upto: AssignmentId) {
+        match self.active_flag(resource, node) {
             Some(flag) if flag > upto => {}
-            _ if self.may_still_arrive(resource, node) => self.set_state(resource, node, ResourceState::Stopped),
+            _ if self.may_receive_migration(resource, node) => {
+                self.set_resource_state(resource, node, ResourceState::Stopped)
+            }
             _ => {
-                self.set_state(resource, node, ResourceState::Stopped);
-                self.clear_flag(resource, node);
+                self.set_resource_state(resource, node, ResourceState::Stopped);
+                self.clear_active_flag(resource, node);
             }
         }
     }
 
-    fn set_state(&mut self, resource: &ResourceId, node: &NodeName, state: ResourceState) {
+    fn set_resource_state(&mut self, resource: &ResourceId, node: &NodeName, state: ResourceState) {
         if self.spec(resource).is_some() {
             self.states.insert((resource.clone(), node.clone()), state);
         }

@@ -19,15 +19,16 @@ impl ClusterState {
     /// Returns true if a start or monitor has failed with `on-fail=fence`, and the resource has not been recovered since.
     pub fn has_fatal_failure(&self, policy: &FailurePolicy, id: &ResourceId, node: &NodeName) -> bool {
         let is_fatal =
-            |action| policy.response(id, action) == OnFail::Fence && self.failure_count(id, node, action) > 0;
+            |action| policy.failure_response(id, action) == OnFail::Fence && self.failure_count(id, node, action) > 0;
         [OpAction::Monitor, OpAction::Start].into_iter().any(is_fatal)
             && self.states.get(&(id.clone(), node.clone())) == Some(&ResourceState::Failed)
     }
 
-    /// Returns true if a failed start bans a resource from a node. It does not while `on-fail` keeps the resource there.
-    pub fn is_banned_by_start(&self, policy: &FailurePolicy, id: &ResourceId, node: &NodeName) -> bool {
+    /// Returns true if a failed start bans a resource from a node. There is no ban while the `on-fail` response keeps
+    /// the resource on that node.
+    pub fn is_banned_by_failed_start(&self, policy: &FailurePolicy, id: &ResourceId, node: &NodeName) -> bool {
         self.failure_count(id, node, OpAction::Start) > 0
-            && !policy.response(id, OpAction::Start).needs_operator()
+            && !policy.failure_response(id, OpAction::Start).needs_operator()
             && !self.has_fatal_failure(policy, id, node)
     }
 }

@@ -1,5 +1,5 @@
-//! Stores resources.crm as it was changed for all nodes. A node with an older text installs it, even if it rejoins
-//! later.
+//! Stores the text of resources.crm after it was changed for all nodes. A node that has an older text installs the
+//! stored one, even if it rejoins later.
 
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -26,10 +26,11 @@ pub struct CrmFile(Arc<CrmFileContents>);
 pub struct CrmFileContents {
     /// The text without fence devices, whose passwords stay on each node.
     pub text: String,
-    /// The digest of the text.
+    /// The digest of the stored resources.crm text.
     pub digest: u64,
     /// The digests of the superseded texts, newest last.
-    pub replaced: Vec<u64>,
+    #[serde(rename = "replaced")]
+    pub replaced_digests: Vec<u64>,
     /// The digest of the resource configuration when the change was requested.
     #[serde(rename = "was")]
     resources_before: u64,
@@ -53,10 +54,10 @@ impl CrmFile {
     }
 }
 
-/// Omits the text, which the digest identifies.
+/// Prints only the digests, because they identify the text.
 impl fmt::Debug for CrmFile {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        (self.digest, &self.replaced, self.resources_before, self.resources_after).fmt(f)
+        (self.digest, &self.replaced_digests, self.resources_before, self.resources_after).fmt(f)
     }
 }
 
@@ -75,7 +76,7 @@ impl<'de> Deserialize<'de> for CrmFile {
 impl ClusterState {
     /// Replaces the text whose digest is `before`. A change that is based on an older text is rejected, because it
     /// would undo the changes in between.
-    pub(crate) fn rewrite(&mut self, before: u64, digest: u64, text: &str) -> Result<(), Rejection> {
+    pub(crate) fn rewrite_crm_file(&mut self, before: u64, digest: u64, text: &str) -> Result<(), Rejection> {
         self.require_wire_version(REWRITE_WIRE_VERSION)?;
         if text.len() > MAX_CRM_FILE_BYTES {
             return Err(Rejection::FileTooLarge { bytes: text.len() });
@@ -84,16 +85,17 @@ impl ClusterState {
             return Err(Rejection::ConcurrentChange);
         }
 
-        let mut replaced = self.crm_file.as_ref().map_or_else(Vec::new, |written| written.replaced.clone());
-        replaced.retain(|old_digest| *old_digest != digest && *old_digest != before);
-        replaced.push(before);
-        let surplus = replaced.len().saturating_sub(MAX_REPLACED_DIGESTS);
-        replaced.drain(..surplus);
+        let mut replaced_digests =
+            self.crm_file.as_ref().map_or_else(Vec::new, |written| written.replaced_digests.clone());
+        replaced_digests.retain(|old_digest| *old_digest != digest && *old_digest != before);
+        replaced_digests.push(before);
+        let surplus = replaced_digests.len().saturating_sub(MAX_REPLACED_DIGESTS);
+        replaced_digests.drain(..surplus);
 
         let text = CrmFileContents {
             text: text.into(),
             digest,
-            replaced,
+            replaced_digests,
             resources_before: self.digest,
             resources_after: None,
         };

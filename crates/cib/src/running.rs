@@ -9,7 +9,7 @@ impl ClusterState {
     /// Returns true if a group has enabled members and all of them are running on its node.
     pub fn is_running(&self, group: &GroupSpec) -> bool {
         let members = self.overrides.enabled_members(group);
-        !members.is_empty() && members.iter().all(|member| self.node_running(&member.id).is_some())
+        !members.is_empty() && members.iter().all(|member| self.running_node(&member.id).is_some())
     }
 
     /// Returns the groups that are running.
@@ -18,18 +18,22 @@ impl ClusterState {
     }
 
     /// Returns the node on which a resource is assigned and has started.
-    pub fn node_running<'a>(&'a self, id: &'a ResourceId) -> Option<&'a NodeName> {
+    pub fn running_node<'a>(&'a self, id: &'a ResourceId) -> Option<&'a NodeName> {
         self.active_nodes(id).find(|node| self.assignment_for(id, node).is_some() && self.is_started(id, node))
     }
 
     /// Returns true if a resource that was removed from the configuration has not stopped yet.
-    pub fn has_removed_running(&self) -> bool {
-        self.orphans.keys().any(|id| self.model.resource(id).is_none() && self.holders(id).next().is_some())
+    pub fn has_removed_resource_running(&self) -> bool {
+        self.orphaned_resources
+            .keys()
+            .any(|id| self.model.resource(id).is_none() && self.nodes_awaiting_stop(id).next().is_some())
     }
 
-    /// Returns the groups that continue the `running` ones of the model `before`. If one of those has no successor with its id or
-    /// one of its resources, every new group may be its replacement.
-    pub fn successors(&self, before: &IndexedModel, running: &BTreeSet<GroupId>) -> BTreeSet<GroupId> {
+    /// Returns the groups of the current model that correspond to the `running` groups of the old model `before`.
+    ///
+    /// A group corresponds to an old one if it has the same id or contains one of its resources. If an old group has no
+    /// such match, all newly added groups are included, because any of them may be its replacement.
+    pub fn successor_groups(&self, before: &IndexedModel, running: &BTreeSet<GroupId>) -> BTreeSet<GroupId> {
         let mut successors = BTreeSet::new();
         let mut has_removal = false;
         for old in running.iter().filter_map(|id| before.group(id)) {

@@ -36,7 +36,7 @@ pub enum MemberState {
     NeverJoined,
     /// The node is a member.
     Admitted,
-    /// The node was declared lost. Its flags show which resources may still be active there.
+    /// The node was declared lost. Resources that are flagged as possibly active there may still be running.
     Lost,
     /// The node has shut down cleanly, so no resource may be active there.
     Left,
@@ -44,7 +44,7 @@ pub enum MemberState {
 
 /// The reason why a node is unclean.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Unclean {
+pub struct UncleanMark {
     /// The reason, for display.
     pub reason: String,
     /// The index of the entry that marked the node as unclean.
@@ -64,27 +64,34 @@ pub struct NodeState {
     /// The incarnation that was admitted most recently.
     pub incarnation: Incarnation,
     /// True if the node has reported a probe of every resource since it joined.
-    pub probed: bool,
-    /// The number of the newest applied report of that incarnation.
-    pub reported: u64,
-    /// The virtual IPs that the node cannot serve for lack of carrier, and the scripts that it lacks.
-    pub unservable: BTreeSet<ResourceId>,
+    #[serde(rename = "probed")]
+    pub has_probed: bool,
+    /// The number of the newest report that has been applied from the node's current incarnation.
+    #[serde(rename = "reported")]
+    pub last_report_number: u64,
+    /// The resources that the node cannot run: virtual IPs whose interface has no carrier, and resources whose script
+    /// is not installed.
+    #[serde(rename = "unservable")]
+    pub unservable_resources: BTreeSet<ResourceId>,
     /// The number of ping nodes that the node reaches, and the number that are configured.
-    pub pings: (u16, u16),
+    #[serde(rename = "pings")]
+    pub ping_counts: (u16, u16),
     /// Set from the end of a split until the node has confirmed that its resources have stopped.
-    pub unclean: Option<Unclean>,
+    pub unclean: Option<UncleanMark>,
     /// True if the node has reported that it keeps its resources only while it has a lease (R-LEASE-4). This has no
     /// effect in an epoch of fewer than three voters.
-    pub leased: bool,
-    /// The encoded reset time, in milliseconds, of the armed hardware watchdog that the node has reported since it
-    /// joined.
+    #[serde(rename = "leased")]
+    pub uses_lease: bool,
+    /// The time within which the node's armed hardware watchdog resets it, in encoded milliseconds. `None` if the node
+    /// has not reported a watchdog since it joined.
     ///
-    /// From the end of its lease until all leased resources have stopped, the node does not ping that watchdog
+    /// When its lease ends, the node stops pinging the watchdog until all resources that need the lease have stopped
     /// (R-LEASE-6, R-TAKE-2).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub watchdog_ms: Option<u32>,
     /// The index of the entry that last declared the node lost, or zero if there is none.
-    pub lost: Index,
+    #[serde(rename = "lost")]
+    pub lost_at_index: Index,
 }
 
 /// The assignment of a group to a node.
@@ -161,26 +168,27 @@ impl NodeState {
             generation,
             member,
             incarnation,
-            probed,
-            reported: _,
-            unservable,
-            pings,
+            has_probed,
+            last_report_number: _,
+            unservable_resources,
+            ping_counts,
             unclean,
-            leased,
+            uses_lease,
             watchdog_ms,
-            lost,
+            lost_at_index,
         } = self;
 
-        (identity, generation, member, incarnation, probed)
-            == (&other.identity, &other.generation, &other.member, &other.incarnation, &other.probed)
-            && (unservable, pings, unclean, leased) == (&other.unservable, &other.pings, &other.unclean, &other.leased)
-            && (watchdog_ms, lost) == (&other.watchdog_ms, &other.lost)
+        (identity, generation, member, incarnation, has_probed)
+            == (&other.identity, &other.generation, &other.member, &other.incarnation, &other.has_probed)
+            && (unservable_resources, ping_counts, unclean, uses_lease)
+                == (&other.unservable_resources, &other.ping_counts, &other.unclean, &other.uses_lease)
+            && (watchdog_ms, lost_at_index) == (&other.watchdog_ms, &other.lost_at_index)
     }
 }
 
 impl RequestedPlacement {
     /// Returns true if running the group on `node` satisfies the request.
-    pub fn allows(&self, node: &NodeName) -> bool {
+    pub fn allows_node(&self, node: &NodeName) -> bool {
         match &self.to {
             Some(to) => to == node,
             None => self.away_from.as_ref() != Some(node),
@@ -211,10 +219,12 @@ pub struct ClusterState {
     /// The digest of the resource configuration from which `model` was read.
     pub digest: u64,
     /// The old definitions of resources that were removed from the model while they may be active (R-TAKE-9).
-    pub orphans: Table<ResourceId, ResourceSpec>,
+    #[serde(rename = "orphans")]
+    pub orphaned_resources: Table<ResourceId, ResourceSpec>,
     /// The node on which each assigned group should run.
     pub assignments: Table<GroupId, Assignment>,
-    /// The flags: each resource and node on which it may be active, with the assignment that set the flag (R-TAKE-1).
+    /// The may-be-active flags. Each marks that a resource may be active on a node, and holds the id of the assignment
+    /// that set it (R-TAKE-1).
     #[serde(with = "list")]
     pub may_be_active: Table<(ResourceId, NodeName), AssignmentId>,
     /// The live migrations that are in progress, or have failed and are not cleaned up yet (R-TAKE-11).
@@ -228,8 +238,8 @@ pub struct ClusterState {
     pub failures: Table<(ResourceId, NodeName, OpAction), Failure>,
     /// The requested placements, by group.
     pub placements: Table<GroupId, RequestedPlacement>,
-    /// The virtual IPs whose flag was cleared without a report from the old owner, and which must be probed before they
-    /// are started (R-TAKE-6). An address is removed when a node reports that it has started it.
+    /// The virtual IPs that must be probed on the network before they are started, because their old owner never
+    /// confirmed the stop (R-TAKE-6). An address is removed when a node reports that it has started the address.
     #[serde(rename = "check_wire")]
     pub needs_address_probe: TableSet<ResourceId>,
     /// The node and cluster attributes that agents have set.
@@ -243,25 +253,28 @@ pub struct ClusterState {
     /// omitted.
     #[serde(default = "oldest_wire_version", skip_serializing_if = "is_oldest_wire_version")]
     pub wire_version: u8,
-    /// The parts of the cluster that are in maintenance (R-TAKE-10).
+    /// The maintenance mode of the cluster, its nodes and its groups (R-TAKE-10).
     #[serde(default, skip_serializing_if = "MaintenanceState::is_empty")]
     pub maintenance: MaintenanceState,
     /// The text of resources.crm, as it was last changed for all nodes at once (R-JOIN-4).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[serde(rename = "written")]
     pub crm_file: Option<crate::CrmFile>,
-    /// For each group that is not run as a whole, the first member that must not run.
+    /// The first resource that must not run, for each group of which only the leading resources should run.
     #[serde(default, skip_serializing_if = "Table::is_empty")]
-    pub limits: Table<GroupId, ResourceId>,
+    #[serde(rename = "limits")]
+    pub group_limits: Table<GroupId, ResourceId>,
     /// The overrides that operators have set.
     #[serde(default, skip_serializing_if = "crate::Overrides::is_empty")]
     pub overrides: crate::Overrides,
-    /// The constraints, orders and operations that belong to `model`. `None` before wire version 6, and for haresources alone.
+    /// The constraints, orders and operations that belong to `model`. It is `None` before wire version 6, and if only
+    /// haresources is used.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub graph: Option<hearth_codec::AgreedGraph>,
-    /// The outlooks of instances that are ordered across nodes.
+    /// Each node's forecast for those of its instances that are ordered with instances on other nodes.
     #[serde(default, skip_serializing_if = "Table::is_empty", with = "list")]
-    pub outlooks: Table<(ResourceId, NodeName), crate::Outlook>,
+    #[serde(rename = "outlooks")]
+    pub action_forecasts: Table<(ResourceId, NodeName), crate::ActionForecast>,
     /// The history of the configuration.
     #[serde(default, skip_serializing_if = "crate::Versions::is_empty")]
     pub versions: crate::Versions,
@@ -280,7 +293,7 @@ impl ClusterState {
             node_order: Vec::new(),
             model: IndexedModel::default(),
             digest: 0,
-            orphans: Table::new(),
+            orphaned_resources: Table::new(),
             assignments: Table::new(),
             may_be_active: Table::new(),
             migrations: Table::new(),
@@ -294,26 +307,27 @@ impl ClusterState {
             wire_version: OLDEST_WIRE_VERSION,
             maintenance: MaintenanceState::default(),
             crm_file: None,
-            limits: Table::new(),
+            group_limits: Table::new(),
             overrides: crate::Overrides::default(),
             graph: None,
-            outlooks: Table::new(),
+            action_forecasts: Table::new(),
             versions: crate::Versions::default(),
         }
     }
 
     /// Returns the assignment under which `node` should run a resource.
     ///
-    /// Returns `None` unless the group is assigned to that node, the resource is flagged there, and no limit excludes
-    /// it.
+    /// Returns `None` unless the group is assigned to that node, the resource is flagged as possibly active there, and
+    /// the group's limit does not exclude it.
     pub fn assignment_for(&self, resource: &ResourceId, node: &NodeName) -> Option<AssignmentId> {
         let (group, _) = self.model.resource(resource)?;
         self.assignments.get(&group.id).filter(|assignment| &assignment.node == node)?;
-        self.flag(resource, node).filter(|_| !self.is_excluded(resource))
+        self.active_flag(resource, node).filter(|_| !self.is_excluded_by_limit(resource))
     }
 
-    /// Returns the flag of a resource on a node, which is the assignment since which it may be active there (R-TAKE-1).
-    pub fn flag(&self, resource: &ResourceId, node: &NodeName) -> Option<AssignmentId> {
+    /// Returns the may-be-active flag of a resource on a node, as the id of the assignment that set it (R-TAKE-1).
+    /// `None` means that the resource is not active there.
+    pub fn active_flag(&self, resource: &ResourceId, node: &NodeName) -> Option<AssignmentId> {
         self.may_be_active.get(&(resource.clone(), node.clone())).copied()
     }
 
@@ -333,30 +347,34 @@ impl ClusterState {
     }
 
     /// Returns the resources that may be active on a node.
-    pub fn active_on<'a>(&'a self, node: &'a NodeName) -> impl Iterator<Item = &'a ResourceId> {
+    pub fn resources_active_on<'a>(&'a self, node: &'a NodeName) -> impl Iterator<Item = &'a ResourceId> {
         self.may_be_active.keys().filter(move |(_, holder)| holder == node).map(|(id, _)| id)
     }
 
-    /// Returns a lost node on which a resource may be active, and whose flag no timeout will clear (R-TAKE-2).
+    /// Returns a lost node that blocks the start of a resource: the resource may be active there, and no timeout will
+    /// prove otherwise (R-TAKE-2).
     ///
-    /// With three or more voters, an expired lease clears only virtual IPs, and only if the node had reported that it
-    /// uses a lease. In a pair, a file system waits until its old node is silent.
+    /// With three or more voters, an expired lease releases only virtual IPs, and only if the node had reported that it
+    /// uses a lease. In a pair, a file system is blocked until the addresses of its old node stop answering.
     pub fn blocking_lost_node<'a>(&'a self, resource: &'a ResourceSpec) -> Option<&'a NodeName> {
-        let clears_by_expiry = |node: &NodeState| resource.address().is_some() && (node.leased || !self.has_leases());
+        let clears_by_expiry =
+            |node: &NodeState| resource.address().is_some() && (node.uses_lease || !self.has_leases());
         let is_blocking =
             |node: &NodeState| node.member == MemberState::Lost && !clears_by_expiry(node) && !resource.is_stateless();
         self.active_nodes(&resource.id).find(|node| self.nodes.get(*node).is_some_and(is_blocking))
     }
 
-    /// Returns true if a node is marked as unclean, and every known resource in `running` is flagged there.
+    /// Returns true if a node is marked as unclean, and every known resource in `running` is already flagged as
+    /// possibly active there.
     pub fn is_unclean_with(&self, node: &NodeName, running: &[ResourceId]) -> bool {
-        let is_recorded = |id: &ResourceId| self.spec(id).is_none() || self.flag(id, node).is_some();
+        let is_recorded = |id: &ResourceId| self.spec(id).is_none() || self.active_flag(id, node).is_some();
         self.nodes.get(node).is_some_and(|state| state.unclean.is_some()) && running.iter().all(is_recorded)
     }
 
-    /// Returns the definition of a resource, which may be an orphan.
+    /// Returns the definition of a resource. For a removed resource that may still be active, this is its old
+    /// definition.
     pub fn spec(&self, resource: &ResourceId) -> Option<&ResourceSpec> {
-        self.model.resource(resource).map(|(_, spec)| spec).or_else(|| self.orphans.get(resource))
+        self.model.resource(resource).map(|(_, spec)| spec).or_else(|| self.orphaned_resources.get(resource))
     }
 
     /// Returns the number of failures of an action on a node since they were last cleared.
@@ -375,7 +393,7 @@ impl ClusterState {
     }
 
     /// Returns the number of voters that form a majority.
-    pub fn majority(&self) -> usize {
+    pub fn majority_size(&self) -> usize {
         self.voters.len() / 2 + 1
     }
 

@@ -1,4 +1,5 @@
-//! Keeps what is needed to revert a configuration change until the DC has seen its effect (R-JOIN-7).
+//! Verification of configuration changes. The data that is needed to revert a change is kept until the DC has seen its
+//! effect (R-JOIN-7).
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
@@ -16,7 +17,7 @@ pub const VERIFICATION_WIRE_VERSION: u8 = 7;
 /// The configuration that a revert restores.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Fallback {
+pub enum RevertTarget {
     /// The version that precedes the one with this number and id.
     BeforeVersion {
         /// The number of the new version.
@@ -26,31 +27,35 @@ pub enum Fallback {
     },
     /// The previous resources.crm.
     Text {
-        /// The digest of the text.
+        /// The digest of the previous resources.crm.
         digest: u64,
-        /// The text, without fence devices.
+        /// The text of the previous resources.crm, without fence devices.
         text: String,
     },
 }
 
 /// A change that has been committed, and whose effect is not known yet.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Verification {
-    /// The entry that committed the change.
-    pub began: Index,
+pub struct ChangeVerification {
+    /// The index of the log entry that committed the change.
+    #[serde(rename = "began")]
+    pub began_at_index: Index,
     /// The progress of the verification.
     pub stage: VerificationStage,
-    /// The configuration to return to. A revert takes it, so that a change is reverted at most once.
-    pub fallback: Option<Fallback>,
+    /// The configuration to return to. A revert sets this to `None`, so that a change is reverted at most once.
+    pub fallback: Option<RevertTarget>,
     /// The groups that were running before the change, under their current ids.
-    pub groups: BTreeSet<GroupId>,
-    /// The groups that were starting or moving, and had not failed. Once the change is in effect, only those that it has edited.
-    pub moving: BTreeSet<GroupId>,
-    /// The nodes that were running a group.
+    #[serde(rename = "groups")]
+    pub running_groups: BTreeSet<GroupId>,
+    /// The groups that were starting or moving when the change was committed, and had not failed. Once the change is in
+    /// effect, only the groups that it edited remain in the set.
+    #[serde(rename = "moving")]
+    pub moving_groups: BTreeSet<GroupId>,
+    /// The nodes that were running a group when the change was committed, each with its membership generation.
     pub owners: BTreeMap<NodeName, MembershipGeneration>,
 }
 
-/// The progress of a [`Verification`].
+/// The progress of a [`ChangeVerification`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum VerificationStage {
@@ -64,21 +69,24 @@ pub enum VerificationStage {
 
 impl ClusterState {
     /// Begins to verify the change that the same batch has committed.
-    pub(crate) fn begin_verification(&mut self, fallback: &Fallback) -> Result<(), Rejection> {
+    pub(crate) fn begin_verification(&mut self, fallback: &RevertTarget) -> Result<(), Rejection> {
         self.require_wire_version(VERIFICATION_WIRE_VERSION)?;
-        if matches!(fallback, Fallback::BeforeVersion { number, id } if self.version_before(*number, *id).is_none()) {
+        if matches!(fallback, RevertTarget::BeforeVersion { number, id } if self.version_before(*number, *id).is_none())
+        {
             return Ok(());
         }
 
-        let groups: BTreeSet<GroupId> = self.running_groups().map(|group| group.id.clone()).collect();
-        let owners = groups.iter().filter_map(|group| Some(&self.assignments.get(group)?.node));
+        let running_groups: BTreeSet<GroupId> = self.running_groups().map(|group| group.id.clone()).collect();
+        let owners = running_groups.iter().filter_map(|group| Some(&self.assignments.get(group)?.node));
         let owners = owners.filter_map(|node| Some((node.clone(), self.nodes.get(node)?.generation))).collect();
 
-        let moving = self.model.groups.iter().filter(|group| !groups.contains(&group.id) && self.is_moving(group));
-        let moving = moving.map(|group| group.id.clone()).collect();
+        let moving =
+            self.model.groups.iter().filter(|group| !running_groups.contains(&group.id) && self.is_moving(group));
+        let moving_groups = moving.map(|group| group.id.clone()).collect();
 
-        let (began, stage, fallback) = (self.applied, VerificationStage::Installing, Some(fallback.clone()));
-        self.versions.verification = Some(Verification { began, stage, fallback, groups, moving, owners });
+        let (began_at_index, stage, fallback) = (self.applied, VerificationStage::Installing, Some(fallback.clone()));
+        self.versions.verification =
+            Some(ChangeVerification { began_at_index, stage, fallback, running_groups, moving_groups, owners });
         Ok(())
     }
 
@@ -91,13 +99,14 @@ impl ClusterState {
         wall_ms: u64,
     ) -> Result<(), Rejection> {
         self.require_wire_version(VERIFICATION_WIRE_VERSION)?;
-        let Some(mut verification) = self.versions.verification.take_if(|current| current.began == began) else {
+        let Some(mut verification) = self.versions.verification.take_if(|current| current.began_at_index == began)
+        else {
             return Ok(());
         };
         let Some((revert_reason, fallback)) = revert_reason.zip(verification.fallback.take()) else { return Ok(()) };
 
         match fallback {
-            Fallback::BeforeVersion { number, id } => {
+            RevertTarget::BeforeVersion { number, id } => {
                 let Some(previous) = self.version_before(number, id) else { return Ok(()) };
                 // The nodes have stored the files under the id of the previous version.
                 let revert = ConfigVersion {
@@ -110,13 +119,13 @@ impl ClusterState {
                 };
                 self.commit_version(&revert)?;
             }
-            Fallback::Text { digest, text } => {
+            RevertTarget::Text { digest, text } => {
                 let Some(current) = self.crm_file.as_ref().map(|written| written.digest) else { return Ok(()) };
-                self.rewrite(current, digest, &text)?;
+                self.rewrite_crm_file(current, digest, &text)?;
             }
         }
 
-        self.versions.verification = Some(Verification { stage: VerificationStage::Reverting, ..verification });
+        self.versions.verification = Some(ChangeVerification { stage: VerificationStage::Reverting, ..verification });
         self.versions.last_revert = Some((began, revert_reason.into()));
         Ok(())
     }
@@ -129,18 +138,22 @@ impl ClusterState {
         };
         match verification.stage {
             VerificationStage::Installing => {
-                let groups = self.successors(before, &verification.groups);
-                let mut moving = self.successors(before, &verification.moving);
-                moving.retain(|id| self.model.group(id) != before.group(id));
-                self.versions.verification =
-                    Some(Verification { stage: VerificationStage::InEffect, groups, moving, ..verification });
+                let running_groups = self.successor_groups(before, &verification.running_groups);
+                let mut moving_groups = self.successor_groups(before, &verification.moving_groups);
+                moving_groups.retain(|id| self.model.group(id) != before.group(id));
+                self.versions.verification = Some(ChangeVerification {
+                    stage: VerificationStage::InEffect,
+                    running_groups,
+                    moving_groups,
+                    ..verification
+                });
             }
             // A reload has replaced the change.
             VerificationStage::InEffect => {}
-            // The failures that the change has caused would keep the restored groups from starting. A failed stop remains, because
-            // its resource may still be running.
+            // Remove the failures that the reverted change has caused, because they would keep the restored groups from
+            // starting. Failed stops and probes remain, because their resource may still be running.
             VerificationStage::Reverting => self.failures.retain(|(_, _, action), failure| {
-                failure.index < verification.began || matches!(action, OpAction::Stop | OpAction::Probe)
+                failure.index < verification.began_at_index || matches!(action, OpAction::Stop | OpAction::Probe)
             }),
         }
     }
@@ -154,7 +167,7 @@ impl ClusterState {
     }
 
     fn version_before(&self, number: u64, id: u64) -> Option<&ConfigVersion> {
-        let mut pairs = self.versions.list.windows(2);
+        let mut pairs = self.versions.history.windows(2);
         Some(&pairs.rfind(|pair| (pair[1].number, pair[1].id) == (number, id))?[0])
     }
 }

@@ -5,35 +5,40 @@ use alloc::vec::Vec;
 use hearth_types::{ConfigVersion, Index, NodeName};
 use serde::{Deserialize, Serialize};
 
-use crate::{ChangeKind, ClusterState, Rejection, VERIFICATION_WIRE_VERSION, Verification};
+use crate::{ChangeKind, ChangeVerification, ClusterState, Rejection, VERIFICATION_WIRE_VERSION};
 
 /// The first wire version with a history. An older daemon could not read it.
 pub const HISTORY_WIRE_VERSION: u8 = 6;
 /// The number of versions that are kept.
-pub const VERSIONS_KEPT: usize = 32;
-/// The number of replaced digests that are kept.
-const REPLACED_KEPT: usize = 64;
+pub const MAX_VERSIONS_KEPT: usize = 32;
+/// The number of digests of replaced resource configurations that are kept.
+const MAX_REPLACED_DIGESTS: usize = 64;
 
 /// The versions that `hearth apply` has committed, and the resource configurations that were in force before.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Versions {
     /// The versions, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub list: Vec<ConfigVersion>,
-    /// [`ClusterState::digest`] when the latest installable version was committed. Its resources replace only those, never newer ones.
-    /// Zero once they have been replaced, because a later change may restore the same digest.
+    #[serde(rename = "list")]
+    pub history: Vec<ConfigVersion>,
+    /// The value of [`ClusterState::digest`] when the latest installable version was committed. That version's
+    /// resources may replace only this configuration, never a newer one. The field is reset to zero once the
+    /// configuration has been replaced, because a later change may restore the same digest.
     #[serde(default)]
-    pub base: u64,
-    /// The nodes at that time. A node that is added later brings its own files.
+    #[serde(rename = "base")]
+    pub base_digest: u64,
+    /// The nodes that were configured when the latest installable version was committed. A node that is added later
+    /// keeps its own files.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub nodes: Vec<NodeName>,
     /// Earlier values of [`ClusterState::digest`], oldest first. Files with one of these digests are outdated.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub replaced: Vec<u64>,
+    #[serde(rename = "replaced")]
+    pub replaced_digests: Vec<u64>,
     /// The change whose effect is not known yet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub verification: Option<Verification>,
-    /// The entry that committed the latest change and the reason, if that change was reverted.
+    pub verification: Option<ChangeVerification>,
+    /// The log index of the latest change and the reason for reverting it, or `None` if it was not reverted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_revert: Option<(Index, String)>,
 }
@@ -44,24 +49,25 @@ impl Versions {
         *self == Versions::default()
     }
 
-    /// Returns true if the history has this version, under any number. A later return to the same files is another version.
+    /// Returns true if the history contains this version, under any number. A later rollback to the same files counts
+    /// as a different version.
     pub fn contains(&self, version: &ConfigVersion) -> bool {
-        self.list.iter().any(|stored| (stored.id, stored.wall_ms) == (version.id, version.wall_ms))
+        self.history.iter().any(|stored| (stored.id, stored.wall_ms) == (version.id, version.wall_ms))
     }
 
     /// Returns the latest version that was installed, rather than only saved.
-    pub fn installed(&self) -> Option<&ConfigVersion> {
-        self.list.iter().rfind(|version| version.kind.is_installed())
+    pub fn latest_installed(&self) -> Option<&ConfigVersion> {
+        self.history.iter().rfind(|version| version.kind.is_installed())
     }
 
     /// Returns the latest version that a merge has superseded, unless an operator has applied another one since.
     pub fn latest_superseded(&self) -> Option<&ConfigVersion> {
-        // The merge itself repeats the version that stays in force, with its id.
+        // A merge commits the winning version again under the same id. That repetition does not count as a new version.
         let is_new = |version: &ConfigVersion| {
             let is_same = |other: &&ConfigVersion| (other.id, other.wall_ms) == (version.id, version.wall_ms);
-            version.kind.is_installed() && self.list.iter().filter(is_same).count() == 1
+            version.kind.is_installed() && self.history.iter().filter(is_same).count() == 1
         };
-        self.list.iter().rev().take_while(|version| !is_new(version)).find(|version| version.is_superseded())
+        self.history.iter().rev().take_while(|version| !is_new(version)).find(|version| version.is_superseded())
     }
 }
 
@@ -69,16 +75,19 @@ impl ClusterState {
     /// Returns the version whose files a node should have.
     pub fn version_to_install(&self, node: &NodeName) -> Option<&ConfigVersion> {
         // In older wire versions, a saved version overwrites `base` and `nodes`.
-        let candidates = if self.wire_version < VERIFICATION_WIRE_VERSION { 1 } else { VERSIONS_KEPT };
-        let mut newest_first = self.versions.list.iter().rev().take(candidates);
+        let candidates = if self.wire_version < VERIFICATION_WIRE_VERSION { 1 } else { MAX_VERSIONS_KEPT };
+        let mut newest_first = self.versions.history.iter().rev().take(candidates);
         newest_first.find(|version| version.kind.is_installed()).filter(|_| self.versions.nodes.contains(node))
     }
 
     pub(crate) fn next_version_number(&self) -> u64 {
-        self.versions.list.last().map_or(1, |latest| latest.number.saturating_add(1))
+        self.versions.history.last().map_or(1, |latest| latest.number.saturating_add(1))
     }
 
-    /// Appends a version. One that does not have the next number has lost a race and is ignored, so its request still ends.
+    /// Appends a configuration version to the history.
+    ///
+    /// A version that does not have the next number has lost a race with another one. It is ignored instead of
+    /// rejected, so that its request is still recorded as finished.
     pub(crate) fn commit_version(&mut self, version: &ConfigVersion) -> Result<(), Rejection> {
         self.require_wire_version(HISTORY_WIRE_VERSION)?;
         if version.number != self.next_version_number() {
@@ -86,15 +95,16 @@ impl ClusterState {
         }
 
         let versions = &mut self.versions;
-        versions.list.push(version.clone());
-        versions.list.drain(..versions.list.len().saturating_sub(VERSIONS_KEPT));
+        versions.history.push(version.clone());
+        versions.history.drain(..versions.history.len().saturating_sub(MAX_VERSIONS_KEPT));
         if version.kind.is_installed() || self.wire_version < VERIFICATION_WIRE_VERSION {
-            versions.base = self.digest;
+            versions.base_digest = self.digest;
             versions.nodes.clone_from(&self.node_order);
         }
         if version.kind.is_installed() {
             (versions.verification, versions.last_revert) = (None, None);
-            // The version contains resources.crm, and may be a return to a text that counts as replaced.
+            // The version includes resources.crm, so drop the separately stored text. After a rollback, that text could
+            // list the restored file as outdated.
             self.crm_file = None;
             self.record_change(ChangeKind::VersionAdded, &[&version.number, &version.by, &version.node]);
         }
@@ -102,17 +112,17 @@ impl ClusterState {
     }
 
     /// Remembers the resource configuration that `digest` is about to replace.
-    pub(crate) fn remember_replaced(&mut self, digest: u64) {
+    pub(crate) fn remember_replaced_digest(&mut self, digest: u64) {
         if self.wire_version < HISTORY_WIRE_VERSION || digest == self.digest {
             return;
         }
 
         if self.wire_version >= VERIFICATION_WIRE_VERSION {
-            self.versions.base = 0;
+            self.versions.base_digest = 0;
         }
-        let replaced = &mut self.versions.replaced;
+        let replaced = &mut self.versions.replaced_digests;
         replaced.retain(|stored| *stored != digest);
         replaced.push(self.digest);
-        replaced.drain(..replaced.len().saturating_sub(REPLACED_KEPT));
+        replaced.drain(..replaced.len().saturating_sub(MAX_REPLACED_DIGESTS));
     }
 }

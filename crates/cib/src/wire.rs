@@ -12,8 +12,8 @@ pub const FENCED_WIRE_VERSION: u8 = 3;
 /// The first wire version with the entries `WatchdogStatus` and `WatchdogReset`, and the permit `watchdog` (R-TAKE-2).
 pub const WATCHDOG_WIRE_VERSION: u8 = 4;
 
-/// The first wire version in which a fence makes a node clean, and also applies to an unclean node that has never been
-/// a member.
+/// The first wire version in which fencing a node also clears its unclean mark. From this version on, an unclean node
+/// that has never been a member can be fenced too.
 pub const CLEAN_WHEN_OFF_WIRE_VERSION: u8 = 5;
 
 impl ClusterState {
@@ -54,7 +54,7 @@ impl ClusterState {
                 return Err(Rejection::NotAdmitted { node: name.clone(), state: node.member.as_str() });
             }
             let is_supported = |report: &VersionSupport| {
-                &report.node == name && report.incarnation == node.incarnation && report.newest >= version
+                &report.node == name && report.incarnation == node.incarnation && report.newest_version >= version
             };
             if !support.iter().any(is_supported) {
                 return Err(Rejection::VersionUnsupported { node: name.clone(), version });

@@ -66,20 +66,20 @@ pub(crate) fn hoist_trailing_options(mut arguments: Vec<OsString>) -> Vec<OsStri
 /// Removes `--node HOST` from a command line. The same tokens are kept where they are not this option: after `--`, in a
 /// crm definition, or as the value of another option. Only the parser can distinguish these cases, so each candidate is
 /// tested with a marker.
-pub(crate) fn without_host(mut arguments: Vec<OsString>) -> Vec<OsString> {
-    const MARKER: &str = "\0";
+pub(crate) fn strip_host_option(mut arguments: Vec<OsString>) -> Vec<OsString> {
+    const HOST_MARKER: &str = "\0";
 
-    // If the option is repeated, the last one counts.
+    // If `--node` is repeated, the parser uses the last occurrence, so the search runs backwards.
     for index in (1..arguments.len()).rev() {
         let (length, marker_arguments) = match arguments[index].as_encoded_bytes() {
-            b"--node" if index + 1 < arguments.len() => (2, vec!["--node".to_owned(), MARKER.to_owned()]),
-            argument if argument.starts_with(b"--node=") => (1, vec![format!("--node={MARKER}")]),
+            b"--node" if index + 1 < arguments.len() => (2, vec!["--node".to_owned(), HOST_MARKER.to_owned()]),
+            argument if argument.starts_with(b"--node=") => (1, vec![format!("--node={HOST_MARKER}")]),
             _ => continue,
         };
 
         let mut marked = arguments.clone();
         marked.splice(index..index + length, marker_arguments.into_iter().map(OsString::from));
-        if Cli::try_parse_from(marked).is_ok_and(|cli| cli.host.as_deref() == Some(MARKER)) {
+        if Cli::try_parse_from(marked).is_ok_and(|cli| cli.host.as_deref() == Some(HOST_MARKER)) {
             arguments.drain(index..index + length);
         }
     }

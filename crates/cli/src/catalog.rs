@@ -4,7 +4,7 @@ use crate::error::{CliError, Exit};
 use crate::output::write_stdout;
 use clap::Args;
 use hearth_display::{OutputStyle, Page, Tone, table};
-use hearth_runtime::files::{Agent, AgentInfo, AgentParameter, Catalog};
+use hearth_runtime::files::{Agent, AgentCatalog, AgentInfo, AgentParameter};
 use serde_json::json;
 use std::path::PathBuf;
 
@@ -22,21 +22,21 @@ pub(crate) struct AgentsOptions {
 }
 
 pub(crate) fn run(options: &AgentsOptions, style: &OutputStyle) -> Result<Exit, CliError> {
-    let catalog = Catalog::new(&options.directory);
+    let catalog = AgentCatalog::new(&options.directory);
     let name = options.name.as_deref().unwrap_or_default();
     let without_class =
         ["lsb:", "heartbeat:", "stonith:", "service:"].iter().find_map(|class| name.strip_prefix(class));
 
-    let text = match catalog.find(without_class.unwrap_or(name)) {
+    let text = match catalog.find_agent(without_class.unwrap_or(name)) {
         Some(agent) => {
-            let info = catalog.describe(&agent).map_err(|error| {
+            let info = catalog.describe_agent(&agent).map_err(|error| {
                 CliError::new(Exit::Error, format!("cannot read the description of {}: {error:#}", agent.name))
             })?;
-            if options.json { agent_json(&agent, &info) } else { agent_text(&agent, &info, style) }
+            if options.json { agent_json(&agent, &info) } else { format_agent_details(&agent, &info, style) }
         }
         None => {
             let agents = search_agents(&catalog, name)?;
-            if options.json { format!("{:#}\n", json!(agents)) } else { list_text(agents, style) }
+            if options.json { format!("{:#}\n", json!(agents)) } else { format_agent_list(agents, style) }
         }
     };
 
@@ -45,9 +45,9 @@ pub(crate) fn run(options: &AgentsOptions, style: &OutputStyle) -> Result<Exit, 
 }
 
 /// Returns the agents whose class is `pattern` or whose name contains it.
-fn search_agents(catalog: &Catalog, pattern: &str) -> Result<Vec<Agent>, CliError> {
+fn search_agents(catalog: &AgentCatalog, pattern: &str) -> Result<Vec<Agent>, CliError> {
     let lower = pattern.to_lowercase();
-    let mut agents = catalog.list();
+    let mut agents = catalog.list_agents();
     let is_class = agents.iter().any(|agent| agent.class == lower);
     agents.retain(|agent| {
         let provider = if agent.class == "native" { "ocf:heartbeat:" } else { "" };
@@ -66,23 +66,23 @@ fn search_agents(catalog: &Catalog, pattern: &str) -> Result<Vec<Agent>, CliErro
     Ok(agents)
 }
 
-fn location(agent: &Agent) -> String {
+fn agent_location(agent: &Agent) -> String {
     agent.path.as_ref().map_or_else(|| "built into hearthd".to_owned(), |path| path.display().to_string())
 }
 
-fn list_text(agents: Vec<Agent>, style: &OutputStyle) -> String {
+fn format_agent_list(agents: Vec<Agent>, style: &OutputStyle) -> String {
     let mut page = Page::new(style);
     let row = |agent: Agent| {
-        let file = location(&agent);
+        let file = agent_location(&agent);
         [(agent.name, None), (agent.class.to_owned(), None), (file, Some(Tone::Dim))]
     };
-    table::draw(&mut page, ["AGENT", "CLASS", "FILE"], agents.into_iter().map(row).collect());
+    table::draw_table(&mut page, ["AGENT", "CLASS", "FILE"], agents.into_iter().map(row).collect());
     page.text().to_owned()
 }
 
-fn agent_text(agent: &Agent, info: &AgentInfo, style: &OutputStyle) -> String {
+fn format_agent_details(agent: &Agent, info: &AgentInfo, style: &OutputStyle) -> String {
     let mut page = Page::new(style);
-    page.line(Tone::Heading, &format!("{} ({}, {})", agent.name, agent.class, location(agent)));
+    page.push_line(Tone::Heading, &format!("{} ({}, {})", agent.name, agent.class, agent_location(agent)));
     for line in info.description.lines() {
         page.push(line).end_line();
     }
@@ -94,13 +94,18 @@ fn agent_text(agent: &Agent, info: &AgentInfo, style: &OutputStyle) -> String {
             [(parameter.name.clone(), None), (default, None), (parameter.description.clone(), None)]
         };
         page.end_line();
-        table::draw(&mut page, ["PARAMETER", "DEFAULT", "DESCRIPTION"], info.parameters.iter().map(row).collect());
+        table::draw_table(
+            &mut page,
+            ["PARAMETER", "DEFAULT", "DESCRIPTION"],
+            info.parameters.iter().map(row).collect(),
+        );
     }
     page.text().to_owned()
 }
 
 fn agent_json(agent: &Agent, info: &AgentInfo) -> String {
     let mut value = json!(agent);
-    (value["description"], value["parameters"]) = (json!(info.description), json!(info.parameters));
+    value["description"] = json!(info.description);
+    value["parameters"] = json!(info.parameters);
     format!("{value:#}\n")
 }

@@ -22,7 +22,7 @@ const MAX_LINE_BYTES: usize = 16 << 20;
 pub(crate) struct Connection {
     stream: UnixStream,
     path: PathBuf,
-    pending: Vec<u8>,
+    read_buffer: Vec<u8>,
 }
 
 impl Connection {
@@ -38,7 +38,7 @@ impl Connection {
             .map_err(|error| CliError::new(Exit::Error, format!("cannot encode the request: {error}")))?;
         line.push('\n');
 
-        let mut connection = Connection { stream, path: path.to_owned(), pending: Vec::new() };
+        let mut connection = Connection { stream, path: path.to_owned(), read_buffer: Vec::new() };
         match connection.stream.write_all(line.as_bytes()) {
             Ok(()) => Ok(connection),
             // A daemon that refuses this user sends a reply and closes the connection at once. That reply may still be
@@ -54,9 +54,9 @@ impl Connection {
     /// Fails on a timeout, a broken connection, or a response that cannot be parsed.
     pub(crate) fn next_reply(&mut self, timeout: Option<Duration>) -> Result<Option<Reply>, CliError> {
         match self.receive(timeout)? {
-            Received::Reply(reply) => Ok(Some(reply)),
-            Received::Closed => Ok(None),
-            Received::TimedOut => Err(self.timeout_error(timeout.unwrap_or_default())),
+            ReceiveOutcome::Reply(reply) => Ok(Some(reply)),
+            ReceiveOutcome::Closed => Ok(None),
+            ReceiveOutcome::TimedOut => Err(self.timeout_error(timeout.unwrap_or_default())),
         }
     }
 
@@ -65,49 +65,49 @@ impl Connection {
     ///
     /// # Errors
     /// Fails on a broken connection, or a response that cannot be parsed.
-    pub(crate) fn receive(&mut self, timeout: Option<Duration>) -> Result<Received, CliError> {
+    pub(crate) fn receive(&mut self, timeout: Option<Duration>) -> Result<ReceiveOutcome, CliError> {
         let line = match self.read_line(timeout)? {
-            Line::Complete(line) => line,
-            Line::Closed => return Ok(Received::Closed),
-            Line::TimedOut => return Ok(Received::TimedOut),
+            LineOutcome::Complete(line) => line,
+            LineOutcome::Closed => return Ok(ReceiveOutcome::Closed),
+            LineOutcome::TimedOut => return Ok(ReceiveOutcome::TimedOut),
         };
 
-        serde_json::from_slice(&line).map(Received::Reply).map_err(|error| {
+        serde_json::from_slice(&line).map(ReceiveOutcome::Reply).map_err(|error| {
             CliError::new(Exit::Error, format!("cannot parse the response of hearthd: {error}"))
                 .help("hearth and hearthd are different versions, or another program is listening on the socket")
                 .help(format!("compare `hearth --version` with `hearthd --version`; socket {}", self.path.display()))
         })
     }
 
-    fn read_line(&mut self, timeout: Option<Duration>) -> Result<Line, CliError> {
+    fn read_line(&mut self, timeout: Option<Duration>) -> Result<LineOutcome, CliError> {
         let deadline = timeout.map(|duration| Instant::now() + duration);
         let mut searched = 0;
         let mut chunk = [0; 16 << 10];
 
         loop {
-            if let Some(end) = self.pending[searched..].iter().position(|byte| *byte == b'\n') {
-                let remainder = self.pending.split_off(searched + end + 1);
-                return Ok(Line::Complete(std::mem::replace(&mut self.pending, remainder)));
+            if let Some(end) = self.read_buffer[searched..].iter().position(|byte| *byte == b'\n') {
+                let remainder = self.read_buffer.split_off(searched + end + 1);
+                return Ok(LineOutcome::Complete(std::mem::replace(&mut self.read_buffer, remainder)));
             }
 
-            searched = self.pending.len();
+            searched = self.read_buffer.len();
             if searched > MAX_LINE_BYTES {
                 return Err(CliError::new(Exit::Error, format!("the response on {} is too long", self.path.display())));
             }
 
             let remaining = deadline.map(|at| at.saturating_duration_since(Instant::now()));
             if remaining == Some(Duration::ZERO) {
-                return Ok(Line::TimedOut);
+                return Ok(LineOutcome::TimedOut);
             }
 
             self.stream.set_read_timeout(remaining).map_err(|error| connection_lost_error(&self.path, &error))?;
             match self.stream.read(&mut chunk) {
-                Ok(0) => return Ok(Line::Closed),
-                Ok(length) => self.pending.extend_from_slice(&chunk[..length]),
+                Ok(0) => return Ok(LineOutcome::Closed),
+                Ok(length) => self.read_buffer.extend_from_slice(&chunk[..length]),
                 Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {}
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
                 // If the daemon is killed, the connection is reset instead of closed.
-                Err(error) if error.kind() == ErrorKind::ConnectionReset => return Ok(Line::Closed),
+                Err(error) if error.kind() == ErrorKind::ConnectionReset => return Ok(LineOutcome::Closed),
                 Err(error) => return Err(connection_lost_error(&self.path, &error)),
             }
         }
@@ -125,7 +125,7 @@ impl Connection {
 
 /// The result of waiting for a reply.
 #[derive(Debug)]
-pub(crate) enum Received {
+pub(crate) enum ReceiveOutcome {
     /// A reply has arrived.
     Reply(Reply),
     /// The daemon closed the connection.
@@ -134,16 +134,16 @@ pub(crate) enum Received {
     TimedOut,
 }
 
-enum Line {
+enum LineOutcome {
     Complete(Vec<u8>),
     Closed,
     TimedOut,
 }
 
-/// The time without an update after which the status is queried. Latency and packet loss change without an event, and a
-/// hung daemon sends no updates.
+/// The interval after which a live display queries the status if the daemon has sent no update. Polling is needed
+/// because latency and packet loss change without an event, and a hung daemon sends no updates.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
-/// The refresh interval when nobody is watching a screen. It is long because every query wakes an idle node.
+/// The status polling interval of non-interactive clients. The interval is long because every query wakes an idle node.
 const BACKGROUND_REFRESH_INTERVAL: Duration = Duration::from_secs(60);
 /// The response timeout for a live display. It is short so that the operator soon sees that the daemon is hung.
 const INTERACTIVE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -152,7 +152,7 @@ const INTERACTIVE_TIMEOUT: Duration = Duration::from_secs(3);
 /// daemon reported a change.
 ///
 /// # Errors
-/// The same as for [`query`].
+/// Fails if the daemon closes the connection, does not respond in time, or replies with something other than a status.
 pub(crate) fn next_status(watch: &mut Connection, is_interactive: bool) -> Result<(Box<Status>, bool), CliError> {
     let (interval, timeout) = if is_interactive {
         (REFRESH_INTERVAL, INTERACTIVE_TIMEOUT)
@@ -160,9 +160,9 @@ pub(crate) fn next_status(watch: &mut Connection, is_interactive: bool) -> Resul
         (BACKGROUND_REFRESH_INTERVAL, RESPONSE_TIMEOUT)
     };
     let (reply, is_new) = match watch.receive(Some(interval))? {
-        Received::Reply(reply) => (reply, true),
-        Received::Closed => return Err(closed_error(&watch.path)),
-        Received::TimedOut => (query(&watch.path, &Request::Status, timeout)?, false),
+        ReceiveOutcome::Reply(reply) => (reply, true),
+        ReceiveOutcome::Closed => return Err(closed_error(&watch.path)),
+        ReceiveOutcome::TimedOut => (query(&watch.path, &Request::Status, timeout)?, false),
     };
 
     match reply {

@@ -6,7 +6,7 @@ use clap::Parser;
 use std::ffi::OsString;
 
 /// The text of the manual page of `crm`.
-pub(crate) const HELP: &str = "\
+pub(crate) const CRM_HELP: &str = "\
 usage: crm [-w] WORDS...
 
   status                             show the state of the cluster
@@ -21,7 +21,7 @@ what to use instead.
 ";
 
 /// The text of the manual page of `crm_resource`.
-pub(crate) const RESOURCE_HELP: &str = "\
+pub(crate) const CRM_RESOURCE_HELP: &str = "\
 usage: crm_resource [-r NAME] --cleanup | --list | --why
        crm_resource -r NAME [-N NODE] [--promoted] --move | --ban | --clear
        crm_resource -r NAME --locate | [--meta] --get-parameter PARAMETER
@@ -31,7 +31,7 @@ what to use instead.
 ";
 
 /// The kinds of definition that `crm configure` accepts on its command line.
-const DEFINITIONS: [&str; 14] = [
+const DEFINITION_KEYWORDS: [&str; 14] = [
     "primitive",
     "group",
     "clone",
@@ -64,7 +64,7 @@ fn translate_command(program: &str, words: &[&str]) -> Option<Vec<String>> {
         ["configure", "delete" | "remove", ref ids @ ..] => {
             to_owned(&[&["configure", "remove", "--yes"][..], ids].concat())
         }
-        ["configure", kind, _, ..] if DEFINITIONS.contains(&kind) => {
+        ["configure", kind, _, ..] if DEFINITION_KEYWORDS.contains(&kind) => {
             to_owned(&[&["configure", "add", "--yes"][..], &words[1..]].concat())
         }
         ["configure", "show", ref ids @ ..] => to_owned(&[&["configure", "show"][..], ids].concat()),
@@ -129,7 +129,7 @@ fn translate_crm_resource(words: &[&str]) -> Option<Vec<String>> {
             "-B" | "--ban" => verb = Some("ban"),
             "-U" | "--clear" => verb = Some("unban"),
             "--promoted" | "--master" => role = Some("role=Promoted"),
-            // Every command waits for its result.
+            // These options can be ignored. In particular, every Hearth command waits for its result anyway.
             "-Q" | "--quiet" | "--wait" => {}
             _ => return None,
         }
@@ -138,7 +138,7 @@ fn translate_crm_resource(words: &[&str]) -> Option<Vec<String>> {
     let command = |verb: &str| Some([verb].into_iter().chain(resource).chain(node).map(str::to_owned).collect());
     match (verb?, node) {
         (verb @ ("ban" | "unban"), Some(node)) => Some(ban_command(verb == "ban", resource?, node, role)),
-        // The name of a promotable clone stands for its promoted role.
+        // Moving a promotable clone by name moves its promoted role, so no role argument is needed.
         ("move" | "ban", _) => resource.and(command("move")),
         ("unban", None) => resource.and(command("clear")),
         (verb, None) if role.is_none() => command(verb),
@@ -149,7 +149,7 @@ fn translate_crm_resource(words: &[&str]) -> Option<Vec<String>> {
 /// Returns the command that adds or removes a ban. As in Pacemaker, a ban is a location constraint that stays until it is removed.
 fn ban_command(is_add: bool, resource: &str, node: &str, role: Option<&str>) -> Vec<String> {
     let id = format!("cli-ban-{resource}-on-{node}");
-    let directory = crate::agents::configured::directory().map(|path| format!("--directory={}", path.display()));
+    let directory = crate::agents::configured::agent_config_dir().map(|path| format!("--directory={}", path.display()));
 
     let mut line = vec!["configure", if is_add { "add" } else { "remove" }, "--yes"];
     line.extend(directory.as_deref());
@@ -161,8 +161,8 @@ fn ban_command(is_add: bool, resource: &str, node: &str, role: Option<&str>) -> 
     line.into_iter().map(str::to_owned).collect()
 }
 
-/// Returns the command that removes all bans of a resource, if the arguments of `crm` or `crm_resource` request that
-/// and the resource has any bans.
+/// Returns the `hearth` command that removes all bans of a resource. Returns `None` unless the `crm` or `crm_resource`
+/// arguments ask to clear the resource and the resource has bans.
 pub(crate) fn ban_removal_command(program: &str, words: &[String], translation: &[OsString]) -> Option<Vec<OsString>> {
     let verbs: &[&str] = if program == "crm" { &["clear", "unmove", "unmigrate", "unban"] } else { &["-U", "--clear"] };
     let [_, command, resource] = translation else { return None };
@@ -170,7 +170,8 @@ pub(crate) fn ban_removal_command(program: &str, words: &[String], translation: 
         return None;
     }
 
-    let directory = crate::agents::configured::directory().unwrap_or_else(|| crate::apply::DIRECTORY.into());
+    let directory =
+        crate::agents::configured::agent_config_dir().unwrap_or_else(|| crate::apply::DEFAULT_CONFIG_DIR.into());
     let text = std::fs::read_to_string(directory.join("resources.crm")).ok()?;
     let prefix = format!("cli-ban-{}-on-", resource.to_string_lossy());
     let model = hearth_crm::read(&text).0;
@@ -187,7 +188,7 @@ pub(crate) fn ban_removal_command(program: &str, words: &[String], translation: 
 }
 
 /// Returns the equivalent `hearth` command line, including the program name, if there is one.
-pub(crate) fn translate(program: &str, words: &[String]) -> Option<Vec<OsString>> {
+pub(crate) fn translate_to_hearth(program: &str, words: &[String]) -> Option<Vec<OsString>> {
     if !matches!(program, "crm" | "crm_resource") {
         return None;
     }
@@ -208,9 +209,9 @@ pub(crate) fn translate(program: &str, words: &[String]) -> Option<Vec<OsString>
 
 #[cfg(test)]
 mod tests {
-    use super::translate;
+    use super::translate_to_hearth;
 
-    /// Harm: a familiar `crm` command does something other than what the operator intends.
+    /// Guards against a familiar `crm` command doing something other than what the operator intends.
     #[test]
     fn translates_equivalent_crm_commands() {
         for (input, expected) in [
@@ -240,14 +241,15 @@ mod tests {
             ("crm_resource --clear --master --resource db", "clear db"),
         ] {
             let words: Vec<String> = input.split(' ').map(str::to_owned).collect();
-            let line = translate(&words[0], &words[1..]).unwrap_or_else(|| panic!("{input} was not translated"));
+            let line =
+                translate_to_hearth(&words[0], &words[1..]).unwrap_or_else(|| panic!("{input} was not translated"));
             let line: Vec<_> = line[1..].iter().map(|word| word.to_string_lossy()).collect();
             assert_eq!(line.join(" "), expected, "{input}");
         }
 
         for input in ["crm resource ban web", "crm cluster init", "crm_resource -B", "crm frobnicate"] {
             let words: Vec<String> = input.split(' ').map(str::to_owned).collect();
-            assert_eq!(translate(&words[0], &words[1..]), None, "{input}");
+            assert_eq!(translate_to_hearth(&words[0], &words[1..]), None, "{input}");
         }
     }
 }

@@ -1,10 +1,11 @@
-//! Reads a file in crm syntax or XML, reports its errors, and fills in the facts that have to be assumed.
+//! Reads a configuration file in crm syntax or XML and reports its errors. Facts that the file omits, such as the node
+//! list, are filled in with assumptions.
 
 use crate::error::{CliError, Exit};
-use crate::hearthd_check::{CheckResult, check};
+use crate::hearthd_check::{CheckResult, check_resources_crm};
 use crate::output::write_configuration;
 use hearth_crm::{
-    Assumptions, CrmDiagnostic, Level, LineIndex, Translation, fill_in_assumptions, is_xml, read as parse,
+    Assumptions, CrmDiagnostic, CrmLevel, LineIndex, XmlTranslation, fill_in_assumptions, is_xml, read as parse,
 };
 use hearth_display::sanitize;
 use hearth_display::status::format_count;
@@ -16,8 +17,8 @@ use std::fs;
 use std::io::Read;
 use std::path::Path;
 
-/// The size limit for a file. It exceeds any real configuration, even with Pacemaker's status section, so a larger file
-/// must be the wrong one.
+/// The maximum size of a configuration file. No real configuration is this large, even with Pacemaker's status section,
+/// so a larger file must have been passed by mistake.
 const MAX_FILE_BYTES: u64 = 16 << 20;
 
 /// The limit for resources × nodes. Beyond it, a score for every pair would cost too much to compute and store.
@@ -28,26 +29,26 @@ pub(crate) struct CrmFile {
     /// The path as given on the command line, or `stdin`.
     pub(crate) name: String,
     pub(crate) model: Model,
-    pub(crate) assumed: Assumptions,
+    pub(crate) assumptions: Assumptions,
     /// The diagnostics of the parser, each with its line and column.
     pub(crate) diagnostics: Vec<(usize, usize, CrmDiagnostic)>,
     /// The byte offset at which each line begins.
     line_starts: Vec<usize>,
-    /// The file in crm syntax.
-    source: Source,
+    /// The contents of the file in crm syntax, translated if the original is XML.
+    source: CrmSource,
     check_result: OnceCell<CheckResult>,
 }
 
-enum Source {
+enum CrmSource {
     Crm(String),
-    Xml(Translation),
+    Xml(XmlTranslation),
 }
 
-impl Source {
+impl CrmSource {
     fn crm_text(&self) -> &str {
         match self {
-            Source::Crm(text) => text,
-            Source::Xml(translation) => &translation.text,
+            CrmSource::Crm(text) => text,
+            CrmSource::Xml(translation) => &translation.text,
         }
     }
 }
@@ -61,20 +62,21 @@ pub(crate) fn read_text(path: &Path) -> Result<(String, String), CliError> {
 }
 
 /// Reads and parses a file. Prints its errors on stderr, and keeps the valid definitions.
-pub(crate) fn read(path: &Path) -> Result<CrmFile, CliError> {
+pub(crate) fn read_keepalived_conf(path: &Path) -> Result<CrmFile, CliError> {
     let (name, text) = read_text(path)?;
-    from_text(name, &text)
+    parse_crm_file(name, &text)
 }
 
 /// Parses the text of a file. Prints its errors on stderr, and keeps the valid definitions.
-pub(crate) fn from_text(name: String, text: &str) -> Result<CrmFile, CliError> {
+pub(crate) fn parse_crm_file(name: String, text: &str) -> Result<CrmFile, CliError> {
     let (mut model, diagnostics) = parse(text);
     let now = jiff::Zoned::now();
     model.resolve_date_rules(now.timestamp().as_second(), i64::from(now.offset().seconds()));
 
-    let source = if is_xml(text) { Source::Xml(hearth_crm::translate(text)) } else { Source::Crm(text.into()) };
+    let source =
+        if is_xml(text) { CrmSource::Xml(hearth_crm::translate_xml(text)) } else { CrmSource::Crm(text.into()) };
     collect_secrets(source.crm_text());
-    let assumed = fill_in_assumptions(&mut model, source.crm_text());
+    let assumptions = fill_in_assumptions(&mut model, source.crm_text());
 
     let positions = LineIndex::new(text);
     let located = diagnostics.into_iter().map(|diagnostic| {
@@ -87,7 +89,7 @@ pub(crate) fn from_text(name: String, text: &str) -> Result<CrmFile, CliError> {
     let file = CrmFile {
         name,
         model,
-        assumed,
+        assumptions,
         diagnostics: located.collect(),
         line_starts,
         source,
@@ -95,7 +97,7 @@ pub(crate) fn from_text(name: String, text: &str) -> Result<CrmFile, CliError> {
     };
 
     for (line, column, diagnostic) in
-        file.diagnostics.iter().filter(|(_, _, diagnostic)| diagnostic.level == Level::Error)
+        file.diagnostics.iter().filter(|(_, _, diagnostic)| diagnostic.level == CrmLevel::Error)
     {
         let mut error = CliError::new(Exit::Configuration, diagnostic.title.clone());
         if !diagnostic.help.is_empty() {
@@ -109,7 +111,7 @@ pub(crate) fn from_text(name: String, text: &str) -> Result<CrmFile, CliError> {
         return Err(error.help("an example of crm syntax: primitive www ocf:heartbeat:apache"));
     }
 
-    let (units, nodes) = (file.model.units.len(), file.assumed.nodes.len());
+    let (units, nodes) = (file.model.units.len(), file.assumptions.nodes.len());
     if units.saturating_mul(nodes) > MAX_PLACEMENT_SIZE {
         let text = format!("{}: {units} resources on {nodes} nodes are too many to place", file.name);
         return Err(CliError::new(Exit::Configuration, text).help("put resources into groups"));
@@ -150,7 +152,7 @@ fn read_bytes(path: &Path, name: &str) -> Result<Vec<u8>, CliError> {
 impl CrmFile {
     /// Fails if the file has errors.
     pub(crate) fn require_no_errors(&self) -> Result<Exit, CliError> {
-        let errors = self.diagnostics.iter().filter(|(_, _, diagnostic)| diagnostic.level == Level::Error).count();
+        let errors = self.diagnostics.iter().filter(|(_, _, diagnostic)| diagnostic.level == CrmLevel::Error).count();
         if errors == 0 {
             return Ok(Exit::Success);
         }
@@ -160,12 +162,13 @@ impl CrmFile {
     }
 
     fn check_result(&self) -> &CheckResult {
-        self.check_result.get_or_init(|| check(self.source.crm_text(), &self.assumed.nodes))
+        self.check_result.get_or_init(|| check_resources_crm(self.source.crm_text(), &self.assumptions.nodes))
     }
 
-    /// Returns a dry run of the file after its first start.
+    /// Starts a dry-run simulation of this configuration, and returns it in the state after the initial start of the
+    /// resources.
     pub(crate) fn start_simulation(&self) -> Simulation {
-        Simulation::start(&self.model, &self.assumed.nodes, self.check_result().groups.clone())
+        Simulation::start(&self.model, &self.assumptions.nodes, self.check_result().groups.clone())
     }
 
     /// Returns the number of the line that contains a byte offset, counted from 1.
@@ -173,7 +176,8 @@ impl CrmFile {
         self.line_starts.partition_point(|start| *start <= offset)
     }
 
-    /// Returns the parts that hearthd would refuse or handle differently, each with its line.
+    /// Returns a line number and a message for each part of the file that hearthd would refuse or handle differently
+    /// from Pacemaker.
     pub(crate) fn unsupported_by_hearthd(&self) -> Vec<(usize, String)> {
         let mut problems = self.untranslated_parts();
         problems.extend(self.check_diagnostics());
@@ -182,13 +186,13 @@ impl CrmFile {
         problems
     }
 
-    /// Returns the parts of the XML that its translation lacks, each with its line.
+    /// Returns a line number and a message for each part of the XML that could not be translated into crm syntax.
     fn untranslated_parts(&self) -> Vec<(usize, String)> {
-        let Source::Xml(translation) = &self.source else { return Vec::new() };
+        let CrmSource::Xml(translation) = &self.source else { return Vec::new() };
         translation
             .diagnostics
             .iter()
-            .map(|diagnostic| (self.line_of(diagnostic.range.start), with_help(&diagnostic.title, &diagnostic.help)))
+            .map(|diagnostic| (self.line_of(diagnostic.range.start), append_help(&diagnostic.title, &diagnostic.help)))
             .collect()
     }
 
@@ -200,10 +204,10 @@ impl CrmFile {
 
         let located = diagnostics.into_iter().map(|diagnostic| {
             let offset = diagnostic.span.map_or(0, |span| match &self.source {
-                Source::Crm(_) => span.start,
-                Source::Xml(translation) => translation.origin(span.start).start,
+                CrmSource::Crm(_) => span.start,
+                CrmSource::Xml(translation) => translation.source_range(span.start).start,
             });
-            (self.line_of(offset), with_help(&diagnostic.title, &diagnostic.help.unwrap_or_default()))
+            (self.line_of(offset), append_help(&diagnostic.title, &diagnostic.help.unwrap_or_default()))
         });
         let mut located: Vec<_> = located.collect();
         located.sort();
@@ -218,7 +222,7 @@ impl CrmFile {
     /// Returns the errors of the file, the parts that the translation has omitted, and the parts that hearthd will not
     /// run, each with its line.
     pub(crate) fn problems(&self) -> Vec<(usize, String)> {
-        let errors = self.diagnostics.iter().filter(|(_, _, diagnostic)| diagnostic.level == Level::Error);
+        let errors = self.diagnostics.iter().filter(|(_, _, diagnostic)| diagnostic.level == CrmLevel::Error);
         let mut problems: Vec<(usize, String)> =
             errors.map(|(line, _, diagnostic)| (*line, diagnostic.title.clone())).collect();
         if problems.is_empty() {
@@ -243,15 +247,15 @@ impl CrmFile {
     }
 }
 
-fn with_help(title: &str, help: &str) -> String {
+fn append_help(title: &str, help: &str) -> String {
     if help.is_empty() { title.to_owned() } else { format!("{title} ({help})") }
 }
 
 /// `hearth configure to-crm`: prints the file in crm syntax, and warns about what hearthd will not run.
 pub(crate) fn print_as_crm(path: &Path) -> Result<Exit, CliError> {
-    let file = read(path)?;
+    let file = read_keepalived_conf(path)?;
 
-    // The comments survive a redirection into resources.crm.
+    // Report untranslated parts as comments, so that they remain visible if stdout is redirected into resources.crm.
     let comment =
         |(line, text): &(usize, String)| format!("# INCOMPLETE: line {line} of the XML: {}\n", sanitize(text));
     let comments: String = file.untranslated_parts().iter().map(comment).collect();
@@ -267,7 +271,7 @@ pub(crate) fn print_as_crm(path: &Path) -> Result<Exit, CliError> {
 
 /// Translates XML into crm syntax. Fails if the XML has errors, or if any part would be omitted.
 pub(crate) fn xml_to_crm(path: &Path, text: &str) -> Result<String, CliError> {
-    let file = from_text(path.display().to_string(), text)?;
+    let file = parse_crm_file(path.display().to_string(), text)?;
     file.require_complete()?;
     Ok(file.source.crm_text().to_owned())
 }

@@ -43,14 +43,14 @@ pub(crate) struct DiskInitOptions {
 /// Runs a `hearth disk` subcommand. Needs no daemon.
 pub(crate) fn run(command: &DiskCommand) -> Result<Exit, CliError> {
     match command {
-        DiskCommand::Init(options) => init(options),
+        DiskCommand::Init(options) => init_disk(options),
         DiskCommand::Add { device, node } => {
-            slots::add(device, &NodeName::new(node)).map_err(|reason| disk_error(device, &reason))?;
+            slots::add_node_slot(device, &NodeName::new(node)).map_err(|reason| disk_error(device, &reason))?;
             write_stdout(&format!("{node} has a slot on {}.\n", device.display()))?;
             Ok(Exit::Success)
         }
         DiskCommand::Show { device } => {
-            let lines = slots::show(device).map_err(|reason| disk_error(device, &reason))?;
+            let lines = slots::describe_disk(device).map_err(|reason| disk_error(device, &reason))?;
             write_stdout(&(lines.join("\n") + "\n"))?;
             Ok(Exit::Success)
         }
@@ -61,13 +61,13 @@ fn disk_error(device: &Path, reason: &dyn Display) -> CliError {
     CliError::new(Exit::Error, format!("{}: {reason:#}", device.display()))
 }
 
-fn init(options: &DiskInitOptions) -> Result<Exit, CliError> {
+fn init_disk(options: &DiskInitOptions) -> Result<Exit, CliError> {
     let mut nodes: Vec<NodeName> = options.nodes.iter().map(|name| NodeName::new(name)).collect();
     if nodes.is_empty() {
         nodes = configured_nodes(&options.directory)?;
     }
 
-    slots::init(&options.device, &nodes, options.anyway).map_err(|reason| {
+    slots::initialise_disk(&options.device, &nodes, options.anyway).map_err(|reason| {
         disk_error(&options.device, &reason)
             .help("use a dedicated partition or volume of at least 512 KiB")
             .help("to overwrite existing data, stop hearthd on all nodes and run `hearth disk init --anyway`")
@@ -88,8 +88,8 @@ fn configured_nodes(directory: &Path) -> Result<Vec<NodeName>, CliError> {
     let config_error =
         |reason: String| CliError::new(Exit::Error, format!("cannot determine the nodes: {reason}")).help(remedy);
 
-    let sources = files::read(directory).map_err(|error| config_error(error.to_string()))?;
-    let parsed = hearth_config::parse(&sources, &files::System::new(directory));
+    let sources = files::read_sources(directory).map_err(|error| config_error(error.to_string()))?;
+    let parsed = hearth_config::parse(&sources, &files::LocalEnvironment::new(directory));
     let config = parsed
         .config
         .ok_or_else(|| config_error(format!("the configuration in {} has errors", directory.display())))?;

@@ -47,7 +47,7 @@ pub(crate) fn set_weight(run_dir: &Path, server: &str, weight: Option<u16>) -> R
 }
 
 /// Stops sending new connections to a real server, and waits until its existing connections have ended.
-pub(crate) fn drain(run_dir: &Path, server: &str, timeout: Option<Duration>) -> Result<Exit, CliError> {
+pub(crate) fn drain_real_server(run_dir: &Path, server: &str, timeout: Option<Duration>) -> Result<Exit, CliError> {
     set_weight(run_dir, server, Some(0))?;
     wait_until_idle(server, timeout)
 }

@@ -30,7 +30,7 @@ pub(crate) enum Exit {
 pub(crate) struct CliError {
     /// The exit code of the process.
     pub(crate) exit: Exit,
-    /// The message: one sentence, which may be followed by further lines if the error refers to a text.
+    /// The error message. It is one sentence, which may be followed by further lines of detail.
     pub(crate) text: String,
     /// The remedies, one for each line of output.
     pub(crate) help: Vec<String>,

@@ -12,7 +12,7 @@ use manual::MANUALS;
 use roff::{Roff, roman};
 use std::path::Path;
 
-pub(crate) fn completions(shell: clap_complete::Shell) -> Result<Exit, CliError> {
+pub(crate) fn print_completions(shell: clap_complete::Shell) -> Result<Exit, CliError> {
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut Cli::command(), "hearth", &mut script);
     write_stdout(&String::from_utf8_lossy(&script))?;
@@ -21,7 +21,7 @@ pub(crate) fn completions(shell: clap_complete::Shell) -> Result<Exit, CliError>
 
 /// Prints hearth(1) on stdout, or writes all pages below `directory`: the commands, hearthd(8), the emulated tools, the
 /// file formats and the guides.
-pub(crate) fn man(directory: Option<&Path>) -> Result<Exit, CliError> {
+pub(crate) fn generate_man_pages(directory: Option<&Path>) -> Result<Exit, CliError> {
     let Some(directory) = directory else {
         let mut page = Vec::new();
         clap_mangen::Man::new(Cli::command())
@@ -46,7 +46,7 @@ pub(crate) fn man(directory: Option<&Path>) -> Result<Exit, CliError> {
     clap_mangen::Man::new(hearthd::Options::command()).section("8").render(&mut page).map_err(write_error)?;
     std::fs::write(section_dir(8).join("hearthd.8"), page).map_err(write_error)?;
 
-    for (name, section, summary, text) in compat::pages() {
+    for (name, section, summary, text) in compat::manual_pages() {
         let file = section_dir(section).join(format!("{name}.{section}"));
         std::fs::write(file, render_emulated_tool_page(name, section, summary, text)).map_err(write_error)?;
     }

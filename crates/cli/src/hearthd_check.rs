@@ -5,11 +5,11 @@ use hearth_types::{AgentClass, GroupSpec};
 use std::net::IpAddr;
 
 /// A node on which every agent and program that the file names is installed.
-struct CompleteNode<'a> {
+struct FullyInstalledNode<'a> {
     name: &'a str,
 }
 
-impl Environment for CompleteNode<'_> {
+impl Environment for FullyInstalledNode<'_> {
     fn host_name(&self) -> String {
         self.name.to_owned()
     }
@@ -62,11 +62,12 @@ pub(crate) struct CheckResult {
     /// The errors that `hearth check` finds, and its warnings about behaviour that differs from Pacemaker. An error in
     /// the node list has no source location.
     pub(crate) diagnostics: Vec<Diagnostic>,
-    /// The resources; `None` if hearthd would not start.
+    /// The resource groups of the file, or `None` if hearthd would refuse to start with it.
     pub(crate) groups: Option<Vec<GroupSpec>>,
 }
 
-/// Returns the configuration that these files give on a node that has everything installed, or `None` if they have an error.
+/// Parses the configuration files that `file` supplies, assuming that every agent and program is installed. Returns
+/// `None` if the files have an error.
 pub(crate) fn parse_config(file: impl Fn(FileKind) -> Option<String>) -> Option<Config> {
     let ha_cf = file(FileKind::HaCf)?;
     let first_node = ha_cf.lines().find_map(|line| line.strip_prefix("node ")?.split_whitespace().next())?.to_owned();
@@ -76,7 +77,7 @@ pub(crate) fn parse_config(file: impl Fn(FileKind) -> Option<String>) -> Option<
         crm: file(FileKind::Crm),
         ..sources_with_dummy_key()
     };
-    parse(&sources, &CompleteNode { name: &first_node }).config
+    parse(&sources, &FullyInstalledNode { name: &first_node }).config
 }
 
 fn sources_with_dummy_key() -> Sources {
@@ -85,14 +86,14 @@ fn sources_with_dummy_key() -> Sources {
 }
 
 /// Checks a resources.crm for a cluster of these nodes.
-pub(crate) fn check(text: &str, nodes: &[String]) -> CheckResult {
+pub(crate) fn check_resources_crm(text: &str, nodes: &[String]) -> CheckResult {
     let node_line = format!("node {}\n", nodes.join(" "));
     let sources = Sources {
         ha_cf: Some(format!("{node_line}bcast eth0\n")),
         crm: Some(text.to_owned()),
         ..sources_with_dummy_key()
     };
-    let node = CompleteNode { name: nodes.first().map_or("", String::as_str) };
+    let node = FullyInstalledNode { name: nodes.first().map_or("", String::as_str) };
 
     let keep_relevant = |diagnostic: Diagnostic| match (diagnostic.file, diagnostic.level) {
         (FileKind::Crm, level)

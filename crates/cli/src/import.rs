@@ -4,7 +4,7 @@ use crate::error::{CliError, Exit};
 use crate::output::write_stdout;
 use clap::{Args, Subcommand};
 use hearth_import::pacemaker::{self, Cib, Corosync, NetworkLookup};
-use hearth_import::{FileSource, LocalFiles, OutputFile, Translation, keepalived};
+use hearth_import::{FileSource, ImportResult, LocalFiles, OutputFile, keepalived};
 use std::io::Write as _;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
@@ -45,14 +45,14 @@ pub(crate) fn run(command: &ImportCommand) -> Result<Exit, CliError> {
         ImportCommand::Keepalived { nodes, output } => {
             let read = |argument: &String| match argument.split_once('=') {
                 Some((name, path)) => read_keepalived(name, Path::new(path), &mut LocalFiles),
-                None => Ok(keepalived::Node::assumed(argument)),
+                None => Ok(keepalived::KeepalivedNode::with_assumed_config(argument)),
             };
             (translate_keepalived(&nodes.iter().map(read).collect::<Result<Vec<_>, _>>()?)?, output)
         }
         ImportCommand::Pacemaker { corosync, cib, output } => {
             let (name, text) = crate::crm_file::read_text(cib)?;
-            let interface = |address| pacemaker::interface_for(&hearth_runtime::Snapshot::read().ok()?, address);
-            let network = NetworkLookup { resolve: &pacemaker::resolve, interface: &interface };
+            let interface = |address| pacemaker::interface_for(&hearth_runtime::NetworkSnapshot::read().ok()?, address);
+            let network = NetworkLookup { resolve: &pacemaker::resolve_host, interface: &interface };
             (translate_pacemaker(corosync, &mut LocalFiles, (&name, &text), &network)?, output)
         }
     };
@@ -68,7 +68,7 @@ pub(crate) fn run(command: &ImportCommand) -> Result<Exit, CliError> {
         Some(generated.text.clone())
     };
     if let Some(config) = crate::hearthd_check::parse_config(text_of) {
-        let forecast = crate::check::forecast::Forecast::new(&config).protection();
+        let forecast = crate::check::forecast::Forecast::new(&config).protection_summary();
         write_stdout(&format!("With these files:\n  {}\n\n", hearth_display::sanitize(&forecast)))?;
     }
 
@@ -87,12 +87,13 @@ pub(crate) fn read_keepalived(
     name: &str,
     path: &Path,
     files: &mut dyn FileSource,
-) -> Result<keepalived::Node, CliError> {
-    keepalived::Node::read(name, path, files).map_err(|error| CliError::from_error(Exit::Configuration, error))
+) -> Result<keepalived::KeepalivedNode, CliError> {
+    keepalived::KeepalivedNode::read(name, path, files)
+        .map_err(|error| CliError::from_error(Exit::Configuration, error))
 }
 
 /// Translates the keepalived.conf of all nodes.
-pub(crate) fn translate_keepalived(nodes: &[keepalived::Node]) -> Result<Translation, CliError> {
+pub(crate) fn translate_keepalived(nodes: &[keepalived::KeepalivedNode]) -> Result<ImportResult, CliError> {
     keepalived::translate(nodes).map_err(|error| {
         CliError::from_error(Exit::Usage, error).help("write: hearth import keepalived lb1=lb1.conf lb2=lb2.conf")
     })
@@ -104,15 +105,15 @@ pub(crate) fn translate_pacemaker(
     files: &mut dyn FileSource,
     (name, cib): (&str, &str),
     network: &NetworkLookup<'_>,
-) -> Result<Translation, CliError> {
+) -> Result<ImportResult, CliError> {
     let corosync = Corosync::read(corosync, files).map_err(|error| CliError::from_error(Exit::Configuration, error))?;
-    let file = crate::crm_file::from_text(name.to_owned(), cib)?;
+    let file = crate::crm_file::parse_crm_file(name.to_owned(), cib)?;
     let cib = Cib { name, crm_text: file.crm_text(), problems: file.problems() };
     Ok(pacemaker::translate(&corosync, &cib, network))
 }
 
 /// Fails if a line of the original files was refused.
-pub(crate) fn require_complete(translation: &Translation) -> Result<(), CliError> {
+pub(crate) fn require_complete(translation: &ImportResult) -> Result<(), CliError> {
     if translation.is_refused() {
         return Err(CliError::new(Exit::Configuration, "the configuration cannot be translated completely")
             .help("change or remove what is refused above, in a copy of the files"));

@@ -66,7 +66,7 @@ use std::sync::OnceLock;
 /// used.
 fn run_generator(directories: &[String]) -> ExitCode {
     let Some(directory) = directories.first() else { return ExitCode::from(3) };
-    match hearth_runtime::files::hold_back(Path::new("/etc/ha.d"), Path::new(directory)) {
+    match hearth_runtime::files::hold_back_units(Path::new("/etc/ha.d"), Path::new(directory)) {
         Ok(_) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("hearth-generator: {error}");
@@ -84,7 +84,8 @@ fn run_agent_tool(program: &str, socket: &Path, arguments: &[String]) -> Option<
     Some(agents::print_result(program, result?))
 }
 
-/// The version and the commit. The program passes them in, so that a new commit does not recompile this library.
+/// The text for `--version`, with the version number and the commit. The executable passes the text in at run time, so
+/// that a new commit does not recompile this library.
 static VERSION: OnceLock<&str> = OnceLock::new();
 
 fn version() -> &'static str {
@@ -103,7 +104,7 @@ pub fn main(version: &'static str) -> ExitCode {
     let program_arguments =
         || arguments.iter().skip(1).map(|argument| argument.to_string_lossy().into_owned()).collect::<Vec<_>>();
 
-    if arguments.get(1).is_some_and(|argument| argument == demo::runner::LAB_HELPER) {
+    if arguments.get(1).is_some_and(|argument| argument == demo::runner::LAB_HELPER_ARGUMENT) {
         return hearth_lab::host::main(arguments.into_iter().skip(2).collect());
     }
     if let Some(code) = program.as_deref().and_then(|name| run_agent_tool(name, &socket, &program_arguments())) {
@@ -112,13 +113,13 @@ pub fn main(version: &'static str) -> ExitCode {
 
     match program.as_deref() {
         Some("cl_status") => ExitCode::from(compat::cl_status::run(&socket, &program_arguments())),
-        Some("hb_standby") => ExitCode::from(compat::handover::standby(&socket, &program_arguments())),
-        Some("hb_takeover") => ExitCode::from(compat::handover::takeover(&socket, &program_arguments())),
+        Some("hb_standby") => ExitCode::from(compat::handover::run_hb_standby(&socket, &program_arguments())),
+        Some("hb_takeover") => ExitCode::from(compat::handover::run_hb_takeover(&socket, &program_arguments())),
         Some("hearth-generator") => run_generator(&program_arguments()),
         Some("crm_mon") => ExitCode::from(compat::crm_mon::run(&socket, &program_arguments())),
-        Some(name) if suggestions::PROGRAMS.contains(&name) => {
+        Some(name) if suggestions::PACEMAKER_PROGRAMS.contains(&name) => {
             let crm_arguments = program_arguments();
-            let Some(line) = crm::translate(name, &crm_arguments) else {
+            let Some(line) = crm::translate_to_hearth(name, &crm_arguments) else {
                 return suggestions::print_advice_as(name, &crm_arguments);
             };
 
@@ -160,8 +161,8 @@ fn run_hearth(arguments: Vec<OsString>, default_socket: PathBuf) -> ExitCode {
 
     let socket = cli.socket.unwrap_or(default_socket);
     let result = match cli.host {
-        Some(host) => remote::exec_on_host(&host, &args::without_host(arguments)[1..]),
-        None => run(cli.command, &socket),
+        Some(host) => remote::exec_on_host(&host, &args::strip_host_option(arguments)[1..]),
+        None => dispatch_command(cli.command, &socket),
     };
     match result {
         Ok(exit) => ExitCode::from(exit as u8),
@@ -172,54 +173,54 @@ fn run_hearth(arguments: Vec<OsString>, default_socket: PathBuf) -> ExitCode {
     }
 }
 
-fn run(command: Command, socket: &Path) -> Result<Exit, CliError> {
+fn dispatch_command(command: Command, socket: &Path) -> Result<Exit, CliError> {
     let style = OutputStyle::for_stdout();
     match command {
         Command::Status(options) => status::run(socket, &options, &style),
         Command::List(options) => list::run(socket, &options, &style),
         Command::Monitor => monitor::run(socket, &style),
         Command::Web(options) => web::run(socket, options),
-        Command::Standby(options) => commands::standby(socket, &options),
-        Command::Takeover(options) => commands::takeover(socket, &options),
-        Command::Move(options) => commands::move_to(socket, options),
-        Command::Failback(options) => commands::failback(socket, &options),
+        Command::Standby(options) => commands::run_standby(socket, &options),
+        Command::Takeover(options) => commands::run_takeover(socket, &options),
+        Command::Move(options) => commands::run_move(socket, options),
+        Command::Failback(options) => commands::run_failback(socket, &options),
         Command::Timeline(options) => timeline::run(socket, &options, &style),
         Command::Why(options) => why::run(socket, &options, &style),
         Command::Simulate(options) => simulate::run(&options, &style),
-        Command::WhyNot(options) => simulate::why_not(socket, &options, &style),
+        Command::WhyNot(options) => simulate::run_why_not(socket, &options, &style),
         Command::Configure(command) => configure::run(socket, &command),
         Command::Replay(options) => replay::run(&options, &style),
-        Command::Clear(options) => commands::clear(socket, options.resource),
+        Command::Clear(options) => commands::clear_failures(socket, options.resource),
         Command::Lvs(options) => lvs::run(socket, &options),
         Command::Realserver(command) => lvs::run_real_server(&command),
-        Command::Release(options) => commands::release(socket, options.name),
+        Command::Release(options) => commands::run_release(socket, options.name),
         Command::Agents(options) => catalog::run(&options, &style),
         Command::Check(options) => check::run(&options, &style),
-        Command::Apply(options) => apply::apply(socket, &options),
-        Command::Rollback(options) => apply::rollback(socket, &options),
-        Command::History(options) => apply::history(socket, &options, &style),
+        Command::Apply(options) => apply::apply_config(socket, &options),
+        Command::Rollback(options) => apply::roll_back_config(socket, &options),
+        Command::History(options) => apply::show_history(socket, &options, &style),
         Command::Key(command) => apply::rotate_key(socket, &command),
-        Command::Reload { force } => commands::reload(socket, force),
-        Command::Maintenance(options) => commands::maintenance(socket, &options, &style),
-        Command::Fence(options) => commands::fence(socket, &options),
+        Command::Reload { force } => commands::reload_config(socket, force),
+        Command::Maintenance(options) => commands::set_maintenance(socket, &options, &style),
+        Command::Fence(options) => commands::fence_node(socket, &options),
         Command::Disk(command) => disk::run(&command),
         Command::Alert(commands::AlertCommand::Test(options)) => commands::alert_test(socket, &options),
-        Command::Resource(command) => commands::resource(socket, command),
+        Command::Resource(command) => commands::run_resource_command(socket, command),
         Command::Node(args::NodeCommand::Standby(options)) => commands::node_standby(socket, options),
         Command::Node(args::NodeCommand::Online { node }) => commands::node_online(socket, node),
-        Command::Node(args::NodeCommand::Add(options)) => node_list::add(socket, &options),
-        Command::Node(args::NodeCommand::Remove(options)) => node_list::remove(socket, &options),
+        Command::Node(args::NodeCommand::Add(options)) => node_list::add_node(socket, &options),
+        Command::Node(args::NodeCommand::Remove(options)) => node_list::remove_node(socket, &options),
         Command::Node(args::NodeCommand::ConfirmOff(options)) => commands::confirm_off(socket, &options),
         Command::Drill(options) => drill::run(socket, &options, &style),
-        Command::Withdraw(options) => drill::withdraw(socket, &options),
+        Command::Withdraw(options) => drill::disconnect_interface(socket, &options),
         Command::Report(options) => report::run(socket, &options),
         Command::Import(command) => import::run(&command),
         Command::Migrate(options) => migrate::run(&options),
-        Command::MigrateNode => migrate::serve(socket),
+        Command::MigrateNode => migrate::serve_requests(socket),
         Command::Setup(options) => setup::run(&options),
-        Command::Stop(options) => commands::stop(socket, &options),
+        Command::Stop(options) => commands::stop_daemon(socket, &options),
         Command::Demo(options) => demo::run(&options, &style),
-        Command::Completions { shell } => generate::completions(shell),
-        Command::Man { directory } => generate::man(directory.as_deref()),
+        Command::Completions { shell } => generate::print_completions(shell),
+        Command::Man { directory } => generate::generate_man_pages(directory.as_deref()),
     }
 }

@@ -19,7 +19,7 @@ pub(crate) struct ListOptions {
 }
 
 /// The row of one group in the list.
-struct Row<'a> {
+struct GroupRow<'a> {
     group: &'a GroupView,
     state: &'a str,
     /// The time at which the group last started or stopped running, in milliseconds since 1970; `None` if it has never
@@ -28,16 +28,16 @@ struct Row<'a> {
 }
 
 pub(crate) fn run(socket: &Path, options: &ListOptions, style: &OutputStyle) -> Result<Exit, CliError> {
-    let status = crate::status::fetch(socket, RESPONSE_TIMEOUT)?;
-    let rows = rows(&status);
+    let status = crate::status::fetch_status(socket, RESPONSE_TIMEOUT)?;
+    let rows = group_rows(&status);
     if options.json {
-        write_stdout(&format!("{:#}\n", rows.iter().map(Row::json).collect::<Value>()))?;
+        write_stdout(&format!("{:#}\n", rows.iter().map(GroupRow::to_json).collect::<Value>()))?;
         return Ok(Exit::Success);
     }
 
     let mut page = Page::new(style);
-    let cells = rows.iter().map(|row| row.cells(status.wall_ms, style)).collect();
-    table::draw(&mut page, ["GROUP", "NODE", "STATE", "SINCE", "STANDBY READY"], cells);
+    let cells = rows.iter().map(|row| row.to_cells(status.wall_ms, style)).collect();
+    table::draw_table(&mut page, ["GROUP", "NODE", "STATE", "SINCE", "STANDBY READY"], cells);
     write_stdout(page.text())?;
 
     // The table alone would not show that this node's view is out of date, or why the table is empty.
@@ -48,7 +48,7 @@ pub(crate) fn run(socket: &Path, options: &ListOptions, style: &OutputStyle) -> 
 }
 
 /// Returns the groups, without the clone instances that are not needed.
-fn rows(status: &Status) -> Vec<Row<'_>> {
+fn group_rows(status: &Status) -> Vec<GroupRow<'_>> {
     let availability: BTreeMap<&str, &AvailabilityView> =
         status.availability.iter().map(|view| (view.group.as_str(), view)).collect();
     let groups_with = |state: RunState| -> BTreeSet<&str> {
@@ -75,12 +75,12 @@ fn rows(status: &Status) -> Vec<Row<'_>> {
         let last_change_ms = |availability: &&AvailabilityView| {
             availability.outages.first().map_or(availability.since_ms, |last| last.from_ms + last.took_ms.unwrap_or(0))
         };
-        Row { group, state, since_ms: availability.get(&*group.id).map(last_change_ms) }
+        GroupRow { group, state, since_ms: availability.get(&*group.id).map(last_change_ms) }
     });
     rows.collect()
 }
 
-impl Row<'_> {
+impl GroupRow<'_> {
     /// Returns the nodes that could take over, or `None` if that is unknown or does not apply.
     fn standbys(&self) -> Option<&[String]> {
         self.group.standbys.as_deref().filter(|_| self.group.state == RunState::Started)
@@ -88,10 +88,10 @@ impl Row<'_> {
 
     /// Returns true if another node could run the group, but the configuration leaves the failover to an operator.
     fn needs_operator(&self) -> bool {
-        self.group.risk().is_some_and(|loss| loss.is_configured && loss.successor.is_some())
+        self.group.unsurvivable_loss().is_some_and(|loss| loss.is_configured && loss.successor.is_some())
     }
 
-    fn cells(&self, now_ms: u64, style: &OutputStyle) -> [Cell; 5] {
+    fn to_cells(&self, now_ms: u64, style: &OutputStyle) -> [Cell; 5] {
         let tone = match self.state {
             "running" => Tone::Good,
             "disabled" => Tone::Dim,
@@ -103,7 +103,7 @@ impl Row<'_> {
             None => ("-".to_owned(), None),
             Some([]) if self.needs_operator() => ("manual failover only".to_owned(), Some(Tone::Warn)),
             Some([]) => ("no".to_owned(), Some(Tone::Warn)),
-            Some(nodes) if self.group.risk().is_some() => {
+            Some(nodes) if self.group.unsurvivable_loss().is_some() => {
                 (format!("only {}; at risk if another node fails", nodes.join(", ")), Some(Tone::Warn))
             }
             Some(nodes) => (format!("yes ({})", nodes.join(", ")), None),
@@ -114,7 +114,7 @@ impl Row<'_> {
         [(self.group.label().to_owned(), None), or_dash(self.group.node.clone()), state, or_dash(since), standby]
     }
 
-    fn json(&self) -> Value {
+    fn to_json(&self) -> Value {
         json!({
             "group": self.group.id,
             "name": self.group.label(),

@@ -1,14 +1,14 @@
 //! `hearth lvs` and `hearth realserver`: the virtual servers of this node, and their real servers.
 
-use crate::drain::{drain, set_weight};
+use crate::drain::{drain_real_server, set_weight};
 use crate::error::{CliError, Exit};
 use crate::output::write_stdout;
 use crate::roll::{self, RollOptions};
 use clap::{Args, Subcommand};
 use hearth_display::sanitize_lines;
 use hearth_display::status::directors::run_dir;
-use hearth_runtime::director::listing::{self, Columns};
-use hearth_runtime::director::{real_server, views};
+use hearth_runtime::director::listing::{self, ListingColumns};
+use hearth_runtime::director::{director_views, real_server};
 use std::net::IpAddr;
 use std::path::Path;
 use std::time::Duration;
@@ -90,16 +90,18 @@ pub(crate) enum RealServerCommand {
 pub(crate) fn run(socket: &Path, options: &LvsOptions) -> Result<Exit, CliError> {
     let directory = run_dir(socket);
     match &options.command {
-        None => show(directory, options),
-        Some(LvsCommand::Roll(options)) => roll::run(directory, options),
-        Some(LvsCommand::Drain { server, within }) => drain(directory, server, within.map(Duration::from_secs)),
+        None => show_virtual_servers(directory, options),
+        Some(LvsCommand::Roll(options)) => roll::run_rolling_command(directory, options),
+        Some(LvsCommand::Drain { server, within }) => {
+            drain_real_server(directory, server, within.map(Duration::from_secs))
+        }
         Some(LvsCommand::Enable { server }) => set_weight(directory, server, None),
         Some(LvsCommand::Weight { server, weight }) => set_weight(directory, server, Some(*weight)),
     }
 }
 
-fn show(directory: &Path, options: &LvsOptions) -> Result<Exit, CliError> {
-    let directors = views(directory);
+fn show_virtual_servers(directory: &Path, options: &LvsOptions) -> Result<Exit, CliError> {
+    let directors = director_views(directory);
     if options.json {
         let text =
             serde_json::to_string_pretty(&directors).map_err(|error| CliError::new(Exit::Error, error.to_string()))?;
@@ -117,9 +119,9 @@ fn show(directory: &Path, options: &LvsOptions) -> Result<Exit, CliError> {
     }
 
     let numbers = match (options.stats, options.rate) {
-        (true, _) => Columns::Total,
-        (_, true) => Columns::Rate,
-        _ => Columns::Current,
+        (true, _) => ListingColumns::Total,
+        (_, true) => ListingColumns::Rate,
+        _ => ListingColumns::Current,
     };
     let mut text = listing::format_table(&table, &directors, numbers);
 

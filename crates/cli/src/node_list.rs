@@ -4,7 +4,7 @@ use crate::apply::with_history_entry;
 use crate::commands::send_command;
 use crate::connection::{RESPONSE_TIMEOUT, print_reply, query};
 use crate::error::{CliError, Exit};
-use crate::output::{ask_confirmation, section, write_stdout};
+use crate::output::{ask_confirmation, format_section, write_stdout};
 use crate::plan::compare_failover;
 use crate::setup::join;
 use clap::Args;
@@ -50,7 +50,7 @@ pub(crate) struct NodeRemoveOptions {
     pub(crate) timeout: u64,
 }
 
-pub(crate) fn add(socket: &Path, options: &NodeAddOptions) -> Result<Exit, CliError> {
+pub(crate) fn add_node(socket: &Path, options: &NodeAddOptions) -> Result<Exit, CliError> {
     let mut ucast = Vec::new();
     for argument in &options.ucast {
         let Some((interface, address)) = argument.split_once('=') else {
@@ -83,7 +83,7 @@ pub(crate) fn add(socket: &Path, options: &NodeAddOptions) -> Result<Exit, CliEr
     Ok(exit)
 }
 
-pub(crate) fn remove(socket: &Path, options: &NodeRemoveOptions) -> Result<Exit, CliError> {
+pub(crate) fn remove_node(socket: &Path, options: &NodeRemoveOptions) -> Result<Exit, CliError> {
     let change = NodeListChange::Remove { node: NodeName::new(&options.node), addresses: Vec::new() };
     confirm_change(socket, &change, options.yes)?;
 
@@ -92,7 +92,8 @@ pub(crate) fn remove(socket: &Path, options: &NodeRemoveOptions) -> Result<Exit,
     print_reply(with_history_entry(socket, "hearth node remove", send_request)?)
 }
 
-/// Prints how failover will change. On a terminal, asks for confirmation if it gets weaker.
+/// Prints how the new node list will change failover. If the protection gets weaker and stdin is a terminal, asks for
+/// confirmation.
 fn confirm_change(socket: &Path, change: &NodeListChange, yes: bool) -> Result<(), CliError> {
     let Some(old) = running_config(socket) else { return Ok(()) };
     let mut new = old.clone();
@@ -104,12 +105,13 @@ fn confirm_change(socket: &Path, change: &NodeListChange, yes: bool) -> Result<(
     }
 
     if new.cluster.nodes.len() == 2 && old.cluster.nodes.len() > 2 {
-        // A larger cluster has no permits, so the default of a pair comes into force.
+        // The cluster shrinks to a pair. Only a pair uses permits, so apply its default: without a fence device, a node
+        // may take over unfenced.
         new.cluster.permits.unfenced = !new.cluster.fencing.is_configured();
     }
 
     let failover = compare_failover(&old, &new);
-    write_stdout(&section("failover", &failover.lines))?;
+    write_stdout(&format_section("failover", &failover.lines))?;
     if failover.is_weaker && !yes && std::io::stdin().is_terminal() && !ask_confirmation(true)? {
         return Err(CliError::new(Exit::Negative, "not confirmed: nothing was changed"));
     }
@@ -118,10 +120,10 @@ fn confirm_change(socket: &Path, change: &NodeListChange, yes: bool) -> Result<(
 
 /// Returns the configuration that the local daemon is running. `None` if this user may not read it.
 fn running_config(socket: &Path) -> Option<Config> {
-    let directory = Path::new(crate::apply::DIRECTORY);
-    let mut sources: Sources = files::read(directory).ok().filter(|sources| sources.ha_cf.is_some())?;
+    let directory = Path::new(crate::apply::DEFAULT_CONFIG_DIR);
+    let mut sources: Sources = files::read_sources(directory).ok().filter(|sources| sources.ha_cf.is_some())?;
     if let Ok(Reply::Status { status }) = query(socket, &Request::Status, RESPONSE_TIMEOUT) {
         sources.nodeinfo = Some(status.local);
     }
-    hearth_config::parse(&sources, &files::System::new(directory)).config
+    hearth_config::parse(&sources, &files::LocalEnvironment::new(directory)).config
 }

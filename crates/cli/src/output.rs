@@ -36,8 +36,8 @@ pub(crate) fn ask_confirmation(can_prompt: bool) -> Result<bool, CliError> {
     Ok(read.is_ok() && matches!(answer.trim(), "y" | "Y" | "yes"))
 }
 
-/// Returns `lines` with `title` in front of the first.
-pub(crate) fn section(title: &str, lines: &[String]) -> String {
+/// Formats a section of a plan. `title` is printed before the first line, and the other lines are indented to match.
+pub(crate) fn format_section(title: &str, lines: &[String]) -> String {
     let titles = [title].into_iter().chain(std::iter::repeat(""));
     titles.zip(lines).map(|(title, line)| format!("{title:9} {}\n", sanitize(line))).collect()
 }

@@ -1,11 +1,11 @@
-//! Reads the events of earlier incarnations of hearthd on this node. They come from the daemon's stored history. An
-//! incarnation without stored events is reconstructed from its recording, as far as the recording confirms the events.
+//! Reads the events of earlier runs (incarnations) of hearthd on this node from the daemon's stored history. If a run
+//! has no stored events, its recording is replayed, and only the events that the recording confirms are used.
 
 use crate::connection::DEFAULT_SOCKET;
 use crate::replay::confirmed;
 use hearth_control::TimelineEvent;
 use hearth_display::timeline::DetailFilter;
-use hearth_recording::{Reader, Record};
+use hearth_recording::{Record, RecordingReader};
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -31,7 +31,7 @@ pub(crate) struct EventQuery {
 pub(crate) struct PastEvents {
     /// The events, oldest first.
     pub(crate) events: Vec<TimelineEvent>,
-    /// Sentences about events that are or may be missing.
+    /// Notes for the operator that explain which events are or may be missing.
     pub(crate) notes: Vec<String>,
 }
 
@@ -43,13 +43,13 @@ pub(crate) fn recording_dir(socket: &Path) -> Option<PathBuf> {
 }
 
 /// The source of the events of one run of the daemon.
-enum Incarnation {
+enum IncarnationSource {
     Stored(Vec<TimelineEvent>),
-    /// An incarnation without stored events.
+    /// A run of the daemon that has no stored events, only a recording.
     Recorded {
         id: String,
         version: String,
-        /// The parts of its recording, oldest first.
+        /// The files of the recording, oldest first.
         files: Vec<PathBuf>,
     },
 }
@@ -72,8 +72,8 @@ pub(crate) fn read_events(directory: &Path, first: Option<&TimelineEvent>, query
     let (mut batches, mut count, mut lost, mut versions) = (Vec::new(), 0_usize, 0, BTreeSet::new());
     while let Some(incarnation) = incarnations.pop().filter(|_| query.last.is_none_or(|last| count < last)) {
         let (mut events, version) = match incarnation {
-            Incarnation::Stored(events) => (events, None),
-            Incarnation::Recorded { files, version, .. } => (confirmed::confirmed_events(&files), Some(version)),
+            IncarnationSource::Stored(events) => (events, None),
+            IncarnationSource::Recorded { files, version, .. } => (confirmed::confirmed_events(&files), Some(version)),
         };
 
         // An older daemon does not report its incarnation, so an event is also recognized by its id and time.
@@ -99,7 +99,7 @@ pub(crate) fn read_events(directory: &Path, first: Option<&TimelineEvent>, query
 
         events.retain(|event| query.subject.as_ref().is_none_or(|subject| event.subject == *subject));
         if query.hides_detail {
-            DetailFilter::default().apply(&mut events);
+            DetailFilter::default().remove_detail(&mut events);
         }
 
         // Earlier releases have stored the passwords of node checks unmasked.
@@ -129,7 +129,7 @@ fn missing_event_notes(versions: BTreeSet<String>, lost: u64) -> Vec<String> {
 }
 
 /// Returns all incarnations that have stored events or a recording, oldest first.
-fn read_incarnations(state_dir: &Path, directory: &Path) -> std::io::Result<Vec<Incarnation>> {
+fn read_incarnations(state_dir: &Path, directory: &Path) -> std::io::Result<Vec<IncarnationSource>> {
     let stored = hearth_runtime::history::read(state_dir)?;
     let stored_ids: BTreeSet<String> = stored.iter().filter_map(|events| events[0].incarnation.clone()).collect();
     let mut stored = stored.into_iter().peekable();
@@ -140,17 +140,19 @@ fn read_incarnations(state_dir: &Path, directory: &Path) -> std::io::Result<Vec<
     for file in files {
         let Ok(bytes) = hearth_runtime::vault::read_recording(&file) else { continue };
         // A file that has only just been created has no header yet.
-        let Ok(Some(Ok(Record::Head(head)))) = Reader::new(&bytes).map(|mut reader| reader.next()) else { continue };
+        let Ok(Some(Ok(Record::Head(head)))) = RecordingReader::new(&bytes).map(|mut reader| reader.next()) else {
+            continue;
+        };
         let incarnation_id = head.incarnation.to_string();
         match incarnations.last_mut() {
             _ if stored_ids.contains(&incarnation_id) => {}
-            Some(Incarnation::Recorded { id, files, .. }) if *id == incarnation_id => files.push(file),
+            Some(IncarnationSource::Recorded { id, files, .. }) if *id == incarnation_id => files.push(file),
             _ => {
                 // After a downgrade, an incarnation without stored events follows incarnations that have them.
                 while let Some(events) = stored.next_if(|events| events[0].wall_ms < head.wall_ms) {
-                    incarnations.push(Incarnation::Stored(events));
+                    incarnations.push(IncarnationSource::Stored(events));
                 }
-                incarnations.push(Incarnation::Recorded {
+                incarnations.push(IncarnationSource::Recorded {
                     id: incarnation_id,
                     version: head.version,
                     files: vec![file],
@@ -159,7 +161,7 @@ fn read_incarnations(state_dir: &Path, directory: &Path) -> std::io::Result<Vec<
         }
     }
 
-    incarnations.extend(stored.map(Incarnation::Stored));
+    incarnations.extend(stored.map(IncarnationSource::Stored));
     Ok(incarnations)
 }
 

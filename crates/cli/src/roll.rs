@@ -1,12 +1,12 @@
 //! `hearth lvs roll`: runs a command on each real server in turn, without interrupting clients.
 
-use crate::drain::{drain, set_weight, wait_until_idle};
+use crate::drain::{drain_real_server, set_weight, wait_until_idle};
 use crate::error::{CliError, Exit};
 use crate::output::write_stdout;
 use clap::Args;
 use hearth_control::{BalanceView, RealServerState};
 use hearth_display::sanitize_lines;
-use hearth_runtime::director::views;
+use hearth_runtime::director::director_views;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::path::Path;
@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The time for which a server must stay healthy after the command. Otherwise, a service that restarts with a delay
 /// would appear to be back already.
-const STABLE_PERIOD: Duration = Duration::from_secs(3);
+const MIN_HEALTHY_DURATION: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Args)]
 pub(crate) struct RollOptions {
@@ -36,9 +36,10 @@ pub(crate) struct RollOptions {
 }
 
 /// Runs the command on each selected real server in turn, and stops at the first one that does not return to service.
-pub(crate) fn run(run: &Path, options: &RollOptions) -> Result<Exit, CliError> {
-    let directors = active_directors(run);
-    let servers: BTreeSet<String> = real_servers(&directors).map(|real_server| host_of(&real_server.address)).collect();
+pub(crate) fn run_rolling_command(run_dir: &Path, options: &RollOptions) -> Result<Exit, CliError> {
+    let directors = active_directors(run_dir);
+    let servers: BTreeSet<String> =
+        real_servers(&directors).map(|real_server| host_of_address(&real_server.address)).collect();
     if let Some(name) = options.only.iter().find(|name| !servers.contains(*name)) {
         return Err(CliError::new(Exit::Usage, format!("there is no real server {name} here"))
             .help("`hearth lvs` lists them; run it on the node that has the virtual IP"));
@@ -52,21 +53,21 @@ pub(crate) fn run(run: &Path, options: &RollOptions) -> Result<Exit, CliError> {
     }
 
     for server in &selected {
-        roll_server(run, server, options)?;
+        roll_server(run_dir, server, options)?;
     }
     write_stdout(&format!("Done on {}.\n", hearth_display::status::format_count(selected.len(), "real server")))?;
     Ok(Exit::Success)
 }
 
 fn active_directors(run_dir: &Path) -> Vec<BalanceView> {
-    views(run_dir).into_iter().filter(|view| view.is_owner).collect()
+    director_views(run_dir).into_iter().filter(|view| view.is_owner).collect()
 }
 
 fn real_servers(views: &[BalanceView]) -> impl Iterator<Item = &hearth_control::RealServerView> {
     views.iter().flat_map(|view| &view.virtual_servers).flat_map(|virtual_server| &virtual_server.real_servers)
 }
 
-fn host_of(address: &str) -> String {
+fn host_of_address(address: &str) -> String {
     address.parse::<SocketAddr>().map_or_else(|_| address.to_owned(), |address| address.ip().to_string())
 }
 
@@ -85,7 +86,7 @@ fn roll_server(run_dir: &Path, server: &str, options: &RollOptions) -> Result<()
     if was_drained {
         write_stdout(&format!("{server} is already drained, and will stay drained until `hearth lvs enable`.\n"))?;
         wait_until_idle(server, Some(timeout))?;
-    } else if let Err(error) = drain(run_dir, server, Some(timeout)) {
+    } else if let Err(error) = drain_real_server(run_dir, server, Some(timeout)) {
         restore_weight()?;
         return Err(
             error.help("the command was not run on it, and it receives connections again; try a longer --within")
@@ -108,8 +109,9 @@ fn roll_server(run_dir: &Path, server: &str, options: &RollOptions) -> Result<()
         }
     }
 
-    let (deadline, mut healthy_since) = (Instant::now() + timeout + STABLE_PERIOD, None);
-    while healthy_since.is_none_or(|since: Instant| since.elapsed() < STABLE_PERIOD) {
+    let deadline = Instant::now() + timeout + MIN_HEALTHY_DURATION;
+    let mut healthy_since = None;
+    while healthy_since.is_none_or(|since: Instant| since.elapsed() < MIN_HEALTHY_DURATION) {
         if Instant::now() > deadline {
             let text =
                 format!("{server} did not come back within {} s; the remaining servers were skipped", options.within);
@@ -119,7 +121,7 @@ fn roll_server(run_dir: &Path, server: &str, options: &RollOptions) -> Result<()
         std::thread::sleep(POLL_INTERVAL);
         let directors = active_directors(run_dir);
         let mut entries =
-            real_servers(&directors).filter(|real_server| host_of(&real_server.address) == server).peekable();
+            real_servers(&directors).filter(|real_server| host_of_address(&real_server.address) == server).peekable();
         let is_healthy = entries.peek().is_some() && entries.all(|real_server| real_server.is_healthy);
         healthy_since = if is_healthy { healthy_since.or_else(|| Some(Instant::now())) } else { None };
     }
@@ -129,7 +131,7 @@ fn roll_server(run_dir: &Path, server: &str, options: &RollOptions) -> Result<()
 
 /// Returns true if an operator has drained `server` in every virtual server that uses it.
 fn is_drained(views: &[BalanceView], server: &str) -> bool {
-    let mut entries = real_servers(views).filter(|real_server| host_of(&real_server.address) == server);
+    let mut entries = real_servers(views).filter(|real_server| host_of_address(&real_server.address) == server);
     entries.all(|real_server| real_server.state == RealServerState::Drained)
 }
 
@@ -137,7 +139,8 @@ fn is_drained(views: &[BalanceView], server: &str) -> bool {
 fn service_dependent_on<'a>(views: &'a [BalanceView], server: &str) -> Option<&'a str> {
     let virtual_servers = views.iter().flat_map(|view| &view.virtual_servers);
     let is_needed = |virtual_server: &&hearth_control::VirtualServerView| {
-        let uses_server = virtual_server.real_servers.iter().any(|real_server| host_of(&real_server.address) == server);
+        let uses_server =
+            virtual_server.real_servers.iter().any(|real_server| host_of_address(&real_server.address) == server);
         let is_serving = |real_server: &hearth_control::RealServerView| {
             real_server.state == RealServerState::Up && real_server.weight > 0
         };
@@ -145,7 +148,7 @@ fn service_dependent_on<'a>(views: &'a [BalanceView], server: &str) -> Option<&'
             && !virtual_server
                 .real_servers
                 .iter()
-                .any(|real_server| host_of(&real_server.address) != server && is_serving(real_server))
+                .any(|real_server| host_of_address(&real_server.address) != server && is_serving(real_server))
     };
     virtual_servers.filter(is_needed).map(|virtual_server| virtual_server.service.as_str()).next()
 }

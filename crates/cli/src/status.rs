@@ -9,7 +9,7 @@ use hearth_control::{Health, Reply, Request, Status};
 use hearth_display::OutputStyle;
 use hearth_display::status::directors::run_dir;
 use hearth_display::status::{StatusFilter, directors, status_text};
-use hearth_runtime::director::views;
+use hearth_runtime::director::director_views;
 use std::path::{Path, PathBuf};
 
 #[derive(Debug, Default, Args)]
@@ -43,26 +43,26 @@ pub(crate) fn run(socket: &Path, options: &StatusOptions, style: &OutputStyle) -
         return fleet::run(options.clusters.as_deref(), options.json, options.exit_code, style);
     }
     if options.watch {
-        return watch(socket, options, style);
+        return watch_status(socket, options, style);
     }
 
-    let status = fetch(socket, RESPONSE_TIMEOUT)?;
-    write_stdout(&render(&status, options, style)?)?;
+    let status = fetch_status(socket, RESPONSE_TIMEOUT)?;
+    write_stdout(&render_status(&status, options, style)?)?;
     Ok(if options.exit_code { health_exit_code(&status) } else { Exit::Success })
 }
 
 /// Queries the status from the daemon, and adds the state of the directors on this node.
-pub(crate) fn fetch(socket: &Path, timeout: std::time::Duration) -> Result<Status, CliError> {
+pub(crate) fn fetch_status(socket: &Path, timeout: std::time::Duration) -> Result<Status, CliError> {
     match query(socket, &Request::Status, timeout)? {
         Reply::Status { mut status } => {
-            directors::add_to_status(&mut status, views(run_dir(socket)));
+            directors::add_to_status(&mut status, director_views(run_dir(socket)));
             Ok(*status)
         }
         other => Err(reply_error(&other)),
     }
 }
 
-fn watch(socket: &Path, options: &StatusOptions, style: &OutputStyle) -> Result<Exit, CliError> {
+fn watch_status(socket: &Path, options: &StatusOptions, style: &OutputStyle) -> Result<Exit, CliError> {
     let mut connection = Connection::open(socket, &Request::Watch)?;
     let is_interactive = style.is_terminal && !options.json;
     let mut is_first = true;
@@ -72,8 +72,8 @@ fn watch(socket: &Path, options: &StatusOptions, style: &OutputStyle) -> Result<
             continue;
         }
 
-        directors::add_to_status(&mut status, views(run_dir(socket)));
-        let text = render(&status, options, style)?;
+        directors::add_to_status(&mut status, director_views(run_dir(socket)));
+        let text = render_status(&status, options, style)?;
 
         // A terminal is redrawn in place. A file or pipe receives one status after another.
         let prefix = match (is_interactive, is_first || options.json) {
@@ -88,7 +88,7 @@ fn watch(socket: &Path, options: &StatusOptions, style: &OutputStyle) -> Result<
     }
 }
 
-fn render(status: &Status, options: &StatusOptions, style: &OutputStyle) -> Result<String, CliError> {
+fn render_status(status: &Status, options: &StatusOptions, style: &OutputStyle) -> Result<String, CliError> {
     let part = if options.failed { StatusFilter::Failed } else { StatusFilter::All };
     if options.omits_commit && !options.json {
         return Ok(status_text(&Status { commit: None, ..status.clone() }, part, style));

@@ -6,7 +6,7 @@ use hearth_display::sanitize;
 use std::process::ExitCode;
 
 /// The program names under which `hearth` only prints which command to use instead.
-pub(crate) const PROGRAMS: [&str; 13] = [
+pub(crate) const PACEMAKER_PROGRAMS: [&str; 13] = [
     "crm",
     "pcs",
     "crm_resource",
@@ -22,17 +22,21 @@ pub(crate) const PROGRAMS: [&str; 13] = [
     "crmadmin",
 ];
 
-const EDIT: &str = "`hearth configure edit` for resources.crm; for haresources, edit the file and run `hearth apply`";
-const APPLY: &str = "`hearth apply`: it checks the files in /etc/ha.d and installs them on every node";
-const RESTART_DAEMON: &str = "`systemctl restart hearthd` on one node at a time; its groups move away first";
-const START: &str = "`hearth resource start {}`; `hearth why {}` explains why it is not running";
-const BAN: &str = "`hearth move {}` to move it away now; to keep a resource of resources.crm off a node, \
+const EDIT_ADVICE: &str =
+    "`hearth configure edit` for resources.crm; for haresources, edit the file and run `hearth apply`";
+const APPLY_ADVICE: &str = "`hearth apply`: it checks the files in /etc/ha.d and installs them on every node";
+const RESTART_DAEMON_ADVICE: &str = "`systemctl restart hearthd` on one node at a time; its groups move away first";
+const START_ADVICE: &str = "`hearth resource start {}`; `hearth why {}` explains why it is not running";
+const BAN_ADVICE: &str = "`hearth move {}` to move it away now; to keep a resource of resources.crm off a node, \
     `hearth configure add location cli-ban-{}-on-{NODE} {} -inf: {NODE}`";
-const UNBAN: &str = "`hearth clear {}` after a move; `hearth configure remove cli-ban-{}-on-{NODE}` after a ban";
+const UNBAN_ADVICE: &str = "`hearth clear {}` after a move; `hearth configure remove cli-ban-{}-on-{NODE}` after a ban";
 
-/// Words that a command line must contain in this order, and the advice. The first row that matches applies. `{}` is the name
-/// after those words, and `{NODE}` the node after that; `{ NAME}` and `{ NODE}` are the same, but vanish if none was given.
-const ADVICE: &[(&[&str], &str)] = &[
+/// Maps keywords of a command line to advice. A row matches if the command line contains its keywords in order, and the
+/// first matching row is used.
+///
+/// In the advice, `{}` is replaced with the name that follows the keywords, and `{NODE}` with the node that follows the
+/// name. `{ NAME}` and `{ NODE}` insert the same values after a space, or nothing if the value was not given.
+const ADVICE_BY_KEYWORDS: &[(&[&str], &str)] = &[
     (&["ra", "list"], "`hearth agents{ NAME}`"),
     (&["ra", "info"], "`hearth agents {}`"),
     (&["ra", "meta"], "`hearth agents {}`"),
@@ -43,12 +47,12 @@ const ADVICE: &[(&[&str], &str)] = &[
     (&["resource", "agents"], "`hearth agents{ NAME}`"),
     (&["resource", "standards"], "`hearth agents`"),
     (&["resource", "providers"], "`hearth agents ocf`"),
-    (&["sync"], APPLY),
-    (&["csync2"], APPLY),
+    (&["sync"], APPLY_ADVICE),
+    (&["csync2"], APPLY_ADVICE),
     (&["cib-push"], "`hearth configure load FILE`"),
-    (&["cluster", "copy"], APPLY),
-    (&["cluster", "reload"], APPLY),
-    (&["commit"], APPLY),
+    (&["cluster", "copy"], APPLY_ADVICE),
+    (&["cluster", "reload"], APPLY_ADVICE),
+    (&["commit"], APPLY_ADVICE),
     (&["node", "maintenance"], "`hearth maintenance on {}`"),
     (&["node", "unmaintenance"], "`hearth maintenance off {}`"),
     (&["node", "ready"], "`hearth maintenance off {}`"),
@@ -60,7 +64,7 @@ const ADVICE: &[(&[&str], &str)] = &[
     (&["node", "standby"], "`hearth node standby{ NAME}`"),
     (&["online"], "`hearth node online{ NAME}`"),
     (&["unstandby"], "`hearth node online{ NAME}`"),
-    (&["node", "restart"], RESTART_DAEMON),
+    (&["node", "restart"], RESTART_DAEMON_ADVICE),
     (&["node", "fence"], "`hearth fence {}`"),
     (&["node", "delete"], "`hearth node remove {}`"),
     (&["cluster", "node", "remove"], "`hearth node remove {}`"),
@@ -73,7 +77,7 @@ const ADVICE: &[(&[&str], &str)] = &[
     (&["cluster", "start"], "`systemctl start hearthd` on each node"),
     (&["cluster", "stop", "all"], "`hearth stop --all`"),
     (&["cluster", "stop"], "`hearth stop` on that node"),
-    (&["cluster", "restart"], RESTART_DAEMON),
+    (&["cluster", "restart"], RESTART_DAEMON_ADVICE),
     (&["cluster", "enable"], "`systemctl enable hearthd` on each node"),
     (&["cluster", "disable"], "`systemctl disable hearthd` on each node"),
     (&["cluster", "standby"], "`hearth node standby{ NAME}`"),
@@ -82,26 +86,26 @@ const ADVICE: &[(&[&str], &str)] = &[
     (&["verify"], "`hearth check`"),
     (&["unmove"], "`hearth clear {}`"),
     (&["unmigrate"], "`hearth clear {}`"),
-    (&["resource", "clear"], UNBAN),
-    (&["unban"], UNBAN),
+    (&["resource", "clear"], UNBAN_ADVICE),
+    (&["unban"], UNBAN_ADVICE),
     (&["move"], "`hearth move {}{ NODE}`"),
     (&["migrate"], "`hearth move {}{ NODE}`"),
     (&["relocate"], "`hearth failback`"),
-    (&["ban"], BAN),
+    (&["ban"], BAN_ADVICE),
     (&["cleanup"], "`hearth clear {}`"),
     (&["refresh"], "`hearth clear {}`"),
     (&["reprobe"], "`hearth clear {}`"),
     (&["failcount"], "`hearth status` to see the fail count; to reset the count, run `hearth clear {}`"),
-    (&["restart", "hearthd"], RESTART_DAEMON),
+    (&["restart", "hearthd"], RESTART_DAEMON_ADVICE),
     (&["restart"], "`hearth resource restart {}`"),
     (&["resource", "stop"], "`hearth resource stop {}`"),
     (&["disable"], "`hearth resource stop {}`"),
-    (&["resource", "start"], START),
-    (&["enable"], START),
+    (&["resource", "start"], START_ADVICE),
+    (&["enable"], START_ADVICE),
     (&["locate"], "`hearth why {}`"),
     (&["why"], "`hearth why {}`"),
-    (&["resource", "create"], EDIT),
-    (&["resource", "delete"], EDIT),
+    (&["resource", "create"], EDIT_ADVICE),
+    (&["resource", "delete"], EDIT_ADVICE),
     (&["resource", "fail"], "`hearth resource restart {}`; only a monitor can mark a resource as failed"),
     (&["simulate"], "`hearth configure diff FILE` for the effect of a change, or `hearth simulate`"),
     (&["scores"], "`hearth why-not NAME NODE`"),
@@ -109,9 +113,9 @@ const ADVICE: &[(&[&str], &str)] = &[
     (&["resource"], "`hearth status`"),
     (&["history"], "`hearth timeline`"),
     (&["report"], "`hearth timeline`"),
-    (&["constraint"], EDIT),
-    (&["configure"], EDIT),
-    (&["config"], EDIT),
+    (&["constraint"], EDIT_ADVICE),
+    (&["configure"], EDIT_ADVICE),
+    (&["config"], EDIT_ADVICE),
     (&["property"], "the directives of ha.cf, then `hearth apply`"),
     (&["explain"], "`hearth why {}`"),
     (&["show"], "`hearth status`"),
@@ -138,8 +142,9 @@ const ADVICE: &[(&[&str], &str)] = &[
     (&["switchover"], "`hearth standby` on the node whose groups should move away"),
 ];
 
-/// Maps options of `crm_resource` and `stonith_admin` to the words in [`ADVICE`]. Each row is (program, option, word).
-const OPTIONS: &[(&str, &str, &str)] = &[
+/// Maps options of `crm_resource` and `stonith_admin` to the keywords of the advice table. Each row is (program,
+/// option, keyword).
+const OPTION_KEYWORDS: &[(&str, &str, &str)] = &[
     ("crm_resource", "-M", "move"),
     ("crm_resource", "-B", "ban"),
     ("crm_resource", "-F", "fail"),
@@ -167,7 +172,7 @@ const NAME_OPTIONS: [&str; 4] = ["-r", "--resource", "-N", "--node"];
 
 /// Returns advice that names the Hearth command to use, or `None` if the command line is not recognized.
 fn suggest_command(words: &[String]) -> Option<String> {
-    let program = words.first().map(String::as_str).filter(|word| PROGRAMS.contains(word));
+    let program = words.first().map(String::as_str).filter(|word| PACEMAKER_PROGRAMS.contains(word));
     let mut verbs: Vec<String> = match program {
         Some("crm_standby") => vec!["node".to_owned(), "standby".to_owned()],
         Some("crm_verify") => vec!["verify".to_owned()],
@@ -199,8 +204,9 @@ fn suggest_command(words: &[String]) -> Option<String> {
             continue;
         }
 
-        let option =
-            OPTIONS.iter().find(|(option_program, option, _)| Some(*option_program) == program && *option == name);
+        let option = OPTION_KEYWORDS
+            .iter()
+            .find(|(option_program, option, _)| Some(*option_program) == program && *option == name);
         option_indices.extend(name.starts_with('-').then_some(verbs.len()));
         verbs.push(option.map_or_else(|| name.trim_start_matches('-').to_owned(), |(_, _, verb)| (*verb).to_owned()));
         if !value.is_empty() {
@@ -219,7 +225,7 @@ fn suggest_command(words: &[String]) -> Option<String> {
         }
         Some(from)
     };
-    let (end, advice) = ADVICE.iter().find_map(|(pattern, advice)| Some((match_end(pattern)?, advice)))?;
+    let (end, advice) = ADVICE_BY_KEYWORDS.iter().find_map(|(pattern, advice)| Some((match_end(pattern)?, advice)))?;
 
     let mut operands =
         (end..verbs.len()).filter(|index| !option_indices.contains(index)).map(|index| verbs[index].clone());
@@ -258,7 +264,8 @@ pub(crate) fn extra_argument_error(words: &[String]) -> Option<CliError> {
     })
 }
 
-/// Prints advice when the tool is called as one of [`PROGRAMS`], and returns the exit code for a usage error.
+/// Prints advice when `hearth` is invoked under the name of a Pacemaker tool, and returns the exit code for a usage
+/// error.
 pub(crate) fn print_advice_as(program: &str, words: &[String]) -> ExitCode {
     let mut command_line = vec![program.to_owned()];
     command_line.extend_from_slice(words);
@@ -272,7 +279,7 @@ pub(crate) fn print_advice_as(program: &str, words: &[String]) -> ExitCode {
 mod tests {
     use super::suggest_command;
 
-    /// Harm: an operator who is woken at night types the command of another cluster manager, and only gets
+    /// Guards against an operator typing the command of another cluster manager during an incident, and getting only
     /// "unrecognized subcommand".
     #[test]
     fn commands_of_other_tools_suggest_the_hearth_command() {

@@ -10,11 +10,10 @@ pub(crate) struct TarBuilder(Vec<u8>);
 impl TarBuilder {
     /// Adds a file that only its owner may read. The name must have at most 100 bytes, which holds because Hearth
     /// chooses all names.
-    pub(crate) fn add(&mut self, name: &str, contents: &[u8], mtime_seconds: u64) {
+    pub(crate) fn add_file(&mut self, name: &str, contents: &[u8], mtime_seconds: u64) {
         let mut header = [0; BLOCK_SIZE];
-        let mut set_field = |offset: usize, read_field: &str| {
-            header[offset..offset + read_field.len()].copy_from_slice(read_field.as_bytes())
-        };
+        let mut set_field =
+            |offset: usize, value: &str| header[offset..offset + value.len()].copy_from_slice(value.as_bytes());
         set_field(0, name);
         set_field(100, "0000600\0");
         set_field(108, "0000000\0");
@@ -34,7 +33,7 @@ impl TarBuilder {
     }
 
     /// Appends the end-of-archive marker, and returns the archive.
-    pub(crate) fn finish(mut self) -> Vec<u8> {
+    pub(crate) fn into_archive(mut self) -> Vec<u8> {
         self.0.resize(self.0.len() + 2 * BLOCK_SIZE, 0);
         self.0
     }
@@ -70,9 +69,9 @@ mod tests {
     #[test]
     fn round_trips_and_truncated_archive_keeps_complete_files() {
         let mut tar = TarBuilder::default();
-        tar.add("report/status.txt", b"All 2 groups run.\n", 1_798_051_604);
-        tar.add("report/recording/00000001.rec", &[7; 1000], 0);
-        let bytes = tar.finish();
+        tar.add_file("report/status.txt", b"All 2 groups run.\n", 1_798_051_604);
+        tar.add_file("report/recording/00000001.rec", &[7; 1000], 0);
+        let bytes = tar.into_archive();
 
         assert_eq!(bytes.len() % BLOCK_SIZE, 0);
         let entries = read_files(&bytes).expect("an archive");

@@ -10,13 +10,13 @@ use hearth_display::labels::is_about_group;
 use hearth_display::status::directors::run_dir;
 use hearth_display::timeline::{DetailFilter, TimelineRenderer};
 use hearth_display::{OutputStyle, Page, Tone, clock};
-use hearth_runtime::director::views;
+use hearth_runtime::director::director_views;
 use jiff::Zoned;
 use std::path::Path;
 use std::time::Duration;
 
-/// The longest wait for the names of the groups. Without them, events show the ids.
-const NAMES_TIMEOUT: Duration = Duration::from_secs(1);
+/// The timeout of the status query that supplies the group names. If the query fails, events show group ids instead.
+const GROUP_NAMES_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Args)]
 pub(crate) struct TimelineOptions {
@@ -51,7 +51,8 @@ pub(crate) fn run(socket: &Path, options: &TimelineOptions, style: &OutputStyle)
 
     let hides_detail = !options.verbose && !options.json;
     let query = EventQuery { last: options.last, subject: options.subject.clone(), since_ms, hides_detail };
-    // `--last` counts the events that are shown, and the daemon does not know which those are.
+    // `--last` counts only the events that are shown. The daemon does not know which events this tool hides, so the
+    // limit is applied locally in that case.
     let last = options.last.filter(|_| !hides_detail);
     let request = Request::Timeline { last, subject: options.subject.clone(), follow: options.follow };
 
@@ -74,11 +75,11 @@ pub(crate) fn run(socket: &Path, options: &TimelineOptions, style: &OutputStyle)
         let first = events.first().cloned();
         let mut batch = EventBatch { dropped: 0, notes: Vec::new(), events };
         if hides_detail {
-            filter.apply(&mut batch.events);
+            filter.remove_detail(&mut batch.events);
         }
 
-        // Only the first reply has a timeout. It is extended with the events of earlier incarnations and of the
-        // directors.
+        // `timeout` is set only for the first reply. Extend that reply with the events of earlier runs of the daemon
+        // and with those of the LVS directors.
         if timeout.is_some() {
             let excess =
                 options.last.filter(|_| hides_detail).map_or(0, |last| batch.events.len().saturating_sub(last));
@@ -88,12 +89,12 @@ pub(crate) fn run(socket: &Path, options: &TimelineOptions, style: &OutputStyle)
             let shows_dropped = options.last.is_none() && options.since.is_none() && earlier.events.is_empty();
             let events = earlier.events.into_iter().chain(batch.events).collect();
             batch = EventBatch { dropped: if shows_dropped { dropped } else { 0 }, notes: earlier.notes, events };
-            merge_director_events(&mut batch.events, views(run_dir(socket)), options);
+            merge_director_events(&mut batch.events, director_views(run_dir(socket)), options);
         }
 
         batch.events.retain(|event| event.wall_ms >= since_ms);
         if !options.json && renderer.status.is_none() && batch.events.iter().any(is_about_group) {
-            renderer.status = crate::status::fetch(socket, NAMES_TIMEOUT).ok();
+            renderer.status = crate::status::fetch_status(socket, GROUP_NAMES_TIMEOUT).ok();
         }
         if !write_stdout(&render_batch(&batch, &mut renderer, options, style)?)? || !options.follow {
             return Ok(Exit::Success);
@@ -169,7 +170,7 @@ fn render_batch(
 
     let mut page = Page::new(style);
     for note in &batch.notes {
-        page.line(Tone::Dim, &format!("({note})"));
+        page.push_line(Tone::Dim, &format!("({note})"));
     }
     Ok(page.text().to_owned() + &renderer.render(&batch.events, batch.dropped, style))
 }

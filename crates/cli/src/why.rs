@@ -1,4 +1,5 @@
-//! `hearth why`: the event that explains the present state, that state, the suitability of each node, and the history.
+//! `hearth why`: shows the current state of a resource, the event that caused it, the suitability of each node, and
+//! related events.
 
 use crate::connection::{RESPONSE_TIMEOUT, query, reply_error};
 use crate::error::{CliError, Exit};
@@ -39,7 +40,7 @@ pub(crate) fn run(socket: &Path, options: &WhyOptions, style: &OutputStyle) -> R
 
 /// Returns the group to explain if the operator names none: the first group that is not running, or the only group.
 fn default_group(socket: &Path) -> Result<String, CliError> {
-    let groups = crate::status::fetch(socket, RESPONSE_TIMEOUT)?.groups;
+    let groups = crate::status::fetch_status(socket, RESPONSE_TIMEOUT)?.groups;
     match (groups.iter().find(|group| group.is_down()), &groups[..]) {
         (Some(group), _) | (None, [group]) => Ok(group.id.clone()),
         (None, []) => Err(CliError::new(Exit::Error, "no groups are configured")),
@@ -63,10 +64,10 @@ pub(crate) fn render_explanation(explanation: &Explanation, style: &OutputStyle)
     } else {
         format!("{}: {}", explanation.subject, explanation.answer)
     };
-    page.line(Tone::Heading, &answer);
+    page.push_line(Tone::Heading, &answer);
 
     if !explanation.nodes.is_empty() {
-        page.heading("Nodes, best first:");
+        page.push_heading("Nodes, best first:");
         for node in &explanation.nodes {
             let (tone, suffix) = if node.chosen { (Tone::Good, " (assigned)") } else { (Tone::Dim, "") };
             page.push("  * ")
@@ -77,9 +78,9 @@ pub(crate) fn render_explanation(explanation: &Explanation, style: &OutputStyle)
     }
 
     let mut history = explanation.history.clone();
-    DetailFilter::default().apply(&mut history);
+    DetailFilter::default().remove_detail(&mut history);
     if !history.is_empty() {
-        page.heading("Related events:");
+        page.push_heading("Related events:");
     }
     page.text().to_owned() + &TimelineRenderer::default().render(&history, 0, style)
 }

@@ -1,29 +1,34 @@
-//! The graph as the cluster state stores it.
+//! The resource graph in the format that the cluster state stores.
 
 use alloc::string::String;
 use alloc::sync::Arc;
 use core::fmt;
-use hearth_crm::Level;
+use hearth_crm::CrmLevel;
 use hearth_model::graph::NodeChecks;
 use hearth_model::{CompiledModel, Rules};
 use hearth_types::{FailurePolicy, FailureSettings};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// The stored form of a graph. It is text in crm syntax, because that is compact and stays readable in every release.
+/// The stored form of the resource graph. It is text in crm syntax, because that is compact and stays readable in every
+/// release.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GraphSource {
-    /// The [`hearth_crm::outline`] of resources.crm.
+    /// The part of resources.crm that defines the graph, in crm syntax, as [`hearth_crm::outline`] extracts it.
     pub text: Arc<str>,
-    /// The digest of that file.
-    pub digest: u64,
-    /// A digest of the fence devices, which the digest of the resources does not cover.
-    pub devices: u64,
-    /// The failure settings of its resources.
-    pub failing: FailureSettings,
+    /// The digest of resources.crm.
+    #[serde(rename = "digest")]
+    pub crm_digest: u64,
+    /// A digest of the fence device definitions. The digest of resources.crm does not cover them.
+    #[serde(rename = "devices")]
+    pub fence_devices_digest: u64,
+    /// The failure settings of the resources in resources.crm.
+    #[serde(rename = "failing")]
+    pub failure_settings: FailureSettings,
     /// The node checks of each group.
     #[serde(default, skip_serializing_if = "NodeChecks::is_empty")]
-    pub checks: NodeChecks,
-    /// The time of `auto_failback on TIME`.
+    #[serde(rename = "checks")]
+    pub node_checks: NodeChecks,
+    /// The delay before a failback, from `auto_failback on TIME`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failback_delay: Option<core::time::Duration>,
 }
@@ -31,22 +36,22 @@ pub struct GraphSource {
 impl GraphSource {
     /// Returns true if the source adds nothing to the groups in the cluster state.
     pub fn is_empty(&self) -> bool {
-        self.text.is_empty() && self.checks.is_empty() && self.failback_delay.is_none()
+        self.text.is_empty() && self.node_checks.is_empty() && self.failback_delay.is_none()
     }
 
-    /// Returns the model of these rules, with the node checks and the failback delay of this source.
+    /// Compiles `rules` into a model, and adds the node checks and the failback delay of this source.
     pub fn compile(&self, rules: Rules, failing: FailurePolicy) -> CompiledModel {
         let model = CompiledModel::new(rules, failing);
-        let graph = model.graph.with_checks(self.checks.clone()).with_failback_delay(self.failback_delay);
+        let graph = model.graph.with_checks(self.node_checks.clone()).with_failback_delay(self.failback_delay);
         CompiledModel { graph, ..model }
     }
 }
 
 /// A [`GraphSource`] with the model that it encodes. Clones share their storage.
 #[derive(Clone)]
-pub struct AgreedGraph(Arc<Decoded>);
+pub struct AgreedGraph(Arc<DecodedGraph>);
 
-struct Decoded {
+struct DecodedGraph {
     source: GraphSource,
     model: CompiledModel,
     error: Option<String>,
@@ -58,11 +63,11 @@ impl AgreedGraph {
         let (parsed, diagnostics) = hearth_crm::read(&source.text);
         let error = diagnostics
             .into_iter()
-            .find(|diagnostic| diagnostic.level > Level::Warning)
+            .find(|diagnostic| diagnostic.level > CrmLevel::Warning)
             .map(|diagnostic| diagnostic.title);
-        let failing = FailurePolicy::default().with_configured(&source.failing);
-        let model = source.compile(Rules::new(parsed, source.digest), failing);
-        AgreedGraph(Arc::new(Decoded { source, model, error }))
+        let failing = FailurePolicy::default().with_crm_settings(&source.failure_settings);
+        let model = source.compile(Rules::new(parsed, source.crm_digest), failing);
+        AgreedGraph(Arc::new(DecodedGraph { source, model, error }))
     }
 
     /// Returns the stored form.
@@ -70,12 +75,13 @@ impl AgreedGraph {
         &self.0.source
     }
 
-    /// Returns the model. Its failure policy lacks the lines of ha.cf, which each node takes from its own file.
+    /// Returns the decoded model. Its failure policy does not include the settings from ha.cf, which each node reads
+    /// from its own file.
     pub fn model(&self) -> &CompiledModel {
         &self.0.model
     }
 
-    /// Returns the first error in the outline, which a newer release may have written.
+    /// Returns the first error from parsing the stored text. An error can occur if a newer release wrote the text.
     pub fn error(&self) -> Option<&str> {
         self.0.error.as_deref()
     }
@@ -89,10 +95,10 @@ impl PartialEq for AgreedGraph {
 
 impl Eq for AgreedGraph {}
 
-/// Prints only the digests, from which the rest follows.
+/// Prints only the digests, because they identify the whole graph.
 impl fmt::Debug for AgreedGraph {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        (self.source().digest, self.source().devices).fmt(f)
+        (self.source().crm_digest, self.source().fence_devices_digest).fmt(f)
     }
 }
 

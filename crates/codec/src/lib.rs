@@ -1,4 +1,5 @@
-//! Converts the resource model to and from the forms that the cluster state stores. These forms are released.
+//! Converts the resource model to and from the formats that the cluster state stores. Released versions read these
+//! formats, so they must stay compatible.
 #![no_std]
 #![forbid(unsafe_code)]
 

@@ -71,5 +71,5 @@ pub(crate) fn missing_interface_diagnostic(
     warning("unknown-interface", span, title)
         .label("will be used as soon as it exists")
         .help(format!("available interfaces: {}", names.join(", ")))
-        .nearest(name, names.iter().map(String::as_str))
+        .suggest_closest(name, names.iter().map(String::as_str))
 }

@@ -12,18 +12,19 @@ use hearth_model::graph::NodeCheck;
 use hearth_types::{AddressSpec, GroupId, GroupSpec, ResourceId};
 use serde::{Deserialize, Serialize};
 
-/// The settings of `reset_clients`, `assigned::`, `probe::` and `everybody`. Each node obeys its own files.
+/// The settings of `reset_clients`, `assigned::`, `probe::` and `everybody`. They are not replicated: each node reads
+/// them from its own files.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Addressing {
     /// The virtual IPs whose clients are not reset after a move.
     pub without_reset: BTreeSet<ResourceId>,
     /// The providers, by the virtual IP that each one assigns.
-    pub providers: BTreeMap<ResourceId, Provider>,
+    pub providers: BTreeMap<ResourceId, ProviderConfig>,
     /// The probe ports, each with the group that must be running.
     pub probes: BTreeMap<u16, GroupId>,
-    /// The lines that start with `everybody`.
-    pub anycast: Vec<Anycast>,
+    /// The anycast addresses, with one entry for each haresources line that starts with `everybody`.
+    pub anycast: Vec<AnycastConfig>,
 }
 
 impl Addressing {
@@ -38,7 +39,7 @@ impl Addressing {
     }
 
     /// Returns the number of virtual IPs that use the program of `provider`. They share the provider's rate limit.
-    pub fn count_sharing_program(&self, provider: &Provider) -> u32 {
+    pub fn count_sharing_program(&self, provider: &ProviderConfig) -> u32 {
         self.providers.values().filter(|other| other.program == provider.program).count() as u32
     }
 
@@ -48,12 +49,12 @@ impl Addressing {
     }
 }
 
-/// The program that tells a provider where to send the packets for one virtual IP.
+/// The program that tells a cloud or hosting provider which node should receive the packets for one virtual IP.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Provider {
+pub struct ProviderConfig {
     /// The complete `assigned::` token as written in haresources.
     pub word: String,
-    /// The virtual IP.
+    /// The virtual IP that the provider assigns.
     pub address: AddressSpec,
     /// A full path, the name of a script in resource.d, or `ocf:PROVIDER:TYPE`.
     pub program: String,
@@ -67,7 +68,7 @@ pub struct Provider {
     pub take_timeout: Duration,
 }
 
-impl Provider {
+impl ProviderConfig {
     /// Returns the time between two queries on a standby node: an hour by default.
     pub fn standby_interval(&self) -> Duration {
         self.interval.saturating_mul(60)
@@ -76,24 +77,24 @@ impl Provider {
 
 /// Addresses that every node has while its checks pass.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Anycast {
-    /// The addresses, all on `lo`.
+pub struct AnycastConfig {
+    /// The anycast addresses, which are all configured on `lo`.
     pub addresses: Vec<AddressSpec>,
-    /// The checks of `needs::`.
+    /// The `needs::` checks that must pass for a node to have the addresses.
     pub checks: Vec<NodeCheck>,
 }
 
 /// One `reset_clients` line of ha.cf.
-pub(crate) struct ResetLine {
+pub(crate) struct ResetClientsLine {
     pub(crate) is_on: bool,
     /// The virtual IP as written, with its location. `None` means all.
     pub(crate) subject: Option<(String, Range<usize>)>,
 }
 
 /// Returns the virtual IPs whose clients are not reset. A line that names an address outranks one that does not.
-pub(crate) fn without_reset(
-    lines: &[ResetLine],
-    (groups, aliases): (&[GroupSpec], &crate::subject::Aliases),
+pub(crate) fn ips_without_reset(
+    lines: &[ResetClientsLine],
+    (groups, aliases): (&[GroupSpec], &crate::subject::GroupAliases),
     report: &mut Report,
 ) -> BTreeSet<ResourceId> {
     let addresses =
@@ -103,14 +104,14 @@ pub(crate) fn without_reset(
 
     for (is_on, (name, span)) in lines.iter().filter_map(|line| Some((line.is_on, line.subject.as_ref()?))) {
         // A link-local address may be on several interfaces.
-        let matches = crate::subject::resolve(groups, aliases, name);
+        let matches = crate::subject::resolve_resources(groups, aliases, name);
         let selected: Vec<_> =
             addresses().filter(|(id, ip)| matches.contains(*id) || name.parse() == Ok(*ip)).collect();
         if selected.is_empty() {
             let ips: Vec<String> = addresses().map(|(_, ip)| ip.to_string()).collect();
             let diagnostic = error("unknown-resource", span.clone(), format!("no group has the virtual IP `{name}`"));
             let diagnostic = diagnostic.help("write the address, or the name of its resource");
-            report.push(diagnostic.nearest(name, ips.iter().map(String::as_str)));
+            report.push(diagnostic.suggest_closest(name, ips.iter().map(String::as_str)));
         }
 
         for (id, _) in selected {

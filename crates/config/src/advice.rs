@@ -1,17 +1,17 @@
 //! Warnings about valid configurations that may not behave as their author expects.
 
-use crate::lex::{lines, uncommented, words};
+use crate::lex::{lines, strip_comment, words};
 use crate::report::{Report, warning};
 use crate::{Config, Diagnostic, FileKind, Sources};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::ops::Range;
-use hearth_crm::definitions;
+use hearth_crm::split_definitions;
 use hearth_types::{ResourceKind, ResourceSpec};
 
 /// Returns warnings about a valid configuration: unprotected resources, and defaults that differ from Heartbeat's.
-pub fn advice(sources: &Sources, config: &Config) -> Vec<Diagnostic> {
+pub fn advisory_warnings(sources: &Sources, config: &Config) -> Vec<Diagnostic> {
     let mut report = Report::new(FileKind::HaCf);
     if config.resources.groups.is_empty() {
         let diagnostic = warning("no-groups", None, "haresources defines no group, so no resources will be started");
@@ -31,14 +31,17 @@ pub fn advice(sources: &Sources, config: &Config) -> Vec<Diagnostic> {
 pub fn locate_resource(sources: &Sources, resource: &ResourceSpec) -> (FileKind, Option<Range<usize>>) {
     let id = resource.id.as_str();
     let text = sources.haresources.as_deref().unwrap_or("");
-    let mut tokens = lines(text).flat_map(|(start, line)| words(uncommented(line), start, false));
+    let mut tokens = lines(text).flat_map(|(start, line)| words(strip_comment(line), start, false));
     let word =
         tokens.find(|word| word.text == id || id.strip_prefix(word.text).is_some_and(|rest| rest.starts_with('#')));
 
     let defines = |words: &[String]| {
         words.len() > 2 && words[0].eq_ignore_ascii_case("primitive") && words[1] == resource.primitive()
     };
-    match definitions(sources.crm.as_deref().unwrap_or("")).into_iter().find(|definition| defines(&definition.tokens)) {
+    match split_definitions(sources.crm.as_deref().unwrap_or(""))
+        .into_iter()
+        .find(|definition| defines(&definition.tokens))
+    {
         Some(definition) => (FileKind::Crm, Some(definition.ranges[1].clone())),
         None => (FileKind::Haresources, word.map(|word| word.span)),
     }

@@ -9,7 +9,7 @@ use alloc::format;
 use alloc::vec::Vec;
 use core::ops::Range;
 
-const METHODS: [(&str, KeyMethod); 5] = [
+const KEY_METHODS: [(&str, KeyMethod); 5] = [
     ("sha256", KeyMethod::Sha256),
     ("aes-siv", KeyMethod::AesSiv),
     ("sha1", KeyMethod::Sha1),
@@ -17,7 +17,7 @@ const METHODS: [(&str, KeyMethod); 5] = [
     ("crc", KeyMethod::Crc),
 ];
 
-/// Parses the file. The result is valid only if no error was reported.
+/// Parses authkeys. The result is valid only if no error was reported.
 pub(crate) fn parse(sources: &Sources, report: &mut Report) -> Keys {
     let mut keys = Keys { signing: 0, keys: BTreeMap::new() };
     let path = sources.path("authkeys");
@@ -77,7 +77,7 @@ fn split_first_word(mut words: Vec<Word<'_>>) -> Vec<Word<'_>> {
     let rest = &first.text[at..];
     let should_split = match is_auth {
         true => !rest.is_empty() && rest.bytes().all(|byte| byte.is_ascii_digit()),
-        false => digit_count > 0 && METHODS.iter().any(|(name, _)| rest.eq_ignore_ascii_case(name)),
+        false => digit_count > 0 && KEY_METHODS.iter().any(|(name, _)| rest.eq_ignore_ascii_case(name)),
     };
 
     if should_split {
@@ -149,7 +149,7 @@ fn parse_key_line(
         );
         return;
     };
-    let method_entry = METHODS.iter().find(|(name, _)| method.text.eq_ignore_ascii_case(name));
+    let method_entry = KEY_METHODS.iter().find(|(name, _)| method.text.eq_ignore_ascii_case(name));
     let Some(kind) = method_entry.map(|(_, kind)| *kind) else {
         return report.push(bad_method_error(method, method.text, words.len()));
     };
@@ -220,7 +220,7 @@ fn is_sha2(method: &str) -> bool {
 /// Returns the error for an invalid method. The message never quotes a word that may be a key.
 fn bad_method_error(method: &Word<'_>, text: &str, word_count: usize) -> Diagnostic {
     let lowercase = text.to_ascii_lowercase();
-    let names = || METHODS.iter().map(|(name, _)| *name);
+    let names = || KEY_METHODS.iter().map(|(name, _)| *name);
     let glued = names().filter(|name| *name != "crc").find(|name| lowercase.starts_with(name));
     match glued {
         Some(name) if word_count == 2 => {
@@ -229,7 +229,8 @@ fn bad_method_error(method: &Word<'_>, text: &str, word_count: usize) -> Diagnos
                 .label("the key begins here")
                 .help(format!("add a space after `{name}`"))
         }
-        // Handled separately, because the most similar name may be that of a weaker method.
+        // A SHA-2 variant always gets `sha256` as its suggestion, because the most similar name could be that of a
+        // weaker method.
         _ if word_count > 2 && is_sha2(&lowercase) => {
             let diagnostic = error("unknown-method", method.span.clone(), format!("unknown method `{text}`"));
             diagnostic.help("write: sha256").fix("sha256")
@@ -237,7 +238,7 @@ fn bad_method_error(method: &Word<'_>, text: &str, word_count: usize) -> Diagnos
         _ if word_count > 2 && closest_match(text, names()).is_some() => {
             error("unknown-method", method.span.clone(), format!("unknown method `{text}`"))
                 .help("methods are sha256, aes-siv, sha1, md5, crc")
-                .nearest(text, names())
+                .suggest_closest(text, names())
         }
         _ => error("no-method", method.span.clone(), "expected an authentication method after the key number")
             .label("the method must come before the key")

@@ -19,8 +19,8 @@ pub(crate) const DEFAULT_DEADTIME: Duration = Duration::from_secs(2);
 pub(crate) const MIN_DEADTIME_KEEPALIVES: u32 = 8;
 
 /// The time for which an address must go unanswered before it is taken over, if the deadtime is long enough (R-TAKE-6).
-const ADDRESS_SILENCE: Duration = Duration::from_millis(60);
-/// The number of probes for the address during that time.
+const MAX_ADDRESS_SILENCE: Duration = Duration::from_millis(60);
+/// The number of probes that are sent for a virtual IP while a node waits to see whether the address is silent.
 const PROBES_PER_SILENCE: u32 = 3;
 
 /// The time needed to decide and announce a takeover once it is allowed.
@@ -32,11 +32,11 @@ pub const TAKEOVER_REACTION_TIME: Duration = Duration::from_millis(100);
 /// five frames, each with at most 58 bytes of payload and five bytes of overhead.
 pub const SERIAL_HEARTBEAT_BYTES: u32 = 261 + 5 * 5;
 
-/// The nominal speed of a shared disk, which is about that of a fast serial line: it carries one sector until all nodes
-/// have read it.
+/// The baud rate that is assumed for heartbeats over a shared disk. A disk is about as slow as a fast serial line,
+/// because each sector must stay in place until all nodes have read it.
 pub const DISK_BAUD: u32 = 115_200;
 
-/// One start bit, eight data bits and one stop bit.
+/// The bits that a serial line sends for each byte: one start bit, eight data bits and one stop bit.
 const BITS_PER_BYTE: u64 = 10;
 
 /// The bytes sent in sequence between the stop of an address on one node and its start on the other: the report of the
@@ -59,7 +59,7 @@ pub struct LeaseBudget {
 
 impl LeaseBudget {
     /// Returns the remaining safety margin, or `None` if the timing settings leave none.
-    pub fn spare(&self) -> Option<Duration> {
+    pub fn safety_margin(&self) -> Option<Duration> {
         self.lease.checked_sub(self.keepalives + self.allowance).filter(|spare| !spare.is_zero())
     }
 
@@ -68,7 +68,7 @@ impl LeaseBudget {
     ///
     /// The address gate is opened in sixteenths of a lease, and closes one sixteenth before the lease ends (R-LEASE-8).
     pub fn max_stall(&self) -> Option<Duration> {
-        self.spare()?.checked_sub(self.lease / 8)
+        self.safety_margin()?.checked_sub(self.lease / 8)
     }
 }
 
@@ -85,7 +85,7 @@ impl Timing {
     /// Returns how long an address must go unanswered before it is taken over without confirmation from its old owner.
     /// Older answers are ignored (R-TAKE-6).
     pub fn address_silence(&self) -> Duration {
-        (self.deadtime * 3 / 10).min(ADDRESS_SILENCE)
+        (self.deadtime * 3 / 10).min(MAX_ADDRESS_SILENCE)
     }
 
     /// Returns the shortest deadtime at which a node tolerates twice `stall` without any effect.
@@ -121,7 +121,8 @@ pub fn serial_move_time(paths: &[HeartbeatPath], timing: &Timing) -> Option<Dura
     let baud = fastest?;
 
     let keepalive = timing.keepalive.as_micros().max(2);
-    // Heartbeats never take more than every other frame.
+    // When other data is queued, a serial line alternates between heartbeat frames and data frames. Heartbeats
+    // therefore use at most half of its time.
     let free_micros = keepalive - serial_heartbeat_time(baud).as_micros().min(keepalive / 2);
     let transfer_micros = u128::from(SERIAL_MOVE_BYTES * BITS_PER_BYTE * 1_000_000 / u64::from(baud.max(1)));
     Some(Duration::from_micros(u64::try_from(transfer_micros * keepalive / free_micros).unwrap_or(u64::MAX)))
@@ -133,9 +134,8 @@ pub fn min_baud_for(keepalive: Duration) -> Option<u32> {
     BAUD_RATES.into_iter().find(|baud| serial_heartbeat_time(*baud) * 2 <= keepalive)
 }
 
-/// Returns the delay that fencing adds to a takeover, as a duration and a number of deadtimes (at least one).
-///
-/// The duration covers all fence devices that may be tried in sequence, and the peer's turn to fence first (R-PAIR-2).
+/// The duration covers all fence devices that may be tried in sequence, and the time slot in which the peer may fence
+/// first (R-PAIR-2).
 pub fn fencing_delay(cluster: &ClusterConfig) -> (Duration, u32) {
     // A fence command continues until its poison pill proves that the target is down.
     fencing_delay_with(cluster, pill_proof_time(cluster).map_or(Duration::ZERO, |proof| proof + SLOT_IO_TIMEOUT))
@@ -164,23 +164,22 @@ fn fencing_delay_with(cluster: &ClusterConfig, pill_time: Duration) -> (Duration
     (peer_turn.saturating_add(fence), 2)
 }
 
-/// Returns the longest time for which the groups of a lost owner wait: for the deadtime, for the peer's turn to fence
-/// first, and for the timeout of every fence device.
+/// Returns the longest failover time with fencing. It is the sum of the deadtime, the time slot in which the peer may
+/// fence first, and the timeouts of all fence devices.
 pub fn max_fenced_failover_time(cluster: &ClusterConfig) -> Duration {
     let (fence_time, deadtimes) = fencing_delay(cluster);
     (cluster.timing.deadtime * deadtimes).saturating_add(fence_time).saturating_add(TAKEOVER_REACTION_TIME)
 }
 
-/// Returns the longest time for which the address of a lost owner waits under `tiebreaker disk`, excluding disk
-/// latency.
+/// Returns the longest failover time of a virtual IP with `tiebreaker disk`, excluding disk latency.
 ///
 /// The owner must be silent for the deadtime, and the disk lock must then be held for more than a lease.
 pub fn max_disk_lock_failover_time(timing: &Timing) -> Duration {
     timing.deadtime + with_clock_drift(timing.lease()) + TAKEOVER_REACTION_TIME
 }
 
-/// The maximum number of watchdog feeds per timeout. An owner may therefore have used up this fraction of the timeout
-/// when its lease ends.
+/// The maximum number of watchdog feeds per watchdog timeout. When a lease expires, up to one feed interval of the
+/// timeout may therefore have passed already.
 const FEEDS_PER_TIMEOUT: u32 = 10;
 
 /// Returns the interval at which a watchdog with this timeout is fed, as long as feeding is allowed.
@@ -208,7 +207,7 @@ const SELF_FENCE_MIN: Duration = Duration::from_secs(10);
 pub fn self_fence_budget(config: &Config) -> Option<Duration> {
     let configured = config.cluster.self_fence.as_ref()?.within;
     Some(configured.unwrap_or_else(|| {
-        let longest = config.model.graph.longest_stop(&config.resources);
+        let longest = config.model.graph.longest_stop_time(&config.resources);
         if longest.is_zero() { SELF_FENCE_MIN } else { longest + STOP_OVERRUN }
     }))
 }
@@ -230,10 +229,11 @@ pub const MAX_SLOT_NAME_LEN: usize = 64;
 
 /// The shortest lease for `tiebreaker disk`. A typical disk completes all accesses for the disk lock within half of it.
 pub const TIEBREAKER_LEASE_MIN: Duration = Duration::from_millis(400);
-/// The interval at which the tiebreaker disk is tested while the disk lock is not wanted.
+/// The interval at which the tiebreaker disk is tested while this node does not need the disk lock.
 pub const TIEBREAKER_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Returns the interval at which a wanted disk lock is read. Each result is valid for `lease`, and a read may be slow.
+/// Returns the interval at which a node that needs the disk lock reads it. The interval is a quarter of `lease`,
+/// because each result is valid for only one lease and a read may be slow.
 pub fn disk_lock_read_interval(lease: Duration) -> Duration {
     lease / 4
 }
@@ -263,7 +263,7 @@ pub fn pill_proof_time(cluster: &ClusterConfig) -> Option<Duration> {
     let watchdog = cluster.watchdog.as_ref()?;
     Some(pill_proof_time_for(
         slot_read_timeout(cluster)?,
-        watchdog.timeout * hearth_types::fence::reset::TIMEOUT_FACTOR,
+        watchdog.timeout * hearth_types::fence::reset::TIMEOUTS_UNTIL_RESET,
     ))
 }
 
@@ -277,7 +277,7 @@ pub fn pill_proof_time_for(read_timeout: Duration, reset_delay: Duration) -> Dur
 mod tests {
     use super::*;
 
-    /// R-LEASE-10
+    /// Checks that the recommended deadtime leaves a lease long enough for twice the measured stall (R-LEASE-10).
     #[test]
     fn recommended_deadtime_tolerates_twice_the_stall() {
         let ms = Duration::from_millis;

@@ -26,10 +26,10 @@ const MAX_VOTERS: usize = 7;
 const MIN_WATCHDOG_KEEPALIVES: u32 = 4;
 
 /// Fills in the timing defaults, and reports settings that are inconsistent.
-pub(crate) fn check(file: &mut HaCf, report: &mut Report) {
+pub(crate) fn check_ha_cf(file: &mut HaCf, report: &mut Report) {
     check_nodes(file, report);
     check_witnesses(file, report);
-    crate::fencing::check(file, report);
+    crate::fencing::check_fence_devices(file, report);
     check_pair_only_directives(file, report);
     crate::fencing::check_wait_for_all(file, report);
     check_heartbeat_paths(file, report);
@@ -48,7 +48,7 @@ fn check_nodes(file: &HaCf, report: &mut Report) {
     let Some(last) = file.node_spans.last().cloned() else {
         let is_misspelt =
             |diagnostic: &Diagnostic| is_rejected_line(diagnostic) || diagnostic.fix.as_deref() == Some("node");
-        if report.has_foreign_content() || report.diagnostics.iter().any(is_misspelt) {
+        if report.has_unrelated_content() || report.diagnostics.iter().any(is_misspelt) {
             return;
         }
         let diagnostic = error("no-nodes", None, "there is no `node` line");
@@ -197,7 +197,8 @@ fn check_pair_only_directives(file: &mut HaCf, report: &mut Report) {
 
 fn check_heartbeat_paths(file: &HaCf, report: &mut Report) {
     let cluster = &file.cluster;
-    let may_have_invalid_path = report.has_foreign_content() || report.diagnostics.iter().any(concerns_heartbeat_path);
+    let may_have_invalid_path =
+        report.has_unrelated_content() || report.diagnostics.iter().any(concerns_heartbeat_path);
     if cluster.heartbeat_paths.is_empty() && !may_have_invalid_path {
         let diagnostic = error("no-media", file.node_spans.last().cloned(), "no heartbeat path is configured")
             .label("add a heartbeat path below this line");
@@ -232,8 +233,8 @@ fn concerns_heartbeat_path(diagnostic: &Diagnostic) -> bool {
 
 /// Computes the timing settings from the configured values and the defaults, and checks that they are consistent.
 fn resolve_timing(file: &mut HaCf, report: &mut Report) {
-    let configured = |name: &str| file.times.get(name).map(|(value, _)| *value);
-    let span_of = |name: &str| file.times.get(name).map(|(_, span)| span.clone());
+    let configured = |name: &str| file.durations.get(name).map(|(value, _)| *value);
+    let span_of = |name: &str| file.durations.get(name).map(|(_, span)| span.clone());
     let (keepalive, deadtime) = (configured("keepalive"), configured("deadtime"));
     let mut k = keepalive.unwrap_or_else(|| default_keepalive(file, deadtime, report));
     let d = deadtime.unwrap_or_else(|| DEFAULT_DEADTIME.max(k * MIN_DEADTIME_KEEPALIVES));
@@ -274,7 +275,7 @@ fn resolve_timing(file: &mut HaCf, report: &mut Report) {
 
     timing.warntime = configured("warntime").unwrap_or(d / 2);
     timing.initdead = configured("initdead").unwrap_or(DEFAULT_INITDEAD.max(d));
-    timing.initdead_is_written = configured("initdead").is_some();
+    timing.is_initdead_explicit = configured("initdead").is_some();
     timing.deadping = configured("deadping").unwrap_or(d);
     let (warntime, initdead, deadping) = (timing.warntime, timing.initdead, timing.deadping);
 
@@ -320,7 +321,7 @@ fn check_watchdog(file: &HaCf, report: &mut Report) {
         let seconds = minimum.as_millis().div_ceil(1000);
         format!("write: watchdog {} {seconds}s", watchdog.device)
     };
-    let pause = file.times.get("worst_pause").map_or(Duration::ZERO, |(pause, _)| *pause);
+    let pause = file.durations.get("worst_pause").map_or(Duration::ZERO, |(pause, _)| *pause);
     let tolerated_stall = timeout.saturating_sub(watchdog_feed_interval(timeout, keepalive));
 
     if timeout < keepalive * MIN_WATCHDOG_KEEPALIVES {

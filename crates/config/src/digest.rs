@@ -22,26 +22,26 @@ impl FieldHasher {
         self.0.finish()
     }
 
-    fn byte(&mut self, byte: u8) {
+    fn write_byte(&mut self, byte: u8) {
         self.0.write(&[byte]);
     }
 
-    fn number(&mut self, number: u64) {
+    fn write_number(&mut self, number: u64) {
         self.0.write(&number.to_be_bytes());
     }
 
-    fn text(&mut self, text: &str) {
-        self.number(text.len() as u64);
+    fn write_text(&mut self, text: &str) {
+        self.write_number(text.len() as u64);
         self.0.write(text.as_bytes());
     }
 
-    pub(crate) fn texts<'a>(&mut self, texts: impl ExactSizeIterator<Item = &'a str>) {
-        self.number(texts.len() as u64);
-        texts.for_each(|text| self.text(text));
+    pub(crate) fn write_texts<'a>(&mut self, texts: impl ExactSizeIterator<Item = &'a str>) {
+        self.write_number(texts.len() as u64);
+        texts.for_each(|text| self.write_text(text));
     }
 
-    fn duration(&mut self, duration: Duration) {
-        self.number(u64::try_from(duration.as_millis()).unwrap_or(u64::MAX));
+    fn write_duration(&mut self, duration: Duration) {
+        self.write_number(u64::try_from(duration.as_millis()).unwrap_or(u64::MAX));
     }
 }
 
@@ -51,74 +51,75 @@ impl FieldHasher {
 /// * the local name, the interfaces and peers of heartbeat paths, and resolved addresses, which differ between nodes
 /// * the timing settings and `wire_version`, which may be changed on one node at a time while the cluster is running
 /// * the watchdog, `self_fence`, `realtime`, logging, `env`, alerts and keys
-pub fn digest(config: &Config) -> (u64, u64) {
+pub fn config_digests(config: &Config) -> (u64, u64) {
     let cluster = &config.cluster;
     let mut hash = FieldHasher::new();
-    hash.text(&cluster.name);
-    hash.texts(cluster.nodes.iter().map(|node| node.as_str()));
-    hash.number(cluster.heartbeat_paths.len() as u64);
+    hash.write_text(&cluster.name);
+    hash.write_texts(cluster.nodes.iter().map(|node| node.as_str()));
+    hash.write_number(cluster.heartbeat_paths.len() as u64);
     cluster.heartbeat_paths.iter().for_each(|path| hash_path(&mut hash, path));
-    hash.texts(cluster.ping_targets.iter().map(|target| target.name.as_str()));
+    hash.write_texts(cluster.ping_targets.iter().map(|target| target.name.as_str()));
 
     for flag in [cluster.permits.tiebreaker_ping, cluster.permits.unfenced, cluster.gate] {
-        hash.byte(u8::from(flag));
+        hash.write_byte(u8::from(flag));
     }
     if cluster.tiebreaker_disk.is_some() {
         // The path of the disk may differ between nodes.
-        hash.text("tiebreaker disk");
+        hash.write_text("tiebreaker disk");
     }
     if cluster.fencing.starts_alone {
-        hash.text("wait_for_all no");
+        hash.write_text("wait_for_all no");
     }
 
     // Adds nothing if there are no devices, so that older daemons compute the same digest. Parameters are omitted,
     // because they are secret and may differ between nodes.
     for device in &cluster.fencing.devices {
-        hash.text(&device.name);
-        hash.text(device.user.as_ref().map_or("*", |user| user.as_str()));
-        hash.texts(device.targets.keys().map(|target| target.as_str()));
-        device.barred.iter().for_each(|node| hash.text(node.as_str()));
+        hash.write_text(&device.name);
+        hash.write_text(device.user.as_ref().map_or("*", |user| user.as_str()));
+        hash.write_texts(device.targets.keys().map(|target| target.as_str()));
+        device.barred.iter().for_each(|node| hash.write_text(node.as_str()));
     }
 
     for (target, levels) in &cluster.fencing.topology {
-        hash.text(target.as_str());
+        hash.write_text(target.as_str());
         for level in levels {
             // A level with a single device gets no marker, so that older daemons compute the same digest.
             if level.len() > 1 {
-                hash.text("all of");
-                hash.number(level.len() as u64);
+                hash.write_text("all of");
+                hash.write_number(level.len() as u64);
             }
-            level.iter().for_each(|position| hash.number(*position as u64));
+            level.iter().for_each(|position| hash.write_number(*position as u64));
         }
     }
 
     (hash.value(), resources_digest(&config.resources, &config.model.rules, &config.model.graph, &config.addressing))
 }
 
-/// Returns a digest of the settings that each node reads from its own files, and that every possible owner needs. `None` if there
-/// are none. The arguments of hooks are left out, because they may differ between nodes.
+/// Returns a digest of the address settings and hooks, or `None` if there are none. Each node reads these from its own
+/// files, but they should be equal on all nodes that may own a group. The arguments of hooks are left out, because they
+/// may differ between nodes.
 pub fn local_settings_digest(config: &Config) -> Option<u64> {
     let mut hash = FieldHasher::new();
-    addressing(&mut hash, &config.addressing);
+    hash_addressing(&mut hash, &config.addressing);
     for (group, hooks) in &config.hooks {
-        hash.text(group.as_str());
-        hash.texts(hooks.iter().map(|hook| hook.program.as_str()));
+        hash.write_text(group.as_str());
+        hash.write_texts(hooks.iter().map(|hook| hook.program.as_str()));
     }
     Some(hash.value()).filter(|value| *value != FieldHasher::new().value())
 }
 
 /// Hashes the addressing settings. Adds nothing if there are none, so that older daemons compute the same digest.
-fn addressing(hash: &mut FieldHasher, addressing: &crate::Addressing) {
+fn hash_addressing(hash: &mut FieldHasher, addressing: &crate::Addressing) {
     for (id, provider) in &addressing.providers {
-        hash.texts([id.as_str(), &provider.word].into_iter());
+        hash.write_texts([id.as_str(), &provider.word].into_iter());
     }
     for (port, group) in &addressing.probes {
-        hash.number(u64::from(*port));
-        hash.text(group.as_str());
+        hash.write_number(u64::from(*port));
+        hash.write_text(group.as_str());
     }
     for line in &addressing.anycast {
-        line.addresses.iter().for_each(|address| hash.text(&address.ip.to_string()));
-        hash.texts(line.checks.iter().map(|check| check.attribute.as_str()));
+        line.addresses.iter().for_each(|address| hash.write_text(&address.ip.to_string()));
+        hash.write_texts(line.checks.iter().map(|check| check.attribute.as_str()));
     }
 }
 
@@ -132,79 +133,90 @@ fn hash_path(hash: &mut FieldHasher, path: &HeartbeatPath) {
         HeartbeatPath::Disk { .. } => ("disk", 0),
     };
 
-    hash.text(kind);
-    hash.number(u64::from(number));
+    hash.write_text(kind);
+    hash.write_number(u64::from(number));
     match path {
-        HeartbeatPath::Mcast { group, .. } => hash.text(&group.to_string()),
-        HeartbeatPath::Mcast6 { group, .. } => hash.text(&group.to_string()),
+        HeartbeatPath::Mcast { group, .. } => hash.write_text(&group.to_string()),
+        HeartbeatPath::Mcast6 { group, .. } => hash.write_text(&group.to_string()),
         _ => {}
     }
 }
 
 fn resources_digest(model: &ResourceModel, rules: &Rules, graph: &crate::Graph, settings: &crate::Addressing) -> u64 {
     let mut hash = FieldHasher::new();
-    hash.byte(match model.auto_failback {
+    hash.write_byte(match model.auto_failback {
         AutoFailback::Off => 0,
         AutoFailback::On => 1,
     });
     // Adds nothing if there are no witnesses, so that older daemons compute the same digest.
-    model.witnesses.iter().for_each(|witness| hash.text(witness.as_str()));
+    model.witnesses.iter().for_each(|witness| hash.write_text(witness.as_str()));
 
-    hash.number(model.groups.len() as u64);
-    for GroupSpec { id, preferred, resources } in &model.groups {
-        hash.text(id.as_str());
-        hash.texts(preferred.iter().map(|node| node.as_str()));
-        hash.number(resources.len() as u64);
+    hash.write_number(model.groups.len() as u64);
+    for GroupSpec { id, preferred_nodes, resources } in &model.groups {
+        hash.write_text(id.as_str());
+        hash.write_texts(preferred_nodes.iter().map(|node| node.as_str()));
+        hash.write_number(resources.len() as u64);
         resources.iter().for_each(|spec| hash_resource(&mut hash, spec));
     }
 
     if !rules.is_empty() {
-        hash.number(rules.digest());
+        hash.write_number(rules.digest());
     }
     for (group, checks) in graph.checks() {
         for check in checks {
             let schedule = check.schedule;
-            hash.texts([group.as_str(), &check.attribute].into_iter());
-            [schedule.interval, schedule.timeout].into_iter().for_each(|duration| hash.duration(duration));
-            [schedule.rise, schedule.fall].into_iter().for_each(|count| hash.number(count.into()));
+            hash.write_texts([group.as_str(), &check.attribute].into_iter());
+            [schedule.interval, schedule.timeout].into_iter().for_each(|duration| hash.write_duration(duration));
+            [schedule.rise, schedule.fall].into_iter().for_each(|count| hash.write_number(count.into()));
         }
     }
-    graph.failback_delay().into_iter().for_each(|delay| hash.duration(delay));
+    graph.failback_delay().into_iter().for_each(|delay| hash.write_duration(delay));
 
-    addressing(&mut hash, settings);
+    hash_addressing(&mut hash, settings);
     hash.value()
 }
 
 /// Hashes a resource. The pattern names every field, so that a new one cannot be forgotten.
 fn hash_resource(hash: &mut FieldHasher, spec: &ResourceSpec) {
-    let ResourceSpec { id, class, agent, args, kind, owns, timeouts, monitor, on_stop_fail, wire_check } = spec;
-    hash.text(id.as_str());
-    hash.text(&class.to_string());
-    hash.text(agent);
-    hash.texts(args.iter().map(String::as_str));
+    let ResourceSpec {
+        id,
+        class,
+        agent,
+        args,
+        kind,
+        exclusive_objects,
+        timeouts,
+        monitor,
+        on_stop_fail,
+        probe_before_add,
+    } = spec;
+    hash.write_text(id.as_str());
+    hash.write_text(&class.to_string());
+    hash.write_text(agent);
+    hash.write_texts(args.iter().map(String::as_str));
 
     // The details of an address or a mount follow from the arguments, so only the kind is hashed.
-    hash.byte(match kind {
+    hash.write_byte(match kind {
         ResourceKind::Address(_) => 0,
         ResourceKind::Filesystem { .. } => 1,
         ResourceKind::Script => 2,
     });
-    hash.number(owns.len() as u64);
-    owns.iter().for_each(|key| hash.text(key));
+    hash.write_number(exclusive_objects.len() as u64);
+    exclusive_objects.iter().for_each(|key| hash.write_text(key));
 
-    [timeouts.start, timeouts.stop, timeouts.monitor].into_iter().for_each(|duration| hash.duration(duration));
+    [timeouts.start, timeouts.stop, timeouts.monitor].into_iter().for_each(|duration| hash.write_duration(duration));
     match monitor {
-        None => hash.byte(0),
+        None => hash.write_byte(0),
         Some(period) => {
-            hash.byte(1);
-            hash.duration(*period);
+            hash.write_byte(1);
+            hash.write_duration(*period);
         }
     }
-    hash.byte(match on_stop_fail {
+    hash.write_byte(match on_stop_fail {
         OnStopFail::Block => 0,
         OnStopFail::Ignore => 1,
     });
-    hash.byte(u8::from(*wire_check));
+    hash.write_byte(u8::from(*probe_before_add));
 }
 
 /// Returns one message, with its reason, for each change that a reload cannot apply. If there is none, `new` can be
@@ -274,7 +286,8 @@ pub fn node_list_refusal(old: &[NodeName], new: &[NodeName]) -> Option<String> {
 
     let removed: Vec<&str> = old.iter().filter(|node| !new.contains(node)).map(|node| node.as_str()).collect();
     let is_kept = |node: &&NodeName| old.contains(node);
-    if removed.is_empty() || new.len() > 2 || (old.len() == 3 && new.iter().filter(is_kept).count() == 2) {
+    let is_three_to_pair = old.len() == 3 && new.iter().filter(is_kept).count() == 2;
+    if removed.is_empty() || new.len() > 2 || is_three_to_pair {
         return None;
     }
 

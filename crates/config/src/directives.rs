@@ -88,7 +88,7 @@ pub(crate) const DIRECTIVES: &[&str] = &[
     "alert",
 ];
 /// The directives that may occur more than once.
-pub(crate) const REPEATABLE: &[&str] = &[
+pub(crate) const REPEATABLE_DIRECTIVES: &[&str] = &[
     "node",
     "witness",
     "bcast",
@@ -135,7 +135,7 @@ pub(crate) const SINGLE_VALUED: &[&str] = &[
 pub(crate) const FREE_FORM: &[&str] =
     &["cluster", "logfile", "debugfile", "alert", "apiauth", "respawn", "failfast", "env", "stonith", "stonith_host"];
 /// The values that `logfacility` accepts.
-pub(crate) const FACILITIES: &[&str] = &[
+pub(crate) const SYSLOG_FACILITIES: &[&str] = &[
     "auth", "authpriv", "cron", "daemon", "ftp", "kern", "lpr", "mail", "news", "syslog", "user", "uucp", "local0",
     "local1", "local2", "local3", "local4", "local5", "local6", "local7", "none",
 ];

@@ -2,8 +2,8 @@
 
 use core::time::Duration;
 
-/// One year. Longer durations are typos, and sums of durations must not overflow.
-const MAX_SECONDS: u64 = 366 * 24 * 3600;
+/// The longest accepted duration, one year. Longer durations are typos, and sums of durations must not overflow.
+const MAX_DURATION_SECONDS: u64 = 366 * 24 * 3600;
 
 /// Parses a duration, and also returns whether Heartbeat would have accepted it. Returns `None` if it is invalid.
 pub fn parse(text: &str) -> Option<(Duration, bool)> {
@@ -33,6 +33,6 @@ pub fn parse(text: &str) -> Option<(Duration, bool)> {
         total += u128::from(digit - b'0') * scale;
     }
 
-    let total = u64::try_from(total).ok().filter(|total| *total <= MAX_SECONDS * 1_000_000_000)?;
+    let total = u64::try_from(total).ok().filter(|total| *total <= MAX_DURATION_SECONDS * 1_000_000_000)?;
     Some((Duration::from_nanos(total), is_heartbeat_syntax))
 }

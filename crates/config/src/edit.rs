@@ -1,7 +1,7 @@
 //! Adds a node to the text of ha.cf or removes one, and leaves all other lines unchanged.
 
 use crate::directives::canonical_directive;
-use crate::lex::{Word, lines, uncommented, words};
+use crate::lex::{Word, lines, strip_comment, words};
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
@@ -71,10 +71,10 @@ impl NodeListChange {
     /// # Errors
     /// Fails if the node cannot be written into the file, or if its addresses do not match the
     /// file's heartbeat paths.
-    pub fn edit(&self, ha_cf: &str) -> Result<String, NodeListError> {
+    pub fn apply_to_ha_cf(&self, ha_cf: &str) -> Result<String, NodeListError> {
         match self {
-            NodeListChange::Add { node, ucast } => add(ha_cf, node, ucast),
-            NodeListChange::Remove { node, addresses } => Ok(remove(ha_cf, node, addresses)),
+            NodeListChange::Add { node, ucast } => add_node(ha_cf, node, ucast),
+            NodeListChange::Remove { node, addresses } => Ok(remove_node(ha_cf, node, addresses)),
         }
     }
 }
@@ -87,28 +87,28 @@ fn is_safe_word(word: &str) -> bool {
 
 /// Splits a line into words as the parser does, at whitespace and commas.
 fn line_words(line: &str) -> Vec<Word<'_>> {
-    words(uncommented(line), 0, true)
+    words(strip_comment(line), 0, true)
 }
 
 /// Returns the directive of a line in its canonical spelling.
-fn directive(line: &str) -> Option<&'static str> {
+fn directive_name(line: &str) -> Option<&'static str> {
     canonical_directive(line_words(line).first()?.text)
 }
 
 fn lists_node(line: &str, node: &NodeName) -> bool {
-    matches!(directive(line), Some("node" | "witness"))
+    matches!(directive_name(line), Some("node" | "witness"))
         && line_words(line).iter().skip(1).any(|word| NodeName::new(word.text) == *node)
 }
 
 /// Returns the interface and the peer of a `ucast` line. The peer is a host name or an address, without its scope.
 fn ucast_values(line: &str) -> Option<(&str, &str)> {
-    match (directive(line)?, &line_words(line)[..]) {
+    match (directive_name(line)?, &line_words(line)[..]) {
         ("ucast" | "ucast6", [_, interface, peer, ..]) => Some((interface.text, peer.text.split('%').next()?)),
         _ => None,
     }
 }
 
-fn add(ha_cf: &str, node: &NodeName, ucast: &[(String, IpAddr)]) -> Result<String, NodeListError> {
+fn add_node(ha_cf: &str, node: &NodeName, ucast: &[(String, IpAddr)]) -> Result<String, NodeListError> {
     if lines(ha_cf).any(|(_, line)| lists_node(line, node)) {
         return Ok(ha_cf.to_string());
     }
@@ -133,7 +133,7 @@ fn add(ha_cf: &str, node: &NodeName, ucast: &[(String, IpAddr)]) -> Result<Strin
     }
 
     let last_line_of = |kinds: &[&str]| {
-        lines(ha_cf).filter(|(_, line)| directive(line).is_some_and(|name| kinds.contains(&name))).last()
+        lines(ha_cf).filter(|(_, line)| directive_name(line).is_some_and(|name| kinds.contains(&name))).last()
     };
     let Some((last_node_line, _)) = last_line_of(&["node", "witness"]) else {
         return Err(NodeListError::NoNodeLine);
@@ -162,7 +162,7 @@ fn add(ha_cf: &str, node: &NodeName, ucast: &[(String, IpAddr)]) -> Result<Strin
     Ok(text)
 }
 
-fn remove(ha_cf: &str, node: &NodeName, addresses: &[IpAddr]) -> String {
+fn remove_node(ha_cf: &str, node: &NodeName, addresses: &[IpAddr]) -> String {
     let mut text = String::new();
     for raw_line in ha_cf.split_inclusive('\n') {
         let line = raw_line.trim_end_matches(['\n', '\r']);

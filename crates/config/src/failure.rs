@@ -1,10 +1,11 @@
-//! `on_fail`, `migration_threshold` and `failure_timeout` of ha.cf, for all resources or for one.
+//! Parses the failure options of ha.cf: `on_fail`, `migration_threshold` and `failure_timeout`. Each applies to all
+//! resources or to one.
 
 pub(crate) mod crm;
 
 use crate::lex::{Word, line_and_column, parse_boolean, span_of_words};
 use crate::report::{Report, error, warning};
-use crate::subject::{self, Aliases};
+use crate::subject::{self, GroupAliases};
 use crate::{FileKind, Rules, duration};
 use alloc::borrow::ToOwned;
 use alloc::collections::BTreeMap;
@@ -26,7 +27,7 @@ pub(crate) struct FailureLine {
 }
 
 /// Returns true if the line names a resource after its value. Such lines may occur more than once.
-pub(crate) fn has_subject(directive: &str, values: &[Word<'_>]) -> bool {
+pub(crate) fn names_resource(directive: &str, values: &[Word<'_>]) -> bool {
     match directive {
         "on_fail" | "migration_threshold" => values.len() > 1,
         "failure_timeout" => values.len() > 1 && parse_timeout(values).is_none(),
@@ -46,10 +47,11 @@ fn parse_timeout(words: &[Word<'_>]) -> Option<Duration> {
     }
 }
 
-/// Parses one line. A `failure_timeout` for all resources is parsed elsewhere.
+/// Parses a line of ha.cf that sets a failure option. A `failure_timeout` for all resources is parsed with the other
+/// timing settings.
 pub(crate) fn parse_line(name: &Word<'_>, values: &[Word<'_>], report: &mut Report) -> Option<FailureLine> {
     let (subject, values) = match values.split_last() {
-        Some((last, before)) if has_subject(name.text, values) => {
+        Some((last, before)) if names_resource(name.text, values) => {
             (Some((last.text.to_owned(), last.span.clone())), before)
         }
         _ => (None, values),
@@ -85,16 +87,17 @@ pub(crate) fn parse_line(name: &Word<'_>, values: &[Word<'_>], report: &mut Repo
     Some(FailureLine { settings, subject })
 }
 
-/// Returns the failure policy of resources.crm alone, in a cluster that can fence.
+/// Returns the failure policy that resources.crm defines, ignoring ha.cf and assuming that a fence device is
+/// configured.
 pub fn failure_policy(rules: &Rules, groups: &[GroupSpec]) -> FailurePolicy {
-    let settings = crm::settings(rules.model(), groups, &mut Report::new(FileKind::Crm));
-    FailurePolicy::default().with_configured(&settings.into())
+    let settings = crm::failure_options(rules.model(), groups, &mut Report::new(FileKind::Crm));
+    FailurePolicy::default().with_crm_settings(&settings.into())
 }
 
 /// Combines the lines of ha.cf with `configured`, the settings from resources.crm.
 pub(crate) fn build_policy(
     lines: &[FailureLine],
-    (groups, aliases): (&[GroupSpec], &Aliases),
+    (groups, aliases): (&[GroupSpec], &GroupAliases),
     mut configured: BTreeMap<ResourceId, FailureOptions>,
     has_device: bool,
     text: &str,
@@ -107,7 +110,7 @@ pub(crate) fn build_policy(
             continue;
         };
 
-        let matches = subject::resolve(groups, aliases, name);
+        let matches = subject::resolve_resources(groups, aliases, name);
         if matches.is_empty() && !report.count_if_suppressed("unknown-resource") {
             report.push(subject::unknown_resource_error(groups, name, span));
         }
@@ -135,5 +138,5 @@ pub(crate) fn build_policy(
         }
     }
 
-    FailurePolicy::new(defaults, named).with_configured(&configured.into())
+    FailurePolicy::new(defaults, named).with_crm_settings(&configured.into())
 }

@@ -15,7 +15,7 @@ use core::time::Duration;
 use hearth_types::NodeName;
 
 /// How long a fence program may take by default, as in Pacemaker.
-const AGENT_TIMEOUT: Duration = Duration::from_secs(60);
+const DEFAULT_FENCE_AGENT_TIMEOUT: Duration = Duration::from_secs(60);
 
 impl HaCf {
     /// Returns the nodes that may need fencing: all but the witnesses.
@@ -26,8 +26,8 @@ impl HaCf {
 }
 
 /// Moves the fence devices into the cluster configuration and validates them. The node list must be complete.
-pub(crate) fn check(file: &mut HaCf, report: &mut Report) {
-    let mut written = core::mem::take(&mut file.stonith);
+pub(crate) fn check_fence_devices(file: &mut HaCf, report: &mut Report) {
+    let mut written = core::mem::take(&mut file.fence_devices);
     if written.is_empty() {
         return;
     }
@@ -38,7 +38,7 @@ pub(crate) fn check(file: &mut HaCf, report: &mut Report) {
         if written.device.kind == FenceKind::Disk {
             written.device.targets = resource_nodes.iter().map(|node| (node.clone(), String::new())).collect();
         }
-        written.add_unlisted(&resource_nodes);
+        written.add_unlisted_targets(&resource_nodes);
     }
 
     for device in &written {
@@ -63,7 +63,7 @@ pub(crate) fn check(file: &mut HaCf, report: &mut Report) {
 
     file.cluster.permits = crate::Permits { tiebreaker_ping: false, unfenced: false };
     file.cluster.tiebreaker_disk = None;
-    let last_device = written.last().map(|device| (device.file, device.kind.clone()));
+    let last_device = written.last().map(|device| (device.file, device.type_span.clone()));
     file.cluster.fencing.devices = written.into_iter().map(|written| written.device).collect();
     drop_unknown_targets(file);
     apply_default_timeout(file, report);
@@ -79,7 +79,7 @@ pub(crate) fn check(file: &mut HaCf, report: &mut Report) {
     }
 }
 
-/// Removes the targets that are not nodes, so that no check asks about them.
+/// Removes the fence targets that are not cluster nodes, so that device checks do not query them.
 fn drop_unknown_targets(file: &mut HaCf) {
     let nodes = &file.cluster.nodes;
     for device in &mut file.cluster.fencing.devices {
@@ -106,12 +106,16 @@ fn apply_default_timeout(file: &mut HaCf, report: &mut Report) {
         return;
     }
 
-    let Some((_, span)) = file.times.get("max_outage") else {
-        fencing.agent_timeout = Some(AGENT_TIMEOUT);
+    let Some((_, span)) = file.durations.get("max_outage") else {
+        fencing.agent_timeout = Some(DEFAULT_FENCE_AGENT_TIMEOUT);
         return;
     };
-    // The deadtime is derived from the rest of `max_outage`, and must not depend on what a program reports on one node.
-    let title = format!("with `max_outage` the default fence timeout is {:?}, not {AGENT_TIMEOUT:?}", fencing.timeout);
+    // With `max_outage`, the deadtime is derived from the time that fencing leaves. It must be equal on all nodes, so
+    // the fence timeout must not depend on what a fence agent reports on one node.
+    let title = format!(
+        "with `max_outage` the default fence timeout is {:?}, not {DEFAULT_FENCE_AGENT_TIMEOUT:?}",
+        fencing.timeout
+    );
     report
         .push(note("fence-timeout", span.clone(), title).help("if a device needs longer, write `timeout fence TIME`"));
 }
@@ -121,11 +125,12 @@ fn check_node_names(file: &HaCf, written: &ParsedDevice, all: &[ParsedDevice], r
     let nodes = &file.cluster.nodes;
     let node_names = || nodes.iter().map(NodeName::as_str);
     let is_unknown = |name: &NodeName| !nodes.contains(name);
-    if let (Some(user), Some(span)) = (written.device.user.as_ref().filter(|user| is_unknown(user)), &written.host) {
+    if let (Some(user), Some(span)) = (written.device.user.as_ref().filter(|user| is_unknown(user)), &written.host_span)
+    {
         let title = format!("no `node` line lists `{user}`");
         let diagnostic = error("unknown-node", span.clone(), title)
             .help("write the node that can use the device, or * for all nodes");
-        report.push(diagnostic.nearest(user.as_str(), node_names()));
+        report.push(diagnostic.suggest_closest(user.as_str(), node_names()));
     }
 
     // A device may serve other clusters too. But a name that resembles a node without any device is probably a mistake.
@@ -135,7 +140,7 @@ fn check_node_names(file: &HaCf, written: &ParsedDevice, all: &[ParsedDevice], r
         let same_host = |node: &NodeName| node.as_str().split('.').next() == target.as_str().split('.').next();
         let is_mistake = uncovered.iter().any(same_host)
             || closest_match(target.as_str(), uncovered.iter().map(NodeName::as_str)).is_some();
-        let (span, title) = (written.targets.clone(), format!("no `node` line lists `{target}`"));
+        let (span, title) = (written.targets_span.clone(), format!("no `node` line lists `{target}`"));
         let diagnostic = match is_mistake {
             true => error("unknown-node", span, title),
             false => warning("unused-target", span, title).label("this name is ignored"),
@@ -147,7 +152,8 @@ fn check_node_names(file: &HaCf, written: &ParsedDevice, all: &[ParsedDevice], r
     }
 }
 
-/// `wait_for_all` needs two nodes and a fence device; `no` needs devices that can say whether a node is off (R-PAIR-6).
+/// Checks `wait_for_all`, which needs exactly two nodes and a fence device. `wait_for_all no` also needs devices that
+/// can report whether a node is powered off (R-PAIR-6).
 pub(crate) fn check_wait_for_all(file: &HaCf, report: &mut Report) {
     let (Some(span), cluster) = (file.wait_for_all_span.clone(), &file.cluster) else { return };
     let fencing = &cluster.fencing;

@@ -13,7 +13,7 @@ mod ocf;
 mod virtual_mac;
 
 use crate::characters::{report_lookalikes, report_unreadable};
-use crate::lex::{Word, line_and_column, lines, uncommented, words};
+use crate::lex::{Word, line_and_column, lines, strip_comment, words};
 use crate::report::{Report, closest_match, error, warning};
 use crate::secret::contains_secret;
 use crate::{Environment, Sources, quotes};
@@ -27,17 +27,17 @@ pub use builtin::{has_virtual_mac_script, is_built_in, is_site_script};
 use core::net::IpAddr;
 use core::ops::Range;
 use core::time::Duration;
-use hearth_model::Meta;
+use hearth_model::MetaAttributes;
 use hearth_types::{
     AgentClass, GroupId, GroupSpec, MountPolicy, NodeName, OnStopFail, OpTimeouts, ResourceId, ResourceKind,
     ResourceSpec, ScriptName, VirtualMac,
 };
-pub use native::table::{Handling, Parameter, REPLACED_AGENTS, ReplacedAgent};
-pub(crate) use observers::Observers;
-pub(crate) use ocf::Param;
+pub use native::table::{AgentParameterInfo, Handling, REPLACED_AGENTS, ReplacedAgent};
+pub(crate) use observers::GroupExtensions;
+pub(crate) use ocf::OcfParam;
 
 /// The defaults that ha.cf sets for all resources.
-pub(crate) struct Defaults {
+pub(crate) struct ResourceDefaults {
     pub(crate) timeouts: OpTimeouts,
     pub(crate) monitor: Option<Duration>,
     pub(crate) wire_check: bool,
@@ -45,7 +45,7 @@ pub(crate) struct Defaults {
 
 /// The nodes listed in ha.cf.
 #[derive(Clone, Copy)]
-pub(crate) struct Nodes<'a> {
+pub(crate) struct NodeLists<'a> {
     pub(crate) all: &'a [NodeName],
     /// The nodes that run no resources.
     pub(crate) witnesses: &'a [NodeName],
@@ -55,48 +55,48 @@ pub(crate) struct Nodes<'a> {
 const NATIVE_AGENTS: &[&str] = &["IPaddr", "IPaddr2", "IPv6addr", "Filesystem"];
 
 /// The parts of a resource that depend on its agent.
-struct Draft {
+struct ResourceDraft {
     class: AgentClass,
     agent: String,
     args: Vec<String>,
     kind: ResourceKind,
-    owns: BTreeSet<String>,
+    exclusive_objects: BTreeSet<String>,
 }
 
 /// Builds resources from the words of a file, and reports diagnostics.
-pub(crate) struct Reader<'a> {
+pub(crate) struct ResourceReader<'a> {
     text: &'a str,
     /// The configuration directory.
     directory: String,
-    nodes: Nodes<'a>,
-    defaults: &'a Defaults,
+    nodes: NodeLists<'a>,
+    defaults: &'a ResourceDefaults,
     environment: &'a dyn Environment,
     /// True if the local node can run resources, so that missing scripts and devices are worth reporting.
     runs_resources: bool,
     pub(crate) report: &'a mut Report,
     /// The span at which each exclusive key was first used.
-    owners: BTreeMap<String, Range<usize>>,
+    exclusive_key_spans: BTreeMap<String, Range<usize>>,
     /// The number of times that each resource id has occurred so far.
     id_counts: BTreeMap<String, usize>,
     /// The policies that differ from the default, by mount point.
     mount_policies: &'a mut BTreeMap<String, MountPolicy>,
     /// The groups that have an alias, each with the alias and its span.
     aliases: Vec<(GroupId, String, Range<usize>)>,
-    pub(crate) observers: Observers,
+    pub(crate) observers: GroupExtensions,
     virtual_macs: Vec<VirtualMac>,
     /// The key of each link-local address, by address and interface.
     link_local_keys: BTreeMap<(IpAddr, Option<String>), String>,
 }
 
-/// Reads the file, and returns its groups, their aliases, and their checks and hooks.
+/// Parses haresources, and returns its groups, their aliases, and their checks and hooks.
 pub(crate) fn parse(
     sources: &Sources,
-    nodes: Nodes<'_>,
-    defaults: &Defaults,
+    nodes: NodeLists<'_>,
+    defaults: &ResourceDefaults,
     environment: &dyn Environment,
     mount_policies: &mut BTreeMap<String, MountPolicy>,
     report: &mut Report,
-) -> (Vec<GroupSpec>, BTreeMap<GroupId, String>, Observers) {
+) -> (Vec<GroupSpec>, BTreeMap<GroupId, String>, GroupExtensions) {
     let Some(text) = &sources.haresources else {
         if sources.crm.as_deref().is_some_and(crate::crm::has_resources) {
             return Default::default();
@@ -109,10 +109,10 @@ pub(crate) fn parse(
         return Default::default();
     };
 
-    let mut reader = Reader::new(text, sources, nodes, defaults, environment, mount_policies, report);
+    let mut reader = ResourceReader::new(text, sources, nodes, defaults, environment, mount_policies, report);
     let (mut groups, mut logical_line) = (Vec::new(), Vec::new());
     for (start, line) in lines(text) {
-        let line = uncommented(line).trim_end();
+        let line = strip_comment(line).trim_end();
         let joined = line.strip_suffix('\\');
         logical_line.extend(words(joined.unwrap_or(line), start, false));
         if joined.is_none() {
@@ -130,22 +130,22 @@ fn looks_like_ipv4(word: &str) -> bool {
     word.starts_with(|c: char| c.is_ascii_digit()) && word.split('/').next().unwrap_or("").matches('.').count() == 3
 }
 
-impl<'a> Reader<'a> {
+impl<'a> ResourceReader<'a> {
     /// Creates a reader for `text`.
     pub(crate) fn new(
         text: &'a str,
         sources: &Sources,
-        nodes: Nodes<'a>,
-        defaults: &'a Defaults,
+        nodes: NodeLists<'a>,
+        defaults: &'a ResourceDefaults,
         environment: &'a dyn Environment,
         mount_policies: &'a mut BTreeMap<String, MountPolicy>,
         report: &'a mut Report,
-    ) -> Reader<'a> {
-        let (owners, id_counts, aliases) = (BTreeMap::new(), BTreeMap::new(), Vec::new());
+    ) -> ResourceReader<'a> {
+        let (exclusive_key_spans, id_counts, aliases) = (BTreeMap::new(), BTreeMap::new(), Vec::new());
         let local = sources.nodeinfo.clone().unwrap_or_else(|| environment.host_name());
         let runs_resources = !nodes.witnesses.contains(&NodeName::new(local.trim()));
         let directory = sources.directory.clone();
-        Reader {
+        ResourceReader {
             text,
             directory,
             nodes,
@@ -153,11 +153,11 @@ impl<'a> Reader<'a> {
             environment,
             runs_resources,
             report,
-            owners,
+            exclusive_key_spans,
             id_counts,
             mount_policies,
             aliases,
-            observers: Observers::default(),
+            observers: GroupExtensions::default(),
             virtual_macs: Vec::new(),
             link_local_keys: BTreeMap::new(),
         }
@@ -186,16 +186,16 @@ impl<'a> Reader<'a> {
             return None;
         }
 
-        let preferred = self.parse_preferred_nodes(first)?;
+        let preferred_nodes = self.parse_preferred_nodes(first)?;
         let (aliases, rest): (Vec<Word<'_>>, Vec<Word<'_>>) =
             rest.iter().cloned().partition(|word| self.is_alias(word));
         let (observers, rest): (Vec<Word<'_>>, Vec<Word<'_>>) =
-            rest.into_iter().partition(|word| self.is_observer(word));
+            rest.into_iter().partition(|word| self.is_check_or_hook(word));
         let (addressing, rest): (Vec<Word<'_>>, Vec<Word<'_>>) =
             rest.into_iter().partition(|word| self.is_addressing(word));
 
-        let mut resources = Vec::from_iter(rest.is_empty().then(|| self.placeholder(&observers)).flatten());
-        // The word of each address, for the `assigned::` that follows it.
+        let mut resources = Vec::from_iter(rest.is_empty().then(|| self.placeholder_resource(&observers)).flatten());
+        // Remember the position of each address, because an `assigned::` token applies to the address before it.
         let mut addresses = Vec::new();
         if rest.is_empty() && resources.is_empty() {
             self.report.push(
@@ -223,12 +223,12 @@ impl<'a> Reader<'a> {
         let id = GroupId::from(resources.first()?.id.as_str());
         self.require_resource_before_check(&rest, &resources)?;
         self.add_alias(&id, &aliases);
-        self.add_observers(&id, &observers);
+        self.add_checks_and_hooks(&id, &observers);
         self.add_addressing(&id, &addressing, &addresses);
         // Built-in virtual servers start first. A connection that reaches the address before its virtual server exists
         // would be refused.
         resources.sort_by_key(|resource| !self.runs_built_in(&resource.agent, &resource.args));
-        Some(GroupSpec { id, preferred, resources })
+        Some(GroupSpec { id, preferred_nodes, resources })
     }
 
     fn parse_preferred_nodes(&mut self, first: &Word<'_>) -> Option<Vec<NodeName>> {
@@ -285,7 +285,7 @@ impl<'a> Reader<'a> {
                             "nodes in ha.cf: {node_names}; to continue the previous line, end that line with `\\`"
                         ))
                 }
-                None => self.unknown_node(part, span, &node_names),
+                None => self.unknown_node_error(part, span, &node_names),
             });
             return None;
         }
@@ -320,48 +320,49 @@ impl<'a> Reader<'a> {
         };
 
         if self.is_check(agent) {
-            return self.check(word);
+            return self.build_check(word);
         }
-        let params = if agent.starts_with("ocf:") { ocf::params(rest, word.span.end - rest.len()) } else { Vec::new() };
-        self.build(word, agent, rest, &params, None)
+        let params =
+            if agent.starts_with("ocf:") { ocf::split_params(rest, word.span.end - rest.len()) } else { Vec::new() };
+        self.build_resource(word, agent, rest, &params, None)
     }
 
     /// Builds a resource, or returns `None` after reporting an error. `word` is its name, `rest` holds its positional
     /// arguments, `params` the parameters of an OCF agent, and `clone` the meta attributes of the clone around it.
-    pub(crate) fn build(
+    pub(crate) fn build_resource(
         &mut self,
         word: &Word<'_>,
         agent: &str,
         rest: &str,
-        params: &[Param],
-        clone: Option<&Meta>,
+        params: &[OcfParam],
+        clone: Option<&MetaAttributes>,
     ) -> Option<ResourceSpec> {
-        let Draft { class, agent, args, kind, owns } = match (ReplacedAgent::find(agent), agent) {
-            (Some(replaced), _) => self.replaced(replaced, word, params, clone)?,
-            (None, "IPaddr" | "IPaddr2" | "IPv6addr") => self.address(word, agent, rest)?,
-            (None, "Filesystem") => self.filesystem(word, rest)?,
+        let ResourceDraft { class, agent, args, kind, exclusive_objects } = match (ReplacedAgent::find(agent), agent) {
+            (Some(replaced), _) => self.build_replaced_agent(replaced, word, params, clone)?,
+            (None, "IPaddr" | "IPaddr2" | "IPv6addr") => self.build_address(word, agent, rest)?,
+            (None, "Filesystem") => self.build_filesystem(word, rest)?,
             (None, _) if params.is_empty() && !rest.is_empty() => {
                 self.script_draft(word, agent, rest.split("::").map(str::to_owned).collect())?
             }
             (None, _) => self.script_draft(word, agent, params.iter().map(|param| param.text.clone()).collect())?,
         };
 
-        self.register_exclusive_keys(&owns, word);
+        self.register_exclusive_keys(&exclusive_objects, word);
         Some(ResourceSpec {
             id: self.unique_id(word.text),
             class,
             agent,
             args,
             kind,
-            owns,
+            exclusive_objects,
             timeouts: self.defaults.timeouts,
             monitor: self.defaults.monitor,
             on_stop_fail: OnStopFail::Block,
-            wire_check: self.defaults.wire_check,
+            probe_before_add: self.defaults.wire_check,
         })
     }
 
-    fn unknown_node(&self, part: &str, span: Range<usize>, node_names: &str) -> crate::Diagnostic {
+    fn unknown_node_error(&self, part: &str, span: Range<usize>, node_names: &str) -> crate::Diagnostic {
         let diagnostic = error("unknown-node", span, format!("`{part}` is not a node in ha.cf"));
         if mistakes::is_comment(part) {
             return diagnostic.help("a comment begins with `#`");
@@ -374,7 +375,7 @@ impl<'a> Reader<'a> {
             part.split('.').next().and_then(|host| self.nodes.all.iter().find(|node| **node == NodeName::new(host)));
         match short {
             Some(node) => diagnostic.help(format!("write: {node}")).fix(node.as_str()),
-            None => diagnostic.nearest(part, self.nodes.all.iter().map(|node| node.as_str())),
+            None => diagnostic.suggest_closest(part, self.nodes.all.iter().map(|node| node.as_str())),
         }
     }
 
@@ -408,9 +409,9 @@ impl<'a> Reader<'a> {
         is_built_in(agent) && !is_site_script(agent, argument, &self.directory, self.environment)
     }
 
-    fn script_draft(&mut self, word: &Word<'_>, agent: &str, args: Vec<String>) -> Option<Draft> {
+    fn script_draft(&mut self, word: &Word<'_>, agent: &str, args: Vec<String>) -> Option<ResourceDraft> {
         if agent == VirtualMac::AGENT && !has_virtual_mac_script(self.environment) {
-            return self.virtual_mac(word, args);
+            return self.build_virtual_mac(word, args);
         }
 
         let class = match self.environment.script(agent) {
@@ -419,12 +420,13 @@ impl<'a> Reader<'a> {
             None => self.handle_missing_script(word, agent)?,
         };
 
-        let mut owns = BTreeSet::new();
-        // These only notify somebody, or change nothing outside their node, so two instances do not conflict.
+        let mut exclusive_objects = BTreeSet::new();
+        // These agents only send notifications, or change nothing outside their node. They get no exclusive key,
+        // because two instances do not conflict.
         if !matches!(agent, "MailTo" | "AudibleAlarm" | "Delay" | "IProute" | "IPrule" | "VirtualMAC") {
-            owns.insert(format!("script:{}", word.text));
+            exclusive_objects.insert(format!("script:{}", word.text));
         }
-        Some(Draft { class, agent: agent.to_owned(), args, kind: ResourceKind::Script, owns })
+        Some(ResourceDraft { class, agent: agent.to_owned(), args, kind: ResourceKind::Script, exclusive_objects })
     }
 
     /// Reports a script that is missing on this node. Other nodes may have it and run the group. Returns `None` if no
@@ -432,7 +434,7 @@ impl<'a> Reader<'a> {
     fn handle_missing_script(&mut self, word: &Word<'_>, agent: &str) -> Option<AgentClass> {
         let span = subspan(word, word.text.find(agent).filter(|at| *at == 0), agent);
         let exists = |name: &str| self.environment.script(name).is_some();
-        if let Some((title, help)) = crate::foreign::explain_foreign_agent(agent, exists) {
+        if let Some((title, help)) = crate::other_syntax::explain_other_agent_syntax(agent, exists) {
             if ScriptName::parse(agent) == ScriptName::Plain(agent) {
                 self.report.push(error("foreign-resource", span, title).help(help));
                 return None;
@@ -448,7 +450,7 @@ impl<'a> Reader<'a> {
                 let suggestion =
                     closest_match(agent.rsplit(':').next().unwrap_or(agent), same_provider.map(|(_, kind)| kind));
                 let suggestion = suggestion.map(|kind| format!("{provider}:{kind}"));
-                self.report.push(diagnostic.help(help).nearest(agent, suggestion.iter().map(String::as_str)));
+                self.report.push(diagnostic.help(help).suggest_closest(agent, suggestion.iter().map(String::as_str)));
             }
             return Some(AgentClass::Heartbeat);
         }
@@ -475,12 +477,12 @@ impl<'a> Reader<'a> {
         let title = format!("there is no executable script `{agent}` in resource.d or init.d");
         let help = format!("put it into resource.d; if it is there: chmod +x resource.d/{agent}");
         if closest_match(agent, agent_names()).filter(is_certain_typo).is_some() {
-            self.report.push(error("unknown-script", span, title).help(help).nearest(agent, agent_names()));
+            self.report.push(error("unknown-script", span, title).help(help).suggest_closest(agent, agent_names()));
             return None;
         }
         if self.runs_resources && !self.report.count_if_suppressed("unknown-script") {
             let diagnostic = warning("unknown-script", span, title).label("this node cannot run the group");
-            self.report.push(diagnostic.help(help).nearest(agent, agent_names()));
+            self.report.push(diagnostic.help(help).suggest_closest(agent, agent_names()));
         }
         Some(AgentClass::Heartbeat)
     }
@@ -488,7 +490,7 @@ impl<'a> Reader<'a> {
     /// Registers the exclusive keys of a resource, and reports any that is already in use (R-TAKE-9).
     fn register_exclusive_keys(&mut self, owns: &BTreeSet<String>, word: &Word<'_>) {
         for key in owns {
-            match self.owners.get(key) {
+            match self.exclusive_key_spans.get(key) {
                 Some(_) if self.report.count_if_suppressed("owned-twice") => return,
                 Some(first) => {
                     let (line, column) = line_and_column(self.text, first.start);
@@ -503,7 +505,7 @@ impl<'a> Reader<'a> {
                     return;
                 }
                 None => {
-                    self.owners.insert(key.clone(), word.span.clone());
+                    self.exclusive_key_spans.insert(key.clone(), word.span.clone());
                 }
             }
         }

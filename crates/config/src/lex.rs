@@ -39,7 +39,7 @@ pub(crate) fn lines(text: &str) -> impl Iterator<Item = (usize, &str)> {
 }
 
 /// Returns the line without its comment.
-pub(crate) fn uncommented(line: &str) -> &str {
+pub(crate) fn strip_comment(line: &str) -> &str {
     line.split('#').next().unwrap_or("")
 }
 

@@ -22,11 +22,11 @@ mod duration;
 mod edit;
 mod failure;
 mod fencing;
-mod foreign;
 mod ha_cf;
 mod haresources;
 mod lex;
 mod name;
+mod other_syntax;
 mod outage;
 mod paths;
 mod pings;
@@ -42,8 +42,8 @@ mod tuning;
 mod value;
 mod weak_keys;
 
-pub use addressing::{Addressing, Anycast, Provider};
-pub use advice::{advice, locate_resource};
+pub use addressing::{Addressing, AnycastConfig, ProviderConfig};
+pub use advice::{advisory_warnings, locate_resource};
 pub(crate) use budget::min_disk_fence_timeout;
 pub use budget::{
     DISK_BAUD, LeaseBudget, MAX_SLOT_NAME_LEN, MIN_SLOT_READ_TIMEOUT, SCHEDULING_ALLOWANCE, SERIAL_HEARTBEAT_BYTES,
@@ -54,14 +54,16 @@ pub use budget::{
 };
 pub use characters::find_invisible;
 pub use crm::{crm_digest, find_changed_device, placeholder_groups, to_crm, with_devices_of, without_devices};
-pub use digest::{digest, local_settings_digest, node_list_refusal, reload_refusals};
+pub use digest::{config_digests, local_settings_digest, node_list_refusal, reload_refusals};
 pub use edit::{NodeListChange, NodeListError};
 pub use failure::failure_policy;
 pub use haresources::{
-    Handling, Parameter, REPLACED_AGENTS, ReplacedAgent, has_virtual_mac_script, is_built_in, is_site_script,
+    AgentParameterInfo, Handling, REPLACED_AGENTS, ReplacedAgent, has_virtual_mac_script, is_built_in, is_site_script,
 };
 pub use paths::{first_line_of_path, kept_paths};
-pub use secret::{Secrets, contains_secret, display_parameter, file_contains_secret, masked, redacted, spans};
+pub use secret::{
+    Secrets, contains_secret, display_parameter, file_contains_secret, mask_secrets, redacted_copy, spans,
+};
 pub use size::fits_cluster_state;
 pub use source::*;
 pub use transition::{TransitionConfig, transition_config};
@@ -73,7 +75,7 @@ use hearth_types::ResourceModel;
 use report::Report;
 
 /// Parses the files and returns all diagnostics. The result includes a configuration only if no diagnostic is an error.
-pub fn parse(sources: &Sources, environment: &dyn Environment) -> Parsed {
+pub fn parse(sources: &Sources, environment: &dyn Environment) -> ParseResult {
     let environment = &cached_environment::CachedEnvironment::new(environment);
     let mut ha_cf_report = Report::new(FileKind::HaCf);
     let mut file = ha_cf::parse(sources, environment, &mut ha_cf_report);
@@ -81,13 +83,13 @@ pub fn parse(sources: &Sources, environment: &dyn Environment) -> Parsed {
     let mut crm_report = Report::new(FileKind::Crm);
     let models = sources.crm.as_ref().map(|text| crm::parse(text, environment, &mut file, &mut crm_report));
     if sources.ha_cf.is_some() {
-        checks::check(&mut file, &mut ha_cf_report);
+        checks::check_ha_cf(&mut file, &mut ha_cf_report);
     }
 
     let mut haresources_report = Report::new(FileKind::Haresources);
     let witnesses: alloc::vec::Vec<hearth_types::NodeName> =
         file.witnesses.iter().map(|(name, _)| name.clone()).collect();
-    let nodes = haresources::Nodes { all: &file.cluster.nodes, witnesses: &witnesses };
+    let nodes = haresources::NodeLists { all: &file.cluster.nodes, witnesses: &witnesses };
     let mut mounts = alloc::collections::BTreeMap::new();
     let (mut groups, names, mut observers) =
         haresources::parse(sources, nodes, &file.defaults, environment, &mut mounts, &mut haresources_report);
@@ -95,18 +97,25 @@ pub fn parse(sources: &Sources, environment: &dyn Environment) -> Parsed {
     let (mut rules, haresources_count) = (Rules::default(), groups.len());
     let crm = sources.crm.as_deref().filter(|text| crm::has_resources(text));
     if let Some((text, models)) = crm.zip(models) {
-        let mut reader =
-            haresources::Reader::new(text, sources, nodes, &file.defaults, environment, &mut mounts, &mut crm_report);
-        reader.continue_after(&groups);
+        let mut reader = haresources::ResourceReader::new(
+            text,
+            sources,
+            nodes,
+            &file.defaults,
+            environment,
+            &mut mounts,
+            &mut crm_report,
+        );
+        reader.register_existing_groups(&groups);
         reader.observers = observers;
         crm::add_resources(text, &models.resources, nodes, &mut reader, &mut groups);
         observers = reader.observers;
         rules = Rules::new(models.with_devices, crm_digest(text));
     }
 
-    let haresources::Observers { mut checks, hooks, mut addressing, .. } = observers;
+    let haresources::GroupExtensions { mut checks, hooks, mut addressing, .. } = observers;
     // Tuning lines apply only to the groups of haresources, because a primitive has its own `op monitor`.
-    tuning::apply(
+    tuning::apply_tunings(
         &file.tunings,
         (&mut groups[..haresources_count], &names),
         &mut checks,
@@ -122,45 +131,44 @@ pub fn parse(sources: &Sources, environment: &dyn Environment) -> Parsed {
         sources.haresources.as_deref().unwrap_or(""),
         &mut ha_cf_report,
     );
-    addressing.without_reset = addressing::without_reset(&file.reset_clients, (&groups, &names), &mut ha_cf_report);
-    stateless::declare((&mut groups, &names), &file.stateless, &mut ha_cf_report);
-    stateless::declare_by_meta(&mut groups, rules.model(), &mut crm_report);
+    addressing.without_reset = addressing::ips_without_reset(&file.reset_clients, (&groups, &names), &mut ha_cf_report);
+    stateless::apply_directives((&mut groups, &names), &file.stateless, &mut ha_cf_report);
+    stateless::apply_meta_attributes(&mut groups, rules.model(), &mut crm_report);
 
     let has_device = file.cluster.fencing.is_configured();
     let text = sources.ha_cf.as_deref().unwrap_or("");
-    let from_crm = failure::crm::settings(rules.model(), &groups, &mut crm_report);
+    let from_crm = failure::crm::failure_options(rules.model(), &groups, &mut crm_report);
     let failing =
         failure::build_policy(&file.failure_lines, (&groups, &names), from_crm, has_device, text, &mut ha_cf_report);
     let mut source = crm.map(|text| crm::graph_source(text, &rules, &failing, has_device)).unwrap_or_default();
-    (source.checks, source.failback_delay) = (checks, file.failback_delay);
+    (source.node_checks, source.failback_delay) = (checks, file.failback_delay);
     let model = source.compile(rules, failing);
 
-    if file.cluster.wire_version < 6 && (!source.checks.is_empty() || file.failback_delay.is_some()) {
-        let title = "needs::, prefers:: and a delay of auto_failback need protocol version 6";
-        ha_cf_report
-            .push(report::error("old-wire-version", None, title).help("upgrade all nodes, and remove `wire_version`"));
-    }
-    if file.cluster.wire_version < 6 && addressing.attribute_count() > 0 {
-        let title = "assigned::, probe:: and `everybody` need protocol version 6";
-        ha_cf_report
-            .push(report::error("old-wire-version", None, title).help("upgrade all nodes, and remove `wire_version`"));
-    }
-    if file.cluster.wire_version < 7 && crm.is_some_and(crm::has_extensions) {
-        let title = "the `hearth-` meta attributes of resources.crm need protocol version 7";
-        ha_cf_report
-            .push(report::error("old-wire-version", None, title).help("upgrade all nodes, and remove `wire_version`"));
+    let uses_node_checks = !source.node_checks.is_empty() || file.failback_delay.is_some();
+    let versioned_features = [
+        (uses_node_checks, 6, "needs::, prefers:: and a delay of auto_failback"),
+        (addressing.attribute_count() > 0, 6, "assigned::, probe:: and `everybody`"),
+        (crm.is_some_and(crm::has_extensions), 7, "the `hearth-` meta attributes of resources.crm"),
+    ];
+    for (is_used, version, features) in versioned_features {
+        if is_used && file.cluster.wire_version < version {
+            let title = alloc::format!("{features} need protocol version {version}");
+            let remedy = "upgrade all nodes, and remove `wire_version`";
+            ha_cf_report.push(report::error("old-wire-version", None, title).help(remedy));
+        }
     }
 
     let report = if model.rules.is_empty() { &mut haresources_report } else { &mut crm_report };
-    size::check(&groups, crm, &mut source, &file.cluster.nodes, report);
+    size::check_fits(&groups, crm, &mut source, &file.cluster.nodes, report);
     if sources.ha_cf.is_some() {
-        pings::check(&mut file, &groups, environment, &mut ha_cf_report);
+        pings::check_ping_targets(&mut file, &groups, environment, &mut ha_cf_report);
     }
 
     let mut authkeys_report = Report::new(FileKind::Authkeys);
     let keys = authkeys::parse(sources, &mut authkeys_report);
 
-    // A line with an error defines nothing, so a name in ha.cf may be right although it is unknown.
+    // An invalid line in haresources or resources.crm defines no resource. A resource name in ha.cf may then be correct
+    // although it is unknown, so it is not reported.
     if [&haresources_report, &crm_report]
         .iter()
         .flat_map(|report| &report.diagnostics)
@@ -178,5 +186,5 @@ pub fn parse(sources: &Sources, environment: &dyn Environment) -> Parsed {
     let resources = ResourceModel { groups, auto_failback: file.auto_failback, witnesses };
     let cluster = file.cluster;
     let config = Config { cluster, resources, model, source, mounts, names, hooks, addressing, keys };
-    Parsed { config: (!failed).then_some(config), diagnostics }
+    ParseResult { config: (!failed).then_some(config), diagnostics }
 }

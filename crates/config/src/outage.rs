@@ -19,7 +19,7 @@ const DEFAULT_DEADTIME_KEEPALIVES: u32 = 10;
 /// The deadtime is the longest that the outage allows. The keepalive is the default, or shorter if the pause requires
 /// it.
 pub(crate) fn derive_timing(file: &mut HaCf, report: &mut Report) {
-    let configured = |name: &str| file.times.get(name).cloned();
+    let configured = |name: &str| file.durations.get(name).cloned();
     let (outage, pause) = (configured("max_outage"), configured("worst_pause"));
     let Some((_, span)) = outage.clone().or(pause.clone()) else { return };
 
@@ -102,22 +102,22 @@ fn store_timing(file: &mut HaCf, report: &mut Report, span: Range<usize>, deadti
     let title = format!("keepalive {keepalive:?} and deadtime {deadtime:?} are derived from this setting");
     let diagnostic = note("times-derived", span.clone(), title);
     report.push(diagnostic.help("no action is needed; `hearth check` shows the resulting failover times"));
-    file.times.insert("keepalive", (keepalive, span.clone()));
-    file.times.insert("deadtime", (deadtime, span));
+    file.durations.insert("keepalive", (keepalive, span.clone()));
+    file.durations.insert("deadtime", (deadtime, span));
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn tolerates(deadtime: Duration, pause: Duration) -> bool {
+    fn tolerates_pause(deadtime: Duration, pause: Duration) -> bool {
         let zero = Duration::ZERO;
         let timing = Timing {
             keepalive: zero,
             deadtime: zero,
             warntime: zero,
             initdead: zero,
-            initdead_is_written: false,
+            is_initdead_explicit: false,
             deadping: zero,
             carrier_grace: zero,
             failure_timeout: None,
@@ -129,9 +129,9 @@ mod tests {
     fn derived_timing_tolerates_the_configured_pause() {
         for pause in (0..5000).step_by(70).map(Duration::from_millis) {
             let deadtime = min_deadtime_for_pause(pause);
-            assert!(tolerates(deadtime, pause), "{pause:?} in {deadtime:?}");
+            assert!(tolerates_pause(deadtime, pause), "{pause:?} in {deadtime:?}");
             let shorter = deadtime - Duration::from_millis(20);
-            assert!(!tolerates(shorter, pause), "{pause:?} in {shorter:?}");
+            assert!(!tolerates_pause(shorter, pause), "{pause:?} in {shorter:?}");
         }
     }
 }

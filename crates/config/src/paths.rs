@@ -6,7 +6,7 @@ use core::fmt;
 use core::net::IpAddr;
 
 impl HeartbeatPath {
-    /// Returns true if both lines belong to the same path.
+    /// Returns true if both ha.cf lines belong to the same heartbeat path.
     ///
     /// Several `ucast` lines with the same interface and port form one path to different peers. The hop limit and the
     /// speed may differ.
@@ -45,8 +45,8 @@ impl fmt::Display for HeartbeatPath {
     }
 }
 
-/// Returns the index of the first line of the path that includes the line at `position`, or `None` if `position` is out
-/// of range.
+/// Returns the index of the first ha.cf line that belongs to the same heartbeat path as the line at `position`. Returns
+/// `None` if `position` is out of range.
 pub fn first_line_of_path(lines: &[HeartbeatPath], position: usize) -> Option<usize> {
     let line = lines.get(position)?;
     lines.iter().position(|other| line.is_same_path(other))

@@ -13,7 +13,12 @@ use hearth_types::GroupSpec;
 ///
 /// A cluster node stops answering exactly when it fails, which would count against the surviving node. A virtual IP
 /// answers from wherever its group is running, and to every node except that one.
-pub(crate) fn check(file: &mut HaCf, groups: &[GroupSpec], environment: &dyn Environment, report: &mut Report) {
+pub(crate) fn check_ping_targets(
+    file: &mut HaCf,
+    groups: &[GroupSpec],
+    environment: &dyn Environment,
+    report: &mut Report,
+) {
     let peers = file.cluster.heartbeat_paths.iter().filter_map(|path| match path {
         HeartbeatPath::Ucast { peer, .. } => Some(*peer),
         _ => None,

@@ -15,7 +15,7 @@ pub(crate) fn strip_quotes(word: &str) -> Option<&str> {
 /// Returns the content of a value that may be quoted.
 ///
 /// Returns `None` if the quote is not closed, if text follows the closing quote, or if the quotes are typographic.
-pub(crate) fn unquoted(value: &str) -> Option<String> {
+pub(crate) fn parse_quoted_value(value: &str) -> Option<String> {
     let quote = match value.chars().next() {
         Some(quote @ ('"' | '\'')) => quote,
         Some(quote) if QUOTE_CHARS.contains(&quote) => return None,
@@ -52,7 +52,7 @@ fn end_of_quotes(text: &str) -> Option<usize> {
 ///
 /// A quote at the start of a word or after `=` may enclose spaces and `#`. Anywhere else it is an ordinary character,
 /// for example in a password.
-pub(crate) fn words(line: &str, start: usize) -> Vec<Word<'_>> {
+pub(crate) fn split_quoted_words(line: &str, start: usize) -> Vec<Word<'_>> {
     let (mut words, mut at) = (Vec::new(), 0);
     while let Some(c) = line[at..].chars().next() {
         if c.is_whitespace() {
@@ -102,15 +102,17 @@ mod tests {
             ("", Some("")),
         ];
         for (value, expected) in cases {
-            assert_eq!(unquoted(value).as_deref(), expected, "{value}");
+            assert_eq!(parse_quoted_value(value).as_deref(), expected, "{value}");
         }
     }
 
     #[test]
     fn quotes_protect_spaces_and_hashes_only_at_the_start_of_a_value() {
         let line = "x a=\"b c#d\" it's e=f'g h=\"i j # k";
-        let found: Vec<&str> = words(line, 0).iter().map(|word| word.text).collect();
+        let found: Vec<&str> = split_quoted_words(line, 0).iter().map(|word| word.text).collect();
         assert_eq!(found, ["x", "a=\"b c#d\"", "it's", "e=f'g", "h=\"i", "j"]);
-        assert!(words(line, 7).iter().all(|word| &line[word.span.start - 7..word.span.end - 7] == word.text));
+        assert!(
+            split_quoted_words(line, 7).iter().all(|word| &line[word.span.start - 7..word.span.end - 7] == word.text)
+        );
     }
 }

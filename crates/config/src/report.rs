@@ -9,14 +9,15 @@ pub use hearth_types::spelling::closest_match;
 use hearth_types::spelling::edit_distance;
 
 /// The number of diagnostics with the same code that are shown individually. Further ones are only counted.
-const MAX_SHOWN: usize = 20;
-/// The limit for notes. It is higher, because an old file may get one note for each directive.
+const MAX_SHOWN_PER_CODE: usize = 20;
+/// The number of notes with the same code that are shown individually. This limit is higher than for errors and
+/// warnings, because an old file may get one note for each directive.
 const MAX_NOTES_SHOWN: usize = 100;
 
 /// The codes for lines that do not belong in the file, each with a description of how such a line begins.
 ///
-/// More than [`MAX_SHOWN`] of them are merged into one diagnostic, which says that the file has unrelated content.
-const FOREIGN_LINE_CODES: [(&str, &str); 4] = [
+/// More than [`MAX_SHOWN_PER_CODE`] of them are merged into one diagnostic, which says that the file has unrelated content.
+const UNRELATED_LINE_CODES: [(&str, &str); 4] = [
     ("unknown-directive", "an unknown directive"),
     ("unknown-node", "a name that is not a node in ha.cf"),
     ("node-missing", "a name that is not a node in ha.cf"),
@@ -24,7 +25,7 @@ const FOREIGN_LINE_CODES: [(&str, &str); 4] = [
 ];
 
 fn max_shown(level: Level) -> usize {
-    if level == Level::Note { MAX_NOTES_SHOWN } else { MAX_SHOWN }
+    if level == Level::Note { MAX_NOTES_SHOWN } else { MAX_SHOWN_PER_CODE }
 }
 
 /// The diagnostics for one file.
@@ -72,21 +73,21 @@ impl Report {
     pub(crate) fn has_only_unfixable(&self, code: &str) -> bool {
         let mut all = self.diagnostics.iter();
         !self.diagnostics.is_empty()
-            && !self.has_foreign_content()
+            && !self.has_unrelated_content()
             && all.all(|existing| existing.code == code && existing.fix.is_none())
     }
 
     /// Replaces all diagnostics with this code by a single one.
-    pub(crate) fn replace(&mut self, code: &'static str, diagnostic: Diagnostic) {
+    pub(crate) fn replace_all_with_code(&mut self, code: &'static str, diagnostic: Diagnostic) {
         self.diagnostics.retain(|existing| existing.code != code);
         self.counts.remove(&(self.file, code));
         self.push(diagnostic);
     }
 
     /// Returns true if all or part of the file is unrelated content. Missing lines are then not worth reporting.
-    pub(crate) fn has_foreign_content(&self) -> bool {
+    pub(crate) fn has_unrelated_content(&self) -> bool {
         self.counts.contains_key(&(self.file, "another-file"))
-            || FOREIGN_LINE_CODES
+            || UNRELATED_LINE_CODES
                 .iter()
                 .any(|(code, _)| matches!(self.counts.get(&(self.file, *code)), Some((_, Some(_)))))
     }
@@ -95,7 +96,7 @@ impl Report {
     pub(crate) fn finish(mut self) -> Vec<Diagnostic> {
         for ((file, code), (count, first_suppressed)) in self.counts {
             let Some(mut summary) = first_suppressed else { continue };
-            if let Some((_, beginning)) = FOREIGN_LINE_CODES.iter().find(|(kind, _)| *kind == code) {
+            if let Some((_, beginning)) = UNRELATED_LINE_CODES.iter().find(|(kind, _)| *kind == code) {
                 let first =
                     self.diagnostics.iter().find(|existing| existing.file == file && existing.code == code).cloned();
                 self.diagnostics.retain(|existing| existing.file != file || existing.code != code);
@@ -135,14 +136,16 @@ pub(crate) fn note(code: &'static str, span: impl Into<Option<Range<usize>>>, ti
     new_diagnostic(Level::Note, code, span.into(), title.to_string())
 }
 
-/// Returns the warning about something that is refused, but with which the daemon must still start.
-pub(crate) fn refusal(span: Range<usize>, title: impl ToString) -> Diagnostic {
+/// Returns the warning for an unsupported setting in resources.crm. The daemon still starts with that setting, but
+/// refuses changes to the file until it is fixed.
+pub(crate) fn blocking_warning(span: Range<usize>, title: impl ToString) -> Diagnostic {
     let label = "hearthd starts, but changes to this file are refused until this is fixed";
-    warning(hearth_crm::UNSUPPORTED_OPTION, span, title).label(label)
+    warning(hearth_crm::UNSUPPORTED_OPTION_CODE, span, title).label(label)
 }
 
 impl Diagnostic {
-    /// Returns true if this warning lets the daemon start, but forbids a change of resources.crm that leaves its cause in place.
+    /// Returns true if this is a warning that allows the daemon to start, but blocks changes to resources.crm until its
+    /// cause has been fixed.
     pub fn blocks_changes(&self) -> bool {
         self.level == Level::Warning && hearth_crm::allows_start(self.code)
     }
@@ -164,7 +167,7 @@ impl Diagnostic {
 
     /// Suggests the entry of `names` that is closest to `misspelt` as the fix, and puts the suggestion before any
     /// existing help.
-    pub fn nearest<'a>(self, misspelt: &str, names: impl Iterator<Item = &'a str>) -> Self {
+    pub fn suggest_closest<'a>(self, misspelt: &str, names: impl Iterator<Item = &'a str>) -> Self {
         match closest_match(misspelt, names) {
             Some(name) => {
                 let old_help = self.help.as_ref().map_or(String::new(), |help| alloc::format!(" ({help})"));

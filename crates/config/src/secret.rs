@@ -7,7 +7,7 @@ mod search;
 pub mod spans;
 
 pub use collector::Secrets;
-pub use redact::redacted;
+pub use redact::redacted_copy;
 
 use crate::directives::canonical_directive;
 use crate::lex::{Word, lines, words};
@@ -17,7 +17,7 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::net::IpAddr;
 use core::ops::Range;
-use hearth_crm::{definitions, is_keyword};
+use hearth_crm::{is_keyword, split_definitions};
 use hearth_model::Name;
 
 /// The parameters of fence devices that are not secret. For all others, only the name is shown.
@@ -65,7 +65,7 @@ const PUBLIC_PARAMETERS: &[&str] = &[
 ];
 /// Substrings that indicate the name of a secret.
 const SECRET_NAME_PARTS: &[&str] = &["pass", "pwd", "secret", "token", "key", "credential", "community", "bearer"];
-const METHODS: [&str; 5] = ["sha256", "aes-siv", "sha1", "md5", "crc"];
+const KEY_METHOD_NAMES: [&str; 5] = ["sha256", "aes-siv", "sha1", "md5", "crc"];
 /// The maximum number of secrets from one line that are masked in a diagnostic about that line.
 const MAX_SECRETS_PER_LINE: usize = 64;
 
@@ -90,7 +90,7 @@ pub fn display_parameter(name: &str, value: &str) -> String {
 }
 
 /// Returns the text of a file with each byte of a secret replaced by `*`.
-pub fn masked(kind: FileKind, text: &str) -> String {
+pub fn mask_secrets(kind: FileKind, text: &str) -> String {
     mask_spans(text, find_secrets(kind, text))
 }
 
@@ -188,7 +188,7 @@ fn find_in_authkeys_line(line: &str, start: usize) -> Vec<Range<usize>> {
     let public_len = |(position, word): (usize, &Word<'_>)| match position {
         0 if is_numbered => word.text.len() - after_number.len() + method_prefix_len(after_number),
         1 if lowercase == "auth" && word.text.parse::<u8>().is_ok() => word.text.len(),
-        1 if is_numbered && words.len() > 2 && closest_match(word.text, METHODS.into_iter()).is_some() => {
+        1 if is_numbered && words.len() > 2 && closest_match(word.text, KEY_METHOD_NAMES.into_iter()).is_some() => {
             word.text.len()
         }
         1 if is_numbered => method_prefix_len(word.text),
@@ -206,7 +206,7 @@ fn find_in_authkeys_line(line: &str, start: usize) -> Vec<Range<usize>> {
 /// Returns the length of the method name at the start of `word`, or 0. Any text that follows may be a key.
 fn method_prefix_len(word: &str) -> usize {
     let lowercase = word.to_ascii_lowercase();
-    METHODS.into_iter().find(|name| lowercase.starts_with(name)).map_or(0, str::len)
+    KEY_METHOD_NAMES.into_iter().find(|name| lowercase.starts_with(name)).map_or(0, str::len)
 }
 
 /// Finds secrets in a line that is not meant to hold any: `password=...`, or a line of authkeys in another file.
@@ -256,7 +256,7 @@ pub(crate) fn find_in_word(text: &str) -> Vec<Range<usize>> {
         word
     };
     let arguments: Vec<Word<'_>> = text.split("::").map(argument).collect();
-    let mut found = commands::in_command(&arguments);
+    let mut found = commands::find_in_command(&arguments);
     for Word { text, span } in &arguments {
         found.extend(find_in_argument(text).into_iter().map(|range| span.start + range.start..span.start + range.end));
     }
@@ -290,7 +290,7 @@ fn without_quotes(text: &str, span: Range<usize>) -> Range<usize> {
 /// Finds the secrets in one argument: `name=value` lists separated by commas or semicolons, `pass:value`, and
 /// `user:password@host`.
 fn find_in_argument(text: &str) -> Vec<Range<usize>> {
-    let (mut found, mut begin) = ([spans::in_urls(text), spans::in_url_paths(text)].concat(), 0);
+    let (mut found, mut begin) = ([spans::find_in_urls(text), spans::find_in_url_paths(text)].concat(), 0);
     while let Some(at) = text[begin..].find('=').map(|at| begin + at) {
         let name = text[begin..at].rsplit([',', ':', ';', '"', '\'', '?', '&']).next().unwrap_or("");
         // The value of a harmless parameter may contain further ones: `options=password=...`.
@@ -359,7 +359,7 @@ fn secret_span_of_parameter(word: &Word<'_>) -> Range<usize> {
 fn find_in_ha_cf(text: &str) -> Vec<Range<usize>> {
     let (mut found, mut in_device) = (Vec::new(), false);
     for (start, line) in lines(text) {
-        let words = quotes::words(line, start);
+        let words = quotes::split_quoted_words(line, start);
         let Some(first) = words.first() else { continue };
         let directive = canonical_directive(first.text);
         let lowercase = first.text.to_ascii_lowercase();
@@ -391,7 +391,7 @@ fn find_in_ha_cf(text: &str) -> Vec<Range<usize>> {
 }
 
 fn find_in_crm(text: &str) -> Vec<Range<usize>> {
-    let parsed = definitions(text);
+    let parsed = split_definitions(text);
     let (mut found, mut in_device) = (Vec::new(), false);
     for comment in spans::crm_comments(text, &parsed) {
         let definition = parsed.get(parsed.partition_point(|definition| definition.lines.end <= comment.start));

@@ -6,28 +6,29 @@ use hearth_codec::GraphSource;
 use hearth_types::{GroupSpec, NodeName, ResourceSpec};
 use serde::Serialize;
 
-const MESSAGE_BYTES: usize = 1 << 20;
+const MAX_MESSAGE_BYTES: usize = 1 << 20;
 
 /// The bytes that the cluster state holds for each node, and a reserve for the rest and for errors of the estimate.
 const NODE_BYTES: usize = 300;
 const HEADER_BYTES: usize = 12 << 10;
 
-/// The number of nodes that an average group is assumed to have run on. Each keeps the state "stopped" of its resources.
-const VISITED_NODES: usize = 7;
+/// The number of nodes that an average group is assumed to have run on. The cluster state keeps a "stopped" entry for
+/// each resource on each of those nodes.
+const ASSUMED_NODES_PER_GROUP: usize = 7;
 
 /// The longest resources.crm, without fence devices, that `hearth configure` stores in the cluster state.
-const SOURCE_BYTES: usize = 256 << 10;
+const MAX_SOURCE_BYTES: usize = 256 << 10;
 
 /// Returns the length of a value in the encoding of the cluster state, in which one character may take six bytes.
 fn encoded_len(value: &(impl Serialize + ?Sized)) -> usize {
-    serde_json::to_vec(value).map_or(MESSAGE_BYTES, |bytes| bytes.len())
+    serde_json::to_vec(value).map_or(MAX_MESSAGE_BYTES, |bytes| bytes.len())
 }
 
 /// Returns the bytes that a group takes: its definition, and for each resource an allowance for its assignment with the
 /// reason, its may-be-active flag and its state on each node that it has run on. `name_len` is the length of the
 /// longest node name.
 fn group_bytes(group: &GroupSpec, name_len: usize, node_count: usize) -> usize {
-    let more_nodes = if group.is_instance() { 0 } else { node_count.min(VISITED_NODES) - 2 };
+    let more_nodes = if group.is_instance() { 0 } else { node_count.min(ASSUMED_NODES_PER_GROUP) - 2 };
     let state_bytes = |spec: &ResourceSpec| {
         220 + 5 * encoded_len(&spec.id) + 4 * name_len + more_nodes * (20 + encoded_len(&spec.id) + name_len)
     };
@@ -44,13 +45,15 @@ pub fn fits_cluster_state(groups: &[GroupSpec], nodes: &[NodeName]) -> bool {
 fn needed_and_capacity(groups: &[GroupSpec], nodes: &[NodeName]) -> (usize, usize) {
     let name_len = nodes.iter().map(|name| name.as_str().len()).max().unwrap_or(0);
     let needed = groups.iter().map(|group| group_bytes(group, name_len, nodes.len().max(2))).sum();
-    (needed, MESSAGE_BYTES.saturating_sub(HEADER_BYTES + nodes.len() * NODE_BYTES))
+    (needed, MAX_MESSAGE_BYTES.saturating_sub(HEADER_BYTES + nodes.len() * NODE_BYTES))
 }
 
-/// Reports an error if the groups, with `crm` as the text of resources.crm, do not fit. A single node sends nothing.
+/// Reports an error if the groups and `crm`, the text of resources.crm, do not fit into the cluster state. A
+/// single-node cluster has no limit, because it never sends its state.
 ///
-/// If only the `graph` does not fit, it is cleared. Such a configuration ran before the cluster state held a graph, and must go on.
-pub(crate) fn check(
+/// If everything fits except the `graph`, the graph is cleared and a warning is reported. Such a configuration worked
+/// before the cluster state included the graph, and must keep working.
+pub(crate) fn check_fits(
     groups: &[GroupSpec],
     crm: Option<&str>,
     graph: &mut GraphSource,
@@ -62,8 +65,8 @@ pub(crate) fn check(
     }
 
     let mut source = crm.map(crate::without_devices);
-    if source.take_if(|text| text.len() > SOURCE_BYTES).is_some() {
-        let title = format!("`hearth configure` cannot distribute a file of more than {} KiB", SOURCE_BYTES >> 10);
+    if source.take_if(|text| text.len() > MAX_SOURCE_BYTES).is_some() {
+        let title = format!("`hearth configure` cannot distribute a file of more than {} KiB", MAX_SOURCE_BYTES >> 10);
         report.push(note("long-file", None, title).help("copy changes to every node, and run `hearth reload` on each"));
     }
 

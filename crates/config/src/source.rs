@@ -130,7 +130,7 @@ pub enum Level {
 /// A problem in a configuration file, with its location and remedy.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Diagnostic {
-    /// The severity.
+    /// The severity of the problem: a note, a warning or an error.
     pub level: Level,
     /// A stable short name, such as `unknown-directive` or `local-node-missing`.
     pub code: &'static str,
@@ -150,7 +150,7 @@ pub struct Diagnostic {
 
 /// The result of parsing the configuration files.
 #[derive(Clone, Debug)]
-pub struct Parsed {
+pub struct ParseResult {
     /// The configuration, or `None` if any diagnostic is an error.
     pub config: Option<Config>,
     /// The diagnostics for all files, in file order.

@@ -1,10 +1,8 @@
-//! Stateless resources, which may start on another node while a lost node could still be running them.
-//!
-//! A resource is exclusive because of the keys that it owns, so a stateless one simply owns none.
+//! A resource is exclusive because it has exclusive objects, so a stateless resource simply has none.
 
 use crate::haresources::is_built_in;
 use crate::report::{Report, error};
-use crate::subject::{self, Aliases};
+use crate::subject::{self, GroupAliases};
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
@@ -13,13 +11,13 @@ use hearth_model::Model;
 use hearth_types::{GroupSpec, ResourceKind, ResourceSpec};
 
 /// Applies the `stateless` lines of ha.cf.
-pub(crate) fn declare(
-    (groups, aliases): (&mut [GroupSpec], &Aliases),
+pub(crate) fn apply_directives(
+    (groups, aliases): (&mut [GroupSpec], &GroupAliases),
     names: &[(String, Range<usize>)],
     report: &mut Report,
 ) {
     for (name, span) in names {
-        let matches = subject::resolve(groups, aliases, name);
+        let matches = subject::resolve_resources(groups, aliases, name);
         let resources = groups.iter_mut().flat_map(|group| &mut group.resources);
         let accepted = resources
             .filter(|resource| matches.contains(&resource.id))
@@ -35,7 +33,7 @@ pub(crate) fn declare(
 }
 
 /// Applies `meta stateless=true`. An inherited value skips the resources that cannot be stateless.
-pub(crate) fn declare_by_meta(groups: &mut [GroupSpec], model: &Model, report: &mut Report) {
+pub(crate) fn apply_meta_attributes(groups: &mut [GroupSpec], model: &Model, report: &mut Report) {
     let declared =
         model.primitives().filter(|(unit, member)| unit.meta_of(member, &model.defaults).stateless == Some(true));
     let declared: BTreeMap<&str, _> = declared.map(|(_, member)| (member.id.text.as_str(), member)).collect();
@@ -50,12 +48,13 @@ pub(crate) fn declare_by_meta(groups: &mut [GroupSpec], model: &Model, report: &
 /// Makes a resource stateless. Returns false, and changes nothing, if two instances of it would conflict.
 fn make_stateless(resource: &mut ResourceSpec) -> bool {
     let mut stateless = resource.clone();
-    stateless.owns.clear();
+    stateless.exclusive_objects.clear();
     let is_service = resource.kind == ResourceKind::Script
-        && resource.owns.iter().all(|key| key.starts_with("script:"))
+        && resource.exclusive_objects.iter().all(|key| key.starts_with("script:"))
         && !resource.is_promoted_role()
         && !is_built_in(&resource.agent)
-        // Only its key distinguishes a site's script called `check` from the built-in check.
+        // A site's own script called `check` differs from the built-in check only by having an exclusive object.
+        // Clearing that must not turn the script into the built-in check.
         && stateless.is_check() == resource.is_check();
     if is_service {
         *resource = stateless;

@@ -1,6 +1,6 @@
-//! The intermediate ha.cf for a change that the nodes cannot make directly, one after the other.
+//! Builds an intermediate ha.cf for changes that cannot be rolled out directly, one node at a time.
 
-use crate::lex::{lines, uncommented, words};
+use crate::lex::{lines, strip_comment, words};
 use crate::{ClusterConfig, HeartbeatPath, Timing, kept_paths};
 use alloc::format;
 use alloc::string::{String, ToString};
@@ -14,7 +14,7 @@ const TIMING_DIRECTIVES: [&str; 5] = ["keepalive", "deadtime", "warntime", "init
 pub struct TransitionConfig {
     /// The text of the intermediate file.
     pub ha_cf: String,
-    /// A description of how it differs from the old file.
+    /// A description of how the intermediate ha.cf differs from the old one.
     pub description: String,
     /// True if a node that still has the old file would lose contact with the nodes that have the new one.
     pub needs_all_nodes: bool,
@@ -28,15 +28,16 @@ pub fn transition_config(
     (new_text, new): (&str, &ClusterConfig),
 ) -> Option<TransitionConfig> {
     let (mut ha_cf, mut parts) = (String::new(), Vec::new());
-    let timing_conflicts = !tolerates(&old.timing, &new.timing) || !tolerates(&new.timing, &old.timing);
-    let is_timing = |line: &str| directive(line).is_some_and(|name| TIMING_DIRECTIVES.contains(&name.as_str()));
+    let timing_conflicts =
+        !tolerates_keepalive(&old.timing, &new.timing) || !tolerates_keepalive(&new.timing, &old.timing);
+    let is_timing = |line: &str| directive_name(line).is_some_and(|name| TIMING_DIRECTIVES.contains(&name.as_str()));
     ha_cf.extend(
         lines(old_text).filter(|(_, line)| !(timing_conflicts && is_timing(line))).map(|(_, line)| with_newline(line)),
     );
 
     if timing_conflicts {
         let slower = if old.timing.deadtime > new.timing.deadtime { old_text } else { new_text };
-        let is_kept = |line: &str| is_timing(line) && directive(line).as_deref() != Some("keepalive");
+        let is_kept = |line: &str| is_timing(line) && directive_name(line).as_deref() != Some("keepalive");
         ha_cf.extend(lines(slower).filter(|(_, line)| is_kept(line)).map(|(_, line)| with_newline(line)));
         let keepalive = old.timing.keepalive.min(new.timing.keepalive).as_millis();
         ha_cf.push_str(&format!("keepalive {keepalive}ms\n"));
@@ -62,19 +63,20 @@ pub fn transition_config(
 }
 
 /// Returns true if a node with the `receiver`'s deadtime survives two lost heartbeats of the `sender`.
-fn tolerates(receiver: &Timing, sender: &Timing) -> bool {
+fn tolerates_keepalive(receiver: &Timing, sender: &Timing) -> bool {
     receiver.deadtime >= sender.keepalive * 5 / 2
 }
 
-fn directive(line: &str) -> Option<String> {
-    words(uncommented(line), 0, false).first().map(|word| word.text.to_ascii_lowercase())
+fn directive_name(line: &str) -> Option<String> {
+    words(strip_comment(line), 0, false).first().map(|word| word.text.to_ascii_lowercase())
 }
 
 fn with_newline(line: &str) -> String {
     format!("{}\n", line.trim_end_matches(['\r', '\n']))
 }
 
-/// Returns the lines of ha.cf that configure a path, whatever precedes them.
+/// Returns the lines of ha.cf that configure a heartbeat path. They include the port or baud rate, so that earlier
+/// lines of the file cannot affect the path.
 fn path_lines(path: &HeartbeatPath) -> String {
     match path {
         HeartbeatPath::Ucast { interface, peer, port } if peer.is_ipv6() => {

@@ -3,7 +3,7 @@
 use crate::duration;
 use crate::lex::{Word, parse_boolean, span_of_words};
 use crate::report::{Report, error, warning};
-use crate::subject::{self, Aliases};
+use crate::subject::{self, GroupAliases};
 use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::{String, ToString};
@@ -12,38 +12,38 @@ use core::ops::Range;
 use core::time::Duration;
 use hearth_model::graph::NodeChecks;
 use hearth_types::GroupSpec;
-use hearth_types::lookup::Match;
+use hearth_types::lookup::NameMatch;
 
 /// The largest `rise` and `fall`.
-const COUNT_MAX: u32 = 1000;
-/// The shortest interval. Each run may start a process.
-const INTERVAL_MIN: Duration = Duration::from_millis(50);
+const MAX_RISE_OR_FALL: u32 = 1000;
+/// The shortest monitor interval. The limit exists because each monitor may start a process.
+const MIN_MONITOR_INTERVAL: Duration = Duration::from_millis(50);
 
 /// One tuning line of ha.cf.
-pub(crate) struct Tuning {
-    setting: Setting,
+pub(crate) struct TuningLine {
+    setting: TuningSetting,
     /// The resource or check as written. `None` means all node checks.
     subject: Option<String>,
     span: Range<usize>,
 }
 
 #[derive(Clone, Copy)]
-enum Setting {
-    /// `None` is `off`.
+enum TuningSetting {
+    /// The monitor interval, or `None` if monitoring is switched off.
     Interval(Option<Duration>),
     Timeout(Duration),
     Rise(u32),
     Fall(u32),
 }
 
-fn joined(words: &[Word<'_>]) -> String {
+fn join_words(words: &[Word<'_>]) -> String {
     words.iter().map(|word| word.text).collect::<Vec<_>>().join(" ")
 }
 
 /// Returns true if a line is a tuning line. Without a name, `monitor` and `timeout monitor` set the default for all
 /// resources instead.
 pub(crate) fn is_tuning(directive: &str, values: &[Word<'_>]) -> bool {
-    let has_name = |values: &[Word<'_>]| values.len() > 1 && duration::parse(&joined(values)).is_none();
+    let has_name = |values: &[Word<'_>]| values.len() > 1 && duration::parse(&join_words(values)).is_none();
     match (directive, values) {
         ("rise" | "fall", _) => true,
         ("monitor", _) => has_name(values),
@@ -53,30 +53,32 @@ pub(crate) fn is_tuning(directive: &str, values: &[Word<'_>]) -> bool {
 }
 
 /// Parses a line for which [`is_tuning`] is true, or reports why it is invalid.
-pub(crate) fn parse_line(name: &Word<'_>, values: &[Word<'_>], report: &mut Report) -> Option<Tuning> {
+pub(crate) fn parse_line(name: &Word<'_>, values: &[Word<'_>], report: &mut Report) -> Option<TuningLine> {
     let values = if name.text == "timeout" { &values[1..] } else { values };
     let (subject, value) = match values.split_last() {
         Some((last, before)) if !before.is_empty() => (Some(last), before),
         _ => (None, values),
     };
 
-    let text = joined(value);
-    let count = text.parse().ok().filter(|count| (1..=COUNT_MAX).contains(count));
-    let time = duration::parse(&text).map(|(time, _)| time).filter(|time| *time >= INTERVAL_MIN);
+    let text = join_words(value);
+    let count = text.parse().ok().filter(|count| (1..=MAX_RISE_OR_FALL).contains(count));
+    let time = duration::parse(&text).map(|(time, _)| time).filter(|time| *time >= MIN_MONITOR_INTERVAL);
     let setting = match name.text {
-        "rise" => count.map(Setting::Rise),
-        "fall" => count.map(Setting::Fall),
-        "timeout" => time.map(Setting::Timeout),
-        _ if text != "0" && parse_boolean(&text) == Some(false) => Some(Setting::Interval(None)),
-        _ => time.map(|time| Setting::Interval(Some(time))),
+        "rise" => count.map(TuningSetting::Rise),
+        "fall" => count.map(TuningSetting::Fall),
+        "timeout" => time.map(TuningSetting::Timeout),
+        _ if text != "0" && parse_boolean(&text) == Some(false) => Some(TuningSetting::Interval(None)),
+        _ => time.map(|time| TuningSetting::Interval(Some(time))),
     };
 
     let Some(setting) = setting else {
         let help = match name.text {
             "rise" | "fall" => {
-                format!("write a number from 1 to {COUNT_MAX}, and optionally a check: {} 3 needs", name.text)
+                format!("write a number from 1 to {MAX_RISE_OR_FALL}, and optionally a check: {} 3 needs", name.text)
             }
-            _ => format!("write a time of at least {INTERVAL_MIN:?}, then a resource or check: monitor 2 needs"),
+            _ => {
+                format!("write a time of at least {MIN_MONITOR_INTERVAL:?}, then a resource or check: monitor 2 needs")
+            }
         };
         report.push(
             error("bad-value", span_of_words(value, name), format!("`{text}` is not a valid value here")).help(help),
@@ -85,30 +87,30 @@ pub(crate) fn parse_line(name: &Word<'_>, values: &[Word<'_>], report: &mut Repo
     };
 
     let span = subject.map_or(name.span.clone(), |word| word.span.clone());
-    Some(Tuning { setting, subject: subject.map(|word| word.text.to_string()), span })
+    Some(TuningLine { setting, subject: subject.map(|word| word.text.to_string()), span })
 }
 
 /// Applies the lines to the groups and checks of haresources. A line for one check outranks a line for several.
-pub(crate) fn apply(
-    lines: &[Tuning],
-    (groups, aliases): (&mut [GroupSpec], &Aliases),
+pub(crate) fn apply_tunings(
+    lines: &[TuningLine],
+    (groups, aliases): (&mut [GroupSpec], &GroupAliases),
     checks: &mut NodeChecks,
     addressing: &mut crate::Addressing,
     report: &mut Report,
 ) {
-    let mut ordered: Vec<&Tuning> = lines.iter().collect();
+    let mut ordered: Vec<&TuningLine> = lines.iter().collect();
     // The default timeout follows the interval, so explicit timeouts are applied last.
     ordered.sort_by_key(|line| {
-        (matches!(line.setting, Setting::Timeout(_)), line.subject.as_ref().map(|subject| subject.contains("::")))
+        (matches!(line.setting, TuningSetting::Timeout(_)), line.subject.as_ref().map(|subject| subject.contains("::")))
     });
 
     let mut seen = BTreeSet::new();
     for line in ordered {
         let kind = match line.setting {
-            Setting::Interval(_) => "monitor",
-            Setting::Timeout(_) => "timeout monitor",
-            Setting::Rise(_) => "rise",
-            Setting::Fall(_) => "fall",
+            TuningSetting::Interval(_) => "monitor",
+            TuningSetting::Timeout(_) => "timeout monitor",
+            TuningSetting::Rise(_) => "rise",
+            TuningSetting::Fall(_) => "fall",
         };
 
         let span = line.span.clone();
@@ -129,7 +131,7 @@ pub(crate) fn apply(
             let has_similar = groups
                 .iter()
                 .flat_map(|group| &group.resources)
-                .any(|spec| Match::of(spec.id.as_str(), subject).is_some());
+                .any(|spec| NameMatch::of(spec.id.as_str(), subject).is_some());
             let offers_names = has_similar && !matches!(kind, "rise" | "fall");
             report.push(if offers_names {
                 subject::unknown_resource_error(groups, subject, &line.span)
@@ -143,8 +145,8 @@ pub(crate) fn apply(
     }
 }
 
-impl Tuning {
-    /// Returns true if the line concerns any check.
+impl TuningLine {
+    /// Applies this tuning line to the node checks that it names. Returns true if there are any.
     fn tune_checks(&self, checks: &mut NodeChecks, report: &mut Report) -> bool {
         let applies_to = |name: &str| {
             self.subject.as_ref().is_none_or(|subject| subject == name || name.split("::").next() == Some(subject))
@@ -155,23 +157,23 @@ impl Tuning {
         {
             is_used = true;
             match self.setting {
-                Setting::Interval(Some(time)) => {
+                TuningSetting::Interval(Some(time)) => {
                     (schedule.interval, schedule.timeout) = (time, time.max(Duration::from_secs(1)))
                 }
-                Setting::Interval(None) => {
+                TuningSetting::Interval(None) => {
                     let diagnostic = error("bad-value", self.span.clone(), "this check cannot be switched off here");
                     report.push(diagnostic.help("remove it from haresources instead"));
                     break;
                 }
-                Setting::Timeout(time) => schedule.timeout = time,
-                Setting::Rise(count) => schedule.rise = count,
-                Setting::Fall(count) => schedule.fall = count,
+                TuningSetting::Timeout(time) => schedule.timeout = time,
+                TuningSetting::Rise(count) => schedule.rise = count,
+                TuningSetting::Fall(count) => schedule.fall = count,
             }
         }
         is_used
     }
 
-    /// Returns true if the line concerns any `assigned::`.
+    /// Applies this tuning line to the address providers (`assigned::`) that it names. Returns true if there are any.
     fn tune_providers(&self, addressing: &mut crate::Addressing, report: &mut Report) -> bool {
         let Some(subject) = &self.subject else { return false };
         let mut is_used = false;
@@ -179,32 +181,32 @@ impl Tuning {
             addressing.providers.values_mut().filter(|provider| subject == "assigned" || provider.word == *subject)
         {
             match self.setting {
-                Setting::Interval(Some(time)) => provider.interval = time,
-                Setting::Interval(None) => {
+                TuningSetting::Interval(Some(time)) => provider.interval = time,
+                TuningSetting::Interval(None) => {
                     let diagnostic =
                         error("bad-value", self.span.clone(), "the queries to a provider cannot be switched off");
                     report.push(diagnostic.help("write a longer time instead"));
                     return true;
                 }
-                Setting::Timeout(time) => provider.where_timeout = time,
-                Setting::Rise(_) | Setting::Fall(_) => return false,
+                TuningSetting::Timeout(time) => provider.where_timeout = time,
+                TuningSetting::Rise(_) | TuningSetting::Fall(_) => return false,
             }
             is_used = true;
         }
         is_used
     }
 
-    /// Returns true if the line concerns any resource.
-    fn tune_resources(&self, groups: &mut [GroupSpec], aliases: &Aliases) -> bool {
+    /// Applies this tuning line to the resources that it names. Returns true if there are any.
+    fn tune_resources(&self, groups: &mut [GroupSpec], aliases: &GroupAliases) -> bool {
         let Some(subject) = &self.subject else { return false };
-        let (matches, mut is_used) = (subject::resolve(groups, aliases, subject), false);
+        let (matches, mut is_used) = (subject::resolve_resources(groups, aliases, subject), false);
         for resource in
             groups.iter_mut().flat_map(|group| &mut group.resources).filter(|resource| matches.contains(&resource.id))
         {
             match self.setting {
-                Setting::Interval(time) => resource.monitor = time,
-                Setting::Timeout(time) => resource.timeouts.monitor = time,
-                Setting::Rise(_) | Setting::Fall(_) => return false,
+                TuningSetting::Interval(time) => resource.monitor = time,
+                TuningSetting::Timeout(time) => resource.timeouts.monitor = time,
+                TuningSetting::Rise(_) | TuningSetting::Fall(_) => return false,
             }
             is_used = true;
         }
@@ -216,7 +218,7 @@ impl Tuning {
 ///
 /// `text` is the text of haresources. A resource that appears there but was rejected gets no second diagnostic.
 pub(crate) fn apply_wire_checks(
-    (groups, aliases): (&mut [GroupSpec], &Aliases),
+    (groups, aliases): (&mut [GroupSpec], &GroupAliases),
     names: &[(String, bool, Range<usize>)],
     text: &str,
     report: &mut Report,
@@ -226,11 +228,11 @@ pub(crate) fn apply_wire_checks(
     }
     let written: BTreeSet<&str> = text.split_whitespace().collect();
     for (name, check, span) in names {
-        let matches = subject::resolve(groups, aliases, name);
+        let matches = subject::resolve_resources(groups, aliases, name);
         for resource in
             groups.iter_mut().flat_map(|group| &mut group.resources).filter(|resource| matches.contains(&resource.id))
         {
-            resource.wire_check = *check;
+            resource.probe_before_add = *check;
         }
         if matches.is_empty() && !written.contains(name.as_str()) && !report.count_if_suppressed("unknown-resource") {
             report.push(subject::unknown_resource_error(groups, name, span));

@@ -48,17 +48,17 @@ impl Config {
     }
 
     /// Returns the name of a group for messages: its alias (`name::`), or else its id.
-    pub fn label<'a>(&'a self, group: &'a hearth_types::GroupId) -> &'a str {
+    pub fn group_label<'a>(&'a self, group: &'a hearth_types::GroupId) -> &'a str {
         self.names.get(group).map_or(group.as_str(), String::as_str)
     }
 
     /// Returns the names of all resources, node checks, hooks and providers. In haresources, a name includes the arguments.
-    pub fn words(&self) -> impl Iterator<Item = Cow<'_, str>> {
+    pub fn configured_names(&self) -> impl Iterator<Item = Cow<'_, str>> {
         let resources = self.resources.resources().map(|(_, resource)| resource.id.as_str());
         let anycast = self.addressing.anycast.iter().flat_map(|line| &line.checks);
         let checks = self.model.graph.checks().values().flatten().chain(anycast).map(|check| check.attribute.as_str());
         let providers = self.addressing.providers.values().map(|provider| provider.word.as_str());
-        let hooks = self.hooks.values().flatten().map(|hook| Cow::Owned(hook.word()));
+        let hooks = self.hooks.values().flatten().map(|hook| Cow::Owned(hook.haresources_token()));
         resources.chain(checks).chain(providers).map(Cow::Borrowed).chain(hooks)
     }
 }
@@ -76,7 +76,7 @@ pub struct Hook {
 
 impl Hook {
     /// Returns the hook as written in haresources.
-    pub fn word(&self) -> String {
+    pub fn haresources_token(&self) -> String {
         self.args.iter().fold(alloc::format!("notify::{}", self.program), |word, argument| word + "::" + argument)
     }
 }
@@ -140,7 +140,7 @@ pub struct ClusterConfig {
     pub alerts: Alerts,
 }
 
-/// The `alert` lines.
+/// The alert scripts and their timeout, from the `alert` lines of ha.cf.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Alerts {
     /// The scripts in file order.
@@ -166,7 +166,7 @@ impl Alerts {
     }
 }
 
-/// One `alert` line.
+/// An alert script and its recipients, from one `alert` line of ha.cf.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AlertScript {
     /// The full path of the program.
@@ -175,17 +175,17 @@ pub struct AlertScript {
     pub recipients: Vec<String>,
 }
 
-/// The `watchdog` line. Each node has its own settings.
+/// The settings of the `watchdog` line of ha.cf. They may differ between nodes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WatchdogDevice {
-    /// The path of the device.
+    /// The path of the watchdog device, such as `/dev/watchdog`.
     pub device: String,
     /// The requested timeout, in whole seconds. The timeout that the device then reports is the one that applies. The
     /// default is 10 s.
     pub timeout: Duration,
 }
 
-/// The `self_fence` line. Each node has its own settings.
+/// The settings of the `self_fence` line of ha.cf. They may differ between nodes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SelfFence {
     /// The time allowed for stopping. If `None`, it follows from the agents' timeouts ([`crate::self_fence_budget`]).
@@ -206,7 +206,8 @@ pub struct Timing {
     /// True if ha.cf sets `initdead`. Only the default may end early, when a tiebreaker, witness or fence device
     /// answers.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
-    pub initdead_is_written: bool,
+    #[serde(rename = "initdead_is_written")]
+    pub is_initdead_explicit: bool,
     /// The silence after which a ping node is declared dead.
     pub deadping: Duration,
     /// The time for which the carrier must be lost before a group moves (R-MEM-7). The default is 50 ms.
@@ -249,27 +250,27 @@ impl PingTarget {
 pub enum HeartbeatPath {
     /// Unicast to one peer. A line with the local node's address stays in the list, but is not used.
     Ucast {
-        /// The network interface.
+        /// The network interface over which heartbeats are sent to the peer.
         interface: String,
         /// The address of the peer.
         peer: IpAddr,
-        /// The UDP port.
+        /// The UDP port of the unicast heartbeats.
         port: u16,
     },
     /// IPv4 broadcast on one interface.
     Bcast {
-        /// The network interface.
+        /// The network interface on which heartbeats are broadcast.
         interface: String,
-        /// The UDP port.
+        /// The UDP port of the broadcast heartbeats.
         port: u16,
     },
     /// IPv4 multicast.
     Mcast {
-        /// The network interface.
+        /// The network interface on which the IPv4 multicast group is joined.
         interface: String,
-        /// The multicast group.
+        /// The address of the IPv4 multicast group.
         group: Ipv4Addr,
-        /// The UDP port.
+        /// The UDP port of the IPv4 multicast heartbeats.
         port: u16,
         /// The time to live, in hops.
         ttl: u8,
@@ -278,13 +279,13 @@ pub enum HeartbeatPath {
     },
     /// IPv6 multicast.
     Mcast6 {
-        /// The network interface.
+        /// The network interface on which the IPv6 multicast group is joined.
         interface: String,
-        /// The multicast group.
+        /// The address of the IPv6 multicast group.
         group: Ipv6Addr,
-        /// The UDP port.
+        /// The UDP port of the IPv6 multicast heartbeats.
         port: u16,
-        /// The hop limit.
+        /// The IPv6 hop limit of the multicast heartbeats.
         hops: u8,
         /// True if this node receives its own packets.
         loopback: bool,
@@ -361,7 +362,7 @@ pub struct Keys {
 pub struct Key {
     /// The authentication method.
     pub method: KeyMethod,
-    /// The key as written. It is empty for `crc`.
+    /// The secret key as written in authkeys. It is empty for `crc`.
     pub text: Vec<u8>,
 }
 

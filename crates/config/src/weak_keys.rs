@@ -1,7 +1,7 @@
 //! Recognises publicly known keys: those from Hearth's samples, Heartbeat's manual and popular tutorials.
 
 /// Published keys, which are compared as a whole.
-const PUBLISHED: &[&str] = &[
+const PUBLISHED_KEYS: &[&str] = &[
     // From Hearth's samples.
     "replace-this-by-a-long-random-text",
     "a-long-random-text-of-your-own",
@@ -12,7 +12,7 @@ const PUBLISHED: &[&str] = &[
     "hello",
     "hi",
     "heartbeat",
-    // Tutorials, in several languages.
+    // From tutorials in several languages.
     "47e9336850f1db6fa58bc470bc9b7810eb397f04",
     "d1e6557e2fcb30ff8d4d3ae65b50345fa46a2faa",
     "9c42a1346e333a770904b2a2b37fa7d3",
@@ -37,7 +37,7 @@ const PUBLISHED: &[&str] = &[
 ];
 
 /// Substrings that indicate a placeholder, in lower case and without punctuation.
-const PLACEHOLDERS: &[&str] = &[
+const PLACEHOLDER_WORDS: &[&str] = &[
     "secret",
     "secrete",
     "password",
@@ -63,6 +63,6 @@ pub(crate) fn is_guessable(key: &str) -> bool {
         key.chars().filter(|c| c.is_alphanumeric()).flat_map(char::to_lowercase).collect();
     let is_short_number = normalized.len() < 8 && normalized.bytes().all(|byte| byte.is_ascii_digit());
     is_short_number
-        || PUBLISHED.iter().any(|published| published.eq_ignore_ascii_case(key))
-        || PLACEHOLDERS.iter().any(|word| normalized.contains(word))
+        || PUBLISHED_KEYS.iter().any(|published| published.eq_ignore_ascii_case(key))
+        || PLACEHOLDER_WORDS.iter().any(|word| normalized.contains(word))
 }

@@ -21,7 +21,7 @@ pub enum BalanceRequest {
     Reload,
     /// Overrides the configured weight of a real server; 0 drains the server.
     Weight {
-        /// `ADDRESS` or `ADDRESS:PORT`.
+        /// The real server, written as `ADDRESS` or `ADDRESS:PORT`.
         server: String,
         /// The new weight; `None` restores the configured weight.
         weight: Option<u16>,

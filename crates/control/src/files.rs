@@ -1,7 +1,8 @@
 //! The operations by which `hearth apply` and `hearth key rotate` reach the configuration files of any node.
 //!
-//! They hold passwords and keys. The daemon accepts them only from root, handles them outside the controller so that no recording
-//! contains them, and encrypts them on their way to another node. They are internal, and may change between releases.
+//! These operations carry passwords and keys. The daemon accepts them only from root, handles them outside the
+//! controller so that no recording contains them, and encrypts them on their way to another node. They are internal,
+//! and may change between releases.
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;
@@ -13,7 +14,7 @@ use serde::{Deserialize, Serialize};
 /// The maximum total size of the files of one version, in bytes.
 pub const CONFIG_BYTES_MAX: usize = 256 << 10;
 
-/// The files that a version consists of.
+/// The configuration files that make up one configuration version.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub struct ConfigFiles {
     /// The text of ha.cf; `None` if the file does not exist.
@@ -24,7 +25,8 @@ pub struct ConfigFiles {
     pub crm: Option<String>,
     /// The permission bits by file name, so that a file with a password stays private on every node.
     pub modes: BTreeMap<String, u32>,
-    /// The other files that these refer to, by their paths relative to the configuration directory.
+    /// The scripts and other files that the configuration refers to, by their paths relative to the configuration
+    /// directory.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub referenced: BTreeMap<String, ReferencedFile>,
 }
@@ -32,11 +34,12 @@ pub struct ConfigFiles {
 /// A script or another file that the configuration refers to.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct ReferencedFile {
-    /// The contents, in hexadecimal.
+    /// The contents of the file, encoded in hexadecimal.
     pub hex: String,
-    /// The permission bits.
+    /// The Unix permission bits of the file.
     pub mode: u32,
-    /// The digests of the file's earlier contents. A node whose copy has any other contents keeps its copy.
+    /// The digests of earlier versions of the file. A node overwrites its own copy only if that copy matches one of
+    /// these digests.
     pub replaces: Vec<String>,
     /// True if the file was edited on the node that applied the version.
     pub is_edited: bool,
@@ -55,19 +58,19 @@ impl ConfigFiles {
         [("ha.cf", ha_cf), ("haresources", haresources), ("resources.crm", crm)]
     }
 
-    /// Returns the total size of the texts, in bytes.
-    pub fn size(&self) -> usize {
+    /// Returns the total size of ha.cf, haresources and resources.crm, in bytes.
+    pub fn total_size(&self) -> usize {
         self.texts().iter().filter_map(|(_, text)| text.map(str::len)).sum()
     }
 
-    /// Returns true if both have the same referenced files with the same bytes.
+    /// Returns true if `self` and `other` refer to the same files with identical contents.
     pub fn has_same_referenced_files(&self, other: &ConfigFiles) -> bool {
         let [ours, theirs] = [self, other].map(|files| files.referenced.iter().map(|(path, file)| (path, &file.hex)));
         ours.eq(theirs)
     }
 }
 
-/// Compares the texts only.
+/// Compares only the texts of ha.cf, haresources and resources.crm, and ignores permissions and referenced files.
 impl PartialEq for ConfigFiles {
     fn eq(&self, other: &ConfigFiles) -> bool {
         self.texts() == other.texts()
@@ -92,11 +95,12 @@ pub enum FileOperation {
     Fetch(u64),
     /// Reads the files that the node is running, or has installed for its next start. Answered by [`FileResult::Running`].
     Running,
-    /// Adds the node's copies of the files that these refer to. Answered by [`FileResult::Running`].
+    /// Adds the node's copies of the scripts and other files that the given configuration refers to. Answered by
+    /// [`FileResult::Running`].
     Attach(ConfigFiles),
     /// Asks whether the node has installed a version. Answered by [`FileResult::Progress`].
     Progress(u64),
-    /// Lists the numbers in authkeys. Answered by [`FileResult::Keys`].
+    /// Lists the key numbers in authkeys. Answered by [`FileResult::Keys`].
     ListKeys,
     /// Carries out one step of the key rotation with this random id.
     RotateKey(u64, KeyStep),
@@ -106,18 +110,18 @@ pub enum FileOperation {
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum KeyStep {
-    /// Accepts a new key as well.
+    /// Adds a new key, which the node accepts in addition to its existing keys.
     Add {
         /// The key's number in authkeys.
         number: u8,
         /// True for `aes-siv`, false for `sha256`.
         encrypts: bool,
-        /// The key.
+        /// The secret of the new key.
         secret: String,
     },
     /// Signs with the key of this number.
     Sign(u8),
-    /// Removes all other keys.
+    /// Removes all keys except the one with this number.
     RemoveOthers(u8),
 }
 
@@ -139,7 +143,7 @@ pub enum FileResult {
     Checked(FileCheck),
     /// The files of a version.
     Fetched {
-        /// The files.
+        /// The configuration files of the requested version.
         files: ConfigFiles,
         /// The files that the node is running, if they have been edited separately since it installed that version.
         newer: Option<ConfigFiles>,
@@ -157,16 +161,18 @@ pub enum FileResult {
     },
 }
 
-/// The effects on one node of files that have no errors.
+/// The effects that loading a set of valid configuration files would have on one node.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct FileCheck {
     /// The reasons why loading the files now would harm the cluster.
     pub objections: Vec<String>,
     /// The changes that take effect only when hearthd is restarted.
     pub needs_restart: Vec<String>,
-    /// Newer changes in the cluster that this node's files have missed, and that these files would undo.
+    /// The changes to the cluster's configuration that this node's files have missed. Loading the checked files would
+    /// undo them.
     pub undone: Vec<String>,
-    /// New resources that could not start here, and for which a running resource would be stopped. `None` on a witness.
+    /// The new resources that could not start on this node although a running resource would be stopped to make way for
+    /// them. `None` on a witness.
     pub missing: Option<Vec<String>>,
     /// The new checks of `needs::` that fail here, each with the reason.
     pub failing_checks: BTreeMap<String, String>,
@@ -176,7 +182,7 @@ pub struct FileCheck {
     pub overwrites_edits: bool,
     /// Whether authkeys on disk differs from the keys in use.
     pub has_key_edits: bool,
-    /// The warnings about the files, rendered.
+    /// The warnings about the configuration files, formatted for display.
     pub warnings: Vec<String>,
     /// The referenced files that would be written, each with its present contents.
     #[serde(default)]
@@ -203,20 +209,22 @@ pub enum Progress {
 pub struct History {
     /// The versions, oldest first.
     pub versions: Vec<ConfigVersion>,
-    /// The answering node.
+    /// The name of the node that sent this history.
     pub local: String,
     /// The members that the answering node can reach, including itself.
     pub online: Vec<String>,
-    /// The other nodes.
+    /// The nodes that are not reachable members.
     pub offline: Vec<String>,
     /// Whether the cluster runs the resources of this node's files.
     pub is_current: bool,
-    /// Whether, in addition, every removed resource has stopped.
+    /// True if the cluster uses this node's resource configuration, and every resource that was removed from it has
+    /// stopped.
     pub is_settled: bool,
-    /// Whether the protocol version in use verifies and reverts changes.
+    /// True if the protocol version in use supports verifying a configuration change and reverting it on failure.
     #[serde(default)]
     pub can_revert: bool,
-    /// Whether the cluster has yet to keep or revert the latest change.
+    /// True while the cluster is verifying the latest configuration change, and has not decided whether to keep or
+    /// revert it.
     #[serde(default)]
     pub is_verifying: bool,
     /// The log index of the latest change and the reason, if that change was reverted.

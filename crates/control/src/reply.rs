@@ -51,12 +51,12 @@ pub enum Reply {
     },
     /// The history of the configuration.
     History {
-        /// The history.
+        /// The configuration versions, and the nodes that a change would reach.
         history: Box<crate::History>,
     },
     /// The result of an operation on files.
     Files {
-        /// The result.
+        /// The outcome of the file operation.
         result: Box<crate::FileResult>,
     },
     /// Events from the timeline.
@@ -68,7 +68,7 @@ pub enum Reply {
     },
     /// The explanation of a placement.
     Why {
-        /// The explanation.
+        /// The placement of the requested resource or group, with its reasons.
         why: Explanation,
     },
 }
@@ -122,7 +122,7 @@ pub struct Explanation {
     pub answer: String,
     /// Every node with the reasons for or against it, best first.
     pub nodes: Vec<PlacementCandidate>,
-    /// The chain of events that led here, oldest first.
+    /// The chain of events that led to the current placement, oldest first.
     pub history: Vec<TimelineEvent>,
 }
 
@@ -143,9 +143,9 @@ pub struct PlacementCandidate {
 /// The score of a node, with its parts. Each score is a number, `inf` or `-inf`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct NodeScore {
-    /// The sum.
+    /// The sum of all parts of the score.
     pub total: String,
-    /// The parts.
+    /// The individual contributions to the score.
     pub parts: Vec<ScorePart>,
 }
 
@@ -156,6 +156,6 @@ pub struct ScorePart {
     pub score: String,
     /// The source of the value, in words.
     pub source: String,
-    /// The name of the constraint, if the source is one.
+    /// The name of the constraint that contributes this part; `None` for any other source.
     pub constraint: Option<String>,
 }

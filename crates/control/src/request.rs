@@ -70,7 +70,7 @@ pub enum Request {
     },
     /// Ends the quarantine of a node, or clears the failures of a resource.
     Release {
-        /// Node, group or resource.
+        /// The name of the node, group or resource to release.
         name: String,
     },
     /// Loads the configuration files again. The runtime handles it.
@@ -85,12 +85,12 @@ pub enum Request {
     StopAll,
     /// Lists the versions of the configuration. Answered by [`crate::Reply::History`].
     History {
-        /// Refuses unless a version could be committed now.
+        /// If true, the request is refused unless a new configuration version could be committed now.
         for_change: bool,
     },
     /// Commits a version whose files the nodes have stored. Only for root.
     CommitVersion {
-        /// The version.
+        /// The configuration version to commit.
         version: hearth_types::ConfigVersion,
         /// Returns to the previous version if a group that is running fails with this one.
         #[serde(default, skip_serializing_if = "core::ops::Not::not")]
@@ -98,9 +98,9 @@ pub enum Request {
     },
     /// Carries out an operation on the files of a node. The runtime handles it, and answers with [`crate::Reply::Files`].
     Files {
-        /// The node.
+        /// The node whose files are accessed.
         node: String,
-        /// The operation.
+        /// The file operation to perform.
         operation: Box<crate::FileOperation>,
     },
     /// Fences a lost node now. The reply is sent once a device has fenced the node.
@@ -135,7 +135,7 @@ pub enum Request {
     NodeAdd {
         /// The name of the new node.
         node: String,
-        /// Interface and address, for each interface with `ucast` lines.
+        /// The new node's address on each interface that has `ucast` lines, as (interface, address).
         ucast: Vec<(String, String)>,
     },
     /// Shuts a node down gracefully and removes it from ha.cf on every node.
@@ -178,7 +178,7 @@ pub enum Request {
         /// The current time, formatted by the operator's client.
         #[serde(default)]
         since: String,
-        /// The same time in milliseconds since 1970.
+        /// The operator's current time, in milliseconds since 1970.
         #[serde(default)]
         since_ms: u64,
     },
@@ -188,16 +188,16 @@ pub enum Request {
         node: Option<String>,
         /// True begins the standby.
         on: bool,
-        /// Accepts that no other node is left to run resources.
+        /// If true, the standby is accepted even if no other node is left to run resources.
         force: bool,
         /// Delays the reply until the resources have moved.
         wait: bool,
     },
     /// Stops, starts or restarts a resource, group or clone.
     Resource {
-        /// The action.
+        /// The action to perform on the resource.
         action: ResourceAction,
-        /// The name, or an unambiguous part of it.
+        /// The name of the resource, group or clone, or an unambiguous part of that name.
         name: String,
         /// Delays the reply until the action is complete.
         wait: bool,
@@ -210,9 +210,9 @@ pub enum Request {
 pub enum ResourceAction {
     /// Disables the resource, which also stops its dependents.
     Stop,
-    /// Enables it again.
+    /// Enables a resource that was disabled by `Stop`.
     Start,
-    /// Stops and starts it on its node, with its dependents.
+    /// Stops and starts the resource and its dependents on their current node.
     Restart,
 }
 

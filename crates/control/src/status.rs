@@ -29,9 +29,9 @@ pub struct Status {
     pub protection: String,
     /// The name of the reporting node.
     pub local: String,
-    /// Cluster name.
+    /// The name of the cluster.
     pub cluster: String,
-    /// Version of the daemon.
+    /// The version of the reporting daemon.
     pub version: String,
     /// The commit that the daemon was built from; `None` if unknown, or from an older daemon.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -58,7 +58,7 @@ pub struct Status {
     pub groups: Vec<GroupView>,
     /// The resources of all groups, as a flat list.
     pub resources: Vec<ResourceView>,
-    /// Ping nodes and groups.
+    /// The status of each ping node and ping group.
     pub pings: Vec<PingView>,
     /// Failed operations, newest first.
     pub failures: Vec<FailureView>,
@@ -108,8 +108,8 @@ pub struct MaintenanceView {
 pub struct AvailabilityView {
     /// The id of the group.
     pub group: String,
-    /// The start of the observation, in milliseconds since 1970. A period that reaches further back is measured from
-    /// this time.
+    /// The time at which this node began to observe the group, in milliseconds since 1970. If the day, month or year
+    /// began earlier, its availability covers only the time since then.
     pub since_ms: u64,
     /// The fraction of the last day in which the group was running, from 0 to 1.
     pub day: f64,
@@ -212,7 +212,7 @@ pub struct EpochStatus {
     pub name: String,
     /// The voters of the epoch.
     pub voters: Vec<String>,
-    /// The permit under which the epoch was forced; `None` if it was not forced.
+    /// The permit with which a node of a pair began this epoch without its peer; `None` if the epoch began normally.
     pub permit: Option<String>,
 }
 
@@ -230,7 +230,7 @@ pub struct LastChange {
 pub struct NodeView {
     /// The node's name.
     pub name: String,
-    /// The current state.
+    /// The state of the node's daemon, as the reporting node sees it.
     pub state: NodeState,
     /// True if the node is a member.
     pub online: bool,
@@ -278,9 +278,9 @@ pub struct NodeView {
 pub struct LinkView {
     /// The name of the path, such as `eth0 ucast 10.0.0.2` or `ttyS0 serial`.
     pub name: String,
-    /// The current state.
+    /// Whether the heartbeat path is working.
     pub state: LinkState,
-    /// Lost packets of the last thousand, in thousandths.
+    /// The packet loss over the last thousand packets, in thousandths.
     pub loss_permille: u32,
     /// The round-trip time in microseconds; `None` until it has been measured.
     pub rtt_us: Option<u64>,
@@ -296,7 +296,7 @@ pub struct LinkView {
 pub struct GroupView {
     /// The id of the group.
     pub id: String,
-    /// The current state.
+    /// Whether the group is started, stopped or in transition.
     pub state: RunState,
     /// The node that owns the group.
     pub node: Option<String>,
@@ -331,7 +331,7 @@ pub struct ResourceView {
     pub id: String,
     /// The agent, such as `native:IPaddr`, `heartbeat:MailTo` or `lsb:apache2`.
     pub agent: String,
-    /// The current state.
+    /// Whether the resource is started, stopped or in transition.
     pub state: RunState,
     /// The node on which the resource is running or may be active.
     pub node: Option<String>,
@@ -374,7 +374,8 @@ pub struct FailureView {
     pub count: u32,
     /// The wall time of the latest failure, in milliseconds since 1970.
     pub wall_ms: u64,
-    /// The wall time that the cluster state holds for the failure, which the runtime moves into `wall_ms`.
+    /// The wall time of the failure according to the cluster state. The runtime copies it into `wall_ms` before it
+    /// sends the status.
     #[serde(skip)]
     pub reported_ms: Option<u64>,
     /// The time in milliseconds until the failure expires unless it recurs (`failure_timeout`); `None` if it counts
@@ -389,6 +390,6 @@ pub struct FailureView {
 pub struct WaitingAddressView {
     /// The id of the resource.
     pub resource: String,
-    /// The reason for the wait.
+    /// The reason why the address cannot be added yet.
     pub reason: String,
 }

@@ -10,7 +10,7 @@ use std::sync::{Arc, LazyLock};
 const INLINE_SIZE_MAX: usize = 256;
 
 /// Returns true if the cluster is so large that plans and replies must be computed in the background.
-pub(crate) fn is_large(state: &ClusterState) -> bool {
+pub(crate) fn is_large_cluster(state: &ClusterState) -> bool {
     state.model.groups.len() * state.node_order.len() > INLINE_SIZE_MAX
 }
 

@@ -1,13 +1,13 @@
 //! The interface for drivers: a controller receives timestamped inputs and returns outputs. The other modules make the
 //! decisions.
 
-use crate::admin::reload::objections;
-use crate::admin::review::{Review, review};
+use crate::admin::reload::reload_refusals;
+use crate::admin::review::{ConfigReview, review_config};
 use crate::agreement::message::PeerMessage;
 use crate::idle::is_cheap_input;
 use crate::node::Node;
 use crate::report::groups::all_groups_started;
-use crate::report::view::View;
+use crate::report::view::ReportContext;
 use crate::start::{Start, StartError, TimerKind, create_node};
 use crate::{Input, Output};
 use hearth_cib::ClusterState;
@@ -58,14 +58,14 @@ impl Controller {
     /// Returns the reasons why applying the valid configuration `config` now ([`Input::Reconfigured`]) would harm
     /// running resources. Each reason is one line for the operator, and includes a remedy. An empty list means that the
     /// reload is safe.
-    pub fn reload_objections(&self, now: Timestamp, config: &Config) -> Vec<String> {
-        objections(&self.node.lease, &self.node.cluster, now, config)
+    pub fn reload_refusal_reasons(&self, now: Timestamp, config: &Config) -> Vec<String> {
+        reload_refusals(&self.node.lease, &self.node.cluster, now, config)
     }
 
     /// Compares `config` with the resources that the cluster runs. `unstartable` lists the resources in `config` that
     /// could not start on this node.
-    pub fn review(&self, config: &Config, unstartable: &BTreeSet<ResourceId>) -> Review {
-        review(&self.node.cluster, &self.node.dc, config, unstartable)
+    pub fn review_config(&self, config: &Config, unstartable: &BTreeSet<ResourceId>) -> ConfigReview {
+        review_config(&self.node.cluster, &self.node.dc, config, unstartable)
     }
 
     /// Returns true if `bytes`, as received on a peer's channel, decode to a valid message.
@@ -76,7 +76,7 @@ impl Controller {
     /// Leaves the idle mode, so that the next input causes a full evaluation. Tests use this to check that the idle
     /// mode changes neither the decisions nor their timing.
     pub fn end_idle(&mut self) {
-        self.node.idle.end();
+        self.node.idle.end_idle();
     }
 
     /// Returns when the driver must send the next [`Input::Deadline`], and which kind of timer requires it.
@@ -89,20 +89,21 @@ impl Controller {
         self.node.cluster.cluster_state()
     }
 
-    /// Returns which addresses this node serves. Takes time in proportion to the number of resources, so a driver calls it
-    /// only after an output for which [`crate::AddressDuties::may_change_with`] holds.
+    /// Returns the virtual IPs that this node serves. The cost grows with the number of resources, so a driver calls
+    /// this method only after an output for which [`crate::AddressDuties::may_change_with`] returns true.
     pub fn address_duties(&self) -> crate::AddressDuties {
         self.node.resources.address_duties(&self.node.cluster)
     }
 
-    /// Returns the present length of this node's lease. No [`Output::GateTick`] holds for longer.
+    /// Returns the current length of this node's lease. No [`Output::GateTick`] opens the address gate for longer than
+    /// this duration.
     pub fn lease(&self) -> Duration {
         self.node.cluster.lease()
     }
 
     /// Returns true if a resource may be active on this node.
     pub fn holds_resources(&self) -> bool {
-        self.node.resources.executor().holds_anything()
+        self.node.resources.executor().may_have_active_resources()
     }
 
     /// Returns the interval between heartbeats.
@@ -130,7 +131,7 @@ impl Controller {
     pub fn resource_names(&self) -> impl Iterator<Item = &str> {
         let state = self.node.cluster.cluster_state();
         let resources = state.into_iter().flat_map(|state| state.model.resources()).map(|(_, spec)| &spec.id);
-        let orphans = state.into_iter().flat_map(|state| state.orphans.keys());
+        let orphans = state.into_iter().flat_map(|state| state.orphaned_resources.keys());
         let checks = self.node.cluster.graph().checks().values().flatten().map(|check| check.attribute.as_str());
         resources.chain(orphans).map(|id| id.as_str()).chain(checks)
     }
@@ -149,7 +150,7 @@ impl Controller {
     /// Returns how many groups the planner and the executor have evaluated since the start. This measures the cost of
     /// decisions.
     pub fn evaluation_count(&self) -> u64 {
-        self.node.resources.executor().evaluation_count() + self.node.dc.plans().groups_evaluated
+        self.node.resources.executor().evaluation_count() + self.node.dc.planning().groups_evaluated
     }
 
     /// Makes the next input evaluate every group. Tests use this to check that incremental evaluation changes neither
@@ -185,14 +186,14 @@ impl Controller {
 
 /// Returns true if an output that was delayed for a long time would still be issued now.
 ///
-/// The start of a virtual IP that needs an address probe never is, because the probe is outdated (R-TAKE-6). That start
-/// is cancelled, and issued again after a new probe.
-fn would_still_issue(view: &View<'_>, output: &Output) -> bool {
+/// Returns false for the start of a virtual IP that needs an address probe, because the probe's result is outdated
+/// (R-TAKE-6). That start is cancelled, and issued again after a new probe.
+fn would_still_issue(view: &ReportContext<'_>, output: &Output) -> bool {
     match output {
         Output::StartOp(request) => {
-            let needs_address_probe = request.resource.address().is_some() && request.resource.wire_check;
-            let permissions = view.epoch.rights(view.cluster, view.lease, view.cluster.last_wake_at());
-            !needs_address_probe && permissions.start && !permissions.restart_only
+            let needs_address_probe = request.resource.address().is_some() && request.resource.probe_before_add;
+            let permissions = view.epoch.executor_permissions(view.cluster, view.lease, view.cluster.last_wake_at());
+            !needs_address_probe && permissions.may_start && !permissions.restart_only
         }
         Output::Fence { node, task: FenceTask::Off | FenceTask::Reboot, .. } => {
             // A node that is being fenced because of a failed stop keeps sending heartbeats.

@@ -8,9 +8,9 @@ use crate::agreement::election::is_led_by_witness;
 use crate::cluster::Cluster;
 use crate::cluster::heartbeat::has_same_content;
 use crate::fencing::failed_stop::{blocking_resource, dc_needs_fencing};
-use crate::report::view::View;
+use crate::report::view::ReportContext;
 use crate::{Input, TimerKind};
-use hearth_cib::{ClusterState, MemberState, VOTERS_MAX};
+use hearth_cib::{ClusterState, MAX_VOTERS, MemberState};
 use hearth_types::{NodeName, Timestamp};
 use hearth_wire::{Heartbeat, Message};
 
@@ -22,30 +22,29 @@ const BALLOT_PACKET_MAX: u32 = 400;
 
 /// The idle state of this node.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Idle {
+pub(crate) struct IdleState {
     /// True if the last full evaluation found the node idle.
     is_idle: bool,
     /// The time until which timers cause only heartbeats and renewals of the address gate.
-    until: Timestamp,
+    idle_until: Timestamp,
 }
 
-/// Read access for the other parts.
-impl Idle {
+impl IdleState {
     pub(crate) fn is_idle(&self) -> bool {
         self.is_idle
     }
 }
 
-impl Idle {
+impl IdleState {
     /// Leaves the idle mode, so that the next iteration performs a full evaluation.
-    pub(crate) fn end(&mut self) {
+    pub(crate) fn end_idle(&mut self) {
         self.is_idle = false;
     }
 
     /// Returns true if a full evaluation at `now` would have the same result as the last one, provided that only time
     /// has passed.
     pub(crate) fn is_idle_at(&self, now: Timestamp) -> bool {
-        self.is_idle && now < self.until
+        self.is_idle && now < self.idle_until
     }
 
     /// Leaves the idle mode if a peer's heartbeat differs from its previous one in a field that only a full evaluation
@@ -59,7 +58,7 @@ impl Idle {
                     == heartbeat.write_counter.map(|counter| counter.at_start)
         });
         if !is_unchanged {
-            self.end();
+            self.end_idle();
         }
     }
 
@@ -70,7 +69,7 @@ impl Idle {
 
     /// Sets when time alone requires the next full evaluation.
     pub(crate) fn set_idle_until(&mut self, until: Timestamp) {
-        self.until = until;
+        self.idle_until = until;
     }
 }
 
@@ -101,7 +100,7 @@ pub(crate) fn is_cheap_input(cluster: &Cluster, now: Timestamp, input: &Input, n
 /// Returns true if every node in the cluster state is a healthy member, the list of voters is full, and no address
 /// needs a probe.
 fn are_all_members_healthy(cluster: &Cluster, state: &ClusterState) -> bool {
-    let has_all_voters = state.voters.len() == state.node_order.len().min(VOTERS_MAX);
+    let has_all_voters = state.voters.len() == state.node_order.len().min(MAX_VOTERS);
     has_all_voters
         && state.needs_address_probe.is_empty()
         && state.node_order.iter().all(|name| is_healthy_member(cluster, state, name))
@@ -111,7 +110,7 @@ fn are_all_members_healthy(cluster: &Cluster, state: &ClusterState) -> bool {
 /// this node's epoch and configuration, and report no lost node, revocation or change of voters.
 fn is_healthy_member(cluster: &Cluster, state: &ClusterState, name: &NodeName) -> bool {
     let Some(node) = state.nodes.get(name) else { return false };
-    let is_clean = node.probed && node.unclean.is_none() && blocking_resource(cluster, state, name).is_none();
+    let is_clean = node.has_probed && node.unclean.is_none() && blocking_resource(cluster, state, name).is_none();
     let is_clean_member = node.member == MemberState::Admitted && is_clean;
     if *name == *cluster.local() {
         return is_clean_member
@@ -133,7 +132,7 @@ fn is_healthy_member(cluster: &Cluster, state: &ClusterState, name: &NodeName) -
     node.incarnation == heartbeat.incarnation
         && node.identity == Some(heartbeat.identity)
         && heartbeat.epoch.as_ref() == Some(&state.epoch)
-        && heartbeat.digest == cluster.digest()
+        && heartbeat.config_digests == cluster.digest()
         && heartbeat.unlisted_nodes.is_none()
         && heartbeat.status == hearth_wire::NodeStatus::Active
         && !has_pending_statement(heartbeat)
@@ -143,15 +142,15 @@ fn is_healthy_member(cluster: &Cluster, state: &ClusterState, name: &NodeName) -
 
 /// Returns true if the permissions to keep and to start resources are those that the executor was last given. The end
 /// of the lease is not compared, because it advances with every renewal.
-pub(crate) fn has_unchanged_permissions(view: &View<'_>, now: Timestamp) -> bool {
-    let permissions = view.epoch.rights(view.cluster, view.lease, now);
+pub(crate) fn has_unchanged_permissions(view: &ReportContext<'_>, now: Timestamp) -> bool {
+    let permissions = view.epoch.executor_permissions(view.cluster, view.lease, now);
     view.resources
         .executor_permissions()
-        .is_some_and(|last| (last.keep, last.start) == (permissions.keep, permissions.start))
+        .is_some_and(|last| (last.may_keep, last.may_start) == (permissions.may_keep, permissions.may_start))
 }
 
 /// Returns true if all nodes are healthy members and no work is pending.
-pub(crate) fn is_node_idle(view: &View<'_>) -> bool {
+pub(crate) fn is_node_idle(view: &ReportContext<'_>) -> bool {
     let Some(state) = view.cluster.cluster_state() else { return false };
     is_locally_healthy(view, state)
         && is_log_idle(view)
@@ -161,7 +160,7 @@ pub(crate) fn is_node_idle(view: &View<'_>) -> bool {
 
 /// Returns true if this node is healthy, may keep and start resources, and has the same configuration as the cluster
 /// state.
-fn is_locally_healthy(view: &View<'_>, state: &ClusterState) -> bool {
+fn is_locally_healthy(view: &ReportContext<'_>, state: &ClusterState) -> bool {
     view.lease.is_fully_serving()
         && !view.cluster.connectivity().has_kept_addresses()
         && !view.cluster.is_listening()
@@ -169,16 +168,19 @@ fn is_locally_healthy(view: &View<'_>, state: &ClusterState) -> bool {
         && view.cluster.shutdown().is_none()
         && view.cluster.local_incompatibility().is_none()
         && view.resources.probes_done()
-        && view.resources.executor_permissions().is_some_and(|permissions| permissions.keep && permissions.start)
+        && view
+            .resources
+            .executor_permissions()
+            .is_some_and(|permissions| permissions.may_keep && permissions.may_start)
         && state.node_order == view.cluster.config().cluster.nodes
         && state.digest == view.cluster.digest().1
 }
 
-fn is_log_idle(view: &View<'_>) -> bool {
+fn is_log_idle(view: &ReportContext<'_>) -> bool {
     view.cluster.replica().is_member()
         && view.cluster.known_dc().is_some()
         && !view.cluster.replica().has_output()
-        && !view.cluster.replica().has_undecided()
+        && !view.cluster.replica().has_undecided_entries()
         && !view.cluster.replica().is_stuck()
         && view.cluster.replica().pending_voters().is_empty()
         && view.agreement.without_dc_since().is_none()
@@ -187,11 +189,11 @@ fn is_log_idle(view: &View<'_>) -> bool {
 }
 
 /// Returns true if no command, fence, alert or probe is in progress.
-fn has_no_pending_work(view: &View<'_>) -> bool {
+fn has_no_pending_work(view: &ReportContext<'_>) -> bool {
     !view.fx.heartbeat_now
         && !view.fx.announce_burst
         && !view.fx.state_changed
-        && view.requests.is_idle(view.fx.events.newest())
+        && view.requests.is_idle(view.fx.events.newest_event_id())
         && view.fencing.is_idle()
         && view.fx.alerts.is_idle()
         && view.resources.attributes().is_idle(view.cluster)
@@ -200,7 +202,7 @@ fn has_no_pending_work(view: &View<'_>) -> bool {
         && view.epoch.is_settled()
         && view.node_changes.is_idle()
         && view.rewriting.is_idle()
-        && (view.dc.plans().is_complete() || !view.cluster.is_dc())
+        && (view.dc.planning().is_complete() || !view.cluster.is_dc())
         && view.cluster.unlisted().is_idle(view.cluster.last_wake_at(), view.cluster.config().cluster.timing.deadtime)
         && view.cluster.leaving().is_empty()
         && view.dc.quarantined_nodes(view.cluster).is_empty()

@@ -80,7 +80,7 @@ pub enum Input {
     /// A resource operation has finished.
     OpFinished(OpResult),
     /// The driver now watches this resource itself, so no recurring monitor is needed. It reports a change as
-    /// [`Input::ProcessEnded`]. This input directly precedes the result of an operation on the resource.
+    /// [`Input::ProcessExited`]. This input directly precedes the result of an operation on the resource.
     Watched {
         /// The watched resource.
         resource: ResourceId,
@@ -95,9 +95,11 @@ pub enum Input {
         #[serde(rename = "took")]
         duration: Duration,
     },
-    /// The timeouts that the fence agents' meta-data ask for: the value for [`hearth_config::Fencing::advised`].
+    /// The timeouts that the fence agents recommend in their meta-data. They are stored in
+    /// [`hearth_config::Fencing::recommended_timeouts`].
     FenceTimeouts(std::collections::BTreeMap<String, hearth_config::ActionTimeouts>),
-    /// The wall clock, at the start and whenever it was set. It dates failures for display, and orders contrary commands in a merge.
+    /// The offset of the wall clock, sent at startup and whenever the clock is set. Wall time is used to display when
+    /// failures occurred, and to order conflicting commands in a merge.
     WallClock {
         /// The wall time at which the node's monotonic clock was zero, in milliseconds since 1970.
         boot_ms: u64,
@@ -216,7 +218,8 @@ pub enum Input {
         address: std::net::IpAddr,
     },
     /// The client that was waiting for replies to a request has disconnected.
-    RequestEnded {
+    #[serde(rename = "RequestEnded")]
+    ClientDisconnected {
         /// The token of the request.
         token: u64,
     },
@@ -253,7 +256,8 @@ pub enum Input {
         reason: PacketErrorKind,
     },
     /// A process that a service depends on has exited, or the state of a watched resource has changed.
-    ProcessEnded {
+    #[serde(rename = "ProcessEnded")]
+    ProcessExited {
         /// The affected resource.
         resource: ResourceId,
     },
@@ -282,16 +286,18 @@ pub enum Input {
     },
     /// A batch of idle heartbeats. Found only in recordings of an older release; causes no output.
     #[serde(rename = "Pulsed")]
-    IdleBatch(crate::Pulsed),
-    /// Like [`Input::Reconfigured`], with an explicit precedence.
+    IdleBatch(crate::HeartbeatBatch),
+    /// A valid configuration was installed. Unlike [`Input::Reconfigured`], this input specifies whether its resources
+    /// replace those of the cluster.
     Installed {
-        /// The configuration.
+        /// The installed configuration.
         config: Box<hearth_config::Config>,
         /// Whether its resources replace those that the cluster runs.
-        precedence: crate::Precedence,
+        precedence: crate::ReloadPrecedence,
     },
-    /// The files of [`Output::InstallVersion`] are not in effect.
-    NotInstalled {
+    /// The configuration files that [`Output::InstallVersion`] requested could not be installed.
+    #[serde(rename = "NotInstalled")]
+    InstallFailed {
         /// The number of the version.
         number: u64,
         /// The reason for the failure.
@@ -301,21 +307,21 @@ pub enum Input {
     ToPeer {
         /// The peer.
         node: NodeName,
-        /// The bytes.
+        /// The encrypted frame to send.
         payload: Vec<u8>,
     },
     /// A check of [`Output::RunChecks`] has produced its first result, or a different one.
     CheckResult {
         /// The check as it is written in haresources.
         name: String,
-        /// The error is the reason for the failure.
+        /// The result of the node check. An error holds the reason for the failure.
         result: Result<(), String>,
     },
     /// A call of [`Output::Notify`] has failed.
     HookFailed {
-        /// The program.
+        /// The path of the hook program.
         program: String,
-        /// The call and the reason.
+        /// A description of the failed hook call, with the reason for the failure.
         text: String,
     },
     /// A result of the driver's work on [`crate::Controller::address_duties`].
@@ -327,7 +333,7 @@ pub enum Input {
     WatchMembers(std::collections::BTreeSet<ResourceId>),
     /// The driver, which monitors the status, requests an alert about a condition.
     Condition {
-        /// The condition.
+        /// The condition that has begun or ended.
         condition: crate::Condition,
         /// False if the condition has ended.
         holds: bool,

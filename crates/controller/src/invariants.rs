@@ -4,7 +4,8 @@ use crate::{Controller, Output};
 use hearth_types::invariant::Violation;
 use hearth_types::{EpochName, Index, invariant};
 
-/// Follows one [`Controller`]. A check costs little unless the input has changed the cluster state or a resource.
+/// A checker for the invariants of one [`Controller`]. A check is cheap unless the input has changed the cluster state
+/// or a resource.
 #[derive(Clone, Debug, Default)]
 pub struct InvariantChecker {
     /// The epoch, the last applied entry and the wire version of the cluster state that was checked last.

@@ -6,7 +6,7 @@
 //! The program that runs a controller is called its *driver*. The controller uses no sockets, keys, clocks, files or
 //! processes. Packets are authenticated before they arrive here.
 //!
-//! Good places to start reading are `node/mod.rs` (the order of processing), `hearth_fencer::decide` (whether this node
+//! Good places to start reading are `node/mod.rs` (the order of processing), `hearth_fencer::decide_takeover` (whether this node
 //! may continue without its peer) and `lease/rules.rs` (whether it may keep its resources). docs/architecture.md
 //! follows a failover through the code.
 //!
@@ -43,7 +43,7 @@ mod resources;
 mod start;
 mod verifier;
 
-pub use admin::review::{Precedence, Review};
+pub use admin::review::{ConfigReview, ReloadPrecedence};
 pub use agreement::persist_barrier::{BarrierAction, PersistBarrier, bypasses_barrier};
 pub use background::Deferred;
 pub use controller::Controller;
@@ -58,11 +58,11 @@ pub use hearth_ledger::LazyText;
 pub use hearth_scheduler::{ComputedPlacement, ForeignAddress};
 pub use input::{Carrier, Input};
 pub use invariants::InvariantChecker;
-pub use lease::batched::{PulseStep, Pulsed};
+pub use lease::batched::{BatchedHeartbeat, HeartbeatBatch};
 pub use lease::disk_lock::{TiebreakerCommand, TiebreakerResponse};
 pub use lease::fence_slot::{SlotCommand, SlotRead};
 pub use lease::repeater::Repeater;
 pub use output::Output;
 pub use resources::addressing::{AddressDuties, AddressReport, AddressRole, ProviderState};
-pub use resources::hooks::{HookState, Notification};
+pub use resources::hooks::{HookNotification, HookState};
 pub use start::{Start, StartError, TimerKind};

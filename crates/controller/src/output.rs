@@ -27,7 +27,7 @@ pub enum Output {
         link: LinkId,
         /// The protocol version in which to encode the message (R-WIRE-6).
         version: u8,
-        /// The message.
+        /// The message to sign and send.
         message: Message,
     },
     /// Run a resource operation.
@@ -48,7 +48,8 @@ pub enum Output {
         /// The time limit for the command.
         timeout: Duration,
         /// The time of the last packet from the target, or `None` if this incarnation has received none.
-        heard_at: Option<Timestamp>,
+        #[serde(rename = "heard_at")]
+        last_packet_at: Option<Timestamp>,
     },
     /// Run an alert script for one recipient. [`Input::AlertFinished`] always follows, and nothing waits for it.
     Alert {
@@ -213,25 +214,25 @@ pub enum Output {
     },
     /// Install the files of the latest version, unless that has been done (R-JOIN-6).
     InstallVersion {
-        /// The version.
+        /// The configuration version to install.
         version: hearth_types::ConfigVersion,
-        /// The digest for [`crate::Precedence::Over`].
+        /// The digest for [`crate::ReloadPrecedence::Over`].
         base: u64,
     },
-    /// The bytes of a peer's [`Input::ToPeer`].
+    /// Deliver to the driver an encrypted frame that a peer's driver sent with [`Input::ToPeer`].
     FromPeer {
         /// The peer.
         node: NodeName,
-        /// The bytes.
+        /// The encrypted frame.
         payload: Vec<u8>,
     },
     /// Run exactly these node checks from now on, and report each change as [`Input::CheckResult`].
     RunChecks {
         /// The checks, keyed by their text in haresources.
-        checks: BTreeMap<String, hearth_types::resource::check::Schedule>,
+        checks: BTreeMap<String, hearth_types::resource::check::CheckSchedule>,
     },
     /// Call the hooks of a group, after all earlier calls. A failure is reported as [`Input::HookFailed`].
-    Notify(Box<crate::Notification>),
+    Notify(Box<crate::HookNotification>),
     /// Compute a placement on another thread, and then send [`Input::Planned`].
     #[serde(skip_deserializing)]
     Plan {
@@ -241,7 +242,7 @@ pub enum Output {
         #[serde(skip)]
         placements: Deferred<ComputedPlacement>,
     },
-    /// Like [`Output::Reply`], but the reply must be computed on another thread.
+    /// Compute the reply to a request on another thread, and then send it to the client.
     #[serde(skip_deserializing)]
     ReplyLater {
         /// The token of the request.
@@ -252,6 +253,7 @@ pub enum Output {
         /// True if further replies with this token will follow.
         more: bool,
     },
-    /// Give the former hooks of these resources their last call: none of them is running here. Follows [`Input::WatchMembers`].
+    /// Call the removed hooks of these resources for the last time, because none of the resources is running on this
+    /// node. This is the response to [`Input::WatchMembers`].
     MembersStopped(std::collections::BTreeSet<ResourceId>),
 }

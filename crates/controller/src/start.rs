@@ -1,10 +1,10 @@
 //! Creates a node from its configuration, its stored state and the note that the previous daemon left in /run.
 
 use crate::Severity;
-use crate::admin::change_nodes::NodeChanges;
-use crate::admin::rewrite::Rewriting;
+use crate::admin::change_nodes::NodeListChanges;
+use crate::admin::rewrite::RewriteState;
 use crate::agreement::Agreement;
-use crate::cluster::node_list::founders;
+use crate::cluster::node_list::founding_nodes;
 use crate::cluster::replica::Replica;
 use crate::cluster::{Cluster, DaemonStart};
 use crate::dc::Dc;
@@ -39,9 +39,11 @@ pub struct Start {
     /// The log lines that follow the state file, oldest first. The reader omits a torn last line.
     pub log: Vec<String>,
     /// The content of the note in /run, if it was written under the current boot id.
-    pub volatile: Option<String>,
+    #[serde(rename = "volatile")]
+    pub boot_note_json: Option<String>,
     /// The end of the previous daemon's lease, if it was written under the current boot id.
-    pub volatile_lease: Option<Timestamp>,
+    #[serde(rename = "volatile_lease")]
+    pub previous_lease_end: Option<Timestamp>,
     /// The wall time since the state was last written, if known. It is used only in messages.
     #[serde(default)]
     pub written_ago: Option<Duration>,
@@ -80,9 +82,9 @@ fn log_params(config: &Config, digest: u64, fresh_identity: NodeIdentity, seed: 
     hearth_ledger::LogParams {
         local: config.cluster.local.clone(),
         fresh_identity,
-        nodes: founders(config),
+        nodes: founding_nodes(config),
         digest,
-        retry: config.cluster.timing.deadtime,
+        retry_interval: config.cluster.timing.deadtime,
         seed,
     }
 }
@@ -101,24 +103,36 @@ fn report_start(cluster: &Cluster, fx: &mut Effects, now: Timestamp, had_state: 
 /// # Errors
 /// Fails if the state file cannot be parsed or belongs to another node. Nothing is changed in that case.
 pub(crate) fn create_node(start: Start) -> Result<Node, StartError> {
-    let (digest, written_ago, adopt) = (hearth_config::digest(&start.config), start.written_ago, start.adopt);
-    let Start { config, fresh_identity, incarnation, seed, state, log, volatile, volatile_lease, now, version, .. } =
-        start;
+    let digest = hearth_config::config_digests(&start.config);
+    let (written_ago, adopt) = (start.written_ago, start.adopt);
+    let Start {
+        config,
+        fresh_identity,
+        incarnation,
+        seed,
+        state,
+        log,
+        boot_note_json,
+        previous_lease_end,
+        now,
+        version,
+        ..
+    } = start;
     let params = log_params(&config, digest.0, fresh_identity, seed);
     let replica = Replica::restore(params, state.as_deref(), &log)?;
-    let boot_note: BootNote = volatile.and_then(|text| serde_json::from_str(&text).ok()).unwrap_or_default();
+    let boot_note: BootNote = boot_note_json.and_then(|text| serde_json::from_str(&text).ok()).unwrap_or_default();
 
     // A sole voter resumes by itself only if it has had no contact with the peer since it began to run alone (R-MEM-8).
     // It resumes at once if the previous daemon's lease is still valid, and otherwise after it has listened (see
-    // `hearth_fencer::decide`).
+    // `hearth_fencer::decide_takeover`).
     //
     // If the disk was rolled back (R-LEDGER-3), the previous daemon's note is void: neither its lease nor its right to
     // fence is inherited (R-PAIR-3).
     let (identity, write_counter) = (replica.identity(), replica.write_counter_at_start());
-    let (is_note_valid, rolled_back_from) =
-        (boot_note.matches_storage(identity, write_counter), boot_note.rolled_back_from(identity, write_counter));
-    let is_alone = rolled_back_from.is_none() && replica.is_sole_voter() && !replica.has_heard_peer();
-    let is_confirmed = is_alone && is_note_valid && volatile_lease.is_some_and(|end| now < end);
+    let is_note_valid = boot_note.matches_storage(identity, write_counter);
+    let rolled_back_from = boot_note.rolled_back_from(identity, write_counter);
+    let is_alone = rolled_back_from.is_none() && replica.is_sole_voter() && !replica.has_seen_peer();
+    let is_confirmed = is_alone && is_note_valid && previous_lease_end.is_some_and(|end| now < end);
 
     let had_state = state.is_some();
     let mut resources = Resources::new(config.cluster.local.clone(), incarnation, now);
@@ -126,25 +140,25 @@ pub(crate) fn create_node(start: Start) -> Result<Node, StartError> {
     let mut cluster = Cluster::new(config, digest, replica, daemon, now);
     let agreement = Agreement::new(now);
     let watchdog = cluster.config().cluster.watchdog.clone();
-    let fencing_right = FencingRight::from_boot_note((boot_note.may_fence, boot_note.fencing.clone()));
-    let fencing = Fencing::inherited(if is_note_valid { fencing_right } else { FencingRight::Missing });
-    let mut lease = Lease::new(now, boot_note, watchdog, volatile_lease, is_confirmed);
+    let fencing_right = FencingRight::from_boot_note((boot_note.may_fence, boot_note.fence_target.clone()));
+    let fencing = Fencing::with_inherited_right(if is_note_valid { fencing_right } else { FencingRight::Missing });
+    let mut lease = Lease::new(now, boot_note, watchdog, previous_lease_end, is_confirmed);
     let mut fx = Effects::new(Alerts::new(cluster.cluster_state()));
 
     lease.restore_clean_stop(&mut cluster, written_ago);
-    resources.set_shadow_state(cluster.empty_shadow());
+    resources.set_shadow_state(cluster.empty_shadow_state());
     // The state that was read from disk is already durable.
     cluster.note_revocations(now);
     cluster.update_generations();
     lease.abandon_unsupported_epoch(&mut cluster, &mut resources);
     report_start(&cluster, &mut fx, now, had_state, is_confirmed || (is_alone && !cluster.may_start_alone()));
-    cluster.begin_adoption(&mut fx, now, adopt, !lease.inherited().is_empty());
+    cluster.begin_adoption(&mut fx, now, adopt, !lease.inherited_resources().is_empty());
 
     if let Some(members) = cluster.replica().node_addresses() {
         cluster.connectivity_mut().restore_member_addresses(members);
     }
-    if let Some((epoch, spent)) = cluster.replica().spent_assignments() {
-        resources.executor_mut().restore_spent_assignments(epoch, spent);
+    if let Some((epoch, spent)) = cluster.replica().released_assignments() {
+        resources.executor_mut().restore_released_assignments(epoch, spent);
     }
 
     let mut node = Node {
@@ -154,11 +168,11 @@ pub(crate) fn create_node(start: Start) -> Result<Node, StartError> {
         agreement,
         lease,
         epoch: EpochState::default(),
-        node_changes: NodeChanges::default(),
-        rewriting: Rewriting::default(),
-        installer: crate::admin::versions::Installer::default(),
+        node_changes: NodeListChanges::default(),
+        rewriting: RewriteState::default(),
+        installer: crate::admin::versions::VersionInstaller::default(),
         verifier: None,
-        merger: crate::admin::merge::Merger::default(),
+        merger: crate::admin::merge::MergeState::default(),
         requests: Requests::default(),
         next_deadline: (now, TimerKind::Keepalive),
         idle: Default::default(),

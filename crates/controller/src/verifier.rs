@@ -1,42 +1,47 @@
 //! Decides on the DC whether a configuration change is kept or reverted (R-JOIN-7).
 
 use crate::cluster::Cluster;
-use crate::report::health::root_cause;
-use crate::report::view::View;
-use hearth_cib::{ClusterState, Entry, Verification, VerificationStage};
+use crate::report::health::root_cause_group;
+use crate::report::view::ReportContext;
+use hearth_cib::{ChangeVerification, ClusterState, Entry, VerificationStage};
 use hearth_control::{GroupHealth, RunState};
 use hearth_scheduler::{Demand, DestinationBlocker};
 use hearth_types::{Index, NodeName, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// The attribute of a node that is applying new parameters by a reload, which changes no state unless it fails. It is a stored format.
-pub(crate) const RELOADING: &str = "reloading";
+/// The name of the node attribute that is set while an agent reloads new parameters. A reload changes no resource state
+/// unless it fails, so only this attribute shows that one is in progress. The name is stored, and must not change.
+pub(crate) const RELOADING_ATTRIBUTE: &str = "reloading";
 
 /// The interval at which the groups are evaluated. Each evaluation costs one plan.
-const INTERVAL: Duration = Duration::from_millis(100);
-/// How long a group must stay down to count as failed. Between its attempts on two nodes it is down for a moment.
-const FAILED_FOR: Duration = Duration::from_secs(2);
-/// How long the DC waits for an owner to confirm that it has the change. One that cannot install the files never does.
-const CONFIRMED_WITHIN: Duration = Duration::from_secs(5);
-/// How long the nodes may take to install files, before the verification is given up.
-const INSTALLED_WITHIN: Duration = Duration::from_secs(60);
+const EVALUATION_INTERVAL: Duration = Duration::from_millis(100);
+/// The time for which a group must stay down to count as failed. A group is briefly down between its start attempts on
+/// two nodes, which must not count.
+const GROUP_DOWN_TIMEOUT: Duration = Duration::from_secs(2);
+/// The time for which the DC waits for a group's owner to confirm the configuration change. An owner that cannot
+/// install the files never confirms it.
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(5);
+/// The time that the nodes may take to install the configuration files. The verification is abandoned after this time.
+const INSTALL_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long the groups may take to settle. A later failure is not attributed to the change.
-const SETTLED_WITHIN: Duration = Duration::from_secs(3600);
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(3600);
 
-/// The DC's timers for the verification in the cluster state. A new DC starts them again.
+/// The DC's timers for verifying a configuration change. They are not replicated, so a new DC restarts them.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub(crate) struct Verifier {
+pub(crate) struct ChangeVerifier {
     began: Index,
     stage: VerificationStage,
     stage_since: Timestamp,
     /// The index of the last applied entry when the stage began.
     stage_index: Index,
-    /// Whether every owner had confirmed the change at the previous evaluation, so that its reports have arrived by now.
+    /// True if every owner had confirmed the change at the previous evaluation. The owners' reports on their resources
+    /// have then arrived.
     is_confirmed: bool,
     down_since: Option<Timestamp>,
     /// The time of the next evaluation.
-    pub(crate) due: Timestamp,
+    #[serde(rename = "due")]
+    pub(crate) next_check_at: Timestamp,
 }
 
 /// The state of the groups that were running before a change.
@@ -47,29 +52,36 @@ enum ChangeOutcome {
     Down(Option<String>),
 }
 
-impl Verifier {
-    /// Returns the next state of the timers, and the verdict if there is one.
-    pub(crate) fn advance(old: Option<Verifier>, view: &View<'_>, now: Timestamp) -> (Option<Verifier>, Option<Entry>) {
+impl ChangeVerifier {
+    /// Advances the verification of a configuration change. Returns the updated timers, and the log entry that keeps or
+    /// reverts the change once that is decided.
+    pub(crate) fn advance_verification(
+        old: Option<ChangeVerifier>,
+        view: &ReportContext<'_>,
+        now: Timestamp,
+    ) -> (Option<ChangeVerifier>, Option<Entry>) {
         let Some(state) = view.cluster.cluster_state() else { return (None, None) };
-        let Some(verification @ &Verification { began, stage, .. }) = state.versions.verification.as_ref() else {
+        let Some(verification @ &ChangeVerification { began_at_index, stage, .. }) =
+            state.versions.verification.as_ref()
+        else {
             return (None, None);
         };
 
-        let initial = Verifier {
-            began,
+        let initial = ChangeVerifier {
+            began: began_at_index,
             stage,
             stage_since: now,
             stage_index: state.applied,
             is_confirmed: false,
             down_since: None,
-            due: now,
+            next_check_at: now,
         };
-        let mut timers = old.filter(|old| (old.began, old.stage) == (began, stage)).unwrap_or(initial);
-        if now < timers.due {
+        let mut timers = old.filter(|old| (old.began, old.stage) == (began_at_index, stage)).unwrap_or(initial);
+        if now < timers.next_check_at {
             return (Some(timers), None);
         }
 
-        timers.due = now + INTERVAL;
+        timers.next_check_at = now + EVALUATION_INTERVAL;
         let is_in_effect = stage == VerificationStage::InEffect;
         // Until an owner has reported a restart, its group seems to be running with the new definition.
         let outcome = if is_in_effect && timers.is_confirmed {
@@ -77,49 +89,58 @@ impl Verifier {
         } else {
             ChangeOutcome::Changing
         };
-        timers.is_confirmed |= now.since(timers.stage_since) >= CONFIRMED_WITHIN
-            || verification.owners.keys().all(|owner| has_change(view.cluster, state, owner, timers.stage_index));
+        timers.is_confirmed |= now.since(timers.stage_since) >= CONFIRM_TIMEOUT
+            || verification
+                .owners
+                .keys()
+                .all(|owner| has_applied_change(view.cluster, state, owner, timers.stage_index));
         timers.down_since = matches!(outcome, ChangeOutcome::Down(_)).then(|| timers.down_since.unwrap_or(now));
 
-        let is_overdue = now.since(timers.stage_since) >= if is_in_effect { SETTLED_WITHIN } else { INSTALLED_WITHIN };
+        let is_overdue = now.since(timers.stage_since) >= if is_in_effect { SETTLE_TIMEOUT } else { INSTALL_TIMEOUT };
         let revert_reason = match outcome {
-            ChangeOutcome::Down(harm) if timers.down_since.is_some_and(|since| now.since(since) >= FAILED_FOR) => harm,
+            ChangeOutcome::Down(harm)
+                if timers.down_since.is_some_and(|since| now.since(since) >= GROUP_DOWN_TIMEOUT) =>
+            {
+                harm
+            }
             ChangeOutcome::Running => None,
             _ if is_overdue => None,
             _ => return (Some(timers), None),
         };
 
-        let is_proposed = view.cluster.replica().has_undecided();
-        let verdict = Entry::Verified { began, revert_reason, wall_ms: view.cluster.wall_ms(now).unwrap_or(0) };
+        let is_proposed = view.cluster.replica().has_undecided_entries();
+        let verdict =
+            Entry::Verified { began_at_index, revert_reason, wall_ms: view.cluster.wall_ms(now).unwrap_or(0) };
         (Some(timers), (!is_proposed).then_some(verdict))
     }
 }
 
 /// Returns true if a node has loaded the files of the configured resources, and has applied the log up to `index`.
-fn has_change(cluster: &Cluster, state: &ClusterState, node: &NodeName, index: Index) -> bool {
+fn has_applied_change(cluster: &Cluster, state: &ClusterState, node: &NodeName, index: Index) -> bool {
     if node == cluster.local() {
         return cluster.digest().1 == state.digest;
     }
     let heartbeat = cluster.members().peer(node).and_then(|peer| peer.last_heartbeat.as_ref());
-    heartbeat.is_some_and(|heartbeat| heartbeat.digest.1 == state.digest && heartbeat.decided >= index)
+    heartbeat.is_some_and(|heartbeat| heartbeat.config_digests.1 == state.digest && heartbeat.decided_index >= index)
 }
 
 /// Determines whether the groups that the change affects are running, still changing or down.
-fn evaluate_groups(view: &View<'_>, state: &ClusterState, verification: &Verification) -> ChangeOutcome {
-    let alive = view.dc.alive(view.cluster);
+fn evaluate_groups(view: &ReportContext<'_>, state: &ClusterState, verification: &ChangeVerification) -> ChangeOutcome {
+    let alive = view.dc.live_view(view.cluster);
     let plan = hearth_scheduler::plan(state, &alive);
     let groups = view.group_views(Some(state), &plan);
+
     let is_watched = |index: &usize| {
         let id = &state.model.groups[*index].id;
         let is_wanted = matches!(plan.placements[*index].demand, Demand::Members(_));
         is_wanted
-            && (verification.groups.contains(id) || verification.moving.contains(id))
+            && (verification.running_groups.contains(id) || verification.moving_groups.contains(id))
             && state.maintenance_of(id).is_none()
     };
     let watched: Vec<usize> = (0..groups.len()).filter(is_watched).collect();
 
     let is_changing = |index: &usize| groups[*index].health == Some(GroupHealth::Changing);
-    let is_reloading = alive.alive.iter().any(|node| state.attribute(node, RELOADING).is_some());
+    let is_reloading = alive.alive.iter().any(|node| state.attribute(node, RELOADING_ATTRIBUTE).is_some());
     if watched.iter().any(is_changing) || is_reloading || !plan.actions.is_empty() {
         return ChangeOutcome::Changing;
     }
@@ -127,10 +148,11 @@ fn evaluate_groups(view: &View<'_>, state: &ClusterState, verification: &Verific
     let down: Vec<usize> = watched.into_iter().filter(|index| groups[*index].is_down()).collect();
     if down.is_empty() {
         // A group may still have to stop because a resource that it needed is stopping.
-        return if state.has_removed_running() { ChangeOutcome::Changing } else { ChangeOutcome::Running };
+        return if state.has_removed_resource_running() { ChangeOutcome::Changing } else { ChangeOutcome::Running };
     }
 
-    // After the loss of a node, only an operation that has failed points to the change.
+    // If a node was lost during the verification, the loss may explain why a group is down. The change is then blamed
+    // only if an operation has failed.
     let is_undisturbed = verification.owners.iter().all(|(node, generation)| {
         let is_same_member = state.is_admitted(node) && state.nodes[node].generation == *generation;
         is_same_member && alive.alive.contains(node) && !alive.leaving.contains(node)
@@ -143,18 +165,20 @@ fn evaluate_groups(view: &View<'_>, state: &ClusterState, verification: &Verific
     };
     let has_failed = |index: usize| {
         let members = &state.model.groups[index].resources;
-        let mut new = state.failures.iter().filter(|(_, failure)| failure.index > verification.began);
+        let mut new = state.failures.iter().filter(|(_, failure)| failure.index > verification.began_at_index);
         new.any(|((id, ..), _)| members.iter().any(|member| member.id == *id))
     };
     let is_harmed = |index: &usize| {
-        let (cause, is_lost) = (root_cause(state, &plan, *index), groups[*index].health == Some(GroupHealth::Failed));
-        let was_running = verification.groups.contains(&state.model.groups[*index].id);
+        let cause = root_cause_group(state, &plan, *index);
+        let is_lost = groups[*index].health == Some(GroupHealth::Failed);
+        let was_running = verification.running_groups.contains(&state.model.groups[*index].id);
         has_failed(*index) || has_failed(cause) || (was_running && is_lost && is_undisturbed && is_obstructed(cause))
     };
 
     match down.into_iter().find(is_harmed) {
         Some(index) => {
-            // The reason in the status adds a remedy, which the revert makes obsolete.
+            // Prefer the planner's reason. The reason in the status includes a remedy, which is obsolete once the
+            // change is reverted.
             let reason = plan.placements[index].blocked.as_ref().unwrap_or(&groups[index].reason);
             ChangeOutcome::Down(Some(format!("{} has not started: {reason}", groups[index].label())))
         }

@@ -5,7 +5,8 @@ use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use hearth_model::{
-    Agent, Constraint, Meta, Model, Name, OnFail, Preference, Primitive, Rule, RuleExpression, RuleScore, Unit,
+    Agent, Constraint, LocationPreference, MetaAttributes, Model, Name, OnFail, PlacementUnit, Primitive, Rule,
+    RuleExpression, RuleScore,
 };
 
 /// The assumptions that were made to simulate an incomplete file.
@@ -35,8 +36,9 @@ pub fn fill_in_assumptions(model: &mut Model, text: &str) -> Assumptions {
     {
         let name = |text: &str| Name { text: text.to_string(), range: 0..0 };
         let agent = Agent { class: "stonith".into(), provider: String::new(), name: "fence_dummy".into() };
-        let device = Primitive { id: name("assumed-fencing"), agent, meta: Meta::default(), ..Primitive::default() };
-        model.units.push(Unit { clone: None, group: None, members: [device].into() });
+        let device =
+            Primitive { id: name("assumed-fencing"), agent, meta: MetaAttributes::default(), ..Primitive::default() };
+        model.units.push(PlacementUnit { clone: None, group: None, members: [device].into() });
         assumptions.descriptions.push("a fence device, because the file uses on-fail=fence".to_string());
     } else if !has_device && model.properties.fencing != Some(false) {
         let text =
@@ -60,7 +62,7 @@ fn guess_nodes(model: &Model, text: &str) -> Vec<String> {
     for constraint in &model.constraints {
         if let Constraint::Location(location) = constraint {
             for preference in &location.preferences {
-                if let Preference::Node(_, node) = preference {
+                if let LocationPreference::Node(_, node) = preference {
                     add(&node.text);
                 }
             }
@@ -97,8 +99,8 @@ fn guess_nodes(model: &Model, text: &str) -> Vec<String> {
     names
 }
 
-/// Returns the attributes that rules test, each with the value that its agent is assumed to set: for `ping` the value if all
-/// hosts answer, and otherwise 1.
+/// Returns the node attributes that location rules test, each with the value that its agent is assumed to set. A `ping`
+/// attribute gets the value for all hosts responding, and every other attribute gets 1.
 pub fn assumed_attributes(model: &Model) -> BTreeMap<String, String> {
     fn collect_attributes<'a>(rule: &'a Rule, names: &mut BTreeSet<&'a str>) {
         if let RuleScore::Attribute(name) = &rule.score {
@@ -119,7 +121,7 @@ pub fn assumed_attributes(model: &Model) -> BTreeMap<String, String> {
     for constraint in &model.constraints {
         let Constraint::Location(location) = constraint else { continue };
         for preference in &location.preferences {
-            if let Preference::Rule(rule) = preference {
+            if let LocationPreference::Rule(rule) = preference {
                 collect_attributes(rule, &mut names);
             }
         }

@@ -16,8 +16,9 @@ mod report;
 
 pub use assumptions::{Assumptions, assumed_attributes, fill_in_assumptions};
 pub use limitations::{Limitation, find_limitations};
-pub use options::{Context, Lookup, OptionRow, Support, Values, option_rows};
+pub use options::{OptionContext, OptionLookup, OptionRow, OptionSupport, OptionValues, option_rows};
 pub use read::{
-    Definition, SHELL_COMMANDS, Translation, definitions, is_keyword, is_xml, outline, read, split_tokens, translate,
+    Definition, SHELL_COMMANDS, XmlTranslation, is_keyword, is_xml, placement_outline, read, split_definitions,
+    split_tokens, translate_xml,
 };
-pub use report::{CrmDiagnostic, Level, LineIndex, UNSUPPORTED_OPTION, allows_start};
+pub use report::{CrmDiagnostic, CrmLevel, LineIndex, UNSUPPORTED_OPTION_CODE, allows_start};

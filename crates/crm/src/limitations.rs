@@ -16,7 +16,8 @@ pub struct Limitation {
     pub title: String,
     /// The suggested remedy.
     pub help: &'static str,
-    /// True if the file cannot run as intended. Otherwise hearthd runs it, but differently.
+    /// True if hearthd refuses the file because it cannot run it as intended. If false, hearthd runs the file with
+    /// different behaviour.
     pub is_refused: bool,
 }
 

@@ -10,20 +10,21 @@ pub(crate) use hearth_types::spelling::closest_match;
 /// The maximum number of diagnostics with the same code that are shown individually. Further ones are only counted.
 const MAX_SHOWN_PER_CODE: usize = 20;
 
-/// The code of a diagnostic about an option or token that Hearth refuses, but can ignore in order to start.
-pub const UNSUPPORTED_OPTION: &str = "unsupported-option";
+/// The diagnostic code for an unsupported option or token. Such a diagnostic blocks configuration changes, but the
+/// daemon ignores the option and still starts.
+pub const UNSUPPORTED_OPTION_CODE: &str = "unsupported-option";
 /// The code of a diagnostic about a character that pasting has probably altered.
-pub(crate) const PASTED_CHARACTER: &str = "pasted-character";
+pub(crate) const PASTED_CHARACTER_CODE: &str = "pasted-character";
 
 /// Returns true if a refusal with this code only blocks configuration changes. A node must still start with a file that its
 /// cluster is already running, or an upgrade would take the node down.
 pub fn allows_start(code: &str) -> bool {
-    matches!(code, UNSUPPORTED_OPTION | PASTED_CHARACTER)
+    matches!(code, UNSUPPORTED_OPTION_CODE | PASTED_CHARACTER_CODE)
 }
 
 /// The severity of a diagnostic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Level {
+pub enum CrmLevel {
     /// The setting is accepted, but Hearth implements it differently or has a remark about it.
     Note,
     /// The setting is accepted, but the cluster behaves differently than under Pacemaker.
@@ -34,14 +35,14 @@ pub enum Level {
     Error,
 }
 
-impl Level {
+impl CrmLevel {
     /// Returns the lower-case name of the level, as messages show it.
     pub fn name(self) -> &'static str {
         match self {
-            Level::Note => "note",
-            Level::Warning => "warning",
-            Level::Unsupported => "unsupported",
-            Level::Error => "error",
+            CrmLevel::Note => "note",
+            CrmLevel::Warning => "warning",
+            CrmLevel::Unsupported => "unsupported",
+            CrmLevel::Error => "error",
         }
     }
 }
@@ -49,8 +50,8 @@ impl Level {
 /// A finding of the parser, with its position and a suggested remedy.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CrmDiagnostic {
-    /// The severity.
-    pub level: Level,
+    /// The severity of the diagnostic.
+    pub level: CrmLevel,
     /// A short, stable identifier of this kind of diagnostic.
     pub code: &'static str,
     /// The byte range in the file.
@@ -63,18 +64,18 @@ pub struct CrmDiagnostic {
 
 /// The collector for the diagnostics of one file.
 #[derive(Default)]
-pub(crate) struct Report {
+pub(crate) struct DiagnosticCollector {
     diagnostics: Vec<CrmDiagnostic>,
     /// For each code, the number of diagnostics and the first one that exceeded the limit.
     counts_by_code: BTreeMap<&'static str, (usize, Option<CrmDiagnostic>)>,
-    /// The subjects of the notes about options that have no effect.
+    /// The options that have already been reported as having no effect, each as its name and the text of its note.
     pub(crate) noted_options: BTreeSet<(&'static str, &'static str)>,
 }
 
-impl Report {
+impl DiagnosticCollector {
     pub(crate) fn push(
         &mut self,
-        level: Level,
+        level: CrmLevel,
         code: &'static str,
         range: &Range<usize>,
         title: impl ToString,
@@ -94,22 +95,23 @@ impl Report {
     }
 
     pub(crate) fn error(&mut self, code: &'static str, range: &Range<usize>, title: impl ToString, help: &str) {
-        self.push(Level::Error, code, range, title, help);
+        self.push(CrmLevel::Error, code, range, title, help);
     }
 
     pub(crate) fn unsupported(&mut self, code: &'static str, range: &Range<usize>, title: impl ToString, help: &str) {
-        self.push(Level::Unsupported, code, range, title, help);
+        self.push(CrmLevel::Unsupported, code, range, title, help);
     }
 
     pub(crate) fn note(&mut self, code: &'static str, range: &Range<usize>, title: impl ToString, help: &str) {
-        self.push(Level::Note, code, range, title, help);
+        self.push(CrmLevel::Note, code, range, title, help);
     }
 
-    /// Reports that an option has no effect, once for each `subject`: the option's name and its note. The table limits
-    /// the number of these notes, so all of them are shown.
-    pub(crate) fn no_effect(
+    /// Reports that an option has no effect. `subject` is the option's name and the text of its note, and each subject
+    /// is reported only once. The option table bounds the number of subjects, so these diagnostics are never
+    /// suppressed.
+    pub(crate) fn report_no_effect(
         &mut self,
-        level: Level,
+        level: CrmLevel,
         subject: (&'static str, &'static str),
         range: &Range<usize>,
         title: String,
@@ -139,7 +141,7 @@ impl Report {
 
     /// Returns all diagnostics in file order, with the most severe first at equal positions. Adds one summary for each
     /// code that exceeded the limit.
-    pub(crate) fn finish(mut self) -> Vec<CrmDiagnostic> {
+    pub(crate) fn into_diagnostics(mut self) -> Vec<CrmDiagnostic> {
         for (code, (count, first_suppressed)) in self.counts_by_code {
             let Some(mut summary) = first_suppressed else { continue };
             summary.title =

@@ -53,7 +53,7 @@ impl<'a> Token<'a> {
     }
 
     /// Returns true if the token equals `name`, ignoring ASCII case.
-    pub(crate) fn is(&self, name: &str) -> bool {
+    pub(crate) fn eq_ignore_case(&self, name: &str) -> bool {
         self.text.eq_ignore_ascii_case(name)
     }
 
@@ -181,7 +181,7 @@ impl AddressParser<'_> {
                 span,
                 format!("`{text}` is neither a port number nor a known service name"),
             );
-            self.diagnostics.push(diagnostic.suggest(text, &names).help("write its number"));
+            self.diagnostics.push(diagnostic.suggest_name(text, &names).help("write its number"));
         }
         found
     }

@@ -6,23 +6,23 @@ use alloc::vec::Vec;
 use core::ops::Range;
 use hearth_config::{Level, closest_match};
 
-/// The maximum number of diagnostics with the same code that are listed. One more entry stands for all further ones.
+/// The maximum number of diagnostics with the same code that are listed. One further entry summarises all the others.
 const MAX_PER_CODE: usize = 20;
 
 /// An error, warning or note, with its location and remedy.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BalancerDiagnostic {
-    /// The severity.
+    /// The severity of the diagnostic.
     pub level: Level,
-    /// A short, stable identifier.
+    /// A short, stable identifier of the kind of problem.
     pub code: &'static str,
-    /// The byte range in the file.
+    /// The byte range of the problem in the file.
     pub span: Range<usize>,
     /// A one-line description of the problem.
     pub title: String,
     /// The text that is shown under the caret.
     pub label: String,
-    /// The remedy.
+    /// The advice on how to fix the problem.
     pub help: String,
     /// A replacement for `span` that would fix the problem.
     pub fix: Option<String>,
@@ -67,7 +67,7 @@ impl BalancerDiagnostic {
     }
 
     /// Suggests the name that is closest to `unknown`, or lists all valid names if none is close.
-    pub(crate) fn suggest(self, unknown: &str, names: &[&str]) -> BalancerDiagnostic {
+    pub(crate) fn suggest_name(self, unknown: &str, names: &[&str]) -> BalancerDiagnostic {
         match closest_match(unknown, names.iter().copied()) {
             Some(name) => self.help(alloc::format!("did you mean `{name}`?")).fix(name),
             None => self.help(alloc::format!("valid names: {}", names.join(", "))),
@@ -102,7 +102,7 @@ impl Diagnostics {
     }
 
     /// Returns the diagnostics in the order of the file.
-    pub(crate) fn finish(mut self) -> Vec<BalancerDiagnostic> {
+    pub(crate) fn into_sorted(mut self) -> Vec<BalancerDiagnostic> {
         self.entries.sort_by_key(|diagnostic| diagnostic.span.start);
         self.entries
     }

@@ -33,27 +33,27 @@ pub enum HealthState {
 
 /// The state and recent results of one check.
 #[derive(Clone, Debug)]
-pub(crate) struct Health {
+pub(crate) struct ServerHealth {
     pub(crate) state: HealthState,
     /// The time of the last change of `state`.
     pub(crate) since: Timestamp,
     /// The reason for the last failure.
     pub(crate) reason: String,
-    /// True while a result is awaited.
+    /// True while a check is running and its result has not arrived.
     pub(crate) is_in_progress: bool,
     /// The time at which the next check is due.
     pub(crate) next_check_at: Timestamp,
     check_started_at: Timestamp,
     last_success_at: Option<Timestamp>,
-    failures: u32,
-    successes: u32,
-    outages: u32,
+    consecutive_failures: u32,
+    consecutive_successes: u32,
+    recent_outages: u32,
     held_until: Timestamp,
 }
 
-impl Health {
-    pub(crate) fn new(now: Timestamp) -> Health {
-        Health {
+impl ServerHealth {
+    pub(crate) fn new(now: Timestamp) -> ServerHealth {
+        ServerHealth {
             state: HealthState::Unchecked,
             since: now,
             reason: String::new(),
@@ -61,16 +61,22 @@ impl Health {
             next_check_at: now,
             check_started_at: now,
             last_success_at: None,
-            failures: 0,
-            successes: 0,
-            outages: 0,
+            consecutive_failures: 0,
+            consecutive_successes: 0,
+            recent_outages: 0,
             held_until: now,
         }
     }
 
     /// Returns the health for a new check of the same server. The state is kept, and the check is due immediately.
-    pub(crate) fn carry_over(&self, now: Timestamp) -> Health {
-        Health { is_in_progress: false, next_check_at: now, failures: 0, successes: 0, ..self.clone() }
+    pub(crate) fn carry_over(&self, now: Timestamp) -> ServerHealth {
+        ServerHealth {
+            is_in_progress: false,
+            next_check_at: now,
+            consecutive_failures: 0,
+            consecutive_successes: 0,
+            ..self.clone()
+        }
     }
 
     /// Records the start of a check.
@@ -93,8 +99,8 @@ impl Health {
         }
 
         let needs_confirmation = match self.state {
-            HealthState::Down => self.successes > 0,
-            _ => self.failures > 0,
+            HealthState::Down => self.consecutive_successes > 0,
+            _ => self.consecutive_failures > 0,
         };
         self.next_check_at = if needs_confirmation {
             now + RETRY_INTERVAL.min(timing.interval)
@@ -109,26 +115,26 @@ impl Health {
         self.next_check_at = self.next_check_at.min(now);
     }
 
-    /// Marks the server as down because its host has been silent `since` that time, unless a check has succeeded since
-    /// then. Returns true if the state has changed.
+    /// Marks the server as down because its host has not responded to probes from the time `since` on. Does nothing if
+    /// a check has succeeded after that time. Returns true if the state has changed.
     pub(crate) fn on_host_silent(&mut self, now: Timestamp, since: Timestamp, reason: &str) -> bool {
         if self.state == HealthState::Down || self.last_success_at.is_some_and(|at| at >= since) {
             return false;
         }
-        (self.successes, self.reason) = (0, reason.into());
+        (self.consecutive_successes, self.reason) = (0, reason.into());
         self.mark_down(now);
         true
     }
 
     fn on_success(&mut self, now: Timestamp, timing: &CheckTiming) {
         self.last_success_at = Some(now);
-        (self.failures, self.successes) = (0, self.successes.saturating_add(1));
+        (self.consecutive_failures, self.consecutive_successes) = (0, self.consecutive_successes.saturating_add(1));
         match self.state {
             HealthState::Unchecked | HealthState::PresumedDown => self.set_state(HealthState::Up, now),
-            HealthState::Down if self.successes >= timing.rise && now < self.held_until => {
+            HealthState::Down if self.consecutive_successes >= timing.rise && now < self.held_until => {
                 self.set_state(HealthState::HeldDown, now)
             }
-            HealthState::Down if self.successes >= timing.rise => self.set_state(HealthState::Up, now),
+            HealthState::Down if self.consecutive_successes >= timing.rise => self.set_state(HealthState::Up, now),
             _ => {
                 self.release_hold_down(now);
             }
@@ -136,9 +142,9 @@ impl Health {
     }
 
     fn on_failure(&mut self, now: Timestamp, timing: &CheckTiming, reason: String) {
-        (self.failures, self.successes) = (self.failures.saturating_add(1), 0);
+        (self.consecutive_failures, self.consecutive_successes) = (self.consecutive_failures.saturating_add(1), 0);
         self.reason = reason;
-        if self.state != HealthState::Down && self.failures >= timing.fall {
+        if self.state != HealthState::Down && self.consecutive_failures >= timing.fall {
             self.mark_down(now);
         }
     }
@@ -146,9 +152,9 @@ impl Health {
     fn mark_down(&mut self, now: Timestamp) {
         let was_stable = self.state == HealthState::Up && now.since(self.since) >= STABLE_AFTER;
         let is_first = matches!(self.state, HealthState::Unchecked | HealthState::PresumedDown);
-        self.outages = if was_stable || is_first { 0 } else { self.outages.saturating_add(1) };
+        self.recent_outages = if was_stable || is_first { 0 } else { self.recent_outages.saturating_add(1) };
 
-        let hold = match self.outages {
+        let hold = match self.recent_outages {
             0 | 1 => Duration::ZERO,
             count => INITIAL_HOLD_DOWN.saturating_mul(1 << (count - 2).min(16)).min(MAX_HOLD_DOWN),
         };
@@ -168,12 +174,12 @@ impl Health {
 
     /// Forgets the earlier outages, so that a current hold-down expires immediately.
     pub(crate) fn reset_hold_down(&mut self, now: Timestamp) {
-        (self.outages, self.held_until) = (0, now);
+        (self.recent_outages, self.held_until) = (0, now);
     }
 
     /// Returns the time at which the next check is due or the hold-down expires, whichever is earlier. The next
     /// check counts only if `may_start_check` is true.
-    pub(crate) fn deadline(&self, may_start_check: bool) -> Option<Timestamp> {
+    pub(crate) fn next_deadline(&self, may_start_check: bool) -> Option<Timestamp> {
         let held = (self.state == HealthState::HeldDown).then_some(self.held_until);
         let next = (may_start_check && !self.is_in_progress).then_some(self.next_check_at);
         [held, next].into_iter().flatten().min()

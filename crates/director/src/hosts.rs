@@ -19,7 +19,7 @@ pub const MAX_PROBED_HOSTS: usize = 250;
 const SILENT_AFTER_MISSES: u32 = 3;
 
 #[derive(Clone, Debug)]
-struct Host {
+struct ProbedHost {
     interface: String,
     /// True if the host has responded at least once.
     has_ever_responded: bool,
@@ -27,7 +27,7 @@ struct Host {
     was_probed: bool,
     /// True if the host has responded since the last round.
     has_responded: bool,
-    missed: u32,
+    missed_probes: u32,
     /// The time at which the first of the missed probes was sent.
     first_missed_at: Timestamp,
 }
@@ -35,27 +35,27 @@ struct Host {
 /// The probe results of all hosts.
 #[derive(Clone, Debug, Default)]
 pub struct HostMonitor {
-    hosts: BTreeMap<IpAddr, Host>,
+    hosts: BTreeMap<IpAddr, ProbedHost>,
     probed_at: Option<Timestamp>,
 }
 
 impl HostMonitor {
     /// Replaces the set of probed hosts, each given with its interface. A host that stays on its interface keeps its
     /// results.
-    pub fn set(&mut self, hosts: impl IntoIterator<Item = (IpAddr, String)>) {
+    pub fn set_hosts(&mut self, hosts: impl IntoIterator<Item = (IpAddr, String)>) {
         let mut old = core::mem::take(&mut self.hosts);
         let host = |(ip, interface): (IpAddr, String)| {
             let existing = old.remove(&ip).filter(|host| host.interface == interface);
-            let (has_ever_responded, was_probed, has_responded, missed, first_missed_at) =
+            let (has_ever_responded, was_probed, has_responded, missed_probes, first_missed_at) =
                 (false, false, false, 0, Timestamp::ZERO);
             (
                 ip,
-                existing.unwrap_or(Host {
+                existing.unwrap_or(ProbedHost {
                     interface,
                     has_ever_responded,
                     was_probed,
                     has_responded,
-                    missed,
+                    missed_probes,
                     first_missed_at,
                 }),
             )
@@ -73,7 +73,7 @@ impl HostMonitor {
     /// Discards the earlier responses for a host, because they came from a proxy whose responses are now ignored.
     pub fn on_proxy_response(&mut self, ip: IpAddr) {
         if let Some(host) = self.hosts.get_mut(&ip) {
-            (host.has_ever_responded, host.has_responded, host.missed) = (false, false, 0);
+            (host.has_ever_responded, host.has_responded, host.missed_probes) = (false, false, 0);
         }
     }
 
@@ -94,14 +94,16 @@ impl HostMonitor {
         let mut inputs = Vec::new();
         for (ip, host) in &mut self.hosts {
             let was_probed_before = core::mem::replace(&mut host.was_probed, probed.contains(ip));
+            // A missed probe counts only if both rounds probed the host on time, and the interface works for other
+            // hosts.
             if core::mem::take(&mut host.has_responded) {
-                (host.has_ever_responded, host.missed) = (true, 0);
+                (host.has_ever_responded, host.missed_probes) = (true, 0);
             } else if !(is_on_time && was_probed_before && host.was_probed && live_interfaces.contains(&host.interface))
             {
-                host.missed = 0;
+                host.missed_probes = 0;
             } else if host.has_ever_responded {
-                host.missed = host.missed.saturating_add(1);
-                match host.missed {
+                host.missed_probes = host.missed_probes.saturating_add(1);
+                match host.missed_probes {
                     1 => {
                         host.first_missed_at = previous_at;
                         inputs.push(Input::HostMissedProbe(*ip));

@@ -27,7 +27,8 @@ pub use diagnostic::BalancerDiagnostic;
 pub use health::HealthState;
 pub use hosts::{HostMonitor, MAX_PROBED_HOSTS, PROBE_INTERVAL};
 pub use state_machine::{
-    CheckId, Director, Event, Input, MAX_CONCURRENT_CHECKS, Output, Role, Target, WeightOverrides,
+    CheckId, Director, DirectorEvent, DirectorRole, Input, MAX_CONCURRENT_CHECKS, Output, RealServerSelector,
+    WeightOverrides,
 };
 pub use table::Table;
 
@@ -54,7 +55,7 @@ pub struct BalancerConfig {
 
 /// The result of parsing a file.
 #[derive(Clone, Debug, Default)]
-pub struct Parsed {
+pub struct ParsedBalancer {
     /// The configuration; `None` if any diagnostic is an error.
     pub balancer: Option<BalancerConfig>,
     /// All diagnostics, in the order of the file.

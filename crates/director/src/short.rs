@@ -4,11 +4,11 @@
 
 use crate::address::{AddressParser, QUOTES, Token};
 use crate::balance::{
-    Check, CheckKind, CheckTiming, ForwardingMethod, HttpCheck, LoadAgent, Protocol, RealServer, Service,
+    CheckKind, CheckTiming, ForwardingMethod, GreetingProtocol, HttpCheck, LoadAgent, RealServer, ServerCheck, Service,
     VirtualServer, split_url,
 };
 use crate::diagnostic::{BalancerDiagnostic, Diagnostics};
-use crate::{BalancerConfig, Parsed, SCHEDULERS};
+use crate::{BalancerConfig, ParsedBalancer, SCHEDULERS};
 use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::{String, ToString};
@@ -25,31 +25,31 @@ const DEFAULT_TIMING: CheckTiming = CheckTiming {
     fall: 2,
     rise: 2,
 };
-const METHODS: &[(&str, ForwardingMethod)] = &[
+const FORWARDING_METHODS: &[(&str, ForwardingMethod)] = &[
     ("dr", ForwardingMethod::Direct),
     ("nat", ForwardingMethod::Nat),
     ("fullnat", ForwardingMethod::FullNat),
     ("tunnel", ForwardingMethod::Tunnel),
 ];
-const GREETINGS: &[(&str, Protocol)] = &[
-    ("smtp", Protocol::Smtp),
-    ("ftp", Protocol::Ftp),
-    ("pop", Protocol::Pop),
-    ("imap", Protocol::Imap),
-    ("nntp", Protocol::Nntp),
-    ("ssh", Protocol::Ssh),
-    ("mysql", Protocol::Mysql),
-    ("postgresql", Protocol::Postgres),
-    ("redis", Protocol::Redis),
-    ("ldap", Protocol::Ldap),
+const GREETING_PROTOCOLS: &[(&str, GreetingProtocol)] = &[
+    ("smtp", GreetingProtocol::Smtp),
+    ("ftp", GreetingProtocol::Ftp),
+    ("pop", GreetingProtocol::Pop),
+    ("imap", GreetingProtocol::Imap),
+    ("nntp", GreetingProtocol::Nntp),
+    ("ssh", GreetingProtocol::Ssh),
+    ("mysql", GreetingProtocol::Mysql),
+    ("postgresql", GreetingProtocol::Postgres),
+    ("redis", GreetingProtocol::Redis),
+    ("ldap", GreetingProtocol::Ldap),
 ];
-const OPTIONS: &[&str] = &["scheduler", "persistent", "fallback", "check", "agent"];
+const OPTION_NAMES: &[&str] = &["scheduler", "persistent", "fallback", "check", "agent"];
 /// The factor by which weights are multiplied if the servers have an agent, so that percentages of them are still
 /// integers.
 const AGENT_WEIGHT_SCALE: u16 = 100;
 
 /// Parses the text of a `NAME.balance` file.
-pub fn parse(text: &str, environment: &dyn Environment) -> Parsed {
+pub fn parse(text: &str, environment: &dyn Environment) -> ParsedBalancer {
     let mut parser = AddressParser { environment, diagnostics: Diagnostics::default() };
     let (mut balancer, mut seen, mut start) = (BalancerConfig::default(), BTreeSet::new(), 0);
 
@@ -57,7 +57,7 @@ pub fn parse(text: &str, environment: &dyn Environment) -> Parsed {
         let tokens = tokenize(line, start);
         start += line.len();
         let Some((first, rest)) = tokens.split_first() else { continue };
-        if !first.is("serve") {
+        if !first.eq_ignore_case("serve") {
             let diagnostic = BalancerDiagnostic::error(
                 "unknown-directive",
                 first.span(),
@@ -83,7 +83,7 @@ pub fn parse(text: &str, environment: &dyn Environment) -> Parsed {
     }
 
     let balancer = (!parser.diagnostics.has_errors()).then_some(balancer);
-    Parsed { balancer, diagnostics: parser.diagnostics.finish() }
+    ParsedBalancer { balancer, diagnostics: parser.diagnostics.into_sorted() }
 }
 
 /// Splits a line into tokens, up to its comment. A quoted token may contain spaces.
@@ -122,11 +122,11 @@ fn parse_serve_line(first: &Token<'_>, tokens: &[Token<'_>], parser: &mut Addres
     };
 
     let service = parse_service(address_token, parser)?;
-    let Some((_, method)) = METHODS.iter().find(|(name, _)| method_token.is(name)) else {
-        let names: Vec<&str> = METHODS.iter().map(|(name, _)| *name).collect();
+    let Some((_, method)) = FORWARDING_METHODS.iter().find(|(name, _)| method_token.eq_ignore_case(name)) else {
+        let names: Vec<&str> = FORWARDING_METHODS.iter().map(|(name, _)| *name).collect();
         let title = format!("`{}` is not a forwarding method", method_token.text);
         parser.diagnostics.push(
-            BalancerDiagnostic::error("bad-method", method_token.span(), title).suggest(method_token.text, &names),
+            BalancerDiagnostic::error("bad-method", method_token.span(), title).suggest_name(method_token.text, &names),
         );
         return None;
     };
@@ -175,7 +175,7 @@ fn parse_serve_line(first: &Token<'_>, tokens: &[Token<'_>], parser: &mut Addres
 }
 
 fn real_server(address: SocketAddr, method: ForwardingMethod, weight: u16, check_kind: CheckKind) -> RealServer {
-    let check = Check { ip: address.ip(), port: address.port(), kind: check_kind, timing: DEFAULT_TIMING };
+    let check = ServerCheck { ip: address.ip(), port: address.port(), kind: check_kind, timing: DEFAULT_TIMING };
     RealServer { address, method, weight, upper_threshold: 0, lower_threshold: 0, check, agent: None }
 }
 
@@ -246,7 +246,7 @@ fn parse_real_server(
 }
 
 fn is_option(token: &Token<'_>) -> bool {
-    OPTIONS.iter().any(|name| token.is(name))
+    OPTION_NAMES.iter().any(|name| token.eq_ignore_case(name))
 }
 
 /// Applies the options that follow the real servers. Returns the kind of check and the agent, if they are given.
@@ -262,7 +262,7 @@ fn parse_options(
         let values = &tokens[at + 1..end];
         at = end;
 
-        let find_scheduler = |value: &Token<'_>| SCHEDULERS.iter().find(|name| value.is(name));
+        let find_scheduler = |value: &Token<'_>| SCHEDULERS.iter().find(|name| value.eq_ignore_case(name));
         match (name.text.to_ascii_lowercase().as_str(), values) {
             ("scheduler", [value]) if find_scheduler(value).is_some() => {
                 server.scheduler = value.text.to_ascii_lowercase()
@@ -270,7 +270,7 @@ fn parse_options(
             ("scheduler", [value]) => {
                 let title = format!("the kernel has no scheduler `{}`", value.text);
                 let diagnostic = BalancerDiagnostic::error("unknown-scheduler", value.span(), title);
-                parser.diagnostics.push(diagnostic.suggest(value.text, SCHEDULERS));
+                parser.diagnostics.push(diagnostic.suggest_name(value.text, SCHEDULERS));
             }
             ("persistent", [value]) if value.text.parse::<u32>().is_ok_and(|seconds| seconds > 0) => {
                 server.persistence = value.text.parse().ok();
@@ -304,7 +304,7 @@ fn parse_check(
     parser: &mut AddressParser<'_>,
 ) -> Option<CheckKind> {
     let text = |at: usize| values.get(at).map(|token| String::from(token.text));
-    let greeting = GREETINGS.iter().find(|(name, _)| kind.is(name)).map(|(_, protocol)| *protocol);
+    let greeting = GREETING_PROTOCOLS.iter().find(|(name, _)| kind.eq_ignore_case(name)).map(|(_, protocol)| *protocol);
     let check_kind = match kind.text.to_ascii_lowercase().as_str() {
         "connect" if matches!(service, Service::Udp(_)) => CheckKind::Datagram,
         "connect" => CheckKind::Connect,
@@ -326,10 +326,10 @@ fn parse_check(
         _ if greeting.is_some() => CheckKind::Greeting(greeting?),
         other => {
             let plain = ["connect", "ping", "tls", "http", "https", "dns", "program"];
-            let names: Vec<&str> = plain.into_iter().chain(GREETINGS.iter().map(|(name, _)| *name)).collect();
+            let names: Vec<&str> = plain.into_iter().chain(GREETING_PROTOCOLS.iter().map(|(name, _)| *name)).collect();
             let diagnostic =
                 BalancerDiagnostic::error("unknown-check", kind.span(), format!("unknown check type `{other}`"));
-            parser.diagnostics.push(diagnostic.suggest(other, &names));
+            parser.diagnostics.push(diagnostic.suggest_name(other, &names));
             return None;
         }
     };

@@ -1,11 +1,11 @@
 //! The state machine that decides which real servers receive connections.
 
 use crate::balance::{
-    Change, Check, Destination, Destinations, ForwardingMethod, Load, LoadAgent, RealServer, Service, ServiceSettings,
-    VirtualServer,
+    Destination, Destinations, ForwardingMethod, LoadAgent, RealServer, ReportedLoad, ServerCheck, Service,
+    ServiceSettings, TableChange, VirtualServer,
 };
-use crate::health::{Health, HealthState};
-use crate::table::{Table, apply, diff};
+use crate::health::{HealthState, ServerHealth};
+use crate::table::{Table, apply_changes, diff_tables};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::{String, ToString};
@@ -20,7 +20,7 @@ pub const MAX_CONCURRENT_CHECKS: usize = 256;
 
 /// The role of this node for its virtual servers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Role {
+pub enum DirectorRole {
     /// Checks the real servers so that their health is known at a takeover, but keeps the virtual servers out of the
     /// kernel's table.
     Standby,
@@ -34,20 +34,20 @@ pub struct CheckId(pub u64);
 
 /// A real server as an operator names it: an address with one port or with all ports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Target {
+pub struct RealServerSelector {
     /// The address of the server.
     pub ip: IpAddr,
     /// The port; `None` for all ports.
     pub port: Option<u16>,
 }
 
-impl Target {
+impl RealServerSelector {
     fn matches(&self, address: SocketAddr) -> bool {
         self.ip == address.ip() && self.port.is_none_or(|port| port == address.port())
     }
 }
 
-impl fmt::Display for Target {
+impl fmt::Display for RealServerSelector {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.port {
             Some(port) => write!(f, "{}", SocketAddr::new(self.ip, port)),
@@ -57,14 +57,14 @@ impl fmt::Display for Target {
 }
 
 /// The weights that an operator has set in place of the configured ones. Weight 0 drains a server.
-pub type WeightOverrides = BTreeMap<Target, u16>;
+pub type WeightOverrides = BTreeMap<RealServerSelector, u16>;
 
 /// An event that the director handles.
 #[derive(Clone, Debug)]
 pub enum Input {
-    /// This node has gained or lost the virtual IPs. [`Role::Standby`] removes its virtual servers from the kernel's
-    /// table.
-    Role(Role),
+    /// This node has gained or lost the virtual IPs. [`DirectorRole::Standby`] removes its virtual servers from the
+    /// kernel's table.
+    Role(DirectorRole),
     /// A check has succeeded, or has failed for the given reason.
     CheckFinished(CheckId, Result<(), String>),
     /// A host has missed a probe on its network, so its real servers are checked immediately.
@@ -76,7 +76,7 @@ pub enum Input {
     TableRead(Table),
     /// The load that a real server's agent has reported. `None` if the agent is not responding, in which case the
     /// configured weight applies.
-    LoadReported(SocketAddr, LoadAgent, Option<Load>),
+    LoadReported(SocketAddr, LoadAgent, Option<ReportedLoad>),
     /// The complete set of weight overrides.
     OverridesChanged(WeightOverrides),
     /// The configuration has changed.
@@ -91,21 +91,21 @@ pub enum Input {
 #[derive(Clone, Debug, PartialEq)]
 pub enum Output {
     /// Run a check, and report its result.
-    StartCheck(CheckId, Check),
+    StartCheck(CheckId, ServerCheck),
     /// Apply these changes to the kernel's table, in this order.
-    Change(Vec<Change>),
+    Change(Vec<TableChange>),
     /// Run a fallback command with the argument `start` or `stop`.
     RunCommand(String, &'static str),
     /// Report an event to the operator.
-    Event(Event),
+    Event(DirectorEvent),
 }
 
 /// An event for the operator.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Event {
+pub struct DirectorEvent {
     /// A stable identifier of the kind of event.
     pub name: &'static str,
-    /// The real or virtual server.
+    /// The real or virtual server that the event concerns.
     pub subject: String,
     /// A description in one sentence.
     pub text: String,
@@ -116,12 +116,12 @@ pub struct Event {
 /// The state machine of a director. The same inputs always produce the same outputs.
 pub struct Director {
     servers: Vec<VirtualServer>,
-    /// `None` until the first [`Input::Role`]. The kernel's table is not changed before that.
-    role: Option<Role>,
+    /// The role of this node, or `None` until the first [`Input::Role`]. The kernel's table is not changed before that.
+    role: Option<DirectorRole>,
     overrides: WeightOverrides,
-    loads: BTreeMap<(SocketAddr, LoadAgent), Load>,
-    checks: BTreeMap<Check, (CheckId, Health)>,
-    checks_by_id: BTreeMap<CheckId, Check>,
+    loads: BTreeMap<(SocketAddr, LoadAgent), ReportedLoad>,
+    checks: BTreeMap<ServerCheck, (CheckId, ServerHealth)>,
+    checks_by_id: BTreeMap<CheckId, ServerCheck>,
     next_id: u64,
     /// The entries of the kernel's table that belong to this director; `None` until the table has been read.
     kernel_table: Option<Table>,
@@ -194,18 +194,19 @@ impl Director {
     /// Returns the time at which [`Input::Deadline`] is due, or `None` if only another input can cause a change.
     pub fn next_deadline(&self) -> Option<Timestamp> {
         let may_start_check = self.checks_in_progress() < MAX_CONCURRENT_CHECKS;
-        self.checks.values().filter_map(|(_, health)| health.deadline(may_start_check)).min()
+        self.checks.values().filter_map(|(_, health)| health.next_deadline(may_start_check)).min()
     }
 
-    /// Marks services as this director's even if they are not configured, so that the next [`Input::TableRead`] and
-    /// [`Input::Role`] remove them. A previous process may have installed them from another version of the file.
-    pub fn inherit(&mut self, services: impl IntoIterator<Item = Service>) {
+    /// Marks `services` as belonging to this director even if they are not configured. A previous process may have
+    /// installed them from another version of the file. They are removed after the next [`Input::TableRead`] and
+    /// [`Input::Role`].
+    pub fn inherit_services(&mut self, services: impl IntoIterator<Item = Service>) {
         self.removed_services.extend(services);
     }
 
     /// Returns the role of this node, which is standby until one has been set.
-    pub fn role(&self) -> Role {
-        self.role.unwrap_or(Role::Standby)
+    pub fn role(&self) -> DirectorRole {
+        self.role.unwrap_or(DirectorRole::Standby)
     }
 
     /// Returns the configured virtual servers.
@@ -222,7 +223,7 @@ impl Director {
 
     /// Returns the state of a real server, the time that it has spent in that state, and the reason for its last
     /// failure.
-    pub fn state(&self, now: Timestamp, server: &RealServer) -> (HealthState, Duration, &str) {
+    pub fn server_state(&self, now: Timestamp, server: &RealServer) -> (HealthState, Duration, &str) {
         self.checks.get(&server.check).map_or((HealthState::Unchecked, Duration::ZERO, ""), |(_, health)| {
             (health.state, now.since(health.since), health.reason.as_str())
         })
@@ -237,7 +238,7 @@ impl Director {
 
     /// Returns the weight of a real server while it is up: the operator's override, or else the configured weight as
     /// adjusted by the server's agent.
-    pub fn weight(&self, server: &RealServer) -> u16 {
+    pub fn effective_weight(&self, server: &RealServer) -> u16 {
         let load = server.agent.as_ref().and_then(|agent| self.loads.get(&(server.address, agent.clone())));
         self.weight_override(server).unwrap_or_else(|| load.map_or(server.weight, |load| load.weight(server.weight)))
     }
@@ -248,7 +249,7 @@ impl Director {
 
     fn start_checks(&mut self, now: Timestamp, out: &mut Vec<Output>) {
         let mut free_slots = MAX_CONCURRENT_CHECKS.saturating_sub(self.checks_in_progress());
-        let mut due: Vec<(&Check, &mut (CheckId, Health))> = self
+        let mut due: Vec<(&ServerCheck, &mut (CheckId, ServerHealth))> = self
             .checks
             .iter_mut()
             .filter(|(_, (_, health))| !health.is_in_progress && health.next_check_at <= now)
@@ -301,7 +302,12 @@ impl Director {
                 has_changed = true;
                 let address = SocketAddr::new(check.ip, check.port).to_string();
                 let text = format!("{address} is back in service");
-                out.push(Output::Event(Event { name: "real-server-up", subject: address, text, is_warning: false }));
+                out.push(Output::Event(DirectorEvent {
+                    name: "real-server-up",
+                    subject: address,
+                    text,
+                    is_warning: false,
+                }));
             }
         }
         if has_changed {
@@ -332,12 +338,17 @@ impl Director {
         }
 
         if let Some(expected) =
-            self.kernel_table.as_ref().filter(|expected| self.role() == Role::Active && **expected != table)
+            self.kernel_table.as_ref().filter(|expected| self.role() == DirectorRole::Active && **expected != table)
         {
-            let change_count = diff(&table, expected).len();
+            let change_count = diff_tables(&table, expected).len();
             let text =
                 format!("another program changed the table of virtual servers; correcting {change_count} entries");
-            out.push(Output::Event(Event { name: "table-put-right", subject: String::new(), text, is_warning: true }));
+            out.push(Output::Event(DirectorEvent {
+                name: "table-put-right",
+                subject: String::new(),
+                text,
+                is_warning: true,
+            }));
         }
 
         self.kernel_table = Some(table);
@@ -351,7 +362,7 @@ impl Director {
         }
 
         let mut old = core::mem::take(&mut self.checks);
-        let health_by_address: BTreeMap<(IpAddr, u16), Health> =
+        let health_by_address: BTreeMap<(IpAddr, u16), ServerHealth> =
             old.iter().map(|(check, (_, health))| ((check.ip, check.port), health.clone())).collect();
         self.checks_by_id.clear();
 
@@ -364,7 +375,7 @@ impl Director {
                 self.next_id += 1;
                 // A changed check must not return a failed server to service.
                 let carried = health_by_address.get(&(check.ip, check.port)).map(|health| health.carry_over(now));
-                (id, carried.unwrap_or_else(|| Health::new(now)))
+                (id, carried.unwrap_or_else(|| ServerHealth::new(now)))
             });
             self.checks_by_id.insert(id, check.clone());
             self.checks.insert(check.clone(), (id, health));
@@ -382,7 +393,7 @@ impl Director {
     /// Returns the table entries for the real servers of a virtual server, and true if none of the real servers is
     /// usable.
     fn destinations(&self, server: &VirtualServer) -> (Destinations, bool) {
-        let weight = |real: &RealServer| self.weight(real);
+        let weight = |real: &RealServer| self.effective_weight(real);
         let has_usable = |allow_held_down| {
             server.servers.iter().any(|real| weight(real) > 0 && self.is_usable(real, allow_held_down))
         };
@@ -409,7 +420,7 @@ impl Director {
         let Some(role) = self.role else { return };
 
         let mut desired = Table::new();
-        if role == Role::Active {
+        if role == DirectorRole::Active {
             let evaluated: Vec<(Destinations, bool)> =
                 self.servers.iter().map(|server| self.destinations(server)).collect();
             for (server, (destinations, is_exhausted)) in self.servers.iter().zip(evaluated) {
@@ -431,9 +442,9 @@ impl Director {
         }
 
         let Some(kernel_table) = &self.kernel_table else { return };
-        let changes = diff(kernel_table, &desired);
+        let changes = diff_tables(kernel_table, &desired);
         if !changes.is_empty() {
-            self.kernel_table = Some(apply(kernel_table, &changes));
+            self.kernel_table = Some(apply_changes(kernel_table, &changes));
             out.push(Output::Change(changes));
         }
         self.removed_services.clear();
@@ -441,7 +452,12 @@ impl Director {
 }
 
 /// Returns the event, if any, for a real server whose state has changed.
-fn health_event(now: Timestamp, check: &Check, before: HealthState, health: &Health) -> Option<Event> {
+fn health_event(
+    now: Timestamp,
+    check: &ServerCheck,
+    before: HealthState,
+    health: &ServerHealth,
+) -> Option<DirectorEvent> {
     let address = SocketAddr::new(check.ip, check.port);
     let (name, text, is_warning) = match (before, health.state) {
         (_, HealthState::Down) => ("real-server-down", format!("{address} is out of service: {}", health.reason), true),
@@ -457,7 +473,7 @@ fn health_event(now: Timestamp, check: &Check, before: HealthState, health: &Hea
         }
         _ => return None,
     };
-    Some(Event { name, subject: address.to_string(), text, is_warning })
+    Some(DirectorEvent { name, subject: address.to_string(), text, is_warning })
 }
 
 fn destination_of(real: &RealServer, weight: u16) -> Destination {
@@ -482,7 +498,7 @@ fn fallback_outputs(server: &VirtualServer, is_exhausted: bool) -> Vec<Output> {
         (None, true) => format!("{service} HAS NO REAL SERVER LEFT and no fallback, so the service is down"),
     };
     let name = if is_exhausted { "virtual-server-lost" } else { "virtual-server-back" };
-    let event = Event { name, subject: service.to_string(), text, is_warning: is_exhausted };
+    let event = DirectorEvent { name, subject: service.to_string(), text, is_warning: is_exhausted };
     let command = server.fallback_command.clone();
     let run = command.map(|command| Output::RunCommand(command, if is_exhausted { "start" } else { "stop" }));
     run.into_iter().chain([Output::Event(event)]).collect()

@@ -18,7 +18,7 @@ pub fn format_date(wall_ms: u64, zone: &TimeZone) -> String {
     local_time(wall_ms, zone).strftime("%a %b %e %H:%M:%S %Y").to_string()
 }
 
-/// Returns `17:43:02`, preceded by the date if that is not the day of `now_ms`.
+/// Formats a wall time as `17:43:02`. The date is prepended if the time is not on the same day as `now_ms`.
 pub fn format_time(wall_ms: u64, now_ms: u64, zone: &TimeZone) -> String {
     let at = local_time(wall_ms, zone);
     let is_today = at.date() == local_time(now_ms, zone).date();

@@ -7,11 +7,12 @@ use hearth_control::{
     Status, TimelineEvent,
 };
 
-/// A state in words, and how serious it is. [`Tone::Dim`] marks a state that is intended or that follows from another one.
-pub type Label = (Tone, String);
+/// The highlighting and the text that describe a state. [`Tone::Dim`] marks a state that is intended, or that is only
+/// the consequence of another state.
+pub type StateLabel = (Tone, String);
 
 /// Informational events that change where services run, or that record an operator's command.
-const MILESTONES: [&str; 16] = [
+const MILESTONE_EVENTS: [&str; 16] = [
     "group-assigned",
     "group-unassigned",
     "node-admitted",
@@ -31,15 +32,15 @@ const MILESTONES: [&str; 16] = [
 ];
 
 /// Warnings that are only intermediate steps of the protocol.
-const PROTOCOL_STEPS: [&str; 6] =
+const PROTOCOL_STEP_EVENTS: [&str; 6] =
     ["node-late", "node-late-ended", "permit", "fence-counts", "lease-proven", "wire-answered"];
 
-/// Returns true if the event belongs on the short timeline.
-pub fn is_important(event: &TimelineEvent) -> bool {
+/// Returns true if the event should appear in the abbreviated event list of the web page and the monitor.
+pub fn is_important_event(event: &TimelineEvent) -> bool {
     match event.severity.as_str() {
         "error" => true,
-        "warning" => !PROTOCOL_STEPS.contains(&event.name.as_str()),
-        _ => MILESTONES.contains(&event.name.as_str()),
+        "warning" => !PROTOCOL_STEP_EVENTS.contains(&event.name.as_str()),
+        _ => MILESTONE_EVENTS.contains(&event.name.as_str()),
     }
 }
 
@@ -77,7 +78,7 @@ pub fn cluster_label(status: &Status) -> (Tone, &'static str) {
 }
 
 /// Returns a label such as `running on web1`.
-pub fn group_label(status: &Status, group: &GroupView) -> Label {
+pub fn group_label(status: &Status, group: &GroupView) -> StateLabel {
     let on_node = group.node.as_ref().map(|node| format!(" on {node}")).unwrap_or_default();
     let is_partial = || group_members(status, group).any(|member| member.state != RunState::Started);
     let (tone, text) = match (group.health, &group.state) {
@@ -109,7 +110,7 @@ pub fn resource_failures<'a>(status: &'a Status, resource: &'a ResourceView) -> 
 }
 
 /// Returns the label of a resource. Of the stopped members of a group, only one that has failed is highlighted.
-pub fn resource_label(status: &Status, resource: &ResourceView) -> Label {
+pub fn resource_label(status: &Status, resource: &ResourceView) -> StateLabel {
     let (tone, text) = match &resource.state {
         RunState::Started => (Tone::Good, "running"),
         RunState::Stopped if resource.disabled => (Tone::Dim, "disabled"),
@@ -128,7 +129,7 @@ pub fn failure_text(failure: &FailureView) -> String {
 }
 
 /// Returns a label such as `online` or `in standby`.
-pub fn node_label(status: &Status, node: &NodeView) -> Label {
+pub fn node_label(status: &Status, node: &NodeView) -> StateLabel {
     let (tone, text) = match node.state {
         _ if node.unclean => (Tone::Bad, "unclean, may still be running resources"),
         NodeState::Leaving if !node.shut_down => (Tone::Warn, "shutting down"),
@@ -151,7 +152,7 @@ pub fn node_label(status: &Status, node: &NodeView) -> Label {
 }
 
 /// Returns the state of a heartbeat path to a node, such as `up, 0.2 ms`.
-pub fn link_label(node: &NodeView, link: &LinkView) -> Label {
+pub fn link_label(node: &NodeView, link: &LinkView) -> StateLabel {
     let is_up = link.state == LinkState::Up;
     let mut text = if is_up { "up" } else { "down" }.to_owned();
     if let Some(round_trip_us) = link.rtt_us.filter(|_| is_up) {

@@ -92,16 +92,16 @@ impl Page {
     }
 
     /// Appends highlighted text and ends the line.
-    pub fn line(&mut self, tone: Tone, text: &str) {
+    pub fn push_line(&mut self, tone: Tone, text: &str) {
         self.push_styled(tone, text).end_line();
     }
 
     /// Appends a heading, preceded by an empty line unless the page is empty.
-    pub fn heading(&mut self, text: &str) {
+    pub fn push_heading(&mut self, text: &str) {
         if !self.text.is_empty() {
             self.text.push('\n');
         }
-        self.line(Tone::Heading, text);
+        self.push_line(Tone::Heading, text);
     }
 
     /// Returns the text of the whole page.

@@ -4,7 +4,7 @@
 
 use hearth_control::{GroupHealth, GroupView, Health, LinkState, NodeState, NodeView, RunState, Status};
 
-/// A fault that occurs up to this long before an outage begins may still be its cause.
+/// The period before an outage, in milliseconds, in which a fault counts as a possible cause of the outage.
 const FAULT_WINDOW_MS: u64 = 60_000;
 
 /// Returns true if the group, its node or the whole cluster is in maintenance.
@@ -15,8 +15,8 @@ pub fn is_in_maintenance(status: &Status, group: &GroupView) -> bool {
     })
 }
 
-/// Returns true if the group is not running because it is disabled, is in maintenance, has no node left that is in service,
-/// or is being moved or restarted without a fault.
+/// Returns true if the group is down for a planned reason: it is disabled or in maintenance, all nodes have been taken
+/// out of service, or it is being moved or restarted without a recent fault.
 pub fn is_planned_downtime(status: &Status, group: &GroupView) -> bool {
     if group.state == RunState::Started {
         return false;
@@ -24,10 +24,9 @@ pub fn is_planned_downtime(status: &Status, group: &GroupView) -> bool {
 
     let is_out_of_service =
         |node: &NodeView| node.standby || node.shut_down || node.witness || node.state == NodeState::Leaving;
-    !group.is_wanted()
-        || is_in_maintenance(status, group)
-        || (group.state != RunState::Blocked && status.nodes.iter().all(is_out_of_service))
-        || (group.health == Some(GroupHealth::Changing) && !has_recent_fault(status, group))
+    let has_no_node_in_service = group.state != RunState::Blocked && status.nodes.iter().all(is_out_of_service);
+    let is_planned_move = group.health == Some(GroupHealth::Changing) && !has_recent_fault(status, group);
+    !group.is_wanted() || is_in_maintenance(status, group) || has_no_node_in_service || is_planned_move
 }
 
 /// Returns true if the cluster is not healthy, and operator commands are the only reason.
@@ -40,24 +39,24 @@ pub fn is_planned_degradation(status: &Status) -> bool {
             .any(|group| matches!(group.health, Some(GroupHealth::Unmanaged | GroupHealth::Changing)));
     let has_fault = !status.quorum
         || !status.failures.is_empty()
-        || status.nodes.iter().any(|node| is_faulty(status, node))
+        || status.nodes.iter().any(|node| is_node_faulty(status, node))
         || status.groups.iter().any(|group| group.is_down() && !is_planned_downtime(status, group));
     status.health != Health::Ok && has_command && !has_fault
 }
 
-fn is_faulty(status: &Status, node: &NodeView) -> bool {
+fn is_node_faulty(status: &Status, node: &NodeView) -> bool {
     if node.unclean || !node.online {
         return node.unclean || !node.shut_down;
     }
 
-    // A direct cable has no link while the peer is switched off.
+    // If all peers are shut down, a dead heartbeat path is expected, because a direct cable has no link then.
     let is_alone = status.nodes.iter().all(|other| other.local || other.shut_down);
     let has_dead_path = node.links.iter().any(|link| link.state != LinkState::Up);
-    node.quarantined || is_impaired(node) || (!is_alone && has_dead_path)
+    node.quarantined || is_node_impaired(node) || (!is_alone && has_dead_path)
 }
 
 /// Returns true if a node that is in service cannot run some resource, or has lost a ping node.
-fn is_impaired(node: &NodeView) -> bool {
+fn is_node_impaired(node: &NodeView) -> bool {
     let lacks_pings = node.pings.is_some_and(|(reached, all)| reached < all);
     node.online
         && !node.standby
@@ -66,7 +65,7 @@ fn is_impaired(node: &NodeView) -> bool {
 }
 
 /// Returns true if resources are waiting although no operation is in progress, as when another host is using an address.
-fn is_stalled(status: &Status) -> bool {
+fn has_stalled_resources(status: &Status) -> bool {
     let mut changing =
         status.resources.iter().filter(|resource| matches!(resource.state, RunState::Starting | RunState::Stopping));
     !status.waiting.is_empty()
@@ -87,9 +86,9 @@ fn has_recent_fault(status: &Status, group: &GroupView) -> bool {
             && node.heard_ms.is_none_or(|age_ms| status.wall_ms.saturating_sub(age_ms) >= since_ms)
     };
     !status.quorum
-        || is_stalled(status)
+        || has_stalled_resources(status)
         || status.failures.iter().any(|failure| failure.wall_ms >= since_ms)
-        || status.nodes.iter().any(|node| was_lost(node) || is_impaired(node))
+        || status.nodes.iter().any(|node| was_lost(node) || is_node_impaired(node))
 }
 
 #[cfg(test)]
@@ -113,9 +112,9 @@ mod tests {
         serde_json::from_value(failure).unwrap()
     }
 
-    /// Harm: a node in standby silences the alert for a fault that happens meanwhile.
+    /// Guards against a node in standby suppressing the alert for a fault that occurs at the same time.
     #[test]
-    fn a_command_does_not_hide_a_fault() {
+    fn operator_command_does_not_hide_a_fault() {
         assert!(!is_planned_degradation(&degraded_pair()), "no operator command explains the degradation");
         let commands: [fn(&mut Status); 2] = [
             |status| status.nodes[1].standby = true,

@@ -3,11 +3,11 @@
 use crate::page::{Page, Tone};
 use crate::printable::sanitize;
 
-/// The text of a cell, and its tone if it has one.
+/// The text of a table cell, and its optional highlighting.
 pub type Cell = (String, Option<Tone>);
 
 /// Appends a table to a page. Columns are as wide as their widest cell, and no line ends with a space.
-pub fn draw<const N: usize>(page: &mut Page, header: [&str; N], rows: Vec<[Cell; N]>) {
+pub fn draw_table<const N: usize>(page: &mut Page, header: [&str; N], rows: Vec<[Cell; N]>) {
     let header = header.map(|title| (title.to_owned(), Some(Tone::Heading)));
     let rows: Vec<[Cell; N]> = std::iter::once(header).chain(rows).collect();
 

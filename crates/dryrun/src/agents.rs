@@ -8,67 +8,67 @@ use hearth_cib::{ClusterState, ResourceState};
 use hearth_types::{NodeName, OpAction, OpOutcome, OpRequest, ResourceKind, ResourceSpec};
 
 /// The exit code of a reload that the agent does not support.
-const UNIMPLEMENTED: i32 = 3;
+const OCF_ERR_UNIMPLEMENTED: i32 = 3;
 /// The exit code of a monitor that finds its resource stopped.
-pub const NOT_RUNNING: i32 = 7;
+pub const OCF_NOT_RUNNING: i32 = 7;
 
 /// The identity by which an agent recognises a service. It survives a change of the resource's id, such as from
 /// primitive to clone.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Service {
+enum ServiceIdentity {
     /// An address or a mount, identified by the keys that it owns.
     Native(Vec<String>),
     Started(String),
     Promoted(String),
 }
 
-impl Service {
-    fn from_spec(spec: &ResourceSpec) -> Service {
+impl ServiceIdentity {
+    fn from_spec(spec: &ResourceSpec) -> ServiceIdentity {
         let name = if spec.is_numbered() { spec.id.as_str() } else { spec.primitive() };
         if spec.is_promoted_role() {
-            Service::Promoted(name.into())
-        } else if spec.kind == ResourceKind::Script || spec.owns.is_empty() {
-            Service::Started(name.into())
+            ServiceIdentity::Promoted(name.into())
+        } else if spec.kind == ResourceKind::Script || spec.exclusive_objects.is_empty() {
+            ServiceIdentity::Started(name.into())
         } else {
-            Service::Native(spec.owns.iter().cloned().collect())
+            ServiceIdentity::Native(spec.exclusive_objects.iter().cloned().collect())
         }
     }
 }
 
 /// The agents of one node.
-pub(crate) struct Agents {
+pub(crate) struct ScriptedAgents {
     node: NodeName,
-    running: BTreeSet<Service>,
+    running: BTreeSet<ServiceIdentity>,
     /// The exit code of the next monitor of a service that is running but unhealthy.
-    faults: BTreeMap<Service, i32>,
+    faults: BTreeMap<ServiceIdentity, i32>,
 }
 
-impl Agents {
+impl ScriptedAgents {
     /// Creates agents whose services are in the state that the node has last reported.
-    pub(crate) fn new(node: &NodeName, cluster_state: &ClusterState) -> Agents {
+    pub(crate) fn new(node: &NodeName, cluster_state: &ClusterState) -> ScriptedAgents {
         let is_active = |state: &ResourceState| *state != ResourceState::Stopped;
         let active = cluster_state
-            .active_on(node)
+            .resources_active_on(node)
             .filter(|id| cluster_state.states.get(&((*id).clone(), node.clone())).is_some_and(is_active));
-        let running = active.filter_map(|id| cluster_state.spec(id)).map(Service::from_spec).collect();
-        Agents { node: node.clone(), running, faults: BTreeMap::new() }
+        let running = active.filter_map(|id| cluster_state.spec(id)).map(ServiceIdentity::from_spec).collect();
+        ScriptedAgents { node: node.clone(), running, faults: BTreeMap::new() }
     }
 
     pub(crate) fn is_running(&self, spec: &ResourceSpec) -> bool {
-        !spec.belongs_to_other_node(self.node.as_str()) && self.running.contains(&Service::from_spec(spec))
+        !spec.belongs_to_other_node(self.node.as_str()) && self.running.contains(&ServiceIdentity::from_spec(spec))
     }
 
-    pub(crate) fn crash(&mut self, spec: &ResourceSpec) {
-        self.running.remove(&Service::from_spec(spec));
+    pub(crate) fn crash_resource(&mut self, spec: &ResourceSpec) {
+        self.running.remove(&ServiceIdentity::from_spec(spec));
     }
 
     /// Makes the next monitor of a resource exit with `code`.
-    pub(crate) fn fail(&mut self, spec: &ResourceSpec, code: i32) {
+    pub(crate) fn fail_next_monitor(&mut self, spec: &ResourceSpec, code: i32) {
         match code {
-            NOT_RUNNING => self.crash(spec),
-            // The runner of real agents counts "degraded" as running.
+            OCF_NOT_RUNNING => self.crash_resource(spec),
+            // Exit codes 190 and 191 mean "degraded", which the real agent runner counts as running.
             0 | 190 | 191 => {}
-            _ => drop(self.faults.insert(Service::from_spec(spec), code)),
+            _ => drop(self.faults.insert(ServiceIdentity::from_spec(spec), code)),
         }
     }
 
@@ -77,23 +77,25 @@ impl Agents {
         let spec = &request.resource;
         let is_local = !spec.belongs_to_other_node(self.node.as_str());
         if let Some(code) =
-            self.faults.remove(&Service::from_spec(spec)).filter(|_| request.action == OpAction::Monitor)
+            self.faults.remove(&ServiceIdentity::from_spec(spec)).filter(|_| request.action == OpAction::Monitor)
         {
             return (OpOutcome::Failed { code: Some(code), message: String::new() }, true);
         }
 
         match request.action {
             OpAction::Probe | OpAction::Monitor if !self.is_running(spec) => return (OpOutcome::NotRunning, is_local),
-            OpAction::Reload if !can_reload(spec, &request.options.changed) => {
-                return (OpOutcome::Failed { code: Some(UNIMPLEMENTED), message: String::new() }, false);
+            OpAction::Reload if !can_reload(spec, &request.options.changed_parameters) => {
+                return (OpOutcome::Failed { code: Some(OCF_ERR_UNIMPLEMENTED), message: String::new() }, false);
             }
             OpAction::Reload if spec.is_promoted_role() => return (OpOutcome::Ok, false),
-            OpAction::Start | OpAction::MigrateFrom if is_local => drop(self.running.insert(Service::from_spec(spec))),
+            OpAction::Start | OpAction::MigrateFrom if is_local => {
+                self.running.insert(ServiceIdentity::from_spec(spec));
+            }
             OpAction::Stop | OpAction::MigrateTo if is_local => {
-                if let Service::Started(name) = Service::from_spec(spec) {
-                    self.running.remove(&Service::Promoted(name));
+                if let ServiceIdentity::Started(name) = ServiceIdentity::from_spec(spec) {
+                    self.running.remove(&ServiceIdentity::Promoted(name));
                 }
-                self.running.remove(&Service::from_spec(spec));
+                self.running.remove(&ServiceIdentity::from_spec(spec));
             }
             _ => {}
         }

@@ -1,7 +1,7 @@
 //! The loop that connects the cluster state, the planner and the executors, in virtual time.
 
-use crate::agents::Agents;
-use crate::{AgentCall, CanReload, DryRunEvent, InitialState, Trace};
+use crate::agents::ScriptedAgents;
+use crate::{AgentCall, CanReload, DryRunEvent, DryRunTrace, InitialState};
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::format;
 use alloc::string::{String, ToString};
@@ -27,13 +27,13 @@ const MAX_ACTIONS_PER_RESOURCE: usize = 32;
 const MAX_EXCHANGES: usize = 1000;
 
 /// The promotion score of a newly started instance. It is low, so that it displaces no instance that has a real score.
-const ASSUMED_SCORE: i32 = 1;
+const ASSUMED_PROMOTION_SCORE: i32 = 1;
 
 struct VirtualNode {
     name: NodeName,
     incarnation: Incarnation,
     executor: Executor,
-    agents: Agents,
+    agents: ScriptedAgents,
     /// Operations that have begun and not ended.
     operations: Vec<OpRequest>,
 }
@@ -42,7 +42,7 @@ pub(crate) struct VirtualCluster<'a> {
     pub(crate) cluster_state: ClusterState,
     pub(crate) view: LiveView,
     /// The promotion score that the agent of each primitive reports when an instance starts.
-    pub(crate) scores: BTreeMap<String, i32>,
+    pub(crate) promotion_scores: BTreeMap<String, i32>,
     /// The promotion score of all other primitives, or `None` if they report none.
     pub(crate) default_score: Option<i32>,
     planner: IncrementalPlanner,
@@ -50,26 +50,27 @@ pub(crate) struct VirtualCluster<'a> {
     can_reload: CanReload<'a>,
     now: Timestamp,
     /// The last entry that the planner and the executors have seen.
-    seen: Option<Index>,
+    last_seen_index: Option<Index>,
     event: usize,
-    pub(crate) trace: Trace,
+    pub(crate) trace: DryRunTrace,
 }
 
 impl<'a> VirtualCluster<'a> {
-    /// Creates an executor for each live member and lets it probe, which is how a restarted daemon adopts what is running.
+    /// Creates the virtual cluster, with an executor for each live member. Each executor probes its resources, as a
+    /// restarted daemon does to adopt those that are running.
     pub(crate) fn new(state: &InitialState, can_reload: CanReload<'a>) -> VirtualCluster<'a> {
         let mut cluster = VirtualCluster {
             cluster_state: state.cluster_state.clone(),
             view: state.view.clone(),
-            scores: BTreeMap::new(),
-            default_score: Some(ASSUMED_SCORE),
+            promotion_scores: BTreeMap::new(),
+            default_score: Some(ASSUMED_PROMOTION_SCORE),
             planner: IncrementalPlanner::default(),
             nodes: Vec::new(),
             can_reload,
             now: Timestamp::ZERO,
-            seen: None,
+            last_seen_index: None,
             event: 0,
-            trace: Trace { is_settled: true, ..Trace::default() },
+            trace: DryRunTrace { is_settled: true, ..DryRunTrace::default() },
         };
 
         let members = state.view.alive.iter().filter(|name| state.cluster_state.is_admitted(name));
@@ -80,7 +81,8 @@ impl<'a> VirtualCluster<'a> {
     fn start_daemons<'n>(&mut self, members: impl Iterator<Item = &'n NodeName>) {
         for name in members {
             let incarnation = self.cluster_state.nodes[name].incarnation;
-            let (executor, agents) = (Executor::new(name.clone(), incarnation), Agents::new(name, &self.cluster_state));
+            let (executor, agents) =
+                (Executor::new(name.clone(), incarnation), ScriptedAgents::new(name, &self.cluster_state));
             self.nodes.push(VirtualNode { name: name.clone(), incarnation, executor, agents, operations: Vec::new() });
         }
 
@@ -91,40 +93,43 @@ impl<'a> VirtualCluster<'a> {
         }
 
         self.broadcast(&ExecutorInput::Permissions(Permissions {
-            keep: true,
-            start: true,
+            may_keep: true,
+            may_start: true,
             restart_only: false,
             not_after: None,
         }));
     }
 
     /// Turns a node off, and records that it was lost and fenced.
-    pub(crate) fn lose(&mut self, name: &NodeName) {
+    pub(crate) fn lose_node(&mut self, name: &NodeName) {
         let Some(generation) = self.cluster_state.nodes.get(name).map(|node| node.generation) else { return };
         self.nodes.retain(|node| node.name != *name);
         self.view.alive.remove(name);
-        self.submit(&Entry::Lost { node: name.clone(), generation });
-        let upto = self.cluster_state.applied;
-        self.submit(&Entry::Fenced {
+        self.submit_entry(&Entry::Lost { node: name.clone(), generation });
+        let up_to_index = self.cluster_state.applied;
+        self.submit_entry(&Entry::Fenced {
             node: name.clone(),
             generation,
             confirmation: "assumed".into(),
-            upto,
+            up_to_index,
             request: None,
         });
     }
 
     /// Starts a node that was lost.
-    pub(crate) fn join(&mut self, name: &NodeName) {
+    pub(crate) fn join_node(&mut self, name: &NodeName) {
         let info = self.cluster_state.nodes.get(name).and_then(|node| Some((node.identity?, node.incarnation)));
         let Some((identity, previous)) = info.filter(|_| self.view.alive.insert(name.clone())) else { return };
-        self.submit(&Entry::Admit { node: name.clone(), identity, incarnation: Incarnation(previous.0 + 1) });
+        self.submit_entry(&Entry::Admit { node: name.clone(), identity, incarnation: Incarnation(previous.0 + 1) });
         self.start_daemons([name].into_iter());
     }
 
     /// Makes the monitor of a resource exit with `code`, and advances the time until that monitor is due.
-    pub(crate) fn fail(&mut self, spec: &ResourceSpec, host: &NodeName, code: i32) {
-        self.nodes.iter_mut().filter(|node| node.name == *host).for_each(|node| node.agents.fail(spec, code));
+    pub(crate) fn fail_monitor(&mut self, spec: &ResourceSpec, host: &NodeName, code: i32) {
+        self.nodes
+            .iter_mut()
+            .filter(|node| node.name == *host)
+            .for_each(|node| node.agents.fail_next_monitor(spec, code));
         let operations = self.view.model.graph.operations(spec);
         let delays =
             operations.iter().flat_map(|operations| operations.explicit_monitors()).map(|monitor| monitor.start_delay);
@@ -145,13 +150,13 @@ impl<'a> VirtualCluster<'a> {
         let changes: Vec<AttributeChange> = values.map(change).collect();
         let number = self.cluster_state.attributes.last_update_number(name, incarnation) + 1;
         if !changes.is_empty() {
-            self.submit(&Entry::Attributes { node: name.clone(), incarnation, number, changes });
+            self.submit_entry(&Entry::Attributes { node: name.clone(), incarnation, number, changes });
         }
     }
 
     /// Returns true if a resource is running on a node, and the cluster state knows that.
     pub(crate) fn is_running(&self, spec: &ResourceSpec, name: &NodeName) -> bool {
-        self.cluster_state.flag(&spec.id, name).is_some()
+        self.cluster_state.active_flag(&spec.id, name).is_some()
             && self.nodes.iter().any(|node| node.name == *name && node.agents.is_running(spec))
     }
 
@@ -165,7 +170,10 @@ impl<'a> VirtualCluster<'a> {
             DryRunEvent::Crash(name, host) => {
                 let specs = self.cluster_state.model.resources().filter(|(_, spec)| spec.primitive() == name);
                 for (_, spec) in specs {
-                    self.nodes.iter_mut().filter(|node| node.name == *host).for_each(|node| node.agents.crash(spec));
+                    self.nodes
+                        .iter_mut()
+                        .filter(|node| node.name == *host)
+                        .for_each(|node| node.agents.crash_resource(spec));
                 }
             }
         }
@@ -174,7 +182,7 @@ impl<'a> VirtualCluster<'a> {
         Ok(())
     }
 
-    pub(crate) fn finish(mut self) -> Trace {
+    pub(crate) fn into_trace(mut self) -> DryRunTrace {
         let mut placement: BTreeMap<_, BTreeSet<NodeName>> = BTreeMap::new();
         for (id, node) in self.cluster_state.may_be_active.keys() {
             if self.cluster_state.spec(id).is_some_and(|spec| self.is_running(spec, node)) {
@@ -197,7 +205,7 @@ impl<'a> VirtualCluster<'a> {
         });
 
         let (model, nodes) = (config.resources.clone(), config.cluster.nodes.clone());
-        self.apply(&Entry::Configure { model, digest: hearth_config::digest(config).1, nodes })?;
+        self.apply(&Entry::Configure { model, digest: hearth_config::config_digests(config).1, nodes })?;
         self.view.model = config.model.clone();
         self.assume_checks_pass();
         self.broadcast_configuration();
@@ -213,7 +221,7 @@ impl<'a> VirtualCluster<'a> {
                 checks.filter(|name| self.cluster_state.attribute(&node, name).is_none()).collect();
             self.set_attributes(
                 &node,
-                new.into_iter().map(|name| (name, hearth_model::graph::NodeCheck::value(Ok(())))),
+                new.into_iter().map(|name| (name, hearth_model::graph::NodeCheck::attribute_value(Ok(())))),
             );
         }
     }
@@ -230,8 +238,8 @@ impl<'a> VirtualCluster<'a> {
     /// Runs at least until `end`, and until nothing has been done for [`QUIET_PERIOD`]. Returns false if that does not happen.
     fn settle(&mut self, mut end: Timestamp) -> bool {
         let mut budget = MAX_ACTIONS_PER_RESOURCE
-            * (self.cluster_state.model.resources().count() + self.cluster_state.orphans.len() + 1);
-        while self.exchange() {
+            * (self.cluster_state.model.resources().count() + self.cluster_state.orphaned_resources.len() + 1);
+        while self.exchange_state() {
             if self.nodes.iter().any(|node| !node.operations.is_empty()) {
                 let actions = self.finish_operations();
                 let Some(remaining) = budget.checked_sub(actions) else { break };
@@ -252,16 +260,16 @@ impl<'a> VirtualCluster<'a> {
                 return true;
             };
             self.now = due.max(self.now + OPERATION_DURATION);
-            self.send(node, ExecutorInput::Deadline);
+            self.send_to_executor(node, ExecutorInput::Deadline);
         }
         false
     }
 
     /// Passes the cluster state to the executors and the planner until neither changes it. Returns false if they never
     /// stop.
-    fn exchange(&mut self) -> bool {
+    fn exchange_state(&mut self) -> bool {
         for _ in 0..MAX_EXCHANGES {
-            if self.seen.replace(self.cluster_state.applied) == Some(self.cluster_state.applied) {
+            if self.last_seen_index.replace(self.cluster_state.applied) == Some(self.cluster_state.applied) {
                 return true;
             }
 
@@ -271,7 +279,7 @@ impl<'a> VirtualCluster<'a> {
             let all = || self.cluster_state.model.groups.iter().map(|group| group.id.clone()).collect();
             let affected = self.planner.advance(&self.cluster_state, &self.view).unwrap_or_else(all);
             for planned in self.planner.plan_for(&affected) {
-                self.submit(&planned.entry);
+                self.submit_entry(&planned.entry);
             }
         }
         false
@@ -280,12 +288,12 @@ impl<'a> VirtualCluster<'a> {
     /// Fences each node on which an operation with `on-fail=fence` has failed.
     fn fence_after_failures(&mut self) {
         let is_fatal = |(id, node, action): &&(ResourceId, NodeName, OpAction)| {
-            self.view.model.failure_policy.response(id, *action) == OnFail::Fence
+            self.view.model.failure_policy.failure_response(id, *action) == OnFail::Fence
                 && self.cluster_state.is_admitted(node)
         };
         let nodes: BTreeSet<NodeName> =
             self.cluster_state.failures.keys().filter(is_fatal).map(|key| key.1.clone()).collect();
-        nodes.iter().for_each(|node| self.lose(node));
+        nodes.iter().for_each(|node| self.lose_node(node));
     }
 
     /// Ends all operations that have begun. Returns how many of them were neither probes nor monitors.
@@ -311,7 +319,7 @@ impl<'a> VirtualCluster<'a> {
                         request,
                     });
                 }
-                self.send(index, ExecutorInput::OpFinished(result));
+                self.send_to_executor(index, ExecutorInput::OpFinished(result));
             }
         }
         actions
@@ -334,11 +342,11 @@ impl<'a> VirtualCluster<'a> {
                 && !has_score(node)
         };
         if self.nodes.iter().any(runs_without_score) && !self.nodes.iter().any(has_score) {
-            // This agent reports no scores.
+            // Other instances are running without a promotion score, so this agent evidently does not report one.
             return;
         }
 
-        let Some(score) = self.scores.get(name).copied().or(self.default_score) else { return };
+        let Some(score) = self.promotion_scores.get(name).copied().or(self.default_score) else { return };
         let node = self.nodes[index].name.clone();
         self.set_attributes(&node, [(format!("master-{name}"), score.to_string())].into_iter());
         self.trace.assumed_scores.insert(name.into());
@@ -349,17 +357,17 @@ impl<'a> VirtualCluster<'a> {
     }
 
     /// Applies an entry that may be refused. As in the daemon, a refused entry has no effect.
-    fn submit(&mut self, entry: &Entry) {
+    fn submit_entry(&mut self, entry: &Entry) {
         let _ = self.apply(entry);
     }
 
     fn broadcast(&mut self, input: &ExecutorInput<'_>) {
-        (0..self.nodes.len()).for_each(|index| self.send(index, input.clone()));
+        (0..self.nodes.len()).for_each(|index| self.send_to_executor(index, input.clone()));
     }
 
     /// Passes an input to one executor, and handles its outputs as the controller does. Peers and address probes
     /// respond at once.
-    fn send(&mut self, index: usize, input: ExecutorInput<'_>) {
+    fn send_to_executor(&mut self, index: usize, input: ExecutorInput<'_>) {
         let (node, incarnation) = (self.nodes[index].name.clone(), self.nodes[index].incarnation);
         let mut inputs = VecDeque::from([input]);
         while let Some(input) = inputs.pop_front() {
@@ -368,20 +376,20 @@ impl<'a> VirtualCluster<'a> {
             for output in outputs {
                 match output {
                     ExecutorOutput::StartOp(request) => self.nodes[index].operations.push(request),
-                    ExecutorOutput::Report(report) => self.submit(&Entry::Report(Report {
+                    ExecutorOutput::Report(report) => self.submit_entry(&Entry::Report(Report {
                         node: node.clone(),
                         incarnation,
                         number: report.number,
                         resource: report.resource,
-                        upto: report.upto,
+                        up_to_assignment: report.applied_index,
                         kind: report.kind,
                         wall_ms: None,
                     })),
-                    ExecutorOutput::ProbesDone => self.submit(&Entry::Probed { node: node.clone(), incarnation }),
+                    ExecutorOutput::ProbesDone => self.submit_entry(&Entry::Probed { node: node.clone(), incarnation }),
                     ExecutorOutput::ProbeAddresses(addresses) => {
                         inputs.extend(addresses.into_iter().map(|resource| ExecutorInput::AddressProbed {
                             resource,
-                            clear: true,
+                            is_unused: true,
                             answered_by: None,
                         }))
                     }

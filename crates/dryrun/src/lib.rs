@@ -28,14 +28,14 @@ use hearth_types::{
 };
 use serde::Deserialize;
 
-pub use agents::NOT_RUNNING;
-pub use simulation::{Instance, Placement, Simulation, Step, UnknownName};
+pub use agents::OCF_NOT_RUNNING;
+pub use simulation::{AgentStep, Instance, SimulatedPlacement, Simulation, UnknownName};
 
 /// The state from which a dry run begins. A daemon sends it as JSON in reply to the control request `state`.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(from = "StateReply")]
 pub struct InitialState {
-    /// The cluster state.
+    /// The cluster state from which the dry run begins.
     #[serde(rename = "record")]
     pub cluster_state: ClusterState,
     /// The live nodes, and the model in force.
@@ -129,21 +129,22 @@ impl AgentCall {
 
 /// The result of a dry run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Trace {
+pub struct DryRunTrace {
     /// All calls in the order of their beginning, including probes and monitors.
     pub calls: Vec<AgentCall>,
     /// The nodes on which each resource is running at the end. Clone instances and promoted roles have their own ids.
     pub placement: BTreeMap<ResourceId, BTreeSet<NodeName>>,
     /// The promotable primitives whose score was assumed, because the real agent only reports one when it runs.
     pub assumed_scores: BTreeSet<String>,
-    /// True if Hearth resumes managing a resource. If its parameters were changed meanwhile, it will be restarted or reloaded,
-    /// which the calls do not show: only its own node knows the parameters that it is running with.
+    /// True if Hearth resumes managing a resource. If the resource's parameters were changed while it was unmanaged, it
+    /// will be restarted or reloaded. The calls do not show that, because only the resource's node knows which
+    /// parameters it is running with.
     pub resumes_management: bool,
-    /// False if the actions did not come to an end, so that the dry run was cut off.
+    /// False if the dry run was cut off because the cluster kept performing actions.
     pub is_settled: bool,
 }
 
-impl Trace {
+impl DryRunTrace {
     /// Returns the calls that change a resource: all but probes and monitors.
     pub fn actions(&self) -> impl Iterator<Item = &AgentCall> {
         self.calls.iter().filter(|call| !matches!(call.request.action, OpAction::Probe | OpAction::Monitor))
@@ -159,7 +160,7 @@ pub fn dry_run(
     state: &InitialState,
     events: &[DryRunEvent<'_>],
     can_reload: CanReload<'_>,
-) -> Result<Trace, Rejection> {
+) -> Result<DryRunTrace, Rejection> {
     let mut cluster = cluster::VirtualCluster::new(state, can_reload);
     for (index, event) in events.iter().enumerate() {
         cluster.handle(index, *event)?;
@@ -167,5 +168,5 @@ pub fn dry_run(
     if events.is_empty() {
         cluster.handle(0, DryRunEvent::Wait(Duration::ZERO))?;
     }
-    Ok(cluster.finish())
+    Ok(cluster.into_trace())
 }

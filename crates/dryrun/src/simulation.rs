@@ -11,7 +11,7 @@ use core::time::Duration;
 use hearth_cib::Entry;
 use hearth_config::{failure_policy, fits_cluster_state, placeholder_groups};
 use hearth_crm::assumed_attributes;
-use hearth_model::{Model, Role, Rules, Unit};
+use hearth_model::{Model, PlacementUnit, Role, Rules};
 use hearth_scheduler::score::UnitExplanation;
 use hearth_scheduler::{explain_scores, unit_placements};
 use hearth_types::{GroupSpec, NodeName, OnFail, OpAction, ResourceModel, ResourceSpec};
@@ -20,7 +20,7 @@ use hearth_types::{GroupSpec, NodeName, OnFail, OpAction, ResourceModel, Resourc
 const PROMOTION_SCORE: i32 = 10;
 
 /// The instances of each primitive, by node.
-pub type Placement = BTreeMap<String, BTreeMap<String, Instance>>;
+pub type SimulatedPlacement = BTreeMap<String, BTreeMap<String, Instance>>;
 
 /// A primitive on one node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,7 +45,7 @@ impl fmt::Display for Instance {
 
 /// One action of an agent.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Step {
+pub struct AgentStep {
     /// The action, such as `start` or `promote`.
     pub action: String,
     /// The name of the primitive.
@@ -54,7 +54,7 @@ pub struct Step {
     pub node: String,
 }
 
-impl fmt::Display for Step {
+impl fmt::Display for AgentStep {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} {} {}", self.action, self.resource, self.node)
     }
@@ -72,8 +72,8 @@ pub enum UnknownName {
 /// A new cluster whose agents succeed, report promotion scores, and set the attributes that rules test.
 pub struct Simulation {
     cluster: VirtualCluster<'static>,
-    /// The nodes in order, spelled as the file spells them.
-    spellings: Vec<String>,
+    /// The names of the nodes in order, in the upper or lower case that the file uses.
+    node_spellings: Vec<String>,
     /// The attributes that agents have yet to set.
     attributes: BTreeMap<String, String>,
     /// False if the configuration is too large for the cluster state. It is then placed once, and nothing is run.
@@ -103,11 +103,11 @@ impl Simulation {
         cluster.default_score = None;
         // The agents of a globally unique clone name their scores by instance number, so nothing is assumed for them.
         let scored = model.primitives().filter(|(unit, _)| unit.meta(&model.defaults).unique != Some(true));
-        cluster.scores = scored.map(|(_, member)| (member.id.text.clone(), PROMOTION_SCORE)).collect();
-        Simulation { cluster, spellings: nodes.to_vec(), attributes: assumed_attributes(model), is_executable }
+        cluster.promotion_scores = scored.map(|(_, member)| (member.id.text.clone(), PROMOTION_SCORE)).collect();
+        Simulation { cluster, node_spellings: nodes.to_vec(), attributes: assumed_attributes(model), is_executable }
     }
 
-    /// Returns the same cluster after its first start.
+    /// Returns a new simulated cluster of these nodes that has completed its first start.
     pub fn start(model: &Model, nodes: &[String], groups: Option<Vec<GroupSpec>>) -> Simulation {
         let mut simulation = Simulation::new(model, nodes, groups);
         simulation.settle();
@@ -144,16 +144,16 @@ impl Simulation {
     ///
     /// # Errors
     /// There is no such node.
-    pub fn lose(&mut self, node: &str) -> Result<(), UnknownName> {
-        self.node(node).map(|node| self.cluster.lose(&node))
+    pub fn lose_node(&mut self, node: &str) -> Result<(), UnknownName> {
+        self.node(node).map(|node| self.cluster.lose_node(&node))
     }
 
     /// Starts a node that was lost.
     ///
     /// # Errors
     /// There is no such node.
-    pub fn join(&mut self, node: &str) -> Result<(), UnknownName> {
-        self.node(node).map(|node| self.cluster.join(&node))
+    pub fn join_node(&mut self, node: &str) -> Result<(), UnknownName> {
+        self.node(node).map(|node| self.cluster.join_node(&node))
     }
 
     /// Sets the promotion scores of a primitive, by node, in place of the assumed one.
@@ -161,7 +161,7 @@ impl Simulation {
     /// # Errors
     /// There is no such node.
     pub fn set_promotion_scores(&mut self, resource: &str, scores: &[(&str, &str)]) -> Result<(), UnknownName> {
-        self.cluster.scores.remove(resource);
+        self.cluster.promotion_scores.remove(resource);
         for (node, score) in scores {
             let node = self.node(node)?;
             self.cluster.set_attributes(&node, [(format!("master-{resource}"), score.to_string())].into_iter());
@@ -174,7 +174,7 @@ impl Simulation {
     ///
     /// # Errors
     /// There is no such primitive.
-    pub fn fail(&mut self, resource: &str, code: i32) -> Result<Option<String>, UnknownName> {
+    pub fn fail_monitor(&mut self, resource: &str, code: i32) -> Result<Option<String>, UnknownName> {
         let nodes = self.placement().remove(resource).ok_or_else(|| UnknownName::Resource(resource.into()))?;
         let Some(spelling) = nodes.into_keys().next() else { return Ok(None) };
 
@@ -183,7 +183,7 @@ impl Simulation {
         let running: Vec<&ResourceSpec> = specs.filter(|spec| self.cluster.is_running(spec, &node)).collect();
         // The monitor of the promoted role replaces that of its instance.
         if let Some(spec) = running.into_iter().max_by_key(|spec| spec.is_promoted_role()) {
-            self.cluster.fail(spec, &node, code);
+            self.cluster.fail_monitor(spec, &node, code);
         }
         self.settle();
         Ok(Some(spelling))
@@ -195,8 +195,8 @@ impl Simulation {
             .ok_or_else(|| UnknownName::Node(name.into()))
     }
 
-    fn spelling(&self, node: &NodeName) -> String {
-        let spelling = self.spellings.iter().find(|spelling| spelling.eq_ignore_ascii_case(node.as_str()));
+    fn node_spelling(&self, node: &NodeName) -> String {
+        let spelling = self.node_spellings.iter().find(|spelling| spelling.eq_ignore_ascii_case(node.as_str()));
         spelling.cloned().unwrap_or_else(|| node.to_string())
     }
 
@@ -205,35 +205,35 @@ impl Simulation {
         self.is_executable
     }
 
-    /// Returns false if the actions after the last event did not come to an end.
+    /// Returns false if the cluster kept performing actions after the last event, so that the simulation was cut off.
     pub fn is_settled(&self) -> bool {
         self.cluster.trace.is_settled
     }
 
     /// Returns the actions that followed the last event, in the order in which they began.
-    pub fn steps(&self) -> Vec<Step> {
-        let step = |call: &crate::AgentCall| Step {
+    pub fn steps(&self) -> Vec<AgentStep> {
+        let step = |call: &crate::AgentCall| AgentStep {
             action: call.action(),
             resource: call.resource().into(),
-            node: self.spelling(&call.node),
+            node: self.node_spelling(&call.node),
         };
         self.cluster.trace.actions().map(step).collect()
     }
 
-    /// Returns the scores of each unit of the model, with their sources.
+    /// Returns the node scores of each top-level resource of the model, with their sources.
     pub fn scores(&self) -> Vec<UnitExplanation> {
         let mut explanations = explain_scores(&self.cluster.cluster_state, &self.cluster.view);
         for (node, ..) in explanations.iter_mut().flat_map(|explanation| &mut explanation.nodes) {
-            *node = self.spelling(&NodeName::new(node));
+            *node = self.node_spelling(&NodeName::new(node));
         }
         explanations
     }
 
     /// Returns where everything is running. A fence device is listed on the node for which it is counted.
-    pub fn placement(&self) -> Placement {
+    pub fn placement(&self) -> SimulatedPlacement {
         let VirtualCluster { cluster_state: state, view, .. } = &self.cluster;
         let model = view.model.rules.scored_model();
-        let mut placement: Placement = BTreeMap::new();
+        let mut placement: SimulatedPlacement = BTreeMap::new();
         let mut roles = BTreeMap::new();
 
         for (unit, planned_placement) in model.units.iter().zip(unit_placements(state, view)) {
@@ -246,7 +246,7 @@ impl Simulation {
                     .zip(&planned_placement.members)
                     .filter(|(_, count)| position < **count);
                 let instance = |(index, _): (&usize, _)| {
-                    (self.spelling(&state.node_order[*index]), Instance { role, is_blocked: false })
+                    (self.node_spelling(&state.node_order[*index]), Instance { role, is_blocked: false })
                 };
                 placement.insert(
                     member.id.text.clone(),
@@ -265,7 +265,7 @@ impl Simulation {
             let entry = placement.get_mut(spec.primitive()).zip(roles.get(spec.primitive()));
             let Some((nodes, role)) = entry.filter(|_| is_listed) else { continue };
 
-            let instance = nodes.entry(self.spelling(node)).or_insert(Instance { role: *role, is_blocked: false });
+            let instance = nodes.entry(self.node_spelling(node)).or_insert(Instance { role: *role, is_blocked: false });
             instance.is_blocked |= policy == Some(OnFail::Block);
             if spec.is_promoted_role() {
                 instance.role = Role::Promoted;
@@ -274,8 +274,8 @@ impl Simulation {
         placement
     }
 
-    /// Returns true if the executors run a unit, as opposed to the planner only placing it.
-    fn is_executed(&self, unit: &Unit) -> bool {
+    /// Returns true if the executors run a top-level resource. Otherwise the planner only places it.
+    fn is_executed(&self, unit: &PlacementUnit) -> bool {
         self.is_executable && !unit.is_fence_device()
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! Each address has a short kernel lifetime, so it disappears, and its route with it, if the daemon freezes or dies.
 
-use hearth_config::{Anycast, Config};
+use hearth_config::{AnycastConfig, Config};
 use hearth_controller::AddressReport;
 use hearth_types::AddressSpec;
 use std::collections::BTreeMap;
@@ -12,7 +12,7 @@ use std::time::Duration;
 /// The loopback interface of this node.
 pub trait Loopback {
     /// Returns true if the interface has the address.
-    fn has(&self, address: &AddressSpec) -> bool;
+    fn has_address(&self, address: &AddressSpec) -> bool;
 
     /// Adds the address, or renews its lifetime.
     ///
@@ -28,7 +28,7 @@ pub trait Loopback {
 }
 
 /// Returns the kernel lifetime of an anycast address or a probe port: deadtime, rounded up to whole seconds.
-pub fn lifetime(config: &Config) -> Duration {
+pub fn address_lifetime(config: &Config) -> Duration {
     Duration::from_secs(config.cluster.timing.deadtime.as_millis().div_ceil(1000).max(1) as u64)
 }
 
@@ -36,21 +36,22 @@ pub fn lifetime(config: &Config) -> Duration {
 #[derive(Clone, Debug, PartialEq)]
 pub struct AnycastSettings {
     /// The addresses and their checks.
-    pub line: Anycast,
+    pub line: AnycastConfig,
     lifetime: Duration,
 }
 
 impl AnycastSettings {
-    /// Returns the longest time between two calls of [`AnycastLine::apply`].
+    /// Returns the longest time between two calls of [`AnycastLine::sync_addresses`].
     pub fn renewal_period(&self) -> Duration {
         self.lifetime / 4
     }
 }
 
-/// The actions that a driver must take after the configuration or the duties have changed.
+/// The changes to anycast addresses that the driver must make after the configuration or this node's drain state has
+/// changed.
 #[derive(Debug, Default)]
 pub struct AnycastUpdate {
-    /// The lines to run, by their first address. All others end.
+    /// The `everybody` lines of haresources to serve, by their first address. The driver stops serving all other lines.
     pub lines: BTreeMap<IpAddr, AnycastSettings>,
     /// The addresses to remove at once, because the daemon may exit next.
     pub withdrawn: Vec<AddressSpec>,
@@ -68,12 +69,13 @@ pub struct AnycastSelector {
 
 impl AnycastSelector {
     /// Computes the actions for the current configuration and [`hearth_controller::AddressDuties::is_draining`].
-    pub fn update(&mut self, config: &Config, is_draining: bool) -> AnycastUpdate {
+    pub fn compute_update(&mut self, config: &Config, is_draining: bool) -> AnycastUpdate {
         let is_witness = config.resources.is_witness(&config.cluster.local);
         let configured = if is_witness { &[][..] } else { &config.addressing.anycast };
         let wanted = if is_draining { &[][..] } else { configured };
-        let settings =
-            |line: &Anycast| (line.addresses[0].ip, AnycastSettings { line: line.clone(), lifetime: lifetime(config) });
+        let settings = |line: &AnycastConfig| {
+            (line.addresses[0].ip, AnycastSettings { line: line.clone(), lifetime: address_lifetime(config) })
+        };
 
         let served = wanted.iter().flat_map(|line| &line.addresses).map(|address| (address.ip, address.clone()));
         let mut withdrawn = std::mem::replace(&mut self.served, served.collect());
@@ -95,37 +97,37 @@ impl AnycastSelector {
     }
 }
 
-/// One `everybody` line, with the results of its checks.
+/// The state of one `everybody` line of haresources: its anycast addresses and the results of its checks.
 #[derive(Clone, Debug)]
 pub struct AnycastLine {
     settings: AnycastSettings,
     /// The result of each check; `None` until it has one.
-    results: Vec<Option<Result<(), String>>>,
+    check_results: Vec<Option<Result<(), String>>>,
     /// The last report for each address: the reason why it is withdrawn, or `None` if it is served.
     reported: BTreeMap<IpAddr, Option<String>>,
 }
 
 impl AnycastLine {
-    /// Returns a line whose checks have not run yet.
+    /// Creates the state for an `everybody` line whose checks have not run yet.
     pub fn new(settings: AnycastSettings) -> AnycastLine {
-        AnycastLine { results: vec![None; settings.line.checks.len()], settings, reported: BTreeMap::new() }
+        AnycastLine { check_results: vec![None; settings.line.checks.len()], settings, reported: BTreeMap::new() }
     }
 
     /// Records the changed state of the check with this index.
-    pub fn on_check(&mut self, index: usize, result: Result<(), String>) {
+    pub fn on_check_result(&mut self, index: usize, result: Result<(), String>) {
         let name = &self.settings.line.checks[index].attribute;
-        self.results[index] = Some(result.map_err(|reason| format!("{name} fails: {reason}")));
+        self.check_results[index] = Some(result.map_err(|reason| format!("{name} fails: {reason}")));
     }
 
     /// Adds, renews or withdraws the addresses. Returns the changes that have not been reported to the controller yet.
-    pub fn apply(&mut self, loopback: &mut impl Loopback) -> Vec<AddressReport> {
-        let failure = self.results.iter().flatten().find_map(|result| result.clone().err());
-        let is_undecided = failure.is_none() && self.results.contains(&None);
+    pub fn sync_addresses(&mut self, loopback: &mut impl Loopback) -> Vec<AddressReport> {
+        let failure = self.check_results.iter().flatten().find_map(|result| result.clone().err());
+        let is_undecided = failure.is_none() && self.check_results.contains(&None);
         let mut reports = Vec::new();
         for address in &self.settings.line.addresses {
             // A restarted or reloaded daemon keeps the existing addresses until the checks have results, so the route
             // does not flap.
-            if is_undecided && !loopback.has(address) {
+            if is_undecided && !loopback.has_address(address) {
                 continue;
             }
             let reason = match &failure {
@@ -139,7 +141,7 @@ impl AnycastLine {
         reports
     }
 
-    /// Returns the settings that the line was created with.
+    /// Returns the settings with which this `everybody` line was created.
     pub fn settings(&self) -> &AnycastSettings {
         &self.settings
     }

@@ -1,7 +1,7 @@
 //! Tracks the last call of each hook, and decides which call is due. Runs no program and touches no file.
 
 use hearth_config::{Config, Hook};
-use hearth_controller::{HookState, Notification};
+use hearth_controller::{HookNotification, HookState};
 use hearth_types::{GroupId, ResourceId, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,11 +26,11 @@ pub enum LastCall {
 /// name.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct HookEntry {
-    /// The group.
+    /// The id of the group whose state changes the hook receives.
     pub group: GroupId,
     /// The group's alias, or else its id.
     pub name: String,
-    /// The program.
+    /// The hook's program, arguments and timeout.
     pub hook: Hook,
     members: BTreeSet<ResourceId>,
     /// The priority that is passed to the program.
@@ -38,17 +38,19 @@ pub struct HookEntry {
     /// The result of the hook's last call.
     #[serde(rename = "told")]
     pub last_call: LastCall,
-    /// True if the hook has left the configuration.
-    pub is_retired: bool,
-    /// True if the hook was added while a retired hook had the same program, whose last call could undo what this one has done.
+    /// True if the hook has been removed from the configuration, and is kept only for its final call with `STOP`.
+    #[serde(rename = "is_retired")]
+    pub is_removed: bool,
+    /// True if the hook was added while a removed hook had the same program. The removed hook's final call could undo
+    /// the work of this one, so this one is called again afterwards.
     is_successor: bool,
     /// True if the hook was added by a reload, so no other cluster manager has called it.
     #[serde(skip)]
     is_added: bool,
     /// The state that the hook should be called with, if that is known.
     #[serde(skip)]
-    wanted: Option<HookState>,
-    /// The number of failed calls for `wanted`.
+    desired_state: Option<HookState>,
+    /// The number of failed calls for the desired state.
     #[serde(skip)]
     pub failures: usize,
     #[serde(skip)]
@@ -79,10 +81,10 @@ impl HookEntry {
             members,
             priority: 0,
             last_call: LastCall::Nothing,
-            is_retired: false,
+            is_removed: false,
             is_successor: false,
             is_added: false,
-            wanted: None,
+            desired_state: None,
             failures: 0,
             retry_at: None,
         }
@@ -90,16 +92,16 @@ impl HookEntry {
 
     /// Returns the stored part of this entry, with another `last_call`.
     pub fn with_last_call(&self, last_call: LastCall) -> HookEntry {
-        HookEntry { last_call, is_added: false, wanted: None, failures: 0, retry_at: None, ..self.clone() }
+        HookEntry { last_call, is_added: false, desired_state: None, failures: 0, retry_at: None, ..self.clone() }
     }
 
-    fn set_wanted(&mut self, state: Option<HookState>) {
-        if self.wanted != state {
-            (self.wanted, self.failures, self.retry_at) = (state, 0, None);
+    fn set_desired_state(&mut self, state: Option<HookState>) {
+        if self.desired_state != state {
+            (self.desired_state, self.failures, self.retry_at) = (state, 0, None);
         }
     }
 
-    fn is_same(&self, other: &HookEntry) -> bool {
+    fn is_same_hook(&self, other: &HookEntry) -> bool {
         (&self.name, &self.hook.program, &self.hook.args) == (&other.name, &other.hook.program, &other.hook.args)
     }
 
@@ -115,12 +117,12 @@ pub enum HookChange {
     /// The configuration now has these hooks.
     Configured(Vec<HookEntry>),
     /// The state of a group has changed.
-    State(Notification),
+    State(HookNotification),
     /// None of these members of a former group is running.
     Stopped(BTreeSet<ResourceId>),
 }
 
-/// All hooks in the order of their calls. The retired ones come first.
+/// All hooks in the order of their calls. Hooks that were removed from the configuration come first.
 #[derive(Clone, Debug, Default)]
 pub struct HookTable {
     entries: Vec<HookEntry>,
@@ -137,67 +139,64 @@ impl HookTable {
         table
     }
 
-    /// Applies a change.
-    pub fn apply(&mut self, change: HookChange) {
+    /// Applies a change of the configuration or of a group's state.
+    pub fn apply_change(&mut self, change: HookChange) {
         match change {
             HookChange::Configured(entries) => self.configure(entries),
-            HookChange::State(change) if change.is_adopted => self.adopt(&change),
+            HookChange::State(change) if change.is_adopted => self.adopt_state(&change),
             HookChange::State(change) => self.set_state(&change),
             HookChange::Stopped(members) => self.on_members_stopped(&members),
         }
     }
 
-    /// Replaces the configured hooks. A new hook will be called with the state of its group, and a missing one is
-    /// retired.
+    /// Replaces the configured hooks. A new hook will be called with the state of its group. A hook that is no longer
+    /// configured is marked as removed, and awaits its final call.
     fn configure(&mut self, mut configured: Vec<HookEntry>) {
         let groups: BTreeSet<&GroupId> = configured.iter().map(|entry| &entry.group).collect();
         self.states.retain(|group, _| groups.contains(group));
 
         for entry in &mut configured {
-            match self
-                .entries
-                .iter()
-                .position(|existing| existing.is_same(entry))
-                .map(|index| self.entries.remove(index))
-            {
+            let position = self.entries.iter().position(|existing| existing.is_same_hook(entry));
+            match position.map(|index| self.entries.remove(index)) {
                 Some(existing) => {
                     let HookEntry { group, hook, members, .. } = entry.clone();
-                    *entry = HookEntry { group, hook, members, is_retired: false, ..existing };
+                    *entry = HookEntry { group, hook, members, is_removed: false, ..existing };
                 }
                 None => entry.is_added = true,
             }
         }
 
         self.entries.retain(HookEntry::is_active);
-        for entry in self.entries.iter_mut().filter(|entry| !entry.is_retired) {
-            entry.is_retired = true;
-            entry.set_wanted(None);
+        for entry in self.entries.iter_mut().filter(|entry| !entry.is_removed) {
+            entry.is_removed = true;
+            entry.set_desired_state(None);
         }
 
         for entry in &mut configured {
-            let has_predecessor = self.entries.iter().any(|retired| retired.hook.program == entry.hook.program);
+            let has_predecessor = self.entries.iter().any(|removed| removed.hook.program == entry.hook.program);
             entry.is_successor = has_predecessor && (entry.is_successor || entry.last_call == LastCall::Nothing);
             let state = self.states.get(&entry.group);
-            entry.set_wanted(state.map(|(state, _)| *state));
+            entry.set_desired_state(state.map(|(state, _)| *state));
             entry.priority = state.map_or(entry.priority, |(_, priority)| *priority);
         }
         self.entries.append(&mut configured);
     }
 
-    fn set_state(&mut self, change: &Notification) {
+    fn set_state(&mut self, change: &HookNotification) {
         let mut entries =
-            self.entries.iter_mut().filter(|entry| !entry.is_retired && entry.group == change.group).peekable();
+            self.entries.iter_mut().filter(|entry| !entry.is_removed && entry.group == change.group).peekable();
         if entries.peek().is_some() {
             self.states.insert(change.group.clone(), (change.state, change.priority));
         }
         for entry in entries {
-            entry.set_wanted(Some(change.state));
+            entry.set_desired_state(Some(change.state));
             entry.priority = change.priority;
         }
     }
 
-    /// Sets a state that another cluster manager has reported to the hooks already.
-    fn adopt(&mut self, change: &Notification) {
+    /// Records a group state that the previous cluster manager has already reported to the hooks, so that they are not
+    /// called again.
+    fn adopt_state(&mut self, change: &HookNotification) {
         self.set_state(change);
         let entries = self.entries.iter_mut().filter(|entry| entry.group == change.group && !entry.is_added);
         entries
@@ -205,14 +204,15 @@ impl HookTable {
             .for_each(|entry| entry.last_call = LastCall::State(change.state));
     }
 
-    /// Makes the last call of these members' retired hooks due.
+    /// Schedules the final `STOP` call for the removed hooks of the group that had these members.
     fn on_members_stopped(&mut self, members: &BTreeSet<ResourceId>) {
         for entry in &mut self.entries {
-            if entry.is_retired && entry.members == *members {
-                entry.set_wanted(Some(HookState::Stop));
-            } else if entry.wanted == Some(HookState::Master) && !entry.members.is_disjoint(members) {
-                // That state must not be repeated. The controller will report the true one.
-                entry.set_wanted(None);
+            if entry.is_removed && entry.members == *members {
+                entry.set_desired_state(Some(HookState::Stop));
+            } else if entry.desired_state == Some(HookState::Master) && !entry.members.is_disjoint(members) {
+                // Some members have stopped, so the hook must not be called with `MASTER` again. The controller will
+                // report the current state.
+                entry.set_desired_state(None);
                 self.states.remove(&entry.group);
             }
         }
@@ -224,18 +224,19 @@ impl HookTable {
         self.entries[index].clone()
     }
 
-    /// Notes the end of that call. Returns the delay before its retry, if there will be one.
+    /// Records the end of the call that [`HookTable::begin_call`] began. Returns the delay before its retry, if there
+    /// will be one.
     pub fn end_call(&mut self, index: usize, has_succeeded: bool, now: Timestamp) -> Option<Duration> {
         let entry = &mut self.entries[index];
         let delay = RETRY_DELAYS.get(entry.failures).copied().filter(|_| !has_succeeded);
         entry.retry_at = delay.map(|delay| now + delay);
         entry.failures = if has_succeeded { 0 } else { entry.failures + 1 };
-        entry.last_call = entry.wanted.filter(|_| has_succeeded).map_or(LastCall::Uncertain, LastCall::State);
+        entry.last_call = entry.desired_state.filter(|_| has_succeeded).map_or(LastCall::Uncertain, LastCall::State);
 
-        if entry.is_retired {
+        if entry.is_removed {
             let program = entry.hook.program.clone();
             let successors =
-                self.entries.iter_mut().filter(|entry| entry.is_successor && !entry.is_retired && entry.is_active());
+                self.entries.iter_mut().filter(|entry| entry.is_successor && !entry.is_removed && entry.is_active());
             successors
                 .filter(|entry| entry.hook.program == program)
                 .for_each(|entry| entry.last_call = LastCall::Uncertain);
@@ -247,7 +248,7 @@ impl HookTable {
     }
 
     /// Returns the hooks that a node must remember over a reboot, so that a removed one still gets its last call.
-    pub fn for_next_boot(&self) -> Vec<HookEntry> {
+    pub fn entries_for_next_boot(&self) -> Vec<HookEntry> {
         self.entries
             .iter()
             .filter(|entry| entry.is_active())
@@ -260,15 +261,18 @@ impl HookTable {
         &self.entries
     }
 
-    /// Returns the members of each group whose retired hook is waiting for them to stop.
-    pub fn retired_members(&self) -> impl Iterator<Item = &BTreeSet<ResourceId>> {
-        self.entries.iter().filter(|entry| entry.is_retired && entry.wanted.is_none()).map(|entry| &entry.members)
+    /// Returns the members of each group that must stop before the group's removed hook gets its final call.
+    pub fn members_of_removed_hooks(&self) -> impl Iterator<Item = &BTreeSet<ResourceId>> {
+        self.entries
+            .iter()
+            .filter(|entry| entry.is_removed && entry.desired_state.is_none())
+            .map(|entry| &entry.members)
     }
 
     /// Returns the index of the first hook whose call is due, and the state to pass to it.
     pub fn next_call(&self, now: Timestamp) -> Option<(usize, HookState)> {
         self.entries.iter().enumerate().find_map(|(index, entry)| {
-            let state = entry.wanted.filter(|state| entry.last_call != LastCall::State(*state))?;
+            let state = entry.desired_state.filter(|state| entry.last_call != LastCall::State(*state))?;
             (entry.failures == 0 || entry.retry_at.is_some_and(|retry_at| retry_at <= now)).then_some((index, state))
         })
     }
@@ -290,13 +294,13 @@ mod tests {
         HookEntry::new(group.into(), name.into(), hook, [group.into()].into())
     }
 
-    fn change(group: &str, state: HookState) -> Notification {
+    fn change(group: &str, state: HookState) -> HookNotification {
         let (name, hooks) = (group.into(), Vec::new());
-        Notification { group: group.into(), name, hooks, state, priority: 100, is_adopted: false }
+        HookNotification { group: group.into(), name, hooks, state, priority: 100, is_adopted: false }
     }
 
     /// Makes the calls that are due at that second, and lists them.
-    fn calls(table: &mut HookTable, second: u64, succeeds: bool) -> String {
+    fn make_due_calls(table: &mut HookTable, second: u64, succeeds: bool) -> String {
         let (now, mut calls) = (Timestamp::ZERO + Duration::from_secs(second), Vec::new());
         while let Some((index, state)) = table.next_call(now) {
             let entry = table.begin_call(index);
@@ -306,73 +310,74 @@ mod tests {
         calls.join(", ")
     }
 
-    fn master() -> HookTable {
+    fn table_in_master_state() -> HookTable {
         let mut table = HookTable::new(Vec::new(), vec![entry("ip", "web", "dns")]);
         table.set_state(&change("ip", Master));
-        assert_eq!(calls(&mut table, 0, true), "dns web MASTER");
+        assert_eq!(make_due_calls(&mut table, 0, true), "dns web MASTER");
         table
     }
 
     #[test]
     fn a_failed_call_is_repeated_three_times_and_a_new_state_does_not_wait() {
-        let mut table = master();
+        let mut table = table_in_master_state();
         table.set_state(&change("ip", Backup));
-        let seconds: Vec<u64> = (0..1000).filter(|second| !calls(&mut table, *second, false).is_empty()).collect();
+        let seconds: Vec<u64> =
+            (0..1000).filter(|second| !make_due_calls(&mut table, *second, false).is_empty()).collect();
         assert_eq!((seconds, table.next_retry_at()), (vec![0, 5, 35, 155], None));
         // The failed call may have done half of its work, so the state before it is no longer valid.
         table.set_state(&change("ip", Master));
-        assert_eq!(calls(&mut table, 1000, true), "dns web MASTER");
+        assert_eq!(make_due_calls(&mut table, 1000, true), "dns web MASTER");
     }
 
     #[test]
     fn a_replaced_hook_is_not_stopped_while_its_group_is_running() {
-        let mut table = master();
+        let mut table = table_in_master_state();
         table.configure(vec![entry("ip", "web", "route")]);
-        assert_eq!(calls(&mut table, 0, true), "route web MASTER");
+        assert_eq!(make_due_calls(&mut table, 0, true), "route web MASTER");
         table.on_members_stopped(&["ip".into()].into());
         table.set_state(&change("ip", Backup));
-        assert_eq!(calls(&mut table, 0, true), "dns web STOP, route web BACKUP");
+        assert_eq!(make_due_calls(&mut table, 0, true), "dns web STOP, route web BACKUP");
         assert_eq!(table.entries().len(), 1);
     }
 
     #[test]
     fn a_late_stop_under_the_old_name_is_not_the_last_call() {
-        let mut table = master();
+        let mut table = table_in_master_state();
         table.configure(vec![entry("other", "shop", "dns")]);
         table.set_state(&change("other", Master));
-        assert_eq!(calls(&mut table, 0, true), "dns shop MASTER");
+        assert_eq!(make_due_calls(&mut table, 0, true), "dns shop MASTER");
         table.on_members_stopped(&["ip".into()].into());
-        assert_eq!(calls(&mut table, 0, true), "dns web STOP, dns shop MASTER");
+        assert_eq!(make_due_calls(&mut table, 0, true), "dns web STOP, dns shop MASTER");
     }
 
     #[test]
     fn a_renamed_group_that_has_stopped_is_not_called_with_master_again() {
-        let mut table = master();
+        let mut table = table_in_master_state();
         table.configure(vec![entry("ip", "shop", "dns")]);
-        assert_eq!(calls(&mut table, 0, true), "dns shop MASTER");
+        assert_eq!(make_due_calls(&mut table, 0, true), "dns shop MASTER");
         table.on_members_stopped(&["ip".into()].into());
-        assert_eq!(calls(&mut table, 0, true), "dns web STOP");
+        assert_eq!(make_due_calls(&mut table, 0, true), "dns web STOP");
         table.set_state(&change("ip", Backup));
-        assert_eq!(calls(&mut table, 0, true), "dns shop BACKUP");
+        assert_eq!(make_due_calls(&mut table, 0, true), "dns shop BACKUP");
     }
 
     #[test]
-    fn a_new_group_id_or_a_restored_hook_repeats_nothing() {
-        let mut table = master();
+    fn a_changed_group_id_or_a_restored_hook_causes_no_repeated_call() {
+        let mut table = table_in_master_state();
         table.configure(Vec::new());
         table.configure(vec![entry("disk", "web", "dns")]);
         table.on_members_stopped(&["ip".into()].into());
         table.set_state(&change("disk", Master));
-        assert_eq!(calls(&mut table, 0, true), "");
+        assert_eq!(make_due_calls(&mut table, 0, true), "");
     }
 
     #[test]
-    fn adoption_spares_only_the_hooks_that_the_other_manager_has_called() {
+    fn adoption_skips_only_the_hooks_that_the_other_manager_has_called() {
         let mut table = HookTable::new(Vec::new(), vec![entry("ip", "web", "dns")]);
         table.configure(vec![entry("ip", "web", "dns"), entry("ip", "web", "route")]);
-        table.adopt(&change("ip", Master));
-        assert_eq!(calls(&mut table, 0, true), "route web MASTER");
-        table.adopt(&change("ip", Backup));
-        assert_eq!(calls(&mut table, 0, true), "dns web BACKUP, route web BACKUP");
+        table.adopt_state(&change("ip", Master));
+        assert_eq!(make_due_calls(&mut table, 0, true), "route web MASTER");
+        table.adopt_state(&change("ip", Backup));
+        assert_eq!(make_due_calls(&mut table, 0, true), "dns web BACKUP, route web BACKUP");
     }
 }

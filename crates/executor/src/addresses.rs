@@ -12,24 +12,25 @@ use hearth_cib::MemberState;
 use hearth_types::{OpAction, ResourceId, Timestamp};
 
 impl Executor {
-    /// Records that the driver is adopting a foreign address, which is then probed when its conflict ends.
+    /// Records that the driver is adopting an address that was already configured on a node. The address resource is
+    /// probed when the conflict ends.
     pub fn expect_adoption(&mut self, address: ResourceId) {
-        self.adopted_foreign.insert(address);
+        self.addresses_being_adopted.insert(address);
     }
 
     /// Updates the cached set of served addresses. Only `ids` can have changed, unless the lease has changed or
     /// adoption is in progress.
     pub(crate) fn update_served_addresses(&mut self, had_lease: bool, ids: &[ResourceId]) {
-        if had_lease != self.has_lease || !self.adoptable.is_empty() {
+        if had_lease != self.has_lease || !self.adoptable_resources.is_empty() {
             if !self.compute_served_addresses().eq(self.served_addresses.iter()) {
                 self.served_addresses = Arc::new(self.compute_served_addresses().cloned().collect());
             }
             return;
         }
 
-        for id in ids.iter().chain(&self.dropped) {
-            let is_served =
-                self.is_served(id) && !self.resources.get(id).is_some_and(|resource| self.is_found_address(resource));
+        for id in ids.iter().chain(&self.removed_ids) {
+            let is_served = self.is_address_served(id)
+                && !self.resources.get(id).is_some_and(|resource| self.is_unassigned_found_address(resource));
             if is_served != self.served_addresses.contains(id) {
                 let running = Arc::make_mut(&mut self.served_addresses);
                 if is_served {
@@ -51,12 +52,12 @@ impl Executor {
     ) {
         self.mark_dirty(id);
         let Some(resource) = self.resources.get_mut(id) else { return };
-        if resource.is_doing(OpAction::Start) {
+        if resource.is_running_action(OpAction::Start) {
             resource.pending_change = Some(change);
             return;
         }
         if !matches!(resource.state, ResourcePhase::Running | ResourcePhase::Missing)
-            || resource.is_doing(OpAction::Stop)
+            || resource.is_running_action(OpAction::Stop)
         {
             return;
         }
@@ -103,13 +104,17 @@ impl Executor {
         }
     }
 
-    /// A conflict also ends when the node that has the address goes silent, so the network is probed before the next start.
-    /// If it ends because the driver has adopted the address, this node is probed as well.
-    pub(crate) fn set_foreign(&mut self, now: Timestamp, foreign: BTreeMap<ResourceId, String>) {
-        for id in core::mem::replace(&mut self.foreign, foreign).keys() {
+    /// Replaces the set of addresses that are already configured on a node.
+    ///
+    /// A conflict also ends if the node that has the address merely goes silent, so each affected address needs a
+    /// conflict probe before its next start. If the driver has adopted the address, the local resource is probed as
+    /// well.
+    pub(crate) fn set_conflicting_addresses(&mut self, now: Timestamp, conflicting: BTreeMap<ResourceId, String>) {
+        for id in core::mem::replace(&mut self.conflicting_addresses, conflicting).keys() {
             if let Some(resource) = self.resources.get_mut(id) {
                 resource.needs_conflict_probe = true;
-                let is_adopted = !self.foreign.contains_key(id) && self.adopted_foreign.remove(id);
+                let is_adopted =
+                    !self.conflicting_addresses.contains_key(id) && self.addresses_being_adopted.remove(id);
                 if is_adopted && resource.state == ResourcePhase::Stopped {
                     resource.monitor_at = Some(now);
                 }
@@ -124,7 +129,7 @@ impl Executor {
         let local_node = self.cluster_state.as_ref().and_then(|state| state.nodes.get(&self.local));
         // An adopting node that joins late counts as lost until its first admission.
         let is_lost = local_node.is_some_and(|node| node.member == MemberState::Lost) && !self.context.is_adopting;
-        let has_lease = self.permissions.keep && !is_lost;
+        let has_lease = self.permissions.may_keep && !is_lost;
 
         let had_lease = core::mem::replace(&mut self.has_lease, has_lease);
         if has_lease && !had_lease {
@@ -138,7 +143,8 @@ impl Executor {
             .values_mut()
             .for_each(|resource| (resource.stop_retry_at, resource.notification) = (Timestamp::ZERO, None));
         let may_be_installed = |resource: &&LocalResource| {
-            resource.is_address() && (resource.state != ResourcePhase::Stopped || resource.is_doing(OpAction::Start))
+            resource.is_address()
+                && (resource.state != ResourcePhase::Stopped || resource.is_running_action(OpAction::Start))
         };
         let withdrawn: Vec<ResourceId> =
             self.resources.values().filter(may_be_installed).map(|resource| resource.spec.id.clone()).collect();
@@ -150,7 +156,8 @@ impl Executor {
             };
             let text = format!("{reason}: removing all addresses immediately");
             let is_seen = |id| {
-                self.adoptable.contains_key(id) || self.resources.get(id).is_some_and(LocalResource::is_known_held)
+                self.adoptable_resources.contains_key(id)
+                    || self.resources.get(id).is_some_and(LocalResource::is_known_active)
             };
             let seen = withdrawn.iter().any(is_seen);
             out.push(ExecutorOutput::WithdrawAddresses(withdrawn));
@@ -166,20 +173,21 @@ impl Executor {
         self.resources
             .values_mut()
             .filter(is_installed)
-            .for_each(|resource| resource.withdrawn = !resource.is_doing(OpAction::Start));
+            .for_each(|resource| resource.withdrawn = !resource.is_running_action(OpAction::Start));
     }
 
-    /// Makes withdrawn addresses that are still wanted here start again once the lease is back, after a conflict probe,
-    /// because another node may have taken them. Addresses that are no longer wanted, or could not be removed, are left
-    /// to their stop operation.
+    /// Schedules a new start for the withdrawn addresses that are still assigned here, after the lease has been
+    /// regained. A conflict probe must come first, because another node may have taken them over.
+    ///
+    /// Addresses that are no longer assigned here, or that could not be removed, are left to their stop operation.
     fn restore_withdrawn_addresses(&mut self, out: &mut Vec<ExecutorOutput>) {
         let is_withdrawn = |resource: &LocalResource| {
             resource.withdrawn
-                && !resource.is_doing(OpAction::Stop)
+                && !resource.is_running_action(OpAction::Stop)
                 && !matches!(resource.state, ResourcePhase::Dirty(_))
         };
         let withdrawn = self.resources.iter().filter(|(_, resource)| is_withdrawn(resource));
-        let ids: Vec<ResourceId> = withdrawn.map(|(id, _)| id.clone()).filter(|id| self.is_wanted(id)).collect();
+        let ids: Vec<ResourceId> = withdrawn.map(|(id, _)| id.clone()).filter(|id| self.is_assigned_here(id)).collect();
         for id in &ids {
             let Some(resource) = self.resources.get_mut(id) else { continue };
             resource.set_stopped();
@@ -195,26 +203,29 @@ impl Executor {
     }
 
     pub(crate) fn compute_served_addresses(&self) -> impl Iterator<Item = &ResourceId> {
-        let is_served =
-            |(_, resource): &(&ResourceId, &LocalResource)| is_serving(resource) && !self.is_found_address(resource);
+        let is_served = |(_, resource): &(&ResourceId, &LocalResource)| {
+            is_serving(resource) && !self.is_unassigned_found_address(resource)
+        };
         let served = self.resources.iter().filter(is_served).map(|(id, _)| id);
         // The previous daemon's addresses stay open until they have been probed (R-LEASE-8).
-        let unprobed = self.adoptable.values().map(|resource| &resource.spec).filter(|spec| spec.address().is_some());
+        let unprobed =
+            self.adoptable_resources.values().map(|resource| &resource.spec).filter(|spec| spec.address().is_some());
         served.chain(unprobed.map(|spec| &spec.id)).filter(|_| self.has_lease)
     }
 
     /// Returns true if an address is running or starting on this node, so that the address gate should let it through.
-    pub(crate) fn is_served(&self, id: &ResourceId) -> bool {
+    pub(crate) fn is_address_served(&self, id: &ResourceId) -> bool {
         let is_active = self.resources.get(id).is_some_and(is_serving);
         // The previous daemon's addresses stay open until they have been probed (R-LEASE-8).
-        let is_unprobed = || self.adoptable.get(id).is_some_and(|adoptable| adoptable.spec.address().is_some());
+        let is_unprobed =
+            || self.adoptable_resources.get(id).is_some_and(|adoptable| adoptable.spec.address().is_some());
         self.has_lease && (is_active || is_unprobed())
     }
 }
 
 /// Returns true if the resource is an address that is being added, or that is installed and is not being removed.
 fn is_serving(resource: &LocalResource) -> bool {
-    let stays_installed =
-        matches!(resource.state, ResourcePhase::Running | ResourcePhase::Missing) && !resource.is_doing(OpAction::Stop);
-    resource.is_address() && (stays_installed || resource.is_doing(OpAction::Start))
+    let stays_installed = matches!(resource.state, ResourcePhase::Running | ResourcePhase::Missing)
+        && !resource.is_running_action(OpAction::Stop);
+    resource.is_address() && (stays_installed || resource.is_running_action(OpAction::Start))
 }

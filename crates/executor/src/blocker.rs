@@ -5,49 +5,52 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use alloc::{format, vec};
 use hearth_cib::ClusterState;
-use hearth_model::graph::{Action, Edge, Strength, Vertex};
+use hearth_model::graph::{Action, Edge, EdgeStrength, Vertex};
 use hearth_types::{Instance, NodeName, OpAction, ResourceId};
 
 use crate::Executor;
-use crate::evaluation::{Effect, Evaluation, GroupProgress, Intent};
+use crate::evaluation::{DependentEffect, GroupProgress, ResourceEvaluation, ResourceIntent};
 use crate::local::{LocalResource, ResourcePhase};
 
-/// The event that an action is waiting for.
+/// The ordering dependency that keeps a start or stop from being issued now.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Wait {
-    /// An action of this resource on this node.
+pub(crate) enum OrderBlocker {
+    /// The action must wait for an operation on the given resource on this node.
     Local(ResourceId),
-    /// A mandatory predecessor that is not assigned to this node and not known to be running elsewhere.
+    /// The action needs a mandatory predecessor that is not assigned to this node and not known to be running
+    /// elsewhere.
     Absent(Vertex),
-    /// An action or acknowledgement on another node.
-    Remote { reason: String, is_lasting: bool },
+    /// The action must wait for an operation or acknowledgement on another node.
+    Remote { reason: String, is_persistent: bool },
 }
 
-impl Wait {
-    fn on(resource: &LocalResource) -> Wait {
-        Wait::Local(resource.spec.id.clone())
+impl OrderBlocker {
+    fn for_resource(resource: &LocalResource) -> OrderBlocker {
+        OrderBlocker::Local(resource.spec.id.clone())
     }
 
-    /// Returns the reason as status shows it.
+    /// Returns the reason for waiting, as it is shown in the status.
     pub(crate) fn reason(&self) -> String {
         match self {
-            Wait::Local(id) => format!("it is waiting for {id}"),
-            Wait::Absent(Vertex { resource, promoted: false }) => format!("it needs {resource}, which is not running"),
-            Wait::Absent(Vertex { resource, .. }) => format!("it needs {resource}, which is not promoted"),
-            Wait::Remote { reason, .. } => reason.clone(),
+            OrderBlocker::Local(id) => format!("it is waiting for {id}"),
+            OrderBlocker::Absent(Vertex { resource, promoted: false }) => {
+                format!("it needs {resource}, which is not running")
+            }
+            OrderBlocker::Absent(Vertex { resource, .. }) => format!("it needs {resource}, which is not promoted"),
+            OrderBlocker::Remote { reason, .. } => reason.clone(),
         }
     }
 }
 
 impl Executor {
-    /// Returns the event that a start or stop of the resource must wait for, or `None` if the order allows the action
-    /// now.
+    /// Returns the ordering dependency that blocks a start or stop of the resource, or `None` if the action may be
+    /// issued now.
     pub(crate) fn order_blocker(
         &self,
         resource: &LocalResource,
         action: Action,
-        evaluation: &Evaluation,
-    ) -> Option<Wait> {
+        evaluation: &ResourceEvaluation,
+    ) -> Option<OrderBlocker> {
         let local = match action {
             Action::Start => self.start_blocker(resource, evaluation),
             Action::Stop => self.stop_blocker(resource, evaluation),
@@ -57,133 +60,160 @@ impl Executor {
             .or_else(|| self.peer_blocker(resource, action, evaluation))
     }
 
-    fn start_blocker(&self, resource: &LocalResource, evaluation: &Evaluation) -> Option<Wait> {
-        let GroupProgress { first_down, last_stopping } = self.progress(resource, evaluation);
+    fn start_blocker(&self, resource: &LocalResource, evaluation: &ResourceEvaluation) -> Option<OrderBlocker> {
+        let GroupProgress { first_down, last_stopping } = self.group_progress(resource, evaluation);
         let earlier = first_down.filter(|(position, _)| *position < resource.position);
         if let Some((_, id)) = earlier.or(last_stopping.filter(|(position, _)| *position > resource.position)) {
-            return Some(Wait::Local(id));
+            return Some(OrderBlocker::Local(id));
         }
 
-        let instance = || self.instance_of_role(resource).filter(|instance| !self.is_up(instance, evaluation));
+        let instance =
+            || self.instance_of_role(resource).filter(|instance| !self.is_stably_running(instance, evaluation));
         // Two promoted roles on one node would act on the same process.
         let is_conflicting_role =
-            |role: &&LocalResource| role.spec.id != resource.spec.id && (role.is_active() || role.is_changing());
-        let role =
-            || self.roles_of(resource).find(|role| resource.spec.is_promoted_role() && is_conflicting_role(role));
+            |role: &&LocalResource| role.spec.id != resource.spec.id && (role.is_active() || role.is_changing_state());
+        let role = || {
+            self.promoted_roles_of(resource).find(|role| resource.spec.is_promoted_role() && is_conflicting_role(role))
+        };
         if let Some(other) = instance().or_else(role) {
-            return Some(Wait::on(other));
+            return Some(OrderBlocker::for_resource(other));
         }
 
         let edges = self.edges_before(resource, Action::Start);
-        let wait = edges.iter().find_map(|edge| self.start_edge_blocker(edge, edges, evaluation));
-        // The dependents of the resource's previous run must have stopped.
+        let blocker = edges.iter().find_map(|edge| self.start_edge_blocker(edge, edges, evaluation));
+        // If the resource is being restarted, its dependents must have stopped before it starts again.
         let is_stale =
             |other: &LocalResource, mandatory: bool| mandatory && other.in_model && self.is_stopping(other, evaluation);
-        wait.or_else(|| self.find_dependent(resource, resource.restarting, is_stale).map(Wait::on))
+        blocker.or_else(|| self.find_dependent(resource, resource.restarting, is_stale).map(OrderBlocker::for_resource))
     }
 
-    fn progress(&self, resource: &LocalResource, evaluation: &Evaluation) -> GroupProgress {
-        evaluation.groups.get(&resource.group).cloned().unwrap_or_else(|| self.measure_progress(resource, evaluation))
+    fn group_progress(&self, resource: &LocalResource, evaluation: &ResourceEvaluation) -> GroupProgress {
+        evaluation
+            .groups
+            .get(&resource.group)
+            .cloned()
+            .unwrap_or_else(|| self.compute_group_progress(resource, evaluation))
     }
 
-    /// Returns the progress of a resource's group.
-    pub(crate) fn measure_progress(&self, resource: &LocalResource, evaluation: &Evaluation) -> GroupProgress {
+    /// Finds the first member of the resource's group that is not running, and the last member that is stopping.
+    pub(crate) fn compute_group_progress(
+        &self,
+        resource: &LocalResource,
+        evaluation: &ResourceEvaluation,
+    ) -> GroupProgress {
         let members = || self.group_members(resource).filter(|member| member.in_model);
         let position_and_id = |member: &LocalResource| (member.position, member.spec.id.clone());
         GroupProgress {
-            first_down: members().filter(|member| !self.is_up(member, evaluation)).map(position_and_id).min(),
+            first_down: members()
+                .filter(|member| !self.is_stably_running(member, evaluation))
+                .map(position_and_id)
+                .min(),
             last_stopping: members().filter(|member| self.is_stopping(member, evaluation)).map(position_and_id).max(),
         }
     }
 
-    fn start_edge_blocker(&self, edge: &Edge, edges: &[Edge], evaluation: &Evaluation) -> Option<Wait> {
-        let mut instances = self.instances(&edge.other).into_iter();
+    fn start_edge_blocker(&self, edge: &Edge, edges: &[Edge], evaluation: &ResourceEvaluation) -> Option<OrderBlocker> {
+        let mut instances = self.local_instances(&edge.other).into_iter();
         match (edge.strength, edge.action) {
-            (Strength::Exclusive, _) => instances.find(|other| other.is_changing()).map(Wait::on),
-            (_, Action::Stop) => instances.find(|other| self.is_going_down(other, evaluation)).map(Wait::on),
-            (Strength::Optional, _) => {
-                let will_start =
-                    |other: &&LocalResource| self.intent(other, evaluation) == Intent::Run && !other.is_stalled;
-                instances.filter(will_start).find(|other| !self.is_up(other, evaluation)).map(Wait::on)
+            (EdgeStrength::Exclusive, _) => {
+                instances.find(|other| other.is_changing_state()).map(OrderBlocker::for_resource)
             }
-            (Strength::Mandatory, _) => self.missing_predecessor(edge, evaluation),
-            (Strength::AnyOf(_), _) => {
+            (_, Action::Stop) => {
+                instances.find(|other| self.is_due_to_stop(other, evaluation)).map(OrderBlocker::for_resource)
+            }
+            (EdgeStrength::Optional, _) => {
+                let will_start = |other: &&LocalResource| {
+                    self.evaluated_intent(other, evaluation) == ResourceIntent::Run && !other.is_stalled
+                };
+                instances
+                    .filter(will_start)
+                    .find(|other| !self.is_stably_running(other, evaluation))
+                    .map(OrderBlocker::for_resource)
+            }
+            (EdgeStrength::Mandatory, _) => self.missing_predecessor(edge, evaluation),
+            (EdgeStrength::AnyOf(_), _) => {
                 let mut alternatives = edges.iter().filter(|other| other.strength == edge.strength);
-                // Only the first edge of a set is evaluated, on behalf of all of them.
+                // Any one predecessor of the set is enough. Evaluate the whole set once, at its first edge.
                 let is_first = alternatives.next().is_some_and(|first| core::ptr::eq(first, edge));
-                let wait = is_first.then(|| self.missing_predecessor(edge, evaluation)).flatten();
-                wait.filter(|_| alternatives.all(|other| self.missing_predecessor(other, evaluation).is_some()))
-                    .map(|_| Wait::Absent(edge.other.clone()))
+                let blocker = is_first.then(|| self.missing_predecessor(edge, evaluation)).flatten();
+                blocker
+                    .filter(|_| alternatives.all(|other| self.missing_predecessor(other, evaluation).is_some()))
+                    .map(|_| OrderBlocker::Absent(edge.other.clone()))
             }
         }
     }
 
-    /// Returns the wait for a mandatory predecessor that is not running.
-    fn missing_predecessor(&self, edge: &Edge, evaluation: &Evaluation) -> Option<Wait> {
-        let instances = self.instances(&edge.other);
-        // A predecessor that the cluster state lacks is left to the planner, because this node's files may be outdated.
-        if instances.is_empty() || instances.iter().any(|other| self.is_up(other, evaluation)) {
+    /// Returns a blocker if the mandatory predecessor at the other end of `edge` is not running.
+    fn missing_predecessor(&self, edge: &Edge, evaluation: &ResourceEvaluation) -> Option<OrderBlocker> {
+        let instances = self.local_instances(&edge.other);
+        // If the cluster state does not contain the predecessor, this node's files may be outdated. Leave that order to
+        // the planner.
+        if instances.is_empty() || instances.iter().any(|other| self.is_stably_running(other, evaluation)) {
             return None;
         }
-        match instances.iter().find(|other| self.is_wanted(&other.spec.id)) {
-            Some(other) => Some(Wait::on(other)),
-            None if self.is_served_remotely(edge, |state, node| self.is_current(state, node)) => None,
-            None => Some(Wait::Absent(edge.other.clone())),
+        match instances.iter().find(|other| self.is_assigned_here(&other.spec.id)) {
+            Some(other) => Some(OrderBlocker::for_resource(other)),
+            None if self.is_served_remotely(edge, |state, node| self.has_current_reports(state, node)) => None,
+            None => Some(OrderBlocker::Absent(edge.other.clone())),
         }
     }
 
-    fn stop_blocker(&self, resource: &LocalResource, evaluation: &Evaluation) -> Option<Wait> {
-        let is_awaited = |(position, id): &(usize, ResourceId)| {
+    fn stop_blocker(&self, resource: &LocalResource, evaluation: &ResourceEvaluation) -> Option<OrderBlocker> {
+        let must_stop_first = |(position, id): &(usize, ResourceId)| {
             *position > resource.position
-                && self.resources.get(id).is_some_and(|later| self.is_going_down(later, evaluation))
+                && self.resources.get(id).is_some_and(|later| self.is_due_to_stop(later, evaluation))
         };
-        if let Some((_, id)) = self.progress(resource, evaluation).last_stopping.filter(is_awaited) {
-            return Some(Wait::Local(id));
+        if let Some((_, id)) = self.group_progress(resource, evaluation).last_stopping.filter(must_stop_first) {
+            return Some(OrderBlocker::Local(id));
         }
 
         let delays_stop = |other: &LocalResource, mandatory: bool| {
-            if other.ends_with_instance
-                && other.op.is_none()
-                && self.instance_of_role(other).is_some_and(|instance| instance.spec.id == resource.spec.id)
-            {
+            let is_role_of_resource =
+                || self.instance_of_role(other).is_some_and(|instance| instance.spec.id == resource.spec.id);
+            if other.ends_with_instance && other.op.is_none() && is_role_of_resource() {
                 return false;
             }
-            let intent = self.intent(other, evaluation);
-            let is_starting = other.is_doing(OpAction::Start) || other.is_doing(OpAction::MigrateFrom);
-            let is_starting = is_starting && (mandatory || intent != Intent::Run);
+            let intent = self.evaluated_intent(other, evaluation);
+            let is_starting =
+                other.is_running_action(OpAction::Start) || other.is_running_action(OpAction::MigrateFrom);
+            let is_starting = is_starting && (mandatory || intent != ResourceIntent::Run);
             // `on_fail block` protects only the failed member, not the rest of its group.
             let is_exempt = other.group == resource.group && self.is_blocked_by_failure(&other.spec.id);
             let is_kept_up = mandatory && other.lacks_predecessor && other.is_active() && !is_exempt;
-            let may_be_active = other.state == ResourcePhase::Unknown && intent == Intent::Stop;
-            self.is_going_down(other, evaluation) || is_starting || is_kept_up || may_be_active
+            let may_be_active = other.state == ResourcePhase::Unknown && intent == ResourceIntent::Stop;
+            self.is_due_to_stop(other, evaluation) || is_starting || is_kept_up || may_be_active
         };
 
         let is_about_to_start = |other: &LocalResource| {
-            let is_due = other.state == ResourcePhase::Stopped && self.intent(other, evaluation) == Intent::Run;
+            let is_due = other.state == ResourcePhase::Stopped
+                && self.evaluated_intent(other, evaluation) == ResourceIntent::Run;
             is_due && self.find_start_blocker(self.now, other, evaluation).is_none()
         };
 
         let edge_blocker = |edge: &Edge| {
-            let mut instances = self.instances(&edge.other).into_iter();
+            let mut instances = self.local_instances(&edge.other).into_iter();
             match (edge.strength, edge.action) {
-                (Strength::Exclusive, _) => instances.find(|other| other.is_changing()),
+                (EdgeStrength::Exclusive, _) => instances.find(|other| other.is_changing_state()),
                 // Waiting for a start that is itself waiting could deadlock.
                 (_, Action::Start) => {
-                    instances.find(|other| other.is_doing(OpAction::Start) || is_about_to_start(other))
+                    instances.find(|other| other.is_running_action(OpAction::Start) || is_about_to_start(other))
                 }
                 (_, Action::Stop) => None,
             }
         };
 
         let dependent = self.find_dependent(resource, true, delays_stop);
-        dependent.or_else(|| self.edges_before(resource, Action::Stop).iter().find_map(edge_blocker)).map(Wait::on)
+        dependent
+            .or_else(|| self.edges_before(resource, Action::Stop).iter().find_map(edge_blocker))
+            .map(OrderBlocker::for_resource)
     }
 
-    /// Returns a matching resource that is ordered to stop before `resource`. `matches` also receives whether that
-    /// order is mandatory.
+    /// Returns a resource that is ordered to stop before `resource` and satisfies `matches`. The second argument of
+    /// `matches` is true if the order is mandatory.
     ///
-    /// A deep search continues through mandatory dependents that are not active here. Otherwise an address that was
-    /// removed first, or a resource on another node, would break the chain.
+    /// If `is_deep` is true, the search continues through mandatory dependents that are not active on this node.
+    /// Otherwise, the dependency chain would end at a virtual IP that was already removed, or at a resource on another
+    /// node.
     fn find_dependent<'a>(
         &'a self,
         resource: &'a LocalResource,
@@ -197,10 +227,12 @@ impl Executor {
         while let Some((next, with_group)) = pending.pop() {
             let later =
                 self.group_members(next).take_while(|_| with_group).filter(|other| other.position > next.position);
-            let roles = self.roles_of(next).filter(|_| !next.spec.is_promoted_role());
-            let is_order = |edge: &&Edge| edge.action == Action::Stop && edge.strength != Strength::Exclusive;
+            let roles = self.promoted_roles_of(next).filter(|_| !next.spec.is_promoted_role());
+            let is_order = |edge: &&Edge| edge.action == Action::Stop && edge.strength != EdgeStrength::Exclusive;
             let ordered = self.edges_before(next, Action::Stop).iter().filter(is_order).flat_map(|edge| {
-                self.instances(&edge.other).into_iter().map(|other| (other, edge.strength == Strength::Mandatory))
+                self.local_instances(&edge.other)
+                    .into_iter()
+                    .map(|other| (other, edge.strength == EdgeStrength::Mandatory))
             });
 
             for (other, mandatory) in later.chain(roles).map(|other| (other, true)).chain(ordered) {
@@ -216,48 +248,52 @@ impl Executor {
         None
     }
 
-    /// Returns true if a mandatory predecessor outside its group is going down, so that a resource must stop first.
-    pub(crate) fn loses_predecessor(&self, resource: &LocalResource) -> bool {
+    /// Returns true if the resource must stop because a mandatory predecessor outside its group is stopping or
+    /// restarting.
+    pub(crate) fn is_losing_predecessor(&self, resource: &LocalResource) -> bool {
         let forces_stop = |edge: &Edge| {
-            let instances = self.instances(&edge.other);
-            let stays_active =
-                |other: &&LocalResource| other.effect == Effect::None && other.is_active() && other.spec.is_numbered();
-            instances.iter().any(|other| match other.effect {
-                Effect::None => false,
-                Effect::Interrupts => true,
-                Effect::Leaves => !instances.iter().any(stays_active) && !self.is_served_remotely(edge, |_, _| true),
+            let instances = self.local_instances(&edge.other);
+            let stays_active = |other: &&LocalResource| {
+                other.effect_on_dependents == DependentEffect::None && other.is_active() && other.spec.is_numbered()
+            };
+            instances.iter().any(|other| match other.effect_on_dependents {
+                DependentEffect::None => false,
+                DependentEffect::Interrupts => true,
+                DependentEffect::Leaves => {
+                    !instances.iter().any(stays_active) && !self.is_served_remotely(edge, |_, _| true)
+                }
             })
         };
-        self.instance_of_role(resource).is_some_and(|instance| instance.effect != Effect::None)
+        self.instance_of_role(resource).is_some_and(|instance| instance.effect_on_dependents != DependentEffect::None)
             || self.edges_before(resource, Action::Start).iter().filter(|edge| edge.propagates).any(forces_stop)
     }
 
-    /// Returns the resources outside its group that stop whenever a resource does.
+    /// Returns the resources in other groups that must stop whenever `resource` stops.
     pub(crate) fn dependents<'a>(&'a self, resource: &'a LocalResource) -> impl Iterator<Item = &'a LocalResource> {
         let ordered = self.graph.edges(&resource.spec).into_iter().flat_map(|edges| &edges.dependents);
-        ordered.flat_map(|vertex| self.instances(vertex)).chain(self.roles_of(resource))
+        ordered.flat_map(|vertex| self.local_instances(vertex)).chain(self.promoted_roles_of(resource))
     }
 
-    /// Returns the actions that an action on a resource waits for.
+    /// Returns the ordering edges to the actions that must complete before `action` may run on the resource.
     pub(crate) fn edges_before(&self, resource: &LocalResource, action: Action) -> &[Edge] {
         let edges =
             self.graph.edges(&resource.spec).filter(|_| !resource.spec.belongs_to_other_node(self.local.as_str()));
-        edges.map_or(&[], |edges| edges.before(action))
+        edges.map_or(&[], |edges| edges.awaited_by(action))
     }
 
     /// Returns all members of a resource's group, including the resource, sorted by name.
     pub(crate) fn group_members<'a>(&'a self, resource: &'a LocalResource) -> impl Iterator<Item = &'a LocalResource> {
-        self.members(&resource.group).filter_map(|id| self.resources.get(id))
+        self.members_of_group(&resource.group).filter_map(|id| self.resources.get(id))
     }
 
-    /// Returns the resources that represent a vertex on this node.
-    pub(crate) fn instances(&self, vertex: &Vertex) -> Vec<&LocalResource> {
+    /// Returns the local resources that are instances of a vertex of the ordering graph.
+    pub(crate) fn local_instances(&self, vertex: &Vertex) -> Vec<&LocalResource> {
         let ids = self.instance_ids(vertex, &self.local);
         let existing = ids.iter().filter_map(|id| self.resources.get(id));
-        existing.filter(|resource| vertex.includes(&resource.spec)).collect()
+        existing.filter(|resource| vertex.includes_resource(&resource.spec)).collect()
     }
 
-    /// Returns the ids that an instance of a vertex can have on a node.
+    /// Returns the resource ids that the instances of a graph vertex can have on `node`.
     pub(crate) fn instance_ids(&self, vertex: &Vertex, node: &NodeName) -> Vec<ResourceId> {
         match vertex.promoted {
             true => self.promoted_role_ids(&vertex.resource),
@@ -271,37 +307,38 @@ impl Executor {
         }
     }
 
-    /// Returns true if the cluster state shows an instance that satisfies a start edge on another node for which
-    /// `is_eligible` holds.
+    /// Returns true if the predecessor in a start edge is running on another node, according to the cluster state. Only
+    /// nodes that satisfy `is_eligible` are considered.
     fn is_served_remotely(&self, edge: &Edge, is_eligible: impl Fn(&ClusterState, &NodeName) -> bool) -> bool {
         let Some(state) = self.cluster_state.as_ref().filter(|_| !edge.same_node) else { return false };
         let mut peers = state.node_order.iter().filter(|node| **node != self.local && state.is_admitted(node));
         peers.any(|node| {
-            let is_running = |id: &ResourceId| state.flag(id, node).is_some() && state.is_started(id, node);
+            let is_running = |id: &ResourceId| state.active_flag(id, node).is_some() && state.is_started(id, node);
             is_eligible(state, node) && self.instance_ids(&edge.other, node).iter().any(is_running)
         })
     }
 
-    fn intent(&self, resource: &LocalResource, evaluation: &Evaluation) -> Intent {
+    fn evaluated_intent(&self, resource: &LocalResource, evaluation: &ResourceEvaluation) -> ResourceIntent {
         evaluation.intent.get(&resource.spec.id).copied().unwrap_or_else(|| self.intent_of(resource))
     }
 
-    pub(crate) fn is_going_down(&self, resource: &LocalResource, evaluation: &Evaluation) -> bool {
-        resource.is_active() && self.has_to_stop(resource, self.intent(resource, evaluation))
+    pub(crate) fn is_due_to_stop(&self, resource: &LocalResource, evaluation: &ResourceEvaluation) -> bool {
+        resource.is_active() && self.has_to_stop(resource, self.evaluated_intent(resource, evaluation))
     }
 
-    fn is_stopping(&self, resource: &LocalResource, evaluation: &Evaluation) -> bool {
-        self.is_going_down(resource, evaluation) || resource.is_doing(OpAction::Stop)
+    fn is_stopping(&self, resource: &LocalResource, evaluation: &ResourceEvaluation) -> bool {
+        self.is_due_to_stop(resource, evaluation) || resource.is_running_action(OpAction::Stop)
     }
 
-    /// Returns true if a resource is running and will stay so. A pending reload may still end in a restart, and after
-    /// maintenance nothing is known until the first monitor.
-    pub(crate) fn is_up(&self, resource: &LocalResource, evaluation: &Evaluation) -> bool {
-        let is_in_doubt = resource.needs_monitor || (resource.is_outdated() && self.applies_changes());
-        let is_in_doubt = is_in_doubt && self.intent(resource, evaluation) == Intent::Run;
+    /// Returns true if a resource is running and is expected to keep running. That is not certain while a reload is
+    /// pending, because the reload may end in a restart. Nor is it certain after maintenance, until the first monitor
+    /// has run.
+    pub(crate) fn is_stably_running(&self, resource: &LocalResource, evaluation: &ResourceEvaluation) -> bool {
+        let is_in_doubt = resource.needs_monitor || (resource.has_outdated_definition() && self.can_apply_changes());
+        let is_in_doubt = is_in_doubt && self.evaluated_intent(resource, evaluation) == ResourceIntent::Run;
         resource.state == ResourcePhase::Running
-            && !resource.is_doing(OpAction::Stop)
+            && !resource.is_running_action(OpAction::Stop)
             && !is_in_doubt
-            && !self.is_going_down(resource, evaluation)
+            && !self.is_due_to_stop(resource, evaluation)
     }
 }

@@ -1,13 +1,14 @@
 //! Decides which running operations are cancelled.
 //!
-//! Killing an agent in the middle of an action can kill its service too, or leave a database half promoted. An action that changes
-//! a service therefore runs to its end or its timeout, even if it is no longer wanted, unless that would be unsafe.
+//! Killing an agent in the middle of an action can kill its service too, or leave a database half promoted. An action
+//! that changes a service therefore runs until it finishes or times out, even if it is no longer needed. It is
+//! cancelled only if continuing would be unsafe.
 
 use alloc::vec::Vec;
 use hearth_cib::ClusterState;
 use hearth_types::{NodeName, OpAction, ResourceId};
 
-use crate::evaluation::{Evaluation, Intent};
+use crate::evaluation::{ResourceEvaluation, ResourceIntent};
 use crate::local::{LocalResource, ResourcePhase};
 use crate::{Executor, ExecutorOutput};
 
@@ -16,13 +17,13 @@ impl Executor {
     pub(crate) fn cancel_obsolete_operation(
         &mut self,
         id: &ResourceId,
-        evaluation: &Evaluation,
+        evaluation: &ResourceEvaluation,
         out: &mut Vec<ExecutorOutput>,
     ) {
         let is_paused = match evaluation.intent(id) {
-            Intent::HandsOff => !self.is_only_monitored(id),
-            Intent::Stop => self.is_spare_role(id) || self.is_unmonitored(id),
-            Intent::Run | Intent::Keep => false,
+            ResourceIntent::HandsOff => !self.is_only_monitored(id),
+            ResourceIntent::Stop => self.is_redundant_role(id) || self.is_unmonitored(id),
+            ResourceIntent::Run | ResourceIntent::Keep => false,
         };
         let must_cancel = self.resources.get(id).is_some_and(|resource| self.must_cancel(resource, evaluation));
         let Some(resource) = self.resources.get_mut(id) else { return };
@@ -42,36 +43,43 @@ impl Executor {
         }
     }
 
-    fn must_cancel(&self, resource: &LocalResource, evaluation: &Evaluation) -> bool {
+    fn must_cancel(&self, resource: &LocalResource, evaluation: &ResourceEvaluation) -> bool {
         let Some(op) = &resource.op else { return false };
         let (intent, must_stop) = (evaluation.intent(&resource.spec.id), evaluation.must_stop(&resource.spec.id));
         match op.action {
             OpAction::Monitor => must_stop,
             // The result does not matter, because the resource will be started.
-            OpAction::Probe => resource.is_reprobing() && intent == Intent::Run,
-            // Adding an address and waiting for a check leave nothing half done.
-            OpAction::Start if resource.is_address() || resource.spec.is_check() => intent != Intent::Run,
-            OpAction::Start | OpAction::MigrateFrom => intent != Intent::Run && self.is_unsafe_to_continue(resource),
-            OpAction::MigrateTo => intent != Intent::HandsOff && self.is_unsafe_to_continue(resource),
+            OpAction::Probe => resource.is_reprobing() && intent == ResourceIntent::Run,
+            // Adding an address or waiting for a check can be cancelled without leaving partial changes.
+            OpAction::Start if resource.is_address() || resource.spec.is_check() => intent != ResourceIntent::Run,
+            OpAction::Start | OpAction::MigrateFrom => {
+                intent != ResourceIntent::Run && self.is_unsafe_to_continue(resource)
+            }
+            OpAction::MigrateTo => intent != ResourceIntent::HandsOff && self.is_unsafe_to_continue(resource),
             OpAction::Reload => must_stop && self.is_unsafe_to_continue(resource),
             OpAction::Stop | OpAction::Notify => false,
         }
     }
 
-    /// Returns true if another node may be running a resource, or may start it without waiting for this node (R-TAKE-8).
+    /// Returns true if an operation on the resource must not continue, because the resource could become active on two
+    /// nodes. That is the case if another node may be running it, or may start it without waiting for this node
+    /// (R-TAKE-8).
     fn is_unsafe_to_continue(&self, resource: &LocalResource) -> bool {
         let Some(state) = self.cluster_state.as_ref().filter(|_| self.has_lease) else { return true };
         let id = &resource.spec.id;
         let is_clean = state.nodes.get(&self.local).is_some_and(|node| node.unclean.is_none());
         let is_active_elsewhere = || match state.migrations.get(id) {
-            // The two ends are stopped in order, unless one of them is lost (R-TAKE-11).
-            Some(migration) => !are_members(state, [&migration.from, &migration.to]),
+            // During a migration, the source and the target are stopped in a safe order, unless one of them is lost
+            // (R-TAKE-11).
+            Some(migration) => !are_both_members(state, [&migration.from, &migration.to]),
             None => state.active_nodes(id).any(|node| *node != self.local),
         };
-        !is_clean || state.flag(id, &self.local).is_none() || (!resource.spec.owns.is_empty() && is_active_elsewhere())
+        let is_flagged_here = state.active_flag(id, &self.local).is_some();
+        let is_exclusive = !resource.spec.exclusive_objects.is_empty();
+        !is_clean || !is_flagged_here || (is_exclusive && is_active_elsewhere())
     }
 }
 
-fn are_members(state: &ClusterState, nodes: [&NodeName; 2]) -> bool {
+fn are_both_members(state: &ClusterState, nodes: [&NodeName; 2]) -> bool {
     nodes.into_iter().all(|node| state.is_admitted(node))
 }

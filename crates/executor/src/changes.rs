@@ -6,16 +6,17 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use hearth_types::{OpAction, OpOutcome, OpResult, ResourceId, ResourceSpec, Timestamp};
 
-use crate::evaluation::{Evaluation, Intent};
+use crate::evaluation::{ResourceEvaluation, ResourceIntent};
 use crate::executor::emit_event;
 use crate::local::{LocalResource, ResourcePhase, RunningOp};
 use crate::outcome::failure_of;
 use crate::{Executor, ExecutorOutput, ResourceEventKind};
 
 /// The exit code of a reload that was not attempted because the agent does not support it for these parameters.
-const UNIMPLEMENTED: i32 = 3;
+const EXIT_UNIMPLEMENTED: i32 = 3;
 
-/// Returns true if a resource that was started as `old` needs no action to run as `new`.
+/// Returns true if two definitions are equivalent, so that a resource started with `old` needs no restart or reload for
+/// `new`.
 ///
 /// Meta attributes, timeouts and the order of parameters make no difference. The positional arguments of a haresources
 /// script are part of its id, so they are never compared here.
@@ -36,18 +37,20 @@ pub(crate) fn changed_parameters(old: &ResourceSpec, new: &ResourceSpec) -> Vec<
 }
 
 impl LocalResource {
-    /// Returns true if the resource is running with an outdated definition. A promoted role follows its clone instance instead.
-    pub(crate) fn is_outdated(&self) -> bool {
+    /// Returns true if the resource is running with an outdated definition. Always false for a promoted role, because
+    /// changes are applied to its clone instance.
+    pub(crate) fn has_outdated_definition(&self) -> bool {
         self.started_spec.as_ref().is_some_and(|running| !is_same_definition(running, &self.spec))
             && !self.spec.is_promoted_role()
     }
 
     /// Returns true if only a restart can apply the new definition.
     pub(crate) fn needs_restart(&self) -> bool {
-        self.is_outdated() && !self.may_reload()
+        self.has_outdated_definition() && !self.may_reload()
     }
 
-    /// Returns true if a reload is worth trying. The agent's meta-data decides whether it succeeds.
+    /// Returns true if the new definition may be applied by a reload. Whether the reload succeeds depends on the
+    /// agent's meta-data.
     fn may_reload(&self) -> bool {
         let differs_in_parameters =
             self.started_spec.as_ref().is_some_and(|running| is_same_agent(running, &self.spec));
@@ -58,18 +61,24 @@ impl LocalResource {
 impl Executor {
     /// Returns true if a managed resource is running with outdated parameters that a reload may still apply.
     pub fn is_reloading(&self) -> bool {
-        self.resources
-            .iter()
-            .any(|(id, resource)| resource.is_outdated() && resource.may_reload() && !self.is_blocked_by_failure(id))
+        self.resources.iter().any(|(id, resource)| {
+            resource.has_outdated_definition() && resource.may_reload() && !self.is_blocked_by_failure(id)
+        })
     }
 
-    pub(crate) fn reload_if_due(&mut self, id: &ResourceId, evaluation: &Evaluation, out: &mut Vec<ExecutorOutput>) {
-        let Some(resource) = self.resources.get(id).filter(|resource| resource.op.is_none() && resource.is_outdated())
+    pub(crate) fn reload_if_due(
+        &mut self,
+        id: &ResourceId,
+        evaluation: &ResourceEvaluation,
+        out: &mut Vec<ExecutorOutput>,
+    ) {
+        let Some(resource) =
+            self.resources.get(id).filter(|resource| resource.op.is_none() && resource.has_outdated_definition())
         else {
             return;
         };
-        if evaluation.intent(id) == Intent::Run
-            && self.applies_changes()
+        if evaluation.intent(id) == ResourceIntent::Run
+            && self.can_apply_changes()
             && !evaluation.must_stop(id)
             && !evaluation.probing
         {
@@ -88,11 +97,11 @@ impl Executor {
     ) {
         let Some(resource) = self.resources.get_mut(id) else { return };
         resource.monitors_due.clear();
-        resource.monitor_at = resource.first_monitor(id, now);
+        resource.monitor_at = resource.first_monitor_at(id, now);
 
         if let Some((code, message)) = failure_of(&result.outcome) {
             resource.reload_failed = true;
-            if code != Some(UNIMPLEMENTED) && result.outcome != OpOutcome::Cancelled {
+            if code != Some(EXIT_UNIMPLEMENTED) && result.outcome != OpOutcome::Cancelled {
                 emit_event(
                     out,
                     ResourceEventKind::ReloadFailed,
@@ -112,11 +121,12 @@ impl Executor {
             &format!("reloaded in {} ms", result.duration.as_millis()),
         );
 
-        let roles: Vec<ResourceId> = self.roles_of(&self.resources[id]).map(|role| role.spec.id.clone()).collect();
+        let roles: Vec<ResourceId> =
+            self.promoted_roles_of(&self.resources[id]).map(|role| role.spec.id.clone()).collect();
         for role in roles {
             if let Some(resource) = self.resources.get_mut(&role).filter(|resource| resource.started_spec.is_some()) {
                 resource.started_spec = Some(resource.spec.clone());
-                resource.monitor_at = resource.first_monitor(&role, now);
+                resource.monitor_at = resource.first_monitor_at(&role, now);
             }
         }
     }

@@ -1,4 +1,5 @@
-//! Restarts the services in front of a check resource when that check fails, because they are not responding.
+//! Restarts services when the check resource that follows them in their group fails, because that means that they are
+//! not responding.
 
 use alloc::vec::Vec;
 use hearth_types::{OpAction, OpId, ResourceId, ResourceKind};
@@ -13,12 +14,12 @@ impl Executor {
         let resource = self
             .resources
             .get(&id)
-            .filter(|resource| resource.spec.is_check() && resource.is_doing(OpAction::Monitor))?;
+            .filter(|resource| resource.spec.is_check() && resource.is_running_action(OpAction::Monitor))?;
         (resource.state == ResourcePhase::Running).then_some(id)
     }
 
-    /// If `check` has failed, marks the services that it tests as failed, so that they are restarted. These are the
-    /// services in front of it in the group, back to the previous check, which covers the earlier ones.
+    /// If `check` has failed, marks the services that it tests as failed, so that they are restarted. A check tests the
+    /// services that precede it in its group, back to the previous check.
     pub(crate) fn restart_checked_services(&mut self, check: &ResourceId) {
         let Some(resource) =
             self.resources.get(check).filter(|resource| resource.state == ResourcePhase::Dirty(DirtyReason::Failed))
@@ -28,10 +29,10 @@ impl Executor {
         let is_before = |other: &&LocalResource| {
             other.in_model && other.group == resource.group && other.position < resource.position
         };
-        let mut before: Vec<&LocalResource> = self.resources.values().filter(is_before).collect();
-        before.sort_by_key(|other| core::cmp::Reverse(other.position));
+        let mut earlier_members: Vec<&LocalResource> = self.resources.values().filter(is_before).collect();
+        earlier_members.sort_by_key(|other| core::cmp::Reverse(other.position));
 
-        let services = before.into_iter().skip_while(|other| other.spec.is_check());
+        let services = earlier_members.into_iter().skip_while(|other| other.spec.is_check());
         let services = services.take_while(|other| !other.spec.is_check());
         let running =
             services.filter(|other| other.spec.kind == ResourceKind::Script && other.state == ResourcePhase::Running);

@@ -1,10 +1,10 @@
-//! Notifies the instances of a clone (`notify`) before one of them is started, stopped, promoted or demoted, and again
-//! afterwards. Once the lease has ended, no action waits for a notification (R-LEASE-5).
+//! Sends clone notifications (`notify`). The instances of a clone are notified before and after one of them is started,
+//! stopped, promoted or demoted. Once the lease has expired, actions no longer wait for notifications (R-LEASE-5).
 
 use alloc::vec::Vec;
 use hearth_types::{OpAction, OpOutcome, OpResult, ResourceId};
 
-use crate::evaluation::{Evaluation, Intent};
+use crate::evaluation::{ResourceEvaluation, ResourceIntent};
 use crate::local::{LocalResource, PendingNotification, RunningOp};
 use crate::{Executor, ExecutorOutput};
 
@@ -63,9 +63,9 @@ impl Executor {
 
 impl LocalResource {
     /// Drops the pending notification if its action is no longer wanted.
-    pub(crate) fn cancel_obsolete_notification(&mut self, id: &ResourceId, evaluation: &Evaluation) {
+    pub(crate) fn cancel_obsolete_notification(&mut self, id: &ResourceId, evaluation: &ResourceEvaluation) {
         self.notification.take_if(|notification| match notification.action {
-            OpAction::Start => evaluation.intent(id) != Intent::Run,
+            OpAction::Start => evaluation.intent(id) != ResourceIntent::Run,
             _ => !evaluation.must_stop(id),
         });
     }

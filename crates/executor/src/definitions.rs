@@ -12,30 +12,32 @@ use crate::local::LocalResource;
 use crate::{Executor, NodeContext, StartedResource};
 
 impl Executor {
-    /// Returns true if [`crate::ExecutorInput::Graph`] with these values would change nothing.
+    /// Returns true if the executor has already received this ordering graph and digest, so that sending them again
+    /// would change nothing.
     pub fn has_graph(&self, graph: &Graph, digest: u64) -> bool {
-        let (configured_digest, configured, _) = &self.configured;
+        let (configured_digest, configured, _) = &self.configured_graph;
         configured == graph && (*configured_digest == digest || (graph.is_empty() && self.graph.is_empty()))
     }
 
-    /// Returns the last value of [`crate::ExecutorInput::Context`].
+    /// Returns the node context that the executor received last.
     pub fn context(&self) -> NodeContext {
         self.context
     }
 
-    /// Returns the last value of [`crate::ExecutorInput::Peers`].
+    /// Returns the responsive peers with their incarnations, or `None` if the executor has not received them yet.
     pub fn peers(&self) -> Option<&BTreeMap<NodeName, Incarnation>> {
         self.peers.as_ref()
     }
 
-    /// Puts the configured graph into effect if the cluster state has its digest. Returns true if it has taken effect now.
+    /// Activates the ordering graph from this node's files if its digest equals `digest`, which comes from the cluster
+    /// state. Returns true if this call activated it.
     pub(crate) fn activate_graph(&mut self, digest: u64) -> bool {
-        let (configured_digest, graph, is_active) = &mut self.configured;
+        let (configured_digest, graph, is_active) = &mut self.configured_graph;
         if *is_active || *configured_digest != digest || (graph.is_empty() && self.graph.is_empty()) {
             return false;
         }
         *is_active = true;
-        let held = self.resources.values().filter(|resource| resource.is_held());
+        let held = self.resources.values().filter(|resource| resource.may_be_active());
         let active: BTreeSet<&str> = held.map(|resource| resource.spec.primitive()).collect();
         self.graph = graph.with_orphans_of(&self.graph, |name| active.contains(name));
         true
@@ -45,33 +47,34 @@ impl Executor {
     /// it is not touched.
     pub(crate) fn update_specs(&mut self, state: &ClusterState) {
         self.resources.values_mut().for_each(|resource| resource.in_model = false);
-        let is_reconfigured = self.probes_done.is_some();
-        let has_removed =
+        let is_reconfigured = self.probed_generation.is_some();
+        let has_removed_resources =
             self.resources.iter().any(|(id, resource)| resource.is_active() && state.model.resource(id).is_none());
         for group in &state.model.groups {
             for (position, spec) in group.resources.iter().enumerate() {
                 let is_new = is_reconfigured && !self.resources.contains_key(&spec.id);
                 let resource = self.upsert_resource(spec, &group.id);
-                // No other node has had time to report that it already has a newly configured address.
+                // A newly configured address may already be in use on another node that has not had time to report it,
+                // so probe for a conflict.
                 resource.needs_conflict_probe |= is_new && resource.is_address();
-                resource.is_replacement = has_removed && (is_new || resource.is_replacement);
+                resource.is_replacement = has_removed_resources && (is_new || resource.is_replacement);
                 resource.in_model = true;
                 resource.group = group.id.clone();
                 resource.position = position;
             }
         }
 
-        for spec in state.orphans.values() {
-            // An orphan that is back in the model with other exclusive keys is stopped with the definition that it was
-            // started with.
-            if state.model.resource(&spec.id).is_none() && self.orphan(state, &spec.id).is_some() {
+        for spec in state.orphaned_resources.values() {
+            // An orphan may have returned to the model with different exclusive objects. The old instance is then
+            // stopped with the definition that it was started with.
+            if state.model.resource(&spec.id).is_none() && self.tracked_orphan(state, &spec.id).is_some() {
                 self.upsert_resource(spec, &GroupId::from(spec.id.as_str()));
             }
         }
 
-        // Probe and stop resources that the previous daemon started but that the cluster state lacks, as after a
-        // diverged epoch has won.
-        for StartedResource { spec, .. } in self.adoptable.clone().into_values() {
+        // The previous daemon may have started resources that the cluster state does not contain, for example because a
+        // diverged epoch has won. Track them, so that they are probed and stopped.
+        for StartedResource { spec, .. } in self.adoptable_resources.clone().into_values() {
             if state.spec(&spec.id).is_none() {
                 self.upsert_resource(&spec, &GroupId::from(spec.id.as_str()));
             }
@@ -79,15 +82,16 @@ impl Executor {
 
         let obsolete = self.resources.iter().filter(|(id, resource)| !self.is_tracked(state, id, resource));
         let obsolete: Vec<ResourceId> = obsolete.map(|(id, _)| id.clone()).collect();
-        obsolete.iter().for_each(|id| self.remove(id));
+        obsolete.iter().for_each(|id| self.remove_resource(id));
     }
 
     /// Removes a resource and ends its recurring monitor, which the driver would otherwise run until the daemon stops.
-    pub(crate) fn remove(&mut self, id: &ResourceId) {
+    pub(crate) fn remove_resource(&mut self, id: &ResourceId) {
         let monitor = self.resources.remove(id).and_then(|resource| resource.delegated_monitor);
-        // A new cluster's first state lists no resources. They return with the next one, and their probes replace the monitors.
-        self.obsolete_monitors.extend(monitor.filter(|_| self.probes_done.is_some()));
-        self.dropped.push(id.clone());
+        // The first state of a new cluster lists no resources, so do not cancel monitors before the initial probes are
+        // done. The resources return with the next state, and their probes replace the monitors.
+        self.obsolete_monitors.extend(monitor.filter(|_| self.probed_generation.is_some()));
+        self.removed_ids.push(id.clone());
     }
 
     /// Returns the local state of a resource, creating it or updating its definition as needed.
@@ -95,21 +99,22 @@ impl Executor {
         let operations = self.graph.operations(spec);
         let refined = operations.map(|operations| operations.applied_to(spec));
         let (spec, operations) = (refined.as_ref().unwrap_or(spec), operations.cloned().unwrap_or_default());
-        let spent = self.inherited_spent.as_ref().and_then(|(_, spent)| spent.get(&spec.id)).copied();
-        let adoptable = self.adoptable.get(&spec.id);
+        let spent = self.inherited_released_assignments.as_ref().and_then(|(_, spent)| spent.get(&spec.id)).copied();
+        let adoptable = self.adoptable_resources.get(&spec.id);
         let new = || {
             let group = adoptable.and_then(|adoptable| adoptable.group.as_ref()).unwrap_or(group);
             let mut resource = LocalResource::new(Arc::new(spec.clone()), group.clone());
             resource.position = adoptable.map_or(0, |adoptable| adoptable.position);
-            resource.spent = spent.unwrap_or(resource.spent);
+            resource.released_assignment = spent.unwrap_or(resource.released_assignment);
             resource
         };
         let (now, resource) = (self.now, self.resources.entry(spec.id.clone()).or_insert_with(new));
 
         if *resource.spec != *spec || resource.operations != operations {
-            // The driver repeats the request that it was last given, with the old interval and environment.
-            let has_new_environment =
-                resource.operations != operations || (resource.spec.args != spec.args && !resource.is_outdated());
+            // The driver keeps repeating a delegated monitor with the old interval and environment until it gets a new
+            // request.
+            let has_new_environment = resource.operations != operations
+                || (resource.spec.args != spec.args && !resource.has_outdated_definition());
             let needs_reschedule =
                 (resource.spec.monitor != spec.monitor || has_new_environment) && resource.delegated_monitor.is_some();
             if resource.operations != operations {
@@ -125,7 +130,7 @@ impl Executor {
             }
             if needs_reschedule {
                 // The next monitor gives the driver the new interval, or tells it that monitoring has ended.
-                resource.monitor_at = resource.first_monitor(&spec.id, now).or(Some(now));
+                resource.monitor_at = resource.first_monitor_at(&spec.id, now).or(Some(now));
             }
         }
         resource

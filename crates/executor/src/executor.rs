@@ -14,11 +14,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::index::ResourceIndex;
 use crate::local::{DirtyReason, LocalResource, ResourcePhase, is_default};
-use crate::outbox::{Outbox, local_member};
-use crate::started::StartedList;
+use crate::outbox::{ReportOutbox, local_member};
+use crate::started::StartedResourceList;
 use crate::{
-    ExecutorInput, ExecutorOutput, ExecutorPolicy, ExecutorTimer, LocalState, NodeContext, OpenFailure, OutgoingReport,
-    Permissions, ResourceEvent, ResourceEventKind, StartedResource, UnmetCheck,
+    ExecutorInput, ExecutorOutput, ExecutorPolicy, ExecutorTimer, LocalState, NodeContext, OutgoingReport, Permissions,
+    ResourceEvent, ResourceEventKind, StartedResource, UnclearedFailure, UnmetCheck,
 };
 
 /// The state machine that runs this node's part of the plan.
@@ -34,18 +34,21 @@ pub struct Executor {
     #[serde(default)]
     #[serde(rename = "failing")]
     pub(crate) failure_policy: FailurePolicy,
-    /// The graph in effect.
+    /// The ordering graph that the executor currently uses.
     #[serde(default, skip_serializing_if = "Graph::is_empty")]
     pub(crate) graph: Graph,
-    /// The last [`ExecutorInput::Graph`]: its digest, the graph, and whether that has taken effect.
+    /// The ordering graph from this node's files, as a tuple: the digest of the resources, the graph, and whether it
+    /// has been activated.
     #[serde(default, skip_serializing_if = "is_default")]
-    pub(crate) configured: (u64, Graph, bool),
+    #[serde(rename = "configured")]
+    pub(crate) configured_graph: (u64, Graph, bool),
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) context: NodeContext,
-    /// The last [`ExecutorInput::Peers`].
+    /// The peers that can respond to a change of the cluster state, with their incarnations. `None` means that all
+    /// peers are assumed to respond.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) peers: Option<BTreeMap<NodeName, Incarnation>>,
-    /// The last [`ExecutorInput::UnmetChecks`].
+    /// The groups whose `needs::` checks do not all pass on this node.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) unmet_checks: BTreeMap<GroupId, UnmetCheck>,
     /// True if this node has the attribute `maintenance`.
@@ -57,51 +60,61 @@ pub struct Executor {
     #[serde(rename = "kept")]
     pub(crate) has_lease: bool,
     pub(crate) resources: BTreeMap<ResourceId, LocalResource>,
-    pub(crate) outbox: Outbox,
+    pub(crate) outbox: ReportOutbox,
     /// The membership generation for which `ProbesDone` has been sent.
-    pub(crate) probes_done: Option<MembershipGeneration>,
+    #[serde(rename = "probes_done")]
+    pub(crate) probed_generation: Option<MembershipGeneration>,
     /// The results of the requested address conflict probes. An error holds the hardware address of the host that
     /// answered, if known.
     #[serde(rename = "wire")]
     pub(crate) conflict_results: BTreeMap<ResourceId, Result<(), Option<String>>>,
     #[serde(rename = "need_wire")]
     pub(crate) conflict_probes: BTreeSet<ResourceId>,
-    /// Addresses that a node already has, each with the reason for waiting.
+    /// The virtual IPs that must not be added because they are already configured on a node, each with the reason to
+    /// show in the status.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub(crate) foreign: BTreeMap<ResourceId, String>,
-    /// The foreign addresses that the driver has been asked to adopt.
+    #[serde(rename = "foreign")]
+    pub(crate) conflicting_addresses: BTreeMap<ResourceId, String>,
+    /// The conflicting addresses that the driver has been asked to adopt.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    pub(crate) adopted_foreign: BTreeSet<ResourceId>,
-    pub(crate) adoptable: BTreeMap<ResourceId, StartedResource>,
-    pub(crate) started: StartedList,
-    /// The failures from the previous daemon that are waiting for an operator, until they can be reported to the
-    /// cluster state.
+    #[serde(rename = "adopted_foreign")]
+    pub(crate) addresses_being_adopted: BTreeSet<ResourceId>,
+    #[serde(rename = "adoptable")]
+    pub(crate) adoptable_resources: BTreeMap<ResourceId, StartedResource>,
+    #[serde(rename = "started")]
+    pub(crate) started_resources: StartedResourceList,
+    /// The failures that the previous daemon left for an operator to clear. They are kept here until they can be
+    /// reported to the cluster state.
     #[serde(default)]
     #[serde(rename = "failed_before")]
-    pub(crate) inherited_failures: BTreeMap<ResourceId, OpenFailure>,
+    pub(crate) inherited_failures: BTreeMap<ResourceId, UnclearedFailure>,
     /// All failures on this node that are waiting for an operator.
     #[serde(default)]
     #[serde(rename = "open")]
-    pub(crate) open_failures: BTreeMap<ResourceId, OpenFailure>,
-    pub(crate) last_op: u64,
-    /// The assignments that previous daemons have given back, and the epoch in whose lineage they are valid (R-TAKE-1).
+    pub(crate) open_failures: BTreeMap<ResourceId, UnclearedFailure>,
+    #[serde(rename = "last_op")]
+    pub(crate) last_op_id: u64,
+    /// The assignments that previous daemons on this node have released, and the epoch that they belong to. They are
+    /// valid in that epoch and its descendants (R-TAKE-1).
     #[serde(rename = "remembered")]
-    pub(crate) inherited_spent: Option<(EpochName, BTreeMap<ResourceId, AssignmentId>)>,
+    pub(crate) inherited_released_assignments: Option<(EpochName, BTreeMap<ResourceId, AssignmentId>)>,
     /// The next deadline. It is cached after every input, like `served_addresses`, because both are queried on every
     /// heartbeat.
-    due: Option<(Timestamp, ExecutorTimer)>,
+    #[serde(rename = "due")]
+    next_deadline: Option<(Timestamp, ExecutorTimer)>,
     #[serde(rename = "running")]
     pub(crate) served_addresses: Arc<BTreeSet<ResourceId>>,
     #[serde(skip)]
     pub(crate) index: ResourceIndex,
-    /// The resources that the latest cluster state has removed.
+    /// The resources that were removed while handling the current input, because the cluster state no longer contains
+    /// them.
     #[serde(skip)]
-    pub(crate) dropped: Vec<ResourceId>,
-    /// The operations whose recurring monitors the driver still runs for those resources.
+    pub(crate) removed_ids: Vec<ResourceId>,
+    /// The delegated monitors of removed resources, which the driver is still running and must cancel.
     #[serde(skip)]
     pub(crate) obsolete_monitors: BTreeSet<OpId>,
     #[serde(skip)]
-    pub(crate) evaluations: u64,
+    pub(crate) evaluation_count: u64,
 }
 
 impl Executor {
@@ -111,11 +124,11 @@ impl Executor {
             local,
             incarnation,
             cluster_state: None,
-            permissions: Permissions { keep: true, start: false, restart_only: false, not_after: None },
+            permissions: Permissions { may_keep: true, may_start: false, restart_only: false, not_after: None },
             policy: ExecutorPolicy::default(),
             failure_policy: FailurePolicy::default(),
             graph: Graph::default(),
-            configured: Default::default(),
+            configured_graph: Default::default(),
             context: NodeContext::default(),
             peers: None,
             unmet_checks: BTreeMap::new(),
@@ -124,34 +137,34 @@ impl Executor {
             now: Timestamp::ZERO,
             has_lease: true,
             resources: BTreeMap::new(),
-            outbox: Outbox::default(),
-            probes_done: None,
+            outbox: ReportOutbox::default(),
+            probed_generation: None,
             conflict_results: BTreeMap::new(),
             conflict_probes: BTreeSet::new(),
-            foreign: BTreeMap::new(),
-            adopted_foreign: BTreeSet::new(),
-            adoptable: BTreeMap::new(),
-            started: StartedList::default(),
+            conflicting_addresses: BTreeMap::new(),
+            addresses_being_adopted: BTreeSet::new(),
+            adoptable_resources: BTreeMap::new(),
+            started_resources: StartedResourceList::default(),
             inherited_failures: BTreeMap::new(),
             open_failures: BTreeMap::new(),
-            last_op: 0,
-            inherited_spent: None,
-            due: None,
+            last_op_id: 0,
+            inherited_released_assignments: None,
+            next_deadline: None,
             served_addresses: Arc::default(),
             index: ResourceIndex::default(),
-            dropped: Vec::new(),
+            removed_ids: Vec::new(),
             obsolete_monitors: BTreeSet::new(),
-            evaluations: 0,
+            evaluation_count: 0,
         }
     }
 
-    /// Restores the assignments that earlier incarnations gave back with a report, so that nothing is ever started
-    /// under them again (R-TAKE-1).
+    /// Restores the assignments that earlier daemons on this node released by reporting a stop. No resource is ever
+    /// started under these assignments again (R-TAKE-1).
     ///
     /// Call this before passing the first cluster state. The assignments are forgotten when a cluster state arrives
     /// that does not descend from `epoch`, because their ids mean nothing there.
-    pub fn restore_spent_assignments(&mut self, epoch: EpochName, spent: BTreeMap<ResourceId, AssignmentId>) {
-        self.inherited_spent = Some((epoch, spent));
+    pub fn restore_released_assignments(&mut self, epoch: EpochName, released: BTreeMap<ResourceId, AssignmentId>) {
+        self.inherited_released_assignments = Some((epoch, released));
     }
 
     /// Handles one input, and appends the resulting outputs to `out` in order.
@@ -160,24 +173,24 @@ impl Executor {
         match input {
             ExecutorInput::ClusterStateChanged(state) => self.update_cluster_state(state),
             ExecutorInput::Permissions(permissions) => {
-                // Every heartbeat extends the lease, and that alone needs no reconciliation.
+                // Every heartbeat extends the lease. A mere extension needs no reconciliation.
                 let is_renewal = self.permissions.is_renewed_by(&permissions, now);
                 self.permissions = permissions;
-                if is_renewal && self.due.is_none_or(|(due, _)| due > now) {
+                if is_renewal && self.next_deadline.is_none_or(|(due, _)| due > now) {
                     return;
                 }
             }
             ExecutorInput::Policy(policy) => self.policy = policy,
             ExecutorInput::Graph { graph, digest } => {
-                self.configured = (digest, graph, false);
+                self.configured_graph = (digest, graph, false);
                 if let Some(state) = self.cluster_state.clone() {
                     self.update_cluster_state(&state);
                 }
             }
             ExecutorInput::Context(context) => {
                 self.context = context;
-                if self.postpone_large_survey() {
-                    self.due = self.earliest_deadline();
+                if self.defer_large_evaluation() {
+                    self.next_deadline = self.earliest_deadline();
                     return;
                 }
             }
@@ -199,22 +212,23 @@ impl Executor {
             }
             ExecutorInput::AddressChanged { resource, change } => self.on_address_changed(now, &resource, change, out),
             ExecutorInput::InterfaceChanged { resource, present } => self.on_interface_changed(now, &resource, present),
-            ExecutorInput::ForeignAddresses(foreign) => self.set_foreign(now, foreign),
-            ExecutorInput::ProcessEnded { resource } => self.on_process_ended(now, &resource),
+            ExecutorInput::ConflictingAddresses(conflicting) => self.set_conflicting_addresses(now, conflicting),
+            ExecutorInput::ProcessExited { resource } => self.on_process_exited(now, &resource),
             ExecutorInput::MonitorDelegated { resource } => {
                 if let Some(op) = self.resources.get_mut(&resource).and_then(|local| local.op.as_mut()) {
                     op.delegates_monitor = true;
                 }
                 return;
             }
-            ExecutorInput::AddressProbed { resource, clear, answered_by } => {
+            ExecutorInput::AddressProbed { resource, is_unused, answered_by } => {
                 self.mark_dirty(&resource);
                 if self.conflict_probes.contains(&resource) {
-                    self.conflict_results.insert(resource, if clear { Ok(()) } else { Err(answered_by) });
+                    self.conflict_results.insert(resource, if is_unused { Ok(()) } else { Err(answered_by) });
                 }
             }
-            ExecutorInput::Started { adoptable } => {
-                self.adoptable = adoptable.into_iter().map(|local| (local.spec.id.clone(), local)).collect();
+            ExecutorInput::Started { adoptable: adoptable_resources } => {
+                self.adoptable_resources =
+                    adoptable_resources.into_iter().map(|local| (local.spec.id.clone(), local)).collect();
                 self.invalidate_index();
             }
             ExecutorInput::InstancesNotified { resource, action } => {
@@ -227,9 +241,9 @@ impl Executor {
         let had_lease = self.has_lease;
         let evaluated = self.reconcile(now, out);
         self.refresh_index(&evaluated);
-        self.due = self.earliest_deadline();
+        self.next_deadline = self.earliest_deadline();
         self.update_served_addresses(had_lease, &evaluated);
-        self.dropped.clear();
+        self.removed_ids.clear();
         out.extend(core::mem::take(&mut self.obsolete_monitors).into_iter().map(ExecutorOutput::CancelOp));
     }
 
@@ -243,7 +257,8 @@ impl Executor {
         self.cluster_state.as_ref()
     }
 
-    /// Returns true from a failed start or promotion until the stop that cleans up after it has ended.
+    /// Returns true if a start or promotion of the resource has failed, and the stop that cleans up after it has not
+    /// finished yet.
     pub fn has_failed_start(&self, resource: &ResourceId) -> bool {
         self.resources
             .get(resource)
@@ -252,21 +267,22 @@ impl Executor {
 
     /// Returns when the next [`ExecutorInput::Deadline`] is due, and why.
     pub fn next_deadline(&self) -> Option<(Timestamp, ExecutorTimer)> {
-        self.due
+        self.next_deadline
     }
 
     /// Returns the reports that the cluster state does not show yet, in order. The caller must resend them periodically
     /// and whenever the DC changes.
     pub fn unconfirmed_reports(&self) -> impl Iterator<Item = &OutgoingReport> {
-        self.outbox.unconfirmed()
+        self.outbox.unconfirmed_reports()
     }
 
-    /// Returns the last value of [`ExecutorInput::ForeignAddresses`].
-    pub fn foreign_addresses(&self) -> &BTreeMap<ResourceId, String> {
-        &self.foreign
+    /// Returns the virtual IPs that must not be added because they are already configured on a node, each with the
+    /// reason.
+    pub fn conflicting_addresses(&self) -> &BTreeMap<ResourceId, String> {
+        &self.conflicting_addresses
     }
 
-    /// Returns the last value of [`ExecutorInput::InterfaceChanged`] for an address, or `None` if the address is unknown.
+    /// Returns whether this node has a network interface for an address, or `None` if the address resource is unknown.
     pub fn has_interface(&self, address: &ResourceId) -> Option<bool> {
         self.resources.get(address).map(|local| local.has_interface)
     }
@@ -277,30 +293,33 @@ impl Executor {
     }
 
     /// Returns all resources that are not confirmed to be stopped on this node.
-    pub fn held_resources(&self) -> BTreeSet<ResourceId> {
-        let held_resources = self.resources.iter().filter(|(_, resource)| resource.is_held());
-        held_resources.map(|(id, _)| id.clone()).chain(self.adoptable.keys().cloned()).collect()
+    pub fn possibly_active_resources(&self) -> BTreeSet<ResourceId> {
+        let held_resources = self.resources.iter().filter(|(_, resource)| resource.may_be_active());
+        held_resources.map(|(id, _)| id.clone()).chain(self.adoptable_resources.keys().cloned()).collect()
     }
 
     /// Returns true if this incarnation has probed every resource and the cluster state shows all its reports, so that
     /// the DC may be notified.
-    pub fn probes_reported(&self) -> bool {
+    pub fn are_probes_reported(&self) -> bool {
         let Some(node) =
             self.cluster_state.as_ref().and_then(|state| local_member(state, &self.local, self.incarnation))
         else {
             return false;
         };
-        node.member == MemberState::Admitted && !self.has_unknown() && !self.has_backlog() && self.outbox.is_empty()
+        node.member == MemberState::Admitted
+            && !self.has_unprobed_resources()
+            && !self.has_backlog()
+            && self.outbox.is_empty()
     }
 
-    /// Returns the index for which a result measured now, or an operation issued now, is valid (R-TAKE-1). This node
-    /// knows every assignment up to that index.
+    /// Returns the index of the last log entry that this node has applied. A result that is measured now, or an
+    /// operation that is issued now, covers all assignments up to this index (R-TAKE-1).
     pub(crate) fn applied_index(&self) -> AssignmentId {
         AssignmentId(self.cluster_state.as_ref().map_or(0, |state| state.applied.0))
     }
 
     fn update_cluster_state(&mut self, state: &ClusterState) {
-        let reported = |state| local_member(state, &self.local, self.incarnation).map(|node| node.reported);
+        let reported = |state| local_member(state, &self.local, self.incarnation).map(|node| node.last_report_number);
         let is_same_lineage = self.cluster_state.as_ref().is_none_or(|old| {
             // An epoch founded from a restored disk descends from the current one, but lacks some of its reports.
             let has_lost_reports = reported(old).zip(reported(state)).is_some_and(|(before, now)| now < before);
@@ -308,19 +327,19 @@ impl Executor {
             state.descends_from(&old.epoch) && has_not_regressed && !has_lost_reports
         });
 
-        if self.inherited_spent.as_ref().is_some_and(|(epoch, _)| !state.descends_from(epoch)) {
-            self.inherited_spent = None;
+        if self.inherited_released_assignments.as_ref().is_some_and(|(epoch, _)| !state.descends_from(epoch)) {
+            self.inherited_released_assignments = None;
         }
 
         if !is_same_lineage {
-            // A diverged epoch has won (R-LEDGER-6). It has not received the reports sent to the old epoch, and the
-            // assignment ids given back there mean nothing in it.
+            // A diverged epoch has won (R-LEDGER-6). The reports sent to the old epoch never reached it, and the ids of
+            // the released assignments are meaningless in it.
             self.outbox.reset();
-            self.probes_done = None;
-            self.resources.values_mut().for_each(|resource| resource.spent = AssignmentId(0));
+            self.probed_generation = None;
+            self.resources.values_mut().for_each(|resource| resource.released_assignment = AssignmentId(0));
         }
 
-        for id in self.outbox.confirm(state, &self.local, self.incarnation) {
+        for id in self.outbox.remove_confirmed(state, &self.local, self.incarnation) {
             self.mark_dirty(&id);
         }
 
@@ -339,8 +358,9 @@ impl Executor {
         }
     }
 
-    /// Schedules an immediate monitor or probe, whose result decides what the event means.
-    fn on_process_ended(&mut self, now: Timestamp, id: &ResourceId) {
+    /// Handles the exit of a service's process by scheduling an immediate monitor or probe. Its result decides whether
+    /// the service has failed.
+    fn on_process_exited(&mut self, now: Timestamp, id: &ResourceId) {
         self.mark_dirty(id);
         let is_monitored = |resource: &&mut LocalResource| {
             matches!(resource.state, ResourcePhase::Running | ResourcePhase::Stopped) && resource.spec.monitor.is_some()

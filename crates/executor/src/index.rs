@@ -1,6 +1,6 @@
-//! Tracks which resources an input affects. The actions for a group depend only on its own resources, those that it
-//! waits for, and a few facts shared by all groups. Even with hundreds of groups, the cost of an input therefore
-//! depends only on those that have changed.
+//! Tracks which resources an input affects, so that only those are evaluated. The actions for a group depend only on
+//! its own resources, the resources that it waits for, and a few node-wide conditions. Even with hundreds of groups,
+//! the cost of an input therefore depends only on the groups that have changed.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -11,21 +11,21 @@ use crate::local::{LocalResource, ResourcePhase};
 use crate::outbox::local_member;
 use crate::{Executor, ExecutorTimer, NodeContext};
 
-/// The maximum number of groups evaluated for one input, at about 3 us each. The others wait for the next input, which
-/// is due at once. The limit does not apply after the lease has ended.
+/// The maximum number of groups that are evaluated for one input; each takes about 3 microseconds. The remaining groups
+/// are evaluated on a deadline that expires immediately. The limit does not apply after the lease has expired.
 const MAX_GROUPS_PER_INPUT: usize = 128;
 
-/// Facts that concern every resource.
+/// The node-wide conditions that affect every resource. If any of them changes, all groups are evaluated again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct SharedFacts {
+struct GlobalConditions {
     has_lease: bool,
     stop_everything: bool,
     stop_all_on_loss: bool,
-    /// The permission to start, and whether it is still valid at this moment.
-    start: (bool, bool),
+    /// Whether the node has the permission to start resources, and whether that permission has not expired yet.
+    start_permission: (bool, bool),
     restart_only: bool,
     /// The member state of this incarnation in the cluster state, and whether its probes are complete.
-    node: Option<(MemberState, bool)>,
+    membership: Option<(MemberState, bool)>,
     probing: bool,
     context: NodeContext,
     node_in_maintenance: bool,
@@ -34,32 +34,32 @@ struct SharedFacts {
 /// A cached summary of one resource.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct IndexEntry {
-    due: Option<(Timestamp, ExecutorTimer)>,
+    deadline: Option<(Timestamp, ExecutorTimer)>,
     op: Option<OpId>,
-    unknown: bool,
-    held: bool,
+    is_unprobed: bool,
+    may_be_active: bool,
     /// True if the resource is not in the model, so that it is forgotten once it is no longer active.
-    stray: bool,
+    is_orphan: bool,
 }
 
 /// Lookup tables derived from the resources. The index is not serialised; when it is missing, every resource is
 /// evaluated.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ResourceIndex {
-    facts: Option<SharedFacts>,
+    conditions: Option<GlobalConditions>,
     entries: BTreeMap<ResourceId, IndexEntry>,
     groups: BTreeMap<GroupId, BTreeSet<ResourceId>>,
     /// The groups that need to be evaluated.
-    dirty: BTreeSet<GroupId>,
+    dirty_groups: BTreeSet<GroupId>,
     /// True if some dirty groups were left for the next input.
     has_backlog: bool,
-    due: BTreeSet<(Timestamp, ExecutorTimer, ResourceId)>,
-    ops: BTreeMap<OpId, ResourceId>,
-    unknown: usize,
-    held: usize,
-    strays: BTreeSet<ResourceId>,
+    deadlines: BTreeSet<(Timestamp, ExecutorTimer, ResourceId)>,
+    resource_by_op: BTreeMap<OpId, ResourceId>,
+    unprobed_count: usize,
+    possibly_active_count: usize,
+    orphans: BTreeSet<ResourceId>,
     /// The groups with an action that is waiting for a resource of another group.
-    waiters: BTreeMap<ResourceId, BTreeSet<GroupId>>,
+    waiting_groups: BTreeMap<ResourceId, BTreeSet<GroupId>>,
     /// The groups with a start that is waiting for a resource that is not assigned to this node.
     awaiting_any_change: BTreeSet<GroupId>,
 }
@@ -67,57 +67,58 @@ pub(crate) struct ResourceIndex {
 impl ResourceIndex {
     /// Marks a group as needing evaluation.
     pub(crate) fn mark_dirty(&mut self, group: &GroupId) {
-        self.dirty.insert(group.clone());
+        self.dirty_groups.insert(group.clone());
     }
 
-    /// Reconsiders a group with an input that is due at once.
-    pub(crate) fn revisit_soon(&mut self, group: &GroupId) {
+    /// Marks a group for evaluation, and requests an immediate deadline so that the evaluation happens soon.
+    pub(crate) fn reevaluate_soon(&mut self, group: &GroupId) {
         self.mark_dirty(group);
         self.has_backlog = true;
     }
 
-    /// Reconsiders a group together with the resource that it is waiting for.
+    /// Registers `group` to be evaluated again whenever the resource `awaited` is evaluated.
     pub(crate) fn add_waiter(&mut self, awaited: &ResourceId, group: &GroupId) {
-        self.waiters.entry(awaited.clone()).or_default().insert(group.clone());
+        self.waiting_groups.entry(awaited.clone()).or_default().insert(group.clone());
     }
 
-    /// Reconsiders a group with the next input, whatever that concerns.
-    pub(crate) fn await_any_change(&mut self, group: &GroupId) {
+    /// Registers a group to be evaluated again on the next input, whichever resource that input concerns.
+    pub(crate) fn reevaluate_on_next_input(&mut self, group: &GroupId) {
         self.awaiting_any_change.insert(group.clone());
     }
 
     /// Returns the groups that are waiting for a resource. They register again if they still have to wait.
     pub(crate) fn take_waiters(&mut self, awaited: &ResourceId) -> BTreeSet<GroupId> {
-        self.waiters.remove(awaited).unwrap_or_default()
+        self.waiting_groups.remove(awaited).unwrap_or_default()
     }
 
-    fn update(&mut self, id: &ResourceId, new: IndexEntry) {
+    fn update_entry(&mut self, id: &ResourceId, new: IndexEntry) {
         let old = self.entries.get(id).cloned().unwrap_or_default();
         if old == new {
             self.entries.entry(id.clone()).or_default();
             return;
         }
 
-        if let Some((at, timer)) = old.due {
-            self.due.remove(&(at, timer, id.clone()));
+        if let Some((at, timer)) = old.deadline {
+            self.deadlines.remove(&(at, timer, id.clone()));
         }
-        if let Some((at, timer)) = new.due {
-            self.due.insert((at, timer, id.clone()));
+        if let Some((at, timer)) = new.deadline {
+            self.deadlines.insert((at, timer, id.clone()));
         }
 
-        old.op.iter().for_each(|op| drop(self.ops.remove(op)));
-        new.op.iter().for_each(|op| drop(self.ops.insert(*op, id.clone())));
-        self.unknown = self.unknown + usize::from(new.unknown) - usize::from(old.unknown);
-        self.held = self.held + usize::from(new.held) - usize::from(old.held);
-        match new.stray {
-            true => drop(self.strays.insert(id.clone())),
-            false => drop(self.strays.remove(id)),
+        old.op.iter().for_each(|op| drop(self.resource_by_op.remove(op)));
+        new.op.iter().for_each(|op| drop(self.resource_by_op.insert(*op, id.clone())));
+        self.unprobed_count = self.unprobed_count + usize::from(new.is_unprobed) - usize::from(old.is_unprobed);
+        self.possibly_active_count =
+            self.possibly_active_count + usize::from(new.may_be_active) - usize::from(old.may_be_active);
+        match new.is_orphan {
+            true => drop(self.orphans.insert(id.clone())),
+            false => drop(self.orphans.remove(id)),
         }
         self.entries.insert(id.clone(), new);
     }
 
-    fn remove(&mut self, id: &ResourceId, group: &GroupId) {
-        self.update(id, IndexEntry::default());
+    fn remove_entry(&mut self, id: &ResourceId, group: &GroupId) {
+        self.update_entry(id, IndexEntry::default());
         self.entries.remove(id);
         if let Some(members) = self.groups.get_mut(group) {
             members.remove(id);
@@ -137,7 +138,7 @@ impl Executor {
 
     /// Returns the total number of group evaluations so far, as a measure of the cost of inputs.
     pub fn evaluation_count(&self) -> u64 {
-        self.evaluations
+        self.evaluation_count
     }
 
     /// Marks the group of a resource as needing evaluation.
@@ -148,7 +149,7 @@ impl Executor {
     }
 
     /// Returns the resources of a group, sorted by name.
-    pub(crate) fn members(&self, group: &GroupId) -> impl Iterator<Item = &ResourceId> {
+    pub(crate) fn members_of_group(&self, group: &GroupId) -> impl Iterator<Item = &ResourceId> {
         self.index.groups.get(group).into_iter().flatten()
     }
 
@@ -157,9 +158,10 @@ impl Executor {
         self.index.has_backlog
     }
 
-    /// Defers the evaluation of all groups if it needs more than one input, and returns true if so. The controller
-    /// passes several inputs in one loop iteration, and each of them would otherwise cost a full batch.
-    pub(crate) fn postpone_large_survey(&mut self) -> bool {
+    /// Defers the evaluation of all groups to a deadline if there are too many for one input. Returns true if it was
+    /// deferred. The controller passes several inputs in one loop iteration, and each of them would otherwise evaluate
+    /// a full batch of groups.
+    pub(crate) fn defer_large_evaluation(&mut self) -> bool {
         let is_large = self.index.groups.len() > MAX_GROUPS_PER_INPUT;
         self.index.has_backlog |= is_large;
         is_large
@@ -167,34 +169,34 @@ impl Executor {
 
     /// Returns the resource on which the operation `op` is running.
     pub(crate) fn resource_of_operation(&self, op: OpId) -> Option<ResourceId> {
-        if self.index.facts.is_some() {
-            return self.index.ops.get(&op).cloned();
+        if self.index.conditions.is_some() {
+            return self.index.resource_by_op.get(&op).cloned();
         }
         let runs_operation = |resource: &LocalResource| resource.op.as_ref().is_some_and(|running| running.id == op);
         self.resources.iter().find(|(_, resource)| runs_operation(resource)).map(|(id, _)| id.clone())
     }
 
     /// Returns true if any resource has not been probed yet.
-    pub fn has_unknown(&self) -> bool {
-        match self.index.facts {
-            Some(_) => self.index.unknown > 0,
+    pub fn has_unprobed_resources(&self) -> bool {
+        match self.index.conditions {
+            Some(_) => self.index.unprobed_count > 0,
             None => self.resources.values().any(|resource| resource.state == ResourcePhase::Unknown),
         }
     }
 
     /// Returns true if any resource is not confirmed to be stopped on this node.
-    pub fn holds_anything(&self) -> bool {
-        let held = match self.index.facts {
-            Some(_) => self.index.held > 0,
-            None => self.resources.values().any(LocalResource::is_held),
+    pub fn may_have_active_resources(&self) -> bool {
+        let held = match self.index.conditions {
+            Some(_) => self.index.possibly_active_count > 0,
+            None => self.resources.values().any(LocalResource::may_be_active),
         };
-        held || !self.adoptable.is_empty()
+        held || !self.adoptable_resources.is_empty()
     }
 
     /// Returns true if a resource is known to be active on this node, or an earlier daemon of this boot left one
     /// running.
-    pub fn runs_anything(&self) -> bool {
-        !self.adoptable.is_empty() || self.resources.values().any(LocalResource::is_known_held)
+    pub fn has_active_resources(&self) -> bool {
+        !self.adoptable_resources.is_empty() || self.resources.values().any(LocalResource::is_known_active)
     }
 
     /// Replaces the cluster state with a later one of the same lineage, and marks only the differences as dirty.
@@ -204,7 +206,7 @@ impl Executor {
             let is_compatible = old.maintenance == state.maintenance
                 && old.voters == state.voters
                 && old.overrides.duplicates == state.overrides.duplicates;
-            self.index.facts.is_some() && old.model.ptr_eq(&state.model) && is_compatible
+            self.index.conditions.is_some() && old.model.ptr_eq(&state.model) && is_compatible
         }) else {
             return false;
         };
@@ -212,18 +214,18 @@ impl Executor {
         let mut ids: BTreeSet<&ResourceId> =
             state.may_be_active.changed_keys(&old.may_be_active).iter().map(|key| &key.0).collect();
         ids.extend(state.states.changed_keys(&old.states).iter().map(|key| &key.0));
-        ids.extend(state.outlooks.changed_keys(&old.outlooks).iter().map(|key| &key.0));
+        ids.extend(state.action_forecasts.changed_keys(&old.action_forecasts).iter().map(|key| &key.0));
         ids.extend(state.migrations.changed_keys(&old.migrations));
         ids.extend(state.needs_address_probe.changed_keys(&old.needs_address_probe));
         if !self.failure_policy.is_empty() {
             ids.extend(state.failures.changed_keys(&old.failures).iter().map(|key| &key.0));
         }
 
-        let orphans = state.orphans.changed_keys(&old.orphans);
+        let orphans = state.orphaned_resources.changed_keys(&old.orphaned_resources);
         for id in &orphans {
-            let adoptable = self.adoptable.get(*id).map(|adoptable| adoptable.spec.clone());
+            let adoptable = self.adoptable_resources.get(*id).map(|adoptable| adoptable.spec.clone());
             let is_configured = state.spec(id).is_some();
-            let spec = self.orphan(state, id).filter(|_| state.model.resource(id).is_none()).cloned();
+            let spec = self.tracked_orphan(state, id).filter(|_| state.model.resource(id).is_none()).cloned();
             if let Some(spec) = spec.or(adoptable.filter(|_| !is_configured)) {
                 let group = self.upsert_resource(&spec, &GroupId::from(id.as_str())).group.clone();
                 self.index.groups.entry(group).or_default().insert((*id).clone());
@@ -233,8 +235,10 @@ impl Executor {
         ids.extend(orphans);
         ids.into_iter().for_each(|id| self.mark_dirty(id));
         let groups = state.assignments.changed_keys(&old.assignments);
-        self.index.dirty.extend(groups.into_iter().chain(state.limits.changed_keys(&old.limits)).cloned());
-        for id in self.index.strays.clone() {
+        self.index
+            .dirty_groups
+            .extend(groups.into_iter().chain(state.group_limits.changed_keys(&old.group_limits)).cloned());
+        for id in self.index.orphans.clone() {
             self.remove_if_obsolete(state, &id);
         }
         self.cluster_state = Some(state.clone());
@@ -246,122 +250,135 @@ impl Executor {
         let Some(resource) = self.resources.get(id) else { return };
         if !self.is_tracked(state, id, resource) {
             let group = resource.group.clone();
-            self.remove(id);
-            self.index.remove(id, &group);
+            self.remove_resource(id);
+            self.index.remove_entry(id, &group);
         }
     }
 
-    /// Returns a removed resource that this node must watch.
+    /// Returns the definition of a removed resource (an orphan), if this node must keep track of it.
     ///
-    /// A stateless one concerns only the nodes on which it may be active. Its flag can remain on a lost node for days, and its
-    /// successor runs meanwhile. A probe would mistake the successor for it, and stop it.
-    pub(crate) fn orphan<'a>(&self, state: &'a ClusterState, id: &ResourceId) -> Option<&'a ResourceSpec> {
-        state.orphans.get(id).filter(|spec| !spec.is_stateless() || state.flag(id, &self.local).is_some())
+    /// A stateless orphan is tracked only on the nodes where it may be active. It can stay marked as active on a lost
+    /// node for days, while its replacement is running here. A probe would then mistake the replacement for the orphan,
+    /// and stop it.
+    pub(crate) fn tracked_orphan<'a>(&self, state: &'a ClusterState, id: &ResourceId) -> Option<&'a ResourceSpec> {
+        state
+            .orphaned_resources
+            .get(id)
+            .filter(|spec| !spec.is_stateless() || state.active_flag(id, &self.local).is_some())
     }
 
     /// Returns true if this node must keep track of a resource.
     pub(crate) fn is_tracked(&self, state: &ClusterState, id: &ResourceId, resource: &LocalResource) -> bool {
-        let recorded = resource.in_model || self.orphan(state, id).is_some() || state.flag(id, &self.local).is_some();
-        recorded || resource.op.is_some() || resource.is_active() || self.adoptable.contains_key(id)
+        let recorded = resource.in_model
+            || self.tracked_orphan(state, id).is_some()
+            || state.active_flag(id, &self.local).is_some();
+        recorded || resource.op.is_some() || resource.is_active() || self.adoptable_resources.contains_key(id)
     }
 
     /// Returns the resources of the next batch of dirty groups, sorted by name. The other groups need no action.
     pub(crate) fn take_changed_resources(&mut self, now: Timestamp) -> Vec<ResourceId> {
-        while let Some((.., id)) = self.index.due.first().filter(|(at, ..)| *at <= now).cloned() {
+        while let Some((.., id)) = self.index.deadlines.first().filter(|(at, ..)| *at <= now).cloned() {
             self.mark_dirty(&id);
             // The deadline is recomputed after the resource has been evaluated.
-            let entry = IndexEntry { due: None, ..self.index.entries.get(&id).cloned().unwrap_or_default() };
-            self.index.update(&id, entry);
+            let entry = IndexEntry { deadline: None, ..self.index.entries.get(&id).cloned().unwrap_or_default() };
+            self.index.update_entry(&id, entry);
         }
 
-        let ids = self.members_of(&self.index.dirty);
+        let ids = self.members_of_groups(&self.index.dirty_groups);
         self.refresh_index(&ids);
 
-        let facts = self.facts(now);
-        if self.index.facts != Some(facts) {
-            if self.index.facts.is_none() {
+        let facts = self.global_conditions(now);
+        if self.index.conditions != Some(facts) {
+            if self.index.conditions.is_none() {
                 self.index = ResourceIndex::default();
                 for (id, resource) in &self.resources {
                     self.index.groups.entry(resource.group.clone()).or_default().insert(id.clone());
                 }
             }
-            self.index.dirty = self.index.groups.keys().cloned().collect();
+            self.index.dirty_groups = self.index.groups.keys().cloned().collect();
             self.refresh_index(&self.resources.keys().cloned().collect::<Vec<_>>());
             // Compute the facts again, because the complete index may reveal unprobed resources.
-            self.index.facts = Some(self.facts(now));
+            self.index.conditions = Some(self.global_conditions(now));
         }
 
-        let mut batch = core::mem::take(&mut self.index.dirty);
+        let mut batch = core::mem::take(&mut self.index.dirty_groups);
         if let Some(next) = batch.iter().nth(MAX_GROUPS_PER_INPUT).filter(|_| self.has_lease).cloned() {
-            self.index.dirty = batch.split_off(&next);
+            self.index.dirty_groups = batch.split_off(&next);
         }
-        self.index.has_backlog = !self.index.dirty.is_empty();
-        self.evaluations += batch.len() as u64;
-        self.add_related(&mut batch);
-        self.members_of(&batch)
+        self.index.has_backlog = !self.index.dirty_groups.is_empty();
+        self.evaluation_count += batch.len() as u64;
+        self.add_related_groups(&mut batch);
+        self.members_of_groups(&batch)
     }
 
-    /// Adds the groups that may be able to act because of a change in these.
-    fn add_related(&mut self, groups: &mut BTreeSet<GroupId>) {
-        let ids = self.members_of(groups);
+    /// Adds the groups whose actions may be unblocked by a change in `groups`.
+    fn add_related_groups(&mut self, groups: &mut BTreeSet<GroupId>) {
+        let ids = self.members_of_groups(groups);
         for resource in ids.iter().filter_map(|id| self.resources.get(id)).filter(|resource| resource.spec.is_cloned())
         {
             groups.extend(
-                self.roles_of(resource).chain(self.instance_of_role(resource)).map(|other| other.group.clone()),
+                self.promoted_roles_of(resource)
+                    .chain(self.instance_of_role(resource))
+                    .map(|other| other.group.clone()),
             );
         }
-        if !self.index.waiters.is_empty() {
-            self.members_of(groups).iter().for_each(|id| groups.append(&mut self.index.take_waiters(id)));
+        if !self.index.waiting_groups.is_empty() {
+            self.members_of_groups(groups).iter().for_each(|id| groups.append(&mut self.index.take_waiters(id)));
         }
         groups.append(&mut self.index.awaiting_any_change);
     }
 
-    /// Returns the resources of these groups, by name.
-    pub(crate) fn members_of(&self, groups: &BTreeSet<GroupId>) -> Vec<ResourceId> {
+    /// Returns the resources of the given groups, sorted by name.
+    pub(crate) fn members_of_groups(&self, groups: &BTreeSet<GroupId>) -> Vec<ResourceId> {
         let groups = groups.iter().filter_map(|group| self.index.groups.get(group));
         let mut ids: Vec<ResourceId> = groups.flatten().cloned().collect();
         ids.sort_unstable();
         ids
     }
 
-    fn facts(&self, now: Timestamp) -> SharedFacts {
+    fn global_conditions(&self, now: Timestamp) -> GlobalConditions {
         let permissions = &self.permissions;
         let node = self.cluster_state.as_ref().and_then(|state| local_member(state, &self.local, self.incarnation));
-        SharedFacts {
+        GlobalConditions {
             has_lease: self.has_lease,
             stop_everything: self.stop_everything,
-            stop_all_on_loss: self.policy.stop_all_on_loss,
-            start: (permissions.start, permissions.start && permissions.not_after.is_none_or(|limit| now < limit)),
+            stop_all_on_loss: self.policy.stop_all_on_lease_loss,
+            start_permission: (
+                permissions.may_start,
+                permissions.may_start && permissions.not_after.is_none_or(|limit| now < limit),
+            ),
             restart_only: permissions.restart_only,
-            node: node.map(|node| (node.member, node.probed)),
+            membership: node.map(|node| (node.member, node.has_probed)),
             context: self.context,
             node_in_maintenance: self.node_in_maintenance,
-            probing: !node.is_some_and(|node| node.probed) && self.has_unknown(),
+            probing: !node.is_some_and(|node| node.has_probed) && self.has_unprobed_resources(),
         }
     }
 
-    /// Updates the index entries of these resources.
+    /// Updates the index entries of the resources in `ids`.
     pub(crate) fn refresh_index(&mut self, ids: &[ResourceId]) {
         for id in ids {
             let Some(resource) = self.resources.get(id) else { continue };
             let entry = IndexEntry {
-                due: self.resource_deadline(resource),
+                deadline: self.resource_deadline(resource),
                 op: resource.op.as_ref().map(|op| op.id),
-                unknown: resource.state == ResourcePhase::Unknown,
-                held: resource.is_held(),
-                stray: !resource.in_model,
+                is_unprobed: resource.state == ResourcePhase::Unknown,
+                may_be_active: resource.may_be_active(),
+                is_orphan: !resource.in_model,
             };
-            self.index.update(id, entry);
+            self.index.update_entry(id, entry);
         }
     }
 
-    /// Returns true if the index has this resource's present operation and state. A missing index is rebuilt before it is used.
+    /// Returns true if the index entry of a resource matches its current operation and state. Also returns true if the
+    /// index is missing or has a backlog, because it is then updated before use.
     pub(crate) fn is_indexed(&self, id: &ResourceId, local: &LocalResource) -> bool {
         let is_current = |entry: &IndexEntry| {
             entry.op == local.op.as_ref().map(|op| op.id)
-                && (entry.unknown, entry.held) == (local.state == ResourcePhase::Unknown, local.is_held())
+                && (entry.is_unprobed, entry.may_be_active)
+                    == (local.state == ResourcePhase::Unknown, local.may_be_active())
         };
-        self.index.facts.is_none() || self.index.has_backlog || self.index.entries.get(id).is_some_and(is_current)
+        self.index.conditions.is_none() || self.index.has_backlog || self.index.entries.get(id).is_some_and(is_current)
     }
 
     /// Returns the next deadline and its reason.
@@ -370,6 +387,6 @@ impl Executor {
             // A deadline one nanosecond later produces a separate input.
             return Some((Timestamp(self.now.0 + 1), ExecutorTimer::Retry));
         }
-        self.index.due.first().map(|(at, timer, _)| (*at, *timer))
+        self.index.deadlines.first().map(|(at, timer, _)| (*at, *timer))
     }
 }

@@ -15,7 +15,7 @@ impl Executor {
             self.check_resource(id, local)?;
         }
 
-        // The address gate opens for exactly this set (R-LEASE-8).
+        // The address gate opens for exactly the served addresses, so that set must be accurate (R-LEASE-8).
         let served = self.running_addresses();
         invariant!(self.has_lease || served.is_empty(), "addresses are served without a lease");
         if !self.has_backlog() {
@@ -23,7 +23,7 @@ impl Executor {
                 self.compute_served_addresses().all(|id| served.contains(id)),
                 "a running address is not served"
             );
-            invariant!(served.iter().all(|id| self.is_served(id)), "a stopped address is served");
+            invariant!(served.iter().all(|id| self.is_address_served(id)), "a stopped address is served");
         }
         Ok(())
     }
@@ -43,7 +43,7 @@ impl Executor {
         invariant!(operation.is_some_and(|op| op.id == request.id), "{id} has two operations at once");
 
         if request.action == OpAction::Start && operation.is_some_and(|op| !op.cancelled) {
-            let flag = self.cluster_state.as_ref().and_then(|state| state.flag(id, &self.local));
+            let flag = self.cluster_state.as_ref().and_then(|state| state.active_flag(id, &self.local));
             invariant!(flag.is_some(), "{id} is started without an assignment");
             invariant!(self.has_lease, "{id} is started without a lease");
         }
@@ -59,7 +59,7 @@ impl Executor {
         );
 
         let Some(operation) = &local.op else { return Ok(()) };
-        invariant!(operation.id.0 <= self.last_op, "the operation of {id} has an unused number");
+        invariant!(operation.id.0 <= self.last_op_id, "the operation of {id} has an unused number");
         let is_unprobed_start = local.state == ResourcePhase::Unknown && operation.action == OpAction::Start;
         invariant!(!is_unprobed_start, "{id} is starting, but has not been probed");
         Ok(())

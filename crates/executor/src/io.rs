@@ -12,23 +12,26 @@ use hearth_types::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::StartedList;
+use crate::StartedResourceList;
 
 /// The actions that this node is currently allowed to take (protocol section 3). Initially it may keep resources but
 /// not start any.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Permissions {
-    /// True if the node may keep its resources. When this ends, addresses are withdrawn and stopped at once, and
-    /// [`Policy`] decides about the other resources.
-    pub keep: bool,
+    /// True if the node may keep its resources. When this becomes false, addresses are withdrawn and stopped at once.
+    /// [`ExecutorPolicy`] determines whether the other resources are stopped too.
+    #[serde(rename = "keep")]
+    pub may_keep: bool,
     /// True if the node may start, restart and repair the resources that are assigned to it.
-    pub start: bool,
-    /// True if `start` applies only to resources that have run here since they were assigned, because another node may
-    /// be running the others (R-MEM-6).
+    #[serde(rename = "start")]
+    pub may_start: bool,
+    /// True if the node may only restart resources that have already run here under their current assignment. Other
+    /// resources may be running on another node (R-MEM-6).
     #[serde(default)]
     #[serde(rename = "only_again")]
     pub restart_only: bool,
-    /// The time at which `start` expires, or `None` if it is valid until revoked. It is passed on to agents.
+    /// The time at which the permission to start resources expires, or `None` if it is valid until revoked. It is
+    /// passed on to agents.
     pub not_after: Option<Timestamp>,
 }
 
@@ -44,29 +47,34 @@ impl Permissions {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ExecutorPolicy {
     /// True if all resources are stopped when the lease ends, and not only addresses.
-    pub stop_all_on_loss: bool,
+    #[serde(rename = "stop_all_on_loss")]
+    pub stop_all_on_lease_loss: bool,
     /// The kernel lifetime with which an address is added (R-LEASE-11), or `None` for no limit.
-    pub lifetime: Option<Duration>,
+    #[serde(rename = "lifetime")]
+    pub address_lifetime: Option<Duration>,
 }
 
 /// Circumstances of this node that the cluster state does not show.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeContext {
-    /// The node is shutting down or is not a member. It stops what is not assigned to it, even if that is unmanaged.
+    /// True if the node is shutting down or is not a member. It then stops resources that are not assigned to it, even
+    /// unmanaged ones.
     pub is_releasing: bool,
-    /// A new resources.crm is being written. Changes wait for it, because it may alter the order or the management modes.
+    /// True while a new resources.crm is being written. Definition changes are not applied until then, because the file
+    /// may change the order or the management modes.
     pub awaits_files: bool,
-    /// The node has started in maintenance mode without state, and is not a member yet. Services that it finds keep running.
+    /// True if the node has started in maintenance mode without stored state, and is not a member yet. Services that it
+    /// finds running are left running.
     #[serde(default)]
     pub is_adopting: bool,
 }
 
-/// Why this node does not satisfy the `needs::` checks of a group.
+/// The reason why this node does not satisfy the `needs::` checks of a group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum UnmetCheck {
-    /// This check has no result yet. Running members keep running, but none is started.
+    /// The named check has no result yet. Running members of the group keep running, but none is started.
     Pending(String),
-    /// This check fails. The group is stopped, whatever the cluster state says.
+    /// The named check is failing. The group is stopped, even if the cluster state assigns it to this node.
     Failed(String),
 }
 
@@ -96,9 +104,10 @@ pub struct StartedResource {
     pub position: usize,
 }
 
-/// A failure that waits for an operator (`on_fail block` and `stop`), for the next daemon.
+/// A resource failure that an operator must clear (`on_fail block` or `stop`). It is saved so that it survives a daemon
+/// restart.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct OpenFailure {
+pub struct UnclearedFailure {
     /// True if a start has failed, and false if a monitor has.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub is_start: bool,
@@ -117,25 +126,26 @@ pub enum ExecutorInput<'a> {
     Permissions(Permissions),
     /// The configured behaviour of the executor.
     Policy(ExecutorPolicy),
-    /// The graph of this node's files. It takes effect when the cluster state has the same digest of resources; until then the
-    /// previous graph stays in effect.
+    /// The ordering graph from this node's configuration files. It takes effect once the cluster state has the same
+    /// resource digest. Until then, the previous graph stays in effect.
     Graph {
-        /// The graph.
+        /// The graph of ordered resource actions.
         graph: Graph,
-        /// The digest of the resources in the same files.
+        /// The digest of the resources in the files from which the graph was compiled.
         digest: u64,
     },
     /// The circumstances of this node.
     Context(NodeContext),
     /// The groups whose `needs::` checks do not all pass on this node.
     UnmetChecks(BTreeMap<GroupId, UnmetCheck>),
-    /// The other nodes that can respond to a change of the cluster state, each with its incarnation. Until this is given, all can.
+    /// The peers that can respond to a change of the cluster state, each with its incarnation. Until this input is
+    /// received, all peers are assumed to respond.
     Peers(BTreeMap<NodeName, Incarnation>),
     /// The configured responses to failures.
     FailurePolicy(FailurePolicy),
     /// The previous daemon's failures that are waiting for an operator, read from /run. Sent at most once, before the
     /// first cluster state.
-    OpenFailures(BTreeMap<ResourceId, OpenFailure>),
+    OpenFailures(BTreeMap<ResourceId, UnclearedFailure>),
     /// An operation has finished.
     OpFinished(OpResult),
     /// The kernel or another program has changed an address.
@@ -152,18 +162,18 @@ pub enum ExecutorInput<'a> {
         /// True if this node has an interface for the address.
         present: bool,
     },
-    /// All addresses that must not be added because a node already has them, each with the reason.
-    ForeignAddresses(BTreeMap<ResourceId, String>),
+    /// All virtual IPs that must not be added because they are already configured on a node, each with the reason.
+    ConflictingAddresses(BTreeMap<ResourceId, String>),
     /// The driver will monitor the resource by itself once the current operation has finished. No monitor is due until
     /// the driver reports a change.
     MonitorDelegated {
-        /// The resource.
+        /// The resource whose monitoring the driver takes over.
         resource: ResourceId,
     },
-    /// A process of a service has ended, or the driver has seen a change in a resource that it monitors. A monitor is
-    /// due at once.
-    ProcessEnded {
-        /// The resource.
+    /// A service's process has exited, or the driver has seen a change in a resource that it monitors. The resource is
+    /// monitored immediately.
+    ProcessExited {
+        /// The resource whose process has exited or whose state has changed.
         resource: ResourceId,
     },
     /// The result of a conflict probe requested by [`ExecutorOutput::ProbeAddresses`] (R-TAKE-6).
@@ -171,14 +181,14 @@ pub enum ExecutorInput<'a> {
         /// The address resource.
         resource: ResourceId,
         /// True if no host has answered for long enough.
-        clear: bool,
+        is_unused: bool,
         /// The hardware address of the host that answered.
         answered_by: Option<String>,
     },
     /// The resources that the previous daemon had started, read from /run. Sent at most once, before the first cluster
     /// state.
     Started {
-        /// The previous daemon's last [`ExecutorOutput::Started`].
+        /// The resources that the previous daemon last saved as started.
         adoptable: Vec<StartedResource>,
     },
     /// The other clone instances have been notified of a pending action ([`ExecutorOutput::NotifyInstances`]).
@@ -194,7 +204,8 @@ pub enum ExecutorInput<'a> {
     StopEverything,
 }
 
-/// A report to the DC, repeated by the controller until [`crate::Executor::unconfirmed_reports`] lacks it.
+/// A resource report for the DC. The controller resends it for as long as [`crate::Executor::unconfirmed_reports`]
+/// lists it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OutgoingReport {
     /// The sequence number, for [`hearth_cib::Report::number`].
@@ -202,14 +213,16 @@ pub struct OutgoingReport {
     /// The resource that the report is about.
     pub resource: ResourceId,
     /// The highest assignment id that had been applied when the state was measured or the operation was issued.
-    pub upto: AssignmentId,
+    #[serde(rename = "upto")]
+    pub applied_index: AssignmentId,
     /// The state or failure that is reported.
     #[serde(rename = "what")]
     pub kind: ReportKind,
 }
 
 impl OutgoingReport {
-    /// Returns true if the report gives the assignment back, so that another node may start the resource (R-TAKE-1).
+    /// Returns true if the report releases this node's assignment, so that another node may start the resource
+    /// (R-TAKE-1).
     pub fn releases_assignment(&self) -> bool {
         matches!(self.kind, ReportKind::Stopped | ReportKind::NotRunning | ReportKind::StartFailed { .. })
     }
@@ -227,7 +240,7 @@ pub enum ResourceEventKind {
     Stopping,
     /// A stop is confirmed.
     Stopped,
-    /// A stop is confirmed, but TERM or KILL had to finish it (R-TAKE-8).
+    /// The resource has stopped, but only after its processes were sent SIGTERM or SIGKILL (R-TAKE-8).
     StopForced,
     /// The resource was found running where it is assigned, and was left untouched (R-TAKE-4).
     Adopted,
@@ -277,8 +290,8 @@ pub struct ResourceEvent {
 pub enum ExecutorOutput {
     /// Run an operation.
     StartOp(OpRequest),
-    /// Cancel an operation; its `OpFinished` will still arrive. For a finished operation, end the monitoring that the
-    /// driver took over with it.
+    /// Cancel an operation; its result is still delivered as `OpFinished`. If the operation has already finished, end
+    /// the recurring monitor that it delegated to the driver.
     CancelOp(OpId),
     /// Send a report to the DC. It must be persisted before it is sent (R-TAKE-1).
     Report(OutgoingReport),
@@ -299,11 +312,11 @@ pub enum ExecutorOutput {
     ProbeAddresses(BTreeSet<ResourceId>),
     /// The reason why a resource is waiting has changed.
     Waiting {
-        /// The resource.
+        /// The resource whose reason for waiting has changed.
         resource: ResourceId,
         /// The reason, or `None` if the resource is no longer waiting.
         reason: Option<String>,
-        /// True if the resource should start, and the wait will not end by itself soon.
+        /// True if the resource should start, but is blocked by a cause that will not go away by itself soon.
         blocks_start: bool,
     },
     /// Notify the other clone instances of an operation. After a pre-notification, the operation waits for
@@ -312,7 +325,7 @@ pub enum ExecutorOutput {
     NotifyInstances {
         /// The clone instance or promoted role.
         resource: ResourceId,
-        /// A start or a stop.
+        /// The action that the instances are notified of: a start or a stop.
         action: OpAction,
         /// True after the operation, and false before it.
         is_done: bool,
@@ -321,9 +334,9 @@ pub enum ExecutorOutput {
     #[serde(rename = "Note")]
     Event(ResourceEvent),
     /// Save the started resources in /run for the next daemon, replacing the previous list.
-    Started(StartedList),
+    Started(StartedResourceList),
     /// Save the failures that are waiting for an operator in /run, replacing the previous list.
-    OpenFailures(BTreeMap<ResourceId, OpenFailure>),
+    OpenFailures(BTreeMap<ResourceId, UnclearedFailure>),
 }
 
 /// The reason for a deadline.
@@ -341,18 +354,18 @@ pub enum ExecutorTimer {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum LocalState {
-    /// Not probed yet.
+    /// The resource has not been probed yet.
     Unknown,
-    /// Confirmed not running.
+    /// The resource is confirmed to be stopped.
     Stopped,
-    /// Being started.
+    /// The resource is being started.
     Starting,
-    /// Running.
+    /// The resource is running.
     Started,
-    /// Being stopped.
+    /// The resource is being stopped.
     Stopping,
-    /// Found failed; it is being restarted or stopped.
+    /// The resource has failed, and is being restarted or stopped.
     Failed,
-    /// A stop failed; it may be running and is tried again.
+    /// A stop of the resource has failed. The resource may still be running, and the stop will be retried.
     Blocked,
 }

@@ -9,8 +9,8 @@
 //!
 //! Invariants (see also [`Executor::check_invariants`]):
 //! * Nothing is started or stopped until every resource has been probed.
-//! * A start needs the permission to start resources, and an assignment in the cluster state that this node has not
-//!   already given back with a report (R-TAKE-1).
+//! * A start needs the permission to start resources, and an assignment in the cluster state. An assignment is no
+//!   longer valid once this node has released it by reporting the resource as stopped (R-TAKE-1).
 //! * Starts and stops keep the order of groups, roles and constraints (`blocker`). The exception is the end of a lease,
 //!   when addresses are removed first (R-LEASE-5).
 //! * A resource has at most one operation at a time, and a resource that is in the wanted state is not touched.
@@ -31,7 +31,6 @@ mod duplicates;
 mod evaluation;
 mod executor;
 mod failing;
-mod finish;
 mod index;
 mod invariants;
 mod io;
@@ -40,6 +39,7 @@ mod management;
 mod migration;
 mod monitors;
 mod node_checks;
+mod op_results;
 mod outbox;
 mod outcome;
 mod peers;
@@ -55,7 +55,7 @@ mod table;
 
 pub use executor::Executor;
 pub use io::{
-    AddressChange, ExecutorInput, ExecutorOutput, ExecutorPolicy, ExecutorTimer, LocalState, NodeContext, OpenFailure,
-    OutgoingReport, Permissions, ResourceEvent, ResourceEventKind, StartedResource, UnmetCheck,
+    AddressChange, ExecutorInput, ExecutorOutput, ExecutorPolicy, ExecutorTimer, LocalState, NodeContext,
+    OutgoingReport, Permissions, ResourceEvent, ResourceEventKind, StartedResource, UnclearedFailure, UnmetCheck,
 };
-pub use started::StartedList;
+pub use started::StartedResourceList;

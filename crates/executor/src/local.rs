@@ -8,19 +8,19 @@ use hearth_model::graph::Operations;
 use hearth_types::{AssignmentId, GroupId, OpAction, OpId, ResourceId, ResourceSpec, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use crate::evaluation::Effect;
+use crate::evaluation::DependentEffect;
 use crate::{AddressChange, LocalState};
 
 /// The known state of a resource on this node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum ResourcePhase {
-    /// Not probed yet.
+    /// The resource has not been probed yet.
     Unknown,
-    /// Confirmed not running.
+    /// The resource is confirmed to be stopped.
     Stopped,
-    /// Running.
+    /// The resource is running.
     Running,
-    /// An address of this node that is missing or was altered. It is restored without a stop.
+    /// The resource is a virtual IP of this node that is missing or was altered. It is restored without a stop.
     #[serde(rename = "Gone")]
     Missing,
     /// The resource may be partly running and cannot be relied on, so it must be stopped first.
@@ -30,13 +30,14 @@ pub(crate) enum ResourcePhase {
 /// The reason why a resource must be stopped before it can start again.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum DirtyReason {
-    /// A start failed; reported when the stop is confirmed.
+    /// A start has failed. The failure is reported once the cleanup stop has succeeded.
     StartFailed { code: Option<i32>, message: String },
     /// A start was cancelled.
     Cancelled,
     /// The resource failed while running, or could not be probed.
     Failed,
-    /// The resource has migrated to another node. Its remains are cleaned up once it is running there.
+    /// The resource has migrated to another node. Its local leftovers are cleaned up with a stop once it is running
+    /// there.
     #[serde(rename = "Sent")]
     Migrated,
 }
@@ -46,8 +47,10 @@ pub(crate) enum DirtyReason {
 pub(crate) struct RunningOp {
     pub id: OpId,
     pub action: OpAction,
-    /// The applied index when the operation was issued, up to which its result is valid (R-TAKE-1).
-    pub upto: AssignmentId,
+    /// The index of the last applied log entry when the operation was issued. The result covers only assignments up to
+    /// this index (R-TAKE-1).
+    #[serde(rename = "upto")]
+    pub applied_index: AssignmentId,
     /// The definition with which the operation was issued.
     pub spec: Arc<ResourceSpec>,
     pub not_after: Option<Timestamp>,
@@ -63,18 +66,21 @@ pub(crate) struct RunningOp {
 pub(crate) struct LocalResource {
     /// The latest definition from the cluster state.
     pub spec: Arc<ResourceSpec>,
-    /// The definition with which the resource was started, while it may be running. A stop must use this one.
+    /// The definition with which the resource was started, or `None` if it is known to be stopped. A stop must use this
+    /// definition, not the latest one.
     #[serde(rename = "running")]
     pub started_spec: Option<Arc<ResourceSpec>>,
-    /// The group according to the latest cluster state that had the resource. `position` is the index in that group.
+    /// The group that contained the resource in the latest cluster state that listed it.
     pub group: GroupId,
     pub position: usize,
     /// True if the resource is in the model, and not just an orphan.
     pub in_model: bool,
     pub state: ResourcePhase,
     pub op: Option<RunningOp>,
-    /// The highest assignment id given back by a report. Nothing is started under it or a lower id again (R-TAKE-1).
-    pub spent: AssignmentId,
+    /// The highest assignment id that this node has released by reporting the resource as stopped. The resource is
+    /// never started under this id or a lower one again (R-TAKE-1).
+    #[serde(rename = "spent")]
+    pub released_assignment: AssignmentId,
     /// True while the resource is being restarted in place. Later members of its group must not run meanwhile.
     pub restarting: bool,
     /// True if the resource has run here, and cannot have been assigned to another node since.
@@ -83,7 +89,7 @@ pub(crate) struct LocalResource {
     /// True for an address that this node has added or adopted. It can be restored without a conflict probe.
     #[serde(rename = "taken")]
     pub is_acquired: bool,
-    /// True for an address that this node lost involuntarily, so that a conflict probe must precede its start
+    /// True if this node lost the virtual IP involuntarily. A conflict probe must then precede its next start
     /// (R-TAKE-6).
     #[serde(rename = "wire_owed")]
     pub needs_conflict_probe: bool,
@@ -104,40 +110,45 @@ pub(crate) struct LocalResource {
     pub stop_retry_at: Timestamp,
     /// When this incarnation last issued a start.
     pub started_at: Option<Timestamp>,
-    /// When the last repair was issued. `repairs` counts them since the address was acquired.
+    /// The time at which the last repair of the address was issued.
     pub repaired_at: Option<Timestamp>,
-    pub repairs: u32,
+    #[serde(rename = "repairs")]
+    pub repair_count: u32,
     pub monitor_at: Option<Timestamp>,
-    /// The operation since which the driver has been monitoring the resource by itself.
+    /// The operation that delegated the monitoring of this resource to the driver, if any.
     #[serde(default)]
     #[serde(rename = "watched")]
     pub delegated_monitor: Option<OpId>,
     pub announce_at: Option<Timestamp>,
     /// The number of announcements since the address was acquired.
-    pub announced: u32,
+    #[serde(rename = "announced")]
+    pub announcement_count: u32,
     /// The last reported reason why the resource is waiting.
-    pub waiting: Option<String>,
+    #[serde(rename = "waiting")]
+    pub waiting_reason: Option<String>,
     /// True if the resource was found stopped during maintenance, so that it stays stopped until maintenance ends.
     #[serde(default)]
     #[serde(rename = "left_off")]
     pub stopped_in_maintenance: bool,
-    /// True if the resource has not been monitored since maintenance. If it is then found stopped, an operator left it
-    /// so, and that is not a failure.
+    /// True if the resource has not been monitored since maintenance ended. If the first monitor finds it stopped, that
+    /// does not count as a failure, because an operator may have stopped it.
     #[serde(default)]
     #[serde(rename = "unwatched")]
     pub needs_monitor: bool,
     /// True if a failure has been reported and is not being acted on.
     #[serde(default)]
-    pub ignored: bool,
+    #[serde(rename = "ignored")]
+    pub is_failure_ignored: bool,
     /// The action that is waiting until the other clone instances have been notified.
     #[serde(default)]
     #[serde(rename = "word")]
     pub notification: Option<PendingNotification>,
-    /// True if another node is migrating the resource here, or may have done so. It then counts as held (R-TAKE-11).
+    /// True if another node is migrating the resource to this node, or may have done so. The resource then counts as
+    /// possibly active here (R-TAKE-11).
     #[serde(default)]
     #[serde(rename = "arrives")]
-    pub may_arrive: bool,
-    /// The applied index when the last successful stop was issued.
+    pub has_incoming_migration: bool,
+    /// The index of the last applied log entry when the last successful stop was issued.
     #[serde(default)]
     #[serde(rename = "swept")]
     pub last_stop_index: AssignmentId,
@@ -153,24 +164,28 @@ pub(crate) struct LocalResource {
     pub lacks_predecessor: bool,
     /// The resource's effect on its dependents.
     #[serde(default, skip_serializing_if = "is_default")]
-    pub effect: Effect,
+    #[serde(rename = "effect")]
+    pub effect_on_dependents: DependentEffect,
     /// True if the resource is not expected to start soon, so that optional orders do not wait for it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_stalled: bool,
     /// True if the changed parameters could not be reloaded.
     #[serde(default, skip_serializing_if = "is_default")]
     pub reload_failed: bool,
-    /// True if the resource was restarted under a dependent on an unresponsive node, so that its start is not reported
-    /// yet.
+    /// True if the resource was restarted while a dependent on an unresponsive node could not be stopped. The start is
+    /// not reported until that dependent has stopped or its node is lost.
     #[serde(default, skip_serializing_if = "is_default")]
-    pub withholds_start: bool,
-    /// True if the demotion of this role has failed, so that stopping its clone instance ends the role.
+    #[serde(rename = "withholds_start")]
+    pub withholds_start_report: bool,
+    /// True if the demotion of this promoted role has failed. The role is then ended by stopping its clone instance.
     #[serde(default, skip_serializing_if = "is_default")]
     pub ends_with_instance: bool,
     /// Set if the resource was found running although Hearth did not start it, and `multiple-active` is configured.
     #[serde(default, skip_serializing_if = "is_default")]
-    pub sighting: Option<Sighting>,
-    /// True if the change that added this resource also removed resources that are still active on this node.
+    #[serde(rename = "sighting")]
+    pub unexpected_instance: Option<UnexpectedInstance>,
+    /// True if the configuration change that added this resource also removed resources that are still active on this
+    /// node.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_replacement: bool,
 }
@@ -190,7 +205,7 @@ impl LocalResource {
             in_model: false,
             state: ResourcePhase::Unknown,
             op: None,
-            spent: AssignmentId(0),
+            released_assignment: AssignmentId(0),
             restarting: false,
             has_run: false,
             is_acquired: false,
@@ -203,28 +218,28 @@ impl LocalResource {
             stop_retry_at: Timestamp::ZERO,
             started_at: None,
             repaired_at: None,
-            repairs: 0,
+            repair_count: 0,
             monitor_at: None,
             delegated_monitor: None,
             announce_at: None,
-            announced: 0,
-            waiting: None,
+            announcement_count: 0,
+            waiting_reason: None,
             stopped_in_maintenance: false,
             needs_monitor: false,
-            ignored: false,
+            is_failure_ignored: false,
             notification: None,
-            may_arrive: false,
+            has_incoming_migration: false,
             last_stop_index: AssignmentId(0),
             operations: Operations::default(),
             monitors_due: Vec::new(),
             lacks_predecessor: false,
             is_replacement: false,
-            effect: Effect::None,
+            effect_on_dependents: DependentEffect::None,
             is_stalled: false,
             reload_failed: false,
-            withholds_start: false,
+            withholds_start_report: false,
             ends_with_instance: false,
-            sighting: None,
+            unexpected_instance: None,
         }
     }
 
@@ -242,13 +257,13 @@ impl LocalResource {
         self.started_spec.clone().unwrap_or_else(|| self.spec.clone())
     }
 
-    /// Returns true while an operation is changing its state.
-    pub(crate) fn is_changing(&self) -> bool {
+    /// Returns true while an operation other than a probe or monitor is running on the resource.
+    pub(crate) fn is_changing_state(&self) -> bool {
         self.op.as_ref().is_some_and(|op| !matches!(op.action, OpAction::Probe | OpAction::Monitor))
     }
 
-    /// Returns true if maintenance may leave the resource as it is (R-TAKE-10). An action that began earlier is
-    /// completed first.
+    /// Returns true if the resource's current state may be left unchanged during maintenance (R-TAKE-10). An action
+    /// that began before maintenance is completed first.
     pub(crate) fn can_be_left_untouched(&self) -> bool {
         match self.state {
             ResourcePhase::Running | ResourcePhase::Missing | ResourcePhase::Dirty(DirtyReason::Failed) => {
@@ -263,19 +278,22 @@ impl LocalResource {
     pub(crate) fn set_stopped(&mut self) {
         self.state = ResourcePhase::Stopped;
         self.started_spec = None;
-        (self.stopped_in_maintenance, self.needs_monitor, self.ignored) = (false, false, false);
+        self.stopped_in_maintenance = false;
+        self.needs_monitor = false;
+        self.is_failure_ignored = false;
         self.is_acquired = false;
         self.withdrawn = false;
         self.is_error_reported = false;
         self.stop_retry_at = Timestamp::ZERO;
-        self.repairs = 0;
-        (self.reload_failed, self.ends_with_instance) = (false, false);
+        self.repair_count = 0;
+        self.reload_failed = false;
+        self.ends_with_instance = false;
         self.monitor_at = None;
         self.monitors_due.clear();
         self.announce_at = None;
     }
 
-    pub(crate) fn is_doing(&self, action: OpAction) -> bool {
+    pub(crate) fn is_running_action(&self, action: OpAction) -> bool {
         self.op.as_ref().is_some_and(|op| op.action == action)
     }
 
@@ -294,17 +312,20 @@ impl LocalResource {
 
     /// Returns true while a stopped resource is being probed again. It still counts as stopped.
     pub(crate) fn is_reprobing(&self) -> bool {
-        self.state == ResourcePhase::Stopped && self.is_doing(OpAction::Probe)
+        self.state == ResourcePhase::Stopped && self.is_running_action(OpAction::Probe)
     }
 
     /// Returns true if the resource may be active, or an operation other than a recurring probe is running on it.
-    pub(crate) fn is_held(&self) -> bool {
-        self.state != ResourcePhase::Stopped || self.may_arrive || (self.op.is_some() && !self.is_reprobing())
+    pub(crate) fn may_be_active(&self) -> bool {
+        self.state != ResourcePhase::Stopped
+            || self.has_incoming_migration
+            || (self.op.is_some() && !self.is_reprobing())
     }
 
-    /// Returns true if the resource is held for a reason other than not having been probed yet.
-    pub(crate) fn is_known_held(&self) -> bool {
-        self.is_held() && (self.state != ResourcePhase::Unknown || self.is_doing(OpAction::Start))
+    /// Returns true if there is evidence that the resource may be active. A resource that has merely not been probed
+    /// yet does not count.
+    pub(crate) fn is_known_active(&self) -> bool {
+        self.may_be_active() && (self.state != ResourcePhase::Unknown || self.is_running_action(OpAction::Start))
     }
 
     /// Returns the interval between probes of a resource that should not be running, or `None` if its monitor is
@@ -315,36 +336,36 @@ impl LocalResource {
 
     /// Returns the time of the first monitor after a start. The delay is a fraction of the period that depends only on
     /// the name, so that monitors are spread out and every replay is identical.
-    pub(crate) fn first_monitor(&self, id: &ResourceId, now: Timestamp) -> Option<Timestamp> {
-        Some(Self::staggered(self.spec.monitor?, id, now))
+    pub(crate) fn first_monitor_at(&self, id: &ResourceId, now: Timestamp) -> Option<Timestamp> {
+        Some(Self::staggered_deadline(self.spec.monitor?, id, now))
     }
 
     /// Returns the time of the first recurring probe after a stop, staggered like the first monitor.
-    pub(crate) fn first_probe(&self, id: &ResourceId, now: Timestamp) -> Option<Timestamp> {
-        Some(Self::staggered(self.probe_period()?, id, now))
+    pub(crate) fn first_probe_at(&self, id: &ResourceId, now: Timestamp) -> Option<Timestamp> {
+        Some(Self::staggered_deadline(self.probe_period()?, id, now))
     }
 
-    pub(crate) fn staggered(period: Duration, id: &ResourceId, now: Timestamp) -> Timestamp {
+    pub(crate) fn staggered_deadline(period: Duration, id: &ResourceId, now: Timestamp) -> Timestamp {
         let hash = id.as_str().bytes().fold(0u32, |hash, byte| hash.wrapping_mul(31).wrapping_add(u32::from(byte)));
         now + period / 2 + period / 128 * (hash % 64)
     }
 }
 
 /// The interval between attempts of a failed stop.
-pub(crate) const STOP_RETRY: Duration = Duration::from_secs(5);
+pub(crate) const STOP_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 /// The interval between attempts to stop an address after the lease has ended.
-pub(crate) const URGENT_RETRY: Duration = Duration::from_secs(1);
+pub(crate) const ADDRESS_STOP_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// The delay before a cancelled stop or probe is retried.
-pub(crate) const CANCEL_RETRY: Duration = Duration::from_millis(200);
+pub(crate) const CANCEL_RETRY_DELAY: Duration = Duration::from_millis(200);
 /// The minimum interval between two repairs of an address (R-TAKE-7).
 pub(crate) const REPAIR_PERIOD: Duration = Duration::from_secs(1);
 /// The minimum interval between two restarts in place of a resource other than an address.
 pub(crate) const RESTART_PERIOD: Duration = Duration::from_secs(2);
-/// The number of announcements that use the short interval after an address was acquired.
+/// The number of announcements that are sent at the short interval after a virtual IP was added.
 pub(crate) const EARLY_ANNOUNCEMENTS: u32 = 3;
-/// The interval between the early announcements.
+/// The interval between the first few announcements of a newly added virtual IP.
 pub(crate) const EARLY_ANNOUNCE_PERIOD: Duration = Duration::from_secs(1);
-/// The interval between later announcements (R-TAKE-7).
+/// The interval between the periodic announcements of a virtual IP, after the first few (R-TAKE-7).
 pub(crate) const ANNOUNCE_PERIOD: Duration = Duration::from_secs(60);
 
 /// An action that is waiting until the other clone instances have been notified of it.
@@ -358,8 +379,8 @@ pub(crate) struct PendingNotification {
 
 /// The progress of the report on an instance that Hearth did not start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Sighting {
-    /// The instance was found at this time, and the report waits until this node is a member.
+pub(crate) enum UnexpectedInstance {
+    /// The instance was found at the given time. It will be reported once this node is a member.
     Found(Timestamp),
     /// The instance has been reported.
     Reported,

@@ -1,4 +1,4 @@
-//! This node's half of a live migration (R-TAKE-11).
+//! Performs this node's part of a live migration, as its source or its target (R-TAKE-11).
 
 use alloc::format;
 use alloc::string::ToString;
@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 use hearth_cib::{MigrationStage, ReportKind};
 use hearth_types::{NodeName, OpAction, OpResult, ResourceId, ResourceSpec, Timestamp};
 
-use crate::evaluation::{Evaluation, Intent};
+use crate::evaluation::{ResourceEvaluation, ResourceIntent};
 use crate::executor::emit_event;
 use crate::local::{DirtyReason, ResourcePhase, RunningOp};
 use crate::outcome::failure_of;
@@ -17,14 +17,15 @@ use crate::{Executor, ExecutorOutput, ResourceEventKind};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum MigrationRole {
     /// This node is migrating the resource to the given node.
-    Sending(NodeName),
-    /// This node has sent the resource, and keeps its remains until the target is running it.
-    HasSent,
-    /// The resource may arrive from the given node at any moment, so no probe can prove that it is stopped here.
-    Awaiting(NodeName),
-    /// The given node has sent the resource, and this node must take it over.
-    Receiving(NodeName),
-    /// Any part of the resource that has arrived on this node must be stopped.
+    MigratingOut(NodeName),
+    /// This node has migrated the resource away. It delays the local cleanup until the target is running the resource.
+    MigratedOut,
+    /// The given node may migrate the resource here at any moment, so a probe cannot prove that it is stopped on this
+    /// node.
+    AwaitingSource(NodeName),
+    /// The given node has finished its part of the migration, and this node must complete it as the target.
+    MigratingIn(NodeName),
+    /// The migration was aborted. Any part of the resource that has reached this node must be stopped.
     CleaningUp,
 }
 
@@ -35,14 +36,14 @@ impl Executor {
         let migration = self.cluster_state.as_ref().filter(|state| !state.migrations.is_empty())?.migrations.get(id)?;
         match migration.stage {
             MigrationStage::Sending if migration.from == self.local => {
-                Some(MigrationRole::Sending(migration.to.clone()))
+                Some(MigrationRole::MigratingOut(migration.to.clone()))
             }
-            MigrationStage::Receiving if migration.from == self.local => Some(MigrationRole::HasSent),
+            MigrationStage::Receiving if migration.from == self.local => Some(MigrationRole::MigratedOut),
             _ if migration.to != self.local => None,
             MigrationStage::Sending | MigrationStage::StoppingSource => {
-                Some(MigrationRole::Awaiting(migration.from.clone()))
+                Some(MigrationRole::AwaitingSource(migration.from.clone()))
             }
-            MigrationStage::Receiving => Some(MigrationRole::Receiving(migration.from.clone())),
+            MigrationStage::Receiving => Some(MigrationRole::MigratingIn(migration.from.clone())),
             MigrationStage::StoppingTarget => Some(MigrationRole::CleaningUp),
         }
     }
@@ -51,17 +52,19 @@ impl Executor {
     /// here.
     pub(crate) fn is_migration_source(&self, id: &ResourceId) -> bool {
         !self.stop_everything
-            && matches!(self.migration_role(id), Some(MigrationRole::Sending(_) | MigrationRole::HasSent))
+            && matches!(self.migration_role(id), Some(MigrationRole::MigratingOut(_) | MigrationRole::MigratedOut))
     }
 
-    /// Marks a resource that may arrive as held. Once the cluster state shows that nothing more will arrive, the
-    /// resource is stopped regardless of earlier probe results.
-    pub(crate) fn expect_arrival(&mut self, id: &ResourceId) {
+    /// Marks a resource that is being migrated to this node as possibly active. If the cluster state shows that the
+    /// migration was aborted, the resource is stopped here regardless of earlier probe results.
+    pub(crate) fn track_incoming_migration(&mut self, id: &ResourceId) {
         let role = self.migration_role(id);
-        let flag = self.cluster_state.as_ref().and_then(|state| state.flag(id, &self.local));
+        let flag = self.cluster_state.as_ref().and_then(|state| state.active_flag(id, &self.local));
         let Some(resource) = self.resources.get_mut(id) else { return };
-        resource.may_arrive =
-            matches!(role, Some(MigrationRole::Awaiting(_) | MigrationRole::Receiving(_) | MigrationRole::CleaningUp));
+        resource.has_incoming_migration = matches!(
+            role,
+            Some(MigrationRole::AwaitingSource(_) | MigrationRole::MigratingIn(_) | MigrationRole::CleaningUp)
+        );
         if role == Some(MigrationRole::CleaningUp)
             && resource.state == ResourcePhase::Stopped
             && resource.op.is_none()
@@ -71,21 +74,22 @@ impl Executor {
         }
     }
 
-    /// Starts the migration of a running resource to its target, or reports the outcome or that it cannot be migrated.
+    /// Performs the source's next step in a live migration. Starts the migration if the resource is running. Otherwise,
+    /// reports that it has been migrated or that it cannot be migrated.
     pub(crate) fn migrate_if_due(
         &mut self,
         now: Timestamp,
         id: &ResourceId,
-        evaluation: &Evaluation,
+        evaluation: &ResourceEvaluation,
         out: &mut Vec<ExecutorOutput>,
     ) {
-        let Some(MigrationRole::Sending(to)) =
-            self.migration_role(id).filter(|_| evaluation.intent(id) == Intent::HandsOff)
+        let Some(MigrationRole::MigratingOut(to)) =
+            self.migration_role(id).filter(|_| evaluation.intent(id) == ResourceIntent::HandsOff)
         else {
             return;
         };
         let Some(resource) = self.resources.get(id).filter(|resource| resource.op.is_none()) else { return };
-        let may_begin = self.permissions.start && self.permissions.not_after.is_none_or(|limit| now < limit);
+        let may_begin = self.permissions.may_start && self.permissions.not_after.is_none_or(|limit| now < limit);
 
         let report = match resource.state {
             ResourcePhase::Unknown => return,
@@ -100,7 +104,10 @@ impl Executor {
         };
 
         let upto = self.applied_index();
-        if !self.outbox.any(id, |pending| matches!(pending, ReportKind::Sent | ReportKind::MigrationFailed { .. })) {
+        if !self
+            .outbox
+            .has_pending_report(id, |pending| matches!(pending, ReportKind::Sent | ReportKind::MigrationFailed { .. }))
+        {
             self.outbox.push(id, upto, report);
         }
     }
@@ -108,8 +115,9 @@ impl Executor {
     /// Returns why a migrating resource cannot be taken over on this node yet.
     pub(crate) fn migration_blocker(&self, id: &ResourceId, role: &MigrationRole) -> Option<&'static str> {
         match role {
-            MigrationRole::Receiving(_) => {
-                let has_failed = self.outbox.any(id, |pending| matches!(pending, ReportKind::MigrationFailed { .. }));
+            MigrationRole::MigratingIn(_) => {
+                let has_failed =
+                    self.outbox.has_pending_report(id, |pending| matches!(pending, ReportKind::MigrationFailed { .. }));
                 has_failed.then_some("its migration has failed")
             }
             _ => Some("it is being migrated to this node"),
@@ -125,8 +133,8 @@ impl Executor {
         )
     }
 
-    /// Handles the end of this node's half of a migration. The next step follows once the cluster state shows the
-    /// result.
+    /// Handles the result of a migration operation on this node. The next step of the migration follows once the
+    /// cluster state shows that result.
     pub(crate) fn on_migration_finished(
         &mut self,
         now: Timestamp,
@@ -158,7 +166,7 @@ impl Executor {
         resource.state = ResourcePhase::Dirty(DirtyReason::Cancelled);
         if !op.cancelled {
             emit_event(out, ResourceEventKind::MigrationFailed, Some(id), &format!("live migration failed: {message}"));
-            self.outbox.push(id, op.upto, ReportKind::MigrationFailed { code, message });
+            self.outbox.push(id, op.applied_index, ReportKind::MigrationFailed { code, message });
         }
     }
 }

@@ -5,7 +5,7 @@ use core::time::Duration;
 use hearth_model::graph::Operation;
 use hearth_types::{OpAction, ResourceId, Timestamp};
 
-use crate::evaluation::{Evaluation, Intent};
+use crate::evaluation::{ResourceEvaluation, ResourceIntent};
 use crate::local::{LocalResource, ResourcePhase};
 use crate::{Executor, ExecutorOutput};
 
@@ -14,17 +14,17 @@ impl Executor {
         &mut self,
         now: Timestamp,
         id: &ResourceId,
-        evaluation: &Evaluation,
+        evaluation: &ResourceEvaluation,
         out: &mut Vec<ExecutorOutput>,
     ) {
-        let is_paused = evaluation.intent(id) == Intent::HandsOff && !self.is_only_monitored(id);
+        let is_paused = evaluation.intent(id) == ResourceIntent::HandsOff && !self.is_only_monitored(id);
         let Some(resource) = self.resources.get_mut(id) else { return };
         if resource.state != ResourcePhase::Running || resource.op.is_some() || is_paused || evaluation.must_stop(id) {
             return;
         }
 
         resource.schedule_explicit_monitors(now);
-        let first = || resource.monitor_at.or_else(|| resource.first_monitor(id, now));
+        let first = || resource.monitor_at.or_else(|| resource.first_monitor_at(id, now));
         let Some(due) = (if resource.needs_monitor { Some(now) } else { first() }) else { return };
         resource.monitor_at = Some(due);
         if due <= now && !evaluation.probing {
@@ -39,16 +39,18 @@ impl Executor {
         &mut self,
         now: Timestamp,
         id: &ResourceId,
-        evaluation: &Evaluation,
+        evaluation: &ResourceEvaluation,
         out: &mut Vec<ExecutorOutput>,
     ) {
         let may_probe = self.has_lease && !self.stop_everything && !evaluation.probing;
         let is_probed = match evaluation.intent(id) {
-            Intent::Stop => !self.is_spare_role(id) && !self.is_unmonitored(id) && !self.ignores_failed_stop(id),
-            Intent::HandsOff => self.is_only_monitored(id),
-            Intent::Run | Intent::Keep => false,
+            ResourceIntent::Stop => {
+                !self.is_redundant_role(id) && !self.is_unmonitored(id) && !self.ignores_failed_stop(id)
+            }
+            ResourceIntent::HandsOff => self.is_only_monitored(id),
+            ResourceIntent::Run | ResourceIntent::Keep => false,
         };
-        let is_probed = is_probed && !self.resources.get(id).is_some_and(|resource| self.is_undiscovered(resource));
+        let is_probed = is_probed && !self.resources.get(id).is_some_and(|resource| self.is_probe_forbidden(resource));
 
         let Some(resource) = self.resources.get_mut(id) else { return };
         let is_idle = resource.state == ResourcePhase::Stopped && resource.op.is_none() && resource.retry_at <= now;
@@ -56,7 +58,7 @@ impl Executor {
             return;
         }
 
-        let Some(due) = resource.monitor_at.or_else(|| resource.first_probe(id, now)) else { return };
+        let Some(due) = resource.monitor_at.or_else(|| resource.first_probe_at(id, now)) else { return };
         resource.monitor_at = Some(due);
         if due <= now {
             let spec = resource.spec.clone();
@@ -68,17 +70,17 @@ impl Executor {
     pub(crate) fn is_unmonitored(&self, id: &ResourceId) -> bool {
         self.resources
             .get(id)
-            .is_some_and(|resource| self.management(resource) == hearth_model::graph::Management::Maintenance)
+            .is_some_and(|resource| self.management_mode(resource) == hearth_model::graph::Management::Maintenance)
     }
 }
 
 impl LocalResource {
-    /// Gives each explicit monitor its first due time, unless it has one.
+    /// Schedules the first run of each explicitly configured monitor, unless they are already scheduled.
     fn schedule_explicit_monitors(&mut self, now: Timestamp) {
         let monitors = self.operations.explicit_monitors();
         if self.monitors_due.len() != monitors.len() {
             let first = |monitor: &Operation| match monitor.start_delay {
-                Duration::ZERO => LocalResource::staggered(monitor.interval, &self.spec.id, now),
+                Duration::ZERO => LocalResource::staggered_deadline(monitor.interval, &self.spec.id, now),
                 delay => now + delay,
             };
             self.monitors_due = monitors.iter().map(first).collect();
@@ -90,17 +92,18 @@ impl LocalResource {
         (0..self.monitors_due.len()).min_by_key(|index| self.monitors_due[*index])
     }
 
-    /// Returns the configured settings for an operation. For a monitor they are those of the one that is due first.
-    pub(crate) fn settings(&self, action: OpAction) -> Option<&Operation> {
+    /// Returns the configured `op` settings for an action. If several monitors are configured, returns the settings of
+    /// the one that is due next.
+    pub(crate) fn operation_settings(&self, action: OpAction) -> Option<&Operation> {
         match action {
             OpAction::Monitor => self.operations.explicit_monitors().get(self.next_monitor_index()?),
             _ => self.operations.get(action),
         }
     }
 
-    /// Schedules the next monitor after one has ended.
+    /// Schedules the next monitor after a monitor has finished.
     pub(crate) fn reschedule_monitor(&mut self, now: Timestamp) {
-        let interval = self.settings(OpAction::Monitor).map(|monitor| monitor.interval);
+        let interval = self.operation_settings(OpAction::Monitor).map(|monitor| monitor.interval);
         if let Some((index, interval)) = self.next_monitor_index().zip(interval) {
             self.monitors_due[index] = now + interval;
         }

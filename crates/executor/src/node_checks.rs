@@ -1,4 +1,5 @@
-//! Enforces `needs::` checks on this node. The DC may be unreachable, and the cluster state may hold results from before a reboot.
+//! Enforces `needs::` checks locally. The node cannot leave this to the DC, because the DC may be unreachable, and the
+//! cluster state may hold check results from before a reboot.
 
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -15,7 +16,7 @@ impl Executor {
         groups.filter(|id| before.get(*id) != self.unmet_checks.get(*id)).for_each(|id| self.index.mark_dirty(id));
     }
 
-    /// Returns the last value of [`crate::ExecutorInput::UnmetChecks`].
+    /// Returns the groups whose `needs::` checks do not all pass on this node.
     pub fn unmet_checks(&self) -> &BTreeMap<GroupId, UnmetCheck> {
         &self.unmet_checks
     }
@@ -34,8 +35,8 @@ impl Executor {
             && !self.is_in_maintenance(&resource.spec.id)
     }
 
-    /// Returns why the checks of its group keep a resource from starting. An address that was removed is still
-    /// restored.
+    /// Returns the reason why a `needs::` check of its group keeps a resource from starting. The checks never block the
+    /// repair of an address that another program has removed.
     pub(crate) fn node_check_blocker(&self, resource: &LocalResource) -> Option<String> {
         match self.unmet_checks.get(&resource.group).filter(|_| resource.state != ResourcePhase::Missing)? {
             UnmetCheck::Failed(check) => Some(format!("{} fails the check {check}", self.local)),

@@ -7,37 +7,42 @@ use serde::{Deserialize, Serialize};
 
 use crate::OutgoingReport;
 
-/// The maximum number of pending reports. Further failures are not counted, and states are reported once there is
-/// space. This bounds the queue of an isolated node that restarts a resource every two seconds.
+/// The maximum number of pending reports. While the queue is full, further failures are not reported, and state changes
+/// are reported once there is space again. This bounds the queue of an isolated node that restarts a resource every two
+/// seconds.
 pub(crate) const MAX_PENDING_REPORTS: usize = 1024;
 
-/// The reports that the cluster state does not show yet. They are numbered only once this incarnation has joined.
+/// The queue of resource reports that the cluster state does not show yet. Reports get sequence numbers only after this
+/// daemon has joined the cluster.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Outbox {
-    /// The reports in order. Those from index `sent` onwards have no valid number yet.
+pub(crate) struct ReportOutbox {
+    /// The pending reports, oldest first. Only those that have been sent have a valid sequence number.
     reports: VecDeque<OutgoingReport>,
-    sent: usize,
-    /// The number of the newest numbered report.
-    last: u64,
+    #[serde(rename = "sent")]
+    sent_count: usize,
+    /// The sequence number that was last given to a report.
+    #[serde(rename = "last")]
+    last_number: u64,
 }
 
-impl Outbox {
+impl ReportOutbox {
     /// Appends a report. Returns false if the queue is full.
-    pub(crate) fn push(&mut self, resource: &ResourceId, upto: AssignmentId, kind: ReportKind) -> bool {
+    pub(crate) fn push(&mut self, resource: &ResourceId, applied_index: AssignmentId, kind: ReportKind) -> bool {
         if self.reports.len() >= MAX_PENDING_REPORTS {
             return false;
         }
-        self.reports.push_back(OutgoingReport { number: 0, resource: resource.clone(), upto, kind });
+        self.reports.push_back(OutgoingReport { number: 0, resource: resource.clone(), applied_index, kind });
         true
     }
 
-    /// Drops all reports, because the cluster state now belongs to a different lineage.
+    /// Drops all reports. This is needed when the new cluster state does not descend from the one that they were meant
+    /// for.
     pub(crate) fn reset(&mut self) {
-        *self = Outbox::default();
+        *self = ReportOutbox::default();
     }
 
     /// Removes the reports that the cluster state shows, and returns the resources that they were about.
-    pub(crate) fn confirm(
+    pub(crate) fn remove_confirmed(
         &mut self,
         state: &ClusterState,
         local: &NodeName,
@@ -45,18 +50,19 @@ impl Outbox {
     ) -> BTreeSet<ResourceId> {
         let mut confirmed = BTreeSet::new();
         let Some(node) = local_member(state, local, incarnation) else { return confirmed };
-        while self.sent > 0 && self.reports.front().is_some_and(|report| report.number <= node.reported) {
+        while self.sent_count > 0 && self.reports.front().is_some_and(|report| report.number <= node.last_report_number)
+        {
             confirmed.extend(self.reports.pop_front().map(|report| report.resource));
-            self.sent -= 1;
+            self.sent_count -= 1;
         }
-        if self.sent == 0 {
-            self.last = node.reported;
+        if self.sent_count == 0 {
+            self.last_number = node.last_report_number;
         }
         confirmed
     }
 
     /// Numbers the new reports and returns them for sending, provided that this incarnation has joined.
-    pub(crate) fn release(
+    pub(crate) fn number_new_reports(
         &mut self,
         state: &ClusterState,
         local: &NodeName,
@@ -65,18 +71,18 @@ impl Outbox {
         if local_member(state, local, incarnation).is_none() {
             return &[];
         }
-        let from = self.sent;
+        let from = self.sent_count;
         for report in self.reports.iter_mut().skip(from) {
-            self.last += 1;
-            report.number = self.last;
+            self.last_number += 1;
+            report.number = self.last_number;
         }
-        self.sent = self.reports.len();
+        self.sent_count = self.reports.len();
         &self.reports.make_contiguous()[from..]
     }
 
     /// Returns the reports that were sent but that the cluster state does not show yet.
-    pub(crate) fn unconfirmed(&self) -> impl Iterator<Item = &OutgoingReport> {
-        self.reports.iter().take(self.sent)
+    pub(crate) fn unconfirmed_reports(&self) -> impl Iterator<Item = &OutgoingReport> {
+        self.reports.iter().take(self.sent_count)
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -84,12 +90,12 @@ impl Outbox {
     }
 
     /// Returns true if any pending report about `resource` matches.
-    pub(crate) fn any(&self, resource: &ResourceId, matches: impl Fn(&ReportKind) -> bool) -> bool {
+    pub(crate) fn has_pending_report(&self, resource: &ResourceId, matches: impl Fn(&ReportKind) -> bool) -> bool {
         self.reports.iter().any(|report| &report.resource == resource && matches(&report.kind))
     }
 
-    /// Returns the newest waiting report about the state of a resource.
-    pub(crate) fn newest(&self, resource: &ResourceId) -> Option<&OutgoingReport> {
+    /// Returns the newest pending report about the state of a resource. Reports of its outlook are skipped.
+    pub(crate) fn newest_state_report(&self, resource: &ResourceId) -> Option<&OutgoingReport> {
         self.reports
             .iter()
             .rev()

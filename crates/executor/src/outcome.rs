@@ -10,12 +10,12 @@ pub(crate) fn failure_of(outcome: &OpOutcome) -> Option<(Option<i32>, String)> {
         OpOutcome::Ok => None,
         OpOutcome::NotRunning => Some((None, "it is not running".to_string())),
         OpOutcome::Failed { code, message } => Some((*code, message.clone())),
-        OpOutcome::TimedOut { message } => Some((None, timed_out(message))),
+        OpOutcome::TimedOut { message } => Some((None, timeout_message(message))),
         OpOutcome::Cancelled => Some((None, "cancelled".to_string())),
     }
 }
 
-pub(crate) fn timed_out(message: &str) -> String {
+pub(crate) fn timeout_message(message: &str) -> String {
     match message.trim() {
         "" => "timed out".to_string(),
         output => format!("timed out; output: {output}"),

@@ -11,9 +11,9 @@ use hearth_types::{
     Timestamp,
 };
 
-use crate::blocker::Wait;
+use crate::blocker::OrderBlocker;
 use crate::changes::changed_parameters;
-use crate::evaluation::{Evaluation, Intent};
+use crate::evaluation::{ResourceEvaluation, ResourceIntent};
 use crate::executor::emit_event;
 use crate::local::{DirtyReason, LocalResource, ResourcePhase, RunningOp};
 use crate::migration::MigrationRole;
@@ -22,21 +22,21 @@ use crate::{Executor, ExecutorOutput, ExecutorTimer, ResourceEventKind};
 
 /// The reason why a resource that should run here cannot start now.
 pub(crate) struct StartBlocker {
-    /// The reason as status shows it.
+    /// The reason for the delay, as it is shown in the status.
     pub reason: String,
-    /// The event that the resource is waiting for, if the order is the cause.
-    pub wait: Option<Wait>,
+    /// The ordering dependency that blocks the start, if that is the cause.
+    pub order_blocker: Option<OrderBlocker>,
     /// True if the cause will not go away by itself soon.
-    pub is_lasting: bool,
+    pub is_persistent: bool,
 }
 
 impl StartBlocker {
     fn transient(reason: impl Into<String>) -> Option<StartBlocker> {
-        Some(StartBlocker { reason: reason.into(), wait: None, is_lasting: false })
+        Some(StartBlocker { reason: reason.into(), order_blocker: None, is_persistent: false })
     }
 
-    pub(crate) fn lasting(reason: impl Into<String>) -> Option<StartBlocker> {
-        Some(StartBlocker { reason: reason.into(), wait: None, is_lasting: true })
+    pub(crate) fn persistent(reason: impl Into<String>) -> Option<StartBlocker> {
+        Some(StartBlocker { reason: reason.into(), order_blocker: None, is_persistent: true })
     }
 }
 
@@ -49,14 +49,14 @@ impl Executor {
         }
 
         let ids = self.take_changed_resources(now);
-        ids.iter().for_each(|id| self.skip_probe(id));
+        ids.iter().for_each(|id| self.skip_forbidden_probe(id));
         let (ids, evaluation) = self.resolve_intents(ids);
         for id in &ids {
             self.cancel_obsolete_operation(id, &evaluation, out);
         }
 
         // Stop virtual IPs first. Once the lease has expired, a peer may add them at any moment (R-LEASE-5).
-        let (addresses, others): (Vec<_>, Vec<_>) = ids.iter().partition(|id| self.is_urgent(id));
+        let (addresses, others): (Vec<_>, Vec<_>) = ids.iter().partition(|id| self.needs_urgent_stop(id));
         for id in addresses.into_iter().chain(others) {
             self.stop_if_due(now, id, &evaluation, out);
         }
@@ -71,25 +71,31 @@ impl Executor {
             self.reprobe_if_due(now, id, &evaluation, out);
         }
 
-        self.persist_started(&ids, before_starts, out);
+        self.persist_started_resources(&ids, before_starts, out);
         self.report_changes(now, &ids, &evaluation, out);
         ids
     }
 
-    fn is_urgent(&self, id: &ResourceId) -> bool {
+    fn needs_urgent_stop(&self, id: &ResourceId) -> bool {
         !self.has_lease && self.resources.get(id).is_some_and(LocalResource::is_address)
     }
 
-    fn stop_if_due(&mut self, now: Timestamp, id: &ResourceId, evaluation: &Evaluation, out: &mut Vec<ExecutorOutput>) {
+    fn stop_if_due(
+        &mut self,
+        now: Timestamp,
+        id: &ResourceId,
+        evaluation: &ResourceEvaluation,
+        out: &mut Vec<ExecutorOutput>,
+    ) {
         let Some(resource) = self.resources.get(id) else { return };
         if resource.op.is_some()
             || !evaluation.must_stop(id)
             || resource.stop_retry_at > now
-            || self.withholds_stop(resource)
+            || self.is_stop_retry_blocked(resource)
         {
             return;
         }
-        if !self.is_urgent(id)
+        if !self.needs_urgent_stop(id)
             && (evaluation.probing || self.order_blocker(resource, Action::Stop, evaluation).is_some())
         {
             return;
@@ -97,9 +103,11 @@ impl Executor {
 
         let spec = resource.active_spec();
         let reason = match evaluation.intent(id) {
-            Intent::Stop if !self.has_lease => "stopping (this node is no longer allowed to run resources)",
-            Intent::Stop if self.is_banned_by_check(resource) => "stopping (a needs:: check fails on this node)",
-            Intent::Stop => "stopping (it should no longer run on this node)",
+            ResourceIntent::Stop if !self.has_lease => "stopping (this node is no longer allowed to run resources)",
+            ResourceIntent::Stop if self.is_banned_by_check(resource) => {
+                "stopping (a needs:: check fails on this node)"
+            }
+            ResourceIntent::Stop => "stopping (it should no longer run on this node)",
             _ if matches!(resource.state, ResourcePhase::Dirty(DirtyReason::StartFailed { .. })) => {
                 "stopping, to clean up after its failed start"
             }
@@ -114,17 +122,17 @@ impl Executor {
     }
 
     /// Returns true if `resource-discovery` forbids a probe. A resource that Hearth may have started here is always probed.
-    pub(crate) fn is_undiscovered(&self, resource: &LocalResource) -> bool {
+    pub(crate) fn is_probe_forbidden(&self, resource: &LocalResource) -> bool {
         let id = &resource.spec.id;
         !self.graph.is_probed_on(&resource.spec, &self.local)
-            && !self.adoptable.contains_key(id)
-            && self.cluster_state.as_ref().is_some_and(|state| state.flag(id, &self.local).is_none())
+            && !self.adoptable_resources.contains_key(id)
+            && self.cluster_state.as_ref().is_some_and(|state| state.active_flag(id, &self.local).is_none())
     }
 
     /// Treats a resource that must not be probed as stopped.
-    fn skip_probe(&mut self, id: &ResourceId) {
+    fn skip_forbidden_probe(&mut self, id: &ResourceId) {
         let is_due = |resource: &LocalResource| {
-            resource.state == ResourcePhase::Unknown && resource.op.is_none() && self.is_undiscovered(resource)
+            resource.state == ResourcePhase::Unknown && resource.op.is_none() && self.is_probe_forbidden(resource)
         };
         if self.resources.get(id).is_some_and(is_due) {
             self.resources.get_mut(id).into_iter().for_each(LocalResource::set_stopped);
@@ -136,7 +144,7 @@ impl Executor {
         if resource.state == ResourcePhase::Unknown
             && resource.op.is_none()
             && resource.retry_at <= now
-            && !self.is_undiscovered(resource)
+            && !self.is_probe_forbidden(resource)
         {
             let spec = resource.spec.clone();
             self.issue_operation(id, OpAction::Probe, spec, out);
@@ -147,12 +155,12 @@ impl Executor {
         &mut self,
         now: Timestamp,
         id: &ResourceId,
-        evaluation: &Evaluation,
+        evaluation: &ResourceEvaluation,
         out: &mut Vec<ExecutorOutput>,
     ) {
         let Some(resource) = self.resources.get(id) else { return };
         let is_startable = matches!(resource.state, ResourcePhase::Stopped | ResourcePhase::Missing);
-        if !is_startable || resource.op.is_some() || evaluation.intent(id) != Intent::Run {
+        if !is_startable || resource.op.is_some() || evaluation.intent(id) != ResourceIntent::Run {
             return;
         }
         if self.find_start_blocker(now, resource, evaluation).is_some() {
@@ -161,23 +169,24 @@ impl Executor {
 
         let (spec, is_repair) = (resource.spec.clone(), resource.state == ResourcePhase::Missing);
         let role = self.migration_role(id);
-        let skips_dependent = self.restart_concerns_peers(resource, evaluation) && self.has_stale_dependent(resource);
+        let skips_dependent =
+            self.restart_concerns_peers(resource, evaluation) && self.has_unstopped_remote_dependent(resource);
         if self.awaits_notification(id, OpAction::Start, out) {
             return;
         }
 
         if let Some(resource) = self.resources.get_mut(id) {
-            resource.withholds_start = skips_dependent;
+            resource.withholds_start_report = skips_dependent;
             if is_repair {
                 resource.repaired_at = Some(now);
-                resource.repairs += 1;
+                resource.repair_count += 1;
             } else {
                 resource.started_at = Some(now);
             }
         }
 
         let (action, text) = match role {
-            Some(MigrationRole::Receiving(from)) => (OpAction::MigrateFrom, format!("migrating live from {from}")),
+            Some(MigrationRole::MigratingIn(from)) => (OpAction::MigrateFrom, format!("migrating live from {from}")),
             _ => (OpAction::Start, "starting".into()),
         };
         if !is_repair {
@@ -192,26 +201,26 @@ impl Executor {
         &self,
         now: Timestamp,
         resource: &LocalResource,
-        evaluation: &Evaluation,
+        evaluation: &ResourceEvaluation,
     ) -> Option<StartBlocker> {
         let id = &resource.spec.id;
         if let Some(reason) = self.node_check_blocker(resource) {
             return StartBlocker::transient(reason);
         }
-        if !self.permissions.start || self.permissions.not_after.is_some_and(|limit| now >= limit) {
+        if !self.permissions.may_start || self.permissions.not_after.is_some_and(|limit| now >= limit) {
             return StartBlocker::transient("this node is not allowed to start resources at the moment");
         }
         if self.permissions.restart_only && !resource.has_run {
-            return StartBlocker::lasting("it may be running on a node whose heartbeats are refused or blocked");
+            return StartBlocker::persistent("it may be running on a node whose heartbeats are refused or blocked");
         }
         if !resource.has_interface {
-            return StartBlocker::lasting("there is no interface for it");
+            return StartBlocker::persistent("there is no interface for it");
         }
         if resource.retry_at > now {
             return StartBlocker::transient("it failed a moment ago and will be retried soon");
         }
-        if let Some(failed) = self.halted_by(id, resource) {
-            return StartBlocker::lasting(format!(
+        if let Some(failed) = self.find_halting_failure(id, resource) {
+            return StartBlocker::persistent(format!(
                 "{failed} has failed, and stays stopped (on_fail stop) until `hearth clear {failed}`"
             ));
         }
@@ -219,8 +228,8 @@ impl Executor {
         if resource.state == ResourcePhase::Missing {
             return None;
         }
-        if let Some(reason) = self.foreign.get(id) {
-            return StartBlocker::lasting(reason.clone());
+        if let Some(reason) = self.conflicting_addresses.get(id) {
+            return StartBlocker::persistent(reason.clone());
         }
 
         let node = self.cluster_state.as_ref().and_then(|state| local_member(state, &self.local, self.incarnation));
@@ -228,35 +237,39 @@ impl Executor {
             return StartBlocker::transient("this node has not joined yet");
         }
 
-        // R-TAKE-3: after a split has healed, the cluster state shows what the losing node is still running, even if it
-        // is assigned here.
+        // After a split has healed, the losing node may still be running the resource although it is assigned here. The
+        // cluster state shows that, and the start must wait (R-TAKE-3).
         let holder =
             self.cluster_state.as_ref().and_then(|state| state.active_nodes(id).find(|node| **node != self.local));
-        match (self.migration_role(id), holder.filter(|_| !resource.spec.owns.is_empty())) {
+        match (self.migration_role(id), holder.filter(|_| !resource.spec.exclusive_objects.is_empty())) {
             (Some(role), _) => {
                 if let Some(reason) = self.migration_blocker(id, &role) {
                     return StartBlocker::transient(reason);
                 }
             }
-            (None, Some(holder)) => return StartBlocker::lasting(format!("it may still be running on {holder}")),
+            (None, Some(holder)) => return StartBlocker::persistent(format!("it may still be running on {holder}")),
             (None, None) => {}
         }
 
         if evaluation.probing {
             return StartBlocker::transient("Hearth is still probing the resources on this node");
         }
-        if let Some(old) = self.predecessor(resource, evaluation) {
+        if let Some(old) = self.replaced_resource(resource, evaluation) {
             return StartBlocker::transient(format!("it is waiting for {old} to stop"));
         }
         if let Some(wait) = self.order_blocker(resource, Action::Start, evaluation) {
-            return Some(StartBlocker { reason: wait.reason(), is_lasting: self.is_lasting(&wait), wait: Some(wait) });
+            return Some(StartBlocker {
+                reason: wait.reason(),
+                is_persistent: self.is_blocker_persistent(&wait),
+                order_blocker: Some(wait),
+            });
         }
 
         if self.requires_conflict_probe(id, resource) {
             match self.conflict_results.get(id) {
                 Some(Ok(())) => {}
                 Some(Err(Some(hardware))) => {
-                    return StartBlocker::lasting(format!("another machine uses the address: {hardware}"));
+                    return StartBlocker::persistent(format!("another machine uses the address: {hardware}"));
                 }
                 Some(Err(None)) | None => {
                     return StartBlocker::transient("Hearth is checking whether another machine uses the address");
@@ -266,24 +279,25 @@ impl Executor {
         None
     }
 
-    /// Returns true if a wait will not end by itself soon.
-    pub(crate) fn is_lasting(&self, wait: &Wait) -> bool {
+    /// Returns true if an ordering dependency will not be resolved by itself soon.
+    pub(crate) fn is_blocker_persistent(&self, wait: &OrderBlocker) -> bool {
         let id = match wait {
-            Wait::Local(id) => id,
-            Wait::Absent(_) => return true,
-            Wait::Remote { is_lasting, .. } => return *is_lasting,
+            OrderBlocker::Local(id) => id,
+            OrderBlocker::Absent(_) => return true,
+            OrderBlocker::Remote { is_persistent, .. } => return *is_persistent,
         };
         let is_stuck = |resource: &LocalResource| {
-            resource.is_stalled || resource.is_error_reported || self.intent_of(resource) == Intent::HandsOff
+            resource.is_stalled || resource.is_error_reported || self.intent_of(resource) == ResourceIntent::HandsOff
         };
         self.resources.get(id).is_some_and(is_stuck)
     }
 
     /// Returns true if an address needs a conflict probe before it starts (R-TAKE-6).
     ///
-    /// While one of several nodes decides alone, no report proves that an address is free, not even for one that this
-    /// node stopped itself: another node may have taken it since. A node that has never joined may also be serving it,
-    /// under a state that is unknown here.
+    /// A probe is always needed while one node of several is the sole voter. No report then proves that an address is
+    /// free, even if this node stopped it itself, because another node may have taken it since. A probe is also needed
+    /// if a configured node has never joined, because that node may be serving the address under a cluster state of its
+    /// own.
     pub(crate) fn requires_conflict_probe(&self, id: &ResourceId, resource: &LocalResource) -> bool {
         let may_be_in_use = |state: &ClusterState| {
             let decides_alone = state.voters.len() == 1 && state.node_order.len() > 1;
@@ -292,7 +306,7 @@ impl Executor {
                 || state.node_order.iter().any(|name| has_never_joined(state, name))
         };
         resource.is_address()
-            && resource.spec.wire_check
+            && resource.spec.probe_before_add
             && !resource.is_acquired
             && (resource.needs_conflict_probe || self.cluster_state.as_ref().is_some_and(may_be_in_use))
     }
@@ -305,9 +319,9 @@ impl Executor {
         spec: Arc<ResourceSpec>,
         out: &mut Vec<ExecutorOutput>,
     ) {
-        let upto: AssignmentId = self.applied_index();
-        self.last_op += 1;
-        let op = OpId(self.last_op);
+        let known_index: AssignmentId = self.applied_index();
+        self.last_op_id += 1;
+        let op = OpId(self.last_op_id);
         let is_start = action == OpAction::Start;
         let not_after = self.permissions.not_after.filter(|_| action.activates_resource());
 
@@ -321,21 +335,28 @@ impl Executor {
             OpAction::MigrateTo | OpAction::MigrateFrom => self.spec_with_migration_nodes(id, &spec),
             _ => spec.clone(),
         };
-        let lifetime = self.policy.lifetime.filter(|_| is_start && spec.address().is_some());
+        let lifetime = self.policy.address_lifetime.filter(|_| is_start && spec.address().is_some());
 
         if let Some(resource) = self.resources.get_mut(id) {
-            let settings = resource.settings(action);
+            let settings = resource.operation_settings(action);
             let timeout = settings.and_then(|settings| settings.timeout).unwrap_or(timeout);
             let reloaded = resource.started_spec.as_ref().filter(|_| action == OpAction::Reload);
             let options = OpOptions {
                 variables: resource.operations.variables(settings),
-                changed: reloaded.map(|running| changed_parameters(running, &spec)).unwrap_or_default(),
+                changed_parameters: reloaded.map(|running| changed_parameters(running, &spec)).unwrap_or_default(),
                 explicit_monitors: !resource.operations.explicit_monitors().is_empty(),
             };
             // The next input evaluates the effect on the other members of the group.
             self.index.mark_dirty(&resource.group);
-            resource.op =
-                Some(RunningOp { id: op, action, upto, spec, not_after, cancelled: false, delegates_monitor: false });
+            resource.op = Some(RunningOp {
+                id: op,
+                action,
+                applied_index: known_index,
+                spec,
+                not_after,
+                cancelled: false,
+                delegates_monitor: false,
+            });
             out.push(ExecutorOutput::StartOp(OpRequest {
                 id: op,
                 action,

@@ -1,19 +1,20 @@
-//! Orders the start of a new resource after the stop of those that the same change has removed.
+//! Delays the start of a new resource until the resources that the same configuration change removed have stopped.
 //!
-//! The new resource may need a port or a file of an old one, and an agent may not be able to tell the two apart.
+//! The new resource may need a port or a file that a removed one is using, and an agent may not be able to tell the two
+//! apart.
 
 use alloc::vec::Vec;
 use hearth_model::graph::Action;
 use hearth_types::{Instance, ResourceId, ResourceKind, ResourceSpec};
 
 use crate::Executor;
-use crate::blocker::Wait;
-use crate::evaluation::Evaluation;
+use crate::blocker::OrderBlocker;
+use crate::evaluation::ResourceEvaluation;
 use crate::local::LocalResource;
 
 impl Executor {
     /// Returns the id that the same service has on this node after a primitive has become a clone, or the reverse.
-    fn recloned_id(&self, spec: &ResourceSpec) -> Option<ResourceId> {
+    fn id_after_clone_conversion(&self, spec: &ResourceSpec) -> Option<ResourceId> {
         match spec.is_cloned() {
             true if spec.is_promoted_role() || spec.belongs_to_other_node(self.local.as_str()) => None,
             true => Some(spec.primitive().into()),
@@ -21,30 +22,37 @@ impl Executor {
         }
     }
 
-    fn still_active(&self, id: &ResourceId) -> Option<&LocalResource> {
+    fn active_removed_resource(&self, id: &ResourceId) -> Option<&LocalResource> {
         self.resources.get(id).filter(|resource| !resource.in_model && resource.is_active())
     }
 
     /// Returns the removed resources that are still active on this node.
     fn removed_resources(&self) -> impl Iterator<Item = &LocalResource> + Clone {
-        self.cluster_state.iter().flat_map(|state| state.orphans.keys()).filter_map(|id| self.still_active(id))
+        self.cluster_state
+            .iter()
+            .flat_map(|state| state.orphaned_resources.keys())
+            .filter_map(|id| self.active_removed_resource(id))
     }
 
-    /// Returns the removed resource that a probe of `id` could mistake for it, because both have the same agent.
-    pub(crate) fn lookalike(&self, id: &ResourceId) -> Option<ResourceId> {
+    /// Returns a removed resource that is still active and has the same agent as `id`. A probe of `id` could mistake
+    /// that resource for `id` itself.
+    pub(crate) fn find_removed_lookalike(&self, id: &ResourceId) -> Option<ResourceId> {
         let resource = self.resources.get(id)?;
-        let recloned = self.recloned_id(&resource.spec).filter(|old| self.still_active(old).is_some());
+        let recloned =
+            self.id_after_clone_conversion(&resource.spec).filter(|old| self.active_removed_resource(old).is_some());
         if recloned.is_some() || !resource.is_replacement || resource.spec.kind != ResourceKind::Script {
             return recloned;
         }
         self.removed_resources().find(|old| old.spec.agent == resource.spec.agent).map(|old| old.spec.id.clone())
     }
 
-    /// Returns a removed resource that is about to stop, or `None` if one of them cannot stop. Only its lookalike then waits.
-    pub(crate) fn pending_removal(&self, evaluation: &Evaluation) -> Option<ResourceId> {
+    /// Returns a removed resource that is about to stop, and that new resources must wait for. Returns `None` if any
+    /// removed resource cannot stop. In that case, only a new resource with the same agent waits.
+    pub(crate) fn pending_removal(&self, evaluation: &ResourceEvaluation) -> Option<ResourceId> {
         let is_stuck = |old: &LocalResource| {
             let blocker = || self.order_blocker(old, Action::Stop, evaluation);
-            self.is_lasting(&Wait::Local(old.spec.id.clone())) || blocker().is_some_and(|wait| self.is_lasting(&wait))
+            self.is_blocker_persistent(&OrderBlocker::Local(old.spec.id.clone()))
+                || blocker().is_some_and(|wait| self.is_blocker_persistent(&wait))
         };
         self.removed_resources()
             .next()
@@ -53,17 +61,21 @@ impl Executor {
     }
 
     /// Returns a removed resource that must stop before `resource` starts.
-    pub(crate) fn predecessor(&self, resource: &LocalResource, evaluation: &Evaluation) -> Option<ResourceId> {
+    pub(crate) fn replaced_resource(
+        &self,
+        resource: &LocalResource,
+        evaluation: &ResourceEvaluation,
+    ) -> Option<ResourceId> {
         evaluation
             .pending_removal
             .clone()
             .filter(|_| resource.is_replacement)
-            .or_else(|| self.lookalike(&resource.spec.id))
+            .or_else(|| self.find_removed_lookalike(&resource.spec.id))
     }
 
-    /// Re-evaluates the resources that may be waiting for a resource whose stop has ended.
-    pub(crate) fn release_successors(&mut self, stopped: &ResourceSpec) {
-        let mut waiting = Vec::from_iter(self.recloned_id(stopped));
+    /// Marks the new resources that may have been waiting for `stopped` for evaluation, now that its stop has finished.
+    pub(crate) fn wake_replacements(&mut self, stopped: &ResourceSpec) {
+        let mut waiting = Vec::from_iter(self.id_after_clone_conversion(stopped));
         if self.resources.get(&stopped.id).is_none_or(|resource| !resource.in_model) {
             let is_pending = self.removed_resources().next().is_some();
             for (id, resource) in self.resources.iter_mut().filter(|(_, resource)| resource.is_replacement) {

@@ -6,8 +6,8 @@ use hearth_cib::{MemberState, ReportKind, ResourceState};
 use hearth_model::graph::Action;
 use hearth_types::{OnStopFail, OpAction, ResourceId, ResourceSpec, Timestamp};
 
-use crate::blocker::Wait;
-use crate::evaluation::{Evaluation, Intent};
+use crate::blocker::OrderBlocker;
+use crate::evaluation::{ResourceEvaluation, ResourceIntent};
 use crate::local::{
     ANNOUNCE_PERIOD, DirtyReason, EARLY_ANNOUNCE_PERIOD, EARLY_ANNOUNCEMENTS, LocalResource, ResourcePhase, RunningOp,
 };
@@ -21,51 +21,61 @@ impl Executor {
         &mut self,
         now: Timestamp,
         ids: &[ResourceId],
-        evaluation: &Evaluation,
+        evaluation: &ResourceEvaluation,
         out: &mut Vec<ExecutorOutput>,
     ) {
         self.request_conflict_probes(ids, evaluation, out);
-        self.report_waiting(now, ids, evaluation, out);
-        self.announce(now, ids, evaluation, out);
+        self.report_wait_reasons(now, ids, evaluation, out);
+        self.announce_addresses(now, ids, evaluation, out);
         self.report_inherited_failures();
-        ids.iter().for_each(|id| self.report_sighting(now, id));
+        ids.iter().for_each(|id| self.report_unexpected_instance(now, id));
         self.report_states(ids, evaluation);
         self.report_outlooks(ids, evaluation);
         self.persist_open_failures(ids, out);
 
         let Some(state) = &self.cluster_state else { return };
-        let released = self.outbox.release(state, &self.local, self.incarnation);
+        let released = self.outbox.number_new_reports(state, &self.local, self.incarnation);
         out.extend(released.iter().cloned().map(ExecutorOutput::Report));
         self.report_probes_done(out);
     }
 
     /// Saves the list of started resources for the next daemon. The output is inserted at `index`, so that it precedes
     /// the starts that it lists (R-TAKE-4).
-    pub(crate) fn persist_started(&mut self, ids: &[ResourceId], index: usize, out: &mut Vec<ExecutorOutput>) {
+    pub(crate) fn persist_started_resources(
+        &mut self,
+        ids: &[ResourceId],
+        index: usize,
+        out: &mut Vec<ExecutorOutput>,
+    ) {
         let mut has_changed = false;
-        for id in ids.iter().chain(&self.dropped) {
-            let current = self.resources.get(id).and_then(as_started);
+        for id in ids.iter().chain(&self.removed_ids) {
+            let current = self.resources.get(id).and_then(to_started_resource);
             // The previous daemon's entry remains valid until the resource has been probed.
-            let started = current.or_else(|| self.adoptable.get(id).cloned());
-            has_changed |= self.started.update(id, started);
+            let started = current.or_else(|| self.adoptable_resources.get(id).cloned());
+            has_changed |= self.started_resources.set_entry(id, started);
         }
         if has_changed {
-            out.insert(index, ExecutorOutput::Started(self.started.clone()));
+            out.insert(index, ExecutorOutput::Started(self.started_resources.clone()));
         }
     }
 
-    fn request_conflict_probes(&mut self, ids: &[ResourceId], evaluation: &Evaluation, out: &mut Vec<ExecutorOutput>) {
+    fn request_conflict_probes(
+        &mut self,
+        ids: &[ResourceId],
+        evaluation: &ResourceEvaluation,
+        out: &mut Vec<ExecutorOutput>,
+    ) {
         let needs_probe = |id: &ResourceId| {
             self.resources.get(id).is_some_and(|resource| {
                 resource.state == ResourcePhase::Stopped
                     && resource.op.is_none()
-                    && evaluation.intent(id) == Intent::Run
+                    && evaluation.intent(id) == ResourceIntent::Run
                     && self.requires_conflict_probe(id, resource)
             })
         };
 
         let differs = |id: &&ResourceId| needs_probe(id) != self.conflict_probes.contains(*id);
-        let changed: Vec<ResourceId> = ids.iter().chain(&self.dropped).filter(differs).cloned().collect();
+        let changed: Vec<ResourceId> = ids.iter().chain(&self.removed_ids).filter(differs).cloned().collect();
         if !changed.is_empty() {
             for id in changed {
                 if self.conflict_probes.remove(&id) {
@@ -78,12 +88,13 @@ impl Executor {
         }
     }
 
-    /// Reports why resources are waiting, and arranges for each to be reconsidered when its obstacle changes.
-    fn report_waiting(
+    /// Reports why resources are waiting. Also registers each waiting resource to be evaluated again when the cause may
+    /// have changed.
+    fn report_wait_reasons(
         &mut self,
         now: Timestamp,
         ids: &[ResourceId],
-        evaluation: &Evaluation,
+        evaluation: &ResourceEvaluation,
         out: &mut Vec<ExecutorOutput>,
     ) {
         let find_blocker = |id: &ResourceId| {
@@ -91,26 +102,30 @@ impl Executor {
             if evaluation.must_stop(id) {
                 let wait = self.order_blocker(resource, Action::Stop, evaluation)?;
                 let reason = match &wait {
-                    Wait::Local(other) => format!("it cannot stop while {other} is active"),
+                    OrderBlocker::Local(other) => format!("it cannot stop while {other} is active"),
                     other => other.reason(),
                 };
-                return Some(StartBlocker { reason, is_lasting: self.is_lasting(&wait), wait: Some(wait) });
+                return Some(StartBlocker {
+                    reason,
+                    is_persistent: self.is_blocker_persistent(&wait),
+                    order_blocker: Some(wait),
+                });
             }
 
             let is_paused =
                 || self.cluster_state.as_ref().is_some_and(|state| state.maintenance_of(&resource.group).is_some());
             if resource.stopped_in_maintenance
                 && resource.state == ResourcePhase::Stopped
-                && evaluation.intent(id) == Intent::HandsOff
+                && evaluation.intent(id) == ResourceIntent::HandsOff
                 && is_paused()
             {
-                return StartBlocker::lasting(format!(
+                return StartBlocker::persistent(format!(
                     "{id} was not running at its last probe, and maintenance keeps it from being started"
                 ));
             }
 
-            let is_due =
-                evaluation.intent(id) == Intent::Run || (self.is_banned_by_check(resource) && self.is_wanted(id));
+            let is_due = evaluation.intent(id) == ResourceIntent::Run
+                || (self.is_banned_by_check(resource) && self.is_assigned_here(id));
             let is_waiting = matches!(resource.state, ResourcePhase::Stopped | ResourcePhase::Missing) && is_due;
             is_waiting.then(|| self.find_start_blocker(now, resource, evaluation)).flatten()
         };
@@ -118,100 +133,116 @@ impl Executor {
         let blockers: Vec<Option<StartBlocker>> = ids.iter().map(find_blocker).collect();
         for (id, blocker) in ids.iter().zip(blockers) {
             let Some(resource) = self.resources.get(id) else { continue };
-            let wait = blocker.as_ref().and_then(|blocker| blocker.wait.as_ref());
-            let is_remote = matches!(wait, Some(Wait::Remote { .. }));
+            let wait = blocker.as_ref().and_then(|blocker| blocker.order_blocker.as_ref());
+            let is_remote = matches!(wait, Some(OrderBlocker::Remote { .. }));
             let awaited = match wait {
-                Some(Wait::Local(other)) => self.resources.get(other).filter(|other| other.group != resource.group),
-                Some(Wait::Absent(_) | Wait::Remote { .. }) => {
-                    self.index.await_any_change(&resource.group);
+                Some(OrderBlocker::Local(other)) => {
+                    self.resources.get(other).filter(|other| other.group != resource.group)
+                }
+                Some(OrderBlocker::Absent(_) | OrderBlocker::Remote { .. }) => {
+                    self.index.reevaluate_on_next_input(&resource.group);
                     None
                 }
                 None => None,
             };
             awaited.iter().for_each(|other| self.index.add_waiter(&other.spec.id, &resource.group));
 
-            // Do not report a stop that waits for an ordinary stop. Within a group, the failed member is reported
-            // instead.
+            // A stop that merely waits for another local stop is normal, and is not reported. If a failed member of the
+            // same group is the cause, that member is reported instead.
             let is_worth_reporting = |blocker: &&StartBlocker| {
-                !evaluation.must_stop(id) || is_remote || (blocker.is_lasting && awaited.is_some())
+                !evaluation.must_stop(id) || is_remote || (blocker.is_persistent && awaited.is_some())
             };
             let reason = blocker.as_ref().filter(is_worth_reporting).map(|blocker| blocker.reason.clone());
-            let blocks_start = !evaluation.must_stop(id) && blocker.as_ref().is_some_and(|blocker| blocker.is_lasting);
-            let is_stalled = !self.graph.is_empty() && blocker.is_some_and(|blocker| blocker.is_lasting);
+            let blocks_start =
+                !evaluation.must_stop(id) && blocker.as_ref().is_some_and(|blocker| blocker.is_persistent);
+            let is_stalled = !self.graph.is_empty() && blocker.is_some_and(|blocker| blocker.is_persistent);
 
             let Some(resource) = self.resources.get_mut(id) else { continue };
             if core::mem::replace(&mut resource.is_stalled, is_stalled) != is_stalled {
-                self.index.revisit_soon(&resource.group);
+                self.index.reevaluate_soon(&resource.group);
             }
-            if reason != resource.waiting {
-                resource.waiting.clone_from(&reason);
+            if reason != resource.waiting_reason {
+                resource.waiting_reason.clone_from(&reason);
                 out.push(ExecutorOutput::Waiting { resource: id.clone(), reason, blocks_start });
             }
         }
     }
 
-    fn announce(&mut self, now: Timestamp, ids: &[ResourceId], evaluation: &Evaluation, out: &mut Vec<ExecutorOutput>) {
-        for id in ids.iter().filter(|id| evaluation.intent(id) == Intent::Run) {
-            let due = |resource: &&mut LocalResource| {
+    fn announce_addresses(
+        &mut self,
+        now: Timestamp,
+        ids: &[ResourceId],
+        evaluation: &ResourceEvaluation,
+        out: &mut Vec<ExecutorOutput>,
+    ) {
+        for id in ids.iter().filter(|id| evaluation.intent(id) == ResourceIntent::Run) {
+            let is_announcement_due = |resource: &&mut LocalResource| {
                 resource.state == ResourcePhase::Running
-                    && !resource.is_doing(OpAction::Stop)
+                    && !resource.is_running_action(OpAction::Stop)
                     && resource.announce_at.is_some_and(|at| at <= now)
             };
-            let Some(resource) = self.resources.get_mut(id).filter(due) else { continue };
-            resource.announced = resource.announced.saturating_add(1);
-            let period =
-                if resource.announced <= EARLY_ANNOUNCEMENTS { EARLY_ANNOUNCE_PERIOD } else { ANNOUNCE_PERIOD };
+            let Some(resource) = self.resources.get_mut(id).filter(is_announcement_due) else { continue };
+            resource.announcement_count = resource.announcement_count.saturating_add(1);
+            let period = if resource.announcement_count <= EARLY_ANNOUNCEMENTS {
+                EARLY_ANNOUNCE_PERIOD
+            } else {
+                ANNOUNCE_PERIOD
+            };
             resource.announce_at = Some(align_announcement(now + period));
             out.push(ExecutorOutput::Announce { resource: id.clone(), burst: false });
         }
     }
 
     /// Reports each local state that neither the cluster state nor a pending report shows.
-    fn report_states(&mut self, ids: &[ResourceId], evaluation: &Evaluation) {
+    fn report_states(&mut self, ids: &[ResourceId], evaluation: &ResourceEvaluation) {
         let Some(state) = &self.cluster_state else { return };
         let applied = self.applied_index();
         for id in ids {
-            let has_failed =
-                self.resources.get(id).is_some_and(|resource| resource.ignored) && self.is_only_monitored(id);
+            let has_failed = self.resources.get(id).is_some_and(|resource| resource.is_failure_ignored)
+                && self.is_only_monitored(id);
             let is_untouched = self.is_blocked_by_failure(id) || has_failed;
             // A resource that may still arrive by migration must not be reported as stopped.
-            let is_awaited =
-                matches!(self.migration_role(id), Some(MigrationRole::Awaiting(_) | MigrationRole::Receiving(_)));
-            let stays_down = self.stays_down(state, id, evaluation);
-            // The report of a stop would withdraw the failure for which this node is about to be fenced.
+            let is_awaited = matches!(
+                self.migration_role(id),
+                Some(MigrationRole::AwaitingSource(_) | MigrationRole::MigratingIn(_))
+            );
+            let stays_down = self.is_stopped_but_reported_started(state, id, evaluation);
+            // Do not report the stop if this node is about to be fenced for the resource's failure, because the report
+            // would clear that failure.
             let awaits_fence = state.has_fatal_failure(&self.failure_policy, id, &self.local)
                 && !state.is_admitted(&self.local)
                 && !self.stop_everything;
             let Some(resource) = self.resources.get(id).filter(|_| !awaits_fence) else { continue };
-            let is_stale = self.reports_restart(resource, evaluation);
-            let withholds_start = resource.withholds_start && self.has_stale_dependent(resource);
+            let is_stale = self.should_report_restart(resource, evaluation);
+            let withholds_start = resource.withholds_start_report && self.has_unstopped_remote_dependent(resource);
             let Some(resource) = self.resources.get_mut(id) else { continue };
-            resource.withholds_start = withholds_start;
+            resource.withholds_start_report = withholds_start;
 
-            let newest = self.outbox.newest(id);
+            let newest = self.outbox.newest_state_report(id);
             let is_reported_started = match newest {
                 Some(report) => matches!(report.kind, ReportKind::Started | ReportKind::Running),
                 None => state.is_started(id, &self.local),
             };
-            let flag = state.flag(id, &self.local);
+            let flag = state.active_flag(id, &self.local);
 
             let kind = match resource.state {
                 ResourcePhase::Stopped
                     if resource.op.is_none()
                         && !is_awaited
                         && (stays_down
-                            || (evaluation.intent(id) == Intent::Stop
+                            || (evaluation.intent(id) == ResourceIntent::Stop
                                 && is_permanently_stopped(state, resource, id, self.stop_everything, &self.local))) =>
                 {
                     let is_pending = newest.is_some_and(|report| {
-                        clears_flag(&report.kind, &resource.spec) && flag.is_none_or(|flag| flag <= report.upto)
+                        clears_active_flag(&report.kind, &resource.spec)
+                            && flag.is_none_or(|flag| flag <= report.applied_index)
                     });
                     if flag.is_none() || is_pending {
                         continue;
                     }
-                    resource.spent = resource.spent.max(applied);
+                    resource.released_assignment = resource.released_assignment.max(applied);
                     if stays_down {
-                        self.index.revisit_soon(&resource.group);
+                        self.index.reevaluate_soon(&resource.group);
                     }
                     match resource.started_at {
                         Some(_) => ReportKind::Stopped,
@@ -221,7 +252,7 @@ impl Executor {
                 _ if is_stale && is_reported_started => ReportKind::Stale,
                 _ if is_stale => continue,
                 ResourcePhase::Running if withholds_start && flag.is_some() => {
-                    self.index.await_any_change(&resource.group);
+                    self.index.reevaluate_on_next_input(&resource.group);
                     continue;
                 }
                 ResourcePhase::Running if state.spec(id).is_some() && !is_untouched => {
@@ -233,16 +264,17 @@ impl Executor {
                         None => ReportKind::Running,
                     }
                 }
-                // The instance of a failed promoted role has no report of its own, and its stop may wait for a long time.
+                // A clone instance that failed through its promoted role has no failure report of its own. Report it
+                // here, because its stop may be blocked for a long time.
                 ResourcePhase::Dirty(DirtyReason::Failed)
                     if resource.is_stalled && newest.is_none() && is_reported_started =>
                 {
                     ReportKind::ProbeFailed { code: None, message: "it has failed, and cannot be stopped yet".into() }
                 }
-                // The earlier report went to an abandoned epoch. The current one must learn of the resource before it
-                // trusts this node.
+                // The resource is active, but the cluster state does not show that, because the earlier report went to
+                // an abandoned epoch. Report it again before the current epoch relies on this node's probes.
                 _ if flag.is_none()
-                    && (resource.is_active() || resource.is_doing(OpAction::Start))
+                    && (resource.is_active() || resource.is_running_action(OpAction::Start))
                     && state.spec(id).is_some() =>
                 {
                     if newest.is_some() {
@@ -260,35 +292,45 @@ impl Executor {
         }
     }
 
-    /// Returns true if the cluster state shows a resource as started that is stopped and will not start soon. The only
-    /// report that corrects this also gives the assignment back, which the planner then renews.
-    fn stays_down(&self, state: &hearth_cib::ClusterState, id: &ResourceId, evaluation: &Evaluation) -> bool {
+    /// Returns true if a resource is stopped and will not start soon, but the cluster state still shows it as started.
+    /// Correcting that needs a stop report, which also releases the assignment. The planner then assigns the resource
+    /// again.
+    fn is_stopped_but_reported_started(
+        &self,
+        state: &hearth_cib::ClusterState,
+        id: &ResourceId,
+        evaluation: &ResourceEvaluation,
+    ) -> bool {
         let Some(resource) = self.resources.get(id).filter(|resource| resource.state == ResourcePhase::Stopped) else {
             return false;
         };
         let is_held_back = match evaluation.intent(id) {
-            Intent::HandsOff => self.is_unmanaged(resource, true) && state.maintenance_of(&resource.group).is_none(),
-            Intent::Run => resource.is_stalled && self.order_blocker(resource, Action::Start, evaluation).is_some(),
-            Intent::Keep | Intent::Stop => false,
+            ResourceIntent::HandsOff => {
+                self.is_unmanaged(resource, true) && state.maintenance_of(&resource.group).is_none()
+            }
+            ResourceIntent::Run => {
+                resource.is_stalled && self.order_blocker(resource, Action::Start, evaluation).is_some()
+            }
+            ResourceIntent::Keep | ResourceIntent::Stop => false,
         };
         is_held_back
-            && self.outbox.newest(id).is_none()
+            && self.outbox.newest_state_report(id).is_none()
             && matches!(self.agreed_state(id), Some(ResourceState::Started | ResourceState::Stale))
     }
 
     fn report_probes_done(&mut self, out: &mut Vec<ExecutorOutput>) {
         let Some(state) = &self.cluster_state else { return };
         let Some(node) = local_member(state, &self.local, self.incarnation) else { return };
-        let (generation, is_awaited) = (node.generation, !node.probed && node.member == MemberState::Admitted);
-        if is_awaited && self.probes_done != Some(generation) && self.probes_reported() {
-            self.probes_done = Some(generation);
+        let (generation, is_awaited) = (node.generation, !node.has_probed && node.member == MemberState::Admitted);
+        if is_awaited && self.probed_generation != Some(generation) && self.are_probes_reported() {
+            self.probed_generation = Some(generation);
             out.push(ExecutorOutput::ProbesDone);
         }
     }
 }
 
 /// Returns the saved form of a resource that is running or starting, with its group and position.
-fn as_started(resource: &LocalResource) -> Option<StartedResource> {
+fn to_started_resource(resource: &LocalResource) -> Option<StartedResource> {
     let is_start = |op: &&RunningOp| matches!(op.action, OpAction::Start | OpAction::MigrateFrom);
     let starting = resource.op.as_ref().filter(is_start).map(|op| &op.spec);
     let spec = ResourceSpec::clone(starting.or(resource.started_spec.as_ref())?);
@@ -304,20 +346,22 @@ fn is_permanently_stopped(
     stop_everything: bool,
     local: &hearth_types::NodeName,
 ) -> bool {
-    stop_everything || state.assignment_for(id, local).is_none_or(|assignment| assignment <= resource.spent)
+    stop_everything
+        || state.assignment_for(id, local).is_none_or(|assignment| assignment <= resource.released_assignment)
 }
 
 /// Returns true if a report clears the may-be-active flag for assignments up to its index.
-fn clears_flag(kind: &ReportKind, spec: &ResourceSpec) -> bool {
+fn clears_active_flag(kind: &ReportKind, spec: &ResourceSpec) -> bool {
     match kind {
         ReportKind::Stopped | ReportKind::NotRunning | ReportKind::StartFailed { .. } => true,
-        ReportKind::StopFailed { .. } => spec.owns.is_empty() && spec.on_stop_fail == OnStopFail::Ignore,
+        ReportKind::StopFailed { .. } => spec.exclusive_objects.is_empty() && spec.on_stop_fail == OnStopFail::Ignore,
         _ => false,
     }
 }
 
-/// Rounds the time of an announcement up to a common step, so that hundreds of addresses do not each wake the node.
+/// Rounds the time of an address announcement up to a multiple of 250 ms, so that hundreds of addresses share one
+/// wake-up.
 pub(crate) fn align_announcement(at: Timestamp) -> Timestamp {
-    const STEP_NS: u64 = 250_000_000;
-    Timestamp(at.0.next_multiple_of(STEP_NS))
+    const ANNOUNCE_ALIGNMENT_NS: u64 = 250_000_000;
+    Timestamp(at.0.next_multiple_of(ANNOUNCE_ALIGNMENT_NS))
 }

@@ -9,7 +9,8 @@ use crate::local::{DirtyReason, LocalResource, ResourcePhase};
 impl Executor {
     /// Returns the ids of the promoted roles of the primitive `name`.
     pub(crate) fn promoted_role_ids(&self, name: &str) -> Vec<ResourceId> {
-        // A role that was removed by lowering `promoted-max` may outlast one with a lower number.
+        // Role numbers may have gaps: after `promoted-max` is lowered, a removed role may remain active longer than one
+        // with a lower number.
         let named = self.resources.range(Instance::id_range(name, true));
         named
             .filter(|(_, resource)| resource.spec.is_promoted_role() && resource.spec.primitive() == name)
@@ -18,7 +19,7 @@ impl Executor {
     }
 
     /// Returns the promoted roles that belong to a local clone instance, or to the same clone as a given role.
-    pub(crate) fn roles_of(&self, resource: &LocalResource) -> impl Iterator<Item = &LocalResource> {
+    pub(crate) fn promoted_roles_of(&self, resource: &LocalResource) -> impl Iterator<Item = &LocalResource> {
         let is_local = resource.spec.is_cloned() && !resource.spec.belongs_to_other_node(self.local.as_str());
         let role_ids = if is_local { self.promoted_role_ids(resource.spec.primitive()) } else { Vec::new() };
         role_ids.into_iter().filter_map(|id| self.resources.get(&id))
@@ -30,21 +31,28 @@ impl Executor {
         resource.spec.is_promoted_role().then(|| self.resources.get(&name())).flatten()
     }
 
-    /// Returns true if another role id represents the promoted role on this node.
+    /// Returns true if `id` is a promoted role, but a different role id of the same clone represents the promotion on
+    /// this node.
     ///
-    /// With `promoted-max` above 1, the probes of all roles call the same agent and get the same result. If each
-    /// applied it to itself, the unassigned roles would demote the instance.
-    pub(crate) fn is_spare_role(&self, id: &ResourceId) -> bool {
+    /// With `promoted-max` above 1, the probes of all roles call the same agent and get the same result. If every role
+    /// counted as running, the unassigned roles would be stopped, which would demote the instance.
+    pub(crate) fn is_redundant_role(&self, id: &ResourceId) -> bool {
         let Some(resource) = self.resources.get(id).filter(|resource| resource.spec.is_promoted_role()) else {
             return false;
         };
         let rank = |role: &&LocalResource| {
             let id = &role.spec.id;
-            let is_flagged = self.cluster_state.as_ref().is_some_and(|state| state.flag(id, &self.local).is_some());
-            let is_active = role.is_active() || role.is_changing();
-            core::cmp::Reverse((is_active, self.is_wanted(id), self.adoptable.contains_key(id), is_flagged))
+            let is_flagged =
+                self.cluster_state.as_ref().is_some_and(|state| state.active_flag(id, &self.local).is_some());
+            let is_active = role.is_active() || role.is_changing_state();
+            core::cmp::Reverse((
+                is_active,
+                self.is_assigned_here(id),
+                self.adoptable_resources.contains_key(id),
+                is_flagged,
+            ))
         };
-        self.roles_of(resource).min_by_key(rank).is_some_and(|best| best.spec.id != *id)
+        self.promoted_roles_of(resource).min_by_key(rank).is_some_and(|best| best.spec.id != *id)
     }
 
     /// Stops a clone instance whose promotion or promoted monitor has failed, if `on-fail` asks for that.
@@ -53,7 +61,7 @@ impl Executor {
             matches!(resource.state, ResourcePhase::Dirty(DirtyReason::Failed | DirtyReason::StartFailed { .. }))
         };
         let Some(role) = self.resources.get(id).filter(has_failed) else { return };
-        let stops_instance = match self.failure_policy.response(id, action) {
+        let stops_instance = match self.failure_policy.failure_response(id, action) {
             OnFail::Restart | OnFail::Stop => true,
             OnFail::Demote => *outcome == OpOutcome::NotRunning,
             OnFail::Ignore | OnFail::Block | OnFail::Standby | OnFail::Fence => false,
@@ -63,7 +71,8 @@ impl Executor {
         }
     }
 
-    /// Marks the clone instance of a role as failed, so that it will be stopped, if `applies` holds for its state.
+    /// Marks the clone instance of a promoted role as failed, so that it will be stopped. Does nothing unless the
+    /// instance's state satisfies `applies`.
     pub(crate) fn fail_instance(&mut self, role: &ResourceId, applies: impl Fn(&ResourcePhase) -> bool) {
         let instance_id = self
             .resources

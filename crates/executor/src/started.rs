@@ -9,9 +9,9 @@ use crate::StartedResource;
 
 /// The started resources, sorted by name. Clones of the list share their unchanged parts.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct StartedList(Table<ResourceId, Arc<StartedResource>>);
+pub struct StartedResourceList(Table<ResourceId, Arc<StartedResource>>);
 
-impl StartedList {
+impl StartedResourceList {
     /// Returns all resources, sorted by name.
     pub fn iter(&self) -> impl Iterator<Item = &StartedResource> {
         self.0.values().map(|started| &**started)
@@ -27,7 +27,7 @@ impl StartedList {
     }
 
     /// Inserts or replaces the entry for `id`, or removes it if given `None`. Returns true if the list has changed.
-    pub(crate) fn update(&mut self, id: &ResourceId, started: Option<StartedResource>) -> bool {
+    pub(crate) fn set_entry(&mut self, id: &ResourceId, started: Option<StartedResource>) -> bool {
         match started {
             None => self.0.remove(id).is_some(),
             Some(started) if self.0.get(id).is_some_and(|existing| **existing == started) => false,
@@ -39,20 +39,20 @@ impl StartedList {
     }
 }
 
-impl FromIterator<StartedResource> for StartedList {
-    fn from_iter<I: IntoIterator<Item = StartedResource>>(resources: I) -> StartedList {
-        StartedList(resources.into_iter().map(|started| (started.spec.id.clone(), started.into())).collect())
+impl FromIterator<StartedResource> for StartedResourceList {
+    fn from_iter<I: IntoIterator<Item = StartedResource>>(resources: I) -> StartedResourceList {
+        StartedResourceList(resources.into_iter().map(|started| (started.spec.id.clone(), started.into())).collect())
     }
 }
 
-impl Serialize for StartedList {
+impl Serialize for StartedResourceList {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_seq(self.iter())
     }
 }
 
-impl<'de> Deserialize<'de> for StartedList {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<StartedList, D::Error> {
+impl<'de> Deserialize<'de> for StartedResourceList {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<StartedResourceList, D::Error> {
         Ok(Vec::<StartedResource>::deserialize(deserializer)?.into_iter().collect())
     }
 }

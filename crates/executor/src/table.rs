@@ -2,6 +2,8 @@
 //!
 //! The table is generated. Starting from a fresh daemon, every event is tried in every state found, until no new state
 //! appears. The DC responds at once, which keeps the number of states small.
+//!
+//! In one file: the events, the harness and the exploration serve a single test.
 
 #[path = "../../../tests/cargo/tables/table.rs"]
 mod grid;
@@ -18,41 +20,43 @@ use grid::{Cells, compare};
 use hearth_cib::{ClusterState, Entry, MemberState, Report, ReportKind, Voter};
 use hearth_types::*;
 
-const LOCAL: &str = "a";
+const LOCAL_NODE: &str = "a";
 const INCARNATION: Incarnation = Incarnation(11);
-const ALL_PERMISSIONS: Permissions = Permissions { keep: true, start: true, restart_only: false, not_after: None };
-/// More states would mean that the fingerprint includes a counter, which must be left out of [`Harness::fingerprint`].
+const ALL_PERMISSIONS: Permissions =
+    Permissions { may_keep: true, may_start: true, restart_only: false, not_after: None };
+/// The maximum number of states to explore. More states would mean that the fingerprint includes a counter, which must
+/// be left out of it.
 const MAX_STATES: usize = 20_000;
 
 /// An event that can affect the resource.
 #[derive(Clone, Debug)]
-enum Event {
+enum TableEvent {
     OpFinished(OpOutcome),
     Address(AddressChange),
     Interface(bool),
     ConflictProbe(bool),
-    Wanted,
-    Unwanted,
-    Changed,
+    Assigned,
+    Unassigned,
+    DefinitionChanged,
     Lost,
     Rejoined,
     DivergedEpochWon,
-    Rights(Permissions),
-    Time,
+    PermissionsChanged(Permissions),
+    DeadlineExpired,
     MonitorDue,
     StopEverything,
 }
 
-fn failed(code: i32) -> OpOutcome {
+fn failed_outcome(code: i32) -> OpOutcome {
     OpOutcome::Failed { code: Some(code), message: "no".into() }
 }
 
-fn events() -> Vec<Event> {
-    let ends = [
+fn all_events() -> Vec<TableEvent> {
+    let outcomes = [
         OpOutcome::Ok,
         OpOutcome::NotRunning,
-        failed(1),
-        failed(5),
+        failed_outcome(1),
+        failed_outcome(5),
         OpOutcome::TimedOut { message: String::new() },
         OpOutcome::Cancelled,
     ];
@@ -60,54 +64,58 @@ fn events() -> Vec<Event> {
         [AddressChange::Removed, AddressChange::Expired, AddressChange::LifetimeChanged, AddressChange::InterfaceGone];
     let permissions = [
         ALL_PERMISSIONS,
-        Permissions { start: false, ..ALL_PERMISSIONS },
-        Permissions { keep: false, start: false, restart_only: false, not_after: None },
+        Permissions { may_start: false, ..ALL_PERMISSIONS },
+        Permissions { may_keep: false, may_start: false, restart_only: false, not_after: None },
     ];
-    let mut events: Vec<Event> = ends.into_iter().map(Event::OpFinished).collect();
-    events.extend(changes.into_iter().map(Event::Address));
-    events.extend([false, true].into_iter().flat_map(|value| [Event::Interface(value), Event::ConflictProbe(value)]));
-    events.extend(permissions.into_iter().map(Event::Rights));
+    let mut events: Vec<TableEvent> = outcomes.into_iter().map(TableEvent::OpFinished).collect();
+    events.extend(changes.into_iter().map(TableEvent::Address));
+    events.extend(
+        [false, true].into_iter().flat_map(|value| [TableEvent::Interface(value), TableEvent::ConflictProbe(value)]),
+    );
+    events.extend(permissions.into_iter().map(TableEvent::PermissionsChanged));
     events.extend([
-        Event::Wanted,
-        Event::Unwanted,
-        Event::Changed,
-        Event::Lost,
-        Event::Rejoined,
-        Event::DivergedEpochWon,
+        TableEvent::Assigned,
+        TableEvent::Unassigned,
+        TableEvent::DefinitionChanged,
+        TableEvent::Lost,
+        TableEvent::Rejoined,
+        TableEvent::DivergedEpochWon,
     ]);
-    events.extend([Event::Time, Event::MonitorDue, Event::StopEverything]);
+    events.extend([TableEvent::DeadlineExpired, TableEvent::MonitorDue, TableEvent::StopEverything]);
     events
 }
 
 /// Returns the event's name in the table. Every name must occur in a table.
-fn event_name(event: &Event) -> &'static str {
+fn event_name(event: &TableEvent) -> &'static str {
     match event {
-        Event::OpFinished(OpOutcome::Ok) => "it ends well",
-        Event::OpFinished(OpOutcome::NotRunning) => "it ends: not running",
-        Event::OpFinished(OpOutcome::Failed { code: Some(5), .. }) => "it ends: not installed",
-        Event::OpFinished(OpOutcome::Failed { .. }) => "it fails",
-        Event::OpFinished(OpOutcome::TimedOut { .. }) => "it takes too long",
-        Event::OpFinished(OpOutcome::Cancelled) => "it ends cancelled",
-        Event::Address(AddressChange::Removed) => "kernel: removed by somebody",
-        Event::Address(AddressChange::Expired) => "kernel: lifetime ran out",
-        Event::Address(AddressChange::LifetimeChanged) => "kernel: lifetime changed",
-        Event::Address(AddressChange::InterfaceGone) => "kernel: interface gone",
-        Event::Interface(false) => "no interface for it",
-        Event::Interface(true) => "an interface for it",
-        Event::ConflictProbe(false) => "wire: somebody answers",
-        Event::ConflictProbe(true) => "wire: silent",
-        Event::Wanted => "record: assigned here",
-        Event::Unwanted => "record: not assigned any more",
-        Event::Changed => "record: other parameters",
-        Event::Lost => "record: this node is lost",
-        Event::Rejoined => "record: admitted again",
-        Event::DivergedEpochWon => "record: that of a rival",
-        Event::Rights(Permissions { keep: true, start: true, .. }) => "rights: all",
-        Event::Rights(Permissions { keep: true, start: false, .. }) => "rights: keep, start nothing",
-        Event::Rights(Permissions { keep: false, .. }) => "rights: none",
-        Event::Time => "a deadline",
-        Event::MonitorDue => "a monitor is due",
-        Event::StopEverything => "stop everything",
+        TableEvent::OpFinished(OpOutcome::Ok) => "it ends well",
+        TableEvent::OpFinished(OpOutcome::NotRunning) => "it ends: not running",
+        TableEvent::OpFinished(OpOutcome::Failed { code: Some(5), .. }) => "it ends: not installed",
+        TableEvent::OpFinished(OpOutcome::Failed { .. }) => "it fails",
+        TableEvent::OpFinished(OpOutcome::TimedOut { .. }) => "it takes too long",
+        TableEvent::OpFinished(OpOutcome::Cancelled) => "it ends cancelled",
+        TableEvent::Address(AddressChange::Removed) => "kernel: removed by somebody",
+        TableEvent::Address(AddressChange::Expired) => "kernel: lifetime ran out",
+        TableEvent::Address(AddressChange::LifetimeChanged) => "kernel: lifetime changed",
+        TableEvent::Address(AddressChange::InterfaceGone) => "kernel: interface gone",
+        TableEvent::Interface(false) => "no interface for it",
+        TableEvent::Interface(true) => "an interface for it",
+        TableEvent::ConflictProbe(false) => "wire: somebody answers",
+        TableEvent::ConflictProbe(true) => "wire: silent",
+        TableEvent::Assigned => "record: assigned here",
+        TableEvent::Unassigned => "record: not assigned any more",
+        TableEvent::DefinitionChanged => "record: other parameters",
+        TableEvent::Lost => "record: this node is lost",
+        TableEvent::Rejoined => "record: admitted again",
+        TableEvent::DivergedEpochWon => "record: that of a rival",
+        TableEvent::PermissionsChanged(Permissions { may_keep: true, may_start: true, .. }) => "rights: all",
+        TableEvent::PermissionsChanged(Permissions { may_keep: true, may_start: false, .. }) => {
+            "rights: keep, start nothing"
+        }
+        TableEvent::PermissionsChanged(Permissions { may_keep: false, .. }) => "rights: none",
+        TableEvent::DeadlineExpired => "a deadline",
+        TableEvent::MonitorDue => "a monitor is due",
+        TableEvent::StopEverything => "stop everything",
     }
 }
 
@@ -126,7 +134,7 @@ fn state_name(state: &ResourcePhase) -> &'static str {
 }
 
 /// Returns true if the table covers this input. The match is exhaustive, so a new input needs a decision here.
-fn has_event(input: &ExecutorInput<'_>) -> bool {
+fn is_covered_by_table(input: &ExecutorInput<'_>) -> bool {
     match input {
         ExecutorInput::ClusterStateChanged(_)
         | ExecutorInput::Permissions(_)
@@ -136,26 +144,26 @@ fn has_event(input: &ExecutorInput<'_>) -> bool {
         | ExecutorInput::AddressProbed { .. }
         | ExecutorInput::Deadline
         | ExecutorInput::StopEverything => true,
-        // This only restores the previous daemon's failures.
+        // This input only restores the previous daemon's failures.
         ExecutorInput::OpenFailures(_) => false,
-        // This only brings forward a monitor that would run anyway.
-        ExecutorInput::ProcessEnded { .. } => false,
-        // This only postpones monitors that would find no change.
+        // A process exit only triggers a monitor earlier than it would run anyway.
+        ExecutorInput::ProcessExited { .. } => false,
+        // Delegating a monitor only postpones monitors that would find no change.
         ExecutorInput::MonitorDelegated { .. } => false,
         // They delay a start, or act like the end of an assignment; the tests of node checks cover both.
         ExecutorInput::UnmetChecks(_) => false,
-        // It only delays a start.
-        ExecutorInput::ForeignAddresses(_) | ExecutorInput::Peers(_) => false,
-        // This concerns only clones with `notify`.
+        // Address conflicts and changes of the responsive peers only delay a start.
+        ExecutorInput::ConflictingAddresses(_) | ExecutorInput::Peers(_) => false,
+        // Notifications concern only clones with `notify`.
         ExecutorInput::InstancesNotified { .. } => false,
-        // These come from the configuration, or set up the initial state.
+        // These inputs come from the configuration, or set up the initial state.
         ExecutorInput::Policy(_) | ExecutorInput::FailurePolicy(_) | ExecutorInput::Started { .. } => false,
-        // They concern only resources of resources.crm.
+        // The graph and the node context concern only resources that are defined in resources.crm.
         ExecutorInput::Graph { .. } | ExecutorInput::Context(_) => false,
     }
 }
 
-fn spec(address: bool, args: &[&str]) -> ResourceSpec {
+fn resource_spec(address: bool, args: &[&str]) -> ResourceSpec {
     let ip = "10.0.0.1";
     let kind = match address {
         true => ResourceKind::Address(AddressSpec {
@@ -173,35 +181,36 @@ fn spec(address: bool, args: &[&str]) -> ResourceSpec {
         agent: "agent".into(),
         args: args.iter().map(ToString::to_string).collect(),
         kind,
-        owns: BTreeSet::from(["key".to_string()]),
+        exclusive_objects: BTreeSet::from(["key".to_string()]),
         timeouts: OpTimeouts::default(),
         monitor: Some(Duration::from_secs(10)),
         on_stop_fail: OnStopFail::Block,
-        wire_check: true,
+        probe_before_add: true,
     }
 }
 
-fn model(spec: ResourceSpec) -> ResourceModel {
-    let group = GroupSpec { id: "g".into(), preferred: vec![LOCAL.into()], resources: vec![spec] };
+fn single_resource_model(spec: ResourceSpec) -> ResourceModel {
+    let group = GroupSpec { id: "g".into(), preferred_nodes: vec![LOCAL_NODE.into()], resources: vec![spec] };
     ResourceModel { groups: vec![group], auto_failback: AutoFailback::Off, witnesses: Vec::new() }
 }
 
 /// One node with one resource, and a DC that applies the node's reports at once.
 #[derive(Clone)]
-struct Harness {
+struct ResourceHarness {
     executor: Executor,
     cluster_state: ClusterState,
-    address: bool,
+    is_address: bool,
     now: Timestamp,
 }
 
-impl Harness {
-    fn new(address: bool, has_adoptable: bool) -> Harness {
-        let executor = Executor::new(LOCAL.into(), INCARNATION);
+impl ResourceHarness {
+    fn new(is_address: bool, has_adoptable: bool) -> ResourceHarness {
+        let executor = Executor::new(LOCAL_NODE.into(), INCARNATION);
         let now = Timestamp::ZERO + Duration::from_secs(1000);
-        let mut harness = Harness { executor, cluster_state: Harness::initial_state(address, 1), address, now };
+        let mut harness =
+            ResourceHarness { executor, cluster_state: ResourceHarness::initial_state(is_address, 1), is_address, now };
         if has_adoptable {
-            let spec = spec(address, &[]);
+            let spec = resource_spec(is_address, &[]);
             harness
                 .handle(ExecutorInput::Started { adoptable: vec![StartedResource { spec, group: None, position: 0 }] });
         }
@@ -211,12 +220,16 @@ impl Harness {
     }
 
     fn initial_state(address: bool, epoch: u64) -> ClusterState {
-        let name = EpochName { number: epoch, founder: LOCAL.into(), nonce: epoch };
+        let name = EpochName { number: epoch, founder: LOCAL_NODE.into(), nonce: epoch };
         let voter = |name: &str, number| Voter { name: name.into(), identity: NodeIdentity(number) };
-        let mut state = ClusterState::new(name, vec![voter(LOCAL, 1), voter("b", 2)]);
+        let mut state = ClusterState::new(name, vec![voter(LOCAL_NODE, 1), voter("b", 2)]);
         let entries = [
-            Entry::Configure { model: model(spec(address, &[])), digest: 1, nodes: vec![LOCAL.into(), "b".into()] },
-            Entry::Admit { node: LOCAL.into(), identity: NodeIdentity(1), incarnation: INCARNATION },
+            Entry::Configure {
+                model: single_resource_model(resource_spec(address, &[])),
+                digest: 1,
+                nodes: vec![LOCAL_NODE.into(), "b".into()],
+            },
+            Entry::Admit { node: LOCAL_NODE.into(), identity: NodeIdentity(1), incarnation: INCARNATION },
             Entry::Admit { node: "b".into(), identity: NodeIdentity(2), incarnation: INCARNATION },
         ];
         for entry in entries {
@@ -226,7 +239,7 @@ impl Harness {
     }
 
     fn id(&self) -> ResourceId {
-        spec(self.address, &[]).id
+        resource_spec(self.is_address, &[]).id
     }
 
     fn resource(&self) -> &LocalResource {
@@ -235,7 +248,10 @@ impl Harness {
 
     /// Handles an input, and returns descriptions of the outputs, including those caused by the DC's responses.
     fn handle(&mut self, input: ExecutorInput<'_>) -> Vec<String> {
-        assert!(has_event(&input) || self.executor.cluster_state.is_none(), "only in the beginning");
+        assert!(
+            is_covered_by_table(&input) || self.executor.cluster_state.is_none(),
+            "this input is allowed only before the first cluster state"
+        );
         let (mut out, mut descriptions) = (Vec::new(), Vec::new());
         self.executor.handle(self.now, input, &mut out);
         let mut decided = false;
@@ -244,19 +260,19 @@ impl Harness {
                 && op.action == OpAction::Start
             {
                 let (permissions, has_lease) = (self.executor.permissions, self.executor.has_lease);
-                let may_start = permissions.start
+                let may_start = permissions.may_start
                     && has_lease
-                    && self.executor.is_wanted(&self.id())
+                    && self.executor.is_assigned_here(&self.id())
                     && self.resource().has_interface;
                 assert!(may_start, "started without permission");
             }
-            let is_wanted = self.executor.has_lease && self.executor.is_wanted(&self.id());
+            let is_wanted = self.executor.has_lease && self.executor.is_assigned_here(&self.id());
             assert!(
                 is_wanted || !matches!(output, ExecutorOutput::Announce { .. }),
                 "announced an address that is being given up"
             );
-            descriptions.extend(self.describe(&output));
-            decided |= self.decide(output);
+            descriptions.extend(self.describe_output(&output));
+            decided |= self.apply_report(output);
         }
 
         if decided {
@@ -269,18 +285,18 @@ impl Harness {
         descriptions
     }
 
-    fn decide(&mut self, output: ExecutorOutput) -> bool {
+    fn apply_report(&mut self, output: ExecutorOutput) -> bool {
         let entry = match output {
-            ExecutorOutput::Report(OutgoingReport { number, resource, upto, kind }) => Entry::Report(Report {
-                node: LOCAL.into(),
+            ExecutorOutput::Report(OutgoingReport { number, resource, applied_index, kind }) => Entry::Report(Report {
+                node: LOCAL_NODE.into(),
                 incarnation: INCARNATION,
                 number,
                 resource,
-                upto,
+                up_to_assignment: applied_index,
                 kind,
                 wall_ms: None,
             }),
-            ExecutorOutput::ProbesDone => Entry::Probed { node: LOCAL.into(), incarnation: INCARNATION },
+            ExecutorOutput::ProbesDone => Entry::Probed { node: LOCAL_NODE.into(), incarnation: INCARNATION },
             _ => return false,
         };
         self.cluster_state.apply(self.cluster_state.applied.next(), &entry).expect("the report is accepted");
@@ -288,7 +304,7 @@ impl Harness {
     }
 
     /// Describes an output. The match is exhaustive, so a new output has to be added here.
-    fn describe(&self, output: &ExecutorOutput) -> Option<String> {
+    fn describe_output(&self, output: &ExecutorOutput) -> Option<String> {
         let description = match output {
             ExecutorOutput::StartOp(op) => op.action.to_string(),
             ExecutorOutput::CancelOp(_) => "cancel".into(),
@@ -326,10 +342,10 @@ impl Harness {
     }
 
     /// Applies an event and describes the outputs, or returns `None` if the event cannot occur in this state.
-    fn apply_event(&mut self, event: &Event) -> Option<Vec<String>> {
+    fn apply_event(&mut self, event: &TableEvent) -> Option<Vec<String>> {
         let resource = self.id();
         let input = match event {
-            Event::OpFinished(outcome) => {
+            TableEvent::OpFinished(outcome) => {
                 let op = self.resource().op.as_ref()?;
                 let changes_state = matches!(op.action, OpAction::Start | OpAction::Stop);
                 if changes_state && *outcome == OpOutcome::NotRunning {
@@ -338,20 +354,26 @@ impl Harness {
                 let duration = Duration::from_millis(10);
                 ExecutorInput::OpFinished(OpResult { id: op.id, outcome: outcome.clone(), duration, remark: None })
             }
-            Event::Address(change) if self.address => ExecutorInput::AddressChanged { resource, change: *change },
-            Event::Interface(present) if self.address => {
+            TableEvent::Address(change) if self.is_address => {
+                ExecutorInput::AddressChanged { resource, change: *change }
+            }
+            TableEvent::Interface(present) if self.is_address => {
                 ExecutorInput::InterfaceChanged { resource, present: *present }
             }
-            Event::ConflictProbe(clear) if self.executor.conflict_probes.contains(&resource) => {
-                ExecutorInput::AddressProbed { resource, clear: *clear, answered_by: (!clear).then(|| "02:..".into()) }
+            TableEvent::ConflictProbe(clear) if self.executor.conflict_probes.contains(&resource) => {
+                ExecutorInput::AddressProbed {
+                    resource,
+                    is_unused: *clear,
+                    answered_by: (!clear).then(|| "02:..".into()),
+                }
             }
-            Event::Address(_) | Event::Interface(_) | Event::ConflictProbe(_) => return None,
-            Event::Rights(permissions) => ExecutorInput::Permissions(*permissions),
-            Event::Time => {
+            TableEvent::Address(_) | TableEvent::Interface(_) | TableEvent::ConflictProbe(_) => return None,
+            TableEvent::PermissionsChanged(permissions) => ExecutorInput::Permissions(*permissions),
+            TableEvent::DeadlineExpired => {
                 self.now = self.executor.next_deadline()?.0;
                 ExecutorInput::Deadline
             }
-            Event::MonitorDue => {
+            TableEvent::MonitorDue => {
                 let due = self
                     .resource()
                     .monitor_at
@@ -359,15 +381,20 @@ impl Harness {
                 self.now = self.now.max(due);
                 ExecutorInput::Deadline
             }
-            Event::StopEverything => ExecutorInput::StopEverything,
-            Event::Wanted | Event::Unwanted | Event::Changed | Event::Lost | Event::Rejoined => {
-                let entry = self.entry(event)?;
+            TableEvent::StopEverything => ExecutorInput::StopEverything,
+            TableEvent::Assigned
+            | TableEvent::Unassigned
+            | TableEvent::DefinitionChanged
+            | TableEvent::Lost
+            | TableEvent::Rejoined => {
+                let entry = self.log_entry_for(event)?;
                 self.cluster_state.apply(self.cluster_state.applied.next(), &entry).ok()?;
                 let state = self.cluster_state.clone();
                 return Some(self.handle(ExecutorInput::ClusterStateChanged(&state)));
             }
-            Event::DivergedEpochWon => {
-                self.cluster_state = Harness::initial_state(self.address, self.cluster_state.epoch.number + 1);
+            TableEvent::DivergedEpochWon => {
+                self.cluster_state =
+                    ResourceHarness::initial_state(self.is_address, self.cluster_state.epoch.number + 1);
                 let state = self.cluster_state.clone();
                 return Some(self.handle(ExecutorInput::ClusterStateChanged(&state)));
             }
@@ -375,36 +402,40 @@ impl Harness {
         Some(self.handle(input))
     }
 
-    fn entry(&self, event: &Event) -> Option<Entry> {
-        let node = self.cluster_state.nodes.get(&NodeName::from(LOCAL))?;
+    fn log_entry_for(&self, event: &TableEvent) -> Option<Entry> {
+        let node = self.cluster_state.nodes.get(&NodeName::from(LOCAL_NODE))?;
         Some(match event {
-            Event::Wanted => Entry::Assign { group: "g".into(), node: LOCAL.into(), reason: "test".into() },
-            Event::Unwanted => Entry::Unassign { group: "g".into(), reason: "test".into() },
-            Event::Lost => Entry::Lost { node: LOCAL.into(), generation: node.generation },
-            Event::Rejoined if node.member == MemberState::Lost => {
-                Entry::Admit { node: LOCAL.into(), identity: NodeIdentity(1), incarnation: INCARNATION }
+            TableEvent::Assigned => Entry::Assign { group: "g".into(), node: LOCAL_NODE.into(), reason: "test".into() },
+            TableEvent::Unassigned => Entry::Unassign { group: "g".into(), reason: "test".into() },
+            TableEvent::Lost => Entry::Lost { node: LOCAL_NODE.into(), generation: node.generation },
+            TableEvent::Rejoined if node.member == MemberState::Lost => {
+                Entry::Admit { node: LOCAL_NODE.into(), identity: NodeIdentity(1), incarnation: INCARNATION }
             }
-            Event::Changed => {
+            TableEvent::DefinitionChanged => {
                 let changed = self.cluster_state.spec(&self.id())?.args.is_empty();
-                let spec = spec(self.address, if changed { &["other"] } else { &[] });
-                Entry::Configure { model: model(spec), digest: 1, nodes: vec![LOCAL.into(), "b".into()] }
+                let spec = resource_spec(self.is_address, if changed { &["other"] } else { &[] });
+                Entry::Configure {
+                    model: single_resource_model(spec),
+                    digest: 1,
+                    nodes: vec![LOCAL_NODE.into(), "b".into()],
+                }
             }
             _ => return None,
         })
     }
 
     /// Returns the name of the current state in the table.
-    fn name(&self) -> String {
+    fn state_description(&self) -> String {
         let resource = self.resource();
         let doing = match resource.op.as_ref().map(|op| (op.action, op.cancelled)) {
             None => String::new(),
             Some((action, false)) => format!(", {action} under way"),
             Some((action, true)) => format!(", {action} being cancelled"),
         };
-        let intent = match (self.executor.is_wanted(&self.id()), self.executor.has_lease) {
-            (true, true) if self.executor.permissions.start => "to run",
+        let intent = match (self.executor.is_assigned_here(&self.id()), self.executor.has_lease) {
+            (true, true) if self.executor.permissions.may_start => "to run",
             (true, true) => "to run, nothing may be started",
-            (true, false) if !self.address => "to be left as it is",
+            (true, false) if !self.is_address => "to be left as it is",
             _ => "to be stopped",
         };
         format!("{}{doing}; {intent}", state_name(&resource.state))
@@ -413,13 +444,13 @@ impl Harness {
     /// Returns the state that determines behaviour, without counters, ages and absolute times.
     fn fingerprint(&self) -> String {
         let (id, resource, now) = (self.id(), self.resource(), self.now);
-        let node = &self.cluster_state.nodes[&NodeName::from(LOCAL)];
-        let flag = self.cluster_state.flag(&id, &LOCAL.into());
+        let node = &self.cluster_state.nodes[&NodeName::from(LOCAL_NODE)];
+        let flag = self.cluster_state.active_flag(&id, &LOCAL_NODE.into());
         format!(
             "{} {:?} {:?} {:?} {:?} {:?}",
-            self.name(),
+            self.state_description(),
             (
-                resource.is_outdated(),
+                resource.has_outdated_definition(),
                 resource.restarting,
                 resource.is_acquired,
                 (resource.needs_conflict_probe, resource.withdrawn),
@@ -432,38 +463,39 @@ impl Harness {
                 resource.started_at.is_some(),
                 self.executor.conflict_results.contains_key(&id)
             ),
-            (self.executor.permissions.start, self.executor.has_lease, self.executor.stop_everything),
+            (self.executor.permissions.may_start, self.executor.has_lease, self.executor.stop_everything),
             (
                 node.member,
-                node.probed,
+                node.has_probed,
                 self.cluster_state.needs_address_probe.contains(&id),
-                self.executor.adoptable.len()
+                self.executor.adoptable_resources.len()
             ),
-            (flag.is_some(), flag.is_some_and(|flag| flag <= resource.spent)),
+            (flag.is_some(), flag.is_some_and(|flag| flag <= resource.released_assignment)),
         )
     }
 }
 
 /// Returns the parts of the state's name that have changed.
-fn changed(before: &str, after: &str) -> Vec<String> {
+fn changed_state_parts(before: &str, after: &str) -> Vec<String> {
     let halves = before.split("; ").zip(after.split("; "));
     let new: Vec<&str> = halves.filter(|(before, after)| before != after).map(|(_, after)| after).collect();
     if new.is_empty() { Vec::new() } else { vec![format!("-> {}", new.join("; "))] }
 }
 
-fn explore(address: bool) -> Cells {
-    let (events, mut cells, mut seen) = (events(), Cells::default(), BTreeSet::new());
-    let mut pending: VecDeque<Harness> = [false, true].map(|has_adoptable| Harness::new(address, has_adoptable)).into();
+fn explore_all_states(address: bool) -> Cells {
+    let (events, mut cells, mut seen) = (all_events(), Cells::default(), BTreeSet::new());
+    let mut pending: VecDeque<ResourceHarness> =
+        [false, true].map(|has_adoptable| ResourceHarness::new(address, has_adoptable)).into();
     while let Some(harness) = pending.pop_front() {
         for event in &events {
             let mut next = harness.clone();
             let Some(outputs) = next.apply_event(event) else { continue };
-            let mut parts = changed(&harness.name(), &next.name());
+            let mut parts = changed_state_parts(&harness.state_description(), &next.state_description());
             if !outputs.is_empty() {
                 parts.push(format!("[{}]", outputs.join(", ")));
             }
             let outcome = if parts.is_empty() { "-".into() } else { parts.join("  ") };
-            cells.note(&harness.name(), event_name(event), outcome);
+            cells.note(&harness.state_description(), event_name(event), outcome);
             if seen.insert(next.fingerprint()) {
                 pending.push_back(next);
             }
@@ -474,10 +506,10 @@ fn explore(address: bool) -> Cells {
 }
 
 #[test]
-fn every_state_of_a_resource_and_every_event() {
+fn every_resource_state_and_event_matches_the_table() {
     let tables = [(true, "executor-address.txt"), (false, "executor-service.txt")];
-    let explored = tables.map(|(address, file)| (explore(address), file));
-    for event in events() {
+    let explored = tables.map(|(address, file)| (explore_all_states(address), file));
+    for event in all_events() {
         let name = event_name(&event);
         assert!(explored.iter().any(|(cells, _)| cells.has_event(name)), "{name}: is missing from the tables");
     }

@@ -6,27 +6,29 @@ use hearth_types::Timestamp;
 /// Everything that the takeover decision reads about the peer, and about this node's ability to observe it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PeerEvidence {
-    /// The condition, if any, that keeps this node from acting on its observations.
+    /// A condition of this node that prevents it from taking over, if there is one.
     pub local_fault: Option<LocalFault>,
     /// Whether ha.cf and the cluster state describe a pair.
-    pub size: ClusterSize,
-    /// True if the peer's current daemon has reported which resources it runs, and that it no longer votes.
-    pub released: bool,
+    pub cluster_size: ClusterSize,
+    /// True if the peer's current daemon has resigned: it has reported which resources it runs, and that it no longer
+    /// votes.
+    pub has_resigned: bool,
     /// The strongest current sign that the peer is alive.
     pub sign_of_life: Option<SignOfLife>,
     /// The time at which the peer will have been silent for `deadtime` (`initdead` after a start). Every gap in this
     /// node's observation postpones it: a restart, a pause, a time without an open path, or a changed node list.
     pub lost_at: Timestamp,
-    /// True if a fence device, a poison pill or an operator has confirmed since the peer's last packet that it was off.
-    pub fenced: bool,
-    /// The reason, if any, why the peer may not be following this node's [`crate::Policy`].
-    pub other_rules: Option<OtherRules>,
-    /// The answers of the ping nodes.
-    pub pings: Pings,
-    /// The answers of the peer's own IP addresses.
-    pub host: HostProbe,
+    /// True if a fence device, a poison pill or an operator has confirmed that the peer was powered off, and no packet
+    /// from the peer has arrived since.
+    pub is_fenced: bool,
+    /// The reason, if any, why the peer may not be following this node's [`crate::TakeoverPolicy`].
+    pub policy_mismatch: Option<PolicyMismatch>,
+    /// The result of pinging the ping nodes.
+    pub pings: PingResult,
+    /// The result of probing the peer's own IP addresses.
+    pub host_probe: HostProbe,
     /// The tiebreaker's disk lock, if this node holds it.
-    pub lock: Option<DiskLock>,
+    pub disk_lock: Option<DiskLock>,
 }
 
 /// A condition of this node that prevents a takeover.
@@ -34,8 +36,8 @@ pub struct PeerEvidence {
 pub enum LocalFault {
     /// This node cannot write its state.
     CannotWrite,
-    /// This node was paused or isolated, and has neither had contact with the cluster nor listened for `deadtime` since
-    /// (R-MEM-5).
+    /// This node has just resumed after a pause or a loss of all heartbeat paths. It must first reach the cluster or
+    /// listen for a whole `deadtime` (R-MEM-5).
     Listening,
     /// This node does not support the cluster's wire version (R-WIRE-6).
     VersionRefused,
@@ -45,12 +47,12 @@ pub enum LocalFault {
     Isolated,
 }
 
-/// The number of nodes, which ha.cf and the cluster state can disagree on while the list changes.
+/// Whether the cluster is a pair. While the node list is changing, ha.cf and the cluster state can disagree on that.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClusterSize {
-    /// Neither names more than two nodes.
+    /// Neither ha.cf nor the cluster state names more than two nodes.
     Pair,
-    /// The cluster state names two nodes, and ha.cf names more, or only this one.
+    /// The cluster state names two nodes, but ha.cf names either more than two or only this node.
     MoreConfigured,
     /// The cluster state names more than two nodes.
     MoreAgreed,
@@ -69,27 +71,28 @@ pub enum SignOfLife {
 
 /// A reason why the peer may continue alone without meeting the conditions of this node's policy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum OtherRules {
+pub enum PolicyMismatch {
     /// The peer was seen in an epoch with further voters, which decide by majority.
     OtherVoters,
     /// The peer was seen with a different ha.cf, and may found an epoch with a third node (R-JOIN-2).
     OtherConfiguration,
-    /// The peer may be running alone because this node released all resources, which needs no disk lock.
+    /// This node had released all its resources. That allows the peer to continue alone without holding the disk lock.
     NeedsNoLock,
-    /// This node ran alone by a tiebreaker that its ha.cf no longer names. The peer may still use that tiebreaker.
+    /// This node continued alone because of a tiebreaker that has since been removed from its ha.cf. The peer may still
+    /// be using that tiebreaker.
     TiebreakerRemoved,
     /// With `wait_for_all no`, the peer may have started alone while this node was off (R-PAIR-6).
     StartsAlone,
 }
 
-/// The answers of the ping nodes within the last lease.
+/// The result of pinging the ping nodes during the last lease period.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Pings {
+pub enum PingResult {
     /// At most half of the ping nodes answer.
     Minority,
     /// More than half of the ping nodes answer.
     Majority {
-        /// The time at which they will have been answering for a whole lease.
+        /// The time at which a majority of the ping nodes will have been answering for a whole lease period.
         stable_at: Timestamp,
     },
 }
@@ -97,23 +100,24 @@ pub enum Pings {
 /// The result of probing the peer's own addresses with ARP or neighbour solicitations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HostProbe {
-    /// No address of the peer is known.
+    /// No IP address of the peer is known.
     NoAddress,
-    /// The addresses have not been probed for long enough.
+    /// The peer's addresses have not been probed for long enough to give a result.
     Pending,
-    /// One of the addresses has answered within the last lease.
+    /// One of the peer's addresses has answered within the last lease period.
     Answering {
-        /// The time at which that answer will be one lease old.
+        /// The time at which the last answer stops counting, one lease period after it arrived.
         until: Timestamp,
     },
-    /// None of the addresses has answered for a whole lease.
+    /// None of the peer's addresses has answered for a whole lease period.
     Silent,
 }
 
-/// The times that follow from holding the disk lock. Without the lock the peer cannot renew its lease.
+/// The deadlines that apply to the peer while this node holds the disk lock. Without the lock, the peer cannot renew
+/// its lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DiskLock {
-    /// The time at which the peer's lease will have expired, which silences its virtual IPs.
+    /// The time at which the peer's lease will have expired. Its virtual IPs stop answering then.
     pub lease_expires_at: Timestamp,
     /// The time by which the peer's hardware watchdog will have reset it, or `None` if it has not reported one.
     pub reset_at: Option<Timestamp>,

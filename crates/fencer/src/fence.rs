@@ -1,13 +1,14 @@
 //! The fencing of one node: which devices are used, in which order, and when they are retried.
 //!
-//! A level is one device, or several that must all succeed, such as one for each of two power supplies. Several devices
-//! are sent `off` one after the other. The node has been without power only when the last one has confirmed, and then
-//! they are sent `on`. With `reboot`, the first supply would be on again before the last one was off.
+//! A fencing level is one device, or several devices that must all succeed, such as one for each of two power supplies.
+//! The devices of such a level are sent `off` one after the other. The node is known to be without power only when the
+//! last device has confirmed, and only then are the devices sent `on`. With `reboot`, the first supply would be on
+//! again before the last one was off.
 //!
 //! No device is sent `on` before its whole level has confirmed, so a confirmation cannot be undone while the others are
 //! pending. Whatever a failed level has switched off stays off.
 
-use crate::Turns;
+use crate::FenceTimeSlots;
 use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
@@ -16,9 +17,9 @@ use core::time::Duration;
 use hearth_types::{FenceId, NodeName, Timestamp};
 use serde::{Deserialize, Serialize};
 
-/// The delay after the first round in which every level has failed. It doubles with each further round.
-const RETRY_DELAY: Duration = Duration::from_secs(1);
-/// The maximum delay between two rounds.
+/// The delay before the first retry, after every fencing level has failed. It doubles with each further retry.
+const INITIAL_RETRY_DELAY: Duration = Duration::from_secs(1);
+/// The maximum delay before the fencing levels are retried.
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(60);
 
 /// A fence command that is in progress.
@@ -26,7 +27,8 @@ const MAX_RETRY_DELAY: Duration = Duration::from_secs(60);
 struct FenceCommand {
     id: FenceId,
     device: usize,
-    at: Timestamp,
+    #[serde(rename = "at")]
+    issued_at: Timestamp,
     /// True if the command switches the power on again.
     #[serde(rename = "on")]
     is_power_on: bool,
@@ -48,11 +50,11 @@ pub enum FenceProgress {
     Off,
     /// The device has confirmed, but another one of its level must confirm too.
     PartlyConfirmed,
-    /// The device has failed, and with it its level. The next level is tried at once.
+    /// The device has failed, so its whole level has failed. The next level is tried at once.
     Failed,
     /// The last level has failed. The first one is retried after a delay.
     AllFailed,
-    /// The command was one to switch the power on again.
+    /// A command to switch the power on again has finished.
     On,
 }
 
@@ -61,8 +63,8 @@ pub enum FenceProgress {
 pub struct FenceConfirmation {
     /// The index of the level.
     level: usize,
-    /// The time at which the level's first command was issued. The confirmation covers everything that the node did
-    /// before.
+    /// The time at which the level's first command was issued. The confirmation proves that everything that the node
+    /// started before this time has stopped.
     #[serde(rename = "ordered_at")]
     pub issued_at: Timestamp,
     /// The time at which the last device confirmed.
@@ -80,21 +82,28 @@ pub struct Fence {
     /// The number of devices of the current level that have confirmed.
     confirmations: usize,
     /// The time at which the level's first command was issued.
-    begun_at: Timestamp,
+    #[serde(rename = "begun_at")]
+    level_started_at: Timestamp,
     #[serde(rename = "rounds")]
     failed_rounds: u32,
-    next_at: Timestamp,
-    running: Option<FenceCommand>,
-    failure: Option<String>,
+    #[serde(rename = "next_at")]
+    not_before: Timestamp,
+    #[serde(rename = "running")]
+    running_command: Option<FenceCommand>,
+    #[serde(rename = "failure")]
+    last_error: Option<String>,
     confirmed: Option<FenceConfirmation>,
-    /// The devices that have switched their supply off, for a level that has not been confirmed as a whole.
-    left_off: BTreeSet<usize>,
+    /// The devices that have cut the node's power, although the rest of their level has not confirmed.
+    #[serde(rename = "left_off")]
+    devices_left_off: BTreeSet<usize>,
     /// The devices that should switch the power on again, in order.
     #[serde(rename = "on")]
     power_on_queue: Vec<usize>,
-    /// The turns in which a round through the levels may start, if the target may be fencing this node too.
+    /// The time slots in which this node may start a fencing attempt. They are set if the target may be fencing this
+    /// node too.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    turns: Option<Turns>,
+    #[serde(rename = "turns")]
+    time_slots: Option<FenceTimeSlots>,
 }
 
 impl Fence {
@@ -105,27 +114,31 @@ impl Fence {
             levels,
             level: 0,
             confirmations: 0,
-            begun_at: now,
+            level_started_at: now,
             failed_rounds: 0,
-            next_at: now + delay,
-            running: None,
-            failure: None,
+            not_before: now + delay,
+            running_command: None,
+            last_error: None,
             confirmed: None,
-            left_off: BTreeSet::new(),
+            devices_left_off: BTreeSet::new(),
             power_on_queue: Vec::new(),
-            turns: None,
+            time_slots: None,
         }
     }
 
-    /// Starts every further round only in one of these turns (R-PAIR-2). A schedule that is already set stays.
-    pub fn set_turns(&mut self, turns: Turns) {
-        self.turns.get_or_insert(turns);
+    /// Restricts the start of every further fencing attempt to these time slots (R-PAIR-2). Does nothing if time slots
+    /// are already set.
+    pub fn set_time_slots(&mut self, time_slots: FenceTimeSlots) {
+        self.time_slots.get_or_insert(time_slots);
     }
 
-    /// Returns the earliest time, at or after `now`, for the next command. A turn is long enough for a whole round.
-    fn starts_at(&self, now: Timestamp) -> Timestamp {
-        let at = self.next_at.max(now);
-        self.turns.filter(|_| self.level == 0 && self.confirmations == 0).map_or(at, |turns| turns.next(at))
+    /// Returns the earliest time, at or after `now`, for the next command. Only the first command of an attempt waits
+    /// for a time slot, because a slot is long enough to try all levels.
+    fn next_command_at(&self, now: Timestamp) -> Timestamp {
+        let at = self.not_before.max(now);
+        self.time_slots
+            .filter(|_| self.level == 0 && self.confirmations == 0)
+            .map_or(at, |time_slots| time_slots.next_start_time(at))
     }
 
     fn devices_of_level(&self, level: usize) -> &[usize] {
@@ -133,20 +146,20 @@ impl Fence {
     }
 
     /// Returns the device that should turn the node off now, if any.
-    pub fn due(&self, now: Timestamp) -> Option<DueDevice> {
-        let is_idle = self.running.is_none() && self.confirmed.is_none();
+    pub fn due_device(&self, now: Timestamp) -> Option<DueDevice> {
+        let is_idle = self.running_command.is_none() && self.confirmed.is_none();
         let level = self.devices_of_level(self.level);
-        let device = level.get(self.confirmations).copied().filter(|_| is_idle && self.starts_at(now) == now)?;
+        let device = level.get(self.confirmations).copied().filter(|_| is_idle && self.next_command_at(now) == now)?;
         Some(DueDevice { device, is_whole_level: level.len() == 1 })
     }
 
     /// Records that the command `id` was issued to the device that is due. Does nothing if no device is due.
     pub fn on_command_issued(&mut self, now: Timestamp, id: FenceId) {
-        let Some(due) = self.due(now) else { return };
+        let Some(due) = self.due_device(now) else { return };
         if self.confirmations == 0 {
-            self.begun_at = now;
+            self.level_started_at = now;
         }
-        self.running = Some(FenceCommand { id, device: due.device, at: now, is_power_on: false });
+        self.running_command = Some(FenceCommand { id, device: due.device, issued_at: now, is_power_on: false });
     }
 
     /// Schedules `devices` to switch the power on again, in this order. This takes effect only once the fence is
@@ -157,7 +170,7 @@ impl Fence {
 
     /// Returns the device that should switch the power on again now, if any.
     pub fn due_power_on(&self) -> Option<usize> {
-        self.power_on_queue.first().copied().filter(|_| self.running.is_none())
+        self.power_on_queue.first().copied().filter(|_| self.running_command.is_none())
     }
 
     /// Records that the command `id` was issued to the device that is due to switch on. Does nothing if no device is
@@ -165,21 +178,21 @@ impl Fence {
     pub fn on_power_on_issued(&mut self, now: Timestamp, id: FenceId) {
         let Some(device) = self.due_power_on() else { return };
         self.power_on_queue.remove(0);
-        self.running = Some(FenceCommand { id, device, at: now, is_power_on: true });
+        self.running_command = Some(FenceCommand { id, device, issued_at: now, is_power_on: true });
     }
 
     /// Handles the result of a command, and returns its device and its effect. Returns `None` if `id` is not the
     /// running command.
     ///
-    /// A failed level is followed by the next one, and the last one by a growing delay. Only the confirmation of a
-    /// whole level ends the fence.
-    pub fn on_finished(
+    /// When a level fails, the next level is tried. When the last level fails, all levels are retried after a growing
+    /// delay. The fence is complete only when a whole level has confirmed.
+    pub fn on_command_finished(
         &mut self,
         now: Timestamp,
         id: FenceId,
         result: &Result<String, String>,
     ) -> Option<(usize, FenceProgress)> {
-        let command = self.running.take_if(|command| command.id == id)?;
+        let command = self.running_command.take_if(|command| command.id == id)?;
         let progress = match result {
             _ if command.is_power_on => FenceProgress::On,
             Ok(_) => self.on_device_confirmed(now, command),
@@ -192,45 +205,46 @@ impl Fence {
         let level = self.devices_of_level(self.level).to_vec();
         self.confirmations += 1;
         if self.confirmations < level.len() {
-            self.left_off.insert(command.device);
+            self.devices_left_off.insert(command.device);
             return FenceProgress::PartlyConfirmed;
         }
 
-        self.left_off.retain(|device| !level.contains(device));
-        self.confirmed = Some(FenceConfirmation { level: self.level, issued_at: self.begun_at, confirmed_at: now });
+        self.devices_left_off.retain(|device| !level.contains(device));
+        self.confirmed =
+            Some(FenceConfirmation { level: self.level, issued_at: self.level_started_at, confirmed_at: now });
         FenceProgress::Off
     }
 
     fn on_level_failed(&mut self, now: Timestamp, error: &str) -> FenceProgress {
-        self.failure = Some(error.into());
+        self.last_error = Some(error.into());
         self.confirmations = 0;
         self.level += 1;
-        self.next_at = now;
+        self.not_before = now;
         if self.level < self.levels.len() {
             return FenceProgress::Failed;
         }
 
         self.level = 0;
-        self.next_at = now + MAX_RETRY_DELAY.min(RETRY_DELAY * (1 << self.failed_rounds.min(16)));
+        self.not_before = now + MAX_RETRY_DELAY.min(INITIAL_RETRY_DELAY * (1 << self.failed_rounds.min(16)));
         self.failed_rounds += 1;
         FenceProgress::AllFailed
     }
 
-    /// Makes the fence due at once for an operator's command, without a delay or a turn. A confirmed fence starts again
-    /// with the given `levels`.
-    pub fn expedite(&mut self, now: Timestamp, levels: Vec<Vec<usize>>) {
-        self.next_at = now;
+    /// Makes the next command due immediately, ignoring the retry delay and the time slots. This is used when an
+    /// operator requests the fence. If the fence was already confirmed, it starts again with the given `levels`.
+    pub fn make_due_now(&mut self, now: Timestamp, levels: Vec<Vec<usize>>) {
+        self.not_before = now;
         self.failed_rounds = 0;
-        self.turns = None;
+        self.time_slots = None;
         if self.confirmed.take().is_some() {
             (self.level, self.confirmations, self.levels) = (0, 0, levels);
-            self.left_off.extend(self.power_on_queue.drain(..));
+            self.devices_left_off.extend(self.power_on_queue.drain(..));
         }
     }
 
     /// Delays the next command until at least `until`.
-    pub fn postpone(&mut self, until: Timestamp) {
-        self.next_at = self.next_at.max(until);
+    pub fn postpone_until(&mut self, until: Timestamp) {
+        self.not_before = self.not_before.max(until);
     }
 
     /// Returns true if some, but not all, devices of the level have confirmed.
@@ -240,16 +254,16 @@ impl Fence {
 
     /// Returns true if a command is in progress.
     pub fn is_running(&self) -> bool {
-        self.running.is_some()
+        self.running_command.is_some()
     }
 
     /// Returns the device whose command is in progress, if any.
-    pub fn device(&self) -> Option<usize> {
-        self.running.map(|command| command.device)
+    pub fn running_device(&self) -> Option<usize> {
+        self.running_command.map(|command| command.device)
     }
 
     /// Returns the devices of the level that is being tried or has confirmed.
-    pub fn level(&self) -> &[usize] {
+    pub fn current_level_devices(&self) -> &[usize] {
         self.devices_of_level(self.confirmed.map_or(self.level, |confirmed| confirmed.level))
     }
 
@@ -258,15 +272,15 @@ impl Fence {
         self.confirmed
     }
 
-    /// Returns the devices that have switched their supply off without completing their level, and will not switch it
-    /// on again.
-    pub fn left_off(&self) -> &BTreeSet<usize> {
-        &self.left_off
+    /// Returns the devices that have cut the node's power although their level did not complete. Hearth will not switch
+    /// them on again.
+    pub fn devices_left_off(&self) -> &BTreeSet<usize> {
+        &self.devices_left_off
     }
 
     /// Adds the devices that an earlier attempt has left switched off.
-    pub fn inherit_left_off(&mut self, left_off: BTreeSet<usize>) {
-        self.left_off.extend(left_off);
+    pub fn inherit_devices_left_off(&mut self, left_off: BTreeSet<usize>) {
+        self.devices_left_off.extend(left_off);
     }
 
     /// Carries a confirmed fence over to a new list of devices. `new_index` returns the new index of a device, or `None`
@@ -275,43 +289,44 @@ impl Fence {
     /// Returns false if the fence must be discarded, because it is not confirmed or a device that confirmed it is gone.
     #[must_use]
     pub fn renumber_devices(&mut self, new_index: impl Fn(usize) -> Option<usize>) -> bool {
-        let level: Option<Vec<usize>> = self.level().iter().map(|device| new_index(*device)).collect();
+        let level: Option<Vec<usize>> = self.current_level_devices().iter().map(|device| new_index(*device)).collect();
         let (Some(level), Some(confirmation)) = (level, self.confirmed.as_mut()) else { return false };
 
-        // The other levels are not needed, because `expedite` replaces them before the fence starts again.
+        // The other levels are not needed, because `make_due_now` replaces them before the fence starts again.
         self.levels = [level].into();
         (self.level, confirmation.level) = (0, 0);
-        if let Some(command) = self.running.as_mut() {
+        if let Some(command) = self.running_command.as_mut() {
             command.device = new_index(command.device).unwrap_or(command.device);
         }
         self.power_on_queue.clear();
-        self.left_off.clear();
+        self.devices_left_off.clear();
         true
     }
 
-    /// Returns the time at which [`Fence::due`] changes without any other event.
+    /// Returns the time at which [`Fence::due_device`] changes without any other event.
     pub fn next_deadline(&self, now: Timestamp) -> Option<Timestamp> {
-        let is_waiting = self.running.is_none() && self.confirmed.is_none() && !self.levels.is_empty();
-        Some(self.starts_at(now)).filter(|at| is_waiting && *at > now)
+        let is_waiting = self.running_command.is_none() && self.confirmed.is_none() && !self.levels.is_empty();
+        Some(self.next_command_at(now)).filter(|at| is_waiting && *at > now)
     }
 
     /// Describes the progress for operators. `name` returns the name of a device.
-    pub fn describe<'a>(&self, now: Timestamp, name: impl Fn(usize) -> &'a str) -> String {
+    pub fn describe_progress<'a>(&self, now: Timestamp, name: impl Fn(usize) -> &'a str) -> String {
         let target = &self.target;
         let names = |devices: &[usize]| devices.iter().map(|device| name(*device)).collect::<Vec<_>>().join(" and ");
-        let starts_at = self.starts_at(now);
+        let starts_at = self.next_command_at(now);
         let wait = starts_at.since(now).as_secs();
-        let failed = self.failure.as_ref().map(|error| format!(" (last error: {error})")).unwrap_or_default();
+        let failed = self.last_error.as_ref().map(|error| format!(" (last error: {error})")).unwrap_or_default();
 
         if self.confirmed.is_some() {
-            let level = self.level();
+            let level = self.current_level_devices();
             let verb = if level.len() > 1 { "report" } else { "reports" };
-            let on = self.running.map(|command| format!("; {} is switching it on again", name(command.device)));
+            let on = self.running_command.map(|command| format!("; {} is switching it on again", name(command.device)));
             return format!("{} {verb} that {target} was switched off{}", names(level), on.unwrap_or_default());
         }
 
-        if let Some(command) = self.running {
-            let succeeded = self.level().get(..self.confirmations).filter(|succeeded| !succeeded.is_empty());
+        if let Some(command) = self.running_command {
+            let succeeded =
+                self.current_level_devices().get(..self.confirmations).filter(|succeeded| !succeeded.is_empty());
             let succeeded = succeeded
                 .map(|succeeded| format!("; {} succeeded, and all devices must succeed", names(succeeded)))
                 .unwrap_or_default();
@@ -320,7 +335,7 @@ impl Fence {
 
         match self.levels.is_empty() {
             true => format!("{target} must be fenced first, and this node has no fence device for it"),
-            false if now < starts_at && self.failure.is_none() => {
+            false if now < starts_at && self.last_error.is_none() => {
                 format!("{target} must be fenced first; this node will try in {wait} s")
             }
             false if now < starts_at => {
@@ -338,14 +353,14 @@ impl Fence {
 mod tests {
     use super::*;
 
-    const SECOND: u64 = 1_000_000_000;
+    const NANOS_PER_SECOND: u64 = 1_000_000_000;
 
-    fn at(seconds: u64) -> Timestamp {
-        Timestamp(seconds * SECOND)
+    fn at_secs(seconds: u64) -> Timestamp {
+        Timestamp(seconds * NANOS_PER_SECOND)
     }
 
-    fn fence(levels: &[&[usize]]) -> Fence {
-        Fence::new(at(0), "b".into(), levels.iter().map(|level| level.to_vec()).collect(), Duration::ZERO)
+    fn new_fence(levels: &[&[usize]]) -> Fence {
+        Fence::new(at_secs(0), "b".into(), levels.iter().map(|level| level.to_vec()).collect(), Duration::ZERO)
     }
 
     fn success() -> Result<String, String> {
@@ -358,39 +373,44 @@ mod tests {
 
     /// Issues a command to the device that is due, and finishes it with `result`.
     fn run_due_command(fence: &mut Fence, now: u64, result: Result<String, String>) -> (DueDevice, FenceProgress) {
-        let due = fence.due(at(now)).unwrap();
+        let due = fence.due_device(at_secs(now)).unwrap();
         let id = FenceId(1000 + now);
-        fence.on_command_issued(at(now), id);
-        assert_eq!((fence.due(at(900)), fence.due_power_on()), (None, None), "only one command runs at a time");
-        let (device, progress) = fence.on_finished(at(now), id, &result).unwrap();
+        fence.on_command_issued(at_secs(now), id);
+        assert_eq!(
+            (fence.due_device(at_secs(900)), fence.due_power_on()),
+            (None, None),
+            "only one command runs at a time"
+        );
+        let (device, progress) = fence.on_command_finished(at_secs(now), id, &result).unwrap();
         assert_eq!(device, due.device);
         (due, progress)
     }
 
     #[test]
-    fn the_second_node_does_not_fence_before_its_turn() {
-        // R-PAIR-2
-        let fence = Fence::new(at(0), "b".into(), [[0].into()].into(), Duration::from_secs(20));
-        assert_eq!(fence.due(at(19)), None);
-        assert_eq!(fence.due(at(20)), Some(DueDevice { device: 0, is_whole_level: true }));
-        assert_eq!(fence.next_deadline(at(0)), Some(at(20)));
+    fn second_node_does_not_fence_before_its_time_slot() {
+        // The node with the second fencing time slot waits for it, so that the nodes do not switch each other off
+        // (R-PAIR-2).
+        let fence = Fence::new(at_secs(0), "b".into(), [[0].into()].into(), Duration::from_secs(20));
+        assert_eq!(fence.due_device(at_secs(19)), None);
+        assert_eq!(fence.due_device(at_secs(20)), Some(DueDevice { device: 0, is_whole_level: true }));
+        assert_eq!(fence.next_deadline(at_secs(0)), Some(at_secs(20)));
     }
 
     #[test]
     fn devices_are_tried_in_order_and_retried_with_backoff() {
-        let mut fence = fence(&[&[3], &[5]]);
+        let mut fence = new_fence(&[&[3], &[5]]);
         let (mut now, mut used, mut pauses) = (0, Vec::new(), Vec::new());
         for id in 0..20 {
-            while fence.due(at(now)).is_none() {
+            while fence.due_device(at_secs(now)).is_none() {
                 now += 1;
                 *pauses.last_mut().unwrap() += 1;
             }
-            used.extend(fence.due(at(now)).map(|due| due.device));
-            fence.on_command_issued(at(now), FenceId(id));
-            assert_eq!(fence.due(at(now)), None, "only one command runs at a time");
+            used.extend(fence.due_device(at_secs(now)).map(|due| due.device));
+            fence.on_command_issued(at_secs(now), FenceId(id));
+            assert_eq!(fence.due_device(at_secs(now)), None, "only one command runs at a time");
             let progress = if id % 2 == 0 { FenceProgress::Failed } else { FenceProgress::AllFailed };
             assert_eq!(
-                fence.on_finished(at(now), FenceId(id), &failed()).map(|(_, progress)| progress),
+                fence.on_command_finished(at_secs(now), FenceId(id), &failed()).map(|(_, progress)| progress),
                 Some(progress)
             );
             pauses.push(0);
@@ -401,29 +421,33 @@ mod tests {
         assert_eq!(pauses, [1, 2, 4, 8, 16, 32, 60, 60, 60]);
     }
 
-    /// Harm: two owners, because a confirmation predates the loss.
+    /// Harm: the result of a command from before the node was lost counts as a confirmation, and a resource gets two
+    /// owners.
     #[test]
     fn the_result_of_an_older_command_is_ignored() {
-        let mut fence = fence(&[&[0]]);
-        fence.on_command_issued(at(1), FenceId(7));
-        assert_eq!(fence.on_finished(at(2), FenceId(6), &success()), None);
+        let mut fence = new_fence(&[&[0]]);
+        fence.on_command_issued(at_secs(1), FenceId(7));
+        assert_eq!(fence.on_command_finished(at_secs(2), FenceId(6), &success()), None);
         assert_eq!(fence.confirmed(), None);
-        assert_eq!(fence.on_finished(at(2), FenceId(7), &success()), Some((0, FenceProgress::Off)));
-        assert_eq!(fence.confirmed(), Some(FenceConfirmation { level: 0, issued_at: at(1), confirmed_at: at(2) }));
-        assert_eq!(fence.due(at(900)), None, "a confirmed fence is not repeated");
+        assert_eq!(fence.on_command_finished(at_secs(2), FenceId(7), &success()), Some((0, FenceProgress::Off)));
+        assert_eq!(
+            fence.confirmed(),
+            Some(FenceConfirmation { level: 0, issued_at: at_secs(1), confirmed_at: at_secs(2) })
+        );
+        assert_eq!(fence.due_device(at_secs(900)), None, "a confirmed fence is not repeated");
     }
 
     /// Harm: two owners, because the node keeps running on its second power supply.
     #[test]
     fn both_power_supplies_must_be_confirmed_off() {
         // R-PAIR-1: the devices are sent `off` one after the other, never `reboot`.
-        let mut fence = fence(&[&[3, 4], &[5]]);
+        let mut fence = new_fence(&[&[3, 4], &[5]]);
         assert_eq!(
             run_due_command(&mut fence, 1, success()),
             (DueDevice { device: 3, is_whole_level: false }, FenceProgress::PartlyConfirmed)
         );
         assert_eq!((fence.confirmed(), fence.due_power_on()), (None, None));
-        assert_eq!(fence.left_off().iter().copied().collect::<Vec<_>>(), [3]);
+        assert_eq!(fence.devices_left_off().iter().copied().collect::<Vec<_>>(), [3]);
         assert_eq!(
             run_due_command(&mut fence, 7, success()),
             (DueDevice { device: 4, is_whole_level: false }, FenceProgress::Off)
@@ -431,16 +455,16 @@ mod tests {
         let confirmation = fence.confirmed().unwrap();
         assert_eq!(
             (confirmation.issued_at, confirmation.confirmed_at),
-            (at(1), at(7)),
+            (at_secs(1), at_secs(7)),
             "the confirmation dates from the first command"
         );
-        assert_eq!((fence.level(), fence.left_off().len()), (&[3, 4][..], 0));
+        assert_eq!((fence.current_level_devices(), fence.devices_left_off().len()), (&[3, 4][..], 0));
     }
 
     /// Harm: two owners, because the node is never without power.
     #[test]
-    fn no_supply_is_switched_on_before_both_are_off() {
-        let mut fence = fence(&[&[3, 4]]);
+    fn no_power_supply_is_switched_on_before_both_are_off() {
+        let mut fence = new_fence(&[&[3, 4]]);
         run_due_command(&mut fence, 1, success());
         fence.schedule_power_on([3].into());
         assert_eq!(fence.due_power_on(), None, "not before all of the level have confirmed");
@@ -450,9 +474,16 @@ mod tests {
         let confirmation = fence.confirmed();
         for (number, result) in [(3, failed()), (4, success())] {
             assert_eq!(fence.due_power_on(), Some(number));
-            fence.on_power_on_issued(at(3), FenceId(number as u64));
-            assert_eq!((fence.due(at(900)), fence.due_power_on()), (None, None), "only one command runs at a time");
-            assert_eq!(fence.on_finished(at(4), FenceId(number as u64), &result), Some((number, FenceProgress::On)));
+            fence.on_power_on_issued(at_secs(3), FenceId(number as u64));
+            assert_eq!(
+                (fence.due_device(at_secs(900)), fence.due_power_on()),
+                (None, None),
+                "only one command runs at a time"
+            );
+            assert_eq!(
+                fence.on_command_finished(at_secs(4), FenceId(number as u64), &result),
+                Some((number, FenceProgress::On))
+            );
             assert_eq!(fence.confirmed(), confirmation, "switching on does not affect the confirmation");
         }
         assert_eq!(fence.due_power_on(), None);
@@ -460,14 +491,14 @@ mod tests {
 
     #[test]
     fn a_level_fails_with_any_device_and_is_retried_as_a_whole() {
-        let mut fence = fence(&[&[3, 4], &[5]]);
+        let mut fence = new_fence(&[&[3, 4], &[5]]);
         run_due_command(&mut fence, 1, success());
         assert_eq!(run_due_command(&mut fence, 2, failed()).1, FenceProgress::Failed);
         assert_eq!(
             run_due_command(&mut fence, 2, failed()),
             (DueDevice { device: 5, is_whole_level: true }, FenceProgress::AllFailed)
         );
-        assert_eq!(fence.left_off().len(), 1, "the supply stays off, because the node must still be fenced");
+        assert_eq!(fence.devices_left_off().len(), 1, "the supply stays off, because the node must still be fenced");
         // A confirmation from the previous round does not count, because the supply may have been switched on since.
         assert_eq!(
             run_due_command(&mut fence, 3, success()),
@@ -478,17 +509,17 @@ mod tests {
             run_due_command(&mut fence, 5, success()),
             (DueDevice { device: 5, is_whole_level: true }, FenceProgress::Off)
         );
-        assert_eq!(fence.confirmed().map(|confirmation| confirmation.issued_at), Some(at(5)));
-        assert_eq!(fence.left_off().len(), 1, "another level's confirmation switches nothing on");
+        assert_eq!(fence.confirmed().map(|confirmation| confirmation.issued_at), Some(at_secs(5)));
+        assert_eq!(fence.devices_left_off().len(), 1, "another level's confirmation switches nothing on");
     }
 
     /// Harm: the wrong node is switched off after a reload has reordered the devices.
     #[test]
     fn device_indices_of_an_old_configuration_are_not_reused() {
-        let mut fence = fence(&[&[3], &[4]]);
+        let mut fence = new_fence(&[&[3], &[4]]);
         run_due_command(&mut fence, 1, success());
         assert!(fence.renumber_devices(Some));
-        fence.expedite(at(2), [[1].into()].into());
+        fence.make_due_now(at_secs(2), [[1].into()].into());
         assert_eq!(
             run_due_command(&mut fence, 2, success()),
             (DueDevice { device: 1, is_whole_level: true }, FenceProgress::Off)
@@ -497,20 +528,24 @@ mod tests {
 
     #[test]
     fn an_operator_command_repeats_the_whole_level() {
-        let mut fence = fence(&[&[3, 4]]);
+        let mut fence = new_fence(&[&[3, 4]]);
         run_due_command(&mut fence, 1, success());
         run_due_command(&mut fence, 2, success());
         fence.schedule_power_on([3, 4].into());
-        fence.on_power_on_issued(at(3), FenceId(1));
-        fence.expedite(at(4), [[3, 4].into()].into());
-        assert_eq!((fence.confirmed(), fence.due(at(4))), (None, None), "the command to switch on is still running");
-        assert_eq!(fence.on_finished(at(5), FenceId(1), &success()), Some((3, FenceProgress::On)));
+        fence.on_power_on_issued(at_secs(3), FenceId(1));
+        fence.make_due_now(at_secs(4), [[3, 4].into()].into());
+        assert_eq!(
+            (fence.confirmed(), fence.due_device(at_secs(4))),
+            (None, None),
+            "the command to switch on is still running"
+        );
+        assert_eq!(fence.on_command_finished(at_secs(5), FenceId(1), &success()), Some((3, FenceProgress::On)));
         assert_eq!((fence.confirmed(), fence.due_power_on()), (None, None));
         assert_eq!(
             run_due_command(&mut fence, 5, success()),
             (DueDevice { device: 3, is_whole_level: false }, FenceProgress::PartlyConfirmed)
         );
         assert_eq!(run_due_command(&mut fence, 6, success()).1, FenceProgress::Off);
-        assert_eq!(fence.confirmed().map(|confirmation| confirmation.issued_at), Some(at(5)));
+        assert_eq!(fence.confirmed().map(|confirmation| confirmation.issued_at), Some(at_secs(5)));
     }
 }

@@ -2,30 +2,30 @@
 //!
 //! > A peer may be running every resource until there is evidence that it is not.
 //!
-//! [`decide`] is the only place that grants a permit. `tests/cargo/tables/takeover.txt` prints its result for every input, and
-//! the two-node model in tests/search/model calls it.
+//! [`decide_takeover`] is the only place that grants a permit. `tests/cargo/tables/takeover.txt` lists its result for
+//! every input, and the two-node model in tests/search/model calls it.
 
-use crate::evidence::{ClusterSize, HostProbe, LocalFault, OtherRules, PeerEvidence, Pings, SignOfLife};
+use crate::evidence::{ClusterSize, HostProbe, LocalFault, PeerEvidence, PingResult, PolicyMismatch, SignOfLife};
 use hearth_types::{PermitKind, Timestamp};
 
 /// The protection that ha.cf configures.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TakeoverPolicy {
     /// True if a fence device is configured, in which case no weaker permit is used.
-    pub fencing: bool,
+    pub has_fencing: bool,
     /// True with `tiebreaker ping`.
     pub tiebreaker_ping: bool,
     /// True with `tiebreaker disk`.
     pub tiebreaker_disk: bool,
     /// True unless `unfenced_takeover` is `no`.
-    pub unfenced: bool,
+    pub allows_unfenced: bool,
 }
 
 /// The reason why this node needs a takeover decision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Situation {
-    /// This node's saved state names the peer as a voter, or shows contact with the peer after this node began to run
-    /// alone.
+pub enum TakeoverSituation {
+    /// This node has lost contact with a peer that matters. Its saved state either names the peer as a voter, or shows
+    /// contact with the peer after this node began to run alone.
     Survivor,
     /// This node has no saved state.
     FirstStart,
@@ -37,32 +37,32 @@ pub enum Situation {
 
 /// The evidence that the peer is not running resources, strongest first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Evidence {
+pub enum PermitEvidence {
     /// The peer has reported that it has released its resources.
     Released,
     /// The peer was switched off.
     Fenced,
     /// The peer's lease has expired.
     Expired,
-    /// The peer is silent, and the configuration accepts that.
+    /// The peer is silent, and the configuration allows this node to assume that it is down.
     Assumed,
 }
 
-/// The resources that a permit does not clear yet.
+/// The resources that may not be taken over yet, although a permit has been granted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Uncleared {
-    /// File systems, until the peer's own addresses have stopped answering.
+pub enum BlockedResources {
+    /// File systems are blocked until the peer's own addresses have stopped answering.
     UntilHostIsSilent,
-    /// File systems, until the peer is back or an operator confirms that it is off.
+    /// File systems are blocked until the peer is back or an operator confirms that it is off.
     UntilConfirmed,
-    /// Everything but virtual IPs, until the peer's watchdog has reset it.
+    /// All resources except virtual IPs are blocked until the given time, by which the peer's watchdog has reset it.
     UntilReset(Timestamp),
 }
 
 /// The reason why this node does not continue without its peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WaitReason {
-    /// This node cannot act.
+    /// A local fault prevents this node from taking over.
     Local(LocalFault),
     /// The cluster is not a pair, so only a majority may decide (R-LEDGER-4).
     NotAPair,
@@ -70,8 +70,8 @@ pub enum WaitReason {
     Alive(SignOfLife),
     /// The peer has not been silent for long enough.
     NotLostYet,
-    /// The peer may have continued alone by other rules.
-    OtherRules(OtherRules),
+    /// The peer may have continued alone under a different takeover policy.
+    OtherRules(PolicyMismatch),
     /// At most half of the ping nodes answer.
     TooFewPings,
     /// The ping nodes have answered for less than a lease.
@@ -88,19 +88,20 @@ pub enum WaitReason {
     Manual,
 }
 
-/// The result of [`decide`].
+/// The result of [`decide_takeover`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TakeoverDecision {
     /// Continue without the peer.
     Permit {
         /// The evidence on which the permit rests.
-        evidence: Evidence,
+        evidence: PermitEvidence,
         /// The name of the permit in the cluster state.
         kind: PermitKind,
-        /// The resources that must still wait, if any.
-        uncleared: Option<Uncleared>,
+        /// The resources that may not be taken over yet, if any.
+        blocked_resources: Option<BlockedResources>,
     },
-    /// Continue by the permit in the saved state. Only in [`Situation::Reboot`].
+    /// Continue without the peer, using the permit in the saved state. This is decided only after a reboot
+    /// ([`TakeoverSituation::Reboot`]).
     KeepPermit,
     /// Fence the peer first.
     Fence,
@@ -114,90 +115,115 @@ pub enum TakeoverDecision {
 }
 
 /// Decides whether this node may continue without its peer.
-pub fn decide(policy: TakeoverPolicy, situation: Situation, peer: &PeerEvidence, now: Timestamp) -> TakeoverDecision {
+pub fn decide_takeover(
+    policy: TakeoverPolicy,
+    situation: TakeoverSituation,
+    peer: &PeerEvidence,
+    now: Timestamp,
+) -> TakeoverDecision {
     // A node that ran alone resumes its own epoch and removes no voter, so the size of the cluster does not matter to it.
-    let size = if situation == Situation::Reboot { ClusterSize::Pair } else { peer.size };
+    let size = if situation == TakeoverSituation::Reboot { ClusterSize::Pair } else { peer.cluster_size };
 
-    // The peer's own report needs no observation. A node that is shutting down accepts it too: the peer can take over only
-    // after it has been admitted.
-    let accepts_report = matches!(peer.local_fault, None | Some(LocalFault::ShuttingDown | LocalFault::Isolated));
-    if peer.released && accepts_report && size != ClusterSize::MoreAgreed {
-        return permit(Evidence::Released, PermitKind::Resigned, None);
+    // A peer that has resigned need not be observed, so some local faults do not matter. Even a node that is shutting
+    // down accepts the resignation, because the peer can take over only after this node has admitted it as a member.
+    let accepts_resignation = matches!(peer.local_fault, None | Some(LocalFault::ShuttingDown | LocalFault::Isolated));
+    if peer.has_resigned && accepts_resignation && size != ClusterSize::MoreAgreed {
+        return permit_decision(PermitEvidence::Released, PermitKind::Resigned, None);
     }
 
-    // All other evidence needs an unbroken observation of a silent peer.
+    // All other evidence requires that this node has observed the peer's silence without interruption.
     if let Some(fault) = peer.local_fault {
-        return wait(WaitReason::Local(fault), None);
+        return wait_decision(WaitReason::Local(fault), None);
     }
     let lost_at = Some(peer.lost_at).filter(|at| now < *at);
     if let Some(sign) = peer.sign_of_life {
-        return wait(WaitReason::Alive(sign), lost_at.filter(|_| sign != SignOfLife::Heartbeat));
+        return wait_decision(WaitReason::Alive(sign), lost_at.filter(|_| sign != SignOfLife::Heartbeat));
     }
     if lost_at.is_some() {
-        return wait(WaitReason::NotLostYet, lost_at);
+        return wait_decision(WaitReason::NotLostYet, lost_at);
     }
     if size != ClusterSize::Pair {
-        return wait(WaitReason::NotAPair, None);
+        return wait_decision(WaitReason::NotAPair, None);
     }
-    if peer.fenced {
-        return permit(Evidence::Fenced, PermitKind::Fenced, None);
-    }
-
-    // Weaker evidence holds only for a peer that follows the same policy.
-    if let Some(rules) = peer.other_rules {
-        return wait(WaitReason::OtherRules(rules), None);
+    if peer.is_fenced {
+        return permit_decision(PermitEvidence::Fenced, PermitKind::Fenced, None);
     }
 
-    // The only exception to the rule: a saved permit replaces new evidence if the peer cannot have continued by itself,
-    // because it has lost the right to fence (R-PAIR-3) and has no tiebreaker. The saved state cannot show that it is
-    // an old copy, or that an operator has since confirmed this node off. docs/split-brain.md documents that risk.
+    // The remaining, weaker kinds of evidence are valid only if the peer follows the same takeover policy.
+    if let Some(rules) = peer.policy_mismatch {
+        return wait_decision(WaitReason::OtherRules(rules), None);
+    }
+
+    // This is the only case in which a node continues without new evidence. After a reboot, the saved permit is enough
+    // if the peer cannot have continued alone in the meantime. That holds if the peer has lost the right to fence
+    // (R-PAIR-3) and has no tiebreaker.
+    //
+    // The saved state cannot show that it is an old copy, or that an operator has since confirmed that this node is
+    // off. docs/split-brain.md documents that risk.
     let has_tiebreaker = policy.tiebreaker_ping || policy.tiebreaker_disk;
-    if situation == Situation::Reboot && !has_tiebreaker && (policy.fencing || !policy.unfenced) {
+    let peer_cannot_continue = !has_tiebreaker && (policy.has_fencing || !policy.allows_unfenced);
+    if situation == TakeoverSituation::Reboot && peer_cannot_continue {
         return TakeoverDecision::KeepPermit;
     }
 
-    // Only the strongest configured protection counts, also when it fails (R-PAIR-1).
+    // Only the strongest configured protection is used. If it fails, there is no fallback to a weaker one (R-PAIR-1).
     match policy {
-        TakeoverPolicy { fencing: true, .. } => TakeoverDecision::Fence,
+        TakeoverPolicy { has_fencing: true, .. } => TakeoverDecision::Fence,
         TakeoverPolicy { tiebreaker_ping: true, .. } => decide_by_pings(peer, now),
         TakeoverPolicy { tiebreaker_disk: true, .. } => decide_by_lock(peer, now),
-        TakeoverPolicy { unfenced: true, .. } => assume(PermitKind::Unfenced, peer.host),
-        TakeoverPolicy { .. } => wait(WaitReason::Manual, None),
+        TakeoverPolicy { allows_unfenced: true, .. } => permit_on_silence(PermitKind::Unfenced, peer.host_probe),
+        TakeoverPolicy { .. } => wait_decision(WaitReason::Manual, None),
     }
 }
 
 fn decide_by_pings(peer: &PeerEvidence, now: Timestamp) -> TakeoverDecision {
-    match (peer.pings, peer.host) {
-        (Pings::Minority, _) => wait(WaitReason::TooFewPings, None),
+    match (peer.pings, peer.host_probe) {
+        (PingResult::Minority, _) => wait_decision(WaitReason::TooFewPings, None),
         // A node whose network has just returned may reach the ping nodes before the peer's next heartbeat arrives.
-        (Pings::Majority { stable_at }, _) if now < stable_at => wait(WaitReason::PingsUnstable, Some(stable_at)),
-        (_, HostProbe::Answering { until }) => wait(WaitReason::HostAnswers, Some(until)),
-        (_, HostProbe::Pending) => wait(WaitReason::ProbingHost, None),
-        (_, host) => assume(PermitKind::Tiebreaker, host),
+        (PingResult::Majority { stable_at }, _) if now < stable_at => {
+            wait_decision(WaitReason::PingsUnstable, Some(stable_at))
+        }
+        (_, HostProbe::Answering { until }) => wait_decision(WaitReason::HostAnswers, Some(until)),
+        (_, HostProbe::Pending) => wait_decision(WaitReason::ProbingHost, None),
+        (_, host) => permit_on_silence(PermitKind::Tiebreaker, host),
     }
 }
 
 fn decide_by_lock(peer: &PeerEvidence, now: Timestamp) -> TakeoverDecision {
-    let Some(lock) = peer.lock else { return wait(WaitReason::NoLock, None) };
+    let Some(lock) = peer.disk_lock else { return wait_decision(WaitReason::NoLock, None) };
     if now < lock.lease_expires_at {
-        return wait(WaitReason::LeaseNotExpired, Some(lock.lease_expires_at));
+        return wait_decision(WaitReason::LeaseNotExpired, Some(lock.lease_expires_at));
     }
     match lock.reset_at {
-        Some(at) => permit(Evidence::Expired, PermitKind::Watchdog, (now < at).then_some(Uncleared::UntilReset(at))),
+        Some(at) => permit_decision(
+            PermitEvidence::Expired,
+            PermitKind::Watchdog,
+            (now < at).then_some(BlockedResources::UntilReset(at)),
+        ),
         // The node that lost the lock may be cut off and alive, so silence of its addresses proves nothing.
-        None => permit(Evidence::Expired, PermitKind::Tiebreaker, Some(Uncleared::UntilConfirmed)),
+        None => {
+            permit_decision(PermitEvidence::Expired, PermitKind::Tiebreaker, Some(BlockedResources::UntilConfirmed))
+        }
     }
 }
 
 /// Grants a permit based on silence alone. File systems are not cleared while the peer's host may still be running.
-fn assume(kind: PermitKind, host: HostProbe) -> TakeoverDecision {
-    permit(Evidence::Assumed, kind, (host != HostProbe::Silent).then_some(Uncleared::UntilHostIsSilent))
+fn permit_on_silence(kind: PermitKind, host: HostProbe) -> TakeoverDecision {
+    permit_decision(
+        PermitEvidence::Assumed,
+        kind,
+        (host != HostProbe::Silent).then_some(BlockedResources::UntilHostIsSilent),
+    )
 }
 
-fn permit(evidence: Evidence, kind: PermitKind, uncleared: Option<Uncleared>) -> TakeoverDecision {
-    TakeoverDecision::Permit { evidence, kind, uncleared }
+fn permit_decision(
+    evidence: PermitEvidence,
+    kind: PermitKind,
+    blocked_resources: Option<BlockedResources>,
+) -> TakeoverDecision {
+    TakeoverDecision::Permit { evidence, kind, blocked_resources }
 }
 
-fn wait(reason: WaitReason, until: Option<Timestamp>) -> TakeoverDecision {
+fn wait_decision(reason: WaitReason, until: Option<Timestamp>) -> TakeoverDecision {
     TakeoverDecision::Wait { reason, until }
 }

@@ -14,7 +14,7 @@ use hearth_types::{GroupId, NodeName};
 /// A group does not count if `config` stops it on purpose, or if another group displaces it. Nothing is returned if
 /// `config` puts the owner of any group into standby. Whether a node has the agents and interfaces, and passes the
 /// checks, is validated on that node.
-pub fn stranded_by(state: &ClusterState, view: &LiveView, config: &Config) -> Vec<String> {
+pub fn groups_stranded_by(state: &ClusterState, view: &LiveView, config: &Config) -> Vec<String> {
     let is_standby = |node: &NodeName| {
         config.model.rules.model().fixed_attribute(node.as_str(), "standby").is_some_and(hearth_model::is_true)
     };
@@ -37,12 +37,12 @@ pub fn stranded_by(state: &ClusterState, view: &LiveView, config: &Config) -> Ve
     }
 
     let predecessor = |index: &usize| match &predicted[*index].blocker {
-        Some(DestinationBlocker::Predecessor(predecessor_id)) => next.model.position(predecessor_id),
+        Some(DestinationBlocker::Predecessor(predecessor_id)) => next.model.group_position(predecessor_id),
         _ => None,
     };
 
     let running: BTreeSet<GroupId> = state.running_groups().map(|group| group.id.clone()).collect();
-    let successors = next.successors(&state.model, &running);
+    let successors = next.successor_groups(&state.model, &running);
     let served: BTreeSet<_> = groups
         .iter()
         .zip(&predicted)
@@ -73,9 +73,11 @@ pub fn stranded_by(state: &ClusterState, view: &LiveView, config: &Config) -> Ve
     let placements = plan(&next, &view).placements;
     let demanded = stranded.into_iter().filter(|index| matches!(placements[*index].demand, Demand::Members(_)));
     let describe = |index: usize| {
-        let (label, placement) = (config.label(&groups[index].id), &placements[index]);
-        let objections =
-            placement.alternatives.iter().map(|alternative| format!("{}: {}", alternative.node, alternative.objection));
+        let (label, placement) = (config.group_label(&groups[index].id), &placements[index]);
+        let objections = placement
+            .alternatives
+            .iter()
+            .map(|alternative| format!("{}: {}", alternative.node, alternative.rejection_reason));
         let reason = Some(objections.collect::<Vec<_>>().join("; ")).filter(|text| !text.is_empty());
         format!(
             "{label} would stop, because no online node could run it ({})",

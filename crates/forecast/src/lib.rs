@@ -1,8 +1,9 @@
 //! Predicts what the loss of each node would do to each group.
 //!
-//! The crate has no rules of its own. It gives the takeover rule the evidence that a power loss would produce, applies the
-//! resulting entries to a copy of the cluster state, and asks the planner where the groups would go. `hearth status` does this for
-//! the live cluster state, and `hearth check` for a [`Preview`] of a healthy cluster.
+//! The crate has no rules of its own. It passes the evidence that a power loss would produce to the takeover decision,
+//! and applies the resulting entries to a copy of the cluster state. It then asks the planner where the groups would
+//! go. `hearth status` does this for the live cluster state, and `hearth check` for a [`HealthyPreview`] of a healthy
+//! cluster.
 #![no_std]
 #![forbid(unsafe_code)]
 
@@ -26,14 +27,16 @@ use hearth_control::LossView;
 use hearth_scheduler::{Destination, DestinationBlocker, LiveView, confined_groups, destinations};
 use hearth_types::{GroupId, GroupSpec, NodeName};
 
-pub use change::stranded_by;
-pub use preview::Preview;
-pub use readiness::{CANNOT_FENCE, CANNOT_LOCK, NO_CARRIER, Watchdog, cannot_fence_value};
+pub use change::groups_stranded_by;
+pub use preview::HealthyPreview;
+pub use readiness::{
+    CANNOT_FENCE_ATTRIBUTE, CANNOT_LOCK_ATTRIBUTE, NO_CARRIER_ATTRIBUTE, Watchdog, cannot_fence_value,
+};
 pub use risk::Risk;
-pub use summary::protection;
-pub use takeover::policy;
+pub use summary::protection_summary;
+pub use takeover::takeover_policy;
 
-use takeover::Takeover;
+use takeover::TakeoverOutcome;
 
 /// The inputs of a forecast.
 #[derive(Clone, Copy)]
@@ -62,19 +65,20 @@ pub struct NodeLoss {
 /// The effects of the loss of each node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Forecast {
-    /// For each group, in the order of the model, the losses that would move or stop it. The loss of its own node is first.
+    /// For each group, in the order of the model, the node losses that would move or stop it. The loss of the group's
+    /// owner comes first.
     pub groups: Vec<Vec<NodeLoss>>,
 }
 
 impl NodeLoss {
-    /// Returns the loss as the status shows it. The remedy is derived from `state`.
-    pub fn view(&self, state: &ClusterState, group: &GroupSpec) -> LossView {
+    /// Returns the effect of this node loss in the form that the status shows. The remedy is derived from `state`.
+    pub fn to_status_view(&self, state: &ClusterState, group: &GroupSpec) -> LossView {
         LossView {
             node: self.node.to_string(),
             successor: self.successor.as_ref().map(ToString::to_string),
             reason: self.risk.as_ref().map(|risk| risk.reason(&self.node)),
             remedy: self.risk.as_ref().and_then(|risk| risk.remedy(state, group, &self.node)),
-            is_configured: self.risk.as_ref().is_some_and(Risk::is_configured),
+            is_configured: self.risk.as_ref().is_some_and(Risk::is_due_to_config),
         }
     }
 }
@@ -88,12 +92,17 @@ impl Forecast {
     }
 }
 
-/// Returns the groups of a node that could not be handed over, because of an obstacle on the other nodes. Each comes
-/// with that obstacle. Unlike the loss of a node, a handover needs no fencing and costs no vote.
-pub fn stranded_without<'a>(state: &'a ClusterState, view: &LiveView, node: &NodeName) -> Vec<(&'a GroupSpec, String)> {
+/// Returns the groups of a node that could not be moved away because the other nodes have obstacles, each with a
+/// description of the obstacle. Unlike the loss of a node, a planned move needs no fencing and does not reduce the
+/// number of voters.
+pub fn groups_stranded_without<'a>(
+    state: &'a ClusterState,
+    view: &LiveView,
+    node: &NodeName,
+) -> Vec<(&'a GroupSpec, String)> {
     let mut view = view.clone();
     view.alive.remove(node);
-    let predicted = destinations(&takeover::confirmed_off(state, node), &view, |_, _| false);
+    let predicted = destinations(&takeover::state_after_confirm_off(state, node), &view, |_, _| false);
 
     let stranded = |(group, destination): (&'a GroupSpec, Destination)| {
         let is_owner = state.assignments.get(&group.id).is_some_and(|assignment| assignment.node == *node);
@@ -111,7 +120,7 @@ impl ForecastInputs<'_> {
         let state = self.cluster_state;
         let mut groups = vec![Vec::new(); state.model.groups.len()];
         for node in state.node_order.iter().filter(|node| state.is_admitted(node) && self.view.alive.contains(*node)) {
-            for (index, loss) in self.losses(node) {
+            for (index, loss) in self.group_losses(node) {
                 let is_owner = self.owner(&state.model.groups[index]) == Some(node);
                 let position = if is_owner { 0 } else { groups[index].len() };
                 groups[index].insert(position, loss);
@@ -125,16 +134,16 @@ impl ForecastInputs<'_> {
     }
 
     /// Returns the groups that the loss of a node would affect, by their indices.
-    fn losses(&self, lost: &NodeName) -> Vec<(usize, NodeLoss)> {
+    fn group_losses(&self, lost: &NodeName) -> Vec<(usize, NodeLoss)> {
         let groups = &self.cluster_state.model.groups;
         let running = || groups.iter().enumerate().filter(|(_, group)| self.owner(group).is_some());
         let loss = |successor: Option<NodeName>, risk: Option<Risk>| NodeLoss { node: lost.clone(), successor, risk };
 
-        let (after, held_by) = match self.takeover(lost) {
-            Takeover::Halts(risk) => {
+        let (after, blocking_risk) = match self.predict_takeover(lost) {
+            TakeoverOutcome::Halts(risk) => {
                 return running().map(|(index, _)| (index, loss(None, Some(risk.clone())))).collect();
             }
-            Takeover::Continues { after, held_by } => (after, held_by),
+            TakeoverOutcome::Continues { after, blocking_risk } => (after, blocking_risk),
         };
         if running().all(|(_, group)| self.owner(group) != Some(lost)) {
             return Vec::new();
@@ -143,11 +152,12 @@ impl ForecastInputs<'_> {
         let mut view = self.view.clone();
         view.alive.remove(lost);
         let is_held = |group: &GroupSpec, node: &NodeName| match &after {
-            Some(after) => self.owner(group) == Some(lost) && after.check_exclusive(group, node).is_err(),
+            Some(after) => self.owner(group) == Some(lost) && after.check_no_second_owner(group, node).is_err(),
             None => true,
         };
-        let predicted = destinations(&takeover::confirmed_off(self.cluster_state, lost), &view, is_held);
-        let mut outcome = LossOutcome { inputs: self, lost, destinations: &predicted, held_by, confined: None };
+        let predicted = destinations(&takeover::state_after_confirm_off(self.cluster_state, lost), &view, is_held);
+        let mut outcome =
+            LossOutcome { inputs: self, lost, destinations: &predicted, blocking_risk, confined_groups: None };
 
         // A clone survives as long as one instance in the same role does.
         let is_served = |(_, destination): &(&GroupSpec, &Destination)| destination.members > 0;
@@ -173,9 +183,9 @@ struct LossOutcome<'a> {
     lost: &'a NodeName,
     destinations: &'a [Destination],
     /// Why resources of the lost node may not start elsewhere.
-    held_by: Risk,
-    /// The groups that the configuration ties to the lost node, once they are needed.
-    confined: Option<BTreeSet<GroupId>>,
+    blocking_risk: Risk,
+    /// The groups that the configuration allows only on the lost node. They are computed on first use.
+    confined_groups: Option<BTreeSet<GroupId>>,
 }
 
 impl LossOutcome<'_> {
@@ -186,10 +196,10 @@ impl LossOutcome<'_> {
         let (group, Destination { node, members, blocker }) = (&state.model.groups[index], &self.destinations[index]);
         let is_whole = *members >= state.included_members(group).len();
         match blocker {
-            Some(DestinationBlocker::Held) => return Some(self.held_by.clone()),
+            Some(DestinationBlocker::Held) => return Some(self.blocking_risk.clone()),
             Some(DestinationBlocker::Unmanaged) => return Some(Risk::Unmanaged),
             Some(DestinationBlocker::Predecessor(predecessor)) => {
-                let position = state.model.position(predecessor).filter(|_| depth > 0);
+                let position = state.model.group_position(predecessor).filter(|_| depth > 0);
                 let assigned = position.filter(|index| self.inputs.owner(&state.model.groups[*index]).is_some());
                 if let Some(risk) = assigned.and_then(|index| self.risk(index, depth - 1)) {
                     return Some(risk);
@@ -199,15 +209,17 @@ impl LossOutcome<'_> {
             _ => {}
         }
 
-        let confined = self.confined.get_or_insert_with(|| confined_groups(state, view, self.lost));
+        let confined = self.confined_groups.get_or_insert_with(|| confined_groups(state, view, self.lost));
         Some(match blocker {
             _ if !is_whole && confined.contains(&group.id) => Risk::Confined,
-            Some(DestinationBlocker::Unscored(_) | DestinationBlocker::Constraints) if self.awaits_election() => {
+            Some(DestinationBlocker::Unscored(_) | DestinationBlocker::Constraints)
+                if self.awaits_primary_election() =>
+            {
                 Risk::AgentElects
             }
             Some(DestinationBlocker::Unscored(node)) => Risk::Unscored { node: node.clone() },
             Some(DestinationBlocker::Obstacle(node, text)) => {
-                Risk::UnfitStandby { node: node.clone(), text: text.clone() }
+                Risk::StandbyObstacle { node: node.clone(), text: text.clone() }
             }
             _ => Risk::Constraints,
         })
@@ -215,13 +227,13 @@ impl LossOutcome<'_> {
 
     /// Returns a risk if the successor reaches fewer ping nodes than the lost node, because clients may not reach it either.
     fn ping_risk(&self, successor: &NodeName) -> Option<Risk> {
-        let pings = |node: &NodeName| self.inputs.cluster_state.nodes.get(node).map_or((0, 0), |info| info.pings);
+        let pings = |node: &NodeName| self.inputs.cluster_state.nodes.get(node).map_or((0, 0), |info| info.ping_counts);
         let (reached, total) = pings(successor);
         (total > 0 && reached < pings(self.lost).0).then(|| Risk::FewPings { node: successor.clone(), reached, total })
     }
 
     /// Returns true if MariaDB would have no primary yet. Its agent scores the replicas only after the primary has gone.
-    fn awaits_election(&self) -> bool {
+    fn awaits_primary_election(&self) -> bool {
         let mut groups = self.inputs.cluster_state.model.groups.iter().zip(self.destinations);
         groups.any(|(group, destination)| {
             matches!(destination.blocker, Some(DestinationBlocker::Unscored(_)))

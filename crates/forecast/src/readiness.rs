@@ -10,11 +10,11 @@ use hearth_cib::{ClusterState, MAX_ATTRIBUTE_BYTES};
 use hearth_types::NodeName;
 
 /// The attribute of a node whose fence devices fail. Its value is the affected nodes or `*`, a colon, and one failing device.
-pub const CANNOT_FENCE: &str = "cannot-fence";
+pub const CANNOT_FENCE_ATTRIBUTE: &str = "cannot-fence";
 /// The attribute of a node that cannot use the disk of `tiebreaker disk`.
-pub const CANNOT_LOCK: &str = "cannot-lock-disk";
+pub const CANNOT_LOCK_ATTRIBUTE: &str = "cannot-lock-disk";
 /// The attribute of a node that has no link on any network, and reaches its peer only over a serial line or a disk.
-pub const NO_CARRIER: &str = "no-carrier";
+pub const NO_CARRIER_ATTRIBUTE: &str = "no-carrier";
 
 /// The kind of an armed watchdog.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,7 +25,7 @@ pub enum Watchdog {
     Software,
 }
 
-/// Returns the value of [`CANNOT_FENCE`]. It omits the device's error, which may contain a password.
+/// Returns the value of [`CANNOT_FENCE_ATTRIBUTE`]. It omits the device's error, which may contain a password.
 pub fn cannot_fence_value(targets: &[&NodeName], device: &str) -> String {
     let names: Vec<&str> = targets.iter().map(|node| node.as_str()).collect();
     let value = format!("{}: {device}", names.join(" "));
@@ -34,6 +34,6 @@ pub fn cannot_fence_value(targets: &[&NodeName], device: &str) -> String {
 
 /// Returns the failing device that keeps the node `fencer` from fencing `target`.
 pub(crate) fn failing_device<'a>(state: &'a ClusterState, fencer: &NodeName, target: &NodeName) -> Option<&'a str> {
-    let (targets, device) = state.attribute(fencer, CANNOT_FENCE)?.split_once(": ")?;
+    let (targets, device) = state.attribute(fencer, CANNOT_FENCE_ATTRIBUTE)?.split_once(": ")?;
     targets.split(' ').any(|name| name == "*" || name == target.as_str()).then_some(device)
 }

@@ -34,7 +34,7 @@ pub enum Risk {
     /// A node cannot use the disk of the tiebreaker.
     NoDiskLock { node: NodeName },
     /// A node has an obstacle. The text is phrased to follow the node's name.
-    UnfitStandby { node: NodeName, text: String },
+    StandbyObstacle { node: NodeName, text: String },
     /// The agent on a node has not reported a promotion score that allows a promotion.
     Unscored { node: NodeName },
     /// The constraints would allow another node if it were healthy.
@@ -44,8 +44,9 @@ pub enum Risk {
 }
 
 impl Risk {
-    /// Returns true if the risk follows from the configuration alone. It is then the operator's choice, and `hearth check` shows it.
-    pub fn is_configured(&self) -> bool {
+    /// Returns true if the risk follows from the configuration alone. Such a risk is the operator's choice, and `hearth
+    /// check` shows it.
+    pub fn is_due_to_config(&self) -> bool {
         matches!(
             self,
             Risk::SingleNode
@@ -75,7 +76,7 @@ impl Risk {
             Risk::NoQuorum => "the cluster would lose quorum".into(),
             Risk::FewPings { node, reached, total } => format!("{node} reaches only {reached} of {total} ping nodes"),
             Risk::NoDiskLock { node } => format!("{node} cannot use the tiebreaker disk"),
-            Risk::UnfitStandby { node, text } => format!("{node} {text}"),
+            Risk::StandbyObstacle { node, text } => format!("{node} {text}"),
             Risk::Unscored { node } => format!("the agent on {node} reports no promotion score of 0 or more"),
             Risk::Constraints => "resources.crm allows it on no other node at the moment".into(),
             Risk::Unmanaged => "it is unmanaged or in maintenance".into(),
@@ -96,7 +97,7 @@ impl Risk {
             Risk::NoQuorum => "Bring the other nodes back up.".into(),
             Risk::FewPings { node, .. } => format!("Check the network of {node} and the `ping` lines of ha.cf."),
             Risk::NoDiskLock { node } => format!("`hearth status` on {node} shows the error."),
-            Risk::UnfitStandby { node, .. } => return standby_remedy(state, group, node),
+            Risk::StandbyObstacle { node, .. } => return standby_remedy(state, group, node),
             Risk::Unscored { node } => format!("Check the replication to {node}."),
             Risk::Constraints => format!("`hearth why {}` shows why each node is excluded.", group.id),
         })
@@ -110,7 +111,7 @@ fn standby_remedy(state: &ClusterState, group: &GroupSpec, node: &NodeName) -> O
     }
 
     // A node that has rejoined with a failed disk cannot report that.
-    if state.is_admitted(node) && state.nodes.get(node).is_some_and(|info| !info.probed) {
+    if state.is_admitted(node) && state.nodes.get(node).is_some_and(|info| !info.has_probed) {
         return Some(format!("If this lasts, run `hearth status` on {node}: its state disk may be full or failing."));
     }
 
@@ -119,8 +120,9 @@ fn standby_remedy(state: &ClusterState, group: &GroupSpec, node: &NodeName) -> O
         return Some(format!("Fix the cause, then run `hearth clear {}`.", resource.id));
     }
 
-    let unservable =
-        |info: &hearth_cib::NodeState| group.resources.iter().find(|member| info.unservable.contains(&member.id));
+    let unservable = |info: &hearth_cib::NodeState| {
+        group.resources.iter().find(|member| info.unservable_resources.contains(&member.id))
+    };
     Some(match state.nodes.get(node).and_then(unservable)?.address() {
         None => "Install it there.".into(),
         Some(_) => format!("Check the cable and the switch port of {node}."),

@@ -1,6 +1,6 @@
 //! Builds the second line of `hearth status` and `hearth check`, which summarises the protection.
 
-use crate::takeover::policy;
+use crate::takeover::takeover_policy;
 use crate::{Forecast, Risk};
 use alloc::format;
 use alloc::string::String;
@@ -12,18 +12,18 @@ use hearth_fencer::TakeoverPolicy;
 /// (R-PAIR-4).
 ///
 /// `forecast` is `None` on a node that is not a working member of the cluster.
-pub fn protection(config: &Config, forecast: Option<(&ClusterState, &Forecast)>) -> String {
-    let (settings, policy) = (&config.cluster, policy(&config.cluster));
+pub fn protection_summary(config: &Config, forecast: Option<(&ClusterState, &Forecast)>) -> String {
+    let (settings, policy) = (&config.cluster, takeover_policy(&config.cluster));
     if settings.nodes.len() < 2 {
         return "Single node: no other node can take over if it fails.".into();
     }
 
     let is_pair = settings.nodes.len() == 2;
     let caveat = match policy {
-        TakeoverPolicy { fencing: true, .. } if is_pair && !settings.fencing.starts_alone => {
+        TakeoverPolicy { has_fencing: true, .. } if is_pair && !settings.fencing.starts_alone => {
             " If fencing fails, or if both nodes boot and only one comes up, run `hearth node confirm-off NODE`."
         }
-        TakeoverPolicy { fencing: true, .. } => " If fencing fails, run `hearth node confirm-off NODE`.",
+        TakeoverPolicy { has_fencing: true, .. } => " If fencing fails, run `hearth node confirm-off NODE`.",
         _ if !is_pair => "",
         TakeoverPolicy { tiebreaker_ping: true, .. } => {
             " If the nodes lose each other while both still reach the ping nodes, both may run everything until they meet \
@@ -33,7 +33,7 @@ pub fn protection(config: &Config, forecast: Option<(&ClusterState, &Forecast)>)
             " In a split the node that holds the disk lock continues. Scripts that do not stop on the other node keep running \
              there, unless its hardware watchdog resets it. If the disk fails too, both nodes stop."
         }
-        TakeoverPolicy { unfenced: true, .. } => {
+        TakeoverPolicy { allows_unfenced: true, .. } => {
             " If every link between the nodes fails while both are up, both run everything until they meet again (split-brain)."
         }
         _ => {
@@ -42,7 +42,7 @@ pub fn protection(config: &Config, forecast: Option<(&ClusterState, &Forecast)>)
         }
     };
 
-    let fencing = if policy.fencing { "Fenced" } else { "Not fenced" };
+    let fencing = if policy.has_fencing { "Fenced" } else { "Not fenced" };
     let summary = forecast.map_or_else(
         || "this node cannot predict a failover now.".into(),
         |prediction| describe_risks(config, prediction),
@@ -53,7 +53,7 @@ pub fn protection(config: &Config, forecast: Option<(&ClusterState, &Forecast)>)
 /// Describes the configured risks. Risks that a fault causes are only counted, because the first line of the status
 /// describes them.
 fn describe_risks(config: &Config, (state, forecast): (&ClusterState, &Forecast)) -> String {
-    let label = |index: usize| config.label(&state.model.groups[index].id);
+    let label = |index: usize| config.group_label(&state.model.groups[index].id);
     let at_risk = |is_relevant: fn(&Risk) -> bool| {
         let has_risk =
             |index: &usize| forecast.groups[*index].iter().filter_map(|loss| loss.risk.as_ref()).any(is_relevant);
@@ -66,13 +66,13 @@ fn describe_risks(config: &Config, (state, forecast): (&ClusterState, &Forecast)
         })
     };
 
-    if let Some(groups) = at_risk(|risk| !risk.is_configured()) {
+    if let Some(groups) = at_risk(|risk| !risk.is_due_to_config()) {
         return format!("{groups} would not survive the loss of a node now.");
     }
     match (at_risk(|_| true), forecast.risks().next()) {
         (Some(groups), Some((index, loss, _))) => {
             let others = if groups == label(index) { String::new() } else { format!(" This concerns {groups}.") };
-            loss.view(state, &state.model.groups[index]).describe(label(index)) + &others
+            loss.to_status_view(state, &state.model.groups[index]).describe_for_group(label(index)) + &others
         }
         _ if state.assignments.is_empty() => "no group is running.".into(),
         _ => "every running group would survive the loss of any one node.".into(),

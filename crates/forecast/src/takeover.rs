@@ -1,32 +1,32 @@
 //! The cluster state that the surviving nodes would agree on after a node has lost power.
 
-use crate::readiness::{CANNOT_LOCK, NO_CARRIER, Watchdog, failing_device};
+use crate::readiness::{CANNOT_LOCK_ATTRIBUTE, NO_CARRIER_ATTRIBUTE, Watchdog, failing_device};
 use crate::{ForecastInputs, Risk};
 use alloc::boxed::Box;
 use hearth_cib::{ClusterState, Entry};
 use hearth_config::{ClusterConfig, HeartbeatPath};
 use hearth_fencer::{
-    ClusterSize, DiskLock, HostProbe, LocalFault, PeerEvidence, Pings, Situation, TakeoverDecision, TakeoverPolicy,
-    Uncleared, decide,
+    BlockedResources, ClusterSize, DiskLock, HostProbe, LocalFault, PeerEvidence, PingResult, TakeoverDecision,
+    TakeoverPolicy, TakeoverSituation, decide_takeover,
 };
 use hearth_types::{NEWEST_WIRE_VERSION, NodeName, Timestamp};
 
-/// A time at which every timeout of the takeover has passed.
+/// A timestamp by which every timeout of the takeover decision has passed.
 const AFTER_TIMEOUTS: Timestamp = Timestamp(1);
 
 /// Returns the protection that ha.cf configures. A tiebreaker has no effect on a single node.
-pub fn policy(settings: &ClusterConfig) -> TakeoverPolicy {
+pub fn takeover_policy(settings: &ClusterConfig) -> TakeoverPolicy {
     let has_peer = settings.nodes.len() > 1;
     TakeoverPolicy {
-        fencing: settings.fencing.is_configured(),
+        has_fencing: settings.fencing.is_configured(),
         tiebreaker_ping: has_peer && settings.permits.tiebreaker_ping,
         tiebreaker_disk: has_peer && settings.tiebreaker_disk.is_some(),
-        unfenced: settings.permits.unfenced,
+        allows_unfenced: settings.permits.unfenced,
     }
 }
 
 /// The state of the surviving nodes after a loss.
-pub(crate) enum Takeover {
+pub(crate) enum TakeoverOutcome {
     /// The survivors lose their leases, and stop all resources.
     Halts(Risk),
     /// The survivors keep their resources.
@@ -34,86 +34,90 @@ pub(crate) enum Takeover {
         /// The cluster state that they reach without an operator, or `None` if they cannot change it.
         after: Option<Box<ClusterState>>,
         /// Why the resources that may still be active on the lost node do not start elsewhere.
-        held_by: Risk,
+        blocking_risk: Risk,
     },
 }
 
 /// Returns the cluster state after an operator has confirmed that a node is off.
-pub(crate) fn confirmed_off(state: &ClusterState, node: &NodeName) -> ClusterState {
+pub(crate) fn state_after_confirm_off(state: &ClusterState, node: &NodeName) -> ClusterState {
     let (mut after, generation) = (state.clone(), state.nodes[node].generation);
     try_apply(&mut after, &Entry::Lost { node: node.clone(), generation });
 
-    // Older versions express the same with other entries.
+    // Apply the entry under the newest protocol version. Older versions have the same effect through other entries.
     after.wire_version = NEWEST_WIRE_VERSION;
-    let upto = after.applied;
+    let up_to_index = after.applied;
     try_apply(
         &mut after,
-        &Entry::Fenced { node: node.clone(), generation, confirmation: "".into(), upto, request: None },
+        &Entry::Fenced { node: node.clone(), generation, confirmation: "".into(), up_to_index, request: None },
     );
     after.wire_version = state.wire_version;
     after
 }
 
-/// Applies an entry if the cluster state accepts it. A refusal is part of the forecast, because it leaves resources held.
+/// Applies an entry if the cluster state accepts it. A rejection is a valid result for the forecast, because it means
+/// that the lost node's resources stay blocked.
 pub(crate) fn try_apply(state: &mut ClusterState, entry: &Entry) {
     let _ = state.apply(state.applied.next(), entry);
 }
 
 impl ForecastInputs<'_> {
-    pub(crate) fn takeover(&self, lost: &NodeName) -> Takeover {
+    pub(crate) fn predict_takeover(&self, lost: &NodeName) -> TakeoverOutcome {
         let mut others = self.cluster_state.node_order.iter().filter(|node| *node != lost);
         match (others.next(), others.next()) {
-            (None, _) => Takeover::Halts(Risk::SingleNode),
+            (None, _) => TakeoverOutcome::Halts(Risk::SingleNode),
             (Some(peer), None) => self.takeover_by_peer(lost, peer),
             _ => self.takeover_by_majority(lost),
         }
     }
 
-    fn takeover_by_peer(&self, lost: &NodeName, peer: &NodeName) -> Takeover {
-        let (policy, mut evidence) = (policy(self.settings), self.evidence(lost, peer));
-        let blocked = |held_by: Risk| Takeover::Continues { after: None, held_by };
+    fn takeover_by_peer(&self, lost: &NodeName, peer: &NodeName) -> TakeoverOutcome {
+        let (policy, mut evidence) = (takeover_policy(self.settings), self.peer_evidence(lost, peer));
+        let blocked = |blocking_risk: Risk| TakeoverOutcome::Continues { after: None, blocking_risk };
 
         // With a tiebreaker, the peer keeps its lease only while the tiebreaker favours it.
-        let (reached, total) = self.cluster_state.nodes[peer].pings;
+        let (reached, total) = self.cluster_state.nodes[peer].ping_counts;
         let is_online = self.cluster_state.is_admitted(peer) && self.view.alive.contains(peer);
-        if is_online && policy.tiebreaker_ping && evidence.pings == Pings::Minority {
-            return Takeover::Halts(Risk::FewPings { node: peer.clone(), reached, total });
+        if is_online && policy.tiebreaker_ping && evidence.pings == PingResult::Minority {
+            return TakeoverOutcome::Halts(Risk::FewPings { node: peer.clone(), reached, total });
         }
-        if is_online && policy.tiebreaker_disk && evidence.lock.is_none() {
-            return Takeover::Halts(Risk::NoDiskLock { node: peer.clone() });
+        if is_online && policy.tiebreaker_disk && evidence.disk_lock.is_none() {
+            return TakeoverOutcome::Halts(Risk::NoDiskLock { node: peer.clone() });
         }
 
         if evidence.local_fault == Some(LocalFault::Isolated) {
-            return blocked(Risk::UnfitStandby { node: peer.clone(), text: "has no link on any network".into() });
+            return blocked(Risk::StandbyObstacle { node: peer.clone(), text: "has no link on any network".into() });
         }
 
-        let mut decision = decide(policy, Situation::Survivor, &evidence, AFTER_TIMEOUTS);
+        let mut decision = decide_takeover(policy, TakeoverSituation::Survivor, &evidence, AFTER_TIMEOUTS);
         if decision == TakeoverDecision::Fence {
             if let Some(risk) = self.fencing_risk(peer, lost) {
                 return blocked(risk);
             }
-            evidence.fenced = true;
-            decision = decide(policy, Situation::Survivor, &evidence, AFTER_TIMEOUTS);
+            evidence.is_fenced = true;
+            decision = decide_takeover(policy, TakeoverSituation::Survivor, &evidence, AFTER_TIMEOUTS);
         }
-        // Any other reason to wait is also an obstacle of the peer, which the planner names first.
-        let TakeoverDecision::Permit { kind, uncleared, .. } = decision else { return blocked(Risk::Manual) };
+        // Any other reason to wait is also an obstacle on the peer, and the planner reports that obstacle first.
+        let TakeoverDecision::Permit { kind, blocked_resources, .. } = decision else { return blocked(Risk::Manual) };
 
         let mut after = self.cluster_state.clone();
         after.voters.retain(|voter| voter.name != *lost);
         // The stored name of a permit depends on the version, but its effect does not.
         after.wire_version = NEWEST_WIRE_VERSION;
-        try_apply(&mut after, &Entry::Forced { node: lost.clone(), permit: kind, node_silent: uncleared.is_none() });
+        try_apply(
+            &mut after,
+            &Entry::Forced { node: lost.clone(), permit: kind, node_silent: blocked_resources.is_none() },
+        );
 
-        let held_by = match uncleared {
-            Some(Uncleared::UntilHostIsSilent) => Risk::UnknownAddress,
-            _ => self.unproven(lost),
+        let blocking_risk = match blocked_resources {
+            Some(BlockedResources::UntilHostIsSilent) => Risk::UnknownAddress,
+            _ => self.unproven_off_risk(lost),
         };
-        Takeover::Continues { after: Some(Box::new(after)), held_by }
+        TakeoverOutcome::Continues { after: Some(Box::new(after)), blocking_risk }
     }
 
     /// Returns what `peer` would know once `lost` has been silent for long enough.
-    fn evidence(&self, lost: &NodeName, peer: &NodeName) -> PeerEvidence {
-        let (reached, total) = self.cluster_state.nodes[peer].pings;
+    fn peer_evidence(&self, lost: &NodeName, peer: &NodeName) -> PeerEvidence {
+        let (reached, total) = self.cluster_state.nodes[peer].ping_counts;
         let has_network = self
             .settings
             .heartbeat_paths
@@ -121,48 +125,55 @@ impl ForecastInputs<'_> {
             .any(|path| !matches!(path, HeartbeatPath::Serial { .. } | HeartbeatPath::Disk { .. }));
         let reset_at = (self.watchdogs.get(lost) == Some(&Watchdog::Hardware)).then_some(Timestamp::ZERO);
         let lock = DiskLock { lease_expires_at: Timestamp::ZERO, reset_at };
-        let isolated = self.cluster_state.attribute(peer, NO_CARRIER).map(|_| LocalFault::Isolated);
+        let isolated = self.cluster_state.attribute(peer, NO_CARRIER_ATTRIBUTE).map(|_| LocalFault::Isolated);
 
         PeerEvidence {
             local_fault: self.view.without_disk.contains(peer).then_some(LocalFault::CannotWrite).or(isolated),
-            size: ClusterSize::Pair,
-            released: false,
+            cluster_size: ClusterSize::Pair,
+            has_resigned: false,
             sign_of_life: None,
             lost_at: Timestamp::ZERO,
-            fenced: false,
-            other_rules: None,
-            pings: if reached * 2 > total { Pings::Majority { stable_at: Timestamp::ZERO } } else { Pings::Minority },
-            host: if has_network { HostProbe::Silent } else { HostProbe::NoAddress },
-            lock: self.cluster_state.attribute(peer, CANNOT_LOCK).is_none().then_some(lock),
+            is_fenced: false,
+            policy_mismatch: None,
+            pings: if reached * 2 > total {
+                PingResult::Majority { stable_at: Timestamp::ZERO }
+            } else {
+                PingResult::Minority
+            },
+            host_probe: if has_network { HostProbe::Silent } else { HostProbe::NoAddress },
+            disk_lock: self.cluster_state.attribute(peer, CANNOT_LOCK_ATTRIBUTE).is_none().then_some(lock),
         }
     }
 
-    fn takeover_by_majority(&self, lost: &NodeName) -> Takeover {
+    fn takeover_by_majority(&self, lost: &NodeName) -> TakeoverOutcome {
         let ForecastInputs { cluster_state: state, view, .. } = *self;
         let can_vote = |node: &&NodeName| {
             *node != lost && state.is_admitted(node) && view.alive.contains(*node) && !view.without_disk.contains(*node)
         };
         let voters = || state.voters.iter().map(|voter| &voter.name).filter(can_vote);
-        if voters().count() < state.majority() {
-            return Takeover::Halts(Risk::NoQuorum);
+        if voters().count() < state.majority_size() {
+            return TakeoverOutcome::Halts(Risk::NoQuorum);
         }
 
         // Only the DC fences, and any voter may be the DC by then.
         let can_fence = self.settings.fencing.is_configured();
         let fencing_risk = voters().filter(|_| can_fence).find_map(|voter| self.fencing_risk(voter, lost));
         if can_fence && fencing_risk.is_none() {
-            return Takeover::Continues { after: Some(Box::new(confirmed_off(state, lost))), held_by: Risk::NoProof };
+            return TakeoverOutcome::Continues {
+                after: Some(Box::new(state_after_confirm_off(state, lost))),
+                blocking_risk: Risk::NoProof,
+            };
         }
 
         let (mut after, node, generation) = (state.clone(), lost.clone(), state.nodes[lost].generation);
-        let addresses = state.active_on(lost).cloned().collect();
+        let addresses = state.resources_active_on(lost).cloned().collect();
         try_apply(&mut after, &Entry::Lost { node: node.clone(), generation });
         try_apply(&mut after, &Entry::LeaseExpired { node: node.clone(), generation, addresses });
         try_apply(&mut after, &Entry::WatchdogReset { node, generation });
 
-        Takeover::Continues {
+        TakeoverOutcome::Continues {
             after: Some(Box::new(after)),
-            held_by: fencing_risk.unwrap_or_else(|| self.unproven(lost)),
+            blocking_risk: fencing_risk.unwrap_or_else(|| self.unproven_off_risk(lost)),
         }
     }
 
@@ -175,8 +186,8 @@ impl ForecastInputs<'_> {
         Some(Risk::FenceDeviceFails { node: fencer.clone(), device: device.into() })
     }
 
-    /// Returns why no timeout proves that a node is off.
-    fn unproven(&self, node: &NodeName) -> Risk {
+    /// Returns the risk that explains why no watchdog timeout can prove that a node is off.
+    fn unproven_off_risk(&self, node: &NodeName) -> Risk {
         let should_be_armed = self.settings.watchdog.is_some() && self.watchdogs.get(node) != Some(&Watchdog::Software);
         if should_be_armed { Risk::WatchdogUnarmed } else { Risk::NoProof }
     }

@@ -1,22 +1,22 @@
-//! Parses the statements and `{ }` blocks that keepalived.conf and corosync.conf share. Each statement collects its own
-//! findings.
+//! Parses the syntax of statements and `{ }` blocks that keepalived.conf and corosync.conf share. Each statement also
+//! collects the findings that the import reports about it.
 
-use super::translation::{Finding, Verdict};
+use super::translation::{ImportFinding, ImportVerdict};
 use anyhow::{Context, anyhow};
 use std::cell::RefCell;
 use std::rc::Rc;
 
 /// The maximum nesting depth of blocks.
-const DEPTH_MAX: usize = 32;
+const MAX_BLOCK_DEPTH: usize = 32;
 
-/// A line after comments, includes and variables have been handled.
-pub(crate) struct Line {
+/// A line of a configuration file, after comments, includes and variables have been processed.
+pub(crate) struct SourceLine {
     pub(crate) file: Rc<str>,
     pub(crate) number: usize,
     pub(crate) text: String,
 }
 
-/// A statement, with the statements of its block.
+/// A configuration statement, with the child statements of its `{ }` block.
 #[derive(Debug, Default)]
 pub struct Statement {
     /// The keyword and its values, without quotes. Never empty.
@@ -27,14 +27,15 @@ pub struct Statement {
     pub has_block: bool,
     /// The position of the statement, as `FILE:LINE`.
     origin: String,
-    findings: RefCell<Vec<(Verdict, String)>>,
+    findings: RefCell<Vec<(ImportVerdict, String)>>,
 }
 
 impl Statement {
     /// Creates a statement that exists only to carry a finding into the report.
-    pub(crate) fn with_finding(line: &Line, keyword: &str, verdict: Verdict, text: &str) -> Statement {
-        let statement = Statement { tokens: vec![keyword.to_owned()], origin: origin(line), ..Statement::default() };
-        statement.mark(verdict, text);
+    pub(crate) fn with_finding(line: &SourceLine, keyword: &str, verdict: ImportVerdict, text: &str) -> Statement {
+        let statement =
+            Statement { tokens: vec![keyword.to_owned()], origin: format_origin(line), ..Statement::default() };
+        statement.add_finding(verdict, text);
         statement
     }
 
@@ -54,7 +55,7 @@ impl Statement {
     }
 
     /// Adds a finding to this statement, unless it already has the same one.
-    pub(crate) fn mark(&self, verdict: Verdict, text: impl Into<String>) {
+    pub(crate) fn add_finding(&self, verdict: ImportVerdict, text: impl Into<String>) {
         let (mut findings, finding) = (self.findings.borrow_mut(), (verdict, text.into()));
         if !findings.contains(&finding) {
             findings.push(finding);
@@ -63,20 +64,21 @@ impl Statement {
 
     /// Marks this statement as translated, and returns it.
     pub(crate) fn consume(&self) -> &Statement {
-        self.mark(Verdict::Translated, "");
+        self.add_finding(ImportVerdict::Translated, "");
         self
     }
 
-    /// Returns the statements of the block with this keyword, without marking them.
-    pub(crate) fn find<'a>(&'a self, keyword: &str) -> impl DoubleEndedIterator<Item = &'a Statement> {
+    /// Returns the child statements that have this keyword, without marking them as translated.
+    pub(crate) fn children_named<'a>(&'a self, keyword: &str) -> impl DoubleEndedIterator<Item = &'a Statement> {
         self.children.iter().filter(move |child| child.keyword() == keyword)
     }
 
-    /// Consumes the last statement with this keyword, and marks the earlier ones as overridden.
+    /// Returns the last child statement with this keyword, and marks it as translated. Earlier ones are marked as
+    /// overridden.
     pub(crate) fn consume_last(&self, keyword: &str) -> Option<&Statement> {
-        let mut matching = self.find(keyword);
+        let mut matching = self.children_named(keyword);
         let last = matching.next_back()?.consume();
-        matching.for_each(|earlier| earlier.mark(Verdict::Dropped, "a later line overrides it"));
+        matching.for_each(|earlier| earlier.add_finding(ImportVerdict::Dropped, "a later line overrides it"));
         Some(last)
     }
 
@@ -85,14 +87,14 @@ impl Statement {
         let statement = self.consume_last(keyword)?;
         let value = statement.token(1).parse().ok();
         if value.is_none() {
-            statement.mark(Verdict::Refused, format!("`{}` is not a valid value", statement.token(1)));
+            statement.add_finding(ImportVerdict::Refused, format!("`{}` is not a valid value", statement.token(1)));
         }
         value
     }
 
     /// Consumes and returns the entries of all lists with this keyword.
     pub(crate) fn consume_entries<'a>(&'a self, keyword: &str) -> impl Iterator<Item = &'a Statement> {
-        self.find(keyword).flat_map(|list| &list.consume().children).map(Statement::consume)
+        self.children_named(keyword).flat_map(|list| &list.consume().children).map(Statement::consume)
     }
 
     /// Collects the passwords in the commands of this statement and its block. A command may be one quoted token, or
@@ -104,18 +106,22 @@ impl Statement {
 
     /// Appends the findings of the block to `out`. `explain` supplies the finding for an unmarked statement, and that
     /// finding covers the statement's whole block.
-    pub(crate) fn collect_findings(&self, explain: &dyn Fn(&Statement) -> (Verdict, String), out: &mut Vec<Finding>) {
+    pub(crate) fn collect_findings(
+        &self,
+        explain: &dyn Fn(&Statement) -> (ImportVerdict, String),
+        out: &mut Vec<ImportFinding>,
+    ) {
         for child in &self.children {
             let mut findings = child.findings.borrow().clone();
-            let is_translated = findings.iter().any(|(verdict, _)| *verdict == Verdict::Translated);
+            let is_translated = findings.iter().any(|(verdict, _)| *verdict == ImportVerdict::Translated);
             if findings.is_empty() {
                 findings.push(explain(child));
             } else if findings.len() > 1 {
-                findings.retain(|(verdict, _)| *verdict != Verdict::Translated);
+                findings.retain(|(verdict, _)| *verdict != ImportVerdict::Translated);
             }
 
             let location = format!("{}: {}", child.origin, child.keyword());
-            out.extend(findings.into_iter().map(|(verdict, text)| Finding {
+            out.extend(findings.into_iter().map(|(verdict, text)| ImportFinding {
                 location: location.clone(),
                 verdict,
                 text,
@@ -127,38 +133,38 @@ impl Statement {
     }
 }
 
-fn origin(line: &Line) -> String {
+fn format_origin(line: &SourceLine) -> String {
     format!("{}:{}", line.file, line.number)
 }
 
-enum Token {
+enum BlockToken {
     Text(String),
     Open,
     Close,
 }
 
 /// Splits a line into tokens. A character of `comment_chars` ends the line, unless it is inside a token or quotes.
-fn tokenize(text: &str, comment_chars: &[char]) -> Vec<Token> {
+fn tokenize(text: &str, comment_chars: &[char]) -> Vec<BlockToken> {
     let (mut tokens, mut chars) = (Vec::new(), text.chars().peekable());
     while let Some(first) = chars.next() {
         match first {
             _ if first.is_whitespace() => {}
             _ if comment_chars.contains(&first) => break,
-            '{' => tokens.push(Token::Open),
-            '}' => tokens.push(Token::Close),
+            '{' => tokens.push(BlockToken::Open),
+            '}' => tokens.push(BlockToken::Close),
             '"' | '\'' => {
                 let mut token_text = String::new();
                 while let Some(ch) = chars.next().filter(|ch| *ch != first) {
                     let escaped_quote = chars.next_if(|next| ch == '\\' && *next == first);
                     token_text.push(escaped_quote.unwrap_or(ch));
                 }
-                tokens.push(Token::Text(token_text));
+                tokens.push(BlockToken::Text(token_text));
             }
             _ => {
                 let mut token_text = first.to_string();
                 token_text
                     .extend(std::iter::from_fn(|| chars.next_if(|ch| !ch.is_whitespace() && !['{', '}'].contains(ch))));
-                tokens.push(Token::Text(token_text.trim_end_matches(';').to_owned()));
+                tokens.push(BlockToken::Text(token_text.trim_end_matches(';').to_owned()));
             }
         }
     }
@@ -169,32 +175,32 @@ fn tokenize(text: &str, comment_chars: &[char]) -> Vec<Token> {
 ///
 /// # Errors
 /// Fails if the braces do not match. The message names the line.
-pub(crate) fn parse(lines: &[Line], comment_chars: &[char]) -> anyhow::Result<Statement> {
+pub(crate) fn parse(lines: &[SourceLine], comment_chars: &[char]) -> anyhow::Result<Statement> {
     let (mut parents, mut block): (Vec<Statement>, Statement) = (Vec::new(), Statement::default());
     for line in lines {
         let mut is_in_statement = false;
         for token in tokenize(&line.text, comment_chars) {
             match token {
-                Token::Text(token_text) => match block.children.last_mut().filter(|_| is_in_statement) {
+                BlockToken::Text(token_text) => match block.children.last_mut().filter(|_| is_in_statement) {
                     Some(statement) => statement.tokens.push(token_text),
                     None => {
                         block.children.push(Statement {
                             tokens: vec![token_text],
-                            origin: origin(line),
+                            origin: format_origin(line),
                             ..Statement::default()
                         });
                         is_in_statement = true;
                     }
                 },
-                Token::Open => {
-                    let head = block.children.pop().filter(|head| !head.has_block && parents.len() < DEPTH_MAX);
-                    let head = head.with_context(|| format!("{}: unexpected `{{`", origin(line)))?;
+                BlockToken::Open => {
+                    let head = block.children.pop().filter(|head| !head.has_block && parents.len() < MAX_BLOCK_DEPTH);
+                    let head = head.with_context(|| format!("{}: unexpected `{{`", format_origin(line)))?;
                     parents.push(std::mem::replace(&mut block, Statement { has_block: true, ..head }));
                     is_in_statement = false;
                 }
-                Token::Close => {
+                BlockToken::Close => {
                     let parent =
-                        parents.pop().with_context(|| format!("{}: this `}}` closes nothing", origin(line)))?;
+                        parents.pop().with_context(|| format!("{}: this `}}` closes nothing", format_origin(line)))?;
                     let closed = std::mem::replace(&mut block, parent);
                     block.children.push(closed);
                     is_in_statement = false;

@@ -1,8 +1,8 @@
 //! Translates a Pacemaker cluster: corosync.conf becomes ha.cf, and the CIB becomes resources.crm.
 
-use super::blocks::{self, Line, Statement};
-use super::{FileSource, OutputFile, Translation, Verdict};
-use hearth_runtime::Snapshot;
+use super::blocks::{self, SourceLine, Statement};
+use super::{FileSource, ImportResult, ImportVerdict, OutputFile};
+use hearth_runtime::NetworkSnapshot;
 use std::fmt::Write as _;
 use std::net::{IpAddr, ToSocketAddrs};
 use std::path::Path;
@@ -11,12 +11,12 @@ use std::path::Path;
 const DEFAULT_TOKEN_MS: (u64, u64) = (3000, 650);
 
 /// Returns the interface whose network contains `address`.
-pub fn interface_for(snapshot: &Snapshot, address: IpAddr) -> Option<String> {
+pub fn interface_for(snapshot: &NetworkSnapshot, address: IpAddr) -> Option<String> {
     let spec = hearth_types::AddressSpec { ip: address, prefix: None, interface: None, label: None, broadcast: None };
     snapshot.placement(&spec).ok().map(|(link, _)| link.name.clone())
 }
 
-/// The lookups that the addresses in corosync.conf need.
+/// The network lookups that are needed to translate the addresses in corosync.conf into heartbeat paths.
 pub struct NetworkLookup<'a> {
     /// Returns the address of a host name or literal.
     pub resolve: &'a dyn Fn(&str) -> Option<IpAddr>,
@@ -25,7 +25,7 @@ pub struct NetworkLookup<'a> {
 }
 
 /// Returns the first address of `host`, according to the local resolver.
-pub fn resolve(host: &str) -> Option<IpAddr> {
+pub fn resolve_host(host: &str) -> Option<IpAddr> {
     Some((host, 0).to_socket_addrs().ok()?.next()?.ip())
 }
 
@@ -39,12 +39,12 @@ impl Corosync {
     pub fn read(path: &Path, files: &mut dyn FileSource) -> anyhow::Result<Corosync> {
         let text = files.read(path)?;
         let file = std::rc::Rc::<str>::from(path.display().to_string());
-        let line = |(index, text): (usize, &str)| Line {
+        let line = |(index, text): (usize, &str)| SourceLine {
             file: file.clone(),
             number: index + 1,
             text: text.replacen(':', " ", 1),
         };
-        let lines: Vec<Line> = text.lines().enumerate().map(line).collect();
+        let lines: Vec<SourceLine> = text.lines().enumerate().map(line).collect();
         Ok(Corosync { root: blocks::parse(&lines, &['#'])? })
     }
 }
@@ -60,20 +60,20 @@ pub struct Cib<'a> {
 }
 
 /// Translates corosync.conf and the CIB.
-pub fn translate(corosync: &Corosync, cib: &Cib<'_>, network: &NetworkLookup<'_>) -> Translation {
-    let mut translation = Translation::default();
+pub fn translate(corosync: &Corosync, cib: &Cib<'_>, network: &NetworkLookup<'_>) -> ImportResult {
+    let mut translation = ImportResult::default();
     let has_device = cib.crm_text.split_whitespace().any(|token| token.starts_with("stonith:"));
     let ha_cf = build_ha_cf(&corosync.root, network, has_device, &mut translation);
     corosync.root.collect_findings(&explain_unused, &mut translation.findings);
 
     for (line, text) in &cib.problems {
-        translation.add(Verdict::Refused, format!("{}:{line}: {text}", cib.name));
+        translation.add_finding(ImportVerdict::Refused, format!("{}:{line}: {text}", cib.name));
     }
 
     if uses_sbd(cib.crm_text) {
         let text = "sbd is not used. Remove it from the CIB, then prepare its disk with `hearth disk init` and add `stonith disk \
                     DEVICE` and `watchdog /dev/watchdog` to ha.cf; see hearth-shared-disk(7)";
-        translation.add(Verdict::Refused, text);
+        translation.add_finding(ImportVerdict::Refused, text);
     }
 
     let crm = cib.crm_text.to_owned();
@@ -88,21 +88,24 @@ fn uses_sbd(crm_text: &str) -> bool {
         Some(("stonith-watchdog-timeout", timeout)) => timeout.contains(|ch| matches!(ch, '1'..='9')),
         _ => token.contains("fence_sbd") || token.contains("external/sbd"),
     };
-    hearth_crm::definitions(crm_text).into_iter().flat_map(|definition| definition.tokens).any(refers_to_sbd)
+    hearth_crm::split_definitions(crm_text).into_iter().flat_map(|definition| definition.tokens).any(refers_to_sbd)
 }
 
 fn build_ha_cf(
     root: &Statement,
     network: &NetworkLookup<'_>,
     has_device: bool,
-    translation: &mut Translation,
+    translation: &mut ImportResult,
 ) -> String {
     let empty = Statement::default();
     let (totem, quorum) = (root.consume_last("totem").unwrap_or(&empty), root.consume_last("quorum").unwrap_or(&empty));
-    let nodes: Vec<&Statement> =
-        root.find("nodelist").flat_map(|list| list.consume().find("node")).map(Statement::consume).collect();
+    let nodes: Vec<&Statement> = root
+        .children_named("nodelist")
+        .flat_map(|list| list.consume().children_named("node"))
+        .map(Statement::consume)
+        .collect();
     if nodes.is_empty() {
-        translation.add(Verdict::Refused, "corosync.conf has no nodelist");
+        translation.add_finding(ImportVerdict::Refused, "corosync.conf has no nodelist");
     }
 
     let name = |node: &&Statement| {
@@ -111,7 +114,7 @@ fn build_ha_cf(
             .or_else(|| node.consume_last("ring0_addr"))
             .map_or("", |statement| statement.token(1));
         if name.is_empty() || name.parse::<IpAddr>().is_ok() {
-            node.mark(Verdict::Refused, "add `name:` with the host name of this node");
+            node.add_finding(ImportVerdict::Refused, "add `name:` with the host name of this node");
         }
         name.to_owned()
     };
@@ -127,8 +130,8 @@ fn build_ha_cf(
         let address = (network.resolve)(link.token(1));
         let keyword = if address.is_some_and(|ip| ip.is_ipv6()) { "ucast6" } else { "ucast" };
         let device = address.and_then(network.interface).unwrap_or_else(|| {
-            link.mark(
-                Verdict::Warning,
+            link.add_finding(
+                ImportVerdict::Warning,
                 "no interface of this machine is in its network, so eth0 is a guess; correct it in ha.cf",
             );
             "eth0".to_owned()
@@ -144,32 +147,34 @@ fn build_ha_cf(
     if let Some(setting) = quorum.consume_last("wait_for_all") {
         match setting.token(1) == "0" && nodes.len() == 2 && has_device {
             true => text.push_str("wait_for_all no\n"),
-            false => setting.mark(Verdict::Dropped, "only a fenced pair waits for all nodes, and does so by default"),
+            false => setting
+                .add_finding(ImportVerdict::Dropped, "only a fenced pair waits for all nodes, and does so by default"),
         }
     }
 
     for votes in nodes.iter().filter_map(|node| node.consume_last("quorum_votes")).filter(|votes| votes.token(1) != "1")
     {
-        votes.mark(Verdict::Refused, "every node has one vote");
+        votes.add_finding(ImportVerdict::Refused, "every node has one vote");
     }
     text
 }
 
-fn explain_unused(statement: &Statement) -> (Verdict, String) {
+fn explain_unused(statement: &Statement) -> (ImportVerdict, String) {
     let (verdict, reason) = match statement.keyword() {
-        "device" => {
-            (Verdict::Warning, "qdevice is not used. Install Hearth on that machine, and add `witness NAME` to ha.cf")
-        }
+        "device" => (
+            ImportVerdict::Warning,
+            "qdevice is not used. Install Hearth on that machine, and add `witness NAME` to ha.cf",
+        ),
         "crypto_cipher" | "secauth" if !["none", "off"].contains(&statement.token(1)) => (
-            Verdict::Warning,
+            ImportVerdict::Warning,
             "the new key only authenticates. To encrypt heartbeats, write `aes-siv` for `sha256` in authkeys",
         ),
         "auto_tie_breaker" | "last_man_standing" if statement.token(1) != "0" => {
-            (Verdict::Warning, "ignored; see hearth-split-brain(7)")
+            (ImportVerdict::Warning, "ignored; see hearth-split-brain(7)")
         }
-        "two_node" => (Verdict::Dropped, "two nodes always follow the rules of a pair"),
-        "logging" => (Verdict::Dropped, "Hearth logs to the journal"),
-        _ => (Verdict::Dropped, "it only concerns Corosync"),
+        "two_node" => (ImportVerdict::Dropped, "two nodes always follow the rules of a pair"),
+        "logging" => (ImportVerdict::Dropped, "Hearth logs to the journal"),
+        _ => (ImportVerdict::Dropped, "it only concerns Corosync"),
     };
     (verdict, reason.to_owned())
 }

@@ -9,7 +9,7 @@ use std::fmt::Write as _;
 
 /// The result of translating a line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Verdict {
+pub(crate) enum ImportVerdict {
     Translated,
     /// Hearth does not need the line.
     Dropped,
@@ -19,16 +19,16 @@ pub(crate) enum Verdict {
     Refused,
 }
 
-/// One line of the report.
+/// One entry of the import report: the verdict on a statement, with its explanation.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Finding {
+pub(crate) struct ImportFinding {
     /// `FILE:LINE: KEYWORD`, or empty if the finding concerns the whole cluster.
     pub(crate) location: String,
-    pub(crate) verdict: Verdict,
+    pub(crate) verdict: ImportVerdict,
     pub(crate) text: String,
 }
 
-/// A file for /etc/ha.d.
+/// A generated configuration file or script that belongs in /etc/ha.d.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OutputFile {
     /// The path relative to /etc/ha.d.
@@ -45,7 +45,7 @@ impl OutputFile {
         OutputFile { name: name.to_owned(), text, mode }
     }
 
-    fn masked(&self) -> String {
+    fn masked_text(&self) -> String {
         // For a fence device, even parameters that are not known to be passwords are masked.
         let is_crm = self.name == FileKind::Crm.name();
         secrets::mask(&if is_crm { star_out_secrets(&self.text) } else { self.text.clone() })
@@ -54,68 +54,70 @@ impl OutputFile {
 
 /// The generated files, and the findings for the report.
 #[derive(Debug, Default)]
-pub struct Translation {
+pub struct ImportResult {
     /// The files for /etc/ha.d, apart from `authkeys`.
     pub files: Vec<OutputFile>,
-    pub(crate) findings: Vec<Finding>,
+    pub(crate) findings: Vec<ImportFinding>,
 }
 
-impl Translation {
+impl ImportResult {
     /// Adds a finding that concerns the whole cluster.
-    pub(crate) fn add(&mut self, verdict: Verdict, text: impl Into<String>) {
-        self.findings.push(Finding { location: String::new(), verdict, text: text.into() });
+    pub(crate) fn add_finding(&mut self, verdict: ImportVerdict, text: impl Into<String>) {
+        self.findings.push(ImportFinding { location: String::new(), verdict, text: text.into() });
     }
 
-    /// Collects the secrets in the files, and restricts each file that has one to its owner.
+    /// Registers the secrets in the generated files for masking. A file that contains a secret is made accessible only
+    /// to its owner.
     pub(crate) fn protect_secrets(&mut self) {
         let file_of_kind =
             |kind: FileKind| Some((kind, self.files.iter().find(|file| file.name == kind.name())?.text.as_str()));
         secrets::collect(|secrets| {
             secrets.add_files([FileKind::HaCf, FileKind::Haresources].into_iter().filter_map(file_of_kind))
         });
-        for file in self.files.iter_mut().filter(|file| file.masked() != file.text) {
+        for file in self.files.iter_mut().filter(|file| file.masked_text() != file.text) {
             file.mode &= 0o700;
         }
     }
 
     /// Returns true if a line could not be translated. The files must not be used then.
     pub fn is_refused(&self) -> bool {
-        self.findings.iter().any(|finding| finding.verdict == Verdict::Refused)
+        self.findings.iter().any(|finding| finding.verdict == ImportVerdict::Refused)
     }
 
     /// Returns the preview of all files.
     pub fn files_text(&self) -> String {
         let file = |file: &OutputFile| {
-            format!("==> /etc/ha.d/{} <==\n{}\n\n", file.name, sanitize_lines(file.masked().trim_end()))
+            format!("==> /etc/ha.d/{} <==\n{}\n\n", file.name, sanitize_lines(file.masked_text().trim_end()))
         };
-        let has_masks = self.files.iter().any(|file| file.masked() != file.text);
+        let has_masks = self.files.iter().any(|file| file.masked_text() != file.text);
         let note = has_masks
             .then(|| "Passwords are masked in this preview, but not in the files that are written.\n\n".to_owned());
         self.files.iter().map(file).chain(note).collect()
     }
 
-    /// Returns the findings, the most serious last.
+    /// Renders the import report. The findings are grouped by verdict, with the most serious last.
     pub fn report_text(&self, is_verbose: bool) -> String {
         let mut text = String::new();
         let sections = [
-            (Verdict::Translated, "Translated"),
-            (Verdict::Dropped, "Not needed"),
-            (Verdict::Warning, "Warnings"),
-            (Verdict::Refused, "Refused"),
+            (ImportVerdict::Translated, "Translated"),
+            (ImportVerdict::Dropped, "Not needed"),
+            (ImportVerdict::Warning, "Warnings"),
+            (ImportVerdict::Refused, "Refused"),
         ];
 
         for (verdict, heading) in sections {
-            let findings: Vec<&Finding> = self.findings.iter().filter(|finding| finding.verdict == verdict).collect();
+            let findings: Vec<&ImportFinding> =
+                self.findings.iter().filter(|finding| finding.verdict == verdict).collect();
             if findings.is_empty() {
                 continue;
             }
-            if verdict == Verdict::Translated && !is_verbose {
+            if verdict == ImportVerdict::Translated && !is_verbose {
                 let _ = writeln!(text, "{} statements were translated; --verbose lists them.\n", findings.len());
                 continue;
             }
 
             let _ = writeln!(text, "{heading}:");
-            for Finding { location, text: reason, .. } in findings {
+            for ImportFinding { location, text: reason, .. } in findings {
                 let separator = if location.is_empty() || reason.is_empty() { "" } else { ": " };
                 let _ = writeln!(text, "  {}{separator}{}", sanitize(location), sanitize(reason));
             }

@@ -18,12 +18,12 @@ pub struct AddressChange {
     /// The address that changed.
     pub address: IpAddr,
     /// The kind of change.
-    pub kind: ChangeKind,
+    pub kind: AddressChangeKind,
 }
 
 /// The kind of an address notification.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ChangeKind {
+pub enum AddressChangeKind {
     /// The address was added, or its lifetime was renewed. The kernel does not distinguish the two.
     Present,
     /// The address was removed.
@@ -94,7 +94,7 @@ fn read_changes(socket: &Socket, stop: &AtomicBool, changes: &Mutex<Vec<AddressC
 
 /// Calls `on_change` for each address message. A message consists of an nlmsghdr (16 bytes), an ifaddrmsg (8 bytes) and
 /// attributes, each padded to 4 bytes.
-fn parse_messages(mut bytes: &[u8], mut on_change: impl FnMut(IpAddr, ChangeKind)) {
+fn parse_messages(mut bytes: &[u8], mut on_change: impl FnMut(IpAddr, AddressChangeKind)) {
     while let (Some(length), Some(kind)) = (read_u32(bytes, 0), read_u16(bytes, 4)) {
         let length = length as usize;
         if length < 24 || length > bytes.len() {
@@ -102,8 +102,8 @@ fn parse_messages(mut bytes: &[u8], mut on_change: impl FnMut(IpAddr, ChangeKind
         }
 
         let kind = match kind {
-            libc::RTM_NEWADDR => Some(ChangeKind::Present),
-            libc::RTM_DELADDR => Some(ChangeKind::Removed),
+            libc::RTM_NEWADDR => Some(AddressChangeKind::Present),
+            libc::RTM_DELADDR => Some(AddressChangeKind::Removed),
             _ => None,
         };
         if let (Some(kind), Some(address)) = (kind, parse_address(&bytes[24..length])) {

@@ -28,13 +28,13 @@ pub struct ClientResponse {
 #[derive(Clone, Debug, Default)]
 pub struct ClientStats {
     /// The longest time between two responses, in nanoseconds. Without an outage, this is about the request period.
-    pub gap: u64,
+    pub longest_gap: u64,
     /// The time at which the longest gap began.
     pub gap_start: u64,
     /// The number of requests that were sent.
     pub requests: usize,
     /// The number of requests that were never answered.
-    pub lost: usize,
+    pub lost_requests: usize,
     /// The number of responses from each host.
     pub responses_by_host: BTreeMap<String, usize>,
     /// The host that sent the last response.
@@ -43,12 +43,12 @@ pub struct ClientStats {
 
 /// A UDP client that sends requests from a background thread until it is dropped.
 pub struct Client {
-    shared: Arc<Shared>,
+    shared: Arc<ClientState>,
     thread: Option<JoinHandle<()>>,
 }
 
 #[derive(Default)]
-struct Shared {
+struct ClientState {
     stop: AtomicBool,
     log: Mutex<RequestLog>,
 }
@@ -75,7 +75,7 @@ impl Client {
         socket.set_nonblocking(true)?;
         setsockopt(&socket, ReceiveTimestampns, &true)?;
 
-        let shared = Arc::new(Shared::default());
+        let shared = Arc::new(ClientState::default());
         let thread_shared = shared.clone();
         let run = move || run_client(&socket, service, period, &thread_shared);
         let thread = Some(std::thread::Builder::new().name("client".into()).spawn(run)?);
@@ -102,21 +102,21 @@ impl Client {
                 continue;
             }
 
-            if response.received_at.saturating_sub(previous_at) > stats.gap {
-                (stats.gap, stats.gap_start) = (response.received_at - previous_at, previous_at);
+            if response.received_at.saturating_sub(previous_at) > stats.longest_gap {
+                (stats.longest_gap, stats.gap_start) = (response.received_at - previous_at, previous_at);
             }
             previous_at = previous_at.max(response.received_at);
             *stats.responses_by_host.entry(response.host.clone()).or_default() += 1;
             stats.last_host = Some(response.host.clone());
         }
 
-        if to.saturating_sub(previous_at) > stats.gap {
-            (stats.gap, stats.gap_start) = (to - previous_at, previous_at);
+        if to.saturating_sub(previous_at) > stats.longest_gap {
+            (stats.longest_gap, stats.gap_start) = (to - previous_at, previous_at);
         }
 
         let requests = log.request_times.iter().filter(|at| **at >= from && **at <= to);
         stats.requests = requests.clone().count();
-        stats.lost = requests.filter(|at| !answered.contains(*at)).count();
+        stats.lost_requests = requests.filter(|at| !answered.contains(*at)).count();
         stats
     }
 
@@ -143,7 +143,7 @@ impl Drop for Client {
     }
 }
 
-fn run_client(socket: &UdpSocket, service: SocketAddr, period: u64, shared: &Shared) {
+fn run_client(socket: &UdpSocket, service: SocketAddr, period: u64, shared: &ClientState) {
     let mut due = now();
     while !shared.stop.load(Ordering::Relaxed) {
         let at = now();

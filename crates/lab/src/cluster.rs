@@ -1,7 +1,7 @@
 //! Runs real daemons on the hosts of a lab.
 
 use crate::lab::{Lab, LabOptions, Net};
-use crate::{Helper, now, wait_until};
+use crate::{HelperCommand, now, wait_until};
 use anyhow::{Context, bail};
 use hearth_control::{Reply, Request, Status};
 use std::fmt::Write as _;
@@ -19,7 +19,7 @@ pub struct Programs {
     /// The path of `hearth`.
     pub hearth: PathBuf,
     /// The helper program that runs inside each host.
-    pub helper: Helper,
+    pub helper: HelperCommand,
 }
 
 /// The configuration files and resource scripts, which are the same on every host.
@@ -81,7 +81,7 @@ impl Cluster {
 
         let options = LabOptions {
             helper: programs.helper.clone(),
-            disk: disk.to_owned(),
+            base_dir: disk.to_owned(),
             hosts: hosts.iter().map(|name| (*name).to_owned()).collect(),
         };
         let cluster = Self { lab: Lab::new(&options)?, programs: programs.clone(), environment: Vec::new() };
@@ -146,14 +146,14 @@ impl Cluster {
     /// # Errors
     /// Fails if the daemon cannot be started.
     pub fn start(&self, name: &str) -> anyhow::Result<()> {
-        self.start_with(name, &[])
+        self.start_with_options(name, &[])
     }
 
     /// Starts the daemon with additional command-line options.
     ///
     /// # Errors
     /// Fails if the daemon cannot be started.
-    pub fn start_with(&self, name: &str, options: &[&str]) -> anyhow::Result<()> {
+    pub fn start_with_options(&self, name: &str, options: &[&str]) -> anyhow::Result<()> {
         let hearthd = self.programs.hearthd.to_str().context("the daemon's path is not text")?;
         let args = [hearthd, "-d", "/mnt/ha.d", "--state", "/mnt/state", "--supervise"];
         let args = [&args, options].concat();
@@ -167,7 +167,7 @@ impl Cluster {
     /// Fails if the service does not start.
     pub fn start_echo_service(&self, name: &str, udp_port: u16) -> anyhow::Result<()> {
         let port = udp_port.to_string();
-        let Helper { program, args } = &self.programs.helper;
+        let HelperCommand { program, args } = &self.programs.helper;
         let mut command = self.lab.host(name)?.command(program);
         command.args(args).args(["serve", "--udp", &port, "--daemon", "--pidfile", "/run/lab-service.pid"]);
 
@@ -179,7 +179,7 @@ impl Cluster {
     }
 
     /// Returns a heartbeat-class script that starts and stops the lab's service.
-    pub fn service_script(helper: &Helper, udp_port: u16, http_port: u16) -> String {
+    pub fn service_script(helper: &HelperCommand, udp_port: u16, http_port: u16) -> String {
         let args: Vec<_> =
             std::iter::once(helper.program.as_os_str()).chain(helper.args.iter().map(AsRef::as_ref)).collect();
         let args: Vec<_> = args.iter().map(|arg| format!("'{}'", arg.to_string_lossy())).collect();
@@ -259,7 +259,7 @@ impl Cluster {
     ///
     /// # Errors
     /// Fails if the program cannot be run.
-    pub fn hearth(&self, name: &str, args: &[&str]) -> anyhow::Result<Output> {
+    pub fn run_hearth(&self, name: &str, args: &[&str]) -> anyhow::Result<Output> {
         Ok(self.lab.host(name)?.command(&self.programs.hearth).args(args).output()?)
     }
 
@@ -269,7 +269,7 @@ impl Cluster {
     /// Fails with the command's stderr if the exit code is not 0.
     pub fn run_command(&self, name: &str, args: &[&str]) -> anyhow::Result<(u64, String)> {
         let at = now();
-        let output = self.hearth(name, args)?;
+        let output = self.run_hearth(name, args)?;
         if !output.status.success() {
             let text = String::from_utf8_lossy(&output.stderr);
             bail!("hearth {} on {name}: {}: {}", args.join(" "), output.status, text.trim());

@@ -23,7 +23,8 @@ impl Direction {
 }
 
 impl Lab {
-    /// Unplugs a host from the given networks, so that its interfaces lose their carrier. Returns the time just before.
+    /// Unplugs a host from the given networks, so that its interfaces lose their carrier. Returns the time just before
+    /// the fault.
     ///
     /// # Errors
     /// Fails if the host is powered off.
@@ -31,7 +32,7 @@ impl Lab {
         self.set_link_state(name, nets, "down")
     }
 
-    /// Plugs a host's cables back in. Returns the time just before.
+    /// Plugs a host's cables back in. Returns the time just before the links come up.
     ///
     /// # Errors
     /// Fails if the host is powered off.
@@ -42,21 +43,22 @@ impl Lab {
     fn set_link_state(&self, name: &str, nets: &[Net], state: &str) -> anyhow::Result<u64> {
         let mut commands = String::new();
         for net in nets {
-            writeln!(commands, "link set {} {state}", self.port(name, *net)?)?;
+            writeln!(commands, "link set {} {state}", self.switch_port(name, *net)?)?;
         }
         let at = crate::now();
-        self.switch().ip(&commands, false)?;
+        self.switch().run_ip_batch(&commands, false)?;
         Ok(at)
     }
 
-    /// Drops a host's packets in the switch, while its interfaces keep their carrier. Returns the time just before.
+    /// Drops a host's packets in the switch, while its interfaces keep their carrier. Returns the time just before the
+    /// fault.
     ///
     /// # Errors
     /// Fails if the switch's filter cannot be changed.
     pub fn drop_packets(&self, name: &str, nets: &[Net], directions: &[Direction]) -> anyhow::Result<u64> {
         let mut rules = Vec::new();
         for net in nets {
-            let port = self.port(name, *net)?;
+            let port = self.switch_port(name, *net)?;
             rules.extend(directions.iter().map(|direction| match direction {
                 Direction::In => format!("oifname \"{port}\""),
                 Direction::Out => format!("iifname \"{port}\""),
@@ -66,14 +68,14 @@ impl Lab {
     }
 
     /// Drops all packets between two hosts, on all networks. The other hosts can still reach both. Returns the time
-    /// just before.
+    /// just before the fault.
     ///
     /// # Errors
     /// Fails if the switch's filter cannot be changed.
     pub fn partition(&self, first: &str, second: &str) -> anyhow::Result<u64> {
         let mut rules = Vec::new();
         for net in Net::ALL {
-            let (first, second) = (self.port(first, net)?, self.port(second, net)?);
+            let (first, second) = (self.switch_port(first, net)?, self.switch_port(second, net)?);
             rules.push(format!("iifname \"{first}\" oifname \"{second}\""));
             rules.push(format!("iifname \"{second}\" oifname \"{first}\""));
         }
@@ -87,7 +89,7 @@ impl Lab {
         Ok(at)
     }
 
-    /// Undoes every [`Lab::drop_packets`] and [`Lab::partition`]. Returns the time just before.
+    /// Undoes every [`Lab::drop_packets`] and [`Lab::partition`]. Returns the time just before packets pass again.
     ///
     /// # Errors
     /// Fails if the switch's filter cannot be changed.
@@ -133,7 +135,7 @@ impl Lab {
         Ok(())
     }
 
-    /// Stops every process of a host, while its kernel keeps running. Returns the time just before.
+    /// Stops every process of a host, while its kernel keeps running. Returns the time just before the freeze.
     ///
     /// # Errors
     /// Fails if the host is powered off, or its processes cannot be stopped.
@@ -143,7 +145,7 @@ impl Lab {
         Ok(at)
     }
 
-    /// Resumes the processes of a frozen host. Returns the time just before.
+    /// Resumes the processes of a frozen host. Returns the time just before they resume.
     ///
     /// # Errors
     /// Fails if the host is powered off.
@@ -154,7 +156,7 @@ impl Lab {
     }
 
     /// Sends SIGKILL to the daemon of a host, and also to its supervisor if `include_supervisor` is true. Returns the
-    /// time just before.
+    /// time just before the signal is sent.
     ///
     /// # Errors
     /// Fails if no supervised daemon is running.

@@ -46,7 +46,7 @@ impl Flood {
     /// # Errors
     /// Fails if no packet was captured.
     pub fn start(lab: &Lab, host: &str, net: Net, rate: u64, duration: Duration) -> anyhow::Result<Self> {
-        let (port, mac) = (lab.port(host, net)?, lab.mac_address(host, net)?);
+        let (port, mac) = (lab.switch_port(host, net)?, lab.mac_address(host, net)?);
         let socket = lab.switch().in_network(|| packet_socket(&port))?;
 
         let mut templates: Vec<Vec<u8>> = Vec::new();
@@ -73,7 +73,7 @@ impl Flood {
     }
 
     /// Waits until all packets are sent, and returns their numbers.
-    pub fn finish(mut self) -> FloodStats {
+    pub fn wait_until_sent(mut self) -> FloodStats {
         let thread = self.thread.take();
         thread.and_then(|thread| thread.join().ok()).unwrap_or_default()
     }

@@ -3,9 +3,9 @@
 use crate::frames6;
 use std::net::{IpAddr, Ipv4Addr};
 
-const ARP: u16 = 0x0806;
-const IP: u16 = 0x0800;
-const UDP: u8 = 17;
+const ETHERTYPE_ARP: u16 = 0x0806;
+const ETHERTYPE_IPV4: u16 = 0x0800;
+const PROTOCOL_UDP: u8 = 17;
 /// The offset of the IP header, which follows the Ethernet header and has no options.
 const IP_OFFSET: usize = 14;
 const UDP_OFFSET: usize = 34;
@@ -26,7 +26,7 @@ pub(crate) fn arp_request(endpoints: &Endpoints) -> Vec<u8> {
     let mut frame = Vec::with_capacity(42);
     frame.extend(endpoints.destination_mac);
     frame.extend(endpoints.source_mac);
-    frame.extend(ARP.to_be_bytes());
+    frame.extend(ETHERTYPE_ARP.to_be_bytes());
     frame.extend([0, 1, 8, 0, 6, 4, 0, 1]);
     frame.extend(endpoints.source_mac);
     frame.extend(endpoints.source.octets());
@@ -40,8 +40,8 @@ pub(crate) fn udp_frame(endpoints: &Endpoints, source_port: u16, destination_por
     let mut frame = Vec::with_capacity(PAYLOAD_OFFSET + payload.len());
     frame.extend(endpoints.destination_mac);
     frame.extend(endpoints.source_mac);
-    frame.extend(IP.to_be_bytes());
-    frame.extend([0x45, 0, 0, 0, 0, 0, 0x40, 0, 64, UDP, 0, 0]);
+    frame.extend(ETHERTYPE_IPV4.to_be_bytes());
+    frame.extend([0x45, 0, 0, 0, 0, 0, 0x40, 0, 64, PROTOCOL_UDP, 0, 0]);
     frame.extend(endpoints.source.octets());
     frame.extend(endpoints.destination.octets());
     frame.extend(source_port.to_be_bytes());
@@ -82,18 +82,21 @@ pub(crate) enum ProbeResponse {
 pub(crate) fn parse_response(frame: &[u8]) -> Option<ProbeResponse> {
     let ether_type = u16::from_be_bytes([*frame.get(12)?, *frame.get(13)?]);
     match ether_type {
-        ARP if frame.len() >= 42 && frame[20..22] == [0, 2] => {
+        ETHERTYPE_ARP if frame.len() >= 42 && frame[20..22] == [0, 2] => {
             Some(ProbeResponse::Neighbour(address_at(frame, 28).into()))
         }
-        IP if is_udp(frame) => Some(ProbeResponse::Udp(address_at(frame, 26).into())),
-        frames6::IPV6 => frames6::parse_response(frame),
+        ETHERTYPE_IPV4 if is_udp(frame) => Some(ProbeResponse::Udp(address_at(frame, 26).into())),
+        frames6::ETHERTYPE_IPV6 => frames6::parse_response(frame),
         _ => None,
     }
 }
 
 /// Returns true if the frame is a UDP packet over IPv4 that has a payload and no IP options.
 pub(crate) fn is_udp(frame: &[u8]) -> bool {
-    frame.len() > PAYLOAD_OFFSET && frame[12..14] == IP.to_be_bytes() && frame[IP_OFFSET] == 0x45 && frame[23] == UDP
+    frame.len() > PAYLOAD_OFFSET
+        && frame[12..14] == ETHERTYPE_IPV4.to_be_bytes()
+        && frame[IP_OFFSET] == 0x45
+        && frame[23] == PROTOCOL_UDP
 }
 
 fn address_at(frame: &[u8], offset: usize) -> Ipv4Addr {

@@ -4,11 +4,11 @@ use crate::frames::ProbeResponse;
 use std::net::{IpAddr, Ipv6Addr};
 
 /// The EtherType of IPv6.
-pub(crate) const IPV6: u16 = 0x86dd;
-const UDP: u8 = 17;
-const ICMP: u8 = 58;
-const SOLICITATION: u8 = 135;
-const ADVERTISEMENT: u8 = 136;
+pub(crate) const ETHERTYPE_IPV6: u16 = 0x86dd;
+const PROTOCOL_UDP: u8 = 17;
+const PROTOCOL_ICMPV6: u8 = 58;
+const NEIGHBOUR_SOLICITATION: u8 = 135;
+const NEIGHBOUR_ADVERTISEMENT: u8 = 136;
 const IP_OFFSET: usize = 14;
 /// The offset of the IPv6 payload in a frame without extension headers.
 const PAYLOAD_OFFSET: usize = 54;
@@ -24,11 +24,11 @@ pub(crate) struct Endpoints6 {
 
 /// Builds a unicast neighbour solicitation for the destination address.
 pub(crate) fn solicitation(endpoints: &Endpoints6) -> Vec<u8> {
-    let mut body = vec![SOLICITATION, 0, 0, 0, 0, 0, 0, 0];
+    let mut body = vec![NEIGHBOUR_SOLICITATION, 0, 0, 0, 0, 0, 0, 0];
     body.extend(endpoints.destination.octets());
     body.extend([1, 1]);
     body.extend(endpoints.source_mac);
-    build_frame(endpoints, ICMP, 2, body)
+    build_frame(endpoints, PROTOCOL_ICMPV6, 2, body)
 }
 
 /// Builds a UDP frame.
@@ -39,15 +39,19 @@ pub(crate) fn udp_frame(endpoints: &Endpoints6, source_port: u16, destination_po
     body.extend((8 + payload.len() as u16).to_be_bytes());
     body.extend([0, 0]);
     body.extend(payload);
-    build_frame(endpoints, UDP, 6, body)
+    build_frame(endpoints, PROTOCOL_UDP, 6, body)
 }
 
 /// Parses an IPv6 frame. Returns `None` unless it is a neighbour advertisement or a UDP packet.
 pub(crate) fn parse_response(frame: &[u8]) -> Option<ProbeResponse> {
     let body = frame.get(PAYLOAD_OFFSET..)?;
     match frame[IP_OFFSET + 6] {
-        ICMP if *body.first()? == ADVERTISEMENT => Some(ProbeResponse::Neighbour(parse_address(body.get(8..24)?)?)),
-        UDP if body.len() > 8 => Some(ProbeResponse::Udp(parse_address(frame.get(IP_OFFSET + 8..IP_OFFSET + 24)?)?)),
+        PROTOCOL_ICMPV6 if *body.first()? == NEIGHBOUR_ADVERTISEMENT => {
+            Some(ProbeResponse::Neighbour(parse_address(body.get(8..24)?)?))
+        }
+        PROTOCOL_UDP if body.len() > 8 => {
+            Some(ProbeResponse::Udp(parse_address(frame.get(IP_OFFSET + 8..IP_OFFSET + 24)?)?))
+        }
         _ => None,
     }
 }
@@ -82,7 +86,7 @@ fn build_frame(endpoints: &Endpoints6, protocol: u8, checksum_offset: usize, mut
     let mut frame = Vec::with_capacity(PAYLOAD_OFFSET + body.len());
     frame.extend(endpoints.destination_mac);
     frame.extend(endpoints.source_mac);
-    frame.extend(IPV6.to_be_bytes());
+    frame.extend(ETHERTYPE_IPV6.to_be_bytes());
     frame.extend([0x60, 0, 0, 0]);
     frame.extend(length.to_be_bytes());
     // Hosts ignore a neighbour solicitation unless its hop limit is 255, which proves that it passed no router.

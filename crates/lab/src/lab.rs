@@ -1,6 +1,6 @@
 //! The lab's topology: the hosts, the switch between them, and a client and a ping target on the service network.
 
-use crate::namespaces::{Helper, NamespaceOptions, Namespaces};
+use crate::namespaces::{HelperCommand, NamespaceOptions, Namespaces};
 use anyhow::{Context, bail};
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, Ipv6Addr};
@@ -37,9 +37,9 @@ impl Net {
 #[derive(Clone, Debug)]
 pub struct LabOptions {
     /// The helper program that runs inside each host.
-    pub helper: Helper,
+    pub helper: HelperCommand,
     /// The directory under which the hosts' directories are created. They are removed when the lab is dropped.
-    pub disk: PathBuf,
+    pub base_dir: PathBuf,
     /// The names of the hosts, at most 40.
     pub hosts: Vec<String>,
 }
@@ -47,7 +47,7 @@ pub struct LabOptions {
 /// A set of hosts, a switch, a client and a ping target. Dropping the lab kills all its processes and removes its
 /// files.
 pub struct Lab {
-    helper: Helper,
+    helper: HelperCommand,
     hosts: Vec<Host>,
     client: Namespaces,
     ping_target: Namespaces,
@@ -56,7 +56,7 @@ pub struct Lab {
     // Dropped after the hosts, because the switch's init process removes the lab's directory, which the hosts use until
     // they are gone.
     switch: Namespaces,
-    disk: tempfile::TempDir,
+    root_dir: tempfile::TempDir,
 }
 
 struct Host {
@@ -75,32 +75,35 @@ impl Lab {
             bail!("a lab has at most 40 machines");
         }
 
-        std::fs::create_dir_all(&options.disk)?;
-        let disk = tempfile::Builder::new().prefix("hearth-lab-").tempdir_in(&options.disk)?;
+        std::fs::create_dir_all(&options.base_dir)?;
+        let root_dir = tempfile::Builder::new().prefix("hearth-lab-").tempdir_in(&options.base_dir)?;
 
         let options_with_cleanup = |name: &str| NamespaceOptions {
             name: name.to_owned(),
             host_dir: None,
-            cleanup_dir: Some(disk.path().to_owned()),
+            cleanup_dir: Some(root_dir.path().to_owned()),
         };
         let switch = Namespaces::create(&options.helper, &options_with_cleanup("switch"))?;
-        switch.ip(SWITCH_SETUP, false)?;
+        switch.run_ip_batch(SWITCH_SETUP, false)?;
 
         let plain_options = |name: &str| NamespaceOptions { name: name.to_owned(), ..NamespaceOptions::default() };
         let client = Namespaces::create(&options.helper, &plain_options("client"))?;
         let ping_target = Namespaces::create(&options.helper, &plain_options("target"))?;
-        for (port, namespaces, address) in [("client", &client, CLIENT), ("target", &ping_target, PING_TARGET)] {
+        for (port, namespaces, address) in
+            [("client", &client, CLIENT_IPV4), ("target", &ping_target, PING_TARGET_IPV4)]
+        {
             let commands = format!(
                 "link add {port} type veth peer name eth0 netns {}\nlink set {port} master br0 up\n",
                 namespaces.pid()
             );
-            switch.ip(&commands, false)?;
-            namespaces.ip(&format!("link set lo up\naddr add {address}/24 dev eth0\nlink set eth0 up\n"), false)?;
+            switch.run_ip_batch(&commands, false)?;
+            namespaces
+                .run_ip_batch(&format!("link set lo up\naddr add {address}/24 dev eth0\nlink set eth0 up\n"), false)?;
         }
 
         let hosts = options.hosts.iter().map(|name| Host { name: name.clone(), namespaces: None }).collect();
         let helper = options.helper.clone();
-        let mut lab = Self { helper, hosts, client, ping_target, drop_rules: Mutex::default(), switch, disk };
+        let mut lab = Self { helper, hosts, client, ping_target, drop_rules: Mutex::default(), switch, root_dir };
         lab.install_drop_rules()?;
         for name in &options.hosts {
             lab.power_on(name)?;
@@ -125,7 +128,7 @@ impl Lab {
 
         let host_options = NamespaceOptions { name: name.to_owned(), host_dir: Some(host_dir), cleanup_dir: None };
         let namespaces = Namespaces::create(&self.helper, &host_options)?;
-        namespaces.ip("link set lo up\n", false)?;
+        namespaces.run_ip_batch("link set lo up\n", false)?;
         self.hosts[index].namespaces = Some(namespaces);
 
         for net in Net::ALL {
@@ -135,23 +138,23 @@ impl Lab {
     }
 
     /// Cuts a host's power: its links go down, and its processes and kernel state are lost. Its directory is kept.
-    /// Returns the time just before.
+    /// Returns the time just before the power is cut.
     ///
     /// # Errors
     /// Fails if the host is already off.
     pub fn power_off(&mut self, name: &str) -> anyhow::Result<u64> {
         let index = self.host_index(name)?;
         let mut namespaces = self.hosts[index].namespaces.take().with_context(|| format!("{name} is off"))?;
-        let ports = Net::ALL.map(|net| self.port(name, net).unwrap_or_default());
+        let ports = Net::ALL.map(|net| self.switch_port(name, net).unwrap_or_default());
 
         let at = crate::now();
         // The kernel may pause between the two commands. The service link goes down last, because a node that noticed
         // its loss would notify its peers and hand its addresses over.
-        self.switch.ip(&format!("link set {} down\nlink set {} down\n", ports[1], ports[0]), true)?;
+        self.switch.run_ip_batch(&format!("link set {} down\nlink set {} down\n", ports[1], ports[0]), true)?;
         namespaces.kill();
         // The kernel destroys the host's ends of the veth pairs asynchronously, but the port names may be needed again
         // sooner.
-        self.switch.ip(&format!("link del {}\nlink del {}\n", ports[0], ports[1]), true)?;
+        self.switch.run_ip_batch(&format!("link del {}\nlink del {}\n", ports[0], ports[1]), true)?;
         Ok(at)
     }
 
@@ -160,10 +163,10 @@ impl Lab {
     /// # Errors
     /// Fails if the host is off, or already has that interface.
     pub fn add_interface(&self, name: &str, net: Net) -> anyhow::Result<()> {
-        let (namespaces, port, interface) = (self.host(name)?, self.port(name, net)?, net.interface());
+        let (namespaces, port, interface) = (self.host(name)?, self.switch_port(name, net)?, net.interface());
         let (mac, address) = (format_mac(self.mac_address(name, net)?), self.address(name, net)?);
 
-        self.switch.ip(
+        self.switch.run_ip_batch(
             &format!(
                 "link add {port} type veth peer name {interface} address {mac} netns {}\n\
                  link set {port} master br{} up\n",
@@ -176,12 +179,14 @@ impl Lab {
         let observer_neighbour = match net {
             // The observer never answers ARP requests, so it needs a permanent neighbour entry.
             Net::Service => {
-                format!("neigh replace {OBSERVER} lladdr {} dev eth0 nud permanent\n", format_mac(OBSERVER_MAC))
+                format!("neigh replace {OBSERVER_IPV4} lladdr {} dev eth0 nud permanent\n", format_mac(OBSERVER_MAC))
             }
             Net::Heartbeat => String::new(),
         };
-        namespaces
-            .ip(&format!("addr add {address}/24 dev {interface}\nlink set {interface} up\n{observer_neighbour}"), false)
+        namespaces.run_ip_batch(
+            &format!("addr add {address}/24 dev {interface}\nlink set {interface} up\n{observer_neighbour}"),
+            false,
+        )
     }
 
     /// Returns the names of the hosts, in the order in which they were configured.
@@ -190,7 +195,7 @@ impl Lab {
     }
 
     /// Returns true if the host is powered on.
-    pub fn is_on(&self, name: &str) -> bool {
+    pub fn is_powered_on(&self, name: &str) -> bool {
         self.host(name).is_ok()
     }
 
@@ -219,17 +224,17 @@ impl Lab {
 
     /// Returns the address of the ping target.
     pub fn ping_target_address(&self) -> Ipv4Addr {
-        PING_TARGET
+        PING_TARGET_IPV4
     }
 
     /// Returns a host's directory, which contains `ha.d`, `state` and `log`. The host sees it at `/mnt`.
     pub fn host_dir(&self, name: &str) -> PathBuf {
-        self.disk.path().join(name)
+        self.root_dir.path().join(name)
     }
 
     /// Returns the directory that contains the directories of all hosts.
-    pub fn disk(&self) -> &Path {
-        self.disk.path()
+    pub fn root_dir(&self) -> &Path {
+        self.root_dir.path()
     }
 
     /// Returns a host's fixed IPv4 address on `net`.
@@ -247,18 +252,18 @@ impl Lab {
     /// Fails if the kernel rejects an address.
     pub fn add_ipv6_addresses(&self) -> anyhow::Result<()> {
         let observer_mac = format_mac(OBSERVER_MAC);
-        for name in self.host_names().iter().filter(|name| self.is_on(name)) {
+        for name in self.host_names().iter().filter(|name| self.is_powered_on(name)) {
             let address = self.address_v6(name)?;
             // The observer never answers neighbour solicitations, so it needs a permanent neighbour entry.
-            self.host(name)?.ip(
+            self.host(name)?.run_ip_batch(
                 &format!(
                     "addr add {address}/64 dev eth0 nodad\n\
-                     neigh replace {OBSERVER_6} lladdr {observer_mac} dev eth0 nud permanent\n"
+                     neigh replace {OBSERVER_IPV6} lladdr {observer_mac} dev eth0 nud permanent\n"
                 ),
                 false,
             )?;
         }
-        self.client.ip(&format!("addr add {CLIENT_6}/64 dev eth0 nodad\n"), false)
+        self.client.run_ip_batch(&format!("addr add {CLIENT_IPV6}/64 dev eth0 nodad\n"), false)
     }
 
     /// Returns the fixed IPv6 address that [`Lab::add_ipv6_addresses`] gives to a host.
@@ -281,7 +286,7 @@ impl Lab {
     ///
     /// # Errors
     /// Fails if the host is unknown.
-    pub fn port(&self, name: &str, net: Net) -> anyhow::Result<String> {
+    pub fn switch_port(&self, name: &str, net: Net) -> anyhow::Result<String> {
         Ok(format!("m{}n{}", self.host_index(name)?, net.index()))
     }
 
@@ -296,12 +301,12 @@ pub(crate) fn format_mac(address: [u8; 6]) -> String {
 }
 
 /// The observer's source address. The observer sends from the switch ports, so no interface has this address.
-pub(crate) const OBSERVER: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 250);
+pub(crate) const OBSERVER_IPV4: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 250);
 pub(crate) const OBSERVER_MAC: [u8; 6] = [2, 0, 10, 77, 0, 250];
-pub(crate) const OBSERVER_6: Ipv6Addr = Ipv6Addr::new(0xfd77, 0, 0, 0, 0, 0, 0, 0x250);
-const CLIENT_6: Ipv6Addr = Ipv6Addr::new(0xfd77, 0, 0, 0, 0, 0, 0, 0x200);
-const CLIENT: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 200);
-const PING_TARGET: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 1);
+pub(crate) const OBSERVER_IPV6: Ipv6Addr = Ipv6Addr::new(0xfd77, 0, 0, 0, 0, 0, 0, 0x250);
+const CLIENT_IPV6: Ipv6Addr = Ipv6Addr::new(0xfd77, 0, 0, 0, 0, 0, 0, 0x200);
+const CLIENT_IPV4: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 200);
+const PING_TARGET_IPV4: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 1);
 
 /// The `ip` commands that create two bridges without forwarding delay and without multicast snooping.
 const SWITCH_SETUP: &str = "link set lo up\n\

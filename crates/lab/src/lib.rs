@@ -42,14 +42,14 @@ mod stall;
 mod sys;
 mod verdict;
 
-pub use address_watch::{AddressChange, AddressWatch, ChangeKind};
+pub use address_watch::{AddressChange, AddressChangeKind, AddressWatch};
 pub use client::{Client, ClientResponse, ClientStats};
 pub use clock::{millis, now, wait_until};
 pub use cluster::{Cluster, ConfigFiles, Programs};
 pub use faults::Direction;
 pub use flood::{Flood, FloodStats};
 pub use lab::{Lab, LabOptions, Net};
-pub use namespaces::{Helper, Namespaces, Process, ensure_root_in_namespace};
+pub use namespaces::{HelperCommand, Namespaces, Process, ensure_root_in_namespace};
 pub use observer::{Observer, Ownership, OwnershipPeriod};
 pub use paused_thread::PausedThread;
 pub use serial_line::SerialLine;

@@ -17,7 +17,7 @@ use std::time::Duration;
 
 /// The command line that runs [`crate::host::main`].
 #[derive(Clone, Debug)]
-pub struct Helper {
+pub struct HelperCommand {
     /// The path of the program.
     pub program: PathBuf,
     /// The arguments that precede the helper's own, such as a subcommand.
@@ -64,7 +64,7 @@ pub struct Namespaces {
 
 impl Namespaces {
     /// Creates the namespaces, and waits until their init process is ready.
-    pub(crate) fn create(helper: &Helper, options: &NamespaceOptions) -> anyhow::Result<Self> {
+    pub(crate) fn create(helper: &HelperCommand, options: &NamespaceOptions) -> anyhow::Result<Self> {
         let mut command = Command::new("unshare");
         command.args(["--net", "--mount", "--uts", "--ipc", "--pid", "--fork", "--kill-child", "--"]);
         command.arg(&helper.program).args(&helper.args).args(["hold", "--name"]).arg(&options.name);
@@ -97,7 +97,7 @@ impl Namespaces {
         };
 
         let pid_namespace =
-            std::fs::read_link(format!("/proc/{init_pid}/ns/pid")).context("the holder ended at once")?;
+            std::fs::read_link(format!("/proc/{init_pid}/ns/pid")).context("the init process exited immediately")?;
         Ok(Self { name: options.name.clone(), unshare, pipe, init_pid, pid_namespace })
     }
 
@@ -148,7 +148,7 @@ impl Namespaces {
     }
 
     /// Runs `commands` with `ip -batch` in the host's network namespace. With `force`, failing commands are ignored.
-    pub(crate) fn ip(&self, commands: &str, force: bool) -> anyhow::Result<()> {
+    pub(crate) fn run_ip_batch(&self, commands: &str, force: bool) -> anyhow::Result<()> {
         let mut command = Command::new("nsenter");
         command.args(["-t", &self.init_pid.to_string(), "-n", "--", "ip"]);
         if force {

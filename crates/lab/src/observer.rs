@@ -8,7 +8,7 @@
 use crate::clock::wall_clock_offset;
 use crate::frames::{Endpoints, ProbeResponse, arp_request, parse_response, udp_frame};
 use crate::frames6::{self, Endpoints6};
-use crate::lab::{Lab, Net, OBSERVER, OBSERVER_6, OBSERVER_MAC};
+use crate::lab::{Lab, Net, OBSERVER_IPV4, OBSERVER_IPV6, OBSERVER_MAC};
 use crate::{now, sys};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::socket::{ControlMessageOwned, MsgFlags, recvmsg, setsockopt, sockopt::ReceiveTimestampns};
@@ -45,7 +45,7 @@ pub struct Ownership {
 
 impl Ownership {
     /// Returns the successive owners, without consecutive duplicates.
-    pub fn sequence(&self) -> Vec<&str> {
+    pub fn owner_sequence(&self) -> Vec<&str> {
         let mut names: Vec<&str> = self.periods.iter().map(|period| period.host.as_str()).collect();
         names.dedup();
         names
@@ -54,7 +54,7 @@ impl Ownership {
 
 /// A background thread that probes every host for one address until this value is dropped.
 pub struct Observer {
-    shared: Arc<Shared>,
+    shared: Arc<ObserverState>,
     address: IpAddr,
     udp_port: u16,
     probe_interval: u64,
@@ -62,9 +62,9 @@ pub struct Observer {
 }
 
 #[derive(Default)]
-struct Shared {
+struct ObserverState {
     stop: AtomicBool,
-    ports: Mutex<Vec<Port>>,
+    ports: Mutex<Vec<ProbedPort>>,
     times: Mutex<ProbeTimes>,
 }
 
@@ -74,7 +74,7 @@ struct ProbeTimes {
     responses: BTreeMap<String, Vec<u64>>,
 }
 
-struct Port {
+struct ProbedPort {
     host: String,
     socket: Socket,
     frames: [Vec<u8>; 2],
@@ -87,11 +87,11 @@ impl Observer {
     /// Fails if a packet socket cannot be opened.
     pub fn start(lab: &Lab, address: impl Into<IpAddr>, udp_port: u16, probe_interval: u64) -> anyhow::Result<Self> {
         let address = address.into();
-        let shared = Arc::new(Shared::default());
+        let shared = Arc::new(ObserverState::default());
         let mut observer = Self { shared, address, udp_port, probe_interval, thread: None };
         for name in lab.host_names() {
-            if lab.is_on(&name) {
-                observer.attach(lab, &name)?;
+            if lab.is_powered_on(&name) {
+                observer.attach_host(lab, &name)?;
             }
         }
 
@@ -106,8 +106,8 @@ impl Observer {
     ///
     /// # Errors
     /// Fails if the host or its switch port does not exist.
-    pub fn attach(&self, lab: &Lab, host: &str) -> anyhow::Result<()> {
-        let name = lab.port(host, Net::Service)?;
+    pub fn attach_host(&self, lab: &Lab, host: &str) -> anyhow::Result<()> {
+        let name = lab.switch_port(host, Net::Service)?;
         let socket = lab.switch().in_network(|| packet_socket(&name))?;
         socket.attach_filter(&observer_mac_filter())?;
         setsockopt(&socket, ReceiveTimestampns, &true)?;
@@ -116,31 +116,31 @@ impl Observer {
         let (source_mac, payload) = (OBSERVER_MAC, b"who are you? ");
         let frames = match self.address {
             IpAddr::V4(destination) => {
-                let endpoints = Endpoints { source_mac, source: OBSERVER, destination_mac, destination };
+                let endpoints = Endpoints { source_mac, source: OBSERVER_IPV4, destination_mac, destination };
                 [arp_request(&endpoints), udp_frame(&endpoints, 7, self.udp_port, payload)]
             }
             IpAddr::V6(destination) => {
-                let endpoints = Endpoints6 { source_mac, source: OBSERVER_6, destination_mac, destination };
+                let endpoints = Endpoints6 { source_mac, source: OBSERVER_IPV6, destination_mac, destination };
                 [frames6::solicitation(&endpoints), frames6::udp_frame(&endpoints, 7, self.udp_port, payload)]
             }
         };
 
         let mut ports = self.shared.ports.lock().unwrap_or_else(PoisonError::into_inner);
         ports.retain(|port| port.host != host);
-        ports.push(Port { host: host.to_owned(), socket, frames });
+        ports.push(ProbedPort { host: host.to_owned(), socket, frames });
         Ok(())
     }
 
     /// Returns which hosts answered between `from` and `to`, and for how long two answered at once.
     pub fn ownership(&self, from: u64, to: u64) -> Ownership {
         let times = self.shared.times.lock().unwrap_or_else(PoisonError::into_inner);
-        let probes = within(&times.probes, from, to);
+        let probes = times_within(&times.probes, from, to);
         let mut periods = Vec::new();
         for (host, responses) in &times.responses {
             let others = times.responses.iter().filter(|(name, _)| *name != host).flat_map(|(_, responses)| responses);
             let mut others: Vec<u64> = others.filter(|at| (from..=to).contains(*at)).copied().collect();
             others.sort_unstable();
-            periods.extend(ownership_periods(host, probes, within(responses, from, to), &others));
+            periods.extend(ownership_periods(host, probes, times_within(responses, from, to), &others));
         }
 
         periods.sort_by_key(|period| period.from);
@@ -193,7 +193,7 @@ fn observer_mac_filter() -> [SockFilter; 6] {
     ]
 }
 
-fn run_probes(shared: &Shared, address: IpAddr, probe_interval: u64) {
+fn run_probes(shared: &ObserverState, address: IpAddr, probe_interval: u64) {
     let mut due = now();
     while !shared.stop.load(Ordering::Relaxed) {
         let ports = shared.ports.lock().unwrap_or_else(PoisonError::into_inner);
@@ -230,7 +230,7 @@ fn run_probes(shared: &Shared, address: IpAddr, probe_interval: u64) {
 }
 
 /// Returns the receive time of the next queued response for `address`, and skips all other frames.
-fn receive_response(port: &Port, address: IpAddr) -> Option<u64> {
+fn receive_response(port: &ProbedPort, address: IpAddr) -> Option<u64> {
     loop {
         let mut buffer = [0; 256];
         let mut control_buffer = nix::cmsg_space!(nix::sys::time::TimeSpec);
@@ -261,7 +261,7 @@ fn receive_response(port: &Port, address: IpAddr) -> Option<u64> {
     }
 }
 
-fn within(sorted: &[u64], from: u64, to: u64) -> &[u64] {
+fn times_within(sorted: &[u64], from: u64, to: u64) -> &[u64] {
     let start = sorted.partition_point(|at| *at < from);
     let end = sorted.partition_point(|at| *at <= to);
     sorted.get(start..end).unwrap_or(&[])
@@ -286,8 +286,8 @@ fn ownership_periods(host: &str, probes: &[u64], responses: &[u64], other_respon
 
 /// Returns true if two consecutive responses of a host belong to the same period.
 fn is_same_period(before: u64, after: u64, probes: &[u64], other_responses: &[u64]) -> bool {
-    let probe_count = within(probes, before + 1, after).len();
-    let other_host_responded = !within(other_responses, before, after).is_empty();
+    let probe_count = times_within(probes, before + 1, after).len();
+    let other_host_responded = !times_within(other_responses, before, after).is_empty();
     let max_probes = if other_host_responded { 1 } else { 3 };
     probe_count <= max_probes
 }

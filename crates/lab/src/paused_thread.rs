@@ -36,7 +36,7 @@ impl PausedThread {
 
         let paused =
             crate::wait_until(std::time::Duration::from_secs(1), std::time::Duration::from_millis(1), try_pause);
-        paused.with_context(|| format!("the thread {name} cannot be held while it waits"))
+        paused.with_context(|| format!("the thread {name} could not be paused in epoll"))
     }
 }
 

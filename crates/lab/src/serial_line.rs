@@ -22,7 +22,7 @@ use std::thread::JoinHandle;
 
 /// The maximum number of bytes in transit. They are delivered together when the last one has arrived.
 const CHUNK_SIZE: usize = 16;
-/// One start bit, eight data bits and one stop bit.
+/// The number of bits that one byte takes on the line: a start bit, eight data bits and a stop bit.
 const BITS_PER_BYTE: u64 = 10;
 /// The longest time, in nanoseconds, between two checks of the stop flag.
 const POLL_INTERVAL: u64 = 10_000_000;
@@ -36,7 +36,7 @@ pub struct SerialLine {
 #[derive(Default)]
 struct LineState {
     stop: AtomicBool,
-    pulled: AtomicBool,
+    is_unplugged: AtomicBool,
 }
 
 /// One host's end of the line.
@@ -48,9 +48,9 @@ struct Terminal {
 
 /// The bytes that are in transit in one direction, and their arrival time.
 #[derive(Default)]
-struct InFlight {
+struct InFlightBytes {
     bytes: Vec<u8>,
-    due: u64,
+    arrives_at: u64,
 }
 
 impl SerialLine {
@@ -66,15 +66,15 @@ impl SerialLine {
         let (near, far) = (near?, far?);
         let state = Arc::new(LineState::default());
         let shared = state.clone();
-        let run = move || relay(&[near, far], &shared, baud);
+        let run = move || relay_bytes(&[near, far], &shared, baud);
         let thread = Some(std::thread::Builder::new().name("line".into()).spawn(run)?);
         Ok(Self { state, thread })
     }
 
-    /// Unplugs the line, so that all bytes sent from now on are lost. Returns the time just before.
-    pub fn pull(&self) -> u64 {
+    /// Unplugs the serial line, so that all bytes sent from now on are lost. Returns the time just before the fault.
+    pub fn unplug(&self) -> u64 {
         let at = now();
-        self.state.pulled.store(true, Ordering::Relaxed);
+        self.state.is_unplugged.store(true, Ordering::Relaxed);
         at
     }
 }
@@ -106,8 +106,8 @@ fn open_terminal(link: &Path) -> anyhow::Result<Terminal> {
     Ok(Terminal { master, _device: device })
 }
 
-fn relay(terminals: &[Terminal; 2], state: &LineState, baud: u32) {
-    let mut directions = [InFlight::default(), InFlight::default()];
+fn relay_bytes(terminals: &[Terminal; 2], state: &LineState, baud: u32) {
+    let mut directions = [InFlightBytes::default(), InFlightBytes::default()];
     while !state.stop.load(Ordering::Relaxed) {
         for (index, in_flight) in directions.iter_mut().enumerate() {
             relay_chunk(&terminals[index].master, &terminals[1 - index].master, in_flight, state, baud);
@@ -119,7 +119,7 @@ fn relay(terminals: &[Terminal; 2], state: &LineState, baud: u32) {
             if in_flight.bytes.is_empty() {
                 poll_fds.push(PollFd::new(terminal.master.as_fd(), PollFlags::POLLIN));
             } else {
-                timeout = timeout.min(in_flight.due.saturating_sub(now()));
+                timeout = timeout.min(in_flight.arrives_at.saturating_sub(now()));
             }
         }
         let _ = ppoll(&mut poll_fds, Some(TimeSpec::new(0, timeout as i64)), None);
@@ -127,10 +127,10 @@ fn relay(terminals: &[Terminal; 2], state: &LineState, baud: u32) {
 }
 
 /// Delivers the chunk in transit if it is due, and then reads the next chunk.
-fn relay_chunk(from: &PtyMaster, to: &PtyMaster, in_flight: &mut InFlight, state: &LineState, baud: u32) {
+fn relay_chunk(from: &PtyMaster, to: &PtyMaster, in_flight: &mut InFlightBytes, state: &LineState, baud: u32) {
     let at = now();
-    if !in_flight.bytes.is_empty() && at >= in_flight.due {
-        if !state.pulled.load(Ordering::Relaxed) {
+    if !in_flight.bytes.is_empty() && at >= in_flight.arrives_at {
+        if !state.is_unplugged.load(Ordering::Relaxed) {
             // As on a real line, bytes are lost if the receiver does not read them.
             let _ = nix::unistd::write(to, &in_flight.bytes);
         }
@@ -145,8 +145,9 @@ fn relay_chunk(from: &PtyMaster, to: &PtyMaster, in_flight: &mut InFlight, state
                 let transmit_time = count as u64 * BITS_PER_BYTE * 1_000_000_000 / u64::from(baud);
                 // Back-to-back chunks are timed from the previous arrival, so that a late wake-up of this thread does
                 // not slow the line.
-                let is_back_to_back = at.saturating_sub(in_flight.due) < POLL_INTERVAL;
-                in_flight.due = if is_back_to_back { in_flight.due + transmit_time } else { at + transmit_time };
+                let is_back_to_back = at.saturating_sub(in_flight.arrives_at) < POLL_INTERVAL;
+                in_flight.arrives_at =
+                    if is_back_to_back { in_flight.arrives_at + transmit_time } else { at + transmit_time };
             }
             Ok(_) | Err(Errno::EAGAIN | Errno::EIO | Errno::EINTR) => {}
             Err(error) => eprintln!("a serial line of the lab: {error}"),

@@ -8,9 +8,9 @@ use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 /// The interval between two probes. A probe does not wait for the response to an earlier one.
-const PERIOD: Duration = Duration::from_millis(20);
+const PROBE_INTERVAL: Duration = Duration::from_millis(20);
 /// The timeout for connecting, and for reading the response.
-const TIMEOUT: Duration = Duration::from_secs(1);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The login request of an iSCSI discovery session (RFC 7143, 11.12). The status is in bytes 36 and 37 of the response.
 const ISCSI_LOGIN: &[u8] =
@@ -19,15 +19,15 @@ const ISCSI_LOGIN: &[u8] =
 
 /// A request to a service, and the bytes by which the response of a healthy server is recognised.
 #[derive(Clone, Copy)]
-struct Exchange {
+struct ProbeExchange {
     request: &'static [u8],
-    expected: &'static [u8],
+    expected_bytes: &'static [u8],
     /// The offset of the expected bytes in the response.
     offset: usize,
 }
 
-fn exchange_for(kind: &str) -> Option<Exchange> {
-    let (request, expected, offset): (&[u8], &[u8], usize) = match kind {
+fn exchange_for(kind: &str) -> Option<ProbeExchange> {
+    let (request, expected_bytes, offset): (&[u8], &[u8], usize) = match kind {
         "http" => (b"GET / HTTP/1.0\r\n\r\n", b"200", 9),
         "redis" => (b"PING\r\n", b"+PONG", 0),
         // The server sends first, starting with protocol version 10. An error packet has 0xff at that offset.
@@ -38,7 +38,7 @@ fn exchange_for(kind: &str) -> Option<Exchange> {
         "iscsi" => (ISCSI_LOGIN, b"\0\0", 36),
         _ => return None,
     };
-    Some(Exchange { request, expected, offset })
+    Some(ProbeExchange { request, expected_bytes, offset })
 }
 
 /// Prints one line for each successful response: its wall-clock time in milliseconds. Exits when stdout is closed.
@@ -49,25 +49,25 @@ pub(crate) fn run(args: &[OsString]) -> anyhow::Result<()> {
 
     loop {
         std::thread::spawn(move || {
-            if probe(server, exchange).is_ok() {
+            if probe_server(server, exchange).is_ok() {
                 let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
                 if writeln!(std::io::stdout(), "{}", now.as_millis()).is_err() {
                     std::process::exit(0);
                 }
             }
         });
-        std::thread::sleep(PERIOD);
+        std::thread::sleep(PROBE_INTERVAL);
     }
 }
 
-fn probe(server: SocketAddr, exchange: Exchange) -> anyhow::Result<()> {
-    let mut stream = TcpStream::connect_timeout(&server, TIMEOUT)?;
-    stream.set_read_timeout(Some(TIMEOUT))?;
+fn probe_server(server: SocketAddr, exchange: ProbeExchange) -> anyhow::Result<()> {
+    let mut stream = TcpStream::connect_timeout(&server, PROBE_TIMEOUT)?;
+    stream.set_read_timeout(Some(PROBE_TIMEOUT))?;
     stream.write_all(exchange.request)?;
 
-    let mut response = vec![0; exchange.offset + exchange.expected.len()];
+    let mut response = vec![0; exchange.offset + exchange.expected_bytes.len()];
     stream.read_exact(&mut response)?;
-    if &response[exchange.offset..] != exchange.expected {
+    if &response[exchange.offset..] != exchange.expected_bytes {
         bail!("unexpected response");
     }
     Ok(())

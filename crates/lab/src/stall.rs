@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-const TICK: u64 = 1_000_000;
+const WAKEUP_INTERVAL: u64 = 1_000_000;
 /// Delays up to this many nanoseconds are normal and are not recorded.
 const MIN_STALL: u64 = 1_000_000;
 
@@ -47,7 +47,7 @@ impl StallMeter {
         for processor in 0..processors {
             let timer = TimerFd::new(ClockId::CLOCK_MONOTONIC, TimerFlags::TFD_CLOEXEC)?;
             timer
-                .set(Expiration::Interval(Duration::from_nanos(TICK).into()), TimerSetTimeFlags::empty())
+                .set(Expiration::Interval(Duration::from_nanos(WAKEUP_INTERVAL).into()), TimerSetTimeFlags::empty())
                 .map_err(anyhow::Error::from)?;
 
             let (stalls, stop) = (meter.stalls.clone(), meter.stop.clone());
@@ -63,13 +63,13 @@ impl StallMeter {
                     .and_then(|()| nix::sched::sched_setaffinity(nix::unistd::Pid::from_raw(0), &cpus));
                 record_stalls(&timer, &stalls, &stop);
             })?);
-            result_rx.recv().context("the thread ended at once")?.context("cannot get real-time priority")?;
+            result_rx.recv().context("the thread exited immediately")?.context("cannot get real-time priority")?;
         }
         Ok(meter)
     }
 
     /// Returns the longest stall that overlaps the interval from `from` to `to`, in nanoseconds.
-    pub fn longest(&self, from: u64, to: u64) -> u64 {
+    pub fn longest_stall(&self, from: u64, to: u64) -> u64 {
         let stalls = self.stalls.lock().unwrap_or_else(PoisonError::into_inner);
         let overlapping = stalls.iter().filter(|(at, length)| at + length >= from && *at <= to);
         overlapping.map(|(_, length)| *length).max().unwrap_or(0)
@@ -77,12 +77,12 @@ impl StallMeter {
 
     /// Returns the sum of all stalls of at least 3 ms that overlap the interval, in nanoseconds. Simultaneous stalls on
     /// several processors count once.
-    pub fn total(&self, from: u64, to: u64) -> u64 {
+    pub fn total_stall_time(&self, from: u64, to: u64) -> u64 {
         let mut intervals: Vec<(u64, u64)> = {
             let stalls = self.stalls.lock().unwrap_or_else(PoisonError::into_inner);
             stalls
                 .iter()
-                .filter(|(at, length)| *length >= 3 * TICK && at + length >= from && *at <= to)
+                .filter(|(at, length)| *length >= 3 * WAKEUP_INTERVAL && at + length >= from && *at <= to)
                 .map(|(at, length)| (*at, at + length))
                 .collect()
         };
@@ -108,12 +108,12 @@ impl Drop for StallMeter {
 }
 
 fn record_stalls(timer: &TimerFd, stalls: &Mutex<Vec<(u64, u64)>>, stop: &AtomicBool) {
-    let mut due = now() + TICK;
+    let mut due = now() + WAKEUP_INTERVAL;
     while !stop.load(Ordering::Relaxed) && timer.wait().is_ok() {
         let woke_at = now();
         if woke_at > due + MIN_STALL {
             stalls.lock().unwrap_or_else(PoisonError::into_inner).push((due, woke_at - due));
         }
-        due = woke_at + TICK;
+        due = woke_at + WAKEUP_INTERVAL;
     }
 }

@@ -39,7 +39,9 @@ pub(crate) fn link_address(index: u32) -> SockAddr {
 /// Returns the address of a netlink socket that joins `groups`.
 pub(crate) fn netlink_address(groups: u32) -> SockAddr {
     let mut storage = socket2::SockAddrStorage::zeroed();
-    // SAFETY: as above, for a sockaddr_nl; the zeroed storage is a valid one with process id 0 (the kernel chooses).
+    // SAFETY: a sockaddr_nl is smaller than the storage, which is aligned for every kind of socket address, and its
+    // length and family are those that were written. The zeroed storage is a valid sockaddr_nl with process id 0, which
+    // lets the kernel choose the id.
     unsafe {
         let address = storage.view_as::<libc::sockaddr_nl>();
         address.nl_family = libc::AF_NETLINK as u16;

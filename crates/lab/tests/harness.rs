@@ -4,8 +4,8 @@
 //! These tests need root and namespaces, and fail without them.
 
 use hearth_lab::{
-    AddressWatch, ChangeKind, Client, Direction, Flood, Helper, Lab, LabOptions, Net, Observer, StallMeter, Verdict,
-    check_limit, millis, now, wait_until,
+    AddressChangeKind, AddressWatch, Client, Direction, Flood, HelperCommand, Lab, LabOptions, Net, Observer,
+    StallMeter, Verdict, check_limit, millis, now, wait_until,
 };
 use nix::sys::signal::Signal;
 use std::net::{Ipv4Addr, SocketAddrV4};
@@ -23,13 +23,13 @@ fn lock_exclusive() -> MutexGuard<'static, ()> {
     LOCK.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-fn helper() -> Helper {
-    Helper { program: env!("CARGO_BIN_EXE_hearth-labhost").into(), args: Vec::new() }
+fn helper() -> HelperCommand {
+    HelperCommand { program: env!("CARGO_BIN_EXE_hearth-labhost").into(), args: Vec::new() }
 }
 
 fn start_lab() -> Lab {
-    let disk = Path::new(env!("CARGO_TARGET_TMPDIR")).to_owned();
-    let lab = Lab::new(&LabOptions { helper: helper(), disk, hosts: vec!["a".into(), "b".into()] }).unwrap();
+    let base_dir = Path::new(env!("CARGO_TARGET_TMPDIR")).to_owned();
+    let lab = Lab::new(&LabOptions { helper: helper(), base_dir, hosts: vec!["a".into(), "b".into()] }).unwrap();
     for name in ["a", "b"] {
         start_service(&lab, name);
     }
@@ -87,11 +87,16 @@ fn client_gap_matches_the_outage_and_both_owners_are_identified() {
 
     let stats = client.stats(from, to);
     let ownership = observer.ownership(from, to);
-    let stalled = stalls.total(from, to);
-    assert!(stats.gap > 295_000_000, "{stats:?}");
-    assert!(stats.gap < 400_000_000 + stalled, "{} ms, stalled {} ms", millis(stats.gap), millis(stalled));
-    assert!(stats.lost > 100 && stats.responses_by_host.len() == 2, "{stats:?}");
-    assert_eq!(ownership.sequence(), ["a", "b"]);
+    let stalled = stalls.total_stall_time(from, to);
+    assert!(stats.longest_gap > 295_000_000, "{stats:?}");
+    assert!(
+        stats.longest_gap < 400_000_000 + stalled,
+        "{} ms, stalled {} ms",
+        millis(stats.longest_gap),
+        millis(stalled)
+    );
+    assert!(stats.lost_requests > 100 && stats.responses_by_host.len() == 2, "{stats:?}");
+    assert_eq!(ownership.owner_sequence(), ["a", "b"]);
     assert_eq!(ownership.overlap, 0, "{ownership:?}");
 }
 
@@ -137,7 +142,7 @@ fn power_cycle_keeps_only_the_host_directory_and_changes_the_boot_id() {
     let powered_off_at = lab.power_off("a").unwrap();
     wait_for("nobody answers", || observer.responding_hosts().is_empty().then_some(()));
     lab.power_on("a").unwrap();
-    observer.attach(&lab, "a").unwrap();
+    observer.attach_host(&lab, "a").unwrap();
 
     let a = lab.host("a").unwrap();
     assert_ne!(a.run(&boot_id).unwrap(), before);
@@ -148,7 +153,7 @@ fn power_cycle_keeps_only_the_host_directory_and_changes_the_boot_id() {
     start_service(&lab, "a");
     add_address(&lab, "a");
     let recovered_at = wait_for_response_from(&client, "a");
-    assert!(client.stats(powered_off_at, recovered_at).lost > 0);
+    assert!(client.stats(powered_off_at, recovered_at).lost_requests > 0);
     wait_for("a answers the observer again", || (observer.responding_hosts() == ["a"]).then_some(()));
 }
 
@@ -197,7 +202,7 @@ fn frozen_host_stops_serving_but_its_kernel_answers_arp() {
 
     lab.thaw("a").unwrap();
     let thawed = wait_for_response_from(&client, "a");
-    assert!(client.stats(frozen, thawed).gap > 90_000_000);
+    assert!(client.stats(frozen, thawed).longest_gap > 90_000_000);
 }
 
 #[test]
@@ -216,7 +221,7 @@ fn address_changes_are_recorded_and_an_interface_can_be_replaced() {
             changes.iter().filter(|change| change.address == ADDRESS).map(|change| change.kind).collect();
         (matching.len() == 2).then_some(matching)
     });
-    assert_eq!(kinds, [ChangeKind::Present, ChangeKind::Removed]);
+    assert_eq!(kinds, [AddressChangeKind::Present, AddressChangeKind::Removed]);
 
     a.run(&["ip", "link", "del", "eth1"]).unwrap();
     lab.add_interface("a", Net::Heartbeat).unwrap();
@@ -242,7 +247,7 @@ fn a_flood_arrives_at_its_rate() {
 
     let before = received_packets();
     let flood = Flood::start(&lab, "b", Net::Heartbeat, 20_000, Duration::from_millis(500)).unwrap();
-    let stats = flood.finish();
+    let stats = flood.wait_until_sent();
     assert!(stats.packets() > 8_000, "{stats:?}");
     assert!(stats.forged > 1000 && stats.truncated > 1000 && stats.replayed > 1000, "{stats:?}");
     wait_for("the packets arrive", || (received_packets() - before >= stats.packets() * 9 / 10).then_some(()));
@@ -253,7 +258,7 @@ fn a_flood_arrives_at_its_rate() {
 fn dropping_the_lab_leaves_no_processes_or_files() {
     let _exclusive = lock_exclusive();
     let lab = start_lab();
-    let (init_pid, disk) = (lab.host("a").unwrap().pid(), lab.disk().to_owned());
+    let (init_pid, disk) = (lab.host("a").unwrap().pid(), lab.root_dir().to_owned());
     let others: Vec<i32> = lab.host("a").unwrap().processes().iter().map(|process| process.pid).collect();
     assert!(!others.is_empty() && disk.exists());
 

@@ -27,8 +27,9 @@ impl ReplicatedLog {
         }
 
         // Send only the decided part of this voter's log. Later entries may never be decided.
-        let decided = paxos.decided().min(stored_epoch.log.entries().len());
-        let Some(first) = from.0.checked_sub(stored_epoch.base.applied.next().0).map(|first| first as usize) else {
+        let decided = paxos.decided_count().min(stored_epoch.log.entries().len());
+        let Some(first) = from.0.checked_sub(stored_epoch.base_state.applied.next().0).map(|first| first as usize)
+        else {
             return;
         };
         let available = stored_epoch.log.entries().get(first..decided).unwrap_or_default();
@@ -40,7 +41,7 @@ impl ReplicatedLog {
         }
     }
 
-    pub(crate) fn apply_learned(&mut self, epoch: &EpochName, from: Index, entries: Vec<Entry>) {
+    pub(crate) fn apply_received_entries(&mut self, epoch: &EpochName, from: Index, entries: Vec<Entry>) {
         if self.epoch() != Some(epoch) || (self.paxos.is_none() && !self.is_learner()) {
             return;
         }
@@ -48,8 +49,8 @@ impl ReplicatedLog {
         self.flush();
         for (index, entry) in (from.0..u64::MAX).zip(entries) {
             if self.cluster_state.as_ref().is_some_and(|state| index == state.applied.next().0) {
-                self.applied += 1;
-                self.apply(entry.into());
+                self.applied_count += 1;
+                self.apply_entry(entry.into());
             }
         }
     }

@@ -1,7 +1,7 @@
 //! The state that survives a restart of the daemon: a state file, and the journal lines written after it.
 
 use crate::founding::AcceptorState;
-use crate::storage::{EpochLog, JournalLine, collect_losses};
+use crate::storage::{EpochLog, JournalLine, collect_lost_nodes};
 use hearth_cib::{ClusterState, MAX_ANCESTORS, Voter};
 use hearth_types::{EpochName, MembershipGeneration, NodeIdentity, NodeName};
 use serde::{Deserialize, Serialize};
@@ -20,22 +20,25 @@ pub(crate) struct DurableState {
     #[serde(rename = "mark")]
     pub write_counter: u64,
     /// The highest epoch number that this node has ever seen.
-    pub number_seen: u64,
+    #[serde(rename = "number_seen")]
+    pub highest_epoch_number: u64,
     /// The epochs that this node has abandoned, oldest first, at most [`MAX_ABANDONED_EPOCHS`]. The node has forgotten
     /// the entries that it accepted in them, so it must never vote in them again.
     #[serde(rename = "given_up")]
     pub abandoned_epochs: Vec<EpochName>,
-    /// The promises and acceptances that this node has made for the first epoch.
-    pub consent: AcceptorState,
+    /// The Paxos promises and acceptances that this node has made while founding the first epoch.
+    #[serde(rename = "consent")]
+    pub acceptor_state: AcceptorState,
     /// The epoch that this node is in.
     pub epoch: Option<EpochState>,
     /// A cluster state received with an invitation to become a voter. It grants no lease or vote.
     #[serde(rename = "stored")]
     pub staged_state: Option<ClusterState>,
-    /// For each node, the newest membership generation for which this voter has accepted a `lost` entry, decided or
-    /// not. The voter never again acknowledges that generation or an older one (R-LEASE-3).
+    /// For each node, the newest membership generation that a `lost` entry has revoked. An entry counts as soon as this
+    /// voter has accepted it, even if it is not decided. The voter never again acknowledges heartbeats of that
+    /// generation or an older one (R-LEASE-3).
     pub revoked: BTreeMap<NodeName, MembershipGeneration>,
-    /// The stored form of the facts in `notes.rs`.
+    /// The durable key-value notes that the node keeps beside the log. `notes.rs` defines their keys and types.
     pub notes: BTreeMap<String, String>,
 }
 
@@ -43,7 +46,8 @@ pub(crate) struct DurableState {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct EpochState {
     /// The cluster state at the start of the epoch, which includes its name and voters.
-    pub base: ClusterState,
+    #[serde(rename = "base")]
+    pub base_state: ClusterState,
     /// The entries accepted since the start of the epoch.
     pub log: EpochLog,
 }
@@ -59,7 +63,7 @@ pub(crate) struct NextEpoch {
 const MAX_ABANDONED_EPOCHS: usize = 4 * MAX_ANCESTORS;
 
 /// The current format version of the state file.
-pub(crate) const FORMAT: u32 = 1;
+pub(crate) const STATE_FILE_FORMAT: u32 = 1;
 
 /// The reason why the stored state cannot be used. Journal lines are numbered from 1.
 #[derive(Debug, thiserror::Error)]
@@ -68,7 +72,7 @@ pub enum RestoreError {
     #[error("the state file: {0}")]
     MalformedState(serde_json::Error),
     /// The state file has a format version that this daemon does not know.
-    #[error("the state file has format {0}, this daemon reads {FORMAT}")]
+    #[error("the state file has format {0}, this daemon reads {STATE_FILE_FORMAT}")]
     UnknownFormat(u32),
     /// A line of the journal cannot be parsed.
     #[error("line {0} of the log: {1}")]
@@ -89,13 +93,13 @@ pub enum RestoreError {
 impl DurableState {
     pub(crate) fn fresh(name: NodeName, identity: NodeIdentity) -> DurableState {
         DurableState {
-            format: FORMAT,
+            format: STATE_FILE_FORMAT,
             name,
             identity,
             write_counter: 0,
-            number_seen: 0,
+            highest_epoch_number: 0,
             abandoned_epochs: Vec::new(),
-            consent: AcceptorState::default(),
+            acceptor_state: AcceptorState::default(),
             epoch: None,
             staged_state: None,
             revoked: BTreeMap::new(),
@@ -114,9 +118,9 @@ impl DurableState {
         self.abandoned_epochs.drain(..excess);
     }
 
-    /// Records that this voter no longer acknowledges `node` up to and including the given generation. Returns true if
-    /// that was not recorded yet.
-    pub(crate) fn revoke(&mut self, node: &NodeName, generation: MembershipGeneration) -> bool {
+    /// Records that this voter no longer acknowledges the membership of `node`, up to and including `generation`.
+    /// Returns true if this revocation is new.
+    pub(crate) fn revoke_generation(&mut self, node: &NodeName, generation: MembershipGeneration) -> bool {
         let is_newer = self.revoked.get(node).is_none_or(|existing| *existing < generation);
         if is_newer {
             self.revoked.insert(node.clone(), generation);
@@ -127,7 +131,7 @@ impl DurableState {
     /// Parses a state file and replays the journal lines written after it.
     pub(crate) fn read(state_file: &str, lines: &[String]) -> Result<DurableState, RestoreError> {
         let mut durable: DurableState = serde_json::from_str(state_file).map_err(RestoreError::MalformedState)?;
-        if durable.format != FORMAT {
+        if durable.format != STATE_FILE_FORMAT {
             return Err(RestoreError::UnknownFormat(durable.format));
         }
 
@@ -137,9 +141,9 @@ impl DurableState {
 
             // A torn write may have stored an entry without its `Revoked` lines, so derive them from the entry.
             let mut lost = Vec::new();
-            line.entries().into_iter().for_each(|entry| collect_losses(entry, &mut lost));
+            line.entries().into_iter().for_each(|entry| collect_lost_nodes(entry, &mut lost));
             for (node, generation) in lost {
-                durable.revoke(&node, generation);
+                durable.revoke_generation(&node, generation);
             }
 
             durable.write_counter = durable.write_counter.saturating_add(u64::from(line.increments_write_counter()));
@@ -148,7 +152,7 @@ impl DurableState {
                     durable.notes.insert(key, value);
                 }
                 (JournalLine::Revoked(node, generation), _) => {
-                    durable.revoke(&node, generation);
+                    durable.revoke_generation(&node, generation);
                 }
                 (line, Some(epoch)) => epoch.log.replay(line),
                 (_, None) => return Err(RestoreError::LineWithoutEpoch(number)),

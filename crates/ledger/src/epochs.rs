@@ -8,7 +8,7 @@ use hearth_types::{EpochName, NodeName, PermitKind};
 
 impl ReplicatedLog {
     /// Returns how a peer's epoch, given with its lineage, relates to this node's epoch.
-    pub fn relation(&self, epoch: Option<&EpochName>, lineage: &[EpochName]) -> EpochRelation {
+    pub fn epoch_relation(&self, epoch: Option<&EpochName>, lineage: &[EpochName]) -> EpochRelation {
         let (Some(peer_epoch), Some(state)) = (epoch, &self.cluster_state) else { return EpochRelation::Same };
         if *peer_epoch == state.epoch {
             EpochRelation::Same
@@ -22,8 +22,12 @@ impl ReplicatedLog {
     }
 
     fn next_epoch_name(&mut self) -> EpochName {
-        let nonce = self.nonce();
-        EpochName { number: self.durable.number_seen.saturating_add(1), founder: self.params.local.clone(), nonce }
+        let nonce = self.take_nonce();
+        EpochName {
+            number: self.durable.highest_epoch_number.saturating_add(1),
+            founder: self.params.local.clone(),
+            nonce,
+        }
     }
 
     /// Ends the epoch by consensus and starts one with the given voters (R-LEDGER-4). Only the DC may call this.
@@ -51,8 +55,8 @@ impl ReplicatedLog {
         true
     }
 
-    /// Returns the voters of the next epoch while this node has accepted a stop-sign but has not seen it decided
-    /// (R-LEASE-12). Otherwise the list is empty.
+    /// Returns the voters of the next epoch while a change of voters is in progress (R-LEASE-12). A change is in
+    /// progress if this node has accepted its stop-sign but has not seen it decided. Otherwise the list is empty.
     pub fn pending_voters(&self) -> Vec<NodeName> {
         let next = self.paxos.as_ref().and_then(|_| self.accepted_next_epoch());
         next.map(|next| next.voters.into_iter().map(|voter| voter.name).collect()).unwrap_or_default()
@@ -88,14 +92,16 @@ impl ReplicatedLog {
                     self.offer_epoch(&voter.name);
                 }
             }
-            self.campaign();
+            self.start_election();
         }
         true
     }
 
-    /// Starts an epoch in which this node is the only voter (R-LEDGER-5), either from an epoch of two voters or as its
-    /// first epoch. Every accepted entry and stop-sign is treated as decided. `entries` become the first entries of the
-    /// new epoch. The caller must hold the permit.
+    /// Starts an epoch in which this node is the only voter (R-LEDGER-5). The node either leaves an epoch of two voters
+    /// or has no epoch yet. The caller must hold the permit.
+    ///
+    /// Every entry and stop-sign that this node has accepted is treated as decided. `entries` become the first entries
+    /// of the new epoch.
     pub fn force_epoch(&mut self, permit: PermitKind, entries: Vec<Entry>) {
         self.apply_decided();
         self.apply_accepted();
@@ -107,7 +113,10 @@ impl ReplicatedLog {
 
         let name = self.next_epoch_name();
         let state = match self.cluster_state.clone() {
-            None => self.inherit(ClusterState { permit: Some(permit), ..ClusterState::new(name, vec![local_voter]) }),
+            None => self.inherit_from_abandoned(ClusterState {
+                permit: Some(permit),
+                ..ClusterState::new(name, vec![local_voter])
+            }),
             Some(mut state) => {
                 let entry = Entry::Epoch { name, voters: vec![local_voter], permit: Some(permit) };
                 if state.apply(state.applied.next(), &entry).is_err() {
@@ -118,9 +127,10 @@ impl ReplicatedLog {
         };
 
         self.enter_epoch(state);
-        // The accepted entries precede everything that the peer has done alone, however long ago that was.
-        self.stamp(0);
-        self.inviting = None;
+        // Stamp the accepted entries with time zero. In a later merge, they must count as older than any change that
+        // the peer has made alone.
+        self.update_stamps(0);
+        self.pending_invitation = None;
         for entry in entries {
             self.propose(entry);
         }
@@ -131,11 +141,12 @@ impl ReplicatedLog {
         self.cluster_state.is_none()
     }
 
-    /// Abandons an epoch that was superseded, that lost against a diverged epoch, or whose wire version this daemon
-    /// does not support. The operators' changes are retained (R-LEDGER-10).
+    /// Abandons the current epoch. This is needed if the epoch was superseded, lost the comparison with a diverged
+    /// epoch, or uses a wire version that this daemon does not support. The operators' changes are retained
+    /// (R-LEDGER-10).
     ///
-    /// The node then has no epoch until it joins a different one. In the abandoned epoch it would vote without the
-    /// entries that it had accepted (R-LEDGER-3).
+    /// The node then has no epoch until it joins a different one. It must not return to the abandoned epoch, because it
+    /// would vote there without the entries that it had accepted (R-LEDGER-3).
     pub fn abandon_epoch(&mut self) {
         self.retain_changes();
         if let Some(state) = &self.cluster_state {
@@ -147,10 +158,10 @@ impl ReplicatedLog {
         self.durable.staged_state = None;
         // Founding the same proposal again would create a second epoch with the same name (R-JOIN-1).
         self.founding.forget_proposal();
-        // Nobody can vote wrongly in an epoch that has ended, and the voters of the next one report their write
-        // counters again.
+        // The peers' write counters are no longer needed: a rolled-back disk cannot harm an epoch that has ended. The
+        // voters of the next epoch will report their counters again.
         self.write_counters.forget_all(&mut self.durable);
-        self.durable.consent = self.founding.consent.clone();
+        self.durable.acceptor_state = self.founding.acceptor_state.clone();
 
         self.needs_rewrite = true;
         self.load_epoch();
@@ -164,14 +175,14 @@ impl ReplicatedLog {
 
     /// Invites `node` to become a voter; it must store the cluster state first (R-LEDGER-2). If `replaced` is given,
     /// that node's vote passes to `node` (R-LEDGER-4). Does nothing unless this node is the DC.
-    pub fn invite(&mut self, node: &NodeName, replaced: Option<&NodeName>) {
+    pub fn invite_voter(&mut self, node: &NodeName, replaced: Option<&NodeName>) {
         let Some(state) = self.cluster_state.clone().filter(|_| self.is_dc()) else { return };
-        self.inviting = Some((node.clone(), replaced.cloned()));
+        self.pending_invitation = Some((node.clone(), replaced.cloned()));
         self.flush();
         self.send(node, LogMessage::Store { state: Box::new(state) });
     }
 
-    pub(crate) fn handle_store(&mut self, from: &NodeName, state: ClusterState) {
+    pub(crate) fn handle_store_request(&mut self, from: &NodeName, state: ClusterState) {
         let epoch = state.epoch.clone();
         self.observe_epoch_number(epoch.number);
         if self.cluster_state.is_some() {
@@ -190,14 +201,17 @@ impl ReplicatedLog {
 
     /// Handles the confirmation that an invited node has stored the cluster state, by starting an epoch in which it is
     /// a voter. The node votes under the identity with which it asked to join.
-    pub(crate) fn handle_stored(&mut self, from: &NodeName, epoch: &EpochName) {
-        let inviting = self.inviting.clone().filter(|(node, _)| node == from);
+    pub(crate) fn handle_store_confirmation(&mut self, from: &NodeName, epoch: &EpochName) {
+        let inviting = self.pending_invitation.clone().filter(|(node, _)| node == from);
         let is_invited = inviting.is_some() && self.epoch() == Some(epoch) && self.is_dc();
         let identity =
             self.cluster_state.as_ref().and_then(|state| state.nodes.get(from)).and_then(|node| node.identity);
-        let Some(identity) = identity.filter(|_| is_invited) else { return };
+        if !is_invited {
+            return;
+        }
+        let Some(identity) = identity else { return };
 
-        self.inviting = None;
+        self.pending_invitation = None;
         let replaced = inviting.and_then(|(_, replaced)| replaced);
         let mut voters = self.voters().to_vec();
         // A node that restarted without its state replaces its former identity.
@@ -211,7 +225,7 @@ impl ReplicatedLog {
     /// middle of the epoch: a voter that started from there would number its entries differently from the other voters.
     pub fn offer_epoch(&mut self, node: &NodeName) {
         let Some(stored_epoch) = self.durable.epoch.as_ref().filter(|_| !self.is_learner()) else { return };
-        let state = Box::new(stored_epoch.base.clone());
+        let state = Box::new(stored_epoch.base_state.clone());
         self.flush();
         self.send(node, LogMessage::Offer { state });
     }
@@ -230,8 +244,8 @@ impl ReplicatedLog {
         let may_vote = state.voters.contains(&local_voter) && !self.durable.abandoned_epochs.contains(&state.epoch);
         if is_successor && (may_vote || self.would_be_learner(&state)) {
             if self.cluster_state.is_none() {
-                // The node that admitted this one may have forgotten earlier epochs. In this epoch, no voter has
-                // forgotten anything.
+                // Discard the write counters from earlier epochs. The node that admitted this one may have lost its
+                // data from those epochs, but no voter has lost anything in the offered epoch.
                 self.write_counters.forget_all(&mut self.durable);
             }
             self.enter_epoch(state);

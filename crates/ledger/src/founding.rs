@@ -1,8 +1,8 @@
 //! Agrees on the first epoch (R-JOIN-1) with single-decree Paxos among the configured nodes.
 //!
-//! A round is a pair (count, name). A promise or acceptance is durable before it is sent, and only a higher round
-//! supersedes it. That round adopts the highest accepted proposal among a majority, so two proposers found the same
-//! epoch.
+//! A round is a pair (count, name). A node makes its promise or acceptance durable before it sends it, and only a
+//! higher round supersedes it. The proposer of a higher round adopts the newest proposal that any node of its majority
+//! has accepted. Two concurrent proposers therefore found the same epoch.
 
 use hearth_cib::Voter;
 use hearth_types::{EpochName, NodeIdentity, NodeName, Timestamp};
@@ -11,16 +11,16 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// A Paxos round number, ordered by count and then by the proposer's name.
-pub type Round = (u64, NodeName);
+pub type FoundingRound = (u64, NodeName);
 
 /// A proposal for the first epoch.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Proposal {
+pub struct FoundingProposal {
     /// The name of the first epoch.
     pub epoch: EpochName,
     /// The voters of the epoch, by name and persistent identity.
     pub voters: Vec<Voter>,
-    /// The digest of the node list. Only nodes with the same list make a promise.
+    /// The digest of the proposer's node list. An acceptor makes a promise only if its own list has the same digest.
     pub digest: u64,
 }
 
@@ -28,9 +28,9 @@ pub struct Proposal {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AcceptorState {
     /// The highest round that this node has promised.
-    pub promised: Option<Round>,
+    pub promised: Option<FoundingRound>,
     /// The highest round that this node has accepted, with its proposal.
-    pub accepted: Option<(Round, Proposal)>,
+    pub accepted: Option<(FoundingRound, FoundingProposal)>,
 }
 
 /// A Paxos message about the first epoch.
@@ -39,30 +39,30 @@ pub enum FoundingMessage {
     /// Phase one: a request for a promise.
     Prepare {
         /// The proposer's round.
-        round: Round,
+        round: FoundingRound,
         /// The digest of the proposer's node list.
         digest: u64,
     },
     /// The response to `Prepare`.
     Promise {
         /// The round that is promised.
-        round: Round,
+        round: FoundingRound,
         /// The persistent identity of the sender.
         identity: NodeIdentity,
         /// The highest proposal that the sender has accepted.
-        accepted: Option<(Round, Proposal)>,
+        accepted: Option<(FoundingRound, FoundingProposal)>,
     },
     /// Phase two: a request to accept a proposal.
     Accept {
         /// The proposer's round.
-        round: Round,
+        round: FoundingRound,
         /// The proposal to accept.
-        proposal: Proposal,
+        proposal: FoundingProposal,
     },
     /// The response to `Accept`.
     Accepted {
         /// The round that was accepted.
-        round: Round,
+        round: FoundingRound,
     },
 }
 
@@ -74,7 +74,7 @@ pub enum FoundingOutput {
     /// Send the message to the node.
     Send(NodeName, FoundingMessage),
     /// A majority has accepted the proposal, so its epoch begins.
-    Founded(Proposal),
+    Founded(FoundingProposal),
 }
 
 /// One node's state as proposer and acceptor of the first epoch.
@@ -85,22 +85,25 @@ pub struct Founding {
     nodes: Vec<NodeName>,
     digest: u64,
     /// The promises and acceptances of this node.
-    pub consent: AcceptorState,
-    /// The epochs that this node has abandoned. They are never founded again, because each already has entries, and one
-    /// name would then have two histories.
+    #[serde(rename = "consent")]
+    pub acceptor_state: AcceptorState,
+    /// The epochs that this node has abandoned. They must never be founded again: each already has log entries, so the
+    /// same epoch name would refer to two different histories.
     #[serde(rename = "given_up")]
     pub abandoned_epochs: Vec<EpochName>,
-    attempt: Option<Attempt>,
-    retry: Duration,
+    attempt: Option<FoundingAttempt>,
+    #[serde(rename = "retry")]
+    retry_interval: Duration,
     retry_at: Timestamp,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-struct Attempt {
-    round: Round,
-    promises: BTreeMap<NodeName, (NodeIdentity, Option<(Round, Proposal)>)>,
-    proposal: Option<Proposal>,
-    accepted: Vec<NodeName>,
+struct FoundingAttempt {
+    round: FoundingRound,
+    promises: BTreeMap<NodeName, (NodeIdentity, Option<(FoundingRound, FoundingProposal)>)>,
+    proposal: Option<FoundingProposal>,
+    #[serde(rename = "accepted")]
+    accepted_by: Vec<NodeName>,
     /// The number of promises to wait for. Every node that promises becomes a voter.
     #[serde(rename = "wanted")]
     required_promises: usize,
@@ -113,34 +116,36 @@ impl Founding {
         identity: NodeIdentity,
         nodes: Vec<NodeName>,
         digest: u64,
-        consent: AcceptorState,
+        acceptor_state: AcceptorState,
         abandoned_epochs: Vec<EpochName>,
-        retry: Duration,
+        retry_interval: Duration,
     ) -> Founding {
         Founding {
             local,
             identity,
             nodes,
             digest,
-            consent,
+            acceptor_state,
             abandoned_epochs,
             attempt: None,
-            retry,
+            retry_interval,
             retry_at: Timestamp::ZERO,
         }
     }
 
-    /// Forgets the accepted proposal after its epoch was abandoned, but only if a majority needs every node: then no
-    /// node can still be in that epoch when a new one is founded. Promises remain in force.
+    /// Forgets the accepted proposal after its epoch was abandoned. Promises remain in force.
+    ///
+    /// Does nothing unless a majority consists of all nodes. Only then is it certain that no node is still in the old
+    /// epoch when a new one is founded.
     pub fn forget_proposal(&mut self) {
         if self.majority() == self.nodes.len() {
-            self.consent.accepted = None;
+            self.acceptor_state.accepted = None;
             self.attempt = None;
         }
     }
 
-    /// Changes this node's identity and ends any attempt made under the old one. Promises and acceptances remain in
-    /// force.
+    /// Changes this node's identity, and cancels any founding attempt that used the old identity. Promises and
+    /// acceptances remain in force.
     pub fn set_identity(&mut self, identity: NodeIdentity) {
         self.identity = identity;
         self.attempt = None;
@@ -149,7 +154,7 @@ impl Founding {
     /// Applies a changed node list or digest, and ends any attempt that used the old one. Does nothing if a proposal
     /// with a different digest was accepted, because that proposal may already be decided (R-JOIN-1).
     pub fn reconfigure(&mut self, nodes: Vec<NodeName>, digest: u64) {
-        if self.accepted().is_some_and(|(_, proposal)| proposal.digest != digest) {
+        if self.accepted_proposal().is_some_and(|(_, proposal)| proposal.digest != digest) {
             return;
         }
         if self.nodes != nodes || self.digest != digest {
@@ -185,22 +190,22 @@ impl Founding {
 
         let has_lowest_name = reachable.iter().all(|name| &self.local < name);
         if self.retry_at == Timestamp::ZERO {
-            self.retry_at = if has_lowest_name { now } else { now + self.retry };
+            self.retry_at = if has_lowest_name { now } else { now + self.retry_interval };
         }
         if now < self.retry_at {
             return;
         }
 
-        self.retry_at = now + self.retry * if has_lowest_name { 1 } else { 2 };
-        let count = self.consent.promised.as_ref().map_or(0, |(count, _)| *count).saturating_add(1);
+        self.retry_at = now + self.retry_interval * if has_lowest_name { 1 } else { 2 };
+        let count = self.acceptor_state.promised.as_ref().map_or(0, |(count, _)| *count).saturating_add(1);
         let round = (count, self.local.clone());
-        self.consent.promised = Some(round.clone());
-        let local_promise = (self.identity, self.accepted());
-        self.attempt = Some(Attempt {
+        self.acceptor_state.promised = Some(round.clone());
+        let local_promise = (self.identity, self.accepted_proposal());
+        self.attempt = Some(FoundingAttempt {
             round: round.clone(),
             promises: BTreeMap::from([(self.local.clone(), local_promise)]),
             proposal: None,
-            accepted: Vec::new(),
+            accepted_by: Vec::new(),
             required_promises: reachable.len() + 1,
         });
 
@@ -211,16 +216,16 @@ impl Founding {
                 FoundingMessage::Prepare { round: round.clone(), digest: self.digest },
             ));
         }
-        self.maybe_propose(nonce, out);
+        self.propose_if_promised(nonce, out);
     }
 
     /// Returns true unless this node has abandoned the proposed epoch.
-    fn is_eligible(&self, proposal: &Proposal) -> bool {
+    fn is_not_abandoned(&self, proposal: &FoundingProposal) -> bool {
         !self.abandoned_epochs.contains(&proposal.epoch)
     }
 
-    fn accepted(&self) -> Option<(Round, Proposal)> {
-        self.consent.accepted.clone().filter(|(_, proposal)| self.is_eligible(proposal))
+    fn accepted_proposal(&self) -> Option<(FoundingRound, FoundingProposal)> {
+        self.acceptor_state.accepted.clone().filter(|(_, proposal)| self.is_not_abandoned(proposal))
     }
 
     fn peers(&self) -> Vec<NodeName> {
@@ -231,11 +236,11 @@ impl Founding {
     pub fn handle(&mut self, from: &NodeName, message: FoundingMessage, nonce: u64, out: &mut Vec<FoundingOutput>) {
         match message {
             FoundingMessage::Prepare { round, digest } => {
-                let is_current_round = self.consent.promised.as_ref().is_none_or(|promised| round >= *promised);
+                let is_current_round = self.acceptor_state.promised.as_ref().is_none_or(|promised| round >= *promised);
                 if digest == self.digest && round.1 == *from && is_current_round {
-                    self.consent.promised = Some(round.clone());
+                    self.acceptor_state.promised = Some(round.clone());
                     out.push(FoundingOutput::Persist);
-                    let accepted = self.accepted();
+                    let accepted = self.accepted_proposal();
                     let identity = self.identity;
                     out.push(FoundingOutput::Send(
                         from.clone(),
@@ -246,18 +251,20 @@ impl Founding {
             FoundingMessage::Promise { round, identity, accepted } => {
                 if let Some(attempt) = self.attempt.as_mut().filter(|attempt| attempt.round == round) {
                     attempt.promises.insert(from.clone(), (identity, accepted));
-                    self.maybe_propose(nonce, out);
+                    self.propose_if_promised(nonce, out);
                 }
             }
             FoundingMessage::Accept { round, proposal } => {
-                let promised = self.consent.promised.as_ref().is_none_or(|promised| round >= *promised);
-                let is_eligible = self.is_eligible(&proposal);
+                let is_current_round =
+                    self.acceptor_state.promised.as_ref().is_none_or(|is_current_round| round >= *is_current_round);
+                let is_eligible = self.is_not_abandoned(&proposal);
                 // A proposal made for a different node list may already be decided, so a proposer with this node's list
                 // may carry it forward.
-                let is_acceptable = proposal.digest == self.digest || self.consent.promised.as_ref() == Some(&round);
-                if promised && is_eligible && round.1 == *from && is_acceptable {
-                    self.consent.promised = Some(round.clone());
-                    self.consent.accepted = Some((round.clone(), proposal));
+                let is_acceptable =
+                    proposal.digest == self.digest || self.acceptor_state.promised.as_ref() == Some(&round);
+                if is_current_round && is_eligible && round.1 == *from && is_acceptable {
+                    self.acceptor_state.promised = Some(round.clone());
+                    self.acceptor_state.accepted = Some((round.clone(), proposal));
                     out.push(FoundingOutput::Persist);
                     out.push(FoundingOutput::Send(from.clone(), FoundingMessage::Accepted { round }));
                 }
@@ -265,10 +272,10 @@ impl Founding {
             FoundingMessage::Accepted { round } => {
                 let majority = self.majority();
                 if let Some(attempt) = self.attempt.as_mut().filter(|attempt| attempt.round == round) {
-                    if !attempt.accepted.contains(from) {
-                        attempt.accepted.push(from.clone());
+                    if !attempt.accepted_by.contains(from) {
+                        attempt.accepted_by.push(from.clone());
                     }
-                    if let Some(proposal) = attempt.proposal.clone().filter(|_| attempt.accepted.len() >= majority) {
+                    if let Some(proposal) = attempt.proposal.clone().filter(|_| attempt.accepted_by.len() >= majority) {
                         self.attempt = None;
                         out.push(FoundingOutput::Founded(proposal));
                     }
@@ -277,16 +284,16 @@ impl Founding {
         }
     }
 
-    fn maybe_propose(&mut self, nonce: u64, out: &mut Vec<FoundingOutput>) {
+    fn propose_if_promised(&mut self, nonce: u64, out: &mut Vec<FoundingOutput>) {
         let (majority, peers) = (self.majority(), self.peers());
         let Some(attempt) = self.attempt.as_mut() else { return };
         if attempt.proposal.is_some() || attempt.promises.len() < majority.max(attempt.required_promises) {
             return;
         }
 
-        // The proposer is bound by its own promise like any other node. If it accepted below a higher promised round,
-        // the majority of that round would not know, and two epochs would be founded.
-        if self.consent.promised.as_ref().is_some_and(|promised| *promised > attempt.round) {
+        // The proposer must keep its own promise, like any other acceptor. If it accepted a round below the one that it
+        // has promised, the proposer of the higher round would not learn of that, and two epochs could be founded.
+        if self.acceptor_state.promised.as_ref().is_some_and(|promised| *promised > attempt.round) {
             self.attempt = None;
             return;
         }
@@ -295,7 +302,7 @@ impl Founding {
             attempt.promises.values().filter_map(|(_, accepted)| accepted.clone()).max_by(|a, b| a.0.cmp(&b.0));
         let highest = highest.filter(|(_, proposal)| !self.abandoned_epochs.contains(&proposal.epoch));
         if highest.as_ref().is_some_and(|(_, proposal)| !proposal.voters.iter().any(|voter| voter.name == self.local)) {
-            // Leave it to a voter of that epoch to found it.
+            // This node is not a voter in the adopted proposal. One of its voters must found that epoch.
             self.attempt = None;
             return;
         }
@@ -303,7 +310,7 @@ impl Founding {
         let number = 1 + self.abandoned_epochs.iter().map(|epoch| epoch.number).max().unwrap_or(0);
         let proposal = match highest {
             Some((_, proposal)) => proposal,
-            None => Proposal {
+            None => FoundingProposal {
                 epoch: EpochName { number, founder: self.local.clone(), nonce },
                 voters: attempt
                     .promises
@@ -315,9 +322,9 @@ impl Founding {
         };
 
         attempt.proposal = Some(proposal.clone());
-        attempt.accepted = vec![self.local.clone()];
+        attempt.accepted_by = vec![self.local.clone()];
         let round = attempt.round.clone();
-        self.consent.accepted = Some((round.clone(), proposal.clone()));
+        self.acceptor_state.accepted = Some((round.clone(), proposal.clone()));
         out.push(FoundingOutput::Persist);
         for node in peers {
             out.push(FoundingOutput::Send(

@@ -6,11 +6,11 @@ use std::fmt;
 use std::ops::Deref;
 use std::sync::{Arc, LazyLock};
 
-type Render = Box<dyn FnOnce() -> String + Send + Sync>;
+type RenderFn = Box<dyn FnOnce() -> String + Send + Sync>;
 
 /// A lazily rendered string whose content is fixed at creation. Clones share the result.
 #[derive(Clone)]
-pub struct LazyText(Arc<LazyLock<String, Render>>);
+pub struct LazyText(Arc<LazyLock<String, RenderFn>>);
 
 impl LazyText {
     /// Creates a text that calls `render` when it is first read.

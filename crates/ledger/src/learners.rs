@@ -1,6 +1,6 @@
 //! Learners are members without a vote (R-LEDGER-2). They appear in the cluster state, receive decided entries from any
-//! voter, and keep no log. A voter that the next epoch omits becomes a learner, and a learner becomes a voter when one
-//! is needed.
+//! voter, and keep no log. A voter becomes a learner if the next epoch does not list it, and a learner is promoted when
+//! the cluster needs another voter.
 
 use crate::message::LogMessage;
 use crate::replicated_log::ReplicatedLog;
@@ -37,8 +37,10 @@ impl ReplicatedLog {
     }
 }
 
-/// Returns true if the node with this name and identity is a learner in the given cluster state. Learners exist only in
-/// epochs that use leases: in a smaller epoch, nothing would make a learner release its resources (protocol section 3).
+/// Returns true if the node with this name and identity is a learner in the given cluster state.
+///
+/// Learners exist only in epochs that have enough voters to use majority leases. Without such a lease, nothing would
+/// force a disconnected learner to release its resources (protocol section 3).
 pub fn is_learner_of(state: &ClusterState, name: &NodeName, identity: NodeIdentity) -> bool {
     let is_voter = || state.voters.iter().any(|voter| voter.name == *name);
     let is_registered = || state.nodes.get(name).is_some_and(|node| node.identity == Some(identity));

@@ -1,9 +1,12 @@
 //! The replicated log from which the cluster state is computed.
 //!
-//! An epoch with two or more voters is one omnipaxos configuration, and a single voter decides by itself (R-LEDGER-2).
-//! This crate manages the epochs: the first one (R-JOIN-1), forced ones (R-LEDGER-5), ordinary changes of voters by
-//! stop-sign, and diverged ones (R-LEDGER-6). It receives peer messages, ticks and proposals. It returns writes,
-//! messages and decided entries, in the order in which they must take effect.
+//! An epoch with two or more voters is one omnipaxos configuration. In an epoch with a single voter, that voter decides
+//! entries by itself (R-LEDGER-2).
+//!
+//! This crate manages the epochs. It founds the first epoch (R-JOIN-1), forces an epoch when a node continues without
+//! its peer (R-LEDGER-5), changes the voters with an omnipaxos stop-sign, and handles diverged epochs (R-LEDGER-6). Its
+//! inputs are peer messages, timer ticks and proposals. Its outputs are disk writes, messages and decided entries, in
+//! the order in which they must take effect.
 //!
 //! The crate does not track node liveness or evaluate permits, and interprets entries only through `cib::apply`. It
 //! touches no disk, clock or random source.
@@ -13,7 +16,7 @@
 //!   node (R-LEDGER-7).
 //! * A voter is a name together with a persisted identity, so a node that lost its state never votes as its former
 //!   self.
-//! * Every output after a `PersistRequest` depends on that write.
+//! * Every output after a `Persist` depends on that write.
 #![forbid(unsafe_code)]
 
 mod catch_up;
@@ -35,9 +38,9 @@ mod storage;
 pub use durable::RestoreError;
 pub use lazy_text::LazyText;
 pub use learners::is_learner_of;
-pub use merge::{LocalFiles, Merge, NeedsWireVersion};
+pub use merge::{LocalFiles, MergePlan, NeedsWireVersion};
 pub use message::{DivergenceOffer, JoinRequest, LogMessage};
-pub use notes::{Deadtimes, Note, SpentAssignments};
+pub use notes::{Deadtimes, Note, ReleasedAssignments};
 pub use replicated_log::{EpochRelation, LogOutput, LogParams, ReplicatedLog};
-pub use retained::Stamps;
+pub use retained::ChangeStamps;
 pub use storage::LogItem;

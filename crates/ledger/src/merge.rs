@@ -1,70 +1,84 @@
-//! Decides which retained changes survive in the present epoch, and turns them into ordinary entries (R-LEDGER-10).
+//! Merges the operator changes that a node retained from an abandoned epoch into the current epoch. Decides which
+//! changes survive, and turns them into ordinary log entries (R-LEDGER-10).
 
 use crate::ReplicatedLog;
-use crate::retained::{Abandoned, Stamp, Stamps};
-use hearth_cib::{Author, ClusterState, Command, Entry, MAX_ANCESTORS, Rejection, RequestId};
+use crate::retained::{AbandonedConfig, ChangeStamp, ChangeStamps};
+use hearth_cib::{Author, ClusterState, Entry, MAX_ANCESTORS, PersistentCommand, Rejection, RequestId};
 use hearth_types::{ConfigVersion, VersionKind};
 use serde::{Deserialize, Serialize};
 
-/// The most versions that a conflict adds to the history, so that they do not displace those in force.
-const SET_ASIDE_MAX: usize = 8;
+/// The maximum number of configuration versions that a merge conflict adds to the history. The limit keeps them from
+/// pushing the installed versions out of the history.
+const MAX_UNINSTALLED_VERSIONS: usize = 8;
 
-/// The configuration files of this node.
+/// The resource configuration in this node's local files.
 #[derive(Clone, Debug)]
 pub struct LocalFiles {
-    /// The digest of their resources.
+    /// The digest of the resources that the local files define.
     pub digest: u64,
-    /// The entry, or batch, that configures these resources.
+    /// The log entry, or batch of entries, that configures the resources in the local files.
     pub entry: Entry,
 }
 
-/// The result of a merge.
+/// The log entries that merge an abandoned epoch into the current one, with a summary for the operator.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub struct Merge {
+pub struct MergePlan {
     /// The entries to propose, as one batch.
     pub entries: Vec<Entry>,
     /// Descriptions of the changes that the entries restore.
-    pub restored: Vec<String>,
-    /// Descriptions of the commands that only this node knew and that do not survive.
-    pub dropped: Vec<String>,
-    /// True if this node changed the configuration, and that of the present epoch stays in force.
+    #[serde(rename = "restored")]
+    pub restored_changes: Vec<String>,
+    /// Descriptions of the operator commands that the merge discards, and that no other node knew of.
+    #[serde(rename = "dropped")]
+    pub dropped_commands: Vec<String>,
+    /// True if this node changed the configuration in the abandoned epoch, but the merge keeps the configuration of the
+    /// current epoch.
     pub has_conflict: bool,
 }
 
-/// A merge that needs a higher wire version than the one in use.
+/// The error for a merge that needs a higher wire version than the cluster uses. It holds the required version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NeedsWireVersion(pub u8);
 
-struct Planner<'a> {
+struct MergePlanner<'a> {
     log: &'a ReplicatedLog,
-    peers: &'a [&'a Stamps],
-    next_request: &'a mut dyn FnMut() -> RequestId,
-    /// True if the present epoch does not descend from one of this node's, so that it may lack even shared changes.
+    peer_stamps: &'a [&'a ChangeStamps],
+    next_request_id: &'a mut dyn FnMut() -> RequestId,
+    /// True if the current epoch does not descend from any epoch that this node has abandoned. It may then lack even
+    /// the changes that were replicated before the split.
     is_unrelated: bool,
-    /// The cluster state after the entries so far.
+    /// The cluster state with all entries applied that the merge has planned so far.
     cluster_state: ClusterState,
-    merge: Merge,
+    merge: MergePlan,
 }
 
 impl ReplicatedLog {
-    /// Plans the merge of the abandoned epoch. This node must be a member, and `peers` are the stamps of the other nodes.
+    /// Plans the merge of the abandoned epoch into the current one. This node must be a member. `peers` holds the
+    /// change stamps that the other nodes have reported.
     ///
     /// # Errors
     /// An entry cannot be decided before the wire version has been raised.
     pub fn plan_merge(
         &self,
-        peers: &[&Stamps],
+        peer_stamps: &[&ChangeStamps],
         files: &LocalFiles,
-        next_request: &mut dyn FnMut() -> RequestId,
-    ) -> Result<Merge, NeedsWireVersion> {
+        next_request_id: &mut dyn FnMut() -> RequestId,
+    ) -> Result<MergePlan, NeedsWireVersion> {
         let (Some(state), Some(abandoned)) = (self.cluster_state.clone(), &self.retained.abandoned) else {
-            return Ok(Merge::default());
+            return Ok(MergePlan::default());
         };
-        // A full lineage may have dropped the common ancestor.
+        // The list of ancestors is limited. If it is full, the common ancestor may have been dropped from it, so the
+        // epochs may still be related.
         let is_unrelated = state.ancestors.len() < MAX_ANCESTORS
             && !self.abandoned_epochs().iter().any(|epoch| state.descends_from(epoch));
-        let mut planner =
-            Planner { log: self, peers, next_request, is_unrelated, cluster_state: state, merge: Merge::default() };
+        let mut planner = MergePlanner {
+            log: self,
+            peer_stamps,
+            next_request_id,
+            is_unrelated,
+            cluster_state: state,
+            merge: MergePlan::default(),
+        };
         // The configuration comes first, because a command may name a resource that it adds.
         planner.merge_configuration(abandoned, files)?;
         planner.merge_commands()?;
@@ -72,16 +86,17 @@ impl ReplicatedLog {
     }
 }
 
-impl Planner<'_> {
-    /// Returns true if a change in this epoch was made after this node last shared the cluster state.
-    fn is_unshared(&self, epoch: u64) -> bool {
-        epoch > self.log.retained.shared
+impl MergePlanner<'_> {
+    /// Returns true if `epoch` is later than the last epoch that this node shared with another voter. A change made in
+    /// such an epoch was not replicated.
+    fn is_after_divergence(&self, epoch: u64) -> bool {
+        epoch > self.log.retained.last_shared_epoch
     }
 
-    /// Adds an entry. Returns false if the cluster state rejects it.
-    fn add(&mut self, entry: Entry) -> Result<bool, NeedsWireVersion> {
+    /// Adds an entry to the merge plan. Returns false if the cluster state rejects the entry.
+    fn add_entry(&mut self, entry: Entry) -> Result<bool, NeedsWireVersion> {
         match self.cluster_state.apply(self.cluster_state.applied.next(), &entry) {
-            Ok(()) => self.merge.entries.extend_from_slice(entry.parts()),
+            Ok(()) => self.merge.entries.extend_from_slice(entry.flatten_batch()),
             Err(Rejection::VersionNotInUse { version, .. }) => return Err(NeedsWireVersion(version)),
             Err(_) => return Ok(false),
         }
@@ -89,68 +104,76 @@ impl Planner<'_> {
     }
 
     fn add_version(&mut self, version: ConfigVersion) -> Result<(), NeedsWireVersion> {
-        let number = self.cluster_state.versions.list.last().map_or(1, |latest| latest.number.saturating_add(1));
-        let request = (self.next_request)();
-        self.add(Entry::Version { request, version: ConfigVersion { number, ..version } }).map(drop)
+        let number = self.cluster_state.versions.history.last().map_or(1, |latest| latest.number.saturating_add(1));
+        let request = (self.next_request_id)();
+        self.add_entry(Entry::Version { request, version: ConfigVersion { number, ..version } }).map(drop)
     }
 
-    fn merge_configuration(&mut self, abandoned: &Abandoned, files: &LocalFiles) -> Result<(), NeedsWireVersion> {
-        let is_changed_locally = self.is_unshared(self.log.retained.stamps.configured_in);
+    fn merge_configuration(&mut self, abandoned: &AbandonedConfig, files: &LocalFiles) -> Result<(), NeedsWireVersion> {
+        let is_changed_locally = self.is_after_divergence(self.log.retained.stamps.config_change_epoch);
         if !(is_changed_locally || self.is_unrelated) || abandoned.nodes != self.cluster_state.node_order {
             return Ok(());
         }
         let (digest, present) = (self.cluster_state.digest, self.cluster_state.versions.clone());
-        let unknown = abandoned.versions.list.iter().rev().take_while(|version| !present.contains(version));
-        let mut missing: Vec<ConfigVersion> = unknown.cloned().collect();
-        missing.reverse();
-        let has_new_files = missing.iter().any(|version| version.kind.is_installed());
-        let has_new_resources = abandoned.digest != digest && !present.replaced.contains(&abandoned.digest);
+        let unknown = abandoned.versions.history.iter().rev().take_while(|version| !present.contains(version));
+        let mut missing_versions: Vec<ConfigVersion> = unknown.cloned().collect();
+        missing_versions.reverse();
+        let has_new_files = missing_versions.iter().any(|version| version.kind.is_installed());
+        let has_new_resources = abandoned.digest != digest && !present.replaced_digests.contains(&abandoned.digest);
 
-        let foreign_version = present.installed().filter(|version| !abandoned.versions.contains(version));
-        let is_changed_remotely = foreign_version.is_some()
-            || (digest != abandoned.digest && !abandoned.versions.replaced.contains(&digest))
-            || self.peers.iter().any(|peer| self.is_unshared(peer.configured_in));
+        let peer_version = present.latest_installed().filter(|version| !abandoned.versions.contains(version));
+        let is_changed_remotely = peer_version.is_some()
+            || (digest != abandoned.digest && !abandoned.versions.replaced_digests.contains(&digest))
+            || self.peer_stamps.iter().any(|peer| self.is_after_divergence(peer.config_change_epoch));
         if is_changed_remotely {
             self.merge.has_conflict = is_changed_locally && (has_new_files || has_new_resources);
-            return self.set_aside(&missing, foreign_version);
+            return self.add_uninstalled_versions(&missing_versions, peer_version);
         }
 
-        for version in missing {
+        for version in missing_versions {
             if version.kind.is_installed() {
-                self.merge.restored.push(format!("the configuration version \"{}\"", version.comment));
+                self.merge.restored_changes.push(format!("the configuration version \"{}\"", version.comment));
             }
             self.add_version(version)?;
         }
         if abandoned.digest != digest && !self.restore_resources(abandoned, files)? {
             self.merge.has_conflict = is_changed_locally && !has_new_files;
         } else if abandoned.digest != digest && !has_new_files {
-            self.merge.restored.push("the configuration of the resources".to_owned());
+            self.merge.restored_changes.push("the configuration of the resources".to_owned());
         }
         Ok(())
     }
 
-    /// Puts the resources of the abandoned epoch into force. Returns false if this node's files lack them.
-    fn restore_resources(&mut self, abandoned: &Abandoned, files: &LocalFiles) -> Result<bool, NeedsWireVersion> {
+    /// Adds the entries that restore the resource configuration of the abandoned epoch. Returns false if this node's
+    /// files no longer contain that configuration, or if the cluster state rejects it.
+    fn restore_resources(&mut self, abandoned: &AbandonedConfig, files: &LocalFiles) -> Result<bool, NeedsWireVersion> {
         if files.digest != abandoned.digest {
             return Ok(false);
         }
-        let agreed = self.cluster_state.graph.as_ref().map_or(0, |graph| graph.source().digest);
-        let before = self.cluster_state.crm_file.as_ref().map_or(agreed, |written| written.digest);
+        let agreed = self.cluster_state.graph.as_ref().map_or(0, |graph| graph.source().crm_digest);
+        let base_digest = self.cluster_state.crm_file.as_ref().map_or(agreed, |written| written.digest);
         // The other nodes copy this text into their resources.crm.
-        if let Some(written) = abandoned.written.as_ref().filter(|written| written.digest != before) {
-            let (request, by) = ((self.next_request)(), self.author().by);
-            self.add(Entry::Rewrite { request, before, digest: written.digest, text: written.text.clone(), by })?;
+        if let Some(written) = abandoned.crm_file.as_ref().filter(|written| written.digest != base_digest) {
+            let (request, by) = ((self.next_request_id)(), self.fallback_author().by);
+            self.add_entry(Entry::Rewrite {
+                request,
+                base_digest,
+                digest: written.digest,
+                text: written.text.clone(),
+                by,
+            })?;
         }
-        self.add(files.entry.clone())
+        self.add_entry(files.entry.clone())
     }
 
-    /// Adds versions to the history without installing them. `in_force` is a version that this node has yet to install.
-    fn set_aside(
+    /// Adds configuration versions to the history without installing them. `in_force` is the version that the current
+    /// epoch uses, if this node has not installed it yet.
+    fn add_uninstalled_versions(
         &mut self,
         versions: &[ConfigVersion],
         in_force: Option<&ConfigVersion>,
     ) -> Result<(), NeedsWireVersion> {
-        for version in &versions[versions.len().saturating_sub(SET_ASIDE_MAX)..] {
+        for version in &versions[versions.len().saturating_sub(MAX_UNINSTALLED_VERSIONS)..] {
             // A reload is recorded as a saved version, after it has taken effect.
             let is_change = version.kind.is_installed() || Some(version) == versions.last();
             self.add_version(match self.merge.has_conflict && is_change {
@@ -158,61 +181,70 @@ impl Planner<'_> {
                 false => ConfigVersion { kind: VersionKind::Saved, ..version.clone() },
             })?;
         }
-        // Nodes install only the last version of the list.
+        // Nodes install only the last version in the history, so append the version that stays in force once more.
         let Some(version) = in_force.filter(|_| !versions.is_empty()) else { return Ok(()) };
         let comment = format!("version {} stays in force", version.number);
         self.add_version(ConfigVersion { comment, ..version.clone() })
     }
 
-    /// Returns true if the retained change of a command takes precedence over the present cluster state.
-    fn prevails(&self, command: &Command, local_stamp: &Stamp) -> bool {
-        let stamps = self.peers.iter().filter_map(|peer| peer.commands.get(command));
-        let mut contrary = stamps.filter(|peer_stamp| peer_stamp.author.is_some() != local_stamp.author.is_some());
-        if self.is_unshared(local_stamp.epoch) {
-            !contrary.any(|peer_stamp| self.is_unshared(peer_stamp.epoch) && peer_stamp.wall_ms >= local_stamp.wall_ms)
+    /// Returns true if this node's retained change to `command` (issuing or withdrawing it) should override the current
+    /// cluster state.
+    fn takes_precedence(&self, command: &PersistentCommand, local_stamp: &ChangeStamp) -> bool {
+        let stamps = self.peer_stamps.iter().filter_map(|peer| peer.commands.get(command));
+        let mut opposing_stamps =
+            stamps.filter(|peer_stamp| peer_stamp.author.is_some() != local_stamp.author.is_some());
+        if self.is_after_divergence(local_stamp.epoch) {
+            !opposing_stamps.any(|peer_stamp| {
+                self.is_after_divergence(peer_stamp.epoch) && peer_stamp.wall_ms >= local_stamp.wall_ms
+            })
         } else {
-            // A related state has known the command, so it differs only because of a newer change.
-            let is_newer =
-                |peer_stamp: &Stamp| self.is_unshared(peer_stamp.epoch) || peer_stamp.wall_ms > local_stamp.wall_ms;
-            self.is_unrelated && local_stamp.author.is_some() && !contrary.any(is_newer)
+            // The change was replicated before the split. If the current epoch is related, it contained the change, and
+            // differs only because a newer change has overridden it.
+            let is_newer = |peer_stamp: &ChangeStamp| {
+                self.is_after_divergence(peer_stamp.epoch) || peer_stamp.wall_ms > local_stamp.wall_ms
+            };
+            self.is_unrelated && local_stamp.author.is_some() && !opposing_stamps.any(is_newer)
         }
     }
 
     fn merge_commands(&mut self) -> Result<(), NeedsWireVersion> {
-        let mut wanted = self.cluster_state.commands();
+        let mut desired_commands = self.cluster_state.persistent_commands();
         let (state, mut withdrawn) = (self.cluster_state.clone(), Vec::new());
-        let is_configured = state.command_filter();
+        let is_configured = state.configured_command_filter();
         for (command, local_stamp) in &self.log.retained.stamps.commands {
-            let is_given = local_stamp.author.is_some();
-            if !local_stamp.is_unmerged || is_given == wanted.contains_key(command) {
+            let is_issued = local_stamp.author.is_some();
+            if !local_stamp.is_unmerged || is_issued == desired_commands.contains_key(command) {
                 continue;
             }
-            if !is_configured(command) || !self.prevails(command, local_stamp) {
-                self.merge.dropped.extend(self.is_unshared(local_stamp.epoch).then(|| command.describe(is_given)));
+            if !is_configured(command) || !self.takes_precedence(command, local_stamp) {
+                self.merge
+                    .dropped_commands
+                    .extend(self.is_after_divergence(local_stamp.epoch).then(|| command.command_line(is_issued)));
                 continue;
             }
-            self.merge.restored.push(command.describe(is_given));
+            self.merge.restored_changes.push(command.command_line(is_issued));
             match &local_stamp.author {
-                Some(author) => _ = wanted.insert(command.clone(), author.clone()),
-                None => withdrawn.extend(wanted.remove_entry(command).map(|(command, _)| command)),
+                Some(author) => _ = desired_commands.insert(command.clone(), author.clone()),
+                None => withdrawn.extend(desired_commands.remove_entry(command).map(|(command, _)| command)),
             }
         }
 
         for command in withdrawn {
-            let entry = command.entry((self.next_request)(), false, self.author());
-            self.add(entry)?;
+            let entry = command.to_entry((self.next_request_id)(), false, self.fallback_author());
+            self.add_entry(entry)?;
         }
-        // The end of the cluster's maintenance has also ended that of nodes and groups, which may have to begin again.
-        let in_force = self.cluster_state.commands();
-        for (command, author) in wanted.into_iter().filter(|(command, _)| !in_force.contains_key(command)) {
-            let entry = command.entry((self.next_request)(), true, author);
-            self.add(entry)?;
+        // Withdrawing cluster-wide maintenance also ends the maintenance of individual nodes and groups. Issue every
+        // desired command that is not in force now.
+        let in_force = self.cluster_state.persistent_commands();
+        for (command, author) in desired_commands.into_iter().filter(|(command, _)| !in_force.contains_key(command)) {
+            let entry = command.to_entry((self.next_request_id)(), true, author);
+            self.add_entry(entry)?;
         }
         Ok(())
     }
 
-    /// Returns the author of a change whose user the cluster state did not record.
-    fn author(&self) -> Author {
-        Author::named(&format!("an operator on {}", self.log.params.local))
+    /// Returns the author to record for a change whose original author is unknown.
+    fn fallback_author(&self) -> Author {
+        Author::without_time(&format!("an operator on {}", self.log.params.local))
     }
 }

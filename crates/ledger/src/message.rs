@@ -15,7 +15,7 @@ pub enum LogMessage {
     Paxos {
         /// The epoch that the message belongs to.
         epoch: EpochName,
-        /// The message.
+        /// The omnipaxos protocol message.
         message: Message<LogItem>,
     },
     /// A message about founding the first epoch (R-JOIN-1).
@@ -57,16 +57,19 @@ pub enum LogMessage {
         /// A limited number of entries. The next request fetches more.
         entries: Vec<Entry>,
     },
-    /// A comparison of two epochs, neither of which descends from the other (R-LEDGER-6).
+    /// A message for comparing two diverged epochs, to decide which one survives. Epochs have diverged if neither
+    /// descends from the other (R-LEDGER-6).
     #[serde(rename = "Rival")]
     Diverged {
-        /// The sender's offer, frozen when it first saw the diverged epoch.
+        /// The sender's data for the comparison. It is captured when the sender first sees the diverged epoch, and does
+        /// not change afterwards.
         #[serde(rename = "own")]
         offer: DivergenceOffer,
-        /// The receiver's offer as the sender last received it.
+        /// A copy of the last offer that the sender received from the recipient, as an acknowledgement.
         echo: Option<DivergenceOffer>,
     },
-    /// The sender has no state, has probed everything stopped, and will not vote in that epoch (permit `resigned`).
+    /// A notice that the sender has lost its stored state and will not vote in the given epoch. Its probes have found
+    /// all resources stopped. This grants the peer the permit `resigned`.
     Resigned {
         /// The epoch in which the sender's former identity was a voter.
         epoch: EpochName,
@@ -79,8 +82,8 @@ impl LogMessage {
         matches!(self, LogMessage::Paxos { message: Message::BLE(_), .. })
     }
 
-    /// Returns true if the message is resent until it takes effect. Duplicates would pile up at a node whose disk
-    /// hangs, and most of these messages are answered with a part of the log.
+    /// Returns true if the sender repeats this message until it takes effect. Such duplicates would pile up at a node
+    /// whose disk hangs. They are expensive, because most of them are answered with a part of the log.
     pub fn is_retransmitted(&self) -> bool {
         match self {
             LogMessage::Paxos { message: Message::SequencePaxos(inner), .. } => {
@@ -103,36 +106,41 @@ pub struct JoinRequest {
     /// The incarnation of the sender's daemon.
     pub incarnation: Incarnation,
     /// The resources that may still be active on the sender, according to its previous cluster state.
-    pub may_run: Vec<ResourceId>,
+    #[serde(rename = "may_run")]
+    pub possibly_active: Vec<ResourceId>,
     /// The highest epoch number that the sender has ever seen.
-    pub number_seen: u64,
-    /// The sender's estimate of how long two owners may have existed, in milliseconds (R-LEDGER-6).
+    #[serde(rename = "number_seen")]
+    pub highest_epoch_number: u64,
+    /// The sender's estimate of how long resources may have been running on two nodes at once, in milliseconds
+    /// (R-LEDGER-6).
     pub overlap_ms: Option<u64>,
     /// The epochs that the sender has abandoned. It does not vote in them under any identity.
     #[serde(rename = "given_up")]
     pub abandoned_epochs: Vec<EpochName>,
 }
 
-/// The data that one side submits when two diverged epochs are compared. It is frozen for the duration of the
-/// comparison.
+/// The data that a node submits when two diverged epochs are compared to decide which one survives. The data does not
+/// change during the comparison.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DivergenceOffer {
-    /// The epoch of this side.
+    /// The epoch of the node that makes the offer.
     pub epoch: EpochName,
-    /// The node that is in this epoch.
+    /// The node that makes the offer.
     pub node: NodeName,
     /// The permit under which the epoch was forced.
     pub permit: Option<PermitKind>,
     /// The number of network links and ping nodes that the node had during the split.
-    pub reach: u32,
+    #[serde(rename = "reach")]
+    pub connectivity: u32,
     /// The number of resources that the node owned when the epochs diverged.
-    pub weight: u32,
+    #[serde(rename = "weight")]
+    pub owned_resource_count: u32,
     /// The resources that are running, or may be running, on the node.
     pub running: Vec<ResourceId>,
-    /// The age of the epoch when the offer was frozen, in milliseconds.
+    /// The age of the epoch when the offer was created, in milliseconds.
     pub age_ms: u64,
-    /// How long the node had been running no resources by then, in milliseconds. `None` unless it had stopped cleanly
-    /// and knows the duration.
+    /// How long the node had been running no resources when the offer was created, in milliseconds. `None` unless the
+    /// node had stopped its resources cleanly and knows the duration.
     #[serde(default)]
     pub idle_ms: Option<u64>,
 }
@@ -149,16 +157,17 @@ impl DivergenceOffer {
         was_off(self, other) || was_off(other, self)
     }
 
-    /// Returns true if this offer echoes `sent`. Ignores `idle_ms`, which an older daemon omits from its echo.
+    /// Returns true if this offer is the peer's copy of the offer `sent`. Ignores `idle_ms`, because older daemons omit
+    /// that field from their copy.
     pub fn is_echo_of(&self, sent: &DivergenceOffer) -> bool {
         *self == DivergenceOffer { idle_ms: self.idle_ms, ..sent.clone() }
     }
 
-    /// Returns true if this side's epoch survives (R-LEDGER-6). The stronger permit wins, then the greater reach, then
-    /// the greater weight, then the lower node name.
-    pub fn beats(&self, other: &DivergenceOffer) -> bool {
-        let local_rank = (self.permit, self.reach, self.weight);
-        let other_rank = (other.permit, other.reach, other.weight);
+    /// Returns true if the epoch of this offer survives the comparison with `other` (R-LEDGER-6). The stronger permit
+    /// wins. Ties are broken by better connectivity, then by more owned resources, and finally by the lower node name.
+    pub fn wins_against(&self, other: &DivergenceOffer) -> bool {
+        let local_rank = (self.permit, self.connectivity, self.owned_resource_count);
+        let other_rank = (other.permit, other.connectivity, other.owned_resource_count);
         local_rank.cmp(&other_rank).then_with(|| other.node.cmp(&self.node)).is_gt()
     }
 }

@@ -1,7 +1,8 @@
-//! Durable facts that a node keeps beside the log, with their types.
+//! Typed access to notes: durable key-value pairs that a node keeps beside the replicated log.
 //!
-//! Each is stored as a text under a key, and is durable before any later output becomes visible. An empty text means that
-//! the note is not set. Keys that begin with `hint-` promise nothing to other nodes, so losing them is no rollback.
+//! Each note is stored as a string, and is durable before any later output becomes visible. An empty string means that
+//! the note is not set. No other node relies on a note whose key begins with `hint-`, so losing such a note does not
+//! count as a disk rollback.
 
 use crate::ReplicatedLog;
 use hearth_types::{AssignmentId, EpochName, NodeName, ResourceId};
@@ -10,19 +11,19 @@ use serde::de::DeserializeOwned;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-const HEARD_PEER: &str = "heard-other";
-const FORK_WEIGHT: &str = "fork-weight";
-const MISMATCHED_CONFIG: &str = "other-files";
-const REFUSED_VERSION: &str = "wire-given-up";
-const LONGEST_DEADTIMES: &str = "longest-deadtimes";
-const SPENT: &str = "spent";
-const STOPPED: &str = "hint-stopped";
-const PEER_ADDRESSES: &str = "hint-peer-addresses";
-const PEER_WATCHDOG: &str = "hint-peer-watchdog";
-const NODE_ADDRESSES: &str = "hint-own-pings";
+const PEER_SEEN_KEY: &str = "heard-other";
+const RESOURCES_AT_SPLIT_KEY: &str = "fork-weight";
+const MISMATCHED_CONFIG_KEY: &str = "other-files";
+const UNSUPPORTED_VERSION_KEY: &str = "wire-given-up";
+const LONGEST_DEADTIMES_KEY: &str = "longest-deadtimes";
+const RELEASED_ASSIGNMENTS_KEY: &str = "spent";
+const STOPPED_CLEANLY_KEY: &str = "hint-stopped";
+const PEER_ADDRESSES_KEY: &str = "hint-peer-addresses";
+const PEER_WATCHDOG_KEY: &str = "hint-peer-watchdog";
+const NODE_ADDRESSES_KEY: &str = "hint-own-pings";
 
 /// For each resource, the newest assignment under which this node has reported it stopped.
-pub type SpentAssignments = BTreeMap<ResourceId, AssignmentId>;
+pub type ReleasedAssignments = BTreeMap<ResourceId, AssignmentId>;
 
 /// For each node, a deadtime in milliseconds.
 pub type Deadtimes = BTreeMap<NodeName, u32>;
@@ -30,16 +31,16 @@ pub type Deadtimes = BTreeMap<NodeName, u32>;
 /// A new value for one of the notes.
 #[derive(Clone, Copy, Debug)]
 pub enum Note<'a> {
-    /// The value of [`ReplicatedLog::has_heard_peer`].
+    /// The value of [`ReplicatedLog::has_seen_peer`].
     HeardPeer(bool),
-    /// The value of [`ReplicatedLog::fork_weight`].
+    /// The value of [`ReplicatedLog::resources_at_split`].
     ForkWeight(u32),
     /// The value of [`ReplicatedLog::mismatched_config`].
     MismatchedConfig(Option<u64>),
-    /// The value of [`ReplicatedLog::refused_version`].
+    /// The value of [`ReplicatedLog::unsupported_wire_version`].
     RefusedVersion(Option<u8>),
-    /// The value of [`ReplicatedLog::spent_assignments`].
-    SpentAssignments(&'a EpochName, &'a SpentAssignments),
+    /// The value of [`ReplicatedLog::released_assignments`].
+    SpentAssignments(&'a EpochName, &'a ReleasedAssignments),
     /// The value of [`ReplicatedLog::longest_deadtimes`].
     LongestDeadtimes(&'a Deadtimes),
     /// The value of [`ReplicatedLog::has_stopped_cleanly`].
@@ -56,60 +57,62 @@ impl ReplicatedLog {
     /// Stores a note, which is durable before any later output becomes visible. An unchanged value causes no write.
     pub fn store_note(&mut self, note: Note<'_>) {
         match note {
-            Note::HeardPeer(heard) => self.set_flag(HEARD_PEER, heard),
-            Note::ForkWeight(weight) => self.set_value(FORK_WEIGHT, Some(weight)),
-            Note::MismatchedConfig(digest) => self.set_value(MISMATCHED_CONFIG, digest),
-            Note::RefusedVersion(version) => self.set_value(REFUSED_VERSION, version),
-            Note::SpentAssignments(epoch, spent) => self.set_value(SPENT, Some((epoch, spent))),
+            Note::HeardPeer(heard) => self.set_flag_note(PEER_SEEN_KEY, heard),
+            Note::ForkWeight(weight) => self.set_json_note(RESOURCES_AT_SPLIT_KEY, Some(weight)),
+            Note::MismatchedConfig(digest) => self.set_json_note(MISMATCHED_CONFIG_KEY, digest),
+            Note::RefusedVersion(version) => self.set_json_note(UNSUPPORTED_VERSION_KEY, version),
+            Note::SpentAssignments(epoch, spent) => self.set_json_note(RELEASED_ASSIGNMENTS_KEY, Some((epoch, spent))),
             Note::LongestDeadtimes(deadtimes) => {
                 self.deferred_deadtimes = None;
-                self.set_value(LONGEST_DEADTIMES, Some(deadtimes));
+                self.set_json_note(LONGEST_DEADTIMES_KEY, Some(deadtimes));
             }
-            Note::StoppedCleanly(stopped) => self.set_flag(STOPPED, stopped),
-            Note::PeerAddresses(peer, addresses) => self.set_value(PEER_ADDRESSES, Some((peer, addresses))),
-            Note::PeerWatchdog(peer, timeout_ms) => self.set_value(PEER_WATCHDOG, Some((peer, timeout_ms))),
-            Note::NodeAddresses(addresses) => self.set_value(NODE_ADDRESSES, Some(addresses)),
+            Note::StoppedCleanly(stopped) => self.set_flag_note(STOPPED_CLEANLY_KEY, stopped),
+            Note::PeerAddresses(peer, addresses) => self.set_json_note(PEER_ADDRESSES_KEY, Some((peer, addresses))),
+            Note::PeerWatchdog(peer, timeout_ms) => self.set_json_note(PEER_WATCHDOG_KEY, Some((peer, timeout_ms))),
+            Note::NodeAddresses(addresses) => self.set_json_note(NODE_ADDRESSES_KEY, Some(addresses)),
         }
     }
 
-    /// Returns true if a heartbeat from the peer has arrived since this node began to run alone (R-MEM-8).
-    pub fn has_heard_peer(&self) -> bool {
-        self.flag(HEARD_PEER)
+    /// Returns true if a heartbeat from the peer has arrived since this node continued without the peer (R-MEM-8).
+    pub fn has_seen_peer(&self) -> bool {
+        self.read_flag_note(PEER_SEEN_KEY)
     }
 
-    /// Returns how many resources this node was running when it began to run alone (R-LEDGER-6).
-    pub fn fork_weight(&self) -> u32 {
-        self.value(FORK_WEIGHT).unwrap_or(0)
+    /// Returns how many resources this node was running when it continued without its peer (R-LEDGER-6).
+    pub fn resources_at_split(&self) -> u32 {
+        self.read_json_note(RESOURCES_AT_SPLIT_KEY).unwrap_or(0)
     }
 
     /// Returns the digest that this node's ha.cf had when the peer reported a different one (R-JOIN-2).
     pub fn mismatched_config(&self) -> Option<u64> {
-        self.value(MISMATCHED_CONFIG)
+        self.read_json_note(MISMATCHED_CONFIG_KEY)
     }
 
     /// Returns the cluster's wire version if this node has been excluded for not supporting it (R-WIRE-6).
-    pub fn refused_version(&self) -> Option<u8> {
-        self.value(REFUSED_VERSION)
+    pub fn unsupported_wire_version(&self) -> Option<u8> {
+        self.read_json_note(UNSUPPORTED_VERSION_KEY)
     }
 
-    /// Returns the assignments under which this node starts nothing again, and their epoch (R-TAKE-1).
-    pub fn spent_assignments(&self) -> Option<(EpochName, SpentAssignments)> {
-        self.value(SPENT)
+    /// Returns the assignments whose resources this node has already reported as stopped, and the epoch that they
+    /// belong to. The node never starts a resource under these assignments again (R-TAKE-1).
+    pub fn released_assignments(&self) -> Option<(EpochName, ReleasedAssignments)> {
+        self.read_json_note(RELEASED_ASSIGNMENTS_KEY)
     }
 
     /// Returns the longest deadtime under which each node may still hold a lease (R-LEASE-14).
     pub fn longest_deadtimes(&self) -> Option<Deadtimes> {
-        self.value(LONGEST_DEADTIMES)
+        self.read_json_note(LONGEST_DEADTIMES_KEY)
     }
 
-    /// Stores [`Self::longest_deadtimes`] together with the next write, for a change that nothing has to wait for.
+    /// Records each node's longest deadtime with the next disk write, without causing a write. Use this if no output
+    /// depends on the change.
     pub fn defer_longest_deadtimes(&mut self, deadtimes: &Deadtimes) {
         self.deferred_deadtimes = Some(deadtimes.clone());
     }
 
     /// Adds the deferred notes to the write that is being prepared.
     pub(crate) fn write_deferred_notes(&mut self) {
-        self.store_retained();
+        self.store_retained_changes();
         if let Some(deadtimes) = self.deferred_deadtimes.take() {
             self.store_note(Note::LongestDeadtimes(&deadtimes));
         }
@@ -117,42 +120,42 @@ impl ReplicatedLog {
 
     /// Returns true if the previous daemon stopped all resources before it exited.
     pub fn has_stopped_cleanly(&self) -> bool {
-        self.flag(STOPPED)
+        self.read_flag_note(STOPPED_CLEANLY_KEY)
     }
 
     /// Returns the source addresses of the heartbeats of `peer`, the other node of a pair.
     pub fn peer_addresses(&self, peer: &NodeName) -> BTreeSet<IpAddr> {
-        self.value_for(PEER_ADDRESSES, peer).unwrap_or_default()
+        self.read_node_note(PEER_ADDRESSES_KEY, peer).unwrap_or_default()
     }
 
-    /// Returns the hardware watchdog timeout in milliseconds that `peer` last reported. The outer `None` means that nothing
-    /// is stored for it, the inner one that it has no such watchdog.
+    /// Returns the hardware watchdog timeout that `peer` last reported, in milliseconds. Returns `None` if nothing is
+    /// stored for `peer`, and `Some(None)` if it reported that it has no hardware watchdog.
     pub fn peer_watchdog(&self, peer: &NodeName) -> Option<Option<u32>> {
-        self.value_for(PEER_WATCHDOG, peer)
+        self.read_node_note(PEER_WATCHDOG_KEY, peer)
     }
 
     /// Returns the ping node addresses that have turned out to belong to nodes of the cluster (R-MEM-9).
     pub fn node_addresses(&self) -> Option<BTreeMap<IpAddr, NodeName>> {
-        self.value(NODE_ADDRESSES)
+        self.read_json_note(NODE_ADDRESSES_KEY)
     }
 
-    fn flag(&self, key: &str) -> bool {
+    fn read_flag_note(&self, key: &str) -> bool {
         self.note(key) == Some("yes")
     }
 
-    fn set_flag(&mut self, key: &str, value: bool) {
+    fn set_flag_note(&mut self, key: &str, value: bool) {
         self.set_note(key, if value { "yes" } else { "" });
     }
 
-    pub(crate) fn value<T: DeserializeOwned>(&self, key: &str) -> Option<T> {
+    pub(crate) fn read_json_note<T: DeserializeOwned>(&self, key: &str) -> Option<T> {
         serde_json::from_str(self.note(key)?).ok()
     }
 
-    fn value_for<T: DeserializeOwned>(&self, key: &str, node: &NodeName) -> Option<T> {
-        self.value::<(NodeName, T)>(key).filter(|(stored, _)| stored == node).map(|(_, value)| value)
+    fn read_node_note<T: DeserializeOwned>(&self, key: &str, node: &NodeName) -> Option<T> {
+        self.read_json_note::<(NodeName, T)>(key).filter(|(stored, _)| stored == node).map(|(_, value)| value)
     }
 
-    pub(crate) fn set_value<T: Serialize>(&mut self, key: &str, value: Option<T>) {
+    pub(crate) fn set_json_note<T: Serialize>(&mut self, key: &str, value: Option<T>) {
         match value {
             // None of the types above can fail to serialise.
             Some(value) => self.set_note(key, &serde_json::to_string(&value).unwrap_or_default()),
@@ -170,7 +173,7 @@ mod tests {
     use std::time::Duration;
 
     /// The notes as released daemons store them.
-    const STORED: [(&str, &str); 10] = [
+    const STORED_NOTES: [(&str, &str); 10] = [
         ("fork-weight", "3"),
         ("heard-other", "yes"),
         ("hint-own-pings", r#"{"10.0.0.2":"b"}"#),
@@ -187,9 +190,10 @@ mod tests {
     fn an_upgrade_or_downgrade_loses_no_note() {
         let (a, b, address) = (NodeName::new("a"), NodeName::new("b"), IpAddr::from([10, 0, 0, 2]));
         let epoch = EpochName { number: 2, founder: a.clone(), nonce: 9 };
-        let (spent, nodes) = ([("db".into(), AssignmentId(7))].into(), [(address, b.clone())].into());
-        let (fresh_identity, retry) = (NodeIdentity(1), Duration::from_secs(1));
-        let params = LogParams { local: a.clone(), fresh_identity, nodes: vec![a.clone()], digest: 1, retry, seed: 1 };
+        let (released, nodes) = ([("db".into(), AssignmentId(7))].into(), [(address, b.clone())].into());
+        let (fresh_identity, retry_interval) = (NodeIdentity(1), Duration::from_secs(1));
+        let params =
+            LogParams { local: a.clone(), fresh_identity, nodes: vec![a.clone()], digest: 1, retry_interval, seed: 1 };
         let mut log = ReplicatedLog::restore(params, None, &[]).unwrap();
 
         log.store_note(Note::ForkWeight(3));
@@ -199,21 +203,21 @@ mod tests {
         log.store_note(Note::PeerWatchdog(&b, Some(4001)));
         log.store_note(Note::StoppedCleanly(true));
         log.store_note(Note::MismatchedConfig(Some(u64::MAX)));
-        log.store_note(Note::SpentAssignments(&epoch, &spent));
+        log.store_note(Note::SpentAssignments(&epoch, &released));
         log.store_note(Note::RefusedVersion(Some(6)));
         let deadtimes: Deadtimes = [(a.clone(), 2000), (b.clone(), 20_000)].into();
         log.store_note(Note::LongestDeadtimes(&deadtimes));
-        assert_eq!(STORED.map(|(key, _)| (key, log.note(key).unwrap_or_default())), STORED);
+        assert_eq!(STORED_NOTES.map(|(key, _)| (key, log.note(key).unwrap_or_default())), STORED_NOTES);
 
-        assert!(log.has_heard_peer() && log.has_stopped_cleanly());
-        assert_eq!((log.fork_weight(), log.refused_version()), (3, Some(6)));
+        assert!(log.has_seen_peer() && log.has_stopped_cleanly());
+        assert_eq!((log.resources_at_split(), log.unsupported_wire_version()), (3, Some(6)));
         assert_eq!((log.mismatched_config(), log.node_addresses()), (Some(u64::MAX), Some(nodes)));
         assert_eq!((log.peer_addresses(&b), log.peer_watchdog(&b)), ([address].into(), Some(Some(4001))));
         assert_eq!((log.peer_addresses(&a), log.peer_watchdog(&a)), ([].into(), None));
-        assert_eq!(log.spent_assignments(), Some((epoch, spent)));
+        assert_eq!(log.released_assignments(), Some((epoch, released)));
         assert_eq!(log.longest_deadtimes(), Some(deadtimes));
 
-        STORED.iter().for_each(|(key, _)| log.set_note(key, ""));
-        assert!(!log.has_heard_peer() && log.mismatched_config().is_none() && log.refused_version().is_none());
+        STORED_NOTES.iter().for_each(|(key, _)| log.set_note(key, ""));
+        assert!(!log.has_seen_peer() && log.mismatched_config().is_none() && log.unsupported_wire_version().is_none());
     }
 }

@@ -1,10 +1,10 @@
 //! A wrapper that makes omnipaxos cloneable and serialisable. omnipaxos is neither, but it is deterministic, so
 //! replaying the same calls from the same initial state rebuilds the same instance.
 //!
-//! An epoch has few calls, because its entries are bounded. Only ticks and election heartbeats continue for as long as
-//! the epoch lasts, so they are stored as counts. This loses nothing: a heartbeat request changes no state, a reply
-//! counts only for the round that it names, and only the set of a round's replies is evaluated, at the end of the
-//! round.
+//! The history of calls stays small, because the number of entries in an epoch is bounded. Only timer ticks and
+//! election heartbeats continue for as long as the epoch lasts, so they are stored as counts. That loses no
+//! information, for three reasons. A heartbeat request changes no state. A reply counts only for the election round
+//! that it names. The replies of a round are evaluated as a set when the round ends, so their order does not matter.
 
 use crate::storage::{EpochLog, Journal, LogItem};
 use omnipaxos::ballot_leader_election::Ballot;
@@ -17,17 +17,19 @@ use omnipaxos::{ClusterConfig, OmniPaxos, ServerConfig};
 use serde::{Deserialize, Serialize};
 use std::sync::{Arc, OnceLock};
 
-/// The length of an omnipaxos election round, in ticks. The controller normally triggers elections with `campaign`;
-/// these rounds are the fallback.
-const ROUND_TICKS: u64 = 20;
-/// The number of ticks after which omnipaxos resends an unanswered message. The channel loses nothing while it is
-/// connected, and a duplicate `Prepare` gets a second response, which restarts the synchronisation and discards its
-/// progress. The interval is therefore longer than a round takes on the slowest adequate serial line.
+/// The length of an omnipaxos election round, in timer ticks. The controller normally starts elections explicitly;
+/// these periodic rounds are the fallback.
+const ELECTION_ROUND_TICKS: u64 = 20;
+/// The number of timer ticks after which omnipaxos resends an unanswered message.
+///
+/// Resending early does harm: a duplicate `Prepare` gets a second response, which restarts the log synchronisation
+/// from the beginning. It is also unnecessary, because the channel loses nothing while it is connected. The interval is
+/// therefore longer than a Paxos round takes on the slowest supported serial line.
 const RESEND_TICKS: u64 = 10;
 /// The initial capacity of the outgoing message buffer. The default of omnipaxos is tens of thousands.
 const OUTGOING_CAPACITY: usize = 64;
-/// The number of calls and entries in one epoch beyond which the history is dropped: about 4 MB. Only peers that
-/// reconnect endlessly reach it. The instance then cannot be serialised until the next epoch.
+/// The maximum number of calls and entries in the call history of one epoch: about 4 MB. The limit is reached only if
+/// peers reconnect endlessly. The history is then dropped, and the instance cannot be serialised until the next epoch.
 const MAX_HISTORY_SIZE: usize = 16_384;
 
 /// The omnipaxos instance of one epoch. A clone rebuilds its instance on first use, so a clone that is only serialised
@@ -46,37 +48,47 @@ pub(crate) struct Paxos {
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct PaxosInit {
     pub pid: u64,
-    pub voters: u64,
+    #[serde(rename = "voters")]
+    pub voter_count: u64,
     /// The number of the epoch.
-    pub number: u64,
+    #[serde(rename = "number")]
+    pub epoch_number: u64,
     pub log: EpochLog,
 }
 
 /// The serialised form of [`Paxos`].
 #[derive(Serialize, Deserialize)]
 struct SerializedPaxos<B, H> {
-    beginning: B,
+    #[serde(rename = "beginning")]
+    initial_state: B,
     history: H,
 }
 
-/// All calls made to an instance, in an order that has the same effect when replayed.
+/// The calls that were made to an omnipaxos instance. Replaying them in this order rebuilds the same state.
 #[derive(Clone, Default, Serialize, Deserialize)]
 struct CallHistory {
-    calls: Vec<Arc<Call>>,
+    calls: Vec<Arc<PaxosCall>>,
     /// The number of calls plus the entries that they carry.
     size: usize,
     /// The number of completed election rounds.
-    rounds: u64,
+    #[serde(rename = "rounds")]
+    completed_rounds: u64,
     /// The number of ticks in the current round.
-    ticks: u64,
+    #[serde(rename = "ticks")]
+    ticks_in_round: u64,
     /// The replies of the current round that are not in `calls` yet.
     replies: Vec<ElectionReply>,
-    /// The number of ticks in the current round whose messages were collected, and that are not in `calls` yet.
-    quiet: u64,
-    /// True if there is a tick whose messages have not been collected. It is not in `calls` yet.
-    pending: bool,
+    /// The number of timer ticks in the current election round that have not been added to `calls` yet. The outgoing
+    /// messages were collected after each of them.
+    #[serde(rename = "quiet")]
+    drained_ticks: u64,
+    /// True if the outgoing messages of the latest timer tick have not been collected. That tick has not been added to
+    /// `calls` yet.
+    #[serde(rename = "pending")]
+    has_undrained_tick: bool,
     /// True if part of the current round is already in `calls`.
-    mixed: bool,
+    #[serde(rename = "mixed")]
+    is_round_partly_recorded: bool,
 }
 
 /// A heartbeat reply without the number of its round.
@@ -88,20 +100,23 @@ struct ElectionReply {
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-enum Call {
+enum PaxosCall {
     /// A number of complete election rounds that had these replies and no other calls.
     Rounds(Vec<ElectionReply>, u64),
     /// Replies received in the current round.
     Replies(Vec<ElectionReply>),
     /// A number of ticks, each followed by collecting the outgoing messages.
-    Quiet(u64),
+    #[serde(rename = "Quiet")]
+    DrainedTicks(u64),
     Tick,
     Receive(Box<Message<LogItem>>),
     Append(LogItem),
-    Lead,
+    #[serde(rename = "Lead")]
+    BecomeLeader,
     Reconnected(u64),
     Reconfigure(u32, Vec<u8>),
-    Take,
+    #[serde(rename = "Take")]
+    TakeOutgoing,
 }
 
 impl Paxos {
@@ -109,13 +124,13 @@ impl Paxos {
     pub(crate) fn new(init: PaxosInit) -> Paxos {
         let journal = init.log.journal();
         let cluster = ClusterConfig {
-            configuration_id: init.number as u32,
-            nodes: (1..=init.voters).collect(),
+            configuration_id: init.epoch_number as u32,
+            nodes: (1..=init.voter_count).collect(),
             flexible_quorum: None,
         };
         let server = ServerConfig {
             pid: init.pid,
-            election_tick_timeout: ROUND_TICKS,
+            election_tick_timeout: ELECTION_ROUND_TICKS,
             resend_message_tick_timeout: RESEND_TICKS,
             buffer_size: OUTGOING_CAPACITY,
             ..ServerConfig::default()
@@ -134,7 +149,7 @@ impl Paxos {
                 }
             }
             // The voters, pid and number come from a validated cluster state, so a refusal is a bug in Hearth.
-            Err(error) => unreachable!("omnipaxos refused {} voters: {error}", init.voters),
+            Err(error) => unreachable!("omnipaxos refused {} voters: {error}", init.voter_count),
         }
     }
 
@@ -162,23 +177,23 @@ impl Paxos {
 
     pub(crate) fn tick(&mut self) {
         self.instance_mut().tick();
-        self.record(CallHistory::tick);
+        self.update_history(CallHistory::record_tick);
     }
 
     pub(crate) fn handle_incoming(&mut self, message: Message<LogItem>) {
-        let configuration = self.init.number as u32;
-        self.record(|history| history.receive(&message, configuration));
+        let configuration = self.init.epoch_number as u32;
+        self.update_history(|history| history.record_message(&message, configuration));
         self.instance_mut().handle_incoming(message);
     }
 
     /// Proposes an entry. Returns true if omnipaxos accepted the proposal.
     pub(crate) fn append(&mut self, item: LogItem) -> bool {
-        self.record(|history| history.record_call(1, Call::Append(item.clone())));
+        self.update_history(|history| history.record_call(1, PaxosCall::Append(item.clone())));
         self.instance_mut().append(item).is_ok()
     }
 
     pub(crate) fn try_become_leader(&mut self) {
-        self.record(|history| history.record_call(1, Call::Lead));
+        self.update_history(|history| history.record_call(1, PaxosCall::BecomeLeader));
         if self.instance().get_promise().n == 0 {
             // Every voter's election starts with ballot 1, so at the end of the first round the voter with the highest
             // pid would depose a leader with that ballot. Skip the first ballot, and drop the messages that it
@@ -193,14 +208,14 @@ impl Paxos {
     }
 
     pub(crate) fn reconnected(&mut self, pid: u64) {
-        self.record(|history| history.record_call(1, Call::Reconnected(pid)));
+        self.update_history(|history| history.record_call(1, PaxosCall::Reconnected(pid)));
         self.instance_mut().reconnected(pid);
     }
 
-    /// Proposes the end of the epoch. omnipaxos refuses only if another stop-sign is pending, which serves just as
-    /// well.
+    /// Proposes a stop-sign, which ends the epoch. omnipaxos refuses only if another stop-sign is pending. That refusal
+    /// is ignored, because the epoch is ending anyway.
     pub(crate) fn reconfigure(&mut self, number: u32, metadata: Vec<u8>) {
-        self.record(|history| history.record_call(1, Call::Reconfigure(number, metadata.clone())));
+        self.update_history(|history| history.record_call(1, PaxosCall::Reconfigure(number, metadata.clone())));
         // omnipaxos requires at least two nodes. The real voters are in the metadata (R-LEDGER-2).
         let configuration = ClusterConfig { configuration_id: number, nodes: vec![1, 2], flexible_quorum: None };
         let _ = self.instance_mut().reconfigure(configuration, Some(metadata));
@@ -216,7 +231,7 @@ impl Paxos {
         self.collect_outgoing();
         // Producing and collecting election messages has no effect on any other state.
         let has_log_messages = self.outgoing.iter().any(|message| !matches!(message, Message::BLE(_)));
-        self.record(|history| history.drain_outgoing(has_log_messages));
+        self.update_history(|history| history.record_drain(has_log_messages));
         self.may_have_outgoing = false;
         messages.append(&mut self.outgoing);
     }
@@ -226,7 +241,7 @@ impl Paxos {
     }
 
     /// Returns the number of decided entries. A decided stop-sign counts as one more.
-    pub(crate) fn decided(&self) -> usize {
+    pub(crate) fn decided_count(&self) -> usize {
         self.instance().get_decided_idx()
     }
 
@@ -234,7 +249,7 @@ impl Paxos {
         self.instance().get_current_leader()
     }
 
-    pub(crate) fn is_reconfigured(&self) -> Option<StopSign> {
+    pub(crate) fn decided_stop_sign(&self) -> Option<StopSign> {
         self.instance().is_reconfigured()
     }
 
@@ -249,7 +264,7 @@ impl Paxos {
         self.outgoing = outgoing;
     }
 
-    fn record(&mut self, update: impl FnOnce(&mut CallHistory)) {
+    fn update_history(&mut self, update: impl FnOnce(&mut CallHistory)) {
         // A clone is rebuilt from its history on first use. Do that before recording this call, or the call would be
         // made twice.
         self.instance();
@@ -273,27 +288,27 @@ impl Paxos {
         let mut ticks = 0;
         for call in &history.calls {
             match &**call {
-                Call::Rounds(replies, times) => {
+                PaxosCall::Rounds(replies, times) => {
                     for _ in 0..*times {
                         paxos.replay_replies(replies, ticks);
-                        paxos.replay_quiet_ticks(ROUND_TICKS, &mut ticks);
+                        paxos.replay_drained_ticks(ELECTION_ROUND_TICKS, &mut ticks);
                     }
                 }
-                Call::Replies(replies) => paxos.replay_replies(replies, ticks),
-                Call::Quiet(times) => paxos.replay_quiet_ticks(*times, &mut ticks),
-                Call::Tick => paxos.replay_tick(&mut ticks),
-                Call::Receive(message) => paxos.instance_mut().handle_incoming((**message).clone()),
-                Call::Append(item) => drop(paxos.append(item.clone())),
-                Call::Lead => paxos.try_become_leader(),
-                Call::Reconnected(pid) => paxos.reconnected(*pid),
-                Call::Reconfigure(number, metadata) => paxos.reconfigure(*number, metadata.clone()),
-                Call::Take => paxos.discard_messages(),
+                PaxosCall::Replies(replies) => paxos.replay_replies(replies, ticks),
+                PaxosCall::DrainedTicks(times) => paxos.replay_drained_ticks(*times, &mut ticks),
+                PaxosCall::Tick => paxos.replay_tick(&mut ticks),
+                PaxosCall::Receive(message) => paxos.instance_mut().handle_incoming((**message).clone()),
+                PaxosCall::Append(item) => drop(paxos.append(item.clone())),
+                PaxosCall::BecomeLeader => paxos.try_become_leader(),
+                PaxosCall::Reconnected(pid) => paxos.reconnected(*pid),
+                PaxosCall::Reconfigure(number, metadata) => paxos.reconfigure(*number, metadata.clone()),
+                PaxosCall::TakeOutgoing => paxos.discard_messages(),
             }
         }
 
         paxos.replay_replies(&history.replies, ticks);
-        paxos.replay_quiet_ticks(history.quiet, &mut ticks);
-        if history.pending {
+        paxos.replay_drained_ticks(history.drained_ticks, &mut ticks);
+        if history.has_undrained_tick {
             paxos.replay_tick(&mut ticks);
         }
         paxos.discard_messages();
@@ -308,13 +323,13 @@ impl Paxos {
 
     fn replay_replies(&mut self, replies: &[ElectionReply], ticks: u64) {
         for &ElectionReply { ballot, leader, happy } in replies {
-            let reply = HeartbeatReply { round: (ticks / ROUND_TICKS + 1) as u32, ballot, leader, happy };
+            let reply = HeartbeatReply { round: (ticks / ELECTION_ROUND_TICKS + 1) as u32, ballot, leader, happy };
             let message = BLEMessage { from: ballot.pid, to: self.init.pid, msg: HeartbeatMsg::Reply(reply) };
             self.instance_mut().handle_incoming(Message::BLE(message));
         }
     }
 
-    fn replay_quiet_ticks(&mut self, times: u64, ticks: &mut u64) {
+    fn replay_drained_ticks(&mut self, times: u64, ticks: &mut u64) {
         for _ in 0..times {
             self.replay_tick(ticks);
             self.discard_messages();
@@ -351,51 +366,51 @@ impl Clone for Paxos {
 }
 
 impl CallHistory {
-    fn tick(&mut self) {
-        if self.pending {
+    fn record_tick(&mut self) {
+        if self.has_undrained_tick {
             self.flush_round();
         }
-        self.pending = true;
-        self.ticks += 1;
+        self.has_undrained_tick = true;
+        self.ticks_in_round += 1;
     }
 
-    fn drain_outgoing(&mut self, has_log_messages: bool) {
-        if self.pending {
-            self.pending = false;
-            self.quiet += 1;
-            if self.ticks == ROUND_TICKS {
+    fn record_drain(&mut self, has_log_messages: bool) {
+        if self.has_undrained_tick {
+            self.has_undrained_tick = false;
+            self.drained_ticks += 1;
+            if self.ticks_in_round == ELECTION_ROUND_TICKS {
                 self.end_round();
             }
         } else if has_log_messages {
-            self.record_call(1, Call::Take);
+            self.record_call(1, PaxosCall::TakeOutgoing);
         }
     }
 
-    fn receive(&mut self, message: &Message<LogItem>, configuration: u32) {
+    fn record_message(&mut self, message: &Message<LogItem>, configuration: u32) {
         match message {
             Message::BLE(BLEMessage { msg: HeartbeatMsg::Request(_), .. }) => {}
             Message::BLE(BLEMessage { msg: HeartbeatMsg::Reply(reply), .. }) => {
-                if self.pending {
+                if self.has_undrained_tick {
                     self.flush_round();
                 }
                 let HeartbeatReply { round, ballot, leader, happy } = reply.clone();
-                if u64::from(round) == self.rounds + 1 && ballot.config_id == configuration {
+                if u64::from(round) == self.completed_rounds + 1 && ballot.config_id == configuration {
                     self.replies.push(ElectionReply { ballot, leader, happy });
                 }
             }
             Message::SequencePaxos(inner) => {
-                self.record_call(1 + count_entries(inner), Call::Receive(Box::new(message.clone())))
+                self.record_call(1 + count_entries(inner), PaxosCall::Receive(Box::new(message.clone())))
             }
         }
     }
 
-    fn record_call(&mut self, size: usize, call: Call) {
+    fn record_call(&mut self, size: usize, call: PaxosCall) {
         self.flush_round();
-        self.mixed = self.ticks > 0;
-        self.push(size, call);
+        self.is_round_partly_recorded = self.ticks_in_round > 0;
+        self.push_call(size, call);
     }
 
-    fn push(&mut self, size: usize, call: Call) {
+    fn push_call(&mut self, size: usize, call: PaxosCall) {
         self.size += size;
         self.calls.push(call.into());
     }
@@ -404,42 +419,42 @@ impl CallHistory {
     fn flush_round(&mut self) {
         if !self.replies.is_empty() {
             let replies = std::mem::take(&mut self.replies);
-            self.push(1 + replies.len(), Call::Replies(replies));
-            self.mixed = true;
+            self.push_call(1 + replies.len(), PaxosCall::Replies(replies));
+            self.is_round_partly_recorded = true;
         }
-        if self.quiet > 0 {
-            let quiet = std::mem::take(&mut self.quiet);
-            self.push(1, Call::Quiet(quiet));
-            self.mixed = true;
+        if self.drained_ticks > 0 {
+            let drained_ticks = std::mem::take(&mut self.drained_ticks);
+            self.push_call(1, PaxosCall::DrainedTicks(drained_ticks));
+            self.is_round_partly_recorded = true;
         }
-        if std::mem::take(&mut self.pending) {
-            self.push(1, Call::Tick);
-            self.mixed = true;
+        if std::mem::take(&mut self.has_undrained_tick) {
+            self.push_call(1, PaxosCall::Tick);
+            self.is_round_partly_recorded = true;
         }
-        if self.ticks == ROUND_TICKS {
-            self.next_round();
+        if self.ticks_in_round == ELECTION_ROUND_TICKS {
+            self.start_next_round();
         }
     }
 
     fn end_round(&mut self) {
-        if self.mixed || self.quiet != ROUND_TICKS {
+        if self.is_round_partly_recorded || self.drained_ticks != ELECTION_ROUND_TICKS {
             return self.flush_round();
         }
 
-        self.quiet = 0;
+        self.drained_ticks = 0;
         self.replies.sort();
         let replies = std::mem::take(&mut self.replies);
         match self.calls.last_mut().map(Arc::make_mut) {
-            Some(Call::Rounds(last, times)) if *last == replies => *times += 1,
-            _ => self.push(1 + replies.len(), Call::Rounds(replies, 1)),
+            Some(PaxosCall::Rounds(last, times)) if *last == replies => *times += 1,
+            _ => self.push_call(1 + replies.len(), PaxosCall::Rounds(replies, 1)),
         }
-        self.next_round();
+        self.start_next_round();
     }
 
-    fn next_round(&mut self) {
-        self.rounds += 1;
-        self.ticks = 0;
-        self.mixed = false;
+    fn start_next_round(&mut self) {
+        self.completed_rounds += 1;
+        self.ticks_in_round = 0;
+        self.is_round_partly_recorded = false;
     }
 }
 
@@ -458,19 +473,19 @@ impl Serialize for Paxos {
     fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let history =
             self.history.as_ref().ok_or_else(|| serde::ser::Error::custom("this epoch had too many calls"))?;
-        SerializedPaxos { beginning: &self.init, history }.serialize(serializer)
+        SerializedPaxos { initial_state: &self.init, history }.serialize(serializer)
     }
 }
 
 impl<'de> Deserialize<'de> for Paxos {
     fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Paxos, D::Error> {
         let serialized = SerializedPaxos::<PaxosInit, CallHistory>::deserialize(deserializer)?;
-        if serialized.beginning.pid == 0
-            || serialized.beginning.pid > serialized.beginning.voters
-            || serialized.beginning.voters < 2
+        if serialized.initial_state.pid == 0
+            || serialized.initial_state.pid > serialized.initial_state.voter_count
+            || serialized.initial_state.voter_count < 2
         {
             return Err(serde::de::Error::custom("no such voter"));
         }
-        Ok(Paxos::replay(serialized.beginning, serialized.history))
+        Ok(Paxos::replay(serialized.initial_state, serialized.history))
     }
 }

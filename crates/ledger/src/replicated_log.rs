@@ -9,7 +9,7 @@ use crate::founding::Founding;
 use crate::lazy_text::LazyText;
 use crate::message::LogMessage;
 use crate::paxos::{Paxos, PaxosInit};
-use crate::retained::Retained;
+use crate::retained::RetainedChanges;
 use crate::rollback::WriteCounters;
 use crate::storage::{EpochLog, Journal, JournalLine, LogItem};
 use hearth_cib::{ClusterState, Entry, Rejection};
@@ -20,8 +20,8 @@ use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The number of entries after which the DC replaces an epoch with an equal one that starts from a snapshot. This
-/// bounds memory, the log on disk and the restart time (about 300 bytes per entry).
+/// The number of log entries after which the DC compacts the log. It does so by starting a new epoch with the same
+/// voters from a snapshot. This bounds memory, the log on disk and the restart time (about 300 bytes per entry).
 const MAX_EPOCH_ENTRIES: usize = 1000;
 
 /// The parameters of a [`ReplicatedLog`].
@@ -29,14 +29,15 @@ const MAX_EPOCH_ENTRIES: usize = 1000;
 pub struct LogParams {
     /// The name of this node.
     pub local: NodeName,
-    /// The identity to use if the node has no stored state.
+    /// The persistent identity that the node adopts if it has no stored state.
     pub fresh_identity: NodeIdentity,
     /// The nodes listed in ha.cf.
     pub nodes: Vec<NodeName>,
     /// The digest of the node list.
     pub digest: u64,
     /// The interval after which the first epoch is proposed again.
-    pub retry: Duration,
+    #[serde(rename = "retry")]
+    pub retry_interval: Duration,
     /// The seed for the nonces in epoch names.
     pub seed: u64,
 }
@@ -55,7 +56,7 @@ pub enum LogOutput {
     },
     /// A message to send to a peer.
     Send {
-        /// The recipient.
+        /// The node that the message is sent to.
         to: NodeName,
         /// The message to send.
         message: Box<LogMessage>,
@@ -64,7 +65,7 @@ pub enum LogOutput {
     Applied {
         /// The index of the entry.
         index: Index,
-        /// The entry.
+        /// The log entry that was decided.
         entry: Arc<Entry>,
         /// The reason why the entry had no effect, if it was rejected.
         rejection: Option<Rejection>,
@@ -102,37 +103,42 @@ pub struct ReplicatedLog {
     pub(crate) journal: Journal,
     #[serde(rename = "record")]
     pub(crate) cluster_state: Option<ClusterState>,
-    pub(crate) applied: usize,
+    #[serde(rename = "applied")]
+    pub(crate) applied_count: usize,
     #[serde(rename = "rewrite")]
     pub(crate) needs_rewrite: bool,
     #[serde(rename = "lines_behind")]
-    journal_lines: usize,
+    journal_line_count: usize,
     #[serde(skip)]
-    pub(crate) out: Vec<LogOutput>,
+    pub(crate) outputs: Vec<LogOutput>,
     pub(crate) founding: Founding,
-    nonces: u64,
+    #[serde(rename = "nonces")]
+    nonce_state: u64,
     /// The node that is being invited to vote, and the voter that it replaces, if any.
-    pub(crate) inviting: Option<(NodeName, Option<NodeName>)>,
-    /// The number of ticks for which entries have been pending without any decision.
+    #[serde(rename = "inviting")]
+    pub(crate) pending_invitation: Option<(NodeName, Option<NodeName>)>,
+    /// The number of timer ticks for which proposed entries have been pending without any decision.
     #[serde(rename = "waited")]
     stalled_ticks: usize,
     #[serde(rename = "marks")]
     pub(crate) write_counters: WriteCounters,
-    /// A note that waits for the next write.
+    /// The longest deadtimes of the nodes, if they have changed and will be stored with the next disk write.
     #[serde(default)]
     pub(crate) deferred_deadtimes: Option<crate::Deadtimes>,
     #[serde(default)]
-    pub(crate) retained: Retained,
-    /// True if `retained` waits for the next write.
+    pub(crate) retained: RetainedChanges,
+    /// True if the retained operator changes have been modified and will be stored with the next disk write.
     #[serde(default)]
-    pub(crate) is_retained_unstored: bool,
-    /// True if a write has failed, so that this incarnation can no longer keep its promises (R-LEDGER-3).
+    #[serde(rename = "is_retained_unstored")]
+    pub(crate) is_retained_dirty: bool,
+    /// True if a disk write has failed. The replica then stops, because it can no longer keep its Paxos promises
+    /// (R-LEDGER-3).
     pub(crate) stopped: bool,
 }
 
 impl std::fmt::Debug for ReplicatedLog {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Ledger").field("epoch", &self.epoch()).field("decided", &self.decided()).finish()
+        f.debug_struct("Ledger").field("epoch", &self.epoch()).field("decided", &self.decided_index()).finish()
     }
 }
 
@@ -148,18 +154,18 @@ impl Clone for ReplicatedLog {
             paxos: self.paxos.clone(),
             journal: Journal::default(),
             cluster_state: self.cluster_state.clone(),
-            applied: self.applied,
+            applied_count: self.applied_count,
             needs_rewrite: self.needs_rewrite,
-            journal_lines: self.journal_lines,
-            out: self.out.clone(),
+            journal_line_count: self.journal_line_count,
+            outputs: self.outputs.clone(),
             founding: self.founding.clone(),
-            nonces: self.nonces,
-            inviting: self.inviting.clone(),
+            nonce_state: self.nonce_state,
+            pending_invitation: self.pending_invitation.clone(),
             stalled_ticks: self.stalled_ticks,
             write_counters: self.write_counters.clone(),
             deferred_deadtimes: self.deferred_deadtimes.clone(),
             retained: self.retained.clone(),
-            is_retained_unstored: self.is_retained_unstored,
+            is_retained_dirty: self.is_retained_dirty,
             stopped: self.stopped,
         };
 
@@ -196,36 +202,36 @@ impl ReplicatedLog {
             durable.identity,
             params.nodes.clone(),
             params.digest,
-            durable.consent.clone(),
+            durable.acceptor_state.clone(),
             durable.abandoned_epochs.clone(),
-            params.retry,
+            params.retry_interval,
         );
 
         let write_counters = WriteCounters::read(&durable);
         let mut restored = ReplicatedLog {
-            nonces: params.seed,
+            nonce_state: params.seed,
             params,
             durable,
             paxos: None,
             journal: Journal::default(),
             cluster_state: None,
-            applied: 0,
+            applied_count: 0,
             needs_rewrite: state_file.is_none(),
-            journal_lines: lines.len(),
-            out: Vec::new(),
+            journal_line_count: lines.len(),
+            outputs: Vec::new(),
             founding,
-            inviting: None,
+            pending_invitation: None,
             stalled_ticks: 0,
             write_counters,
             deferred_deadtimes: None,
-            retained: Retained::default(),
-            is_retained_unstored: false,
+            retained: RetainedChanges::default(),
+            is_retained_dirty: false,
             stopped: false,
         };
 
         restored.load_epoch();
-        restored.load_retained();
-        restored.out.clear();
+        restored.load_retained_changes();
+        restored.outputs.clear();
         restored.durable.write_counter = restored.write_counters.at_start;
         Ok(restored)
     }
@@ -238,18 +244,18 @@ impl ReplicatedLog {
         self.founding.reconfigure(nodes, digest);
     }
 
-    /// Stops the replica after a failed write has left the disk in an unknown state. This incarnation no longer votes,
-    /// proposes, promises or sends anything. The cluster state stays readable, and the next incarnation starts from the
-    /// disk.
+    /// Stops the replica after a failed write has left the disk in an unknown state. Until the daemon restarts, the
+    /// replica does not vote, propose, promise or send anything. The cluster state stays readable, and the restarted
+    /// daemon will load its state from the disk.
     pub fn stop(&mut self) {
         self.stopped = true;
-        self.out.clear();
+        self.outputs.clear();
     }
 
     /// Returns true if the replica can be serialised: no write or message is pending, and the Paxos call history is
     /// complete.
     pub fn is_idle(&self) -> bool {
-        self.out.is_empty() && self.journal.is_empty() && self.paxos.as_ref().is_none_or(Paxos::is_idle)
+        self.outputs.is_empty() && self.journal.is_empty() && self.paxos.as_ref().is_none_or(Paxos::is_idle)
     }
 
     /// Returns true if the replica can be cloned: no Paxos message is pending, and the call history is complete.
@@ -268,7 +274,7 @@ impl ReplicatedLog {
 
     /// Records an epoch number reported by any node, so that new epochs get a higher one.
     pub fn observe_epoch_number(&mut self, number: u64) {
-        self.durable.number_seen = self.durable.number_seen.max(number);
+        self.durable.highest_epoch_number = self.durable.highest_epoch_number.max(number);
     }
 
     /// Stores the text of a note under `key`.
@@ -289,7 +295,7 @@ impl ReplicatedLog {
                 epoch.log.decide_as_sole_voter(entry);
             }
             self.apply_decided();
-            self.compact_if_long();
+            self.compact_if_needed();
             return true;
         }
 
@@ -298,13 +304,13 @@ impl ReplicatedLog {
         }
         let Some(paxos) = self.paxos.as_mut() else { return false };
         let accepted = paxos.append(LogItem(entry.into()));
-        self.compact_if_long();
+        self.compact_if_needed();
         self.apply_decided();
         accepted
     }
 
-    fn compact_if_long(&mut self) {
-        if self.applied >= MAX_EPOCH_ENTRIES && self.is_dc() {
+    fn compact_if_needed(&mut self) {
+        if self.applied_count >= MAX_EPOCH_ENTRIES && self.is_dc() {
             let voters = self.voters().to_vec();
             self.change_voters(voters);
         }
@@ -317,11 +323,12 @@ impl ReplicatedLog {
         }
         if let Some(paxos) = self.paxos.as_mut() {
             paxos.tick();
-            self.stalled_ticks = if self.has_undecided() { self.stalled_ticks + 1 } else { 0 };
+            self.stalled_ticks = if self.has_undecided_entries() { self.stalled_ticks + 1 } else { 0 };
             let is_retry_due = self.stalled_ticks > 1 && self.stalled_ticks.is_power_of_two();
             if self.is_dc() && is_retry_due && !self.is_stuck() {
-                // R-LEDGER-8: omnipaxos does not resend `Accepted`, so losing one would freeze a pair. Back off
-                // exponentially, because on a slow line the extra traffic would delay the response further.
+                // omnipaxos does not resend `Accepted`, so the loss of that message would block a pair forever. A no-op
+                // entry makes the follower respond again (R-LEDGER-8). Back off exponentially, because on a slow serial
+                // line the extra traffic would delay the response further.
                 if let Some(paxos) = self.paxos.as_mut() {
                     let _ = paxos.append(LogItem(Entry::Noop.into()));
                 }
@@ -331,21 +338,21 @@ impl ReplicatedLog {
     }
 
     /// Tries to become the DC of an epoch of several voters.
-    pub fn campaign(&mut self) {
+    pub fn start_election(&mut self) {
         if let Some(paxos) = self.paxos.as_mut() {
             paxos.try_become_leader();
         }
     }
 
     /// Notifies omnipaxos that the channel to `node` was broken and has been re-established.
-    pub fn reconnected(&mut self, node: &NodeName) {
-        let pid = self.pid_of(node);
+    pub fn notify_reconnected(&mut self, node: &NodeName) {
+        let pid = self.paxos_id_of(node);
         if let (Some(paxos), Some(pid)) = (self.paxos.as_mut(), pid) {
             paxos.reconnected(pid);
         }
     }
 
-    fn pid_of(&self, node: &NodeName) -> Option<u64> {
+    fn paxos_id_of(&self, node: &NodeName) -> Option<u64> {
         self.voters().iter().position(|voter| voter.name == *node).map(|position| position as u64 + 1)
     }
 
@@ -357,12 +364,12 @@ impl ReplicatedLog {
         match message {
             LogMessage::Paxos { epoch, message } => self.handle_paxos(from, &epoch, message),
             LogMessage::Founding(message) => self.handle_founding(from, message),
-            LogMessage::Store { state } => self.handle_store(from, *state),
-            LogMessage::Stored { epoch } => self.handle_stored(from, &epoch),
+            LogMessage::Store { state } => self.handle_store_request(from, *state),
+            LogMessage::Stored { epoch } => self.handle_store_confirmation(from, &epoch),
             LogMessage::Offer { state } => self.handle_offer(*state),
             LogMessage::RequestDecided { epoch, from: index } => self.respond_with_decided(from, &epoch, index),
-            LogMessage::Decided { epoch, from: index, entries } => self.apply_learned(&epoch, index, entries),
-            // These need information that only the controller has, so it handles them and calls the matching methods.
+            LogMessage::Decided { epoch, from: index, entries } => self.apply_received_entries(&epoch, index, entries),
+            // The controller handles these messages, because only it has the information that they need.
             LogMessage::Join(_) | LogMessage::Diverged { .. } | LogMessage::Resigned { .. } => {}
         }
         self.apply_decided();
@@ -377,11 +384,13 @@ impl ReplicatedLog {
             return;
         }
 
-        let local_pid = self.pid_of(&self.params.local);
-        let sender_pid = self.pid_of(from);
-        // R-LEDGER-7: omnipaxos uses these ids as vector indices without checking them.
-        if sender_pid.is_none() || Some(message.get_sender()) != sender_pid || Some(message.get_receiver()) != local_pid
-        {
+        let local_pid = self.paxos_id_of(&self.params.local);
+        let sender_pid = self.paxos_id_of(from);
+        // Validate the sender and receiver ids, because omnipaxos uses them as vector indices without checking them
+        // (R-LEDGER-7).
+        let is_sender_valid = sender_pid == Some(message.get_sender());
+        let is_receiver_valid = local_pid == Some(message.get_receiver());
+        if !is_sender_valid || !is_receiver_valid {
             return;
         }
 
@@ -394,16 +403,17 @@ impl ReplicatedLog {
         self.params.nodes.iter().filter(|name| **name != self.params.local).cloned().collect()
     }
 
-    pub(crate) fn nonce(&mut self) -> u64 {
-        let (nonce, stream) = self.next_nonce();
-        self.nonces = stream;
+    pub(crate) fn take_nonce(&mut self) -> u64 {
+        let (nonce, stream) = self.peek_nonce();
+        self.nonce_state = stream;
         nonce
     }
 
     /// Returns the next nonce and the generator state that follows it.
-    fn next_nonce(&self) -> (u64, u64) {
-        // splitmix64: one stream per purpose, so a new draw elsewhere shifts nothing here.
-        let stream = self.nonces.wrapping_add(0x9e37_79b9_7f4a_7c15);
+    fn peek_nonce(&self) -> (u64, u64) {
+        // This is the splitmix64 generator. Nonces have their own generator, so that random numbers drawn for other
+        // purposes do not change them.
+        let stream = self.nonce_state.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut mixed = stream;
         mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
@@ -413,19 +423,19 @@ impl ReplicatedLog {
     /// Loads the stored epoch as the current one, and applies the decided part of its log.
     pub(crate) fn load_epoch(&mut self) {
         self.paxos = None;
-        self.applied = 0;
+        self.applied_count = 0;
         self.cluster_state = None;
 
         let Some(stored_epoch) = &self.durable.epoch else { return };
-        self.cluster_state = Some(stored_epoch.base.clone());
+        self.cluster_state = Some(stored_epoch.base_state.clone());
         self.journal = stored_epoch.log.journal();
-        let (voters, number) = (stored_epoch.base.voters.len(), stored_epoch.base.epoch.number);
+        let (voters, epoch_number) = (stored_epoch.base_state.voters.len(), stored_epoch.base_state.epoch.number);
         let log = stored_epoch.log.clone();
 
         if voters > 1 && self.is_voter() {
-            let pid = self.pid_of(&self.params.local).unwrap_or(1);
-            let voters = voters as u64;
-            self.paxos = Some(Paxos::new(PaxosInit { pid, voters, number, log }));
+            let pid = self.paxos_id_of(&self.params.local).unwrap_or(1);
+            let voter_count = voters as u64;
+            self.paxos = Some(Paxos::new(PaxosInit { pid, voter_count, epoch_number, log }));
         }
         self.apply_decided();
     }
@@ -435,7 +445,7 @@ impl ReplicatedLog {
         loop {
             let entries: Vec<Arc<Entry>> = match (&self.paxos, &self.durable.epoch) {
                 (Some(paxos), _) => paxos
-                    .read_decided_suffix(self.applied)
+                    .read_decided_suffix(self.applied_count)
                     .unwrap_or_default()
                     .into_iter()
                     .filter_map(|entry| match entry {
@@ -446,8 +456,11 @@ impl ReplicatedLog {
                 // A sole voter reads its own log. A learner has no log, and has already applied the entries that it
                 // received.
                 (None, Some(stored_epoch)) => {
-                    let decided =
-                        stored_epoch.log.entries().get(self.applied..stored_epoch.log.decided()).unwrap_or_default();
+                    let decided = stored_epoch
+                        .log
+                        .entries()
+                        .get(self.applied_count..stored_epoch.log.decided())
+                        .unwrap_or_default();
                     decided.iter().map(|item| item.0.clone()).collect()
                 }
                 (None, None) => return,
@@ -455,11 +468,11 @@ impl ReplicatedLog {
 
             self.flush();
             for entry in entries {
-                self.applied += 1;
-                self.apply(entry);
+                self.applied_count += 1;
+                self.apply_entry(entry);
             }
 
-            let Some(stopsign) = self.paxos.as_ref().and_then(Paxos::is_reconfigured) else { return };
+            let Some(stopsign) = self.paxos.as_ref().and_then(Paxos::decided_stop_sign) else { return };
             let next: Option<NextEpoch> =
                 stopsign.metadata.as_deref().and_then(|bytes| serde_json::from_slice(bytes).ok());
             if !next.is_some_and(|next| self.enter_next_epoch(next)) {
@@ -468,14 +481,15 @@ impl ReplicatedLog {
         }
     }
 
-    pub(crate) fn apply(&mut self, entry: Arc<Entry>) {
-        // An entry learned from another voter also binds this one (R-LEASE-3).
+    pub(crate) fn apply_entry(&mut self, entry: Arc<Entry>) {
+        // A `lost` entry revokes a membership generation even if this node received it from another voter and never
+        // accepted it itself (R-LEASE-3).
         self.revoke_by_entry(&entry);
         let Some(state) = self.cluster_state.as_mut() else { return };
         self.stalled_ticks = 0;
         let index = state.applied.next();
         let rejection = state.apply(index, &entry).err();
-        self.out.push(LogOutput::Applied { index, entry, rejection });
+        self.outputs.push(LogOutput::Applied { index, entry, rejection });
     }
 
     /// Applies every entry that this node has accepted, decided or not, because the peer may have decided it
@@ -484,10 +498,10 @@ impl ReplicatedLog {
         self.flush();
         let Some(stored_epoch) = &self.durable.epoch else { return };
         let entries: Vec<Arc<Entry>> =
-            stored_epoch.log.entries().iter().skip(self.applied).map(|item| item.0.clone()).collect();
+            stored_epoch.log.entries().iter().skip(self.applied_count).map(|item| item.0.clone()).collect();
         for entry in entries {
-            self.applied += 1;
-            self.apply(entry);
+            self.applied_count += 1;
+            self.apply_entry(entry);
         }
     }
 
@@ -496,7 +510,7 @@ impl ReplicatedLog {
         self.observe_epoch_number(state.epoch.number);
         self.revoke_by_state(&state);
 
-        self.durable.epoch = Some(EpochState { base: state, log: EpochLog::default() });
+        self.durable.epoch = Some(EpochState { base_state: state, log: EpochLog::default() });
         self.durable.staged_state = None;
         self.needs_rewrite = true;
         self.load_epoch();
@@ -504,7 +518,7 @@ impl ReplicatedLog {
 
         if let Some(state) = &self.cluster_state {
             let voters = state.voters.iter().map(|voter| voter.name.clone()).collect();
-            self.out.push(LogOutput::EpochBegan { epoch: state.epoch.clone(), voters });
+            self.outputs.push(LogOutput::EpochBegan { epoch: state.epoch.clone(), voters });
         }
     }
 }

@@ -2,22 +2,23 @@
 //! (R-LEDGER-3).
 //!
 //! Every write that other nodes may depend on increments the *write counter* of this node's disk, and nothing
-//! decrements it. A node reports its counter once it is durable. Its peers keep the highest counter that each identity
-//! has reported, with the incarnation that reported it. A later incarnation of that identity that started below it has
-//! lost data. The counter only rises within an incarnation, so the check uses the value at its start, however far the
-//! counter has advanced since.
+//! decrements it. A node reports its counter once it is durable. For each node identity, the peers keep the highest
+//! reported counter and the daemon incarnation that reported it. If a later incarnation starts with a lower counter,
+//! its disk has lost data. The check uses the counter at the start of the incarnation, because later writes could raise
+//! it above the old value and hide the rollback.
 //!
 //! The peers' counters are written together with other journal lines, and nothing waits for them. If a crash loses
 //! them, the peers report them again.
 
 use crate::durable::DurableState;
 use crate::replicated_log::ReplicatedLog;
-use crate::storage::{COUNTERS_NOTE, JournalLine};
+use crate::storage::{JournalLine, WRITE_COUNTERS_KEY};
 use hearth_types::{Incarnation, NodeIdentity};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// The number of tracked identities at which those of non-voters are forgotten.
+/// The maximum number of node identities whose write counters are tracked. When it is reached, the counters of
+/// non-voters are forgotten.
 const MAX_TRACKED_IDENTITIES: usize = 64;
 
 /// The write counters of this node and its peers.
@@ -26,7 +27,8 @@ pub(crate) struct WriteCounters {
     /// The write counter of the local disk when this incarnation started.
     #[serde(rename = "began")]
     pub at_start: u64,
-    seen: BTreeMap<NodeIdentity, (u64, Incarnation)>,
+    #[serde(rename = "seen")]
+    peer_counters: BTreeMap<NodeIdentity, (u64, Incarnation)>,
     #[serde(rename = "unwritten")]
     is_dirty: bool,
 }
@@ -34,15 +36,15 @@ pub(crate) struct WriteCounters {
 impl WriteCounters {
     /// Loads the counters from the stored state. An unreadable note is treated as absent.
     pub(crate) fn read(durable: &DurableState) -> WriteCounters {
-        let seen =
-            durable.notes.get(COUNTERS_NOTE).and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default();
-        WriteCounters { at_start: durable.write_counter, seen, is_dirty: false }
+        let peer_counters =
+            durable.notes.get(WRITE_COUNTERS_KEY).and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default();
+        WriteCounters { at_start: durable.write_counter, peer_counters, is_dirty: false }
     }
 
     pub(crate) fn forget_all(&mut self, durable: &mut DurableState) {
-        self.seen.clear();
+        self.peer_counters.clear();
         self.is_dirty = false;
-        durable.notes.remove(COUNTERS_NOTE);
+        durable.notes.remove(WRITE_COUNTERS_KEY);
     }
 }
 
@@ -57,43 +59,44 @@ impl ReplicatedLog {
         self.write_counters.at_start
     }
 
-    /// Checks whether a peer's disk was rolled back. If this incarnation of `identity` started below a counter that
-    /// another incarnation has reported, returns that counter. The peer has then forgotten its promises, and its log
-    /// messages must be ignored.
+    /// Checks whether a peer's disk was rolled back. `at_start` is the write counter with which the peer's daemon
+    /// started. If another incarnation of `identity` has reported a higher counter, returns that counter. The peer has
+    /// then lost its Paxos promises, and its log messages must be ignored.
     pub fn detect_rollback(&self, identity: NodeIdentity, incarnation: Incarnation, at_start: u64) -> Option<u64> {
-        let (counter, reported_by) = self.write_counters.seen.get(&identity)?;
+        let (counter, reported_by) = self.write_counters.peer_counters.get(&identity)?;
         (*reported_by != incarnation && at_start < *counter).then_some(*counter)
     }
 
     /// Records a durable write counter that a peer has reported. The peer's incarnation must have passed the rollback
     /// check.
     pub fn observe_write_counter(&mut self, identity: NodeIdentity, incarnation: Incarnation, counter: u64) {
-        let previous = self.write_counters.seen.get(&identity);
+        let previous = self.write_counters.peer_counters.get(&identity);
         if previous.is_some_and(|(highest, reported_by)| *reported_by == incarnation && *highest >= counter) {
             return;
         }
 
-        if previous.is_none() && self.write_counters.seen.len() >= MAX_TRACKED_IDENTITIES {
+        if previous.is_none() && self.write_counters.peer_counters.len() >= MAX_TRACKED_IDENTITIES {
             let voters: Vec<NodeIdentity> = self.voters().iter().map(|voter| voter.identity).collect();
-            self.write_counters.seen.retain(|identity, _| voters.contains(identity));
+            self.write_counters.peer_counters.retain(|identity, _| voters.contains(identity));
         }
 
-        self.write_counters.seen.insert(identity, (counter, incarnation));
+        self.write_counters.peer_counters.insert(identity, (counter, incarnation));
         self.write_counters.is_dirty = true;
     }
 
-    /// Forgets the write counter of a peer whose daemon does not maintain one, so that the counter does not reflect its
-    /// writes.
+    /// Forgets the write counter of a peer whose daemon does not maintain one. The stored value would not reflect that
+    /// peer's writes.
     pub fn forget_write_counter(&mut self, identity: NodeIdentity) {
-        self.write_counters.is_dirty |= self.write_counters.seen.remove(&identity).is_some();
+        self.write_counters.is_dirty |= self.write_counters.peer_counters.remove(&identity).is_some();
     }
 
-    /// Switches to the identity drawn for this incarnation, because the local disk has lost promises made under the old
+    /// Gives this node a new persistent identity, because the local disk has lost Paxos promises made under the old
     /// one. The node then joins as if for the first time. The caller must already have abandoned the epoch.
     pub fn replace_identity(&mut self) {
         let fresh = self.params.fresh_identity.0;
         if self.durable.identity.0 == fresh {
-            // A copied disk already has this identity too, so derive another one from it.
+            // The disk already uses the fresh identity, as happens with a copied disk. Derive a different identity from
+            // it.
             self.params.fresh_identity = NodeIdentity(fresh.wrapping_mul(0x5851_f42d_4c95_7f2d).wrapping_add(1));
         }
 
@@ -109,9 +112,9 @@ impl ReplicatedLog {
             return;
         }
 
-        // A value of our own types always serialises.
-        let text = serde_json::to_string(&self.write_counters.seen).unwrap_or_default();
-        self.durable.notes.insert(COUNTERS_NOTE.to_owned(), text.clone());
-        self.journal.push(JournalLine::Note(COUNTERS_NOTE.to_owned(), text));
+        // Serialising a map of write counters cannot fail.
+        let text = serde_json::to_string(&self.write_counters.peer_counters).unwrap_or_default();
+        self.durable.notes.insert(WRITE_COUNTERS_KEY.to_owned(), text.clone());
+        self.journal.push(JournalLine::Note(WRITE_COUNTERS_KEY.to_owned(), text));
     }
 }

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use std::sync::{Arc, Mutex, PoisonError};
 
 /// The key of the durable note that holds the highest write counter of each identity.
-pub(crate) const COUNTERS_NOTE: &str = "marks";
+pub(crate) const WRITE_COUNTERS_KEY: &str = "marks";
 
 /// A log entry as omnipaxos carries it. It is reference-counted because omnipaxos clones it at every step.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -37,8 +37,8 @@ pub enum JournalLine {
     StopSign(Option<StopSign>),
     /// The key and value of a durable note.
     Note(String, String),
-    /// This voter no longer acknowledges the node up to and including this generation (R-LEASE-3). The line outlives
-    /// the entry that caused it.
+    /// A revocation: this voter no longer acknowledges the node's membership, up to and including this generation
+    /// (R-LEASE-3). The revocation remains even if the `lost` entry that caused it is discarded.
     Revoked(NodeName, MembershipGeneration),
     /// Lines that are valid only together. They are stored as one line, so that a torn write cannot keep only some of
     /// them.
@@ -61,14 +61,14 @@ impl JournalLine {
     pub(crate) fn must_be_durable(&self) -> bool {
         match self {
             JournalLine::Decided(_) => false,
-            JournalLine::Note(key, _) => key != COUNTERS_NOTE,
+            JournalLine::Note(key, _) => key != WRITE_COUNTERS_KEY,
             JournalLine::Atomic(lines) => lines.iter().any(JournalLine::must_be_durable),
             _ => true,
         }
     }
 
-    /// Returns true if a disk without this line would break a promise that the node has made. Notes whose keys begin
-    /// with `hint-` are durable but promise nothing, so a backup that lacks them is still valid.
+    /// Returns true if other nodes rely on this journal line, so that a disk without it counts as rolled back. No node
+    /// relies on notes whose keys begin with `hint-`, so a backup that lacks them is still valid.
     pub(crate) fn increments_write_counter(&self) -> bool {
         self.must_be_durable() && !matches!(self, JournalLine::Note(key, _) if key.starts_with("hint-"))
     }
@@ -79,7 +79,8 @@ impl JournalLine {
 pub struct EpochLog {
     promise: Option<Ballot>,
     accepted_round: Option<Ballot>,
-    decided: usize,
+    #[serde(rename = "decided")]
+    decided_count: usize,
     entries: Vec<LogItem>,
     stopsign: Option<StopSign>,
     #[serde(skip)]
@@ -97,7 +98,7 @@ impl PartialEq for Journal {
 }
 
 impl Journal {
-    /// Appends a line.
+    /// Appends a line to the pending journal lines.
     pub fn push(&self, line: JournalLine) {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).push(line);
     }
@@ -145,7 +146,7 @@ impl EpochLog {
             }
             JournalLine::Promise(ballot) => self.promise = Some(ballot),
             JournalLine::AcceptedRound(ballot) => self.accepted_round = Some(ballot),
-            JournalLine::Decided(decided) => self.decided = decided,
+            JournalLine::Decided(decided) => self.decided_count = decided,
             JournalLine::StopSign(stopsign) => self.stopsign = stopsign,
             JournalLine::Atomic(lines) => lines.into_iter().for_each(|line| self.replay(line)),
             JournalLine::Note(..) | JournalLine::Revoked(..) => {}
@@ -159,7 +160,7 @@ impl EpochLog {
 
     /// Returns the number of entries that are known to be decided.
     pub fn decided(&self) -> usize {
-        self.decided.min(self.entries.len())
+        self.decided_count.min(self.entries.len())
     }
 
     /// Returns the accepted stop-sign, which ends the epoch.
@@ -167,7 +168,7 @@ impl EpochLog {
         self.stopsign.as_ref()
     }
 
-    fn write(&mut self, operation: StorageOp<LogItem>) -> StorageResult<()> {
+    fn apply_storage_op(&mut self, operation: StorageOp<LogItem>) -> StorageResult<()> {
         match operation {
             StorageOp::AppendEntry(entry) => self.append_entry(entry),
             StorageOp::AppendEntries(entries) => self.append_entries(entries),
@@ -186,18 +187,18 @@ impl EpochLog {
         let index = self.entries.len();
         let item = LogItem(entry.into());
         self.entries.push(item.clone());
-        self.decided = self.entries.len();
+        self.decided_count = self.entries.len();
         self.journal.push(JournalLine::Entries(index, vec![item]));
-        self.journal.push(JournalLine::Decided(self.decided));
+        self.journal.push(JournalLine::Decided(self.decided_count));
     }
 }
 
 impl Storage<LogItem> for EpochLog {
     fn write_atomically(&mut self, operations: Vec<StorageOp<LogItem>>) -> StorageResult<()> {
-        // A round marked as accepted without its entries, or entries marked as decided but missing, would lose changes
-        // that the cluster has agreed on.
+        // Store all operations as one journal line. Otherwise, a torn write could mark a round as accepted, or entries
+        // as decided, without storing the entries. Changes that the cluster has agreed on would then be lost.
         let journal = std::mem::take(&mut self.journal);
-        let result = operations.into_iter().try_for_each(|operation| self.write(operation));
+        let result = operations.into_iter().try_for_each(|operation| self.apply_storage_op(operation));
         let mut lines = std::mem::replace(&mut self.journal, journal).take();
         match lines.len() {
             0 => {}
@@ -231,15 +232,15 @@ impl Storage<LogItem> for EpochLog {
     }
 
     fn set_decided_idx(&mut self, decided: usize) -> StorageResult<()> {
-        if self.decided != decided {
-            self.decided = decided;
+        if self.decided_count != decided {
+            self.decided_count = decided;
             self.journal.push(JournalLine::Decided(decided));
         }
         Ok(())
     }
 
     fn get_decided_idx(&self) -> StorageResult<usize> {
-        Ok(self.decided)
+        Ok(self.decided_count)
     }
 
     fn set_accepted_round(&mut self, ballot: Ballot) -> StorageResult<()> {
@@ -304,10 +305,10 @@ impl Storage<LogItem> for EpochLog {
 }
 
 /// Appends every node that `entry` declares lost to `out`, with its membership generation.
-pub(crate) fn collect_losses(entry: &Entry, out: &mut Vec<(NodeName, MembershipGeneration)>) {
+pub(crate) fn collect_lost_nodes(entry: &Entry, out: &mut Vec<(NodeName, MembershipGeneration)>) {
     match entry {
         Entry::Lost { node, generation } => out.push((node.clone(), *generation)),
-        Entry::Batch(entries) => entries.iter().for_each(|entry| collect_losses(entry, out)),
+        Entry::Batch(entries) => entries.iter().for_each(|entry| collect_lost_nodes(entry, out)),
         _ => {}
     }
 }

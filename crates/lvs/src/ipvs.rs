@@ -1,9 +1,9 @@
 //! Reads and changes the kernel's table of virtual servers over generic netlink (linux/ip_vs.h). Each network namespace
 //! has its own table.
 
-use hearth_director::balance::{Change, Destination, Destinations, ForwardingMethod, Service, ServiceSettings};
+use hearth_director::balance::{Destination, Destinations, ForwardingMethod, Service, ServiceSettings, TableChange};
 use hearth_net::netlink::{
-    ACK, Attributes, MessageBuilder, Netlink, NetlinkMessage, REQUEST, parse_text, u16_at, u32_at,
+    ACK, AttributeIter, MessageBuilder, Netlink, NetlinkMessage, REQUEST, parse_string_attribute, u16_at, u32_at,
 };
 use nix::sys::socket::SockProtocol;
 use std::io;
@@ -14,7 +14,7 @@ const GENL_ID_CTRL: u16 = 0x10;
 const LIST_FAMILIES: [u8; 4] = [3, 1, 0, 0];
 /// The length of a generic netlink header.
 const GENL_HEADER_LEN: usize = 4;
-const VERSION: u8 = 1;
+const IPVS_GENL_VERSION: u8 = 1;
 
 const NEW_SERVICE: u8 = 1;
 const SET_SERVICE: u8 = 2;
@@ -25,9 +25,9 @@ const SET_SERVER: u8 = 6;
 const DEL_SERVER: u8 = 7;
 const GET_SERVER: u8 = 8;
 
-pub(super) const SERVICE: u16 = 1;
-pub(super) const SERVER: u16 = 2;
-pub(super) const DAEMON: u16 = 3;
+pub(super) const SERVICE_ATTRIBUTE: u16 = 1;
+pub(super) const SERVER_ATTRIBUTE: u16 = 2;
+pub(super) const DAEMON_ATTRIBUTE: u16 = 3;
 
 const PERSISTENT: u32 = 0x01;
 /// The service flags that can be configured. The kernel manages the others.
@@ -38,7 +38,7 @@ const MAX_BATCH: usize = 200;
 
 /// The traffic totals of a virtual or real server.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Counters {
+pub struct TrafficCounters {
     /// The number of connections.
     pub connections: u64,
     /// The number of incoming and outgoing packets.
@@ -53,15 +53,15 @@ pub struct Counters {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RealServerEntry {
     /// The server's forwarding method, weight and connection thresholds.
-    pub share: Destination,
+    pub destination: Destination,
     /// The number of established connections.
-    pub active: u32,
+    pub active_connections: u32,
     /// The number of connections in any other state, such as those that are closing.
-    pub inactive: u32,
+    pub inactive_connections: u32,
     /// The number of clients that persistence binds to the server.
-    pub persistent: u32,
+    pub persistent_clients: u32,
     /// The server's traffic totals.
-    pub counters: Counters,
+    pub counters: TrafficCounters,
 }
 
 /// A virtual server as the kernel lists it.
@@ -74,13 +74,13 @@ pub struct ServiceEntry {
     /// The real servers, in the kernel's order.
     pub servers: Vec<(SocketAddr, RealServerEntry)>,
     /// The virtual server's traffic totals.
-    pub counters: Counters,
+    pub counters: TrafficCounters,
 }
 
 impl ServiceEntry {
     /// Returns the settings of the real servers by address.
-    pub fn shares(&self) -> Destinations {
-        self.servers.iter().map(|(address, entry)| (*address, entry.share)).collect()
+    pub fn destinations(&self) -> Destinations {
+        self.servers.iter().map(|(address, entry)| (*address, entry.destination)).collect()
     }
 }
 
@@ -114,14 +114,18 @@ impl Ipvs {
         Ok(Ipvs { netlink, family })
     }
 
-    pub(super) fn list(&self, command: u8, body: impl Fn(&mut MessageBuilder)) -> io::Result<Vec<NetlinkMessage>> {
-        self.netlink.dump(self.family, &[command, VERSION, 0, 0], body)
+    pub(super) fn dump_entries(
+        &self,
+        command: u8,
+        body: impl Fn(&mut MessageBuilder),
+    ) -> io::Result<Vec<NetlinkMessage>> {
+        self.netlink.dump(self.family, &[command, IPVS_GENL_VERSION, 0, 0], body)
     }
 
     pub(super) fn send_command(&self, command: u8, body: impl FnOnce(&mut MessageBuilder)) -> io::Result<()> {
         let sequence = self.netlink.next_sequence();
         let mut builder = MessageBuilder::default();
-        builder.message(self.family, REQUEST | ACK, sequence, &[command, VERSION, 0, 0], body);
+        builder.message(self.family, REQUEST | ACK, sequence, &[command, IPVS_GENL_VERSION, 0, 0], body);
         self.netlink.commit(builder.bytes(), sequence, sequence).map_err(|refusal| refusal.error)
     }
 
@@ -129,16 +133,19 @@ impl Ipvs {
     ///
     /// # Errors
     /// The kernel does not respond.
-    pub fn table(&self) -> io::Result<Vec<ServiceEntry>> {
-        let services = self.list(GET_SERVICE, |_| {})?;
-        let mut entries: Vec<ServiceEntry> =
-            services.iter().filter_map(|message| parse_service(nested_attribute(message, SERVICE)?)).collect();
+    pub fn read_table(&self) -> io::Result<Vec<ServiceEntry>> {
+        let services = self.dump_entries(GET_SERVICE, |_| {})?;
+        let mut entries: Vec<ServiceEntry> = services
+            .iter()
+            .filter_map(|message| parse_service(nested_attribute(message, SERVICE_ATTRIBUTE)?))
+            .collect();
         for entry in &mut entries {
             let service = entry.service;
-            let servers = self.list(GET_SERVER, |out| out.nest(SERVICE, |out| encode_service_id(out, service)))?;
+            let servers = self
+                .dump_entries(GET_SERVER, |out| out.nest(SERVICE_ATTRIBUTE, |out| encode_service_id(out, service)))?;
             entry.servers = servers
                 .iter()
-                .filter_map(|message| parse_real_server(nested_attribute(message, SERVER)?, service))
+                .filter_map(|message| parse_real_server(nested_attribute(message, SERVER_ATTRIBUTE)?, service))
                 .collect();
         }
         Ok(entries)
@@ -148,13 +155,13 @@ impl Ipvs {
     ///
     /// # Errors
     /// Returns the first change that the kernel refused, with its error.
-    pub fn apply(&self, changes: &[Change]) -> Result<(), (Change, io::Error)> {
+    pub fn apply_changes(&self, changes: &[TableChange]) -> Result<(), (TableChange, io::Error)> {
         let mut first_refusal = None;
         for batch in changes.chunks(MAX_BATCH) {
             let mut builder = MessageBuilder::default();
             let sequences: Vec<u32> = batch.iter().map(|_| self.netlink.next_sequence()).collect();
             for (change, sequence) in batch.iter().zip(&sequences) {
-                let command = [command_for(change), VERSION, 0, 0];
+                let command = [command_for(change), IPVS_GENL_VERSION, 0, 0];
                 builder.message(self.family, REQUEST | ACK, *sequence, &command, |out| encode_change(out, change));
             }
             let (first, last) = (sequences[0], sequences[sequences.len() - 1]);
@@ -172,7 +179,7 @@ fn find_family_id(netlink: &Netlink) -> io::Result<Option<u16>> {
     Ok(families.iter().find_map(|message| {
         let value =
             |wanted: u16| message.attributes(GENL_HEADER_LEN).find(|(kind, _)| *kind == wanted).map(|(_, value)| value);
-        (parse_text(value(2)?) == "IPVS").then(|| u16_at(value(1)?, 0))?
+        (parse_string_attribute(value(2)?) == "IPVS").then(|| u16_at(value(1)?, 0))?
     }))
 }
 
@@ -180,43 +187,46 @@ pub(super) fn nested_attribute(message: &NetlinkMessage, kind: u16) -> Option<&[
     message.attributes(GENL_HEADER_LEN).find(|(attribute_kind, _)| *attribute_kind == kind).map(|(_, value)| value)
 }
 
-fn command_for(change: &Change) -> u8 {
+fn command_for(change: &TableChange) -> u8 {
     match change {
-        Change::Add(..) => NEW_SERVICE,
-        Change::Edit(..) => SET_SERVICE,
-        Change::Remove(_) => DEL_SERVICE,
-        Change::AddServer(..) => NEW_SERVER,
-        Change::EditServer(..) => SET_SERVER,
-        Change::RemoveServer(..) => DEL_SERVER,
+        TableChange::Add(..) => NEW_SERVICE,
+        TableChange::Edit(..) => SET_SERVICE,
+        TableChange::Remove(_) => DEL_SERVICE,
+        TableChange::AddServer(..) => NEW_SERVER,
+        TableChange::EditServer(..) => SET_SERVER,
+        TableChange::RemoveServer(..) => DEL_SERVER,
     }
 }
 
-fn encode_change(out: &mut MessageBuilder, change: &Change) {
+fn encode_change(out: &mut MessageBuilder, change: &TableChange) {
     let service = change.service();
-    out.nest(SERVICE, |out| {
+    out.nest(SERVICE_ATTRIBUTE, |out| {
         encode_service_id(out, service);
-        if let Change::Add(_, settings) | Change::Edit(_, settings) = change {
+        if let TableChange::Add(_, settings) | TableChange::Edit(_, settings) = change {
             encode_settings(out, service, settings);
         }
     });
     match change {
-        Change::AddServer(_, address, share) | Change::EditServer(_, address, share) => {
-            out.nest(SERVER, |out| {
+        TableChange::AddServer(_, address, destination) | TableChange::EditServer(_, address, destination) => {
+            out.nest(SERVER_ATTRIBUTE, |out| {
                 encode_server_address(out, *address);
-                let method: u32 = match share.method {
+                let method: u32 = match destination.method {
                     ForwardingMethod::Nat | ForwardingMethod::FullNat => 0,
                     ForwardingMethod::Tunnel => 2,
                     ForwardingMethod::Direct => 3,
                 };
-                for (kind, value) in
-                    [(3, method), (4, share.weight), (5, share.upper_threshold), (6, share.lower_threshold)]
-                {
+                for (kind, value) in [
+                    (3, method),
+                    (4, destination.weight),
+                    (5, destination.upper_threshold),
+                    (6, destination.lower_threshold),
+                ] {
                     out.attribute(kind, &value.to_ne_bytes());
                 }
             });
         }
-        Change::RemoveServer(_, address) => out.nest(SERVER, |out| encode_server_address(out, *address)),
-        Change::Add(..) | Change::Edit(..) | Change::Remove(_) => {}
+        TableChange::RemoveServer(_, address) => out.nest(SERVER_ATTRIBUTE, |out| encode_server_address(out, *address)),
+        TableChange::Add(..) | TableChange::Edit(..) | TableChange::Remove(_) => {}
     }
 }
 
@@ -272,7 +282,7 @@ fn encode_server_address(out: &mut MessageBuilder, address: SocketAddr) {
 
 /// Returns the value of the attribute of type `wanted`.
 pub(super) fn find_attribute(attributes: &[u8], wanted: u16) -> Option<&[u8]> {
-    Attributes(attributes).find(|(kind, _)| *kind == wanted).map(|(_, value)| value)
+    AttributeIter(attributes).find(|(kind, _)| *kind == wanted).map(|(_, value)| value)
 }
 
 pub(super) fn u32_attribute(attributes: &[u8], wanted: u16) -> Option<u32> {
@@ -314,7 +324,7 @@ fn parse_service(attributes: &[u8]) -> Option<ServiceEntry> {
     };
 
     let settings = ServiceSettings {
-        scheduler: parse_text(find_attribute(attributes, 6)?),
+        scheduler: parse_string_attribute(find_attribute(attributes, 6)?),
         flags: flags & CONFIGURABLE_FLAGS,
         persistence: u32_attribute(attributes, 8).filter(|_| flags & PERSISTENT != 0),
         client_prefix: client_prefix as u8,
@@ -339,24 +349,24 @@ fn parse_real_server(attributes: &[u8], service: Service) -> Option<(SocketAddr,
         _ => ForwardingMethod::Direct,
     };
     let field = |kind| u32_attribute(attributes, kind);
-    let share = Destination { method, weight: field(4)?, upper_threshold: field(5)?, lower_threshold: field(6)? };
+    let destination = Destination { method, weight: field(4)?, upper_threshold: field(5)?, lower_threshold: field(6)? };
     let entry = RealServerEntry {
-        share,
-        active: field(7).unwrap_or(0),
-        inactive: field(8).unwrap_or(0),
-        persistent: field(9).unwrap_or(0),
+        destination,
+        active_connections: field(7).unwrap_or(0),
+        inactive_connections: field(8).unwrap_or(0),
+        persistent_clients: field(9).unwrap_or(0),
         counters: parse_counters(find_attribute(attributes, 12)),
     };
     Some((address, entry))
 }
 
-fn parse_counters(attributes: Option<&[u8]>) -> Counters {
+fn parse_counters(attributes: Option<&[u8]>) -> TrafficCounters {
     let attributes = attributes.unwrap_or_default();
     let field = |kind| {
         let bytes = find_attribute(attributes, kind).and_then(|value| value.get(..8)?.try_into().ok());
         bytes.map_or(0, u64::from_ne_bytes)
     };
-    Counters {
+    TrafficCounters {
         connections: field(1),
         packets: (field(2), field(3)),
         bytes: (field(4), field(5)),

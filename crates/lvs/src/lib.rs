@@ -12,5 +12,5 @@ pub mod sync;
 pub mod translate;
 
 pub use check::HealthChecker;
-pub use ipvs::{Counters, Ipvs, RealServerEntry, ServiceEntry};
+pub use ipvs::{Ipvs, RealServerEntry, ServiceEntry, TrafficCounters};
 pub use sync::SyncDaemon;

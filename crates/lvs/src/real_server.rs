@@ -1,7 +1,7 @@
 //! Configures a host as a real server, which has the virtual IP too but must not advertise it on the network.
 
 use super::settings;
-use hearth_net::link::{ADDRESS_HEADER, Address, Link, Snapshot};
+use hearth_net::link::{ADDRESS_HEADER_LEN, Address, Link, NetworkSnapshot};
 use hearth_net::looks_like_virtual_ip;
 use hearth_net::netlink::{ACK, CREATE, MessageBuilder, Netlink, REPLACE, REQUEST};
 use nix::sys::socket::SockProtocol;
@@ -36,7 +36,7 @@ pub fn start(addresses: &[IpAddr], tunnel: bool) -> io::Result<Vec<String>> {
 
     // Suppress ARP before adding the addresses, or neighbours could learn them.
     for (name, value, effect) in needed {
-        if settings::set(name, value)? {
+        if settings::set_sysctl(name, value)? {
             actions.push(format!("{} = {value}: {effect}", name.replace('/', ".")));
         }
     }
@@ -53,7 +53,7 @@ pub fn start(addresses: &[IpAddr], tunnel: bool) -> io::Result<Vec<String>> {
 /// # Errors
 /// Returns the first change that the kernel refuses.
 pub fn stop(addresses: &[IpAddr]) -> io::Result<()> {
-    let snapshot = Snapshot::read()?;
+    let snapshot = NetworkSnapshot::read()?;
     let is_on_loopback = |ip: &&IpAddr| snapshot.find_address(**ip).any(|(_, link)| link.is_loopback());
     addresses.iter().filter(is_on_loopback).try_for_each(|ip| change_loopback_address(*ip, false))
 }
@@ -63,7 +63,7 @@ pub fn stop(addresses: &[IpAddr]) -> io::Result<()> {
 /// # Errors
 /// The kernel does not respond.
 pub fn find_problems(addresses: &[IpAddr], tunnel: bool) -> io::Result<Vec<String>> {
-    let snapshot = Snapshot::read()?;
+    let snapshot = NetworkSnapshot::read()?;
     let mut problems = Vec::new();
     for ip in addresses {
         // The active director may be a real server too. Its hearthd has then added the address to a network interface.
@@ -98,7 +98,7 @@ pub fn find_problems(addresses: &[IpAddr], tunnel: bool) -> io::Result<Vec<Strin
 fn bring_tunnel_up(name: &str) -> io::Result<()> {
     // Loading the module creates the interface.
     let _ = std::process::Command::new("modprobe").args(["-q", "ipip"]).status();
-    let snapshot = Snapshot::read()?;
+    let snapshot = NetworkSnapshot::read()?;
     let link = snapshot
         .link(name)
         .ok_or_else(|| io::Error::other(format!("there is no interface {name}; run: modprobe ipip")))?;
@@ -113,7 +113,7 @@ fn bring_tunnel_up(name: &str) -> io::Result<()> {
 
 /// Adds an address to lo, or removes it.
 fn change_loopback_address(ip: IpAddr, add: bool) -> io::Result<()> {
-    let snapshot = Snapshot::read()?;
+    let snapshot = NetworkSnapshot::read()?;
     let lo = snapshot.link("lo").ok_or_else(|| io::Error::other("this host has no loopback interface (lo)"))?;
 
     let (family, length, bytes) = match ip {
@@ -122,7 +122,7 @@ fn change_loopback_address(ip: IpAddr, add: bool) -> io::Result<()> {
     };
     let mut header = vec![family as u8, length, 0, 0];
     header.extend_from_slice(&lo.index.to_ne_bytes());
-    assert_eq!(header.len(), ADDRESS_HEADER);
+    assert_eq!(header.len(), ADDRESS_HEADER_LEN);
 
     let (kind, flags) = if add { (libc::RTM_NEWADDR, CREATE | REPLACE) } else { (libc::RTM_DELADDR, 0) };
     send_request(kind, flags, &header, |out| {

@@ -4,7 +4,7 @@
 //! scan therefore takes quadratic time: about a minute for 140,000 entries. Each scan runs on its own thread and handles
 //! connections as it reads them, so a partial scan is useful too.
 
-use crate::sync::Connection;
+use crate::sync::IpvsConnection;
 use std::fs::File;
 use std::io::{self, BufRead, BufReader};
 use std::path::Path;
@@ -12,23 +12,23 @@ use tokio::sync::oneshot;
 
 /// The kernel's connection table.
 pub const CONNECTION_TABLE: &str = "/proc/net/ip_vs_conn";
-/// Connections that are handled together. They fill whole sync datagrams for both IPv4 and IPv6.
+/// The number of connections that are handled together. This many fill whole sync datagrams for both IPv4 and IPv6.
 const BATCH_SIZE: usize = 190;
 
 /// A running scan. Dropping it cancels the scan.
-pub struct Scan {
+pub struct ConnectionScan {
     result: oneshot::Receiver<io::Result<usize>>,
 }
 
-impl Scan {
+impl ConnectionScan {
     /// Starts a thread that reads `table` and passes batches of connections to `handle`. Does not block.
     ///
     /// # Errors
     /// The thread cannot be created.
     pub fn start(
         table: &Path,
-        handle: impl FnMut(&[Connection]) -> io::Result<()> + Send + 'static,
-    ) -> io::Result<Scan> {
+        handle: impl FnMut(&[IpvsConnection]) -> io::Result<()> + Send + 'static,
+    ) -> io::Result<ConnectionScan> {
         let (sender, result) = oneshot::channel();
         let table = table.to_owned();
         std::thread::Builder::new().name("connections".into()).spawn(move || {
@@ -36,7 +36,7 @@ impl Scan {
             // The scan may have been cancelled.
             let _ = sender.send(result);
         })?;
-        Ok(Scan { result })
+        Ok(ConnectionScan { result })
     }
 
     /// Waits for the end of the scan and returns the number of connections. Cancel safe; must not be called again after
@@ -51,7 +51,7 @@ impl Scan {
 
 fn scan_table(
     table: &Path,
-    mut handle: impl FnMut(&[Connection]) -> io::Result<()>,
+    mut handle: impl FnMut(&[IpvsConnection]) -> io::Result<()>,
     is_cancelled: impl Fn() -> bool,
 ) -> io::Result<usize> {
     let (mut batch, mut count) = (Vec::with_capacity(BATCH_SIZE), 0);
@@ -61,7 +61,7 @@ fn scan_table(
         if is_cancelled() {
             return Ok(count);
         }
-        let Some(connection) = Connection::parse(&String::from_utf8_lossy(&line?)) else { continue };
+        let Some(connection) = IpvsConnection::parse(&String::from_utf8_lossy(&line?)) else { continue };
         batch.push(connection);
         count += 1;
         if batch.len() == BATCH_SIZE {

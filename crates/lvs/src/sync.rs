@@ -3,9 +3,9 @@
 //! The master daemon sends a connection only when its packets arrive. [`SyncSender`] covers connections that were idle,
 //! or that began while no backup was listening: it builds the same datagrams from the whole table.
 
-use super::ipvs::{DAEMON, Ipvs, ServiceEntry, find_attribute, nested_attribute, u32_attribute};
+use super::ipvs::{DAEMON_ATTRIBUTE, Ipvs, ServiceEntry, find_attribute, nested_attribute, u32_attribute};
 use hearth_director::balance::{ForwardingMethod, Service};
-use hearth_net::netlink::parse_text;
+use hearth_net::netlink::parse_string_attribute;
 use socket2::{Domain, Protocol, Socket, Type};
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV4};
@@ -20,8 +20,8 @@ const SYNC_GROUP: SocketAddrV4 = SocketAddrV4::new(Ipv4Addr::new(224, 0, 0, 81),
 /// its connection count into a byte.
 const MAX_DATAGRAM_PAYLOAD: usize = 1400;
 
-/// The connection flags of linux/ip_vs.h for a connection that is not established, and for a persistence template,
-/// which stands for a returning client instead of a connection.
+/// The connection flags of linux/ip_vs.h for a connection that is not established, and for a persistence template. A
+/// template is not a real connection; it binds a returning client to its real server.
 const INACTIVE: u32 = 0x0100;
 const TEMPLATE: u32 = 0x1000;
 /// The message type of an IPv6 connection.
@@ -54,7 +54,7 @@ pub struct SyncDaemon {
 }
 
 impl SyncDaemon {
-    fn state(is_master: bool) -> u32 {
+    fn role_code(is_master: bool) -> u32 {
         if is_master { 1 } else { 2 }
     }
 }
@@ -64,16 +64,16 @@ impl Ipvs {
     ///
     /// # Errors
     /// The kernel does not respond.
-    pub fn daemons(&self) -> io::Result<Vec<SyncDaemon>> {
-        let listed = self.list(GET_DAEMON, |_| {})?;
+    pub fn sync_daemons(&self) -> io::Result<Vec<SyncDaemon>> {
+        let listed = self.dump_entries(GET_DAEMON, |_| {})?;
         let parse = |attributes: &[u8]| {
             Some(SyncDaemon {
-                is_master: u32_attribute(attributes, 1)? == SyncDaemon::state(true),
-                interface: parse_text(find_attribute(attributes, 2)?),
+                is_master: u32_attribute(attributes, 1)? == SyncDaemon::role_code(true),
+                interface: parse_string_attribute(find_attribute(attributes, 2)?),
                 id: u32_attribute(attributes, 3)? as u8,
             })
         };
-        Ok(listed.iter().filter_map(|message| parse(nested_attribute(message, DAEMON)?)).collect())
+        Ok(listed.iter().filter_map(|message| parse(nested_attribute(message, DAEMON_ATTRIBUTE)?)).collect())
     }
 
     /// Starts the wanted daemon unless it is already running. Replaces a daemon of the same role that has other
@@ -82,7 +82,7 @@ impl Ipvs {
     /// # Errors
     /// The kernel refuses the daemon, for example because the interface does not exist.
     pub fn ensure_daemon(&self, wanted: &SyncDaemon) -> io::Result<()> {
-        if let Some(old) = self.daemons()?.into_iter().find(|old| old.is_master == wanted.is_master) {
+        if let Some(old) = self.sync_daemons()?.into_iter().find(|old| old.is_master == wanted.is_master) {
             if old == *wanted {
                 return Ok(());
             }
@@ -90,8 +90,8 @@ impl Ipvs {
         }
 
         self.send_command(NEW_DAEMON, |out| {
-            out.nest(DAEMON, |out| {
-                out.attribute(1, &SyncDaemon::state(wanted.is_master).to_ne_bytes());
+            out.nest(DAEMON_ATTRIBUTE, |out| {
+                out.attribute(1, &SyncDaemon::role_code(wanted.is_master).to_ne_bytes());
                 out.text(2, &wanted.interface);
                 out.attribute(3, &u32::from(wanted.id).to_ne_bytes());
             });
@@ -103,11 +103,11 @@ impl Ipvs {
     /// # Errors
     /// The kernel refuses.
     pub fn stop_daemon(&self, is_master: bool) -> io::Result<()> {
-        if !self.daemons()?.iter().any(|daemon| daemon.is_master == is_master) {
+        if !self.sync_daemons()?.iter().any(|daemon| daemon.is_master == is_master) {
             return Ok(());
         }
-        let state = SyncDaemon::state(is_master).to_ne_bytes();
-        self.send_command(DEL_DAEMON, |out| out.nest(DAEMON, |out| out.attribute(1, &state)))
+        let state = SyncDaemon::role_code(is_master).to_ne_bytes();
+        self.send_command(DEL_DAEMON, |out| out.nest(DAEMON_ATTRIBUTE, |out| out.attribute(1, &state)))
     }
 }
 
@@ -116,8 +116,8 @@ impl Ipvs {
 pub enum SyncScope {
     /// Only the other nodes.
     OtherNodes,
-    /// This node too. Its backup daemon then binds connections that arrived before their virtual servers existed to
-    /// those servers.
+    /// All nodes, including this one. Connections that this node received before their virtual servers existed are then
+    /// bound to those servers by its backup daemon.
     AllNodes,
 }
 
@@ -145,7 +145,7 @@ impl SyncSender {
     ///
     /// # Errors
     /// A datagram cannot be sent.
-    pub fn send(&self, connections: &[Connection]) -> io::Result<()> {
+    pub fn send(&self, connections: &[IpvsConnection]) -> io::Result<()> {
         let encoded: Vec<Vec<u8>> =
             connections.iter().filter_map(|connection| connection.encode(&self.table)).collect();
         for datagram in build_datagrams(&encoded, self.id) {
@@ -186,7 +186,7 @@ fn parse_address(text: &str) -> Option<IpAddr> {
     }
 }
 
-fn first_word(ip: IpAddr) -> u32 {
+fn leading_32_bits(ip: IpAddr) -> u32 {
     match ip {
         IpAddr::V4(ip) => ip.into(),
         IpAddr::V6(ip) => (u128::from(ip) >> 96) as u32,
@@ -203,7 +203,7 @@ fn find_forwarding(
 ) -> Option<(ForwardingMethod, u32)> {
     let server_method = |entry: &ServiceEntry| {
         let is_server = |listed: SocketAddr| listed.ip() == server.ip() && [0, server.port()].contains(&listed.port());
-        entry.servers.iter().find(|(address, _)| is_server(*address)).map(|(_, real)| real.share.method)
+        entry.servers.iter().find(|(address, _)| is_server(*address)).map(|(_, real)| real.destination.method)
     };
 
     // Prefer the most specific service: by address and port, then by address alone, then by mark.
@@ -217,7 +217,9 @@ fn find_forwarding(
         Service::Tcp(_) => protocol == 6,
         Service::Udp(_) => protocol == 17,
         // The persistence template of a firewall-mark service has the mark in place of its address.
-        Service::Mark { mark, is_ipv6 } => is_ipv6 == to.is_ipv6() && (protocol != 0 || first_word(to.ip()) == mark),
+        Service::Mark { mark, is_ipv6 } => {
+            is_ipv6 == to.is_ipv6() && (protocol != 0 || leading_32_bits(to.ip()) == mark)
+        }
     };
 
     let candidates = table.iter().filter(accepts).filter(|entry| rank(entry.service) < 3);
@@ -229,7 +231,7 @@ fn find_forwarding(
 }
 
 /// An entry of the kernel's connection table.
-pub struct Connection {
+pub struct IpvsConnection {
     pub(super) protocol: u8,
     pub(super) from: SocketAddr,
     pub(super) to: SocketAddr,
@@ -238,8 +240,8 @@ pub struct Connection {
     pub(super) expires_s: u32,
 }
 
-impl Connection {
-    pub(super) fn parse(line: &str) -> Option<Connection> {
+impl IpvsConnection {
+    pub(super) fn parse(line: &str) -> Option<IpvsConnection> {
         let fields: Vec<&str> = line.split_whitespace().collect();
         let [name, from, from_port, to, to_port, server, server_port, state, expires, ..] = fields[..] else {
             return None;
@@ -259,10 +261,11 @@ impl Connection {
             6 if from.port() != 0 => TCP_STATES.iter().position(|state_name| *state_name == state)?,
             _ => 0,
         };
-        Some(Connection { protocol, from, to, server, state, expires_s: expires.parse().ok()? })
+        Some(IpvsConnection { protocol, from, to, server, state, expires_s: expires.parse().ok()? })
     }
 
-    /// Returns true for a persistence template, which stands for a returning client and has neither a port nor a state.
+    /// Returns true for a persistence template, which binds a returning client to its real server and has neither a
+    /// port nor a state.
     pub(super) fn is_template(&self) -> bool {
         self.from.port() == 0
     }
@@ -302,19 +305,25 @@ impl Connection {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Counters, RealServerEntry};
+    use crate::{RealServerEntry, TrafficCounters};
     use hearth_director::balance::{Destination, ServiceSettings};
 
     fn table(service: Service, server: &str, method: ForwardingMethod) -> Vec<ServiceEntry> {
-        let share = Destination { method, weight: 1, upper_threshold: 0, lower_threshold: 0 };
-        let real = RealServerEntry { share, active: 0, inactive: 0, persistent: 0, counters: Counters::default() };
+        let destination = Destination { method, weight: 1, upper_threshold: 0, lower_threshold: 0 };
+        let real = RealServerEntry {
+            destination,
+            active_connections: 0,
+            inactive_connections: 0,
+            persistent_clients: 0,
+            counters: TrafficCounters::default(),
+        };
         let settings = ServiceSettings { scheduler: "rr".into(), flags: 0, persistence: None, client_prefix: 32 };
         let servers = vec![(server.parse().expect("an address"), real)];
-        vec![ServiceEntry { service, settings, servers, counters: Counters::default() }]
+        vec![ServiceEntry { service, settings, servers, counters: TrafficCounters::default() }]
     }
 
     fn encode_line(line: &str, table: &[ServiceEntry]) -> Option<Vec<u8>> {
-        Connection::parse(line)?.encode(table)
+        IpvsConnection::parse(line)?.encode(table)
     }
 
     fn web(method: ForwardingMethod) -> Vec<ServiceEntry> {

@@ -14,10 +14,10 @@
 //! client's next packet would match no connection, and the kernel would reset it. [`ConnectionAdopter`] therefore adds
 //! each connection to the new owner's connection tracking.
 
-use super::sync::Connection;
+use super::sync::IpvsConnection;
 use hearth_director::balance::{ForwardingMethod, Service, VirtualServer};
 use hearth_net::netlink::{ACK, APPEND, CREATE, MessageBuilder, Netlink, REQUEST};
-use hearth_net::{FULLNAT_PREFIX, identifier};
+use hearth_net::{FULLNAT_PREFIX, encode_identifier};
 use nix::sys::socket::SockProtocol;
 use std::collections::BTreeSet;
 use std::io;
@@ -56,12 +56,12 @@ pub fn fullnat_pairs(servers: &[VirtualServer]) -> AddressPairs {
     servers.iter().flat_map(pairs_of).collect()
 }
 
-fn bytes(ip: IpAddr) -> Vec<u8> {
+fn ip_octets(ip: IpAddr) -> Vec<u8> {
     hearth_net::octets(ip)
 }
 
 fn table_name(file: &str) -> String {
-    format!("{FULLNAT_PREFIX}{}", identifier(file))
+    format!("{FULLNAT_PREFIX}{}", encode_identifier(file))
 }
 
 /// Returns the rules for the configuration file `file` as the kernel lists them, for noticing that a firewall reload
@@ -126,50 +126,50 @@ pub fn install_rules(file: &str, pairs: &AddressPairs) -> io::Result<()> {
             });
         }
 
-        netlink.reserve(last);
+        netlink.reserve_sequences(last);
         batch.message(BATCH_END, REQUEST, 0, &[0, 0, 0, 10], |_| {});
         netlink.commit(batch.bytes(), first, last - 1).map_err(|refusal| refusal.error)?;
     }
     Ok(())
 }
 
-fn expression(rule: &mut MessageBuilder, name: &str, body: impl FnOnce(&mut MessageBuilder)) {
+fn encode_expression(rule: &mut MessageBuilder, name: &str, body: impl FnOnce(&mut MessageBuilder)) {
     rule.nest(1, |expression| {
         expression.text(1, name);
         expression.nest(2, body);
     });
 }
 
-fn equals(rule: &mut MessageBuilder, ip: IpAddr) {
-    expression(rule, "cmp", |data| {
+fn encode_ip_comparison(rule: &mut MessageBuilder, ip: IpAddr) {
+    encode_expression(rule, "cmp", |data| {
         data.number(1, 1);
         data.number(2, libc::NFT_CMP_EQ as u32);
-        data.nest(3, |value| value.attribute(1, &bytes(ip)));
+        data.nest(3, |value| value.attribute(1, &ip_octets(ip)));
     });
 }
 
 fn encode_snat_rule(rule: &mut MessageBuilder, virtual_ip: IpAddr, real: IpAddr) {
-    expression(rule, "ct", |data| {
+    encode_expression(rule, "ct", |data| {
         data.number(1, 1);
         data.number(2, libc::NFT_CT_DST as u32);
         data.attribute(3, &[0]);
     });
-    equals(rule, virtual_ip);
+    encode_ip_comparison(rule, virtual_ip);
 
     let (offset, length, family) =
         if real.is_ipv4() { (16, 4, libc::NFPROTO_IPV4) } else { (24, 16, libc::NFPROTO_IPV6) };
-    expression(rule, "payload", |data| {
+    encode_expression(rule, "payload", |data| {
         for (kind, value) in [(1, 1), (2, 1), (3, offset), (4, length)] {
             data.number(kind, value);
         }
     });
-    equals(rule, real);
+    encode_ip_comparison(rule, real);
 
-    expression(rule, "immediate", |data| {
+    encode_expression(rule, "immediate", |data| {
         data.number(1, 1);
-        data.nest(2, |value| value.attribute(1, &bytes(virtual_ip)));
+        data.nest(2, |value| value.attribute(1, &ip_octets(virtual_ip)));
     });
-    expression(rule, "nat", |data| {
+    encode_expression(rule, "nat", |data| {
         for (kind, value) in [(1, libc::NFT_NAT_SNAT as u32), (2, family as u32), (3, 1), (4, 1)] {
             data.number(kind, value);
         }
@@ -202,13 +202,13 @@ impl ConnectionAdopter {
     ///
     /// # Errors
     /// The kernel has no connection tracking over netlink.
-    pub fn adopt(&self, connections: &[Connection]) -> io::Result<()> {
-        let is_translated = |connection: &&Connection| {
+    pub fn adopt_connections(&self, connections: &[IpvsConnection]) -> io::Result<()> {
+        let is_translated = |connection: &&IpvsConnection| {
             let service =
                 if connection.protocol == 17 { Service::Udp(connection.to) } else { Service::Tcp(connection.to) };
             !connection.is_template() && self.translated.contains(&(service, connection.server))
         };
-        let selected: Vec<&Connection> = connections.iter().filter(is_translated).collect();
+        let selected: Vec<&IpvsConnection> = connections.iter().filter(is_translated).collect();
         for chunk in selected.chunks(MAX_BATCH) {
             let mut batch = MessageBuilder::default();
             let sequences: Vec<u32> = chunk.iter().map(|_| self.netlink.next_sequence()).collect();
@@ -230,7 +230,7 @@ impl ConnectionAdopter {
 
 /// Encodes a connection as it was before source NAT, together with that translation. The kernel derives the rest of the
 /// entry.
-fn encode_conntrack_entry(message: &mut MessageBuilder, connection: &Connection) {
+fn encode_conntrack_entry(message: &mut MessageBuilder, connection: &IpvsConnection) {
     encode_tuple(message, 1, connection.protocol, connection.from, connection.to);
     encode_tuple(message, 2, connection.protocol, connection.server, connection.from);
     message.number(3, ESTABLISHED_STATUS);
@@ -241,8 +241,8 @@ fn encode_conntrack_entry(message: &mut MessageBuilder, connection: &Connection)
     message.number(7, connection.expires_s.max(1));
     message.nest(6, |source| {
         let (min_attribute, max_attribute) = if connection.to.is_ipv4() { (1, 2) } else { (4, 5) };
-        source.attribute(min_attribute, &bytes(connection.to.ip()));
-        source.attribute(max_attribute, &bytes(connection.to.ip()));
+        source.attribute(min_attribute, &ip_octets(connection.to.ip()));
+        source.attribute(max_attribute, &ip_octets(connection.to.ip()));
         source.nest(3, |ports| {
             ports.attribute(1, &connection.from.port().to_be_bytes());
             ports.attribute(2, &connection.from.port().to_be_bytes());
@@ -254,8 +254,8 @@ fn encode_tuple(message: &mut MessageBuilder, kind: u16, protocol: u8, from: Soc
     message.nest(kind, |tuple| {
         tuple.nest(1, |ips| {
             let (source, destination) = if from.is_ipv4() { (1, 2) } else { (3, 4) };
-            ips.attribute(source, &bytes(from.ip()));
-            ips.attribute(destination, &bytes(to.ip()));
+            ips.attribute(source, &ip_octets(from.ip()));
+            ips.attribute(destination, &ip_octets(to.ip()));
         });
         tuple.nest(2, |ports| {
             ports.attribute(1, &[protocol]);

@@ -26,10 +26,11 @@ pub enum PeerEvent {
         new: Incarnation,
         /// True if the old incarnation had announced its shutdown or was dead, so that its heartbeats were no longer
         /// expected.
-        was_gone: bool,
+        #[serde(rename = "was_gone")]
+        was_dead_or_leaving: bool,
     },
-    /// A replaced incarnation is current again, because its replacement has been silent for `deadtime` and it has
-    /// answered a challenge since then (R-WIRE-4).
+    /// The peer's previous incarnation has become current again. This happens when the incarnation that replaced it has
+    /// been silent for `deadtime`, and the previous one has answered a challenge since then (R-WIRE-4).
     Returned {
         /// The name of the peer.
         node: NodeName,
@@ -105,7 +106,7 @@ pub enum PeerEvent {
 /// The cause of a late heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LateCause {
-    /// The sender reported a stall, or skipped no message number.
+    /// The sender was stalled. Either it reported a stall, or its message numbers have no gap, so no packet was lost.
     SenderStalled,
     /// This node was stalled.
     ReceiverStalled,

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 /// The number of consecutive packets after which a path is up.
 const PACKETS_UNTIL_UP: u8 = 3;
 /// The inverse of the weight of a new sample in the moving averages.
-const SMOOTHING: u64 = 8;
+const SMOOTHING_DIVISOR: u64 = 8;
 
 /// The state and statistics of one heartbeat path to one peer.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -21,12 +21,15 @@ pub struct PeerLink {
     /// True if the path is up.
     pub up: bool,
     #[serde(rename = "in_a_row")]
-    consecutive: u8,
+    consecutive_packets: u8,
     /// The highest sequence number received.
-    newest: u64,
-    /// The number of packets received since sequence number `first`.
-    received: u64,
-    first: u64,
+    #[serde(rename = "newest")]
+    highest_sequence: u64,
+    /// The number of packets received since sequence number `first_sequence`.
+    #[serde(rename = "received")]
+    received_count: u64,
+    #[serde(rename = "first")]
+    first_sequence: u64,
     /// The mean round-trip time in microseconds, or zero if it is unknown.
     pub rtt_us: u64,
     /// The mean deviation of the packet interval from `keepalive`, in microseconds.
@@ -39,10 +42,10 @@ impl PeerLink {
             window: SequenceWindow::new(),
             last_received_at: Timestamp::ZERO,
             up: false,
-            consecutive: 0,
-            newest: 0,
-            received: 0,
-            first: 0,
+            consecutive_packets: 0,
+            highest_sequence: 0,
+            received_count: 0,
+            first_sequence: 0,
             rtt_us: 0,
             jitter_us: 0,
         }
@@ -50,23 +53,23 @@ impl PeerLink {
 
     /// Records a fresh packet, and returns true if it brings the path up.
     pub(crate) fn on_packet(&mut self, at: Timestamp, sequence: u64, keepalive: Duration) -> bool {
-        if self.received == 0 {
-            self.first = sequence;
-        } else if self.last_received_at > Timestamp::ZERO && sequence.checked_sub(1) == Some(self.newest) {
+        if self.received_count == 0 {
+            self.first_sequence = sequence;
+        } else if self.last_received_at > Timestamp::ZERO && sequence.checked_sub(1) == Some(self.highest_sequence) {
             let spacing = at.since(self.last_received_at).as_micros() as u64;
             let deviation = spacing.abs_diff(keepalive.as_micros() as u64);
-            self.jitter_us = smooth(self.jitter_us, deviation);
+            self.jitter_us = update_moving_average(self.jitter_us, deviation);
         }
 
-        self.received += 1;
-        self.newest = self.newest.max(sequence);
+        self.received_count += 1;
+        self.highest_sequence = self.highest_sequence.max(sequence);
         self.last_received_at = self.last_received_at.max(at);
-        self.consecutive = self.consecutive.saturating_add(1).min(PACKETS_UNTIL_UP);
+        self.consecutive_packets = self.consecutive_packets.saturating_add(1).min(PACKETS_UNTIL_UP);
 
-        if !self.up && self.consecutive >= PACKETS_UNTIL_UP {
+        if !self.up && self.consecutive_packets >= PACKETS_UNTIL_UP {
             self.up = true;
             // Packets that were lost while the path was down say nothing about its current quality.
-            (self.first, self.received) = (self.newest, 1);
+            (self.first_sequence, self.received_count) = (self.highest_sequence, 1);
             return true;
         }
         false
@@ -74,20 +77,20 @@ impl PeerLink {
 
     /// Adds a sample to the mean round-trip time.
     pub(crate) fn record_rtt(&mut self, rtt: Duration) {
-        self.rtt_us = smooth(self.rtt_us, rtt.as_micros() as u64);
+        self.rtt_us = update_moving_average(self.rtt_us, rtt.as_micros() as u64);
     }
 
     /// Marks the path as down after `deadtime` of silence.
     pub(crate) fn mark_down(&mut self) {
         self.up = false;
-        self.consecutive = 0;
+        self.consecutive_packets = 0;
     }
 
     /// Resets the sequence numbers for a new incarnation of the peer.
     pub(crate) fn on_peer_restart(&mut self) {
         *self = PeerLink {
             up: self.up,
-            consecutive: self.consecutive,
+            consecutive_packets: self.consecutive_packets,
             last_received_at: self.last_received_at,
             rtt_us: self.rtt_us,
             jitter_us: self.jitter_us,
@@ -98,7 +101,10 @@ impl PeerLink {
     /// Returns the share of this incarnation's packets that were lost since the path came up, in thousandths.
     pub fn loss_permille(&self) -> u32 {
         // The peer chooses the sequence numbers, so the product may not fit 64 bits.
-        let (expected, received) = (u128::from(self.newest.saturating_sub(self.first)) + 1, u128::from(self.received));
+        let (expected, received) = (
+            u128::from(self.highest_sequence.saturating_sub(self.first_sequence)) + 1,
+            u128::from(self.received_count),
+        );
         if received == 0 || expected <= received {
             return 0;
         }
@@ -106,8 +112,8 @@ impl PeerLink {
     }
 }
 
-fn smooth(mean: u64, sample: u64) -> u64 {
-    if mean == 0 { sample } else { (mean * (SMOOTHING - 1) + sample) / SMOOTHING }
+fn update_moving_average(mean: u64, sample: u64) -> u64 {
+    if mean == 0 { sample } else { (mean * (SMOOTHING_DIVISOR - 1) + sample) / SMOOTHING_DIVISOR }
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@ mod boot;
 mod liveness;
 mod sequence;
 
-use crate::peers::Peers;
+use crate::peers::PeerMap;
 use crate::{Liveness, PeerEvent, PeerLink, PeerView, RejectedPackets};
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::sync::Arc;
@@ -13,7 +13,7 @@ use core::net::IpAddr;
 use core::time::Duration;
 use hearth_types::{Incarnation, LinkId, MessageNumber, NodeName, Timestamp};
 use hearth_wire::{Heartbeat, PacketErrorKind, PeerReport, WINDOW_BITS};
-use liveness::{clear_duplicate, end_lateness, expire_duplicate, record_duplicate, update_liveness};
+use liveness::{clear_duplicate, expire_duplicate, record_duplicate, report_late_ended, update_liveness};
 use serde::{Deserialize, Serialize};
 
 /// The maximum number of source addresses of rejected packets that are stored for a peer. Each interface contributes
@@ -35,26 +35,32 @@ pub struct MembershipParams {
     pub deadtime: Duration,
     /// The duration of silence after which a peer is reported as late.
     pub warntime: Duration,
-    /// The replacement for `deadtime` from the start of the daemon until a peer's first packet (R-MEM-8).
+    /// The silence timeout that applies instead of `deadtime` from the start of the daemon until a peer's first packet
+    /// (R-MEM-8).
     pub initdead: Duration,
 }
 
-/// This node's view of its peers, and the numbers of its own heartbeats.
+/// This node's view of its peers, and the message numbers and creation times of its own heartbeats.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Membership {
     params: MembershipParams,
-    peers: Peers,
-    /// The time from which silence counts: the start of the daemon, or the end of a local pause (R-MEM-5).
+    peers: PeerMap,
+    /// The time from which the silence of peers is measured: the start of the daemon, or the end of a local pause
+    /// (R-MEM-5).
     listening_since: Timestamp,
     started_at: Timestamp,
-    number: MessageNumber,
-    sequence: u64,
+    #[serde(rename = "number")]
+    last_message_number: MessageNumber,
+    #[serde(rename = "sequence")]
+    last_sequence: u64,
     /// The creation times of the most recent local heartbeats, oldest first.
-    sent: VecDeque<(MessageNumber, Timestamp)>,
+    #[serde(rename = "sent")]
+    send_times: VecDeque<(MessageNumber, Timestamp)>,
     /// Tracks another host that uses this node's name.
     #[serde(rename = "own_clone")]
     local_duplicate: PeerView,
-    stall: Duration,
+    #[serde(rename = "stall")]
+    longest_stall: Duration,
     stalled_at: Option<Timestamp>,
     /// After a local stall, no peer is declared dead before this time, so that the packets that arrived meanwhile can
     /// be read first.
@@ -68,17 +74,17 @@ pub struct Membership {
 impl Membership {
     /// Creates a view in which no peer has been seen yet.
     pub fn new(params: MembershipParams, now: Timestamp) -> Membership {
-        let peers = Peers::new(&params.peers);
+        let peers = PeerMap::new(&params.peers);
         Membership {
             params,
             peers,
             listening_since: now,
             started_at: now,
-            number: MessageNumber(0),
-            sequence: 0,
-            sent: VecDeque::new(),
+            last_message_number: MessageNumber(0),
+            last_sequence: 0,
+            send_times: VecDeque::new(),
             local_duplicate: PeerView::new(),
-            stall: Duration::ZERO,
+            longest_stall: Duration::ZERO,
             stalled_at: None,
             dead_not_before: Timestamp::ZERO,
             network_up_since: None,
@@ -107,7 +113,7 @@ impl Membership {
 
     /// Records that this node did not run for `gap` (R-MEM-5). No peer is declared dead because of that time.
     pub fn on_local_stall(&mut self, now: Timestamp, gap: Duration) {
-        self.stall = self.stall.max(gap);
+        self.longest_stall = self.longest_stall.max(gap);
         self.stalled_at = Some(now);
         self.dead_not_before = now + self.params.keepalive / 2;
         if gap > self.params.deadtime * 4 / 5 {
@@ -122,13 +128,13 @@ impl Membership {
 
     /// Restarts the silence timers when a path returns after all local paths were down. No peer is declared dead for
     /// another `deadtime`.
-    pub fn restart_listening(&mut self, now: Timestamp) {
+    pub fn restart_silence_timers(&mut self, now: Timestamp) {
         self.listening_since = now;
     }
 
     /// Returns the longest local stall since the previous call, and resets it.
     pub fn take_stall(&mut self) -> Duration {
-        core::mem::take(&mut self.stall)
+        core::mem::take(&mut self.longest_stall)
     }
 
     /// Handles a heartbeat that arrived at `received_at` on the local path `link`. Returns true if it was fresh and was
@@ -147,22 +153,24 @@ impl Membership {
         }
 
         let report = heartbeat.peers.iter().find(|report| report.node == self.params.local);
-        let (context, next) = (self.liveness_context(now), self.number.next());
-        let echoed_sent_at = report.and_then(|report| self.sent_at(report.received));
+        let (context, next_number) = (self.liveness_context(now), self.last_message_number.next());
+        let echoed_sent_at = report.and_then(|report| self.sent_at(report.last_received));
         let Some(peer) = self.peers.get_mut(&heartbeat.from) else { return false };
         let names_local_incarnation = report.is_some_and(|report| report.incarnation == self.params.incarnation);
 
         let local_report = report.filter(|_| names_local_incarnation);
-        let echoed = local_report.map_or(MessageNumber(0), |report| report.received);
+        let echoed = local_report.map_or(MessageNumber(0), |report| report.last_received);
 
         // A replaced incarnation is accepted again only if the peer is dead and the incarnation has answered a
         // challenge.
-        if peer.replaced.contains(&heartbeat.incarnation) {
+        if peer.replaced_incarnations.contains(&heartbeat.incarnation) {
             if peer.liveness != Liveness::Dead {
-                // R-WIRE-4: delayed and replayed packets are harmless. Rising numbers from a sender that echoes
-                // heartbeats sent after the replacement reveal a second host with the same name.
+                // Delayed and replayed packets from a replaced incarnation are harmless. But if its message numbers
+                // keep rising and it echoes heartbeats that were sent after it was replaced, then a second host is
+                // using the same name (R-WIRE-4).
                 let current = peer.incarnation.unwrap_or(Incarnation(0));
-                let is_live = peer.verify_challenge(heartbeat.incarnation, echoed, next) && names_local_incarnation;
+                let is_live =
+                    peer.verify_challenge(heartbeat.incarnation, echoed, next_number) && names_local_incarnation;
                 if is_live && record_duplicate(peer, heartbeat, now, current) {
                     out.push(PeerEvent::DuplicateName { node: heartbeat.from.clone() });
                 }
@@ -170,18 +178,19 @@ impl Membership {
 
             let sent_at =
                 echoed_sent_at.filter(|sent_at| names_local_incarnation && now.since(*sent_at) < context.deadtime);
-            let is_answer = peer.verify_fallback(received_at, heartbeat, echoed, sent_at, next);
-            if !is_answer || peer.liveness != Liveness::Dead {
+            let has_answered_challenge = peer.verify_fallback(received_at, heartbeat, echoed, sent_at, next_number);
+            if !has_answered_challenge || peer.liveness != Liveness::Dead {
                 return false;
             }
             clear_duplicate(peer, &heartbeat.from, out);
         }
 
-        let is_returning = peer.replaced.contains(&heartbeat.incarnation);
+        let is_returning = peer.replaced_incarnations.contains(&heartbeat.incarnation);
         if !is_returning && peer.incarnation.is_some_and(|current| current != heartbeat.incarnation) {
-            if !peer.verify_challenge(heartbeat.incarnation, echoed, next) && names_local_incarnation {
-                // R-WIRE-4: naming the local incarnation is not enough, because a replay of an earlier incarnation of
-                // the peer can do that too.
+            if !peer.verify_challenge(heartbeat.incarnation, echoed, next_number) && names_local_incarnation {
+                // The new incarnation must answer a challenge first. It is not enough that its heartbeat names the
+                // local incarnation, because a replay from an earlier incarnation of the peer can do that too
+                // (R-WIRE-4).
                 return false;
             }
         }
@@ -190,20 +199,21 @@ impl Membership {
             return false;
         }
 
-        let was_gone = peer.has_gone();
-        peer.check_identity(heartbeat);
+        let was_dead_or_leaving = peer.is_dead_or_leaving();
+        peer.discard_acks_of_other_identity(heartbeat);
         if peer.incarnation != Some(heartbeat.incarnation)
             && let Some(old) = peer.replace_incarnation(heartbeat.incarnation)
         {
             let (node, new) = (heartbeat.from.clone(), heartbeat.incarnation);
             out.push(match is_returning {
                 true => PeerEvent::Returned { node, old, new },
-                false => PeerEvent::Restarted { node, old, new, was_gone },
+                false => PeerEvent::Restarted { node, old, new, was_dead_or_leaving },
             });
         }
 
-        // A path without traffic has an empty window. Reject numbers that are too old for the window of any other path.
-        if heartbeat.number.0.saturating_add(WINDOW_BITS) <= peer.newest.0 {
+        // A path that has carried no traffic has an empty replay window, which would accept any old packet. So also
+        // reject message numbers that are a whole window behind the newest one from any path.
+        if heartbeat.number.0.saturating_add(WINDOW_BITS) <= peer.newest_message.0 {
             return false;
         }
         let peer_link = peer.links.entry(link).or_insert_with(PeerLink::new);
@@ -222,14 +232,14 @@ impl Membership {
         }
 
         let silence = received_at.since(peer.last_received_at);
-        let is_first_copy = heartbeat.number > peer.newest;
+        let is_first_copy = heartbeat.number > peer.newest_message;
         if is_first_copy {
             // Only the first copy is a sign of life, because an attacker could have held back another copy (R-WIRE-4).
             peer.last_received_at = peer.last_received_at.max(received_at);
             peer.fallback = None;
-            let skipped = heartbeat.number.0 - peer.newest.0 - 1;
-            end_lateness(peer, heartbeat, silence, skipped, self.stalled_at, out);
-            peer.newest = heartbeat.number;
+            let skipped = heartbeat.number.0 - peer.newest_message.0 - 1;
+            report_late_ended(peer, heartbeat, silence, skipped, self.stalled_at, out);
+            peer.newest_message = heartbeat.number;
             peer.last_heartbeat = Some(heartbeat.clone());
         }
 
@@ -252,51 +262,53 @@ impl Membership {
     ) -> bool {
         let deadtime = self.params.deadtime;
         let Some(peer) = self.peers.get_mut(node) else { return false };
-        let rejected = peer.rejected.get_or_insert_with(|| RejectedPackets {
-            since: Timestamp::ZERO,
-            at: Timestamp::ZERO,
-            from: BTreeSet::new(),
+        let rejected = peer.rejected_packets.get_or_insert_with(|| RejectedPackets {
+            first_at: Timestamp::ZERO,
+            last_at: Timestamp::ZERO,
+            source_addresses: BTreeSet::new(),
             reason,
             forged: false,
         });
 
-        let is_ongoing = rejected.at > Timestamp::ZERO && !now.has_elapsed(rejected.at, deadtime);
+        let is_ongoing = rejected.last_at > Timestamp::ZERO && !now.has_elapsed(rejected.last_at, deadtime);
         if !is_ongoing {
-            rejected.since = now;
+            rejected.first_at = now;
         }
-        rejected.at = now;
+        rejected.last_at = now;
         rejected.reason = reason;
 
-        let has_space = rejected.from.len() < MAX_REJECTED_SOURCES;
-        let is_known_source = address.is_none_or(|address| !has_space || !rejected.from.insert(address));
+        let has_space = rejected.source_addresses.len() < MAX_REJECTED_SOURCES;
+        let is_known_source = address.is_none_or(|address| !has_space || !rejected.source_addresses.insert(address));
         !is_ongoing || !is_known_source
     }
 
-    /// Records that the peer's host has just answered for a virtual IP, which requires a running daemon. The peer is
-    /// not lost for `duration`, even without heartbeats.
-    pub fn on_service_seen(&mut self, now: Timestamp, node: &NodeName, duration: Duration) {
+    /// Records that the peer's host has just answered for a virtual IP. The address gate allows that only while the
+    /// peer's daemon is running, so the peer does not count as lost for `duration`, even without heartbeats.
+    pub fn on_virtual_ip_answered(&mut self, now: Timestamp, node: &NodeName, duration: Duration) {
         if let Some(peer) = self.peers.get_mut(node) {
             peer.serves_until = now + duration;
         }
     }
 
-    /// Returns true if the peer is not alive, but has recently answered for a virtual IP.
-    pub fn is_serving(&self, node: &NodeName, now: Timestamp) -> bool {
+    /// Returns true if there is no two-way contact with the peer, but its host has recently answered for a virtual IP.
+    pub fn is_silent_but_serving(&self, node: &NodeName, now: Timestamp) -> bool {
         self.peers.get(node).is_some_and(|peer| !peer.is_alive() && now < peer.serves_until)
     }
 
     /// Records whether the peer's rejected packets are forged, which is assumed when their source address does not
     /// answer probes.
     pub fn set_rejected_forged(&mut self, node: &NodeName, forged: bool) {
-        if let Some(rejected) = self.peers.get_mut(node).and_then(|peer| peer.rejected.as_mut()) {
+        if let Some(rejected) = self.peers.get_mut(node).and_then(|peer| peer.rejected_packets.as_mut()) {
             rejected.forged = forged;
         }
     }
 
-    /// Returns the packets in the peer's name that were rejected within `deadtime`, unless the peer is alive.
+    /// Returns the rejected packets that claim to be from the peer. Returns `None` if the peer is alive, or if no such
+    /// packet has arrived within `deadtime`.
     pub fn rejected_packets(&self, node: &NodeName, now: Timestamp) -> Option<&RejectedPackets> {
-        let rejected = self.peers.get(node).filter(|peer| !peer.is_alive())?.rejected.as_ref()?;
-        (rejected.at > Timestamp::ZERO && !now.has_elapsed(rejected.at, self.params.deadtime)).then_some(rejected)
+        let rejected = self.peers.get(node).filter(|peer| !peer.is_alive())?.rejected_packets.as_ref()?;
+        (rejected.last_at > Timestamp::ZERO && !now.has_elapsed(rejected.last_at, self.params.deadtime))
+            .then_some(rejected)
     }
 
     /// Handles a heartbeat with this node's name, which is either its own or comes from a second host with that name.
@@ -312,7 +324,7 @@ impl Membership {
     }
 
     /// Evaluates the timers of all peers. Call this when [`Membership::next_deadline`] is reached.
-    pub fn tick(&mut self, now: Timestamp, out: &mut Vec<PeerEvent>) {
+    pub fn evaluate_timers(&mut self, now: Timestamp, out: &mut Vec<PeerEvent>) {
         let context = self.liveness_context(now);
         let (warntime, deadtime, listening_since) = (self.params.warntime, self.params.deadtime, self.listening_since);
         for (name, peer) in self.peers.iter_mut() {
@@ -320,7 +332,7 @@ impl Membership {
         }
 
         for (name, peer) in self.peers.iter_mut() {
-            if let Some((since, reported)) = peer.one_way.as_mut().filter(|(_, reported)| !reported)
+            if let Some((since, reported)) = peer.one_way_since.as_mut().filter(|(_, reported)| !reported)
                 && now.has_elapsed(*since, deadtime)
             {
                 *reported = true;
@@ -328,8 +340,8 @@ impl Membership {
             }
 
             let silent_since = peer.last_received_at.max(listening_since);
-            if !peer.late && peer.is_alive() && now.has_elapsed(silent_since, warntime) {
-                peer.late = true;
+            if !peer.is_reported_late && peer.is_alive() && now.has_elapsed(silent_since, warntime) {
+                peer.is_reported_late = true;
                 out.push(PeerEvent::Late { node: name.clone(), silence: now.since(peer.last_received_at) });
             }
 
@@ -354,10 +366,10 @@ impl Membership {
             if matches!(peer.liveness, Liveness::Alive | Liveness::OneWay) {
                 consider((silent_since + self.params.deadtime).max(self.dead_not_before));
             }
-            if let Some((since, false)) = peer.one_way {
+            if let Some((since, false)) = peer.one_way_since {
                 consider(since + self.params.deadtime);
             }
-            if peer.is_alive() && !peer.late {
+            if peer.is_alive() && !peer.is_reported_late {
                 consider(silent_since + self.params.warntime);
             }
             for link in peer.links.values().filter(|link| link.up) {
@@ -376,19 +388,24 @@ impl Membership {
 
     /// Returns the peer reports for the next heartbeat. `may_acknowledge` decides which peers may be acknowledged
     /// (R-LEASE-1).
-    pub fn reports(&mut self, now: Timestamp, may_acknowledge: impl Fn(&NodeName) -> bool) -> Vec<PeerReport> {
+    pub fn build_peer_reports(
+        &mut self,
+        now: Timestamp,
+        may_acknowledge: impl Fn(&NodeName) -> bool,
+    ) -> Vec<PeerReport> {
         let mut reports = Vec::new();
         for (name, peer) in self.peers.iter_mut() {
-            // Name the candidate until it is accepted, or it could never be accepted (R-WIRE-4).
+            // Unless the current incarnation is still sending, report the candidate incarnation. A candidate is
+            // accepted only after it has seen itself named and has responded (R-WIRE-4).
             let is_receiving = matches!(peer.liveness, Liveness::Alive | Liveness::OneWay);
             let current = peer.incarnation.filter(|_| is_receiving || peer.candidate.is_none());
             let Some(incarnation) = current.or(peer.candidate) else { continue };
             let is_current = peer.incarnation == Some(incarnation);
 
-            let mut links = 0;
+            let mut live_link_mask = 0;
             for (link, state) in &peer.links {
                 if !now.has_elapsed(state.last_received_at, self.params.deadtime) && link.0 < 64 {
-                    links |= 1 << link.0;
+                    live_link_mask |= 1 << link.0;
                 }
             }
 
@@ -401,13 +418,13 @@ impl Membership {
             reports.push(PeerReport {
                 node: name.clone(),
                 incarnation,
-                received: if is_current { peer.newest } else { peer.candidate_newest },
+                last_received: if is_current { peer.newest_message } else { peer.candidate_newest_message },
                 age_us: if is_current { age } else { u32::MAX },
-                links,
-                acknowledged: acknowledges.then_some(peer.newest),
+                live_link_mask,
+                acknowledged: acknowledges.then_some(peer.newest_message),
                 alive: None,
                 rolled_back_from: None,
-                granted_ms: None,
+                granted_deadtime_ms: None,
             });
         }
         reports
@@ -425,8 +442,8 @@ impl Membership {
 
     /// Returns the arrival time of the newest heartbeat of `node` that this incarnation has acknowledged.
     ///
-    /// If there is none, returns the start time of the daemon, which cannot know what its predecessor acknowledged
-    /// (R-LEASE-3).
+    /// If this incarnation has acknowledged none, returns the start time of the daemon. The previous daemon may have
+    /// acknowledged heartbeats until then, and those times are not known (R-LEASE-3).
     pub fn last_acked_peer_at(&self, node: &NodeName) -> Timestamp {
         self.peers.get(node).and_then(|peer| peer.last_acked_peer_at).unwrap_or(self.started_at)
     }
@@ -439,7 +456,7 @@ impl Membership {
             Liveness::Alive => false,
             Liveness::Dead => true,
             // A peer that has only just appeared may not have received a heartbeat from this node yet.
-            Liveness::OneWay => peer.one_way.is_some_and(|(_, reported)| reported),
+            Liveness::OneWay => peer.one_way_since.is_some_and(|(_, reported)| reported),
             Liveness::NeverSeen => now >= self.silence_deadline(node),
         }
     }
@@ -476,12 +493,13 @@ impl Membership {
 
     /// Returns the time at which a silent peer counts as lost.
     ///
-    /// A peer that this incarnation has seen is lost after `deadtime`, and any other `initdead` after the start
-    /// (R-MEM-8). Signs of life, such as rejected packets in the peer's name, postpone the loss (R-MEM-6).
+    /// A peer that this incarnation has seen is lost after `deadtime` of silence. A peer that it has never seen is lost
+    /// `initdead` after the daemon's start (R-MEM-8). Signs of life, such as rejected packets in the peer's name,
+    /// postpone the loss (R-MEM-6).
     pub fn lost_at(&self, node: &NodeName) -> Timestamp {
         let Some(peer) = self.peers.get(node) else { return self.silence_deadline(node) };
-        let rejected = peer.rejected.as_ref().filter(|rejected| !rejected.forged);
-        let rejected_until = rejected.map_or(Timestamp::ZERO, |rejected| rejected.at + self.params.deadtime);
+        let rejected = peer.rejected_packets.as_ref().filter(|rejected| !rejected.forged);
+        let rejected_until = rejected.map_or(Timestamp::ZERO, |rejected| rejected.last_at + self.params.deadtime);
         self.silence_deadline(node).max(rejected_until).max(peer.serves_until)
     }
 

@@ -10,12 +10,13 @@ use hearth_types::{Incarnation, LinkId, MessageNumber, Timestamp};
 use hearth_wire::{Heartbeat, NodeStatus, PacketErrorKind, PeerReport};
 use serde::{Deserialize, Serialize};
 
-/// The maximum number of replaced incarnations that are stored for a peer. Each restart adds one. The oldest is dropped
-/// first, and by then a replay of it fails because it does not name the local incarnation.
-const MAX_REPLACED: usize = 64;
+/// The maximum number of replaced incarnations that are remembered for a peer. Each restart of the peer adds one, and
+/// the oldest is dropped first. A replay of an incarnation that old is still rejected, because its heartbeats do not
+/// name the local incarnation.
+const MAX_REPLACED_INCARNATIONS: usize = 64;
 
-/// The maximum number of unknown incarnations of a peer that are challenged at once. Replays of further ones evict the
-/// oldest.
+/// The maximum number of unknown incarnations of a peer that are challenged at the same time. When another one appears,
+/// for example through a replay, the oldest challenge is dropped.
 const MAX_CHALLENGES: usize = 16;
 
 /// The liveness of a peer.
@@ -36,11 +37,14 @@ pub enum Liveness {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct RejectedPackets {
     /// The arrival time of the first packet in the current series.
-    pub since: Timestamp,
+    #[serde(rename = "since")]
+    pub first_at: Timestamp,
     /// The arrival time of the newest packet.
-    pub at: Timestamp,
+    #[serde(rename = "at")]
+    pub last_at: Timestamp,
     /// The source addresses. Packets on a serial line have none.
-    pub from: BTreeSet<IpAddr>,
+    #[serde(rename = "from")]
+    pub source_addresses: BTreeSet<IpAddr>,
     /// The reason why the newest packet was rejected.
     pub reason: PacketErrorKind,
     /// True if no host answers at the source addresses, in which case the packets are ignored.
@@ -55,13 +59,16 @@ pub struct PeerView {
     pub incarnation: Option<Incarnation>,
     /// The most recently seen incarnation that has not been accepted yet.
     pub(crate) candidate: Option<Incarnation>,
-    /// The candidate's newest message number. It is echoed to the candidate, which can then verify that this node is
-    /// live.
-    pub(crate) candidate_newest: MessageNumber,
-    /// Unknown incarnations, oldest first, each with the local message number that it must echo before it replaces the
-    /// current one. A replay cannot do that.
+    /// The newest message number of the candidate incarnation. Local heartbeats echo it, so that the candidate can
+    /// verify that this node is live.
+    #[serde(rename = "candidate_newest")]
+    pub(crate) candidate_newest_message: MessageNumber,
+    /// The pending challenges, oldest first. Each pairs an unknown incarnation of the peer with a local message number.
+    /// The incarnation replaces the current one only after it has echoed that number, which a replayed packet cannot
+    /// do.
     pub(crate) challenges: Vec<(Incarnation, MessageNumber)>,
-    pub(crate) replaced: Vec<Incarnation>,
+    #[serde(rename = "replaced")]
+    pub(crate) replaced_incarnations: Vec<Incarnation>,
     /// The liveness of the peer.
     pub liveness: Liveness,
     /// The arrival time of the last fresh packet on any path.
@@ -73,18 +80,21 @@ pub struct PeerView {
     #[serde(rename = "silent_from")]
     pub(crate) last_received_before_death: Timestamp,
     /// The time at which the contact became one-way, and whether that has been reported.
-    pub(crate) one_way: Option<(Timestamp, bool)>,
+    #[serde(rename = "one_way")]
+    pub(crate) one_way_since: Option<(Timestamp, bool)>,
     /// The last time at which the peer received a heartbeat from this node, according to its reports.
     #[serde(rename = "heard_us_at")]
     pub received_by_peer_at: Timestamp,
     /// The newest message number received from the peer.
-    pub newest: MessageNumber,
+    #[serde(rename = "newest")]
+    pub newest_message: MessageNumber,
     /// The newest local message number that the peer has acknowledged, in any incarnation with its current identity.
     #[serde(rename = "vouched")]
     pub acked_by_peer: Option<MessageNumber>,
-    /// The `deadtime` in milliseconds that the peer granted with that acknowledgement (R-LEASE-14).
+    /// The `deadtime` in milliseconds that the peer granted with its newest acknowledgement (R-LEASE-14).
     #[serde(default)]
-    pub granted_ms: Option<u32>,
+    #[serde(rename = "granted_ms")]
+    pub granted_deadtime_ms: Option<u32>,
     /// The arrival time of the peer's newest heartbeat that this node has acknowledged, in any incarnation of the peer.
     #[serde(rename = "last_vouched_at")]
     pub(crate) last_acked_peer_at: Option<Timestamp>,
@@ -94,7 +104,8 @@ pub struct PeerView {
     /// The state of each heartbeat path to the peer.
     pub links: BTreeMap<LinkId, PeerLink>,
     /// True if the current period of silence has been reported as late.
-    pub(crate) late: bool,
+    #[serde(rename = "late")]
+    pub(crate) is_reported_late: bool,
     /// The arrival time of the last packet from a second live incarnation.
     #[serde(rename = "clone_seen_at")]
     pub(crate) duplicate_seen_at: Option<Timestamp>,
@@ -108,7 +119,7 @@ pub struct PeerView {
     /// The rejected packets that may be from this peer.
     #[serde(default)]
     #[serde(rename = "refused")]
-    pub(crate) rejected: Option<RejectedPackets>,
+    pub(crate) rejected_packets: Option<RejectedPackets>,
     /// The time until which the peer is not lost, because its host has answered for a virtual IP assigned to it.
     #[serde(default)]
     pub(crate) serves_until: Timestamp,
@@ -118,12 +129,13 @@ pub struct PeerView {
     pub is_reported_off: bool,
 }
 
-/// A replaced incarnation that becomes current again if the current one dies.
+/// A previous incarnation of a peer that is still sending. It becomes current again if the incarnation that replaced it
+/// dies.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct FallbackIncarnation {
     incarnation: Incarnation,
-    /// The local message number that the incarnation must echo. It was generated after the current incarnation's last
-    /// packet.
+    /// The local message number that the fallback incarnation must echo. The number is chosen after the last packet of
+    /// the current incarnation, so an older replay cannot contain it.
     #[serde(rename = "asked")]
     challenge: MessageNumber,
     #[serde(rename = "answer")]
@@ -134,8 +146,9 @@ pub(crate) struct FallbackIncarnation {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct ChallengeResponse {
     number: MessageNumber,
-    at: Timestamp,
-    /// The creation time of the local heartbeat that it echoed.
+    #[serde(rename = "at")]
+    received_at: Timestamp,
+    /// The creation time of the local heartbeat that the response echoed.
     #[serde(rename = "heard_us_at")]
     received_by_peer_at: Timestamp,
 }
@@ -145,26 +158,26 @@ impl PeerView {
         PeerView {
             incarnation: None,
             candidate: None,
-            candidate_newest: MessageNumber(0),
+            candidate_newest_message: MessageNumber(0),
             challenges: Vec::new(),
-            replaced: Vec::new(),
+            replaced_incarnations: Vec::new(),
             liveness: Liveness::NeverSeen,
             last_received_at: Timestamp::ZERO,
             alive_since: Timestamp::ZERO,
             last_received_before_death: Timestamp::ZERO,
-            one_way: None,
+            one_way_since: None,
             received_by_peer_at: Timestamp::ZERO,
-            newest: MessageNumber(0),
+            newest_message: MessageNumber(0),
             acked_by_peer: None,
-            granted_ms: None,
+            granted_deadtime_ms: None,
             last_acked_peer_at: None,
             last_heartbeat: None,
             links: BTreeMap::new(),
-            late: false,
+            is_reported_late: false,
             duplicate_seen_at: None,
             duplicate_packets: (Incarnation(0), MessageNumber(0), 0),
             fallback: None,
-            rejected: None,
+            rejected_packets: None,
             serves_until: Timestamp::ZERO,
             is_reported_off: false,
         }
@@ -188,15 +201,15 @@ impl PeerView {
     /// Handles a heartbeat that does not name the local incarnation. Returns true if it is fresh nevertheless.
     pub(crate) fn accept_without_echo(&mut self, heartbeat: &Heartbeat) -> bool {
         if self.incarnation == Some(heartbeat.incarnation) {
-            // The current incarnation named this node when it was accepted, so an older heartbeat that does not is a
-            // replay (R-WIRE-4).
-            return heartbeat.number > self.newest;
+            // The peer's current incarnation named the local incarnation when it was accepted. An older heartbeat that
+            // does not name it is therefore a replay (R-WIRE-4).
+            return heartbeat.number > self.newest_message;
         }
 
         // The sender is either new or a replay. It only becomes a candidate, which the next reports name.
         let is_same_candidate = self.candidate == Some(heartbeat.incarnation);
-        self.candidate_newest =
-            if is_same_candidate { self.candidate_newest.max(heartbeat.number) } else { heartbeat.number };
+        self.candidate_newest_message =
+            if is_same_candidate { self.candidate_newest_message.max(heartbeat.number) } else { heartbeat.number };
         self.candidate = Some(heartbeat.incarnation);
         false
     }
@@ -223,12 +236,12 @@ impl PeerView {
 
     /// Returns true if a replaced incarnation has proved that it is live since the current one's last packet.
     ///
-    /// The incarnation must echo the number of its challenge or a later one, and that heartbeat must have been created
-    /// within `deadtime`, or `echoed_sent_at` is `None`. Neither a replay from the time when both were alive nor a
-    /// delayed packet can do that (R-WIRE-4).
+    /// As proof, the incarnation must echo the message number of its challenge or a later one. The echoed heartbeat
+    /// must also have been created within `deadtime`; otherwise the caller passes `None` as `echoed_sent_at`. This
+    /// rules out delayed packets, and replays from the time when both incarnations were alive (R-WIRE-4).
     pub(crate) fn verify_fallback(
         &mut self,
-        at: Timestamp,
+        received_at: Timestamp,
         heartbeat: &Heartbeat,
         echoed: MessageNumber,
         echoed_sent_at: Option<Timestamp>,
@@ -243,30 +256,30 @@ impl PeerView {
 
         let Some(received_by_peer_at) = echoed_sent_at.filter(|_| echoed >= fallback.challenge) else { return false };
         if fallback.response.as_ref().is_none_or(|previous| previous.number < heartbeat.number) {
-            fallback.response = Some(ChallengeResponse { number: heartbeat.number, at, received_by_peer_at });
+            fallback.response = Some(ChallengeResponse { number: heartbeat.number, received_at, received_by_peer_at });
         }
         true
     }
 
-    /// Replaces the silent current incarnation with the fallback, if that has answered its challenge within `deadtime`.
-    /// Returns the silent incarnation and the restored one.
+    /// Makes the fallback incarnation current in place of the silent one, if the fallback has answered its challenge
+    /// within `deadtime`. Returns the silent incarnation and the restored one.
     pub(crate) fn restore_fallback(
         &mut self,
         now: Timestamp,
         deadtime: Duration,
     ) -> Option<(Incarnation, Incarnation)> {
         let fallback = self.fallback.take()?;
-        let response = fallback.response.filter(|response| now.since(response.at) < deadtime)?;
+        let response = fallback.response.filter(|response| now.since(response.received_at) < deadtime)?;
         let old = self.replace_incarnation(fallback.incarnation)?;
 
-        self.newest = response.number;
-        self.last_received_at = self.last_received_at.max(response.at);
+        self.newest_message = response.number;
+        self.last_received_at = self.last_received_at.max(response.received_at);
         self.received_by_peer_at = self.received_by_peer_at.max(response.received_by_peer_at);
         Some((old, fallback.incarnation))
     }
 
-    /// Applies the report about this node from the peer's newest heartbeat, which arrived at `at`. Older values change
-    /// nothing.
+    /// Applies the peer's report about this node, from a heartbeat that arrived at `at`. Times and acknowledgements
+    /// that are older than the stored ones are ignored.
     pub(crate) fn apply_report(
         &mut self,
         at: Timestamp,
@@ -276,28 +289,28 @@ impl PeerView {
     ) {
         let age = Duration::from_micros(report.age_us.into());
         if age < deadtime {
-            self.received_by_peer_at = self.received_by_peer_at.max(at.before(age));
+            self.received_by_peer_at = self.received_by_peer_at.max(at.saturating_sub(age));
         }
 
-        // A missing acknowledgement does not renew the lease, but does not shorten it either, because the voter counts
-        // from its last acknowledgement (R-LEASE-1).
+        // A report without an acknowledgement neither renews nor shortens the lease. The earlier acknowledgement stays
+        // valid, because the peer also measures the lease from the last heartbeat that it acknowledged (R-LEASE-1).
         if report.acknowledged.is_some() && report.acknowledged >= self.acked_by_peer {
             self.acked_by_peer = report.acknowledged;
-            self.granted_ms = Some(report.granted_ms.unwrap_or(heartbeat.deadtime_ms));
+            self.granted_deadtime_ms = Some(report.granted_deadtime_ms.unwrap_or(heartbeat.deadtime_ms));
         }
     }
 
     /// Discards the peer's acknowledgements if `heartbeat` is newer and has a different identity, because they came
     /// from another voter.
-    pub(crate) fn check_identity(&mut self, heartbeat: &Heartbeat) {
-        let is_newer = self.incarnation != Some(heartbeat.incarnation) || heartbeat.number > self.newest;
+    pub(crate) fn discard_acks_of_other_identity(&mut self, heartbeat: &Heartbeat) {
+        let is_newer = self.incarnation != Some(heartbeat.incarnation) || heartbeat.number > self.newest_message;
         if is_newer && self.last_heartbeat.as_ref().is_some_and(|last| last.identity != heartbeat.identity) {
             self.acked_by_peer = None;
         }
     }
 
     /// Returns true if no further heartbeats are expected, because the peer has announced its shutdown or is dead.
-    pub(crate) fn has_gone(&self) -> bool {
+    pub(crate) fn is_dead_or_leaving(&self) -> bool {
         let is_leaving = self.last_heartbeat.as_ref().is_some_and(|last| last.status == NodeStatus::Leaving);
         is_leaving || self.liveness == Liveness::Dead
     }
@@ -305,23 +318,23 @@ impl PeerView {
     /// Makes `new` the current incarnation, and returns the previous one.
     pub(crate) fn replace_incarnation(&mut self, new: Incarnation) -> Option<Incarnation> {
         let old = self.incarnation.replace(new);
-        self.replaced.retain(|replaced| *replaced != new);
+        self.replaced_incarnations.retain(|replaced| *replaced != new);
         self.candidate = None;
         self.fallback = None;
         self.challenges.clear();
-        self.newest = MessageNumber(0);
+        self.newest_message = MessageNumber(0);
         self.last_heartbeat = None;
         // The silence of the old incarnation was not caused by packet loss.
-        self.late = false;
+        self.is_reported_late = false;
         for link in self.links.values_mut() {
             link.on_peer_restart();
         }
 
         if let Some(old) = old {
-            if self.replaced.len() == MAX_REPLACED {
-                self.replaced.remove(0);
+            if self.replaced_incarnations.len() == MAX_REPLACED_INCARNATIONS {
+                self.replaced_incarnations.remove(0);
             }
-            self.replaced.push(old);
+            self.replaced_incarnations.push(old);
         }
         old
     }

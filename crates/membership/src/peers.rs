@@ -8,16 +8,16 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// The peers, ordered by name. They are serialised as a map.
 #[derive(Clone, Debug)]
-pub(crate) struct Peers {
+pub(crate) struct PeerMap {
     names: Vec<NodeName>,
     /// The view of each peer, in the order of `names`.
     views: Vec<PeerView>,
 }
 
-impl Peers {
+impl PeerMap {
     /// Creates an empty view for each name.
-    pub(crate) fn new(names: &[NodeName]) -> Peers {
-        let mut peers = Peers { names: Vec::new(), views: Vec::new() };
+    pub(crate) fn new(names: &[NodeName]) -> PeerMap {
+        let mut peers = PeerMap { names: Vec::new(), views: Vec::new() };
         names.iter().for_each(|name| peers.add(name));
         peers
     }
@@ -63,17 +63,17 @@ impl Peers {
     }
 }
 
-impl Serialize for Peers {
+impl Serialize for PeerMap {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_map(self.iter())
     }
 }
 
-impl<'de> Deserialize<'de> for Peers {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Peers, D::Error> {
+impl<'de> Deserialize<'de> for PeerMap {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<PeerMap, D::Error> {
         // Going through a map sorts the names and removes duplicates, whatever the input.
         let (names, views) = BTreeMap::deserialize(deserializer)?.into_iter().unzip();
-        Ok(Peers { names, views })
+        Ok(PeerMap { names, views })
     }
 }
 
@@ -86,7 +86,7 @@ mod tests {
     #[test]
     fn every_name_keeps_its_view_when_peers_are_added_and_removed() {
         let mut names: BTreeSet<NodeName> = ["node-0011", "c", "a"].map(NodeName::from).into();
-        let mut peers = Peers::new(&names.iter().rev().cloned().collect::<Vec<_>>());
+        let mut peers = PeerMap::new(&names.iter().rev().cloned().collect::<Vec<_>>());
         for (number, name) in ["b", "node-0012", "node-0010", "a", "d"].map(NodeName::from).iter().enumerate() {
             peers.add(name);
             names.insert(name.clone());

@@ -10,7 +10,7 @@ pub enum NumberFormat {
     /// `Decimal` if either value contains a point, otherwise `Integer`.
     #[default]
     Inferred,
-    /// The leading digits: 1.9 equals 1.
+    /// An integer that is formed by the leading digits, so that 1.9 equals 1.
     Integer,
     /// A floating-point number.
     Decimal,
@@ -52,7 +52,8 @@ fn parse_decimal(text: &str) -> Option<f64> {
     text[..end + exponent].parse().or_else(|_| text[..end].parse()).ok().filter(|number: &f64| number.is_finite())
 }
 
-/// Returns the numbers of a version such as `1.10.0`, without trailing zeros. The first other character ends it.
+/// Returns the numbers of a version such as `1.10.0`, without trailing zeros. Parsing stops at the first character that
+/// is neither a digit nor a dot.
 fn parse_version(text: &str) -> Vec<u64> {
     let numeric = text.split(|character: char| !character.is_ascii_digit() && character != '.').next().unwrap_or("");
     let mut numbers: Vec<u64> = numeric.split('.').map(|part| part.parse().unwrap_or(0)).collect();

@@ -16,7 +16,7 @@ pub struct CompiledModel {
 }
 
 impl CompiledModel {
-    /// Compiles the graph of `rules`. It has no node checks and no failback delay.
+    /// Compiles the resource graph of `rules`. The resulting graph has no node checks and no failback delay.
     pub fn new(rules: Rules, failure_policy: FailurePolicy) -> CompiledModel {
         CompiledModel { graph: Graph::compile(rules.model()), rules, failure_policy }
     }

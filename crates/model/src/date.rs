@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 use jiff::{SignedDuration, Span, civil};
 use serde::{Deserialize, Serialize};
 
-const DAY: i64 = 86_400;
+const SECONDS_PER_DAY: i64 = 86_400;
 const UNIX_EPOCH: civil::DateTime = civil::datetime(1970, 1, 1, 0, 0, 0, 0);
 /// The longest number of months that jiff can add.
 const MAX_MONTHS: i64 = 239_976;
@@ -46,8 +46,8 @@ pub enum DateField {
     Moon,
 }
 
-/// Pacemaker's name for each field.
-const FIELD_NAMES: [(&str, DateField); 11] = [
+/// Pacemaker's name for each calendar field of a `date_spec`.
+const DATE_FIELD_NAMES: [(&str, DateField); 11] = [
     ("years", DateField::Years),
     ("months", DateField::Months),
     ("monthdays", DateField::MonthDays),
@@ -66,7 +66,7 @@ impl DateField {
     pub fn from_name(name: &str) -> Option<DateField> {
         // crmsh's manual uses the spelling `yearsdays`.
         let name = if name == "yearsdays" { "yeardays" } else { name };
-        FIELD_NAMES.iter().find(|(field_name, _)| *field_name == name).map(|(_, field)| *field)
+        DATE_FIELD_NAMES.iter().find(|(field_name, _)| *field_name == name).map(|(_, field)| *field)
     }
 
     /// Returns the value of this field at a local time, given in seconds since 1970.
@@ -187,7 +187,10 @@ impl DateExpression {
 
 /// Parses a date expression from its operator and its attributes: `start`, `end`, and the fields of a duration or a
 /// `date_spec`. Returns `None` if the expression is invalid.
-pub fn parse_date_test<'a>(operator: &str, pairs: impl Iterator<Item = (&'a str, &'a str)>) -> Option<DateExpression> {
+pub fn parse_date_condition<'a>(
+    operator: &str,
+    pairs: impl Iterator<Item = (&'a str, &'a str)>,
+) -> Option<DateExpression> {
     let (mut from, mut to, mut fields, mut duration) = (None, None, Vec::new(), [0_i64; 3]);
     for (name, value) in pairs {
         match name {
@@ -208,8 +211,8 @@ pub fn parse_date_test<'a>(operator: &str, pairs: impl Iterator<Item = (&'a str,
                 let (index, seconds) = match name {
                     "years" => (0, 1),
                     "months" => (1, 1),
-                    "weeks" => (2, 7 * DAY),
-                    "days" => (2, DAY),
+                    "weeks" => (2, 7 * SECONDS_PER_DAY),
+                    "days" => (2, SECONDS_PER_DAY),
                     "hours" => (2, 3_600),
                     "minutes" => (2, 60),
                     "seconds" => (2, 1),

@@ -2,7 +2,8 @@
 
 use crate::compare::NumberFormat;
 use crate::model::{
-    Comparison, Constraint, Location, Meta, Model, Operation, Preference, Rule, RuleExpression, RuleScore,
+    Comparison, Constraint, Location, LocationPreference, MetaAttributes, Model, Operation, Rule, RuleExpression,
+    RuleScore,
 };
 use crate::score::Score;
 use alloc::vec::Vec;
@@ -16,12 +17,12 @@ pub fn parse_boolean(text: &str) -> Option<bool> {
     is_one_of(["false", "off", "no", "n", "0"]).then_some(false)
 }
 
-/// Returns true if a value is a boolean and means yes.
+/// Returns true if `text` is one of Pacemaker's spellings of the boolean true.
 pub fn is_true(text: &str) -> bool {
     parse_boolean(text) == Some(true)
 }
 
-/// Returns the value of an attribute that every node has.
+/// Returns the value of a built-in node attribute (`#uname` or `#kind`), or `None` for any other name.
 pub fn built_in_attribute<'a>(node: &'a str, name: &str) -> Option<&'a str> {
     match name {
         "#uname" => Some(node),
@@ -38,7 +39,7 @@ impl Rule {
             RuleExpression::Date(_) => false,
             RuleExpression::Defined(name, wanted) => attribute(name).is_some() == *wanted,
             RuleExpression::Compare { attribute: name, comparison, value, as_text, numbers } => match attribute(name) {
-                Some(actual) => compare(actual, *comparison, value, (!as_text).then_some(*numbers)),
+                Some(actual) => compare_values(actual, *comparison, value, (!as_text).then_some(*numbers)),
                 None => *comparison == Comparison::NotEqual,
             },
         };
@@ -46,9 +47,9 @@ impl Rule {
     }
 
     /// Returns true if the rule tests nothing but attributes for which `is_known` holds.
-    fn tests_only(&self, is_known: &impl Fn(&str) -> bool) -> bool {
+    fn uses_only_attributes(&self, is_known: &impl Fn(&str) -> bool) -> bool {
         self.tests.iter().all(|test| match test {
-            RuleExpression::Rule(inner) => inner.tests_only(is_known),
+            RuleExpression::Rule(inner) => inner.uses_only_attributes(is_known),
             RuleExpression::Date(_) => false,
             RuleExpression::Defined(name, _) | RuleExpression::Compare { attribute: name, .. } => is_known(name),
         })
@@ -72,17 +73,17 @@ impl Model {
 
         for preference in &location.preferences {
             match preference {
-                Preference::Node(Score::NEVER, name) => {
+                LocationPreference::Node(Score::NEVER, name) => {
                     banned.extend(nodes.iter().position(|node| node.eq_ignore_ascii_case(&name.text)));
                 }
-                Preference::Node(..) => {}
-                Preference::Rule(rule)
-                    if rule.score == RuleScore::Score(Score::NEVER) && rule.tests_only(&is_fixed) =>
+                LocationPreference::Node(..) => {}
+                LocationPreference::Rule(rule)
+                    if rule.score == RuleScore::Score(Score::NEVER) && rule.uses_only_attributes(&is_fixed) =>
                 {
                     let matches = |index: &usize| rule.holds(&|name| self.fixed_attribute(nodes[*index], name));
                     banned.extend((0..nodes.len()).filter(matches));
                 }
-                Preference::Rule(rule) => {
+                LocationPreference::Rule(rule) => {
                     has_dynamic_bans |= !matches!(rule.score, RuleScore::Score(score) if score != Score::NEVER)
                 }
             }
@@ -93,7 +94,7 @@ impl Model {
 }
 
 /// Compares as text, ignoring case, unless `numbers` is given and both values are numbers.
-fn compare(actual: &str, comparison: Comparison, expected: &str, numbers: Option<NumberFormat>) -> bool {
+fn compare_values(actual: &str, comparison: Comparison, expected: &str, numbers: Option<NumberFormat>) -> bool {
     let order = numbers.and_then(|numbers| numbers.compare(actual, expected));
     let order = order.unwrap_or_else(|| actual.to_ascii_lowercase().cmp(&expected.to_ascii_lowercase()));
     match comparison {
@@ -113,7 +114,7 @@ impl Model {
         for constraint in &mut self.constraints {
             let Constraint::Location(location) = constraint else { continue };
             for preference in &mut location.preferences {
-                if let Preference::Rule(rule) = preference {
+                if let LocationPreference::Rule(rule) = preference {
                     resolve_date_expressions(rule, now, utc_offset);
                 }
             }
@@ -122,7 +123,7 @@ impl Model {
         if self.sets.is_empty() {
             return;
         }
-        (self.defaults, self.operations) = (Meta::default(), Operation::default());
+        (self.defaults, self.operations) = (MetaAttributes::default(), Operation::default());
         // Earlier sets take precedence.
         for set in &mut self.sets {
             if let Some(rule) = &mut set.rule {
@@ -131,8 +132,8 @@ impl Model {
             if set.rule.as_ref().is_none_or(|rule| rule.holds(&|_| None)) {
                 self.defaults = self.defaults.with_fallback(&set.meta);
                 let (merged, fallback) = (&mut self.operations, &set.operation);
-                (merged.timeout, merged.on_fail) =
-                    (merged.timeout.or(fallback.timeout), merged.on_fail.or(fallback.on_fail));
+                merged.timeout = merged.timeout.or(fallback.timeout);
+                merged.on_fail = merged.on_fail.or(fallback.on_fail);
             }
         }
     }

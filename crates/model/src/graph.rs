@@ -1,8 +1,9 @@
 //! The resource graph: which actions wait for which, which resources are managed, and how each is monitored.
 //!
-//! [`Graph::compile`] derives it from a parsed `resources.crm`. From protocol version 6 on the cluster state holds it;
-//! before that each node uses its own file. The order within a group, and that between a clone instance and its
-//! promoted role, are not edges. The compiler guarantees that, together with them, neither starts nor stops wait in a cycle.
+//! [`Graph::compile`] derives the graph from a parsed `resources.crm`. From protocol version 6 on, the cluster state
+//! stores it; before that, each node uses its own file. The order within a group, and the order between a clone
+//! instance and its promoted role, are implicit and have no edges. The compiler guarantees that the edges and these
+//! implicit orders together form no cycle of starts or of stops.
 
 mod checks;
 mod cycles;
@@ -41,16 +42,16 @@ impl Vertex {
     }
 
     /// Returns true if a resource of the cluster state is an instance of this vertex.
-    pub fn includes(&self, spec: &ResourceSpec) -> bool {
+    pub fn includes_resource(&self, spec: &ResourceSpec) -> bool {
         spec.primitive() == self.resource && spec.is_promoted_role() == self.promoted
     }
 }
 
 /// How strictly an action waits for the action at the other end of an edge.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Strength {
-    /// A start requires the other vertex to be running, or waits for its stop however long that takes. A stop waits for a
-    /// dependent, which is made to stop.
+pub enum EdgeStrength {
+    /// A mandatory order. A start requires the other vertex to be running, or waits without a time limit for its stop.
+    /// A stop forces the dependent vertex to stop, and waits for that.
     Mandatory,
     /// A start requires one of the vertices whose edges have this number (`require-all=false`).
     AnyOf(usize),
@@ -68,20 +69,21 @@ pub struct Edge {
     /// The action of `other`.
     pub action: Action,
     /// How strictly that action is waited for.
-    pub strength: Strength,
-    /// Only the instance on the same node counts, because the two are colocated, anti-colocated or interleaved.
+    pub strength: EdgeStrength,
+    /// True if only the other vertex's instance on the same node counts, because the two resources are colocated,
+    /// anti-colocated or interleaved.
     pub same_node: bool,
-    /// The waiting vertex stops whenever the other one stops or restarts.
+    /// True if the waiting vertex must stop whenever the other vertex stops or restarts.
     pub propagates: bool,
     /// The action waits for every instance on other nodes that is about to act. This is false for the ordinary mandatory order
-    /// after a single instance, which [`Edges::remote_dependents`] covers.
+    /// after a single instance, which [`VertexEdges::remote_dependents`] covers.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub awaits_peers: bool,
 }
 
 /// The edges of one vertex.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Edges {
+pub struct VertexEdges {
     /// The actions that the start of this vertex waits for.
     pub start: Vec<Edge>,
     /// The actions that the stop of this vertex waits for.
@@ -100,9 +102,9 @@ pub struct Edges {
     pub is_observed: bool,
 }
 
-impl Edges {
+impl VertexEdges {
     /// Returns the actions that an action of this vertex waits for.
-    pub fn before(&self, action: Action) -> &[Edge] {
+    pub fn awaited_by(&self, action: Action) -> &[Edge] {
         match action {
             Action::Start => &self.start,
             Action::Stop => &self.stop,
@@ -124,11 +126,11 @@ pub enum Management {
 
 /// The compiled configuration of one primitive.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-struct Resource {
+struct GraphResource {
     management: Management,
     /// The edges and operations of the started role, then those of the promoted role.
-    roles: [(Edges, Operations); 2],
-    /// The previous member of its group. `next` is the following member.
+    roles: [(VertexEdges, Operations); 2],
+    /// The name of the previous member of the resource's group.
     #[serde(default)]
     previous: Option<String>,
     #[serde(default)]
@@ -143,9 +145,9 @@ struct Resource {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-struct Compiled {
-    resources: BTreeMap<String, Resource>,
-    /// `maintenance-mode=true`.
+struct CompiledGraph {
+    resources: BTreeMap<String, GraphResource>,
+    /// True if the cluster property `maintenance-mode=true` is set.
     in_maintenance: bool,
     /// Nodes with the attribute `maintenance`.
     nodes_in_maintenance: BTreeSet<NodeName>,
@@ -155,9 +157,9 @@ struct Compiled {
     failback_delay: Option<core::time::Duration>,
 }
 
-/// The resource graph. Clones share it.
+/// The resource graph. Cloning it is cheap, because the data is shared.
 #[derive(Clone, Debug, Default, Eq, Serialize, Deserialize)]
-pub struct Graph(Arc<Compiled>);
+pub struct Graph(Arc<CompiledGraph>);
 
 impl PartialEq for Graph {
     fn eq(&self, other: &Graph) -> bool {
@@ -171,7 +173,7 @@ pub const MAINTENANCE_ATTRIBUTE: &str = "maintenance";
 impl Graph {
     /// Compiles a model. An order that would close a cycle is dropped, optional orders first.
     pub fn compile(model: &Model) -> Graph {
-        let (mut resources, discovery) = (BTreeMap::new(), discovery::Discovery::new(model));
+        let (mut resources, discovery) = (BTreeMap::new(), discovery::DiscoveryConstraints::new(model));
         let members = model.units.iter().flat_map(|unit| (0..unit.members.len()).map(move |position| (unit, position)));
         for (unit, position) in members {
             let member = &unit.members[position];
@@ -186,7 +188,8 @@ impl Graph {
                 (false, _) => Management::Managed,
             };
 
-            let role = |promoted| (Edges::default(), Operations::compile(member, &meta, &model.operations, promoted));
+            let role =
+                |promoted| (VertexEdges::default(), Operations::compile(member, &meta, &model.operations, promoted));
             let is_promotable = unit.clone.is_some() && unit.meta(&model.defaults).promotable == Some(true);
             let roles = [role(false), if is_promotable { role(true) } else { Default::default() }];
 
@@ -195,22 +198,22 @@ impl Graph {
             let uses_capacity = model.properties.strategy != PlacementStrategy::Default
                 && member.utilization.iter().any(|(_, amount)| *amount > 0);
             let names = unit.group.iter().chain(&unit.clone).map(|collective| &collective.id).chain([&member.id]);
-            let unprobed = discovery.unprobed(names.map(|name| name.text.as_str()));
+            let unprobed = discovery.unprobed_nodes(names.map(|name| name.text.as_str()));
 
-            let resource = Resource { management, roles, previous, next, uses_capacity, is_promotable, unprobed };
+            let resource = GraphResource { management, roles, previous, next, uses_capacity, is_promotable, unprobed };
             resources.insert(member.id.text.clone(), resource);
         }
 
         let is_set = |(name, value): &(String, String)| name == MAINTENANCE_ATTRIBUTE && is_true(value);
         let nodes = model.nodes.iter().filter(|node| node.attributes.iter().any(is_set));
-        let mut compiled = Compiled {
+        let mut compiled = CompiledGraph {
             resources,
             in_maintenance: model.properties.maintenance == Some(true),
             nodes_in_maintenance: nodes.map(|node| NodeName::new(&node.name.text)).collect(),
-            ..Compiled::default()
+            ..CompiledGraph::default()
         };
 
-        for (vertex, action, edge) in orders::compile(model) {
+        for (vertex, action, edge) in orders::compile_orders(model) {
             compiled.insert(&vertex, action, edge);
         }
         Graph(Arc::new(compiled))
@@ -222,7 +225,7 @@ impl Graph {
     }
 
     /// Returns the edges of a resource, or `None` if the configuration does not name it.
-    pub fn edges(&self, spec: &ResourceSpec) -> Option<&Edges> {
+    pub fn edges(&self, spec: &ResourceSpec) -> Option<&VertexEdges> {
         self.role(spec).map(|(edges, _)| edges)
     }
 
@@ -231,7 +234,7 @@ impl Graph {
         self.role(spec).map(|(_, operations)| operations)
     }
 
-    fn role(&self, spec: &ResourceSpec) -> Option<&(Edges, Operations)> {
+    fn role(&self, spec: &ResourceSpec) -> Option<&(VertexEdges, Operations)> {
         if self.0.resources.is_empty() {
             return None;
         }
@@ -262,7 +265,7 @@ impl Graph {
         self.0.resources.get(spec.primitive()).is_none_or(|resource| !resource.unprobed.contains(node.as_str()))
     }
 
-    /// Returns true with `maintenance-mode=true`.
+    /// Returns true if the cluster property `maintenance-mode=true` is set.
     pub fn is_in_maintenance(&self) -> bool {
         self.0.in_maintenance
     }
@@ -272,8 +275,9 @@ impl Graph {
         self.0.nodes_in_maintenance.contains(node) || attribute.is_some_and(is_true)
     }
 
-    /// Returns this graph with the stop order of resources that only `previous` has and for which `is_active` holds, so that a
-    /// removed resource still stops in order. An edge that would close a cycle is dropped.
+    /// Returns this graph, extended by the stop order of orphans, so that a removed resource still stops in order. An
+    /// orphan is a resource that only `previous` defines and for which `is_active` returns true. An edge that would
+    /// close a cycle is dropped.
     #[must_use]
     pub fn with_orphans_of(&self, previous: &Graph, is_active: impl Fn(&str) -> bool) -> Graph {
         let is_orphan = |name: &str| !self.0.resources.contains_key(name) && is_active(name);
@@ -281,18 +285,18 @@ impl Graph {
             return self.clone();
         }
 
-        let mut merged = Compiled::clone(&self.0);
+        let mut merged = CompiledGraph::clone(&self.0);
         for (name, resource) in previous.0.resources.iter().filter(|(name, _)| is_orphan(name)) {
-            let roles = resource.roles.clone().map(|(_, operations)| (Edges::default(), operations));
-            merged.resources.insert(name.clone(), Resource { roles, ..Resource::default() });
+            let roles = resource.roles.clone().map(|(_, operations)| (VertexEdges::default(), operations));
+            merged.resources.insert(name.clone(), GraphResource { roles, ..GraphResource::default() });
         }
 
         let mut stop_graph = cycles::WaitGraph::default();
-        self.0.stop_edges().for_each(|(vertex, edge)| stop_graph.add(&vertex, &edge.other));
+        self.0.stop_edges().for_each(|(vertex, edge)| stop_graph.add_edge(&vertex, &edge.other));
         for (vertex, edge) in previous.0.stop_edges() {
             let has_orphan = is_orphan(&vertex.resource) || is_orphan(&edge.other.resource);
             if has_orphan && stop_graph.add_if_acyclic(&vertex, &edge.other) {
-                let edge = Edge { strength: Strength::Optional, awaits_peers: !edge.same_node, ..edge.clone() };
+                let edge = Edge { strength: EdgeStrength::Optional, awaits_peers: !edge.same_node, ..edge.clone() };
                 merged.insert(&vertex, Action::Stop, edge);
             }
         }
@@ -301,8 +305,8 @@ impl Graph {
     }
 }
 
-impl Compiled {
-    fn edges_mut(&mut self, vertex: &Vertex) -> Option<&mut Edges> {
+impl CompiledGraph {
+    fn edges_mut(&mut self, vertex: &Vertex) -> Option<&mut VertexEdges> {
         self.resources.get_mut(&vertex.resource).map(|resource| &mut resource.roles[usize::from(vertex.promoted)].0)
     }
 
@@ -314,7 +318,7 @@ impl Compiled {
 
         if let Some(other) = self.edges_mut(&edge.other) {
             other.is_awaited_remotely |= edge.action == Action::Start && !edge.same_node;
-            other.is_observed |= edge.awaits_peers || edge.strength == Strength::Exclusive;
+            other.is_observed |= edge.awaits_peers || edge.strength == EdgeStrength::Exclusive;
         }
 
         if let Some(edges) = self.edges_mut(vertex) {
@@ -331,7 +335,8 @@ impl Compiled {
             [false, true].map(|promoted| (name, promoted, &resource.roles[usize::from(promoted)].0.stop))
         });
         roles.flat_map(|(name, promoted, edges)| {
-            let waits = edges.iter().filter(|edge| edge.action == Action::Stop && edge.strength != Strength::Exclusive);
+            let waits =
+                edges.iter().filter(|edge| edge.action == Action::Stop && edge.strength != EdgeStrength::Exclusive);
             waits.map(move |edge| (Vertex { resource: name.clone(), promoted }, edge))
         })
     }

@@ -3,7 +3,7 @@
 use crate::score::Score;
 use serde::{Deserialize, Serialize};
 
-/// `node-health-strategy`.
+/// The way in which node health attributes affect placement (`node-health-strategy`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum HealthStrategy {
     /// Health has no effect.
@@ -23,15 +23,15 @@ pub enum HealthStrategy {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct NodeHealth {
-    /// `node-health-strategy`.
+    /// The way in which health attributes become scores (`node-health-strategy`).
     pub strategy: HealthStrategy,
-    /// `node-health-base`.
+    /// The score that the progressive strategy adds to every node (`node-health-base`).
     pub base: Option<Score>,
-    /// `node-health-green`.
+    /// The score of a green health attribute (`node-health-green`).
     pub green: Option<Score>,
-    /// `node-health-yellow`.
+    /// The score of a yellow health attribute (`node-health-yellow`).
     pub yellow: Option<Score>,
-    /// `node-health-red`.
+    /// The score of a red health attribute (`node-health-red`).
     pub red: Option<Score>,
 }
 

@@ -32,36 +32,36 @@ pub struct Model {
     /// The node definitions in file order. The list is empty if the file has none.
     pub nodes: Vec<Node>,
     /// The top-level resources in file order.
-    pub units: Vec<Unit>,
+    pub units: Vec<PlacementUnit>,
     /// The constraints in file order.
     pub constraints: Vec<Constraint>,
-    /// `rsc_defaults`.
-    pub defaults: Meta,
-    /// `op_defaults`.
+    /// The default meta attributes of all resources (`rsc_defaults`).
+    pub defaults: MetaAttributes,
+    /// The default settings of all operations (`op_defaults`).
     pub operations: Operation,
     /// All sets of `rsc_defaults` and `op_defaults`, if any of them depends on a rule. Earlier sets take precedence.
     pub sets: Vec<DefaultsSet>,
     /// Cluster properties.
-    pub properties: Properties,
+    pub properties: ClusterProperties,
 }
 
 /// The cluster properties that affect placement.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Properties {
+pub struct ClusterProperties {
     /// `symmetric-cluster`: if true, a resource may run on every node that no location constraint bans.
     pub symmetric: Option<bool>,
-    /// `maintenance-mode`.
+    /// True if the whole cluster is in maintenance (`maintenance-mode`).
     pub maintenance: Option<bool>,
-    /// `stop-all-resources`.
+    /// True if every resource should be stopped (`stop-all-resources`).
     pub stop_all: Option<bool>,
-    /// `stonith-enabled`.
+    /// True if fencing is enabled (`stonith-enabled`).
     pub fencing: Option<bool>,
-    /// `placement-strategy`.
+    /// The effect of utilization on placement (`placement-strategy`).
     pub strategy: PlacementStrategy,
     /// `default-action-timeout`, if it is the source of the default timeout in [`Model::operations`].
     pub action_timeout: Option<Duration>,
-    /// `node-health-*`.
+    /// The properties that turn node health into scores (`node-health-*`).
     pub health: crate::NodeHealth,
 }
 
@@ -73,9 +73,9 @@ pub enum PlacementStrategy {
     Default,
     /// Nodes without enough free capacity are excluded.
     Utilization,
-    /// Like `Utilization`, and as few nodes as possible are used.
+    /// Nodes without enough free capacity are excluded, and as few nodes as possible are used.
     Minimal,
-    /// Like `Utilization`, and the node with the most free capacity is preferred.
+    /// Nodes without enough free capacity are excluded, and the node with the most free capacity is preferred.
     Balanced,
 }
 
@@ -94,25 +94,25 @@ pub struct Node {
 
 /// A top-level resource, which is placed as a whole: a primitive, a group, or a clone of either.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Unit {
-    /// The enclosing clone, if the unit is cloned.
-    pub clone: Option<Collective>,
+pub struct PlacementUnit {
+    /// The enclosing clone, if this top-level resource is cloned.
+    pub clone: Option<CollectiveResource>,
     /// The enclosing group, if the members form one.
-    pub group: Option<Collective>,
+    pub group: Option<CollectiveResource>,
     /// The primitives in start order. There is at least one.
     pub members: Vec<Primitive>,
 }
 
 /// The id and meta attributes of a collective resource, which is a group or a clone.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Collective {
+pub struct CollectiveResource {
     /// The id of the group or clone.
     pub id: Name,
     /// The meta attributes that are set on the group or clone itself.
-    pub meta: Meta,
+    pub meta: MetaAttributes,
 }
 
-impl Unit {
+impl PlacementUnit {
     /// Returns the id of the outermost resource: the clone, the group or the only primitive.
     pub fn id(&self) -> &Name {
         self.clone.as_ref().or(self.group.as_ref()).map_or(&self.members[0].id, |collective| &collective.id)
@@ -125,15 +125,15 @@ impl Unit {
     }
 
     /// Returns the meta attributes of the outermost resource, with the defaults applied.
-    pub fn meta(&self, defaults: &Meta) -> Meta {
+    pub fn meta(&self, defaults: &MetaAttributes) -> MetaAttributes {
         let meta =
             self.clone.as_ref().or(self.group.as_ref()).map_or(&self.members[0].meta, |collective| &collective.meta);
         meta.with_fallback(defaults)
     }
 
-    /// Returns the members before the first one with `target-role=Stopped`. If that is the first member, the whole unit
-    /// is stopped, and all members are returned.
-    pub fn enabled_members(&self, defaults: &Meta) -> &[Primitive] {
+    /// Returns the members before the first one with `target-role=Stopped`. If that is the first member, the whole
+    /// top-level resource is stopped, and all members are returned.
+    pub fn enabled_members(&self, defaults: &MetaAttributes) -> &[Primitive] {
         let is_stopped = |member: &Primitive| self.meta_of(member, defaults).target == Some(TargetRole::Stopped);
         match self.members.iter().position(is_stopped) {
             None | Some(0) => &self.members,
@@ -143,7 +143,7 @@ impl Unit {
 
     /// Returns the effective meta attributes of a member. It inherits unset ones from its group, its clone and the
     /// defaults, in that order.
-    pub fn meta_of(&self, member: &Primitive, defaults: &Meta) -> Meta {
+    pub fn meta_of(&self, member: &Primitive, defaults: &MetaAttributes) -> MetaAttributes {
         let mut meta = member.meta.clone();
         for collective in self.group.iter().chain(&self.clone) {
             meta = meta.with_fallback(&collective.meta);
@@ -163,7 +163,7 @@ pub struct Primitive {
     /// The parameters for the agent.
     pub params: NameValuePairs,
     /// The meta attributes that are set on the primitive itself.
-    pub meta: Meta,
+    pub meta: MetaAttributes,
     /// The `op` definitions.
     pub operations: Vec<Operation>,
     /// The amount of each utilization attribute that the resource consumes.
@@ -175,7 +175,7 @@ pub struct Primitive {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Agent {
-    /// `ocf`, `lsb`, `systemd`, `service`, `stonith`.
+    /// The agent class: `ocf`, `lsb`, `systemd`, `service` or `stonith`.
     pub class: String,
     /// The OCF provider, such as `heartbeat` or `linbit`. It is empty for other classes.
     pub provider: String,
@@ -197,7 +197,7 @@ pub struct Operation {
     pub role: Option<Role>,
     /// The response to a failure (`on-fail`).
     pub on_fail: Option<OnFail>,
-    /// `enabled`; false turns a recurring monitor off.
+    /// False if a recurring monitor is turned off (`enabled`).
     pub enabled: Option<bool>,
     /// `start-delay`: the wait before a recurring monitor first runs.
     pub start_delay: Option<Duration>,
@@ -214,7 +214,7 @@ pub enum TargetRole {
     Stopped,
     /// The resource should run, but no instance should be promoted.
     Unpromoted,
-    /// The same as `Started`.
+    /// The resource should run, and be promoted if possible. This is equivalent to `Started`.
     Promoted,
 }
 
@@ -232,48 +232,49 @@ pub enum Role {
 /// The meta attributes of a resource.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Meta {
-    /// `target-role`.
+pub struct MetaAttributes {
+    /// The role that the resource should have (`target-role`).
     pub target: Option<TargetRole>,
-    /// `is-managed`.
+    /// False if Hearth must not start, stop or move the resource (`is-managed`).
     pub managed: Option<bool>,
-    /// `maintenance`.
+    /// True if the resource is neither monitored nor managed (`maintenance`).
     pub maintenance: Option<bool>,
-    /// `priority`.
+    /// The priority of the resource; resources with a higher one are placed first (`priority`).
     pub priority: Option<Score>,
-    /// `resource-stickiness`.
+    /// The score that is added to the node where the resource is running (`resource-stickiness`).
     pub stickiness: Option<Score>,
-    /// `migration-threshold`.
+    /// The number of failures on a node after which the resource moves away (`migration-threshold`).
     pub threshold: Option<Score>,
-    /// `failure-timeout`.
+    /// The time after which a failure expires (`failure-timeout`).
     pub failure_timeout: Option<Duration>,
-    /// `multiple-active`.
+    /// The response to finding the resource running on several nodes (`multiple-active`).
     pub multiple_active: Option<MultipleActive>,
-    /// `allow-migrate`.
+    /// True if the resource can move by live migration (`allow-migrate`).
     pub migrates: Option<bool>,
-    /// `stateless`.
+    /// True if the resource is declared to have no state (`stateless`).
     pub stateless: Option<bool>,
-    /// `allow-unhealthy-nodes`.
+    /// True if the resource may run on nodes with a negative health score (`allow-unhealthy-nodes`).
     pub allows_unhealthy: Option<bool>,
-    /// `promotable`.
+    /// True if instances of the clone can be promoted (`promotable`).
     pub promotable: Option<bool>,
-    /// `promoted-max`.
+    /// The maximum number of promoted instances (`promoted-max`).
     pub promoted_max: Option<u32>,
-    /// `clone-max`.
+    /// The maximum number of clone instances in the cluster (`clone-max`).
     #[serde(rename = "copies")]
     pub clone_max: Option<u32>,
-    /// `clone-min`.
+    /// The number of instances that must be running before resources that are ordered after the clone may start
+    /// (`clone-min`).
     pub min_instances: Option<u32>,
-    /// `clone-node-max`.
+    /// The maximum number of clone instances on one node (`clone-node-max`).
     #[serde(rename = "per_node")]
     pub clone_node_max: Option<u32>,
-    /// `interleave`.
+    /// True if each instance depends only on the instance of another clone on the same node (`interleave`).
     pub interleave: Option<bool>,
-    /// `ordered`.
+    /// True if the clone's instances start and stop one after another (`ordered`).
     pub ordered: Option<bool>,
-    /// `notify`.
+    /// True if the agents are notified before and after operations on the clone's instances (`notify`).
     pub notify: Option<bool>,
-    /// `globally-unique`.
+    /// True if the clone's instances are distinct from each other (`globally-unique`).
     pub unique: Option<bool>,
     /// Attributes that only the agent interprets; it receives them as `OCF_RESKEY_CRM_meta_NAME`.
     pub custom: NameValuePairs,
@@ -283,10 +284,10 @@ pub struct Meta {
     pub extensions: Vec<String>,
 }
 
-impl Meta {
+impl MetaAttributes {
     /// Returns these attributes, with the unset ones taken from `fallback`.
-    pub fn with_fallback(&self, fallback: &Meta) -> Meta {
-        Meta {
+    pub fn with_fallback(&self, fallback: &MetaAttributes) -> MetaAttributes {
+        MetaAttributes {
             target: self.target.or(fallback.target),
             managed: self.managed.or(fallback.managed),
             maintenance: self.maintenance.or(fallback.maintenance),
@@ -371,7 +372,7 @@ pub struct Location {
     pub role: Option<Role>,
     /// The node scores and rules.
     #[serde(rename = "wishes")]
-    pub preferences: Vec<Preference>,
+    pub preferences: Vec<LocationPreference>,
     /// True if nodes that no exclusive location constraint names are banned (`resource-discovery=exclusive`).
     #[serde(default)]
     pub exclusive: bool,
@@ -382,7 +383,7 @@ pub struct Location {
 
 /// One entry of a location constraint.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub enum Preference {
+pub enum LocationPreference {
     /// A score for one node.
     Node(Score, Name),
     /// A score for every node that matches a rule.
@@ -441,19 +442,19 @@ pub enum RuleExpression {
 /// The comparison operator of a rule expression.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Comparison {
-    /// `eq`
+    /// The attribute equals the value (`eq`).
     Equal,
-    /// `ne`
+    /// The attribute differs from the value (`ne`).
     #[serde(rename = "Other")]
     NotEqual,
-    /// `lt`
+    /// The attribute is less than the value (`lt`).
     Less,
-    /// `lte`
+    /// The attribute is less than or equal to the value (`lte`).
     AtMost,
-    /// `gt`
+    /// The attribute is greater than the value (`gt`).
     #[serde(rename = "More")]
     Greater,
-    /// `gte`
+    /// The attribute is greater than or equal to the value (`gte`).
     AtLeast,
 }
 
@@ -520,19 +521,19 @@ pub enum OrderKind {
 /// An action that an order constraint names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Action {
-    /// A start.
+    /// The start of the resource.
     Start,
-    /// A stop.
+    /// The stop of the resource.
     Stop,
-    /// A promotion.
+    /// The promotion of a clone instance.
     Promote,
-    /// A demotion.
+    /// The demotion of a clone instance.
     Demote,
 }
 
 impl Model {
-    /// Returns every primitive with its unit.
-    pub fn primitives(&self) -> impl Iterator<Item = (&Unit, &Primitive)> {
+    /// Returns every primitive, together with the top-level resource that contains it.
+    pub fn primitives(&self) -> impl Iterator<Item = (&PlacementUnit, &Primitive)> {
         self.units.iter().flat_map(|unit| unit.members.iter().map(move |member| (unit, member)))
     }
 }
@@ -543,7 +544,7 @@ pub struct DefaultsSet {
     /// The rule under which the set applies. Without a rule, it always applies.
     pub rule: Option<Rule>,
     /// `rsc_defaults`.
-    pub meta: Meta,
+    pub meta: MetaAttributes,
     /// `op_defaults`.
     pub operation: Operation,
 }

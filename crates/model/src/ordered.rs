@@ -14,16 +14,16 @@ pub enum Action {
     Stop,
 }
 
-/// One side of an [`OrderedPair`]: an action of a whole unit, or of one of its members.
+/// One side of an [`OrderedPair`]: an action of a whole top-level resource, or of one of its members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OrderEnd {
-    /// The index of the unit in the model.
+    /// The index of the top-level resource in the model.
     pub unit: usize,
     /// The position of the member in the unit, or `None` if the constraint names a group or clone.
     pub member: Option<usize>,
     /// True if the action is a promotion or demotion.
     pub promoted: bool,
-    /// A promotion is the start of the promoted role, and a demotion is its stop.
+    /// The action of this side. A promotion counts as the start of the promoted role, and a demotion as its stop.
     pub action: Action,
 }
 
@@ -48,7 +48,8 @@ pub struct OrderedPair {
     pub kind: OrderKind,
     /// True if the opposite actions run in the opposite order.
     pub symmetrical: bool,
-    /// Set for two starts with `require-all=false`: one `first` among the pairs with this number is enough.
+    /// The id of a set of alternatives (`require-all=false`). Among the pairs with the same id, the start of any one
+    /// `first` is enough.
     pub choice: Option<usize>,
 }
 
@@ -65,8 +66,9 @@ impl OrderedPair {
 }
 
 impl Model {
-    /// Returns the unit of each name, and the position in it if the name is that of a primitive. Fence devices are left out.
-    pub(crate) fn positions(&self) -> BTreeMap<&str, (usize, Option<usize>)> {
+    /// Maps each resource name to the index of its top-level resource and, for a primitive, to its position among the
+    /// members. Fence devices are omitted.
+    pub(crate) fn name_positions(&self) -> BTreeMap<&str, (usize, Option<usize>)> {
         let mut positions = BTreeMap::new();
         for (index, unit) in self.units.iter().enumerate().filter(|(_, unit)| !unit.is_fence_device()) {
             positions.extend(unit.names().map(|name| (name.text.as_str(), (index, None))));
@@ -79,7 +81,7 @@ impl Model {
     /// Returns the pairs of all order constraints, in the order of the file. A pair that names a fence device or an unknown
     /// resource is left out.
     pub fn ordered_pairs(&self) -> Vec<OrderedPair> {
-        let (positions, mut pairs) = (self.positions(), Vec::new());
+        let (positions, mut pairs) = (self.name_positions(), Vec::new());
         let end = |name: &Name, configured: ConfiguredAction| {
             let (unit, member) = *positions.get(name.text.as_str())?;
             let action = if matches!(configured, ConfiguredAction::Start | ConfiguredAction::Promote) {

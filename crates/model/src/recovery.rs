@@ -1,4 +1,4 @@
-//! The values of the options that select a recovery.
+//! The options that select how a failed or duplicated resource is recovered: `on-fail` and `multiple-active`.
 
 use serde::{Deserialize, Serialize};
 
@@ -9,7 +9,7 @@ pub enum OnFail {
     Restart,
     /// The operation counts as successful.
     Ignore,
-    /// No further operation runs.
+    /// The resource is left as it is, and no further operation runs on it.
     Block,
     /// The resource is stopped, and not started elsewhere.
     Stop,

@@ -1,10 +1,10 @@
 //! The resources and constraints of resources.crm, in the form that the daemons keep.
 
-use crate::model::{Meta, Model, TargetRole, Unit};
+use crate::model::{MetaAttributes, Model, PlacementUnit, TargetRole};
 use alloc::sync::Arc;
 use serde::{Deserialize, Serialize};
 
-/// A model with its digest. Clones share it.
+/// The parsed resources.crm with its digest. Cloning it is cheap, because the model is shared.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Rules {
     model: Arc<Model>,
@@ -18,7 +18,7 @@ impl Rules {
     /// Creates the rules of a model. Agent parameters do not affect placement and may be secrets, so they are removed.
     pub fn new(mut model: Model, digest: u64) -> Rules {
         model.units.iter_mut().flat_map(|unit| &mut unit.members).for_each(|member| member.params.clear());
-        let with_devices = model.units.iter().any(Unit::is_fence_device).then(|| Arc::new(model.clone()));
+        let with_devices = model.units.iter().any(PlacementUnit::is_fence_device).then(|| Arc::new(model.clone()));
         model.units.retain(|unit| !unit.is_fence_device());
         Rules { model: Arc::new(model), digest, with_devices }
     }
@@ -33,14 +33,14 @@ impl Rules {
         self.model.units.is_empty()
     }
 
-    /// Returns true if a unit has this id.
+    /// Returns true if a top-level resource has this id.
     pub fn has_unit(&self, unit: &str) -> bool {
         self.model.units.iter().any(|candidate| candidate.id().text == unit)
     }
 
-    /// Returns true if `target-role` or `stop-all-resources` stops the unit with this id.
+    /// Returns true if `target-role` or `stop-all-resources` stops the top-level resource with this id.
     pub fn is_disabled(&self, unit: &str) -> bool {
-        let is_stopped = |unit: &Unit| {
+        let is_stopped = |unit: &PlacementUnit| {
             let meta = unit.meta_of(&unit.members[0], &self.model.defaults);
             meta.target == Some(TargetRole::Stopped) || self.model.properties.stop_all == Some(true)
         };
@@ -67,16 +67,16 @@ impl PartialEq for Rules {
 
 impl Eq for Rules {}
 
-impl Unit {
-    /// Returns true if the unit is a clone of which a node may run several instances.
-    pub fn has_numbered_instances(&self, defaults: &Meta) -> bool {
+impl PlacementUnit {
+    /// Returns true if this resource is a clone of which one node may run several instances.
+    pub fn has_numbered_instances(&self, defaults: &MetaAttributes) -> bool {
         self.clone.as_ref().is_some_and(|clone| {
             clone.meta.unique.or(defaults.unique) == Some(true)
                 && clone.meta.clone_node_max.or(defaults.clone_node_max) > Some(1)
         })
     }
 
-    /// Returns true if the unit is a fence device or contains one. Hearth does not start such a unit.
+    /// Returns true if this resource is a fence device or contains one. Hearth does not start such a resource.
     pub fn is_fence_device(&self) -> bool {
         self.members.iter().any(|member| member.agent.class == "stonith")
     }

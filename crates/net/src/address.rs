@@ -11,7 +11,7 @@ pub use adoption::HeartbeatEndpoint;
 
 use super::held::{HeldAddress, HeldAddresses};
 use super::interface_cache::InterfaceCache;
-use super::link::{Address, IFA_PROTO, Link, Snapshot};
+use super::link::{Address, IFA_PROTO, Link, NetworkSnapshot};
 use super::marker::HEARTH_PROTOCOL;
 use super::netlink::{ACK, CREATE, MessageBuilder, Netlink, REPLACE, REQUEST};
 use super::onlink;
@@ -37,14 +37,14 @@ const READ_FAILED: &str = "the kernel's list of addresses cannot be read";
 pub struct AddressAgent {
     netlink: Netlink,
     /// The socket that only renews lifetimes, so that [`super::NetworkWatcher`] can ignore its events.
-    renewals: Netlink,
+    renewal_socket: Netlink,
     held: HeldAddresses,
     /// Addresses that were due for renewal but were not found. Only a start adds them again.
     absent: Mutex<BTreeSet<ScopedIp>>,
     /// Addresses that hearthd has added and not removed yet, for kernels that store no protocol number.
     added: Mutex<BTreeSet<ScopedIp>>,
     /// Addresses that something else added and hearthd has taken over.
-    adopted: Mutex<BTreeMap<ScopedIp, adoption::Adopted>>,
+    adopted: Mutex<BTreeMap<ScopedIp, adoption::AdoptedAddress>>,
     cache: Arc<InterfaceCache>,
     handover: Handover,
     /// The queue of the latest renewal.
@@ -56,13 +56,13 @@ impl AddressAgent {
     /// Opens the agent's netlink sockets.
     pub fn new() -> io::Result<AddressAgent> {
         let netlink = Netlink::open(SockProtocol::NetlinkRoute, 0)?;
-        let renewals = Netlink::open(SockProtocol::NetlinkRoute, 0)?;
-        let held = HeldAddresses::with_ports(netlink.port(), renewals.port());
-        let cache = Arc::new(InterfaceCache::ignoring_port(renewals.port())?);
+        let renewal_socket = Netlink::open(SockProtocol::NetlinkRoute, 0)?;
+        let held = HeldAddresses::with_ports(netlink.port(), renewal_socket.port());
+        let cache = Arc::new(InterfaceCache::ignoring_port(renewal_socket.port())?);
         let (absent, added, adopted, handover, renewal_queue, virtual_macs) = Default::default();
         Ok(AddressAgent {
             netlink,
-            renewals,
+            renewal_socket,
             held,
             absent,
             added,
@@ -87,13 +87,13 @@ impl AddressAgent {
     /// Runs one operation on an address resource; any other resource is refused.
     pub fn run(&self, request: &OpRequest) -> OpOutcome {
         let ResourceKind::Address(spec) = &request.resource.kind else {
-            return failed(format!("{} is not an address", request.resource.id));
+            return failed_outcome(format!("{} is not an address", request.resource.id));
         };
 
         let result = match request.action {
-            OpAction::Probe | OpAction::Monitor => self
-                .snapshot(spec.ip)
-                .and_then(|snapshot| self.check(request.action, spec, home_index(&snapshot, spec), &snapshot)),
+            OpAction::Probe | OpAction::Monitor => self.snapshot(spec.ip).and_then(|snapshot| {
+                self.probe_or_monitor(request.action, spec, target_interface_index(&snapshot, spec), &snapshot)
+            }),
             OpAction::Start => self.start(spec, request.lifetime, request.not_after).map(|()| true),
             OpAction::Stop => self.withdraw(spec).map(|_| true),
             _ => Ok(true),
@@ -113,48 +113,63 @@ impl AddressAgent {
 
         let networks = snapshot.reduce_to_networks();
         let check_request = |request: &&OpRequest| match request.resource.address() {
-            Some(spec) => to_outcome(self.check(request.action, spec, home_index(&networks, spec), &snapshot)),
-            None => failed(format!("{} is not an address", request.resource.id)),
+            Some(spec) => to_outcome(self.probe_or_monitor(
+                request.action,
+                spec,
+                target_interface_index(&networks, spec),
+                &snapshot,
+            )),
+            None => failed_outcome(format!("{} is not an address", request.resource.id)),
         };
         requests.iter().map(check_request).collect()
     }
 
-    fn snapshot(&self, ip: IpAddr) -> Result<Arc<Snapshot>> {
+    fn snapshot(&self, ip: IpAddr) -> Result<Arc<NetworkSnapshot>> {
         self.cache.snapshot(ip).context(READ_FAILED)
     }
 
     /// Runs a probe or a monitor. A probe checks whether the address is present at all, and a monitor whether it is
     /// working on the interface with the index `home`.
-    fn check(&self, action: OpAction, spec: &AddressSpec, home: Option<u32>, snapshot: &Snapshot) -> Result<bool> {
+    fn probe_or_monitor(
+        &self,
+        action: OpAction,
+        spec: &AddressSpec,
+        home: Option<u32>,
+        snapshot: &NetworkSnapshot,
+    ) -> Result<bool> {
         match action {
             OpAction::Monitor => self.monitor(spec, home, snapshot),
-            _ => Ok(snapshot.find_address(spec).any(|(address, _)| self.is_ours(address))),
+            _ => Ok(snapshot.find_address(spec).any(|(address, _)| self.is_managed_address(address))),
         }
     }
 
-    /// Adds the prefix route that the kernel omitted, unless the route of a local address on the same interface covers the
-    /// network.
+    /// Adds a route to the virtual IP's network if the kernel did not add one. No route is needed if a local address on
+    /// the same interface already provides a route that covers the network.
     fn add_prefix_route(&self, ip: IpAddr, held: &HeldAddress) -> Result<()> {
-        let source =
-            held.overlapping.filter(|(_, prefix)| ip.is_ipv4() && *prefix > held.prefix).map(|(local_ip, _)| local_ip);
+        let source = held
+            .overlapping_local_network
+            .filter(|(_, prefix)| ip.is_ipv4() && *prefix > held.prefix)
+            .map(|(local_ip, _)| local_ip);
         let is_host = held.prefix == if ip.is_ipv4() { 32 } else { 128 };
         if is_host || (ip.is_ipv4() && source.is_none() && !held.is_on_virtual_mac) {
             return Ok(());
         }
 
-        // A longer prefix than the parent's would win despite its metric.
-        let prefix = held.overlapping.map_or(held.prefix, |(_, local_prefix)| local_prefix.min(held.prefix));
-        onlink::add(&self.netlink, &Address::new(held.index, ip, prefix), source)
+        // Use the shorter of the two prefixes. A route with a longer prefix than the parent interface's would take
+        // precedence despite its high metric.
+        let prefix =
+            held.overlapping_local_network.map_or(held.prefix, |(_, local_prefix)| local_prefix.min(held.prefix));
+        onlink::add_route(&self.netlink, &Address::new(held.index, ip, prefix), source)
             .with_context(|| format!("cannot add a route to the network of {ip}/{}", held.prefix))
     }
 
     /// Returns true if this node holds an address that clients reach by an announced route, such as one on loopback.
-    pub fn holds_routed(&self) -> bool {
+    pub fn holds_routed_address(&self) -> bool {
         self.held.lock().values().any(|held| held.is_routed)
     }
 
-    fn monitor(&self, spec: &AddressSpec, home: Option<u32>, snapshot: &Snapshot) -> Result<bool> {
-        let holders = || snapshot.find_address(spec).filter(|(address, _)| self.is_ours(address));
+    fn monitor(&self, spec: &AddressSpec, home: Option<u32>, snapshot: &NetworkSnapshot) -> Result<bool> {
+        let holders = || snapshot.find_address(spec).filter(|(address, _)| self.is_managed_address(address));
         let Some((address, link)) = holders().find(|(address, _)| home.is_none_or(|home| home == address.index)) else {
             return match holders().next() {
                 Some((_, link)) => bail!("{} is on the wrong interface, {}", spec.ip, link.name),
@@ -179,7 +194,7 @@ impl AddressAgent {
         self.handover.reclaim(spec.ip);
         self.restore_interface(spec)?;
         let snapshot = self.snapshot(spec.ip)?;
-        if let Some((address, holder)) = self.find_foreign(spec, &snapshot) {
+        if let Some((address, holder)) = self.find_unmanaged_address(spec, &snapshot) {
             let (ip, prefix, name) = (spec.ip, address.prefix, &holder.name);
             bail!(
                 "{ip} is already configured on {name}, but not by hearthd, so it is left alone. Remove it from \
@@ -196,40 +211,50 @@ impl AddressAgent {
             address.index == link.index && spec.prefix.is_none_or(|prefix| prefix == address.prefix)
         };
         for (address, holder) in
-            snapshot.find_address(spec).filter(|(address, _)| !is_in_place(address) && self.is_ours(address))
+            snapshot.find_address(spec).filter(|(address, _)| !is_in_place(address) && self.is_managed_address(address))
         {
             // The address is on the wrong interface or has another prefix, and would answer from there too.
             promote_secondaries(holder, spec.ip)?;
-            self.delete(address).with_context(|| format!("{} cannot be moved off {}", spec.ip, holder.name))?;
+            self.delete_address(address).with_context(|| format!("{} cannot be moved off {}", spec.ip, holder.name))?;
         }
 
         promote_secondaries(link, spec.ip)?;
         let existing = snapshot.find_address(spec).map(|(address, _)| address).find(|address| is_in_place(address));
         let prefix = existing.map_or(prefix, |address| address.prefix);
-        let held = self.new_entry(spec, link, prefix, &snapshot)?;
+        let held = self.new_held_address(spec, link, prefix, &snapshot)?;
 
         let mut entries = self.held.lock_for_change();
         check_deadline(spec.ip, not_after)?;
         let added_at = Instant::now();
         self.added().insert(spec.into());
-        add_or_replace(&self.netlink, spec.ip, &held, lifetime)
+        add_or_replace_address(&self.netlink, spec.ip, &held, lifetime)
             .with_context(|| format!("the kernel refused {}/{} on {}", spec.ip, held.prefix, link.name))?;
         self.add_prefix_route(spec.ip, &held)?;
 
         entries.insert(
             spec.into(),
-            HeldAddress { valid_until: lifetime.map(|duration| added_at + whole_seconds(duration)), ..held },
+            HeldAddress { valid_until: lifetime.map(|duration| added_at + round_up_to_seconds(duration)), ..held },
         );
         Ok(())
     }
 
     /// Returns the entry for an address that is on `link` or about to be added there.
-    fn new_entry(&self, spec: &AddressSpec, link: &Link, prefix: u8, snapshot: &Snapshot) -> Result<HeldAddress> {
-        let parent = self.parent_of(link, snapshot);
+    fn new_held_address(
+        &self,
+        spec: &AddressSpec,
+        link: &Link,
+        prefix: u8,
+        snapshot: &NetworkSnapshot,
+    ) -> Result<HeldAddress> {
+        let parent = self.virtual_mac_parent(link, snapshot);
         Ok(HeldAddress {
             label: make_label(spec, link)?,
-            broadcast: broadcast(spec, prefix),
-            overlapping: self.overlapping(snapshot, &Address::new(link.index, spec.ip, prefix), parent),
+            broadcast: broadcast_address(spec, prefix),
+            overlapping_local_network: self.overlapping_network(
+                snapshot,
+                &Address::new(link.index, spec.ip, prefix),
+                parent,
+            ),
             is_on_virtual_mac: parent.is_some(),
             ..HeldAddress::new(link, prefix)
         })
@@ -256,15 +281,15 @@ impl AddressAgent {
         errors.iter().map(|error| format!("{error:#}")).collect()
     }
 
-    fn withdraw_with_snapshot(&self, ip: ScopedIp, snapshot: &Snapshot) -> Result<bool> {
-        let ours: Vec<_> = snapshot.find_address(ip).filter(|(address, _)| self.is_ours(address)).collect();
+    fn withdraw_with_snapshot(&self, ip: ScopedIp, snapshot: &NetworkSnapshot) -> Result<bool> {
+        let ours: Vec<_> = snapshot.find_address(ip).filter(|(address, _)| self.is_managed_address(address)).collect();
         self.held.lock_for_change().remove(&ip);
 
         let mut was_present = false;
         for (address, link) in ours {
             was_present = true;
             promote_secondaries(link, ip.ip)?;
-            self.delete(address).with_context(|| format!("{ip} cannot be removed from {}", link.name))?;
+            self.delete_address(address).with_context(|| format!("{ip} cannot be removed from {}", link.name))?;
         }
 
         self.added().remove(&ip);
@@ -272,13 +297,21 @@ impl AddressAgent {
         Ok(was_present)
     }
 
-    fn delete(&self, address: &Address) -> io::Result<()> {
+    fn delete_address(&self, address: &Address) -> io::Result<()> {
         if (address.ip.is_ipv6() || address.flags & libc::IFA_F_NOPREFIXROUTE != 0)
             && !self.held.lock().iter().any(|(other, held)| shares_route(address, other.ip, held))
         {
-            onlink::remove(&self.netlink, address)?;
+            onlink::remove_route(&self.netlink, address)?;
         }
-        match make_request(&self.netlink, libc::RTM_DELADDR, 0, address.ip, address.prefix, address.index, |_| {}) {
+        match make_address_request(
+            &self.netlink,
+            libc::RTM_DELADDR,
+            0,
+            address.ip,
+            address.prefix,
+            address.index,
+            |_| {},
+        ) {
             Err(error) if matches!(error.raw_os_error(), Some(libc::EADDRNOTAVAIL | libc::ENODEV)) => Ok(()),
             other => other,
         }
@@ -286,32 +319,37 @@ impl AddressAgent {
 }
 
 /// Returns the index of the interface on which the address belongs, or `None` if no interface fits.
-fn home_index(snapshot: &Snapshot, spec: &AddressSpec) -> Option<u32> {
+fn target_interface_index(snapshot: &NetworkSnapshot, spec: &AddressSpec) -> Option<u32> {
     snapshot.placement(spec).ok().map(|(link, _)| link.index)
 }
 
-/// Returns true if the held address `other` reaches its neighbours by the same route as `address`.
+/// Returns true if the held address `other` uses the same network route as `address`, so that the route must be kept.
 fn shares_route(address: &Address, other: IpAddr, held: &HeldAddress) -> bool {
     other != address.ip
         && (held.index, held.prefix) == (address.index, address.prefix)
         && super::link::network_contains(address, other)
 }
 
-fn add_or_replace(netlink: &Netlink, ip: IpAddr, held: &HeldAddress, lifetime: Option<Duration>) -> io::Result<()> {
-    let seconds =
-        lifetime.map_or(u32::MAX, |duration| whole_seconds(duration).as_secs().min(u64::from(u32::MAX - 1)) as u32);
+fn add_or_replace_address(
+    netlink: &Netlink,
+    ip: IpAddr,
+    held: &HeldAddress,
+    lifetime: Option<Duration>,
+) -> io::Result<()> {
+    let seconds = lifetime
+        .map_or(u32::MAX, |duration| round_up_to_seconds(duration).as_secs().min(u64::from(u32::MAX - 1)) as u32);
     // An IPv6 address without a preferred lifetime answers as usual, but the kernel does not choose it as a source.
     let preferred = if ip.is_ipv6() { 0 } else { seconds };
     let cache_info: Vec<u8> = [preferred, seconds, 0, 0].iter().flat_map(|value| value.to_ne_bytes()).collect();
 
-    make_request(netlink, libc::RTM_NEWADDR, CREATE | REPLACE, ip, held.prefix, held.index, |message| {
+    make_address_request(netlink, libc::RTM_NEWADDR, CREATE | REPLACE, ip, held.prefix, held.index, |message| {
         message.attribute(libc::IFA_CACHEINFO, &cache_info);
         if ip.is_ipv6() {
             // The address has already been probed (R-TAKE-6), and the kernel's duplicate address detection would cost a
             // second.
             let flags = libc::IFA_F_NODAD | libc::IFA_F_NOPREFIXROUTE;
             message.attribute(libc::IFA_FLAGS, &flags.to_ne_bytes());
-        } else if held.overlapping.is_some() || held.is_on_virtual_mac {
+        } else if held.overlapping_local_network.is_some() || held.is_on_virtual_mac {
             message.attribute(libc::IFA_FLAGS, &libc::IFA_F_NOPREFIXROUTE.to_ne_bytes());
         }
         message.attribute(IFA_PROTO, &[HEARTH_PROTOCOL]);
@@ -324,7 +362,7 @@ fn add_or_replace(netlink: &Netlink, ip: IpAddr, held: &HeldAddress, lifetime: O
     })
 }
 
-fn make_request(
+fn make_address_request(
     netlink: &Netlink,
     kind: u16,
     flags: u16,
@@ -351,19 +389,19 @@ fn to_outcome(result: Result<bool>) -> OpOutcome {
     match result {
         Ok(true) => OpOutcome::Ok,
         Ok(false) => OpOutcome::NotRunning,
-        Err(error) => failed(format!("{error:#}")),
+        Err(error) => failed_outcome(format!("{error:#}")),
     }
 }
 
-fn failed(message: String) -> OpOutcome {
+fn failed_outcome(message: String) -> OpOutcome {
     OpOutcome::Failed { code: None, message }
 }
 
-fn read_snapshot() -> Result<Snapshot> {
-    Snapshot::read().context(READ_FAILED)
+fn read_snapshot() -> Result<NetworkSnapshot> {
+    NetworkSnapshot::read().context(READ_FAILED)
 }
 
-fn whole_seconds(duration: Duration) -> Duration {
+fn round_up_to_seconds(duration: Duration) -> Duration {
     Duration::from_secs((duration.as_secs() + u64::from(duration.subsec_nanos() > 0)).max(1))
 }
 
@@ -384,7 +422,7 @@ fn promote_secondaries(link: &Link, ip: IpAddr) -> Result<()> {
     if ip.is_ipv6() {
         return Ok(());
     }
-    sysctl::raise("ipv4", &link.name, "promote_secondaries", 1)
+    sysctl::raise_to_minimum("ipv4", &link.name, "promote_secondaries", 1)
         .map_err(|error| anyhow!("{error:#}: other addresses of {} would vanish with {ip}", link.name))
 }
 
@@ -398,7 +436,7 @@ fn make_label(spec: &AddressSpec, link: &Link) -> Result<Option<String>> {
 }
 
 /// Returns the configured broadcast address, or else the last address of the network, as IPaddr2 does.
-fn broadcast(spec: &AddressSpec, prefix: u8) -> Option<Ipv4Addr> {
+fn broadcast_address(spec: &AddressSpec, prefix: u8) -> Option<Ipv4Addr> {
     match (spec.ip, spec.broadcast) {
         (IpAddr::V4(_), Some(IpAddr::V4(broadcast))) => Some(broadcast),
         (IpAddr::V4(ip), _) if (1..=30).contains(&prefix) => {
@@ -424,7 +462,7 @@ mod tests {
 
     #[test]
     fn broadcast_address_is_derived_unless_configured() {
-        let derive = |spec: &AddressSpec, prefix| broadcast(spec, prefix).map(|ip| ip.to_string());
+        let derive = |spec: &AddressSpec, prefix| broadcast_address(spec, prefix).map(|ip| ip.to_string());
         assert_eq!(derive(&spec("10.1.2.50", None), 24).as_deref(), Some("10.1.2.255"));
         assert_eq!(derive(&spec("10.1.2.50", Some("10.1.2.240")), 24).as_deref(), Some("10.1.2.240"));
         assert_eq!(derive(&spec("10.1.2.50", None), 32), None);
@@ -433,8 +471,8 @@ mod tests {
 
     #[test]
     fn lifetimes_are_whole_seconds_and_at_least_one() {
-        assert_eq!(whole_seconds(Duration::from_millis(10)).as_secs(), 1);
-        assert_eq!(whole_seconds(Duration::from_secs(2)).as_secs(), 2);
-        assert_eq!(whole_seconds(Duration::from_millis(2001)).as_secs(), 3);
+        assert_eq!(round_up_to_seconds(Duration::from_millis(10)).as_secs(), 1);
+        assert_eq!(round_up_to_seconds(Duration::from_secs(2)).as_secs(), 2);
+        assert_eq!(round_up_to_seconds(Duration::from_millis(2001)).as_secs(), 3);
     }
 }

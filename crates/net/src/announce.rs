@@ -21,7 +21,8 @@ pub const ANNOUNCE_BURST: [Duration; 4] =
 pub struct Announcer {
     socket: Socket,
     cache: Arc<InterfaceCache>,
-    /// Queries the fallback gate, which cannot drop announcements itself. `None` if the kernel has no netfilter.
+    /// The socket for querying the fallback address gate, which cannot drop announcements itself. `None` if the kernel
+    /// has no netfilter.
     netfilter: Option<Netlink>,
 }
 
@@ -60,12 +61,15 @@ impl Announcer {
         let Some(mac) = link.mac() else { return Ok(()) };
         let frames = match ip {
             IpAddr::V4(ip) => {
-                vec![(ARP, packet::arp(ARP_REQUEST, mac, ip, ip)), (ARP, packet::arp(ARP_REPLY, mac, ip, ip))]
+                vec![
+                    (ARP, packet::arp_frame(ARP_REQUEST, mac, ip, ip)),
+                    (ARP, packet::arp_frame(ARP_REPLY, mac, ip, ip)),
+                ]
             }
             IpAddr::V6(ip) => {
-                // The kernel sets the flag in its own advertisements by the same rule.
+                // Set the Router flag if forwarding is enabled, as the kernel does in its own advertisements.
                 let forwarding = sysctl::read("ipv6", interface, "forwarding").map_err(io::Error::other)?;
-                vec![(IPV6, packet::advertisement(mac, ip, forwarding.is_some_and(|value| value != 0)))]
+                vec![(IPV6, packet::advertisement_frame(mac, ip, forwarding.is_some_and(|value| value != 0)))]
             }
         };
 
@@ -74,7 +78,7 @@ impl Announcer {
         };
         for (protocol, frame) in frames {
             if let Some(netfilter) = &self.netfilter
-                && fallback::is_closed(netfilter, ScopedIp::on(ip, interface))?
+                && fallback::is_address_closed(netfilter, ScopedIp::on(ip, interface))?
             {
                 return Err(dropped());
             }

@@ -1,6 +1,6 @@
 //! Determines the carrier of an interface from the lowest physical port below it (R-MEM-7).
 
-use super::link::{Link, Snapshot};
+use super::link::{Link, NetworkSnapshot};
 
 /// The state of an interface's physical link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -13,10 +13,11 @@ pub enum Carrier {
     Unknown,
 }
 
-/// A limit that no real stack of interfaces reaches. It only guards against cycles in the kernel's list.
+/// The maximum depth of stacked interfaces. No real configuration reaches it; it only guards against cycles in the
+/// kernel's list.
 const MAX_STACK_DEPTH: u32 = 8;
 
-impl Snapshot {
+impl NetworkSnapshot {
     /// Returns the carrier of the named interface, or `Down` if it does not exist.
     pub fn carrier(&self, name: &str) -> Carrier {
         self.link(name).map_or(Carrier::Down, |link| self.carrier_of(link, MAX_STACK_DEPTH))
@@ -76,8 +77,8 @@ mod tests {
     use crate::link::tests::link;
     use crate::netlink::{MessageBuilder, split_messages};
 
-    fn snapshot(links: Vec<Link>) -> Snapshot {
-        Snapshot { links: links.into_iter().map(|link| (link.index, link)).collect(), addresses: Vec::new() }
+    fn snapshot(links: Vec<Link>) -> NetworkSnapshot {
+        NetworkSnapshot { links: links.into_iter().map(|link| (link.index, link)).collect(), addresses: Vec::new() }
     }
 
     fn unplugged(link: Link) -> Link {
@@ -86,7 +87,7 @@ mod tests {
 
     #[test]
     fn carrier_is_that_of_the_lowest_physical_port() {
-        // R-MEM-7
+        // The carrier of a stacked interface is that of its physical ports (R-MEM-7).
         let port = |link: Link| Link { master: Some(9), ..link };
         let bridge = || link(9, "br0", Some("bridge"));
         let tap = || port(link(3, "tap0", Some("tun")));
@@ -122,7 +123,7 @@ mod tests {
     #[test]
     fn an_infiniband_interface_without_carrier_is_down() {
         let carrier_with_flags = |flags: i32| {
-            let mut header = [0; super::super::link::LINK_HEADER];
+            let mut header = [0; super::super::link::LINK_HEADER_LEN];
             header[2..4].copy_from_slice(&libc::ARPHRD_INFINIBAND.to_ne_bytes());
             header[4..8].copy_from_slice(&7u32.to_ne_bytes());
             header[8..12].copy_from_slice(&flags.to_ne_bytes());
@@ -136,7 +137,7 @@ mod tests {
             assert!(!link.is_ethernet && link.mac().is_none());
             snapshot(vec![link]).carrier("ib0")
         };
-        assert_eq!(carrier_with_flags(libc::IFF_UP), Carrier::Down); // R-MEM-7
+        assert_eq!(carrier_with_flags(libc::IFF_UP), Carrier::Down); // An interface without a carrier counts as down (R-MEM-7).
         assert_eq!(carrier_with_flags(libc::IFF_UP | libc::IFF_LOWER_UP), Carrier::Up);
     }
 

@@ -1,5 +1,5 @@
-//! The address gate, a kernel filter that lets a virtual IP answer only while ticks keep renewing its lease (R-LEASE-8,
-//! R-LEASE-13).
+//! The address gate, a kernel filter that lets a virtual IP answer only while its lease is being renewed (R-LEASE-8,
+//! R-LEASE-13). Each renewal of the gate is called a *tick*.
 
 mod channel;
 mod listing;
@@ -7,30 +7,30 @@ mod mode;
 mod ticker;
 
 use super::netlink::Netlink;
-use super::rules::{self, Batch, GateError, GateRules, TABLE, commit, fallback};
+use super::rules::{self, GateError, GateRules, NftBatch, SAVED_GATE_TABLE, commit_batch, fallback};
 use crate::{ScopedIp, sysctl};
 use anyhow::{Result, anyhow, bail};
 pub use mode::GateMode;
-use mode::{TABLES, Table};
+use mode::{ALL_GATE_TABLES, TableId};
 use nix::sys::socket::SockProtocol;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::sync::Arc;
 use std::time::Duration;
-pub use ticker::{TickOutcome, Ticker};
+pub use ticker::{GateTicker, TickOutcome};
 
 /// The bit of the nf_tables event group.
 const NFTABLES_EVENTS: u32 = 1 << 6;
 
-/// The set of addresses that may answer as long as ticks arrive.
+/// The nftables set of the addresses that may answer as long as the gate is renewed.
 const OPEN_SET: rules::SetSelector = |family| family.open;
 
 /// The result of configuring the gate successfully.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct GateReport {
     /// True if the rules had to be built.
-    pub built: bool,
+    pub was_rebuilt: bool,
     /// Warnings for the operator about settings that could not be made, although the gate is installed.
     pub notes: Vec<String>,
 }
@@ -41,20 +41,21 @@ pub struct GateReport {
 /// removes the table.
 pub struct Gate {
     /// The socket that owns the table for as long as it is open.
-    owner: Netlink,
-    events: Netlink,
-    ticker: Ticker,
+    owner_socket: Netlink,
+    event_socket: Netlink,
+    ticker: GateTicker,
     mode: GateMode,
     rules: GateRules,
     /// The interface of each address that is on a virtual MAC.
     virtual_macs: BTreeMap<ScopedIp, String>,
-    /// The table of another release or mode is still open, and remains the gate until the first tick, so that an upgrade loses
-    /// no packet.
+    /// True while the gate table of another release or mode is still open, and this gate drops nothing. The old table
+    /// stays in effect until the first renewal, so that an upgrade loses no packet.
     is_bypassed: bool,
     /// The contents of the tables after the latest build; `None` if the gate is not installed.
     expected_contents: Option<Vec<Vec<u8>>>,
-    /// The addresses that may answer as long as ticks arrive; `None` if the contents of the set are unknown.
-    open: Option<Arc<BTreeSet<ScopedIp>>>,
+    /// The addresses that may answer as long as the gate is renewed; `None` if the contents of the kernel's set are
+    /// unknown.
+    open_addresses: Option<Arc<BTreeSet<ScopedIp>>>,
 }
 
 impl Gate {
@@ -90,23 +91,23 @@ impl Gate {
             return Ok(());
         }
         let socket = Netlink::open(SockProtocol::NetlinkNetFilter, 0)?;
-        let tables: Vec<Table> = listing::existing_tables(&socket)?.into_iter().map(|(table, _)| table).collect();
-        change_tables(&socket, &tables, Batch::delete_table)
+        let tables: Vec<TableId> = listing::existing_tables(&socket)?.into_iter().map(|(table, _)| table).collect();
+        change_tables(&socket, &tables, NftBatch::delete_table)
     }
 
-    fn open_with_mode(owner: Netlink, mode: GateMode, lease: Duration) -> Result<Gate, GateError> {
-        let events = Netlink::open(SockProtocol::NetlinkNetFilter, NFTABLES_EVENTS)?;
-        let ticker = Ticker::new(mode, lease)?;
+    fn open_with_mode(owner_socket: Netlink, mode: GateMode, lease: Duration) -> Result<Gate, GateError> {
+        let event_socket = Netlink::open(SockProtocol::NetlinkNetFilter, NFTABLES_EVENTS)?;
+        let ticker = GateTicker::new(mode, lease)?;
         Ok(Gate {
-            owner,
-            events,
+            owner_socket,
+            event_socket,
             ticker,
             mode,
             rules: GateRules { lease, ..GateRules::default() },
             virtual_macs: BTreeMap::new(),
             is_bypassed: false,
             expected_contents: None,
-            open: None,
+            open_addresses: None,
         })
     }
 
@@ -115,11 +116,14 @@ impl Gate {
         self.mode
     }
 
-    /// Names the virtual MAC of each address that has one, for the next [`Gate::configure`]. Such an interface is closed unless one
-    /// of its addresses is open. It is not filtered while the gate leaves out one of its addresses.
+    /// Sets the virtual MAC interface of each address that has one. The change takes effect at the next
+    /// [`Gate::configure`].
+    ///
+    /// The gate blocks a virtual MAC interface unless one of its addresses is open. If any of its addresses is exempt
+    /// from the gate, the interface is not filtered.
     pub fn set_virtual_macs(&mut self, virtual_macs: BTreeMap<ScopedIp, String>) {
         if self.virtual_macs != virtual_macs {
-            (self.virtual_macs, self.open) = (virtual_macs, None);
+            (self.virtual_macs, self.open_addresses) = (virtual_macs, None);
         }
     }
 
@@ -142,8 +146,8 @@ impl Gate {
         let mut report = GateReport::default();
         let is_unchanged = std::mem::replace(&mut self.rules, rules) == self.rules;
         if !is_unchanged || self.expected_contents.is_none() || self.expected_contents != Some(self.read_tables()?) {
-            self.build()?;
-            report.built = true;
+            self.build_tables()?;
+            report.was_rebuilt = true;
         }
         let errors = interfaces.iter().filter_map(|interface| enable_arp_ignore(interface).err());
         report.notes = errors.map(|error| format!("{error:#}")).collect();
@@ -155,10 +159,10 @@ impl Gate {
         if self.rules.lease != lease {
             self.rules.lease = lease;
             if self.expected_contents.is_some() {
-                self.build()?;
+                self.build_tables()?;
             }
-            // A tick's packet mark encodes the lease duration. Until the new duration is stored, ticks carry the old
-            // mark, which no rule matches.
+            // The mark of a renewal packet encodes the lease duration. Until the ticker has the new duration, it sends
+            // the old mark, which no rule matches.
             self.ticker.set_lease(lease);
         }
         Ok(())
@@ -166,11 +170,11 @@ impl Gate {
 
     /// Returns a ticker for the heartbeat thread, which can keep ticking while this thread is busy in
     /// [`Gate::configure`].
-    pub fn ticker(&self) -> Ticker {
+    pub fn ticker(&self) -> GateTicker {
         self.ticker.clone()
     }
 
-    /// Renews the gate like [`Ticker::tick`], for exactly these addresses.
+    /// Renews the gate like [`GateTicker::tick`], for exactly these addresses.
     ///
     /// Other addresses are closed before the tick, and new ones are opened only after it, so that a node that freezes
     /// in between opens nothing.
@@ -179,8 +183,8 @@ impl Gate {
         addresses: &Arc<BTreeSet<ScopedIp>>,
         remaining: &dyn Fn() -> Duration,
     ) -> io::Result<TickOutcome> {
-        let is_same = self.open.as_ref() == Some(addresses);
-        match &self.open {
+        let is_same = self.open_addresses.as_ref() == Some(addresses);
+        match &self.open_addresses {
             Some(open) if is_same || open.is_subset(addresses) => {}
             Some(open) => {
                 let remaining_open: BTreeSet<ScopedIp> = open.intersection(addresses).copied().collect();
@@ -192,7 +196,7 @@ impl Gate {
         }
 
         let outcome = self.ticker.tick(remaining)?;
-        if !is_same && matches!(outcome, TickOutcome::Renewed(_)) && self.open.as_ref() != Some(addresses) {
+        if !is_same && matches!(outcome, TickOutcome::Renewed(_)) && self.open_addresses.as_ref() != Some(addresses) {
             self.set_open_addresses(addresses.clone())?;
         }
         if self.is_bypassed && matches!(outcome, TickOutcome::Renewed(_)) {
@@ -201,16 +205,16 @@ impl Gate {
         Ok(outcome)
     }
 
-    /// Makes exactly these addresses answer as long as ticks arrive.
+    /// Replaces the set of addresses that may answer as long as the gate is renewed.
     fn set_open_addresses(&mut self, addresses: Arc<BTreeSet<ScopedIp>>) -> io::Result<()> {
-        let is_unknown = self.open.is_none();
-        let old = self.open.take().unwrap_or_default();
+        let is_unknown = self.open_addresses.is_none();
+        let old = self.open_addresses.take().unwrap_or_default();
         let (removed, added): (Vec<_>, Vec<_>) =
             (old.difference(&addresses).copied().collect(), addresses.difference(&old).copied().collect());
 
-        let result = change_tables(&self.owner, self.mode.tables(), |batch| {
+        let result = change_tables(&self.owner_socket, self.mode.tables(), |batch| {
             if is_unknown {
-                rules::FAMILIES.iter().for_each(|family| batch.flush(family.open));
+                rules::ADDRESS_FAMILIES.iter().for_each(|family| batch.flush_set(family.open));
             }
             batch.remove_addresses(OPEN_SET, &removed);
             batch.add_addresses(OPEN_SET, &added);
@@ -221,7 +225,7 @@ impl Gate {
             Err(error) if error.refusal_code() == Some(libc::ENOENT) => Err(missing_table_error()),
             Err(error) => Err(io::Error::other(error)),
             Ok(()) => {
-                self.open = Some(addresses);
+                self.open_addresses = Some(addresses);
                 Ok(())
             }
         }
@@ -229,11 +233,12 @@ impl Gate {
 
     /// Closes addresses at once. After an error they may still answer, so the caller must remove them.
     pub fn close_addresses(&mut self, addresses: &[ScopedIp]) -> Result<(), GateError> {
-        let mut open = self.open.as_deref().cloned().unwrap_or_default();
+        let mut open = self.open_addresses.as_deref().cloned().unwrap_or_default();
         open.retain(|ip| !addresses.contains(ip));
 
-        // Added first, in the same transaction, so that only a missing set is an error and not a missing element.
-        change_tables(&self.owner, self.mode.tables(), |batch| {
+        // Add the addresses before removing them, in the same transaction. Removing an address that is not in the set
+        // would otherwise fail.
+        change_tables(&self.owner_socket, self.mode.tables(), |batch| {
             batch.add_addresses(OPEN_SET, addresses);
             batch.remove_addresses(OPEN_SET, addresses);
             if addresses.iter().any(|ip| self.virtual_macs.contains_key(ip)) {
@@ -241,27 +246,29 @@ impl Gate {
             }
         })?;
 
-        self.open = self.open.take().map(|_| Arc::new(open));
+        self.open_addresses = self.open_addresses.take().map(|_| Arc::new(open));
         if self.is_bypassed { self.end_bypass() } else { Ok(()) }
     }
 
-    fn open_virtual_macs(&self, batch: &mut Batch, open: &BTreeSet<ScopedIp>) {
+    fn open_virtual_macs(&self, batch: &mut NftBatch, open: &BTreeSet<ScopedIp>) {
         batch.open_virtual_macs(self.virtual_macs.iter().filter(|(ip, _)| open.contains(ip)).map(|(_, name)| name));
     }
 
     fn end_bypass(&mut self) -> Result<(), GateError> {
-        change_tables(&self.owner, self.mode.tables(), |batch| batch.flush(rules::BYPASS_SET))?;
+        change_tables(&self.owner_socket, self.mode.tables(), |batch| batch.flush_set(rules::BYPASS_SET))?;
         self.is_bypassed = false;
         self.remove_other_tables();
         Ok(())
     }
 
-    /// Removes the tables of other modes and releases, and saved copies. They receive no ticks, and could keep addresses silent.
+    /// Removes the gate tables of other modes and releases, and copies restored from a saved rule set. Those tables are
+    /// not renewed, so they could block the addresses.
     fn remove_other_tables(&self) {
-        let existing = listing::existing_tables(&self.owner).unwrap_or_default();
+        let existing = listing::existing_tables(&self.owner_socket).unwrap_or_default();
         for (table, _) in existing.into_iter().filter(|(table, _)| !self.mode.tables().contains(table)) {
-            // A copy that nft still owns is dormant, or ends with that process.
-            if let Err(error) = change_tables(&self.owner, &[table], Batch::delete_table) {
+            // A failure is harmless: a copy that an nft process still owns is either dormant, or is removed when that
+            // process exits.
+            if let Err(error) = change_tables(&self.owner_socket, &[table], NftBatch::delete_table) {
                 tracing::debug!("{error}");
             }
         }
@@ -272,7 +279,7 @@ impl Gate {
     /// A damaged gate is restored, and the error describes what was found. Addresses that should answer then need a
     /// tick at once. Call this before each tick, and when [`AsFd::as_fd`] becomes readable.
     pub fn check_integrity(&mut self) -> Result<()> {
-        let is_modified = self.was_modified();
+        let is_modified = self.may_have_been_modified();
         let Some(expected) = &self.expected_contents else {
             bail!("the address gate is not installed: it was never created, or the kernel refused it");
         };
@@ -289,7 +296,7 @@ impl Gate {
             Err(error) => bail!("the address gate cannot be read: {error}"),
         }
 
-        match self.build() {
+        match self.build_tables() {
             Ok(()) => {
                 bail!("another program changed or removed the nftables table of the address gate; it has been restored")
             }
@@ -304,7 +311,7 @@ impl Gate {
         if self.expected_contents.is_none() {
             return Ok(());
         }
-        change_tables(&self.owner, self.mode.tables(), Batch::delete_table)
+        change_tables(&self.owner_socket, self.mode.tables(), NftBatch::delete_table)
     }
 
     /// Removes the relay's table, which outlives its process on a kernel without table owners. It would divert the traffic of an
@@ -312,21 +319,21 @@ impl Gate {
     fn remove_unowned_relay(&self) {
         if self.mode == GateMode::Fallback {
             // The table does not exist in most cases.
-            let _ = change_tables(&self.owner, &[(rules::NETDEV, rules::relay::TABLE)], Batch::delete_table);
+            let _ = change_tables(&self.owner_socket, &[(rules::NETDEV, rules::relay::TABLE)], NftBatch::delete_table);
         }
     }
 
     /// Returns true if another program, or the removal of an interface, may have changed the gate's tables since the
     /// last call.
-    fn was_modified(&self) -> bool {
+    fn may_have_been_modified(&self) -> bool {
         let mut is_modified = false;
         loop {
-            match self.events.receive() {
+            match self.event_socket.receive() {
                 Ok(messages) if messages.is_empty() => return is_modified,
                 Ok(messages) => {
                     is_modified |= messages.iter().any(|message| {
-                        message.port != self.owner.port()
-                            && TABLES.iter().any(|table| listing::concerns(message, *table))
+                        message.port != self.owner_socket.port()
+                            && ALL_GATE_TABLES.iter().any(|table| listing::concerns_table(message, *table))
                     });
                 }
                 // Events were lost (ENOBUFS) or the socket has failed, so the table itself must be read.
@@ -335,20 +342,22 @@ impl Gate {
         }
     }
 
-    fn build(&mut self) -> Result<(), GateError> {
+    fn build_tables(&mut self) -> Result<(), GateError> {
         let is_first = self.expected_contents.take().is_none();
-        let existing = listing::existing_tables(&self.owner)?;
-        let is_open = |(table, is_active): &(Table, bool)| {
+        let existing = listing::existing_tables(&self.owner_socket)?;
+        let is_open = |(table, is_active): &(TableId, bool)| {
             *is_active
                 && !self.mode.tables().contains(table)
-                && fallback::is_alive(&self.owner, *table).unwrap_or(false)
+                && fallback::is_gate_table_open(&self.owner_socket, *table).unwrap_or(false)
         };
         self.is_bypassed = (is_first || self.is_bypassed) && existing.iter().any(is_open);
 
-        match self.try_build(&existing, true) {
+        match self.try_build_tables(&existing, true) {
             Err(error) if error.refusal_code() == Some(libc::EPERM) => return Err(GateError::OwnedByOtherProcess),
             // The table has other flags or sets, or was changed meanwhile.
-            Err(GateError::Refused { .. }) => self.try_build(&listing::existing_tables(&self.owner)?, false)?,
+            Err(GateError::Refused { .. }) => {
+                self.try_build_tables(&listing::existing_tables(&self.owner_socket)?, false)?
+            }
             result => result?,
         }
         if !self.is_bypassed {
@@ -356,26 +365,29 @@ impl Gate {
         }
 
         // A table that was replaced has lost its open addresses.
-        self.open = None;
+        self.open_addresses = None;
         self.expected_contents = Some(self.read_tables()?);
         Ok(())
     }
 
     /// Builds the tables. With `may_reuse`, those that are active keep their sets, so that open addresses stay open.
-    fn try_build(&self, existing: &[(Table, bool)], may_reuse: bool) -> Result<(), GateError> {
+    fn try_build_tables(&self, existing: &[(TableId, bool)], may_reuse: bool) -> Result<(), GateError> {
         let (tables, flags) = (self.mode.tables(), self.mode.table_flags());
         let mut replaced = Vec::new();
         for &(table, is_active) in existing.iter().filter(|(table, _)| tables.contains(table)) {
             let is_reused = may_reuse && is_active;
             if is_reused {
-                change_tables(&self.owner, &[table], |batch| batch.gate_table(flags))?;
+                change_tables(&self.owner_socket, &[table], |batch| batch.create_gate_table(flags))?;
             }
-            replaced.push((table, is_reused.then(|| listing::chains(&self.owner, table)).transpose()?));
+            replaced.push((
+                table,
+                is_reused.then(|| listing::chains_in_deletion_order(&self.owner_socket, table)).transpose()?,
+            ));
         }
 
-        let mut batch = Batch::new(TABLE, self.owner.next_sequence());
+        let mut batch = NftBatch::new(SAVED_GATE_TABLE, self.owner_socket.next_sequence());
         for ((family, name), chains) in replaced {
-            batch.select(family, name);
+            batch.select_table(family, name);
             match chains {
                 Some(chains) => chains.iter().for_each(|chain| batch.delete_chain(chain)),
                 None => batch.delete_table(),
@@ -383,25 +395,25 @@ impl Gate {
         }
 
         for (family, name) in tables {
-            batch.select(*family, name);
-            batch.gate_table(flags);
-            batch.gate(&self.rules);
+            batch.select_table(*family, name);
+            batch.create_gate_table(flags);
+            batch.add_gate(&self.rules);
             if self.is_bypassed {
-                batch.bypass();
+                batch.enable_bypass();
             }
         }
-        commit(&self.owner, batch)
+        commit_batch(&self.owner_socket, batch)
     }
 
     fn read_tables(&self) -> io::Result<Vec<Vec<u8>>> {
-        listing::contents(&self.owner, self.mode.tables())
+        listing::static_contents(&self.owner_socket, self.mode.tables())
     }
 }
 
 /// Becomes readable when the node's nftables ruleset changes.
 impl AsFd for Gate {
     fn as_fd(&self) -> BorrowedFd<'_> {
-        self.events.as_fd()
+        self.event_socket.as_fd()
     }
 }
 
@@ -410,13 +422,13 @@ fn missing_table_error() -> io::Error {
 }
 
 /// Makes the same change to each of the tables, in one transaction.
-fn change_tables(owner: &Netlink, tables: &[Table], add_messages: impl Fn(&mut Batch)) -> Result<(), GateError> {
-    let mut batch = Batch::new(TABLE, owner.next_sequence());
+fn change_tables(owner: &Netlink, tables: &[TableId], add_messages: impl Fn(&mut NftBatch)) -> Result<(), GateError> {
+    let mut batch = NftBatch::new(SAVED_GATE_TABLE, owner.next_sequence());
     for (family, name) in tables {
-        batch.select(*family, name);
+        batch.select_table(*family, name);
         add_messages(&mut batch);
     }
-    commit(owner, batch)
+    commit_batch(owner, batch)
 }
 
 /// Makes an interface answer ARP only for its own addresses. Otherwise a second interface on the same network would

@@ -34,9 +34,9 @@ pub(crate) struct HeldAddress {
     pub is_lifetime_changed: bool,
     /// The node's own IPv4 address and prefix length on the same interface, if its network overlaps this one without being
     /// equal. The address is then added without the kernel's route, which would make it the source for that network.
-    pub overlapping: Option<(IpAddr, u8)>,
-    /// True on a virtual MAC, where `overlapping` is an address of the parent. The kernel's route is omitted, because
-    /// it would take the node's own traffic away from the parent.
+    pub overlapping_local_network: Option<(IpAddr, u8)>,
+    /// True if the address is on a virtual MAC interface; the overlapping network then belongs to the parent interface.
+    /// The kernel's route is omitted, because it would divert the node's own traffic from the parent.
     pub is_on_virtual_mac: bool,
     /// True if the address takes precedence over one of the node's own addresses. The next renewal will add it again.
     pub is_misplaced: bool,
@@ -55,7 +55,7 @@ impl HeldAddress {
             valid_until: None,
             is_lost: false,
             is_lifetime_changed: false,
-            overlapping: None,
+            overlapping_local_network: None,
             is_on_virtual_mac: false,
             is_misplaced: false,
             is_routed: !link.has_neighbours(),
@@ -90,12 +90,15 @@ impl HeldAddress {
 }
 
 /// Returns the entry for `ip` on the interface with that index.
-pub(crate) fn entry_on(
+pub(crate) fn held_entry_on_interface(
     entries: &mut BTreeMap<ScopedIp, HeldAddress>,
     ip: IpAddr,
     index: u32,
 ) -> Option<(ScopedIp, &mut HeldAddress)> {
-    entries.range_mut(ScopedIp::all(ip)).find(|(_, held)| held.index == index).map(|(key, held)| (*key, held))
+    entries
+        .range_mut(ScopedIp::range_on_all_interfaces(ip))
+        .find(|(_, held)| held.index == index)
+        .map(|(key, held)| (*key, held))
 }
 
 /// The addresses that this daemon holds, shared between the address agent and the network watcher.
@@ -131,7 +134,8 @@ impl HeldAddresses {
         self.change_count.load(Ordering::Relaxed)
     }
 
-    /// Locks the entries without counting a change, because a renewal does not invalidate the state of later renewals.
+    /// Locks the entries without incrementing the change count. A lifetime renewal does not invalidate the renewal
+    /// queue, so it need not be counted.
     pub(crate) fn lock_for_renewal(&self) -> MutexGuard<'_, BTreeMap<ScopedIp, HeldAddress>> {
         // The map is consistent between any two statements, so a poisoned lock is harmless.
         self.entries.lock().unwrap_or_else(PoisonError::into_inner)
@@ -149,7 +153,7 @@ mod tests {
 
     #[test]
     fn expiry_is_distinguished_from_a_lifetime_set_by_another_program() {
-        // R-LEASE-11, R-TAKE-7
+        // An expired lifetime must not be mistaken for a change by another program (R-LEASE-11, R-TAKE-7).
         let now = Instant::now();
         let entry_until = |valid_until| HeldAddress {
             valid_until,

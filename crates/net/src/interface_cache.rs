@@ -1,7 +1,7 @@
 //! A cache of the kernel's interfaces and addresses that is kept current by netlink events. The cost of a lookup
 //! depends on the changes since the last one, and not on the number of addresses.
 
-use super::link::Snapshot;
+use super::link::NetworkSnapshot;
 use super::netlink::Netlink;
 use super::watch::LINK_AND_ADDRESS_GROUPS;
 use nix::sys::socket::SockProtocol;
@@ -23,7 +23,7 @@ pub struct InterfaceCache {
 
 #[derive(Debug)]
 struct CachedSnapshot {
-    snapshot: Arc<Snapshot>,
+    snapshot: Arc<NetworkSnapshot>,
     read_at: Instant,
 }
 
@@ -57,11 +57,11 @@ impl InterfaceCache {
     ///
     /// # Errors
     /// Fails if netlink fails.
-    pub fn snapshot(&self, ip: IpAddr) -> io::Result<Arc<Snapshot>> {
-        if ip.is_ipv6() { Snapshot::read().map(Arc::new) } else { self.refresh() }
+    pub fn snapshot(&self, ip: IpAddr) -> io::Result<Arc<NetworkSnapshot>> {
+        if ip.is_ipv6() { NetworkSnapshot::read().map(Arc::new) } else { self.refresh() }
     }
 
-    fn refresh(&self) -> io::Result<Arc<Snapshot>> {
+    fn refresh(&self) -> io::Result<Arc<NetworkSnapshot>> {
         let mut cached = self.cached.lock().unwrap_or_else(PoisonError::into_inner);
         if cached.as_ref().is_some_and(|cached| cached.read_at.elapsed() >= FULL_READ_INTERVAL) {
             *cached = None;
@@ -88,7 +88,7 @@ impl InterfaceCache {
 
         // Changes made during the read stay in the event queue, and the next lookup applies them again.
         let read_at = Instant::now();
-        let snapshot = Arc::new(Snapshot::read()?);
+        let snapshot = Arc::new(NetworkSnapshot::read()?);
         *cached = Some(CachedSnapshot { snapshot: snapshot.clone(), read_at });
         Ok(snapshot)
     }
@@ -114,8 +114,8 @@ mod tests {
         let first = read_at(&cache);
 
         let assert_matches_kernel = || {
-            let (from_cache, mut from_kernel) = (cache.snapshot(v4).unwrap(), Snapshot::read().unwrap());
-            let mut from_cache = Snapshot::clone(&from_cache);
+            let (from_cache, mut from_kernel) = (cache.snapshot(v4).unwrap(), NetworkSnapshot::read().unwrap());
+            let mut from_cache = NetworkSnapshot::clone(&from_cache);
             for snapshot in [&mut from_cache, &mut from_kernel] {
                 snapshot.addresses.sort_by_key(|address| (address.index, address.ip));
                 snapshot.addresses.iter_mut().for_each(|address| address.valid_for = None);

@@ -1,6 +1,6 @@
 //! The node's interfaces and addresses, as the kernel lists them.
 
-use super::netlink::{Attributes, Netlink, NetlinkMessage, parse_text, u16_at, u32_at};
+use super::netlink::{AttributeIter, Netlink, NetlinkMessage, parse_string_attribute, u16_at, u32_at};
 use crate::ScopedIp;
 use hearth_types::AddressSpec;
 use nix::sys::socket::SockProtocol;
@@ -9,9 +9,9 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::time::Duration;
 
-pub(crate) const LINK_HEADER: usize = 16;
+pub(crate) const LINK_HEADER_LEN: usize = 16;
 /// Size in bytes of `struct ifaddrmsg`.
-pub const ADDRESS_HEADER: usize = 8;
+pub const ADDRESS_HEADER_LEN: usize = 8;
 const ETHERNET: u16 = libc::ARPHRD_ETHER;
 /// IFA_PROTO of linux/if_addr.h.
 pub(crate) const IFA_PROTO: u16 = 11;
@@ -63,31 +63,32 @@ impl Link {
             hardware_address: Vec::new(),
         };
 
-        for (kind, value) in message.attributes(LINK_HEADER) {
+        for (kind, value) in message.attributes(LINK_HEADER_LEN) {
             match kind {
                 libc::IFLA_ADDRESS => link.hardware_address = value.to_vec(),
-                libc::IFLA_IFNAME => link.name = parse_text(value),
+                libc::IFLA_IFNAME => link.name = parse_string_attribute(value),
                 libc::IFLA_LINK => link.lower = u32_at(value, 0).filter(|lower| *lower != 0),
                 libc::IFLA_LINK_NETNSID => link.is_lower_in_other_netns = true,
                 libc::IFLA_MASTER => link.master = u32_at(value, 0).filter(|master| *master != 0),
-                libc::IFLA_LINKINFO => link.read_info(value),
+                libc::IFLA_LINKINFO => link.parse_link_info(value),
                 _ => {}
             }
         }
         Some(link)
     }
 
-    fn read_info(&mut self, info: &[u8]) {
+    fn parse_link_info(&mut self, info: &[u8]) {
         /// Numbers of `IFLA_BOND_ACTIVE_SLAVE`, `_MIIMON` and `_ARP_INTERVAL` in linux/if_link.h.
         const BOND_ACTIVE_PORT: u16 = 2;
         const BOND_MONITOR_INTERVALS: [u16; 2] = [3, 7];
 
-        self.kind =
-            Attributes(info).find(|(kind, _)| *kind == libc::IFLA_INFO_KIND).map(|(_, value)| parse_text(value));
+        self.kind = AttributeIter(info)
+            .find(|(kind, _)| *kind == libc::IFLA_INFO_KIND)
+            .map(|(_, value)| parse_string_attribute(value));
         if self.kind.as_deref() == Some("bond") {
-            let data = Attributes(info).find(|(kind, _)| *kind == libc::IFLA_INFO_DATA).map(|(_, value)| value);
+            let data = AttributeIter(info).find(|(kind, _)| *kind == libc::IFLA_INFO_DATA).map(|(_, value)| value);
             let numbers =
-                Attributes(data.unwrap_or_default()).filter_map(|(kind, value)| Some((kind, u32_at(value, 0)?)));
+                AttributeIter(data.unwrap_or_default()).filter_map(|(kind, value)| Some((kind, u32_at(value, 0)?)));
             for (kind, number) in numbers.filter(|(_, number)| *number != 0) {
                 match kind {
                     BOND_ACTIVE_PORT => self.active_port = Some(number),
@@ -129,7 +130,7 @@ impl Link {
 pub struct Address {
     /// The index of the interface.
     pub index: u32,
-    /// The address.
+    /// The IPv4 or IPv6 address.
     pub ip: IpAddr,
     /// The prefix length of the network.
     pub prefix: u8,
@@ -150,7 +151,7 @@ impl Address {
     }
 
     /// Returns true if the kernel considers both to be the same address.
-    fn is_same(&self, other: &Address) -> bool {
+    fn is_same_address(&self, other: &Address) -> bool {
         (self.index, self.ip, self.prefix) == (other.index, other.ip, other.prefix)
     }
 
@@ -158,11 +159,11 @@ impl Address {
         let prefix = *message.body.get(1)?;
         let mut flags = u32::from(*message.body.get(2)?);
         let (mut ip, mut local, mut valid_for, mut label, mut protocol) = (None, None, None, None, None);
-        for (kind, value) in message.attributes(ADDRESS_HEADER) {
+        for (kind, value) in message.attributes(ADDRESS_HEADER_LEN) {
             match kind {
-                libc::IFA_ADDRESS => ip = ip_from(value),
-                libc::IFA_LOCAL => local = ip_from(value),
-                libc::IFA_LABEL => label = Some(parse_text(value)),
+                libc::IFA_ADDRESS => ip = parse_ip_bytes(value),
+                libc::IFA_LOCAL => local = parse_ip_bytes(value),
+                libc::IFA_LABEL => label = Some(parse_string_attribute(value)),
                 IFA_PROTO => protocol = value.first().copied().filter(|number| *number != 0),
                 libc::IFA_FLAGS => flags = u32_at(value, 0)?,
                 libc::IFA_CACHEINFO => {
@@ -175,7 +176,7 @@ impl Address {
     }
 }
 
-fn ip_from(bytes: &[u8]) -> Option<IpAddr> {
+fn parse_ip_bytes(bytes: &[u8]) -> Option<IpAddr> {
     match bytes.len() {
         4 => Some(Ipv4Addr::from(<[u8; 4]>::try_from(bytes).ok()?).into()),
         16 => Some(Ipv6Addr::from(<[u8; 16]>::try_from(bytes).ok()?).into()),
@@ -185,23 +186,23 @@ fn ip_from(bytes: &[u8]) -> Option<IpAddr> {
 
 /// All interfaces and addresses at one moment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Snapshot {
+pub struct NetworkSnapshot {
     /// The interfaces by index.
     pub links: BTreeMap<u32, Link>,
     /// Addresses in the kernel's order.
     pub addresses: Vec<Address>,
 }
 
-impl Snapshot {
+impl NetworkSnapshot {
     /// Reads a snapshot from the kernel, which takes a few microseconds per interface. Fails if netlink fails.
-    pub fn read() -> io::Result<Snapshot> {
-        Snapshot::read_with(&Netlink::open(SockProtocol::NetlinkRoute, 0)?)
+    pub fn read() -> io::Result<NetworkSnapshot> {
+        NetworkSnapshot::read_with(&Netlink::open(SockProtocol::NetlinkRoute, 0)?)
     }
 
-    pub(crate) fn read_with(netlink: &Netlink) -> io::Result<Snapshot> {
-        let links = netlink.dump(libc::RTM_GETLINK, &[0; LINK_HEADER], |_| {})?;
-        let addresses = netlink.dump(libc::RTM_GETADDR, &[0; ADDRESS_HEADER], |_| {})?;
-        Ok(Snapshot {
+    pub(crate) fn read_with(netlink: &Netlink) -> io::Result<NetworkSnapshot> {
+        let links = netlink.dump(libc::RTM_GETLINK, &[0; LINK_HEADER_LEN], |_| {})?;
+        let addresses = netlink.dump(libc::RTM_GETADDR, &[0; ADDRESS_HEADER_LEN], |_| {})?;
+        Ok(NetworkSnapshot {
             links: links.iter().filter_map(Link::parse).map(|link| (link.index, link)).collect(),
             addresses: addresses.iter().filter_map(Address::parse).collect(),
         })
@@ -237,7 +238,7 @@ impl Snapshot {
 
     /// Adds an address or updates the existing entry. Returns true if the address is new.
     pub(super) fn upsert_address(&mut self, address: Address) -> bool {
-        match self.addresses.iter_mut().find(|existing| existing.is_same(&address)) {
+        match self.addresses.iter_mut().find(|existing| existing.is_same_address(&address)) {
             Some(existing) => {
                 *existing = address;
                 false
@@ -252,22 +253,25 @@ impl Snapshot {
     /// Removes an address, and returns true if it was present.
     pub(super) fn remove_address(&mut self, address: &Address) -> bool {
         let before = self.addresses.len();
-        self.addresses.retain(|existing| !existing.is_same(address));
+        self.addresses.retain(|existing| !existing.is_same_address(address));
         self.addresses.len() != before
     }
 
     /// Returns a copy with at most two addresses of each network.
     ///
-    /// [`Snapshot::placement`] gives the same results on the copy, and is much faster when it is called for each of
+    /// [`NetworkSnapshot::placement`] gives the same results on the copy, and is much faster when it is called for each of
     /// hundreds of addresses.
-    pub fn reduce_to_networks(&self) -> Snapshot {
+    pub fn reduce_to_networks(&self) -> NetworkSnapshot {
         let mut counts: BTreeMap<(u32, u8, IpAddr), u8> = BTreeMap::new();
         let is_needed = |address: &&Address| {
             let count = counts.entry((address.index, address.prefix, network_address(address))).or_default();
             *count = count.saturating_add(1);
             *count <= 2
         };
-        Snapshot { links: self.links.clone(), addresses: self.addresses.iter().filter(is_needed).cloned().collect() }
+        NetworkSnapshot {
+            links: self.links.clone(),
+            addresses: self.addresses.iter().filter(is_needed).cloned().collect(),
+        }
     }
 
     /// Returns the interface with that name.
@@ -283,7 +287,7 @@ impl Snapshot {
             .iter()
             .filter(move |address| address.ip == wanted.ip)
             .filter_map(|address| Some((address, self.links.get(&address.index)?)))
-            .filter(move |(_, link)| wanted.includes(&link.name))
+            .filter(move |(_, link)| wanted.applies_to_interface(&link.name))
     }
 
     /// Returns the parent of a macvlan interface, if it is in this network namespace.
@@ -424,8 +428,8 @@ pub(crate) mod tests {
         }
     }
 
-    fn two_interfaces() -> Snapshot {
-        Snapshot {
+    fn two_interfaces() -> NetworkSnapshot {
+        NetworkSnapshot {
             links: [link(2, "eth0", None), link(3, "eth1", None)].map(|link| (link.index, link)).into(),
             addresses: vec![
                 address(2, "10.0.0.1", 8),
@@ -477,6 +481,6 @@ pub(crate) mod tests {
         snapshot.links.insert(4, link(4, "br0", Some("bridge")));
         snapshot.links.insert(5, Link { master: Some(4), ..link(5, "port", Some("veth")) });
         snapshot.links.insert(1, Link { flags: libc::IFF_LOOPBACK as u32, ..link(1, "lo", None) });
-        assert_eq!(snapshot.gate_interfaces(), ["eth0", "eth1", "br0"]); // R-LEASE-13
+        assert_eq!(snapshot.gate_interfaces(), ["eth0", "eth1", "br0"]); // Loopback and bridge ports are not filtered (R-LEASE-13).
     }
 }

@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 /// The time to wait for a response. The kernel responds at once, so this only keeps a caller from hanging forever.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The size of the buffer for events that arrive while their reader is busy, in bytes.
-const RECEIVE_BUFFER: usize = 4 << 20;
+const RECEIVE_BUFFER_BYTES: usize = 4 << 20;
 
 /// The `NLM_F_REQUEST` message flag.
 pub const REQUEST: u16 = libc::NLM_F_REQUEST as u16;
@@ -133,16 +133,16 @@ impl NetlinkMessage {
     }
 
     /// Returns the attributes that follow a fixed header of `header_len` bytes.
-    pub fn attributes(&self, header_len: usize) -> Attributes<'_> {
-        Attributes(self.body.get(header_len..).unwrap_or_default())
+    pub fn attributes(&self, header_len: usize) -> AttributeIter<'_> {
+        AttributeIter(self.body.get(header_len..).unwrap_or_default())
     }
 }
 
 /// An iterator over attributes, which yields the type (without flags) and value of each.
 #[derive(Clone)]
-pub struct Attributes<'a>(pub &'a [u8]);
+pub struct AttributeIter<'a>(pub &'a [u8]);
 
-impl<'a> Iterator for Attributes<'a> {
+impl<'a> Iterator for AttributeIter<'a> {
     type Item = (u16, &'a [u8]);
     fn next(&mut self) -> Option<Self::Item> {
         let length = usize::from(u16_at(self.0, 0)?);
@@ -164,7 +164,7 @@ pub fn u32_at(bytes: &[u8], offset: usize) -> Option<u32> {
 }
 
 /// Decodes a string attribute up to its terminating NUL.
-pub fn parse_text(value: &[u8]) -> String {
+pub fn parse_string_attribute(value: &[u8]) -> String {
     String::from_utf8_lossy(value.split(|byte| *byte == 0).next().unwrap_or_default()).into_owned()
 }
 
@@ -186,8 +186,8 @@ impl Netlink {
         let flags = SockFlag::SOCK_CLOEXEC | SockFlag::SOCK_NONBLOCK;
         let fd = socket(AddressFamily::Netlink, SockType::Raw, flags, protocol)?;
         // Best effort: without CAP_NET_ADMIN in the first user namespace the force variant is refused and the default stays.
-        if setsockopt(&fd, sockopt::RcvBufForce, &RECEIVE_BUFFER).is_err() {
-            setsockopt(&fd, sockopt::RcvBuf, &RECEIVE_BUFFER)?;
+        if setsockopt(&fd, sockopt::RcvBufForce, &RECEIVE_BUFFER_BYTES).is_err() {
+            setsockopt(&fd, sockopt::RcvBuf, &RECEIVE_BUFFER_BYTES)?;
         }
         bind(fd.as_raw_fd(), &NetlinkAddr::new(0, groups))?;
         let port = getsockname::<NetlinkAddr>(fd.as_raw_fd())?.pid();
@@ -223,7 +223,7 @@ impl Netlink {
     }
 
     /// Marks all sequence numbers up to and including `last` as used.
-    pub fn reserve(&self, last: u32) {
+    pub fn reserve_sequences(&self, last: u32) {
         self.sequence.fetch_max(last + 1, Ordering::Relaxed);
     }
 
@@ -257,7 +257,7 @@ impl Netlink {
         }
     }
 
-    fn wait(&self, deadline: Instant) -> io::Result<()> {
+    fn wait_until_readable(&self, deadline: Instant) -> io::Result<()> {
         let remaining = deadline.saturating_duration_since(Instant::now());
         let mut fds = [PollFd::new(self.fd.as_fd(), PollFlags::POLLIN)];
         match poll(&mut fds, PollTimeout::try_from(remaining).unwrap_or(PollTimeout::MAX)) {
@@ -269,21 +269,21 @@ impl Netlink {
 
     /// Sends messages that all request an acknowledgement, and waits for those numbered `first..=last`. Returns the
     /// first refusal, if there is one.
-    pub fn commit(&self, request: &[u8], first: u32, last: u32) -> Result<(), Refusal> {
+    pub fn commit(&self, request: &[u8], first: u32, last: u32) -> Result<(), NetlinkRefusal> {
         let _guard = self.request_lock.lock().unwrap_or_else(PoisonError::into_inner);
-        self.send(request).map_err(|error| Refusal { sequence: first, error })?;
+        self.send(request).map_err(|error| NetlinkRefusal { sequence: first, error })?;
 
         let deadline = Instant::now() + RESPONSE_TIMEOUT;
         let mut pending: std::collections::BTreeSet<u32> = (first..=last).collect();
-        let mut refused: Option<Refusal> = None;
+        let mut refused: Option<NetlinkRefusal> = None;
         while !pending.is_empty() {
-            let messages = self.receive().map_err(|error| Refusal { sequence: first, error })?;
+            let messages = self.receive().map_err(|error| NetlinkRefusal { sequence: first, error })?;
             if messages.is_empty() {
                 if let Some(refusal) = refused {
                     // The kernel does not always acknowledge every message of a refused batch, so stop waiting.
                     return Err(refusal);
                 }
-                self.wait(deadline).map_err(|error| Refusal { sequence: first, error })?;
+                self.wait_until_readable(deadline).map_err(|error| NetlinkRefusal { sequence: first, error })?;
             }
 
             for message in messages {
@@ -291,7 +291,7 @@ impl Netlink {
                 let is_expected = pending.remove(&message.sequence);
                 if code != 0 && is_expected && refused.is_none() {
                     let error = io::Error::from_raw_os_error(-code);
-                    refused = Some(Refusal { sequence: message.sequence, error });
+                    refused = Some(NetlinkRefusal { sequence: message.sequence, error });
                 }
             }
         }
@@ -300,7 +300,7 @@ impl Netlink {
 
     /// Dumps a long list without storing it, and calls `on_entry` with the body of each entry. Entries that change
     /// during the dump may be missed.
-    pub fn stream(&self, kind: u16, header: &[u8], mut on_entry: impl FnMut(&[u8])) -> io::Result<()> {
+    pub fn stream_dump(&self, kind: u16, header: &[u8], mut on_entry: impl FnMut(&[u8])) -> io::Result<()> {
         let _guard = self.request_lock.lock().unwrap_or_else(PoisonError::into_inner);
         let (sequence, mut builder) = (self.next_sequence(), MessageBuilder::default());
         builder.message(kind, REQUEST | DUMP, sequence, header, |_| {});
@@ -309,7 +309,7 @@ impl Netlink {
         loop {
             let messages = self.receive()?;
             if messages.is_empty() {
-                self.wait(Instant::now() + RESPONSE_TIMEOUT)?;
+                self.wait_until_readable(Instant::now() + RESPONSE_TIMEOUT)?;
             }
             for message in messages.iter().filter(|message| message.sequence == sequence) {
                 match message.error() {
@@ -343,7 +343,7 @@ impl Netlink {
             loop {
                 let messages = self.receive()?;
                 if messages.is_empty() {
-                    self.wait(deadline)?;
+                    self.wait_until_readable(deadline)?;
                 }
                 for message in messages.into_iter().filter(|message| message.sequence == sequence) {
                     interrupted |= message.flags & DUMP_INTERRUPTED != 0;
@@ -372,7 +372,7 @@ impl AsRawFd for Netlink {
 
 /// A message that the kernel refused.
 #[derive(Debug)]
-pub struct Refusal {
+pub struct NetlinkRefusal {
     /// The message's sequence number.
     pub sequence: u32,
     /// The kernel's error.
@@ -408,8 +408,8 @@ mod tests {
         assert_eq!(messages.len(), 1);
         assert_eq!((messages[0].kind, messages[0].sequence), (7, 9));
         let attributes: Vec<_> = messages[0].attributes(4).collect();
-        assert_eq!(parse_text(attributes[0].1), "lo");
-        assert_eq!(Attributes(attributes[1].1).next(), Some((3, &[1u8, 2, 3, 4][..])));
+        assert_eq!(parse_string_attribute(attributes[0].1), "lo");
+        assert_eq!(AttributeIter(attributes[1].1).next(), Some((3, &[1u8, 2, 3, 4][..])));
     }
 
     /// Harm: an address that is missing from an aborted list counts as stopped.
@@ -429,7 +429,7 @@ mod tests {
         for length in 0..builder.bytes().len() {
             assert!(split_messages(&builder.bytes()[..length]).is_empty());
         }
-        assert_eq!(Attributes(&[200, 0, 1, 0, 5]).count(), 0);
-        assert_eq!(Attributes(&[0, 0, 1, 0]).count(), 0);
+        assert_eq!(AttributeIter(&[200, 0, 1, 0, 5]).count(), 0);
+        assert_eq!(AttributeIter(&[0, 0, 1, 0]).count(), 0);
     }
 }

@@ -9,8 +9,8 @@ pub const IPV4: u16 = libc::ETH_P_IP as u16;
 pub const ARP: u16 = libc::ETH_P_ARP as u16;
 pub const IPV6: u16 = libc::ETH_P_IPV6 as u16;
 /// The index of the loopback interface in every network namespace.
-pub const LOOPBACK: u32 = 1;
-pub const BROADCAST: [u8; 6] = [0xff; 6];
+pub const LOOPBACK_INDEX: u32 = 1;
+pub const BROADCAST_MAC: [u8; 6] = [0xff; 6];
 pub const ARP_REQUEST: u8 = 1;
 pub const ARP_REPLY: u8 = 2;
 const ECHO_REPLY_V6: u8 = 129;
@@ -45,12 +45,12 @@ fn ethernet_header(to: [u8; 6], from: [u8; 6], protocol: u16) -> Vec<u8> {
 }
 
 /// Builds a broadcast ARP frame.
-pub fn arp(operation: u8, mac: [u8; 6], sender: Ipv4Addr, target: Ipv4Addr) -> Vec<u8> {
-    let mut frame = ethernet_header(BROADCAST, mac, ARP);
+pub fn arp_frame(operation: u8, mac: [u8; 6], sender: Ipv4Addr, target: Ipv4Addr) -> Vec<u8> {
+    let mut frame = ethernet_header(BROADCAST_MAC, mac, ARP);
     frame.extend_from_slice(&[0, 1, 8, 0, 6, 4, 0, operation]);
     frame.extend_from_slice(&mac);
     frame.extend_from_slice(&sender.octets());
-    frame.extend_from_slice(if operation == ARP_REPLY { &BROADCAST } else { &[0; 6] });
+    frame.extend_from_slice(if operation == ARP_REPLY { &BROADCAST_MAC } else { &[0; 6] });
     frame.extend_from_slice(&target.octets());
     frame
 }
@@ -59,8 +59,8 @@ pub fn arp(operation: u8, mac: [u8; 6], sender: Ipv4Addr, target: Ipv4Addr) -> V
 /// the address families differ.
 pub fn neighbour_request(mac: [u8; 6], sender: IpAddr, target: IpAddr) -> Option<(u16, Vec<u8>)> {
     match (sender, target) {
-        (IpAddr::V4(sender), IpAddr::V4(target)) => Some((ARP, arp(ARP_REQUEST, mac, sender, target))),
-        (IpAddr::V6(sender), IpAddr::V6(target)) => Some((IPV6, solicitation(mac, sender, target))),
+        (IpAddr::V4(sender), IpAddr::V4(target)) => Some((ARP, arp_frame(ARP_REQUEST, mac, sender, target))),
+        (IpAddr::V6(sender), IpAddr::V6(target)) => Some((IPV6, solicitation_frame(mac, sender, target))),
         _ => None,
     }
 }
@@ -141,7 +141,7 @@ pub fn parse_echo_reply(protocol: u16, frame: &[u8]) -> Option<(IpAddr, &[u8])> 
 
 /// Builds a neighbour solicitation. With an unspecified `sender`, as in duplicate address detection, it updates no
 /// neighbour cache.
-pub fn solicitation(mac: [u8; 6], sender: Ipv6Addr, target: Ipv6Addr) -> Vec<u8> {
+pub fn solicitation_frame(mac: [u8; 6], sender: Ipv6Addr, target: Ipv6Addr) -> Vec<u8> {
     const SOURCE_LINK_LAYER: u8 = 1;
     let target_octets = target.octets();
     let group = Ipv6Addr::new(
@@ -168,7 +168,7 @@ pub fn solicitation(mac: [u8; 6], sender: Ipv6Addr, target: Ipv6Addr) -> Vec<u8>
 /// entries.
 ///
 /// A router must set `is_router`, or hosts remove their default routes through `target` (RFC 4861, section 7.2.5).
-pub fn advertisement(mac: [u8; 6], target: Ipv6Addr, is_router: bool) -> Vec<u8> {
+pub fn advertisement_frame(mac: [u8; 6], target: Ipv6Addr, is_router: bool) -> Vec<u8> {
     const ROUTER: u8 = 0x80;
     const OVERRIDE: u8 = 0x20;
     const TARGET_LINK_LAYER: u8 = 2;
@@ -219,8 +219,8 @@ pub fn checksum(bytes: &[u8]) -> u16 {
     !(sum as u16)
 }
 
-/// Returns the packet that renews the gate. Its source address is the number of the tick, and it never leaves the loopback
-/// interface.
+/// Builds the packet that renews the address gate. Its source address field carries the number of the renewal. The
+/// packet never leaves the loopback interface.
 pub fn tick_frame(number: u32) -> Vec<u8> {
     const NO_NEXT_HEADER: u8 = 59;
     let mut frame = ethernet_header([0; 6], [0; 6], IPV4);
@@ -235,7 +235,7 @@ pub fn tick_frame(number: u32) -> Vec<u8> {
 /// Returns the ARP counterpart of [`tick_frame`]. The operation is 0, so the kernel ignores the packet if no rule drops
 /// it.
 pub fn arp_tick_frame(number: u32) -> Vec<u8> {
-    arp(0, [0; 6], number.to_ne_bytes().into(), Ipv4Addr::LOCALHOST)
+    arp_frame(0, [0; 6], number.to_ne_bytes().into(), Ipv4Addr::LOCALHOST)
 }
 
 /// Opens a socket for replies. For IP, it receives only echo replies and neighbour advertisements, so that a busy
@@ -272,13 +272,13 @@ mod tests {
     fn frames_parse_back_and_truncated_ones_are_rejected() {
         let mac = [2, 0, 0, 0, 0, 7];
         let ip: Ipv4Addr = "10.0.0.50".parse().unwrap();
-        let reply = arp(ARP_REPLY, mac, ip, ip);
+        let reply = arp_frame(ARP_REPLY, mac, ip, ip);
         assert_eq!(parse_arp_reply(&reply), Some((ip.into(), mac)));
-        assert_eq!(parse_arp_reply(&arp(ARP_REQUEST, mac, ip, ip)), None);
+        assert_eq!(parse_arp_reply(&arp_frame(ARP_REQUEST, mac, ip, ip)), None);
         let target: Ipv6Addr = "fd00::50".parse().unwrap();
-        let advert = advertisement(mac, target, false);
+        let advert = advertisement_frame(mac, target, false);
         assert_eq!(parse_advertisement(&advert), Some((target.into(), mac)));
-        assert_eq!(parse_advertisement(&solicitation(mac, Ipv6Addr::UNSPECIFIED, target)), None);
+        assert_eq!(parse_advertisement(&solicitation_frame(mac, Ipv6Addr::UNSPECIFIED, target)), None);
         for length in 0..42 {
             assert_eq!(parse_arp_reply(&reply[..length]), None);
             assert_eq!(parse_advertisement(&advert[..length]), None);

@@ -7,7 +7,7 @@ mod responders;
 
 use super::carrier::Carrier;
 use super::icmp::Pinger;
-use super::link::{Address, Link, PlacementError, Snapshot, network_contains};
+use super::link::{Address, Link, NetworkSnapshot, PlacementError, network_contains};
 use super::marker::looks_like_virtual_ip;
 use super::netlink::Netlink;
 use super::packet::{self, ARP, IPV4, IPV6};
@@ -16,7 +16,7 @@ use hearth_types::AddressSpec;
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::socket::SockProtocol;
-use responders::{Finding, Frame, Responders, Sender, draw_decoys};
+use responders::{Frame, ProbeSender, ResponderVerdict, Responders, draw_decoys};
 use socket2::Socket;
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -31,7 +31,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
 
 /// The interval between probe rounds, unless the caller sets another.
-const DEFAULT_PERIOD: Duration = Duration::from_millis(20);
+const DEFAULT_PROBE_INTERVAL: Duration = Duration::from_millis(20);
 /// The text that an ICMP response reports in place of a MAC address.
 pub const ECHO_RESPONDER: &str = "ICMP echo";
 /// The number of recent echo requests whose replies are still accepted.
@@ -42,7 +42,7 @@ const MAX_PENDING_PINGS: usize = 256;
 pub struct ProbeTarget<K> {
     /// The resource or peer that the target belongs to. It is returned with every event.
     pub key: K,
-    /// The address.
+    /// The IP address to probe.
     pub ip: IpAddr,
     /// The interface on which ARP or ND probes are sent; `None` sends none.
     pub interface: Option<String>,
@@ -53,8 +53,8 @@ pub struct ProbeTarget<K> {
     /// True if the probes carry a local source address. Otherwise they carry none, and a host that is adding the
     /// address at that moment considers it a duplicate.
     ///
-    /// Replies to probes with a source address are tested only for coming from a proxy, and not for coming from a
-    /// table.
+    /// A reply to a probe with a source address is only checked for coming from an ARP proxy. It is not checked for
+    /// coming from a network that answers from a stored address table.
     pub uses_local_source: bool,
     /// The virtual MAC of the address, which gets a copy of each probe. The kernel delivers broadcasts to a macvlan through a
     /// work queue, so a busy owner would respond to them too late.
@@ -63,7 +63,11 @@ pub struct ProbeTarget<K> {
 
 impl<K> ProbeTarget<K> {
     /// Creates a target for a virtual IP, on the interface where it would be served.
-    pub fn for_virtual_ip(key: K, spec: &AddressSpec, snapshot: &Snapshot) -> Result<ProbeTarget<K>, PlacementError> {
+    pub fn for_virtual_ip(
+        key: K,
+        spec: &AddressSpec,
+        snapshot: &NetworkSnapshot,
+    ) -> Result<ProbeTarget<K>, PlacementError> {
         let (link, prefix) = snapshot.placement(spec)?;
         Ok(ProbeTarget {
             key,
@@ -78,7 +82,7 @@ impl<K> ProbeTarget<K> {
 
     /// Creates a target for an address of a peer. It is probed by ICMP, and also by ARP or ND if it is in a local
     /// network.
-    pub fn for_peer(key: K, ip: IpAddr, snapshot: &Snapshot) -> ProbeTarget<K> {
+    pub fn for_peer(key: K, ip: IpAddr, snapshot: &NetworkSnapshot) -> ProbeTarget<K> {
         let spec = AddressSpec { ip, prefix: None, interface: None, label: None, broadcast: None };
         let home = snapshot.placement(&spec).ok().filter(|(link, _)| link.mac().is_some());
         ProbeTarget {
@@ -94,7 +98,7 @@ impl<K> ProbeTarget<K> {
 
     /// Creates a target for another host on a local network, which may be probed indefinitely. Returns `None` if `ip`
     /// is not on a local network, or belongs to this node.
-    pub fn for_neighbour(key: K, ip: IpAddr, snapshot: &Snapshot) -> Option<ProbeTarget<K>> {
+    pub fn for_neighbour(key: K, ip: IpAddr, snapshot: &NetworkSnapshot) -> Option<ProbeTarget<K>> {
         let target = ProbeTarget { icmp: false, uses_local_source: true, ..ProbeTarget::for_peer(key, ip, snapshot) };
         let link = snapshot.link(target.interface.as_ref()?)?;
         (snapshot.find_address(ip).next().is_none() && neighbour_source(snapshot, link, ip).is_some()).then_some(target)
@@ -103,7 +107,7 @@ impl<K> ProbeTarget<K> {
 
 /// Returns the source address for probing the neighbour `ip`. Addresses that are known to move between nodes are never
 /// chosen.
-pub(super) fn neighbour_source(snapshot: &Snapshot, link: &Link, ip: IpAddr) -> Option<IpAddr> {
+pub(super) fn neighbour_source(snapshot: &NetworkSnapshot, link: &Link, ip: IpAddr) -> Option<IpAddr> {
     let is_suitable = |local: IpAddr| match local {
         IpAddr::V4(_) => true,
         IpAddr::V6(local) => local.is_unicast_link_local(),
@@ -118,7 +122,7 @@ pub(super) fn neighbour_source(snapshot: &Snapshot, link: &Link, ip: IpAddr) -> 
 }
 
 /// Returns the permanent address of `link` that a host with the address `ip` is most likely to reach.
-fn source_for(snapshot: &Snapshot, link: &Link, ip: IpAddr) -> Option<IpAddr> {
+fn probe_source_address(snapshot: &NetworkSnapshot, link: &Link, ip: IpAddr) -> Option<IpAddr> {
     let is_link_local = |ip: IpAddr| matches!(ip, IpAddr::V6(ip) if ip.is_unicast_link_local());
     let is_usable =
         |local: &&Address| local.index == link.index && local.ip.is_ipv4() == ip.is_ipv4() && local.ip != ip;
@@ -143,7 +147,8 @@ pub enum ProbeEvent<K> {
         /// Whether the evidence is an echo reply, and not an ARP reply or a neighbour advertisement.
         is_echo: bool,
     },
-    /// The ARP or ND replies with this MAC address come from a table or a proxy, and do not count. Reported once.
+    /// The ARP or ND replies with this MAC address come from a proxy or from the network's address table, so they do
+    /// not indicate a live host. Reported only once.
     Proxy {
         /// The target's key.
         key: K,
@@ -167,7 +172,7 @@ fn format_mac(mac: [u8; 6]) -> String {
 struct ProbeSettings<K> {
     targets: Option<Vec<ProbeTarget<K>>>,
     /// Addresses that must not serve as decoys.
-    in_use: Arc<BTreeSet<IpAddr>>,
+    virtual_ips: Arc<BTreeSet<IpAddr>>,
     period: Duration,
     stop: bool,
 }
@@ -198,8 +203,8 @@ impl<K: Clone + Ord + Send + 'static> AddressProber<K> {
 
         let settings = Arc::new(Mutex::new(ProbeSettings {
             targets: None,
-            in_use: Arc::default(),
-            period: DEFAULT_PERIOD,
+            virtual_ips: Arc::default(),
+            period: DEFAULT_PROBE_INTERVAL,
             stop: false,
         }));
         let worker = ProbeWorker {
@@ -207,10 +212,10 @@ impl<K: Clone + Ord + Send + 'static> AddressProber<K> {
             sender: packet::open_sender()?,
             random: File::open("/dev/urandom")?,
             pinger: None,
-            pings: VecDeque::new(),
+            pending_pings: VecDeque::new(),
             listeners: BTreeMap::new(),
             local_macs: BTreeSet::new(),
-            states: Vec::new(),
+            target_states: Vec::new(),
             on_event: Box::new(on_event),
         };
 
@@ -229,8 +234,8 @@ impl<K: Clone + Ord + Send + 'static> AddressProber<K> {
 
     /// Sets the cluster's virtual IPs, which must not be used as decoys. A node that owns many of them would otherwise
     /// look like a proxy.
-    pub fn set_in_use(&self, ips: BTreeSet<IpAddr>) {
-        self.settings.lock().unwrap_or_else(PoisonError::into_inner).in_use = Arc::new(ips);
+    pub fn set_virtual_ips(&self, ips: BTreeSet<IpAddr>) {
+        self.settings.lock().unwrap_or_else(PoisonError::into_inner).virtual_ips = Arc::new(ips);
     }
 
     /// Replaces all targets. An unchanged target keeps its knowledge of proxies, and a new one is probed at once.
@@ -263,8 +268,8 @@ struct TargetState<K> {
     target: ProbeTarget<K>,
     responders: Responders,
     /// The index of the interface and the sender of the latest round.
-    origin: Option<(u32, Sender)>,
-    reported: BTreeSet<[u8; 6]>,
+    origin: Option<(u32, ProbeSender)>,
+    reported_macs: BTreeSet<[u8; 6]>,
 }
 
 /// The state of the probing thread.
@@ -273,10 +278,10 @@ struct ProbeWorker<K> {
     sender: Socket,
     random: File,
     pinger: Option<Pinger>,
-    pings: VecDeque<(IpAddr, u64)>,
+    pending_pings: VecDeque<(IpAddr, u64)>,
     listeners: BTreeMap<(u32, u16), Socket>,
     local_macs: BTreeSet<[u8; 6]>,
-    states: Vec<TargetState<K>>,
+    target_states: Vec<TargetState<K>>,
     on_event: Box<dyn Fn(ProbeEvent<K>) + Send>,
 }
 
@@ -284,7 +289,7 @@ impl<K: Clone + Ord> ProbeWorker<K> {
     fn run(mut self, settings: &Mutex<ProbeSettings<K>>, wake_receiver: &UnixStream) {
         let mut next_round = Instant::now();
         loop {
-            self.wait(wake_receiver, (!self.states.is_empty()).then_some(next_round));
+            self.wait_for_input(wake_receiver, (!self.target_states.is_empty()).then_some(next_round));
             let _ = (&*wake_receiver).read(&mut [0; 64]); // Only drains the socket; the changes are in `settings`.
 
             let period = {
@@ -292,7 +297,7 @@ impl<K: Clone + Ord> ProbeWorker<K> {
                 if settings.stop {
                     return;
                 }
-                if settings.targets.take().is_some_and(|targets| self.replace_targets(targets, &settings.in_use)) {
+                if settings.targets.take().is_some_and(|targets| self.replace_targets(targets, &settings.virtual_ips)) {
                     next_round = Instant::now();
                 }
                 settings.period
@@ -300,14 +305,14 @@ impl<K: Clone + Ord> ProbeWorker<K> {
 
             self.read_responses();
             let now = Instant::now();
-            if now >= next_round && !self.states.is_empty() {
+            if now >= next_round && !self.target_states.is_empty() {
                 self.send_round();
                 next_round = (next_round + period).max(now);
             }
         }
     }
 
-    fn wait(&self, wake_receiver: &UnixStream, until: Option<Instant>) {
+    fn wait_for_input(&self, wake_receiver: &UnixStream, until: Option<Instant>) {
         let mut fds = vec![PollFd::new(wake_receiver.as_fd(), PollFlags::POLLIN)];
         fds.extend(self.listeners.values().map(|socket| PollFd::new(socket.as_fd(), PollFlags::POLLIN)));
         if let Some(pinger) = &self.pinger {
@@ -324,50 +329,51 @@ impl<K: Clone + Ord> ProbeWorker<K> {
     }
 
     /// Replaces the targets, and returns true if one of them is new.
-    fn replace_targets(&mut self, targets: Vec<ProbeTarget<K>>, in_use: &BTreeSet<IpAddr>) -> bool {
+    fn replace_targets(&mut self, targets: Vec<ProbeTarget<K>>, virtual_ips: &BTreeSet<IpAddr>) -> bool {
         let mut is_new = false;
         let identity = |target: &ProbeTarget<K>| (target.key.clone(), target.ip);
-        let old = std::mem::take(&mut self.states);
+        let old = std::mem::take(&mut self.target_states);
         let mut old: BTreeMap<_, _> = old.into_iter().map(|state| (identity(&state.target), state)).collect();
-        let excluded: BTreeSet<IpAddr> = targets.iter().map(|target| target.ip).chain(in_use.clone()).collect();
+        let excluded: BTreeSet<IpAddr> = targets.iter().map(|target| target.ip).chain(virtual_ips.clone()).collect();
 
         for target in targets {
             let existing = old.remove(&identity(&target)).filter(|state| state.target == target);
             is_new |= existing.is_none();
             let state = existing.unwrap_or_else(|| {
                 let mut nonce = [0; 8];
-                // Without randomness the payload still names the responder, and only forgery becomes easier.
+                // If no random bytes are available, the payload still identifies the responder. Replies merely become
+                // easier to forge.
                 let _ = self.random.read_exact(&mut nonce);
                 let decoys = draw_decoys(&mut self.random, (target.ip, target.prefix), &excluded);
                 let responders = Responders::new(target.ip, decoys, nonce, target.uses_local_source);
-                TargetState { target, responders, origin: None, reported: BTreeSet::new() }
+                TargetState { target, responders, origin: None, reported_macs: BTreeSet::new() }
             });
-            self.states.push(state);
+            self.target_states.push(state);
         }
 
-        if self.states.is_empty() {
+        if self.target_states.is_empty() {
             self.listeners.clear();
-            self.pings.clear();
+            self.pending_pings.clear();
             self.pinger = None;
         }
         is_new
     }
 
     fn send_round(&mut self) {
-        let snapshot = match Snapshot::read_with(&self.netlink) {
+        let snapshot = match NetworkSnapshot::read_with(&self.netlink) {
             Ok(snapshot) => snapshot,
             Err(error) => return self.report_failure(&format!("the list of interfaces cannot be read: {error}")),
         };
         self.local_macs = snapshot.responding_macs().collect();
 
         let (mut used, mut keys) = (BTreeSet::new(), Vec::new());
-        for position in 0..self.states.len() {
-            self.states[position].reported.clear();
-            let target = self.states[position].target.clone();
+        for position in 0..self.target_states.len() {
+            self.target_states[position].reported_macs.clear();
+            let target = self.target_states[position].target.clone();
             let probed = self.send_probes(&target, position, &snapshot, &mut used);
             let pinged = if target.icmp { self.ping(target.ip) } else { Ok(false) };
             match (probed, pinged) {
-                _ if self.states[position].responders.is_undecided() => {}
+                _ if self.target_states[position].responders.is_undecided() => {}
                 (Ok(true), _) | (_, Ok(true)) => keys.push(target.key),
                 (Err(error), _) | (_, Err(error)) => {
                     self.emit(ProbeEvent::Failed { key: target.key, reason: format!("{error:#}") })
@@ -388,7 +394,7 @@ impl<K: Clone + Ord> ProbeWorker<K> {
         &mut self,
         target: &ProbeTarget<K>,
         position: usize,
-        snapshot: &Snapshot,
+        snapshot: &NetworkSnapshot,
         used: &mut BTreeSet<(u32, u16)>,
     ) -> Result<bool> {
         let Some(name) = &target.interface else { return Ok(false) };
@@ -406,7 +412,7 @@ impl<K: Clone + Ord> ProbeWorker<K> {
         let source = if target.uses_local_source {
             neighbour_source(snapshot, link, ip)
         } else {
-            source_for(snapshot, link, ip)
+            probe_source_address(snapshot, link, ip)
         };
         if target.uses_local_source && source.is_none() {
             bail!("{name} has no address of its own from which to probe for {ip}");
@@ -414,18 +420,18 @@ impl<K: Clone + Ord> ProbeWorker<K> {
 
         let protocols: &[u16] = if ip.is_ipv4() { &[ARP, IPV4] } else { &[IPV6] };
         used.extend(protocols.iter().map(|protocol| (link.index, *protocol)));
-        let sender = Sender { mac, ip: source };
-        self.states[position].origin = Some((link.index, sender));
+        let sender = ProbeSender { mac, ip: source };
+        self.target_states[position].origin = Some((link.index, sender));
 
-        let mut frames = self.states[position].responders.next_round(sender);
+        let mut frames = self.target_states[position].responders.next_round(sender);
         let unicast = target.virtual_mac.zip(frames.first());
         frames.extend(unicast.map(|(mac, (protocol, probe))| (*protocol, [&mac, &probe[mac.len()..]].concat())));
-        self.send(link.index, frames).with_context(|| format!("cannot probe for {ip} on {name}"))?;
+        self.send_frames(link.index, frames).with_context(|| format!("cannot probe for {ip} on {name}"))?;
         Ok(true)
     }
 
     /// Sends frames on an interface, and listens there for their replies.
-    fn send(&mut self, index: u32, frames: Vec<Frame>) -> io::Result<()> {
+    fn send_frames(&mut self, index: u32, frames: Vec<Frame>) -> io::Result<()> {
         for (protocol, frame) in frames {
             if let Entry::Vacant(entry) = self.listeners.entry((index, protocol)) {
                 entry.insert(packet::open_reply_listener((index, protocol))?);
@@ -442,9 +448,9 @@ impl<K: Clone + Ord> ProbeWorker<K> {
             None => Pinger::new().with_context(failed)?,
         };
         let sent = self.pinger.insert(pinger).send(ip).with_context(failed)?;
-        self.pings.push_back((ip, sent));
-        if self.pings.len() > MAX_PENDING_PINGS {
-            self.pings.pop_front();
+        self.pending_pings.push_back((ip, sent));
+        if self.pending_pings.len() > MAX_PENDING_PINGS {
+            self.pending_pings.pop_front();
         }
         Ok(true)
     }
@@ -476,8 +482,8 @@ impl<K: Clone + Ord> ProbeWorker<K> {
             {
                 self.on_reply(index, &reply);
             } else if let Some((from, payload)) = packet::parse_echo_reply(protocol, &frame) {
-                for position in 0..self.states.len() {
-                    if let Some(mac) = self.states[position].responders.on_echo(from, payload) {
+                for position in 0..self.target_states.len() {
+                    if let Some(mac) = self.target_states[position].responders.on_echo(from, payload) {
                         self.report_alive(position, mac, true);
                     }
                 }
@@ -485,8 +491,8 @@ impl<K: Clone + Ord> ProbeWorker<K> {
         }
 
         let echoes = self.pinger.as_ref().map(Pinger::receive).unwrap_or_default();
-        for echo in echoes.into_iter().filter(|echo| self.pings.contains(echo)) {
-            let pinged = self.states.iter().filter(|state| state.target.icmp && state.target.ip == echo.0);
+        for echo in echoes.into_iter().filter(|echo| self.pending_pings.contains(echo)) {
+            let pinged = self.target_states.iter().filter(|state| state.target.icmp && state.target.ip == echo.0);
             for state in pinged {
                 let key = state.target.key.clone();
                 self.emit(ProbeEvent::Responded { key, mac: ECHO_RESPONDER.into(), is_echo: true });
@@ -495,19 +501,19 @@ impl<K: Clone + Ord> ProbeWorker<K> {
     }
 
     fn on_reply(&mut self, index: u32, reply: &packet::NeighbourReply) {
-        for position in 0..self.states.len() {
-            let state = &mut self.states[position];
+        for position in 0..self.target_states.len() {
+            let state = &mut self.target_states[position];
             let Some((_, sender)) = state.origin.filter(|(origin, _)| *origin == index) else { continue };
             match state.responders.on_reply(reply) {
-                Some(Finding::Alive) => self.report_alive(position, reply.mac, false),
-                Some(Finding::Table) => {
+                Some(ResponderVerdict::Alive) => self.report_alive(position, reply.mac, false),
+                Some(ResponderVerdict::AddressTable) => {
                     let key = state.target.key.clone();
                     self.emit(ProbeEvent::Proxy { key, mac: format_mac(reply.mac) });
                 }
-                Some(Finding::Discovered) => {
+                Some(ResponderVerdict::Discovered) => {
                     let frames = state.responders.test_frames(sender, reply.mac);
                     // The next round repeats the tests, and reports an error.
-                    let _ = self.send(index, frames);
+                    let _ = self.send_frames(index, frames);
                 }
                 None => {}
             }
@@ -515,14 +521,14 @@ impl<K: Clone + Ord> ProbeWorker<K> {
     }
 
     fn report_alive(&mut self, position: usize, mac: [u8; 6], is_echo: bool) {
-        if self.states[position].reported.insert(mac) {
-            let key = self.states[position].target.key.clone();
+        if self.target_states[position].reported_macs.insert(mac) {
+            let key = self.target_states[position].target.key.clone();
             self.emit(ProbeEvent::Responded { key, mac: format_mac(mac), is_echo });
         }
     }
 
     fn report_failure(&self, reason: &str) {
-        for state in &self.states {
+        for state in &self.target_states {
             self.emit(ProbeEvent::Failed { key: state.target.key.clone(), reason: reason.to_owned() });
         }
     }

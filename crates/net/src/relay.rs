@@ -9,7 +9,7 @@ mod unread;
 use super::netlink::Netlink;
 use super::packet::{self, ARP, IPV4, IPV6};
 use super::rules::relay::{OTHER_HOST, RELAYED_SET, TABLE};
-use super::rules::{Batch, NETDEV, commit, owned};
+use super::rules::{NETDEV, NftBatch, commit_batch, owned};
 use crate::{ScopedIp, sys};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::socket::{MsgFlags, SockProtocol, recv};
@@ -35,7 +35,7 @@ pub(crate) const RELAY_DURATION: Duration = Duration::from_secs(1);
 /// The maximum total size of the queued requests, in bytes.
 const MAX_QUEUED_BYTES: usize = 4 << 20;
 /// The maximum number of frames that are read from one socket in one loop iteration.
-const READ_BATCH: usize = 256;
+const FRAMES_PER_READ_MAX: usize = 256;
 /// The length of the header that the kernel puts before each frame (see [`sys::enable_offload_header`]).
 const OFFLOAD_HEADER_LEN: usize = 10;
 /// The length of the largest frame that the kernel's segmentation offloads produce, including headers.
@@ -48,7 +48,7 @@ pub(crate) struct ServiceLocation {
     pub index: u32,
     pub interface: String,
     pub service_mac: MacAddress,
-    /// The MAC address of `index`.
+    /// The MAC address of the interface that forwards the requests.
     pub source_mac: MacAddress,
     /// The ARP or ND requests for the nodes of the cluster on this network, each with its protocol.
     pub neighbour_requests: Vec<(u16, Vec<u8>)>,
@@ -101,7 +101,7 @@ impl Relay {
     }
 
     pub(crate) fn send(&self, command: RelayCommand) {
-        // Sending fails only if the thread has ended. A waiting caller notices that because its `done` channel closes.
+        // Sending fails only if the thread has exited. A waiting caller notices that because its `done` channel closes.
         let _ = self.commands.send(command);
     }
 
@@ -154,7 +154,7 @@ struct RelayWorker {
 impl RelayWorker {
     fn run(mut self, commands: &mpsc::Receiver<RelayCommand>, mut wake_receiver: &UnixStream) {
         loop {
-            self.wait(wake_receiver);
+            self.wait_for_input(wake_receiver);
             let _ = wake_receiver.read(&mut [0; 64]); // Only drains the socket.
             if !self.handle_commands(commands) {
                 return;
@@ -167,12 +167,12 @@ impl RelayWorker {
             if expired.len() == self.relayed.len() {
                 self.enter_idle();
             } else {
-                expired.into_iter().for_each(|ip| self.reclaim(ip));
+                expired.into_iter().for_each(|ip| self.stop_relaying(ip));
             }
         }
     }
 
-    fn wait(&self, wake_receiver: &UnixStream) {
+    fn wait_for_input(&self, wake_receiver: &UnixStream) {
         let mut fds = vec![PollFd::new(wake_receiver.as_fd(), PollFlags::POLLIN)];
         fds.extend(self.sockets.values().map(|socket| PollFd::new(socket.as_fd(), PollFlags::POLLIN)));
         let until = self.relayed.values().map(|relayed| relayed.until).min();
@@ -200,7 +200,7 @@ impl RelayWorker {
                 }
                 Ok(RelayCommand::Reclaim { ip, done }) => {
                     releases.remove(&ip);
-                    self.reclaim(ip);
+                    self.stop_relaying(ip);
                     // The caller may have stopped waiting.
                     let _ = done.send(());
                 }
@@ -209,7 +209,7 @@ impl RelayWorker {
         };
 
         if !releases.is_empty() {
-            match self.release(releases) {
+            match self.start_relaying(releases) {
                 Ok(ips) => self.socket_drain.wait_until_drained(&ips),
                 Err(error) => tracing::debug!("requests for moving virtual IPs will not be relayed: {error}"),
             }
@@ -220,7 +220,10 @@ impl RelayWorker {
         is_connected
     }
 
-    fn release(&mut self, releases: BTreeMap<IpAddr, (ServiceLocation, Instant)>) -> anyhow::Result<Vec<IpAddr>> {
+    fn start_relaying(
+        &mut self,
+        releases: BTreeMap<IpAddr, (ServiceLocation, Instant)>,
+    ) -> anyhow::Result<Vec<IpAddr>> {
         let mut interfaces = self.interfaces.clone();
         for (location, _) in releases.values() {
             for protocol in [ARP, IPV4, IPV6] {
@@ -236,19 +239,19 @@ impl RelayWorker {
 
         let ips: Vec<IpAddr> = releases.keys().copied().collect();
         let elements: Vec<ScopedIp> = ips.iter().map(|ip| (*ip).into()).collect();
-        let add_changes = |batch: &mut Batch| {
-            interfaces.difference(&self.interfaces).for_each(|interface| batch.relay_chain(interface));
+        let add_changes = |batch: &mut NftBatch| {
+            interfaces.difference(&self.interfaces).for_each(|interface| batch.add_relay_chain(interface));
             batch.add_addresses(RELAYED_SET, &elements);
         };
         let result = if self.interfaces.is_empty() {
-            owned::create(&self.netlink, NETDEV, TABLE, |batch| {
-                batch.relay_sets();
+            owned::create_owned_table(&self.netlink, NETDEV, TABLE, |batch| {
+                batch.add_relay_sets();
                 add_changes(batch);
             })
         } else {
-            let mut batch = owned::batch(&self.netlink, NETDEV, TABLE);
+            let mut batch = owned::begin_batch(&self.netlink, NETDEV, TABLE);
             add_changes(&mut batch);
-            commit(&self.netlink, batch)
+            commit_batch(&self.netlink, batch)
         };
         result?;
         self.interfaces = interfaces;
@@ -256,7 +259,7 @@ impl RelayWorker {
         let mut neighbour_requests = BTreeSet::new();
         for (ip, (location, until)) in releases {
             let ServiceLocation { index, service_mac, source_mac, .. } = location;
-            self.node_macs.extend(location.node_ips.into_iter().map(|machine| (machine, BTreeSet::new())));
+            self.node_macs.extend(location.node_ips.into_iter().map(|node_ip| (node_ip, BTreeSet::new())));
             neighbour_requests
                 .extend(location.neighbour_requests.into_iter().map(|(protocol, frame)| (index, protocol, frame)));
             let (unverified_owner, next_owner, queue) = (None, None, VecDeque::new());
@@ -266,24 +269,24 @@ impl RelayWorker {
             );
         }
         for (index, protocol, frame) in neighbour_requests {
-            self.send((index, protocol), &[&[0; OFFLOAD_HEADER_LEN], &frame[..]].concat());
+            self.send_frame((index, protocol), &[&[0; OFFLOAD_HEADER_LEN], &frame[..]].concat());
         }
         Ok(ips)
     }
 
-    fn reclaim(&mut self, ip: IpAddr) {
+    fn stop_relaying(&mut self, ip: IpAddr) {
         let Some(relayed) = self.relayed.remove(&ip) else { return };
         self.queued_bytes -= relayed.queue.iter().map(|request| request.bytes.len()).sum::<usize>();
-        let mut batch = owned::batch(&self.netlink, NETDEV, TABLE);
+        let mut batch = owned::begin_batch(&self.netlink, NETDEV, TABLE);
         batch.remove_addresses(RELAYED_SET, &[ip.into()]);
-        if let Err(error) = commit(&self.netlink, batch) {
+        if let Err(error) = commit_batch(&self.netlink, batch) {
             tracing::debug!("{error}");
             self.remove_table();
         }
     }
 
     fn remove_table(&mut self) {
-        match owned::remove(&self.netlink, NETDEV, TABLE) {
+        match owned::remove_owned_table(&self.netlink, NETDEV, TABLE) {
             Ok(()) => self.interfaces.clear(),
             Err(error) => tracing::warn!("cannot remove the nftables table {TABLE}: {error}"),
         }
@@ -311,7 +314,7 @@ impl RelayWorker {
         }
         let mut buffer = vec![0; MAX_FRAME_LEN];
         for key in self.sockets.keys().copied().collect::<Vec<_>>() {
-            for _ in 0..READ_BATCH {
+            for _ in 0..FRAMES_PER_READ_MAX {
                 let Ok(length) = recv(self.sockets[&key].as_raw_fd(), &mut buffer, MsgFlags::MSG_TRUNC) else { break };
                 if let Some(bytes) = buffer.get(..length) {
                     self.handle_frame(key, bytes);
@@ -322,7 +325,7 @@ impl RelayWorker {
 
     fn handle_frame(&mut self, (index, protocol): (u32, u16), bytes: &[u8]) {
         let Some(frame) = bytes.get(OFFLOAD_HEADER_LEN..) else { return };
-        let Some(relayed) = destination(frame, protocol).and_then(|ip| self.relayed.get_mut(&ip)) else {
+        let Some(relayed) = destination_ip(frame, protocol).and_then(|ip| self.relayed.get_mut(&ip)) else {
             let announcement = match protocol {
                 ARP => packet::parse_arp_reply(frame),
                 IPV6 => packet::parse_advertisement(frame),
@@ -382,11 +385,11 @@ impl RelayWorker {
         if request.received_at.elapsed() < MAX_REQUEST_AGE {
             request.bytes[OFFLOAD_HEADER_LEN..][..6].copy_from_slice(&next_owner);
             request.bytes[OFFLOAD_HEADER_LEN + 6..][..6].copy_from_slice(&source_mac);
-            self.send((index, request.protocol), &request.bytes);
+            self.send_frame((index, request.protocol), &request.bytes);
         }
     }
 
-    fn send(&self, key: (u32, u16), bytes: &[u8]) {
+    fn send_frame(&self, key: (u32, u16), bytes: &[u8]) {
         // Errors are ignored, because any network may lose a frame.
         let _ = self.sockets.get(&key).map(|socket| socket.send_to(bytes, &packet::egress_address(key.0, key.1)));
     }
@@ -421,7 +424,7 @@ fn open_relay_socket(index: u32, protocol: u16) -> io::Result<Socket> {
     Ok(socket)
 }
 
-fn destination(frame: &[u8], protocol: u16) -> Option<IpAddr> {
+fn destination_ip(frame: &[u8], protocol: u16) -> Option<IpAddr> {
     match protocol {
         IPV4 => Some(Ipv4Addr::from(<[u8; 4]>::try_from(frame.get(30..34)?).ok()?).into()),
         IPV6 => Some(Ipv6Addr::from(<[u8; 16]>::try_from(frame.get(38..54)?).ok()?).into()),

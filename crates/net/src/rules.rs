@@ -12,24 +12,24 @@ mod transaction;
 
 use super::netlink::{ACK, APPEND, CREATE, MessageBuilder, REQUEST};
 use crate::ScopedIp;
-use crate::scoped::padded;
-use rule::Rule;
+use crate::scoped::pad_interface_name;
+use rule::RuleBuilder;
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 pub use gate::{ARM_STEP, GateRules, arm_timeout, renewal_steps, tick_mark};
 pub use port::PortGuard;
 pub use traffic_block::TrafficBlock;
-pub use transaction::{GateError, commit};
+pub use transaction::{GateError, commit_batch};
 
 /// The name of the netdev gate in a saved rule set, and in earlier releases.
-pub const TABLE: &str = "hearth";
+pub const SAVED_GATE_TABLE: &str = "hearth";
 /// The name of the netdev gate. [`owned`] explains the trailing space.
-pub const OWNED_TABLE: &str = "hearth ";
+pub const OWNED_GATE_TABLE: &str = "hearth ";
 /// The table flag with which only the creating socket can change a table, and closing that socket removes it.
 const OWNER: u32 = 0x2;
 pub const OWNER_PERSIST: u32 = OWNER | 0x4;
-/// The highest byte of the packet mark of every tick.
+/// The highest byte of the packet mark that identifies a gate renewal packet.
 const HEARTH_MARK: u32 = 0x4c00_0000;
 const MARK_PREFIX: u32 = 0xff00_0000;
 /// The `nfgenmsg` that selects a family of tables.
@@ -37,22 +37,22 @@ pub type TableFamily = [u8; 4];
 pub const INET: TableFamily = [1, 0, 0, 0];
 pub const ARP: TableFamily = [3, 0, 0, 0];
 pub const NETDEV: TableFamily = [5, 0, 0, 0];
-const SUBSYSTEM: u16 = 10 << 8;
+const NFTABLES_SUBSYSTEM: u16 = 10 << 8;
 const BATCH_BEGIN: u16 = 0x10;
 const BATCH_END: u16 = 0x11;
 
-pub const NEW_TABLE: u16 = SUBSYSTEM;
-pub const GET_TABLE: u16 = SUBSYSTEM | 1;
-pub const DEL_TABLE: u16 = SUBSYSTEM | 2;
-pub const NEW_CHAIN: u16 = SUBSYSTEM | 3;
-pub const GET_CHAIN: u16 = SUBSYSTEM | 4;
-pub const DEL_CHAIN: u16 = SUBSYSTEM | 5;
-pub const NEW_RULE: u16 = SUBSYSTEM | 6;
-pub const GET_RULE: u16 = SUBSYSTEM | 7;
-pub const NEW_SET: u16 = SUBSYSTEM | 9;
-pub const NEW_ELEMENT: u16 = SUBSYSTEM | 12;
-pub const GET_ELEMENT: u16 = SUBSYSTEM | 13;
-pub const DEL_ELEMENT: u16 = SUBSYSTEM | 14;
+pub const NEW_TABLE: u16 = NFTABLES_SUBSYSTEM;
+pub const GET_TABLE: u16 = NFTABLES_SUBSYSTEM | 1;
+pub const DEL_TABLE: u16 = NFTABLES_SUBSYSTEM | 2;
+pub const NEW_CHAIN: u16 = NFTABLES_SUBSYSTEM | 3;
+pub const GET_CHAIN: u16 = NFTABLES_SUBSYSTEM | 4;
+pub const DEL_CHAIN: u16 = NFTABLES_SUBSYSTEM | 5;
+pub const NEW_RULE: u16 = NFTABLES_SUBSYSTEM | 6;
+pub const GET_RULE: u16 = NFTABLES_SUBSYSTEM | 7;
+pub const NEW_SET: u16 = NFTABLES_SUBSYSTEM | 9;
+pub const NEW_ELEMENT: u16 = NFTABLES_SUBSYSTEM | 12;
+pub const GET_ELEMENT: u16 = NFTABLES_SUBSYSTEM | 13;
+pub const DEL_ELEMENT: u16 = NFTABLES_SUBSYSTEM | 14;
 
 /// First attribute of every nf_tables message: the table's name.
 pub const TABLE_NAME: u16 = 1;
@@ -112,11 +112,11 @@ pub const LINK_LOCAL: AddressFamilySets = AddressFamilySets {
     has_interface: true,
     ..V6
 };
-/// The interfaces of virtual MACs. Each has its own rules, so there is no set of the leased ones.
+/// The set of open virtual MAC interfaces. Each interface has its own rules, so no set of leased interfaces is needed.
 pub const VIRTUAL_MAC: AddressFamilySets =
     AddressFamilySets { leased: "", open: "open-mac", key: NAME_KEY, length: 0, ..LINK_LOCAL };
 /// The families of addresses.
-pub const FAMILIES: [AddressFamilySets; 3] = [V4, V6, LINK_LOCAL];
+pub const ADDRESS_FAMILIES: [AddressFamilySets; 3] = [V4, V6, LINK_LOCAL];
 
 /// The differences between the rules for received and for sent packets.
 #[derive(Clone, Copy, PartialEq)]
@@ -135,7 +135,8 @@ impl Direction {
     }
 }
 
-/// The set of the numbers of armed ticks, whose renewal packets the kernel will accept.
+/// The nftables set with the numbers of the gate renewals that have been armed. The kernel accepts a renewal packet
+/// only if its number is in this set.
 const ARMED_SET: &str = "ticks";
 /// The set that holds [`FLAG_KEY`] while the node's lease is valid.
 const ALIVE_SET: &str = "alive";
@@ -150,7 +151,7 @@ pub type SetSelector = fn(&AddressFamilySets) -> &'static str;
 const ELEMENTS_MAX: usize = 1000;
 
 /// Encodes `text` for use after the first letter of a table or chain name. nft prints these names without quotes.
-pub fn identifier(text: &str) -> String {
+pub fn encode_identifier(text: &str) -> String {
     let encode = |byte: u8| match byte {
         _ if byte.is_ascii_alphanumeric() || b"._-".contains(&byte) => char::from(byte).to_string(),
         _ => format!("/{byte:02x}"),
@@ -167,18 +168,21 @@ pub fn octets(ip: IpAddr) -> Vec<u8> {
 }
 
 /// Returns the family of an address, and its element in the sets of that family.
-fn element(address: ScopedIp) -> (AddressFamilySets, Vec<u8>) {
+fn set_element_for(address: ScopedIp) -> (AddressFamilySets, Vec<u8>) {
     match address.zone {
         Some(zone) => (LINK_LOCAL, [&zone[..], &octets(address.ip)].concat()),
         None => (if address.ip.is_ipv4() { V4 } else { V6 }, octets(address.ip)),
     }
 }
 
-/// Whether the kernel has refused a lookup in a dynamic set, as Linux before 5.4 does. Rules can update a set without that flag.
-/// But nft adds the flag when it loads a saved rule set, and newer kernels refuse the file if the live set lacks it.
+/// True if the kernel has refused a lookup in a dynamic set, as Linux before 5.4 does.
+///
+/// Rules can update a set even without the dynamic flag. The flag is still set where possible, because nft adds it when
+/// it loads a saved rule set, and newer kernels refuse that file if the live set lacks the flag.
 static LACKS_DYNAMIC_LOOKUPS: AtomicBool = AtomicBool::new(false);
 
-/// Runs `attempt`. If the kernel refuses it, runs it again without dynamic sets, and keeps to that if it helps.
+/// Runs `attempt`, and retries it without dynamic sets if the kernel refuses it. If the retry succeeds, all later sets
+/// are created without the dynamic flag.
 pub fn with_supported_sets<T, E>(attempt: impl Fn() -> Result<T, E>) -> Result<T, E> {
     attempt().or_else(|error| {
         if LACKS_DYNAMIC_LOOKUPS.swap(true, Ordering::Relaxed) {
@@ -189,7 +193,7 @@ pub fn with_supported_sets<T, E>(attempt: impl Fn() -> Result<T, E>) -> Result<T
 }
 
 /// An atomic nf_tables transaction.
-pub struct Batch {
+pub struct NftBatch {
     builder: MessageBuilder,
     table: String,
     family: TableFamily,
@@ -198,22 +202,23 @@ pub struct Batch {
     steps: Vec<String>,
 }
 
-impl Batch {
-    pub fn new(table: &str, first_sequence: u32) -> Batch {
-        let mut batch = Batch {
+impl NftBatch {
+    pub fn new(table: &str, first_sequence: u32) -> NftBatch {
+        let mut batch = NftBatch {
             builder: MessageBuilder::default(),
             table: table.to_owned(),
             family: NETDEV,
             first_sequence,
             steps: Vec::new(),
         };
-        // The kernel reports a failure of the whole transaction with the number of this message, so it must be an awaited one.
+        // The kernel reports a failure of the whole transaction with the sequence number of this message. Use a number
+        // for which the caller awaits an acknowledgement.
         batch.builder.message(BATCH_BEGIN, REQUEST, first_sequence, &[0, 0, 0, 10], |_| {});
         batch
     }
 
     /// Directs the following messages to another table.
-    pub fn select(&mut self, family: TableFamily, table: &str) {
+    pub fn select_table(&mut self, family: TableFamily, table: &str) {
         (self.family, self.table) = (family, table.to_owned());
     }
 
@@ -224,7 +229,7 @@ impl Batch {
         (self.builder.bytes().to_vec(), self.first_sequence, self.steps)
     }
 
-    fn add(&mut self, kind: u16, flags: u16, step: String, body: impl FnOnce(&mut MessageBuilder)) {
+    fn add_message(&mut self, kind: u16, flags: u16, step: String, body: impl FnOnce(&mut MessageBuilder)) {
         let sequence = self.first_sequence + self.steps.len() as u32;
         self.steps.push(step);
         let table = self.table.clone();
@@ -235,15 +240,15 @@ impl Batch {
     }
 
     /// Creates the table, or takes over one whose owner is gone.
-    pub fn table(&mut self, flags: u32) {
-        self.add(NEW_TABLE, CREATE, "its table".into(), |message| message.number(2, flags));
+    pub fn create_table(&mut self, flags: u32) {
+        self.add_message(NEW_TABLE, CREATE, "its table".into(), |message| message.number(2, flags));
     }
 
     /// Creates a table of the gate, or takes over one whose owner is gone.
-    pub fn gate_table(&mut self, flags: u32) {
+    pub fn create_gate_table(&mut self, flags: u32) {
         const USER_DATA: u16 = 6;
         let comment = saved::GATE_COMMENT.as_bytes();
-        self.add(NEW_TABLE, CREATE, "its table".into(), |message| {
+        self.add_message(NEW_TABLE, CREATE, "its table".into(), |message| {
             message.number(2, flags);
             // One entry in the format of libnftnl: type, length and text.
             message.attribute(USER_DATA, &[&[0, comment.len() as u8 + 1], comment, &[0]].concat());
@@ -251,20 +256,22 @@ impl Batch {
     }
 
     pub fn delete_table(&mut self) {
-        self.add(DEL_TABLE, 0, "removing the old table".into(), |_| {});
+        self.add_message(DEL_TABLE, 0, "removing the old table".into(), |_| {});
     }
 
     pub fn delete_chain(&mut self, name: &str) {
-        self.add(DEL_CHAIN, 0, format!("removing the old chain {name}"), |message| message.text(CHAIN_NAME, name));
+        self.add_message(DEL_CHAIN, 0, format!("removing the old chain {name}"), |message| {
+            message.text(CHAIN_NAME, name)
+        });
     }
 
-    fn set(&mut self, name: &str, key: KeyType, has_timeout: bool) {
+    fn create_set(&mut self, name: &str, key: KeyType, has_timeout: bool) {
         const TIMEOUT: u32 = 0x10;
         const DYNAMIC: u32 = 0x20;
 
         let flags = if LACKS_DYNAMIC_LOOKUPS.load(Ordering::Relaxed) { TIMEOUT } else { TIMEOUT | DYNAMIC };
         let id = self.steps.len() as u32;
-        self.add(NEW_SET, CREATE, format!("its set {name}"), |message| {
+        self.add_message(NEW_SET, CREATE, format!("its set {name}"), |message| {
             message.text(SET_NAME, name);
             message.number(3, if has_timeout { flags } else { 0 });
             message.number(4, key.0);
@@ -279,8 +286,8 @@ impl Batch {
         });
     }
 
-    pub fn flush(&mut self, set: &str) {
-        self.add(DEL_ELEMENT, 0, format!("emptying the set {set}"), |message| message.text(SET_NAME, set));
+    pub fn flush_set(&mut self, set: &str) {
+        self.add_message(DEL_ELEMENT, 0, format!("emptying the set {set}"), |message| message.text(SET_NAME, set));
     }
 
     /// Adds addresses to the selected set of their family.
@@ -295,24 +302,24 @@ impl Batch {
 
     /// Makes the set of open virtual MACs hold exactly these interfaces.
     pub fn open_virtual_macs<'a>(&mut self, interfaces: impl Iterator<Item = &'a String>) {
-        self.flush(VIRTUAL_MAC.open);
+        self.flush_set(VIRTUAL_MAC.open);
         self.change_elements(
             NEW_ELEMENT,
             VIRTUAL_MAC.open,
-            &interfaces.map(|name| padded(name).to_vec()).collect::<Vec<_>>(),
+            &interfaces.map(|name| pad_interface_name(name).to_vec()).collect::<Vec<_>>(),
         );
     }
 
     /// Stops the gate from dropping packets until the set [`BYPASS_SET`] is flushed.
-    pub fn bypass(&mut self) {
+    pub fn enable_bypass(&mut self) {
         self.change_elements(NEW_ELEMENT, BYPASS_SET, &[FLAG_KEY.to_ne_bytes().to_vec()]);
     }
 
     fn change_addresses(&mut self, kind: u16, set: SetSelector, ips: &[ScopedIp]) {
         // A link-local address without an interface never starts, and nft could not load an empty name.
-        let named = ips.iter().filter(|address| address.zone != Some(padded("")));
-        let elements: Vec<_> = named.map(|address| element(*address)).collect();
-        for family in FAMILIES {
+        let named = ips.iter().filter(|address| address.zone != Some(pad_interface_name("")));
+        let elements: Vec<_> = named.map(|address| set_element_for(*address)).collect();
+        for family in ADDRESS_FAMILIES {
             let keys = elements.iter().filter(|(sets, _)| sets.key == family.key).map(|(_, key)| key.clone());
             self.change_elements(kind, set(&family), &keys.collect::<Vec<_>>());
         }
@@ -321,7 +328,7 @@ impl Batch {
     fn change_elements(&mut self, kind: u16, set: &str, keys: &[Vec<u8>]) {
         let flags = if kind == NEW_ELEMENT { CREATE } else { 0 };
         for chunk in keys.chunks(ELEMENTS_MAX) {
-            self.add(kind, flags, format!("a change of the set {set}"), |message| {
+            self.add_message(kind, flags, format!("a change of the set {set}"), |message| {
                 message.text(SET_NAME, set);
                 message.nest(3, |list| {
                     for key in chunk {
@@ -332,7 +339,7 @@ impl Batch {
         }
     }
 
-    fn chain(&mut self, name: &str, hook: Option<(u32, i32, &str)>) {
+    fn add_chain(&mut self, name: &str, hook: Option<(u32, i32, &str)>) {
         let step = match hook {
             Some((hook, _, device)) => {
                 format!("its {} chain on {device}", if hook == INGRESS { "ingress" } else { "egress" })
@@ -340,7 +347,7 @@ impl Batch {
             None => format!("its chain {name}"),
         };
 
-        self.add(NEW_CHAIN, CREATE, step, |message| {
+        self.add_message(NEW_CHAIN, CREATE, step, |message| {
             message.text(CHAIN_NAME, name);
             let Some((hook, priority, device)) = hook else { return };
             message.nest(CHAIN_HOOK, |inner| {
@@ -354,8 +361,8 @@ impl Batch {
     }
 
     /// Adds a base chain to an `inet` or `arp` table, whose hooks apply to all interfaces.
-    fn protocol_chain(&mut self, name: &str, hook: i32, priority: i32) {
-        self.add(NEW_CHAIN, CREATE, format!("its chain {name}"), |message| {
+    fn add_protocol_chain(&mut self, name: &str, hook: i32, priority: i32) {
+        self.add_message(NEW_CHAIN, CREATE, format!("its chain {name}"), |message| {
             message.text(CHAIN_NAME, name);
             message.nest(CHAIN_HOOK, |inner| {
                 inner.number(1, hook as u32);
@@ -365,10 +372,10 @@ impl Batch {
         });
     }
 
-    fn rule(&mut self, chain: &str, purpose: &str, body: impl FnOnce(&mut Rule)) {
-        let mut rule = Rule(MessageBuilder::default(), self.family);
+    fn add_rule(&mut self, chain: &str, purpose: &str, body: impl FnOnce(&mut RuleBuilder)) {
+        let mut rule = RuleBuilder(MessageBuilder::default(), self.family);
         body(&mut rule);
-        self.add(NEW_RULE, CREATE | APPEND, format!("its rule for {purpose}"), |message| {
+        self.add_message(NEW_RULE, CREATE | APPEND, format!("its rule for {purpose}"), |message| {
             message.text(2, chain);
             message.attribute(4 | 0x8000, rule.0.bytes());
         });
@@ -380,6 +387,6 @@ impl Batch {
 enum DropReason {
     /// The address is not served on this node.
     AddressClosed,
-    /// No tick arrived in time, so all addresses are closed.
+    /// The gate was not renewed in time, so all addresses are closed.
     LeaseExpired,
 }

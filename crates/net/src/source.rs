@@ -6,7 +6,7 @@
 //! suspect, and a long-lived address of the same network replaces it.
 
 use crate::ScopedIp;
-use crate::link::{Address, Snapshot, network_contains};
+use crate::link::{Address, NetworkSnapshot, network_contains};
 use crate::marker::{HEARTH_PROTOCOL, looks_like_virtual_ip};
 use nix::sys::socket::{ControlMessage, MsgFlags, SockaddrStorage, sendmsg};
 use socket2::{Domain, SockAddr, Socket, Type};
@@ -21,11 +21,12 @@ const SELECTION_TTL: Duration = Duration::from_secs(1);
 
 /// The source address for one destination.
 #[derive(Clone, Debug)]
-struct Selection {
+struct SourceSelection {
     /// The source that the kernel would have used.
     preferred: IpAddr,
     source: Address,
-    /// Whether `source` is `preferred` or on the same interface, so that no better replacement can appear.
+    /// True if no better source can appear later, because `source` is the kernel's own choice or is on the same
+    /// interface.
     is_final: bool,
     selected_at: Instant,
 }
@@ -36,7 +37,7 @@ struct Selection {
 #[derive(Debug, Default)]
 pub struct SourceSelector {
     interface: Option<String>,
-    selections: BTreeMap<IpAddr, Selection>,
+    selections: BTreeMap<IpAddr, SourceSelection>,
 }
 
 impl SourceSelector {
@@ -50,17 +51,17 @@ impl SourceSelector {
     /// # Errors
     /// Fails if `sendmsg` fails, or with `AddrNotAvailable` if the node has only virtual IPs to send from.
     pub fn send(&mut self, socket: &Socket, packet: &[u8], to: SocketAddr) -> io::Result<()> {
-        let sent = send_from(socket, packet, self.select(to)?, to);
+        let sent = send_from(socket, packet, self.select_source(to)?, to);
         let source_is_gone = |error: &io::Error| matches!(error.raw_os_error(), Some(libc::ENETUNREACH | libc::EINVAL));
         if sent.as_ref().is_err_and(source_is_gone) && self.selections.contains_key(&to.ip()) {
             self.selections.clear();
-            return send_from(socket, packet, self.select(to)?, to);
+            return send_from(socket, packet, self.select_source(to)?, to);
         }
         sent
     }
 
     /// Returns the source for `to`, or `None` to leave the choice to the kernel.
-    fn select(&mut self, to: SocketAddr) -> io::Result<Option<IpAddr>> {
+    fn select_source(&mut self, to: SocketAddr) -> io::Result<Option<IpAddr>> {
         let destination = to.ip();
         if let Some(selection) = self.selections.get(&destination)
             && selection.selected_at.elapsed() < SELECTION_TTL
@@ -71,14 +72,14 @@ impl SourceSelector {
         }
 
         let Some(preferred) = self.preferred_source(to) else { return Ok(None) };
-        let is_reusable = |selection: &&Selection| selection.preferred == preferred && selection.is_final;
+        let is_reusable = |selection: &&SourceSelection| selection.preferred == preferred && selection.is_final;
         let for_destination = self.selections.get(&destination).filter(is_reusable);
         let unreplaced = || self.selections.values().find(|selection| selection.source.ip == preferred);
         let (source, is_final) = match for_destination.or_else(unreplaced) {
             Some(selection) => (selection.source.clone(), true),
             None => {
                 // A heartbeat from the wrong address is better than none.
-                let Ok(snapshot) = Snapshot::read() else { return Ok(None) };
+                let Ok(snapshot) = NetworkSnapshot::read() else { return Ok(None) };
                 let Some(found) = find_local_source(&snapshot, self.interface.as_deref(), preferred, destination)?
                 else {
                     return Ok(None);
@@ -88,7 +89,8 @@ impl SourceSelector {
         };
 
         let ip = source.ip;
-        self.selections.insert(destination, Selection { preferred, source, is_final, selected_at: Instant::now() });
+        self.selections
+            .insert(destination, SourceSelection { preferred, source, is_final, selected_at: Instant::now() });
         Ok(Some(ip))
     }
 
@@ -104,10 +106,10 @@ impl SourceSelector {
     }
 }
 
-/// Returns `preferred`, or the best replacement if it is a virtual IP, with the value for [`Selection::is_final`].
+/// Returns `preferred`, or the best replacement if it is a virtual IP, with the value for [`SourceSelection::is_final`].
 /// Returns `None` if the node does not have `preferred` any more.
 fn find_local_source(
-    snapshot: &Snapshot,
+    snapshot: &NetworkSnapshot,
     interface: Option<&str>,
     preferred: IpAddr,
     destination: IpAddr,

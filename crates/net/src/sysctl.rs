@@ -5,7 +5,7 @@ use std::io::ErrorKind;
 
 /// Returns a setting, or `None` if the kernel lacks the setting, the protocol or the interface.
 pub(crate) fn read(family: &str, interface: &str, name: &str) -> Result<Option<u32>> {
-    match std::fs::read_to_string(path(family, interface, name)) {
+    match std::fs::read_to_string(setting_path(family, interface, name)) {
         Ok(text) => Ok(Some(text.trim().parse().unwrap_or(0))),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
         Err(error) => bail!("net.{family}.conf.{interface}.{name} cannot be read: {error}"),
@@ -17,7 +17,7 @@ pub(crate) fn set(family: &str, interface: &str, name: &str, value: u32) -> Resu
     if read(family, interface, name)?.is_none_or(|current| current == value) {
         return Ok(());
     }
-    match std::fs::write(path(family, interface, name), value.to_string()) {
+    match std::fs::write(setting_path(family, interface, name), value.to_string()) {
         Err(error) if error.kind() != ErrorKind::NotFound => {
             bail!("net.{family}.conf.{interface}.{name} cannot be set to {value} ({error})")
         }
@@ -26,7 +26,7 @@ pub(crate) fn set(family: &str, interface: &str, name: &str, value: u32) -> Resu
 }
 
 /// Changes a setting if it is below `minimum`.
-pub(crate) fn raise(family: &str, interface: &str, name: &str, minimum: u32) -> Result<()> {
+pub(crate) fn raise_to_minimum(family: &str, interface: &str, name: &str, minimum: u32) -> Result<()> {
     match read(family, interface, name)? {
         Some(current) if current < minimum => set(family, interface, name, minimum),
         _ => Ok(()),
@@ -57,6 +57,6 @@ pub(crate) fn check_arp_ignore(interface: &str) -> Result<()> {
     }
 }
 
-fn path(family: &str, interface: &str, name: &str) -> String {
+fn setting_path(family: &str, interface: &str, name: &str) -> String {
     format!("/proc/sys/net/{family}/conf/{interface}/{name}")
 }

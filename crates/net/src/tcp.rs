@@ -17,17 +17,18 @@ const SOCK_DESTROY: u16 = 21;
 const WAITING_STATES: u32 = 1 << 1 | 1 << 4 | 1 << 8 | 1 << 9 | 1 << 11;
 /// The size of `struct inet_diag_sockid`.
 const SOCKET_ID_LEN: usize = 48;
-/// Packets for a neighbour that does not answer ARP occupy the send buffer for seconds, and must not block the others.
-const SEND_BUFFER: usize = 8 << 20;
+/// The size of the send buffer in bytes. It is large because packets for a neighbour that does not answer ARP stay in
+/// the buffer for seconds, and must not block other packets.
+const SEND_BUFFER_BYTES: usize = 8 << 20;
 /// The buffer size for the segments that a busy node receives between two reads.
-const RECEIVE_BUFFER: usize = 2 << 20;
+const RECEIVE_BUFFER_BYTES: usize = 2 << 20;
 const FLAG_SYN: u8 = 0x02;
 const FLAG_RST: u8 = 0x04;
 const FLAG_ACK: u8 = 0x10;
 
 /// A TCP connection as the node that holds `local` sees it. IPv4-mapped addresses are stored as IPv4.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Connection {
+pub struct TcpConnection {
     /// The virtual IP.
     pub local: IpAddr,
     /// The service's port.
@@ -51,7 +52,7 @@ impl SocketId {
         Some(SocketId { family: *message.first()?, id: *message.get(4..)?.first_chunk()? })
     }
 
-    fn connection(&self) -> Connection {
+    fn connection(&self) -> TcpConnection {
         let ip = |offset: usize| {
             let bytes: [u8; 16] = std::array::from_fn(|index| self.id[offset + index]);
             match i32::from(self.family) {
@@ -60,7 +61,7 @@ impl SocketId {
             }
         };
         let port = |offset: usize| u16::from_be_bytes([self.id[offset], self.id[offset + 1]]);
-        Connection { local: ip(4), local_port: port(0), remote: ip(20), remote_port: port(2) }
+        TcpConnection { local: ip(4), local_port: port(0), remote: ip(20), remote_port: port(2) }
     }
 
     /// Returns a `struct inet_diag_req_v2`.
@@ -71,22 +72,22 @@ impl SocketId {
 
 /// The TCP sockets of this network namespace.
 #[derive(Debug)]
-pub struct Sockets(Netlink);
+pub struct TcpSocketTable(Netlink);
 
-impl Sockets {
+impl TcpSocketTable {
     /// Opens the netlink socket.
     ///
     /// # Errors
     /// The kernel has no sock_diag.
-    pub fn open() -> io::Result<Sockets> {
-        Netlink::open(SockProtocol::NetlinkSockDiag, 0).map(Sockets)
+    pub fn open() -> io::Result<TcpSocketTable> {
+        Netlink::open(SockProtocol::NetlinkSockDiag, 0).map(TcpSocketTable)
     }
 
     /// Calls `on_found` for every connection. Takes time in proportion to their number.
     ///
     /// # Errors
     /// The kernel cannot list TCP sockets. `on_found` may have been called for some of them.
-    pub fn list(&self, mut on_found: impl FnMut(Connection)) -> io::Result<()> {
+    pub fn list_connections(&self, mut on_found: impl FnMut(TcpConnection)) -> io::Result<()> {
         self.for_each_socket(|socket| on_found(socket.connection()))
     }
 
@@ -94,7 +95,7 @@ impl Sockets {
     ///
     /// # Errors
     /// The sockets cannot be listed, or the kernel was built without `CONFIG_INET_DIAG_DESTROY`.
-    pub fn destroy(&self, is_selected: impl Fn(&Connection) -> bool) -> io::Result<usize> {
+    pub fn abort_connections(&self, is_selected: impl Fn(&TcpConnection) -> bool) -> io::Result<usize> {
         let mut selected = Vec::new();
         self.for_each_socket(|socket| selected.extend(is_selected(&socket.connection()).then_some(socket)))?;
         for socket in &selected {
@@ -113,7 +114,7 @@ impl Sockets {
     fn for_each_socket(&self, mut on_found: impl FnMut(SocketId)) -> io::Result<()> {
         for family in [libc::AF_INET, libc::AF_INET6] {
             let request = SocketId { family: family as u8, id: [0; SOCKET_ID_LEN] }.request();
-            self.0.stream(SOCK_DIAG_BY_FAMILY, &request, |body| {
+            self.0.stream_dump(SOCK_DIAG_BY_FAMILY, &request, |body| {
                 SocketId::parse(body).into_iter().for_each(&mut on_found)
             })?;
         }
@@ -121,8 +122,8 @@ impl Sockets {
     }
 }
 
-/// Returns the kernel's counters of opened and of established TCP connections, or `None` if they cannot be read. While they
-/// stay the same, so does the list of connections, which costs far more to read.
+/// Returns the kernel's counters of opened and established TCP connections, or `None` if they cannot be read. If the
+/// counters are unchanged, so is the list of connections, which is far more expensive to read.
 pub fn connection_counters() -> Option<[u64; 3]> {
     let text = std::fs::read_to_string("/proc/net/snmp").ok()?;
     let mut lines = text.lines().filter(|line| line.starts_with("Tcp:"));
@@ -151,8 +152,8 @@ impl AckSender {
         // A socket of this protocol receives nothing, and sends packets that include their IP header.
         let socket = Socket::new(domain, Type::RAW, Some(Protocol::from(libc::IPPROTO_RAW)))?;
         socket.set_nonblocking(true)?;
-        if setsockopt(&socket, sockopt::SndBufForce, &SEND_BUFFER).is_err() {
-            socket.set_send_buffer_size(SEND_BUFFER)?;
+        if setsockopt(&socket, sockopt::SndBufForce, &SEND_BUFFER_BYTES).is_err() {
+            socket.set_send_buffer_size(SEND_BUFFER_BYTES)?;
         }
 
         let scope = interface.and_then(|name| nix::net::if_::if_nametoindex(name).ok()).unwrap_or(0);
@@ -168,7 +169,7 @@ impl AckSender {
     ///
     /// # Errors
     /// There is no route to the client, or a firewall on this node has dropped a packet.
-    pub fn send(&self, connection: &Connection, sequence: u32) -> io::Result<()> {
+    pub fn send(&self, connection: &TcpConnection, sequence: u32) -> io::Result<()> {
         let send =
             |flags| self.socket.send_to(&build_segment(connection, sequence, flags), &self.address(connection.remote));
         send(FLAG_ACK).and(send(FLAG_SYN | FLAG_ACK)).map(drop)
@@ -194,8 +195,8 @@ impl AckReceiver {
     pub fn open(is_ipv4: bool) -> io::Result<AckReceiver> {
         let socket = Socket::new(if is_ipv4 { Domain::IPV4 } else { Domain::IPV6 }, Type::RAW, Some(Protocol::TCP))?;
         socket.set_nonblocking(true)?;
-        // With the default size, a busy node only confirms fewer resets.
-        let _ = setsockopt(&socket, sockopt::RcvBufForce, &RECEIVE_BUFFER);
+        // A failure is harmless: with the default buffer size, a busy node merely confirms fewer resets.
+        let _ = setsockopt(&socket, sockopt::RcvBufForce, &RECEIVE_BUFFER_BYTES);
         if !is_ipv4 {
             setsockopt(&socket, sockopt::Ipv6RecvPacketInfo, &true)?;
         }
@@ -204,7 +205,7 @@ impl AckReceiver {
 
     /// Reads up to `limit` waiting segments, and calls `on_found` for each one that the kernel answers with a reset if
     /// it does not know the connection. Never blocks.
-    pub fn receive(&self, limit: usize, mut on_found: impl FnMut(Connection)) {
+    pub fn receive(&self, limit: usize, mut on_found: impl FnMut(TcpConnection)) {
         let (mut bytes, mut control) = ([0; 80], nix::cmsg_space!(libc::in6_pktinfo));
         for _ in 0..limit {
             let mut parts = [io::IoSliceMut::new(&mut bytes)];
@@ -224,7 +225,7 @@ impl AckReceiver {
 }
 
 /// Returns the connection of an ACK. An IPv6 segment comes with its local and remote address, and an IPv4 segment with its header.
-fn parse_ack(bytes: &[u8], ipv6: Option<(IpAddr, IpAddr)>) -> Option<Connection> {
+fn parse_ack(bytes: &[u8], ipv6: Option<(IpAddr, IpAddr)>) -> Option<TcpConnection> {
     let ipv4 = |offset: usize| Some(IpAddr::from(*bytes.get(offset..)?.first_chunk::<4>()?));
     let ((local, remote), header) = match ipv6 {
         Some(addresses) => (addresses, 0),
@@ -233,11 +234,11 @@ fn parse_ack(bytes: &[u8], ipv6: Option<(IpAddr, IpAddr)>) -> Option<Connection>
     let segment: &[u8; 14] = bytes.get(header..)?.first_chunk()?;
     let port = |offset: usize| u16::from_be_bytes([segment[offset], segment[offset + 1]]);
     let is_ack = segment[13] & (FLAG_SYN | FLAG_RST | FLAG_ACK) == FLAG_ACK;
-    is_ack.then(|| Connection { local, local_port: port(2), remote, remote_port: port(0) })
+    is_ack.then(|| TcpConnection { local, local_port: port(2), remote, remote_port: port(0) })
 }
 
 /// Builds an empty segment. The kernel fills in the checksum and the identification of an IPv4 header.
-fn build_segment(connection: &Connection, sequence: u32, flags: u8) -> Vec<u8> {
+fn build_segment(connection: &TcpConnection, sequence: u32, flags: u8) -> Vec<u8> {
     const TCP: u8 = libc::IPPROTO_TCP as u8;
     const LENGTH: u8 = 20;
     const HOPS: u8 = 64;

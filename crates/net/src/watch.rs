@@ -1,8 +1,8 @@
 //! Watches the kernel's events about interfaces and addresses (R-MEM-7, R-TAKE-7).
 
 use super::carrier::Carrier;
-use super::held::{HeldAddresses, entry_on};
-use super::link::{Address, Link, Snapshot};
+use super::held::{HeldAddresses, held_entry_on_interface};
+use super::link::{Address, Link, NetworkSnapshot};
 use super::netlink::{Netlink, NetlinkMessage};
 use crate::ScopedIp;
 use crate::sys::register_with_tokio;
@@ -79,7 +79,7 @@ pub enum NetEvent {
 #[derive(Debug)]
 pub struct NetworkWatcher {
     socket: AsyncFd<Netlink>,
-    snapshot: Snapshot,
+    snapshot: NetworkSnapshot,
     carriers: BTreeMap<String, Carrier>,
     held: HeldAddresses,
     events: mpsc::Sender<NetEvent>,
@@ -90,7 +90,7 @@ impl NetworkWatcher {
     ///
     /// The first events report the carrier of every interface. `held` comes from the [`super::AddressAgent`], whose own
     /// changes are not reported.
-    pub fn start(held: HeldAddresses) -> io::Result<(Snapshot, mpsc::Receiver<NetEvent>)> {
+    pub fn start(held: HeldAddresses) -> io::Result<(NetworkSnapshot, mpsc::Receiver<NetEvent>)> {
         // Subscribe to the events before reading the lists, so that no change in between is missed.
         let socket = Netlink::open(SockProtocol::NetlinkRoute, LINK_AND_ADDRESS_GROUPS | SETTINGS_GROUPS)?;
         if let Some(port) = held.renewal_port {
@@ -98,7 +98,7 @@ impl NetworkWatcher {
         }
         let socket = register_with_tokio(socket)?;
 
-        let snapshot = Snapshot::read()?;
+        let snapshot = NetworkSnapshot::read()?;
         let (events, receiver) = mpsc::channel(EVENT_QUEUE_LEN);
         let watcher = NetworkWatcher { socket, snapshot: snapshot.clone(), carriers: BTreeMap::new(), held, events };
         tokio::spawn(watcher.run());
@@ -200,12 +200,13 @@ impl NetworkWatcher {
     /// current list.
     fn detect_lifetime_change(&self, ip: IpAddr, index: u32, listed: Option<Duration>) -> Option<ScopedIp> {
         let mut entries = self.held.lock_for_change();
-        let (key, held) = entry_on(&mut entries, ip, index).filter(|(_, held)| !held.is_lifetime_changed)?;
+        let (key, held) =
+            held_entry_on_interface(&mut entries, ip, index).filter(|(_, held)| !held.is_lifetime_changed)?;
         if held.matches_lifetime(listed, Instant::now()) {
             return None;
         }
 
-        let Ok(snapshot) = Snapshot::read() else { return Some(key) };
+        let Ok(snapshot) = NetworkSnapshot::read() else { return Some(key) };
         let now = Instant::now();
         let differs = |a: &Address| {
             (a.index, a.ip, a.prefix) == (index, ip, held.prefix) && !held.matches_lifetime(a.valid_for, now)
@@ -225,12 +226,12 @@ impl NetworkWatcher {
     /// Reports the loss of a held address once, unless the address has been added again in the meantime.
     fn report_loss(&mut self, address: &Address, pending: &mut Vec<NetEvent>) {
         let mut entries = self.held.lock_for_change();
-        let Some((ip, held)) = entry_on(&mut entries, address.ip, address.index) else { return };
+        let Some((ip, held)) = held_entry_on_interface(&mut entries, address.ip, address.index) else { return };
         if held.is_lost || held.prefix != address.prefix {
             return; // Already reported, or this daemon has changed the prefix.
         }
 
-        let loss = match Snapshot::read() {
+        let loss = match NetworkSnapshot::read() {
             Ok(snapshot) if snapshot.addresses.iter().any(|a| (a.index, a.ip) == (address.index, address.ip)) => return,
             Ok(snapshot) if !snapshot.links.contains_key(&address.index) => AddressLoss::InterfaceGone,
             _ if held.has_expired(Instant::now()) => AddressLoss::Expired,
@@ -257,7 +258,7 @@ impl NetworkWatcher {
 
     /// Recovers from lost events by reading everything again and reporting the differences.
     fn resynchronise(&mut self) -> Vec<NetEvent> {
-        let snapshot = match Snapshot::read() {
+        let snapshot = match NetworkSnapshot::read() {
             Ok(snapshot) => snapshot,
             Err(error) => return vec![NetEvent::Failed { error: error.to_string() }],
         };
@@ -351,7 +352,7 @@ mod tests {
             // This watcher receives no events, as if the kernel's buffer had overflowed.
             let socket = register_with_tokio(Netlink::open(SockProtocol::NetlinkRoute, 0).unwrap()).unwrap();
             let (events, _receiver) = mpsc::channel(1);
-            let snapshot = Snapshot::read().unwrap();
+            let snapshot = NetworkSnapshot::read().unwrap();
             let mut watcher =
                 NetworkWatcher { socket, snapshot, carriers: BTreeMap::new(), held: agent.held(), events };
             assert!(

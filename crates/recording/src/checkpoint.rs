@@ -7,7 +7,8 @@ use hearth_controller::Controller;
 /// The reason why a checkpoint cannot be taken now. The controller is unaffected, and a later attempt may succeed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CheckpointError {
-    /// Writes or messages are pending, or the epoch has had more messages than are retained.
+    /// The controller is not idle: writes or messages are pending, or the current epoch has had more messages than a
+    /// checkpoint retains.
     NotAtRest,
     /// A value cannot be serialized, which is a bug.
     Unwritable(String),
@@ -44,7 +45,7 @@ pub fn checkpoint(controller: &Controller) -> Result<Vec<u8>, CheckpointError> {
 /// # Errors
 /// Fails if the checkpoint cannot be decoded, for example because another version wrote it.
 pub fn resume(bytes: &[u8]) -> Result<Controller, ResumeError> {
-    if !hearth_wire::is_shallow(bytes) {
+    if !hearth_wire::is_within_nesting_limit(bytes) {
         return Err(ResumeError::TooDeep);
     }
     let bytes = upgrade_checkpoint(bytes)?;
@@ -54,7 +55,7 @@ pub fn resume(bytes: &[u8]) -> Result<Controller, ResumeError> {
 /// Returns the complete state of a controller, except its keys, as JSON for comparing two points in time.
 ///
 /// # Errors
-/// The same as for [`checkpoint`].
+/// The controller is not idle or cannot be serialized; see [`CheckpointError`].
 pub fn state_as_json(controller: &Controller) -> Result<serde_json::Value, CheckpointError> {
     if !controller.can_checkpoint() {
         return Err(CheckpointError::NotAtRest);

@@ -14,14 +14,14 @@ pub struct Checksum(u64);
 
 /// A buffer and a cache that are kept between inputs to make the checksum cheaper.
 #[derive(Debug, Default)]
-pub(crate) struct Scratch {
+pub(crate) struct ChecksumScratch {
     bytes: Vec<u8>,
     /// The last set of resource names, with its hash. Successive outputs repeat the same hundreds of names.
     cached_names: Option<(Arc<BTreeSet<ResourceId>>, u64)>,
 }
 
-impl Scratch {
-    fn hash_of(&mut self, names: &Arc<BTreeSet<ResourceId>>) -> u64 {
+impl ChecksumScratch {
+    fn hash_names(&mut self, names: &Arc<BTreeSet<ResourceId>>) -> u64 {
         match &self.cached_names {
             Some((cached, hash)) if cached == names => *hash,
             _ => {
@@ -57,19 +57,19 @@ impl Checksum {
     }
 
     /// Adds an encoded input, its time and its outputs to the checksum.
-    pub(crate) fn add(&mut self, at: Timestamp, input: &[u8], outputs: &[Output], scratch: &mut Scratch) {
+    pub(crate) fn add_input(&mut self, at: Timestamp, input: &[u8], outputs: &[Output], scratch: &mut ChecksumScratch) {
         self.add_u64(at.0);
         self.add_bytes(input);
         for output in outputs {
             match output {
-                // Skip the text: it is built lazily, only for the last of many notes, and takes milliseconds with
-                // hundreds of resources.
+                // Do not hash the text of a boot note. It is built lazily, only for the last of many notes, and
+                // building it takes milliseconds with hundreds of resources.
                 Output::WriteBootNote { .. } => self.add_u64(0),
                 Output::GateTick { resources, decided_at, hold } => {
-                    self.add_resource_output(1, scratch.hash_of(resources), *decided_at, *hold);
+                    self.add_resource_output(1, scratch.hash_names(resources), *decided_at, *hold);
                 }
                 Output::RenewLifetime { resources, lifetime, not_after } => {
-                    self.add_resource_output(2, scratch.hash_of(resources), *not_after, *lifetime);
+                    self.add_resource_output(2, scratch.hash_names(resources), *not_after, *lifetime);
                 }
                 output => {
                     scratch.bytes.clear();

@@ -6,10 +6,12 @@ use std::collections::BTreeMap;
 
 /// The maximum length of an input that serves as a reference. Longer inputs are rare and do not repeat.
 const MAX_REFERENCE_LEN: usize = 4096;
-/// The number of equal bytes from which two separate differences are shorter than one.
-const MIN_GAP: usize = 3;
+/// The number of consecutive unchanged bytes that ends a difference. From this length on, two separate differences are
+/// shorter than one that includes the unchanged bytes.
+const MIN_EQUAL_RUN: usize = 3;
 
-/// The last input of each length. The writer and the reader keep identical copies.
+/// The state of the delta encoding: the last input of each length, which serves as the reference for the next. The
+/// writer and the reader keep identical copies.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct DeltaCodec(BTreeMap<usize, Vec<u8>>);
 
@@ -31,7 +33,7 @@ impl DeltaCodec {
                     }
                     let start = at;
                     let mut equal = 0;
-                    while at < input.len() && equal < MIN_GAP {
+                    while at < input.len() && equal < MIN_EQUAL_RUN {
                         equal = if input[at] == last[at] { equal + 1 } else { 0 };
                         at += 1;
                     }
@@ -43,7 +45,7 @@ impl DeltaCodec {
 
         write_varint(0, out);
         write_varint(0, out);
-        self.remember(input);
+        self.store_reference(input);
     }
 
     /// Consumes one input from the front of `encoded`. Returns `None` if it is truncated or invalid.
@@ -71,11 +73,11 @@ impl DeltaCodec {
             at = end;
         }
 
-        self.remember(&input);
+        self.store_reference(&input);
         Some(input)
     }
 
-    fn remember(&mut self, input: &[u8]) {
+    fn store_reference(&mut self, input: &[u8]) {
         if input.len() > MAX_REFERENCE_LEN {
             return;
         }

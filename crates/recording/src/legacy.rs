@@ -5,8 +5,8 @@ use minicbor::{Decoder, Encoder, decode, encode};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-/// A part of the controller, and the locations of its fields in 0.1.0.
-struct Part {
+/// A component of the controller, and the locations of its fields in a checkpoint of 0.1.0.
+struct ControllerPart {
     name: &'static str,
     /// The name of the struct that held some of the part's fields in 0.1.0; empty if there was none.
     old_name: &'static str,
@@ -14,8 +14,8 @@ struct Part {
     top_level_fields: &'static [&'static str],
 }
 
-const PARTS: [Part; 10] = [
-    Part {
+const CONTROLLER_PARTS: [ControllerPart; 10] = [
+    ControllerPart {
         name: "cluster",
         old_name: "",
         top_level_fields: &[
@@ -47,12 +47,12 @@ const PARTS: [Part; 10] = [
             "shutdown",
         ],
     },
-    Part {
+    ControllerPart {
         name: "agreement",
         old_name: "",
         top_level_fields: &["channels", "sessions", "next_ledger_at", "without_dc_since", "asked_at"],
     },
-    Part {
+    ControllerPart {
         name: "resources",
         old_name: "",
         top_level_fields: &[
@@ -71,17 +71,17 @@ const PARTS: [Part; 10] = [
             "guard_dirty",
         ],
     },
-    Part {
+    ControllerPart {
         name: "lease",
         old_name: "keeping",
         top_level_fields: &["watchdog", "self_fence", "slot", "tiebreaker", "gate_trouble", "started"],
     },
-    Part { name: "fencing", old_name: "fences", top_level_fields: &[] },
-    Part { name: "epoch", old_name: "alone", top_level_fields: &["asked", "probed_peers"] },
-    Part { name: "dc", old_name: "", top_level_fields: &["planned", "standings", "failures", "flaps"] },
-    Part { name: "requests", old_name: "orders", top_level_fields: &["last_change_at"] },
-    Part { name: "node_changes", old_name: "listing", top_level_fields: &[] },
-    Part {
+    ControllerPart { name: "fencing", old_name: "fences", top_level_fields: &[] },
+    ControllerPart { name: "epoch", old_name: "alone", top_level_fields: &["asked", "probed_peers"] },
+    ControllerPart { name: "dc", old_name: "", top_level_fields: &["planned", "standings", "failures", "flaps"] },
+    ControllerPart { name: "requests", old_name: "orders", top_level_fields: &["last_change_at"] },
+    ControllerPart { name: "node_changes", old_name: "listing", top_level_fields: &[] },
+    ControllerPart {
         name: "fx",
         old_name: "",
         top_level_fields: &[
@@ -126,7 +126,7 @@ pub(crate) fn upgrade_checkpoint(bytes: &[u8]) -> Result<Cow<'_, [u8]>, decode::
     }
 
     let mut parts = Vec::new();
-    for Part { name, old_name, top_level_fields } in PARTS {
+    for ControllerPart { name, old_name, top_level_fields } in CONTROLLER_PARTS {
         let mut part_fields = fields.remove(old_name).map(decode_fields).transpose()?.unwrap_or_default();
         part_fields.extend(top_level_fields.iter().filter_map(|field| fields.remove_entry(field)));
         let used_on = part_fields.remove("spent_on");
@@ -139,7 +139,7 @@ pub(crate) fn upgrade_checkpoint(bytes: &[u8]) -> Result<Cow<'_, [u8]>, decode::
     Ok(Cow::Owned(encode_fields(fields.into_iter().chain(parts))))
 }
 
-/// Encodes the right to fence from its two fields in 0.1.0: whether it was held, and on which node it was used.
+/// Encodes the permission to fence from its two fields in 0.1.0: whether it was held, and on which node it was used.
 fn encode_fencing_right(held: Option<&[u8]>, used_on: &[u8]) -> Result<Vec<u8>, decode::Error> {
     if Decoder::new(used_on).datatype()? == Type::String {
         return Ok(encode_fields([("UsedOn", used_on)].into_iter()));

@@ -1,12 +1,12 @@
 //! The recording format: a node's initial state and all of its inputs, for offline replay.
 //!
-//! The daemon and the simulator write recordings ([`Writer`]). `hearth replay` and the tests read them ([`Reader`]) and
+//! The daemon and the simulator write recordings ([`RecordingWriter`]). `hearth replay` and the tests read them ([`RecordingReader`]) and
 //! run them through the same controller ([`Replay`]). The crate writes to an `io::Write` and reads bytes; the caller
 //! manages files and rotation. A recording cannot contain keys, because neither inputs nor the serialised configuration
 //! hold any.
 //!
 //! A recording is one line of text that names the format, followed by blocks of length, CRC-32 and content. A truncated
-//! block ends the recording. The content is a list of records: the initial state ([`Head`]), inputs, gaps, wall times
+//! block ends the recording. The content is a list of records: the initial state ([`RecordingHead`]), inputs, gaps, wall times
 //! and the end. An input is CBOR with field names, stored as its difference from the last input of the same length. It
 //! carries the time since the previous input, and two bytes of a checksum over all inputs and outputs so far.
 //!
@@ -27,9 +27,9 @@ mod write;
 
 pub use checkpoint::{CheckpointError, ResumeError, checkpoint, resume, state_as_json};
 pub use checksum::Checksum;
-pub use read::{ReadError, Reader, Record};
-pub use replay::{Bookmark, Replay, ReplayError, Step};
-pub use write::{Head, InitialState, Writer};
+pub use read::{ReadError, Record, RecordingReader};
+pub use replay::{Bookmark, Replay, ReplayError, ReplayStep};
+pub use write::{InitialState, RecordingHead, RecordingWriter};
 
 /// First line of every recording.
 pub const MAGIC: &[u8] = b"hearth-recording 1\n";

@@ -3,15 +3,15 @@
 use crate::bytes::{read_bytes, read_varint};
 use crate::delta::DeltaCodec;
 use crate::write::{TAG_END, TAG_GAP, TAG_HEAD, TAG_INPUT, TAG_WALL};
-use crate::{Head, MAGIC};
+use crate::{MAGIC, RecordingHead};
 use hearth_controller::Input;
 use hearth_types::Timestamp;
 
 /// A record in a recording.
 #[derive(Clone, Debug)]
 pub enum Record {
-    /// The start of the recording, or of another part of it.
-    Head(Box<Head>),
+    /// The header that starts the recording, or another file of it.
+    Head(Box<RecordingHead>),
     /// An input to the controller.
     Input {
         /// The time at which the controller received the input.
@@ -23,10 +23,10 @@ pub enum Record {
         /// Two bytes of the checksum after this input.
         checksum: [u8; 2],
     },
-    /// This many inputs are missing.
+    /// A gap in the recording, with the number of missing inputs.
     Gap(u64),
     /// A timestamp and its wall time, in milliseconds since the Unix epoch.
-    Wall(Timestamp, u64),
+    WallTime(Timestamp, u64),
     /// The daemon shut down cleanly at this point.
     End,
 }
@@ -36,11 +36,11 @@ pub enum Record {
 pub enum ReadError {
     /// The first line is not that of a recording.
     #[error("it is not a hearthd recording")]
-    Foreign,
+    NotARecording,
     /// The recording has another format version.
     #[error("it is a recording in format {0}; this version of hearth reads format 1")]
     Format(String),
-    /// The recording ends before the end of its first head.
+    /// The recording ends before its first header is complete.
     #[error("it is truncated before its first input")]
     Empty,
     /// A block at this offset has a wrong CRC or invalid content.
@@ -53,7 +53,7 @@ pub enum ReadError {
 
 /// An iterator over the records of a recording. A clone continues from the same position.
 #[derive(Clone, Debug)]
-pub struct Reader<'a> {
+pub struct RecordingReader<'a> {
     data: &'a [u8],
     remaining: &'a [u8],
     block: &'a [u8],
@@ -63,14 +63,14 @@ pub struct Reader<'a> {
     has_failed: bool,
 }
 
-impl<'a> Reader<'a> {
+impl<'a> RecordingReader<'a> {
     /// Creates a reader, and checks that the recording starts with a head.
     ///
     /// # Errors
-    /// [`ReadError::Foreign`], [`ReadError::Format`] or [`ReadError::Empty`], or the error of the first record.
-    pub fn new(data: &'a [u8]) -> Result<Reader<'a>, ReadError> {
+    /// [`ReadError::NotARecording`], [`ReadError::Format`] or [`ReadError::Empty`], or the error of the first record.
+    pub fn new(data: &'a [u8]) -> Result<RecordingReader<'a>, ReadError> {
         let Some(remaining) = data.strip_prefix(MAGIC) else { return Err(header_error(data)) };
-        let reader = Reader {
+        let reader = RecordingReader {
             data,
             remaining,
             block: &[],
@@ -141,7 +141,7 @@ impl<'a> Reader<'a> {
             TAG_HEAD => {
                 let length = read_varint(cursor).ok_or_else(|| damaged.clone())?;
                 let bytes = read_bytes(cursor, length as usize).ok_or(damaged)?;
-                let head: Head = decode(bytes)?;
+                let head: RecordingHead = decode_cbor(bytes)?;
                 self.delta = DeltaCodec::default();
                 self.last_at = head.at;
                 Record::Head(Box::new(head))
@@ -150,14 +150,14 @@ impl<'a> Reader<'a> {
                 let elapsed_ns = read_varint(cursor).ok_or_else(|| damaged.clone())?;
                 let bytes = self.delta.decode(cursor).ok_or_else(|| damaged.clone())?;
                 let checksum = read_bytes(cursor, 2).and_then(|checksum| checksum.try_into().ok()).ok_or(damaged)?;
-                let input = decode(&bytes)?;
+                let input = decode_cbor(&bytes)?;
                 self.last_at = Timestamp(self.last_at.0.wrapping_add(elapsed_ns));
                 Record::Input { at: self.last_at, input: Box::new(input), bytes, checksum }
             }
             TAG_GAP => Record::Gap(read_varint(cursor).ok_or(damaged)?),
             TAG_WALL => {
                 let at = read_varint(cursor).ok_or_else(|| damaged.clone())?;
-                Record::Wall(Timestamp(at), read_varint(cursor).ok_or(damaged)?)
+                Record::WallTime(Timestamp(at), read_varint(cursor).ok_or(damaged)?)
             }
             TAG_END => Record::End,
             other => return Err(ReadError::Unknown(format!("record {other}"))),
@@ -166,7 +166,7 @@ impl<'a> Reader<'a> {
     }
 }
 
-impl Iterator for Reader<'_> {
+impl Iterator for RecordingReader<'_> {
     type Item = Result<Record, ReadError>;
 
     fn next(&mut self) -> Option<Result<Record, ReadError>> {
@@ -193,15 +193,15 @@ impl Iterator for Reader<'_> {
 
 fn header_error(data: &[u8]) -> ReadError {
     let Some(version) = data.strip_prefix(b"hearth-recording ") else {
-        return if !data.is_empty() && MAGIC.starts_with(data) { ReadError::Empty } else { ReadError::Foreign };
+        return if !data.is_empty() && MAGIC.starts_with(data) { ReadError::Empty } else { ReadError::NotARecording };
     };
     let line = version.split(|byte| *byte == b'\n').next().unwrap_or_default();
     ReadError::Format(String::from_utf8_lossy(&line[..line.len().min(16)]).into_owned())
 }
 
 /// Decodes CBOR, and refuses input that is nested deeply enough to overflow the stack.
-fn decode<T: serde::de::DeserializeOwned>(bytes: &[u8]) -> Result<T, ReadError> {
-    if !hearth_wire::is_shallow(bytes) {
+fn decode_cbor<T: serde::de::DeserializeOwned>(bytes: &[u8]) -> Result<T, ReadError> {
+    if !hearth_wire::is_within_nesting_limit(bytes) {
         return Err(ReadError::Unknown("it is nested too deeply".to_owned()));
     }
     minicbor_serde::from_slice(bytes).map_err(|error| ReadError::Unknown(error.to_string()))

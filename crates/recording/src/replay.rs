@@ -1,15 +1,15 @@
 //! Replays a recording through the controller.
 
-use crate::checksum::Scratch;
-use crate::{Checksum, Head, InitialState, ReadError, Reader, Record, checkpoint, resume};
+use crate::checksum::ChecksumScratch;
+use crate::{Checksum, InitialState, ReadError, Record, RecordingHead, RecordingReader, checkpoint, resume};
 use hearth_controller::{Controller, Input, Output};
 use hearth_types::Timestamp;
 
 /// One replayed input.
 #[derive(Debug)]
-pub struct Step {
+pub struct ReplayStep {
     /// The number of the input since the daemon started, counted from 1.
-    pub number: u64,
+    pub input_number: u64,
     /// The time at which the controller received the input.
     pub at: Timestamp,
     /// The recorded input.
@@ -38,29 +38,29 @@ pub enum ReplayError {
 
 /// Runs a recording through the controller.
 pub struct Replay<'a> {
-    reader: Reader<'a>,
+    reader: RecordingReader<'a>,
     /// The next record, which has been read but not yet replayed.
     lookahead: Option<Result<Record, ReadError>>,
     controller: Option<Controller>,
-    head: Option<Box<Head>>,
+    head: Option<Box<RecordingHead>>,
     checksum: Checksum,
-    number: u64,
+    input_number: u64,
     now: Timestamp,
     wall_reference: (Timestamp, u64),
     missing_inputs: u64,
     has_ended: bool,
-    scratch: Scratch,
+    scratch: ChecksumScratch,
 }
 
 /// A position in a recording, to which [`Replay::return_to`] can return.
 #[derive(Clone, Debug)]
 pub struct Bookmark<'a> {
-    reader: Reader<'a>,
+    reader: RecordingReader<'a>,
     lookahead: Option<Result<Record, ReadError>>,
     checkpoint: Vec<u8>,
-    head: Option<Box<Head>>,
+    head: Option<Box<RecordingHead>>,
     checksum: Checksum,
-    number: u64,
+    input_number: u64,
     now: Timestamp,
     wall_reference: (Timestamp, u64),
     missing_inputs: u64,
@@ -73,8 +73,8 @@ impl Bookmark<'_> {
     }
 
     /// Returns the number of the last input before this position.
-    pub fn number(&self) -> u64 {
-        self.number
+    pub fn input_number(&self) -> u64 {
+        self.input_number
     }
 }
 
@@ -85,22 +85,22 @@ impl<'a> Replay<'a> {
     /// See [`ReplayError`].
     pub fn new(bytes: &'a [u8]) -> Result<Replay<'a>, ReplayError> {
         let mut replay = Replay {
-            reader: Reader::new(bytes)?,
+            reader: RecordingReader::new(bytes)?,
             lookahead: None,
             controller: None,
             head: None,
             checksum: Checksum::default(),
-            number: 0,
+            input_number: 0,
             now: Timestamp::ZERO,
             wall_reference: (Timestamp::ZERO, 0),
             missing_inputs: 0,
             has_ended: false,
-            scratch: Scratch::default(),
+            scratch: ChecksumScratch::default(),
         };
 
         replay.lookahead = replay.reader.next();
         if let Some(Record::Head(head)) = replay.next_record()? {
-            replay.start_part(head)?;
+            replay.handle_header(head)?;
         }
         Ok(replay)
     }
@@ -124,40 +124,47 @@ impl<'a> Replay<'a> {
     ///
     /// # Errors
     /// See [`ReplayError`].
-    pub fn step(&mut self) -> Result<Option<Step>, ReplayError> {
+    pub fn step(&mut self) -> Result<Option<ReplayStep>, ReplayError> {
         loop {
             let Some(record) = self.next_record()? else { return Ok(None) };
             match record {
-                Record::Head(head) => self.start_part(head)?,
+                Record::Head(head) => self.handle_header(head)?,
                 Record::Gap(inputs) => {
                     self.missing_inputs += inputs;
-                    self.number += inputs;
+                    self.input_number += inputs;
                     self.controller = None;
                 }
-                Record::Wall(at, wall_ms) => self.wall_reference = (at, wall_ms),
+                Record::WallTime(at, wall_ms) => self.wall_reference = (at, wall_ms),
                 Record::End => self.has_ended = true,
                 Record::Input { at, input, bytes, checksum } => {
-                    self.number += 1;
+                    self.input_number += 1;
                     self.now = at;
                     let Some(controller) = &mut self.controller else { continue };
 
                     let mut outputs = Vec::new();
                     controller.handle(at, (*input).clone(), &mut outputs);
-                    self.checksum.add(at, &bytes, &outputs, &mut self.scratch);
+                    self.checksum.add_input(at, &bytes, &outputs, &mut self.scratch);
                     let matches_recording = self.checksum.truncated() == checksum;
-                    return Ok(Some(Step { number: self.number, at, input, outputs, matches_recording }));
+                    return Ok(Some(ReplayStep {
+                        input_number: self.input_number,
+                        at,
+                        input,
+                        outputs,
+                        matches_recording,
+                    }));
                 }
             }
         }
     }
 
-    /// Handles a head. The controller is recreated from it, unless the new part directly continues the previous one.
-    fn start_part(&mut self, head: Box<Head>) -> Result<(), ReplayError> {
+    /// Handles the header of a recording file. The controller is recreated from it, unless the file directly continues
+    /// the previous one.
+    fn handle_header(&mut self, head: Box<RecordingHead>) -> Result<(), ReplayError> {
         let is_same_incarnation = self.head.as_ref().is_some_and(|last| last.incarnation == head.incarnation);
-        let is_contiguous = is_same_incarnation && self.number == head.inputs_before;
+        let is_contiguous = is_same_incarnation && self.input_number == head.inputs_before;
         if is_same_incarnation {
             // Inputs are missing if a file between the two parts is absent, or if the previous part was truncated.
-            self.missing_inputs += head.inputs_before.saturating_sub(self.number);
+            self.missing_inputs += head.inputs_before.saturating_sub(self.input_number);
         }
 
         self.wall_reference = (head.at, head.wall_ms);
@@ -165,14 +172,14 @@ impl<'a> Replay<'a> {
 
         if !is_contiguous || self.controller.is_none() {
             let refused = |error| ReplayError::Begin { version: head.version.clone(), error };
-            self.controller = Some(match &head.begin {
+            self.controller = Some(match &head.initial_state {
                 InitialState::Start(start) => {
                     Controller::new((**start).clone()).map_err(|error| refused(format!("{error:?}")))?
                 }
                 InitialState::Checkpoint(bytes) => resume(&bytes.0).map_err(|error| refused(error.to_string()))?,
             });
-            self.checksum = Checksum::from_value(head.check);
-            self.number = head.inputs_before;
+            self.checksum = Checksum::from_value(head.checksum);
+            self.input_number = head.inputs_before;
             self.now = head.at;
         }
 
@@ -183,14 +190,14 @@ impl<'a> Replay<'a> {
     /// Returns a bookmark for the current position, or `None` if no checkpoint can be taken here.
     pub fn bookmark(&self) -> Option<Bookmark<'a>> {
         let checkpoint = checkpoint(self.controller.as_ref()?).ok()?;
-        let Replay { head, checksum, number, now, wall_reference, missing_inputs, .. } = self;
+        let Replay { head, checksum, input_number, now, wall_reference, missing_inputs, .. } = self;
         Some(Bookmark {
             reader: self.reader.clone(),
             lookahead: self.lookahead.clone(),
             checkpoint,
             head: head.clone(),
             checksum: *checksum,
-            number: *number,
+            input_number: *input_number,
             now: *now,
             wall_reference: *wall_reference,
             missing_inputs: *missing_inputs,
@@ -205,7 +212,7 @@ impl<'a> Replay<'a> {
         let version = self.head.as_ref().map_or_else(String::new, |head| head.version.clone());
         let controller =
             resume(&bookmark.checkpoint).map_err(|error| ReplayError::Begin { version, error: error.to_string() })?;
-        let Bookmark { reader, lookahead, head, checksum, number, now, wall_reference, missing_inputs, .. } =
+        let Bookmark { reader, lookahead, head, checksum, input_number, now, wall_reference, missing_inputs, .. } =
             bookmark.clone();
         let scratch = std::mem::take(&mut self.scratch);
         *self = Replay {
@@ -214,7 +221,7 @@ impl<'a> Replay<'a> {
             controller: Some(controller),
             head,
             checksum,
-            number,
+            input_number,
             now,
             wall_reference,
             missing_inputs,
@@ -230,13 +237,13 @@ impl<'a> Replay<'a> {
     }
 
     /// Returns the head of the current part of the recording.
-    pub fn head(&self) -> Option<&Head> {
+    pub fn head(&self) -> Option<&RecordingHead> {
         self.head.as_deref()
     }
 
     /// Returns the number of the last input, counted from the start of the daemon.
-    pub fn number(&self) -> u64 {
-        self.number
+    pub fn input_number(&self) -> u64 {
+        self.input_number
     }
 
     /// Returns the time of the last input.

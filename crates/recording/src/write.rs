@@ -1,7 +1,7 @@
 //! Writes recordings.
 
 use crate::bytes::{Bytes, write_varint};
-use crate::checksum::Scratch;
+use crate::checksum::ChecksumScratch;
 use crate::delta::DeltaCodec;
 use crate::{Checksum, MAGIC};
 use hearth_controller::{Input, Output, Start};
@@ -16,10 +16,10 @@ pub(crate) const TAG_GAP: u8 = 2;
 pub(crate) const TAG_WALL: u8 = 3;
 pub(crate) const TAG_END: u8 = 4;
 
-/// The first record of a recording, or of one of its parts. Consecutive files of one incarnation form a single
+/// The header record that starts each file (or part) of a recording. Consecutive files of one incarnation form a single
 /// recording when they are concatenated.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Head {
+pub struct RecordingHead {
     /// The version of hearthd that wrote the recording.
     pub version: String,
     /// The name of the recorded node.
@@ -30,12 +30,14 @@ pub struct Head {
     pub inputs_before: u64,
     /// The start time of this part, on the node's clock.
     pub at: Timestamp,
-    /// The same time in milliseconds since the Unix epoch, for display only.
+    /// The start time of this part in milliseconds since the Unix epoch, for display only.
     pub wall_ms: u64,
     /// The checksum over all preceding inputs and outputs.
-    pub check: u64,
+    #[serde(rename = "check")]
+    pub checksum: u64,
     /// The state from which the controller is created.
-    pub begin: InitialState,
+    #[serde(rename = "begin")]
+    pub initial_state: InitialState,
 }
 
 /// The state from which a replay creates the controller.
@@ -56,7 +58,7 @@ impl InitialState {
 
 /// Writes a recording block by block. Records that have not been flushed are lost when the writer is dropped.
 #[derive(Debug)]
-pub struct Writer<W> {
+pub struct RecordingWriter<W> {
     sink: W,
     block: Vec<u8>,
     delta: DeltaCodec,
@@ -64,25 +66,25 @@ pub struct Writer<W> {
     checksum: Checksum,
     input_count: u64,
     bytes_written: u64,
-    scratch: Scratch,
+    scratch: ChecksumScratch,
 }
 
-impl<W: Write> Writer<W> {
+impl<W: Write> RecordingWriter<W> {
     /// Starts a recording, and writes its head.
     ///
     /// # Errors
     /// Writing to `sink` fails.
-    pub fn new(mut sink: W, head: &Head) -> io::Result<Writer<W>> {
+    pub fn new(mut sink: W, head: &RecordingHead) -> io::Result<RecordingWriter<W>> {
         sink.write_all(MAGIC)?;
-        let mut writer = Writer {
+        let mut writer = RecordingWriter {
             sink,
             block: Vec::new(),
             delta: DeltaCodec::default(),
             last_at: head.at,
-            checksum: Checksum::from_value(head.check),
+            checksum: Checksum::from_value(head.checksum),
             input_count: head.inputs_before,
             bytes_written: MAGIC.len() as u64,
-            scratch: Scratch::default(),
+            scratch: ChecksumScratch::default(),
         };
 
         let bytes = minicbor_serde::to_vec(head).map_err(|error| io::Error::other(error.to_string()))?;
@@ -99,7 +101,7 @@ impl<W: Write> Writer<W> {
     /// The input cannot be serialized, which is a bug. Nothing was added.
     pub fn write_input(&mut self, at: Timestamp, handled: &Input, outputs: &[Output]) -> io::Result<()> {
         let bytes = minicbor_serde::to_vec(handled).map_err(|error| io::Error::other(error.to_string()))?;
-        self.checksum.add(at, &bytes, outputs, &mut self.scratch);
+        self.checksum.add_input(at, &bytes, outputs, &mut self.scratch);
         self.write_encoded(at, &bytes, self.checksum.truncated());
         Ok(())
     }
@@ -169,9 +171,9 @@ impl<W: Write> Writer<W> {
     }
 
     /// Continues writing to another sink, which also receives the records that have not been flushed.
-    pub fn with_sink<V: Write>(self, sink: V) -> Writer<V> {
-        let Writer { block, delta, last_at, checksum, input_count, bytes_written, scratch, .. } = self;
-        Writer { sink, block, delta, last_at, checksum, input_count, bytes_written, scratch }
+    pub fn with_sink<V: Write>(self, sink: V) -> RecordingWriter<V> {
+        let RecordingWriter { block, delta, last_at, checksum, input_count, bytes_written, scratch, .. } = self;
+        RecordingWriter { sink, block, delta, last_at, checksum, input_count, bytes_written, scratch }
     }
 
     /// Returns a reference to the sink.

@@ -3,7 +3,7 @@
 use crate::heartbeat::transport::PreparedPort;
 use crate::os::self_fence::ResetTrigger;
 use hearth_config::Config;
-use hearth_controller::{AddressDuties, Input, LazyText, Output, Precedence, Review};
+use hearth_controller::{AddressDuties, ConfigReview, Input, LazyText, Output, ReloadPrecedence};
 use hearth_net::Gate;
 use hearth_wire::KeyRing;
 use std::collections::BTreeSet;
@@ -21,7 +21,7 @@ pub(crate) enum MainMessage {
     PrepareHandover(Vec<IpAddr>),
     /// The address duties of this node have changed.
     Duties(Box<AddressDuties>),
-    /// Whether a resource may be active on this node. Sent at each change.
+    /// True if a resource may be active on this node. This message is sent whenever the value changes.
     HoldsResources(bool),
     /// The cluster state has changed without an event, for example by an attribute of another node. An alert may follow.
     StateChanged,
@@ -67,7 +67,7 @@ impl PersistRequest {
 /// A configuration that the core loop must switch to, with the sockets and files that were opened for it in advance.
 pub(crate) struct ReloadedConfig {
     pub(crate) config: Config,
-    pub(crate) precedence: Precedence,
+    pub(crate) precedence: ReloadPrecedence,
     pub(crate) ring: KeyRing,
     pub(crate) ports: Vec<PreparedPort>,
     /// The address gate, if the reload enables it.
@@ -83,8 +83,8 @@ pub(crate) struct ReloadQuery {
     pub(crate) removed_keys: BTreeSet<u8>,
     /// The resources in `config` whose agent is not installed on this node.
     pub(crate) missing_agents: BTreeSet<hearth_types::ResourceId>,
-    /// Receives the objections, and the comparison with the cluster's resources.
-    pub(crate) reply_tx: tokio::sync::oneshot::Sender<(Vec<String>, Review)>,
+    /// The channel for the response: the reasons to refuse the reload, and the comparison with the cluster's resources.
+    pub(crate) reply_tx: tokio::sync::oneshot::Sender<(Vec<String>, ConfigReview)>,
 }
 
 /// A message from another thread to the core loop.
@@ -94,10 +94,11 @@ pub(crate) enum LoopMessage {
     ClientList(Vec<u8>),
     /// Network interfaces were added, removed or renamed.
     InterfacesChanged,
-    /// Asks whether a valid configuration would harm the running cluster. The response has one line for each objection.
+    /// A query whether a valid configuration would harm the running cluster. The response has one line for each reason
+    /// to refuse it.
     ReloadQuery(Box<ReloadQuery>),
     Reconfigured(Box<ReloadedConfig>),
-    /// The result of the write with this ticket.
+    /// The result of a write to the storage, with the ticket that identifies the write.
     Persisted(u64, Result<(), WriteError>),
 }
 
@@ -115,7 +116,7 @@ pub(crate) struct LoopSender {
 }
 
 /// Creates the channel to the core loop.
-pub(crate) fn mailbox() -> io::Result<(LoopSender, Mailbox)> {
+pub(crate) fn create_mailbox() -> io::Result<(LoopSender, Mailbox)> {
     let (wake_tx, wake_rx) = UnixStream::pair()?;
     wake_tx.set_nonblocking(true)?;
     wake_rx.set_nonblocking(true)?;
@@ -162,7 +163,8 @@ impl AsFd for Mailbox {
 mod tests {
     use super::*;
 
-    /// R-LEDGER-3. Harm: log lines of an older state follow a newer state, or an output waits forever for its ticket.
+    /// Harm: log lines of an older state follow a newer state, or an output waits forever for its write to be confirmed
+    /// (R-LEDGER-3).
     #[test]
     fn merged_writes_have_the_same_effect_as_separate_writes() {
         let write = |ticket, state: Option<&str>, line: &str| PersistRequest {

@@ -11,13 +11,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock, PoisonError, RwLock};
 
 static SECRETS: LazyLock<RwLock<Arc<Secrets>>> = LazyLock::new(RwLock::default);
-static ARE_IN_NAMES: AtomicBool = AtomicBool::new(false);
+static HAS_SECRETS_IN_NAMES: AtomicBool = AtomicBool::new(false);
 
 fn snapshot() -> Arc<Secrets> {
     SECRETS.read().unwrap_or_else(PoisonError::into_inner).clone()
 }
 
-/// Remembers the secrets that `add` finds. It runs without the lock, which real-time threads need for their log lines.
+/// Adds the secrets that `add` finds to the global set. `add` runs without the lock, because real-time threads need
+/// that lock for their log lines.
 pub fn collect(add: impl FnOnce(&mut Secrets)) {
     let mut found = Secrets::default();
     add(&mut found);
@@ -33,7 +34,7 @@ pub fn collect_sources(sources: &Sources) {
 /// Remembers the secrets in a parsed configuration. Returns true if one of its names contains a secret.
 pub fn collect_config(config: &Config) -> bool {
     collect(|secrets| secrets.add_config(config));
-    track_secret_in_names(config.words().any(|word| contains_secret(&word)))
+    track_secret_in_names(config.configured_names().any(|word| contains_secret(&word)))
 }
 
 /// Remembers the secrets in resource names, which may no longer appear in any file. Returns true if there are any.
@@ -49,16 +50,16 @@ pub fn collect_names(names: impl IntoIterator<Item = impl AsRef<str>>) -> bool {
 }
 
 fn track_secret_in_names(has_secret: bool) -> bool {
-    ARE_IN_NAMES.fetch_or(has_secret, Ordering::Relaxed);
+    HAS_SECRETS_IN_NAMES.fetch_or(has_secret, Ordering::Relaxed);
     has_secret
 }
 
 /// Returns true if a name has contained a secret. Files that store names must then be encrypted.
-pub(crate) fn are_in_names() -> bool {
-    ARE_IN_NAMES.load(Ordering::Relaxed)
+pub(crate) fn has_secrets_in_names() -> bool {
+    HAS_SECRETS_IN_NAMES.load(Ordering::Relaxed)
 }
 
-/// Returns text or JSON with a star for each byte of a secret.
+/// Masks the secrets in text or JSON, with one asterisk for each byte of a secret.
 pub fn mask(text: &str) -> String {
     snapshot().mask(text)
 }
@@ -95,5 +96,5 @@ pub(crate) fn mask_program_output(input: &mut Input) {
 
 /// Masks the output of a program that does not pass through the controller.
 pub(crate) fn mask_external(text: &str) -> String {
-    snapshot().mask_foreign(text.as_bytes())
+    snapshot().mask_external(text.as_bytes())
 }

@@ -13,7 +13,7 @@ use hearth_scheduler::{plan, plan_for};
 use hearth_types::{GroupSpec, NodeName, ResourceModel};
 use std::fmt::Write as _;
 use std::time::{Duration, Instant};
-use story::{Scenario, spec};
+use story::{Scenario, resource_spec};
 
 fn crm_text(resources: usize, nodes: usize) -> String {
     let mut text = String::from("rsc_defaults resource-stickiness=1\n");
@@ -32,11 +32,11 @@ fn crm_text(resources: usize, nodes: usize) -> String {
     text
 }
 
-fn cluster(resources: usize, nodes: usize) -> Scenario {
+fn build_cluster(resources: usize, nodes: usize) -> Scenario {
     let (model, diagnostics) = hearth_crm::read(&crm_text(resources, nodes));
     assert!(diagnostics.is_empty(), "{diagnostics:?}");
 
-    let group = |id: &str| GroupSpec { id: id.into(), preferred: Vec::new(), resources: vec![spec(id)] };
+    let group = |id: &str| GroupSpec { id: id.into(), preferred_nodes: Vec::new(), resources: vec![resource_spec(id)] };
     let groups = model.units.iter().map(|unit| group(&unit.id().text)).collect();
     let names: Vec<String> = (0..nodes).map(|i| format!("n{i}")).collect();
 
@@ -51,7 +51,7 @@ fn cluster(resources: usize, nodes: usize) -> Scenario {
 }
 
 /// Returns the shortest of several runs, which filters out other load on the host.
-fn shortest(run: impl FnMut(usize) -> Duration) -> Duration {
+fn shortest_duration(run: impl FnMut(usize) -> Duration) -> Duration {
     (0..9).map(run).min().unwrap_or_default()
 }
 
@@ -69,7 +69,7 @@ fn plan_and_commit(scenario: &mut Scenario) -> Duration {
 
 /// Returns the planning time after a resource report of this kind.
 fn time_after_report(scenario: &mut Scenario, kind: &str) -> Duration {
-    shortest(|i| {
+    shortest_duration(|i| {
         let resource = format!("r{}", i * 5);
         let owner = scenario.cluster_state.assignments[&resource.as_str().into()].node.to_string();
         scenario.apply(&format!("report {owner} {resource} {kind}"));
@@ -82,8 +82,8 @@ fn time_after_report(scenario: &mut Scenario, kind: &str) -> Duration {
 
 fn main() {
     for (resources, nodes) in [(50, 2), (500, 2), (500, 16), (10_000, 96)] {
-        let mut scenario = cluster(resources, nodes);
-        let first = shortest(|_| {
+        let mut scenario = build_cluster(resources, nodes);
+        let first = shortest_duration(|_| {
             let start = Instant::now();
             drop(plan_for(
                 &scenario.cluster_state,
@@ -99,7 +99,7 @@ fn main() {
         }
         plan_and_commit(&mut scenario);
 
-        let explained = shortest(|_| {
+        let explained = shortest_duration(|_| {
             let start = Instant::now();
             drop(plan(&scenario.cluster_state, &scenario.view));
             start.elapsed()

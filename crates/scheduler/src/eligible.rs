@@ -1,7 +1,7 @@
 //! The eligibility rule, which sorts the nodes that can run a group into tiers (R-TAKE-15).
 //!
-//! A better tier outweighs every score. The rule is the same for a line of haresources, a resource of resources.crm and a promoted
-//! role. Nodes that cannot run the group at all have an [`Obstacle`](crate::verdict::Obstacle) instead.
+//! A better tier outweighs every score. The rule is the same for a group of haresources, a resource of resources.crm
+//! and a promoted role. Nodes that cannot run the group at all have an [`Obstacle`](crate::verdict::Obstacle) instead.
 
 use crate::LiveView;
 use crate::obstacles::check_results;
@@ -12,21 +12,22 @@ use hearth_types::{GroupSpec, Index, NodeName};
 
 /// The suitability of a node, apart from its score. A greater tier is better, and each field outweighs the later ones.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Tier {
-    /// A quarantine only keeps new groups away, so this is also true for the owner.
-    is_trusted: bool,
+pub(crate) struct NodeTier {
+    /// True unless the node is quarantined. It is also true for a quarantined owner, because a quarantine only keeps
+    /// new groups away.
+    is_not_quarantined: bool,
     /// The number of ping nodes that the node reaches (R-MEM-9).
-    pings: u16,
-    /// The newest move by an operator that allows the node.
-    moved: Option<Index>,
+    reachable_pings: u16,
+    /// The log index of the newest operator move that allows this node.
+    operator_move: Option<Index>,
     /// The number of `prefers::` checks that pass.
-    checks: usize,
+    passed_checks: usize,
     /// False if a failback must wait until heartbeats pass on the node's service interface (R-MEM-7).
     has_open_port: bool,
-    /// The newest requested placement of any kind that allows the node.
-    requested: Option<Index>,
+    /// The log index of the newest requested placement, of any kind, that allows this node.
+    requested_placement: Option<Index>,
     /// False if a failback must wait for the time of `auto_failback on TIME`.
-    is_ready: bool,
+    is_failback_ready: bool,
 }
 
 /// Why a node is in a lower tier than another.
@@ -44,34 +45,34 @@ pub(crate) enum TierDeficit {
     FailbackDelay,
 }
 
-impl Tier {
+impl NodeTier {
     /// Returns the tier of a node for the instances of a clone. They should run on every node, so only a quarantine
     /// counts.
-    pub(crate) fn for_instance(view: &LiveView, node: &NodeName, is_owner: bool) -> Tier {
-        Tier { is_trusted: is_owner || !view.quarantined.contains_key(node), ..Tier::default() }
+    pub(crate) fn for_instance(view: &LiveView, node: &NodeName, is_owner: bool) -> NodeTier {
+        NodeTier { is_not_quarantined: is_owner || !view.quarantined.contains_key(node), ..NodeTier::default() }
     }
 
     /// Returns true if an operator or an adoption has requested this node.
     pub(crate) fn is_requested(self) -> bool {
-        self.requested.is_some()
+        self.requested_placement.is_some()
     }
 
     /// Returns why this tier is below `other`, or `None` if it is not.
-    pub(crate) fn deficit(self, other: Tier) -> Option<TierDeficit> {
+    pub(crate) fn deficit(self, other: NodeTier) -> Option<TierDeficit> {
         if self >= other {
             None
-        } else if self.is_trusted != other.is_trusted {
+        } else if self.is_not_quarantined != other.is_not_quarantined {
             Some(TierDeficit::Quarantined)
-        } else if self.pings != other.pings {
-            Some(TierDeficit::Pings { reached: self.pings, best: other.pings })
-        } else if self.moved != other.moved {
-            other.moved.map(TierDeficit::Request)
-        } else if self.checks != other.checks {
+        } else if self.reachable_pings != other.reachable_pings {
+            Some(TierDeficit::Pings { reached: self.reachable_pings, best: other.reachable_pings })
+        } else if self.operator_move != other.operator_move {
+            other.operator_move.map(TierDeficit::Request)
+        } else if self.passed_checks != other.passed_checks {
             Some(TierDeficit::Checks)
         } else if self.has_open_port != other.has_open_port {
             Some(TierDeficit::BlockedPort)
-        } else if self.requested != other.requested {
-            other.requested.map(TierDeficit::Request)
+        } else if self.requested_placement != other.requested_placement {
+            other.requested_placement.map(TierDeficit::Request)
         } else {
             Some(TierDeficit::FailbackDelay)
         }
@@ -79,13 +80,13 @@ impl Tier {
 }
 
 /// Returns false if all of these nodes are in the same tier for every group. This is the usual case.
-pub(crate) fn may_differ<'n>(
+pub(crate) fn may_tiers_differ<'n>(
     state: &ClusterState,
     view: &LiveView,
     mut nodes: impl Iterator<Item = &'n NodeName>,
 ) -> bool {
-    let first = nodes.next().map(|node| pings(state, node));
-    nodes.any(|node| Some(pings(state, node)) != first)
+    let first = nodes.next().map(|node| reachable_ping_count(state, node));
+    nodes.any(|node| Some(reachable_ping_count(state, node)) != first)
         || !state.placements.is_empty()
         || !view.quarantined.is_empty()
         || !view.blocked_ports.is_empty()
@@ -93,8 +94,8 @@ pub(crate) fn may_differ<'n>(
         || view.model.graph.failback_delay().is_some()
 }
 
-fn pings(state: &ClusterState, node: &NodeName) -> u16 {
-    state.nodes.get(node).map_or(0, |node| node.pings.0)
+fn reachable_ping_count(state: &ClusterState, node: &NodeName) -> u16 {
+    state.nodes.get(node).map_or(0, |node| node.ping_counts.0)
 }
 
 /// Evaluates nodes for groups that must run together.
@@ -120,9 +121,9 @@ impl<'a> Eligibility<'a> {
 
     /// Returns the tier of a node.
     ///
-    /// A blocked port and the failback delay only hold back a move that nothing else demands. They therefore count only if an
-    /// owner is equally good in everything that outweighs them.
-    pub(crate) fn tier(&self, node: &NodeName) -> Tier {
+    /// A blocked port and the failback delay should only delay a voluntary move. They therefore lower the tier only if
+    /// a current owner is as good as this node in all criteria that rank higher.
+    pub(crate) fn tier(&self, node: &NodeName) -> NodeTier {
         let mut tier = self.unconditional_tier(node);
         if self.owners.contains(&node) {
             return tier;
@@ -130,36 +131,37 @@ impl<'a> Eligibility<'a> {
 
         let owners = || self.owners.iter().map(|owner| self.unconditional_tier(owner));
         if self.is_port_blocked(node) {
-            tier.has_open_port = !owners().any(|owner| Tier { requested: tier.requested, ..owner } == tier);
+            tier.has_open_port =
+                !owners().any(|owner| NodeTier { requested_placement: tier.requested_placement, ..owner } == tier);
         }
         if self.is_failback_delayed(node) {
-            tier.is_ready = !owners().any(|owner| owner == tier);
+            tier.is_failback_ready = !owners().any(|owner| owner == tier);
         }
         tier
     }
 
-    fn unconditional_tier(&self, node: &NodeName) -> Tier {
+    fn unconditional_tier(&self, node: &NodeName) -> NodeTier {
         let is_owner = self.owners.contains(&node);
-        let matching_requests = || self.requests.iter().filter(|request| request.allows(node));
+        let matching_requests = || self.requests.iter().filter(|request| request.allows_node(node));
         let results =
             self.groups.iter().flat_map(|group| check_results(self.cluster_state, self.view, (group, node), false));
-        Tier {
-            pings: pings(self.cluster_state, node),
-            moved: matching_requests()
+        NodeTier {
+            reachable_pings: reachable_ping_count(self.cluster_state, node),
+            operator_move: matching_requests()
                 .filter(|request| request.kind() == PlacementKind::Move)
                 .map(|request| request.index)
                 .max(),
             // An unknown result must not evict a group, or a restart of the daemon would move it.
-            checks: results.filter(|(_, result)| result.unwrap_or(is_owner)).count(),
+            passed_checks: results.filter(|(_, result)| result.unwrap_or(is_owner)).count(),
             has_open_port: true,
-            requested: matching_requests().map(|request| request.index).max(),
-            is_ready: true,
-            ..Tier::for_instance(self.view, node, is_owner)
+            requested_placement: matching_requests().map(|request| request.index).max(),
+            is_failback_ready: true,
+            ..NodeTier::for_instance(self.view, node, is_owner)
         }
     }
 
-    /// Returns true if a failback to the node must wait for its service interface. A drill does not wait, because the
-    /// group has just been running there.
+    /// Returns true if a failback to the node must wait until heartbeats pass on its service interface. The return
+    /// after a failover drill does not wait, because the group was running on that node a moment ago.
     fn is_port_blocked(&self, node: &NodeName) -> bool {
         let ports = &self.view.blocked_ports;
         !ports.is_empty()
@@ -169,6 +171,6 @@ impl<'a> Eligibility<'a> {
 
     fn is_failback_delayed(&self, node: &NodeName) -> bool {
         self.view.model.graph.failback_delay().is_some()
-            && NodeCheck::result(self.cluster_state.attribute(node, FAILBACK_ATTRIBUTE)) != Some(true)
+            && NodeCheck::parse_result(self.cluster_state.attribute(node, FAILBACK_ATTRIBUTE)) != Some(true)
     }
 }

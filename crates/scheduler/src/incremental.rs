@@ -3,8 +3,8 @@
 
 use crate::management::is_in_maintenance;
 use crate::steps::Planner;
-use crate::steps::sequence::is_sequenced;
-use crate::targets::{GroupTarget, Targets, Transition, compute_targets, refresh_running};
+use crate::steps::sequence::has_sequenced_actions;
+use crate::targets::{GroupTarget, PlacementTransition, Targets, compute_targets, refresh_running};
 use crate::{LiveView, PlannedAction};
 use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct IncrementalPlanner {
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    transition: Option<Arc<Transition>>,
+    transition: Option<Arc<PlacementTransition>>,
     #[serde(skip)]
     inputs: Option<(ClusterState, LiveView)>,
     #[serde(skip)]
@@ -28,17 +28,18 @@ pub struct IncrementalPlanner {
     /// The promoted roles that have a target node but are not assigned yet. They may be waiting for any group that is
     /// starting.
     #[serde(skip)]
-    promotions: Vec<GroupId>,
-    /// The groups whose actions may be waiting for those of groups that are not their neighbours in `targets`.
+    pending_promotions: Vec<GroupId>,
+    /// The groups whose actions may have to wait for groups that are not their direct predecessors or dependents in
+    /// `targets`.
     #[serde(skip)]
-    sequenced: Vec<GroupId>,
+    sequenced_groups: Vec<GroupId>,
 }
 
 /// The placement that resources.crm gives for one cluster state. This is the expensive part of a plan.
 #[derive(Clone, Debug)]
 pub struct ComputedPlacement {
     inputs: (ClusterState, LiveView),
-    transition: Option<Arc<Transition>>,
+    transition: Option<Arc<PlacementTransition>>,
     targets: Arc<Targets>,
 }
 
@@ -48,8 +49,8 @@ impl IncrementalPlanner {
         self.advance_with(state, view, |planner| planner.placement_job(state, view)())
     }
 
-    /// Like [`IncrementalPlanner::advance`], but advances to the cluster state of a placement that
-    /// [`IncrementalPlanner::placement_job`] has computed.
+    /// Advances the planner to the cluster state of a placement that [`IncrementalPlanner::placement_job`] has
+    /// computed. Returns the groups whose plan may have changed, or `None` for all of them.
     pub fn advance_to_placement(&mut self, placement: &ComputedPlacement) -> Option<BTreeSet<GroupId>> {
         self.advance_with(&placement.inputs.0, &placement.inputs.1, |_| placement.clone())
     }
@@ -73,7 +74,7 @@ impl IncrementalPlanner {
     }
 
     /// Returns true if the planner was last advanced to this cluster state and view.
-    pub fn is_at(&self, state: &ClusterState, view: &LiveView) -> bool {
+    pub fn is_advanced_to(&self, state: &ClusterState, view: &LiveView) -> bool {
         let is_same = |previous: &ClusterState| (&previous.epoch, previous.applied) == (&state.epoch, state.applied);
         self.inputs.as_ref().is_some_and(|(previous, cached_view)| is_same(previous) && cached_view == view)
     }
@@ -88,7 +89,7 @@ impl IncrementalPlanner {
     /// Returns the groups that are affected by the changes since the cached cluster state, or `None` if all groups are.
     fn affected_groups(&self, state: &ClusterState, view: &LiveView) -> Option<BTreeSet<GroupId>> {
         // A node that the plan itself confirms as clean becomes a candidate for every group.
-        let has_confirmation = state.nodes.values().any(|node| node.unclean.is_some() && node.probed);
+        let has_confirmation = state.nodes.values().any(|node| node.unclean.is_some() && node.has_probed);
         let (previous, _) = self.inputs.as_ref().filter(|(_, cached_view)| cached_view == view && !has_confirmation)?;
 
         let maintenance_changed =
@@ -100,7 +101,7 @@ impl IncrementalPlanner {
         {
             return None;
         }
-        if state.attributes != previous.attributes && crate::provider::has_changed(state, previous) {
+        if state.attributes != previous.attributes && crate::provider::have_provider_reports_changed(state, previous) {
             return None;
         }
 
@@ -127,8 +128,8 @@ impl IncrementalPlanner {
         let renewed = placement.map(|placement| self.replace_targets(placement));
 
         let Some(mut affected) = affected else {
-            let groups = state.model.groups.iter().filter(|group| is_sequenced(&view.model.graph, group));
-            self.sequenced = groups.map(|group| group.id.clone()).collect();
+            let groups = state.model.groups.iter().filter(|group| has_sequenced_actions(&view.model.graph, group));
+            self.sequenced_groups = groups.map(|group| group.id.clone()).collect();
             return None;
         };
         if view.model.rules.is_empty() {
@@ -147,14 +148,16 @@ impl IncrementalPlanner {
         self.add_recovering_dependents(state, &mut affected);
 
         if !affected.is_empty() {
-            affected.extend(self.promotions.iter().cloned());
-            affected.extend(self.sequenced.iter().filter(|id| !self.is_idle(state, id)).cloned());
+            affected.extend(self.pending_promotions.iter().cloned());
+            affected.extend(self.sequenced_groups.iter().filter(|id| !self.is_group_idle(state, id)).cloned());
         }
         Some(affected)
     }
 
-    /// Adds the direct and indirect dependents that are assigned but not running. Whether such a group is left to restart in place
-    /// depends on all of its predecessors, and one that must move waits for it to stop.
+    /// Adds the direct and indirect dependents that are assigned but not running to `affected`.
+    ///
+    /// They must be planned again for two reasons. Whether such a group may restart in place depends on all of its
+    /// predecessors, and a predecessor that must move waits for the group to stop.
     fn add_recovering_dependents(&self, state: &ClusterState, affected: &mut BTreeSet<GroupId>) {
         let is_recovering = |id: &&GroupId| {
             let group = state.model.group(id).filter(|_| state.assignments.contains_key(*id));
@@ -173,7 +176,7 @@ impl IncrementalPlanner {
     }
 
     /// Returns true if a group has no pending start or stop.
-    fn is_idle(&self, state: &ClusterState, id: &GroupId) -> bool {
+    fn is_group_idle(&self, state: &ClusterState, id: &GroupId) -> bool {
         let Some((group, target)) = state.model.group(id).zip(self.targets.get(id)) else { return true };
         match state.assignments.get(id) {
             Some(_) => {
@@ -213,7 +216,7 @@ impl IncrementalPlanner {
         let is_due = |(id, target): &(&GroupId, &GroupTarget)| {
             !target.instances.is_empty() && target.node.is_some() && !state.assignments.contains_key(id)
         };
-        self.promotions = next.iter().filter(is_due).map(|(id, _)| id.clone()).collect();
+        self.pending_promotions = next.iter().filter(is_due).map(|(id, _)| id.clone()).collect();
 
         (self.transition, self.targets) = (transition, next);
         changed

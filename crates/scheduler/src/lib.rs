@@ -18,7 +18,7 @@ extern crate alloc;
 
 mod eligible;
 mod explain;
-mod foreign;
+mod foreign_address;
 mod incremental;
 mod management;
 mod obstacles;
@@ -37,10 +37,10 @@ use hearth_types::{GroupId, GroupSpec, NodeName, ResourceId};
 use serde::{Deserialize, Serialize};
 
 pub use explain::{explain_scores, unit_placements};
-pub use foreign::ForeignAddress;
+pub use foreign_address::ForeignAddress;
 pub use incremental::{ComputedPlacement, IncrementalPlanner};
 pub use obstacles::DEFAULT_FAILURE_THRESHOLD;
-pub use provider::{ProviderStatus, is_overdue, provider_attribute};
+pub use provider::{ProviderStatus, is_provider_overdue, provider_attribute};
 pub use steps::destination::{Destination, DestinationBlocker, destinations};
 pub use targets::Demand;
 pub use targets::confined::confined_groups;
@@ -62,8 +62,10 @@ pub struct LiveView {
     pub quarantined: BTreeMap<NodeName, String>,
     /// Virtual IPs that something other than Hearth has added on a live node. They are not started on any node.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub foreign: BTreeMap<ResourceId, BTreeMap<NodeName, ForeignAddress>>,
-    /// Groups, each with a node that it prefers to its owner but whose service interface passes no heartbeats (R-MEM-7).
+    #[serde(rename = "foreign")]
+    pub foreign_addresses: BTreeMap<ResourceId, BTreeMap<NodeName, ForeignAddress>>,
+    /// Each pair of a group and a node that the group prefers to its owner, if no heartbeats pass on that node's
+    /// service interface. A failback to such a node must wait (R-MEM-7).
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub blocked_ports: BTreeSet<(GroupId, NodeName)>,
     /// The constraints, orders and failure policy in force.
@@ -143,7 +145,7 @@ pub struct Alternative {
     pub node: NodeName,
     /// Why the node was not chosen, phrased to follow its name.
     #[serde(rename = "against")]
-    pub objection: String,
+    pub rejection_reason: String,
     /// True if the node could run the group, and another node is merely better.
     pub could_run: bool,
 }
@@ -158,8 +160,8 @@ pub struct Plan {
 }
 
 /// Returns true if the node has no obstacle to running the group.
-pub fn can_run(state: &ClusterState, view: &LiveView, group: &GroupSpec, node: &NodeName) -> bool {
-    obstacles::obstacle(state, view, group, node).is_none()
+pub fn can_run_group(state: &ClusterState, view: &LiveView, group: &GroupSpec, node: &NodeName) -> bool {
+    obstacles::find_obstacle(state, view, group, node).is_none()
 }
 
 /// Computes the actions and placements for all groups.

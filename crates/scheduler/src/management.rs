@@ -1,4 +1,4 @@
-//! Whether Hearth may act on a group.
+//! Determines whether Hearth may start, stop or move a group.
 
 use crate::LiveView;
 use hearth_cib::ClusterState;
@@ -6,7 +6,7 @@ use hearth_model::graph::{MAINTENANCE_ATTRIBUTE, Management};
 use hearth_types::{GroupSpec, MultipleActive, NodeName, ResourceSpec};
 
 /// Returns the most restrictive management mode among a group's members and its node. `hearth maintenance` counts too.
-pub(crate) fn management(state: &ClusterState, view: &LiveView, group: &GroupSpec) -> Management {
+pub(crate) fn management_mode(state: &ClusterState, view: &LiveView, group: &GroupSpec) -> Management {
     let node = state.assignments.get(&group.id).map(|assignment| &assignment.node);
     if state.maintenance_of(&group.id).is_some() || node.is_some_and(|node| is_in_maintenance(state, view, node)) {
         return Management::Maintenance;

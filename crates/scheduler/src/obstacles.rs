@@ -7,7 +7,7 @@ use hearth_model::graph::NodeCheck;
 use hearth_types::{FailureScope, GroupSpec, NodeName, OnFail, OpAction, ResourceKind, ResourceSpec};
 
 use crate::reason::Condition;
-use crate::{Cause, LiveView, foreign, provider};
+use crate::{Cause, LiveView, foreign_address, provider};
 
 /// The number of monitor failures on a node after which another node is tried. Until then, the resource is restarted in
 /// place.
@@ -24,14 +24,14 @@ pub(crate) struct Obstacle {
     /// True if the group must leave even if no other node can run it.
     pub is_immediate: bool,
     /// True if the node is lost. After a failover, this is the obstacle to report.
-    pub is_loss: bool,
+    pub is_node_loss: bool,
     /// True if the text tells the operator what to do.
     pub includes_remedy: bool,
 }
 
 impl Obstacle {
     /// Returns true if the configuration excludes the node, as opposed to a fault or a command.
-    pub(crate) fn is_configured(&self) -> bool {
+    pub(crate) fn is_due_to_config(&self) -> bool {
         self.eviction == Some(Cause::Witness)
     }
 
@@ -41,11 +41,17 @@ impl Obstacle {
 }
 
 fn waiting_obstacle(text: impl Into<String>) -> Option<Obstacle> {
-    Some(Obstacle { text: text.into(), eviction: None, is_immediate: false, is_loss: false, includes_remedy: false })
+    Some(Obstacle {
+        text: text.into(),
+        eviction: None,
+        is_immediate: false,
+        is_node_loss: false,
+        includes_remedy: false,
+    })
 }
 
 fn evicting_obstacle(cause: Cause, text: String) -> Option<Obstacle> {
-    Some(Obstacle { text, eviction: Some(cause), is_immediate: false, is_loss: false, includes_remedy: false })
+    Some(Obstacle { text, eviction: Some(cause), is_immediate: false, is_node_loss: false, includes_remedy: false })
 }
 
 fn immediate_obstacle(cause: Cause, text: impl Into<String>) -> Option<Obstacle> {
@@ -53,7 +59,7 @@ fn immediate_obstacle(cause: Cause, text: impl Into<String>) -> Option<Obstacle>
         text: text.into(),
         eviction: Some(cause),
         is_immediate: true,
-        is_loss: false,
+        is_node_loss: false,
         includes_remedy: false,
     })
 }
@@ -90,7 +96,7 @@ impl NodeObstacles {
     }
 
     /// Returns true if the node can start and stop resources now, even if it should give them up.
-    pub(crate) fn can_act(&self) -> bool {
+    pub(crate) fn can_run_operations(&self) -> bool {
         self.temporary.as_ref().is_none_or(|obstacle| obstacle.eviction.is_some())
     }
 
@@ -106,14 +112,20 @@ impl NodeObstacles {
     }
 }
 
-/// Returns what keeps a node from getting a group. This includes a quarantine, although that yields if no other node is left.
-pub(crate) fn obstacle(state: &ClusterState, view: &LiveView, group: &GroupSpec, name: &NodeName) -> Option<Obstacle> {
+/// Returns the obstacle that prevents a node from getting a group. This includes a quarantine, although the planner
+/// ignores a quarantine if no other node is left.
+pub(crate) fn find_obstacle(
+    state: &ClusterState,
+    view: &LiveView,
+    group: &GroupSpec,
+    name: &NodeName,
+) -> Option<Obstacle> {
     let quarantine = || waiting_obstacle(view.quarantined.get(name)?.as_str());
-    obstacle_with(&NodeObstacles::evaluate(state, view, name), state, view, group, name).or_else(quarantine)
+    obstacle_for_group(&NodeObstacles::evaluate(state, view, name), state, view, group, name).or_else(quarantine)
 }
 
 /// Returns what keeps a node from running a group. `general` holds the obstacles that apply to all groups.
-pub(crate) fn obstacle_with(
+pub(crate) fn obstacle_for_group(
     general: &NodeObstacles,
     state: &ClusterState,
     view: &LiveView,
@@ -125,7 +137,7 @@ pub(crate) fn obstacle_with(
     }
 
     let ends_list = |named: &NodeName| named.is_nobody() && !state.nodes.contains_key(named);
-    if !group.preferred.contains(name) && group.preferred.iter().any(ends_list) {
+    if !group.preferred_nodes.contains(name) && group.preferred_nodes.iter().any(ends_list) {
         return immediate_obstacle(Cause::Witness, Condition::NotAllowed);
     }
 
@@ -138,7 +150,8 @@ pub(crate) fn obstacle_with(
         .or_else(|| general.soft.clone())
 }
 
-/// Returns a provider that makes another node better. Like repeated failures, it yields if no other node can run the group.
+/// Returns an obstacle if the provider of one of the group's virtual IPs makes another node a better owner. Like
+/// repeated failures, this obstacle is ignored if no other node can run the group.
 pub(crate) fn provider_obstacle(
     state: &ClusterState,
     view: &LiveView,
@@ -151,7 +164,7 @@ pub(crate) fn provider_obstacle(
     let mut addresses = state.overrides.enabled_members(group).iter().filter_map(ResourceSpec::address);
     evicting_obstacle(
         Cause::MonitorFailed,
-        addresses.find_map(|address| provider::drawback(state, view, name, address.ip))?,
+        addresses.find_map(|address| provider::provider_drawback(state, view, name, address.ip))?,
     )
 }
 
@@ -166,11 +179,11 @@ pub(crate) fn check_results<'a>(
     let has_results = state.wire_version >= ATTRIBUTES_WIRE_VERSION;
     let checks = view.model.graph.checks().get(&group.id).filter(|_| has_results).into_iter().flatten();
     let names = checks.filter(move |check| check.is_required == is_required).map(|check| check.attribute.as_str());
-    names.map(move |name| (name, NodeCheck::result(state.attribute(node, name))))
+    names.map(move |name| (name, NodeCheck::parse_result(state.attribute(node, name))))
 }
 
-/// Returns the obstacle for a required check that does not pass on a node. An unknown result evicts nothing, so a
-/// restart of the daemon moves nothing.
+/// Returns the obstacle for a required check that does not pass on a node. A missing result does not evict a running
+/// group, so that a restart of the daemon causes no move.
 pub(crate) fn unmet_check(
     state: &ClusterState,
     view: &LiveView,
@@ -181,10 +194,10 @@ pub(crate) fn unmet_check(
     let find = |expected: Option<bool>| results.clone().find(|(_, result)| *result == expected).map(|(check, _)| check);
     match find(Some(false)) {
         Some(check) => {
-            let reason = state.attribute(name, check).and_then(NodeCheck::reason).unwrap_or_default();
-            immediate_obstacle(Cause::Wished, Condition::CheckFails.with(check) + &failure_suffix(reason))
+            let reason = state.attribute(name, check).and_then(NodeCheck::failure_reason).unwrap_or_default();
+            immediate_obstacle(Cause::Wished, Condition::CheckFails.with_detail(check) + &failure_suffix(reason))
         }
-        None => waiting_obstacle(Condition::CheckPending.with(find(None)?) + " yet"),
+        None => waiting_obstacle(Condition::CheckPending.with_detail(find(None)?) + " yet"),
     }
 }
 
@@ -194,7 +207,7 @@ fn temporary_obstacle(state: &ClusterState, view: &LiveView, name: &NodeName) ->
     if node.member != MemberState::Admitted {
         return match node.member {
             MemberState::Lost => {
-                waiting_obstacle(Condition::Down).map(|obstacle| Obstacle { is_loss: true, ..obstacle })
+                waiting_obstacle(Condition::Down).map(|obstacle| Obstacle { is_node_loss: true, ..obstacle })
             }
             MemberState::Left => waiting_obstacle(Condition::ShutDown),
             _ => waiting_obstacle(Condition::NotJoined),
@@ -202,7 +215,7 @@ fn temporary_obstacle(state: &ClusterState, view: &LiveView, name: &NodeName) ->
     }
 
     if let Some(unclean) = &node.unclean {
-        return waiting_obstacle(Condition::Unclean.with(&unclean.reason));
+        return waiting_obstacle(Condition::Unclean.with_detail(&unclean.reason));
     }
     if !view.alive.contains(name) {
         return waiting_obstacle(Condition::Silent);
@@ -219,7 +232,7 @@ fn temporary_obstacle(state: &ClusterState, view: &LiveView, name: &NodeName) ->
     if state.maintenance.nodes.contains_key(name) || crate::management::is_in_maintenance(state, view, name) {
         return waiting_obstacle(Condition::Maintenance);
     }
-    if !node.probed {
+    if !node.has_probed {
         return waiting_obstacle(Condition::Probing);
     }
     if state.overrides.standby.contains_key(name) {
@@ -231,7 +244,7 @@ fn temporary_obstacle(state: &ClusterState, view: &LiveView, name: &NodeName) ->
 /// Returns an obstacle that is specific to this group on this node, such as a failure or a missing link.
 fn group_obstacle(state: &ClusterState, view: &LiveView, group: &GroupSpec, name: &NodeName) -> Option<Obstacle> {
     let node = state.nodes.get(name)?;
-    if state.failures.is_empty() && node.unservable.is_empty() && view.foreign.is_empty() {
+    if state.failures.is_empty() && node.unservable_resources.is_empty() && view.foreign_addresses.is_empty() {
         return None;
     }
 
@@ -241,7 +254,7 @@ fn group_obstacle(state: &ClusterState, view: &LiveView, group: &GroupSpec, name
         return waiting_obstacle(text).map(Obstacle::with_remedy);
     }
 
-    // A move would end the failure before the node is fenced for it.
+    // Keep the group here until the node is fenced, because a move would clear the failure that requires the fence.
     let awaits_fence = |member: &&ResourceSpec| {
         state.failure_count(&member.id, name, OpAction::Start) > 0
             && state.has_fatal_failure(&view.model.failure_policy, &member.id, name)
@@ -251,7 +264,9 @@ fn group_obstacle(state: &ClusterState, view: &LiveView, group: &GroupSpec, name
     }
 
     let members = state.overrides.enabled_members(group);
-    if let Some(text) = members.iter().find_map(|member| foreign::conflict(state, view, &member.id, name)) {
+    if let Some(text) =
+        members.iter().find_map(|member| foreign_address::address_conflict(state, view, &member.id, name))
+    {
         return evicting_obstacle(Cause::Carrier, text).map(Obstacle::with_remedy);
     }
 
@@ -260,7 +275,7 @@ fn group_obstacle(state: &ClusterState, view: &LiveView, group: &GroupSpec, name
         members.iter().filter_map(move |member| Some((member, state.failures.get(&key(member))?)))
     };
     let bans = |(member, _): &(&ResourceSpec, &Failure)| {
-        state.is_banned_by_start(&view.model.failure_policy, &member.id, name)
+        state.is_banned_by_failed_start(&view.model.failure_policy, &member.id, name)
     };
     if let Some((member, failure)) = failed(OpAction::Start).find(bans) {
         return evicting_obstacle(
@@ -269,13 +284,13 @@ fn group_obstacle(state: &ClusterState, view: &LiveView, group: &GroupSpec, name
         );
     }
 
-    let mut unservable = members.iter().filter(|member| node.unservable.contains(&member.id));
+    let mut unservable = members.iter().filter(|member| node.unservable_resources.contains(&member.id));
     if let Some(member) = unservable.clone().find(|member| member.address().is_some()) {
-        return evicting_obstacle(Cause::Carrier, Condition::NoLink.with(&member.id));
+        return evicting_obstacle(Cause::Carrier, Condition::NoLink.with_detail(&member.id));
     }
     // A resource that is already running there keeps running.
     if let Some(member) = unservable.next() {
-        return waiting_obstacle(Condition::LacksAgent.with(&member.agent));
+        return waiting_obstacle(Condition::LacksAgent.with_detail(&member.agent));
     }
 
     // The remaining obstacles only make another node better. The group could still run here.
@@ -311,7 +326,8 @@ fn failure_threshold(view: &LiveView, group: &GroupSpec, member: &ResourceSpec) 
     Some(policy.threshold.unwrap_or(default)).filter(|threshold| counts && *threshold > 0)
 }
 
-/// Returns true for a check without a service before it. A restart in place cannot repair its failure.
+/// Returns true if `member` is a check that has no service before it in its group. A restart on the same node cannot
+/// repair the failure of such a check.
 fn is_standalone_check(group: &GroupSpec, member: &ResourceSpec) -> bool {
     let before =
         group.resources.iter().rev().skip_while(|other| other.id != member.id).skip_while(|other| other.is_check());
@@ -343,7 +359,7 @@ fn stopped_by_demotion(state: &ClusterState, view: &LiveView, group: &GroupSpec,
 
     let ((id, ..), failure) = state.failures.iter().find(|((id, node, action), _)| {
         (node, *action) == (name, OpAction::Stop)
-            && view.model.failure_policy.response(id, OpAction::Stop) == OnFail::Stop
+            && view.model.failure_policy.failure_response(id, OpAction::Stop) == OnFail::Stop
             && group.resources.iter().any(|member| {
                 !member.is_promoted_role() && member.primitive() == hearth_types::Instance::split(id.as_str()).0
             })
@@ -361,7 +377,7 @@ fn standby_failure(state: &ClusterState, view: &LiveView, name: &NodeName) -> Op
     }
     let mut node_failures = state.failures.iter().filter(|((_, node, _), _)| node == name);
     let ((id, ..), failure) = node_failures
-        .find(|((id, _, action), _)| view.model.failure_policy.response(id, *action) == OnFail::Standby)?;
+        .find(|((id, _, action), _)| view.model.failure_policy.failure_response(id, *action) == OnFail::Standby)?;
     Some(format!(
         "reported a failure of {id}{} and is in standby (on_fail standby) until `hearth clear {id}`",
         failure_suffix(&failure.message)
@@ -370,6 +386,6 @@ fn standby_failure(state: &ClusterState, view: &LiveView, name: &NodeName) -> Op
 
 /// Returns the reason for a failure in parentheses, or nothing if the message is empty.
 fn failure_suffix(message: &str) -> String {
-    let reason = hearth_types::output::brief_failure(message);
+    let reason = hearth_types::output::summarize_failure(message);
     if reason.is_empty() { reason } else { format!(" ({reason})") }
 }

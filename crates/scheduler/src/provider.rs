@@ -1,4 +1,5 @@
-//! Reads the reports on the providers of `assigned::`, as far as they affect the placement (R-TAKE-19).
+//! Reads the nodes' reports on the providers that assign virtual IPs (`assigned::`), as far as these reports affect the
+//! placement (R-TAKE-19).
 
 use crate::LiveView;
 use alloc::format;
@@ -7,7 +8,7 @@ use core::net::IpAddr;
 use hearth_cib::ClusterState;
 use hearth_types::NodeName;
 
-const PREFIX: &str = "assigned::";
+const PROVIDER_ATTRIBUTE_PREFIX: &str = "assigned::";
 
 /// The state of an address at its provider, as one node reports it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -75,32 +76,33 @@ impl ProviderStatus {
 
 /// Returns the name of the node attribute that holds the [`ProviderStatus`] of an address.
 pub fn provider_attribute(ip: IpAddr) -> String {
-    format!("{PREFIX}{ip}")
+    format!("{PROVIDER_ATTRIBUTE_PREFIX}{ip}")
 }
 
 /// Returns true if any node has an attribute for a provider.
-pub(crate) fn has_reports(state: &ClusterState) -> bool {
-    state.attributes.iter().any(|(_, name, _)| name.starts_with(PREFIX))
+pub(crate) fn has_provider_reports(state: &ClusterState) -> bool {
+    state.attributes.iter().any(|(_, name, _)| name.starts_with(PROVIDER_ATTRIBUTE_PREFIX))
 }
 
 /// Returns true if any node's attribute for a provider differs between two cluster states.
-pub(crate) fn has_changed(state: &ClusterState, before: &ClusterState) -> bool {
-    let [now, before] =
-        [state, before].map(|snapshot| snapshot.attributes.iter().filter(|(_, name, _)| name.starts_with(PREFIX)));
+pub(crate) fn have_provider_reports_changed(state: &ClusterState, before: &ClusterState) -> bool {
+    let [now, before] = [state, before]
+        .map(|snapshot| snapshot.attributes.iter().filter(|(_, name, _)| name.starts_with(PROVIDER_ATTRIBUTE_PREFIX)));
     !now.eq(before)
 }
 
 /// Returns true if `node` owns the address and has been waiting too long for the provider.
-pub fn is_overdue(state: &ClusterState, node: &NodeName, ip: IpAddr) -> bool {
+pub fn is_provider_overdue(state: &ClusterState, node: &NodeName, ip: IpAddr) -> bool {
     let report = state.attribute(node, &provider_attribute(ip)).and_then(ProviderStatus::decode);
     matches!(report, Some((ProviderStatus::Overdue, _)))
 }
 
 /// Returns why another node is a better owner of the address, phrased to follow the name of `node`.
-pub(crate) fn drawback(state: &ClusterState, view: &LiveView, node: &NodeName, ip: IpAddr) -> Option<String> {
+pub(crate) fn provider_drawback(state: &ClusterState, view: &LiveView, node: &NodeName, ip: IpAddr) -> Option<String> {
     let Some(value) = state.attribute(node, &provider_attribute(ip)) else {
-        // During an outage of the provider, a move would only take the service away from where the address still points.
-        let is_owner_overdue = view.alive.iter().any(|other| is_overdue(state, other, ip));
+        // The provider itself may be down. Do not move to a node that has not reached it, because the address would
+        // still be routed to the old node.
+        let is_owner_overdue = view.alive.iter().any(|other| is_provider_overdue(state, other, ip));
         return is_owner_overdue.then(|| format!("has not reached the provider of {ip} yet"));
     };
     match ProviderStatus::decode(value)?.0 {

@@ -8,7 +8,8 @@ use alloc::format;
 use alloc::string::String;
 use core::fmt::{self, Display};
 
-/// Something that was true when a group was placed. It is displayed in the present tense, without its subject.
+/// A condition that was true when a group was placed, such as a node being down. It is displayed in the present tense,
+/// without its subject.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(missing_docs, reason = "the spelling of each variant describes it")]
 pub enum Condition {
@@ -39,14 +40,14 @@ pub enum Condition {
 
 impl Condition {
     /// Returns the condition followed by a detail, such as the name of a check.
-    pub fn with(self, detail: impl Display) -> String {
+    pub fn with_detail(self, detail: impl Display) -> String {
         format!("{self} {detail}")
     }
 }
 
 impl Display for Condition {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(SPELLINGS[*self as usize].1[0])
+        f.write_str(CONDITION_SPELLINGS[*self as usize].1[0])
     }
 }
 
@@ -58,21 +59,21 @@ impl From<Condition> for String {
 
 /// A parsed clause of a reason.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Clause<'a> {
+pub struct ReasonClause<'a> {
     /// The first word, which is the node's name in a condition of a node.
     pub subject: &'a str,
-    /// The condition.
+    /// The condition that the clause states about its subject.
     pub condition: Condition,
     /// The remainder of the reason, beginning with the condition's detail.
     pub rest: &'a str,
 }
 
-impl Clause<'_> {
-    fn parse(text: &str) -> Option<Clause<'_>> {
+impl ReasonClause<'_> {
+    fn parse(text: &str) -> Option<ReasonClause<'_>> {
         let (subject, predicate) = text.split_once(' ')?;
-        SPELLINGS.iter().find_map(|&(condition, stored, _)| {
+        CONDITION_SPELLINGS.iter().find_map(|&(condition, stored, _)| {
             let rest = stored.iter().find_map(|spelling| predicate.strip_prefix(spelling))?;
-            (!rest.starts_with(char::is_alphanumeric)).then_some(Clause { subject, condition, rest })
+            (!rest.starts_with(char::is_alphanumeric)).then_some(ReasonClause { subject, condition, rest })
         })
     }
 }
@@ -80,12 +81,12 @@ impl Clause<'_> {
 /// Returns a stored reason in the current wording, with the conditions that have ended in the past tense.
 ///
 /// Without the past tense, an operator would look for a fault on a node that has long recovered.
-pub fn render(stored: &str, has_ended: impl Fn(&Clause<'_>) -> bool) -> String {
+pub fn render_reason(stored: &str, has_ended: impl Fn(&ReasonClause<'_>) -> bool) -> String {
     let mut text = String::with_capacity(stored.len() + 8);
     let mut rest = stored;
     while !rest.is_empty() {
-        if let Some(clause) = Clause::parse(rest) {
-            let (_, present, past) = SPELLINGS[clause.condition as usize];
+        if let Some(clause) = ReasonClause::parse(rest) {
+            let (_, present, past) = CONDITION_SPELLINGS[clause.condition as usize];
             text.extend([clause.subject, " ", if has_ended(&clause) { past } else { present[0] }]);
             rest = clause.rest;
         }
@@ -98,7 +99,7 @@ pub fn render(stored: &str, has_ended: impl Fn(&Clause<'_>) -> bool) -> String {
 }
 
 /// Each condition in the order of its declaration, with its stored spellings (the current one first) and its past tense.
-const SPELLINGS: &[(Condition, &[&str], &str)] = &[
+const CONDITION_SPELLINGS: &[(Condition, &[&str], &str)] = &[
     (Condition::Preferred, &["is the preferred node", "is preferred"], "was the preferred node"),
     (Condition::FailbackOn, &["is on"], "was on"),
     (Condition::Scored, &["gives it a score of", "gives it"], "gave it a score of"),

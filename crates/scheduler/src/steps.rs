@@ -4,7 +4,7 @@ mod candidates;
 mod conditions;
 pub(crate) mod destination;
 mod haresources;
-mod held;
+mod held_groups;
 mod limit;
 mod messages;
 mod moves;
@@ -23,9 +23,9 @@ use hearth_model::graph::Management;
 use hearth_types::{GroupId, GroupSpec, MembershipGeneration, NodeName, ResourceId};
 
 use crate::eligible::TierDeficit;
-use crate::management::management;
+use crate::management::management_mode;
 use crate::obstacles::{NodeObstacles, check_results};
-use crate::targets::{Demand, Targets, compute_targets, demands, missing_predecessor};
+use crate::targets::{Demand, Targets, compute_targets, group_demands, missing_predecessor};
 use crate::{Alternative, Cause, GroupPlacement, LiveView, Plan, PlannedAction};
 use candidates::{Candidate, best_tier};
 
@@ -85,8 +85,8 @@ impl<'a> Planner<'a> {
 
     /// Computes the facts that all groups share. `cached_targets` holds the targets for this cluster state, if they are
     /// known.
-    fn prepare(&mut self, cached_targets: Option<&Arc<Targets>>) {
-        self.confirm_clean();
+    fn prepare_shared_facts(&mut self, cached_targets: Option<&Arc<Targets>>) {
+        self.confirm_clean_nodes();
         let cached_targets = cached_targets.filter(|_| self.plan.actions.is_empty()).cloned();
         self.targets =
             cached_targets.unwrap_or_else(|| Arc::new(compute_targets(&self.cluster_state, self.view, None).0));
@@ -115,10 +115,10 @@ impl<'a> Planner<'a> {
     }
 
     pub(crate) fn run(mut self) -> Plan {
-        self.prepare(None);
+        self.prepare_shared_facts(None);
         // This clone is cheap, because the data is shared.
         let model = self.cluster_state.model.clone();
-        for (group, demand) in model.groups.iter().zip(demands(&self.cluster_state, self.view, &self.targets)) {
+        for (group, demand) in model.groups.iter().zip(group_demands(&self.cluster_state, self.view, &self.targets)) {
             let placement = self.plan_group(group, demand);
             self.plan.placements.push(placement);
         }
@@ -131,11 +131,11 @@ impl<'a> Planner<'a> {
         groups: impl IntoIterator<Item = &'b GroupId>,
         cached_targets: Option<&Arc<Targets>>,
     ) -> Vec<PlannedAction> {
-        self.prepare(cached_targets);
+        self.prepare_shared_facts(cached_targets);
         let model = self.cluster_state.model.clone();
-        let positions: BTreeSet<usize> = groups.into_iter().filter_map(|id| model.position(id)).collect();
+        let positions: BTreeSet<usize> = groups.into_iter().filter_map(|id| model.group_position(id)).collect();
         for group in positions.into_iter().filter_map(|index| model.groups.get(index)) {
-            self.decide(group);
+            self.decide_group(group);
         }
         self.plan.actions
     }
@@ -167,8 +167,8 @@ impl<'a> Planner<'a> {
 
     /// Ends a healed split-brain once the losing node has reported its probes and no resource may still be active there
     /// (R-LEDGER-6).
-    fn confirm_clean(&mut self) {
-        let waiting = self.cluster_state.nodes.iter().filter(|(_, node)| node.unclean.is_some() && node.probed);
+    fn confirm_clean_nodes(&mut self) {
+        let waiting = self.cluster_state.nodes.iter().filter(|(_, node)| node.unclean.is_some() && node.has_probed);
         for node in waiting.map(|(name, _)| name.clone()).collect::<Vec<_>>() {
             // The entry is rejected while a resource is still flagged as active there. A later plan tries again.
             let reason = format!("{node} has confirmed that it has stopped everything it ran during the split");
@@ -179,7 +179,7 @@ impl<'a> Planner<'a> {
     /// Plans the actions for a group, and explains its placement.
     fn plan_group(&mut self, group: &GroupSpec, demand: Demand) -> GroupPlacement {
         let candidates = self.candidates(group);
-        let (reason, blocked) = self.decide(group);
+        let (reason, blocked) = self.decide_group(group);
         let node = self.cluster_state.assignments.get(&group.id).map(|assignment| assignment.node.clone());
 
         let best = best_tier(&candidates).unwrap_or_default();
@@ -198,10 +198,10 @@ impl<'a> Planner<'a> {
                 };
                 Alternative {
                     node: candidate.node.clone(),
-                    objection: self.objection(group, target, candidate, deficit, rank),
+                    rejection_reason: self.rejection_reason(group, target, candidate, deficit, rank),
                     could_run: candidate.obstacle.is_none()
                         && deficit != Some(TierDeficit::Quarantined)
-                        && messages::is_allowed(target, candidate.index),
+                        && messages::is_node_allowed(target, candidate.index),
                 }
             })
             .collect();
@@ -231,9 +231,9 @@ impl<'a> Planner<'a> {
     }
 
     /// Plans the actions for a group. Returns the reason for its placement, and what it is waiting for.
-    fn decide(&mut self, group: &GroupSpec) -> (String, Option<String>) {
+    fn decide_group(&mut self, group: &GroupSpec) -> (String, Option<String>) {
         let current = self.cluster_state.assignments.get(&group.id).map(|assignment| assignment.node.clone());
-        match management(&self.cluster_state, self.view, group) {
+        match management_mode(&self.cluster_state, self.view, group) {
             Management::Managed => {}
             Management::Unmanaged => return self.keep_unmanaged(group, current.as_ref(), "is unmanaged"),
             Management::Maintenance => return self.keep_unmanaged(group, current.as_ref(), "is in maintenance"),
@@ -249,7 +249,7 @@ impl<'a> Planner<'a> {
             return outcome;
         }
         if let Some(failure) = self.holding_failure(group, current.as_ref()) {
-            return self.keep_held(group, current.as_ref(), failure);
+            return self.keep_held_group(group, current.as_ref(), failure);
         }
 
         let targets = self.targets.clone();
@@ -269,25 +269,26 @@ impl<'a> Planner<'a> {
         description: &str,
     ) -> (String, Option<String>) {
         let Some(node) = current else {
-            let reason = if self.adopt(group) { self.assignment_reason(group) } else { format!("it {description}") };
+            let reason =
+                if self.adopt_group(group) { self.assignment_reason(group) } else { format!("it {description}") };
             return (reason, Some(format!("it {description}")));
         };
 
         if !self.view.leaving.contains(node) {
             // The node starts only the members that are managed.
             if self.cluster_state.maintenance_of(&group.id).is_none() {
-                self.cover_members(group, node);
+                self.extend_assignment(group, node);
             }
             return (self.assignment_reason(group), Some(format!("it {description}")));
         }
         self.release_without_successor(group, node, description)
     }
 
-    /// Returns a node whose report the group must wait for (R-TAKE-4).
+    /// Returns a node whose report must arrive before the group is started (R-TAKE-4).
     ///
-    /// Before a group is first placed, every online node reports what is running there. Later only a node that has never
-    /// reported is waited for. A node whose checks could take the group from `chosen` also reports their first results, or the
-    /// node that reports first would get it.
+    /// Before a group is first placed, every online node must report what is running there. Later, the planner waits
+    /// only for nodes that have never reported. It also waits for the first check results of a node that could outrank
+    /// `chosen`. Otherwise, whichever node reports first would get the group.
     fn awaited_node(&self, group: &GroupSpec, chosen: &NodeName) -> Option<NodeName> {
         let has_report =
             |id: &ResourceId| self.cluster_state.states.range(|(resource, _)| resource.cmp(id)).next().is_some();
@@ -301,17 +302,20 @@ impl<'a> Planner<'a> {
             let is_new = node.generation == MembershipGeneration::default().next();
             let is_awaited = node.member == MemberState::Admitted && (is_new || !is_known) && !silent_or_leaving(name);
             is_awaited
-                && (!node.probed || (self.lacks_check_result(group, name) && self.could_outrank(group, name, chosen)))
+                && (!node.has_probed
+                    || (self.lacks_check_result(group, name) && self.could_outrank(group, name, chosen)))
         });
         awaited.map(|(name, _)| name.clone()).or_else(|| self.node_that_may_report_failure(group))
     }
 
     /// Returns true if `node` would be better than `chosen` if all its checks passed.
     fn could_outrank(&self, group: &GroupSpec, node: &NodeName, chosen: &NodeName) -> bool {
-        let rank = |node: &NodeName| group.preferred.iter().take_while(|preferred| *preferred != node).count();
+        let rank = |node: &NodeName| group.preferred_nodes.iter().take_while(|preferred| *preferred != node).count();
         let mut preferred = check_results(&self.cluster_state, self.view, (group, chosen), false);
         // The scores of resources.crm cannot be compared without a placement.
-        group.preferred.is_empty() || rank(node) < rank(chosen) || preferred.any(|(_, result)| result != Some(true))
+        group.preferred_nodes.is_empty()
+            || rank(node) < rank(chosen)
+            || preferred.any(|(_, result)| result != Some(true))
     }
 
     /// Returns true if a node could run the group, but has not yet reported one of the group's checks.

@@ -1,5 +1,5 @@
-//! Computes the target node of each group of resources.crm, and how many of its members are running with their
-//! predecessors.
+//! Computes the target node of each group of resources.crm. Also counts the group's members that are running and whose
+//! predecessors are running too.
 
 pub(crate) mod confined;
 mod demand;
@@ -9,8 +9,8 @@ mod orders;
 mod tiers;
 mod transition;
 
-use crate::eligible::{Tier, TierDeficit};
-use crate::management::management;
+use crate::eligible::{NodeTier, TierDeficit};
+use crate::management::management_mode;
 use crate::score::UnitPlacement;
 use crate::{Cause, LiveView};
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -18,15 +18,16 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use hearth_cib::{ClusterState, OVERRIDES_WIRE_VERSION, ResourceState};
 use hearth_model::graph::Management;
-use hearth_model::{Score, Unit};
+use hearth_model::{PlacementUnit, Score};
 use hearth_types::{GroupId, GroupSpec, NodeName, OnFail, ResourceSpec};
 
 pub use demand::Demand;
-pub(crate) use demand::demands;
+pub(crate) use demand::group_demands;
 pub(crate) use facts::PlacementContext;
-pub(crate) use transition::Transition;
+pub(crate) use transition::PlacementTransition;
 
-/// The intended node and extent of one group, with its progress and its orders.
+/// The node on which a group should run and the number of members that should run, with the group's progress and order
+/// constraints.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct GroupTarget {
     /// The target node, or `None` if the group should not run.
@@ -37,12 +38,13 @@ pub(crate) struct GroupTarget {
     pub(crate) scores: Vec<Score>,
     /// The tier of each node, in the same order, or `None` for a node that is banned anyway. The list is empty if the
     /// tiers are equal.
-    pub(crate) tiers: Vec<Option<Tier>>,
+    pub(crate) tiers: Vec<Option<NodeTier>>,
     /// Why the group goes to the target node, if the reason is not in `scores`.
     pub(crate) move_reason: Option<(Cause, String)>,
-    /// The number of leading members that should run there.
+    /// The number of leading members that should run on the target node.
     pub(crate) members: usize,
-    /// The number of those that are running there, with all their mandatory predecessors.
+    /// The number of leading members that are running on the target node, and whose mandatory predecessors are all
+    /// running.
     pub(crate) running: usize,
     /// True if the group is unmanaged or in maintenance, so that it keeps running without its predecessors.
     pub(crate) is_unmanaged: bool,
@@ -66,10 +68,10 @@ pub(crate) struct GroupTarget {
 
 impl GroupTarget {
     /// Updates how much of the group is running on its node, and whether it can migrate there.
-    fn observe(&mut self, state: &ClusterState, view: &LiveView, id: &GroupId) {
+    fn update_progress(&mut self, state: &ClusterState, view: &LiveView, id: &GroupId) {
         let assigned = state.assignments.get(id).map(|assignment| &assignment.node);
         self.is_unmanaged =
-            state.model.group(id).is_some_and(|group| management(state, view, group) != Management::Managed);
+            state.model.group(id).is_some_and(|group| management_mode(state, view, group) != Management::Managed);
 
         let on_target = state.model.group(id).zip(assigned).filter(|_| assigned == self.node.as_ref());
         // An unmanaged group keeps its target when its node shuts down, but it stops all the same.
@@ -122,12 +124,13 @@ impl GroupTarget {
 /// A predecessor of a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Predecessor {
-    /// The groups of which one is enough, each with the number of its leading members that are needed.
+    /// The groups that can satisfy this order, of which any one is enough. Each comes with the number of its leading
+    /// members that must be running.
     pub(crate) alternatives: Vec<(GroupId, usize)>,
     /// The position of the first member that waits.
-    pub(crate) from: usize,
+    pub(crate) first_member: usize,
     /// True if the waiting group may not start without the predecessor.
-    pub(crate) is_strict: bool,
+    pub(crate) is_mandatory: bool,
     /// True if the waiting group may not keep running without the predecessor either. False for `symmetrical=false`.
     pub(crate) propagates: bool,
     /// Set for `require-all=false`: any predecessor with the same number is enough.
@@ -138,24 +141,25 @@ pub(crate) struct Predecessor {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Dependent {
     pub(crate) group: GroupId,
-    /// The position of its first member that must stop.
-    pub(crate) from: usize,
-    /// The number of leading members of the other group that it uses.
-    pub(crate) needs: usize,
-    /// True if the dependent may not run without those members.
-    pub(crate) is_strict: bool,
+    /// The position of the dependent group's first member that must stop.
+    pub(crate) first_member: usize,
+    /// The number of the predecessor's leading members that the dependent group needs.
+    pub(crate) needed_members: usize,
+    /// True if the dependent group may not run without the predecessor's members.
+    pub(crate) is_mandatory: bool,
     /// True if another instance of the same clone can serve the dependent instead.
     pub(crate) has_alternative: bool,
 }
 
 pub(crate) type Targets = BTreeMap<GroupId, GroupTarget>;
 
-/// Returns the targets of the groups that resources.crm names, and the transition to them. `earlier` is that of the previous plan.
+/// Returns the targets of the groups that resources.crm defines, and the transition that leads to them. `earlier` is
+/// the transition of the previous plan.
 pub(crate) fn compute_targets(
     state: &ClusterState,
     view: &LiveView,
-    earlier: Option<&Transition>,
-) -> (Targets, Option<Transition>) {
+    earlier: Option<&PlacementTransition>,
+) -> (Targets, Option<PlacementTransition>) {
     let mut targets = Targets::new();
     if view.model.rules.is_empty() {
         return (targets, None);
@@ -171,7 +175,7 @@ pub(crate) fn compute_targets(
     groups.add_orders(&mut targets);
 
     for (group, target) in &mut targets {
-        target.observe(state, view, group);
+        target.update_progress(state, view, group);
     }
     let groups = targets.keys().cloned().collect();
     propagate_stops(&mut targets, groups, |_| ALL_MEMBERS);
@@ -191,7 +195,7 @@ pub(crate) fn refresh_running(
     while let Some(id) = stack.pop() {
         let Some(target) = targets.get_mut(&id).filter(|_| !snapshots.contains_key(&id)) else { continue };
         let previous = (target.running, target.is_migrating_live);
-        target.observe(state, view, &id);
+        target.update_progress(state, view, &id);
         stack.extend(target.successors.iter().cloned());
         snapshots.insert(id, previous);
     }
@@ -203,23 +207,27 @@ pub(crate) fn refresh_running(
     snapshots.into_keys().collect()
 }
 
-/// Counts as stopped the members that lack a mandatory predecessor, beginning with these groups and following their
-/// dependents. `running` returns the argument of that name for [`missing_predecessor`].
+/// Counts the members that lack a mandatory predecessor as stopped. Begins with the groups in `stack`, and continues
+/// with their dependents. `running` gives the number of a group's leading members that are already running, as
+/// [`missing_predecessor`] needs it.
 pub(crate) fn propagate_stops(targets: &mut Targets, mut stack: Vec<GroupId>, running: impl Fn(&GroupId) -> usize) {
     while let Some(id) = stack.pop() {
         let Some(target) = targets.get(&id).filter(|target| !target.is_unmanaged) else { continue };
-        let first_blocked = missing_predecessor(target, targets, running(&id)).map(|predecessor| predecessor.from);
-        let Some(from) = first_blocked.filter(|from| *from < target.running || target.is_migrating_live) else {
+        let first_blocked =
+            missing_predecessor(target, targets, running(&id)).map(|predecessor| predecessor.first_member);
+        let Some(first_member) =
+            first_blocked.filter(|first_member| *first_member < target.running || target.is_migrating_live)
+        else {
             continue;
         };
         stack.extend(target.successors.iter().cloned());
         if let Some(target) = targets.get_mut(&id) {
-            (target.running, target.is_migrating_live) = (target.running.min(from), false);
+            (target.running, target.is_migrating_live) = (target.running.min(first_member), false);
         }
     }
 }
 
-/// A number of members that stands for the whole group.
+/// A member count that means all members of a group.
 pub(crate) const ALL_MEMBERS: usize = usize::MAX;
 
 /// A predecessor that is not running.
@@ -227,7 +235,7 @@ pub(crate) const ALL_MEMBERS: usize = usize::MAX;
 pub(crate) struct MissingPredecessor<'a> {
     pub(crate) group: &'a GroupId,
     /// The position of the first member that waits for it.
-    pub(crate) from: usize,
+    pub(crate) first_member: usize,
 }
 
 /// Returns the missing predecessor that holds back the most members of a group.
@@ -242,8 +250,9 @@ pub(crate) fn missing_predecessor<'a>(
     missing_predecessor_except(target, targets, running, |_, _| false)
 }
 
-/// Like [`missing_predecessor`], but a running member does not miss a predecessor for which `is_excused` holds. That
-/// function receives the group and the number of its members that are needed.
+/// Returns the missing predecessor that blocks the most members of a group, as [`missing_predecessor`] does. However,
+/// members that are already running tolerate a missing predecessor if `is_excused` returns true for its group and the
+/// number of its members that are needed.
 pub(crate) fn missing_predecessor_except<'a>(
     target: &'a GroupTarget,
     targets: &Targets,
@@ -251,26 +260,33 @@ pub(crate) fn missing_predecessor_except<'a>(
     is_excused: impl Fn(&GroupId, usize) -> bool,
 ) -> Option<MissingPredecessor<'a>> {
     let is_unmet = |predecessor: &&Predecessor| {
-        let starts = predecessor.from >= running;
-        let is_up = |(group, needs): &(GroupId, usize)| {
-            targets.get(group).is_none_or(|target| target.running >= *needs || (target.is_migrating_live && !starts))
+        let starts = predecessor.first_member >= running;
+        let is_up = |(group, needed_members): &(GroupId, usize)| {
+            targets
+                .get(group)
+                .is_none_or(|target| target.running >= *needed_members || (target.is_migrating_live && !starts))
         };
-        let will_start =
-            |(group, needs): &(GroupId, usize)| targets.get(group).is_some_and(|target| target.members >= *needs);
+        let will_start = |(group, needed_members): &(GroupId, usize)| {
+            targets.get(group).is_some_and(|target| target.members >= *needed_members)
+        };
         let applies = predecessor.propagates
-            || (starts && (predecessor.is_strict || predecessor.alternatives.iter().any(will_start)));
-        let is_tolerated =
-            || !starts && predecessor.alternatives.iter().any(|(group, needs)| is_excused(group, *needs));
+            || (starts && (predecessor.is_mandatory || predecessor.alternatives.iter().any(will_start)));
+        let is_tolerated = || {
+            !starts && predecessor.alternatives.iter().any(|(group, needed_members)| is_excused(group, *needed_members))
+        };
         applies && !predecessor.alternatives.iter().any(is_up) && !is_tolerated()
     };
 
-    let predecessor = target.predecessors.iter().filter(is_unmet).min_by_key(|predecessor| predecessor.from)?;
-    predecessor.alternatives.first().map(|(group, _)| MissingPredecessor { group, from: predecessor.from })
+    let predecessor = target.predecessors.iter().filter(is_unmet).min_by_key(|predecessor| predecessor.first_member)?;
+    predecessor
+        .alternatives
+        .first()
+        .map(|(group, _)| MissingPredecessor { group, first_member: predecessor.first_member })
 }
 
 /// Returns true if the cluster can run part of a group. With older protocol versions, a group runs as a whole or not at
 /// all.
-pub(crate) fn has_limits(state: &ClusterState) -> bool {
+pub(crate) fn supports_partial_groups(state: &ClusterState) -> bool {
     state.wire_version >= OVERRIDES_WIRE_VERSION
 }
 
@@ -282,10 +298,16 @@ pub(crate) fn permitted_members(state: &ClusterState, group: &GroupSpec) -> usiz
 
 impl PlacementContext<'_> {
     /// Returns the target of a group on a node, where the placement runs `placed` members of its unit.
-    fn target_on_node(&self, unit: &Unit, id: &GroupId, node_index: Option<usize>, placed: usize) -> GroupTarget {
+    fn target_on_node(
+        &self,
+        unit: &PlacementUnit,
+        id: &GroupId,
+        node_index: Option<usize>,
+        placed: usize,
+    ) -> GroupTarget {
         // The cluster state may be newer than this node's file and have more members.
         let is_whole = placed >= unit.enabled_members(&self.model.defaults).len();
-        let node_index = node_index.filter(|_| is_whole || has_limits(self.cluster_state));
+        let node_index = node_index.filter(|_| is_whole || supports_partial_groups(self.cluster_state));
         let group = self.cluster_state.model.group(id).filter(|_| node_index.is_some());
         let permitted = group.map_or(0, |group| permitted_members(self.cluster_state, group));
         let members = if is_whole { permitted } else { permitted.min(placed) };
@@ -299,7 +321,12 @@ impl PlacementContext<'_> {
 
     /// Returns the index in `placement.nodes` for each instance of a clone. A numbered instance stays on its node if it
     /// can.
-    fn instance_slots(&self, unit: &Unit, instances: &[GroupId], placement: &UnitPlacement) -> Vec<Option<usize>> {
+    fn instance_slots(
+        &self,
+        unit: &PlacementUnit,
+        instances: &[GroupId],
+        placement: &UnitPlacement,
+    ) -> Vec<Option<usize>> {
         if !self.is_numbered(unit) {
             return (0..instances.len())
                 .map(|instance| placement.nodes.iter().position(|node| *node == instance))
@@ -316,7 +343,7 @@ impl PlacementContext<'_> {
         kept.into_iter().map(|slot| slot.or_else(|| free.next())).collect()
     }
 
-    fn add_targets(&self, unit: &Unit, placement: UnitPlacement, targets: &mut Targets) {
+    fn add_targets(&self, unit: &PlacementUnit, placement: UnitPlacement, targets: &mut Targets) {
         if unit.clone.is_none() {
             let id = GroupId::from(unit.id().text.as_str());
             let is_live = |member| unit.meta_of(member, &self.model.defaults).migrates == Some(true);
@@ -347,7 +374,8 @@ impl PlacementContext<'_> {
             self.order_instances(&instances, targets);
         }
 
-        // A role stays on a node that should have one. An adoption can put two on one node, and then the first stays.
+        // A promoted role stays on its node if the placement promotes an instance there. An adoption can put two roles
+        // on one node, in which case the first one stays.
         let mut free = placement.promoted.clone();
         let mut keep = |role: &GroupId| {
             let node = self.node_of(role)?;
@@ -362,7 +390,7 @@ impl PlacementContext<'_> {
                 role.clone(),
                 GroupTarget { scores: placement.scores.clone(), is_promotable, instances: instances.clone(), ..target },
             );
-            self.order_role(role, &instances, targets);
+            self.order_promoted_role(role, &instances, targets);
         }
     }
 }

@@ -11,30 +11,30 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 /// The length of an idle phase.
-const IDLE: Duration = Duration::from_secs(20);
+const IDLE_DURATION: Duration = Duration::from_secs(20);
 
 #[derive(Default)]
-struct Cost {
+struct PhaseCost {
     /// The count, total time and longest time for each kind of input.
-    kinds: BTreeMap<InputKind, (u64, Duration, Duration)>,
+    by_input_kind: BTreeMap<InputKind, (u64, Duration, Duration)>,
 }
 
-impl Cost {
+impl PhaseCost {
     fn measure(&mut self, kind: InputKind, work: &mut dyn FnMut()) {
         let started_at = Instant::now();
         work();
         let elapsed = started_at.elapsed();
 
-        let (count, sum, longest) = self.kinds.entry(kind).or_default();
+        let (count, sum, longest) = self.by_input_kind.entry(kind).or_default();
         *count += 1;
         *sum += elapsed;
         *longest = elapsed.max(*longest);
     }
 
     fn print(&mut self, groups: usize, phase: &str, duration: Option<Duration>) {
-        let inputs: u64 = self.kinds.values().map(|(count, ..)| count).sum();
-        let sum: Duration = self.kinds.values().map(|(_, sum, _)| *sum).sum();
-        let longest = self.kinds.iter().max_by_key(|(_, (.., longest))| *longest);
+        let inputs: u64 = self.by_input_kind.values().map(|(count, ..)| count).sum();
+        let sum: Duration = self.by_input_kind.values().map(|(_, sum, _)| *sum).sum();
+        let longest = self.by_input_kind.iter().max_by_key(|(_, (.., longest))| *longest);
         let (kind, longest) = match longest {
             Some((kind, (.., longest))) => (format!("{kind:?}"), *longest),
             None => ("-".to_owned(), Duration::ZERO),
@@ -48,37 +48,37 @@ impl Cost {
         );
 
         if std::env::var_os("KINDS").is_some() {
-            for (kind, (count, sum, longest)) in &self.kinds {
+            for (kind, (count, sum, longest)) in &self.by_input_kind {
                 println!("        {kind:?}: {count} x {:?}, at most {longest:?}", *sum / *count as u32);
             }
         }
-        self.kinds.clear();
+        self.by_input_kind.clear();
     }
 }
 
 fn main() {
     let group_counts: Vec<usize> = std::env::args().skip(1).filter_map(|argument| argument.parse().ok()).collect();
     for groups in if group_counts.is_empty() { vec![50, 200, 500] } else { group_counts } {
-        let mut cost = Cost::default();
+        let mut cost = PhaseCost::default();
         let mut crowd = LoadedPair::new(groups - groups / 10, groups / 10);
-        let duration = crowd.until_all_run_on(0, &mut |_, kind, work| cost.measure(kind, work));
+        let duration = crowd.run_until_all_started_on(0, &mut |_, kind, work| cost.measure(kind, work));
         cost.print(groups, "start", duration);
 
-        crowd.run(IDLE / 2, &mut |_, _, work| work());
-        crowd.run(IDLE, &mut |_, kind, work| cost.measure(kind, work));
-        cost.print(groups, "rest", Some(IDLE));
+        crowd.run(IDLE_DURATION / 2, &mut |_, _, work| work());
+        crowd.run(IDLE_DURATION, &mut |_, kind, work| cost.measure(kind, work));
+        cost.print(groups, "rest", Some(IDLE_DURATION));
 
         crowd.request_status(0);
         crowd.run(Duration::from_millis(1), &mut |_, kind, work| cost.measure(kind, work));
         cost.print(groups, "status", Some(Duration::from_millis(1)));
 
         crowd.standby(0);
-        let duration = crowd.until_all_run_on(1, &mut |_, kind, work| cost.measure(kind, work));
+        let duration = crowd.run_until_all_started_on(1, &mut |_, kind, work| cost.measure(kind, work));
         cost.print(groups, "standby", duration);
 
-        crowd.run(IDLE, &mut |_, _, work| work());
+        crowd.run(IDLE_DURATION, &mut |_, _, work| work());
         crowd.power_off(1);
-        let duration = crowd.until_all_run_on(0, &mut |_, kind, work| cost.measure(kind, work));
+        let duration = crowd.run_until_all_started_on(0, &mut |_, kind, work| cost.measure(kind, work));
         cost.print(groups, "power off", duration);
     }
 }

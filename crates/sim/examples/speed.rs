@@ -2,7 +2,7 @@
 //!
 //! Usage: `cargo run -p hearth-sim --example speed [CLUSTERS] [KEEPALIVE_MS]`
 
-use hearth_sim::benchmark::{DURATION, run};
+use hearth_sim::benchmark::{BENCHMARK_DURATION, run};
 use std::time::{Duration, Instant};
 
 fn main() {
@@ -17,11 +17,11 @@ fn main() {
     println!(
         "{clusters} clusters of 3 nodes x 2 networks x {} s, keepalive {keepalive} ms: {:.1} s of CPU time, {:.1} s of \
          wall time; {inputs} inputs, {:.2} us each, {:.0} times real time",
-        DURATION.as_secs(),
+        BENCHMARK_DURATION.as_secs(),
         cpu_time.as_secs_f64(),
         wall_time.as_secs_f64(),
         cpu_time.as_secs_f64() * 1e6 / inputs.max(1) as f64,
-        DURATION.as_secs_f64() * clusters as f64 / cpu_time.as_secs_f64(),
+        BENCHMARK_DURATION.as_secs_f64() * clusters as f64 / cpu_time.as_secs_f64(),
     );
 }
 

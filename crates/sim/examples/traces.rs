@@ -1,7 +1,9 @@
-//! Prints one line for each seed: a hash of all outputs and deadlines, a hash of the daemons' final state, and the number of
-//! violations. Two builds with equal first hashes decide the same. The second hash also changes when a serialised field does.
+//! Prints one line for each seed: a hash of all outputs and deadlines, a hash of the daemons' final state, and the
+//! number of violations. If two builds print the same first hash, they make the same decisions. The second hash also
+//! changes when a serialised field changes.
 //!
-//! `cargo run -p hearth-sim --example traces [crm] FROM TO [NODES] > before`; `crm` selects the generator of crm configurations.
+//! `cargo run -p hearth-sim --example traces [crm] FROM TO [NODES] > before`; `crm` selects the generator of crm
+//! configurations.
 
 use hearth_sim::{crm, swarm};
 
@@ -13,9 +15,9 @@ fn main() {
 
     for seed in from..to {
         let (trace, violations) = if is_crm {
-            crm::trace(&crm::draw(seed, nodes))
+            crm::hash_plan_outputs(&crm::draw_plan(seed, nodes))
         } else {
-            let verdict = swarm::run(&swarm::draw(seed, nodes), None, true);
+            let verdict = swarm::run(&swarm::draw_run(seed, nodes), None, true);
             (verdict.trace, verdict.violations.len())
         };
         let (outputs, state) = trace.map(|trace| (trace.outputs, trace.state)).unwrap_or_default();

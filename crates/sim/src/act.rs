@@ -7,7 +7,7 @@ pub use feature::{FeatureAct, ProgramMode};
 
 use crate::agent::AgentFault;
 use crate::disk::DiskMode;
-use crate::layout::{Layout, SIDES};
+use crate::layout::{Layout, POWER_SUPPLY_SIDES};
 use crate::shared_disk::PathMode;
 use std::fmt;
 use std::time::Duration;
@@ -128,13 +128,13 @@ pub enum Act {
     Ping(usize, bool),
     /// Steps the node's wall clock by this many seconds.
     StepClock(usize, i64),
-    /// `hearth standby`.
+    /// Runs `hearth standby` on the node.
     Standby(usize),
-    /// `hearth takeover`.
+    /// Runs `hearth takeover` on the node.
     Takeover(usize),
-    /// `hearth failback`.
+    /// Runs `hearth failback` on the node.
     Failback(usize),
-    /// `hearth clear`.
+    /// Runs `hearth clear` on the node.
     Clear(usize),
     /// `hearth release` on the node, for the node or resource with this name.
     Release(usize, String),
@@ -142,11 +142,11 @@ pub enum Act {
     Fence(usize, usize),
     /// `hearth node confirm-off` on the first node, with the second node as its target.
     ConfirmOff(usize, usize),
-    /// `hearth stop`.
+    /// Runs `hearth stop` on the node.
     Stop(usize),
     /// Replaces the node's configuration files with this variant, and reloads them.
     Reload(usize, usize),
-    /// Sets the list of nodes in the node's ha.cf. A running daemon reloads the file unless it objects to the change.
+    /// Sets the list of nodes in the node's ha.cf. A running daemon reloads the file, but may reject the change.
     SetNodeList(usize, Vec<usize>),
     /// `hearth node add` on the first node, which adds the second node.
     NodeAdd(usize, usize),
@@ -157,7 +157,8 @@ pub enum Act {
     /// Installs a package that supports wire versions up to this one, with effect from the next start of the daemon
     /// (R-WIRE-6).
     InstallPackage(usize, u8),
-    /// The node's ha.cf gets this deadtime. A running daemon reloads it, or keeps the old one until its restart if it objects.
+    /// Sets the deadtime in the node's ha.cf. A running daemon reloads the file. If it rejects the change, it keeps the
+    /// old deadtime until it is restarted.
     Deadtime(usize, Duration),
     /// Adds (true) or removes (false) a second host that sends heartbeats under this node's name.
     Duplicate(usize, bool),
@@ -174,14 +175,14 @@ pub enum SwitchMode {
     Slow,
     /// Switches the node off within 100 ms, but confirms that only 5 s after the command.
     RespondsLate,
-    /// Does nothing, and never responds.
+    /// The switch ignores the command, and never responds.
     Hangs,
-    /// Does nothing, and reports an error.
+    /// The switch leaves the node on, and reports an error.
     Fails,
     /// Does nothing, and reports a success that proves nothing, such as a power cycle or the removal of a disk key that
     /// was never registered. The fence driver recognises such a result as unconfirmed.
     ProvesNothing,
-    /// Does nothing, but reports success.
+    /// The switch leaves the node on, but reports success.
     Lies,
 }
 
@@ -195,7 +196,7 @@ impl fmt::Display for ScenarioError {
     }
 }
 
-const FLAWS: [(&str, AgentFault); 9] = [
+const AGENT_FAULT_KEYWORDS: [(&str, AgentFault); 9] = [
     ("fails to start", AgentFault::FailStart),
     ("fails to stop", AgentFault::FailStop),
     ("hangs at start", AgentFault::HangStart),
@@ -207,7 +208,7 @@ const FLAWS: [(&str, AgentFault); 9] = [
     ("says it is stopped", AgentFault::ReportsStopped),
 ];
 
-const SWITCHES: [(&str, SwitchMode); 7] = [
+const SWITCH_KEYWORDS: [(&str, SwitchMode); 7] = [
     ("works", SwitchMode::Works),
     ("slow", SwitchMode::Slow),
     ("says so late", SwitchMode::RespondsLate),
@@ -217,7 +218,7 @@ const SWITCHES: [(&str, SwitchMode); 7] = [
     ("lies", SwitchMode::Lies),
 ];
 
-const DISKS: [(&str, DiskMode); 5] = [
+const DISK_KEYWORDS: [(&str, DiskMode); 5] = [
     ("fast", DiskMode::Fast),
     ("slow", DiskMode::Slow),
     ("hangs", DiskMode::Hangs),
@@ -225,7 +226,7 @@ const DISKS: [(&str, DiskMode); 5] = [
     ("full", DiskMode::Full),
 ];
 
-const PATHS: [(&str, PathMode); 4] =
+const PATH_KEYWORDS: [(&str, PathMode); 4] =
     [("works", PathMode::Works), ("slow", PathMode::Slow), ("hangs", PathMode::Hangs), ("broken", PathMode::Broken)];
 
 /// Parses a duration such as `250ms` or `3s`. The units are `us`, `ms` and `s`.
@@ -273,10 +274,16 @@ pub fn parse(layout: &Layout, line: &str) -> Result<Act, ScenarioError> {
         "kill" => Act::Kill(node(1)?),
         "power-off" => Act::PowerOff(node(1)?),
         "power-cycle" => Act::PowerCycle(node(1)?),
-        "switch" => Act::Switch(node(1)?, parse_keyword(&SWITCHES, &tail(2)).ok_or_else(|| unknown_mode("switch"))?),
+        "switch" => {
+            Act::Switch(node(1)?, parse_keyword(&SWITCH_KEYWORDS, &tail(2)).ok_or_else(|| unknown_mode("switch"))?)
+        }
         "supply" => {
-            let side = SIDES.iter().position(|side| tokens.get(2) == Some(side)).ok_or_else(invalid)?;
-            Act::Supply(node(1)?, side, parse_keyword(&SWITCHES, &tail(3)).ok_or_else(|| unknown_mode("switch"))?)
+            let side = POWER_SUPPLY_SIDES.iter().position(|side| tokens.get(2) == Some(side)).ok_or_else(invalid)?;
+            Act::Supply(
+                node(1)?,
+                side,
+                parse_keyword(&SWITCH_KEYWORDS, &tail(3)).ok_or_else(|| unknown_mode("switch"))?,
+            )
         }
         "freeze" => Act::Freeze(node(1)?),
         "thaw" => Act::Thaw(node(1)?),
@@ -293,15 +300,15 @@ pub fn parse(layout: &Layout, line: &str) -> Result<Act, ScenarioError> {
         "delay" => Act::Delay { link: link(1)?, delay: parse_duration(tokens.get(2).ok_or_else(invalid)?)? },
         "disorder" => Act::Garble { link: link(1)?, permille: number(2)? as u64 },
         "replay" => Act::Replay(number(1)? as u64),
-        "disk" => Act::Disk(node(1)?, parse_keyword(&DISKS, &tail(2)).ok_or_else(|| unknown_mode("disk"))?),
-        "path" => Act::Path(node(1)?, parse_keyword(&PATHS, &tail(2)).ok_or_else(|| unknown_mode("path"))?),
+        "disk" => Act::Disk(node(1)?, parse_keyword(&DISK_KEYWORDS, &tail(2)).ok_or_else(|| unknown_mode("disk"))?),
+        "path" => Act::Path(node(1)?, parse_keyword(&PATH_KEYWORDS, &tail(2)).ok_or_else(|| unknown_mode("path"))?),
         "lose-state" => Act::LoseState(node(1)?),
         "backup" => Act::Backup(node(1)?),
         "restore" => Act::Restore(node(1)?),
         "trouble" => Act::AgentFailureRate(node(1)?, number(2)? as u64),
         "agent" if tail(3) == "is well" => Act::Agent { node: node(1)?, resource: resource(2)?, fault: None },
         "agent" => {
-            let fault = parse_keyword(&FLAWS, &tail(3)).ok_or_else(|| unknown_mode("agent"))?;
+            let fault = parse_keyword(&AGENT_FAULT_KEYWORDS, &tail(3)).ok_or_else(|| unknown_mode("agent"))?;
             Act::Agent { node: node(1)?, resource: resource(2)?, fault: Some(fault) }
         }
         "dies" => Act::ResourceDies { node: node(1)?, resource: resource(2)? },
@@ -344,10 +351,10 @@ pub fn parse(layout: &Layout, line: &str) -> Result<Act, ScenarioError> {
 /// Returns an error that lists the valid keywords for a switch, path, disk or agent.
 fn unknown_mode_error(kind: &str, line: &str) -> ScenarioError {
     let keywords: Vec<&str> = match kind {
-        "switch" => SWITCHES.iter().map(|(token, _)| *token).collect(),
-        "path" => PATHS.iter().map(|(token, _)| *token).collect(),
-        "disk" => DISKS.iter().map(|(token, _)| *token).collect(),
-        _ => FLAWS.iter().map(|(token, _)| *token).chain(["is well"]).collect(),
+        "switch" => SWITCH_KEYWORDS.iter().map(|(token, _)| *token).collect(),
+        "path" => PATH_KEYWORDS.iter().map(|(token, _)| *token).collect(),
+        "disk" => DISK_KEYWORDS.iter().map(|(token, _)| *token).collect(),
+        _ => AGENT_FAULT_KEYWORDS.iter().map(|(token, _)| *token).chain(["is well"]).collect(),
     };
     ScenarioError(format!("`{line}`: a {kind} is one of: {}", keywords.join(", ")))
 }
@@ -371,9 +378,9 @@ impl Act {
             Act::Kill(node) => format!("kill {}", name(node)),
             Act::PowerOff(node) => format!("power-off {}", name(node)),
             Act::PowerCycle(node) => format!("power-cycle {}", name(node)),
-            Act::Switch(node, mode) => format!("switch {} {}", name(node), keyword_of(&SWITCHES, mode)),
+            Act::Switch(node, mode) => format!("switch {} {}", name(node), keyword_of(&SWITCH_KEYWORDS, mode)),
             Act::Supply(node, side, mode) => {
-                format!("supply {} {} {}", name(node), SIDES[*side], keyword_of(&SWITCHES, mode))
+                format!("supply {} {} {}", name(node), POWER_SUPPLY_SIDES[*side], keyword_of(&SWITCH_KEYWORDS, mode))
             }
             Act::Freeze(node) => format!("freeze {}", name(node)),
             Act::Thaw(node) => format!("thaw {}", name(node)),
@@ -390,14 +397,14 @@ impl Act {
             Act::Delay { link, delay } => format!("delay {link} {}us", delay.as_micros()),
             Act::Garble { link, permille } => format!("disorder {link} {permille}"),
             Act::Replay(permille) => format!("replay {permille}"),
-            Act::Disk(node, mode) => format!("disk {} {}", name(node), keyword_of(&DISKS, mode)),
-            Act::Path(node, mode) => format!("path {} {}", name(node), keyword_of(&PATHS, mode)),
+            Act::Disk(node, mode) => format!("disk {} {}", name(node), keyword_of(&DISK_KEYWORDS, mode)),
+            Act::Path(node, mode) => format!("path {} {}", name(node), keyword_of(&PATH_KEYWORDS, mode)),
             Act::LoseState(node) => format!("lose-state {}", name(node)),
             Act::Backup(node) => format!("backup {}", name(node)),
             Act::Restore(node) => format!("restore {}", name(node)),
             Act::AgentFailureRate(node, permille) => format!("trouble {} {permille}", name(node)),
             Act::Agent { node, resource, fault } => {
-                let fault = fault.as_ref().map_or("is well", |fault| keyword_of(&FLAWS, fault));
+                let fault = fault.as_ref().map_or("is well", |fault| keyword_of(&AGENT_FAULT_KEYWORDS, fault));
                 format!("agent {} {resource} {fault}", name(node))
             }
             Act::ResourceDies { node, resource } => format!("dies {} {resource}", name(node)),

@@ -85,8 +85,8 @@ pub struct Agents {
     pub failure_permille: u64,
     /// The defective agents, by resource.
     pub faults: BTreeMap<ResourceId, AgentFault>,
-    /// The resources that were started or stopped since the boot. For those, the runner knows whether the status is
-    /// reliable.
+    /// The resources that were started or stopped since the boot. The agent runner has seen their status change, so it
+    /// knows whether their status command is reliable.
     pub started_or_stopped: BTreeSet<ResourceId>,
     /// The resources whose last stop since the boot has failed.
     pub failed_stops: BTreeSet<ResourceId>,
@@ -95,9 +95,10 @@ pub struct Agents {
     /// The OCF services whose start fails, by primitive.
     pub unstartable: BTreeSet<String>,
     /// The OCF services that have set a promotion score, by primitive.
-    pub scored: BTreeSet<String>,
-    /// The finished operations whose repetition by the driver was cancelled, each with the incarnation of its daemon.
-    pub unwatched: BTreeSet<(u64, OpId)>,
+    pub with_promotion_score: BTreeSet<String>,
+    /// The operations that the driver must no longer repeat as a recurring monitor, each with the incarnation of the
+    /// daemon that requested it.
+    pub cancelled_watches: BTreeSet<(u64, OpId)>,
 }
 
 impl Agents {

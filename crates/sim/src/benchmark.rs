@@ -2,11 +2,11 @@
 //! while in the middle.
 
 use crate::layout::{Layout, address, group, ms, script};
-use crate::{Act, World};
+use crate::{Act, Simulator};
 use std::time::Duration;
 
 /// The simulated time of one benchmark run.
-pub const DURATION: Duration = Duration::from_secs(300);
+pub const BENCHMARK_DURATION: Duration = Duration::from_secs(300);
 
 /// The work that the daemons did during a benchmark run.
 #[derive(Clone, Copy, Debug)]
@@ -14,9 +14,9 @@ pub struct WorkCounts {
     /// The number of inputs that the daemons handled.
     pub inputs: u64,
     /// The number of packets sent, counted once for each heartbeat path.
-    pub sent: u64,
+    pub packets_sent: u64,
     /// The number of writes to disk.
-    pub written: u64,
+    pub disk_writes: u64,
 }
 
 /// Runs the benchmark once. `keepalive` is in milliseconds, and deadtime is ten times as long.
@@ -31,17 +31,17 @@ pub fn run(seed: u64, keepalive: u64) -> WorkCounts {
     (timing.deadtime, timing.initdead) = (ms(keepalive * 10), ms(keepalive * 50));
     timing.deadping = timing.deadtime;
 
-    let mut world = World::new(layout, seed, None);
+    let mut world = Simulator::new(layout, seed, None);
     for node in 0..3 {
         world.act(&Act::Start(node));
     }
-    world.run(DURATION / 2);
+    world.run(BENCHMARK_DURATION / 2);
     world.act(&Act::PowerOff(0));
-    world.run(DURATION / 10);
+    world.run(BENCHMARK_DURATION / 10);
     world.act(&Act::Start(0));
-    world.run(DURATION / 2 - DURATION / 10);
+    world.run(BENCHMARK_DURATION / 2 - BENCHMARK_DURATION / 10);
 
-    world.finish();
+    world.run_final_checks();
     assert!(world.violations.is_empty(), "seed {seed}: {:?}", world.violations);
-    WorkCounts { inputs: world.inputs, sent: world.sent, written: world.written }
+    WorkCounts { inputs: world.inputs, packets_sent: world.packets_sent, disk_writes: world.disk_writes }
 }

@@ -18,7 +18,7 @@ pub struct Clock {
 }
 
 impl Clock {
-    /// Returns the clock of a node that boots at the real time `real`.
+    /// Returns the clock of a node that boots at the real time `real_anchor`.
     pub fn boot(real_anchor: Timestamp, rate: u64) -> Clock {
         Clock { real_anchor, local_anchor: Timestamp(1_000_000_000), rate, wall_step_ms: 0 }
     }
@@ -43,7 +43,7 @@ impl Clock {
 
     /// Sets the clock back as if it had been stopped for the `pause` that ends `now`, as under a hypervisor.
     pub fn skip_pause(&mut self, now: Timestamp, pause: Duration) {
-        let local = self.to_local(now.before(pause));
+        let local = self.to_local(now.saturating_sub(pause));
         (self.real_anchor, self.local_anchor) = (now, local);
     }
 

@@ -1,23 +1,23 @@
-//! Changes a node's configuration files, and lets its daemon reload them unless it objects.
+//! Changes a node's configuration files, and makes its daemon reload them. The daemon may reject the change.
 
 use crate::layout::ms;
 use crate::mutant::Mutant;
 use crate::queue::SimEvent;
-use crate::world::World;
-use hearth_controller::{Input, Precedence};
+use crate::world::Simulator;
+use hearth_controller::{Input, ReloadPrecedence};
 use hearth_types::NodeName;
 use std::time::Duration;
 
-impl World {
-    /// Replaces a node's files by those of a variant, and runs `hearth reload`. Where the daemon would warn that this undoes
-    /// a newer change, the operator adds `--force`.
-    pub(crate) fn reload(&mut self, node: usize, variant: usize) {
-        self.load_variant(node, variant, Precedence::UnlessOutdated);
+impl Simulator {
+    /// Replaces a node's configuration files with those of a variant, and runs `hearth reload`. If the daemon would
+    /// warn that the reload undoes a newer change, the simulated operator adds `--force`.
+    pub(crate) fn reload_variant(&mut self, node: usize, variant: usize) {
+        self.load_variant(node, variant, ReloadPrecedence::UnlessOutdated);
     }
 
     /// Replaces a node's files by those of a variant, and has its daemon read them.
-    pub(crate) fn load_variant(&mut self, node: usize, variant: usize, precedence: Precedence) {
-        let mut config = crate::site::configuration(&self.site.layout, node, variant, self.site.mutant);
+    pub(crate) fn load_variant(&mut self, node: usize, variant: usize, precedence: ReloadPrecedence) {
+        let mut config = crate::site::node_config_with_mutant(&self.site.layout, node, variant, self.site.mutant);
         let host = &mut self.site.hosts[node];
         config.cluster.wire_version = host.config.cluster.wire_version;
         config.cluster.timing.deadtime = host.config.cluster.timing.deadtime;
@@ -47,14 +47,14 @@ impl World {
         let Some(variant) = self.site.layout.crm.iter().rposition(|file| file.text == text) else { return };
         let host = &mut self.site.hosts[node];
         let (delay, incarnation) = (host.rng.duration(ms(2), ms(60)), host.incarnation);
-        self.schedule(delay, SimEvent::WritesResources { node, incarnation, id, variant });
+        self.schedule(delay, SimEvent::WriteResourcesFile { node, incarnation, id, variant });
     }
 
-    pub(crate) fn write_resources(&mut self, node: usize, (incarnation, id): (u64, u64), variant: usize) {
+    pub(crate) fn write_resources_file(&mut self, node: usize, (incarnation, id): (u64, u64), variant: usize) {
         if self.site.hosts[node].incarnation == incarnation && self.site.hosts[node].controller.is_some() {
-            self.reload(node, variant);
-            let result = Ok(hearth_config::digest(&self.site.hosts[node].config).0);
-            self.feed(node, Input::NodeListChanged { id, result });
+            self.reload_variant(node, variant);
+            let result = Ok(hearth_config::config_digests(&self.site.hosts[node].config).0);
+            self.feed_input(node, Input::NodeListChanged { id, result });
         }
     }
 
@@ -72,31 +72,32 @@ impl World {
         cluster.nodes = names;
     }
 
-    /// Lets the daemon reload its files, and returns its objections. A daemon that objects keeps its previous
-    /// configuration.
+    /// Makes the daemon reload its configuration files. Returns the reasons for which it rejects them, in which case it
+    /// keeps its previous configuration.
     pub fn reload_files(&mut self, node: usize) -> Vec<String> {
-        self.reload_files_with(node, Precedence::UnlessOutdated)
+        self.reload_files_with(node, ReloadPrecedence::UnlessOutdated)
     }
 
-    fn reload_files_with(&mut self, node: usize, precedence: Precedence) -> Vec<String> {
+    fn reload_files_with(&mut self, node: usize, precedence: ReloadPrecedence) -> Vec<String> {
         let host = &self.site.hosts[node];
         let config = host.config.clone();
         let now = host.clock.to_local(self.site.now);
         let running = host.controller.as_ref().filter(|_| self.site.mutant != Some(Mutant::RemovesNodeUnchecked));
-        let objections = running.map(|controller| controller.reload_objections(now, &config)).unwrap_or_default();
+        let refusal_reasons =
+            running.map(|controller| controller.reload_refusal_reasons(now, &config)).unwrap_or_default();
 
         let name = self.site.name(node).to_owned();
-        for objection in &objections {
-            self.add_to_timeline(format!("{name} keeps the list of before: {objection}"));
+        for reason in &refusal_reasons {
+            self.add_to_timeline(format!("{name} keeps the list of before: {reason}"));
         }
-        if objections.is_empty() {
+        if refusal_reasons.is_empty() {
             let host = &mut self.site.hosts[node];
             host.adopt_node_list(self.site.now);
-            host.path_links = self.site.layout.links_of(node, &host.config.cluster.heartbeat_paths);
+            host.path_links = self.site.layout.links_of_paths(node, &host.config.cluster.heartbeat_paths);
             self.reconfigure_duties(node);
-            self.feed(node, Input::Installed { config: Box::new(config), precedence });
+            self.feed_input(node, Input::Installed { config: Box::new(config), precedence });
         }
-        objections
+        refusal_reasons
     }
 
     /// Executes [`hearth_controller::Output::ChangeNodeList`] as the driver does.
@@ -112,26 +113,26 @@ impl World {
         if !host.is_unfrozen() {
             // A frozen daemon does not read or write files.
             return self
-                .schedule(ms(50), SimEvent::ChangesList { node, incarnation, id, change: change.clone(), commit });
+                .schedule(ms(50), SimEvent::ChangeNodeList { node, incarnation, id, change: change.clone(), commit });
         }
 
         let mut config = host.config.clone();
         config.cluster.nodes = change.applied_to(&config.cluster.nodes);
         config.cluster.permits = self.site.layout.permits(config.cluster.nodes.len());
         config.cluster.tiebreaker_disk = self.site.layout.tiebreaker_device(config.cluster.nodes.len());
-        let mut objections = controller.reload_objections(host.clock.to_local(self.site.now), &config);
+        let mut refusal_reasons = controller.reload_refusal_reasons(host.clock.to_local(self.site.now), &config);
         if host.node_list != host.config.cluster.nodes {
-            objections.push("its files name others than its daemon has read".to_owned());
+            refusal_reasons.push("its files name others than its daemon has read".to_owned());
         }
 
-        let result = match objections.is_empty() {
-            true => Ok(hearth_config::digest(&config).0),
-            false => Err(objections.join("; ")),
+        let result = match refusal_reasons.is_empty() {
+            true => Ok(hearth_config::config_digests(&config).0),
+            false => Err(refusal_reasons.join("; ")),
         };
         if commit && result.is_ok() {
             self.write_node_list(node, config.cluster.nodes);
             self.reload_files(node);
         }
-        self.feed(node, Input::NodeListChanged { id, result });
+        self.feed_input(node, Input::NodeListChanged { id, result });
     }
 }

@@ -128,7 +128,7 @@ impl Disk {
     }
 }
 
-/// Duplicates the last entry of the log, for a mutant.
+/// Corrupts the stored log by duplicating its last entry. Mutation tests use this to verify that the checkers notice.
 pub fn repeat_last_entry(disk: &mut Disk) {
     let last = disk.log.iter().rposition(|line| line.starts_with("{\"entries\""));
     let Some(index) = last else { return };
@@ -142,7 +142,8 @@ pub fn repeat_last_entry(disk: &mut Disk) {
     disk.log[index] = line.to_string();
 }
 
-/// Removes a voter from the stored epoch, for a mutant.
+/// Corrupts the state file by removing a voter from its epoch. Mutation tests use this to verify that the checkers
+/// notice.
 pub fn forget_voter(disk: &mut Disk, name: &str) {
     let Some(mut state) = disk.state.as_ref().and_then(|state| serde_json::from_str::<serde_json::Value>(state).ok())
     else {

@@ -7,10 +7,10 @@ use crate::layout::ms;
 use crate::mutant::Mutant;
 use crate::queue::SimEvent;
 use crate::shared_disk::PathMode;
-use crate::world::World;
+use crate::world::Simulator;
 use hearth_controller::{Input, TiebreakerCommand, TiebreakerResponse};
 use hearth_slots::{
-    BLOCK_SIZE, Device, DeviceError, DiskError, DiskLock, LockBlock, LockOutcome, LockProposal, SECTOR_SIZE,
+    BLOCK_SIZE, BlockDevice, DeviceError, DiskError, DiskLock, LockBlock, LockOutcome, LockProposal, SECTOR_SIZE,
 };
 use hearth_types::{DiskLockHolder, DiskLockRequest, NodeName, Timestamp};
 use std::time::Duration;
@@ -36,7 +36,7 @@ pub(crate) struct LockThread {
     found_free: bool,
 }
 
-impl World {
+impl Simulator {
     pub(crate) fn handle_tiebreaker_command(&mut self, node: usize, command: Option<TiebreakerCommand>) {
         let host = &mut self.site.hosts[node];
         let incarnation = host.incarnation;
@@ -48,7 +48,7 @@ impl World {
         let local = host.config.cluster.local.clone();
         let thread = host.slot.lock_thread.get_or_insert_with(|| LockThread {
             incarnation,
-            lock: DiskLock::new(local, command.other.clone()),
+            lock: DiskLock::new(local, command.peer.clone()),
             command: command.clone(),
             attempt: None,
             wakeup: 0,
@@ -61,7 +61,7 @@ impl World {
         self.schedule(ms(1), SimEvent::LockAttempt { node, incarnation, wakeup });
     }
 
-    /// Returns the lock thread of this incarnation, or `None` if that daemon has ended.
+    /// Returns the disk lock thread of this daemon incarnation, or `None` if that daemon has exited.
     fn lock_thread(&mut self, node: usize, incarnation: u64) -> Option<&mut LockThread> {
         let host = &mut self.site.hosts[node];
         let is_current = host.incarnation == incarnation && host.controller.is_some();
@@ -71,7 +71,7 @@ impl World {
     pub(crate) fn begin_lock_attempt(&mut self, node: usize, incarnation: u64, wakeup: u64) {
         let Some(thread) = self.lock_thread(node, incarnation) else { return };
         if thread.attempt.is_none() && thread.wakeup == wakeup {
-            thread.attempt = Some((thread.command.number, thread.command.want.clone()));
+            thread.attempt = Some((thread.command.request_number, thread.command.desired_state.clone()));
             self.schedule(ACCESS_TIME, SimEvent::LockAccess { node, incarnation });
         }
     }
@@ -91,9 +91,12 @@ impl World {
         let duration = if path == PathMode::Slow { SLOW_ACCESS_TIME } else { ACCESS_TIME };
         match self.access_lock(node, path, now) {
             Some((_, Ok(None))) => self.schedule(duration, SimEvent::LockAccess { node, incarnation }),
-            Some((number, result)) => {
-                let to_response =
-                    |LockOutcome { began_at, holder, .. }| TiebreakerResponse { number, began_at, holder };
+            Some((request_number, result)) => {
+                let to_response = |LockOutcome { read_began_at, holder, .. }| TiebreakerResponse {
+                    request_number,
+                    read_began_at,
+                    holder,
+                };
                 let response = result.map(|outcome| outcome.map(to_response));
                 let Some(response) = response.transpose() else { return };
                 self.schedule(duration, SimEvent::LockResult { node, incarnation, result: response });
@@ -101,7 +104,7 @@ impl World {
                 let Some(thread) = self.lock_thread(node, incarnation) else { return };
                 thread.attempt = None;
                 thread.wakeup += 1;
-                let (wakeup, has_new_command) = (thread.wakeup, thread.command.number != number);
+                let (wakeup, has_new_command) = (thread.wakeup, thread.command.request_number != request_number);
                 let delay = if has_new_command { ACCESS_TIME } else { thread.command.interval };
                 self.schedule(delay, SimEvent::LockAttempt { node, incarnation, wakeup });
             }
@@ -128,7 +131,7 @@ impl World {
             _ if is_racy && matches!(request, DiskLockRequest::Hold { .. }) => {
                 let found = acquire_without_recheck(disk, node, &self.site.layout.names[node], thread.found_free);
                 thread.found_free = found == Ok(None);
-                found.map(|found| found.map(|holder| LockOutcome { began_at: now, term: 0, holder }))
+                found.map(|found| found.map(|holder| LockOutcome { read_began_at: now, term: 0, holder }))
             }
             _ => thread.lock.step(disk, &request, wall_ms, || now),
         };
@@ -142,7 +145,7 @@ impl World {
         response: Result<TiebreakerResponse, String>,
     ) {
         if self.lock_thread(node, incarnation).is_some() && self.site.hosts[node].is_unfrozen() {
-            self.feed(node, Input::TiebreakerRead(response));
+            self.feed_input(node, Input::TiebreakerRead(response));
         }
     }
 }
@@ -150,7 +153,7 @@ impl World {
 /// A disk path on which every access fails.
 struct BrokenPath;
 
-impl Device for BrokenPath {
+impl BlockDevice for BrokenPath {
     fn read(&mut self, _: u64, _: &mut [u8]) -> Result<(), DeviceError> {
         Err(DeviceError::new("input/output error"))
     }
@@ -163,7 +166,7 @@ impl Device for BrokenPath {
 /// Takes the lock in a deliberately racy way: the first call reads both slots, and the second writes the lock without
 /// checking that it is still free.
 fn acquire_without_recheck(
-    disk: &mut impl Device,
+    disk: &mut impl BlockDevice,
     node: usize,
     name: &NodeName,
     found_free: bool,
@@ -172,7 +175,8 @@ fn acquire_without_recheck(
     let mut sector = [0; SECTOR_SIZE];
     if found_free {
         let proposal = Some(LockProposal { node: name.clone(), epoch: 0 });
-        let block = LockBlock { promised: 1, voted: 1, proposal, ..LockBlock::empty([1; 16], node as u16, 0) };
+        let block =
+            LockBlock { promised_round: 1, voted_round: 1, proposal, ..LockBlock::empty([1; 16], node as u16, 0) };
         sector[..BLOCK_SIZE].copy_from_slice(&block.encode());
         disk.write(offset_of(node), &sector)?;
         return Ok(Some(DiskLockHolder::Local));
@@ -181,7 +185,7 @@ fn acquire_without_recheck(
     for (slot, holder) in [(node, DiskLockHolder::Local), (1 - node, DiskLockHolder::Peer)] {
         disk.read(offset_of(slot), &mut sector)?;
         let block = LockBlock::decode(&sector, [1; 16], slot as u16)?;
-        if block.voted > 0 {
+        if block.voted_round > 0 {
             return Ok(Some(holder));
         }
     }

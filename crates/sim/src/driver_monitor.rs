@@ -5,7 +5,7 @@ use crate::agent::RunningOp;
 use crate::crm::service::is_service;
 use crate::layout::ms;
 use crate::queue::SimEvent;
-use crate::world::World;
+use crate::world::Simulator;
 use hearth_controller::Input;
 use hearth_types::{OpAction, OpId, OpOutcome, ResourceSpec};
 use std::sync::Arc;
@@ -15,11 +15,12 @@ use std::sync::Arc;
 pub struct DriverMonitor {
     /// The node on which the monitor runs.
     pub node: usize,
-    /// The incarnation of the daemon that it runs for.
+    /// The incarnation of the daemon for which the monitor runs.
     pub incarnation: u64,
-    /// The key of the operation that preceded it. Only the latest operation on a resource counts.
+    /// The simulator's key of the operation after which this monitor began. The monitor stops once a later operation on
+    /// the resource replaces that key.
     pub key: u64,
-    /// The daemon's id of that operation.
+    /// The daemon's id of the operation after which this monitor began.
     pub id: OpId,
     /// A monitor for a running resource, or a probe for a stopped one.
     pub action: OpAction,
@@ -27,7 +28,7 @@ pub struct DriverMonitor {
     pub spec: Arc<ResourceSpec>,
 }
 
-impl World {
+impl Simulator {
     /// Starts to repeat a monitor or probe after an operation of the current daemon has ended. Returns false if the
     /// driver does not repeat any.
     pub(crate) fn start_driver_monitor(&mut self, node: usize, key: u64, op: &RunningOp, outcome: &OpOutcome) -> bool {
@@ -39,7 +40,7 @@ impl World {
 
         let repeats = self.site.layout.driver_monitors && !op.options.explicit_monitors;
         let Some(period) = action.period(&op.spec).filter(|_| repeats) else { return false };
-        self.site.watched.insert((node, op.spec.id.clone()), key);
+        self.site.driver_monitor_keys.insert((node, op.spec.id.clone()), key);
         let monitor = DriverMonitor {
             node,
             incarnation: op.incarnation,
@@ -54,7 +55,7 @@ impl World {
 
     pub(crate) fn run_driver_monitor(&mut self, monitor: DriverMonitor) {
         let (host, id) = (&self.site.hosts[monitor.node], &monitor.spec.id);
-        let is_newest = self.site.watched.get(&(monitor.node, id.clone())) == Some(&monitor.key);
+        let is_newest = self.site.driver_monitor_keys.get(&(monitor.node, id.clone())) == Some(&monitor.key);
         // As in hearthd, every operation except a notification ends the recurring monitor.
         let interrupts = |op: &RunningOp| {
             op.incarnation == monitor.incarnation && op.spec.id == *id && op.action != OpAction::Notify
@@ -68,7 +69,9 @@ impl World {
         }
 
         let is_running = match host.agents.false_address_status(id) {
-            _ if is_service(&monitor.spec) && host.agents.unwatched.contains(&(monitor.incarnation, monitor.id)) => {
+            _ if is_service(&monitor.spec)
+                && host.agents.cancelled_watches.contains(&(monitor.incarnation, monitor.id)) =>
+            {
                 return;
             }
             _ if is_service(&monitor.spec) => self.run_service_monitor(monitor.node, monitor.action, &monitor.spec),
@@ -78,7 +81,7 @@ impl World {
 
         if is_running != (monitor.action == OpAction::Monitor) {
             let resource = id.clone();
-            return self.feed(monitor.node, Input::ProcessEnded { resource });
+            return self.feed_input(monitor.node, Input::ProcessExited { resource });
         }
         let period = monitor.action.period(&monitor.spec).unwrap_or_default().max(ms(50));
         self.schedule(period, SimEvent::DriverCheck(monitor));

@@ -19,21 +19,21 @@ pub struct Excuses {
     split_since: Option<Timestamp>,
     /// The time at which each node of a pair last received a heartbeat from its peer; zero if it has received none
     /// since either node was off.
-    pub(crate) heard_at: [Timestamp; 2],
+    pub(crate) last_heartbeat_at: [Timestamp; 2],
     /// The incarnation and number of the last heartbeat that each node of a pair received.
     last_heartbeat: [Option<(Incarnation, MessageNumber)>; 2],
-    /// The time since which one daemon of a pair has been unable to hear the other, for any reason.
-    apart_since: Option<Timestamp>,
+    /// The time since which one daemon of a pair has been unable to receive the other's heartbeats, for any reason.
+    out_of_contact_since: Option<Timestamp>,
     /// The time since which all nodes have agreed and no resource has run twice.
     resolved_since: Option<Timestamp>,
     /// For each node, true if it reached the ping target during the split.
     reached_ping: Vec<bool>,
     /// True if two nodes may answer for an address.
-    pub two_addresses: bool,
+    pub allows_two_addresses: bool,
     /// True if two nodes may run a script resource.
-    pub two_scripts: bool,
+    pub allows_two_scripts: bool,
     /// True if two nodes may mount a file system.
-    two_mounts: bool,
+    allows_two_mounts: bool,
     /// The resources that were started by hand.
     pub started_by_hand: BTreeSet<ResourceId>,
     /// The resources whose agent has ever reported a false status. This does not permit two owners; it only explains
@@ -42,10 +42,12 @@ pub struct Excuses {
     /// The nodes that a fence device has falsely reported as off.
     false_fences: BTreeMap<usize, FalseFence>,
     /// The nodes that a cluster state may wrongly show as running nothing during this episode.
-    undetectable: BTreeSet<usize>,
-    /// True if a node has lost its stored promises, or has got a package that cannot read them.
+    undetectable_owners: BTreeSet<usize>,
+    /// True if a node has lost its stored state, including its Paxos promises, or has been downgraded to a version that
+    /// cannot read that state.
     pub state_was_lost: bool,
-    /// True if two hosts have used one node's name, so that neither has all of that node's promises.
+    /// True if two hosts have used the same node name. Neither host then has all Paxos promises that were made under
+    /// that name.
     pub had_duplicate: bool,
     /// The epochs that were founded without a predecessor.
     founded_epochs: BTreeSet<EpochName>,
@@ -60,13 +62,14 @@ pub struct Excuses {
 /// A fence device's false report that a running node is off.
 #[derive(Clone, Debug, Default)]
 struct FalseFence {
-    /// The resources that may run on this node and on another one. They are those that the node ran or was believed to
-    /// run at the time of the report, and those that it has since taken over from nodes that it fenced.
+    /// The resources that may run both on the falsely fenced node and elsewhere. These are the resources that the node
+    /// ran, or was believed to run, at the time of the false report. Resources that it has since taken over by fencing
+    /// other nodes are added.
     resources: BTreeSet<ResourceId>,
     /// The time since which the node has been a member again.
     rejoined_at: Option<Timestamp>,
     /// The nodes that received the false report, and may have it in their log.
-    misinformed: BTreeSet<usize>,
+    misinformed_nodes: BTreeSet<usize>,
     /// True if the report has no effect any more, except on misinformed nodes that are off.
     is_over: bool,
 }
@@ -84,20 +87,22 @@ impl Excuses {
         };
         if self.last_heartbeat[node].is_none_or(is_newer) {
             self.last_heartbeat[node] = Some((heartbeat.incarnation, heartbeat.number));
-            self.heard_at[node] = now;
+            self.last_heartbeat_at[node] = now;
         }
     }
 
-    /// Returns true if anything is excused now, or may be excused soon.
+    /// Returns true if the checkers currently tolerate two owners of a resource, or if a split has begun that may lead
+    /// to this.
     pub fn is_active(&self) -> bool {
-        self.two_addresses
-            || self.two_scripts
+        self.allows_two_addresses
+            || self.allows_two_scripts
             || self.has_false_fence()
             || self.split_since.is_some()
-            || self.apart_since.is_some()
+            || self.out_of_contact_since.is_some()
     }
 
-    /// Returns true if a node counts as off, or may come to, because a fence device lied.
+    /// Returns true if a fence device has falsely reported a running node as off, and that report can still affect the
+    /// cluster.
     pub fn has_false_fence(&self) -> bool {
         self.false_fences.values().any(|fence| !fence.is_over)
     }
@@ -111,9 +116,9 @@ impl Excuses {
     /// Returns true if two nodes may run a resource of this kind now.
     pub fn permits_two_owners(&self, spec: &ResourceSpec) -> bool {
         match spec.kind {
-            ResourceKind::Address(_) => self.two_addresses,
-            ResourceKind::Filesystem { .. } => self.two_mounts,
-            _ => self.two_scripts,
+            ResourceKind::Address(_) => self.allows_two_addresses,
+            ResourceKind::Filesystem { .. } => self.allows_two_mounts,
+            _ => self.allows_two_scripts,
         }
     }
 
@@ -130,14 +135,14 @@ impl Excuses {
     /// Records that a node has announced an epoch without a predecessor, and excuses two owners if a second such epoch
     /// was unavoidable.
     ///
-    /// Voters that have lost their state can found an epoch beside a node that remembers the old one, because no
-    /// majority is left to forbid that (R-LEDGER-3). If `are_strangers`, the nodes have different configurations and
-    /// have never heard each other, so they cannot know of the other epoch.
-    pub(crate) fn on_epoch_founded(&mut self, epoch: &EpochName, is_pair: bool, are_strangers: bool) {
-        let forbidden = !are_strangers && (is_pair || !self.state_was_lost);
+    /// Voters that have lost their state can found a new epoch while another node still remembers the old one, because
+    /// no majority is left to prevent it (R-LEDGER-3). A second epoch is also unavoidable if the nodes have different
+    /// configurations and have never received each other's heartbeats; the last argument is true in that case.
+    pub(crate) fn on_epoch_founded(&mut self, epoch: &EpochName, is_pair: bool, is_unaware_of_other_epoch: bool) {
+        let forbidden = !is_unaware_of_other_epoch && (is_pair || !self.state_was_lost);
         if self.founded_epochs.insert(epoch.clone()) && self.founded_epochs.len() > 1 && !forbidden {
-            self.two_addresses = true;
-            (self.two_scripts, self.two_mounts) = (true, true);
+            self.allows_two_addresses = true;
+            (self.allows_two_scripts, self.allows_two_mounts) = (true, true);
             self.is_fully_observed = false;
             self.episode += 1;
         }
@@ -146,12 +151,12 @@ impl Excuses {
     /// Excuses two owners because no other node can know that `node` is still running resources, as with a paused
     /// virtual machine.
     pub(crate) fn excuse_undetectable_owner(&mut self, node: usize) {
-        self.undetectable.insert(node);
-        if !self.two_addresses {
+        self.undetectable_owners.insert(node);
+        if !self.allows_two_addresses {
             self.episode += 1;
         }
-        self.two_addresses = true;
-        (self.two_scripts, self.two_mounts) = (true, true);
+        self.allows_two_addresses = true;
+        (self.allows_two_scripts, self.allows_two_mounts) = (true, true);
         self.is_fully_observed = false;
     }
 }
@@ -180,30 +185,32 @@ pub(crate) fn on_false_fence(site: &mut Site, requester: usize, target: usize) {
         return;
     }
 
-    let resources = possibly_running(site, target);
+    let resources = possibly_running_resources(site, target);
     let fence = site.excuses.false_fences.entry(target).or_default();
     fence.resources.extend(resources);
-    fence.misinformed.insert(requester);
+    fence.misinformed_nodes.insert(requester);
     (fence.rejoined_at, fence.is_over) = (None, false);
 }
 
-/// Records that a fence device really switches `node` off. A falsely fenced node may now take over its resources, while
-/// `node` still has that node as off in its log and continues with them after its boot.
+/// Records that a fence device really switches `node` off, which extends the excuses for falsely fenced nodes.
+///
+/// A falsely fenced node may now take over the resources of `node`. But the log of `node` still shows that other node
+/// as off, so `node` may start the same resources again after its boot.
 pub(crate) fn on_fenced(site: &mut Site, node: usize) {
     if site.excuses.false_fences.is_empty() {
         return;
     }
-    let resources = possibly_running(site, node);
+    let resources = possibly_running_resources(site, node);
     for (_, fence) in site.excuses.false_fences.iter_mut().filter(|(target, _)| **target != node) {
         fence.resources.extend(resources.iter().cloned());
     }
 }
 
 /// Returns the resources that a node is running, and those that any cluster state shows as active on it.
-fn possibly_running(site: &Site, node: usize) -> BTreeSet<ResourceId> {
+fn possibly_running_resources(site: &Site, node: usize) -> BTreeSet<ResourceId> {
     let name = &site.layout.names[node];
     let states = site.hosts.iter().filter_map(|host| host.controller.as_ref()?.cluster_state());
-    let believed = states.flat_map(|state| state.active_on(name)).cloned();
+    let believed = states.flat_map(|state| state.resources_active_on(name)).cloned();
     site.hosts[node].kernel.running.keys().cloned().chain(believed).collect()
 }
 
@@ -224,14 +231,14 @@ fn expire_false_fences(excuses: &mut Excuses, site: &Site) {
 
         let rejoined_at = *fence.rejoined_at.get_or_insert(site.now);
         fence.is_over = site.now.since(rejoined_at) > ms(100);
-        !fence.is_over || fence.misinformed.iter().any(|node| !site.hosts[*node].powered)
+        !fence.is_over || fence.misinformed_nodes.iter().any(|node| !site.hosts[*node].powered)
     });
 }
 
 /// Returns true if `node` is a member in the cluster state of every node that has power.
 fn is_member_everywhere(site: &Site, node: usize) -> bool {
     let name = &site.layout.names[node];
-    let mut powered = site.nodes().filter(|node| site.hosts[*node].powered && !site.is_outside(*node));
+    let mut powered = site.nodes().filter(|node| site.hosts[*node].powered && !site.is_unlisted(*node));
     powered.all(|node| {
         let state = site.hosts[node].controller.as_ref().and_then(|controller| controller.cluster_state());
         state.and_then(|state| state.nodes.get(name)).is_some_and(|entry| entry.member.as_str() == "admitted")
@@ -239,12 +246,12 @@ fn is_member_everywhere(site: &Site, node: usize) -> bool {
 }
 
 /// Updates the excuses for the current time.
-pub(crate) fn update(site: &mut Site) {
+pub(crate) fn update_excuses(site: &mut Site) {
     let mut excuses = std::mem::take(&mut site.excuses);
     if site.is_pair() {
-        update_pair(&mut excuses, site);
+        update_pair_excuses(&mut excuses, site);
     } else {
-        (excuses.split_since, excuses.apart_since) = (None, None);
+        (excuses.split_since, excuses.out_of_contact_since) = (None, None);
     }
 
     expire_excuses(&mut excuses, site);
@@ -253,7 +260,7 @@ pub(crate) fn update(site: &mut Site) {
 }
 
 /// Excuses two owners in a pair that has been separated for long enough, if its protection lets both nodes continue.
-fn update_pair(excuses: &mut Excuses, site: &Site) {
+fn update_pair_excuses(excuses: &mut Excuses, site: &Site) {
     let now = site.now;
     let [a, b] = [&site.hosts[0], &site.hosts[1]];
     let powered = a.powered && b.powered;
@@ -261,12 +268,12 @@ fn update_pair(excuses: &mut Excuses, site: &Site) {
     let min_absence = site.layout.timing.deadtime * 3 / 4;
 
     let apart = powered && !(together && a.is_responsive() && b.is_responsive());
-    let silence = now.since(excuses.heard_at[0].min(excuses.heard_at[1]));
+    let silence = now.since(excuses.last_heartbeat_at[0].min(excuses.last_heartbeat_at[1]));
     let continues = apart || (powered && silence > site.layout.timing.keepalive * 2);
     excuses.split_since = excuses.split_since.or((!together).then_some(now)).filter(|_| continues);
 
     // Packets that were lost before the split count towards its length. A node that has just booted has lost none.
-    let was_heard = !excuses.heard_at.contains(&Timestamp::ZERO);
+    let was_heard = !excuses.last_heartbeat_at.contains(&Timestamp::ZERO);
     let has_timed_out = was_heard && silence > site.layout.timing.deadtime * 19 / 20;
     let is_long = |since: Timestamp| now.since(since) > min_absence || has_timed_out;
 
@@ -279,7 +286,7 @@ fn update_pair(excuses: &mut Excuses, site: &Site) {
             let alone = host.announced.as_ref().is_some_and(|announced| announced.voters == 1);
             excuses.reached_ping[node] |= alone || (host.pingable && host.carrier[0]);
         }
-        let both_may_continue = match (site.layout.is_exclusive(), site.layout.tiebreaker) {
+        let both_may_continue = match (site.layout.prevents_split_brain(), site.layout.tiebreaker) {
             // A node that continues has fenced its peer, or holds the disk lock.
             (true, _) => false,
             (false, true) => excuses.reached_ping[..2] == [true; 2],
@@ -292,8 +299,8 @@ fn update_pair(excuses: &mut Excuses, site: &Site) {
         // A node whose ha.cf lists three nodes no longer continues alone.
         let may_continue_alone = [a, b].iter().any(|host| host.node_list.len() <= 2);
         let would_continue = has_sole_voter || (may_continue_alone && is_long(since));
-        if !excuses.two_addresses && both_may_continue && would_continue {
-            excuses.two_addresses = true;
+        if !excuses.allows_two_addresses && both_may_continue && would_continue {
+            excuses.allows_two_addresses = true;
             excuses.episode += 1;
             excuses.is_fully_observed = true;
             excuses.incarnations = vec![a.incarnation, b.incarnation];
@@ -302,41 +309,43 @@ fn update_pair(excuses: &mut Excuses, site: &Site) {
         excuses.reached_ping.fill(false);
     }
 
-    excuses.apart_since = if apart { excuses.apart_since.or(Some(now)) } else { None };
-    let absent = excuses.apart_since.is_some_and(is_long);
+    excuses.out_of_contact_since = if apart { excuses.out_of_contact_since.or(Some(now)) } else { None };
+    let absent = excuses.out_of_contact_since.is_some_and(is_long);
     let has_same_daemons = excuses.incarnations == [a.incarnation, b.incarnation];
     excuses.is_fully_observed &= has_same_daemons && a.is_responsive() && b.is_responsive();
 
     let layout = &site.layout;
     let has_weak_permit = layout.tiebreaker || layout.unfenced || layout.tiebreaker_disk;
     let permitted = has_weak_permit && !layout.powers_off_lost_nodes();
-    excuses.two_scripts |= (absent && permitted) || excuses.two_addresses;
-    excuses.two_mounts |= (absent && permitted && !site.layout.tiebreaker_disk) || excuses.two_addresses;
+    excuses.allows_two_scripts |= (absent && permitted) || excuses.allows_two_addresses;
+    excuses.allows_two_mounts |= (absent && permitted && !site.layout.tiebreaker_disk) || excuses.allows_two_addresses;
 }
 
 /// Ends the excuses once all nodes agree again and no resource has run twice for 100 ms.
 fn expire_excuses(excuses: &mut Excuses, site: &Site) {
     let now = site.now;
-    let absent = excuses.apart_since.is_some_and(|at| now.since(at) > site.layout.timing.deadtime * 3 / 4);
-    if !(excuses.two_addresses || excuses.two_scripts) || absent || !cluster_agrees(site) {
+    let absent = excuses.out_of_contact_since.is_some_and(|at| now.since(at) > site.layout.timing.deadtime * 3 / 4);
+    if !(excuses.allows_two_addresses || excuses.allows_two_scripts) || absent || !cluster_agrees(site) {
         excuses.resolved_since = None;
         return;
     }
 
     let since = *excuses.resolved_since.get_or_insert(now);
-    if site.has_duplicates() || excuses.undetectable.iter().any(|node| runs_cleared_resource(excuses, site, *node)) {
+    if site.has_duplicates()
+        || excuses.undetectable_owners.iter().any(|node| runs_cleared_resource(excuses, site, *node))
+    {
         excuses.resolved_since = None;
     } else if now.since(since) > ms(100) {
-        excuses.two_addresses = false;
-        (excuses.two_scripts, excuses.two_mounts) = (false, false);
-        excuses.undetectable.clear();
+        excuses.allows_two_addresses = false;
+        (excuses.allows_two_scripts, excuses.allows_two_mounts) = (false, false);
+        excuses.undetectable_owners.clear();
     }
 }
 
 /// Returns true if a node is still running a resource that some cluster state shows as stopped there.
 fn runs_cleared_resource(excuses: &Excuses, site: &Site, node: usize) -> bool {
     let states = || site.hosts.iter().filter_map(|host| host.controller.as_ref()?.cluster_state());
-    let is_cleared = |id: &ResourceId| states().any(|state| state.flag(id, &site.layout.names[node]).is_none());
+    let is_cleared = |id: &ResourceId| states().any(|state| state.active_flag(id, &site.layout.names[node]).is_none());
     site.hosts[node].kernel.running.keys().any(|id| !excuses.was_started_by_hand(id) && is_cleared(id))
 }
 
@@ -344,7 +353,7 @@ fn runs_cleared_resource(excuses: &Excuses, site: &Site, node: usize) -> bool {
 /// must have several voters, unless only one node has power.
 fn cluster_agrees(site: &Site) -> bool {
     let mut epochs: BTreeSet<Option<&EpochName>> = BTreeSet::new();
-    let is_relevant = |node: usize| site.hosts[node].powered && !site.is_outside(node);
+    let is_relevant = |node: usize| site.hosts[node].powered && !site.is_unlisted(node);
     let alone = site.nodes().filter(|node| is_relevant(*node)).count() == 1;
 
     for node in site.nodes().filter(|node| is_relevant(*node)) {

@@ -7,17 +7,17 @@ use crate::kernel::ActiveResource;
 use crate::layout::{ms, us};
 use crate::mutant::Mutant;
 use crate::queue::SimEvent;
-use crate::world::World;
+use crate::world::Simulator;
 use hearth_controller::{AddressChange, Input, Output};
 use hearth_types::{OpAction, OpId, OpOutcome, OpRequest, OpResult, ResourceId, Timestamp};
 use std::sync::Arc;
 use std::time::Duration;
 
 /// The longest delay with which the kernel removes an address whose lifetime has ended.
-const EXPIRY_LATE_MAX: Duration = ms(1000);
+const ADDRESS_EXPIRY_DELAY_MAX: Duration = ms(1000);
 
-impl World {
-    pub(crate) fn execute(&mut self, node: usize, output: Output) {
+impl Simulator {
+    pub(crate) fn execute_output(&mut self, node: usize, output: Output) {
         let now = self.site.now;
         self.site.hosts[node].halted |= matches!(output, Output::Halt { .. });
         self.execute_duty(node, &output);
@@ -28,7 +28,7 @@ impl World {
                 if self.site.mutant == Some(Mutant::PetsWhileUnclean) && host.reset_at.is_some() {
                     self.pet_watchdog(node);
                 }
-                self.send(node, link, version, message);
+                self.send_message(node, link, version, message);
             }
             Output::PetWatchdog { not_after, .. } => self.pet_watchdog_before(node, not_after),
             Output::CloseWatchdog => host.reset_at = None,
@@ -56,7 +56,7 @@ impl World {
             Output::RenewLifetime { resources, lifetime, not_after } => {
                 if host.clock.to_local(now) <= not_after {
                     for resource in resources.iter() {
-                        let expires = self.lifetime_end(node, lifetime);
+                        let expires = self.address_expiry_time(node, lifetime);
                         if let Some(active) = self.site.hosts[node].kernel.running.get_mut(resource) {
                             active.expires = Some(expires);
                         }
@@ -65,8 +65,8 @@ impl World {
             }
             Output::Slot { command } => self.handle_slot_command(node, command),
             Output::Tiebreaker { command } => self.handle_tiebreaker_command(node, command),
-            Output::Fence { id, device, node: target, task, timeout, heard_at } => {
-                self.execute_fence(node, &device, (id, &target, task), (timeout, heard_at));
+            Output::Fence { id, device, node: target, task, timeout, last_packet_at } => {
+                self.execute_fence(node, &device, (id, &target, task), (timeout, last_packet_at));
             }
             Output::Alert { id, alert, .. } => {
                 let incarnation = host.incarnation;
@@ -78,7 +78,7 @@ impl World {
                 ));
                 self.schedule(ms(20), SimEvent::AlertDone { node, incarnation, id });
             }
-            Output::ChangeNodeList { id, change, commit } => self.schedule_list_change(node, id, change, commit),
+            Output::ChangeNodeList { id, change, commit } => self.schedule_node_list_change(node, id, change, commit),
             Output::WriteResources { id, text } => self.schedule_resources_write(node, id, &text),
             Output::ProbeAddresses { resources } => {
                 host.probed_addresses = resources.into_iter().collect();
@@ -96,13 +96,14 @@ impl World {
             Output::Event(event) => self.handle_event(node, event),
             Output::Halt { .. } => {
                 host.absent_since = Some(now);
-                host.lose_daemon();
+                host.discard_daemon();
                 self.close_watchdog(node);
             }
             Output::InstallVersion { version, base } => self.begin_installation(node, version, base),
             // `execute_duty` and `offer` have handled these.
             Output::RunChecks { .. } | Output::Notify(_) | Output::MembersStopped(_) | Output::Persist { .. } => {}
-            // These decide nothing: the simulated kernel needs no setup, and drivers fetch files from each other directly.
+            // These outputs need no simulation: the simulated kernel needs no setup, and the simulated drivers fetch
+            // files from each other directly.
             Output::AdoptAddresses { .. }
             | Output::ConfigureGate { .. }
             | Output::Announce { .. }
@@ -115,7 +116,7 @@ impl World {
         let host = &mut self.site.hosts[node];
         let incarnation = host.incarnation;
         let Some((&key, op)) = host.ops.iter_mut().find(|(_, op)| op.incarnation == incarnation && op.id == id) else {
-            host.agents.unwatched.insert((incarnation, id));
+            host.agents.cancelled_watches.insert((incarnation, id));
             return;
         };
 
@@ -134,9 +135,9 @@ impl World {
         }
     }
 
-    fn schedule_list_change(&mut self, node: usize, id: u64, change: hearth_config::NodeListChange, commit: bool) {
+    fn schedule_node_list_change(&mut self, node: usize, id: u64, change: hearth_config::NodeListChange, commit: bool) {
         let incarnation = self.site.hosts[node].incarnation;
-        self.schedule(ms(3), SimEvent::ChangesList { node, incarnation, id, change, commit });
+        self.schedule(ms(3), SimEvent::ChangeNodeList { node, incarnation, id, change, commit });
     }
 
     fn handle_reply(&mut self, node: usize, token: u64, reply: hearth_control::Reply, more: bool) {
@@ -174,10 +175,10 @@ impl World {
     }
 
     /// Returns the real time at which the kernel removes an address whose lifetime begins now.
-    fn lifetime_end(&mut self, node: usize, lifetime: Duration) -> Timestamp {
+    fn address_expiry_time(&mut self, node: usize, lifetime: Duration) -> Timestamp {
         let now = self.site.now;
         let host = &mut self.site.hosts[node];
-        let lateness = host.rng.duration(Duration::ZERO, EXPIRY_LATE_MAX);
+        let lateness = host.rng.duration(Duration::ZERO, ADDRESS_EXPIRY_DELAY_MAX);
         host.clock.to_real(host.clock.to_local(now) + lifetime + lateness)
     }
 
@@ -224,14 +225,15 @@ impl World {
 
         let (planned, mut duration) = host.agents.plan_outcome(&mut host.rng, request.action, &spec, request.timeout);
         if self.site.mutant == Some(Mutant::MovesForever) {
-            // Slow agents would put an end to this mutant's moves.
+            // Keep the operations short, because slow agents would interrupt the endless moves that this mutant must
+            // cause.
             duration = duration.min(ms(1));
         }
         let planned = if is_late { PlannedOutcome::Late } else { planned };
         match request.action {
             OpAction::Start if is_late => duration = us(100),
             OpAction::Start => {
-                *host.starts.entry(spec.id.clone()).or_default() += 1;
+                *host.start_counts.entry(spec.id.clone()).or_default() += 1;
                 if spec.address().is_none() && !is_service(&spec) {
                     // Whatever the outcome of the start, parts of the resource may be running from now on.
                     let active = ActiveResource { spec: spec.clone(), expires: None };
@@ -239,7 +241,7 @@ impl World {
                 }
             }
             OpAction::Stop => {
-                host.stops += 1;
+                host.stop_count += 1;
                 if spec.address().is_some() && planned == PlannedOutcome::Succeeds {
                     host.kernel.remove(now, &spec.id);
                 }
@@ -278,7 +280,7 @@ impl World {
         }
         let Some(op) = self.site.hosts[node].ops.remove(&key) else { return };
 
-        let expires = op.lifetime.map(|lifetime| self.lifetime_end(node, lifetime));
+        let expires = op.lifetime.map(|lifetime| self.address_expiry_time(node, lifetime));
         let host = &mut self.site.hosts[node];
         let is_script = op.spec.address().is_none();
         let is_check = matches!(op.action, OpAction::Probe | OpAction::Monitor);
@@ -287,10 +289,10 @@ impl World {
             _ if is_service(&op.spec) => self.end_service_op(node, &op),
             (Some(Mutant::StopLies), OpAction::Stop) if is_script => OpOutcome::Ok,
             // The resource has arrived by migration, and this node has never started it.
-            (Some(Mutant::KeepsMigratedResources), OpAction::Stop) if !host.starts.contains_key(&op.spec.id) => {
+            (Some(Mutant::KeepsMigratedResources), OpAction::Stop) if !host.start_counts.contains_key(&op.spec.id) => {
                 OpOutcome::Ok
             }
-            (_, OpAction::MigrateTo | OpAction::MigrateFrom) => self.migrate(node, &op),
+            (_, OpAction::MigrateTo | OpAction::MigrateFrom) => self.finish_migration_op(node, &op),
             (Some(Mutant::ProbesReportStopped), OpAction::Probe) => OpOutcome::NotRunning,
             (Some(Mutant::ProbesReportRunning), OpAction::Probe) => OpOutcome::Ok,
             _ if false_status.is_some() && !op.cancelled => false_status.unwrap_or(OpOutcome::Ok),
@@ -303,7 +305,7 @@ impl World {
         let host = &mut self.site.hosts[node];
         let has_lifetime = host.kernel.running.get(&op.spec.id).is_some_and(|active| active.expires.is_some());
         if op.action == OpAction::Start && has_lifetime {
-            self.schedule(ms(500), SimEvent::Expire { node, resource: op.spec.id.clone() });
+            self.schedule(ms(500), SimEvent::AddressExpiry { node, resource: op.spec.id.clone() });
         }
 
         if matches!(outcome, OpOutcome::Failed { code: Some(_), .. } | OpOutcome::TimedOut { .. }) {
@@ -331,9 +333,9 @@ impl World {
             let forced = needs_kill && op.action == OpAction::Stop && outcome == OpOutcome::Ok;
             let remark = forced.then(|| "its stop did nothing; KILL sent to it".to_owned());
             if self.start_driver_monitor(node, key, &op, &outcome) {
-                self.feed(node, Input::Watched { resource: op.spec.id.clone() });
+                self.feed_input(node, Input::Watched { resource: op.spec.id.clone() });
             }
-            self.feed(node, Input::OpFinished(OpResult { id: op.id, outcome, duration, remark }));
+            self.feed_input(node, Input::OpFinished(OpResult { id: op.id, outcome, duration, remark }));
         }
     }
 
@@ -346,10 +348,10 @@ impl World {
 
         if now < at || fails_open || !host.is_kernel_running() {
             let wait = at.since(now).max(ms(500));
-            return self.schedule(wait, SimEvent::Expire { node, resource });
+            return self.schedule(wait, SimEvent::AddressExpiry { node, resource });
         }
         host.kernel.remove(now, &resource);
-        self.feed(node, Input::AddressChanged { resource, change: AddressChange::Expired });
+        self.feed_input(node, Input::AddressChanged { resource, change: AddressChange::Expired });
     }
 
     /// Probes the network for the addresses and peers that the daemon has asked about, and schedules the next round.
@@ -370,12 +372,12 @@ impl World {
         let (peers, addresses) = (host.probed_peers.clone(), host.probed_addresses.clone());
         let has_carrier = host.carrier[0];
         if has_carrier && !addresses.is_empty() {
-            self.feed(node, Input::AddressProbesSent { resources: addresses.iter().cloned().collect() });
+            self.feed_input(node, Input::AddressProbesSent { resources: addresses.iter().cloned().collect() });
         }
 
         for resource in addresses {
             if !has_carrier {
-                self.feed(node, Input::AddressProbeFailed { resource, error: "the network is down".into() });
+                self.feed_input(node, Input::AddressProbeFailed { resource, error: "the network is down".into() });
                 continue;
             }
             for other in self.site.nodes().filter(|other| *other != node) {
@@ -383,7 +385,7 @@ impl World {
                 let answers = self.site.hosts[other].answers_until(&resource) > self.site.now;
                 if is_connected && answers && !self.drops_packet(0) {
                     let hardware = mac_address(other);
-                    self.feed(
+                    self.feed_input(
                         node,
                         Input::AddressProbeAnswered { resource: resource.clone(), hardware, is_echo: false },
                     );
@@ -397,7 +399,7 @@ impl World {
             if (0..self.site.layout.links.len()).any(is_connected) && !self.drops_packet(0) {
                 let name = self.site.layout.names[peer].clone();
                 let hardware = self.site.probe_passes(node, peer, 0).then(|| mac_address(peer));
-                self.feed(node, Input::PeerAnswered { node: name, is_echo: hardware.is_none(), hardware });
+                self.feed_input(node, Input::PeerAnswered { node: name, is_echo: hardware.is_none(), hardware });
             }
         }
     }
@@ -421,7 +423,7 @@ impl World {
 
         let sent_at = host.local_time(self.site.now);
         if host.pingable || self.site.mutant == Some(Mutant::HidesPingLoss) {
-            self.feed(node, Input::PingAnswered { target: "router".into(), sent_at, from: None });
+            self.feed_input(node, Input::PingAnswered { target: "router".into(), sent_at, from: None });
         }
 
         if self.site.layout.pings_members {
@@ -432,7 +434,7 @@ impl World {
             let members: Vec<usize> = self.site.final_nodes().into_iter().filter(answers).collect();
             for member in members {
                 let target = self.site.name(member).to_owned();
-                self.feed(node, Input::PingAnswered { target, sent_at, from: None });
+                self.feed_input(node, Input::PingAnswered { target, sent_at, from: None });
             }
         }
     }

@@ -2,10 +2,10 @@
 
 use crate::act::{FeatureAct, ProgramMode};
 use crate::kernel::ActiveResource;
-use crate::{Mutant, World};
+use crate::{Mutant, Simulator};
 use hearth_control::Request;
 
-impl World {
+impl Simulator {
     pub(crate) fn act_on_feature(&mut self, node: usize, act: &FeatureAct) {
         let (now, mutant) = (self.site.now, self.site.mutant);
         let programs = &mut self.site.hosts[node].programs;
@@ -26,7 +26,7 @@ impl World {
                 self.request(node, Request::NodeStandby { node: target, on: *on, force: false, wait: true });
             }
             FeatureAct::StopAll => _ = self.request(node, Request::StopAll),
-            FeatureAct::Apply(variant) => self.apply(node, *variant),
+            FeatureAct::Apply(variant) => self.apply_variant(node, *variant),
             FeatureAct::Adopt => {
                 self.power_on(node);
                 self.site.hosts[node].adopts = mutant != Some(Mutant::IgnoresAdoption);
@@ -35,14 +35,15 @@ impl World {
         }
     }
 
-    /// Starts the resources of a group behind the daemon's back, as another cluster manager would have left them.
+    /// Starts the resources of a group without the daemon's knowledge, as if another cluster manager had left them
+    /// running.
     fn leave_running(&mut self, node: usize, group: &str) {
         let host = &mut self.site.hosts[node];
         let Some(group) = host.config.resources.group(&group.into()).filter(|_| host.powered) else { return };
         for spec in &group.resources {
             host.kernel.running.insert(spec.id.clone(), ActiveResource { spec: spec.clone(), expires: None });
             if let Some(provider) = host.config.addressing.providers.get(&spec.id) {
-                self.site.assigned.insert(provider.address.ip, node);
+                self.site.provider_assignments.insert(provider.address.ip, node);
             }
         }
     }
@@ -50,7 +51,7 @@ impl World {
 
 impl Mutant {
     /// Returns the request as a daemon with this defect understands it.
-    pub(crate) fn misread(self, mut request: Request) -> Request {
+    pub(crate) fn distort_request(self, mut request: Request) -> Request {
         match (self, &mut request) {
             (Mutant::MovesNothing, Request::Move { .. }) => return Request::Drill { text: "nothing moves".into() },
             (Mutant::IgnoresStandby, Request::NodeStandby { on, .. }) => *on = false,

@@ -4,18 +4,18 @@
 use crate::act::SwitchMode;
 use crate::check::Observation;
 use crate::excuse;
-use crate::layout::{SIDES, ms};
+use crate::layout::{POWER_SUPPLY_SIDES, ms};
 use crate::mutant::Mutant;
 use crate::power::BOOT_TIME;
 use crate::queue::SimEvent;
-use crate::world::World;
+use crate::world::Simulator;
 use hearth_config::{FenceDevice, FenceKind};
 use hearth_types::{FenceId, FenceTask, NodeName, Timestamp};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// The time for which a power strip stays off during a `reboot`.
-const STRIP_PAUSE: Duration = ms(300);
+const STRIP_REBOOT_OFF_TIME: Duration = ms(300);
 
 /// The power strip that feeds one power supply of a node.
 #[derive(Clone, Copy, Debug)]
@@ -26,10 +26,10 @@ pub struct PowerStrip {
     pub mode: SwitchMode,
 }
 
-impl World {
+impl Simulator {
     /// Replaces the fence devices with a single one like `fence_scsi`, which every node can use against every other.
     /// Must be called before any daemon starts.
-    pub fn fence_by_keys(&mut self) {
+    pub fn enable_disk_key_fencing(&mut self) {
         self.site.disk_keys = Some(BTreeSet::new());
         let targets = self.site.layout.names.iter().map(|name| (name.clone(), String::new())).collect();
         for host in &mut self.site.hosts {
@@ -48,22 +48,26 @@ impl World {
         node: usize,
         device: &FenceDevice,
         (id, target, task): (FenceId, &NodeName, FenceTask),
-        (timeout, heard_at): (Duration, Option<Timestamp>),
+        (timeout, last_packet_at): (Duration, Option<Timestamp>),
     ) {
         let Some(target) = self.site.layout.node(target.as_str()) else { return };
-        let side = SIDES.iter().position(|side| device.name.split('-').next() == Some(side));
+        let side = POWER_SUPPLY_SIDES.iter().position(|side| device.name.split('-').next() == Some(side));
         match (device.kind, side) {
             _ if task == FenceTask::Status => self.query_power_status(node, id, (target, side), timeout),
-            (FenceKind::Disk, _) => self.fence_by_pill(node, (id, target, task), timeout, heard_at),
+            (FenceKind::Disk, _) => self.fence_by_pill(node, (id, target, task), timeout, last_packet_at),
             // The node is unfencing itself, which needs no action from a device that switches power.
             (FenceKind::Agent, _) if target == node && self.site.disk_keys.is_none() => {
                 let (incarnation, result) =
                     (self.site.hosts[node].incarnation, Ok("there is nothing to do".to_owned()));
                 self.schedule(ms(20), SimEvent::FenceResponse { node, incarnation, id, result, duration: ms(20) });
             }
-            (_, Some(side)) => self.use_strip(node, id, (target, side), task, timeout),
-            (FenceKind::Agent, None) if self.site.disk_keys.is_some() => self.use_keys(node, id, target, task),
-            (FenceKind::Agent | FenceKind::Plugin, None) => self.use_power_switch(node, id, target, task, timeout),
+            (_, Some(side)) => self.execute_strip_task(node, id, (target, side), task, timeout),
+            (FenceKind::Agent, None) if self.site.disk_keys.is_some() => {
+                self.execute_disk_key_task(node, id, target, task)
+            }
+            (FenceKind::Agent | FenceKind::Plugin, None) => {
+                self.execute_power_switch_task(node, id, target, task, timeout)
+            }
         }
     }
 
@@ -99,7 +103,7 @@ impl World {
 
     /// Executes a task on the device that manages disk keys. A node without a key keeps running its resources, but
     /// cannot write. Revoking a key that does not exist fails.
-    fn use_keys(&mut self, node: usize, id: FenceId, target: usize, task: FenceTask) {
+    fn execute_disk_key_task(&mut self, node: usize, id: FenceId, target: usize, task: FenceTask) {
         let (requester, victim) = (self.site.name(node), self.site.name(target));
         let text = format!("{requester} orders the key of {victim}: {task}");
 
@@ -121,7 +125,14 @@ impl World {
     }
 
     /// Sends a command from `node` to the power switch of `target`.
-    fn use_power_switch(&mut self, node: usize, id: FenceId, target: usize, task: FenceTask, timeout: Duration) {
+    fn execute_power_switch_task(
+        &mut self,
+        node: usize,
+        id: FenceId,
+        target: usize,
+        task: FenceTask,
+        timeout: Duration,
+    ) {
         let is_check = task == FenceTask::Check;
         let is_reachable = self.site.hosts[target].is_responsive() && self.site.can_communicate(node, target);
         if self.site.mutant == Some(Mutant::NeverFencesFailedStop) && is_reachable && !is_check {
@@ -132,7 +143,7 @@ impl World {
 
         if !is_check {
             self.observe(&Observation::FenceRequested { node, target });
-            self.append_journal(crate::crm::Fact::Fenced(target));
+            self.append_journal(crate::crm::JournalFact::Fenced(target));
             let (requester, victim) = (self.site.name(node), self.site.name(target));
             self.add_to_timeline(format!("{requester} orders the power switch of {victim}"));
         }
@@ -190,7 +201,7 @@ impl World {
     }
 
     /// Resets the node if it has power, at the moment when its power switch acts on a fence command.
-    pub(crate) fn on_fence_acts(&mut self, node: usize) {
+    pub(crate) fn on_fence_takes_effect(&mut self, node: usize) {
         excuse::on_fenced(&mut self.site, node);
         if self.site.hosts[node].powered {
             self.observe(&Observation::SwitchedOff { node });
@@ -201,7 +212,7 @@ impl World {
     }
 
     /// Sends a command from `node` to one power strip of `target`.
-    fn use_strip(
+    fn execute_strip_task(
         &mut self,
         node: usize,
         id: FenceId,
@@ -218,7 +229,10 @@ impl World {
 
         if task != FenceTask::Check {
             let (requester, victim) = (self.site.name(node), self.site.name(target));
-            self.add_to_timeline(format!("{requester} orders the {} supply of {victim}: {task}", SIDES[side]));
+            self.add_to_timeline(format!(
+                "{requester} orders the {} supply of {victim}: {task}",
+                POWER_SUPPLY_SIDES[side]
+            ));
         }
         if matches!(task, FenceTask::Off | FenceTask::Reboot) {
             self.observe(&Observation::FenceRequested { node, target });
@@ -231,7 +245,7 @@ impl World {
         }
 
         let power_on_delay = match task {
-            FenceTask::Reboot => action_delay.map(|delay| delay + STRIP_PAUSE),
+            FenceTask::Reboot => action_delay.map(|delay| delay + STRIP_REBOOT_OFF_TIME),
             FenceTask::On => action_delay,
             FenceTask::Off | FenceTask::Check | FenceTask::Status => None,
         };
@@ -243,7 +257,7 @@ impl World {
             (SwitchMode::Hangs, _) => Duration::MAX,
             (_, FenceTask::Check) => ms(120),
             (SwitchMode::Slow | SwitchMode::RespondsLate, _) => ms(5020),
-            (_, FenceTask::Reboot) => STRIP_PAUSE + ms(120),
+            (_, FenceTask::Reboot) => STRIP_REBOOT_OFF_TIME + ms(120),
             _ => ms(120),
         };
         let (duration, result) = self.device_response("strip", mode, response_time, timeout);

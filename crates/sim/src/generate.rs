@@ -11,24 +11,27 @@ use hearth_types::{GroupSpec, RELEASED_WIRE_VERSION, ResourceSpec};
 use hearth_wire::NEWEST_VERSION;
 use std::time::Duration;
 
-/// The watchdog timeout. Together with a lease it is less than four seconds, so that resets occur within a run.
+/// The timeout of the simulated watchdogs. This timeout plus one lease is less than four seconds, so that resets occur
+/// within a run.
 pub(crate) const WATCHDOG_TIMEOUT: Duration = ms(3000);
-/// The most times that a node's carrier returns. Each return doubles the delay until the next one is accepted.
-const FLAPS_MAX: u32 = 2;
+/// The maximum number of times that a node's carrier returns in one run. Each return doubles the time that the daemon
+/// waits before it trusts the carrier again.
+const CARRIER_FLAPS_MAX: u32 = 2;
 /// The most nodes that are voters from the beginning (R-LEDGER-2).
 const VOTERS_MAX: usize = 7;
 
 /// Returns the cluster and the faults of a seed. `nodes` fixes the size of the cluster.
-pub fn draw(seed: u64, nodes: Option<usize>) -> Run {
-    features::add(draw_without_features(seed, nodes), false)
+pub fn draw_run(seed: u64, nodes: Option<usize>) -> Run {
+    features::add_features(draw_without_features(seed, nodes), false)
 }
 
-/// Returns the same run without node checks, hooks and the other optional features.
+/// Returns the same run as [`draw_run`], but without node checks, hooks and the other optional features.
 pub fn draw_without_features(seed: u64, nodes: Option<usize>) -> Run {
     let mut rng = Rng::new(seed, "layout");
     let mut layout = draw_layout(&mut rng, seed, nodes);
 
-    // Most pairs that have no other way to get a permit have fence devices, as has one in three of the larger clusters.
+    // Fence devices are given to most pairs that have no other way to get a permit, and to one in three larger
+    // clusters.
     let permille = match (layout.names.len(), layout.unfenced || layout.tiebreaker) {
         (2, false) => 800,
         (1 | 2, _) => 0,
@@ -52,8 +55,8 @@ pub fn draw_without_features(seed: u64, nodes: Option<usize>) -> Run {
     if let Some(last) = steps.last_mut() {
         last.wait = if rng.chance(800) { ms(2500) } else { ms(200) };
     }
-    if flapping::draw(&mut Rng::new(seed, "flapping"), &mut layout, &mut steps) {
-        return Run { seed, layout, steps, lost: Vec::new(), final_node_list: None };
+    if flapping::draw_repeated_fault(&mut Rng::new(seed, "flapping"), &mut layout, &mut steps) {
+        return Run { seed, layout, steps, lost_nodes: Vec::new(), final_node_list: None };
     }
 
     let mut flaps = vec![0; layout.names.len()];
@@ -68,29 +71,30 @@ pub fn draw_without_features(seed: u64, nodes: Option<usize>) -> Run {
     }
 
     // A run that changes the list of nodes loses no node permanently.
-    let lost = if layout.changing_node.is_some() { Vec::new() } else { draw_lost_nodes(&mut rng, &layout) };
-    draw_packages(&mut Rng::new(seed, "packages"), &layout, &mut steps);
+    let lost_nodes = if layout.changing_node.is_some() { Vec::new() } else { draw_lost_nodes(&mut rng, &layout) };
+    draw_version_changes(&mut Rng::new(seed, "packages"), &layout, &mut steps);
     draw_forced_stops(&mut Rng::new(seed, "forced"), &mut steps);
-    stuck::draw(&mut Rng::new(seed, "stuck"), &layout, &mut steps);
-    unprobed_freeze::draw(&mut Rng::new(seed, "blind"), &layout, &mut steps);
-    rare::duplicates(&mut Rng::new(seed, "clones"), &layout, &mut steps);
-    rare::hanging_disks(&mut Rng::new(seed, "hanging disks"), &layout, &mut steps);
-    rare::lock_path_faults(&mut Rng::new(seed, "paths"), &layout, &mut steps);
-    rare::late_fence_responses(&mut Rng::new(seed, "late words"), &mut layout, &mut steps);
-    rare::kills_before_reset(&mut Rng::new(seed, "last pets"), &layout, &mut steps);
-    rare::releases(&mut Rng::new(seed, "releases"), &layout, &mut steps);
-    rare::blocked_heartbeats(&mut Rng::new(seed, "deafness"), &layout, &mut steps);
+    stuck::insert_isolation_with_failing_stops(&mut Rng::new(seed, "stuck"), &layout, &mut steps);
+    unprobed_freeze::insert_unprobed_freeze(&mut Rng::new(seed, "blind"), &layout, &mut steps);
+    rare::add_duplicate_node(&mut Rng::new(seed, "clones"), &layout, &mut steps);
+    rare::add_hanging_disk(&mut Rng::new(seed, "hanging disks"), &layout, &mut steps);
+    rare::add_lock_path_faults(&mut Rng::new(seed, "paths"), &layout, &mut steps);
+    rare::add_late_fence_response(&mut Rng::new(seed, "late words"), &mut layout, &mut steps);
+    rare::add_kill_before_reset(&mut Rng::new(seed, "last pets"), &layout, &mut steps);
+    rare::add_release_commands(&mut Rng::new(seed, "releases"), &layout, &mut steps);
+    rare::add_blocked_heartbeats(&mut Rng::new(seed, "deafness"), &layout, &mut steps);
     rare::worsen_faults(&mut Rng::new(seed, "worse"), &mut steps);
-    let final_node_list = node_list::draw(&mut Rng::new(seed, "changes of the list"), &layout, &mut steps);
-    // Restores come after the other faults, so that a node that can detect the restore is up and connected at that
-    // moment.
-    restores::draw(&mut Rng::new(seed, "restores"), &layout, &mut steps);
-    timers::draw(&mut Rng::new(seed, "timers"), &layout, &mut steps);
-    Run { seed, layout, steps, lost, final_node_list }
+    let final_node_list =
+        node_list::insert_node_list_change(&mut Rng::new(seed, "changes of the list"), &layout, &mut steps);
+    // Restores from backup are inserted after the other faults. This ensures that a peer which can detect the restore
+    // is running and connected when it happens.
+    restores::insert_backup_and_restore(&mut Rng::new(seed, "restores"), &layout, &mut steps);
+    timers::insert_deadtime_changes(&mut Rng::new(seed, "timers"), &layout, &mut steps);
+    Run { seed, layout, steps, lost_nodes, final_node_list }
 }
 
 /// Adds upgrades and downgrades between the wire versions of releases to one run in three (R-WIRE-6).
-fn draw_packages(rng: &mut Rng, layout: &Layout, steps: &mut Vec<Step>) {
+fn draw_version_changes(rng: &mut Rng, layout: &Layout, steps: &mut Vec<Step>) {
     if !rng.chance(333) {
         return;
     }
@@ -128,8 +132,8 @@ fn draw_forced_stops(rng: &mut Rng, steps: &mut [Step]) {
     }
 }
 
-/// Returns the nodes that stay off for good. A pair may lose a node only if the other can continue without it, and a
-/// larger cluster keeps its majority.
+/// Returns the nodes that stay off permanently. A pair may lose a node only if the other node can continue alone. A
+/// larger cluster always keeps its majority.
 fn draw_lost_nodes(rng: &mut Rng, layout: &Layout) -> Vec<usize> {
     let nodes = layout.names.len();
     let tolerated_losses = if nodes == 2 {
@@ -164,7 +168,7 @@ fn draw_layout(rng: &mut Rng, seed: u64, nodes: Option<usize>) -> Layout {
     layout.auto_failback = rng.chance(250);
     layout.ucast = nodes == 2 && rng.chance(600);
     layout.drift = rng.chance(800);
-    layout.sealed = seed.is_multiple_of(10);
+    layout.authenticates_packets = seed.is_multiple_of(10);
     layout.alerts = seed.is_multiple_of(4);
     layout.watchdog = rng.chance(150).then_some(WATCHDOG_TIMEOUT);
     layout.late_watchdog = Rng::new(seed, "late watchdogs").chance(300);
@@ -194,9 +198,9 @@ fn draw_witness(seed: u64, layout: &mut Layout) {
     layout.witness = Some(witness);
     let (name, other) = (&layout.names[witness], &layout.names[(witness + 1) % layout.names.len()]);
     for group in layout.variants.iter_mut().flatten() {
-        group.preferred.retain(|preferred| preferred != name);
-        if group.preferred.is_empty() {
-            group.preferred.push(other.clone());
+        group.preferred_nodes.retain(|preferred| preferred != name);
+        if group.preferred_nodes.is_empty() {
+            group.preferred_nodes.push(other.clone());
         }
     }
 }
@@ -305,7 +309,7 @@ fn draw_cable_fault(rng: &mut Rng, layout: &Layout, node: usize, link: usize, fl
         return links.into_iter().map(|link| Act::Pull { node, link }).collect();
     }
     flaps[node] += 1;
-    if flaps[node] > FLAPS_MAX {
+    if flaps[node] > CARRIER_FLAPS_MAX {
         return vec![Act::Heal];
     }
     links.into_iter().map(|link| Act::Plug { node, link }).collect()

@@ -9,8 +9,8 @@ use crate::faults::node_list;
 use crate::layout::ms;
 use crate::shared_disk::PathMode;
 use crate::site::Site;
-use crate::swarm::{HEALED_WITHIN, Run};
-use crate::world::World;
+use crate::swarm::{RECOVERY_TIMEOUT, Run};
+use crate::world::Simulator;
 use hearth_control::Request;
 use hearth_types::{GroupSpec, NodeName, ResourceId};
 use hearth_wire::NEWEST_VERSION;
@@ -18,17 +18,22 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// The time for which the cluster must stay healthy to count as recovered.
-const STABLE_FOR: Duration = ms(1_500);
+const MIN_HEALTHY_DURATION: Duration = ms(1_500);
 
-/// The operator confirms no node as off during this many steps of 100 ms, so that the checkers evaluate the automatic
-/// failover.
+/// The number of 100 ms recovery steps before the simulated operator may run `confirm-off`. The delay lets the checkers
+/// evaluate the automatic failover first.
 const UNATTENDED_STEPS: usize = 50;
 
-/// Repairs every fault, and waits for the cluster to recover. The error is the obligation that is still open.
-pub(crate) fn heal(world: &mut World, lost: &[usize], quiet: Option<Duration>) -> Result<(), String> {
-    repair(world, lost);
+/// Repairs every fault, and waits for the cluster to recover. On a timeout, the error describes the recovery condition
+/// that is still unmet.
+pub(crate) fn repair_and_await_recovery(
+    world: &mut Simulator,
+    lost: &[usize],
+    quiet: Option<Duration>,
+) -> Result<(), String> {
+    repair_all_faults(world, lost);
 
-    let end = world.site.now + HEALED_WITHIN;
+    let end = world.site.now + RECOVERY_TIMEOUT;
     let (mut step, mut healthy_since) = (0, None);
     while world.site.now < end {
         world.run(ms(100));
@@ -37,21 +42,21 @@ pub(crate) fn heal(world: &mut World, lost: &[usize], quiet: Option<Duration>) -
         for node in world.site.final_nodes().into_iter().filter(|node| !lost.contains(node)) {
             // Restart a daemon whose orderly stop has only finished now.
             if world.site.hosts[node].halted {
-                world.start(node);
+                world.start_daemon(node);
             }
         }
         if step % 10 == 3 {
-            node_list::complete_change(world, step / 10);
+            node_list::complete_node_list_change(world, step / 10);
         }
 
-        if pending_recovery(&world.site).is_none() {
+        if recovery_blocker(&world.site).is_none() {
             let since = *healthy_since.get_or_insert(world.site.now);
             let stable_for = world.site.now.since(since);
             let quiet_for = world.site.now.since(world.last_activity_at);
             // A node with a longer deadtime is the last to notice that another node is lost.
             let extra_deadtime = world.site.longest_deadtime.saturating_sub(world.site.layout.timing.deadtime);
             let has_been_quiet = quiet.is_some_and(|quiet| stable_for.min(quiet_for) >= quiet + extra_deadtime);
-            if stable_for >= STABLE_FOR + extra_deadtime || has_been_quiet {
+            if stable_for >= MIN_HEALTHY_DURATION + extra_deadtime || has_been_quiet {
                 return Ok(());
             }
             continue;
@@ -69,18 +74,18 @@ pub(crate) fn heal(world: &mut World, lost: &[usize], quiet: Option<Duration>) -
         if step % 10 == 0 {
             clear_failed_agents(world, node);
             end_standby(world, node);
-            match world.site.layout.applies {
-                true if step > UNATTENDED_STEPS => apply_again(world, node),
+            match world.site.layout.uses_hearth_apply {
+                true if step > UNATTENDED_STEPS => reapply_configuration(world, node),
                 true => {}
                 false => reload_changed_files(world, node),
             }
         }
     }
-    Err(pending_recovery(&world.site).unwrap_or_else(|| "the cluster was healthy only briefly".to_owned()))
+    Err(recovery_blocker(&world.site).unwrap_or_else(|| "the cluster was healthy only briefly".to_owned()))
 }
 
 /// Runs `hearth clear` on `node` for each resource whose agent has failed or lied, and that the cluster counts as failed.
-fn clear_failed_agents(world: &mut World, node: usize) {
+fn clear_failed_agents(world: &mut Simulator, node: usize) {
     let site = &world.site;
     let Some(state) = site.hosts[node].controller.as_ref().and_then(|controller| controller.cluster_state()) else {
         return;
@@ -94,8 +99,9 @@ fn clear_failed_agents(world: &mut World, node: usize) {
     }
 }
 
-/// Runs `hearth reload` on `node` if its files were changed while the cluster could not accept that.
-fn reload_changed_files(world: &mut World, node: usize) {
+/// Runs `hearth reload` on `node` if the groups in its files differ from those in the cluster state. This happens when
+/// the files were edited while the cluster could not commit changes.
+fn reload_changed_files(world: &mut Simulator, node: usize) {
     let host = &world.site.hosts[node];
     let state = host.controller.as_ref().and_then(|controller| controller.cluster_state());
     let ids = |groups: &[GroupSpec]| groups.iter().map(|group| group.id.clone()).collect::<Vec<_>>();
@@ -105,7 +111,7 @@ fn reload_changed_files(world: &mut World, node: usize) {
 }
 
 /// Runs `hearth apply` on `node` if the nodes have different files, or the cluster runs other resources than those in them.
-fn apply_again(world: &mut World, node: usize) {
+fn reapply_configuration(world: &mut Simulator, node: usize) {
     let host = &world.site.hosts[node];
     let (local, agreed) = host.controller.as_ref().map(|controller| controller.resource_digests()).unwrap_or_default();
     let mut powered = world.site.hosts.iter().filter(|other| other.powered);
@@ -115,7 +121,7 @@ fn apply_again(world: &mut World, node: usize) {
 }
 
 /// Runs `hearth node online` on `node` for each node that its status shows in standby.
-fn end_standby(world: &mut World, node: usize) {
+fn end_standby(world: &mut Simulator, node: usize) {
     let state = world.site.hosts[node].controller.as_ref().and_then(|controller| controller.cluster_state());
     let names = state.into_iter().flat_map(|state| state.overrides.standby.keys());
     for target in names.filter_map(|name| world.site.layout.node(name.as_str())).collect::<Vec<_>>() {
@@ -125,7 +131,7 @@ fn end_standby(world: &mut World, node: usize) {
 
 /// Returns what still prevents the cluster from counting as recovered. This includes a slow write that began before the
 /// disk was repaired.
-fn pending_recovery(site: &Site) -> Option<String> {
+fn recovery_blocker(site: &Site) -> Option<String> {
     let writing_node = || site.nodes().find(|node| site.hosts[*node].disk.is_writing);
     let problem = check::health_problem(site).or_else(|| check::unmet_obligation(site));
     problem.or_else(|| writing_node().map(|node| format!("a write of {} is in progress", site.name(node))))
@@ -134,7 +140,7 @@ fn pending_recovery(site: &Site) -> Option<String> {
 /// Runs `hearth node confirm-off` for the lost nodes that the cluster is waiting for, on a different node every second.
 /// The cluster waits if it has fence devices, or if it knows neither what ran on a lost node nor an address at which to
 /// probe it.
-fn confirm_lost_nodes_off(world: &mut World, lost: &[usize], second: usize) {
+fn confirm_lost_nodes_off(world: &mut Simulator, lost: &[usize], second: usize) {
     let hosts = &world.site.hosts;
     let operator_node = second % hosts.len();
     let state = hosts[operator_node].controller.as_ref().and_then(|controller| controller.cluster_state());
@@ -153,13 +159,13 @@ fn confirm_lost_nodes_off(world: &mut World, lost: &[usize], second: usize) {
 }
 
 /// Stops the resources that were started by hand, on every node on which no cluster state shows them.
-fn stop_unrecorded_resources(world: &mut World) {
+fn stop_unrecorded_resources(world: &mut Simulator) {
     let now = world.site.now;
     let site = &mut world.site;
     for resource in site.excuses.started_by_hand.clone() {
         let is_recorded_on = |name: &NodeName| {
             let states = site.hosts.iter().filter_map(|host| host.controller.as_ref()?.cluster_state());
-            states.into_iter().any(|state| state.flag(&resource, name).is_some())
+            states.into_iter().any(|state| state.active_flag(&resource, name).is_some())
         };
         let unknown: Vec<usize> = site.nodes().filter(|node| !is_recorded_on(&site.layout.names[*node])).collect();
         for node in unknown {
@@ -169,7 +175,7 @@ fn stop_unrecorded_resources(world: &mut World) {
 }
 
 /// Repairs all hardware, agents and files at once, and starts every node that is not `lost`.
-fn repair(world: &mut World, lost: &[usize]) {
+fn repair_all_faults(world: &mut Simulator, lost: &[usize]) {
     world.add_to_timeline("everything heals");
     world.act(&Act::Heal);
     let variant = world.site.hosts.iter().map(|host| host.variant).max().unwrap_or(0);
@@ -199,7 +205,7 @@ fn repair(world: &mut World, lost: &[usize]) {
             world.act(&Act::Kill(node));
         }
 
-        if world.site.hosts[node].variant != variant && !world.site.layout.applies {
+        if world.site.hosts[node].variant != variant && !world.site.layout.uses_hearth_apply {
             world.act(&Act::Reload(node, variant));
         }
         if lost.contains(&node) {
@@ -215,7 +221,7 @@ fn repair(world: &mut World, lost: &[usize]) {
 ///
 /// No node may decide on behalf of voters that are lost or have forgotten the epoch. A voter forgets by losing its
 /// state, by a restore of an older copy, by having a duplicate, or by getting a package that cannot read its state.
-pub(crate) fn is_unrecoverable(world: &World, run: &Run) -> bool {
+pub(crate) fn is_unrecoverable(world: &Simulator, run: &Run) -> bool {
     let hosts = &world.site.hosts;
     let states = || hosts.iter().filter_map(|host| host.controller.as_ref()?.cluster_state());
     if world.site.is_pair() {
@@ -226,7 +232,7 @@ pub(crate) fn is_unrecoverable(world: &World, run: &Run) -> bool {
     let Some(newest) = states().max_by_key(|state| state.epoch.number) else { return has_lost_state };
     let remembers = |node: &usize| {
         let state = hosts[*node].controller.as_ref().and_then(|controller| controller.cluster_state());
-        !run.lost.contains(node) && (!has_lost_state || state.is_some_and(|state| state.epoch == newest.epoch))
+        !run.lost_nodes.contains(node) && (!has_lost_state || state.is_some_and(|state| state.epoch == newest.epoch))
     };
     let voters = newest.voters.iter().filter_map(|voter| world.site.layout.node(voter.name.as_str()));
     voters.filter(remembers).count() * 2 <= newest.voters.len()

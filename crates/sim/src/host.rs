@@ -4,7 +4,7 @@ use crate::act::SwitchMode;
 use crate::agent::{Agents, RunningOp};
 use crate::clock::Clock;
 use crate::disk::Disk;
-use crate::duties::{Driver, Programs};
+use crate::duties::{DutyDriver, ExternalPrograms};
 use crate::fencing::PowerStrip;
 use crate::kernel::Kernel;
 use crate::rng::Rng;
@@ -54,9 +54,9 @@ pub struct Host {
     pub node_list_since: Timestamp,
     /// The link of each of the daemon's heartbeat paths, in the same order.
     pub path_links: Vec<usize>,
-    /// A bit set of the nodes that have announced an epoch to this one. A bit counts only together with
-    /// `heard_since_boot`.
-    pub heard_in_epoch: u128,
+    /// A bit set of the peers whose heartbeats to this node have announced an epoch. A bit is valid only if it is also
+    /// set in `peers_seen_since_boot`.
+    pub epoch_announcers: u128,
     /// The first epoch without a predecessor that the node was in, even if it has lost its state since.
     pub first_epoch: Option<EpochName>,
     /// The daemon's state machine; `None` while no daemon is running.
@@ -107,9 +107,9 @@ pub struct Host {
     /// The state of the resource agents.
     pub agents: Agents,
     /// The behaviour of the checks, the hooks and the provider's program.
-    pub programs: Programs,
-    /// The state that the daemon keeps in memory to run those programs.
-    pub driver: Driver,
+    pub programs: ExternalPrograms,
+    /// The daemon's in-memory state for running checks, hooks and provider programs.
+    pub driver: DutyDriver,
     /// The versions of the configuration files that are stored on the disk.
     pub versions: VersionStore,
     /// The version that the daemon is installing.
@@ -125,7 +125,7 @@ pub struct Host {
     /// For each link, true if the interface has a carrier.
     pub carrier: Vec<bool>,
     /// The number of times that a carrier has returned.
-    pub flaps: u32,
+    pub carrier_flaps: u32,
     /// True if a firewall drops the heartbeats that arrive over networks.
     pub drops_heartbeats: bool,
     /// True if another program occupies the heartbeat port.
@@ -139,9 +139,9 @@ pub struct Host {
     /// True while the next probe is scheduled.
     pub is_probing: bool,
     /// For each link, a bit set of the peers from which this incarnation has received packets.
-    pub heard_from: Vec<u128>,
+    pub peers_seen_on_link: Vec<u128>,
     /// A bit set of the peers from which packets have arrived since the boot.
-    pub heard_since_boot: u128,
+    pub peers_seen_since_boot: u128,
     /// A bit set of the peers that a fence device has reported as off since the boot.
     pub confirmed_off_since_boot: u128,
     /// The behaviour of the host's power switch.
@@ -169,11 +169,11 @@ pub struct Host {
     /// The replies to commands, by token.
     pub replies: BTreeMap<u64, Reply>,
     /// The number of starts of each resource.
-    pub starts: BTreeMap<ResourceId, u32>,
+    pub start_counts: BTreeMap<ResourceId, u32>,
     /// The number of stops of all resources together.
-    pub stops: u32,
-    /// The first status of the daemon that an act found, for a mutant whose status never changes.
-    pub old_status: Option<Status>,
+    pub stop_count: u32,
+    /// A status that was captured once and is never updated. Only the mutant `StaleStatus` reports it.
+    pub stale_status: Option<Status>,
     /// The random generator for this host's disk and agents.
     pub rng: Rng,
 }
@@ -188,7 +188,7 @@ impl Host {
     }
 
     /// Returns the daemon's id for the heartbeat path on a link, or `None` if it has no path there.
-    pub fn path_on(&self, link: usize) -> Option<LinkId> {
+    pub fn path_on_link(&self, link: usize) -> Option<LinkId> {
         self.path_links.iter().position(|candidate| *candidate == link).map(|index| LinkId(index as u8))
     }
 
@@ -202,7 +202,7 @@ impl Host {
             node_list_since: Timestamp::ZERO,
             path_links: Vec::new(),
             first_epoch: None,
-            heard_in_epoch: 0,
+            epoch_announcers: 0,
             controller: None,
             clock,
             incarnation: 0,
@@ -225,8 +225,8 @@ impl Host {
             boots: 0,
             kernel: Kernel::default(),
             agents: Agents::default(),
-            programs: Programs::default(),
-            driver: Driver::default(),
+            programs: ExternalPrograms::default(),
+            driver: DutyDriver::default(),
             versions: VersionStore::default(),
             installation: None,
             invariants: InvariantChecker::default(),
@@ -234,15 +234,15 @@ impl Host {
             leaving_incarnation: None,
             ops: BTreeMap::new(),
             carrier: vec![true; links],
-            flaps: 0,
+            carrier_flaps: 0,
             drops_heartbeats: false,
             port_taken: false,
             pingable: true,
             probed_addresses: BTreeSet::new(),
             probed_peers: Vec::new(),
             is_probing: false,
-            heard_from: vec![0; links],
-            heard_since_boot: 0,
+            peers_seen_on_link: vec![0; links],
+            peers_seen_since_boot: 0,
             confirmed_off_since_boot: 0,
             switch: SwitchMode::Works,
             strips: [PowerStrip { on: true, mode: SwitchMode::Works }; 2],
@@ -255,9 +255,9 @@ impl Host {
             pending_resets: 0,
             events: Vec::new(),
             replies: BTreeMap::new(),
-            starts: BTreeMap::new(),
-            stops: 0,
-            old_status: None,
+            start_counts: BTreeMap::new(),
+            stop_count: 0,
+            stale_status: None,
             rng,
         }
     }
@@ -267,9 +267,10 @@ impl Host {
         self.controller.is_some() && self.is_unfrozen()
     }
 
-    /// Returns true if this node is a member of an epoch, and has heard `other` in one since it booted.
+    /// Returns true if this node is a cluster member, has received a packet from `other` since its boot, and has seen
+    /// `other` announce an epoch.
     pub fn has_been_member_with(&self, other: usize) -> bool {
-        let has_heard = self.heard_since_boot & self.heard_in_epoch & (1 << other) != 0;
+        let has_heard = self.peers_seen_since_boot & self.epoch_announcers & (1 << other) != 0;
         has_heard && self.announced.as_ref().is_some_and(|announced| announced.is_member)
     }
 
@@ -289,7 +290,7 @@ impl Host {
         if !self.is_kernel_running() || !self.carrier[0] {
             return Timestamp::ZERO;
         }
-        self.kernel.open_until(resource, self.config.cluster.gate)
+        self.kernel.gate_open_until(resource, self.config.cluster.gate)
     }
 
     /// Converts a real time to the time on this host's clock.
@@ -310,7 +311,7 @@ impl Host {
     }
 
     /// Discards the daemon and its memory. Pending writes are lost, and a write in progress may be torn.
-    pub fn lose_daemon(&mut self) {
+    pub fn discard_daemon(&mut self) {
         self.controller = None;
         (self.driver, self.installation, self.invariants) = Default::default();
         self.frozen = false;
@@ -319,11 +320,11 @@ impl Host {
         self.backlog.clear();
         self.barrier = PersistBarrier::default();
 
-        self.slot.lose_daemon();
+        self.slot.discard_daemon_state();
         self.probed_addresses.clear();
         self.probed_peers.clear();
         self.announced = None;
-        self.heard_from.fill(0);
+        self.peers_seen_on_link.fill(0);
 
         self.disk.crash(&mut self.rng);
         // The daemon adds and removes addresses itself, so those operations end with it. A script's process keeps

@@ -18,13 +18,13 @@ pub struct ActiveResource {
 #[derive(Clone, Debug, Default)]
 pub struct RunningResources {
     active: BTreeMap<ResourceId, ActiveResource>,
-    changes: u64,
+    change_count: u64,
 }
 
 impl RunningResources {
     /// Returns the number of mutable accesses so far. The contents are unchanged while this number is unchanged.
-    pub fn changes(&self) -> u64 {
-        self.changes
+    pub fn change_count(&self) -> u64 {
+        self.change_count
     }
 }
 
@@ -38,7 +38,7 @@ impl Deref for RunningResources {
 
 impl DerefMut for RunningResources {
     fn deref_mut(&mut self) -> &mut Self::Target {
-        self.changes += 1;
+        self.change_count += 1;
         &mut self.active
     }
 }
@@ -73,7 +73,7 @@ impl Kernel {
 
     /// Returns the time until which the address gate lets an address answer. The result is zero if the address is not
     /// configured, and the maximum time if the node has no gate.
-    pub fn open_until(&self, resource: &ResourceId, has_gate: bool) -> Timestamp {
+    pub fn gate_open_until(&self, resource: &ResourceId, has_gate: bool) -> Timestamp {
         if !self.is_running(resource) {
             Timestamp::ZERO
         } else if has_gate {

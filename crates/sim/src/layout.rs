@@ -29,7 +29,7 @@ pub(crate) fn name(node: usize) -> NodeName {
 }
 
 /// The names of a node's two power supplies.
-pub const SIDES: [&str; 2] = ["left", "right"];
+pub const POWER_SUPPLY_SIDES: [&str; 2] = ["left", "right"];
 
 /// The kind of a link that connects all nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -78,9 +78,10 @@ pub struct Layout {
     pub unfenced: bool,
     /// True if each node's power switch is a fence device for the other nodes. No weaker protection is configured then.
     pub stonith: bool,
-    /// True if the switches and strips are driven by fence-agents programs, which can report whether a node is off.
+    /// True if the power switches and strips are driven by fence-agents programs, which can report whether a node is
+    /// off.
     pub fence_agents: bool,
-    /// True if a pair with such programs has `wait_for_all no`.
+    /// True if a pair has `wait_for_all no`. A node then starts alone if a fence agent reports that its peer is off.
     pub starts_without_peer: bool,
     /// The power supplies. Their strips are fence devices that are tried before the power switches.
     pub supplies: PowerSupplies,
@@ -100,13 +101,13 @@ pub struct Layout {
     /// The checks, hooks, providers and anycast addresses of each variant; empty if there are none, or with `resources.crm`.
     pub duties: Vec<std::sync::Arc<Config>>,
     /// True if the operator changes the files with `hearth apply`, instead of editing and reloading them on each node.
-    pub applies: bool,
+    pub uses_hearth_apply: bool,
     /// True if `hearth apply` lets the cluster revert a harmful change.
-    pub reverts: bool,
+    pub reverts_bad_changes: bool,
     /// The reaction to the failure of a running resource.
     pub failure_policy: FailurePolicy,
     /// True if packets are really encoded and authenticated, so that corruption affects their bytes.
-    pub sealed: bool,
+    pub authenticates_packets: bool,
     /// True if each clock drifts by its own rate of up to 2.4 %.
     pub drift: bool,
     /// True if drivers repeat monitors by themselves, so that the controller need not request each one.
@@ -133,7 +134,7 @@ pub struct Layout {
 
 impl Layout {
     /// Returns the time from the last pet of a watchdog to the reset.
-    pub fn reset_after(&self) -> Option<Duration> {
+    pub fn watchdog_reset_delay(&self) -> Option<Duration> {
         self.watchdog.map(|timeout| timeout * if self.late_watchdog { 2 } else { 1 })
     }
 
@@ -149,7 +150,7 @@ impl Layout {
                 deadtime: ms(500),
                 warntime: ms(250),
                 initdead: ms(1500),
-                initdead_is_written: false,
+                is_initdead_explicit: false,
                 deadping: ms(500),
                 carrier_grace: ms(50),
                 failure_timeout: None,
@@ -168,10 +169,10 @@ impl Layout {
             crm: Vec::new(),
             haresources: None,
             duties: Vec::new(),
-            applies: false,
-            reverts: true,
+            uses_hearth_apply: false,
+            reverts_bad_changes: true,
             failure_policy: FailurePolicy::default(),
-            sealed: false,
+            authenticates_packets: false,
             drift: false,
             driver_monitors: false,
             fence_agents: false,
@@ -196,7 +197,7 @@ impl Layout {
 
     /// Returns the permits in an ha.cf that lists `node_count` nodes. Only a pair can have any (R-LEDGER-4).
     pub fn permits(&self, node_count: usize) -> Permits {
-        let allows_weak_permits = node_count <= 2 && !self.is_exclusive();
+        let allows_weak_permits = node_count <= 2 && !self.prevents_split_brain();
         Permits {
             tiebreaker_ping: allows_weak_permits && self.tiebreaker,
             unfenced: allows_weak_permits && self.unfenced,
@@ -237,7 +238,7 @@ impl Layout {
     }
 
     /// Returns the link of each of a node's heartbeat paths, in the same order.
-    pub fn links_of(&self, node: usize, paths: &[HeartbeatPath]) -> Vec<usize> {
+    pub fn links_of_paths(&self, node: usize, paths: &[HeartbeatPath]) -> Vec<usize> {
         let link = |path: &HeartbeatPath| (0..self.links.len()).find(|link| self.heartbeat_path(node, *link) == *path);
         paths.iter().filter_map(link).collect()
     }
@@ -260,7 +261,7 @@ impl Layout {
     }
 
     /// Returns true if the nodes of a pair can never both continue, even in a full split.
-    pub fn is_exclusive(&self) -> bool {
+    pub fn prevents_split_brain(&self) -> bool {
         self.is_fenced() || self.tiebreaker_disk
     }
 
@@ -298,7 +299,7 @@ impl Layout {
             ..device("disk", &self.names[0])
         };
 
-        let strips: &[&str] = if self.supplies == PowerSupplies::One { &[] } else { &SIDES };
+        let strips: &[&str] = if self.supplies == PowerSupplies::One { &[] } else { &POWER_SUPPLY_SIDES };
         let kinds: Vec<&str> = strips.iter().copied().chain(self.stonith.then_some("switch")).collect();
         let devices: Vec<FenceDevice> =
             self.names.iter().flat_map(|name| kinds.iter().map(move |kind| device(kind, name))).collect();
@@ -420,11 +421,11 @@ pub fn address(ip: &str) -> ResourceSpec {
             label: None,
             broadcast: None,
         }),
-        owns: [format!("address:{ip}")].into(),
+        exclusive_objects: [format!("address:{ip}")].into(),
         timeouts: OpTimeouts { start: ms(1000), stop: ms(1000), monitor: ms(1000), notify: None, migrate: None },
         monitor: Some(ms(2000)),
         on_stop_fail: OnStopFail::Block,
-        wire_check: true,
+        probe_before_add: true,
     }
 }
 
@@ -436,7 +437,7 @@ pub fn script(name: &str) -> ResourceSpec {
         agent: name.into(),
         args: Vec::new(),
         kind: ResourceKind::Script,
-        owns: [format!("script:{name}")].into(),
+        exclusive_objects: [format!("script:{name}")].into(),
         ..address("10.0.0.1")
     }
 }
@@ -444,7 +445,7 @@ pub fn script(name: &str) -> ResourceSpec {
 /// Returns a file system resource that is mounted at `directory`.
 pub fn filesystem(directory: &str) -> ResourceSpec {
     let device = format!("/dev/{}", directory.trim_start_matches('/'));
-    let owns = [format!("device:{device}"), format!("mount:{directory}")].into();
+    let exclusive_objects = [format!("device:{device}"), format!("mount:{directory}")].into();
     ResourceSpec {
         id: ResourceId::from(directory),
         agent: "Filesystem".into(),
@@ -454,7 +455,7 @@ pub fn filesystem(directory: &str) -> ResourceSpec {
             fstype: "ext4".into(),
             options: String::new(),
         },
-        owns,
+        exclusive_objects,
         ..address("10.0.0.1")
     }
 }
@@ -466,7 +467,7 @@ pub fn filesystem(directory: &str) -> ResourceSpec {
 pub fn group(preferred: &[&str], resources: Vec<ResourceSpec>) -> GroupSpec {
     GroupSpec {
         id: GroupId::from(resources[0].id.as_str()),
-        preferred: preferred.iter().map(|name| NodeName::new(name)).collect(),
+        preferred_nodes: preferred.iter().map(|name| NodeName::new(name)).collect(),
         resources,
     }
 }

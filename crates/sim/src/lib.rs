@@ -1,6 +1,6 @@
 //! A deterministic simulator that runs whole clusters in one process, in virtual time and under faults.
 //!
-//! A [`World`] drives the same [`hearth_controller::Controller`] as the daemon. It simulates kernels (addresses,
+//! A [`Simulator`] drives the same [`hearth_controller::Controller`] as the daemon. It simulates kernels (addresses,
 //! address gates, lifetimes), networks, serial lines, disks, agents, power switches, watchdogs, ping targets and the
 //! operator. A world is built from a [`Layout`] and is changed by [`Act`]s, which are faults and operator commands. It
 //! sees only the inputs and outputs of each node.
@@ -66,4 +66,4 @@ pub use mutant::Mutant;
 pub use record::Recording;
 pub use rng::Rng;
 pub use site::{OperatorCommand, Site};
-pub use world::{Trace, World};
+pub use world::{RunHashes, Simulator};

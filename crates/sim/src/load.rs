@@ -100,8 +100,8 @@ impl LoadedPair {
                 seed: number,
                 state: None,
                 log: Vec::new(),
-                volatile: None,
-                volatile_lease: None,
+                boot_note_json: None,
+                previous_lease_end: None,
                 adopt: false,
                 written_ago: None,
                 now,
@@ -135,7 +135,7 @@ impl LoadedPair {
     }
 
     /// Runs until all groups are running on `node`. Returns the time that this took, or `None` after a minute.
-    pub fn until_all_run_on(&mut self, node: usize, meter: &mut Meter<'_>) -> Option<Duration> {
+    pub fn run_until_all_started_on(&mut self, node: usize, meter: &mut Meter<'_>) -> Option<Duration> {
         let began = self.now;
         let is_done = |pair: &LoadedPair| {
             let host = &pair.hosts[node];
@@ -169,9 +169,9 @@ impl LoadedPair {
             self.now = at;
             if let Some(first) = self.queue.first_entry().filter(|first| first.key().0 <= at) {
                 let (node, input) = first.remove();
-                self.feed(node, input, meter);
+                self.handle_input(node, input, meter);
             } else if let Some((_, node)) = deadline {
-                self.feed(node, Input::Deadline, meter);
+                self.handle_input(node, Input::Deadline, meter);
             }
         }
     }
@@ -210,7 +210,7 @@ impl LoadedPair {
         self.queue.insert((self.now + delay, self.next_sequence), (node, input));
     }
 
-    fn feed(&mut self, node: usize, mut input: Input, meter: &mut Meter<'_>) {
+    fn handle_input(&mut self, node: usize, mut input: Input, meter: &mut Meter<'_>) {
         if !self.hosts[node].has_power {
             return;
         }
@@ -249,20 +249,20 @@ impl LoadedPair {
                 self.hosts[node].persist_barrier.begin_write(ticket);
                 self.schedule(WRITE_TIME, node, Input::Persisted { ticket });
             } else if let Some(output) = self.hosts[node].persist_barrier.offer(output) {
-                self.execute(node, output);
+                self.execute_output(node, output);
             }
         }
 
         for next in persisted.map(|ticket| self.hosts[node].persist_barrier.release(ticket, false)).unwrap_or_default()
         {
             match next {
-                BarrierAction::Execute(output) => self.execute(node, output),
+                BarrierAction::Execute(output) => self.execute_output(node, output),
                 BarrierAction::Report(input) => self.schedule(ms(0), node, input),
             }
         }
     }
 
-    fn execute(&mut self, node: usize, output: Output) {
+    fn execute_output(&mut self, node: usize, output: Output) {
         match output {
             Output::Send { link, message, .. } => {
                 let received_at = self.now + PACKET_LATENCY;

@@ -2,14 +2,14 @@
 //! failure although the service has moved.
 
 use crate::agent::{PlannedOutcome, RunningOp};
-use crate::world::World;
+use crate::world::Simulator;
 use hearth_types::{OpAction, OpOutcome};
 
 /// The prefix of the argument that names the destination node.
 const TARGET_ARGUMENT: &str = "CRM_meta_migrate_target=";
 
-impl World {
-    pub(crate) fn migrate(&mut self, node: usize, op: &RunningOp) -> OpOutcome {
+impl Simulator {
+    pub(crate) fn finish_migration_op(&mut self, node: usize, op: &RunningOp) -> OpOutcome {
         let (now, id) = (self.site.now, &op.spec.id);
         let failed = OpOutcome::Failed { code: Some(1), message: "told to fail".into() };
         let outcome = match op.planned {

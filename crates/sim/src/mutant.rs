@@ -49,8 +49,8 @@ pub enum Mutant {
     PetsOnlyOwners,
     /// Watchdogs take five times as long to reset as their drivers report.
     WatchdogIsLate,
-    /// Nodes announce half of their worst-case reset time, which ignores the last pet when a daemon dies with the
-    /// watchdog open.
+    /// Nodes announce only half of their worst-case reset time. This ignores that the kernel pets the watchdog once
+    /// more when a daemon dies with the device open.
     ForgetsLastPet,
     /// Nodes announce no write counters, so a node with a restored disk votes with its outdated state.
     IgnoresWriteCounters,
@@ -58,7 +58,8 @@ pub enum Mutant {
     AdvancesWriteCounterEarly,
     /// A voter that has accepted the end of its epoch does not announce the next voters.
     ForgetsNextVoters,
-    /// Every epoch is announced as old, so a proof by time does not wait for leases that the previous voters granted.
+    /// Every epoch is announced as long established. A takeover that relies on lease expiry then does not wait for the
+    /// leases that the previous voters granted.
     EpochsAreOld,
     /// A fence command counts as successful before the device has responded.
     FencesUnconfirmed,
@@ -66,11 +67,11 @@ pub enum Mutant {
     RestartsForPeer,
     /// The daemons of an unfenced pair wait for an operator.
     NeverTakesOver,
-    /// Power switches that are supposed to work act only after their timeout, when it is the peer's turn to fence.
+    /// Healthy power switches act only after the fence timeout, when the peer's fencing time slot has already begun.
     SwitchesActLate,
     /// A node of a pair may fence as soon as it has booted, because it keeps the token of the previous boot.
     FencesWithoutToken,
-    /// A node is removed from the list while it is serving, because the daemons' objections are skipped.
+    /// A node is removed from ha.cf while it is running resources, because the daemons' reload checks are skipped.
     RemovesNodeUnchecked,
     /// After a restart, node a counts majorities by the old list of voters, without the node that was added.
     CountsByOldList,
@@ -122,7 +123,8 @@ pub enum Mutant {
     CountsMembersAsPingNodes,
     /// A resource that has arrived by a failed migration keeps running, because a node stops only what it has started.
     KeepsMigratedResources,
-    /// A daemon does not learn the numbers under which its heartbeat was repeated, and reuses them.
+    /// A daemon is not notified of the message numbers that its repeated heartbeats used, so it uses those numbers
+    /// again.
     HidesRepeatedHeartbeats,
     /// A voter that has lost its state announces its former identity.
     HidesStateLoss,
@@ -160,7 +162,7 @@ pub enum Mutant {
     NeverRequestsAddress,
     /// Every query requests the address too, also on a standby.
     StandbyRequestsAddress,
-    /// An address that has not arrived is never reported as overdue.
+    /// A virtual IP that the provider has not moved to its owner in time is never reported as overdue.
     HidesOverdue,
     /// A node in standby keeps its anycast addresses.
     NeverDrains,

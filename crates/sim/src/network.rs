@@ -1,14 +1,14 @@
 //! The links between nodes: cuts, loss, delay, duplication, and an eavesdropper that replays packets.
 
 use crate::layout::{LinkKind, ms, us};
-use crate::queue::Payload;
+use crate::queue::PacketPayload;
 use crate::rng::Rng;
 use hearth_types::{LinkId, Timestamp};
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 /// The most packets that the eavesdropper keeps for each receiver.
-const REPLAYS_MAX: usize = 64;
+const CAPTURED_PACKETS_MAX: usize = 64;
 /// The backlog at which a sender stops queueing on a serial line. Heartbeats are still sent first, and the channel
 /// retransmits the other packets.
 const SERIAL_BACKLOG_MAX: Duration = ms(2000);
@@ -72,7 +72,7 @@ pub struct CapturedPacket {
     /// The link on which the packet arrived.
     pub link: LinkId,
     /// The contents of the packet.
-    pub payload: Payload,
+    pub payload: PacketPayload,
 }
 
 /// One delivery of a packet.
@@ -98,7 +98,7 @@ impl Network {
     }
 
     /// Returns true if this direction of the link is not cut.
-    pub fn passes(&self, from: usize, to: usize, link: usize) -> bool {
+    pub fn is_uncut(&self, from: usize, to: usize, link: usize) -> bool {
         self.cut.is_empty() || !self.cut.contains(&(from, to, link))
     }
 
@@ -117,12 +117,12 @@ impl Network {
         }
 
         let Some(serial_delay) = self.serial_delay(now, from, link, size) else { return [None, None] };
-        let first = self.delivery(quality, serial_delay);
-        let second = self.rng.chance(quality.duplicate).then(|| self.delivery(quality, serial_delay));
+        let first = self.draw_delivery(quality, serial_delay);
+        let second = self.rng.chance(quality.duplicate).then(|| self.draw_delivery(quality, serial_delay));
         [Some(first), second]
     }
 
-    fn delivery(&mut self, quality: LinkQuality, serial_delay: Duration) -> Delivery {
+    fn draw_delivery(&mut self, quality: LinkQuality, serial_delay: Duration) -> Delivery {
         let latency = match self.rng.below(100) {
             _ if self.rng.chance(quality.reorder) => self.rng.duration(ms(1), ms(20)),
             0 => self.rng.duration(us(200), ms(2)),
@@ -161,7 +161,7 @@ impl Network {
         to: usize,
         from: usize,
         link: LinkId,
-        payload: &Payload,
+        payload: &PacketPayload,
     ) -> Option<(CapturedPacket, Duration)> {
         if self.replay_permille == 0 {
             return None;
@@ -169,8 +169,8 @@ impl Network {
 
         if self.rng.chance(20) {
             let captured = &mut self.captured[to];
-            if captured.len() == REPLAYS_MAX {
-                let index = self.rng.index(REPLAYS_MAX);
+            if captured.len() == CAPTURED_PACKETS_MAX {
+                let index = self.rng.index(CAPTURED_PACKETS_MAX);
                 captured.remove(index);
             }
             captured.push_back(CapturedPacket { arrived_at: now, from, link, payload: payload.clone() });

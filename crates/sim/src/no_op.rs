@@ -2,10 +2,10 @@
 //! already cut.
 
 use crate::act::Act;
-use crate::world::World;
+use crate::world::Simulator;
 use hearth_types::ResourceId;
 
-impl World {
+impl Simulator {
     /// Returns true if an act would currently change nothing: no node, link or disk, no input of a daemon, and no later
     /// random number.
     ///

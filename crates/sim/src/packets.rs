@@ -5,8 +5,8 @@ use crate::host::AnnouncedEpoch;
 use crate::layout::{LinkKind, ms};
 use crate::mutant::Mutant;
 use crate::network::{CapturedPacket, PacketSize};
-use crate::queue::{Payload, SimEvent};
-use crate::world::World;
+use crate::queue::{PacketPayload, SimEvent};
+use crate::world::Simulator;
 use hearth_control::Status;
 use hearth_controller::Input;
 use hearth_types::{Incarnation, LinkId, MessageNumber, Timestamp};
@@ -15,11 +15,11 @@ use std::sync::Arc;
 
 /// In clusters up to this size, every node also receives the segments that are addressed to other nodes.
 const BROADCAST_NODES_MAX: usize = 10;
-/// The size that an unencoded packet counts for on a serial line. It is about that of an authenticated heartbeat of a
-/// pair.
-const TYPICAL_BYTES: usize = 220;
+/// The size that is assumed for an unencoded packet when its transmit time on a serial line is computed. It is about
+/// the size of an authenticated heartbeat in a pair.
+const TYPICAL_PACKET_BYTES: usize = 220;
 
-impl World {
+impl Simulator {
     /// Loads the key of a starting daemon, and reports if its heartbeat port is occupied.
     pub(crate) fn load_key(&mut self, node: usize) {
         let host = &mut self.site.hosts[node];
@@ -28,7 +28,7 @@ impl World {
             self.report_port_state(node);
         }
 
-        if !self.site.layout.sealed {
+        if !self.site.layout.authenticates_packets {
             return;
         }
 
@@ -46,19 +46,19 @@ impl World {
         let (networks, serial_lines): (Vec<usize>, Vec<usize>) =
             (0..self.site.layout.links.len()).partition(is_network);
         for link in networks {
-            let Some(link) = self.site.hosts[node].path_on(link) else { continue };
+            let Some(link) = self.site.hosts[node].path_on_link(link) else { continue };
             let error = taken.then(|| "the port is in use".to_owned());
-            self.feed(node, Input::LinkChanged { link, error });
+            self.feed_input(node, Input::LinkChanged { link, error });
         }
 
         if serial_lines.is_empty() && self.site.mutant != Some(Mutant::HidesClosedPaths) {
-            self.feed(node, Input::Listening(!taken));
+            self.feed_input(node, Input::Listening(!taken));
         }
     }
 
     /// Sends a message on one heartbeat path of `node`, and records what a heartbeat announces.
-    pub(crate) fn send(&mut self, node: usize, link: LinkId, version: u8, message: Message) {
-        let message = self.apply_mutant(node, message);
+    pub(crate) fn send_message(&mut self, node: usize, link: LinkId, version: u8, message: Message) {
+        let message = self.falsify_message(node, message);
         if let Message::Heartbeat(heartbeat) = &message {
             let announced = AnnouncedEpoch {
                 epoch: heartbeat.epoch.clone(),
@@ -74,12 +74,12 @@ impl World {
                 let founding_state = state.filter(|state| state.ancestors.is_empty());
                 if let Some(epoch) = founding_state.map(|state| state.epoch.clone()) {
                     let is_first = *host.first_epoch.get_or_insert_with(|| epoch.clone()) == epoch;
-                    let are_strangers = is_first && self.site.are_strangers(node, &epoch);
+                    let are_strangers = is_first && self.site.is_unaware_of_other_epochs(node, &epoch);
                     self.site.excuses.on_epoch_founded(&epoch, is_pair, are_strangers);
                 }
             }
 
-            if self.duplicates & (1 << node) != 0 {
+            if self.duplicated_nodes & (1 << node) != 0 {
                 self.last_heartbeats[node] = Some((link, version, message.clone()));
             }
         }
@@ -96,7 +96,7 @@ impl World {
 
         let payload = self.encode_payload(node, link, version, message);
         let Some(payload) = payload else { return };
-        let bytes = if let Payload::Sealed(bytes) = &payload { bytes.len() } else { TYPICAL_BYTES };
+        let bytes = if let PacketPayload::Sealed(bytes) = &payload { bytes.len() } else { TYPICAL_PACKET_BYTES };
         let size = PacketSize { bytes, is_heartbeat };
 
         let Some(index) = self.site.hosts[node].path_links.get(usize::from(link.0)).copied() else { return };
@@ -108,7 +108,7 @@ impl World {
             }
             let now = self.site.now;
             for delivery in self.site.network.transmit(now, node, index, size).into_iter().flatten() {
-                let payload = if delivery.damaged { corrupt(&payload) } else { payload.clone() };
+                let payload = if delivery.damaged { corrupt_payload(&payload) } else { payload.clone() };
                 self.schedule(delivery.delay, SimEvent::Packet { from: node, to, link, payload, replayed: None });
             }
         }
@@ -116,21 +116,21 @@ impl World {
 
     /// Falsifies an outgoing message as the mutant requires: its write counters, epochs, timers, identity, resources or
     /// gates.
-    fn apply_mutant(&self, node: usize, mut message: Message) -> Message {
+    fn falsify_message(&self, node: usize, mut message: Message) -> Message {
         let mutant = self
             .site
             .mutant
             .filter(|candidate| matches!(candidate, Mutant::IgnoresWriteCounters | Mutant::AdvancesWriteCounterEarly));
-        let has_flapped = self.site.mutant == Some(Mutant::ExcludesLastNode) && self.site.hosts[node].flaps > 1;
+        let has_flapped = self.site.mutant == Some(Mutant::ExcludesLastNode) && self.site.hosts[node].carrier_flaps > 1;
         match &mut message {
             Message::Heartbeat(heartbeat) if has_flapped => {
                 let addresses = self.site.layout.resources().into_iter().filter(|spec| spec.address().is_some());
-                Arc::make_mut(heartbeat).unservable = addresses.map(|spec| spec.id).collect();
+                Arc::make_mut(heartbeat).unservable_resources = addresses.map(|spec| spec.id).collect();
             }
             Message::Heartbeat(heartbeat) if self.site.mutant == Some(Mutant::ShortDeadtime) => {
                 let heartbeat = Arc::make_mut(heartbeat);
                 heartbeat.deadtime_ms = self.site.hosts[0].config.cluster.timing.deadtime.as_millis() as u32;
-                heartbeat.peers.iter_mut().for_each(|report| report.granted_ms = Some(u32::MAX));
+                heartbeat.peers.iter_mut().for_each(|report| report.granted_deadtime_ms = Some(u32::MAX));
             }
             Message::Heartbeat(heartbeat) if self.site.mutant == Some(Mutant::ForgetsNextVoters) => {
                 Arc::make_mut(heartbeat).quorum_report.iter_mut().for_each(|statement| statement.next_voters.clear());
@@ -140,7 +140,7 @@ impl World {
             }
             Message::Heartbeat(heartbeat) if self.site.mutant == Some(Mutant::FakesGates) => {
                 let addresses = self.site.layout.resources().into_iter().filter(|spec| spec.address().is_some());
-                Arc::make_mut(heartbeat).gated = addresses.map(|spec| spec.id).collect();
+                Arc::make_mut(heartbeat).gated_addresses = addresses.map(|spec| spec.id).collect();
             }
             Message::Heartbeat(heartbeat) if self.site.mutant == Some(Mutant::HidesStateLoss) => {
                 let states = self.site.hosts.iter().filter_map(|host| host.controller.as_ref()?.cluster_state());
@@ -172,30 +172,30 @@ impl World {
         OtherNodes { next: 0, end: self.site.hosts.len(), skip: node }
     }
 
-    fn encode_payload(&self, node: usize, link: LinkId, version: u8, message: Message) -> Option<Payload> {
+    fn encode_payload(&self, node: usize, link: LinkId, version: u8, message: Message) -> Option<PacketPayload> {
         let Some(key_ring) = &self.site.hosts[node].key_ring else {
-            return Some(Payload::Plain(version, message));
+            return Some(PacketPayload::Plain(version, message));
         };
         let mut bytes = Vec::new();
         // A message that does not fit into a packet is not sent. The channel splits its messages so that they fit.
         key_ring.seal(version, link, &message, &mut bytes).ok()?;
-        Some(Payload::Sealed(bytes))
+        Some(PacketPayload::Sealed(bytes))
     }
 
     /// Delivers a packet to node `to`. For a replayed packet, `replayed` is the time of the original delivery.
-    pub(crate) fn deliver(
+    pub(crate) fn deliver_packet(
         &mut self,
         from: usize,
         to: usize,
         link: LinkId,
-        payload: Payload,
+        payload: PacketPayload,
         replayed: Option<Timestamp>,
     ) {
         let host = &self.site.hosts[to];
         if !host.is_kernel_running() || host.controller.is_none() {
             return;
         }
-        let Some(path) = host.path_on(usize::from(link.0)) else { return };
+        let Some(path) = host.path_on_link(usize::from(link.0)) else { return };
         let received_at = host.local_time(self.site.now);
 
         if replayed.is_none() && host.is_unfrozen() {
@@ -211,17 +211,17 @@ impl World {
         let mut rejected_sender = None;
         let message = match payload {
             // As in the runtime, a packet in an unsupported wire version never reaches the controller (R-WIRE-6).
-            Payload::Plain(version, _) if version > host.config.cluster.wire_version => {
+            PacketPayload::Plain(version, _) if version > host.config.cluster.wire_version => {
                 rejected_sender = Some((self.site.layout.names[from].clone(), PacketErrorKind::Version));
                 Err(format!("wire version {version} is not understood here"))
             }
-            Payload::Plain(..) if self.site.hosts[from].uses_wrong_key != host.uses_wrong_key => {
+            PacketPayload::Plain(..) if self.site.hosts[from].uses_wrong_key != host.uses_wrong_key => {
                 rejected_sender = Some((self.site.layout.names[from].clone(), PacketErrorKind::BadTag));
                 Err("its tag does not fit".to_owned())
             }
-            Payload::Plain(_, message) => Ok(message),
-            Payload::Corrupted => Err("bad tag".to_owned()),
-            Payload::Sealed(bytes) => match &host.key_ring {
+            PacketPayload::Plain(_, message) => Ok(message),
+            PacketPayload::Corrupted => Err("bad tag".to_owned()),
+            PacketPayload::Sealed(bytes) => match &host.key_ring {
                 Some(key_ring) => key_ring.open(&bytes).map(|(_, message)| message).map_err(|error| {
                     rejected_sender =
                         hearth_wire::claimed_sender(&bytes, &self.site.layout.names).map(|node| (node, error.kind()));
@@ -239,17 +239,19 @@ impl World {
                 let rejected_sender =
                     rejected_sender.filter(|(node, _)| is_reported && *node != self.site.layout.names[to]);
                 if let Some((node, reason)) = rejected_sender {
-                    self.feed(to, Input::PeerRefused { node, address: (!is_serial).then_some(address), reason });
+                    self.feed_input(to, Input::PeerRefused { node, address: (!is_serial).then_some(address), reason });
                 }
-                return self
-                    .feed(to, Input::PacketsRefused { link: path, reason, source: address.to_string(), count: 1 });
+                return self.feed_input(
+                    to,
+                    Input::PacketsRefused { link: path, reason, source: address.to_string(), count: 1 },
+                );
             }
         };
 
         if replayed.is_some() && !(host.carrier[usize::from(link.0)] && host.is_unfrozen()) {
             return;
         }
-        self.site.hosts[to].heard_since_boot |= 1 << from;
+        self.site.hosts[to].peers_seen_since_boot |= 1 << from;
         // The first heartbeat of a daemon lists no peers, and is not a sign of life (R-WIRE-4).
         if let Message::Heartbeat(heartbeat) = &message
             && from + to == 1
@@ -260,7 +262,7 @@ impl World {
         }
 
         let has_epoch = matches!(&message, Message::Heartbeat(heartbeat) if heartbeat.epoch.is_some());
-        self.site.hosts[to].heard_in_epoch |= u128::from(has_epoch) << from;
+        self.site.hosts[to].epoch_announcers |= u128::from(has_epoch) << from;
         self.report_peer_address(from, to, link);
 
         // As in the runtime, a segment for another node never reaches the controller.
@@ -276,7 +278,7 @@ impl World {
         if let Some(arrived_at) = replayed {
             return self.deliver_replay((from, arrived_at), to, path, message);
         }
-        self.feed(to, Input::Packet { link: path, message, size: TYPICAL_BYTES as u32, received_at });
+        self.feed_input(to, Input::Packet { link: path, message, size: TYPICAL_PACKET_BYTES as u32, received_at });
     }
 
     /// Reports the address of node `from` to node `to`, as the runtime does when a packet arrives over a network.
@@ -285,15 +287,15 @@ impl World {
         let (source, link_index) = (1u128 << from, usize::from(link.0));
         // The runtime reports a peer's address again for each new incarnation of either node. Where that matters, which
         // is when nodes ping each other, the simulator reports it with every packet.
-        let reports_address = host.heard_from[link_index] & source == 0 || self.site.layout.pings_members;
+        let reports_address = host.peers_seen_on_link[link_index] & source == 0 || self.site.layout.pings_members;
         if reports_address
             && self.site.mutant != Some(Mutant::CountsMembersAsPingNodes)
             && self.site.layout.links[usize::from(link.0)] == LinkKind::Network
         {
             let address = self.site.layout.address(from, usize::from(link.0));
-            self.site.hosts[to].heard_from[link_index] |= source;
+            self.site.hosts[to].peers_seen_on_link[link_index] |= source;
             let node = self.site.layout.names[from].clone();
-            self.feed(to, Input::PeerAddress { node, address });
+            self.feed_input(to, Input::PeerAddress { node, address });
         }
     }
 
@@ -306,7 +308,7 @@ impl World {
         mut message: Message,
     ) {
         // Handle expired timers first, so that their effects are not attributed to the packet.
-        self.feed(to, Input::Deadline);
+        self.feed_input(to, Input::Deadline);
         let host = &self.site.hosts[to];
         let (now, is_unfrozen) = (host.local_time(self.site.now), host.is_unfrozen());
 
@@ -318,7 +320,7 @@ impl World {
             heartbeat.sequence = 1_000_000_000 + self.inputs;
         }
 
-        let status_of = |world: &World| world.site.hosts[to].status(world.site.now);
+        let status_of = |world: &Simulator| world.site.hosts[to].status(world.site.now);
         // A deadline that is due anyway would change the status.
         let is_deadline_due = self.site.hosts[to].deadline.is_some_and(|at| at <= self.site.now);
         // If the sender is new in the list of nodes, the original packet was rejected, so the replay is new to this
@@ -332,7 +334,7 @@ impl World {
         };
 
         let before = status_of(self).filter(|status| is_unfrozen && !is_deadline_due && !is_new(status));
-        self.feed(to, Input::Packet { link, message, size: TYPICAL_BYTES as u32, received_at: now });
+        self.feed_input(to, Input::Packet { link, message, size: TYPICAL_PACKET_BYTES as u32, received_at: now });
         if let (Some(before), Some(after)) = (before, status_of(self)) {
             self.observe(&Observation::Replayed { node: to, before: &before, after: &after });
         }
@@ -340,7 +342,7 @@ impl World {
 
     /// Sends a copy of the last heartbeat of `node` from its duplicate, under a different incarnation.
     pub(crate) fn send_duplicate_heartbeat(&mut self, node: usize) {
-        if self.duplicates & (1 << node) == 0 {
+        if self.duplicated_nodes & (1 << node) == 0 {
             return;
         }
         self.schedule(ms(50), SimEvent::DuplicateHeartbeat { node });
@@ -362,7 +364,7 @@ impl World {
             if can_decode && host.is_kernel_running() && host.carrier[usize::from(link.0)] {
                 let received_at = host.local_time(self.site.now);
                 let message = Message::Heartbeat(heartbeat.clone());
-                self.feed(to, Input::Packet { link, message, size: TYPICAL_BYTES as u32, received_at });
+                self.feed_input(to, Input::Packet { link, message, size: TYPICAL_PACKET_BYTES as u32, received_at });
             }
         }
     }
@@ -386,17 +388,17 @@ impl Iterator for OtherNodes {
     }
 }
 
-fn corrupt(payload: &Payload) -> Payload {
+fn corrupt_payload(payload: &PacketPayload) -> PacketPayload {
     match payload {
-        Payload::Sealed(bytes) => {
+        PacketPayload::Sealed(bytes) => {
             let mut bytes = bytes.clone();
             let offset = bytes.len() * 2 / 3;
             if let Some(byte) = bytes.get_mut(offset) {
                 *byte ^= 0x40;
             }
-            Payload::Sealed(bytes)
+            PacketPayload::Sealed(bytes)
         }
-        Payload::Plain(..) | Payload::Corrupted => Payload::Corrupted,
+        PacketPayload::Plain(..) | PacketPayload::Corrupted => PacketPayload::Corrupted,
     }
 }
 

@@ -9,7 +9,7 @@ use crate::layout::ms;
 use crate::mutant::Mutant;
 use crate::network::LinkQuality;
 use crate::queue::SimEvent;
-use crate::world::World;
+use crate::world::Simulator;
 use hearth_control::{GroupSelector, Request};
 use hearth_controller::{AddressChange, Input};
 use hearth_types::ResourceId;
@@ -18,7 +18,7 @@ use std::time::Duration;
 /// The interval at which [`Mutant::MovesForever`] repeats every command.
 const REPEAT_INTERVAL: Duration = ms(150);
 
-impl World {
+impl Simulator {
     /// Applies a fault or command. An act that does not apply at this moment, such as thawing a node that is not
     /// frozen, has no effect.
     pub fn act(&mut self, act: &Act) {
@@ -33,8 +33,8 @@ impl World {
         self.site.excuses.had_duplicate |= matches!(act, Act::Duplicate(_, true));
 
         match act {
-            Act::Start(node) => self.start(*node),
-            Act::Kill(node) => self.kill(*node),
+            Act::Start(node) => self.start_daemon(*node),
+            Act::Kill(node) => self.kill_daemon(*node),
             Act::PowerOff(node) => self.power_off(*node),
             Act::PowerCycle(node) => self.power_cycle(*node),
             Act::Switch(node, mode) => self.site.hosts[*node].switch = *mode,
@@ -43,8 +43,8 @@ impl World {
             Act::Thaw(node) => self.thaw(*node),
             Act::DropHeartbeats(node, drops) => self.site.hosts[*node].drops_heartbeats = *drops,
             Act::OccupyPort(node, taken) => self.set_port_taken(*node, *taken),
-            Act::Pause(node) => self.pause(*node),
-            Act::Resume(node) => self.resume(*node),
+            Act::Pause(node) => self.pause_vm(*node),
+            Act::Resume(node) => self.resume_vm(*node),
             Act::Ping(node, is_reachable) => self.site.hosts[*node].pingable = *is_reachable,
             Act::Path(node, mode) => self.site.hosts[*node].slot.path = *mode,
             Act::Disk(node, mode) => self.site.hosts[*node].disk.mode = *mode,
@@ -53,7 +53,7 @@ impl World {
                 let disk = &mut self.site.hosts[*node].disk;
                 disk.backup = Some((disk.state.clone(), disk.log.clone()));
             }
-            Act::Restore(node) => self.restore(*node),
+            Act::Restore(node) => self.restore_backup(*node),
             Act::AgentFailureRate(node, permille) => self.site.hosts[*node].agents.failure_permille = *permille,
             Act::StepClock(node, seconds) => {
                 self.site.hosts[*node].clock.wall_step_ms += seconds * 1000;
@@ -91,8 +91,8 @@ impl World {
 
     fn capture_stale_status(&mut self) {
         for node in self.site.nodes() {
-            if self.site.hosts[node].old_status.is_none() {
-                self.site.hosts[node].old_status = self.site.status(node);
+            if self.site.hosts[node].stale_status.is_none() {
+                self.site.hosts[node].stale_status = self.site.status(node);
             }
         }
     }
@@ -162,7 +162,7 @@ impl World {
                 let is_address = kernel.running.get(&id).is_some_and(|active| active.spec.address().is_some());
                 kernel.remove(now, &id);
                 if is_address {
-                    self.feed(*node, Input::AddressChanged { resource: id, change: AddressChange::Removed });
+                    self.feed_input(*node, Input::AddressChanged { resource: id, change: AddressChange::Removed });
                 }
             }
             Act::StartByHand { node, resource } => {
@@ -193,7 +193,7 @@ impl World {
                 (*node, Request::NodeAdd { node: name, ucast: Vec::new() })
             }
             Act::NodeRemove(node, other) => (*node, Request::NodeRemove { node: self.site.name(*other).to_owned() }),
-            Act::Reload(node, variant) => return self.reload(*node, *variant),
+            Act::Reload(node, variant) => return self.reload_variant(*node, *variant),
             Act::SetNodeList(node, nodes) => return self.set_node_list(*node, nodes),
             _ => return,
         };
@@ -209,16 +209,16 @@ impl World {
     }
 
     fn lose_state(&mut self, node: usize) {
-        self.kill(node);
+        self.kill_daemon(node);
         let host = &mut self.site.hosts[node];
         host.disk.erase();
         host.versions = Default::default();
         host.programs.hooks_on_disk.clear();
     }
 
-    fn restore(&mut self, node: usize) {
+    fn restore_backup(&mut self, node: usize) {
         let Some((state, log)) = self.site.hosts[node].disk.backup.clone() else { return };
-        self.kill(node);
+        self.kill_daemon(node);
         let disk = &mut self.site.hosts[node].disk;
         (disk.state, disk.log, disk.is_restored) = (state, log, true);
     }
@@ -229,7 +229,7 @@ impl World {
             return;
         }
         host.carrier[link] = up;
-        host.flaps += u32::from(up);
+        host.carrier_flaps += u32::from(up);
         if up || self.site.mutant != Some(Mutant::HidesCarrier) {
             self.report_carrier(node, link);
         }
@@ -237,18 +237,20 @@ impl World {
 
     fn set_duplicate(&mut self, node: usize, exists: bool) {
         let bit = 1 << node;
-        if exists && self.duplicates & bit == 0 {
-            self.duplicates |= bit;
+        if exists && self.duplicated_nodes & bit == 0 {
+            self.duplicated_nodes |= bit;
             self.schedule(ms(50), SimEvent::DuplicateHeartbeat { node });
         } else if !exists {
-            self.duplicates &= !bit;
+            self.duplicated_nodes &= !bit;
             self.last_heartbeats[node] = None;
         }
     }
 
-    pub(crate) fn dispatch(&mut self, event: SimEvent) {
+    pub(crate) fn dispatch_event(&mut self, event: SimEvent) {
         match event {
-            SimEvent::Packet { from, to, link, payload, replayed } => self.deliver(from, to, link, payload, replayed),
+            SimEvent::Packet { from, to, link, payload, replayed } => {
+                self.deliver_packet(from, to, link, payload, replayed)
+            }
             SimEvent::WriteCompletes { node, incarnation } => {
                 let host = &mut self.site.hosts[node];
                 let never_completes = host.disk.mode == DiskMode::NeverCompletes;
@@ -271,37 +273,37 @@ impl World {
                 }
             }
             SimEvent::Duties { node, incarnation } => self.on_duties_timer(node, incarnation),
-            SimEvent::AddressArrives { ip, node } => _ = self.site.assigned.insert(ip, node),
+            SimEvent::AddressArrives { ip, node } => _ = self.site.provider_assignments.insert(ip, node),
             SimEvent::Install { node, incarnation } => self.attempt_installation(node, incarnation),
             SimEvent::DriverCheck(check) => self.run_driver_monitor(check),
             SimEvent::Probe { node } => self.send_probes(node),
             SimEvent::Ping { node, incarnation } => self.send_pings(node, incarnation),
-            SimEvent::Expire { node, resource } => self.expire_address(node, resource),
+            SimEvent::AddressExpiry { node, resource } => self.expire_address(node, resource),
             SimEvent::DuplicateHeartbeat { node } => self.send_duplicate_heartbeat(node),
             SimEvent::Watchdog { node } => self.check_watchdog(node),
             SimEvent::WatchdogArmed { node, incarnation } => self.report_watchdog_armed(node, incarnation),
             SimEvent::PowerCycled { node } => self.on_power_cycled(node),
-            SimEvent::Fenced { node } => self.on_fence_acts(node),
+            SimEvent::Fenced { node } => self.on_fence_takes_effect(node),
             SimEvent::StripSwitches { node, side, on } => self.on_strip_switched(node, side, on),
             SimEvent::FenceResponse { node, incarnation, id, result, duration } => {
                 if self.site.hosts[node].incarnation == incarnation {
-                    self.feed(node, Input::FenceFinished { id, result, duration });
+                    self.feed_input(node, Input::FenceFinished { id, result, duration });
                 }
             }
             SimEvent::AlertDone { node, incarnation, id } => {
                 if self.site.hosts[node].incarnation == incarnation {
-                    self.feed(node, Input::AlertFinished { id, result: Ok(String::new()), duration: ms(20) });
+                    self.feed_input(node, Input::AlertFinished { id, result: Ok(String::new()), duration: ms(20) });
                 }
             }
             SimEvent::Planned { node, incarnation, number } if self.site.hosts[node].incarnation == incarnation => {
-                self.feed(node, Input::Planned { number });
+                self.feed_input(node, Input::Planned { number });
             }
             SimEvent::Planned { .. } => {}
-            SimEvent::ChangesList { node, incarnation, id, change, commit } => {
+            SimEvent::ChangeNodeList { node, incarnation, id, change, commit } => {
                 self.change_node_list(node, (incarnation, id), &change, commit)
             }
-            SimEvent::WritesResources { node, incarnation, id, variant } => {
-                self.write_resources(node, (incarnation, id), variant)
+            SimEvent::WriteResourcesFile { node, incarnation, id, variant } => {
+                self.write_resources_file(node, (incarnation, id), variant)
             }
             SimEvent::SlotPoll { node, incarnation } => self.poll_slot(node, incarnation),
             SimEvent::SlotResult { node, incarnation, result } => self.report_slot_read(node, incarnation, result),
@@ -311,7 +313,7 @@ impl World {
             SimEvent::PillTimeout { node, incarnation, id } => self.on_pill_timeout(node, incarnation, id),
             SimEvent::Boot { node } => {
                 self.site.hosts[node].pending_resets -= 1;
-                self.start(node);
+                self.start_daemon(node);
             }
             SimEvent::Wake { node, incarnation } => self.process_backlog(node, incarnation),
             SimEvent::RepeatRequest { node, request, remaining } => {

@@ -2,11 +2,11 @@
 
 use crate::act::SwitchMode;
 use crate::check::Observation;
-use crate::crm::Fact;
+use crate::crm::JournalFact;
 use crate::layout::{ms, us};
 use crate::mutant::Mutant;
 use crate::queue::SimEvent;
-use crate::world::World;
+use crate::world::Simulator;
 use hearth_control::{Request, ResourceAction};
 use hearth_controller::Input;
 use hearth_types::Timestamp;
@@ -25,20 +25,20 @@ pub(crate) const WATCHDOG_INTERVAL: Duration = ms(100);
 /// they may have overflowed.
 const SOCKET_BUFFER_TIME: Duration = ms(2000);
 
-impl World {
-    pub(crate) fn kill(&mut self, node: usize) {
+impl Simulator {
+    pub(crate) fn kill_daemon(&mut self, node: usize) {
         let now = self.site.now;
         let host = &mut self.site.hosts[node];
         // Nothing can be killed in a paused virtual machine.
         if host.powered && host.paused_at.is_none() && host.controller.is_some() {
             host.absent_since = host.absent_since.or(Some(now));
-            host.lose_daemon();
+            host.discard_daemon();
             if self.site.mutant == Some(Mutant::EndsServices) {
                 host.kernel.running.retain(|_, active| active.spec.address().is_some());
             }
 
             self.close_watchdog(node);
-            self.append_journal(Fact::DaemonKilled(node));
+            self.append_journal(JournalFact::DaemonKilled(node));
             if self.site.mutant == Some(Mutant::RestartsForPeer) {
                 let restart = Request::Resource { action: ResourceAction::Restart, name: "log".into(), wait: false };
                 self.request((node + 1) % self.site.hosts.len(), restart);
@@ -48,13 +48,13 @@ impl World {
 
     pub(crate) fn power_off(&mut self, node: usize) {
         self.site.hosts[node].paused_at = None;
-        self.kill(node);
-        self.append_journal(Fact::PowerLost(node));
+        self.kill_daemon(node);
+        self.append_journal(JournalFact::PowerLost(node));
 
         let now = self.site.now;
         let keeps_token = self.site.mutant == Some(Mutant::FencesWithoutToken);
         if node < 2 {
-            self.site.excuses.heard_at = Default::default();
+            self.site.excuses.last_heartbeat_at = Default::default();
         }
 
         let host = &mut self.site.hosts[node];
@@ -64,7 +64,7 @@ impl World {
         host.ops.clear();
         let note = host.boot_note.take();
         host.boot_note = note.filter(|_| keeps_token).and_then(|note| keep_only_fence_token(&note));
-        (host.heard_since_boot, host.confirmed_off_since_boot) = (0, 0);
+        (host.peers_seen_since_boot, host.confirmed_off_since_boot) = (0, 0);
         host.agents.started_or_stopped.clear();
         host.agents.failed_stops.clear();
         host.programs.lose_power();
@@ -152,7 +152,7 @@ impl World {
     }
 
     pub(crate) fn pet_watchdog(&mut self, node: usize) {
-        let Some(timeout) = self.site.layout.reset_after() else { return };
+        let Some(timeout) = self.site.layout.watchdog_reset_delay() else { return };
         let is_late = self.site.mutant == Some(Mutant::WatchdogIsLate);
         let host = &mut self.site.hosts[node];
         host.reset_at = Some(self.site.now + timeout * if is_late { 5 } else { 1 });
@@ -162,7 +162,7 @@ impl World {
         }
     }
 
-    /// Closes the watchdog device of a daemon that has ended. As in the kernel, this pets a watchdog that is still
+    /// Closes the watchdog device of a daemon that has exited. As in the kernel, this pets a watchdog that is still
     /// armed one last time.
     pub(crate) fn close_watchdog(&mut self, node: usize) {
         let host = &self.site.hosts[node];
@@ -182,7 +182,7 @@ impl World {
         let halves_timeout = self.site.mutant == Some(Mutant::ForgetsLastPet);
         let timeout_ms = timeout.as_millis() as u32 / if halves_timeout { 2 } else { 1 };
         let status = hearth_wire::Watchdog { driver, timeout_ms, nowayout: false };
-        self.feed(node, Input::WatchdogStatus(Ok(status)));
+        self.feed_input(node, Input::WatchdogStatus(Ok(status)));
     }
 
     pub(crate) fn freeze(&mut self, node: usize) {
@@ -211,19 +211,19 @@ impl World {
             let local = host.clock.to_local(now);
             host.stored_lease_end = host.stored_lease_end.map(|_| local);
         }
-        self.wake(node, now.since(frozen_at));
+        self.schedule_backlog_delivery(node, now.since(frozen_at));
     }
 
     /// Schedules the delivery of the backlog after a freeze. Packets may have been lost to full buffers, and the
     /// daemon's timers may fire first.
-    fn wake(&mut self, node: usize, absence: Duration) {
+    fn schedule_backlog_delivery(&mut self, node: usize, absence: Duration) {
         let host = &mut self.site.hosts[node];
         if absence > SOCKET_BUFFER_TIME && host.rng.chance(500) {
             host.backlog.retain(|input| !matches!(input, Input::Packet { .. }));
         }
 
         if host.rng.chance(500) {
-            self.feed(node, Input::Deadline);
+            self.feed_input(node, Input::Deadline);
         }
 
         let host = &mut self.site.hosts[node];
@@ -244,7 +244,7 @@ impl World {
 
         host.is_waking = false;
         for input in std::mem::take(&mut host.backlog) {
-            self.feed(node, input);
+            self.feed_input(node, input);
         }
         if std::mem::take(&mut self.site.hosts[node].disk.completed_while_frozen) {
             self.complete_write(node);
@@ -252,7 +252,7 @@ impl World {
         self.site.hosts[node].refresh_deadline();
     }
 
-    pub(crate) fn pause(&mut self, node: usize) {
+    pub(crate) fn pause_vm(&mut self, node: usize) {
         let now = self.site.now;
         let host = &mut self.site.hosts[node];
         if host.powered && host.paused_at.is_none() {
@@ -266,30 +266,30 @@ impl World {
         }
     }
 
-    pub(crate) fn resume(&mut self, node: usize) {
+    pub(crate) fn resume_vm(&mut self, node: usize) {
         let now = self.site.now;
         let host = &mut self.site.hosts[node];
         let Some(since) = host.paused_at.take() else { return };
 
-        let pause = now.since(since);
-        host.clock.skip_pause(now, pause);
+        let pause_duration = now.since(since);
+        host.clock.skip_pause(now, pause_duration);
         // The kernel's timers were stopped together with the virtual machine.
         for until in host.kernel.gate.values_mut() {
-            *until = *until + pause;
+            *until = *until + pause_duration;
         }
         for active in host.kernel.running.values_mut() {
-            active.expires = active.expires.map(|at| at + pause);
+            active.expires = active.expires.map(|at| at + pause_duration);
         }
-        host.kernel.anycast.values_mut().for_each(|expires| *expires = *expires + pause);
+        host.kernel.anycast.values_mut().for_each(|expires| *expires = *expires + pause_duration);
 
         host.thawed_at = now;
         if !host.frozen {
-            self.wake(node, pause);
+            self.schedule_backlog_delivery(node, pause_duration);
         }
     }
 }
 
-/// Returns a boot note that retains only the right to fence.
+/// Returns a boot note that retains only the node's permission to fence (`may_fence`) and its disk state.
 fn keep_only_fence_token(note: &str) -> Option<String> {
     let mut note: serde_json::Value = serde_json::from_str(note).ok()?;
     let fields = note.as_object_mut()?;

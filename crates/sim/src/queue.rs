@@ -11,7 +11,7 @@ use std::time::Duration;
 
 /// The contents of a packet in transit.
 #[derive(Clone, Debug)]
-pub enum Payload {
+pub enum PacketPayload {
     /// A message with its wire version (R-WIRE-6), for layouts that do not simulate encoding and authentication.
     Plain(u8, Message),
     /// An encoded and authenticated packet.
@@ -24,7 +24,7 @@ pub enum Payload {
 #[derive(Clone, Debug)]
 pub enum SimEvent {
     /// A packet arrives.
-    Packet { from: usize, to: usize, link: LinkId, payload: Payload, replayed: Option<Timestamp> },
+    Packet { from: usize, to: usize, link: LinkId, payload: PacketPayload, replayed: Option<Timestamp> },
     /// A disk write completes.
     WriteCompletes { node: usize, incarnation: u64 },
     /// An agent operation ends.
@@ -42,7 +42,7 @@ pub enum SimEvent {
     /// A node pings its ping targets.
     Ping { node: usize, incarnation: u64 },
     /// The kernel lifetime of an address may have ended.
-    Expire { node: usize, resource: ResourceId },
+    AddressExpiry { node: usize, resource: ResourceId },
     /// The duplicate of a node sends a heartbeat.
     DuplicateHeartbeat { node: usize },
     /// A node's watchdog is checked for expiry.
@@ -63,18 +63,18 @@ pub enum SimEvent {
     SlotResult { node: usize, incarnation: u64, result: Result<SlotRead, String> },
     /// A daemon begins an attempt on the disk lock. Only the latest wakeup counts.
     LockAttempt { node: usize, incarnation: u64, wakeup: u64 },
-    /// A daemon makes the next disk access of that attempt.
+    /// A daemon makes the next disk access of its current attempt on the disk lock.
     LockAccess { node: usize, incarnation: u64 },
-    /// The result of that attempt reaches the daemon.
+    /// The result of an attempt on the disk lock reaches the daemon.
     LockResult { node: usize, incarnation: u64, result: Result<TiebreakerResponse, String> },
     /// A fence command that uses the shared disk times out.
     PillTimeout { node: usize, incarnation: u64, id: FenceId },
-    /// The script of an alert has ended.
+    /// An alert script has exited.
     AlertDone { node: usize, incarnation: u64, id: AlertId },
     /// A daemon validates a change to the list of nodes, or commits it to its files.
-    ChangesList { node: usize, incarnation: u64, id: u64, change: hearth_config::NodeListChange, commit: bool },
+    ChangeNodeList { node: usize, incarnation: u64, id: u64, change: hearth_config::NodeListChange, commit: bool },
     /// A daemon replaces its `resources.crm` with that of a variant.
-    WritesResources { node: usize, incarnation: u64, id: u64, variant: usize },
+    WriteResourcesFile { node: usize, incarnation: u64, id: u64, variant: usize },
     /// A node that was reset has booted.
     Boot { node: usize },
     /// A daemon's planning thread has finished.
@@ -85,9 +85,10 @@ pub enum SimEvent {
     RepeatRequest { node: usize, request: Request, remaining: u32 },
 }
 
-/// The time of the event in a slot. `sequence` is unique, and breaks ties.
+/// A heap entry: the time of an event, and the index of the slot that stores the event. `sequence` is unique, and
+/// breaks ties.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Scheduled {
+struct QueueEntry {
     at: Timestamp,
     sequence: u64,
     slot: usize,
@@ -96,18 +97,18 @@ struct Scheduled {
 /// The scheduled events. Events with the same time happen in the order in which they were scheduled.
 #[derive(Clone, Default)]
 pub struct EventQueue {
-    heap: BinaryHeap<Reverse<Scheduled>>,
+    heap: BinaryHeap<Reverse<QueueEntry>>,
     sequence: u64,
     /// The events themselves, kept outside the heap so that they need not be moved.
     slots: Vec<Option<SimEvent>>,
-    free: Vec<usize>,
+    free_slots: Vec<usize>,
 }
 
 impl EventQueue {
     /// Schedules an event at the time `at`.
     pub fn push(&mut self, at: Timestamp, event: SimEvent) {
         self.sequence += 1;
-        let slot = match self.free.pop() {
+        let slot = match self.free_slots.pop() {
             Some(slot) => {
                 self.slots[slot] = Some(event);
                 slot
@@ -117,7 +118,7 @@ impl EventQueue {
                 self.slots.len() - 1
             }
         };
-        self.heap.push(Reverse(Scheduled { at, sequence: self.sequence, slot }));
+        self.heap.push(Reverse(QueueEntry { at, sequence: self.sequence, slot }));
     }
 
     /// Returns the time of the next event.
@@ -127,8 +128,8 @@ impl EventQueue {
 
     /// Removes and returns the next event.
     pub fn pop(&mut self) -> Option<SimEvent> {
-        let Reverse(Scheduled { slot, .. }) = self.heap.pop()?;
-        self.free.push(slot);
+        let Reverse(QueueEntry { slot, .. }) = self.heap.pop()?;
+        self.free_slots.push(slot);
         self.slots[slot].take()
     }
 }

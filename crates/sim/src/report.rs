@@ -30,7 +30,7 @@ pub fn format_failure(
     let size = nodes.map_or_else(String::new, |nodes| format!("HEARTH_NODES={nodes} "));
     let _ = writeln!(text, "\nAgain: {size}HEARTH_SEEDS={seed}..{} ./run swarm", seed + 1);
     let _ = writeln!(text, "Recordings of the smallest run: {recordings}/*.rec, for hearth replay");
-    let drawn = swarm::draw(seed, nodes).steps.len();
+    let drawn = swarm::draw_run(seed, nodes).steps.len();
     let _ = writeln!(text, "\nThe smallest run found, {} acts of {drawn}:\n", shrunk.steps.len());
     text.push_str(&self::format_run(shrunk));
     text
@@ -47,7 +47,7 @@ pub fn format_run(shrunk: &Run) -> String {
         }
     }
 
-    let verdict = swarm::evaluate(shrunk, None);
+    let verdict = swarm::play_catching_panics(shrunk, None);
     let _ = writeln!(text, "\nTimeline:\n\n{}", verdict.timeline);
     for violation in verdict.violations.iter().take(3) {
         let _ = writeln!(text, "  {} {}: {}", violation.at, violation.checker, violation.text);

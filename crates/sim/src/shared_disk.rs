@@ -9,10 +9,10 @@ use crate::disk_lock::LockThread;
 use crate::layout::ms;
 use crate::mutant::Mutant;
 use crate::queue::SimEvent;
-use crate::world::World;
+use crate::world::Simulator;
 use hearth_config::SLOT_IO_TIMEOUT;
 use hearth_controller::{Input, SlotCommand, SlotRead};
-use hearth_slots::{Device, DeviceError, DiskFencer, ResetSettings, WatchdogKind};
+use hearth_slots::{BlockDevice, DeviceError, DiskFencer, ResetSettings, WatchdogKind};
 use hearth_types::{FenceId, FenceTask, NodeName, Timestamp};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -37,7 +37,7 @@ pub struct PendingFence {
     target: NodeName,
     task: FenceTask,
     began_at: Timestamp,
-    heard_at: Option<Timestamp>,
+    last_packet_at: Option<Timestamp>,
 }
 
 /// One node's path to the shared disk, and the state of the daemon threads that use it.
@@ -57,7 +57,7 @@ pub struct SharedDiskAccess {
 
 impl SharedDiskAccess {
     /// Discards the state that belonged to the daemon.
-    pub fn lose_daemon(&mut self) {
+    pub fn discard_daemon_state(&mut self) {
         *self = SharedDiskAccess { path: self.path, poisoned: self.poisoned, ..SharedDiskAccess::default() };
     }
 }
@@ -70,14 +70,14 @@ impl SharedDisk {
     /// Returns an initialised disk with a slot for each owner.
     pub fn new(owners: &[NodeName]) -> SharedDisk {
         let slots = owners.len() as u16;
-        let mut disk = SharedDisk(vec![0; hearth_slots::required_size(slots) as usize]);
+        let mut disk = SharedDisk(vec![0; hearth_slots::required_disk_size(slots) as usize]);
         // Writing to memory cannot fail.
         let _ = hearth_slots::init_disk(&mut disk, [1; 16], slots, owners);
         disk
     }
 }
 
-impl Device for SharedDisk {
+impl BlockDevice for SharedDisk {
     fn read(&mut self, offset: u64, buffer: &mut [u8]) -> Result<(), DeviceError> {
         let stored = self
             .0
@@ -102,7 +102,7 @@ const POLL_INTERVAL: Duration = ms(1000);
 const ACCESS_TIME: Duration = ms(5);
 const SLOW_ACCESS_TIME: Duration = ms(1500);
 
-impl World {
+impl Simulator {
     /// Updates the settings that a daemon publishes in its slot, and starts polling if this is the first command.
     pub(crate) fn handle_slot_command(&mut self, node: usize, command: Option<SlotCommand>) {
         let host = &mut self.site.hosts[node];
@@ -137,7 +137,7 @@ impl World {
         let result = match path {
             PathMode::Broken if self.site.mutant == Some(Mutant::FakesSlotReads) => {
                 let timeout = host.slot.command.as_ref().map_or(Duration::ZERO, |command| command.timeout);
-                Ok(SlotRead { began_at: now, timeout, pill: None })
+                Ok(SlotRead { began_at: now, timeout, pill_sender: None })
             }
             PathMode::Broken => Err("input/output error".to_owned()),
             _ => self.read_slot(node, now),
@@ -156,11 +156,11 @@ impl World {
             Some((_, false)) => WatchdogKind::Software,
             Some((_, true)) => WatchdogKind::Hardware,
         };
-        let timeout = command.watchdog.map_or(Duration::ZERO, |(timeout, _)| timeout);
-        let settings = ResetSettings { poll_timeout: command.timeout, watchdog, timeout };
+        let reset_timeout = command.watchdog.map_or(Duration::ZERO, |(timeout, _)| timeout);
+        let settings = ResetSettings { poll_timeout: command.timeout, watchdog, reset_timeout };
         let found = fencer.poll(&mut self.site.shared_disk, &settings, now.0 / 1_000_000, || now);
         let found = found.map_err(|error| error.to_string())?;
-        Ok(SlotRead { began_at: found.began_at, timeout: settings.poll_timeout, pill: found.pill })
+        Ok(SlotRead { began_at: found.began_at, timeout: settings.poll_timeout, pill_sender: found.pill })
     }
 
     /// Reports a slot read to the daemon, and completes the fence commands that this read has decided.
@@ -173,17 +173,17 @@ impl World {
         if self.site.mutant == Some(Mutant::IgnoresPill)
             && let Ok(read) = &mut result
         {
-            read.pill = None;
+            read.pill_sender = None;
         }
-        self.feed(node, Input::SlotRead(result));
+        self.feed_input(node, Input::SlotRead(result));
 
         let now = self.site.hosts[node].local_time(self.site.now);
         let slot = &mut self.site.hosts[node].slot;
         let Some((_, fencer)) = &mut slot.fencer else { return };
-        let mut finished = fencer.take_finished();
+        let mut finished = fencer.take_finished_fences();
         for (id, pending) in &slot.pending {
             if pending.task == FenceTask::Check
-                && let Ok(message) = fencer.check(&pending.target, pending.heard_at, now)
+                && let Ok(message) = fencer.check_target(&pending.target, pending.last_packet_at, now)
             {
                 finished.push((*id, message));
             }
@@ -200,12 +200,12 @@ impl World {
         node: usize,
         (id, target, task): (FenceId, usize, FenceTask),
         timeout: Duration,
-        heard_at: Option<Timestamp>,
+        last_packet_at: Option<Timestamp>,
     ) {
         let name = self.site.layout.names[target].clone();
         let host = &mut self.site.hosts[node];
         let (incarnation, now) = (host.incarnation, host.local_time(self.site.now));
-        let pending = PendingFence { target: name.clone(), task, began_at: now, heard_at };
+        let pending = PendingFence { target: name.clone(), task, began_at: now, last_packet_at };
         host.slot.pending.insert(id, pending);
         self.schedule(timeout, SimEvent::PillTimeout { node, incarnation, id });
 
@@ -222,7 +222,7 @@ impl World {
         let result = match path {
             PathMode::Broken => Err("input/output error".to_owned()),
             _ => fencer
-                .fence(&mut self.site.shared_disk, (id, &name), (number, 0), heard_at, || now)
+                .fence(&mut self.site.shared_disk, (id, &name), (number, 0), last_packet_at, || now)
                 .map_err(|error| error.to_string()),
         };
         match result {
@@ -238,7 +238,8 @@ impl World {
         }
     }
 
-    /// Fails a fence command that has timed out. The timeout is extended if the pill is about to count as proof.
+    /// Fails a disk fence command that has timed out. If the poison pill will soon have been in the slot long enough to
+    /// prove the target's reset, the timeout is extended instead.
     pub(crate) fn on_pill_timeout(&mut self, node: usize, incarnation: u64, id: FenceId) {
         let host = &mut self.site.hosts[node];
         if host.incarnation != incarnation || !host.slot.pending.contains_key(&id) {
@@ -252,10 +253,12 @@ impl World {
         }
 
         let pending_check = host.slot.pending.get(&id).filter(|pending| pending.task == FenceTask::Check);
-        let checked = pending_check.map(|pending| (pending.target.clone(), pending.heard_at));
+        let checked = pending_check.map(|pending| (pending.target.clone(), pending.last_packet_at));
         let reason = host.slot.fencer.as_mut().and_then(|(_, fencer)| match checked {
-            Some((target, heard_at)) => fencer.check(&target, heard_at, now).err().map(|error| error.to_string()),
-            None => fencer.abandon(id),
+            Some((target, heard_at)) => {
+                fencer.check_target(&target, heard_at, now).err().map(|error| error.to_string())
+            }
+            None => fencer.abandon_fence(id),
         });
         self.finish_disk_fence(node, id, Err(reason.unwrap_or_else(|| "the disk does not answer".to_owned())));
     }

@@ -3,15 +3,15 @@
 use crate::swarm::{self, Run, Verdict};
 use std::time::Duration;
 
-/// The most runs that shrinking may take.
-const TRIES_MAX: usize = 600;
-/// The smallest reduction of a wait that is worth trying.
-const WAIT_MIN: Duration = Duration::from_millis(1);
+/// The maximum number of simulation runs that shrinking may execute.
+const SHRINK_ATTEMPTS_MAX: usize = 600;
+/// The smallest reduction of the delay after a step that is worth trying.
+const WAIT_REDUCTION_MIN: Duration = Duration::from_millis(1);
 
 /// Returns the smallest run found in which the same checker still reports a violation.
 pub fn shrink(run: &Run, verdict: &Verdict) -> Run {
     let Some(checker) = verdict.violations.first().map(|violation| violation.checker) else { return run.clone() };
-    let mut search = Search { checker, tries: 0 };
+    let mut search = ShrinkSearch { checker, tries: 0 };
     let mut best = run.clone();
 
     loop {
@@ -38,30 +38,30 @@ pub fn shrink(run: &Run, verdict: &Verdict) -> Run {
         }
 
         search.shorten_waits(&mut best);
-        if best.steps.len() == previous_len || search.tries >= TRIES_MAX {
+        if best.steps.len() == previous_len || search.tries >= SHRINK_ATTEMPTS_MAX {
             return best;
         }
     }
 }
 
-struct Search {
+struct ShrinkSearch {
     checker: &'static str,
     tries: usize,
 }
 
-impl Search {
+impl ShrinkSearch {
     fn still_fails(&mut self, run: &Run) -> bool {
-        if self.tries >= TRIES_MAX {
+        if self.tries >= SHRINK_ATTEMPTS_MAX {
             return false;
         }
         self.tries += 1;
-        swarm::evaluate(run, None).violations.iter().any(|violation| violation.checker == self.checker)
+        swarm::play_catching_panics(run, None).violations.iter().any(|violation| violation.checker == self.checker)
     }
 
     fn shorten_waits(&mut self, best: &mut Run) {
         for index in 0..best.steps.len() {
             for shorter in [Duration::ZERO, best.steps[index].wait / 4, best.steps[index].wait / 2] {
-                if best.steps[index].wait.saturating_sub(shorter) < WAIT_MIN {
+                if best.steps[index].wait.saturating_sub(shorter) < WAIT_REDUCTION_MIN {
                     continue;
                 }
                 let mut smaller = best.clone();

@@ -60,7 +60,7 @@ pub struct Site {
     /// The time at which the operator last cleared failures during the recovery phase.
     pub cleared_at: Option<Timestamp>,
     /// The node to which the provider sends the packets for each address.
-    pub assigned: BTreeMap<std::net::IpAddr, usize>,
+    pub provider_assignments: BTreeMap<std::net::IpAddr, usize>,
     /// The variant of the files in each version that `hearth apply` has stored, by the version's id.
     pub versions: BTreeMap<u64, usize>,
     /// The highest wire version that any node has had in use.
@@ -72,22 +72,24 @@ pub struct Site {
     /// The nodes that every ha.cf lists once the operator has completed a change to the list.
     pub final_node_list: Option<Vec<usize>>,
     /// For each node and resource, the key of the operation after which the driver repeats its monitor.
-    pub watched: BTreeMap<(usize, ResourceId), u64>,
+    pub driver_monitor_keys: BTreeMap<(usize, ResourceId), u64>,
     /// The actions of the simulated OCF agents and their nodes, if the journal is enabled.
-    pub journal: Option<Vec<crate::crm::Entry>>,
+    pub journal: Option<Vec<crate::crm::JournalEntry>>,
     /// The last result of [`Site::has_duplicates`], with the count of changes for which it is valid.
     duplicates_cache: Cell<Option<(u64, bool)>>,
 }
 
 /// Returns a node's files as a daemon with the defect `mutant` understands them.
-pub(crate) fn configuration(layout: &Layout, node: usize, variant: usize, mutant: Option<Mutant>) -> Config {
+pub(crate) fn node_config_with_mutant(layout: &Layout, node: usize, variant: usize, mutant: Option<Mutant>) -> Config {
     let mut config = layout.config(node, variant);
     let resources = config.resources.groups.iter_mut().flat_map(|group| &mut group.resources);
     let services = resources.filter(|spec| spec.kind == ResourceKind::Script && !spec.is_promoted_role());
     match mutant {
         Some(Mutant::WitnessRuns) => config.resources.witnesses.clear(),
-        Some(Mutant::ForgetsStateless) => services.for_each(|spec| _ = spec.owns.insert(format!("script:{}", spec.id))),
-        Some(Mutant::MakesAllStateless) => services.for_each(|spec| spec.owns.clear()),
+        Some(Mutant::ForgetsStateless) => {
+            services.for_each(|spec| _ = spec.exclusive_objects.insert(format!("script:{}", spec.id)))
+        }
+        Some(Mutant::MakesAllStateless) => services.for_each(|spec| spec.exclusive_objects.clear()),
         _ => {}
     }
     config
@@ -97,7 +99,7 @@ impl Site {
     pub(crate) fn new(layout: Layout, seed: u64, mutant: Option<Mutant>) -> Site {
         let mut rng = Rng::new(seed, "clocks");
         let host = |node: usize| {
-            // R-LEASE-9: any two clocks differ by at most 5 %.
+            // Any two clocks differ by at most 5 % (R-LEASE-9).
             let rate = match mutant {
                 Some(Mutant::ClockDrifts) => {
                     if node.is_multiple_of(2) {
@@ -110,7 +112,7 @@ impl Site {
                 _ => 1000,
             };
 
-            let mut config = configuration(&layout, node, 0, mutant);
+            let mut config = node_config_with_mutant(&layout, node, 0, mutant);
             config.cluster.permits.unfenced &= mutant != Some(Mutant::NeverTakesOver);
             if mutant == Some(Mutant::NeverExpiresFailures) {
                 config.cluster.timing.failure_timeout = None;
@@ -142,21 +144,22 @@ impl Site {
             failed_agents: BTreeSet::new(),
             slow_fence_ends_at: Timestamp::ZERO,
             cleared_at: None,
-            assigned: BTreeMap::new(),
+            provider_assignments: BTreeMap::new(),
             versions: BTreeMap::new(),
             wire_version: hearth_wire::OLDEST_VERSION,
             timeline: Vec::new(),
             mutant,
             final_node_list: None,
-            watched: BTreeMap::new(),
+            driver_monitor_keys: BTreeMap::new(),
             journal: None,
             duplicates_cache: Cell::new(None),
         }
     }
 
-    /// Returns true if `node`, which announces `epoch`, is a stranger to every node in another epoch. Two nodes are
-    /// strangers if their lists of nodes differ and neither has heard the other's epoch since it booted.
-    pub fn are_strangers(&self, node: usize, epoch: &EpochName) -> bool {
+    /// Returns true if `node`, which announces `epoch`, cannot know about any other epoch. This requires, for every
+    /// node in another epoch, that the two node lists differ and that neither node has received the other's epoch since
+    /// it booted.
+    pub fn is_unaware_of_other_epochs(&self, node: usize, epoch: &EpochName) -> bool {
         let host = &self.hosts[node];
         let is_in_other_epoch = |other: &&usize| {
             let state = self.hosts[**other].controller.as_ref().and_then(|controller| controller.cluster_state());
@@ -165,19 +168,19 @@ impl Site {
         let nodes: Vec<usize> = self.nodes().collect();
         nodes.iter().filter(is_in_other_epoch).all(|other| {
             let peer = &self.hosts[*other];
-            let heard_epoch = |host: &Host, sender: usize| {
-                host.heard_since_boot & (1 << sender) != 0 && host.heard_in_epoch & (1 << sender) != 0
+            let has_seen_epoch = |host: &Host, sender: usize| {
+                host.peers_seen_since_boot & (1 << sender) != 0 && host.epoch_announcers & (1 << sender) != 0
             };
-            let heard = heard_epoch(host, *other) || heard_epoch(peer, node);
+            let has_seen = has_seen_epoch(host, *other) || has_seen_epoch(peer, node);
             let peer_state = peer.controller.as_ref().and_then(|controller| controller.cluster_state());
             let agreed = peer_state.map(|state| &state.node_order);
             let has_other_list = agreed.is_some_and(|agreed| !agreed.is_empty() && *agreed != host.node_list);
-            !heard && (has_other_list || peer.node_list != host.node_list)
+            !has_seen && (has_other_list || peer.node_list != host.node_list)
         })
     }
 
-    /// Returns true if the cluster is a pair, in which a node may continue alone with a permit. A pair that is adding a
-    /// third node counts until any cluster state contains that node.
+    /// Returns true if the cluster is a pair, in which a node may continue alone with a permit. While a third node is
+    /// being added, the cluster remains a pair until some cluster state contains that node.
     pub fn is_pair(&self) -> bool {
         let knows_third_node = |host: &Host| {
             let state = host.controller.as_ref().and_then(|controller| controller.cluster_state());
@@ -191,7 +194,7 @@ impl Site {
     }
 
     /// Returns true if no other daemon lists this node, because it has not been added yet or was removed.
-    pub fn is_outside(&self, node: usize) -> bool {
+    pub fn is_unlisted(&self, node: usize) -> bool {
         let name = &self.layout.names[node];
         let mut others =
             self.hosts.iter().enumerate().filter(|(other, host)| *other != node && host.controller.is_some());
@@ -222,7 +225,10 @@ impl Site {
     pub fn reaches(&self, from: usize, to: usize, link: usize) -> bool {
         let (sender, receiver) = (&self.hosts[from], &self.hosts[to]);
         let has_carrier = sender.carrier[link] && receiver.carrier[link];
-        sender.is_kernel_running() && receiver.is_kernel_running() && has_carrier && self.network.passes(from, to, link)
+        sender.is_kernel_running()
+            && receiver.is_kernel_running()
+            && has_carrier
+            && self.network.is_uncut(from, to, link)
     }
 
     /// Returns true if heartbeats get through on a link in one direction.
@@ -258,7 +264,7 @@ impl Site {
     /// Returns true if a resource is declared stateless, regardless of how a daemon treats it.
     pub fn is_stateless(&self, resource: &ResourceId) -> bool {
         let mut specs = self.layout.variants.iter().flatten().flat_map(|group| &group.resources);
-        specs.any(|spec| spec.id == *resource && spec.owns.is_empty())
+        specs.any(|spec| spec.id == *resource && spec.exclusive_objects.is_empty())
     }
 
     /// Returns true if a node's daemon is too old for the wire version in use. Such a node is not a member.
@@ -269,7 +275,7 @@ impl Site {
     /// Returns the current status of a node's daemon, as altered by the mutant; `None` if no daemon is running.
     pub fn status(&self, node: usize) -> Option<Status> {
         let host = &self.hosts[node];
-        if let Some(old) = host.old_status.as_ref().filter(|_| self.mutant == Some(Mutant::StaleStatus)) {
+        if let Some(old) = host.stale_status.as_ref().filter(|_| self.mutant == Some(Mutant::StaleStatus)) {
             return Some(old.clone());
         }
         let mut status = host.status(self.now)?;
@@ -281,7 +287,7 @@ impl Site {
 
     /// Returns true if any resource or address is active on two nodes.
     pub fn has_duplicates(&self) -> bool {
-        let changes = self.hosts.iter().map(|host| host.kernel.running.changes()).sum();
+        let changes = self.hosts.iter().map(|host| host.kernel.running.change_count()).sum();
 
         if let Some((_, has_duplicates)) =
             self.duplicates_cache.get().filter(|(cached_changes, _)| *cached_changes == changes)

@@ -2,16 +2,16 @@
 //! repaired, and the cluster must recover within a time limit.
 
 pub use crate::faults::sparse::draw as draw_sparse;
-pub use crate::generate::{draw, draw_without_features};
+pub use crate::generate::{draw_run, draw_without_features};
 
 use crate::act::Act;
 use crate::check::Violation;
-use crate::heal::{heal, is_unrecoverable};
+use crate::heal::{is_unrecoverable, repair_and_await_recovery};
 use crate::layout::{Layout, ms};
 use crate::mutant::Mutant;
 use crate::record::Recording;
 use crate::timeline;
-use crate::world::{Trace, World};
+use crate::world::{RunHashes, Simulator};
 use hearth_types::Timestamp;
 use std::panic::AssertUnwindSafe;
 use std::time::Duration;
@@ -21,7 +21,7 @@ use std::time::Duration;
 /// The longest chain is as follows. A failed stop is retried after 5 s and may take 1 s. A carrier that has flapped
 /// counts as restored after 4 s. A node that starts alone waits for initdead (1.5 s). Comparing diverged epochs takes a
 /// few round trips, and the operator clears agent failures once a second.
-pub const HEALED_WITHIN: Duration = ms(30_000);
+pub const RECOVERY_TIMEOUT: Duration = ms(30_000);
 
 /// An act, and the time to wait after it.
 #[derive(Clone, Debug, PartialEq)]
@@ -42,14 +42,15 @@ pub struct Run {
     /// The faults and commands, in order.
     pub steps: Vec<Step>,
     /// The nodes that stay off during the recovery. The other nodes must continue without them.
-    pub lost: Vec<usize>,
+    pub lost_nodes: Vec<usize>,
     /// The nodes that the operator writes into every ha.cf during the recovery, if the run changes the list of nodes.
     pub final_node_list: Option<Vec<usize>>,
 }
 
 impl Run {
-    /// Returns the same run with equal timers and with fence devices that cannot be queried. Both features shift the
-    /// timing, which would spoil a seed that was chosen for a particular coincidence.
+    /// Returns the same run, but with equal timers on all nodes and with fence devices whose power status cannot be
+    /// queried. Differing timers and status queries shift the timing, which would invalidate a seed that was chosen for
+    /// a particular race.
     #[must_use]
     pub fn without_timing_changes(mut self) -> Run {
         (self.layout.fence_agents, self.layout.starts_without_peer) = (false, false);
@@ -63,13 +64,13 @@ pub struct Verdict {
     /// The violations that the checkers have found.
     pub violations: Vec<Violation>,
     /// The hashes of the outputs and the final state, if they were requested.
-    pub trace: Option<Trace>,
+    pub trace: Option<RunHashes>,
     /// The readable history of the run; empty if there are no violations.
     pub timeline: String,
 }
 
 /// Plays a run. A panic is returned as a violation.
-pub fn evaluate(run: &Run, mutant: Option<Mutant>) -> Verdict {
+pub fn play_catching_panics(run: &Run, mutant: Option<Mutant>) -> Verdict {
     let result = std::panic::catch_unwind(|| self::run(run, mutant, false));
     result.unwrap_or_else(|panic| {
         let text = panic.downcast_ref::<String>().cloned();
@@ -82,11 +83,11 @@ pub fn evaluate(run: &Run, mutant: Option<Mutant>) -> Verdict {
 
 /// Plays a run, optionally with a mutant. If `trace` is true, the outputs are hashed.
 pub fn run(run: &Run, mutant: Option<Mutant>, trace: bool) -> Verdict {
-    let mut world = World::new(run.layout.clone(), run.seed, mutant);
+    let mut world = Simulator::new(run.layout.clone(), run.seed, mutant);
     if trace {
         world.hash_outputs();
     }
-    play(&mut world, run);
+    play_steps_and_recover(&mut world, run);
 
     let mut timeline = String::new();
     if !world.violations.is_empty() {
@@ -96,56 +97,56 @@ pub fn run(run: &Run, mutant: Option<Mutant>, trace: bool) -> Verdict {
     Verdict { violations: world.violations, trace: world.trace, timeline }
 }
 
-/// Plays a run and returns its hashes (see [`World::hash_outputs`]), and the hashed lines if `keep_lines` is true.
+/// Plays a run and returns its hashes (see [`Simulator::hash_outputs`]), and the hashed lines if `keep_lines` is true.
 ///
 /// With `never_idle`, the daemons re-evaluate everything after every input, which must not change the result.
-pub fn run_traced(run: &Run, never_idle: bool, keep_lines: bool) -> (Option<Trace>, Vec<String>) {
-    let mut world = World::new(run.layout.clone(), run.seed, None);
+pub fn run_traced(run: &Run, never_idle: bool, keep_lines: bool) -> (Option<RunHashes>, Vec<String>) {
+    let mut world = Simulator::new(run.layout.clone(), run.seed, None);
     world.never_idle = never_idle;
     world.trace_lines = keep_lines.then(Vec::new);
     world.hash_outputs();
-    play(&mut world, run);
+    play_steps_and_recover(&mut world, run);
     (world.trace, world.trace_lines.unwrap_or_default())
 }
 
 /// Plays a run and returns the recordings of all daemons. After a panic, they end with the input that caused it.
-pub fn recordings(run: &Run) -> Vec<Recording> {
-    let mut world = World::new(run.layout.clone(), run.seed, None);
+pub fn record_run(run: &Run) -> Vec<Recording> {
+    let mut world = Simulator::new(run.layout.clone(), run.seed, None);
     world.start_recording();
 
     // After a panic, the world is used only to fetch the recordings, so its state may be inconsistent.
-    let _ = std::panic::catch_unwind(AssertUnwindSafe(|| play(&mut world, run)));
+    let _ = std::panic::catch_unwind(AssertUnwindSafe(|| play_steps_and_recover(&mut world, run)));
     world.take_recordings()
 }
 
-fn play(world: &mut World, run: &Run) {
+fn play_steps_and_recover(world: &mut Simulator, run: &Run) {
     for step in &run.steps {
         world.act(&step.act);
         world.run(step.wait);
     }
-    finish(world, run, None);
+    recover_and_check(world, run, None);
 }
 
 /// Repairs all faults, requires the cluster to recover, and runs the final checks.
 ///
 /// With `quiet`, the recovery ends early once the cluster has been healthy for that long with no activity except
 /// heartbeats and monitors.
-pub fn finish(world: &mut World, run: &Run, quiet: Option<Duration>) {
+pub fn recover_and_check(world: &mut Simulator, run: &Run, quiet: Option<Duration>) {
     world.site.final_node_list.clone_from(&run.final_node_list);
-    if let Err(pending) = heal(world, &run.lost, quiet)
+    if let Err(pending) = repair_and_await_recovery(world, &run.lost_nodes, quiet)
         && !is_unrecoverable(world, run)
     {
         let at = world.site.now;
-        let text = format!("not healed within {HEALED_WITHIN:?}: {pending}");
+        let text = format!("not healed within {RECOVERY_TIMEOUT:?}: {pending}");
         world.violations.push(Violation { at, checker: "liveness", text });
     }
-    world.finish();
+    world.run_final_checks();
 }
 
 /// Plays the steps of a run, and returns the times since its beginning at which anything other than routine heartbeats
 /// happened.
 pub fn event_times(run: &Run) -> Vec<Duration> {
-    let mut world = World::new(run.layout.clone(), run.seed, None);
+    let mut world = Simulator::new(run.layout.clone(), run.seed, None);
     let began = world.site.now;
     world.event_times = Some(Vec::new());
     for step in &run.steps {

@@ -6,23 +6,24 @@ use hearth_recording::{checkpoint, state_as_json};
 use hearth_types::Timestamp;
 
 /// A clone of a controller that has handled an input with a full evaluation.
-pub(crate) struct Twin {
+pub(crate) struct NeverIdleClone {
     controller: Controller,
     out: Vec<Output>,
 }
 
-impl Twin {
+impl NeverIdleClone {
     /// Clones the controller and lets the clone handle `input`. Returns `None` if the controller cannot be cloned.
-    pub fn after_input(controller: &Controller, now: Timestamp, input: &Input) -> Option<Twin> {
-        let mut twin = controller.can_be_cloned().then(|| Twin { controller: controller.clone(), out: Vec::new() })?;
+    pub fn after_input(controller: &Controller, now: Timestamp, input: &Input) -> Option<NeverIdleClone> {
+        let mut twin =
+            controller.can_be_cloned().then(|| NeverIdleClone { controller: controller.clone(), out: Vec::new() })?;
         twin.controller.end_idle();
         twin.controller.force_full_evaluation();
         twin.controller.handle(now, input.clone(), &mut twin.out);
         Some(twin)
     }
 
-    /// Describes the first difference between the real controller and the twin, if there is one.
-    pub fn difference(&self, controller: &Controller, out: &[Output]) -> Option<String> {
+    /// Describes the first difference between the real controller and its never-idle clone, if there is one.
+    pub fn describe_difference(&self, controller: &Controller, out: &[Output]) -> Option<String> {
         let (outputs, deadline) = (format!("{out:?}"), controller.next_deadline());
         if outputs != format!("{:?}", self.out) {
             return Some(format!("outputs are {outputs}, but {:?} without idling", self.out));

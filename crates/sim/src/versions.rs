@@ -2,48 +2,48 @@
 
 use crate::layout::ms;
 use crate::queue::SimEvent;
-use crate::{Mutant, World};
+use crate::{Mutant, Simulator};
 use hearth_control::{Reply, Request};
-use hearth_controller::{Input, Precedence};
+use hearth_controller::{Input, ReloadPrecedence};
 use hearth_types::{ConfigVersion, VersionKind};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// The first and the longest pause after a failed installation, as in the daemon.
-const RETRY: (Duration, Duration) = (ms(250), ms(30_000));
+/// The initial and the maximum delay before a failed installation is retried, as in the daemon.
+const INSTALL_RETRY_DELAYS: (Duration, Duration) = (ms(250), ms(30_000));
 
-/// The directory `versions` of one node.
+/// The simulated `versions` directory of one node, which stores the configuration versions.
 #[derive(Clone, Debug, Default)]
 pub struct VersionStore {
-    stored: BTreeSet<u64>,
-    installed: Option<u64>,
+    stored_ids: BTreeSet<u64>,
+    installed_id: Option<u64>,
 }
 
-/// A version that a driver is trying to install.
+/// A configuration version that a node's driver is trying to install.
 #[derive(Clone, Debug)]
 pub struct Installation {
     version: ConfigVersion,
-    base: u64,
-    /// The pause after the next failed attempt.
-    pub pause: Duration,
+    base_digest: u64,
+    /// The delay before the installation is retried if the next attempt fails.
+    pub retry_delay: Duration,
 }
 
-impl World {
+impl Simulator {
     /// Runs `hearth apply` on a node. The command ends without a change if the daemon refuses it or does not respond.
-    pub(crate) fn apply(&mut self, node: usize, variant: usize) {
+    pub(crate) fn apply_variant(&mut self, node: usize, variant: usize) {
         let token = self.request(node, Request::History { for_change: true });
         let Some(Reply::History { history }) = self.site.hosts[node].replies.get(&token).cloned() else {
             return self.add_to_timeline("apply is refused");
         };
         let online: Vec<usize> = history.online.iter().filter_map(|name| self.site.layout.node(name)).collect();
-        if !online.iter().all(|other| self.can_call(node, *other)) {
+        if !online.iter().all(|other| self.can_reach_driver(node, *other)) {
             return self.add_to_timeline("apply cannot reach every online node");
         }
 
         let running = self.site.hosts[node].variant;
         let latest = history.versions.last();
         let next = latest.map_or(1, |latest| latest.number + 1);
-        let may_revert = history.can_revert && history.is_current && self.site.layout.reverts;
+        let may_revert = history.can_revert && history.is_current && self.site.layout.reverts_bad_changes;
         let is_saved = latest.and_then(|latest| self.site.versions.get(&latest.id)) == Some(&running);
         let saved = (may_revert && !is_saved).then_some((VersionKind::Saved, running));
 
@@ -52,9 +52,9 @@ impl World {
             let id = self.next_key();
             self.site.versions.insert(id, files);
             for other in &online {
-                let stored = &mut self.site.hosts[*other].versions.stored;
+                let stored_ids = &mut self.site.hosts[*other].versions.stored_ids;
                 let saved_id = latest.filter(|_| is_saved).map(|latest| latest.id);
-                stored.extend(saved_id.into_iter().chain([id]));
+                stored_ids.extend(saved_id.into_iter().chain([id]));
             }
 
             let (by, comment) = ("root".into(), format!("files {files}"));
@@ -66,19 +66,19 @@ impl World {
     }
 
     /// Handles [`hearth_controller::Output::InstallVersion`].
-    pub(crate) fn begin_installation(&mut self, node: usize, version: ConfigVersion, base: u64) {
+    pub(crate) fn begin_installation(&mut self, node: usize, version: ConfigVersion, base_digest: u64) {
         if self.site.mutant == Some(Mutant::SkipsInstallation) && node == 1 {
             return;
         }
         let host = &mut self.site.hosts[node];
-        host.installation = Some(Installation { version, base, pause: RETRY.0 });
+        host.installation = Some(Installation { version, base_digest, retry_delay: INSTALL_RETRY_DELAYS.0 });
         let (delay, incarnation) = (host.rng.duration(ms(2), ms(80)), host.incarnation);
         self.schedule(delay, SimEvent::Install { node, incarnation });
     }
 
     pub(crate) fn attempt_installation(&mut self, node: usize, incarnation: u64) {
         let host = &self.site.hosts[node];
-        let Some(Installation { version, base, pause }) =
+        let Some(Installation { version, base_digest, retry_delay }) =
             host.installation.clone().filter(|_| host.incarnation == incarnation)
         else {
             return;
@@ -87,29 +87,29 @@ impl World {
             return self.schedule(ms(50), SimEvent::Install { node, incarnation });
         }
 
-        let has_files = |other: usize| self.site.hosts[other].versions.stored.contains(&version.id);
-        if !self.site.nodes().any(|other| has_files(other) && self.can_call(node, other)) {
+        let has_files = |other: usize| self.site.hosts[other].versions.stored_ids.contains(&version.id);
+        if !self.site.nodes().any(|other| has_files(other) && self.can_reach_driver(node, other)) {
             self.site.hosts[node]
                 .installation
                 .iter_mut()
-                .for_each(|installation| installation.pause = RETRY.1.min(pause * 2));
-            self.schedule(pause, SimEvent::Install { node, incarnation });
+                .for_each(|installation| installation.retry_delay = INSTALL_RETRY_DELAYS.1.min(retry_delay * 2));
+            self.schedule(retry_delay, SimEvent::Install { node, incarnation });
             let reason = "no node that has its files is online".to_owned();
-            return self.feed(node, Input::NotInstalled { number: version.number, reason });
+            return self.feed_input(node, Input::InstallFailed { number: version.number, reason });
         }
 
         let host = &mut self.site.hosts[node];
         host.installation = None;
-        host.versions.stored.insert(version.id);
-        if host.versions.installed.replace(version.id) != Some(version.id) {
+        host.versions.stored_ids.insert(version.id);
+        if host.versions.installed_id.replace(version.id) != Some(version.id) {
             let variant = self.site.versions[&version.id];
             self.add_to_timeline(format!("{} installs files {variant}", self.site.name(node)));
-            self.load_variant(node, variant, Precedence::Over(base));
+            self.load_variant(node, variant, ReloadPrecedence::Over(base_digest));
         }
     }
 
     /// Returns true if the driver of `node` gets a response from the driver of `other`.
-    fn can_call(&self, node: usize, other: usize) -> bool {
+    fn can_reach_driver(&self, node: usize, other: usize) -> bool {
         self.site.hosts[other].is_responsive() && (node == other || self.site.can_communicate(node, other))
     }
 }

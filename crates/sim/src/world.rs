@@ -26,20 +26,20 @@ const WALL_CLOCK_ORIGIN_MS: i64 = 1_700_000_000_000;
 /// The hashes of a run. Two builds with equal output hashes make the same decisions, however they represent their
 /// state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Trace {
+pub struct RunHashes {
     /// The hash of all outputs and deadlines so far, in order.
     pub outputs: u64,
-    /// The hash of every daemon's state, which is computed when the world is finished.
+    /// The hash of every daemon's state, which is computed at the end of the simulation.
     pub state: u64,
 }
 
-impl Trace {
-    const EMPTY: u64 = 0xcbf2_9ce4_8422_2325;
-    const START: Trace = Trace { outputs: Trace::EMPTY, state: Trace::EMPTY };
+impl RunHashes {
+    const FNV_OFFSET_BASIS: u64 = 0xcbf2_9ce4_8422_2325;
+    const INITIAL: RunHashes = RunHashes { outputs: RunHashes::FNV_OFFSET_BASIS, state: RunHashes::FNV_OFFSET_BASIS };
 }
 
 /// A cluster in virtual time.
-pub struct World {
+pub struct Simulator {
     /// The state that the checkers see.
     pub site: Site,
     pub(crate) queue: EventQueue,
@@ -47,18 +47,18 @@ pub struct World {
     /// The violations that the checkers have found.
     pub violations: Vec<Violation>,
     /// The hashes of the outputs and the state, if enabled.
-    pub trace: Option<Trace>,
+    pub trace: Option<RunHashes>,
     /// The distinct times at which anything other than routine heartbeats happened, if enabled.
     pub event_times: Option<Vec<Timestamp>>,
     /// The last time at which anything other than heartbeats and monitors happened.
     pub(crate) last_activity_at: Timestamp,
-    pub(crate) incarnations: Rng,
-    token: u64,
-    key: u64,
+    pub(crate) incarnation_rng: Rng,
+    last_token: u64,
+    last_key: u64,
     needed_time_checks: bool,
     output_buffer: Vec<Output>,
     /// A bit set of the nodes that have a duplicate on the network.
-    pub(crate) duplicates: u128,
+    pub(crate) duplicated_nodes: u128,
     pub(crate) duplicate_sequence: u64,
     /// The latest heartbeat of each node that has a duplicate, with its path and wire version.
     pub(crate) last_heartbeats: Vec<Option<(LinkId, u8, Message)>>,
@@ -73,19 +73,19 @@ pub struct World {
     /// The number of inputs that the daemons have handled.
     pub inputs: u64,
     /// The number of packets that the daemons have sent.
-    pub sent: u64,
+    pub packets_sent: u64,
     /// The number of writes that the daemons have requested.
-    pub written: u64,
+    pub disk_writes: u64,
     recorder: Option<Recorder>,
 }
 
-impl World {
+impl Simulator {
     /// Returns a world in which all hosts are off. `seed` determines all random behaviour.
-    pub fn new(layout: Layout, seed: u64, mutant: Option<Mutant>) -> World {
+    pub fn new(layout: Layout, seed: u64, mutant: Option<Mutant>) -> Simulator {
         let last_heartbeats = vec![None; layout.names.len()];
-        World {
+        Simulator {
             site: Site::new(layout, seed, mutant),
-            duplicates: 0,
+            duplicated_nodes: 0,
             duplicate_sequence: 0,
             last_heartbeats,
             never_idle: false,
@@ -98,14 +98,14 @@ impl World {
             trace: None,
             event_times: None,
             last_activity_at: Timestamp::ZERO,
-            incarnations: Rng::new(seed, "incarnations"),
-            token: 0,
-            key: 0,
+            incarnation_rng: Rng::new(seed, "incarnations"),
+            last_token: 0,
+            last_key: 0,
             needed_time_checks: false,
             output_buffer: Vec::new(),
             inputs: 0,
-            sent: 0,
-            written: 0,
+            packets_sent: 0,
+            disk_writes: 0,
             recorder: None,
         }
     }
@@ -114,8 +114,8 @@ impl World {
     ///
     /// # Panics
     /// Panics if the cluster is not healthy by then.
-    pub fn settled(layout: Layout, seed: u64, mutant: Option<Mutant>) -> World {
-        let mut world = World::new(layout, seed, mutant);
+    pub fn with_healthy_cluster(layout: Layout, seed: u64, mutant: Option<Mutant>) -> Simulator {
+        let mut world = Simulator::new(layout, seed, mutant);
         world.site.nodes().for_each(|node| world.act(&Act::Start(node)));
         world.run(Duration::from_secs(5));
         assert!(check::health_problem(&world.site).is_none(), "seed {seed}");
@@ -139,12 +139,12 @@ impl World {
 
     /// Stops recording, and returns the recordings.
     pub fn take_recordings(&mut self) -> Vec<Recording> {
-        self.recorder.take().map(Recorder::finish).unwrap_or_default()
+        self.recorder.take().map(Recorder::into_recordings).unwrap_or_default()
     }
 
     /// Hashes every output from now on (docs/protocol.md, section 8, item 9).
     pub fn hash_outputs(&mut self) {
-        self.trace = Some(Trace::START);
+        self.trace = Some(RunHashes::INITIAL);
     }
 
     /// Appends a line to the timeline, with the current time.
@@ -155,13 +155,13 @@ impl World {
 
     /// Returns an independent copy that will behave exactly like this world. Returns `None` if a daemon cannot be
     /// cloned or is being recorded.
-    pub fn fork(&self) -> Option<World> {
+    pub fn fork(&self) -> Option<Simulator> {
         let daemons = self.site.hosts.iter().filter_map(|host| host.controller.as_ref());
         if self.recorder.is_some() || !daemons.into_iter().all(Controller::can_be_cloned) {
             return None;
         }
 
-        Some(World {
+        Some(Simulator {
             site: self.site.clone(),
             queue: self.queue.clone(),
             checkers: self.checkers.fork(),
@@ -169,12 +169,12 @@ impl World {
             trace: self.trace,
             event_times: self.event_times.clone(),
             last_activity_at: self.last_activity_at,
-            incarnations: self.incarnations.clone(),
-            token: self.token,
-            key: self.key,
+            incarnation_rng: self.incarnation_rng.clone(),
+            last_token: self.last_token,
+            last_key: self.last_key,
             needed_time_checks: self.needed_time_checks,
             output_buffer: Vec::new(),
-            duplicates: self.duplicates,
+            duplicated_nodes: self.duplicated_nodes,
             duplicate_sequence: self.duplicate_sequence,
             last_heartbeats: self.last_heartbeats.clone(),
             never_idle: self.never_idle,
@@ -182,8 +182,8 @@ impl World {
             trace_lines: self.trace_lines.clone(),
             outputs: self.outputs.clone(),
             inputs: self.inputs,
-            sent: self.sent,
-            written: self.written,
+            packets_sent: self.packets_sent,
+            disk_writes: self.disk_writes,
             recorder: None,
         })
     }
@@ -198,7 +198,7 @@ impl World {
 
     /// Powers the host on if it is off, and starts its daemon. Does nothing if a daemon is running or the host is
     /// paused.
-    pub fn start(&mut self, node: usize) {
+    pub fn start_daemon(&mut self, node: usize) {
         let now = self.site.now;
         let host = &self.site.hosts[node];
         if host.controller.is_some() || host.paused_at.is_some() {
@@ -210,14 +210,14 @@ impl World {
         let uses_old_list =
             self.site.mutant == Some(Mutant::CountsByOldList) && node == 0 && self.site.layout.adds_node;
 
-        let random_id = self.incarnations.next_u64();
+        let random_id = self.incarnation_rng.next_u64();
         self.power_on(node);
-        self.append_journal(crate::crm::Fact::DaemonStarted(node));
+        self.append_journal(crate::crm::JournalFact::DaemonStarted(node));
 
         let host = &mut self.site.hosts[node];
         host.incarnation += 1;
         host.adopt_node_list(now);
-        host.path_links = self.site.layout.links_of(node, &host.config.cluster.heartbeat_paths);
+        host.path_links = self.site.layout.links_of_paths(node, &host.config.cluster.heartbeat_paths);
         host.config.cluster.wire_version = host.package_version;
         (host.halted, host.started_at) = (false, now);
         host.frozen = false;
@@ -238,8 +238,8 @@ impl World {
             seed: random_id,
             state: host.disk.state.clone(),
             log: host.disk.log.clone(),
-            volatile: host.boot_note.clone(),
-            volatile_lease: if has_stale_lease { Some(Timestamp(u64::MAX / 2)) } else { host.stored_lease_end },
+            boot_note_json: host.boot_note.clone(),
+            previous_lease_end: if has_stale_lease { Some(Timestamp(u64::MAX / 2)) } else { host.stored_lease_end },
             written_ago: host.disk.written_at.map(|at| now.since(at)),
             adopt: host.adopts,
             now: host.clock.to_local(now),
@@ -247,7 +247,7 @@ impl World {
         };
 
         if let Some(recorder) = self.recorder.as_mut() {
-            recorder.begin(node, &start);
+            recorder.begin_recording(node, &start);
         }
         match Controller::new(start) {
             Ok(controller) => host.controller = Some(controller),
@@ -268,15 +268,15 @@ impl World {
         self.report_address_interfaces(node);
         self.report_wall_clock(node);
         if self.site.layout.self_fence.is_some() {
-            self.feed(node, Input::SelfFenceStatus(Ok(())));
+            self.feed_input(node, Input::SelfFenceStatus(Ok(())));
         }
         if self.site.layout.has_ping_nodes() {
             self.schedule(ms(1), SimEvent::Ping { node, incarnation });
         }
     }
 
-    /// Notes the wire version that a node has in use. A daemon that is too old for that version may have to discard its
-    /// state.
+    /// Records the wire version in a node's cluster state. A daemon that is too old for that version may have to
+    /// discard its stored state, so the checkers then treat that state as lost.
     pub(crate) fn note_wire_version(&mut self, node: usize) {
         let site = &mut self.site;
         let state = site.hosts[node].controller.as_ref().and_then(Controller::cluster_state);
@@ -289,13 +289,13 @@ impl World {
     pub(crate) fn report_wall_clock(&mut self, node: usize) {
         let (clock, now) = (&self.site.hosts[node].clock, self.site.now);
         let boot_ms = WALL_CLOCK_ORIGIN_MS + clock.wall_ms(now) - (clock.to_local(now).0 / 1_000_000) as i64;
-        self.feed(node, Input::WallClock { boot_ms: boot_ms.max(0) as u64 });
+        self.feed_input(node, Input::WallClock { boot_ms: boot_ms.max(0) as u64 });
     }
 
     pub(crate) fn report_carrier(&mut self, node: usize, link: usize) {
         let Some(interface) = self.site.layout.interface(link) else { return };
         let carrier = if self.site.hosts[node].carrier[link] { Carrier::Up } else { Carrier::Down };
-        self.feed(node, Input::CarrierChanged { interface, carrier });
+        self.feed_input(node, Input::CarrierChanged { interface, carrier });
     }
 
     /// Reports the interface of every virtual IP to a node's daemon.
@@ -305,14 +305,14 @@ impl World {
         let addresses: Vec<ResourceId> =
             specs.filter(|spec| spec.address().is_some()).map(|spec| spec.id.clone()).collect();
         for resource in addresses {
-            self.feed(node, Input::AddressInterface { resource, interface: Some("eth0".into()) });
+            self.feed_input(node, Input::AddressInterface { resource, interface: Some("eth0".into()) });
         }
     }
 
     /// Sends an operator's request to a node, and returns its token. The request is dropped if no daemon is running.
     pub fn request(&mut self, node: usize, request: Request) -> u64 {
-        self.token += 1;
-        let token = self.token;
+        self.last_token += 1;
+        let token = self.last_token;
         let incarnation = self.site.hosts[node].incarnation;
         if self.site.hosts[node].controller.is_none() {
             return token;
@@ -323,16 +323,16 @@ impl World {
             OperatorCommand { node, incarnation, request: request.clone(), at: self.site.now, done: false },
         );
         let request = match self.site.mutant {
-            Some(mutant) => mutant.misread(request),
+            Some(mutant) => mutant.distort_request(request),
             None => request,
         };
-        self.feed(node, Input::Request { token, request, by: "root".into() });
+        self.feed_input(node, Input::Request { token, request, by: "root".into() });
         token
     }
 
     pub(crate) fn next_key(&mut self) -> u64 {
-        self.key += 1;
-        self.key
+        self.last_key += 1;
+        self.last_key
     }
 
     /// Advances the simulation by `duration`.
@@ -379,14 +379,14 @@ impl World {
         if let Some(at) = self.queue.next_at().filter(|at| *at <= next && *at < end) {
             self.advance_time(at.max(self.site.now));
             if let Some(event) = self.queue.pop() {
-                self.dispatch(event);
+                self.dispatch_event(event);
             }
             return true;
         }
 
         let Some(node) = due_node else { return false };
         self.advance_time(next.max(self.site.now));
-        self.feed(node, Input::Deadline);
+        self.feed_input(node, Input::Deadline);
         self.observe(&Observation::Deadline { node });
         true
     }
@@ -395,7 +395,7 @@ impl World {
     fn advance_time(&mut self, until: Timestamp) {
         let needs_time_checks = self.site.needs_time_checks() || self.checkers.is_measuring_gaps();
         if needs_time_checks || self.needed_time_checks {
-            excuse::update(&mut self.site);
+            excuse::update_excuses(&mut self.site);
             self.checkers.on_time_passing(&self.site, until, &mut self.violations);
             self.needed_time_checks = needs_time_checks;
         }
@@ -403,11 +403,11 @@ impl World {
     }
 
     /// Runs the checks that are possible only at the end, and hashes the daemons' final state.
-    pub fn finish(&mut self) {
+    pub fn run_final_checks(&mut self) {
         self.checkers.finish(&self.site, &mut self.violations);
         if let Some(trace) = self.trace.as_mut() {
             for controller in self.site.hosts.iter().filter_map(|host| host.controller.as_ref()) {
-                hash(
+                add_to_hash(
                     &mut trace.state,
                     &mut self.trace_lines,
                     format_args!("{:?}", hearth_recording::checkpoint(controller)),
@@ -422,7 +422,7 @@ impl World {
         self.checkers.measure_gaps(now, ResourceId::from(resource));
     }
 
-    /// Returns the longest time since [`World::measure_gaps`] in which no node answered for the address.
+    /// Returns the longest time since [`Simulator::measure_gaps`] in which no node answered for the address.
     pub fn longest_gap(&self) -> Duration {
         self.checkers.longest_gap(self.site.now)
     }
@@ -433,7 +433,7 @@ impl World {
     }
 }
 
-fn hash(digest: &mut u64, trace_lines: &mut Option<Vec<String>>, arguments: std::fmt::Arguments<'_>) {
+fn add_to_hash(digest: &mut u64, trace_lines: &mut Option<Vec<String>>, arguments: std::fmt::Arguments<'_>) {
     let mut text = String::new();
     // Writing to a string cannot fail.
     let _ = text.write_fmt(arguments);

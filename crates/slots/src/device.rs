@@ -4,7 +4,7 @@ use alloc::string::{String, ToString};
 use core::fmt::Display;
 
 /// A block device. Every access covers whole sectors and bypasses all caches.
-pub trait Device {
+pub trait BlockDevice {
     /// Fills `buffer` with the bytes at `offset`.
     ///
     /// # Errors
@@ -17,7 +17,7 @@ pub trait Device {
     fn write(&mut self, offset: u64, bytes: &[u8]) -> Result<(), DeviceError>;
 }
 
-/// A failed access to a [`Device`].
+/// A failed access to a [`BlockDevice`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct DeviceError(String);

@@ -1,12 +1,12 @@
 //! Fencing through the shared disk: polls this node's mailbox, and writes poison pills for other nodes. Every call may
 //! block for as long as the disk takes.
 
-use crate::blocks::{Pill, ResetSettings, StatusBlock, WatchdogKind};
-use crate::device::Device;
+use crate::blocks::{PoisonPill, ResetSettings, StatusBlock, WatchdogKind};
+use crate::device::BlockDevice;
 use crate::error::DiskError;
 use crate::layout::{mailbox_offset, read_header, read_sectors, status_offset, write_block};
 use crate::pending_fence::{PendingFence, time_until_reset};
-use crate::{Id, SECTOR_SIZE};
+use crate::{RandomId, SECTOR_SIZE};
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::{String, ToString};
@@ -26,7 +26,7 @@ pub struct MailboxPoll {
 /// The location and state of this node's slot.
 #[derive(Clone)]
 struct LocalSlot {
-    disk: Id,
+    disk_id: RandomId,
     slot: u16,
     sequence: u64,
     ignored_pill: u64,
@@ -39,14 +39,14 @@ struct PeerSlot {
     status: StatusBlock,
     /// The local time of the last read.
     read_at: Timestamp,
-    /// The latest time after which the block is known to have changed, which is that of the read before the one that
-    /// saw the change. `None` if no change has been seen.
+    /// A lower bound for the time at which the peer last changed its status block. It is the time of the last read that
+    /// still saw the old content. `None` if no change has been seen.
     changed_at: Option<Timestamp>,
 }
 
 impl PeerSlot {
-    fn update(&mut self, now: Timestamp, status: StatusBlock) {
-        if (status.boot, status.sequence) != (self.status.boot, self.status.sequence) {
+    fn update_status(&mut self, now: Timestamp, status: StatusBlock) {
+        if (status.boot_id, status.sequence) != (self.status.boot_id, self.status.sequence) {
             self.changed_at = Some(self.read_at);
         }
         (self.status, self.read_at) = (status, now);
@@ -57,18 +57,25 @@ impl PeerSlot {
 #[derive(Clone)]
 pub struct DiskFencer {
     local: NodeName,
-    boot: Id,
+    boot_id: RandomId,
     local_slot: Option<LocalSlot>,
     peers: BTreeMap<NodeName, PeerSlot>,
-    pending: Vec<PendingFence>,
-    finished: Vec<(FenceId, String)>,
+    pending_fences: Vec<PendingFence>,
+    finished_fences: Vec<(FenceId, String)>,
 }
 
 impl DiskFencer {
     /// Creates the state of the node `local`. `boot` identifies this boot of the node, and must differ after every
     /// reset.
-    pub fn new(local: NodeName, boot: Id) -> DiskFencer {
-        DiskFencer { local, boot, local_slot: None, peers: BTreeMap::new(), pending: Vec::new(), finished: Vec::new() }
+    pub fn new(local: NodeName, boot_id: RandomId) -> DiskFencer {
+        DiskFencer {
+            local,
+            boot_id,
+            local_slot: None,
+            peers: BTreeMap::new(),
+            pending_fences: Vec::new(),
+            finished_fences: Vec::new(),
+        }
     }
 
     /// Writes this node's status block, checks its mailbox for a pill, and then reads the peers' status blocks. The
@@ -79,14 +86,15 @@ impl DiskFencer {
     /// The slot could not be found, written or read.
     pub fn poll(
         &mut self,
-        disk: &mut impl Device,
+        disk: &mut impl BlockDevice,
         settings: &ResetSettings,
         wall_ms: u64,
         clock: impl Fn() -> Timestamp,
     ) -> Result<MailboxPoll, DiskError> {
         let result = self.try_poll(disk, settings, wall_ms, &clock);
         if result.is_err() {
-            // After any error, locate the slot again. Its status block records which pill this boot ignores.
+            // After any error, locate the slot again. No state is lost, because the status block records which old pill
+            // to ignore during this boot.
             self.local_slot = None;
         }
         result
@@ -94,7 +102,7 @@ impl DiskFencer {
 
     fn try_poll(
         &mut self,
-        disk: &mut impl Device,
+        disk: &mut impl BlockDevice,
         settings: &ResetSettings,
         wall_ms: u64,
         clock: &impl Fn() -> Timestamp,
@@ -105,16 +113,16 @@ impl DiskFencer {
         };
 
         let header = read_header(disk)?;
-        if header.disk != local_slot.disk {
+        if header.disk_id != local_slot.disk_id {
             return Err(DiskError::Reinitialised);
         }
 
         let sequence = local_slot.sequence + 1;
         let status = StatusBlock {
-            disk: local_slot.disk,
+            disk_id: local_slot.disk_id,
             slot: local_slot.slot,
             owner: Some(self.local.clone()),
-            boot: self.boot,
+            boot_id: self.boot_id,
             sequence,
             wall_ms,
             settings: *settings,
@@ -124,39 +132,40 @@ impl DiskFencer {
 
         let began_at = clock();
         let sectors = read_sectors(disk, status_offset(local_slot.slot), 2)?;
-        let stored = StatusBlock::decode(&sectors, local_slot.disk, local_slot.slot)?;
-        if (stored.boot, stored.sequence) != (self.boot, sequence) {
+        let stored = StatusBlock::decode(&sectors, local_slot.disk_id, local_slot.slot)?;
+        if (stored.boot_id, stored.sequence) != (self.boot_id, sequence) {
             return Err(DiskError::StatusMismatch(self.local.clone()));
         }
 
-        let mailbox = Pill::decode(&sectors[SECTOR_SIZE..], local_slot.disk, local_slot.slot)?;
+        let mailbox = PoisonPill::decode(&sectors[SECTOR_SIZE..], local_slot.disk_id, local_slot.slot)?;
         let is_new_pill = mailbox.number != 0 && mailbox.number != local_slot.ignored_pill;
         let sender = || mailbox.sender.as_ref().map_or_else(|| "somebody".to_string(), ToString::to_string);
         let pill = is_new_pill.then(sender);
 
-        let disk_id = local_slot.disk;
+        let disk_id = local_slot.disk_id;
         self.local_slot = Some(LocalSlot { sequence, ..local_slot });
         self.poll_peers(disk, disk_id, clock)?;
         Ok(MailboxPoll { began_at, pill })
     }
 
-    /// Locates all slots, and restores the state that this boot has already recorded in the local one.
-    fn locate_slots(&mut self, disk: &mut impl Device, now: Timestamp) -> Result<LocalSlot, DiskError> {
+    /// Locates the slots of all nodes. If this node has already polled since it booted, restores its sequence number
+    /// and ignored pill from its status block.
+    fn locate_slots(&mut self, disk: &mut impl BlockDevice, now: Timestamp) -> Result<LocalSlot, DiskError> {
         let header = read_header(disk)?;
         let mut local_slot = None;
-        for slot in 0..header.slots {
+        for slot in 0..header.slot_count {
             let sectors = read_sectors(disk, status_offset(slot), 2)?;
-            let status = match StatusBlock::decode(&sectors, header.disk, slot) {
+            let status = match StatusBlock::decode(&sectors, header.disk_id, slot) {
                 Ok(status) => status,
                 // The owner of a damaged block is unknown. If it is another node, that node has to deal with it.
                 Err(_) => continue,
             };
             let Some(owner) = status.owner.clone() else { continue };
             if owner != self.local {
-                match self.peers.get_mut(&owner).filter(|peer| peer.status.disk == header.disk) {
+                match self.peers.get_mut(&owner).filter(|peer| peer.status.disk_id == header.disk_id) {
                     Some(peer) => {
                         peer.slot = slot;
-                        peer.update(now, status);
+                        peer.update_status(now, status);
                     }
                     None => {
                         self.peers.insert(owner, PeerSlot { slot, status, read_at: now, changed_at: None });
@@ -165,41 +174,46 @@ impl DiskFencer {
                 continue;
             }
 
-            let mailbox = Pill::decode(&sectors[SECTOR_SIZE..], header.disk, slot)?;
+            let mailbox = PoisonPill::decode(&sectors[SECTOR_SIZE..], header.disk_id, slot)?;
             // A pill that was there before this boot's first poll was meant for an earlier boot.
-            let is_first_poll = status.boot != self.boot;
+            let is_first_poll = status.boot_id != self.boot_id;
             let (sequence, ignored_pill) =
                 if is_first_poll { (0, mailbox.number) } else { (status.sequence, status.ignored_pill) };
-            local_slot = Some(LocalSlot { disk: header.disk, slot, sequence, ignored_pill });
+            local_slot = Some(LocalSlot { disk_id: header.disk_id, slot, sequence, ignored_pill });
         }
 
         local_slot.ok_or_else(|| DiskError::NoSlot(self.local.clone()))
     }
 
-    fn poll_peers(&mut self, disk: &mut impl Device, id: Id, clock: &impl Fn() -> Timestamp) -> Result<(), DiskError> {
+    fn poll_peers(
+        &mut self,
+        disk: &mut impl BlockDevice,
+        id: RandomId,
+        clock: &impl Fn() -> Timestamp,
+    ) -> Result<(), DiskError> {
         for peer in self.peers.values_mut() {
             let bytes = read_sectors(disk, status_offset(peer.slot), 1)?;
             // A damaged block counts as unchanged.
             let Ok(status) = StatusBlock::decode(&bytes, id, peer.slot) else { continue };
-            peer.update(clock(), status);
+            peer.update_status(clock(), status);
         }
 
-        for pending_fence in core::mem::take(&mut self.pending) {
-            self.evaluate_pending(pending_fence, clock());
+        for pending_fence in core::mem::take(&mut self.pending_fences) {
+            self.evaluate_pending_fence(pending_fence, clock());
         }
         Ok(())
     }
 
-    fn evaluate_pending(&mut self, mut pending_fence: PendingFence, now: Timestamp) {
+    fn evaluate_pending_fence(&mut self, mut pending_fence: PendingFence, now: Timestamp) {
         let status = self.peers.get(&pending_fence.target).map(|peer| &peer.status);
-        match status.and_then(|status| pending_fence.evaluate(now, status)) {
-            Some(proof) => self.finished.push((pending_fence.id, proof)),
-            None => self.pending.push(pending_fence),
+        match status.and_then(|status| pending_fence.check_fenced(now, status)) {
+            Some(proof) => self.finished_fences.push((pending_fence.id, proof)),
+            None => self.pending_fences.push(pending_fence),
         }
     }
 
-    /// Writes a poison pill to the mailbox of `target`, but only if `target` is known to poll it: its status block must
-    /// have changed no longer before the last contact than its own timeouts allow.
+    /// Writes a poison pill to the mailbox of `target`. Refuses unless `target` is known to poll its mailbox, because a
+    /// pill that is never read proves nothing.
     ///
     /// `number` must be non-zero and never reused. `last_contact` is the local time at which anything was last received
     /// from `target`.
@@ -208,17 +222,17 @@ impl DiskFencer {
     /// The pill was not written, or is not known to be.
     pub fn fence(
         &mut self,
-        disk: &mut impl Device,
+        disk: &mut impl BlockDevice,
         (id, target): (FenceId, &NodeName),
         (number, wall_ms): (u64, u64),
         last_contact: Option<Timestamp>,
         clock: impl Fn() -> Timestamp,
     ) -> Result<(), DiskError> {
         let local_slot = self.local_slot.as_ref().ok_or(DiskError::LocalSlotNotFound)?;
-        let (disk_id, local) = (local_slot.disk, self.local.clone());
+        let (disk_id, local) = (local_slot.disk_id, self.local.clone());
 
         let bytes = read_sectors(disk, mailbox_offset(local_slot.slot), 1)?;
-        let mailbox = Pill::decode(&bytes, disk_id, local_slot.slot)?;
+        let mailbox = PoisonPill::decode(&bytes, disk_id, local_slot.slot)?;
         if mailbox.number != 0 && mailbox.number != local_slot.ignored_pill {
             // R-PAIR-2: the node that writes its pill first survives.
             return Err(DiskError::PillReceived);
@@ -227,27 +241,29 @@ impl DiskFencer {
         let peer = self.peers.get_mut(target).ok_or_else(|| DiskError::NoTargetSlot(target.clone()))?;
         let sectors = read_sectors(disk, status_offset(peer.slot), 2)?;
         let status = StatusBlock::decode(&sectors, disk_id, peer.slot)?;
-        let mailbox = Pill::decode(&sectors[SECTOR_SIZE..], disk_id, peer.slot)?;
+        let mailbox = PoisonPill::decode(&sectors[SECTOR_SIZE..], disk_id, peer.slot)?;
 
-        // If this node has already written a pill for that boot, possibly before a daemon restart, the target was known
-        // to poll then.
-        let is_repeat = mailbox.number != 0 && mailbox.sender.as_ref() == Some(&local) && mailbox.boot == status.boot;
-        let boot = status.boot;
-        peer.update(clock(), status);
+        // This node may already have written a pill for the target's current boot, possibly before a daemon restart.
+        // The check that the target polls its mailbox passed then, and is not repeated.
+        let is_repeat =
+            mailbox.number != 0 && mailbox.sender.as_ref() == Some(&local) && mailbox.boot_id == status.boot_id;
+        let boot_id = status.boot_id;
+        peer.update_status(clock(), status);
         if !is_repeat {
-            check_target_polls(target, &peer.status, peer.changed_at, last_contact)?;
+            ensure_target_is_polling(target, &peer.status, peer.changed_at, last_contact)?;
         }
 
-        let pill = Pill { disk: disk_id, slot: peer.slot, number: number.max(1), sender: Some(local), boot, wall_ms };
+        let pill =
+            PoisonPill { disk_id, slot: peer.slot, number: number.max(1), sender: Some(local), boot_id, wall_ms };
         write_block(disk, mailbox_offset(peer.slot), &pill.encode())?;
         let written_at = clock();
 
         let bytes = read_sectors(disk, status_offset(peer.slot), 2)?;
-        if Pill::decode(&bytes[SECTOR_SIZE..], disk_id, peer.slot).as_ref() != Ok(&pill) {
+        if PoisonPill::decode(&bytes[SECTOR_SIZE..], disk_id, peer.slot).as_ref() != Ok(&pill) {
             return Err(DiskError::MailboxMismatch(target.clone()));
         }
-        peer.update(written_at, StatusBlock::decode(&bytes, disk_id, peer.slot)?);
-        self.evaluate_pending(PendingFence::new(id, target.clone(), boot, written_at), written_at);
+        peer.update_status(written_at, StatusBlock::decode(&bytes, disk_id, peer.slot)?);
+        self.evaluate_pending_fence(PendingFence::new(id, target.clone(), boot_id, written_at), written_at);
         Ok(())
     }
 
@@ -255,7 +271,7 @@ impl DiskFencer {
     ///
     /// # Errors
     /// A pill would not prove that `target` is fenced.
-    pub fn check(
+    pub fn check_target(
         &self,
         target: &NodeName,
         last_contact: Option<Timestamp>,
@@ -265,7 +281,7 @@ impl DiskFencer {
             return Err(DiskError::LocalSlotUnusable);
         }
         let peer = self.peers.get(target).ok_or_else(|| DiskError::NoTargetSlot(target.clone()))?;
-        check_target_polls(target, &peer.status, peer.changed_at, last_contact)?;
+        ensure_target_is_polling(target, &peer.status, peer.changed_at, last_contact)?;
 
         let age = peer.changed_at.map_or(Duration::ZERO, |at| now.since(at));
         let watchdog = peer.status.describe_watchdog();
@@ -276,27 +292,30 @@ impl DiskFencer {
     }
 
     /// Returns the fence operations that have succeeded since the last call, each with its proof.
-    pub fn take_finished(&mut self) -> Vec<(FenceId, String)> {
-        core::mem::take(&mut self.finished)
+    pub fn take_finished_fences(&mut self) -> Vec<(FenceId, String)> {
+        core::mem::take(&mut self.finished_fences)
     }
 
-    /// Returns when a pending fence operation will be proven by elapsed time alone, according to the target's reported
-    /// timeouts.
+    /// Returns the time at which the target of a pending fence operation must have been reset, according to the
+    /// timeouts that it has reported.
     pub fn proven_at(&self, id: FenceId) -> Option<Timestamp> {
-        self.pending.iter().find(|pending_fence| pending_fence.id == id)?.proven_at()
+        self.pending_fences.iter().find(|pending_fence| pending_fence.id == id)?.proven_at()
     }
 
     /// Abandons a fence operation that has timed out. Returns the reason why it is unproven, or `None` if it was not
     /// pending.
-    pub fn abandon(&mut self, id: FenceId) -> Option<String> {
-        let index = self.pending.iter().position(|pending_fence| pending_fence.id == id)?;
-        Some(self.pending.remove(index).describe_wait())
+    pub fn abandon_fence(&mut self, id: FenceId) -> Option<String> {
+        let index = self.pending_fences.iter().position(|pending_fence| pending_fence.id == id)?;
+        Some(self.pending_fences.remove(index).describe_pending_reason())
     }
 }
 
-/// Checks that `target` polls its mailbox. Its status block must have changed no longer before the last contact than it
-/// takes to reset a node that cannot poll. Without any contact, one observed change is enough.
-fn check_target_polls(
+/// Checks that `target` polls its mailbox, so that a poison pill would fence it.
+///
+/// A node that cannot poll is reset within a known time. If `target` kept sending heartbeats for longer than that after
+/// its status block last changed, that mechanism is not working, and the check fails. If nothing was ever received from
+/// `target`, one observed change of its status block is enough.
+fn ensure_target_is_polling(
     target: &NodeName,
     status: &StatusBlock,
     changed_at: Option<Timestamp>,

@@ -6,12 +6,12 @@ use serde::{Deserialize, Serialize};
 
 /// The destination to which a provider sends the packets for an address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Location {
-    /// To this node.
+pub enum AddressLocation {
+    /// The provider routes the address to this node.
     Here,
-    /// To another host.
+    /// The provider routes the address to another host.
     Elsewhere,
-    /// To no host.
+    /// The provider does not route the address to any host.
     Nowhere,
 }
 

@@ -4,7 +4,7 @@ use crate::NodeName;
 use alloc::string::String;
 use serde::{Deserialize, Serialize};
 
-/// The description of one version. Each node stores the files under `id`.
+/// The metadata of one configuration version. Each node stores the configuration files themselves under `id`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ConfigVersion {
     /// The version number, counted from 1.

@@ -13,7 +13,8 @@ pub enum DiskLockRequest {
     Release,
     /// Acquire the lock, or keep it.
     Hold {
-        /// The number of the epoch that this node would found. It is only displayed.
+        /// The number of the epoch that this node would create if it continued without its peer. The number is used
+        /// only for display.
         epoch: u64,
         /// True if the peer is confirmed to be off, which voids any lock that it holds.
         #[serde(rename = "other_is_off")]

@@ -86,10 +86,10 @@ pub enum PermitKind {
     /// This node holds the disk lock, and the peer had reported that a hardware watchdog resets it.
     #[n(4)]
     Watchdog,
-    /// The peer has reported that it has no state and runs nothing.
+    /// The peer has reported that it has no cluster state and is running no resources.
     #[n(2)]
     Resigned,
-    /// A fence device or an operator has confirmed that the peer is off, or has been off.
+    /// A fence device or an operator has confirmed that the peer is powered off or has been rebooted.
     #[n(3)]
     Fenced,
 }

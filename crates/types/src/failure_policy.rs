@@ -10,11 +10,11 @@ use serde::{Deserialize, Serialize};
 /// The scope in which a failure is expected to recur, according to the agent's exit code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FailureScope {
-    /// In this instance only, so a restart may help. OCF calls this a soft error.
+    /// The failure affects only this instance, so a restart may help. OCF calls this a soft error.
     Instance,
-    /// On this node (a hard error).
+    /// The failure will recur on this node. OCF calls this a hard error.
     Node,
-    /// On every node (a fatal error).
+    /// The failure will recur on every node. OCF calls this a fatal error.
     Cluster,
 }
 
@@ -24,7 +24,8 @@ impl ResourceSpec {
         self.kind == ResourceKind::Script && matches!(ScriptName::parse(&self.agent), ScriptName::Ocf { .. })
     }
 
-    /// Returns the scope of a failed action. Only the exit codes of OCF agents have such a meaning.
+    /// Returns the scope of a failure, given the agent's exit code. Only OCF agents encode the scope in their exit
+    /// codes.
     pub fn failure_scope(&self, code: Option<i32>) -> FailureScope {
         match code.filter(|_| self.is_ocf()) {
             // OCF_ERR_ARGS, OCF_ERR_UNIMPLEMENTED, OCF_ERR_PERM and OCF_ERR_INSTALLED.
@@ -40,7 +41,7 @@ impl ResourceSpec {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum OnFail {
-    /// The resource is stopped and started again: elsewhere after a failed start or too many failed monitors.
+    /// The resource is restarted. After a failed start or too many failed monitors, it is restarted on another node.
     #[default]
     Restart,
     /// The failure is only reported.
@@ -113,7 +114,7 @@ pub struct FailureOptions {
     /// The response to a failed stop or demotion.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub on_stop_fail: Option<OnFail>,
-    /// The response to instances on several nodes.
+    /// The response to finding the resource active on several nodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub multiple_active: Option<MultipleActive>,
     /// The number of failures on a node after which another node is preferred. Zero means no limit.
@@ -145,47 +146,55 @@ pub type FailureSettings = Arc<BTreeMap<ResourceId, FailureOptions>>;
 pub struct FailurePolicy {
     #[serde(rename = "usual")]
     defaults: FailureOptions,
-    named: FailureSettings,
-    /// The settings from resources.crm, which override `defaults` and are overridden by `named`.
+    #[serde(rename = "named")]
+    ha_cf_settings: FailureSettings,
+    /// The per-resource settings from resources.crm. They override `defaults`, and the per-resource settings from ha.cf
+    /// override them.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    configured: FailureSettings,
+    #[serde(rename = "configured")]
+    crm_settings: FailureSettings,
 }
 
 impl FailurePolicy {
-    /// Creates the policy of ha.cf. `defaults` applies to every option that `named` does not set.
-    pub fn new(defaults: FailureOptions, named: BTreeMap<ResourceId, FailureOptions>) -> FailurePolicy {
-        FailurePolicy { defaults, named: Arc::new(named), configured: Arc::default() }
+    /// Creates the failure policy that ha.cf configures. `defaults` applies to every option that a resource's entry in
+    /// `ha_cf_settings` does not set.
+    pub fn new(defaults: FailureOptions, ha_cf_settings: BTreeMap<ResourceId, FailureOptions>) -> FailurePolicy {
+        FailurePolicy { defaults, ha_cf_settings: Arc::new(ha_cf_settings), crm_settings: Arc::default() }
     }
 
-    /// Returns this policy with other settings from resources.crm.
+    /// Returns a copy of this policy in which the settings from resources.crm are replaced.
     #[must_use]
-    pub fn with_configured(&self, configured: &FailureSettings) -> FailurePolicy {
-        FailurePolicy { defaults: self.defaults, named: self.named.clone(), configured: configured.clone() }
+    pub fn with_crm_settings(&self, configured: &FailureSettings) -> FailurePolicy {
+        FailurePolicy {
+            defaults: self.defaults,
+            ha_cf_settings: self.ha_cf_settings.clone(),
+            crm_settings: configured.clone(),
+        }
     }
 
     /// Returns the settings from resources.crm.
-    pub fn configured(&self) -> &FailureSettings {
-        &self.configured
+    pub fn crm_settings(&self) -> &FailureSettings {
+        &self.crm_settings
     }
 
-    /// Returns true if nothing is configured.
+    /// Returns true if no failure option is configured.
     pub fn is_empty(&self) -> bool {
-        self.defaults == FailureOptions::default() && self.named.is_empty() && self.configured.is_empty()
+        self.defaults == FailureOptions::default() && self.ha_cf_settings.is_empty() && self.crm_settings.is_empty()
     }
 
     /// Returns the settings of a resource.
     pub fn options_for(&self, id: &ResourceId) -> FailureOptions {
-        let layers = [&self.configured, &self.named].into_iter().filter_map(|settings| settings.get(id));
+        let layers = [&self.crm_settings, &self.ha_cf_settings].into_iter().filter_map(|settings| settings.get(id));
         layers.fold(self.defaults, |fallback, overrides| overrides.with_fallback(fallback))
     }
 
     /// Returns the response to a failed monitor.
     pub fn on_fail(&self, id: &ResourceId) -> OnFail {
-        self.response(id, OpAction::Monitor)
+        self.failure_response(id, OpAction::Monitor)
     }
 
     /// Returns the response to a failed action. For a promoted role, a start is the promotion and a stop is the demotion.
-    pub fn response(&self, id: &ResourceId, action: OpAction) -> OnFail {
+    pub fn failure_response(&self, id: &ResourceId, action: OpAction) -> OnFail {
         match action {
             OpAction::Monitor => self.options_for(id).on_fail.unwrap_or_default(),
             OpAction::Start => self.options_for(id).on_start_fail.unwrap_or_default(),
@@ -194,16 +203,20 @@ impl FailurePolicy {
         }
     }
 
-    /// Returns the actions whose failure keeps a resource on its node until an operator clears it, each with its response.
-    /// A failed stop needs no such rule, because a resource that may be active never starts elsewhere.
+    /// Returns the actions, with their responses, whose failure keeps the resource on its node until an operator clears
+    /// the failure.
+    ///
+    /// Stop is not included. After a failed stop the resource may still be active, which already prevents a start on
+    /// another node.
     pub fn blocking_responses(&self, id: &ResourceId) -> impl Iterator<Item = (OpAction, OnFail)> + use<> {
-        let responses = [OpAction::Monitor, OpAction::Start].map(|action| (action, self.response(id, action)));
+        let responses = [OpAction::Monitor, OpAction::Start].map(|action| (action, self.failure_response(id, action)));
         responses.into_iter().filter(|(_, response)| response.needs_operator())
     }
 
     /// Returns true if this response is configured for any action of any resource.
     pub fn uses_response(&self, response: OnFail) -> bool {
-        let mut all = [&self.defaults].into_iter().chain(self.named.values()).chain(self.configured.values());
+        let mut all =
+            [&self.defaults].into_iter().chain(self.ha_cf_settings.values()).chain(self.crm_settings.values());
         all.any(|options| [options.on_fail, options.on_start_fail, options.on_stop_fail].contains(&Some(response)))
     }
 }

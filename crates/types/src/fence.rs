@@ -17,7 +17,7 @@ pub enum FenceTask {
     Off,
     /// Turn the node off and on again.
     Reboot,
-    /// Turn on again whatever the device had turned off for the node.
+    /// Undo the fencing of the node by restoring the power or access that the device had cut.
     On,
     /// Check that the device would work, without affecting any node.
     Check,

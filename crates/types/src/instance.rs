@@ -12,7 +12,7 @@ use alloc::string::String;
 use arguments::CloneOptions;
 use core::ops::Range;
 
-/// The part of a configured resource or group that an id stands for.
+/// Identifies which clone instance or promoted role an id refers to, if any.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Instance<'a> {
     /// The whole resource or group, which is not cloned.
@@ -49,8 +49,8 @@ impl<'a> Instance<'a> {
         })
     }
 
-    /// Returns a range that contains the ids of all promoted roles of a primitive, or else those of all its clone instances. It
-    /// may contain the ids of other resources.
+    /// Returns a range of ids for looking up the instances of a primitive. The range covers all promoted roles if
+    /// `promoted` is true, and all clone instances otherwise. It may also contain the ids of other resources.
     pub fn id_range(primitive: &str, promoted: bool) -> Range<ResourceId> {
         // The end is the start with its last character incremented.
         let (start, end) = if promoted { (":promoted", ":promotee") } else { ("@", "A") };
@@ -69,10 +69,10 @@ impl ResourceSpec {
     pub fn to_instance(&self, instance: Instance<'_>, number: usize, options: &CloneOptions) -> ResourceSpec {
         let mut spec = self.clone();
         spec.id = instance.id(self.id.as_str());
-        spec.owns = match instance {
+        spec.exclusive_objects = match instance {
             Instance::Single => return spec,
             Instance::OnNode(_) => [].into(),
-            // R-TAKE-3: each of these is active on at most one node.
+            // A numbered instance or a promoted role is exclusive, so it is active on at most one node (R-TAKE-3).
             Instance::Numbered(_) | Instance::Promoted(_) => [spec.id.as_str().into()].into(),
         };
 
@@ -80,16 +80,17 @@ impl ResourceSpec {
         spec
     }
 
-    /// Returns the part of its primitive that the resource stands for.
+    /// Returns the clone instance or promoted role that this resource represents.
     pub fn instance(&self) -> Instance<'_> {
         if !self.is_cloned() {
             return Instance::Single;
         }
 
         match Instance::split(self.id.as_str()).1 {
-            // A call of the agent for a promoted role has the id of the local instance.
+            // When the agent is called for a promoted role, the request carries the id of the local clone instance
+            // instead of the role's id.
             Instance::Single | Instance::OnNode(_) if self.is_promoted_role() => Instance::Promoted(0),
-            Instance::OnNode(suffix) if !self.owns.is_empty() => {
+            Instance::OnNode(suffix) if !self.exclusive_objects.is_empty() => {
                 suffix.parse().map_or(Instance::Single, Instance::Numbered)
             }
             instance => instance,
@@ -106,14 +107,16 @@ impl ResourceSpec {
         matches!(self.instance(), Instance::Numbered(_))
     }
 
-    /// Returns true for the clone instance of a node other than `node`. An agent on `node` would report the local instance.
+    /// Returns true if this resource is the clone instance of a node other than `node`. Probing it on `node` would
+    /// wrongly report the state of that node's instance.
     pub fn belongs_to_other_node(&self, node: &str) -> bool {
-        self.owns.is_empty() && matches!(self.instance(), Instance::OnNode(instance_node) if instance_node != node)
+        self.exclusive_objects.is_empty()
+            && matches!(self.instance(), Instance::OnNode(instance_node) if instance_node != node)
     }
 
     /// Returns true if the resource runs on one node, but may start elsewhere while a lost node could still be running it.
     pub fn is_stateless(&self) -> bool {
-        self.owns.is_empty() && !self.is_cloned()
+        self.exclusive_objects.is_empty() && !self.is_cloned()
     }
 }
 
@@ -148,11 +151,11 @@ mod tests {
             agent: "ocf:heartbeat:redis".into(),
             args: ["port=1".into()].into(),
             kind: ResourceKind::Script,
-            owns: [id.into()].into(),
+            exclusive_objects: [id.into()].into(),
             timeouts: OpTimeouts::default(),
             monitor: None,
             on_stop_fail: OnStopFail::Block,
-            wire_check: true,
+            probe_before_add: true,
         }
     }
 

@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 
 /// How closely a name matches an id. An earlier variant is closer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Match {
+pub enum NameMatch {
     /// The name is the id, or the alias of a group.
     Exact,
     /// The id is an instance or a promoted role of the named clone or primitive.
@@ -18,41 +18,43 @@ pub enum Match {
     Part,
 }
 
-impl Match {
+impl NameMatch {
     /// Returns how closely `name` matches `id`, if it does.
-    pub fn of(id: &str, name: &str) -> Option<Match> {
+    pub fn of(id: &str, name: &str) -> Option<NameMatch> {
         if id == name {
-            Some(Match::Exact)
+            Some(NameMatch::Exact)
         } else if Instance::split(id).0 == name {
-            Some(Match::Instance)
+            Some(NameMatch::Instance)
         } else if id.eq_ignore_ascii_case(name) {
-            Some(Match::Case)
-        } else if is_word(id, name) {
-            Some(Match::Word)
+            Some(NameMatch::Case)
+        } else if matches_component(id, name) {
+            Some(NameMatch::Word)
         } else {
-            is_part(id, name).then_some(Match::Part)
+            is_delimited_substring(id, name).then_some(NameMatch::Part)
         }
     }
 
     /// Returns how closely `name` matches a group, which may have an alias.
-    pub fn of_group(id: &str, alias: Option<&str>, name: &str) -> Option<Match> {
+    pub fn of_group(id: &str, alias: Option<&str>, name: &str) -> Option<NameMatch> {
         if alias.is_some_and(|alias| alias.eq_ignore_ascii_case(name)) {
-            Some(Match::Exact)
+            Some(NameMatch::Exact)
         } else {
-            Match::of(id, name)
+            NameMatch::of(id, name)
         }
     }
 }
 
-/// Returns the items that match most closely, in their order, with that match.
-pub fn closest<T>(items: impl IntoIterator<Item = (T, Option<Match>)>) -> Option<(Match, Vec<T>)> {
-    let matching: Vec<(T, Match)> = items.into_iter().filter_map(|(item, quality)| Some((item, quality?))).collect();
+/// Returns the best match quality and all items that have it, in their original order. Returns `None` if no item
+/// matches.
+pub fn closest_matches<T>(items: impl IntoIterator<Item = (T, Option<NameMatch>)>) -> Option<(NameMatch, Vec<T>)> {
+    let matching: Vec<(T, NameMatch)> =
+        items.into_iter().filter_map(|(item, quality)| Some((item, quality?))).collect();
     let best = matching.iter().map(|(_, quality)| *quality).min()?;
     Some((best, matching.into_iter().filter(|(_, quality)| *quality == best).map(|(item, _)| item).collect()))
 }
 
 /// Returns true if `name` is a `::`-separated word of `id`, or the short form of its unit, agent or address.
-fn is_word(id: &str, name: &str) -> bool {
+fn matches_component(id: &str, name: &str) -> bool {
     let agent = id.split("::").next().unwrap_or(id);
     let unit = agent.strip_prefix("systemd:");
     let ocf = agent.strip_prefix("ocf:").and_then(|rest| rest.rsplit(':').next());
@@ -63,7 +65,7 @@ fn is_word(id: &str, name: &str) -> bool {
 }
 
 /// Returns true if `part` occurs in `whole` with a word boundary on both sides.
-fn is_part(whole: &str, part: &str) -> bool {
+fn is_delimited_substring(whole: &str, part: &str) -> bool {
     let (whole, part) = (whole.to_ascii_lowercase(), part.to_ascii_lowercase());
     let is_word_char = |c: char| c.is_alphanumeric() || c == '.';
     let is_boundary = |left: Option<char>, right: Option<char>| {
@@ -81,23 +83,23 @@ fn is_part(whole: &str, part: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::{Match, closest, is_part, is_word};
+    use super::{NameMatch, closest_matches, is_delimited_substring, matches_component};
 
     #[test]
-    fn a_short_name_beats_a_part_of_another_name() {
+    fn short_name_is_preferred_to_substring_match() {
         let ids =
             ["systemd:nginx-exporter", "systemd:nginx.service", "10.0.0.50/24/eth0", "ocf:heartbeat:pgsql::port=1"];
-        let find = |name| closest(ids.map(|id| (id, Match::of(id, name))));
-        assert_eq!(find("nginx"), Some((Match::Word, [ids[1]].into())));
-        assert_eq!(find("10.0.0.50"), Some((Match::Word, [ids[2]].into())));
-        assert_eq!(find("pgsql"), Some((Match::Word, [ids[3]].into())));
-        assert_eq!(find("systemd"), Some((Match::Part, ids[..2].into())));
+        let find = |name| closest_matches(ids.map(|id| (id, NameMatch::of(id, name))));
+        assert_eq!(find("nginx"), Some((NameMatch::Word, [ids[1]].into())));
+        assert_eq!(find("10.0.0.50"), Some((NameMatch::Word, [ids[2]].into())));
+        assert_eq!(find("pgsql"), Some((NameMatch::Word, [ids[3]].into())));
+        assert_eq!(find("systemd"), Some((NameMatch::Part, ids[..2].into())));
         assert_eq!(find("ngin"), None);
     }
 
     /// Harm: `hearth takeover 10.0.0.5` moves 10.0.0.50.
     #[test]
-    fn a_part_of_a_name_ends_where_a_word_ends() {
+    fn substring_matches_only_at_word_boundaries() {
         for (whole, part) in [
             ("10.0.0.50/24/eth0", "10.0.0.50"),
             ("10.0.0.50/24/eth0", "10.0.0.50/24"),
@@ -108,7 +110,7 @@ mod tests {
             ("IPv6addr::fd00::50/64/eth0", "fd00::50"),
             ("web-server", "web"),
         ] {
-            assert!(is_part(whole, part), "{part} in {whole}");
+            assert!(is_delimited_substring(whole, part), "{part} in {whole}");
         }
         for (whole, part) in [
             ("10.0.0.50/24/eth0", "10.0.0.5"),
@@ -118,9 +120,9 @@ mod tests {
             ("webserver", "web"),
             ("web", ""),
         ] {
-            assert!(!is_part(whole, part), "{part} in {whole}");
+            assert!(!is_delimited_substring(whole, part), "{part} in {whole}");
         }
-        assert!(is_word("Filesystem::/dev/sdb1::/srv::ext4", "/srv"));
-        assert!(!is_word("Filesystem::/dev/sdb1::/srv/data::ext4", "/srv"));
+        assert!(matches_component("Filesystem::/dev/sdb1::/srv::ext4", "/srv"));
+        assert!(!matches_component("Filesystem::/dev/sdb1::/srv/data::ext4", "/srv"));
     }
 }

@@ -17,7 +17,8 @@ impl NodeName {
         NodeName::from(text.to_lowercase())
     }
 
-    /// Returns true for the keyword `nobody`, which ends the node list of a group that no other node may run.
+    /// Returns true for the keyword `nobody`. At the end of a group's node list, it restricts the group to the listed
+    /// nodes.
     pub fn is_nobody(&self) -> bool {
         self.as_str() == "nobody"
     }

@@ -34,7 +34,7 @@ pub enum OpAction {
     /// Completes a live migration from another node.
     #[serde(rename = "migrate_from")]
     MigrateFrom,
-    /// Apply the changed parameters named in [`OpOptions::changed`] without a restart. Any outcome other than success leads to a
+    /// Apply the changed parameters named in [`OpOptions::changed_parameters`] without a restart. Any outcome other than success leads to a
     /// restart; exit code 3 means that the agent cannot reload them and was not called.
     Reload,
 }
@@ -105,13 +105,15 @@ pub struct OpOptions {
     /// Environment variables for an OCF agent, by full name. They override those derived from the resource.
     pub variables: Vec<(String, String)>,
     /// For [`OpAction::Reload`]: the names of the parameters that were changed, added or removed.
-    pub changed: Vec<String>,
-    /// The executor schedules every monitor of this resource, so the driver must not repeat one by itself.
+    #[serde(rename = "changed")]
+    pub changed_parameters: Vec<String>,
+    /// True if the executor schedules every monitor of this resource. The runtime must then not repeat monitors
+    /// automatically.
     pub explicit_monitors: bool,
 }
 
 impl OpOptions {
-    /// Returns true if nothing is set.
+    /// Returns true if every option has its default value.
     pub fn is_empty(&self) -> bool {
         *self == OpOptions::default()
     }

@@ -10,19 +10,19 @@ use alloc::vec::Vec;
 pub const OUTPUT_SEPARATOR: &str = "; it said: ";
 
 /// The prefix of a last line that repeats the reason after a long output. It is stored in the cluster state.
-pub const REPEATED_REASON: &str = "Reason: ";
+pub const REPEATED_REASON_PREFIX: &str = "Reason: ";
 
 /// The maximum length of a reason, in characters.
-const REASON_MAX: usize = 240;
+const MAX_REASON_CHARS: usize = 240;
 
 /// Words that report an outcome without explaining it.
-const VERDICTS: [&str; 12] =
+const OUTCOME_WORDS: [&str; 12] =
     ["fail", "failed", "failure", "error", "ok", "done", "exiting", "aborting", "aborted", "start", "stop", "action"];
 /// The beginnings of lines that report progress or give advice.
-const PREAMBLES: [&str; 9] =
+const PROGRESS_PREFIXES: [&str; 9] =
     ["starting ", "stopping ", "restarting ", "checking ", "waiting ", "see ", "try ", "please ", "usage:"];
-/// Text that marks a line as harmless, although it may contain one of [`ERRORS`].
-const HARMLESS: [&str; 7] = [
+/// Text that marks a line as harmless, although it may contain one of [`ERROR_MARKERS`].
+const HARMLESS_MARKERS: [&str; 7] = [
     "warn",
     "notice",
     "info:",
@@ -32,7 +32,7 @@ const HARMLESS: [&str; 7] = [
     "for details",
 ];
 /// Text that marks a line as a specific error.
-const ERRORS: [&str; 26] = [
+const ERROR_MARKERS: [&str; 26] = [
     "emerg",
     "fatal",
     "error",
@@ -63,30 +63,30 @@ const ERRORS: [&str; 26] = [
 
 /// How well a line explains a failure, from worst to best.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Relevance {
-    Verdict,
+enum LineRelevance {
+    OutcomeOnly,
     Progress,
     Harmless,
     Plain,
     Error,
 }
 
-fn relevance(line: &str) -> Relevance {
+fn rank_line(line: &str) -> LineRelevance {
     let lower = line.to_lowercase();
     let mut words = lower.split(|c: char| !c.is_alphanumeric()).filter(|word| !word.is_empty());
     let text = lower.trim_start_matches(|c: char| !c.is_alphanumeric());
     let contains = |markers: &[&str]| markers.iter().any(|marker| lower.contains(marker));
 
-    if words.all(|word| VERDICTS.contains(&word)) {
-        Relevance::Verdict
-    } else if contains(&HARMLESS) {
-        Relevance::Harmless
-    } else if contains(&ERRORS) {
-        Relevance::Error
-    } else if PREAMBLES.iter().any(|preamble| text.starts_with(preamble)) {
-        Relevance::Progress
+    if words.all(|word| OUTCOME_WORDS.contains(&word)) {
+        LineRelevance::OutcomeOnly
+    } else if contains(&HARMLESS_MARKERS) {
+        LineRelevance::Harmless
+    } else if contains(&ERROR_MARKERS) {
+        LineRelevance::Error
+    } else if PROGRESS_PREFIXES.iter().any(|preamble| text.starts_with(preamble)) {
+        LineRelevance::Progress
     } else {
-        Relevance::Plain
+        LineRelevance::Plain
     }
 }
 
@@ -95,39 +95,43 @@ fn relevance(line: &str) -> Relevance {
 /// The best line is the first one that names an error, because later errors usually follow from it. If there is none,
 /// the last line that is more than progress or a verdict is used. A line that ends with a colon is joined with the next
 /// one.
-pub fn reason_line(output: &str) -> String {
+pub fn extract_failure_reason(output: &str) -> String {
     let mut in_traceback = false;
     let mut is_source_code = |line: &str| {
         in_traceback = line.starts_with("Traceback (") || (in_traceback && line.starts_with(' '));
         in_traceback
     };
 
-    let lines = output.lines().filter(|line| !is_source_code(line)).map(one_line);
+    let lines = output.lines().filter(|line| !is_source_code(line)).map(to_single_line);
     let lines: Vec<String> = lines.filter(|line| !line.is_empty()).collect();
-    let ranks: Vec<Relevance> = lines.iter().map(|line| relevance(line)).collect();
+    let ranks: Vec<LineRelevance> = lines.iter().map(|line| rank_line(line)).collect();
 
     let best = ranks.iter().enumerate().max_by_key(|(_, rank)| **rank).map(|(index, _)| index);
-    let Some(index) = ranks.iter().position(|rank| *rank == Relevance::Error).or(best) else { return String::new() };
+    let Some(index) = ranks.iter().position(|rank| *rank == LineRelevance::Error).or(best) else {
+        return String::new();
+    };
 
-    let next = lines.get(index + 1).filter(|_| lines[index].ends_with(':') && ranks[index + 1] > Relevance::Verdict);
+    let next =
+        lines.get(index + 1).filter(|_| lines[index].ends_with(':') && ranks[index + 1] > LineRelevance::OutcomeOnly);
     let reason = next.map_or_else(|| lines[index].clone(), |next| format!("{} {next}", lines[index]));
-    reason.chars().take(REASON_MAX).collect()
+    reason.chars().take(MAX_REASON_CHARS).collect()
 }
 
-/// Shortens the message of a failed operation to one line: how the agent ended, and the reason from its output.
-pub fn brief_failure(message: &str) -> String {
-    let repeated = message.lines().next_back().and_then(|line| line.strip_prefix(REPEATED_REASON));
-    let reason = |output: &str| repeated.map_or_else(|| reason_line(output), one_line);
+/// Shortens the message of a failed operation to one line, which contains the agent's exit status and the reason from
+/// its output.
+pub fn summarize_failure(message: &str) -> String {
+    let repeated = message.lines().next_back().and_then(|line| line.strip_prefix(REPEATED_REASON_PREFIX));
+    let reason = |output: &str| repeated.map_or_else(|| extract_failure_reason(output), to_single_line);
     match message.split_once(OUTPUT_SEPARATOR) {
-        Some((status, output)) => format!("{}: {}", one_line(status), reason(output)),
+        Some((status, output)) => format!("{}: {}", to_single_line(status), reason(output)),
         None if message.trim().contains('\n') => reason(message),
-        None => one_line(message),
+        None => to_single_line(message),
     }
 }
 
 /// Returns the text as one line. Terminal escape sequences are removed, and each run of line breaks, other control characters
 /// and white space becomes one space.
-pub fn one_line(text: &str) -> String {
+pub fn to_single_line(text: &str) -> String {
     let (mut plain, mut characters) = (String::new(), text.chars());
     while let Some(character) = characters.next() {
         // ECMA-48: control sequences end with a character from `@` to `~`, and control strings with BEL or `ESC \`.
@@ -150,7 +154,7 @@ pub fn one_line(text: &str) -> String {
             other => other,
         };
 
-        // A sequence that was cut short must not join two lines.
+        // Keep a line break that interrupts an escape sequence, so that the two lines are not joined.
         plain.extend(end.filter(|end| !end.is_ascii_graphic()));
     }
 
@@ -161,10 +165,10 @@ pub fn one_line(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{brief_failure, reason_line};
+    use super::{extract_failure_reason, summarize_failure};
 
     #[test]
-    fn the_reason_is_found_among_progress_verdicts_and_advice() {
+    fn reason_extraction_skips_progress_and_advice_lines() {
         for (output, reason) in [
             ("Starting shop: shop\nport 80 is taken\n failed!\n", "port 80 is taken"),
             (" * Starting shop\nlicence has expired\n   ...fail!\n", "licence has expired"),
@@ -187,15 +191,15 @@ mod tests {
             (" failed!\n", "failed!"),
             ("\n", ""),
         ] {
-            assert_eq!(reason_line(output), reason, "{output}");
+            assert_eq!(extract_failure_reason(output), reason, "{output}");
         }
     }
 
     #[test]
-    fn a_brief_failure_keeps_how_the_agent_ended() {
+    fn failure_summary_keeps_exit_status() {
         let message = "/etc/init.d/shop start exited with 1; it said: Starting shop\nno such file\n failed!";
-        assert_eq!(brief_failure(message), "/etc/init.d/shop start exited with 1: no such file");
-        assert_eq!(brief_failure("cut off\nerror 2 of 9\nReason: error 1 of 9"), "error 1 of 9");
-        assert_eq!(brief_failure("timed out"), "timed out");
+        assert_eq!(summarize_failure(message), "/etc/init.d/shop start exited with 1: no such file");
+        assert_eq!(summarize_failure("cut off\nerror 2 of 9\nReason: error 1 of 9"), "error 1 of 9");
+        assert_eq!(summarize_failure("timed out"), "timed out");
     }
 }

@@ -110,7 +110,8 @@ pub enum ResourceKind {
     Script,
 }
 
-/// The response when every stage of a stop has failed (R-TAKE-8). It never clears an exclusive resource.
+/// The response when every stage of a stop has failed (R-TAKE-8). No response lets an exclusive resource count as
+/// stopped.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum OnStopFail {
@@ -121,7 +122,7 @@ pub enum OnStopFail {
     Ignore,
 }
 
-/// The time that each operation may take before it is ended with SIGTERM, and then SIGKILL.
+/// The time that each operation may take before its process is sent SIGTERM, and then SIGKILL.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OpTimeouts {
     /// The timeout of a start.
@@ -160,7 +161,8 @@ pub struct ResourceSpec {
     pub kind: ResourceKind,
     /// The objects that the resource owns exclusively (R-TAKE-9): `address:10.0.0.50`, `device:/dev/sdb1`,
     /// `mount:/srv`, `script:NAME::ARGS`.
-    pub owns: BTreeSet<String>,
+    #[serde(rename = "owns")]
+    pub exclusive_objects: BTreeSet<String>,
     /// The timeouts of the resource's operations.
     pub timeouts: OpTimeouts,
     /// The monitor interval, or `None` if the resource is not monitored.
@@ -168,7 +170,8 @@ pub struct ResourceSpec {
     /// The response to a failed stop.
     pub on_stop_fail: OnStopFail,
     /// True if the network is probed for an address before the address is added (R-TAKE-6).
-    pub wire_check: bool,
+    #[serde(rename = "wire_check")]
+    pub probe_before_add: bool,
 }
 
 impl ResourceSpec {
@@ -195,7 +198,8 @@ pub struct GroupSpec {
     /// The name of the group.
     pub id: GroupId,
     /// The configured nodes, in order of preference. All other nodes follow in the order of ha.cf.
-    pub preferred: Vec<NodeName>,
+    #[serde(rename = "preferred")]
+    pub preferred_nodes: Vec<NodeName>,
     /// The resources in start order. The list is never empty.
     pub resources: Vec<ResourceSpec>,
 }

@@ -1,9 +1,9 @@
 //! An ordered copy-on-write map whose clones share their unchanged contents.
 //!
-//! The cluster state is cloned before each entry is tried on it, and compared with the previous state afterwards. With
-//! hundreds of resources, the cost of both steps must depend on the size of the change, not on the size of the state. A
-//! clone increments a reference count, a change copies one chunk of at most `MAX_CHUNK_LEN` pairs, and a comparison
-//! skips shared chunks.
+//! Each log entry is applied to a clone of the cluster state, and the result is then compared with the previous state.
+//! With hundreds of resources, the cost of both steps must depend on the size of the change, not on the size of the
+//! state. Cloning therefore only increments a reference count, a change copies one chunk of at most `MAX_CHUNK_LEN`
+//! pairs, and a comparison skips shared chunks.
 
 use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
@@ -80,7 +80,7 @@ impl<K, V> Table<K, V> {
 impl<K: Ord, V> Table<K, V> {
     /// Returns the index of the key's chunk and its index in that chunk. `Err` holds the position at which a missing
     /// key would be inserted.
-    fn find(&self, key: &K) -> Result<(usize, usize), (usize, usize)> {
+    fn find_position(&self, key: &K) -> Result<(usize, usize), (usize, usize)> {
         let chunk_index = self.chunks.partition_point(|chunk| chunk.last().is_some_and(|(last, _)| last < key));
         let Some(chunk) = self.chunks.get(chunk_index) else {
             return Err(self.chunks.last().map_or((0, 0), |last| (self.chunks.len() - 1, last.len())));
@@ -93,25 +93,25 @@ impl<K: Ord, V> Table<K, V> {
 
     /// Returns the value for `key`.
     pub fn get(&self, key: &K) -> Option<&V> {
-        self.find(key).ok().map(|(chunk, index)| &self.chunks[chunk][index].1)
+        self.find_position(key).ok().map(|(chunk, index)| &self.chunks[chunk][index].1)
     }
 
     /// Returns true if the table contains `key`.
     pub fn contains_key(&self, key: &K) -> bool {
-        self.find(key).is_ok()
+        self.find_position(key).is_ok()
     }
 }
 
 impl<K: Ord + Clone, V: Clone> Table<K, V> {
     /// Returns a mutable reference to the value for `key`, and copies its chunk if that is shared.
     pub fn get_mut(&mut self, key: &K) -> Option<&mut V> {
-        let (chunk, index) = self.find(key).ok()?;
+        let (chunk, index) = self.find_position(key).ok()?;
         Some(&mut Arc::make_mut(&mut Arc::make_mut(&mut self.chunks)[chunk])[index].1)
     }
 
     /// Sets the value for `key`, and returns the previous value.
     pub fn insert(&mut self, key: K, value: V) -> Option<V> {
-        match self.find(&key) {
+        match self.find_position(&key) {
             Ok((chunk, index)) => {
                 let chunk = Arc::make_mut(&mut Arc::make_mut(&mut self.chunks)[chunk]);
                 Some(core::mem::replace(&mut chunk[index].1, value))
@@ -125,7 +125,7 @@ impl<K: Ord + Clone, V: Clone> Table<K, V> {
 
     /// Returns the value for `key`, after inserting `value` if the key is missing.
     pub fn get_or_insert(&mut self, key: K, value: V) -> &mut V {
-        let (chunk, index) = match self.find(&key) {
+        let (chunk, index) = match self.find_position(&key) {
             Ok(found) => found,
             Err((chunk, index)) => self.insert_at(chunk, index, (key, value)),
         };
@@ -133,8 +133,8 @@ impl<K: Ord + Clone, V: Clone> Table<K, V> {
     }
 
     /// Returns the entry for `key`, for insertion or modification.
-    pub fn entry(&mut self, key: K) -> Entry<'_, K, V> {
-        Entry { table: self, key }
+    pub fn entry(&mut self, key: K) -> TableEntry<'_, K, V> {
+        TableEntry { table: self, key }
     }
 
     /// Inserts a new pair, and returns its position after any split of the chunk.
@@ -162,7 +162,7 @@ impl<K: Ord + Clone, V: Clone> Table<K, V> {
 
     /// Removes `key`, and returns its value if it was present.
     pub fn remove(&mut self, key: &K) -> Option<V> {
-        let (chunk_index, index) = self.find(key).ok()?;
+        let (chunk_index, index) = self.find_position(key).ok()?;
         self.len -= 1;
         let chunks = Arc::make_mut(&mut self.chunks);
         let (_, value) = Arc::make_mut(&mut chunks[chunk_index]).remove(index);
@@ -201,7 +201,7 @@ impl<K: Ord, V: PartialEq> Table<K, V> {
         }
 
         let (mut ours, mut theirs) =
-            (Cursor { chunks: &self.chunks, index: 0 }, Cursor { chunks: &other.chunks, index: 0 });
+            (TableCursor { chunks: &self.chunks, index: 0 }, TableCursor { chunks: &other.chunks, index: 0 });
         loop {
             if let (0, 0, Some(chunk), Some(other_chunk)) =
                 (ours.index, theirs.index, ours.chunks.first(), theirs.chunks.first())
@@ -211,7 +211,7 @@ impl<K: Ord, V: PartialEq> Table<K, V> {
                 continue;
             }
 
-            let order = match (ours.pair(), theirs.pair()) {
+            let order = match (ours.current_pair(), theirs.current_pair()) {
                 (None, None) => return keys,
                 (Some(_), None) => Ordering::Less,
                 (None, Some(_)) => Ordering::Greater,
@@ -219,12 +219,12 @@ impl<K: Ord, V: PartialEq> Table<K, V> {
             };
 
             let cursor = if order == Ordering::Greater { &mut theirs } else { &mut ours };
-            let Some((key, value)) = cursor.pair() else { return keys };
+            let Some((key, value)) = cursor.current_pair() else { return keys };
             cursor.advance();
             if order != Ordering::Equal {
                 keys.push(key);
             } else {
-                if theirs.pair().is_none_or(|(_, other)| value != other) {
+                if theirs.current_pair().is_none_or(|(_, other)| value != other) {
                     keys.push(key);
                 }
                 theirs.advance();
@@ -234,12 +234,12 @@ impl<K: Ord, V: PartialEq> Table<K, V> {
 }
 
 /// An entry of a [`Table`], which may be vacant.
-pub struct Entry<'a, K, V> {
+pub struct TableEntry<'a, K, V> {
     table: &'a mut Table<K, V>,
     key: K,
 }
 
-impl<'a, K: Ord + Clone, V: Clone> Entry<'a, K, V> {
+impl<'a, K: Ord + Clone, V: Clone> TableEntry<'a, K, V> {
     /// Returns the value, after inserting the default if the key is missing.
     pub fn or_default(self) -> &'a mut V
     where
@@ -250,13 +250,13 @@ impl<'a, K: Ord + Clone, V: Clone> Entry<'a, K, V> {
 }
 
 /// A position in a table during a comparison.
-struct Cursor<'a, K, V> {
+struct TableCursor<'a, K, V> {
     chunks: &'a [Chunk<K, V>],
     index: usize,
 }
 
-impl<'a, K, V> Cursor<'a, K, V> {
-    fn pair(&self) -> Option<&'a (K, V)> {
+impl<'a, K, V> TableCursor<'a, K, V> {
+    fn current_pair(&self) -> Option<&'a (K, V)> {
         self.chunks.first()?.get(self.index)
     }
 
@@ -332,7 +332,7 @@ impl<K: Ord, V> Index<&K> for Table<K, V> {
     /// # Panics
     /// Panics if the key is missing.
     fn index(&self, key: &K) -> &V {
-        let (chunk, index) = self.find(key).unwrap_or_else(|_| panic!("no such key"));
+        let (chunk, index) = self.find_position(key).unwrap_or_else(|_| panic!("no such key"));
         &self.chunks[chunk][index].1
     }
 }
@@ -504,7 +504,7 @@ mod tests {
         assert_eq!(table.range(|(key, _)| key.cmp(&100)).count(), 0);
     }
 
-    /// A change copies the same number of pairs when the table is ten times as large.
+    /// A change copies only one chunk, so its cost stays the same when the table is ten times as large.
     #[test]
     fn a_change_copies_only_one_chunk() {
         for pairs in [500u32, 5000] {

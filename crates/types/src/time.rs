@@ -29,7 +29,7 @@ impl Timestamp {
 
     /// Returns this time minus `duration`, saturating at zero.
     #[inline]
-    pub fn before(self, duration: Duration) -> Timestamp {
+    pub fn saturating_sub(self, duration: Duration) -> Timestamp {
         Timestamp(self.0.saturating_sub(duration.as_nanos() as u64))
     }
 }

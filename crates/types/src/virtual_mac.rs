@@ -11,7 +11,7 @@ use alloc::vec::Vec;
 pub struct VirtualMac {
     /// The name of the interface.
     pub name: String,
-    /// The interface that connects it to the network.
+    /// The parent interface, which connects the virtual interface to the network.
     pub parent: String,
     /// The MAC address.
     pub mac: [u8; 6],

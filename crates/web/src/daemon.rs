@@ -3,7 +3,7 @@
 use hearth_control::{Reply, Request, Status, TimelineEvent};
 use hearth_display::status::directors;
 use hearth_display::status::directors::run_dir;
-use hearth_runtime::director::views;
+use hearth_runtime::director::director_views;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -49,19 +49,19 @@ pub(crate) enum DaemonError {
 
 /// A connection to the control socket, which carries one request at a time.
 #[derive(Debug)]
-pub(crate) struct Connection {
+pub(crate) struct DaemonConnection {
     reader: BufReader<OwnedReadHalf>,
     writer: OwnedWriteHalf,
     /// The part of a reply that has arrived so far.
-    line: Vec<u8>,
+    partial_reply: Vec<u8>,
 }
 
-impl Connection {
+impl DaemonConnection {
     /// Connects to the daemon.
     ///
     /// # Errors
     /// The connection failed or timed out.
-    pub(crate) async fn open(socket: &Path) -> Result<Connection, DaemonError> {
+    pub(crate) async fn open(socket: &Path) -> Result<DaemonConnection, DaemonError> {
         let connect = tokio::time::timeout(DAEMON_TIMEOUT, UnixStream::connect(socket));
         let stream = connect.await.map_err(|_| DaemonError::NotAccepting)?;
         let stream = stream.map_err(|error| match error.kind() {
@@ -71,13 +71,13 @@ impl Connection {
         })?;
 
         let (reader, writer) = stream.into_split();
-        Ok(Connection { reader: BufReader::new(reader), writer, line: Vec::new() })
+        Ok(DaemonConnection { reader: BufReader::new(reader), writer, partial_reply: Vec::new() })
     }
 
     /// Sends a request and returns its first reply.
     ///
     /// # Errors
-    /// As [`Connection::read_reply`].
+    /// As [`DaemonConnection::read_reply`].
     pub(crate) async fn request(&mut self, request: &Request) -> Result<Reply, DaemonError> {
         let mut line = serde_json::to_vec(request).map_err(|error| DaemonError::Encode(Arc::new(error)))?;
         line.push(b'\n');
@@ -92,9 +92,9 @@ impl Connection {
     /// # Errors
     /// The daemon closed the connection, refused the request, or sent an invalid reply.
     pub(crate) async fn read_reply(&mut self) -> Result<Reply, DaemonError> {
-        let remaining = MAX_REPLY_BYTES.saturating_sub(self.line.len() as u64);
-        let read = (&mut self.reader).take(remaining).read_until(b'\n', &mut self.line).await;
-        let line = std::mem::take(&mut self.line);
+        let remaining = MAX_REPLY_BYTES.saturating_sub(self.partial_reply.len() as u64);
+        let read = (&mut self.reader).take(remaining).read_until(b'\n', &mut self.partial_reply).await;
+        let line = std::mem::take(&mut self.partial_reply);
         match read {
             Ok(_) if line.last() == Some(&b'\n') => {}
             _ => return Err(DaemonError::Closed),
@@ -110,7 +110,7 @@ impl Connection {
 
 type Responder<T> = oneshot::Sender<Result<T, DaemonError>>;
 
-enum Query {
+enum DaemonQuery {
     Status(Responder<Arc<Status>>),
     Events(Responder<Arc<Vec<TimelineEvent>>>),
 }
@@ -120,17 +120,18 @@ enum Query {
 /// Queries that wait at the same time share one reply. Nothing is cached: a reply is always newer than the query that it
 /// answers, so a load balancer is never told about a former owner.
 #[derive(Clone, Debug)]
-pub(crate) struct Daemon {
-    /// Bounded by the number of HTTP connections, each of which has one query at a time.
-    queries: mpsc::UnboundedSender<Query>,
+pub(crate) struct DaemonClient {
+    /// The queue of pending queries. Each HTTP connection has one query at a time, so the connection limit bounds the
+    /// queue.
+    queries: mpsc::UnboundedSender<DaemonQuery>,
 }
 
-impl Daemon {
+impl DaemonClient {
     /// Starts the task that owns the connection. It connects when the first query arrives.
-    pub(crate) fn start(socket: PathBuf) -> Daemon {
+    pub(crate) fn start(socket: PathBuf) -> DaemonClient {
         let (queries, receiver) = mpsc::unbounded_channel();
-        tokio::spawn(Session { socket, connection: None }.serve(receiver));
-        Daemon { queries }
+        tokio::spawn(DaemonSession { socket, connection: None }.serve_queries(receiver));
+        DaemonClient { queries }
     }
 
     /// Returns the current status.
@@ -138,7 +139,7 @@ impl Daemon {
     /// # Errors
     /// The daemon did not answer in time.
     pub(crate) async fn status(&self) -> Result<Arc<Status>, DaemonError> {
-        self.query(Query::Status).await
+        self.query(DaemonQuery::Status).await
     }
 
     /// Returns the newest events, oldest first.
@@ -146,38 +147,39 @@ impl Daemon {
     /// # Errors
     /// The daemon did not answer in time.
     pub(crate) async fn events(&self) -> Result<Arc<Vec<TimelineEvent>>, DaemonError> {
-        self.query(Query::Events).await
+        self.query(DaemonQuery::Events).await
     }
 
-    async fn query<T>(&self, query: fn(Responder<T>) -> Query) -> Result<T, DaemonError> {
+    async fn query<T>(&self, query: fn(Responder<T>) -> DaemonQuery) -> Result<T, DaemonError> {
         let (responder, response) = oneshot::channel();
-        // A query that is not delivered drops its responder.
+        // If the query cannot be delivered, its responder is dropped, and the caller gets the timeout error below.
         let _ = self.queries.send(query(responder));
         response.await.unwrap_or(Err(DaemonError::Timeout))
     }
 }
 
-struct Session {
+struct DaemonSession {
     socket: PathBuf,
-    connection: Option<Connection>,
+    connection: Option<DaemonConnection>,
 }
 
-impl Session {
-    async fn serve(mut self, mut queries: mpsc::UnboundedReceiver<Query>) {
+impl DaemonSession {
+    async fn serve_queries(mut self, mut queries: mpsc::UnboundedReceiver<DaemonQuery>) {
         let mut batch = Vec::new();
         while queries.recv_many(&mut batch, usize::MAX).await > 0 {
             let (mut status_responders, mut event_responders) = (Vec::new(), Vec::new());
             for query in batch.drain(..) {
                 match query {
-                    Query::Status(responder) => status_responders.push(responder),
-                    Query::Events(responder) => event_responders.push(responder),
+                    DaemonQuery::Status(responder) => status_responders.push(responder),
+                    DaemonQuery::Events(responder) => event_responders.push(responder),
                 }
             }
 
             if !status_responders.is_empty() {
                 let status = self.status().await.map(Arc::new);
                 if matches!(status, Err(DaemonError::Timeout)) {
-                    // Queries that arrived meanwhile would otherwise wait twice as long for a daemon that hangs.
+                    // The daemon hangs, so fail the queries that arrived in the meantime too. They would otherwise wait
+                    // for a second timeout.
                     while queries.try_recv().is_ok() {}
                     continue;
                 }
@@ -198,7 +200,8 @@ impl Session {
 
         let run_directory = run_dir(&self.socket).to_owned();
         // If the directors do not respond, the status contains only the daemon's information.
-        let director_views = tokio::task::spawn_blocking(move || views(&run_directory)).await.unwrap_or_default();
+        let director_views =
+            tokio::task::spawn_blocking(move || director_views(&run_directory)).await.unwrap_or_default();
         directors::add_to_status(&mut status, director_views);
         Ok(*status)
     }
@@ -220,7 +223,7 @@ impl Session {
             {
                 return Ok::<_, DaemonError>((reply, connection));
             }
-            let mut connection = Connection::open(&self.socket).await?;
+            let mut connection = DaemonConnection::open(&self.socket).await?;
             Ok((connection.request(request).await?, connection))
         };
 

@@ -33,7 +33,7 @@ impl Failover {
 /// Returns all failovers and moves, newest first.
 ///
 /// Each assignment of a group that had run before counts as one. It ends when the group's last resource has started.
-pub(crate) fn failovers(
+pub(crate) fn find_failovers(
     events: &[TimelineEvent],
     groups: &[GroupView],
     availability: &[AvailabilityView],
@@ -53,7 +53,8 @@ pub(crate) fn failovers(
             }
 
             let causes = cause_chain(events, &index_by_id, event);
-            // A node that joined after the group had started has no start event, but it has seen the owner die.
+            // If this node joined after the group had started, it has no start event for the group. The death of the
+            // owner then shows that the group was running.
             if !has_run && causes.last().is_none_or(|root| root.name != "node-died") {
                 continue;
             }
@@ -79,7 +80,7 @@ pub(crate) fn failovers(
 /// Events that occur only for a group that has been running.
 const GROUP_HAS_RUN_EVENTS: [&str; 4] = ["resource-started", "resource-found", "monitor-failed", "group-unassigned"];
 
-/// Events that drive a group away from a node that is still running.
+/// The events that make a group move away from a node that is still running.
 const FAULT_EVENTS: [&str; 5] = ["monitor-failed", "start-failed", "stop-failed", "node-hindered", "carrier-lost"];
 
 /// Events that prove that a lost node is running no resources.
@@ -142,15 +143,14 @@ fn build_failover(
         ("start", Some(end)),
     ];
 
-    // An outage begins at the last heartbeat, which is earlier than any event.
+    // An outage begins at the failed node's last heartbeat, which is earlier than any event about the failure.
     let covers_begin = |outage: &&OutageView| {
         outage.from_ms <= begin.wall_ms && outage.took_ms.is_none_or(|ms| begin.wall_ms <= outage.from_ms + ms)
     };
-    let silent_ms = outages
-        .iter()
-        .find(covers_begin)
-        .filter(|_| death.is_some())
-        .map_or(0, |outage| begin.wall_ms - outage.from_ms);
+    let silent_ms = match outages.iter().find(covers_begin) {
+        Some(outage) if death.is_some() => begin.wall_ms - outage.from_ms,
+        _ => 0,
+    };
 
     let mut phase_start_ns = begin.at_ns.saturating_sub(silent_ms * 1_000_000);
     let mut phases = Vec::new();
@@ -217,7 +217,7 @@ mod tests {
             event(6, 9021, Some(5), "resource-started", "ip"),
             event(7, 9050, Some(6), "resource-started", "web"),
         ];
-        let found = failovers(&events, &[group()], &[]);
+        let found = find_failovers(&events, &[group()], &[]);
         assert_eq!(found[0].phases, [("stop", 20), ("start", 30)]);
     }
 
@@ -233,7 +233,7 @@ mod tests {
             event(5, 100_002, Some(4), "group-assigned", "ip"),
             event(6, 100_400, Some(5), "resource-started", "ip"),
         ];
-        assert_eq!(failovers(&late, &[group()], &[])[0].phases, [("detect", 1000), ("decide", 2), ("start", 398)]);
+        assert_eq!(find_failovers(&late, &[group()], &[])[0].phases, [("detect", 1000), ("decide", 2), ("start", 398)]);
 
         let planned_move = [
             event(1, 0, None, "node-appeared", "a"),
@@ -242,11 +242,14 @@ mod tests {
             event(4, 5021, Some(2), "group-assigned", "ip"),
             event(5, 5100, Some(4), "resource-started", "web"),
         ];
-        assert_eq!(failovers(&planned_move, &[group()], &[])[0].phases, [("decide", 1), ("stop", 20), ("start", 79)]);
+        assert_eq!(
+            find_failovers(&planned_move, &[group()], &[])[0].phases,
+            [("decide", 1), ("stop", 20), ("start", 79)]
+        );
 
         let first = [event(1, 0, None, "node-appeared", "a"), event(2, 1, Some(1), "group-assigned", "ip")];
         let started = event(3, 2, Some(2), "resource-started", "ip");
-        assert_eq!(failovers(&[&first[..], &[started]].concat(), &[group()], &[]), []);
+        assert_eq!(find_failovers(&[&first[..], &[started]].concat(), &[group()], &[]), []);
     }
 
     #[test]
@@ -261,7 +264,7 @@ mod tests {
             event(7, 13_006, Some(6), "resource-started", "ip"),
             event(8, 13_105, Some(7), "resource-started", "web"),
         ];
-        let found = failovers(&events, &[group()], &[]);
+        let found = find_failovers(&events, &[group()], &[]);
         assert_eq!(found.len(), 1, "the initial start is not a failover: {found:?}");
         assert_eq!(found[0].phases, [("detect", 1000), ("fence", 3000), ("decide", 5), ("start", 100)]);
         assert_eq!((found[0].wall_ms, found[0].total_ms()), (1_009_000, 4105));
@@ -289,7 +292,7 @@ mod tests {
             vec![OutageView { from_ms: 1_020_000, took_ms: Some(72_203), cause: String::new(), failover: None }];
         let availability =
             AvailabilityView { group: "ip".into(), since_ms: 0, day: 1.0, month: 1.0, year: 1.0, outages };
-        let found = failovers(&events, &[group()], &[availability]);
+        let found = find_failovers(&events, &[group()], &[availability]);
         assert_eq!(found[0].phases, [("detect", 2000), ("fence", 70_001), ("decide", 2), ("start", 200)]);
         assert_eq!((found[0].wall_ms, found[0].total_ms()), (1_020_000, 72_203));
     }
@@ -303,11 +306,11 @@ mod tests {
             serde_json::from_str(stored).unwrap(),
             event(3, 21, Some(2), "resource-started", "ip"),
         ];
-        let found = failovers(&events, &[group()], &[]).remove(0);
+        let found = find_failovers(&events, &[group()], &[]).remove(0);
         assert_eq!((found.node.as_deref(), &*found.reason), (Some("b"), "Reason: a is down."));
 
         events[1].assignment = None;
-        let found = failovers(&events, &[group()], &[]).remove(0);
+        let found = find_failovers(&events, &[group()], &[]).remove(0);
         assert_eq!((found.node, &*found.reason), (None, "Any text."));
     }
 
@@ -320,6 +323,6 @@ mod tests {
             event(3, 21, Some(2), "resource-started", "ip"),
             event(4, 40, Some(3), "start-failed", "web"),
         ];
-        assert_eq!(failovers(&events, &[group()], &[]), []);
+        assert_eq!(find_failovers(&events, &[group()], &[]), []);
     }
 }

@@ -28,16 +28,16 @@ pub(crate) struct RemoteCluster {
 
 /// The other clusters that are shown on the page.
 #[derive(Clone, Debug)]
-pub(crate) struct Fleet {
+pub(crate) struct RemoteClusters {
     members: watch::Receiver<Vec<RemoteCluster>>,
 }
 
-impl Fleet {
+impl RemoteClusters {
     /// Starts one polling task for each cluster.
     ///
     /// # Errors
     /// An address does not have the form `http://HOST:PORT`.
-    pub(crate) fn start_polling(clusters: Vec<(String, String)>) -> io::Result<Fleet> {
+    pub(crate) fn start_polling(clusters: Vec<(String, String)>) -> io::Result<RemoteClusters> {
         let unknown = |(name, url): &(String, String)| RemoteCluster {
             name: name.clone(),
             url: url.clone(),
@@ -52,7 +52,7 @@ impl Fleet {
             let invalid_url = || io::Error::other(format!("{name}={url}: write NAME=http://HOST:PORT"));
             tokio::spawn(poll_cluster(uri.ok_or_else(invalid_url)?, index, sender.clone()));
         }
-        Ok(Fleet { members })
+        Ok(RemoteClusters { members })
     }
 
     /// Returns the clusters, least healthy first.
@@ -111,7 +111,7 @@ async fn fetch_status(uri: &Uri) -> io::Result<Status> {
     }
 
     let mut text = Vec::new();
-    while let Some(chunk) = response.chunk().await? {
+    while let Some(chunk) = response.next_chunk().await? {
         text.extend_from_slice(&chunk);
         if text.len() > MAX_STATUS_BYTES {
             return Err(io::Error::other("the response is too large"));

@@ -5,7 +5,7 @@ use crate::page::format_time;
 use hearth_control::{AvailabilityView, GroupView, ResourceView, RunState, Status};
 use hearth_display::clock::format_duration_ms;
 use hearth_display::labels::{group_label, group_members, resource_label};
-use hearth_display::status::{Window, format_percent};
+use hearth_display::status::{AvailabilityWindow, format_percent};
 
 /// The number of resources after which running resources are collapsed. A resource that is not running is always shown.
 const RESOURCES_SHOWN: usize = 6;
@@ -38,13 +38,16 @@ fn group_card(status: &Status, group: &GroupView) -> Html {
         html.raw(" more running</summary>").fragment(&resource_list(status, &collapsed)).raw("</details>");
     }
 
-    // The headline already gives the reason for one group.
+    // Show why the group is down, unless the page's headline already gives that reason.
     if group.is_down() && !status.summary.contains(group.reason.trim_end_matches('.')) {
         html.raw("<p class=reason>").prose(&group.reason).raw("</p>");
     }
-    if let Some(loss) = group.risk().or(group.losses.first()).filter(|_| !group.is_down()) {
+    let notable_loss = group.unsurvivable_loss().or(group.losses.first());
+    if !group.is_down()
+        && let Some(loss) = notable_loss
+    {
         let class = if loss.reason.is_some() { "<p class=reason>" } else { "<p class=note>" };
-        html.raw(class).prose(&loss.describe(group.label())).raw("</p>");
+        html.raw(class).prose(&loss.describe_for_group(group.label())).raw("</p>");
     }
 
     let availability = status.availability.iter().find(|availability| availability.group == group.id);
@@ -79,7 +82,7 @@ fn resource_list(status: &Status, resources: &[(usize, &ResourceView)]) -> Html 
 }
 
 fn availability_text(availability: &AvailabilityView, now_ms: u64) -> String {
-    let period = match Window::Month.is_fully_observed(availability, now_ms) {
+    let period = match AvailabilityWindow::Month.is_fully_observed(availability, now_ms) {
         true => "in the last 30 days".to_owned(),
         false => format!("since {}", format_time(availability.since_ms, now_ms)),
     };

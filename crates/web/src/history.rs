@@ -5,17 +5,19 @@ use crate::html::Html;
 use crate::page::format_time;
 use hearth_control::{Status, TimelineEvent};
 use hearth_display::clock::format_duration_ms;
-use hearth_display::labels::{event_text, is_important};
+use hearth_display::labels::{event_text, is_important_event};
 
 /// The number of failovers that are visible without expanding the list.
 const FAILOVERS_SHOWN: usize = 2;
 /// The maximum number of failovers on the page.
 const MAX_FAILOVERS: usize = 10;
-/// The page holds this many of the newest events, and as many important ones. `hearth timeline` shows the others.
+/// The limit for the timeline on the page, which shows this many recent events and up to this many important events.
+/// `hearth timeline` shows the others.
 const MAX_EVENTS: usize = 150;
 
-/// The filters. page.css applies the first three, so that they also work without a script; page.js applies the search.
-const FILTERS: &str = "<div class=filters role=group aria-label=\"Filter events\">\
+/// The HTML controls that filter the timeline. page.css applies the three severity filters, so that they also work
+/// without a script; page.js applies the search.
+const EVENT_FILTERS_HTML: &str = "<div class=filters role=group aria-label=\"Filter events\">\
     <label><input type=radio name=level id=level-important checked>Important</label>\
     <label><input type=radio name=level id=level-warnings>Warnings</label>\
     <label><input type=radio name=level id=level-all>All</label>\
@@ -90,12 +92,13 @@ pub(super) fn timeline_section(status: &Status, events: &[TimelineEvent]) -> Htm
     html.raw(
         "<section id=timeline aria-labelledby=timeline-title><div class=title><h2 id=timeline-title>Timeline</h2>",
     );
-    html.raw(FILTERS).raw("</div><ol id=events class=\"events panel\" tabindex=0 aria-labelledby=timeline-title>");
+    html.raw(EVENT_FILTERS_HTML)
+        .raw("</div><ol id=events class=\"events panel\" tabindex=0 aria-labelledby=timeline-title>");
 
     let (mut important_count, mut previous_cause) = (0, None);
     for (index, event) in events.iter().rev().enumerate() {
-        important_count += usize::from(is_important(event));
-        if index >= MAX_EVENTS && (!is_important(event) || important_count > MAX_EVENTS) {
+        important_count += usize::from(is_important_event(event));
+        if index >= MAX_EVENTS && (!is_important_event(event) || important_count > MAX_EVENTS) {
             continue;
         }
 
@@ -104,7 +107,10 @@ pub(super) fn timeline_section(status: &Status, events: &[TimelineEvent]) -> Htm
             "warning" => ("warn", "<span class=unseen>Warning: </span>"),
             _ => ("info", ""),
         };
-        html.raw("<li class=\"").raw(class).raw(if is_important(event) { "" } else { " detail" }).raw("\"><time>");
+        html.raw("<li class=\"")
+            .raw(class)
+            .raw(if is_important_event(event) { "" } else { " detail" })
+            .raw("\"><time>");
         html.text(format_time(event.wall_ms, status.wall_ms))
             .raw("</time> <span>")
             .raw(severity)

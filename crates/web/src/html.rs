@@ -16,7 +16,7 @@ impl Html {
 
     /// Appends untrusted text in escaped form, which is also safe inside a quoted attribute.
     pub(crate) fn text(&mut self, text: impl Display) -> &mut Html {
-        escape(&mut self.0, &text.to_string());
+        escape_html(&mut self.0, &text.to_string());
         self
     }
 
@@ -65,7 +65,7 @@ pub(super) fn tone_class(tone: Tone) -> &'static str {
 
 /// Appends `text` to `out`. Escapes markup, and removes control characters and Unicode marks that change the text
 /// direction.
-fn escape(out: &mut String, text: &str) {
+fn escape_html(out: &mut String, text: &str) {
     for c in text.chars() {
         match c {
             '&' => out.push_str("&amp;"),

@@ -1,7 +1,7 @@
 //! Keeps the page up to date. All browsers share one subscription to the daemon's changes.
 
-use crate::daemon::{Connection, DAEMON_TIMEOUT, Daemon};
-use crate::fleet::Fleet;
+use crate::daemon::{DAEMON_TIMEOUT, DaemonClient, DaemonConnection};
+use crate::fleet::RemoteClusters;
 use crate::page::{self, PageData};
 use hearth_control::Request;
 use std::path::{Path, PathBuf};
@@ -23,7 +23,7 @@ pub(crate) struct PagePublisher {
 
 impl PagePublisher {
     /// Starts the task that follows the daemon and the other clusters.
-    pub(crate) fn start(socket: PathBuf, daemon: Daemon, fleet: Fleet) -> PagePublisher {
+    pub(crate) fn start(socket: PathBuf, daemon: DaemonClient, fleet: RemoteClusters) -> PagePublisher {
         let publisher = PagePublisher { sender: watch::Sender::new("".into()), subscribed: Arc::default() };
         let task_publisher = publisher.clone();
         tokio::spawn(async move {
@@ -32,7 +32,7 @@ impl PagePublisher {
                 tokio::select! {
                     biased;
                     () = task_publisher.sender.closed() => {}
-                    _ = task_publisher.publish(&socket, &daemon, fleet.clone()) => {}
+                    _ = task_publisher.publish_changes(&socket, &daemon, fleet.clone()) => {}
                 }
             }
         });
@@ -47,19 +47,20 @@ impl PagePublisher {
     }
 
     /// Publishes the page whenever its content changes.
-    async fn publish(&self, socket: &Path, daemon: &Daemon, mut fleet: Fleet) -> ! {
+    async fn publish_changes(&self, socket: &Path, daemon: &DaemonClient, mut fleet: RemoteClusters) -> ! {
         let (mut subscription, mut published_at) = (None, None);
         loop {
             if subscription.is_none() {
                 let subscribe = async {
-                    let mut connection = Connection::open(socket).await.ok()?;
+                    let mut connection = DaemonConnection::open(socket).await.ok()?;
                     connection.request(&Request::Watch).await.ok().map(|_| connection)
                 };
                 subscription = tokio::time::timeout(DAEMON_TIMEOUT, subscribe).await.ok().flatten();
             }
 
             let view = current_view(daemon, &fleet).await;
-            // Render with the previous timestamp, so that the passing of time alone is not a change.
+            // Compare a rendering that uses the previous timestamp. Otherwise the page would seem to have changed
+            // whenever time has passed.
             let is_unchanged = |wall_ms| render_main(&PageData { wall_ms, ..view.clone() }) == *self.sender.borrow();
             if !published_at.is_some_and(is_unchanged) {
                 published_at = Some(view.wall_ms);
@@ -83,7 +84,7 @@ impl PagePublisher {
 }
 
 /// Queries the current contents of the page, so that a client without live updates never sees stale data.
-pub(crate) async fn current_view(daemon: &Daemon, fleet: &Fleet) -> PageData {
+pub(crate) async fn current_view(daemon: &DaemonClient, fleet: &RemoteClusters) -> PageData {
     let status = daemon.status().await.map(Arc::unwrap_or_clone);
     let events = if status.is_ok() { daemon.events().await.unwrap_or_default() } else { Arc::default() };
     PageData { status, events: Arc::unwrap_or_clone(events), fleet: fleet.members(), wall_ms: wall_time_ms() }

@@ -1,7 +1,7 @@
 //! Lays out the page: the headline first, then the groups and nodes next to the failovers and the timeline.
 
 use crate::daemon::DaemonError;
-use crate::failover::failovers;
+use crate::failover::find_failovers;
 use crate::fleet::RemoteCluster;
 use crate::groups::groups_section;
 use crate::history::{moves_section, timeline_section};
@@ -26,20 +26,21 @@ pub(crate) struct PageData {
 }
 
 /// Returns the complete HTML document, with `main` as the content of its `main` element.
-pub(crate) fn document(main: &str) -> String {
-    const HEAD: &str = "<!doctype html><html lang=en><head><meta charset=utf-8>\
+pub(crate) fn html_document(main: &str) -> String {
+    const STATIC_DOCUMENT_HEAD: &str = "<!doctype html><html lang=en><head><meta charset=utf-8>\
         <meta name=viewport content=\"width=device-width, initial-scale=1\"><meta name=color-scheme content=\"light dark\">\
         <title>Hearth</title><link rel=stylesheet href=\"page.css\"><link rel=icon href=\"data:,\">\
         <noscript><meta http-equiv=refresh content=5></noscript><script src=\"page.js\" defer></script></head>\
         <body><p id=link role=status></p><main>";
-    [HEAD, main, "</main></body></html>\n"].concat()
+    [STATIC_DOCUMENT_HEAD, main, "</main></body></html>\n"].concat()
 }
 
 /// Returns a standalone HTML document, with an inline style sheet and without a script.
 pub(crate) fn static_document(main: &str) -> String {
-    const HEAD: &str = "<!doctype html><html lang=en><head><meta charset=utf-8>\
+    const STATIC_DOCUMENT_HEAD: &str = "<!doctype html><html lang=en><head><meta charset=utf-8>\
         <meta name=viewport content=\"width=device-width, initial-scale=1\"><title>Hearth</title><style>";
-    [HEAD, include_str!("page.css"), "</style></head><body><main>", main, "</main></body></html>\n"].concat()
+    [STATIC_DOCUMENT_HEAD, include_str!("page.css"), "</style></head><body><main>", main, "</main></body></html>\n"]
+        .concat()
 }
 
 /// Returns the content of the `main` element. page.js replaces each `header` and `section` when it changes.
@@ -53,7 +54,7 @@ pub(crate) fn main_content(view: &PageData) -> Html {
                 .fragment(&groups_section(status))
                 .fragment(&nodes_section(status));
             html.raw("</div><div class=past>");
-            html.fragment(&moves_section(status, &failovers(&view.events, &status.groups, &status.availability)));
+            html.fragment(&moves_section(status, &find_failovers(&view.events, &status.groups, &status.availability)));
             html.fragment(&timeline_section(status, &view.events)).raw("</div></div>");
         }
         Err(error) => {

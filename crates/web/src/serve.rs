@@ -1,9 +1,9 @@
 //! The HTTP server: accepts connections from untrusted clients and routes their requests.
 
 use crate::body::ResponseBody;
-use crate::clients::{CLIENTS_MAX, Client, Clients};
-use crate::daemon::{Daemon, DaemonError};
-use crate::fleet::Fleet;
+use crate::clients::{ClientConnection, ConnectionLimiter, MAX_HTTP_CLIENTS};
+use crate::daemon::{DaemonClient, DaemonError};
+use crate::fleet::RemoteClusters;
 use crate::live::{self, PagePublisher};
 use crate::metrics::metrics;
 use crate::page;
@@ -32,9 +32,9 @@ const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(4);
 /// The number of messages after which an event stream ends. The browser then reconnects by itself.
 const MAX_STREAM_MESSAGES: usize = 10_000;
 
-const HTML: &str = "text/html; charset=utf-8";
-const TEXT: &str = "text/plain; charset=utf-8";
-const JSON: &str = "application/json";
+const CONTENT_TYPE_HTML: &str = "text/html; charset=utf-8";
+const CONTENT_TYPE_TEXT: &str = "text/plain; charset=utf-8";
+const CONTENT_TYPE_JSON: &str = "application/json";
 /// The content security policy: the page may load only this server's files, and must not be embedded in a frame.
 const CSP: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src data:; \
                       base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
@@ -51,11 +51,11 @@ pub struct ServerConfig {
 }
 
 /// The state that all connections share.
-struct Server {
+struct WebServer {
     socket: PathBuf,
-    daemon: Daemon,
+    daemon: DaemonClient,
     allowed_hosts: Vec<String>,
-    fleet: Fleet,
+    fleet: RemoteClusters,
     pages: PagePublisher,
     live_page_slots: Arc<Semaphore>,
 }
@@ -67,18 +67,18 @@ struct Server {
 pub async fn serve(socket: &Path, config: ServerConfig) -> io::Result<()> {
     let mut listeners = Vec::new();
     for address in &config.addresses {
-        let listener = listen(*address);
+        let listener = bind_listener(*address);
         listeners.push(listener.map_err(|error| io::Error::new(error.kind(), format!("{address}: {error}")))?);
     }
 
-    let fleet = Fleet::start_polling(config.clusters)?;
+    let fleet = RemoteClusters::start_polling(config.clusters)?;
     for listener in &listeners {
         // Print the actual address, because the kernel chooses the port if port 0 was requested.
         eprintln!("hearth: http://{}/", listener.local_addr()?);
     }
 
-    let daemon = Daemon::start(socket.to_owned());
-    let server = Arc::new(Server {
+    let daemon = DaemonClient::start(socket.to_owned());
+    let server = Arc::new(WebServer {
         pages: PagePublisher::start(socket.to_owned(), daemon.clone(), fleet.clone()),
         socket: socket.to_owned(),
         fleet,
@@ -87,24 +87,26 @@ pub async fn serve(socket: &Path, config: ServerConfig) -> io::Result<()> {
         live_page_slots: Arc::new(Semaphore::new(MAX_LIVE_PAGES)),
     });
 
-    let clients = Clients::new()?;
-    let accepting =
-        listeners.into_iter().map(|listener| tokio::spawn(accept(listener, server.clone(), clients.clone())));
+    let clients = ConnectionLimiter::new()?;
+    let accepting = listeners
+        .into_iter()
+        .map(|listener| tokio::spawn(accept_connections(listener, server.clone(), clients.clone())));
     for task in accepting.collect::<Vec<_>>() {
         task.await.map_err(io::Error::other)?;
     }
     Ok(())
 }
 
-/// Listens with a long queue. A client that finds the queue full has to repeat its SYN a second later.
-fn listen(address: SocketAddr) -> io::Result<TcpListener> {
+/// Creates a TCP listener with a large backlog. If the backlog were full, a client would have to retransmit its SYN a
+/// second later.
+fn bind_listener(address: SocketAddr) -> io::Result<TcpListener> {
     let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
     socket.set_reuseaddr(true)?;
     socket.bind(address)?;
-    socket.listen(CLIENTS_MAX)
+    socket.listen(MAX_HTTP_CLIENTS)
 }
 
-async fn accept(listener: TcpListener, server: Arc<Server>, clients: Arc<Clients>) {
+async fn accept_connections(listener: TcpListener, server: Arc<WebServer>, clients: Arc<ConnectionLimiter>) {
     let on_loopback = listener.local_addr().is_ok_and(|address| address.ip().is_loopback());
     loop {
         let Ok((stream, _)) = listener.accept().await else {
@@ -114,17 +116,17 @@ async fn accept(listener: TcpListener, server: Arc<Server>, clients: Arc<Clients
             continue;
         };
 
-        let (server, client) = (server.clone(), clients.admit().await);
+        let (server, client) = (server.clone(), clients.admit_connection().await);
         tokio::spawn(async move {
             tokio::select! {
                 () = serve_connection(stream, &server, &client, on_loopback) => {}
-                () = client.evicted() => {}
+                () = client.wait_for_eviction() => {}
             }
         });
     }
 }
 
-async fn serve_connection(stream: TcpStream, server: &Server, client: &Client, on_loopback: bool) {
+async fn serve_connection(stream: TcpStream, server: &WebServer, client: &ClientConnection, on_loopback: bool) {
     let service = hyper::service::service_fn(move |request: Request<Incoming>| async move {
         client.set_busy();
         let response = server.handle_request(&request, on_loopback).await;
@@ -142,15 +144,18 @@ async fn serve_connection(stream: TcpStream, server: &Server, client: &Client, o
     let _ = http.serve_connection(TokioIo::new(stream), service).await;
 }
 
-impl Server {
+impl WebServer {
     async fn handle_request(&self, request: &Request<Incoming>, on_loopback: bool) -> Response<ResponseBody> {
         if on_loopback && !self.has_allowed_host(request) {
             let text = "Unknown host name. Start `hearth web` with --name NAME, or use the IP address.\n";
-            return text_response(StatusCode::MISDIRECTED_REQUEST, TEXT, text.to_owned());
+            return text_response(StatusCode::MISDIRECTED_REQUEST, CONTENT_TYPE_TEXT, text.to_owned());
         }
         if !matches!(*request.method(), Method::GET | Method::HEAD) {
-            let mut refusal =
-                text_response(StatusCode::METHOD_NOT_ALLOWED, TEXT, "This server is read-only.\n".to_owned());
+            let mut refusal = text_response(
+                StatusCode::METHOD_NOT_ALLOWED,
+                CONTENT_TYPE_TEXT,
+                "This server is read-only.\n".to_owned(),
+            );
             refusal.headers_mut().insert(header::ALLOW, HeaderValue::from_static("GET, HEAD"));
             return refusal;
         }
@@ -159,7 +164,11 @@ impl Server {
         match path {
             "/" => {
                 let view = live::current_view(&self.daemon, &self.fleet).await;
-                text_response(StatusCode::OK, HTML, page::document(page::main_content(&view).as_str()))
+                text_response(
+                    StatusCode::OK,
+                    CONTENT_TYPE_HTML,
+                    page::html_document(page::main_content(&view).as_str()),
+                )
             }
             "/events" => self.event_stream(),
             "/page.css" => text_response(StatusCode::OK, "text/css", include_str!("page.css").to_owned()),
@@ -170,13 +179,17 @@ impl Server {
                 text_response(StatusCode::OK, "text/plain; version=0.0.4; charset=utf-8", text)
             }
             "/status.json" => match self.daemon.status().await {
-                Ok(status) => text_response(StatusCode::OK, JSON, serde_json::to_string(&*status).unwrap_or_default()),
-                Err(error) => text_response(StatusCode::SERVICE_UNAVAILABLE, TEXT, format!("{error}\n")),
+                Ok(status) => text_response(
+                    StatusCode::OK,
+                    CONTENT_TYPE_JSON,
+                    serde_json::to_string(&*status).unwrap_or_default(),
+                ),
+                Err(error) => text_response(StatusCode::SERVICE_UNAVAILABLE, CONTENT_TYPE_TEXT, format!("{error}\n")),
             },
             "/health" => check_response(self.daemon.status().await.map(|status| check_health(&status))),
             _ => match path.strip_prefix("/owner/").and_then(percent_decode) {
                 Some(group) => check_response(self.daemon.status().await.map(|status| check_owner(&status, &group))),
-                None => text_response(StatusCode::NOT_FOUND, TEXT, NOT_FOUND.to_owned()),
+                None => text_response(StatusCode::NOT_FOUND, CONTENT_TYPE_TEXT, NOT_FOUND_BODY.to_owned()),
             },
         }
     }
@@ -195,7 +208,7 @@ impl Server {
         let Ok(slot) = self.live_page_slots.clone().try_acquire_owned() else {
             return text_response(
                 StatusCode::SERVICE_UNAVAILABLE,
-                TEXT,
+                CONTENT_TYPE_TEXT,
                 format!("The limit of {MAX_LIVE_PAGES} live pages has been reached.\n"),
             );
         };
@@ -231,7 +244,7 @@ impl Server {
     }
 }
 
-const NOT_FOUND: &str = "Not found. Available paths: / (page), /metrics, /health, /owner/GROUP, /status.json\n";
+const NOT_FOUND_BODY: &str = "Not found. Available paths: / (page), /metrics, /health, /owner/GROUP, /status.json\n";
 
 fn text_response(code: StatusCode, content_type: &'static str, text: String) -> Response<ResponseBody> {
     let mut response = Response::new(ResponseBody::from(text));
@@ -252,7 +265,7 @@ fn text_response(code: StatusCode, content_type: &'static str, text: String) -> 
 /// available.
 fn check_response(result: Result<(StatusCode, String), DaemonError>) -> Response<ResponseBody> {
     let (code, text) = result.unwrap_or_else(|error| (StatusCode::SERVICE_UNAVAILABLE, error.to_string()));
-    text_response(code, TEXT, text + "\n")
+    text_response(code, CONTENT_TYPE_TEXT, text + "\n")
 }
 
 /// Returns 200 if every group that should be running is running, and otherwise 503.
@@ -305,7 +318,7 @@ mod tests {
     use hearth_control::GroupView;
 
     #[test]
-    fn foreign_host_name_is_refused_on_loopback() {
+    fn unknown_host_name_is_refused_on_loopback() {
         let allowed_hosts = ["status.example.org".to_owned()];
         for allowed in ["localhost", "LOCALHOST:6694", "127.0.0.1:6694", "[::1]:6694", "::1", "status.example.org:80"] {
             assert!(is_allowed_host(allowed, &allowed_hosts), "{allowed}");

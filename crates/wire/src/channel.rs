@@ -28,11 +28,12 @@ pub const MIN_RTO: Duration = Duration::from_millis(20);
 pub const MAX_RTO: Duration = Duration::from_millis(200);
 /// The bytes that a packet adds to a fragment: the header, names, numbers and tag, assuming short names.
 const SEGMENT_OVERHEAD: usize = 80;
-/// The maximum number of unacknowledged bytes on a serial line, which bounds the backlog that the channel causes there.
-/// Further data waits in the channel, where acknowledgements and their responses can overtake it.
+/// The maximum number of unacknowledged bytes while a serial line is the only path. The limit keeps the queue of the
+/// serial line short. Further data waits in the channel, so that acknowledgements and responses are not stuck behind
+/// it.
 const MAX_SERIAL_IN_FLIGHT: usize = 2000;
-/// The bytes that may be in transit on a serial line, in both directions, when a response is due. Their transmission
-/// time is the minimum retransmission timeout on that line.
+/// The number of bytes that may be queued on a serial line, in both directions together, ahead of an acknowledgement.
+/// The time to transmit them is the minimum retransmission timeout on a serial line.
 const SERIAL_ROUND_TRIP_BYTES: usize = 2000;
 /// The longest time for which an acknowledgement is delayed so that it can travel with data.
 pub const ACK_DELAY: Duration = Duration::from_millis(2);
@@ -41,9 +42,9 @@ pub const ACK_DELAY: Duration = Duration::from_millis(2);
 const MAX_ACK_BURST: u32 = 8;
 /// The period to which [`MAX_ACK_BURST`] applies.
 const ACK_BURST_WINDOW: Duration = Duration::from_millis(1);
-/// A duplicate that arrives this soon after an acknowledgement is the same packet on another path, and the
-/// acknowledgement is already in transit on all paths. The value is below [`MIN_RTO`], so real retransmissions are
-/// acknowledged again.
+/// The period after an acknowledgement in which a duplicate segment is not acknowledged again. Such a duplicate is the
+/// same packet arriving on another path, and the acknowledgement has already been sent on all paths. The value is below
+/// [`MIN_RTO`], so real retransmissions are still acknowledged.
 const DUPLICATE_WINDOW: Duration = Duration::from_millis(10);
 
 /// The reason why the channel rejected a message.
@@ -68,11 +69,11 @@ pub enum SessionBreak {
 
 /// The result of receiving a segment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Received {
+pub struct ReceiveOutcome {
     /// Set if the segment ended the session, in which case `messages` is empty.
-    pub broken: Option<SessionBreak>,
+    pub session_break: Option<SessionBreak>,
     /// True if a session was opened. Earlier messages may have been lost, so the caller must call `reconnected`.
-    pub opened: bool,
+    pub session_opened: bool,
     /// The messages that the segment completed, in order.
     pub messages: Vec<Vec<u8>>,
 }
@@ -80,10 +81,13 @@ pub struct Received {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct Fragment {
     bytes: Vec<u8>,
-    last: bool,
-    /// The time of sending. On a serial line, this is the time at which the transmission will be complete.
+    #[serde(rename = "last")]
+    ends_message: bool,
+    /// The time at which the fragment was sent. On a serial line, this is the time at which its transmission will be
+    /// complete.
     sent_at: Timestamp,
-    /// A retransmitted fragment gives no round-trip sample, because its acknowledgement may refer to the first copy.
+    /// True if the fragment has been retransmitted. It then gives no round-trip sample, because the acknowledgement may
+    /// refer to the first copy.
     #[serde(rename = "repeated")]
     retransmitted: bool,
 }
@@ -107,17 +111,19 @@ pub struct Channel {
     send_queue: VecDeque<(Vec<u8>, bool)>,
     #[serde(rename = "under_way")]
     in_flight: VecDeque<Fragment>,
-    queued: usize,
+    #[serde(rename = "queued")]
+    queued_bytes: usize,
     /// The number of the first fragment in `in_flight`.
     #[serde(rename = "oldest")]
     oldest_unacked: u64,
 
-    /// The number up to which all fragments have been received.
+    /// The highest fragment number up to which all fragments have been received.
     #[serde(rename = "arrived")]
     received_up_to: u64,
     #[serde(rename = "early")]
     out_of_order: BTreeMap<u64, (Vec<u8>, bool)>,
-    partial: Vec<u8>,
+    #[serde(rename = "partial")]
+    partial_message: Vec<u8>,
 
     ack_due: Option<Timestamp>,
     /// The time of the last segment that acknowledged all received fragments.
@@ -136,10 +142,10 @@ pub struct Channel {
 
     /// The transmission time for 1000 bytes, while a serial line is the only path to the peer.
     #[serde(rename = "pace")]
-    serial_pace: Option<Duration>,
+    serial_time_per_kb: Option<Duration>,
     /// The time at which the serial line will have transmitted everything sent so far.
     #[serde(rename = "carried_at")]
-    line_idle_at: Timestamp,
+    serial_idle_at: Timestamp,
 }
 
 impl Channel {
@@ -162,11 +168,11 @@ impl Channel {
             open: false,
             send_queue: VecDeque::new(),
             in_flight: VecDeque::new(),
-            queued: 0,
+            queued_bytes: 0,
             oldest_unacked: 1,
             received_up_to: 0,
             out_of_order: BTreeMap::new(),
-            partial: Vec::new(),
+            partial_message: Vec::new(),
             ack_due: None,
             acknowledged_at: None,
             ack_burst: (Timestamp::ZERO, 0),
@@ -174,8 +180,8 @@ impl Channel {
             smoothed_rtt: None,
             rtt_deviation: Duration::ZERO,
             backoff: 0,
-            serial_pace: None,
-            line_idle_at: Timestamp::ZERO,
+            serial_time_per_kb: None,
+            serial_idle_at: Timestamp::ZERO,
         }
     }
 
@@ -185,12 +191,12 @@ impl Channel {
     /// Without pacing, retransmissions of data that the line cannot have carried yet would saturate it, and their
     /// acknowledgements would be late as well.
     pub fn set_serial_pace(&mut self, now: Timestamp, time_per_kilobyte: Option<Duration>) {
-        if time_per_kilobyte.is_none() && self.serial_pace.is_some() {
+        if time_per_kilobyte.is_none() && self.serial_time_per_kb.is_some() {
             // Fragments that were waiting for the serial line can now take another path.
-            self.line_idle_at = Timestamp::ZERO;
+            self.serial_idle_at = Timestamp::ZERO;
             self.in_flight.iter_mut().for_each(|fragment| fragment.sent_at = fragment.sent_at.min(now));
         }
-        self.serial_pace = time_per_kilobyte;
+        self.serial_time_per_kb = time_per_kilobyte;
     }
 
     /// Returns true if several consecutive retransmissions are unanswered. On a network, that takes half a second.
@@ -200,7 +206,7 @@ impl Channel {
 
     /// Returns true if `message` has been queued and is not acknowledged yet.
     pub fn is_pending(&self, message: &[u8]) -> bool {
-        let in_flight = self.in_flight.iter().map(|fragment| (&fragment.bytes, fragment.last));
+        let in_flight = self.in_flight.iter().map(|fragment| (&fragment.bytes, fragment.ends_message));
         let mut remaining = Some(message);
         for (bytes, last) in in_flight.chain(self.send_queue.iter().map(|(bytes, last)| (bytes, *last))) {
             remaining = remaining.and_then(|remaining| remaining.strip_prefix(bytes.as_slice()));
@@ -214,8 +220,8 @@ impl Channel {
         false
     }
 
-    /// Returns true if `segment`, which the last `poll` produced, carries its data for the first time. For any other
-    /// segment, an earlier copy may have been lost.
+    /// Returns true if `segment`, which the last `poll` produced, is the first transmission of its fragment. Returns
+    /// false for a retransmission and for a segment without data.
     pub fn is_first_transmission(&self, segment: &Segment) -> bool {
         let index = segment.number.checked_sub(self.oldest_unacked).and_then(|index| usize::try_from(index).ok());
         index.and_then(|index| self.in_flight.get(index)).is_some_and(|fragment| !fragment.retransmitted)
@@ -238,12 +244,12 @@ impl Channel {
 
     /// Returns true if no data is queued or in flight, and `poll` has nothing to send at `now`.
     pub fn has_nothing_to_send(&self, now: Timestamp) -> bool {
-        self.open && self.queued == 0 && self.ack_due.is_none_or(|due| now < due)
+        self.open && self.queued_bytes == 0 && self.ack_due.is_none_or(|due| now < due)
     }
 
     /// Returns the number of bytes that are queued or in flight.
-    pub fn queued(&self) -> usize {
-        self.queued
+    pub fn queued_bytes(&self) -> usize {
+        self.queued_bytes
     }
 
     /// Queues a message. The next `poll` sends it if the session is open and the window has space.
@@ -251,14 +257,14 @@ impl Channel {
         if message.len() > MAX_MESSAGE {
             return Err(SendError::TooLong);
         }
-        if self.queued + queue_cost(&message) > MAX_QUEUED {
+        if self.queued_bytes + queue_cost(&message) > MAX_QUEUED {
             return Err(SendError::Full);
         }
 
         let mut remaining = message.as_slice();
         loop {
             let (fragment, after) = remaining.split_at(remaining.len().min(MAX_FRAGMENT));
-            self.queued += queue_cost(fragment);
+            self.queued_bytes += queue_cost(fragment);
             self.send_queue.push_back((fragment.to_vec(), after.is_empty()));
             if after.is_empty() {
                 return Ok(());
@@ -273,11 +279,11 @@ impl Channel {
         self.open = false;
         self.send_queue.clear();
         self.in_flight.clear();
-        self.queued = 0;
+        self.queued_bytes = 0;
         self.oldest_unacked = 1;
         self.received_up_to = 0;
         self.out_of_order.clear();
-        self.partial = Vec::new();
+        self.partial_message = Vec::new();
         self.ack_due = None;
         self.acknowledged_at = None;
         self.handshake_due = Timestamp::ZERO;
@@ -285,8 +291,8 @@ impl Channel {
     }
 
     /// Handles a segment from any path. A segment for other incarnations or for an ended session is ignored.
-    pub fn receive(&mut self, now: Timestamp, segment: &Segment) -> Received {
-        let mut received = Received::default();
+    pub fn receive(&mut self, now: Timestamp, segment: &Segment) -> ReceiveOutcome {
+        let mut received = ReceiveOutcome::default();
         let is_for_this_channel = segment.from == self.peer
             && segment.incarnation == self.peer_incarnation
             && segment.to == self.local
@@ -299,7 +305,7 @@ impl Channel {
             self.peer_session = Some(segment.session);
             if self.open {
                 self.reset();
-                received.broken = Some(SessionBreak::PeerReset);
+                received.session_break = Some(SessionBreak::PeerReset);
                 return received;
             }
         }
@@ -315,7 +321,7 @@ impl Channel {
             self.open = true;
             self.backoff = 0;
             self.ack_due = Some(now);
-            received.opened = true;
+            received.session_opened = true;
         }
 
         let handled = self
@@ -323,7 +329,11 @@ impl Channel {
             .and_then(|()| self.handle_data(now, segment, &mut received.messages));
         if handled.is_none() {
             self.reset();
-            return Received { broken: Some(SessionBreak::ProtocolViolation), opened: false, messages: Vec::new() };
+            return ReceiveOutcome {
+                session_break: Some(SessionBreak::ProtocolViolation),
+                session_opened: false,
+                messages: Vec::new(),
+            };
         }
         received
     }
@@ -341,7 +351,7 @@ impl Channel {
             }
         } else {
             self.retransmit_oldest(now, out);
-            self.send_new(now, out);
+            self.send_new_fragments(now, out);
         }
 
         if self.ack_due.is_some_and(|due| now >= due) {
@@ -374,25 +384,26 @@ impl Channel {
         let bytes_in_flight =
             || self.in_flight.iter().map(|fragment| fragment.bytes.len() + SEGMENT_OVERHEAD).sum::<usize>();
         (self.in_flight.len() as u64) < SEND_WINDOW
-            && (self.serial_pace.is_none() || bytes_in_flight() < MAX_SERIAL_IN_FLIGHT)
+            && (self.serial_time_per_kb.is_none() || bytes_in_flight() < MAX_SERIAL_IN_FLIGHT)
     }
 
     /// Returns true if all sent data is acknowledged and no incoming message is incomplete.
     pub fn is_idle(&self) -> bool {
-        self.open && self.queued == 0 && self.partial.is_empty() && self.out_of_order.is_empty()
+        self.open && self.queued_bytes == 0 && self.partial_message.is_empty() && self.out_of_order.is_empty()
     }
 
     /// Returns the transmission time of `bytes`, which is zero on a network.
     fn transmission_time(&self, bytes: usize) -> Duration {
-        self.serial_pace
-            .map_or(Duration::ZERO, |serial_pace| serial_pace * u32::try_from(bytes).unwrap_or(u32::MAX) / 1000)
+        self.serial_time_per_kb.map_or(Duration::ZERO, |serial_time_per_kb| {
+            serial_time_per_kb * u32::try_from(bytes).unwrap_or(u32::MAX) / 1000
+        })
     }
 
-    /// Reserves line time for a fragment of `bytes` that is sent now, and returns when its transmission will be
-    /// complete.
+    /// Reserves time on the serial line for a fragment of `bytes` that is sent now, and returns the time at which its
+    /// transmission will be complete.
     fn schedule_transmission(&mut self, now: Timestamp, bytes: usize) -> Timestamp {
-        self.line_idle_at = self.line_idle_at.max(now) + self.transmission_time(bytes + SEGMENT_OVERHEAD);
-        self.line_idle_at
+        self.serial_idle_at = self.serial_idle_at.max(now) + self.transmission_time(bytes + SEGMENT_OVERHEAD);
+        self.serial_idle_at
     }
 
     fn retransmit_oldest(&mut self, now: Timestamp, out: &mut Vec<Segment>) {
@@ -405,7 +416,7 @@ impl Channel {
         }
 
         front.retransmitted = true;
-        let (bytes, last) = (front.bytes.clone(), front.last);
+        let (bytes, last) = (front.bytes.clone(), front.ends_message);
         let sent_at = self.schedule_transmission(now, bytes.len());
         if let Some(front) = self.in_flight.front_mut() {
             front.sent_at = sent_at;
@@ -416,12 +427,12 @@ impl Channel {
         self.ack_due = None;
     }
 
-    fn send_new(&mut self, now: Timestamp, out: &mut Vec<Segment>) {
+    fn send_new_fragments(&mut self, now: Timestamp, out: &mut Vec<Segment>) {
         while self.has_window_space() {
-            let Some((bytes, last)) = self.send_queue.pop_front() else { return };
+            let Some((bytes, ends_message)) = self.send_queue.pop_front() else { return };
             let sent_at = self.schedule_transmission(now, bytes.len());
-            out.push(self.data_segment(self.oldest_unacked + self.in_flight.len() as u64, bytes.clone(), last));
-            self.in_flight.push_back(Fragment { bytes, last, sent_at, retransmitted: false });
+            out.push(self.data_segment(self.oldest_unacked + self.in_flight.len() as u64, bytes.clone(), ends_message));
+            self.in_flight.push_back(Fragment { bytes, ends_message, sent_at, retransmitted: false });
             self.ack_due = None;
         }
     }
@@ -435,7 +446,7 @@ impl Channel {
         while self.oldest_unacked <= acknowledged {
             let fragment = self.in_flight.pop_front()?;
             self.oldest_unacked += 1;
-            self.queued -= queue_cost(&fragment.bytes);
+            self.queued_bytes -= queue_cost(&fragment.bytes);
             self.backoff = 0;
             if !fragment.retransmitted && self.oldest_unacked > acknowledged {
                 self.update_rtt(now.since(fragment.sent_at));
@@ -452,18 +463,20 @@ impl Channel {
 
         let is_duplicate = segment.number <= self.received_up_to;
         let is_after_gap = segment.number > self.received_up_to + 1;
-        if !is_duplicate && segment.number - self.received_up_to <= SEND_WINDOW && segment.bytes.len() <= MAX_FRAGMENT {
-            self.out_of_order.entry(segment.number).or_insert_with(|| (segment.bytes.clone(), segment.last));
+        let is_storable =
+            !is_duplicate && segment.number - self.received_up_to <= SEND_WINDOW && segment.bytes.len() <= MAX_FRAGMENT;
+        if is_storable {
+            self.out_of_order.entry(segment.number).or_insert_with(|| (segment.bytes.clone(), segment.ends_message));
         }
 
         while let Some((bytes, last)) = self.out_of_order.remove(&(self.received_up_to + 1)) {
             self.received_up_to += 1;
-            if self.partial.len() + bytes.len() > MAX_MESSAGE {
+            if self.partial_message.len() + bytes.len() > MAX_MESSAGE {
                 return None;
             }
-            self.partial.extend_from_slice(&bytes);
+            self.partial_message.extend_from_slice(&bytes);
             if last {
-                messages.push(core::mem::take(&mut self.partial));
+                messages.push(core::mem::take(&mut self.partial_message));
             }
         }
 
@@ -474,8 +487,8 @@ impl Channel {
             return Some(());
         }
 
-        // Acknowledge at once after a duplicate or a gap, which shows that the sender lacks an acknowledgement, and
-        // after a complete message, for which the sender is waiting.
+        // Acknowledge at once in two cases. A duplicate or a gap shows that a segment or an acknowledgement was lost.
+        // After a complete message, the sender is waiting for the acknowledgement.
         let (since, count) = self.ack_burst;
         let soonest = if count < MAX_ACK_BURST { now } else { now.max(since + ACK_BURST_WINDOW) };
         let ack_at = if is_unexpected || !messages.is_empty() { soonest } else { now + ACK_DELAY };
@@ -509,7 +522,7 @@ impl Channel {
         Segment { wants_response, ..self.data_segment(0, Vec::new(), false) }
     }
 
-    fn data_segment(&self, number: u64, bytes: Vec<u8>, last: bool) -> Segment {
+    fn data_segment(&self, number: u64, bytes: Vec<u8>, ends_message: bool) -> Segment {
         Segment {
             from: self.local.clone(),
             incarnation: self.incarnation,
@@ -517,7 +530,7 @@ impl Channel {
             to_incarnation: self.peer_incarnation,
             number,
             acknowledged: self.received_up_to,
-            last,
+            ends_message,
             bytes,
             session: self.session,
             to_session: self.peer_session,

@@ -30,7 +30,7 @@ pub fn claimed_sender(bytes: &[u8], known_nodes: &[NodeName]) -> Option<NodeName
     // The trailing tag is ignored, because its length depends on the sender's method.
     let message = match bytes[MAGIC.len()] {
         1 => minicbor::decode::<Message>(payload).ok(),
-        _ => minicbor::decode::<MessageV2>(payload).ok().and_then(MessageV2::expand),
+        _ => minicbor::decode::<MessageV2>(payload).ok().and_then(MessageV2::into_message),
     };
     if let Some(message) = message {
         return Some(message.sender().clone());
@@ -42,11 +42,12 @@ pub fn claimed_sender(bytes: &[u8], known_nodes: &[NodeName]) -> Option<NodeName
 
 /// Returns the value of the field `src`, which follows either a line break or the field type `(0)`.
 fn legacy_sender(bytes: &[u8]) -> Option<NodeName> {
-    const FIELD: &[u8] = b"src=";
-    let is_field = |offset: &usize| bytes[*offset..].starts_with(FIELD) && matches!(bytes[offset - 1], b'\n' | b')');
+    const SENDER_FIELD: &[u8] = b"src=";
+    let is_field =
+        |offset: &usize| bytes[*offset..].starts_with(SENDER_FIELD) && matches!(bytes[offset - 1], b'\n' | b')');
     let offset = (1..bytes.len()).find(is_field)?;
 
-    let value = &bytes[offset + FIELD.len()..];
+    let value = &bytes[offset + SENDER_FIELD.len()..];
     let end = value.iter().take(MAX_NAME_LEN + 1).position(|byte| matches!(byte, b'\n' | b','))?;
     let name = core::str::from_utf8(&value[..end]).ok()?;
     (!name.is_empty()).then(|| NodeName::new(name))

@@ -49,7 +49,7 @@ const CLUSTER_CHECKSUM_OFFSET: usize = 7;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum RejectionCause {
     /// Traffic of another program, or noise.
-    ForeignTraffic,
+    UnrelatedTraffic,
     /// The nodes have different configuration files or software versions.
     Configuration,
     /// A peer that knows the key sent a message that cannot be decoded.
@@ -100,21 +100,21 @@ pub enum PacketError {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum PacketErrorKind {
-    /// See [`PacketError::NotOurs`].
+    /// The packet does not start with Hearth's magic number.
     NotOurs,
-    /// See [`PacketError::Short`].
+    /// The packet is truncated.
     Short,
-    /// See [`PacketError::TooLong`].
+    /// The packet exceeds the maximum length.
     TooLong,
-    /// See [`PacketError::Version`].
+    /// The packet has an unsupported wire version.
     Version,
-    /// See [`PacketError::OtherCluster`].
+    /// The packet belongs to another cluster.
     OtherCluster,
-    /// See [`PacketError::UnknownKey`].
+    /// The packet is signed with a key that authkeys does not list.
     UnknownKey,
-    /// See [`PacketError::BadTag`].
+    /// The packet's authentication tag does not match.
     BadTag,
-    /// See [`PacketError::Malformed`].
+    /// The packet is authentic, but its message cannot be decoded.
     Malformed,
 }
 
@@ -152,7 +152,7 @@ impl PacketError {
     /// Returns the most likely cause of the error.
     pub const fn cause(self) -> RejectionCause {
         match self {
-            PacketError::NotOurs | PacketError::Short | PacketError::TooLong => RejectionCause::ForeignTraffic,
+            PacketError::NotOurs | PacketError::Short | PacketError::TooLong => RejectionCause::UnrelatedTraffic,
             PacketError::Version { .. }
             | PacketError::OtherCluster
             | PacketError::UnknownKey(_)
@@ -169,7 +169,7 @@ pub(crate) fn name_checksum(name: &str) -> [u8; NAME_CHECKSUM_LENGTH] {
 
 /// Appends `message` in the format of the given wire version, and returns true on success. A failure is not expected,
 /// because neither writing to a vector nor the encoder of any field can fail.
-fn encode(version: u8, message: &Message, out: &mut Vec<u8>) -> bool {
+fn encode_message(version: u8, message: &Message, out: &mut Vec<u8>) -> bool {
     match message {
         Message::Heartbeat(heartbeat) if version > VERSION_1 => minicbor::encode(MessageV2::from(&**heartbeat), out),
         message => minicbor::encode(message, out),
@@ -177,7 +177,7 @@ fn encode(version: u8, message: &Message, out: &mut Vec<u8>) -> bool {
     .is_ok()
 }
 
-/// Returns the remedy that lets a daemon use a version above `newest`.
+/// Returns advice for the operator on how to make this daemon accept wire versions above `newest`.
 fn upgrade_remedy(newest: u8) -> &'static str {
     if newest < NEWEST_VERSION { "remove `wire_version` from ha.cf on this node" } else { "upgrade this node" }
 }
@@ -196,7 +196,7 @@ pub enum KeyRingError {
 /// The error for a message that does not fit into one packet. Nothing was written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the message has {length} bytes encoded; a packet holds {MAX_PAYLOAD}")]
-pub struct Oversize {
+pub struct OversizeError {
     /// The length of the encoded message, in bytes.
     pub length: usize,
 }
@@ -204,7 +204,7 @@ pub struct Oversize {
 /// All keys of a cluster, prepared once and replaced as a whole on reload (R-WIRE-3).
 #[derive(Clone)]
 pub struct KeyRing {
-    name: String,
+    cluster_name: String,
     cluster_checksum: [u8; 4],
     max_version: u8,
     signing_index: u8,
@@ -216,7 +216,7 @@ impl fmt::Debug for KeyRing {
     /// Formats the key ring without any key material.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("KeyRing")
-            .field("cluster", &self.name)
+            .field("cluster", &self.cluster_name)
             .field("signing", &self.signing_index)
             .finish_non_exhaustive()
     }
@@ -237,7 +237,7 @@ impl KeyRing {
         }
         let signer = states.get(&signing_index).ok_or(KeyRingError::NoSigningKey(signing_index))?.clone();
         Ok(KeyRing {
-            name: cluster_name.into(),
+            cluster_name: cluster_name.into(),
             cluster_checksum: name_checksum(cluster_name),
             max_version: NEWEST_VERSION,
             signing_index,
@@ -253,8 +253,8 @@ impl KeyRing {
     }
 
     /// Returns the cluster name.
-    pub fn cluster(&self) -> &str {
-        &self.name
+    pub fn cluster_name(&self) -> &str {
+        &self.cluster_name
     }
 
     /// Returns the key index in a packet's header, or `None` if the packet is too short. The index can be trusted only
@@ -270,10 +270,10 @@ impl KeyRing {
 
     /// Replaces the contents of `out` with the packet that carries `message` on `link`, in wire version `version`
     /// (R-WIRE-6). An unsupported version is clamped to the supported range.
-    pub fn seal(&self, version: u8, link: LinkId, message: &Message, out: &mut Vec<u8>) -> Result<(), Oversize> {
+    pub fn seal(&self, version: u8, link: LinkId, message: &Message, out: &mut Vec<u8>) -> Result<(), OversizeError> {
         let version = version.clamp(OLDEST_VERSION, self.max_version);
         let header_length = self.write_header(version, link, message.sender(), out);
-        let is_encoded = encode(version, message, out);
+        let is_encoded = encode_message(version, message, out);
 
         let length = out.len() - header_length;
         let max_length = match message {
@@ -282,7 +282,7 @@ impl KeyRing {
         };
         if !is_encoded || length > max_length {
             out.clear();
-            return Err(Oversize { length });
+            return Err(OversizeError { length });
         }
 
         self.signer.sign(header_length, out);
@@ -308,7 +308,7 @@ impl KeyRing {
         let mut decoder = minicbor::Decoder::new(&payload);
         let message = match bytes[VERSION_OFFSET] {
             VERSION_1 => decoder.decode::<Message>().ok(),
-            _ => decoder.decode::<MessageV2>().ok().and_then(MessageV2::expand),
+            _ => decoder.decode::<MessageV2>().ok().and_then(MessageV2::into_message),
         };
 
         if decoder.position() != payload.len() {

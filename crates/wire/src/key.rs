@@ -48,7 +48,8 @@ impl AuthMethod {
     }
 }
 
-/// A key that has already absorbed the cluster name. It is cloned for each packet.
+/// The precomputed state of a key, into which the cluster name has already been hashed. The state is cloned for each
+/// packet.
 #[derive(Clone)]
 pub(crate) enum KeyState {
     Crc(Hasher),
@@ -74,8 +75,8 @@ impl KeyState {
             AuthMethod::Sha1 => KeyState::Sha1(keyed_mac(key, &length, name)?),
             AuthMethod::Sha256 => KeyState::Sha256(keyed_mac(key, &length, name)?),
             AuthMethod::AesSiv => {
-                // Derive the key from the cluster name too. The labels separate it from the same secret used only for
-                // signing.
+                // The encryption key also depends on the cluster name. The labels make it differ from a signing key
+                // that is derived from the same secret.
                 let mac: Hmac<Sha256> = keyed_mac(key, &length, name)?;
                 let mut derived_key = Box::new([0; 64]);
                 for (half, label) in derived_key.chunks_exact_mut(32).zip([b"aes-siv 1", b"aes-siv 2"]) {

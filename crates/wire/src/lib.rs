@@ -23,17 +23,17 @@ mod v2;
 mod window;
 
 pub use channel::{
-    ACK_DELAY, Channel, MAX_FRAGMENT, MAX_MESSAGE, MAX_QUEUED, MAX_RTO, MIN_RTO, Received, SEND_WINDOW, SendError,
-    SessionBreak,
+    ACK_DELAY, Channel, MAX_FRAGMENT, MAX_MESSAGE, MAX_QUEUED, MAX_RTO, MIN_RTO, ReceiveOutcome, SEND_WINDOW,
+    SendError, SessionBreak,
 };
 pub use claimed_sender::claimed_sender;
 pub use frame::{
     HEADER_LENGTH, KeyRing, KeyRingError, MAGIC, MAX_HEARTBEAT_PACKET, MAX_PACKET, MAX_PAYLOAD, MAX_TAG_LENGTH,
-    Oversize, PacketError, PacketErrorKind, RejectionCause,
+    OversizeError, PacketError, PacketErrorKind, RejectionCause,
 };
 pub use hearth_types::{NEWEST_WIRE_VERSION as NEWEST_VERSION, OLDEST_WIRE_VERSION as OLDEST_VERSION};
 pub use key::AuthMethod;
 pub use message::*;
-pub use nesting::{MAX_NESTING_DEPTH, is_shallow};
-pub use serial::{FRAME_DATA, SerialReceiver, SerialSender, line_bytes, line_time};
+pub use nesting::{MAX_NESTING_DEPTH, is_within_nesting_limit};
+pub use serial::{MAX_FRAME_DATA_LEN, SerialReceiver, SerialSender, framed_length, serial_transmission_time};
 pub use window::{SequenceWindow, WINDOW_BITS};

@@ -82,10 +82,12 @@ pub struct Heartbeat {
     pub generation: Option<MembershipGeneration>,
     /// The index of the last entry that the sender has applied.
     #[n(8)]
-    pub applied: Index,
+    #[serde(rename = "applied")]
+    pub applied_index: Index,
     /// The index of the last entry that the sender knows to be decided.
     #[n(9)]
-    pub decided: Index,
+    #[serde(rename = "decided")]
+    pub decided_index: Index,
     /// The status of the sender's daemon.
     #[n(10)]
     pub status: NodeStatus,
@@ -94,22 +96,29 @@ pub struct Heartbeat {
     pub deadtime_ms: u32,
     /// The oldest and the newest wire version that the sender supports.
     #[n(12)]
-    pub versions: (u8, u8),
+    #[serde(rename = "versions")]
+    pub supported_versions: (u8, u8),
     /// The digests of the sender's cluster configuration and of its resource configuration (R-JOIN-4).
     #[n(13)]
-    pub digest: (u64, u64),
+    #[serde(rename = "digest")]
+    pub config_digests: (u64, u64),
     /// The sender's longest stall since its previous heartbeat, in microseconds.
     #[n(14)]
     pub stall_us: u32,
-    /// The virtual IPs whose address gate has been found intact since the last tick (R-LEASE-13).
+    /// The virtual IPs whose address gate the sender has verified to be intact since it last renewed the gate
+    /// (R-LEASE-13).
     #[n(15)]
-    pub gated: Vec<hearth_types::ResourceId>,
-    /// The virtual IPs that the sender cannot serve for lack of carrier (R-MEM-7), and the scripts that it lacks.
+    #[serde(rename = "gated")]
+    pub gated_addresses: Vec<hearth_types::ResourceId>,
+    /// The resources that the sender cannot run: virtual IPs whose interface has no carrier (R-MEM-7), and resources
+    /// whose script is not installed.
     #[n(16)]
-    pub unservable: Vec<hearth_types::ResourceId>,
+    #[serde(rename = "unservable")]
+    pub unservable_resources: Vec<hearth_types::ResourceId>,
     /// The number of ping nodes that the sender reaches, and the number that are configured (R-MEM-9).
     #[n(17)]
-    pub pings: (u16, u16),
+    #[serde(rename = "pings")]
+    pub ping_counts: (u16, u16),
     /// The sender's observations of each peer.
     #[n(18)]
     pub peers: Vec<PeerReport>,
@@ -126,7 +135,7 @@ pub struct Heartbeat {
     /// The voters of the sender's epoch.
     #[n(22)]
     pub voters: Vec<NodeName>,
-    /// The additional report in a cluster of three or more nodes.
+    /// The sender's report on dead and revoked nodes. It is present only in a cluster of three or more nodes.
     #[n(23)]
     #[serde(rename = "statement")]
     pub quorum_report: Option<QuorumReport>,
@@ -155,10 +164,10 @@ pub struct Heartbeat {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode, Serialize, Deserialize)]
 #[cbor(index_only)]
 pub enum Tiebreaker {
-    /// `tiebreaker ping`.
+    /// The node that reaches the ping nodes may continue (`tiebreaker ping`).
     #[n(0)]
     Ping,
-    /// `tiebreaker disk`.
+    /// The node that holds the lock on the shared disk may continue (`tiebreaker disk`).
     #[n(1)]
     Disk,
 }
@@ -182,8 +191,8 @@ pub struct Watchdog {
     pub nowayout: bool,
 }
 
-/// The number of writes, under one node identity, on which other nodes rely (R-LEDGER-3). It never decreases unless the
-/// disk is rolled back.
+/// Counts a node's durable writes that other nodes rely on (R-LEDGER-3). For one node identity the counter never
+/// decreases, so a lower value shows that the node's disk was rolled back.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode, Serialize, Deserialize)]
 pub struct WriteCounter {
     /// The value that the current incarnation found on disk when it started.
@@ -207,8 +216,8 @@ pub struct QuorumReport {
     #[n(0)]
     #[serde(rename = "unheard")]
     pub never_seen: Vec<NodeName>,
-    /// The voters of the next epoch, while the sender has accepted the end of its epoch but does not know that it is
-    /// decided.
+    /// The voters of the next epoch. The list is filled only after the sender has accepted the log entry that ends its
+    /// epoch, and until the sender learns that the entry is decided.
     #[n(1)]
     #[serde(rename = "next")]
     pub next_voters: Vec<NodeName>,
@@ -220,7 +229,8 @@ pub struct QuorumReport {
     pub epoch_age_ms: u32,
 }
 
-/// A promise never again to acknowledge a node in the given membership generation or a lower one (R-LEASE-3).
+/// A voter's promise that it will never again acknowledge the heartbeats of a node in the given membership generation
+/// or an earlier one (R-LEASE-3).
 #[derive(Clone, Debug, PartialEq, Encode, Decode, Serialize, Deserialize)]
 pub struct Revocation {
     /// The revoked node.
@@ -230,15 +240,16 @@ pub struct Revocation {
     #[n(1)]
     #[serde(rename = "admission")]
     pub generation: MembershipGeneration,
-    /// The time in microseconds since the arrival of the node's newest heartbeat that the sender acknowledged, in any
-    /// generation. It saturates at 2^32 - 1.
+    /// The time in microseconds since the sender received the last heartbeat that it acknowledged from the revoked
+    /// node, in any generation. It saturates at 2^32 - 1.
     #[n(2)]
     pub age_us: u32,
     /// The longest deadtime, in milliseconds, that the sender may have granted the node (R-LEASE-14). `None` means the
     /// sender's own deadtime.
     #[n(3)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub granted_ms: Option<u32>,
+    #[serde(rename = "granted_ms")]
+    pub granted_deadtime_ms: Option<u32>,
 }
 
 /// CBOR encoding for an `Arc`, which is encoded as the value inside it.
@@ -275,13 +286,14 @@ pub struct PeerReport {
     /// The newest message number received from the peer, on any path.
     #[n(2)]
     #[serde(rename = "heard")]
-    pub received: MessageNumber,
-    /// The time in microseconds since that message arrived, saturating at 2^32 - 1.
+    pub last_received: MessageNumber,
+    /// The time in microseconds since the peer's newest heartbeat arrived, saturating at 2^32 - 1.
     #[n(3)]
     pub age_us: u32,
     /// A bit mask of the paths on which a packet from the peer has arrived within `deadtime`.
     #[n(4)]
-    pub links: u64,
+    #[serde(rename = "links")]
+    pub live_link_mask: u64,
     /// The newest message number acknowledged towards the peer's lease (R-LEASE-1). `None` if the peer is revoked or
     /// not entitled to a lease.
     #[n(5)]
@@ -291,8 +303,9 @@ pub struct PeerReport {
     /// if neither is certain (R-LEASE-2).
     #[n(6)]
     pub alive: Option<bool>,
-    /// The write counter that the peer had reported earlier, if its disk had lost that write when its current
-    /// incarnation started. All its messages for the replicated log are then ignored (R-LEDGER-3).
+    /// Set if the peer's disk was rolled back: the peer restarted with a lower write counter than it had reported
+    /// before. The value is the counter that it had reported. The sender then ignores all replicated log messages from
+    /// the peer (R-LEDGER-3).
     #[n(7)]
     #[serde(rename = "beyond")]
     pub rolled_back_from: Option<u64>,
@@ -300,7 +313,8 @@ pub struct PeerReport {
     /// `None` means the sender's own deadtime.
     #[n(8)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub granted_ms: Option<u32>,
+    #[serde(rename = "granted_ms")]
+    pub granted_deadtime_ms: Option<u32>,
 }
 
 impl Heartbeat {
@@ -339,7 +353,8 @@ pub struct Segment {
     pub acknowledged: u64,
     /// True if this fragment ends a message.
     #[n(6)]
-    pub last: bool,
+    #[serde(rename = "last")]
+    pub ends_message: bool,
     /// The data of the fragment.
     #[cbor(n(7), with = "minicbor::bytes")]
     pub bytes: Vec<u8>,
@@ -356,8 +371,8 @@ pub struct Segment {
     #[cbor(default)]
     #[serde(rename = "ask")]
     pub wants_response: bool,
-    /// The sender's write counter ([`WriteCounter::durable`]) at the time of sending. A node that acts on the segment
-    /// thereby knows which writes the sender's disk had completed.
+    /// The sender's write counter ([`WriteCounter::durable`]) when the segment was sent. It tells the receiver which
+    /// writes the sender's disk had completed by then.
     #[n(11)]
     #[serde(rename = "mark")]
     pub write_counter: Option<u64>,

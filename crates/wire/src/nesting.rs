@@ -8,7 +8,7 @@ pub const MAX_NESTING_DEPTH: usize = 64;
 
 /// Returns true if no item in `bytes` is nested deeper than [`MAX_NESTING_DEPTH`]. Truncated or invalid CBOR is checked
 /// as far as it can be read, because the decoder gets no further either.
-pub fn is_shallow(bytes: &[u8]) -> bool {
+pub fn is_within_nesting_limit(bytes: &[u8]) -> bool {
     // The number of remaining items on each open level. `None` is an indefinite length, which ends at a break code.
     let mut open_levels: Vec<Option<u64>> = Vec::new();
     let mut rest = bytes;

@@ -1,6 +1,6 @@
 //! Framing of packets on a serial line (R-WIRE-8).
 //!
-//! A frame consists of a zero, the COBS encoding of a header byte, an index and up to [`FRAME_DATA`] bytes, and another
+//! A frame consists of a zero, the COBS encoding of a header byte, an index and up to [`MAX_FRAME_DATA_LEN`] bytes, and another
 //! zero. COBS leaves no zero inside the frame, so after any garbage the receiver resynchronises at the next zero.
 //! Frames have no checksum, because a packet assembled from damaged frames fails authentication.
 
@@ -12,27 +12,27 @@ use crate::frame::MAX_PACKET;
 
 /// The maximum number of packet bytes in one frame. A heartbeat overtakes other packets after at most one frame (66 ms
 /// at 9600 baud).
-pub const FRAME_DATA: usize = 58;
+pub const MAX_FRAME_DATA_LEN: usize = 58;
 /// The bytes that a frame adds: two zeros, one COBS byte (the body is shorter than 254 bytes), the header and the
 /// index.
 const FRAME_OVERHEAD: usize = 5;
-const FRAME_BODY: usize = FRAME_DATA + 2;
+const MAX_FRAME_BODY_LEN: usize = MAX_FRAME_DATA_LEN + 2;
 /// The maximum number of queued bytes other than heartbeats. The channel retransmits packets that do not fit.
 const MAX_BULK_BYTES: usize = 16 * 1024;
 /// One start bit, eight data bits and one stop bit.
 const BITS_PER_BYTE: u64 = 10;
 
 const BULK_FLAG: u8 = 0x80;
-const LAST_FLAG: u8 = 0x40;
-const NUMBER_MASK: u8 = 0x3F;
+const LAST_FRAME_FLAG: u8 = 0x40;
+const PACKET_NUMBER_MASK: u8 = 0x3F;
 
-/// Returns the number of bytes that a packet of `length` bytes occupies on the line.
-pub const fn line_bytes(length: usize) -> usize {
+/// Returns the number of bytes that a packet of `length` bytes occupies on a serial line, including the framing.
+pub const fn framed_length(length: usize) -> usize {
     length + frame_count(length) * FRAME_OVERHEAD
 }
 
 /// Returns the transmission time of `bytes` at `baud` bits per second (8N1), or `Duration::MAX` if `baud` is zero.
-pub const fn line_time(bytes: usize, baud: u32) -> Duration {
+pub const fn serial_transmission_time(bytes: usize, baud: u32) -> Duration {
     if baud == 0 {
         return Duration::MAX;
     }
@@ -40,19 +40,21 @@ pub const fn line_time(bytes: usize, baud: u32) -> Duration {
 }
 
 const fn frame_count(length: usize) -> usize {
-    if length == 0 { 1 } else { length.div_ceil(FRAME_DATA) }
+    if length == 0 { 1 } else { length.div_ceil(MAX_FRAME_DATA_LEN) }
 }
 
 /// The send queues of a serial line: one for heartbeats and one for all other packets.
 ///
-/// A heartbeat has priority, but the next one waits until as many frames of other packets have been sent, if that many
-/// are queued. Two nodes that are discovering each other answer each heartbeat with another. They would otherwise
-/// saturate the line, and the messages that found the cluster would never get through. No heartbeat is delayed by this
-/// while heartbeats use less than half of the line.
+/// Heartbeats have priority, but must not starve other packets. After a heartbeat of N frames, up to N frames of other
+/// queued packets are sent before the next heartbeat starts.
+///
+/// This matters while two nodes are discovering each other, because each answers every heartbeat with another. Their
+/// heartbeats would saturate the serial line, and the messages that form the cluster would never get through. The rule
+/// delays no heartbeat as long as heartbeats use less than half of the bandwidth.
 #[derive(Clone, Debug, Default)]
 pub struct SerialSender {
-    heartbeats: Queue,
-    bulk: Queue,
+    heartbeats: PacketQueue,
+    bulk: PacketQueue,
     /// The deduplication key of each packet in `bulk`, in the same order.
     dedup_keys: VecDeque<u64>,
     bulk_bytes: usize,
@@ -61,11 +63,11 @@ pub struct SerialSender {
 }
 
 #[derive(Clone, Debug, Default)]
-struct Queue {
+struct PacketQueue {
     packets: VecDeque<Vec<u8>>,
     /// The number of frames of the first packet that have been sent.
     frames_sent: usize,
-    number: u8,
+    packet_number: u8,
 }
 
 impl SerialSender {
@@ -148,18 +150,18 @@ impl SerialSender {
     }
 }
 
-impl Queue {
+impl PacketQueue {
     /// Returns the next frame, together with the length of the packet if the frame completes it, and zero otherwise.
     fn next_frame(&mut self, stream: u8) -> Option<(Vec<u8>, usize)> {
         let packet = self.packets.front()?;
-        let from = self.frames_sent * FRAME_DATA;
-        let to = packet.len().min(from + FRAME_DATA);
+        let from = self.frames_sent * MAX_FRAME_DATA_LEN;
+        let to = packet.len().min(from + MAX_FRAME_DATA_LEN);
         let last = to == packet.len();
 
-        let header = stream | if last { LAST_FLAG } else { 0 } | self.number;
-        let mut body = Vec::with_capacity(FRAME_BODY);
+        let header = stream | if last { LAST_FRAME_FLAG } else { 0 } | self.packet_number;
+        let mut body = Vec::with_capacity(MAX_FRAME_BODY_LEN);
         body.push(header);
-        // MAX_PACKET / FRAME_DATA is below 256.
+        // The frame index fits into a byte, because the longest packet needs fewer than 256 frames.
         body.push(self.frames_sent as u8);
         body.extend_from_slice(&packet[from..to]);
         let frame = cobs_encode(&body);
@@ -172,7 +174,7 @@ impl Queue {
         let length = packet.len();
         self.packets.pop_front();
         self.frames_sent = 0;
-        self.number = (self.number + 1) & NUMBER_MASK;
+        self.packet_number = (self.packet_number + 1) & PACKET_NUMBER_MASK;
         Some((frame, length))
     }
 }
@@ -191,7 +193,7 @@ pub struct SerialReceiver {
 struct Reassembler {
     bytes: Vec<u8>,
     /// The packet number and the index of the next expected frame.
-    expected: Option<(u8, u8)>,
+    expected_frame: Option<(u8, u8)>,
 }
 
 impl SerialReceiver {
@@ -205,7 +207,7 @@ impl SerialReceiver {
         let mut packets = Vec::new();
         for byte in bytes {
             if *byte != 0 {
-                if self.frame.len() > FRAME_BODY {
+                if self.frame.len() > MAX_FRAME_BODY_LEN {
                     self.overlong = true;
                 } else {
                     self.frame.push(*byte);
@@ -227,7 +229,7 @@ impl SerialReceiver {
     fn handle_frame(&mut self, body: &[u8]) -> Option<Vec<u8>> {
         let [header, index, data @ ..] = body else { return None };
         let reassembler = if header & BULK_FLAG == 0 { &mut self.heartbeats } else { &mut self.bulk };
-        reassembler.push_frame(header & NUMBER_MASK, *index, header & LAST_FLAG != 0, data)
+        reassembler.push_frame(header & PACKET_NUMBER_MASK, *index, header & LAST_FRAME_FLAG != 0, data)
     }
 }
 
@@ -235,21 +237,21 @@ impl Reassembler {
     fn push_frame(&mut self, number: u8, index: u8, last: bool, data: &[u8]) -> Option<Vec<u8>> {
         if index == 0 {
             self.bytes.clear();
-        } else if self.expected != Some((number, index)) {
-            self.expected = None;
+        } else if self.expected_frame != Some((number, index)) {
+            self.expected_frame = None;
             return None;
         }
         if self.bytes.len() + data.len() > MAX_PACKET {
-            self.expected = None;
+            self.expected_frame = None;
             return None;
         }
 
         self.bytes.extend_from_slice(data);
         if last {
-            self.expected = None;
+            self.expected_frame = None;
             return Some(core::mem::take(&mut self.bytes));
         }
-        self.expected = index.checked_add(1).map(|next| (number, next));
+        self.expected_frame = index.checked_add(1).map(|next| (number, next));
         None
     }
 }

@@ -49,25 +49,25 @@ pub(crate) struct HeartbeatV2 {
     #[n(7)]
     generation: Option<MembershipGeneration>,
     #[n(8)]
-    applied: Index,
+    applied_index: Index,
     #[n(9)]
-    decided: Index,
+    decided_index: Index,
     #[n(10)]
     status: NodeStatus,
     #[n(11)]
     deadtime_ms: u32,
     #[n(12)]
-    versions: (u8, u8),
+    supported_versions: (u8, u8),
     #[n(13)]
-    digest: (u64, u64),
+    config_digests: (u64, u64),
     #[n(14)]
     stall_us: u32,
     #[n(15)]
-    gated: Vec<ResourceId>,
+    gated_addresses: Vec<ResourceId>,
     #[n(16)]
-    unservable: Vec<ResourceId>,
+    unservable_resources: Vec<ResourceId>,
     #[n(17)]
-    pings: (u16, u16),
+    ping_counts: (u16, u16),
     #[n(18)]
     peers: Vec<PeerReportV2>,
     #[n(19)]
@@ -78,7 +78,7 @@ pub(crate) struct HeartbeatV2 {
     dc: Option<NameIndex>,
     #[n(22)]
     voters: Vec<NameIndex>,
-    // This field is encoded as in version 1.
+    // The quorum report contains full node names, as in wire version 1.
     #[n(23)]
     quorum_report: Option<QuorumReport>,
     #[n(24)]
@@ -110,11 +110,11 @@ struct PeerReportV2 {
     #[n(1)]
     incarnation: Incarnation,
     #[n(2)]
-    received: MessageNumber,
+    last_received: MessageNumber,
     #[n(3)]
     age_us: u32,
     #[n(4)]
-    links: u64,
+    live_link_mask: u64,
     #[n(5)]
     acknowledged: Option<MessageNumber>,
     #[n(6)]
@@ -122,7 +122,7 @@ struct PeerReportV2 {
     #[n(7)]
     rolled_back_from: Option<u64>,
     #[n(8)]
-    granted_ms: Option<u32>,
+    granted_deadtime_ms: Option<u32>,
 }
 
 impl From<&Heartbeat> for MessageV2 {
@@ -136,16 +136,16 @@ impl From<&Heartbeat> for MessageV2 {
             epoch: heartbeat.epoch.as_ref().map(|epoch| names.epoch(epoch)),
             ancestors: heartbeat.ancestors.iter().map(|epoch| names.epoch(epoch)).collect(),
             generation: heartbeat.generation,
-            applied: heartbeat.applied,
-            decided: heartbeat.decided,
+            applied_index: heartbeat.applied_index,
+            decided_index: heartbeat.decided_index,
             status: heartbeat.status,
             deadtime_ms: heartbeat.deadtime_ms,
-            versions: heartbeat.versions,
-            digest: heartbeat.digest,
+            supported_versions: heartbeat.supported_versions,
+            config_digests: heartbeat.config_digests,
             stall_us: heartbeat.stall_us,
-            gated: heartbeat.gated.clone(),
-            unservable: heartbeat.unservable.clone(),
-            pings: heartbeat.pings,
+            gated_addresses: heartbeat.gated_addresses.clone(),
+            unservable_resources: heartbeat.unservable_resources.clone(),
+            ping_counts: heartbeat.ping_counts,
             peers: heartbeat.peers.iter().map(|peer| names.intern_peer(peer)).collect(),
             wants_response: heartbeat.wants_response,
             has_carrier: heartbeat.has_carrier,
@@ -164,7 +164,7 @@ impl From<&Heartbeat> for MessageV2 {
 
 impl MessageV2 {
     /// Converts the message by replacing each index with its name. Returns `None` if an index is out of range.
-    pub(crate) fn expand(self) -> Option<Message> {
+    pub(crate) fn into_message(self) -> Option<Message> {
         let heartbeat = match self {
             MessageV2::Segment(segment) => return Some(Message::Segment(segment)),
             MessageV2::Heartbeat(heartbeat) => heartbeat,
@@ -187,16 +187,16 @@ impl MessageV2 {
                 .map(|epoch| names.resolve_epoch(epoch))
                 .collect::<Option<_>>()?,
             generation: heartbeat.generation,
-            applied: heartbeat.applied,
-            decided: heartbeat.decided,
+            applied_index: heartbeat.applied_index,
+            decided_index: heartbeat.decided_index,
             status: heartbeat.status,
             deadtime_ms: heartbeat.deadtime_ms,
-            versions: heartbeat.versions,
-            digest: heartbeat.digest,
+            supported_versions: heartbeat.supported_versions,
+            config_digests: heartbeat.config_digests,
             stall_us: heartbeat.stall_us,
-            gated: heartbeat.gated,
-            unservable: heartbeat.unservable,
-            pings: heartbeat.pings,
+            gated_addresses: heartbeat.gated_addresses,
+            unservable_resources: heartbeat.unservable_resources,
+            ping_counts: heartbeat.ping_counts,
             peers: heartbeat.peers.into_iter().map(|peer| names.resolve_peer(peer)).collect::<Option<_>>()?,
             wants_response: heartbeat.wants_response,
             has_carrier: heartbeat.has_carrier,
@@ -237,13 +237,13 @@ impl NameTable {
         PeerReportV2 {
             node: self.intern(&peer.node),
             incarnation: peer.incarnation,
-            received: peer.received,
+            last_received: peer.last_received,
             age_us: peer.age_us,
-            links: peer.links,
+            live_link_mask: peer.live_link_mask,
             acknowledged: peer.acknowledged,
             alive: peer.alive,
             rolled_back_from: peer.rolled_back_from,
-            granted_ms: peer.granted_ms,
+            granted_deadtime_ms: peer.granted_deadtime_ms,
         }
     }
 
@@ -259,13 +259,13 @@ impl NameTable {
         Some(PeerReport {
             node: self.resolve(peer.node)?,
             incarnation: peer.incarnation,
-            received: peer.received,
+            last_received: peer.last_received,
             age_us: peer.age_us,
-            links: peer.links,
+            live_link_mask: peer.live_link_mask,
             acknowledged: peer.acknowledged,
             alive: peer.alive,
             rolled_back_from: peer.rolled_back_from,
-            granted_ms: peer.granted_ms,
+            granted_deadtime_ms: peer.granted_deadtime_ms,
         })
     }
 }

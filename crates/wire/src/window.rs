@@ -1,28 +1,30 @@
 //! Replay protection: the sequence numbers received from one incarnation on one path (R-WIRE-4).
 
-/// The size of the window. A packet this far behind the newest one can no longer be distinguished from a replay.
+/// The size of the replay window, in sequence numbers. A packet this far behind the newest one can no longer be
+/// distinguished from a replay.
 pub const WINDOW_BITS: u64 = 256;
 
-const WORDS: usize = (WINDOW_BITS / 64) as usize;
+const BITMAP_WORDS: usize = (WINDOW_BITS / 64) as usize;
 
 /// A sliding window over the sequence numbers of one incarnation on one path. Each number is accepted once. A number
 /// that is older than the window is rejected, because it may have been seen before.
 #[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct SequenceWindow {
-    newest: Option<u64>,
+    #[serde(rename = "newest")]
+    highest_sequence: Option<u64>,
     /// A ring of bits, indexed by the sequence number modulo [`WINDOW_BITS`].
-    seen: [u64; WORDS],
+    seen: [u64; BITMAP_WORDS],
 }
 
 impl SequenceWindow {
     /// Creates an empty window.
     pub const fn new() -> SequenceWindow {
-        SequenceWindow { newest: None, seen: [0; WORDS] }
+        SequenceWindow { highest_sequence: None, seen: [0; BITMAP_WORDS] }
     }
 
     /// Records `sequence`. Returns false if it has been seen before or is older than the window.
     pub fn accept(&mut self, sequence: u64) -> bool {
-        match self.newest {
+        match self.highest_sequence {
             Some(newest) if sequence <= newest => {
                 if newest - sequence >= WINDOW_BITS || self.seen[word_index(sequence)] & bit_mask(sequence) != 0 {
                     return false;
@@ -32,11 +34,11 @@ impl SequenceWindow {
                 for skipped in newest + 1..sequence {
                     self.seen[word_index(skipped)] &= !bit_mask(skipped);
                 }
-                self.newest = Some(sequence);
+                self.highest_sequence = Some(sequence);
             }
             _ => {
-                self.seen = [0; WORDS];
-                self.newest = Some(sequence);
+                self.seen = [0; BITMAP_WORDS];
+                self.highest_sequence = Some(sequence);
             }
         }
 
@@ -45,8 +47,8 @@ impl SequenceWindow {
     }
 
     /// Returns the highest accepted number.
-    pub fn newest(&self) -> Option<u64> {
-        self.newest
+    pub fn highest_sequence(&self) -> Option<u64> {
+        self.highest_sequence
     }
 }
 

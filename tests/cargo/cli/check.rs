@@ -22,14 +22,14 @@ fn config_dir(ha_cf: &str) -> tempfile::TempDir {
     dir
 }
 
-fn check(dir: &Path) -> Output {
+fn run_check(dir: &Path) -> Output {
     Command::new(env!("CARGO_BIN_EXE_hearth")).env_clear().args(["check", "-d"]).arg(dir).output().unwrap()
 }
 
 #[test]
 fn valid_configuration_is_reported_with_its_timing_guarantees() {
     let dir = config_dir(HA_CF);
-    let output = check(dir.path());
+    let output = run_check(dir.path());
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
     assert_eq!(output.status.code(), Some(0), "{text}{}", String::from_utf8_lossy(&output.stderr));
     for expected in ["is valid", "Not fenced: ", "deadtime                 2s", "= 1.1s to spare", "at most 2.1 s"] {
@@ -50,7 +50,7 @@ fn script_without_status_action_is_reported() {
     }
     std::fs::write(dir.path().join("haresources"), "h1 mute good\n").unwrap();
 
-    let output = check(dir.path());
+    let output = run_check(dir.path());
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
     assert_eq!(output.status.code(), Some(0), "{text}{}", String::from_utf8_lossy(&output.stderr));
     assert!(text.contains("resource.d/mute has no `status`") && !text.contains("resource.d/good"), "{text}");
@@ -74,7 +74,7 @@ fn password_in_script_arguments_is_masked() {
 #[test]
 fn witness_and_alert_recipients_are_reported() {
     let dir = config_dir(&format!("{HA_CF}witness h3\nalert /bin/true night@example.org\n"));
-    let output = check(dir.path());
+    let output = run_check(dir.path());
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
     assert_eq!(output.status.code(), Some(0), "{text}{}", String::from_utf8_lossy(&output.stderr));
     assert!(text.contains("this is h1: [ h1 h2 ], and h3 as a witness, which votes but runs no resources"), "{text}");
@@ -83,11 +83,11 @@ fn witness_and_alert_recipients_are_reported() {
 
 #[test]
 fn takeover_time_is_itemised_and_the_configured_pause_is_tolerated() {
-    // R-LEASE-10, R-LEASE-6: the takeover itself is allotted 0.1 s of the 1.5 s.
+    // Of the 1.5 s that `max_outage` allows, 0.1 s is reserved for the takeover itself (R-LEASE-10, R-LEASE-6).
     let ha_cf =
         HA_CF.replace("keepalive 200ms\n", "").replace("deadtime 2\n", "max_outage 1500ms\nworst_pause 600ms\n");
     let dir = config_dir(&format!("{ha_cf}watchdog /dev/watchdog 5s\n"));
-    let output = check(dir.path());
+    let output = run_check(dir.path());
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
     assert_eq!(output.status.code(), Some(0), "{text}{}", String::from_utf8_lossy(&output.stderr));
     for expected in [
@@ -121,7 +121,7 @@ fn fence_agent_that_cannot_power_off_is_reported() {
     ] {
         std::fs::write(&program, agent_script(actions)).unwrap();
         std::fs::set_permissions(&program, PermissionsExt::from_mode(0o755)).unwrap();
-        let text = String::from_utf8_lossy(&check(dir.path()).stdout).into_owned();
+        let text = String::from_utf8_lossy(&run_check(dir.path()).stdout).into_owned();
         assert!(text.contains(expected), "no `{expected}` in {text}");
     }
     assert!(!dir.path().join("asked").exists(), "the check sent a command to a fence device");
@@ -139,7 +139,7 @@ fn risk_of_starting_without_the_peer_is_reported() {
         let crm = format!("primitive board stonith:{} params pcmk_host_list=\"h1 h2\"\n", program.display());
         std::fs::write(dir.path().join("resources.crm"), crm).unwrap();
 
-        let output = check(dir.path());
+        let output = run_check(dir.path());
         let text = String::from_utf8_lossy(&output.stdout).split_whitespace().collect::<Vec<_>>().join(" ");
         assert_eq!(output.status.code(), Some(0), "{text}{}", String::from_utf8_lossy(&output.stderr));
         assert_eq!(text.contains("even if the peer has newer data"), starts_alone, "{text}");
@@ -161,7 +161,7 @@ fn fence_devices_of_one_level_are_listed_together() {
     let crm = format!("{}{}{}{levels}", device("left"), device("right"), device("board"));
     std::fs::write(dir.path().join("resources.crm"), crm).unwrap();
 
-    let output = check(dir.path());
+    let output = run_check(dir.path());
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
     assert_eq!(output.status.code(), Some(0), "{text}{}", String::from_utf8_lossy(&output.stderr));
     for expected in [
@@ -176,7 +176,7 @@ fn fence_devices_of_one_level_are_listed_together() {
 
 #[test]
 fn self_fence_is_described_with_its_limits() {
-    // R-LEASE-6
+    // `hearth check` must state when the node resets itself, and which failures that does not cover (R-LEASE-6).
     let text = check_output(HA_CF, "self_fence reboot\n");
     for expected in [
         "self-fence: this node resets itself 10.0 s (only virtual IPs need to be stopped) after losing the right",
@@ -194,7 +194,7 @@ fn self_fence_is_described_with_its_limits() {
 
 fn check_output(ha_cf: &str, extra_lines: &str) -> String {
     let dir = config_dir(&format!("{ha_cf}{extra_lines}"));
-    let output = check(dir.path());
+    let output = run_check(dir.path());
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
     assert_eq!(output.status.code(), Some(0), "{text}{}", String::from_utf8_lossy(&output.stderr));
     text
@@ -203,7 +203,7 @@ fn check_output(ha_cf: &str, extra_lines: &str) -> String {
 #[test]
 fn every_error_is_shown_and_the_exit_code_is_6() {
     let dir = config_dir(&HA_CF.replace("keepalive", "keepalvie").replace("deadtime 2", "deadtime soon"));
-    let output = check(dir.path());
+    let output = run_check(dir.path());
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
     assert_eq!(output.status.code(), Some(6), "{text}");
     for expected in ["keepalvie", "soon", "ha.cf:1:1", "ha.cf:2:10"] {
@@ -215,7 +215,7 @@ fn every_error_is_shown_and_the_exit_code_is_6() {
 #[test]
 fn missing_directory_is_a_configuration_error() {
     let dir = tempfile::tempdir().unwrap();
-    assert_eq!(check(&dir.path().join("nowhere")).status.code(), Some(6));
+    assert_eq!(run_check(&dir.path().join("nowhere")).status.code(), Some(6));
 }
 
 #[test]
@@ -224,17 +224,18 @@ fn unreadable_file_is_named_in_the_error() {
     let path = dir.path().join("haresources");
     std::fs::remove_file(&path).unwrap();
     std::fs::create_dir(&path).unwrap();
-    let output = check(dir.path());
+    let output = run_check(dir.path());
     let text = String::from_utf8_lossy(&output.stderr).into_owned();
     assert_eq!(output.status.code(), Some(6), "{text}");
     assert!(text.contains(&format!("cannot read {}", path.display())) && text.contains("-d DIR"), "{text}");
 }
 
-fn write(dir: &tempfile::TempDir, name: &str, text: &str) {
+fn write_file(dir: &tempfile::TempDir, name: &str, text: &str) {
     std::fs::write(dir.path().join(name), text).unwrap();
 }
 
-/// Harm: the files are reported as valid, but mean something other than their author intended.
+/// Harm: the configuration files are reported as valid, but the operator cannot see that they mean something other than
+/// intended.
 #[test]
 fn parsed_configuration_is_shown_without_secrets() {
     let dir = config_dir(&format!("{HA_CF}ping 192.0.2.254\nauto_failback on\n"));
@@ -243,10 +244,10 @@ fn parsed_configuration_is_shown_without_secrets() {
     std::fs::set_permissions(&program, PermissionsExt::from_mode(0o755)).unwrap();
     let device =
         format!("stonith_host * {} ip=192.0.2.9 password='top hat' pcmk_host_map=H1:3;H2:4\n", program.display());
-    write(&dir, "ha.cf", &format!("{HA_CF}ping 192.0.2.254\nauto_failback on\n{device}"));
-    write(&dir, "haresources", "h2 127.0.0.50/8/lo Filesystem::tmpfs::/srv::tmpfs\n");
+    write_file(&dir, "ha.cf", &format!("{HA_CF}ping 192.0.2.254\nauto_failback on\n{device}"));
+    write_file(&dir, "haresources", "h2 127.0.0.50/8/lo Filesystem::tmpfs::/srv::tmpfs\n");
 
-    let output = check(dir.path());
+    let output = run_check(dir.path());
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
     assert_eq!(output.status.code(), Some(0), "{text}{}", String::from_utf8_lossy(&output.stderr));
     for expected in [
@@ -268,8 +269,8 @@ fn parsed_configuration_is_shown_without_secrets() {
 fn a_takeover_that_will_not_happen_is_not_promised() {
     let failover_lines = |ha_cf: &str, groups: &str| {
         let dir = config_dir(ha_cf);
-        write(&dir, "haresources", groups);
-        let output = check(dir.path());
+        write_file(&dir, "haresources", groups);
+        let output = run_check(dir.path());
         let text = String::from_utf8_lossy(&output.stdout).into_owned();
         text.lines()
             .filter(|line| line.contains("killed for good") || line.contains("frozen or"))
@@ -345,7 +346,7 @@ fn resources_of_a_crm_file_are_described_by_their_constraints() {
     std::fs::write(dir.path().join("resources.crm"), crm).unwrap();
     std::fs::write(dir.path().join("haresources"), "").unwrap();
 
-    let text = String::from_utf8_lossy(&check(dir.path()).stdout).into_owned();
+    let text = String::from_utf8_lossy(&run_check(dir.path()).stdout).into_owned();
     for expected in [
         "home: on h2, else h1; moves back when h2 returns",
         "sticky: on h2, else h1; does not move back when h2 returns",

@@ -8,7 +8,7 @@ use std::process::Command;
 const HA_CF: &str = "keepalive 200ms\ndeadtime 2\ninitdead 10\nmcast lo 239.0.0.1 694 1 0\nnode h1 h2\nwitness h3\n\
                      auto_failback on\n";
 
-fn write(dir: &Path, name: &str, text: &str, mode: u32) {
+fn write_file(dir: &Path, name: &str, text: &str, mode: u32) {
     let path = dir.join(name);
     std::fs::write(&path, text).unwrap();
     std::fs::set_permissions(&path, PermissionsExt::from_mode(mode)).unwrap();
@@ -17,17 +17,17 @@ fn write(dir: &Path, name: &str, text: &str, mode: u32) {
 /// Runs the check with `extra_lines` added to ha.cf. Returns the output as JSON and as text, and the exit code.
 fn check_json(extra_lines: &str) -> (Value, String, Option<i32>) {
     let dir = tempfile::tempdir().unwrap();
-    write(dir.path(), "fence_test", "#!/bin/sh\n", 0o755);
+    write_file(dir.path(), "fence_test", "#!/bin/sh\n", 0o755);
     let device = format!(
         "stonith_host * {}/fence_test ip=127.0.0.9 password=hidden-from-all pcmk_host_list=h1,h2\n",
         dir.path().display()
     );
-    write(dir.path(), "ha.cf", &format!("{HA_CF}{extra_lines}{device}"), 0o644);
+    write_file(dir.path(), "ha.cf", &format!("{HA_CF}{extra_lines}{device}"), 0o644);
     std::fs::create_dir(dir.path().join("resource.d")).unwrap();
-    write(&dir.path().join("resource.d"), "db", "#!/bin/sh\n# status\n", 0o755);
-    write(dir.path(), "haresources", "h2 127.0.0.50/8/lo db::main\nh1 127.0.0.51/8/lo\n", 0o644);
-    write(dir.path(), "authkeys", "auth 1\n1 sha256 a-key-that-is-long-enough-to-be-one\n", 0o600);
-    write(dir.path(), "nodeinfo", "h1\n", 0o644);
+    write_file(&dir.path().join("resource.d"), "db", "#!/bin/sh\n# status\n", 0o755);
+    write_file(dir.path(), "haresources", "h2 127.0.0.50/8/lo db::main\nh1 127.0.0.51/8/lo\n", 0o644);
+    write_file(dir.path(), "authkeys", "auth 1\n1 sha256 a-key-that-is-long-enough-to-be-one\n", 0o600);
+    write_file(dir.path(), "nodeinfo", "h1\n", 0o644);
 
     let mut command = Command::new(env!("CARGO_BIN_EXE_hearth"));
     let output = command.env_clear().args(["check", "--json", "-d"]).arg(dir.path()).output().unwrap();
@@ -77,7 +77,7 @@ fn invalid_configuration_is_marked_unusable_and_lists_its_errors() {
     assert_eq!(diagnostic["fix"], "deadtime", "{text}");
 }
 
-/// Every field of the output is listed in the manual.
+/// Checks that docs/cli.md lists every field of the `hearth check --json` output.
 #[test]
 fn every_field_is_documented() {
     let manual = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/cli.md")).unwrap();

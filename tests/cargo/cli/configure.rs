@@ -1,6 +1,6 @@
 //! Tests of what `hearth configure` reports and refuses before it changes anything.
 
-use super::daemon::{MockDaemon, Script};
+use super::daemon::{MockBehavior, MockDaemon};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::Command;
@@ -51,7 +51,7 @@ fn config_dir(crm: &str) -> tempfile::TempDir {
 }
 
 /// Runs `hearth configure` on `dir`. Returns the exit code, and stdout followed by stderr.
-fn configure(dir: &Path, socket: &Path, args: &[&str]) -> (Option<i32>, String) {
+fn run_configure(dir: &Path, socket: &Path, args: &[&str]) -> (Option<i32>, String) {
     let mut command = Command::new(env!("CARGO_BIN_EXE_hearth"));
     command.env_clear().env("PATH", "/usr/bin:/bin").env("HEARTH_SOCKET", socket).arg("configure").arg(args[0]);
     let output = command.arg("-d").arg(dir).args(&args[1..]).output().unwrap();
@@ -62,7 +62,7 @@ fn configure(dir: &Path, socket: &Path, args: &[&str]) -> (Option<i32>, String) 
 #[test]
 fn a_mistyped_agent_is_refused_before_any_file_changes() {
     let dir = config_dir("primitive old lsb:webservr\n");
-    let add = |args: &[&str]| configure(dir.path(), Path::new("/nonexistent"), &[&["add", "--yes"], args].concat());
+    let add = |args: &[&str]| run_configure(dir.path(), Path::new("/nonexistent"), &[&["add", "--yes"], args].concat());
     let (code, output) = add(&["primitive", "web", "lsb:websever"]);
     assert!(code == Some(6) && output.contains("did you mean `webserver`?"), "{code:?}: {output}");
     // The typo that was already in the file does not block this command.
@@ -78,9 +78,9 @@ fn the_plan_is_unknown_if_the_daemon_is_older() {
     let new = dir.path().join("new.crm");
     std::fs::write(&new, crm.replace('\n', " meta target-role=Stopped\n")).unwrap();
     let refusal = r#"{"reply":"refused","reason":"unknown variant","help":"the versions differ","quorum":false}"#;
-    let daemon = MockDaemon::start(Script::Replies(vec![refusal.to_owned()]));
+    let daemon = MockDaemon::start(MockBehavior::Replies(vec![refusal.to_owned()]));
 
-    let (code, output) = configure(dir.path(), &daemon.socket(), &["diff", new.to_str().unwrap()]);
+    let (code, output) = run_configure(dir.path(), &daemon.socket(), &["diff", new.to_str().unwrap()]);
     let expected = "plan      unknown, so resources may stop or move: the versions differ";
     assert!(code == Some(0) && output.contains(expected), "{code:?}: {output}");
 }
@@ -93,10 +93,10 @@ fn the_output_of_show_loads_without_a_change() {
     let (no_socket, file) = (Path::new("/nonexistent"), dir.path().join("shown.crm"));
     let load = |text: &str| {
         std::fs::write(&file, text).unwrap();
-        configure(dir.path(), no_socket, &["load", "--yes", file.to_str().unwrap()])
+        run_configure(dir.path(), no_socket, &["load", "--yes", file.to_str().unwrap()])
     };
 
-    let (_, shown) = configure(dir.path(), no_socket, &["show"]);
+    let (_, shown) = run_configure(dir.path(), no_socket, &["show"]);
     assert!(!shown.contains("hush"), "{shown}");
     assert_eq!(load(&shown), (Some(0), "nothing differs: nothing was changed\n".into()));
     let (code, output) = load(&shown.replace("node h1", "node h2"));
@@ -113,7 +113,7 @@ fn the_translation_of_haresources_keeps_the_parameters_of_native_agents() {
         "ocf:heartbeat:Filesystem::device=/dev/vdb::directory=/data::force_unmount=no::run_fsck=no::fast_stop=no";
     std::fs::write(dir.path().join("haresources"), format!("{node} 127.0.0.50/8/lo/127.0.0.255 {disk}\n")).unwrap();
 
-    let (code, output) = configure(dir.path(), Path::new("/nonexistent"), &["from-haresources"]);
+    let (code, output) = run_configure(dir.path(), Path::new("/nonexistent"), &["from-haresources"]);
     for expected in [r#"broadcast="127.0.0.255""#, r#"force_unmount="false" run_fsck="no" fast_stop="false""#] {
         assert!(code == Some(0) && output.contains(expected), "{code:?}: {output}");
     }
@@ -122,7 +122,8 @@ fn the_translation_of_haresources_keeps_the_parameters_of_native_agents() {
 #[test]
 fn a_group_of_existing_primitives_can_be_added() {
     let dir = config_dir("primitive a lsb:webserver\nprimitive b lsb:webserver\n");
-    let (code, output) = configure(dir.path(), Path::new("/nonexistent"), &["add", "--yes", "group", "both", "a", "b"]);
+    let (code, output) =
+        run_configure(dir.path(), Path::new("/nonexistent"), &["add", "--yes", "group", "both", "a", "b"]);
     assert!(code != Some(6) && output.contains("hearthd is not running"), "{code:?}: {output}");
 }
 
@@ -131,7 +132,7 @@ fn a_group_of_existing_primitives_can_be_added() {
 fn a_refused_option_blocks_a_change_until_it_is_removed() {
     let dir = config_dir("primitive a lsb:webserver meta critical=false\n");
     let add =
-        |id| configure(dir.path(), Path::new("/nonexistent"), &["add", "--yes", "primitive", id, "lsb:webserver"]);
+        |id| run_configure(dir.path(), Path::new("/nonexistent"), &["add", "--yes", "primitive", id, "lsb:webserver"]);
     let (code, output) = add("b");
     assert!(code == Some(6) && output.contains("`critical=false` is not supported"), "{code:?}: {output}");
     let (code, output) = add("a");
@@ -158,7 +159,8 @@ fn an_incomplete_translation_fails_and_is_not_loaded() {
     assert!(code == Some(6) && errors.contains("cib.xml:2: `<acl_target id=\"guest\">` is left out"), "{errors}");
     assert!(text.starts_with("# INCOMPLETE: line 2") && text.ends_with("primitive web lsb:webserver\n"), "{text}");
 
-    let (code, output) = configure(dir.path(), Path::new("/nonexistent"), &["load", "--yes", file.to_str().unwrap()]);
+    let (code, output) =
+        run_configure(dir.path(), Path::new("/nonexistent"), &["load", "--yes", file.to_str().unwrap()]);
     assert!(code == Some(6) && output.contains("is incomplete"), "{output}");
 }
 
@@ -167,7 +169,7 @@ fn an_incomplete_translation_fails_and_is_not_loaded() {
 fn only_a_promotable_clone_can_be_promoted_however_the_role_is_spelled() {
     let dir = config_dir("primitive web lsb:webserver\n");
     for role in ["Promoted", "promoted", "UNPROMOTED"] {
-        let (code, output) = configure(dir.path(), Path::new("/nonexistent"), &["role", "web", role]);
+        let (code, output) = run_configure(dir.path(), Path::new("/nonexistent"), &["role", "web", role]);
         assert!(code == Some(1) && output.contains("not a promotable clone"), "{role}: {code:?}: {output}");
     }
 }

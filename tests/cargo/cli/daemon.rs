@@ -9,7 +9,7 @@ use std::time::Duration;
 
 /// The behaviour of the mock daemon.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Script {
+pub enum MockBehavior {
     /// There is no socket.
     Absent,
     /// The socket file exists, but nothing listens on it.
@@ -30,20 +30,20 @@ pub struct MockDaemon {
 
 impl MockDaemon {
     /// Creates the socket and starts the thread that serves it, as far as the script requires them.
-    pub fn start(script: Script) -> MockDaemon {
+    pub fn start(script: MockBehavior) -> MockDaemon {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let path = dir.path().join("control");
-        if script == Script::Absent {
+        if script == MockBehavior::Absent {
             return MockDaemon { dir, thread: None };
         }
 
         let listener = UnixListener::bind(&path).expect("bind");
-        let hangs = matches!(script, Script::Hangs(_));
+        let hangs = matches!(script, MockBehavior::Hangs(_));
         let lines = match script {
             // Dropping the listener leaves the socket file behind.
-            Script::Absent | Script::Dead => return MockDaemon { dir, thread: None },
-            Script::Closes => Vec::new(),
-            Script::Replies(lines) | Script::Hangs(lines) => lines,
+            MockBehavior::Absent | MockBehavior::Dead => return MockDaemon { dir, thread: None },
+            MockBehavior::Closes => Vec::new(),
+            MockBehavior::Replies(lines) | MockBehavior::Hangs(lines) => lines,
         };
 
         let thread = std::thread::spawn(move || {
@@ -51,7 +51,8 @@ impl MockDaemon {
                 let (stream, _) = listener.accept().expect("accept");
                 let mut request = String::new();
                 BufReader::new(stream.try_clone().expect("clone")).read_line(&mut request).expect("read");
-                // Commands that change files try to add to the history, and must work without it.
+                // Ignore history requests. Commands that change files send one to record the change, and must also work
+                // if it is not answered.
                 if !request.starts_with(r#"{"request":"history""#) {
                     break (stream, request);
                 }
@@ -110,18 +111,18 @@ pub fn load_reply(name: &str) -> Value {
     match (value.get("base").and_then(Value::as_str), value.get("patch")) {
         (Some(base), Some(patch)) => {
             let mut target = load_reply(base);
-            merge(&mut target["status"], patch);
+            merge_json(&mut target["status"], patch);
             target
         }
         _ => value,
     }
 }
 
-fn merge(target: &mut Value, patch: &Value) {
+fn merge_json(target: &mut Value, patch: &Value) {
     match (target, patch) {
         (Value::Object(target), Value::Object(patch)) => {
             for (key, value) in patch {
-                merge(target.entry(key.clone()).or_insert(Value::Null), value);
+                merge_json(target.entry(key.clone()).or_insert(Value::Null), value);
             }
         }
         (target, patch) => *target = patch.clone(),

@@ -10,17 +10,17 @@ use std::os::unix::process::CommandExt;
 use std::process::{Command, Stdio};
 
 /// The time at which dlm noticed the loss, in seconds since 1970.
-const LOST_AT: u64 = 1_795_221_700;
-const COROSYNC: &str = "#!/bin/sh\nprintf 'nodelist.node.0.name (str) = h1\\nnodelist.node.0.nodeid (u32) = 7\\n\
+const NODE_LOST_AT_SECS: u64 = 1_795_221_700;
+const MOCK_CMAPCTL_SCRIPT: &str = "#!/bin/sh\nprintf 'nodelist.node.0.name (str) = h1\\nnodelist.node.0.nodeid (u32) = 7\\n\
     nodelist.node.1.name (str) = h2\\nnodelist.node.1.nodeid (u32) = 8\\n'\n";
 
-/// Returns the status reply at `elapsed` seconds after the loss. `last_heard` and `fenced_at` describe h2, also in
-/// seconds relative to the loss.
+/// Returns a status reply as of `elapsed` seconds after the loss of node h2. `last_heard` is the time of the last
+/// heartbeat from h2, and `fenced_at` the time at which h2 was fenced, both in seconds relative to the loss.
 fn status_reply(elapsed: u64, last_heard: i64, fenced_at: Option<i64>, online: bool) -> Value {
     let mut reply = load_reply("healthy");
     let status = &mut reply["status"];
     let ago = |at: i64| (i64::try_from(elapsed).unwrap() - at) * 1000;
-    status["wall_ms"] = json!((LOST_AT + elapsed) * 1000);
+    status["wall_ms"] = json!((NODE_LOST_AT_SECS + elapsed) * 1000);
     status["nodes"][1]["heard_ms"] = json!(ago(last_heard));
     status["nodes"][1]["online"] = json!(online);
 
@@ -36,7 +36,7 @@ fn status_reply(elapsed: u64, last_heard: i64, fenced_at: Option<i64>, online: b
 fn run_agent(responses: Vec<String>) -> (Option<i32>, String) {
     let dir = tempfile::tempdir().unwrap();
     let corosync = dir.path().join("corosync-cmapctl");
-    std::fs::write(&corosync, COROSYNC).unwrap();
+    std::fs::write(&corosync, MOCK_CMAPCTL_SCRIPT).unwrap();
     std::fs::set_permissions(&corosync, std::fs::Permissions::from_mode(0o755)).unwrap();
 
     let path = dir.path().join("control");
@@ -55,7 +55,7 @@ fn run_agent(responses: Vec<String>) -> (Option<i32>, String) {
     let mut agent = Command::new(env!("CARGO_BIN_EXE_hearth"));
     agent.arg0("dlm-fence").env("HEARTH_SOCKET", &path).env("PATH", dir.path()).stdin(Stdio::piped());
     let mut agent = agent.spawn().unwrap();
-    write!(agent.stdin.take().unwrap(), "fail_time={LOST_AT}\nnode=8\n").unwrap();
+    write!(agent.stdin.take().unwrap(), "fail_time={NODE_LOST_AT_SECS}\nnode=8\n").unwrap();
     (agent.wait().unwrap().code(), daemon.join().unwrap())
 }
 
@@ -83,7 +83,7 @@ fn fencing_shortly_before_corosync_noticed_is_accepted() {
     assert_eq!((code, is_fence_request(&last_request)), (Some(0), false), "{last_request}");
 }
 
-/// Harm: hearthd is being restarted at that moment, and the locks are never released.
+/// Harm: hearthd is restarting just when dlm calls the fence agent, and the lost node's locks are never released.
 #[test]
 fn unresponsive_daemon_is_queried_again() {
     let (code, last_request) = run_agent(vec![String::new(), status_reply(20, -9, Some(19), false).to_string()]);
@@ -102,9 +102,10 @@ fn only_the_dc_fences_if_a_pair_still_exchanges_heartbeats() {
     assert_eq!((code, is_fence_request(&last_request)), (Some(0), true), "{last_request}");
 }
 
-/// Harm: a pair in which Hearth runs nothing is split, both handlers skip their turn, and both nodes are switched off.
+/// Harm: a pair that runs no Hearth resources is split. The dlm fence agents on both nodes fence without waiting for
+/// each other, and both nodes are switched off.
 #[test]
-fn a_split_pair_does_not_fence_each_other() {
+fn nodes_of_a_split_pair_do_not_fence_each_other() {
     let split = |dc: &str, in_progress: &[&str]| {
         let mut reply = status_reply(3, -9, None, false);
         reply["status"]["resources"] = json!([]);

@@ -10,9 +10,9 @@ use std::process::Command;
 
 const OUTDATED_MARK: &str = "drbd-old-data";
 /// The environment of a DRBD 9 resource on three nodes; h1 is the local node.
-const DRBD_9: &str = "DRBD_NODE_ID_0=H1 DRBD_NODE_ID_1=h2.example.org DRBD_NODE_ID_4=h3";
+const DRBD_9_ENV: &str = "DRBD_NODE_ID_0=H1 DRBD_NODE_ID_1=h2.example.org DRBD_NODE_ID_4=h3";
 
-fn mark(node: &str) -> Value {
+fn outdated_attribute(node: &str) -> Value {
     json!({"of": "node", "node": node, "name": OUTDATED_MARK, "value": "yes", "waits": false})
 }
 
@@ -29,7 +29,7 @@ fn run_handler(
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("control");
     let listener = UnixListener::bind(&path).unwrap();
-    let mut attributes: Vec<Value> = marked.iter().map(|node| mark(node)).collect();
+    let mut attributes: Vec<Value> = marked.iter().map(|node| outdated_attribute(node)).collect();
 
     let daemon = std::thread::spawn(move || {
         let (done, mut reply) = (replies("moved").pop().unwrap(), load_reply("healthy"));
@@ -90,7 +90,7 @@ fn fence_peer(variables: &str, marked: &[&str]) -> (i32, String) {
 /// Harm: hearthd is being restarted when DRBD loses its peer. The handler fails, and writes stay suspended until an
 /// operator intervenes.
 #[test]
-fn writes_resume_even_if_the_mark_is_committed_late() {
+fn writes_resume_even_if_the_outdated_mark_is_committed_late() {
     assert_eq!(fence_peer("DRBD_PEER=h2", &[]), (4, "h2".into()));
 }
 
@@ -99,8 +99,11 @@ fn writes_resume_even_if_the_mark_is_committed_late() {
 fn the_peer_is_found_in_the_variables_of_both_drbd_versions() {
     assert_eq!(fence_peer("DRBD_PEER=H2", &[]), (4, "h2".into()));
     assert_eq!(fence_peer("DRBD_PEERS=h3", &[]), (4, "h3".into()));
-    assert_eq!(fence_peer(&format!("{DRBD_9} DRBD_PEER_NODE_ID=1 UP_TO_DATE_NODES=0x00000011"), &[]), (4, "h2".into()));
-    assert_eq!(fence_peer(&format!("{DRBD_9} DRBD_PEER_NODE_ID=2"), &[]), (64, String::new()));
+    assert_eq!(
+        fence_peer(&format!("{DRBD_9_ENV} DRBD_PEER_NODE_ID=1 UP_TO_DATE_NODES=0x00000011"), &[]),
+        (4, "h2".into())
+    );
+    assert_eq!(fence_peer(&format!("{DRBD_9_ENV} DRBD_PEER_NODE_ID=2"), &[]), (64, String::new()));
     assert_eq!(fence_peer("DRBD_PEER=elsewhere", &[]), (105, String::new()));
 }
 
@@ -108,27 +111,27 @@ fn the_peer_is_found_in_the_variables_of_both_drbd_versions() {
 #[test]
 fn a_node_with_outdated_data_does_not_continue() {
     assert_eq!(fence_peer("DRBD_PEER=h2", &["h1"]), (1, "h1".into()));
-    assert_eq!(fence_peer(&format!("{DRBD_9} DRBD_PEER_NODE_ID=1 UP_TO_DATE_NODES=0x10"), &[]), (1, String::new()));
+    assert_eq!(fence_peer(&format!("{DRBD_9_ENV} DRBD_PEER_NODE_ID=1 UP_TO_DATE_NODES=0x10"), &[]), (1, String::new()));
     // The handler of an older release takes no lock, so the peer may mark this node at the same time.
     let mark_local_node = |attributes: &mut Vec<Value>| {
         if attributes.iter().any(|entry| entry["name"] == OUTDATED_MARK) {
-            attributes.push(mark("h1"));
+            attributes.push(outdated_attribute("h1"));
         }
     };
     assert_eq!(run_handler("drbd-fence-peer", "DRBD_PEER=h2", &[], mark_local_node).0, 1);
 }
 
-/// Harm: a node that still lacks the newest writes loses its mark, and is promoted.
+/// Harm: the outdated mark is cleared on a node that still lacks the newest writes, and that node is promoted.
 #[test]
-fn only_nodes_with_the_newest_data_lose_their_mark() {
+fn outdated_mark_is_cleared_only_on_up_to_date_nodes() {
     let remaining_marks = |variables: &str, marked: &[&str]| {
         let (code, marked) = run_handler("drbd-unfence-peer", variables, marked, |_| {});
         assert_eq!(code, 0);
         marked.join(" ")
     };
     assert_eq!(remaining_marks("DRBD_PEER=h2", &["h1", "h2"]), "");
-    assert_eq!(remaining_marks(DRBD_9, &["h2", "h3"]), "");
-    assert_eq!(remaining_marks(&format!("{DRBD_9} DRBD_PEER_NODE_ID=1"), &["h2", "h3"]), "h3");
-    assert_eq!(remaining_marks(&format!("{DRBD_9} UP_TO_DATE_NODES=0x3"), &["h2", "h3"]), "h3");
-    assert_eq!(remaining_marks(&format!("{DRBD_9} DRBD_PEER_NODE_ID=1"), &["h1", "h2"]), "h1 h2");
+    assert_eq!(remaining_marks(DRBD_9_ENV, &["h2", "h3"]), "");
+    assert_eq!(remaining_marks(&format!("{DRBD_9_ENV} DRBD_PEER_NODE_ID=1"), &["h2", "h3"]), "h3");
+    assert_eq!(remaining_marks(&format!("{DRBD_9_ENV} UP_TO_DATE_NODES=0x3"), &["h2", "h3"]), "h3");
+    assert_eq!(remaining_marks(&format!("{DRBD_9_ENV} DRBD_PEER_NODE_ID=1"), &["h1", "h2"]), "h1 h2");
 }

@@ -12,22 +12,22 @@ use std::sync::mpsc::{Receiver, channel};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-const GROUP: &str = "127.0.0.1/8/lo";
+const DRILL_GROUP_ID: &str = "127.0.0.1/8/lo";
 
 /// Returns the status as reported by web1, which runs the group.
-fn status() -> Status {
+fn initial_status() -> Status {
     let reply = replies("healthy").remove(0);
     let Ok(Reply::Status { mut status }) = serde_json::from_str(&reply) else { panic!("no status: {reply}") };
     status.local = "web1".into();
     status.groups.truncate(1);
-    (status.groups[0].id, status.groups[0].node) = (GROUP.into(), Some("web1".into()));
-    status.groups[0].resources = vec![GROUP.into()];
+    (status.groups[0].id, status.groups[0].node) = (DRILL_GROUP_ID.into(), Some("web1".into()));
+    status.groups[0].resources = vec![DRILL_GROUP_ID.into()];
     status.fencing = None;
     *status
 }
 
 /// Responds to one request. `during_move` is called while the group is moving to web2.
-fn respond(mut stream: UnixStream, status: &Mutex<Status>, during_move: &mut impl FnMut()) {
+fn answer_request(mut stream: UnixStream, status: &Mutex<Status>, during_move: &mut impl FnMut()) {
     let mut line = String::new();
     BufReader::new(stream.try_clone().expect("a stream")).read_line(&mut line).expect("a request");
 
@@ -55,10 +55,10 @@ fn respond(mut stream: UnixStream, status: &Mutex<Status>, during_move: &mut imp
 
 /// Runs the drill to completion, and returns its output and the group's final node. `during_move` receives the process
 /// id of the drill.
-fn drill(port: u16, mut during_move: impl FnMut(Pid) + Send + 'static) -> (Output, Option<String>) {
+fn run_drill(port: u16, mut during_move: impl FnMut(Pid) + Send + 'static) -> (Output, Option<String>) {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let listener = UnixListener::bind(dir.path().join("control")).expect("a socket");
-    let status = Arc::new(Mutex::new(status()));
+    let status = Arc::new(Mutex::new(initial_status()));
     let (sender, pid): (_, Receiver<Pid>) = channel();
     let shared = status.clone();
 
@@ -66,12 +66,12 @@ fn drill(port: u16, mut during_move: impl FnMut(Pid) + Send + 'static) -> (Outpu
         let mut cached_pid = None;
         let mut during_move = || during_move(*cached_pid.get_or_insert_with(|| pid.recv().expect("a process")));
         for stream in listener.incoming().flatten() {
-            respond(stream, &shared, &mut during_move);
+            answer_request(stream, &shared, &mut during_move);
         }
     });
 
     let child = Command::new(env!("CARGO_BIN_EXE_hearth"))
-        .args(["drill", GROUP, "--yes", "--json", "--port", &port.to_string(), "--keep"])
+        .args(["drill", DRILL_GROUP_ID, "--yes", "--json", "--port", &port.to_string(), "--keep"])
         .arg(dir.path().join("drills"))
         .env("HEARTH_SOCKET", dir.path().join("control"))
         .stdout(Stdio::piped())
@@ -90,7 +90,7 @@ fn drill(port: u16, mut during_move: impl FnMut(Pid) + Send + 'static) -> (Outpu
 fn interrupted_drill_moves_the_group_back() {
     for signal in [Signal::SIGINT, Signal::SIGHUP] {
         let port = TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr()).expect("a port").port();
-        let (output, node) = drill(port, move |pid| kill(pid, signal).expect("the drill is running"));
+        let (output, node) = run_drill(port, move |pid| kill(pid, signal).expect("the drill is running"));
         assert_eq!((node.as_deref(), output.status.code()), (Some("web1"), Some(1)), "{output:?}");
         assert!(
             String::from_utf8_lossy(&output.stderr).contains("interrupted: 127.0.0.1/8/lo is on web1"),
@@ -102,17 +102,17 @@ fn interrupted_drill_moves_the_group_back() {
 /// Harm: the drill reports 40 ms of downtime because the address was up, although the service took a minute to start.
 #[test]
 fn downtime_lasts_until_the_service_accepts_connections() {
-    const DOWN: Duration = Duration::from_millis(400);
+    const SERVICE_DOWNTIME: Duration = Duration::from_millis(400);
     let mut service = Some(TcpListener::bind("127.0.0.1:0").expect("a port"));
     let address = service.as_ref().expect("the service is listening").local_addr().expect("a port");
-    let (output, _) = drill(address.port(), move |_| {
+    let (output, _) = run_drill(address.port(), move |_| {
         drop(service.take());
-        std::thread::sleep(DOWN);
+        std::thread::sleep(SERVICE_DOWNTIME);
         service = Some(TcpListener::bind(address).expect("the same port"));
     });
 
     let report: serde_json::Value = serde_json::from_slice(&output.stdout).expect("JSON");
     let waited_ms = report["steps"][0]["waited_ms"].as_u64().expect("a number");
-    assert!(waited_ms >= DOWN.as_millis() as u64, "{report}");
+    assert!(waited_ms >= SERVICE_DOWNTIME.as_millis() as u64, "{report}");
     assert_eq!(report["served"], true);
 }

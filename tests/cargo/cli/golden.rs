@@ -1,17 +1,17 @@
 //! Runs the golden tests in cases/.
 
-use super::daemon::{MockDaemon, Script, replies};
+use super::daemon::{MockBehavior, MockDaemon, replies};
 use std::fmt::Write as _;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::Command;
 
 /// One command of a case file, with its expected output.
-struct Block {
+struct GoldenCase {
     /// The lines before the `----` separator: the command and the daemon's replies.
-    head: Vec<String>,
+    input_lines: Vec<String>,
     /// The expected output, which follows the separator.
-    golden: String,
+    expected_output: String,
 }
 
 #[test]
@@ -26,16 +26,20 @@ fn commands_match_the_golden_output_and_exit_code() {
     let mut commands = 0;
     for file in files {
         let text = std::fs::read_to_string(&file).unwrap();
-        let (description, blocks) = parse(&text);
+        let (description, blocks) = parse_case_file(&text);
         let mut updated = description;
         for block in &blocks {
             commands += 1;
-            let actual = run_block(&block.head);
-            if actual != block.golden && !update {
+            let actual = run_block(&block.input_lines);
+            if actual != block.expected_output && !update {
                 let name = file.file_name().unwrap().display();
-                let _ = writeln!(mismatches, "{name}: {}\nexpected:\n{}actual:\n{actual}", block.head[0], block.golden);
+                let _ = writeln!(
+                    mismatches,
+                    "{name}: {}\nexpected:\n{}actual:\n{actual}",
+                    block.input_lines[0], block.expected_output
+                );
             }
-            let _ = write!(updated, "\n{}\n----\n{actual}", block.head.join("\n"));
+            let _ = write!(updated, "\n{}\n----\n{actual}", block.input_lines.join("\n"));
         }
         if update {
             std::fs::write(&file, updated).unwrap();
@@ -46,21 +50,21 @@ fn commands_match_the_golden_output_and_exit_code() {
     assert!(mismatches.is_empty(), "{mismatches}\nUPDATE_GOLDEN=1 rewrites the cases");
 }
 
-fn parse(text: &str) -> (String, Vec<Block>) {
+fn parse_case_file(text: &str) -> (String, Vec<GoldenCase>) {
     let mut description = String::new();
-    let mut blocks: Vec<Block> = Vec::new();
+    let mut blocks: Vec<GoldenCase> = Vec::new();
     let mut in_golden = false;
     for line in text.lines() {
         if line.starts_with("$ ") {
-            blocks.push(Block { head: vec![line.to_owned()], golden: String::new() });
+            blocks.push(GoldenCase { input_lines: vec![line.to_owned()], expected_output: String::new() });
             in_golden = false;
         } else if let Some(block) = blocks.last_mut() {
             match (in_golden, line) {
                 (false, "----") => in_golden = true,
                 (_, "") => {}
-                (false, line) => block.head.push(line.to_owned()),
+                (false, line) => block.input_lines.push(line.to_owned()),
                 (true, line) => {
-                    let _ = writeln!(block.golden, "{line}");
+                    let _ = writeln!(block.expected_output, "{line}");
                 }
             }
         } else if !line.is_empty() {
@@ -71,17 +75,17 @@ fn parse(text: &str) -> (String, Vec<Block>) {
 }
 
 /// Runs the command of a block, and returns the text that belongs below its separator.
-fn run_block(head: &[String]) -> String {
+fn run_block(input_lines: &[String]) -> String {
     let mut responses = Vec::new();
-    let mut script = Script::Absent;
-    for line in &head[1..] {
+    let mut script = MockBehavior::Absent;
+    for line in &input_lines[1..] {
         match line.strip_prefix("< ").unwrap_or_else(|| panic!("invalid line in a case file: `{line}`")) {
-            "(absent)" => script = Script::Absent,
-            "(dead)" => script = Script::Dead,
-            "(closes)" => script = Script::Closes,
+            "(absent)" => script = MockBehavior::Absent,
+            "(dead)" => script = MockBehavior::Dead,
+            "(closes)" => script = MockBehavior::Closes,
             name => {
                 responses.extend(replies(name));
-                script = Script::Replies(responses.clone());
+                script = MockBehavior::Replies(responses.clone());
             }
         }
     }
@@ -90,9 +94,9 @@ fn run_block(head: &[String]) -> String {
     let socket = daemon.socket();
     let dir = socket.parent().unwrap().to_string_lossy().into_owned();
 
-    let mut words = head[0]["$ ".len()..].split_whitespace().peekable();
+    let mut words = input_lines[0]["$ ".len()..].split_whitespace().peekable();
     let mut command = Command::new(env!("CARGO_BIN_EXE_hearth"));
-    // A zone without a name needs no zone files.
+    // `UTC0` is a POSIX time zone specification, so the test does not need the time zone database.
     command.env_clear().env("TZ", "UTC0").env("HEARTH_SOCKET", &socket);
     while let Some((name, value)) = words.peek().and_then(|word| word.split_once('=')) {
         command.env(name, value);

@@ -4,14 +4,14 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::Command;
 
-const INSTANCE: &str = "vrrp_script proxy {\n script \"killall -0 haproxy\"\n interval 2\n fall 3\n}\n\
+const KEEPALIVED_CONF: &str = "vrrp_script proxy {\n script \"killall -0 haproxy\"\n interval 2\n fall 3\n}\n\
     vrrp_instance web {\n interface eth0\n virtual_router_id 7\n priority PRIORITY\n preempt_delay 30\n\
     virtual_ipaddress {\n 192.0.2.50/24\n }\n track_script {\n proxy\n }\n}\n";
-const COROSYNC: &str = "totem {\n cluster_name: shop\n token: 5000\n}\nnodelist {\n node {\n name: db1\n \
+const COROSYNC_CONF: &str = "totem {\n cluster_name: shop\n token: 5000\n}\nnodelist {\n node {\n name: db1\n \
     ring0_addr: 192.0.2.1\n }\n node {\n name: db2\n ring0_addr: 192.0.2.2\n }\n}\nquorum {\n two_node: 1\n}\n";
 
 /// Writes the files, runs `hearth import` in their directory, and returns its exit code and all output.
-fn import(directory: &Path, files: &[(&str, &str)], args: &[&str]) -> (Option<i32>, String) {
+fn run_import(directory: &Path, files: &[(&str, &str)], args: &[&str]) -> (Option<i32>, String) {
     for (name, text) in files {
         std::fs::write(directory.join(name), text).unwrap();
     }
@@ -21,8 +21,8 @@ fn import(directory: &Path, files: &[(&str, &str)], args: &[&str]) -> (Option<i3
 }
 
 fn import_keepalived(directory: &Path, first: &str) -> (Option<i32>, String) {
-    let (first, second) = (first.replace("PRIORITY", "90"), INSTANCE.replace("PRIORITY", "110"));
-    import(directory, &[("1.conf", &first), ("2.conf", &second)], &["keepalived", "lb1=1.conf", "lb2=2.conf"])
+    let (first, second) = (first.replace("PRIORITY", "90"), KEEPALIVED_CONF.replace("PRIORITY", "110"));
+    run_import(directory, &[("1.conf", &first), ("2.conf", &second)], &["keepalived", "lb1=1.conf", "lb2=2.conf"])
 }
 
 fn read_output(directory: &Path, name: &str) -> String {
@@ -31,7 +31,7 @@ fn read_output(directory: &Path, name: &str) -> String {
 
 #[test]
 fn priorities_checks_and_preempt_delay_are_translated_even_with_bom_and_crlf() {
-    for text in [INSTANCE.to_owned(), format!("\u{feff}{}", INSTANCE.replace('\n', "\r\n"))] {
+    for text in [KEEPALIVED_CONF.to_owned(), format!("\u{feff}{}", KEEPALIVED_CONF.replace('\n', "\r\n"))] {
         let directory = tempfile::tempdir().unwrap();
         let (code, output) = import_keepalived(directory.path(), &text);
         assert_eq!(code, Some(0), "{output}");
@@ -50,7 +50,7 @@ fn priorities_checks_and_preempt_delay_are_translated_even_with_bom_and_crlf() {
 #[test]
 fn an_unsupported_statement_is_refused_with_its_line_and_nothing_is_written() {
     let directory = tempfile::tempdir().unwrap();
-    let (code, output) = import_keepalived(directory.path(), &format!("\nbfd_instance link {{\n}}\n{INSTANCE}"));
+    let (code, output) = import_keepalived(directory.path(), &format!("\nbfd_instance link {{\n}}\n{KEEPALIVED_CONF}"));
     assert!(code == Some(6) && output.contains("1.conf:2") && output.contains("BFD"), "{code:?}: {output}");
     assert!(!directory.path().join("new/ha.cf").exists());
 }
@@ -60,7 +60,7 @@ fn an_existing_file_is_never_overwritten() {
     let directory = tempfile::tempdir().unwrap();
     std::fs::create_dir(directory.path().join("new")).unwrap();
     std::fs::write(directory.path().join("new/haresources"), "mine").unwrap();
-    let (code, output) = import_keepalived(directory.path(), INSTANCE);
+    let (code, output) = import_keepalived(directory.path(), KEEPALIVED_CONF);
     assert!(code != Some(0) && output.contains("haresources"), "{output}");
     assert_eq!(read_output(directory.path(), "haresources"), "mine");
 }
@@ -68,7 +68,7 @@ fn an_existing_file_is_never_overwritten() {
 #[test]
 fn corosync_becomes_ha_cf_and_sbd_points_to_the_shared_disk() {
     let pacemaker = |directory: &Path, cib: &str| {
-        import(directory, &[("corosync.conf", COROSYNC), ("cib", cib)], &["pacemaker", "corosync.conf", "cib"])
+        run_import(directory, &[("corosync.conf", COROSYNC_CONF), ("cib", cib)], &["pacemaker", "corosync.conf", "cib"])
     };
     let directory = tempfile::tempdir().unwrap();
     let (code, output) = pacemaker(directory.path(), "primitive sbd stonith:fence_sbd\n");
@@ -89,8 +89,8 @@ fn only_a_watchdog_timeout_other_than_zero_counts_as_sbd() {
     for (timeout, expected_code) in [("0", 0), ("10s", 6)] {
         let directory = tempfile::tempdir().unwrap();
         let cib = format!("primitive shop Dummy\nproperty stonith-watchdog-timeout={timeout}\n");
-        let files = [("corosync.conf", COROSYNC), ("cib", &cib)];
-        let (code, output) = import(directory.path(), &files, &["pacemaker", "corosync.conf", "cib"]);
+        let files = [("corosync.conf", COROSYNC_CONF), ("cib", &cib)];
+        let (code, output) = run_import(directory.path(), &files, &["pacemaker", "corosync.conf", "cib"]);
         assert_eq!(code, Some(expected_code), "{output}");
         assert_eq!(output.contains("sbd is not used"), expected_code != 0, "{output}");
     }
@@ -104,17 +104,18 @@ fn passwords_are_only_in_files_that_others_cannot_read() {
         vrrp_script cache {\n script \"/usr/bin/redis-cli -a hushcache ping\"\n}\n\
         vrrp_script page {\n script \"curl -H 'Authorization: Bearer hushpage' http://127.0.0.1/\"\n}\n";
     let hook = "cache\n page\n }\n notify_master \"/bin/tell --token hushhook\"\n}";
-    let keepalived_conf = scripts.to_owned() + &INSTANCE.replace("PRIORITY", "100").replace("proxy\n }\n}", hook);
+    let keepalived_conf =
+        scripts.to_owned() + &KEEPALIVED_CONF.replace("PRIORITY", "100").replace("proxy\n }\n}", hook);
     let cib = "primitive pdu stonith:fence_apc params ip=192.0.2.9 cookie=hushpdu pcmk_host_list=\"db1 db2\"\n\
         primitive db ocf:heartbeat:mysql params replication_passwd=\"hush db\"\n";
-    let files = [("k.conf", keepalived_conf.as_str()), ("corosync.conf", COROSYNC), ("cib", cib)];
+    let files = [("k.conf", keepalived_conf.as_str()), ("corosync.conf", COROSYNC_CONF), ("cib", cib)];
 
     for (args, passwords) in [
         (["keepalived", "lb1=k.conf", "lb2"], &["hushcache", "hushpage", "hushhook"][..]),
         (["pacemaker", "corosync.conf", "cib"], &["hushpdu", "hush db"]),
     ] {
         let directory = tempfile::tempdir().unwrap();
-        let (code, report) = import(directory.path(), &files, &args);
+        let (code, report) = run_import(directory.path(), &files, &args);
         assert_eq!(code, Some(0), "{report}");
 
         let mut command = Command::new(env!("CARGO_BIN_EXE_hearth"));

@@ -1,25 +1,25 @@
 //! Tests of the interface that scripts rely on: JSON fields, exit codes, and the handling of a closed pipe or an
 //! unresponsive daemon.
 
-use super::daemon::{MockDaemon, Script, load_reply, replies};
+use super::daemon::{MockBehavior, MockDaemon, load_reply, replies};
 use hearth_control::{Reply, Status};
 use std::io::{Read, Write};
 use std::os::unix::net::UnixListener;
 use std::os::unix::process::CommandExt;
 use std::process::{Command, Stdio};
 
-fn hearth(socket: &std::path::Path) -> Command {
+fn hearth_command(socket: &std::path::Path) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_hearth"));
     command.env_clear().env("TZ", "UTC0").env("HEARTH_SOCKET", socket);
     command
 }
 
-fn documentation() -> String {
+fn read_cli_manual() -> String {
     std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/cli.md")).unwrap()
 }
 
 /// The JSON path prefix of each struct in the status.
-const PREFIXES: [(&str, &str); 24] = [
+const JSON_PATH_PREFIXES: [(&str, &str); 24] = [
     ("Status", ""),
     ("EpochStatus", "epoch."),
     ("LastChange", "last_change."),
@@ -48,7 +48,7 @@ const PREFIXES: [(&str, &str); 24] = [
 
 #[test]
 fn every_json_field_is_documented() {
-    let documentation = documentation();
+    let documentation = read_cli_manual();
     let mut missing = Vec::new();
     let mut checked = 0;
 
@@ -64,11 +64,12 @@ fn every_json_field_is_documented() {
                 renamed = tail.split('"').next().map(String::from);
             } else if let Some(name) = line.strip_prefix("pub struct ").and_then(|tail| tail.split_whitespace().next())
             {
-                prefix = PREFIXES.iter().find(|(struct_name, _)| *struct_name == name).map(|(_, prefix)| *prefix);
+                prefix =
+                    JSON_PATH_PREFIXES.iter().find(|(struct_name, _)| *struct_name == name).map(|(_, prefix)| *prefix);
                 let is_outside_status = ["Explanation", "PlacementCandidate", "NodeScore", "ScorePart"].contains(&name);
                 assert!(
                     prefix.is_some() || is_outside_status,
-                    "{name} is new: add its JSON path to PREFIXES, and document it"
+                    "{name} is new: add its JSON path to JSON_PATH_PREFIXES, and document it"
                 );
             } else if line == "}" {
                 (prefix, renamed) = (None, None);
@@ -95,7 +96,7 @@ fn every_documented_json_field_exists() {
     };
     let json = serde_json::to_value(&status).unwrap();
 
-    let documentation = documentation();
+    let documentation = read_cli_manual();
     let table = documentation.split("## JSON").nth(1).unwrap().split("\n## ").next().unwrap();
     let cells = table.lines().filter(|line| line.starts_with("| `")).filter_map(|line| line.split('|').nth(1));
     let paths: Vec<&str> = cells.flat_map(|cell| cell.split('`').skip(1).step_by(2)).collect();
@@ -109,8 +110,8 @@ fn every_documented_json_field_exists() {
 
 #[test]
 fn json_status_reads_back_as_it_was_sent() {
-    let daemon = MockDaemon::start(Script::Replies(replies("full")));
-    let output = hearth(&daemon.socket()).args(["status", "--json"]).output().unwrap();
+    let daemon = MockDaemon::start(MockBehavior::Replies(replies("full")));
+    let output = hearth_command(&daemon.socket()).args(["status", "--json"]).output().unwrap();
     let shown: Status = serde_json::from_slice(&output.stdout).unwrap();
     let sent: Reply = serde_json::from_value(load_reply("full")).unwrap();
     assert_eq!(Reply::Status { status: Box::new(shown) }, sent);
@@ -120,10 +121,10 @@ fn json_status_reads_back_as_it_was_sent() {
 fn closed_pipe_is_not_a_failure() {
     for arguments in [&["status"][..], &["status", "--watch"], &["timeline"], &["completions", "bash"], &["--help"]] {
         let reply = if arguments[0] == "timeline" { "timeline" } else { "full" };
-        let daemon = MockDaemon::start(Script::Replies(replies(reply)));
+        let daemon = MockDaemon::start(MockBehavior::Replies(replies(reply)));
         let (reader, writer) = std::io::pipe().unwrap();
         drop(reader);
-        let output = hearth(&daemon.socket()).args(arguments).stdout(writer).output().unwrap();
+        let output = hearth_command(&daemon.socket()).args(arguments).stdout(writer).output().unwrap();
         assert_eq!(output.status.code(), Some(0), "{arguments:?}");
         assert_eq!(String::from_utf8_lossy(&output.stderr), "", "{arguments:?}");
     }
@@ -137,7 +138,7 @@ fn command_times_out_if_the_daemon_does_not_respond() {
     let _listener = UnixListener::bind(&socket).unwrap();
 
     let started = std::time::Instant::now();
-    let output = hearth(&socket).args(["standby", "--timeout", "1"]).output().unwrap();
+    let output = hearth_command(&socket).args(["standby", "--timeout", "1"]).output().unwrap();
     assert_eq!(output.status.code(), Some(2));
     let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
     assert!(stderr.contains("not finished within 1 s; the command remains in effect"), "{stderr}");
@@ -150,7 +151,7 @@ fn pending_command_reports_what_it_is_waiting_for() {
     let dir = tempfile::tempdir().unwrap();
     let socket = dir.path().join("control");
     let listener = UnixListener::bind(&socket).unwrap();
-    let command = hearth(&socket).arg("stop").stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    let command = hearth_command(&socket).arg("stop").stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
 
     let (mut command_stream, _) = listener.accept().unwrap();
     // While its command is pending, the client queries the status on a second connection.
@@ -170,8 +171,8 @@ fn confirm_off_is_refused_for_an_unknown_or_online_node() {
     let Reply::Status { status } = serde_json::from_value(load_reply("full")).unwrap() else { panic!("no status") };
     let online = status.nodes.iter().find(|node| node.online).unwrap();
     for (name, expected) in [("h99", "unknown node h99"), (online.name.as_str(), "is online")] {
-        let daemon = MockDaemon::start(Script::Replies(replies("full")));
-        let output = hearth(&daemon.socket()).args(["node", "confirm-off", name]).output().unwrap();
+        let daemon = MockDaemon::start(MockBehavior::Replies(replies("full")));
+        let output = hearth_command(&daemon.socket()).args(["node", "confirm-off", name]).output().unwrap();
         let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
         assert_eq!((output.status.code(), output.stdout.is_empty()), (Some(2), true), "{stderr}");
         assert!(stderr.contains(expected), "{stderr}");
@@ -181,11 +182,11 @@ fn confirm_off_is_refused_for_an_unknown_or_online_node() {
 #[test]
 fn manual_pages_are_written_for_every_command() {
     let dir = tempfile::tempdir().unwrap();
-    let output = hearth(dir.path()).arg("man").arg(dir.path()).output().unwrap();
+    let output = hearth_command(dir.path()).arg("man").arg(dir.path()).output().unwrap();
     assert_eq!(output.status.code(), Some(0), "{}", String::from_utf8_lossy(&output.stderr));
 
     let mut help = String::new();
-    let mut child = hearth(dir.path()).arg("--help").stdout(Stdio::piped()).spawn().unwrap();
+    let mut child = hearth_command(dir.path()).arg("--help").stdout(Stdio::piped()).spawn().unwrap();
     child.stdout.take().unwrap().read_to_string(&mut help).unwrap();
     assert!(child.wait().unwrap().success());
 
@@ -197,7 +198,7 @@ fn manual_pages_are_written_for_every_command() {
             continue;
         }
         assert!(dir.path().join(format!("man1/hearth-{name}.1")).is_file(), "no page for {name}");
-        assert!(documentation().contains(&format!("hearth {name}")), "`hearth {name}` is not in docs/cli.md");
+        assert!(read_cli_manual().contains(&format!("hearth {name}")), "`hearth {name}` is not in docs/cli.md");
         pages += 1;
     }
     assert!(pages >= 11, "{help}");
@@ -230,7 +231,7 @@ fn referenced_pages(text: &str) -> Vec<String> {
 #[test]
 fn manual_pages_of_files_and_guides_are_complete_and_their_references_exist() {
     let dir = tempfile::tempdir().unwrap();
-    let output = hearth(dir.path()).arg("man").arg(dir.path()).output().unwrap();
+    let output = hearth_command(dir.path()).arg("man").arg(dir.path()).output().unwrap();
     assert_eq!(output.status.code(), Some(0), "{}", String::from_utf8_lossy(&output.stderr));
 
     let page = |name: &str| std::fs::read_to_string(dir.path().join(name)).unwrap();
@@ -265,7 +266,7 @@ fn manual_pages_of_files_and_guides_are_complete_and_their_references_exist() {
 fn help_of_hb_standby_and_hb_takeover_explains_their_arguments() {
     for name in ["hb_standby", "hb_takeover"] {
         let dir = tempfile::tempdir().unwrap();
-        let output = hearth(&dir.path().join("nobody")).arg0(name).arg("--help").output().unwrap();
+        let output = hearth_command(&dir.path().join("nobody")).arg0(name).arg("--help").output().unwrap();
         let text = String::from_utf8_lossy(&output.stdout).into_owned();
         assert_eq!(output.status.code(), Some(0), "{text}");
         assert!(text.contains("foreign    groups that prefer another node"), "{text}");

@@ -1,19 +1,19 @@
 //! Tests of `--node` and the cluster list, with a fake ssh that runs commands locally.
 
-use super::daemon::{MockDaemon, Script, replies};
+use super::daemon::{MockBehavior, MockDaemon, replies};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::{Command, Output};
 
 /// A fake `ssh [OPTION...] -- HOST COMMAND`. The host `dead` is unreachable, `frozen` never responds, and all others
 /// are the local host.
-const SSH: &str = "#!/bin/sh\nuntil [ \"$1\" = -- ]; do shift; done\nhost=$2\nshift 2\n\
+const FAKE_SSH_SCRIPT: &str = "#!/bin/sh\nuntil [ \"$1\" = -- ]; do shift; done\nhost=$2\nshift 2\n\
                    [ \"$host\" != dead ] || { echo 'No route to host' >&2; exit 255; }\n\
                    [ \"$host\" != frozen ] || exec sleep 600\nexec sh -c \"$*\"\n";
 
-fn hearth(dir: &Path, daemon: &MockDaemon, args: &[&str]) -> Output {
+fn run_hearth(dir: &Path, daemon: &MockDaemon, args: &[&str]) -> Output {
     let ssh = dir.join("ssh");
-    std::fs::write(&ssh, SSH).expect("a script");
+    std::fs::write(&ssh, FAKE_SSH_SCRIPT).expect("a script");
     std::fs::set_permissions(&ssh, PermissionsExt::from_mode(0o755)).expect("a program");
 
     let program = Path::new(env!("CARGO_BIN_EXE_hearth"));
@@ -23,30 +23,30 @@ fn hearth(dir: &Path, daemon: &MockDaemon, args: &[&str]) -> Output {
     command.env("HEARTH_SOCKET", daemon.socket()).output().expect("hearth runs")
 }
 
-fn text(bytes: &[u8]) -> String {
+fn lossy_text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }
 
 #[test]
 fn remote_command_has_the_same_output_and_exit_code() {
     let dir = tempfile::tempdir().expect("a directory");
-    let daemon = MockDaemon::start(Script::Replies(replies("healthy")));
-    let remote = hearth(dir.path(), &daemon, &["--node", "web2", "status"]);
-    let daemon = MockDaemon::start(Script::Replies(replies("healthy")));
-    let local = hearth(dir.path(), &daemon, &["status"]);
+    let daemon = MockDaemon::start(MockBehavior::Replies(replies("healthy")));
+    let remote = run_hearth(dir.path(), &daemon, &["--node", "web2", "status"]);
+    let daemon = MockDaemon::start(MockBehavior::Replies(replies("healthy")));
+    let local = run_hearth(dir.path(), &daemon, &["status"]);
     assert_eq!(
-        (text(&remote.stdout), remote.status.code()),
-        (text(&local.stdout), Some(0)),
+        (lossy_text(&remote.stdout), remote.status.code()),
+        (lossy_text(&local.stdout), Some(0)),
         "{}",
-        text(&remote.stderr)
+        lossy_text(&remote.stderr)
     );
 
-    let no_daemon = hearth(dir.path(), &MockDaemon::start(Script::Absent), &["status", "--node=web2"]);
-    assert_eq!(no_daemon.status.code(), Some(4), "{}", text(&no_daemon.stderr));
+    let no_daemon = run_hearth(dir.path(), &MockDaemon::start(MockBehavior::Absent), &["status", "--node=web2"]);
+    assert_eq!(no_daemon.status.code(), Some(4), "{}", lossy_text(&no_daemon.stderr));
 
     let injected_option =
-        hearth(dir.path(), &MockDaemon::start(Script::Absent), &["--node=-oProxyCommand=x", "status"]);
-    assert_eq!(injected_option.status.code(), Some(3), "{}", text(&injected_option.stderr));
+        run_hearth(dir.path(), &MockDaemon::start(MockBehavior::Absent), &["--node=-oProxyCommand=x", "status"]);
+    assert_eq!(injected_option.status.code(), Some(3), "{}", lossy_text(&injected_option.stderr));
 }
 
 /// Harm: the table of all clusters is delayed for minutes by one node that has just died.
@@ -55,11 +55,11 @@ fn worst_cluster_is_listed_first_even_if_nodes_do_not_respond() {
     let dir = tempfile::tempdir().expect("a directory");
     let list = dir.path().join("clusters");
     std::fs::write(&list, "# all of ours\nshop frozen dead web2\nmail dead\n").expect("a list");
-    let daemon = MockDaemon::start(Script::Replies(replies("healthy")));
+    let daemon = MockDaemon::start(MockBehavior::Replies(replies("healthy")));
     let args = ["status", "--all-clusters", "--exit-code", "--clusters", list.to_str().expect("UTF-8")];
-    let output = hearth(dir.path(), &daemon, &args);
+    let output = run_hearth(dir.path(), &daemon, &args);
 
-    let lines: Vec<String> = text(&output.stdout).lines().map(str::to_owned).collect();
+    let lines: Vec<String> = lossy_text(&output.stdout).lines().map(str::to_owned).collect();
     assert!(
         matches!(&lines[..], [mail, shop] if mail.starts_with("mail  unknown ") && shop.starts_with("shop  ok ")),
         "{lines:?}"
@@ -68,8 +68,8 @@ fn worst_cluster_is_listed_first_even_if_nodes_do_not_respond() {
     assert_eq!(output.status.code(), Some(2));
 }
 
-/// Runs `hearth` with an ssh that prints the remote command, or runs a remote script in the given directory.
-fn with_local_ssh(dir: &Path, script: &str, args: &[&str]) -> Output {
+/// Runs `hearth` in `dir`, with ssh replaced by a local shell script whose body is `script`.
+fn run_with_fake_ssh(dir: &Path, script: &str, args: &[&str]) -> Output {
     let ssh = dir.join("ssh");
     std::fs::write(&ssh, format!("#!/bin/sh\n{script}\n")).expect("a script");
     std::fs::set_permissions(&ssh, PermissionsExt::from_mode(0o755)).expect("a program");
@@ -89,8 +89,8 @@ fn only_the_node_option_of_hearth_is_removed_from_a_remote_command() {
         ("--node a status --node b", "status"),
     ] {
         let args: Vec<&str> = typed.split(' ').collect();
-        let output = with_local_ssh(dir.path(), "for word; do :; done; echo \"$word\"", &args);
-        assert_eq!(text(&output.stdout), format!("hearth {sent}\n"), "{}", text(&output.stderr));
+        let output = run_with_fake_ssh(dir.path(), "for word; do :; done; echo \"$word\"", &args);
+        assert_eq!(lossy_text(&output.stdout), format!("hearth {sent}\n"), "{}", lossy_text(&output.stderr));
     }
 }
 
@@ -102,7 +102,7 @@ fn a_host_name_is_not_run_by_the_remote_shell() {
     // The stub functions keep the script from resolving names, and its output is discarded so that the setup ends
     // there.
     let script = "{ echo 'getent() { echo \"$*\" >>resolved; }; hearth() { false; }'; cat; } | sh >/dev/null";
-    with_local_ssh(dir.path(), script, &args);
+    run_with_fake_ssh(dir.path(), script, &args);
     assert!(!dir.path().join("executed").exists());
     let resolved = std::fs::read_to_string(dir.path().join("resolved")).expect("the script ran");
     assert_eq!(resolved, "ahostsv4 -- web1\nahostsv4 -- $(>executed)\n");
@@ -114,8 +114,8 @@ fn cluster_list_is_read_in_any_encoding_or_refused() {
     let dir = tempfile::tempdir().expect("a directory");
     let status = |bytes: &[u8]| {
         std::fs::write(dir.path().join("list"), bytes).expect("a list");
-        let output = with_local_ssh(dir.path(), "exit 255", &["status", "--all-clusters", "--clusters", "list"]);
-        (output.status.code(), text(&[output.stdout, output.stderr].concat()))
+        let output = run_with_fake_ssh(dir.path(), "exit 255", &["status", "--all-clusters", "--clusters", "list"]);
+        (output.status.code(), lossy_text(&[output.stdout, output.stderr].concat()))
     };
 
     let utf16: Vec<u8> = "\u{feff}mail mx1\r\n".encode_utf16().flat_map(u16::to_be_bytes).collect();

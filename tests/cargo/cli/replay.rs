@@ -1,9 +1,9 @@
 //! Tests of the output and exit codes of `hearth replay` and `hearth timeline`, on generated recordings.
 
-use super::daemon::{MockDaemon, Script};
+use super::daemon::{MockBehavior, MockDaemon};
 use hearth_config::{Config, Environment, InterfaceFacts, Sources};
 use hearth_controller::{Carrier, Controller, Input, Start};
-use hearth_recording::{Checksum, Head, InitialState, Reader, Record, Writer};
+use hearth_recording::{Checksum, InitialState, Record, RecordingHead, RecordingReader, RecordingWriter};
 use hearth_types::{AgentClass, Incarnation, NodeIdentity, Timestamp};
 use std::collections::VecDeque;
 use std::fmt::Write as _;
@@ -52,7 +52,7 @@ impl Environment for FakeEnvironment {
     }
 }
 
-fn config() -> Config {
+fn pair_config() -> Config {
     let sources = Sources {
         ha_cf: Some("keepalive 500ms\ndeadtime 2\ninitdead 4\nbcast eth0\nnode a b\n".into()),
         haresources: Some("a 10.0.0.9/24/eth0\n".into()),
@@ -64,40 +64,40 @@ fn config() -> Config {
 }
 
 /// Returns the recording of a node that starts and receives no heartbeat for six seconds.
-fn recording() -> Vec<u8> {
+fn sample_recording() -> Vec<u8> {
     record_node(Incarnation(2), 1_795_230_000_000)
 }
 
 fn record_node(incarnation: Incarnation, wall_ms: u64) -> Vec<u8> {
     let mut now = Timestamp(5_000_000_000);
     let start = Start {
-        config: config(),
+        config: pair_config(),
         fresh_identity: NodeIdentity(1),
         incarnation,
         seed: 3,
         state: None,
         log: Vec::new(),
-        volatile: None,
-        volatile_lease: None,
+        boot_note_json: None,
+        previous_lease_end: None,
         adopt: false,
         written_ago: None,
         now,
         version: "0.0.1".into(),
     };
 
-    let head = Head {
+    let head = RecordingHead {
         version: "0.0.1".into(),
         node: "a".into(),
         incarnation: start.incarnation,
         inputs_before: 0,
         at: now,
         wall_ms,
-        check: Checksum::default().value(),
-        begin: InitialState::Start(Box::new(start.clone())),
+        checksum: Checksum::default().value(),
+        initial_state: InitialState::Start(Box::new(start.clone())),
     };
 
     let mut controller = Controller::new(start).expect("no state");
-    let mut writer = Writer::new(Vec::new(), &head).expect("memory");
+    let mut writer = RecordingWriter::new(Vec::new(), &head).expect("memory");
     let mut pending_inputs = VecDeque::from([Input::CarrierChanged { interface: "eth0".into(), carrier: Carrier::Up }]);
     let mut written_at = now;
 
@@ -127,9 +127,9 @@ fn record_node(incarnation: Incarnation, wall_ms: u64) -> Vec<u8> {
 
 /// Returns a copy of the recording without the input with number `omitted`, counted from 1.
 fn without_input(bytes: &[u8], omitted: u64) -> Vec<u8> {
-    let mut items = Reader::new(bytes).expect("a file header");
+    let mut items = RecordingReader::new(bytes).expect("a file header");
     let Some(Ok(Record::Head(head))) = items.next() else { panic!("no head") };
-    let mut writer = Writer::new(Vec::new(), &head).expect("memory");
+    let mut writer = RecordingWriter::new(Vec::new(), &head).expect("memory");
     let mut number = 0;
     for item in items {
         if let Record::Input { at, bytes, checksum, .. } = item.expect("a complete recording") {
@@ -145,11 +145,13 @@ fn without_input(bytes: &[u8], omitted: u64) -> Vec<u8> {
 
 /// Returns a copy of the recording that contains only its header.
 fn header_only(bytes: &[u8]) -> Vec<u8> {
-    let Some(Ok(Record::Head(head))) = Reader::new(bytes).expect("a file header").next() else { panic!("no head") };
-    Writer::new(Vec::new(), &head).expect("memory").into_inner()
+    let Some(Ok(Record::Head(head))) = RecordingReader::new(bytes).expect("a file header").next() else {
+        panic!("no head")
+    };
+    RecordingWriter::new(Vec::new(), &head).expect("memory").into_inner()
 }
 
-fn hearth(dir: &Path, args: &[&str], stdin: &str) -> Output {
+fn run_replay(dir: &Path, args: &[&str], stdin: &str) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_hearth"));
     command.env_clear().env("TZ", "UTC0").current_dir(dir).arg("replay").args(args);
     let mut child =
@@ -162,7 +164,7 @@ fn hearth(dir: &Path, args: &[&str], stdin: &str) -> Output {
 #[test]
 fn replay_matches_the_golden_output_and_exit_codes() {
     let dir = tempfile::tempdir().unwrap();
-    let complete = recording();
+    let complete = sample_recording();
     let write = |name: &str, bytes: &[u8]| std::fs::write(dir.path().join(name), bytes).unwrap();
     write("whole.rec", &complete);
     write("cut.rec", &complete[..complete.len() - 3]);
@@ -206,7 +208,7 @@ fn replay_matches_the_golden_output_and_exit_codes() {
 
     let mut actual = String::new();
     for (args, stdin) in cases {
-        let output = hearth(dir.path(), args, stdin);
+        let output = run_replay(dir.path(), args, stdin);
         let _ = writeln!(actual, "$ hearth replay {}", args.join(" "));
         for line in stdin.lines() {
             let _ = writeln!(actual, "< {line}");
@@ -230,21 +232,21 @@ fn replay_matches_the_golden_output_and_exit_codes() {
 /// Harm: hearthd crashed and was restarted overnight, and the events that led to the crash are no longer visible.
 #[test]
 fn timeline_includes_earlier_incarnations() {
-    const HOUR: u64 = 3_600_000;
+    const HOUR_MS: u64 = 3_600_000;
     let first_start_ms = 1_795_230_000_000;
     let event = |id: u64, text: &str| {
-        let wall_ms = first_start_ms + 2 * HOUR + id;
+        let wall_ms = first_start_ms + 2 * HOUR_MS + id;
         serde_json::json!({ "id": id, "wall_ms": wall_ms, "at_ns": id, "cause": null, "severity": "info", "name": "x",
                             "subject": "a", "text": text })
     };
     let reply = |events| serde_json::json!({ "reply": "timeline", "dropped": 0, "events": events }).to_string();
 
-    let run_timeline = |args: &[&str], script: Script| {
+    let run_timeline = |args: &[&str], script: MockBehavior| {
         let daemon = MockDaemon::start(script);
         let dir = daemon.socket().with_file_name("recording");
         std::fs::create_dir(&dir).unwrap();
         // The second incarnation was killed in the middle of a write.
-        let second = record_node(Incarnation(7), first_start_ms + HOUR);
+        let second = record_node(Incarnation(7), first_start_ms + HOUR_MS);
         std::fs::write(dir.join("00000001.rec"), record_node(Incarnation(2), first_start_ms)).unwrap();
         std::fs::write(dir.join("00000002.rec"), &second[..second.len() - 3]).unwrap();
 
@@ -253,7 +255,7 @@ fn timeline_includes_earlier_incarnations() {
         let output = command.env("HEARTH_RECORDING", &dir).output().unwrap();
         (String::from_utf8_lossy(&output.stdout).into_owned(), output.status.code())
     };
-    let live_daemon = || Script::Replies(vec![reply(vec![event(1, "the present run"), event(2, "goes on")])]);
+    let live_daemon = || MockBehavior::Replies(vec![reply(vec![event(1, "the present run"), event(2, "goes on")])]);
     let count = |text: &str, needle: &str| text.matches(needle).count();
 
     let (all, exit) = run_timeline(&[], live_daemon());
@@ -269,13 +271,13 @@ fn timeline_includes_earlier_incarnations() {
     let (since, _) = run_timeline(&["--since", "2026-11-21T03:30"], live_daemon());
     assert!(!since.contains("03:00:0") && since.contains("04:00:0"), "{since}");
 
-    let (after_death, exit) = run_timeline(&[], Script::Dead);
+    let (after_death, exit) = run_timeline(&[], MockBehavior::Dead);
     assert_eq!(exit, Some(4));
     assert!(after_death.contains("04:00:0"), "the events of a dead daemon are missing: {after_death}");
 }
 
 /// Runs `hearth timeline --json` without a daemon on a state directory, and returns the events and the notes.
-fn timeline_of(state: &Path) -> (Vec<serde_json::Value>, String) {
+fn run_timeline_offline(state: &Path) -> (Vec<serde_json::Value>, String) {
     let mut command = Command::new(env!("CARGO_BIN_EXE_hearth"));
     command.env_clear().env("HEARTH_SOCKET", state.join("none")).env("HEARTH_RECORDING", state.join("recording"));
     let output = command.args(["timeline", "--json"]).output().unwrap();
@@ -284,30 +286,31 @@ fn timeline_of(state: &Path) -> (Vec<serde_json::Value>, String) {
     (events, String::from_utf8(output.stderr).unwrap())
 }
 
-/// Harm: newer code replays an older recording, and the timeline warns of a disk that was healthy.
+/// Harm: a newer version replays an older recording differently, and the timeline shows a disk warning that never
+/// happened.
 #[test]
 fn timeline_omits_unconfirmed_events_if_a_recording_does_not_match() {
     let state = tempfile::tempdir().unwrap();
     std::fs::create_dir(state.path().join("recording")).unwrap();
     let timeline_with = |bytes: &[u8]| {
         std::fs::write(state.path().join("recording/00000001.rec"), bytes).unwrap();
-        timeline_of(state.path())
+        run_timeline_offline(state.path())
     };
 
-    let (complete, _) = timeline_with(&recording());
-    let items = Vec::from_iter(Reader::new(&recording()).unwrap().flatten());
+    let (complete, _) = timeline_with(&sample_recording());
+    let items = Vec::from_iter(RecordingReader::new(&sample_recording()).unwrap().flatten());
     let is_write =
         |item: &Record| matches!(item, Record::Input { input, .. } if matches!(**input, Input::Persisted { .. }));
     let first_write = items.iter().position(is_write).unwrap();
 
-    let (events, notes) = timeline_with(&without_input(&recording(), first_write as u64));
+    let (events, notes) = timeline_with(&without_input(&sample_recording(), first_write as u64));
     assert!(events.len() < complete.len() && complete.starts_with(&events), "{events:#?}");
     assert!(notes.contains("cannot be exact"), "{notes}");
 }
 
 /// Harm: a later release cannot read the stored events, or shows an incarnation twice because it also has a recording.
 #[test]
-fn stored_events_are_shown_as_they_were_stored() {
+fn timeline_shows_stored_events_unchanged() {
     let state = tempfile::tempdir().unwrap();
     ["events", "recording"].iter().for_each(|name| std::fs::create_dir(state.path().join(name)).unwrap());
     let sample =
@@ -317,11 +320,11 @@ fn stored_events_are_shown_as_they_were_stored() {
     let incarnation = Incarnation(stored[0]["run"].as_str().unwrap().parse().unwrap());
     std::fs::write(state.path().join("recording/00000001.rec"), record_node(incarnation, 1)).unwrap();
 
-    let (events, notes) = timeline_of(state.path());
+    let (events, notes) = run_timeline_offline(state.path());
     assert!(events == stored && !notes.contains("note:"), "{notes}{events:#?}");
 
     let with_gap: String =
         sample.split_inclusive('\n').enumerate().filter(|(index, _)| *index != 1).map(|(_, line)| line).collect();
     std::fs::write(state.path().join("events/current.jsonl"), with_gap).unwrap();
-    assert!(timeline_of(state.path()).1.contains("could not be stored: 1."));
+    assert!(run_timeline_offline(state.path()).1.contains("could not be stored: 1."));
 }

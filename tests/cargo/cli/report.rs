@@ -1,14 +1,14 @@
 //! Tests of what the archive of `hearth report` contains and omits, and that `hearth replay` can open it.
 
-use super::daemon::{MockDaemon, Script, load_reply, replies};
+use super::daemon::{MockBehavior, MockDaemon, load_reply, replies};
 use hearth_controller::Input;
-use hearth_recording::{Reader, Record, Writer};
+use hearth_recording::{Record, RecordingReader, RecordingWriter};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
 const SECRETS: [&str; 3] = ["key-of-this-cluster", "word-for-the-power-switch", "word-of-the-database"];
 
-fn hearth(daemon: &MockDaemon, recordings: &Path, args: &[&str]) -> Output {
+fn run_hearth(daemon: &MockDaemon, recordings: &Path, args: &[&str]) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_hearth"));
     command.args(args).env_clear().env("PATH", "/usr/bin:/bin").env("TZ", "UTC0");
     command.env("HEARTH_RECORDING", recordings).env("HEARTH_SOCKET", daemon.socket()).output().expect("hearth runs")
@@ -39,8 +39,8 @@ fn report_contains_the_recording_and_no_secrets() {
     let archive = dir.path().join("report.tar");
     let (archive, directory) = (archive.to_str().expect("UTF-8"), directory.to_str().expect("UTF-8"));
 
-    let daemon = MockDaemon::start(Script::Replies(replies("healthy")));
-    let output = hearth(&daemon, &recordings, &["report", archive, "--directory", directory]);
+    let daemon = MockDaemon::start(MockBehavior::Replies(replies("healthy")));
+    let output = run_hearth(&daemon, &recordings, &["report", archive, "--directory", directory]);
     assert_eq!(output.status.code(), Some(0), "{}", String::from_utf8_lossy(&output.stderr));
 
     let bytes = std::fs::read(archive).expect("an archive");
@@ -55,30 +55,33 @@ fn report_contains_the_recording_and_no_secrets() {
     let stdout = String::from_utf8_lossy(&output.stdout);
     assert!(stdout.contains(&format!("hearth replay {archive}")), "{stdout}");
 
-    let no_daemon = MockDaemon::start(Script::Absent);
-    let printed = hearth(&no_daemon, &recordings, &["report", "-", "--directory", directory]);
+    let no_daemon = MockDaemon::start(MockBehavior::Absent);
+    let printed = run_hearth(&no_daemon, &recordings, &["report", "-", "--directory", directory]);
     assert!(printed.stdout.windows(5).any(|part| part == b"ustar") && printed.stdout.len().is_multiple_of(512));
 
-    let replayed = hearth(&no_daemon, &recordings, &["replay", archive]);
-    let original = hearth(&no_daemon, &recordings, &["replay", sample]);
+    let replayed = run_hearth(&no_daemon, &recordings, &["replay", archive]);
+    let original = run_hearth(&no_daemon, &recordings, &["replay", sample]);
     assert!(!original.stdout.is_empty());
     assert_eq!(String::from_utf8_lossy(&replayed.stdout), String::from_utf8_lossy(&original.stdout));
 
-    let again = hearth(&no_daemon, &recordings, &["report", archive]);
+    let again = run_hearth(&no_daemon, &recordings, &["report", archive]);
     assert_eq!(again.status.code(), Some(2), "an existing report was overwritten");
 
     // Harm: the report suggests a replay to a user who may not read recordings.
     let archive_without_recordings = dir.path().join("without.tar");
-    let output =
-        hearth(&no_daemon, &dir.path().join("none"), &["report", archive_without_recordings.to_str().expect("UTF-8")]);
+    let output = run_hearth(
+        &no_daemon,
+        &dir.path().join("none"),
+        &["report", archive_without_recordings.to_str().expect("UTF-8")],
+    );
     let stdout = String::from_utf8_lossy(&output.stdout);
     assert!(stdout.contains("Omitted recordings") && !stdout.contains("hearth replay"), "{stdout}");
 }
 
 /// Runs `hearth report` on the files in `dir`, and returns the archive and the summary.
-fn report(dir: &Path, daemon: Script) -> (String, String) {
+fn run_report(dir: &Path, daemon: MockBehavior) -> (String, String) {
     let args = ["report", "-", "--since", "now", "--directory", dir.to_str().expect("UTF-8")];
-    let output = hearth(&MockDaemon::start(daemon), &dir.join("recording"), &args);
+    let output = run_hearth(&MockDaemon::start(daemon), &dir.join("recording"), &args);
     let summary = String::from_utf8_lossy(&output.stderr).into_owned();
     assert!(output.status.success(), "{summary}");
     (String::from_utf8_lossy(&output.stdout).replace('\0', ""), summary)
@@ -100,7 +103,7 @@ fn secrets_of_all_files_are_masked_in_logs_and_status() {
 
     let mut status = load_reply("healthy");
     status["status"]["summary"] = "db failed: \"hush 2\" is wrong".into();
-    let (archive, summary) = report(dir.path(), Script::Replies(vec![status.to_string()]));
+    let (archive, summary) = run_report(dir.path(), MockBehavior::Replies(vec![status.to_string()]));
     assert!(!archive.contains("hush"), "{archive}");
     for kept in ["node a b # ***\n", "denied: ***, ***, ***, ***, ***, ***, token=*** for app", r#"\"***\" is wrong"#] {
         assert!(archive.contains(kept), "{kept} is missing: {archive}");
@@ -108,12 +111,15 @@ fn secrets_of_all_files_are_masked_in_logs_and_status() {
     assert!(summary.contains("Omitted authkeys: this is an unfinished merge"), "{summary}");
 }
 
-/// Harm: a recording stores only the bytes in which an input differs from an earlier one, so a byte search finds nothing.
+/// Harm: a secret leaks into the report. A recording stores only the bytes in which an input differs from an earlier
+/// one, so searching the raw file would not find the secret.
 #[test]
 fn a_recording_that_contains_a_secret_is_omitted() {
     let sample = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cargo/regressions/takeover-after-power-loss.rec");
     let sample = std::fs::read(sample).expect("a recording");
-    let Some(Ok(Record::Head(head))) = Reader::new(&sample).expect("a recording").next() else { panic!("no head") };
+    let Some(Ok(Record::Head(head))) = RecordingReader::new(&sample).expect("a recording").next() else {
+        panic!("no head")
+    };
 
     let input_with_text = |text: &str| Input::Shutdown { by: text.into() };
     let fragment = |number, bytes: &[u8]| {
@@ -132,7 +138,7 @@ fn a_recording_that_contains_a_secret_is_omitted() {
     ] {
         let dir = tempfile::tempdir().expect("a directory");
         std::fs::write(dir.path().join("authkeys"), "auth 1\n1 sha256 hush-key-of-ours\n").expect("a file");
-        let mut writer = Writer::new(Vec::new(), &head).expect("a head");
+        let mut writer = RecordingWriter::new(Vec::new(), &head).expect("a head");
         inputs.iter().for_each(|input| writer.write_input(head.at, input, &[]).expect("an input"));
         writer.flush().expect("a block");
         // An incomplete block cannot be decoded, and so cannot be checked.
@@ -140,7 +146,7 @@ fn a_recording_that_contains_a_secret_is_omitted() {
         std::fs::create_dir(dir.path().join("recording")).expect("a directory");
         std::fs::write(dir.path().join("recording/00000001.rec"), bytes).expect("a file");
 
-        let (archive, summary) = report(dir.path(), Script::Absent);
+        let (archive, summary) = run_report(dir.path(), MockBehavior::Absent);
         assert_eq!(archive.contains("00000001.rec"), is_kept, "{inputs:?}: {summary}");
         assert_eq!(summary.contains("Omitted recording/00000001.rec"), !is_kept, "{summary}");
         assert!(!archive.contains("unchecked"));

@@ -4,12 +4,12 @@ use serde_json::{Value, json};
 use std::io::Write;
 use std::process::{Command, Output, Stdio};
 
-const SHOP: &str = "node n1\nnode n2\nprimitive db ocf:linbit:drbd op monitor interval=10s role=Master\n\
+const SHOP_CRM_CONFIG: &str = "node n1\nnode n2\nprimitive db ocf:linbit:drbd op monitor interval=10s role=Master\n\
     ms m db\nprimitive vip IPaddr2 params ip=192.0.2.9 meta migration-threshold=1 op monitor interval=10s\n\
     primitive www apache meta target-role=Stopped\ncolocation with inf: vip m:Master\norder first inf: m:promote vip:start\n\
     property stonith-enabled=false\n";
 
-fn hearth(arguments: &[&str], input: &[u8]) -> Output {
+fn run_hearth(arguments: &[&str], input: &[u8]) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_hearth"));
     command.env_clear().args(arguments).args(["--config", "-"]);
     let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
@@ -23,7 +23,7 @@ fn decode_output(output: &Output) -> (String, String, Option<i32>) {
 }
 
 fn json_output(arguments: &[&str]) -> Value {
-    let (stdout, stderr, code) = decode_output(&hearth(arguments, SHOP.as_bytes()));
+    let (stdout, stderr, code) = decode_output(&run_hearth(arguments, SHOP_CRM_CONFIG.as_bytes()));
     assert_eq!((stderr.as_str(), code), ("", Some(0)), "{stdout}");
     serde_json::from_str(&stdout).unwrap()
 }
@@ -47,12 +47,12 @@ fn json_has_the_placement_of_each_situation() {
 
 #[test]
 fn text_output_explains_the_placement() {
-    let (stdout, _, _) = decode_output(&hearth(&["simulate"], SHOP.as_bytes()));
+    let (stdout, _, _) = decode_output(&run_hearth(&["simulate"], SHOP_CRM_CONFIG.as_bytes()));
     for expected in ["n1 (promoted)", "colocation with (line 7)", "it is disabled"] {
         assert!(stdout.contains(expected), "no `{expected}` in {stdout}");
     }
 
-    let (stdout, _, _) = decode_output(&hearth(&["why-not", "vip", "n2"], SHOP.as_bytes()));
+    let (stdout, _, _) = decode_output(&run_hearth(&["why-not", "vip", "n2"], SHOP_CRM_CONFIG.as_bytes()));
     assert!(
         stdout.contains("vip is not running on n2") && stdout.contains("-inf colocation with (line 7)"),
         "{stdout}"
@@ -62,18 +62,19 @@ fn text_output_explains_the_placement() {
 /// Harm: a file that an editor saved in another encoding is rejected, or describes a different cluster.
 #[test]
 fn encoding_and_line_endings_do_not_change_the_result() {
-    let clean = decode_output(&hearth(&["simulate"], SHOP.as_bytes()));
+    let clean = decode_output(&run_hearth(&["simulate"], SHOP_CRM_CONFIG.as_bytes()));
     assert_eq!(clean.2, Some(0), "{clean:?}");
-    let utf16 = [0xff, 0xfe].into_iter().chain(SHOP.encode_utf16().flat_map(u16::to_le_bytes)).collect();
-    for saved in [utf16, SHOP.replace('\n', "\r\n").into_bytes(), format!("\u{feff}{SHOP}").into_bytes()] {
-        assert_eq!(decode_output(&hearth(&["simulate"], &saved)), clean);
+    let utf16 = [0xff, 0xfe].into_iter().chain(SHOP_CRM_CONFIG.encode_utf16().flat_map(u16::to_le_bytes)).collect();
+    for saved in
+        [utf16, SHOP_CRM_CONFIG.replace('\n', "\r\n").into_bytes(), format!("\u{feff}{SHOP_CRM_CONFIG}").into_bytes()]
+    {
+        assert_eq!(decode_output(&run_hearth(&["simulate"], &saved)), clean);
     }
 }
 
-/// Each invalid file is rejected with an explanation.
 #[test]
 fn invalid_files_are_rejected_with_an_explanation() {
-    let truncated = &SHOP.as_bytes()[..SHOP.len() - 60];
+    let truncated = &SHOP_CRM_CONFIG.as_bytes()[..SHOP_CRM_CONFIG.len() - 60];
     for (file, expected) in [
         (&b""[..], "defines no resources"),
         (b"\x7fELF\0\0\0", "not a text file"),
@@ -82,11 +83,11 @@ fn invalid_files_are_rejected_with_an_explanation() {
         (b"<cib><configuration>", "XML is malformed or incomplete"),
         (b"primitive a Dummy\nlocation l b 1: n1\n", "2:12: unknown resource `b`"),
     ] {
-        let (stdout, stderr, code) = decode_output(&hearth(&["simulate"], file));
+        let (stdout, stderr, code) = decode_output(&run_hearth(&["simulate"], file));
         assert!(stderr.contains(expected) && code == Some(6), "{code:?}, no `{expected}` in {stderr}{stdout}");
     }
 
-    let (_, stderr, code) = decode_output(&hearth(&["simulate", "--lost", "n3"], SHOP.as_bytes()));
+    let (_, stderr, code) = decode_output(&run_hearth(&["simulate", "--lost", "n3"], SHOP_CRM_CONFIG.as_bytes()));
     assert!(stderr.contains("its nodes are: n1 n2") && code == Some(3), "{code:?} {stderr}");
 }
 
@@ -101,7 +102,7 @@ fn file_that_check_rejects_is_not_reported_as_runnable() {
         ("node n3 attributes master-db=1001", "promotion score"),
     ] {
         let (stdout, stderr, code) =
-            decode_output(&hearth(&["simulate", "--json"], format!("{SHOP}{lines}\n").as_bytes()));
+            decode_output(&run_hearth(&["simulate", "--json"], format!("{SHOP_CRM_CONFIG}{lines}\n").as_bytes()));
         assert_eq!(code, Some(0), "{stderr}");
         let hearthd = &serde_json::from_str::<Value>(&stdout).unwrap()["hearthd"];
         let reason = &hearthd["not_yet"][0];

@@ -10,11 +10,11 @@ use std::process::{Child, Command, Stdio};
 use std::sync::{Arc, Condvar, Mutex};
 use std::time::Duration;
 
-/// The maximum wait for anything that must happen.
-pub const DEADLINE: Duration = Duration::from_secs(20);
+/// The timeout for any event that a test expects.
+pub const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A mock daemon that returns the same status to all clients, and sends each change to the watching ones.
-pub struct Daemon {
+pub struct MockStatusDaemon {
     socket_dir: tempfile::TempDir,
     /// The status with its version number, and the condition variable that announces a new version.
     status: Arc<(Mutex<(u64, Status)>, Condvar)>,
@@ -22,8 +22,8 @@ pub struct Daemon {
     pub connections: Arc<Mutex<Vec<UnixStream>>>,
 }
 
-impl Daemon {
-    pub fn start(status: Status) -> Daemon {
+impl MockStatusDaemon {
+    pub fn start(status: Status) -> MockStatusDaemon {
         let socket_dir = tempfile::tempdir().expect("a directory");
         let listener = UnixListener::bind(socket_dir.path().join("control")).expect("a socket");
         let status = Arc::new((Mutex::new((0, status)), Condvar::new()));
@@ -37,7 +37,7 @@ impl Daemon {
                 std::thread::spawn(move || serve_connection(&stream, &status));
             }
         });
-        Daemon { socket_dir, status, connections }
+        MockStatusDaemon { socket_dir, status, connections }
     }
 
     /// Closes all connections, as a restart does.
@@ -56,7 +56,7 @@ impl Daemon {
     }
 
     /// Changes the status and notifies the watching clients.
-    pub fn change(&self, change: impl FnOnce(&mut Status)) {
+    pub fn update_status(&self, change: impl FnOnce(&mut Status)) {
         let mut status = self.status.0.lock().expect("nobody panicked");
         status.0 += 1;
         change(&mut status.1);
@@ -64,12 +64,12 @@ impl Daemon {
     }
 
     /// Changes the status without a notification, as happens with round-trip times and availability ratios.
-    pub fn change_silently(&self, change: impl FnOnce(&mut Status)) {
+    pub fn update_status_silently(&self, change: impl FnOnce(&mut Status)) {
         change(&mut self.status.0.lock().expect("nobody panicked").1);
     }
 
     /// Starts `hearth web` for this daemon, on a free loopback port.
-    pub fn serve(&self, clusters: &[String]) -> Server {
+    pub fn start_web_server(&self, clusters: &[String]) -> WebProcess {
         let mut command = Command::new(env!("CARGO_BIN_EXE_hearth"));
         command.args(["web", "--listen", "127.0.0.1:0"]).args(clusters).env("HEARTH_SOCKET", self.socket());
         let mut child = command.stderr(Stdio::piped()).spawn().expect("hearth runs");
@@ -79,7 +79,10 @@ impl Daemon {
             .read_line(&mut line)
             .expect("the server prints its address");
         let address = line.trim().strip_prefix("hearth: http://").and_then(|tail| tail.strip_suffix('/'));
-        Server { address: address.and_then(|address| address.parse().ok()).unwrap_or_else(|| panic!("{line}")), child }
+        WebProcess {
+            address: address.and_then(|address| address.parse().ok()).unwrap_or_else(|| panic!("{line}")),
+            child,
+        }
     }
 
     pub fn socket(&self) -> PathBuf {
@@ -88,12 +91,12 @@ impl Daemon {
 }
 
 /// A `hearth web` process, which is killed when this value is dropped.
-pub struct Server {
+pub struct WebProcess {
     pub address: SocketAddr,
     pub child: Child,
 }
 
-impl Drop for Server {
+impl Drop for WebProcess {
     fn drop(&mut self) {
         // If the process has already exited, the test has already failed because of that.
         let _ = self.child.kill();
@@ -103,11 +106,11 @@ impl Drop for Server {
 
 fn serve_connection(stream: &UnixStream, status: &(Mutex<(u64, Status)>, Condvar)) {
     for line in BufReader::new(stream).lines().map_while(Result::ok) {
-        respond(stream, serde_json::from_str(&line).expect("a request"), status);
+        answer_request(stream, serde_json::from_str(&line).expect("a request"), status);
     }
 }
 
-fn respond(mut stream: &UnixStream, request: Request, status: &(Mutex<(u64, Status)>, Condvar)) {
+fn answer_request(mut stream: &UnixStream, request: Request, status: &(Mutex<(u64, Status)>, Condvar)) {
     let mut send = |reply: &Reply| {
         let line = serde_json::to_string(reply).expect("a reply") + "\n";
         stream.write_all(line.as_bytes()).is_ok()
@@ -129,7 +132,7 @@ fn respond(mut stream: &UnixStream, request: Request, status: &(Mutex<(u64, Stat
 }
 
 /// Returns a status in which web1 runs everything, including a script with HTML markup in its name.
-pub fn status() -> Status {
+pub fn sample_status() -> Status {
     let reply = replies("healthy").remove(0);
     let Ok(Reply::Status { mut status }) = serde_json::from_str(&reply) else { panic!("no status: {reply}") };
     status.summary = "All groups run.".into();

@@ -1,17 +1,17 @@
 //! Tests that the version and the commit are shown in the right places.
 
-use super::daemon::{MockDaemon, Script, replies};
+use super::daemon::{MockBehavior, MockDaemon, replies};
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 
-fn stdout(command: &mut Command) -> String {
+fn capture_stdout(command: &mut Command) -> String {
     String::from_utf8(command.output().unwrap().stdout).unwrap()
 }
 
 #[test]
 fn both_programs_print_their_version_and_commit() {
     for (name, program) in [("hearth", env!("CARGO_BIN_EXE_hearth")), ("hearthd", env!("CARGO_BIN_EXE_hearthd"))] {
-        let text = stdout(Command::new(program).arg("--version"));
+        let text = capture_stdout(Command::new(program).arg("--version"));
         assert!(text.starts_with(&format!("{name} {}", env!("CARGO_PKG_VERSION"))), "{text}");
         assert!(text.contains(env!("HEARTH_BUILD_COMMIT")), "{text}");
     }
@@ -24,9 +24,9 @@ fn the_status_shows_the_daemons_commit_and_crm_mon_does_not() {
         ("hearth", &["status", "--json"], "\"version\": \"0.1.0\",\n  \"commit\": \"feedc0de\","),
         ("crm_mon", &["-1"], "(hearth 0.1.0)\n"),
     ] {
-        let daemon = MockDaemon::start(Script::Replies(replies("with-commit")));
+        let daemon = MockDaemon::start(MockBehavior::Replies(replies("with-commit")));
         let mut command = Command::new(env!("CARGO_BIN_EXE_hearth"));
-        let text = stdout(command.arg0(name).args(arguments).env_clear().env("HEARTH_SOCKET", daemon.socket()));
+        let text = capture_stdout(command.arg0(name).args(arguments).env_clear().env("HEARTH_SOCKET", daemon.socket()));
         assert!(text.contains(expected), "{name} {arguments:?}: {text}");
     }
 }

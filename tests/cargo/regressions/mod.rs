@@ -6,7 +6,7 @@
 //! messages and texts change, but a mismatch is printed. UPDATE_GOLDEN=1 writes the current outcome.
 
 use hearth_controller::{Input, Output, Severity};
-use hearth_recording::{Reader, Record, Replay, Step, Writer};
+use hearth_recording::{Record, RecordingReader, RecordingWriter, Replay, ReplayStep};
 use hearth_types::{ResourceId, Timestamp};
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -33,16 +33,16 @@ struct ReplayResult {
 #[derive(Default)]
 struct OutcomeLog {
     text: String,
-    began: Timestamp,
+    start_time: Timestamp,
     /// The time until which the node answers for each address.
     open_until: BTreeMap<ResourceId, Timestamp>,
-    /// The duration for which the last tick opened the address gate.
-    hold: Duration,
+    /// The duration for which the last renewal opened the address gate.
+    gate_hold_time: Duration,
 }
 
 impl OutcomeLog {
     fn push_line(&mut self, at: Timestamp, text: &str) {
-        let _ = writeln!(self.text, "{:>8} ms  {text}", at.since(self.began).as_millis());
+        let _ = writeln!(self.text, "{:>8} ms  {text}", at.since(self.start_time).as_millis());
     }
 
     /// Reports the addresses whose lease ended before `now`.
@@ -55,7 +55,7 @@ impl OutcomeLog {
         }
     }
 
-    fn add(&mut self, at: Timestamp, output: &Output) {
+    fn record_output(&mut self, at: Timestamp, output: &Output) {
         match output {
             Output::StartOp(request) => {
                 let action = format!("{:?}", request.action).to_lowercase();
@@ -64,10 +64,10 @@ impl OutcomeLog {
                 }
             }
             Output::CancelOp(_) => self.push_line(at, "an operation is cancelled"),
-            Output::GateTick { resources, decided_at, hold } => {
-                self.hold = *hold;
+            Output::GateTick { resources, decided_at, hold: gate_hold_time } => {
+                self.gate_hold_time = *gate_hold_time;
                 for resource in resources.iter() {
-                    if self.open_until.insert(resource.clone(), *decided_at + *hold).is_none() {
+                    if self.open_until.insert(resource.clone(), *decided_at + *gate_hold_time).is_none() {
                         self.push_line(at, &format!("answers for {resource}"));
                     }
                 }
@@ -95,20 +95,20 @@ impl OutcomeLog {
 fn replay_recording(bytes: &[u8]) -> Result<ReplayResult, String> {
     let mut replay = Replay::new(bytes).map_err(|error| error.to_string())?;
     let mut result = ReplayResult::default();
-    let mut outcome = OutcomeLog { began: replay.now(), ..OutcomeLog::default() };
+    let mut outcome = OutcomeLog { start_time: replay.now(), ..OutcomeLog::default() };
 
-    while let Some(Step { at, input, outputs, matches_recording, number }) =
+    while let Some(ReplayStep { at, input, outputs, matches_recording, input_number }) =
         replay.step().map_err(|error| error.to_string())?
     {
         if let Input::IdleBatch(batch) = *input
-            && let Some(at) = batch.ticked_at
+            && let Some(at) = batch.gate_ticked_at
         {
-            outcome.open_until.values_mut().for_each(|until| *until = at + outcome.hold);
+            outcome.open_until.values_mut().for_each(|until| *until = at + outcome.gate_hold_time);
         }
         outcome.expire_addresses(at);
-        outputs.iter().for_each(|output| outcome.add(at, output));
+        outputs.iter().for_each(|output| outcome.record_output(at, output));
         if !matches_recording {
-            result.first_mismatch.get_or_insert(number);
+            result.first_mismatch.get_or_insert(input_number);
         }
         result.outputs.push(format!("{outputs:?}"));
     }
@@ -124,7 +124,7 @@ fn replay_recording(bytes: &[u8]) -> Result<ReplayResult, String> {
     Ok(result)
 }
 
-fn recordings() -> Vec<PathBuf> {
+fn list_recordings() -> Vec<PathBuf> {
     let mut files: Vec<_> = std::fs::read_dir(recordings_dir()).unwrap().map(|entry| entry.unwrap().path()).collect();
     files.retain(|file| file.extension().is_some_and(|extension| extension == "rec"));
     files.sort();
@@ -165,7 +165,7 @@ fn check_recording(name: &str, bytes: &[u8], expected: Option<&str>) -> Result<R
 #[test]
 fn every_recording_reproduces_its_golden_outcome() {
     let update = std::env::var_os("UPDATE_GOLDEN").is_some();
-    let (mut failures, files) = (String::new(), recordings());
+    let (mut failures, files) = (String::new(), list_recordings());
     assert!(!files.is_empty());
 
     for file in files {
@@ -187,7 +187,7 @@ fn every_recording_reproduces_its_golden_outcome() {
 /// Records the same inputs again, with the outputs of the current version.
 fn rerecord(bytes: &[u8]) -> Vec<u8> {
     let mut replay = Replay::new(bytes).unwrap();
-    let mut writer = Writer::new(Vec::new(), replay.head().unwrap()).unwrap();
+    let mut writer = RecordingWriter::new(Vec::new(), replay.head().unwrap()).unwrap();
     while let Some(step) = replay.step().unwrap() {
         writer.write_input(step.at, &step.input, &step.outputs).unwrap();
     }
@@ -197,9 +197,9 @@ fn rerecord(bytes: &[u8]) -> Vec<u8> {
 
 /// Returns a copy of the recording without the inputs in the range `omitted`.
 fn without_inputs(bytes: &[u8], omitted: Range<u64>) -> Vec<u8> {
-    let mut items = Reader::new(bytes).unwrap();
+    let mut items = RecordingReader::new(bytes).unwrap();
     let Some(Ok(Record::Head(head))) = items.next() else { panic!("no head") };
-    let mut writer = Writer::new(Vec::new(), &head).unwrap();
+    let mut writer = RecordingWriter::new(Vec::new(), &head).unwrap();
     for (item, number) in items.zip(1..) {
         let Record::Input { at, bytes, checksum, .. } = item.unwrap() else { panic!("not an input") };
         if !omitted.contains(&number) {

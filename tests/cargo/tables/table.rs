@@ -105,7 +105,7 @@ pub fn aligned(rows: &[Vec<String>]) -> String {
 pub struct Cells(BTreeMap<String, BTreeMap<String, Vec<String>>>);
 
 impl Cells {
-    /// Records one outcome.
+    /// Records one outcome of `event` in `state`. Duplicates are ignored.
     pub fn note(&mut self, state: &str, event: &str, outcome: String) {
         let outcomes = self.0.entry(state.to_owned()).or_default().entry(event.to_owned()).or_default();
         if let Err(index) = outcomes.binary_search(&outcome) {

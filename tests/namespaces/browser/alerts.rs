@@ -1,13 +1,13 @@
 //! The metrics of a real pair, checked by promtool and evaluated with the shipped alert rules.
 
-use crate::pair::{FENCING, NODES, Pair, SHOP, owners};
+use crate::pair::{FENCING_CONFIG, NODES, SHOP_GROUP_ID, WebPair, group_owners};
 use serde_json::{Value, json};
 use std::fs::File;
 use std::process::Command;
 
 /// Asserts that exactly these alerts would fire if the metrics of the nodes stayed as they are for 15 minutes.
 #[track_caller]
-fn expect_alerts(pair: &Pair, nodes: &[(&str, &str)], alerts: &[&str]) {
+fn expect_alerts(pair: &WebPair, nodes: &[(&str, &str)], alerts: &[&str]) {
     let directory = tempfile::tempdir().unwrap();
     let promtool = |arguments: &[&str], input: &str| {
         let path = directory.path().join("input");
@@ -20,7 +20,7 @@ fn expect_alerts(pair: &Pair, nodes: &[(&str, &str)], alerts: &[&str]) {
 
     let (mut series, mut scraped) = (Vec::new(), String::new());
     for (node, awaited_line) in nodes {
-        let metrics = pair.metrics(node, awaited_line);
+        let metrics = pair.wait_for_metrics(node, awaited_line);
         assert_eq!(promtool(&["check", "metrics"], &metrics), Ok(()));
         let samples = metrics.lines().filter(|line| !line.starts_with('#')).filter_map(|line| line.rsplit_once(' '));
         for (name, value) in samples {
@@ -48,8 +48,8 @@ fn expect_alerts(pair: &Pair, nodes: &[(&str, &str)], alerts: &[&str]) {
     }
 }
 
-fn start_pair() -> Pair {
-    let pair = Pair::start(FENCING);
+fn start_pair() -> WebPair {
+    let pair = WebPair::start(FENCING_CONFIG);
     NODES.into_iter().for_each(|node| pair.start_web_server(node));
     pair
 }
@@ -59,8 +59,8 @@ fn start_pair() -> Pair {
 #[ignore = "needs Chromium: ./run browser"]
 fn planned_work_raises_no_alert() {
     let pair = start_pair();
-    let no_failover = format!("hearth_failovers_total{{group=\"{SHOP}\"}} 0");
-    let shop_is_down = format!("hearth_group_running{{group=\"{SHOP}\"}} 0");
+    let no_failover = format!("hearth_failovers_total{{group=\"{SHOP_GROUP_ID}\"}} 0");
+    let shop_is_down = format!("hearth_group_running{{group=\"{SHOP_GROUP_ID}\"}} 0");
     let run_step = |command: &str, line: &str| {
         pair.cluster.run_command("web1", &command.split(' ').collect::<Vec<_>>()).unwrap();
         expect_alerts(&pair, &NODES.map(|node| (node, line)), &[]);
@@ -79,7 +79,7 @@ fn planned_work_raises_no_alert() {
 
     pair.cluster.run_command("web1", &["stop"]).unwrap();
     expect_alerts(&pair, &[("web1", "hearth_stopped 1"), ("web2", "hearth_node_stopped{node=\"web1\"} 1")], &[]);
-    pair.metrics("web2", &no_failover);
+    pair.wait_for_metrics("web2", &no_failover);
     pair.cluster.run_command("web2", &["stop"]).unwrap();
     expect_alerts(&pair, &NODES.map(|node| (node, "hearth_stopped 1")), &[]);
 
@@ -93,7 +93,7 @@ fn planned_work_raises_no_alert() {
 #[ignore = "needs Chromium: ./run browser"]
 fn faults_are_counted_and_raise_alerts() {
     let mut pair = start_pair();
-    let failovers = |count: u32| format!("hearth_failovers_total{{group=\"{SHOP}\"}} {count}");
+    let failovers = |count: u32| format!("hearth_failovers_total{{group=\"{SHOP_GROUP_ID}\"}} {count}");
     let failed_starts = "hearth_resource_failures_total{resource=\"nginx\",action=\"start\"} 1";
 
     pair.run("web1", &["touch", "/run/nginx.broken"]);
@@ -104,22 +104,22 @@ fn faults_are_counted_and_raise_alerts() {
     pair.cluster.run_command("web1", &["clear"]).unwrap();
     pair.cluster.run_command("web1", &["failback"]).unwrap();
     pair.wait_for_status("web2", "shop is back", |status| {
-        status.failures.is_empty() && owners(status) == NODES.map(Some)
+        status.failures.is_empty() && group_owners(status) == NODES.map(Some)
     });
     expect_alerts(&pair, &NODES.map(|node| (node, failed_starts)), &[]);
 
     pair.run("web2", &["touch", "/run/pdu.broken"]);
     pair.cut_power("web1");
-    pair.metrics("web2", "hearth_fences_total{node=\"web1\",result=\"failure\"} 1");
+    pair.wait_for_metrics("web2", "hearth_fences_total{node=\"web1\",result=\"failure\"} 1");
     pair.run("web2", &["rm", "/run/pdu.broken"]);
-    pair.metrics("web2", "hearth_fences_total{node=\"web1\",result=\"success\"} 1");
+    pair.wait_for_metrics("web2", "hearth_fences_total{node=\"web1\",result=\"success\"} 1");
     expect_alerts(&pair, &[("web2", &failovers(2))], &["HearthDegraded", "HearthLinkDown"]);
 
     // The last outage lasted longer than the deadtime of 3 s.
     pair.wait_for_status("web2", "the outage is in the histogram", |status| {
         let mut histograms = status.counters.iter().flat_map(|counters| &counters.outages);
         histograms.any(|histogram| {
-            histogram.group == SHOP && histogram.count > histogram.buckets[3] && histogram.buckets[3] > 0
+            histogram.group == SHOP_GROUP_ID && histogram.count > histogram.buckets[3] && histogram.buckets[3] > 0
         })
     });
 }

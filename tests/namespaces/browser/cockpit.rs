@@ -1,7 +1,7 @@
 //! Tests the Cockpit page, installed as its package does it, in Debian's Cockpit on a node of a real pair.
 
 use crate::driver::Browser;
-use crate::pair::{Pair, SHOP, owners};
+use crate::pair::{SHOP_GROUP_ID, WebPair, group_owners};
 use hearth_control::Status;
 use hearth_lab::Cluster;
 use std::path::Path;
@@ -10,24 +10,25 @@ use std::process::Command;
 /// A pair, and a browser window that shows the Cockpit page of web1.
 struct CockpitSession {
     browser: Browser,
-    pair: Pair,
+    pair: WebPair,
 }
 
 impl CockpitSession {
     fn open() -> CockpitSession {
-        let pair = Pair::start("unfenced_takeover no\n");
+        let pair = WebPair::start("unfenced_takeover no\n");
         CockpitSession { browser: start_cockpit(&pair.cluster, Path::new(env!("CARGO_BIN_EXE_hearth"))), pair }
     }
 
     /// Clicks a button, and waits for the confirmation dialog.
     fn click(&self, title: &str, label: &str) {
-        let button = button(title, label);
+        let button = button_expression(title, label);
         self.browser
             .wait_until(&format!("{button}?.click() === undefined && document.getElementById('question').open"));
     }
 
-    /// Clicks a button and confirms. Waits until the command has ended with the given class of result.
-    fn run(&self, title: &str, label: &str, result: &str) {
+    /// Clicks a button and confirms the dialog. Waits until the command has finished and its result has the CSS class
+    /// `result`.
+    fn click_and_confirm(&self, title: &str, label: &str, result: &str) {
         self.click(title, label);
         self.browser.wait_until(
             "(document.getElementById('result').className = '', document.getElementById('yes').click(), true)",
@@ -37,14 +38,14 @@ impl CockpitSession {
 
     /// Runs a command that must succeed, and waits until the status shows its effect.
     fn run_and_wait(&self, title: &str, label: &str, condition: impl FnMut(&Status) -> bool) {
-        self.run(title, label, "good");
+        self.click_and_confirm(title, label, "good");
         self.pair.wait_for_status("web1", &format!("{label} {title}"), condition);
     }
 }
 
 /// Returns a JavaScript expression for a button in the card or resource row with this title. An empty title selects a
 /// button outside all cards.
-fn button(title: &str, label: &str) -> String {
+fn button_expression(title: &str, label: &str) -> String {
     format!(
         "[...document.querySelectorAll('main button')].find((it) => it.innerText == {label:?} \
          && (it.closest('li')?.querySelector('h3, span').innerText ?? '') == {title:?})"
@@ -81,17 +82,17 @@ fn is_in_maintenance(status: &Status, name: &str) -> bool {
 #[ignore = "needs Chromium: ./run browser"]
 fn groups_are_moved_cleared_and_put_into_maintenance() {
     let session = CockpitSession::open();
-    session.run_and_wait("shop", "Move away", |status| owners(status) == [Some("web2"), Some("web2")]);
-    session.run_and_wait("mail", "Move to web1", |status| owners(status) == [Some("web2"), Some("web1")]);
-    session.run_and_wait("", "Fail back", |status| owners(status) == [Some("web1"), Some("web2")]);
+    session.run_and_wait("shop", "Move away", |status| group_owners(status) == [Some("web2"), Some("web2")]);
+    session.run_and_wait("mail", "Move to web1", |status| group_owners(status) == [Some("web2"), Some("web1")]);
+    session.run_and_wait("", "Fail back", |status| group_owners(status) == [Some("web1"), Some("web2")]);
 
     session.pair.run("web1", &["rm", "/run/nginx"]);
     session.pair.wait_for_status("web1", "nginx has been recovered", |status| {
-        !status.failures.is_empty() && owners(status)[0].is_some()
+        !status.failures.is_empty() && group_owners(status)[0].is_some()
     });
     session.run_and_wait("shop", "Clear failures", |status| status.failures.is_empty());
 
-    for (title, id, scope) in [("shop", SHOP, ""), ("web2", "web2", ""), ("", "all", "cluster ")] {
+    for (title, id, scope) in [("shop", SHOP_GROUP_ID, ""), ("web2", "web2", ""), ("", "all", "cluster ")] {
         session.run_and_wait(title, &format!("Begin {scope}maintenance"), |status| is_in_maintenance(status, id));
         session.run_and_wait(title, &format!("End {scope}maintenance"), |status| !is_in_maintenance(status, id));
     }
@@ -108,17 +109,17 @@ fn a_resource_is_stopped_started_and_restarted() {
     session.click("postgresql", "Stop");
     session.browser.wait_until("document.getElementById('question').innerText.includes('also stops nginx') && document.activeElement.id == 'no'");
     session.browser.screenshot("cockpit-dialog");
-    session.browser.press("Enter");
+    session.browser.press_key("Enter");
     session.browser.wait_until("!document.getElementById('question').open");
 
-    session.run("nginx", "Stop", "good");
+    session.click_and_confirm("nginx", "Stop", "good");
     let is_running = |service: &str| run_files().lines().any(|name| name == service);
     assert!(!is_running("nginx") && is_running("postgresql"), "{}", run_files());
-    session.browser.wait_until(&format!("{}.disabled", button("nginx", "Restart")));
+    session.browser.wait_until(&format!("{}.disabled", button_expression("nginx", "Restart")));
     session.browser.screenshot("cockpit");
 
-    session.run("nginx", "Start", "good");
-    session.run("nginx", "Restart", "good");
+    session.click_and_confirm("nginx", "Start", "good");
+    session.click_and_confirm("nginx", "Restart", "good");
     assert_eq!((start_count("postgresql"), start_count("nginx")), (before.0, before.1 + 2));
 }
 
@@ -127,9 +128,9 @@ fn a_resource_is_stopped_started_and_restarted() {
 fn a_node_is_put_in_standby_unless_it_is_the_last_one() {
     let session = CockpitSession::open();
     session.run_and_wait("web2", "Put in standby", |status| {
-        status.nodes[1].standby && owners(status) == [Some("web1"), Some("web1")]
+        status.nodes[1].standby && group_owners(status) == [Some("web1"), Some("web1")]
     });
-    session.run("web1", "Put in standby", "bad");
+    session.click_and_confirm("web1", "Put in standby", "bad");
     session.run_and_wait("web2", "End standby", |status| status.nodes.iter().all(|node| !node.standby));
 }
 
@@ -138,7 +139,7 @@ fn a_node_is_put_in_standby_unless_it_is_the_last_one() {
 fn dangerous_buttons_are_red_and_a_confirmed_power_off_allows_the_failover() {
     let mut session = CockpitSession::open();
     session.pair.cut_power("web2");
-    session.pair.wait_for_status("web1", "mail is blocked", |status| owners(status)[1].is_none());
+    session.pair.wait_for_status("web1", "mail is blocked", |status| group_owners(status)[1].is_none());
 
     for (title, label, property, is_red) in [
         ("web2", "Confirm power-off", "backgroundColor", true),
@@ -150,10 +151,10 @@ fn dangerous_buttons_are_red_and_a_confirmed_power_off_allows_the_failover() {
         session.browser.wait_until(&format!(
             "[{}].filter(Boolean).map((it) => getComputedStyle(it).{property}.match(/\\d+/g)) \
              .some(([red, green]) => red > 2 * green == {is_red})",
-            button(title, label)
+            button_expression(title, label)
         ));
     }
 
     session.browser.screenshot("cockpit-lost-node");
-    session.run_and_wait("web2", "Confirm power-off", |status| owners(status) == [Some("web1"), Some("web1")]);
+    session.run_and_wait("web2", "Confirm power-off", |status| group_owners(status) == [Some("web1"), Some("web1")]);
 }

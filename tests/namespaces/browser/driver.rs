@@ -11,7 +11,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 /// The timeout for every condition and request.
-const TIMEOUT: Duration = Duration::from_secs(60);
+const BROWSER_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// One browser window, which is closed when this value is dropped.
 pub struct Browser {
@@ -63,13 +63,13 @@ impl Browser {
         while self.post("/execute/sync", &json!({"script": format!("return {expression}"), "args": []})) != json!(true)
         {
             let text = || self.post("/execute/sync", &json!({"script": "return document.body.innerText", "args": []}));
-            assert!(started_at.elapsed() < TIMEOUT, "timed out waiting for: {expression}\n{}", text());
+            assert!(started_at.elapsed() < BROWSER_TIMEOUT, "timed out waiting for: {expression}\n{}", text());
             std::thread::sleep(Duration::from_millis(50));
         }
     }
 
     /// Presses and releases a key, which must be `Enter` or `Tab`.
-    pub fn press(&self, key: &str) {
+    pub fn press_key(&self, key: &str) {
         let (code, text) = if key == "Enter" { (13, "\r") } else { (9, "") };
         let key = json!({"type": "keyDown", "key": key, "code": key, "windowsVirtualKeyCode": code, "text": text});
         self.cdp_command("Input.dispatchKeyEvent", &key);
@@ -114,7 +114,7 @@ impl Browser {
 
     fn post(&self, path: &str, body: &Value) -> Value {
         let mut stream = self.connect();
-        stream.set_read_timeout(Some(TIMEOUT)).expect("the timeout is set");
+        stream.set_read_timeout(Some(BROWSER_TIMEOUT)).expect("the timeout is set");
         let (body, session) = (body.to_string(), &self.session);
         write!(
             stream,

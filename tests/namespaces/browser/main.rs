@@ -16,28 +16,28 @@ mod site;
 use driver::Browser;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use site::{Daemon, Server, status};
+use site::{MockStatusDaemon, WebProcess, sample_status};
 
-const DESKTOP: (u32, u32) = (1200, 900);
+const DESKTOP_SCREEN: (u32, u32) = (1200, 900);
 
-fn send_signal(server: &Server, signal: Signal) {
+fn send_signal(server: &WebProcess, signal: Signal) {
     kill(Pid::from_raw(server.child.id() as i32), signal).expect("the server is running");
 }
 
 #[test]
 #[ignore = "needs Chromium: ./run browser"]
 fn live_update_shows_a_failover_and_keeps_the_keyboard_focus() {
-    let daemon = Daemon::start(status());
-    let server = daemon.serve(&[]);
-    let browser = Browser::open(DESKTOP, &format!("http://{}/", server.address));
+    let daemon = MockStatusDaemon::start(sample_status());
+    let server = daemon.start_web_server(&[]);
+    let browser = Browser::open(DESKTOP_SCREEN, &format!("http://{}/", server.address));
     browser.wait_until("document.querySelector('#groups .state').innerText == 'running on web1'");
 
     // The first focusable element is the details toggle of the first group.
-    browser.press("Tab");
-    browser.press("Enter");
+    browser.press_key("Tab");
+    browser.press_key("Enter");
     browser.wait_until("document.querySelector('#groups details').open");
 
-    daemon.change(|status| status.groups[0].node = Some("web2".into()));
+    daemon.update_status(|status| status.groups[0].node = Some("web2".into()));
     browser.wait_until("document.querySelector('#groups .state').innerText == 'running on web2'");
     browser.wait_until("document.querySelector('#groups details').open");
     browser.wait_until("document.activeElement == document.querySelector('#groups summary')");
@@ -47,9 +47,9 @@ fn live_update_shows_a_failover_and_keeps_the_keyboard_focus() {
 #[test]
 #[ignore = "needs Chromium: ./run browser"]
 fn page_reports_a_lost_connection_to_a_silent_node() {
-    let daemon = Daemon::start(status());
-    let server = daemon.serve(&[]);
-    let browser = Browser::open(DESKTOP, &format!("http://{}/", server.address));
+    let daemon = MockStatusDaemon::start(sample_status());
+    let server = daemon.start_web_server(&[]);
+    let browser = Browser::open(DESKTOP_SCREEN, &format!("http://{}/", server.address));
     browser.wait_until("document.title.startsWith('Healthy')");
 
     send_signal(&server, Signal::SIGSTOP);
@@ -62,10 +62,10 @@ fn page_reports_a_lost_connection_to_a_silent_node() {
 #[test]
 #[ignore = "needs Chromium: ./run browser"]
 fn long_names_with_markup_are_escaped_and_fit_a_narrow_screen() {
-    let mut long_status = status();
+    let mut long_status = sample_status();
     long_status.groups[0].id = "<b id=planted>site</b>".repeat(9);
-    let daemon = Daemon::start(long_status);
-    let server = daemon.serve(&[]);
+    let daemon = MockStatusDaemon::start(long_status);
+    let server = daemon.start_web_server(&[]);
     let browser = Browser::open((360, 740), &format!("http://{}/", server.address));
 
     browser.wait_until("document.querySelector('#groups h3').innerText.startsWith('<b id=planted>')");

@@ -1,14 +1,14 @@
 //! The page of `hearth web` on a real pair, on a laptop screen. Screenshots go to target/tmp/screenshots.
 
 use crate::driver::Browser;
-use crate::pair::{FENCING, NODES, Pair};
+use crate::pair::{FENCING_CONFIG, NODES, WebPair};
 
-const LAPTOP: (u32, u32) = (1366, 768);
+const LAPTOP_SCREEN: (u32, u32) = (1366, 768);
 const VISIBLE_EVENTS: &str = "[...document.querySelectorAll('#events li')].filter((it) => it.offsetParent)";
 
-fn open_page(pair: &Pair) -> Browser {
+fn open_page(pair: &WebPair) -> Browser {
     pair.start_web_server("web2");
-    Browser::open_on_host(pair.cluster.lab.host("web2").unwrap(), LAPTOP, "http://127.0.0.1:6694/")
+    Browser::open_on_host(pair.cluster.lab.host("web2").unwrap(), LAPTOP_SCREEN, "http://127.0.0.1:6694/")
 }
 
 /// Waits until the card with this title matches a regular expression.
@@ -29,7 +29,7 @@ fn expect_one_screen(browser: &Browser, screenshot: &str) {
 #[test]
 #[ignore = "needs Chromium: ./run browser"]
 fn a_healthy_pair_and_its_failover_fit_one_screen() {
-    let mut pair = Pair::start(FENCING);
+    let mut pair = WebPair::start(FENCING_CONFIG);
     let browser = open_page(&pair);
 
     browser.wait_until("document.title.startsWith('Healthy')");
@@ -50,11 +50,11 @@ fn a_healthy_pair_and_its_failover_fit_one_screen() {
 #[test]
 #[ignore = "needs Chromium: ./run browser"]
 fn a_failed_start_names_the_service_and_the_error() {
-    let pair = Pair::start(FENCING);
+    let pair = WebPair::start(FENCING_CONFIG);
     let browser = open_page(&pair);
 
     NODES.into_iter().for_each(|node| _ = pair.run(node, &["touch", "/run/nginx.broken"]));
-    pair.cluster.hearth("web1", &["resource", "restart", "nginx"]).unwrap();
+    pair.cluster.run_hearth("web1", &["resource", "restart", "nginx"]).unwrap();
 
     browser.wait_until(
         "/start failed on web2.*Address already in use/.test(document.getElementById('attention').innerText)",
@@ -67,7 +67,7 @@ fn a_failed_start_names_the_service_and_the_error() {
 #[test]
 #[ignore = "needs Chromium: ./run browser"]
 fn the_timeline_is_filtered_and_keeps_its_filter_across_updates() {
-    let pair = Pair::start(FENCING);
+    let pair = WebPair::start(FENCING_CONFIG);
     let browser = open_page(&pair);
     let expect_events = |test: &str| browser.wait_until(&format!("((rows) => {test})({VISIBLE_EVENTS})"));
     let click = |id: &str| browser.wait_until(&format!("document.getElementById('{id}').click() === undefined"));

@@ -1,7 +1,7 @@
 //! A real pair, web1 and web2, with the groups shop and mail, whose services the tests can break.
 
 use hearth_control::Status;
-use hearth_lab::{Cluster, ConfigFiles, Helper, Programs};
+use hearth_lab::{Cluster, ConfigFiles, HelperCommand, Programs};
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
@@ -10,16 +10,17 @@ use std::time::{Duration, Instant};
 pub const TIMEOUT: Duration = Duration::from_secs(30);
 pub const NODES: [&str; 2] = ["web1", "web2"];
 /// The id of the group shop.
-pub const SHOP: &str = "10.77.0.50/24/eth0";
+pub const SHOP_GROUP_ID: &str = "10.77.0.50/24/eth0";
 
 /// Lines of ha.cf for a fence device that always succeeds, unless `/run/pdu.broken` exists.
-pub const FENCING: &str = "timeout fence 2s\n\
+pub const FENCING_CONFIG: &str = "timeout fence 2s\n\
                            stonith_host web1 /mnt/ha.d/resource.d/fence_pdu pcmk_host_list=web2\n\
                            stonith_host web2 /mnt/ha.d/resource.d/fence_pdu pcmk_host_list=web1\n";
-const PDU: &str = "#!/bin/sh\ngrep -Eq '^action=(off|reboot)' || exit 0\nsleep 0.4\n[ ! -e /run/pdu.broken ]\n";
+const PDU_AGENT_SCRIPT: &str =
+    "#!/bin/sh\ngrep -Eq '^action=(off|reboot)' || exit 0\nsleep 0.4\n[ ! -e /run/pdu.broken ]\n";
 
 /// A service that is running while `/run/NAME` exists. It logs each start, and fails to start if `/run/NAME.broken` exists.
-const SERVICE: &str = r#"#!/bin/sh
+const SERVICE_SCRIPT: &str = r#"#!/bin/sh
 file=/run/${0##*/}
 case $1 in
 start) [ ! -e "$file.broken" ] || { echo 'bind() to 0.0.0.0:80 failed (98: Address already in use)' >&2; exit 1; }
@@ -29,40 +30,40 @@ status) [ -e "$file" ] && echo running || { echo stopped; exit 3; } ;;
 esac
 "#;
 
-pub struct Pair {
+pub struct WebPair {
     pub cluster: Cluster,
 }
 
-impl Pair {
+impl WebPair {
     /// Starts both nodes with these additional lines in ha.cf, and waits until each is running its own group.
-    pub fn start(ha_cf: &str) -> Pair {
+    pub fn start(ha_cf: &str) -> WebPair {
         let hearth = PathBuf::from(env!("CARGO_BIN_EXE_hearth"));
-        let helper = Helper { program: hearth.with_file_name("hearth-labhost"), args: Vec::new() };
+        let helper = HelperCommand { program: hearth.with_file_name("hearth-labhost"), args: Vec::new() };
         let programs = Programs { hearthd: env!("CARGO_BIN_EXE_hearthd").into(), hearth, helper };
 
-        let services = ["postgresql", "nginx", "postfix"].map(|name| (name.into(), SERVICE.into()));
+        let services = ["postgresql", "nginx", "postfix"].map(|name| (name.into(), SERVICE_SCRIPT.into()));
         let files = ConfigFiles {
             // Browsers keep the processors busy, hence the long deadtime.
             ha_cf: format!(
                 "keepalive 100ms\nwarntime 1500ms\ndeadtime 3s\ninitdead 20s\nmonitor 200ms\nauto_failback off\n{ha_cf}"
             ),
             haresources: format!(
-                "web1 name::shop {SHOP} postgresql nginx\nweb2 name::mail 10.77.0.51/24/eth0 postfix\n"
+                "web1 name::shop {SHOP_GROUP_ID} postgresql nginx\nweb2 name::mail 10.77.0.51/24/eth0 postfix\n"
             ),
-            scripts: services.into_iter().chain([("fence_pdu".into(), PDU.into())]).collect(),
+            scripts: services.into_iter().chain([("fence_pdu".into(), PDU_AGENT_SCRIPT.into())]).collect(),
             ..ConfigFiles::default()
         };
 
         let cluster = Cluster::new(&programs, Path::new(env!("CARGO_TARGET_TMPDIR")), &NODES, &files).unwrap();
         NODES.into_iter().for_each(|name| cluster.start(name).unwrap());
-        let pair = Pair { cluster };
+        let pair = WebPair { cluster };
 
         pair.wait_for_status("web1", "both have joined", |status| status.health == "ok");
         // The node that started first may have started both groups.
         pair.cluster.run_command("web1", &["failback"]).unwrap();
         for node in NODES {
             pair.wait_for_status(node, "each runs its own group", |status| {
-                status.availability.len() == 2 && owners(status) == NODES.map(Some)
+                status.availability.len() == 2 && group_owners(status) == NODES.map(Some)
             });
         }
         pair
@@ -87,11 +88,11 @@ impl Pair {
     pub fn start_web_server(&self, node: &str) {
         let log = self.cluster.lab.host_dir(node).join("log/web.log");
         self.cluster.lab.host(node).unwrap().spawn_detached(&[env!("CARGO_BIN_EXE_hearth"), "web"], &[], &log).unwrap();
-        self.metrics(node, "hearth_up 1");
+        self.wait_for_metrics(node, "hearth_up 1");
     }
 
     /// Returns the metrics of a node as soon as they contain `line`.
-    pub fn metrics(&self, node: &str, line: &str) -> String {
+    pub fn wait_for_metrics(&self, node: &str, line: &str) -> String {
         let started_at = Instant::now();
         loop {
             let response = self.cluster.lab.host(node).unwrap().in_network(|| {
@@ -110,6 +111,6 @@ impl Pair {
 }
 
 /// Returns the node on which each group is running.
-pub fn owners(status: &Status) -> Vec<Option<&str>> {
+pub fn group_owners(status: &Status) -> Vec<Option<&str>> {
     status.groups.iter().map(|group| group.node.as_deref().filter(|_| group.state == "started")).collect()
 }

@@ -5,7 +5,7 @@ use hearth_lab::{ConfigFiles, now};
 
 /// A fence agent that describes its actions in metadata, like those of fence-agents. For node a, `status` exits with
 /// `STATUS`: 0 means on, and 2 means off.
-const AGENT: &str = r#"#!/bin/sh
+const FENCE_AGENT_SCRIPT: &str = r#"#!/bin/sh
 while read -r line; do
     case $line in action=*) action=${line#action=} ;; port=*) port=${line#port=} ;; esac
 done
@@ -17,8 +17,8 @@ status) [ "$port" != a ] || exit STATUS ;;
 esac
 "#;
 
-const THREE: [&str; 3] = ["a", "b", "c"];
-const TWO: [&str; 2] = ["a", "b"];
+const THREE_NODES: [&str; 3] = ["a", "b", "c"];
+const TWO_NODES: [&str; 2] = ["a", "b"];
 
 /// Starts the daemons on all hosts except a. Returns the test bed and the start time.
 fn start_all_except_a(names: &[&'static str], extra_ha_cf: &str, power_status: &str) -> (Testbed, u64) {
@@ -28,7 +28,7 @@ fn start_all_except_a(names: &[&'static str], extra_ha_cf: &str, power_status: &
     files.ha_cf.push_str(&format!(
         "stonith_host * /mnt/ha.d/resource.d/fence_lab pcmk_host_list={host_list}\n{extra_ha_cf}\n"
     ));
-    files.scripts.push(("fence_lab".into(), AGENT.replace("STATUS", power_status)));
+    files.scripts.push(("fence_lab".into(), FENCE_AGENT_SCRIPT.replace("STATUS", power_status)));
 
     let (testbed, from) = (Testbed::new(names, files, ECHO_PORT), now());
     names[1..].iter().for_each(|name| testbed.cluster.start(name).unwrap());
@@ -38,7 +38,10 @@ fn start_all_except_a(names: &[&'static str], extra_ha_cf: &str, power_status: &
 #[test]
 #[ignore = "needs root: ./run test"]
 fn startup_does_not_wait_for_a_node_that_is_powered_off() {
-    let cases = [("two of three", &THREE[..], ""), ("one of two with `wait_for_all no`", &TWO[..], "wait_for_all no")];
+    let cases = [
+        ("two of three", &THREE_NODES[..], ""),
+        ("one of two with `wait_for_all no`", &TWO_NODES[..], "wait_for_all no"),
+    ];
     for (description, names, extra_ha_cf) in cases {
         measure_fault(
             &format!("37 start of {description}, a device calls the last off: served after"),
@@ -56,10 +59,10 @@ fn startup_does_not_wait_for_a_node_that_is_powered_off() {
 #[test]
 #[ignore = "needs root: ./run test"]
 fn startup_waits_for_a_node_that_is_powered_on() {
-    for (names, extra_ha_cf) in [(&THREE[..], ""), (&TWO[..], "wait_for_all no")] {
+    for (names, extra_ha_cf) in [(&THREE_NODES[..], ""), (&TWO_NODES[..], "wait_for_all no")] {
         let (testbed, from) = start_all_except_a(names, extra_ha_cf, "0");
         let to = testbed.observe_for(4 * DEADTIME);
-        if !testbed.observer.ownership(from, to).sequence().is_empty() {
+        if !testbed.observer.ownership(from, to).owner_sequence().is_empty() {
             testbed.fail("the address was started before the last node had joined");
         }
 
@@ -75,13 +78,13 @@ fn explicit_initdead_is_not_shortened_by_a_tiebreaker_or_fence_device() {
     let tiebreaker = || {
         let mut files = ConfigFiles { haresources: ADDRESS_LINE.into(), ..ConfigFiles::default() };
         files.ha_cf = files.ha_cf.replace("initdead 2s", "initdead 4s") + "ping 10.77.0.1\ntiebreaker ping\n";
-        let (mut testbed, from) = (Testbed::new(&TWO, files, ECHO_PORT), now());
+        let (mut testbed, from) = (Testbed::new(&TWO_NODES, files, ECHO_PORT), now());
         testbed.cluster.lab.power_off("a").unwrap();
         testbed.cluster.start("b").unwrap();
         (testbed, from)
     };
 
-    let reported_off = || start_all_except_a(&TWO, "wait_for_all no\ninitdead 4s", "2");
+    let reported_off = || start_all_except_a(&TWO_NODES, "wait_for_all no\ninitdead 4s", "2");
     for start in [&tiebreaker as &dyn Fn() -> (Testbed, u64), &reported_off] {
         let (testbed, from) = start();
         if testbed.wait_until_served_by("b", from) - from < ms(4000) {

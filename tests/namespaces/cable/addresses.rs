@@ -5,12 +5,12 @@ use crate::testbed::{ADDRESS_LINE, ECHO_PORT, TIMEOUT, Testbed};
 use hearth_lab::{ConfigFiles, Net, now, wait_until};
 use std::time::Duration;
 
-fn sh(testbed: &Testbed, node: &str, script: &str) -> String {
+fn run_shell(testbed: &Testbed, node: &str, script: &str) -> String {
     testbed.cluster.lab.host(node).unwrap().run(&["sh", "-c", script]).unwrap()
 }
 
 fn has_address(testbed: &Testbed, node: &str, ip: &str) -> bool {
-    sh(testbed, node, "ip -o addr").contains(&format!(" {ip}/"))
+    run_shell(testbed, node, "ip -o addr").contains(&format!(" {ip}/"))
 }
 
 fn wait_for(testbed: &Testbed, description: &str, condition: impl Fn() -> bool) {
@@ -35,8 +35,8 @@ fn start_both(testbed: &Testbed) -> (&'static str, &'static str) {
 #[ignore = "needs root: ./run test"]
 fn address_left_by_another_program_is_not_duplicated() {
     let testbed = new_pair("a 10.77.0.50/24/eth0\na IPv6addr::fd77::50/64/eth0\n");
-    sh(&testbed, "b", "ip addr add 10.77.0.50/32 dev eth1 valid_lft 300 preferred_lft 300");
-    sh(&testbed, "b", "ip addr add fd77::50/64 dev eth1 nodad");
+    run_shell(&testbed, "b", "ip addr add 10.77.0.50/32 dev eth1 valid_lft 300 preferred_lft 300");
+    run_shell(&testbed, "b", "ip addr add fd77::50/64 dev eth1 nodad");
     ["a", "b"].iter().for_each(|node| testbed.cluster.start(node).unwrap());
 
     let remedies = ["ip addr del 10.77.0.50/32 dev eth1", "ip addr del fd77::50/64 dev eth1"];
@@ -49,7 +49,7 @@ fn address_left_by_another_program_is_not_duplicated() {
         ["10.77.0.50", "fd77::50"].iter().all(|ip| has_address(&testbed, "b", ip) && !has_address(&testbed, "a", ip))
     );
 
-    sh(&testbed, "b", &remedies.join(" && "));
+    run_shell(&testbed, "b", &remedies.join(" && "));
     testbed.wait_for_status("a", "the cluster recovers", |status| status.health == "ok");
 }
 
@@ -60,7 +60,7 @@ fn expect_adoption_and_failover(testbed: Testbed, since: u64) {
         group.is_some_and(|group| group.state == "started" && group.node.as_deref() == Some("b"))
     });
     wait_for(&testbed, "the address has a lifetime", || {
-        !sh(&testbed, "b", "ip -o addr show to 10.77.0.50").contains("forever")
+        !run_shell(&testbed, "b", "ip -o addr show to 10.77.0.50").contains("forever")
     });
 
     testbed.run_command("a", &["maintenance", "off"]);
@@ -68,7 +68,7 @@ fn expect_adoption_and_failover(testbed: Testbed, since: u64) {
     // A request that is still in flight would count as lost.
     testbed.observe_for(crate::testbed::DEADTIME);
     let stats = testbed.client.stats(since, end);
-    assert_eq!(stats.lost, 0, "{stats:?}");
+    assert_eq!(stats.lost_requests, 0, "{stats:?}");
     assert!(has_address(&testbed, "b", "10.77.0.50") && !has_address(&testbed, "a", "10.77.0.50"));
 
     // Only the gate can silence the address of a frozen node in time.
@@ -78,12 +78,12 @@ fn expect_adoption_and_failover(testbed: Testbed, since: u64) {
 
 /// Creates a cluster with `auto_failback on`, and adds the address to `b` manually. Returns the test bed, and the time
 /// since which `b` has been serving the client.
-fn with_address_on_b(nodes: &[&str], haresources: &str) -> (Testbed, u64) {
+fn cluster_with_address_on_b(nodes: &[&str], haresources: &str) -> (Testbed, u64) {
     let mut files = ConfigFiles { haresources: haresources.into(), ..ConfigFiles::default() };
     files.ha_cf.push_str("auto_failback on\n");
     let testbed = Testbed::new(nodes, files, ECHO_PORT);
 
-    sh(&testbed, "b", "ip addr add 10.77.0.50/32 dev eth0");
+    run_shell(&testbed, "b", "ip addr add 10.77.0.50/32 dev eth0");
     testbed.wait_until_served_by("b", now());
     // The requests that waited for ARP arrive in one burst, which can overflow the server's socket.
     let resolved = now();
@@ -93,31 +93,31 @@ fn with_address_on_b(nodes: &[&str], haresources: &str) -> (Testbed, u64) {
     (testbed, now())
 }
 
-/// R-TAKE-14
+/// Adopting a manually added address must not interrupt its traffic (R-TAKE-14).
 #[test]
 #[ignore = "needs root: ./run test"]
 fn adoption_of_a_permanent_address_loses_no_packet() {
-    let (testbed, since) = with_address_on_b(&["a", "b"], ADDRESS_LINE);
-    ["b", "a"].iter().for_each(|node| testbed.cluster.start_with(node, &["--adopt"]).unwrap());
+    let (testbed, since) = cluster_with_address_on_b(&["a", "b"], ADDRESS_LINE);
+    ["b", "a"].iter().for_each(|node| testbed.cluster.start_with_options(node, &["--adopt"]).unwrap());
     expect_adoption_and_failover(testbed, since);
 }
 
 #[test]
 #[ignore = "needs root: ./run test"]
 fn adoption_by_a_late_node_loses_no_packet() {
-    let (testbed, since) = with_address_on_b(&["a", "b", "c"], ADDRESS_LINE);
+    let (testbed, since) = cluster_with_address_on_b(&["a", "b", "c"], ADDRESS_LINE);
     ["a", "c"].iter().for_each(|node| testbed.cluster.start(node).unwrap());
     testbed.wait_for_status("a", "a is waiting for the address", |status| {
         status.groups.iter().any(|group| group.node.is_some())
     });
-    testbed.cluster.start_with("b", &["--adopt"]).unwrap();
+    testbed.cluster.start_with_options("b", &["--adopt"]).unwrap();
     expect_adoption_and_failover(testbed, since);
 }
 
 #[test]
 #[ignore = "needs root: ./run test"]
 fn adoption_during_maintenance_loses_no_packet() {
-    let (mut testbed, since) = with_address_on_b(&["a", "b"], "a 10.77.0.51/24/eth0\n");
+    let (mut testbed, since) = cluster_with_address_on_b(&["a", "b"], "a 10.77.0.51/24/eth0\n");
     start_both(&testbed);
     testbed.wait_for_status("a", "the newest protocol is in use", |status| status.protocol_version >= Some(6));
     testbed.run_command("a", &["maintenance", "on"]);
@@ -140,13 +140,13 @@ fn heartbeat_address_is_not_adopted() {
     testbed.files.haresources = format!("a {node_address}/24/eth0\n");
     for node in ["a", "b"] {
         testbed.cluster.write_config(node, &testbed.files).unwrap();
-        testbed.cluster.start_with(node, &["--adopt"]).unwrap();
+        testbed.cluster.start_with_options(node, &["--adopt"]).unwrap();
     }
 
     testbed.wait_for_status("a", "the conflict is reported", |status| {
         status.groups.iter().any(|group| group.reason.contains("ip addr del"))
     });
-    assert!(sh(&testbed, "b", &format!("ip -o addr show to {node_address}")).contains("forever"));
+    assert!(run_shell(&testbed, "b", &format!("ip -o addr show to {node_address}")).contains("forever"));
 }
 
 /// Harm: a routing daemon keeps announcing the address of a frozen node, or no other node takes the address over.
@@ -156,7 +156,7 @@ fn an_address_on_loopback_has_a_short_lifetime_and_fails_over() {
     let mut testbed = new_pair("a 198.51.100.7/32/lo\n");
     let (owner, standby) = start_both(&testbed);
     testbed.observe_for(crate::testbed::DEADTIME);
-    let listing = sh(&testbed, owner, "ip -o addr show to 198.51.100.7");
+    let listing = run_shell(&testbed, owner, "ip -o addr show to 198.51.100.7");
     assert!(listing.contains("valid_lft 1sec") || listing.contains("valid_lft 0sec"), "{listing}");
 
     testbed.cluster.lab.power_off(owner).unwrap();
@@ -192,11 +192,11 @@ fn node_address_is_the_source_after_the_interface_is_reconfigured() {
     let (owner, _) = start_both(&testbed);
     let node_address = testbed.cluster.lab.address(owner, Net::Service).unwrap();
 
-    sh(&testbed, owner, "ip -4 addr flush dev eth0");
+    run_shell(&testbed, owner, "ip -4 addr flush dev eth0");
     wait_for(&testbed, "the virtual IP is restored", || has_address(&testbed, owner, "10.77.0.50"));
-    sh(&testbed, owner, &format!("ip addr add {node_address}/24 dev eth0"));
+    run_shell(&testbed, owner, &format!("ip addr add {node_address}/24 dev eth0"));
     wait_for(&testbed, "the node's fixed address is the source", || {
-        sh(&testbed, owner, "ip route get 10.77.0.200").contains(&format!("src {node_address} "))
+        run_shell(&testbed, owner, "ip route get 10.77.0.200").contains(&format!("src {node_address} "))
     });
     testbed.wait_until_served_by(owner, now());
 }
@@ -214,8 +214,8 @@ fn daemon_waits_for_host_names_that_resolve_late() {
     let lab = &testbed.cluster.lab;
     let [a, b] = ["a", "b"].map(|node| lab.address(node, Net::Heartbeat).unwrap());
     for node in ["a", "b"] {
-        sh(&testbed, node, "cd /run && : >hosts && echo 'hosts: files' >nss && mount --bind hosts /etc/hosts");
-        sh(&testbed, node, "mount --bind /run/nss /etc/nsswitch.conf");
+        run_shell(&testbed, node, "cd /run && : >hosts && echo 'hosts: files' >nss && mount --bind hosts /etc/hosts");
+        run_shell(&testbed, node, "mount --bind /run/nss /etc/nsswitch.conf");
         testbed.cluster.start(node).unwrap();
         wait_for(&testbed, "the daemon waits", || {
             testbed.cluster.log_tail(node, 20).contains("when every name in ha.cf resolves")
@@ -223,6 +223,6 @@ fn daemon_waits_for_host_names_that_resolve_late() {
     }
 
     let hosts = format!("{a} a.test\n{b} b.test\n{} router.test far.test", lab.ping_target_address());
-    ["a", "b"].iter().for_each(|node| drop(sh(&testbed, node, &format!("echo '{hosts}' >/run/hosts"))));
+    ["a", "b"].iter().for_each(|node| drop(run_shell(&testbed, node, &format!("echo '{hosts}' >/run/hosts"))));
     testbed.wait_for_status("a", "the cluster is healthy", |status| status.health == "ok");
 }

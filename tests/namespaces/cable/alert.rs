@@ -9,7 +9,7 @@ const RECORDING_SCRIPT: &str = "#!/bin/sh\nmkdir -p /mnt/told\nnew=/mnt/told/.$C
     mv $new /mnt/told/$CRM_alert_node_sequence-$HEARTH_alert_name-$CRM_alert_node\n";
 const HANGING_SCRIPT: &str = "#!/bin/sh\ntrap '' TERM\nwhile :; do sleep 1000; done\n";
 
-const ALERTS: &str = "alert /mnt/ha.d/resource.d/hangs\nalert /mnt/ha.d/resource.d/scribe night@example.org\n";
+const ALERT_CONFIG: &str = "alert /mnt/ha.d/resource.d/hangs\nalert /mnt/ha.d/resource.d/scribe night@example.org\n";
 
 /// Returns the names of the alerts that a host has sent so far, in order.
 fn recorded_alerts(testbed: &Testbed, host: &str) -> Vec<String> {
@@ -27,7 +27,7 @@ fn recorded_alerts(testbed: &Testbed, host: &str) -> Vec<String> {
 fn owner_loss_is_alerted_once_and_a_hanging_script_does_not_delay_the_takeover() {
     measure_fault("50 power off, with an alert that hangs", DEADTIME + ms(100), || {
         let mut files = ConfigFiles { haresources: "a 10.77.0.50/24/eth0\n".into(), ..ConfigFiles::default() };
-        files.ha_cf.push_str(ALERTS);
+        files.ha_cf.push_str(ALERT_CONFIG);
         files.scripts = vec![("scribe".into(), RECORDING_SCRIPT.into()), ("hangs".into(), HANGING_SCRIPT.into())];
         let mut testbed = Testbed::new_pair(files, ECHO_PORT).start_all();
 
@@ -102,6 +102,6 @@ fn the_output_of_an_agent_is_reported_as_one_line_without_passwords() {
     let text = variables.lines().find(|line| line.starts_with("HEARTH_alert_text=")).unwrap();
     assert!(text.contains("login refused for ***"), "{text}");
 
-    let timeline = String::from_utf8(testbed.cluster.hearth("a", &["timeline"]).unwrap().stdout).unwrap();
+    let timeline = String::from_utf8(testbed.cluster.run_hearth("a", &["timeline"]).unwrap().stdout).unwrap();
     assert!(timeline.contains("for ***") && !timeline.contains("hush"), "{timeline}");
 }

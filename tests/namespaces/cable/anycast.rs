@@ -4,7 +4,8 @@ use crate::testbed::{ECHO_PORT, TIMEOUT, Testbed};
 use hearth_lab::{ConfigFiles, wait_until};
 use std::time::Duration;
 
-const LINE: &str = "everybody 192.0.2.54/32/lo IPv6addr::2001:db8::54/128/lo needs::test::!::-e::/mnt/ha.d/sick\n";
+const ANYCAST_LINE: &str =
+    "everybody 192.0.2.54/32/lo IPv6addr::2001:db8::54/128/lo needs::test::!::-e::/mnt/ha.d/sick\n";
 
 /// Waits until exactly these nodes have both addresses, and the others have neither.
 #[track_caller]
@@ -26,7 +27,7 @@ fn await_holders(testbed: &Testbed, expected: &str) {
 #[test]
 #[ignore = "needs root: ./run test"]
 fn every_healthy_node_has_the_address_with_or_without_quorum() {
-    let mut files = ConfigFiles { haresources: LINE.into(), ..ConfigFiles::default() };
+    let mut files = ConfigFiles { haresources: ANYCAST_LINE.into(), ..ConfigFiles::default() };
     files.ha_cf.push_str("monitor 100ms needs\n");
     let mut testbed = Testbed::new(&["a", "b", "c"], files, ECHO_PORT);
     ["a", "b", "c"].into_iter().for_each(|node| testbed.cluster.start(node).unwrap());
@@ -49,11 +50,11 @@ fn every_healthy_node_has_the_address_with_or_without_quorum() {
 
     let apply = |line: &str| {
         std::fs::write(testbed.cluster.lab.host_dir("a").join("ha.d/haresources"), line).unwrap();
-        testbed.cluster.hearth("a", &["apply", "--yes", "-d", "/mnt/ha.d"]).unwrap()
+        testbed.cluster.run_hearth("a", &["apply", "--yes", "-d", "/mnt/ha.d"]).unwrap()
     };
-    let refused = apply(&LINE.replace("needs::test", "needs::tset"));
+    let refused = apply(&ANYCAST_LINE.replace("needs::test", "needs::tset"));
     assert!(String::from_utf8_lossy(&refused.stderr).contains("fails on every online node"), "{refused:?}");
-    for (line, holders) in [("everybody 192.0.2.55/32/lo needs::true\n", ""), (LINE, "abc")] {
+    for (line, holders) in [("everybody 192.0.2.55/32/lo needs::true\n", ""), (ANYCAST_LINE, "abc")] {
         let applied = apply(line);
         assert!(applied.status.success(), "{applied:?}");
         await_holders(&testbed, holders);

@@ -11,7 +11,7 @@ const THIRD_GROUP: &str = "b 10.77.0.52/24/eth0\n";
 #[track_caller]
 fn run_hearth(testbed: &Testbed, node: &str, args: &[&str], code: i32) -> String {
     let directory: &[&str] = if ["apply", "rollback"].contains(&args[0]) { &["-d", "/mnt/ha.d"] } else { &[] };
-    let output = testbed.cluster.hearth(node, &[args, directory].concat()).unwrap();
+    let output = testbed.cluster.run_hearth(node, &[args, directory].concat()).unwrap();
     let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
     if output.status.code() != Some(code) {
         testbed.fail(&format!("{args:?} on {node}: {:?}, not {code}\n{text}", output.status.code()));
@@ -41,7 +41,7 @@ fn assert_undisturbed(testbed: &Testbed, since: u64) {
         testbed.fail(&format!("the address has moved: {:?}", sample.ownership));
     }
     let timelines = ["a", "b"].map(|node| run_hearth(testbed, node, &["timeline", "--json"], 0)).concat();
-    assert!(sample.was_frozen || !timelines.contains("\"node-died\""), "{timelines}");
+    assert!(sample.stall_exceeded_lease || !timelines.contains("\"node-died\""), "{timelines}");
 }
 
 /// Returns every byte that `node` has stored, apart from its private copies of the files.
@@ -57,7 +57,7 @@ fn stored_bytes(testbed: &Testbed, node: &str) -> Vec<u8> {
     bytes
 }
 
-fn contains(bytes: &[u8], text: &str) -> bool {
+fn bytes_contain(bytes: &[u8], text: &str) -> bool {
     bytes.windows(text.len()).any(|window| window == text.as_bytes())
 }
 
@@ -228,21 +228,24 @@ fn keys_and_passwords_are_distributed_without_being_exposed() {
         wait_until(TIMEOUT, Duration::from_millis(20), || testbed.cluster.status(node).err())
             .expect("the daemon exits");
         let bytes = stored_bytes(&testbed, node);
-        assert!(contains(&bytes, "10.77.0.50"), "the state was not found");
-        assert!(!contains(&bytes, "correct-horse") && !contains(&bytes, new.split_whitespace().last().unwrap()));
+        assert!(bytes_contain(&bytes, "10.77.0.50"), "the state was not found");
+        assert!(
+            !bytes_contain(&bytes, "correct-horse") && !bytes_contain(&bytes, new.split_whitespace().last().unwrap())
+        );
     }
 }
 
 /// An agent that occupies a single "port" (a file) with its first argument. It fails to start if that argument is
 /// `bad`, and takes 0.3 s to stop.
-pub const SERVER: &str = "#!/bin/sh\ncase $2 in\n\
+pub const SERVER_SCRIPT: &str = "#!/bin/sh\ncase $2 in\n\
     start) [ $1 != bad ] && [ ! -e /mnt/ha.d/port ] && echo $1 >/mnt/ha.d/port;;\n\
     stop) sleep 0.3; rm -f /mnt/ha.d/port;;\n\
     status) [ -e /mnt/ha.d/port ] && echo running || { echo stopped; exit 3; };;\nesac\n";
 
 fn start_with_server() -> Testbed {
     let haresources = "a name::shop 10.77.0.50/24/eth0 server::one\n".into();
-    let files = ConfigFiles { haresources, scripts: vec![("server".into(), SERVER.into())], ..ConfigFiles::default() };
+    let files =
+        ConfigFiles { haresources, scripts: vec![("server".into(), SERVER_SCRIPT.into())], ..ConfigFiles::default() };
     Testbed::new_pair(files, crate::testbed::ECHO_PORT).start_all()
 }
 
@@ -296,7 +299,7 @@ fn a_typo_that_would_stop_a_service_or_drop_a_heartbeat_path_is_refused() {
         edit_config(&testbed, "a", name, |text| text.replace(correct, wrong));
         let refusal = run_hearth(&testbed, "a", &["apply", "--yes"], 6);
         assert!(refusal.contains(expected), "{refusal}");
-        assert!(!testbed.cluster.hearth("a", &["reload"]).unwrap().status.success(), "{wrong}");
+        assert!(!testbed.cluster.run_hearth("a", &["reload"]).unwrap().status.success(), "{wrong}");
         edit_config(&testbed, "a", name, |_| original);
     }
     assert_undisturbed(&testbed, since);
@@ -375,7 +378,7 @@ fn scripts_reach_every_node_unless_they_differ_on_purpose() {
     run_hearth(&testbed, "a", &["apply", "--yes"], 0);
     assert_eq!(script("b", "server"), script("a", "server"));
     run_hearth(&testbed, "b", &["rollback", "--yes"], 0);
-    assert_eq!([script("a", "server"), script("b", "server")], [SERVER; 2]);
+    assert_eq!([script("a", "server"), script("b", "server")], [SERVER_SCRIPT; 2]);
 
     edit_config(&testbed, "b", "resource.d/server", |text| text + "# only on b\n");
     edit_config(&testbed, "a", "resource.d/server", |text| text + "# third edition\n");

@@ -4,8 +4,8 @@ use crate::testbed::{ADDRESS, DEADTIME, ECHO_PORT, Testbed};
 use hearth_lab::{ConfigFiles, Net, now};
 use std::net::IpAddr;
 
-const V6: &str = "fd77::50";
-const TIEBREAKER: &str = "ping 10.77.0.1\ndeadping 500ms\ntiebreaker ping\n";
+const IPV6_ADDRESS: &str = "fd77::50";
+const PING_TIEBREAKER_CONFIG: &str = "ping 10.77.0.1\ndeadping 500ms\ntiebreaker ping\n";
 const ROUTER_MAC: [u8; 6] = [0x12, 0x34, 0x56, 0x78, 0x9a, 0xbc];
 
 /// A script that answers ARP requests and neighbour solicitations on one switch port.
@@ -47,7 +47,7 @@ impl ArpResponder {
         let lab = &testbed.cluster.lab;
         let mut command = std::process::Command::new("nsenter");
         command.args(["-t", &lab.switch().pid().to_string(), "-n", "--", "python3", "-c", RESPONDER_SCRIPT]);
-        command.args([&lab.port(node, Net::Service).unwrap(), scope, &format_mac(mac, "")]);
+        command.args([&lab.switch_port(node, Net::Service).unwrap(), scope, &format_mac(mac, "")]);
         command.args(ips.iter().map(IpAddr::to_string)).stdout(std::process::Stdio::piped());
 
         let mut responder = ArpResponder(command.spawn().unwrap());
@@ -85,7 +85,7 @@ fn start_cluster(hosts: &[&str], address: IpAddr, members: &str, settings: &str)
 }
 
 /// Makes the firewall of `a` drop the heartbeats, and ping unless `answers_ping`.
-fn filter_a(testbed: &Testbed, answers_ping: bool) {
+fn block_heartbeats_on_a(testbed: &Testbed, answers_ping: bool) {
     let ping = if answers_ping { "" } else { "icmp type echo-request drop; icmpv6 type echo-request drop;" };
     let rules = format!(
         "table inet site {{ chain in {{ type filter hook input priority 0; udp dport 694 drop; {ping} }}; \
@@ -106,9 +106,9 @@ fn assert_blocked(testbed: &Testbed, node: &str, text: &str) {
 /// the address.
 #[test]
 #[ignore = "needs root: ./run test"]
-fn a_table_does_not_block_the_failover_from_a_dead_owner() {
-    for address in [ADDRESS.into(), V6.parse().unwrap()] {
-        for (scope, settings) in [("broadcast", TIEBREAKER), ("all", TIEBREAKER), ("all", "")] {
+fn a_static_arp_table_does_not_block_the_failover_from_a_dead_owner() {
+    for address in [ADDRESS.into(), IPV6_ADDRESS.parse().unwrap()] {
+        for (scope, settings) in [("broadcast", PING_TIEBREAKER_CONFIG), ("all", PING_TIEBREAKER_CONFIG), ("all", "")] {
             let mut testbed = start_cluster(&["a", "b"], address, "", settings);
             let _responder = start_responder_for_a(&testbed, scope, address);
             let from = testbed.cluster.lab.power_off("a").unwrap();
@@ -117,11 +117,12 @@ fn a_table_does_not_block_the_failover_from_a_dead_owner() {
     }
 }
 
-/// Harm: a /32 address has no unused neighbours by which a proxy would be recognised.
+/// Harm: proxy ARP blocks the failover. A /32 address has no unused neighbouring addresses that could be probed to
+/// detect the proxy.
 #[test]
 #[ignore = "needs root: ./run test"]
 fn a_proxy_for_all_addresses_does_not_block_a_failover() {
-    let mut testbed = start_cluster(&["a", "b"], ADDRESS.into(), "", TIEBREAKER);
+    let mut testbed = start_cluster(&["a", "b"], ADDRESS.into(), "", PING_TIEBREAKER_CONFIG);
     let _responder = ArpResponder::start(&testbed, "b", "addressed", ROUTER_MAC, &[]);
     let from = testbed.cluster.lab.power_off("a").unwrap();
     testbed.wait_until_served_by("b", from);
@@ -131,11 +132,11 @@ fn a_proxy_for_all_addresses_does_not_block_a_failover() {
 #[test]
 #[ignore = "needs root: ./run test"]
 fn a_live_owner_blocks_the_takeover_and_the_status_names_the_evidence() {
-    for address in [ADDRESS.into(), V6.parse().unwrap()] {
+    for address in [ADDRESS.into(), IPV6_ADDRESS.parse().unwrap()] {
         for (scope, answers_ping) in [(None, false), (Some("broadcast"), false), (Some("all"), true)] {
             let testbed = start_cluster(&["a", "b"], address, "", "");
             let _responder = scope.map(|scope| start_responder_for_a(&testbed, scope, address));
-            filter_a(&testbed, answers_ping);
+            block_heartbeats_on_a(&testbed, answers_ping);
             let request = if answers_ping { "ping" } else { "unicast ARP" };
             assert_blocked(&testbed, "b", &format!("{} answers {request}", format_mac(mac_of_a(&testbed), ":")));
         }
@@ -146,7 +147,7 @@ fn a_live_owner_blocks_the_takeover_and_the_status_names_the_evidence() {
 #[test]
 #[ignore = "needs root: ./run test"]
 fn confirm_off_ends_the_wait_on_any_node() {
-    for (hosts, settings) in [(&["a", "b"][..], ""), (&["a", "b"], TIEBREAKER), (&["a", "b", "c"], "")] {
+    for (hosts, settings) in [(&["a", "b"][..], ""), (&["a", "b"], PING_TIEBREAKER_CONFIG), (&["a", "b", "c"], "")] {
         let mut testbed = start_cluster(hosts, ADDRESS.into(), "", settings);
         let ips = [ADDRESS.into(), testbed.cluster.lab.address("a", Net::Service).unwrap().into()];
         let responder = |node: &&str| ArpResponder::start(&testbed, node, "addressed", mac_of_a(&testbed), &ips);

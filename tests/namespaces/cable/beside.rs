@@ -13,12 +13,12 @@ mod pacemaker;
 pub use keepalived::KEEPALIVED;
 use pacemaker::PACEMAKER;
 
-use crate::testbed::{ECHO_PORT, Sample, TIMEOUT, Testbed, ms, record_samples_with_label};
+use crate::testbed::{ECHO_PORT, FailoverSample, TIMEOUT, Testbed, ms, record_samples_with_label};
 use hearth_lab::{Cluster, ConfigFiles, now, wait_until};
 use std::time::Duration;
 
 /// Another product that can fail a virtual IP over.
-pub struct Product {
+pub struct ComparedProduct {
     /// The name of the product and its timing settings.
     pub name: &'static str,
     /// The programs that must exist for the product to count as installed.
@@ -33,7 +33,7 @@ pub struct Product {
     start: fn(&Cluster, &str),
 }
 
-impl Product {
+impl ComparedProduct {
     /// Returns true if the product is installed on the test machine.
     pub fn is_installed(&self) -> bool {
         let directories = std::env::var_os("PATH").unwrap_or_default();
@@ -75,7 +75,7 @@ impl Product {
         }
 
         let runs = std::env::var("HEARTH_RUNS").ok().map_or(1, |runs| runs.parse().expect("HEARTH_RUNS is a number"));
-        let run_once = |_| -> Sample {
+        let run_once = |_| -> FailoverSample {
             let mut testbed = self.start_pair();
             let from = inject_fault(&mut testbed);
             wait_until_served_by_b(&testbed, from);
@@ -83,7 +83,7 @@ impl Product {
             testbed.sample(from, to)
         };
 
-        let samples: Vec<Sample> = (0..self.max_runs.min(runs)).map(run_once).collect();
+        let samples: Vec<FailoverSample> = (0..self.max_runs.min(runs)).map(run_once).collect();
         record_samples_with_label(&format!("{row_number} {}: {fault}", self.name), "not judged".into(), &samples, 0);
     }
 

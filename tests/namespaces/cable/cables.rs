@@ -1,6 +1,6 @@
 //! The owner's cables are pulled and plugged back in (R-MEM-7).
 
-use crate::testbed::{DEADTIME, NO_GAP, TIMEOUT, Testbed, measure_fault, ms};
+use crate::testbed::{DEADTIME, MAX_GAP_WITHOUT_OUTAGE, TIMEOUT, Testbed, measure_fault, ms};
 use hearth_lab::{Net, now, wait_until};
 use std::time::Duration;
 
@@ -31,10 +31,10 @@ fn all_pulled_and_put_back() {
         if testbed.client.stats(reconnected_at, end).last_host.as_deref() != Some("b") {
             testbed.fail("b does not keep the address");
         }
-        testbed.is_inconclusive(reconnect_sample.as_ref().unwrap(), NO_GAP, 0);
+        testbed.is_inconclusive(reconnect_sample.as_ref().unwrap(), MAX_GAP_WITHOUT_OUTAGE, 0);
         (testbed, sample)
     });
-    crate::testbed::record_samples("07 all cables put back", NO_GAP, &[reconnect_sample.unwrap()], 0);
+    crate::testbed::record_samples("07 all cables put back", MAX_GAP_WITHOUT_OUTAGE, &[reconnect_sample.unwrap()], 0);
 }
 
 /// R-MEM-7: heartbeats continue on the other network, so the address makes a planned move after carrier_grace (50 ms).
@@ -69,7 +69,7 @@ fn service_cable_pulled_and_put_back_with_auto_failback() {
         testbed.wait_until_settled("a");
         let failback = testbed.sample(reconnected_at, now());
         testbed.is_inconclusive(&failback, ms(50), 0);
-        if failback.ownership.sequence() != ["b", "a"] {
+        if failback.ownership.owner_sequence() != ["b", "a"] {
             testbed.fail(&format!("the address did not fail back exactly once: {:?}", failback.ownership));
         }
         last_failback = Some(failback);

@@ -7,10 +7,10 @@ use std::io::{ErrorKind, Read, Write};
 use std::net::{IpAddr, Ipv6Addr, SocketAddr, TcpListener, TcpStream};
 use std::time::Duration;
 
-pub const V4: &str = "10.77.0.50/24/eth0";
-const V6: &str = "IPv6addr::fd77::50/64/eth0";
+pub const IPV4_RESOURCE: &str = "10.77.0.50/24/eth0";
+const IPV6_RESOURCE: &str = "IPv6addr::fd77::50/64/eth0";
 /// A service whose start waits while `/mnt/ha.d/slow` exists.
-const SERVICE: &str = "#!/bin/sh\ncase $1 in\n\
+const SLOW_SERVICE_SCRIPT: &str = "#!/bin/sh\ncase $1 in\n\
     start) while [ -e /mnt/ha.d/slow ]; do sleep 0.02; done; touch /run/service ;;\n\
     stop) rm -f /run/service ;;\n\
     status) if [ -e /run/service ]; then echo running; else echo stopped; fi ;;\nesac\n";
@@ -76,7 +76,7 @@ impl WaitingClients {
 /// Starts a pair whose group is `address` and a service, and returns it with the virtual IP.
 pub fn start_pair(address: &str, ha_cf: &str) -> (Testbed, IpAddr) {
     let ip = address.trim_start_matches("IPv6addr::").split('/').next().unwrap().parse().unwrap();
-    let scripts = vec![("service".into(), SERVICE.into())];
+    let scripts = vec![("service".into(), SLOW_SERVICE_SCRIPT.into())];
     let mut files = ConfigFiles { haresources: format!("a {address} service\n"), scripts, ..ConfigFiles::default() };
     files.ha_cf.push_str(&format!("debug 1\n{ha_cf}"));
     (Testbed::with_address(&["a", "b"], ip, files, ECHO_PORT).start_all(), ip)
@@ -99,7 +99,7 @@ pub fn await_connection_list(testbed: &Testbed, count: usize) {
 #[test]
 #[ignore = "needs root: ./run test"]
 fn planned_move_resets_clients_after_the_whole_group_has_started() {
-    for address in [V4, V6] {
+    for address in [IPV4_RESOURCE, IPV6_RESOURCE] {
         let (testbed, ip) = start_pair(address, "");
         let mut waiting = WaitingClients::connect(&testbed, ip, 1000);
         let slow_flag = testbed.cluster.lab.host_dir("b").join("ha.d/slow");
@@ -125,7 +125,7 @@ fn planned_move_resets_clients_after_the_whole_group_has_started() {
 #[test]
 #[ignore = "needs root: ./run test"]
 fn a_power_loss_resets_clients() {
-    for address in [V4, V6] {
+    for address in [IPV4_RESOURCE, IPV6_RESOURCE] {
         let (mut testbed, ip) = start_pair(address, "");
         let mut waiting = WaitingClients::connect(&testbed, ip, 1000);
         await_connection_list(&testbed, 1000);
@@ -138,7 +138,7 @@ fn a_power_loss_resets_clients() {
 #[test]
 #[ignore = "needs root: ./run test"]
 fn restarted_daemons_reset_nothing_and_learn_the_list_again() {
-    let (testbed, ip) = start_pair(V4, "");
+    let (testbed, ip) = start_pair(IPV4_RESOURCE, "");
     let mut waiting = WaitingClients::connect(&testbed, ip, 20);
     await_connection_list(&testbed, 20);
 
@@ -158,7 +158,7 @@ fn restarted_daemons_reset_nothing_and_learn_the_list_again() {
 #[test]
 #[ignore = "needs root: ./run test"]
 fn stopping_the_owner_resets_its_clients() {
-    let (testbed, ip) = start_pair(V4, "");
+    let (testbed, ip) = start_pair(IPV4_RESOURCE, "");
     let mut waiting = WaitingClients::connect(&testbed, ip, 20);
     await_connection_list(&testbed, 20);
     testbed.run_command("a", &["stop"]);
@@ -168,7 +168,7 @@ fn stopping_the_owner_resets_its_clients() {
 #[test]
 #[ignore = "needs root: ./run test"]
 fn reset_clients_no_leaves_the_clients_of_one_address_alone() {
-    let (testbed, ip) = start_pair(&format!("{V4} 10.77.0.51/24/eth0"), "reset_clients no 10.77.0.51\n");
+    let (testbed, ip) = start_pair(&format!("{IPV4_RESOURCE} 10.77.0.51/24/eth0"), "reset_clients no 10.77.0.51\n");
     let mut excluded = WaitingClients::connect(&testbed, [10, 77, 0, 51].into(), 5);
     let mut waiting = WaitingClients::connect(&testbed, ip, 3);
     await_connection_list(&testbed, 3);
@@ -193,7 +193,7 @@ fn filter_at_client(testbed: &Testbed, rule: &str) {
 #[test]
 #[ignore = "needs root: ./run test"]
 fn clients_behind_a_stateful_firewall_are_reset() {
-    for address in [V4, V6] {
+    for address in [IPV4_RESOURCE, IPV6_RESOURCE] {
         let (mut testbed, ip) = start_pair(address, "");
         filter_at_client(&testbed, "meta l4proto tcp ct state invalid");
         let mut waiting = WaitingClients::connect(&testbed, ip, 50);
@@ -208,7 +208,7 @@ fn clients_behind_a_stateful_firewall_are_reset() {
 #[test]
 #[ignore = "needs root: ./run test"]
 fn clients_that_the_reset_does_not_reach_are_not_counted() {
-    let (testbed, ip) = start_pair(V4, "");
+    let (testbed, ip) = start_pair(IPV4_RESOURCE, "");
     let (mut reached, mut shielded) =
         (WaitingClients::connect(&testbed, ip, 3), WaitingClients::connect(&testbed, ip, 4));
     filter_at_client(&testbed, &format!("tcp sport {}", shielded.clients[0].peer_addr().unwrap().port()));

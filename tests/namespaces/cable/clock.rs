@@ -4,15 +4,15 @@
 //! small library (wallclock.c) that shifts the time they see. The kernel's receive timestamps are not shifted, so they
 //! differ from the daemon's clock by a day, which is worse than a real step.
 
-use crate::testbed::{ADDRESS_LINE, DEADTIME, ECHO_PORT, NO_GAP, Testbed, measure_fault};
+use crate::testbed::{ADDRESS_LINE, DEADTIME, ECHO_PORT, MAX_GAP_WITHOUT_OUTAGE, Testbed, measure_fault};
 use hearth_lab::{ConfigFiles, now};
 
-const DAY: i64 = 86_400;
+const SECONDS_PER_DAY: i64 = 86_400;
 
 #[test]
 #[ignore = "needs root: ./run test"]
 fn wall_clock_steps_do_not_disturb_the_service() {
-    measure_fault("26 wall clock stepped a day forward, then two days back", NO_GAP, || {
+    measure_fault("26 wall clock stepped a day forward, then two days back", MAX_GAP_WITHOUT_OUTAGE, || {
         let files = ConfigFiles { haresources: ADDRESS_LINE.into(), ..ConfigFiles::default() };
         let mut testbed = Testbed::new_pair(files, ECHO_PORT);
         testbed.cluster.set_env("LD_PRELOAD", testbed.build_library("wallclock", &[]));
@@ -21,7 +21,7 @@ fn wall_clock_steps_do_not_disturb_the_service() {
 
         let before = testbed.cluster.status("a").unwrap().wall_ms;
         let from = now();
-        for step in [DAY, -DAY] {
+        for step in [SECONDS_PER_DAY, -SECONDS_PER_DAY] {
             for name in ["a", "b"] {
                 std::fs::write(testbed.cluster.lab.host_dir(name).join("wall"), step.to_string()).unwrap();
             }

@@ -4,17 +4,18 @@ use crate::testbed::{ECHO_PORT, Testbed};
 use hearth_lab::{ConfigFiles, wait_until};
 use std::time::Duration;
 
-const VIP: &str = "primitive vip IPaddr2 params ip=10.77.0.50 cidr_netmask=24 nic=eth0\nlocation rather-a vip 100: a\n";
+const VIP_CRM: &str =
+    "primitive vip IPaddr2 params ip=10.77.0.50 cidr_netmask=24 nic=eth0\nlocation rather-a vip 100: a\n";
 
 fn vip_primitive(octet: u8) -> String {
     format!("primitive vip{octet} IPaddr2 params ip=10.77.0.{octet} cidr_netmask=24 nic=eth0\n")
 }
 
 /// Runs `hearth configure load`, and returns its exit code and output.
-fn load(testbed: &Testbed, name: &str, text: &str, args: &[&str]) -> (Option<i32>, String) {
+fn load_crm(testbed: &Testbed, name: &str, text: &str, args: &[&str]) -> (Option<i32>, String) {
     std::fs::write(testbed.cluster.lab.host_dir(name).join("ha.d/new.crm"), text).unwrap();
     let command = ["configure", "load", "--yes", "-d", "/mnt/ha.d", "/mnt/ha.d/new.crm"];
-    let output = testbed.cluster.hearth(name, &[&command, args].concat()).unwrap();
+    let output = testbed.cluster.run_hearth(name, &[&command, args].concat()).unwrap();
     let bytes = [output.stdout, output.stderr].concat();
     (output.status.code(), String::from_utf8_lossy(&bytes).into_owned())
 }
@@ -46,26 +47,27 @@ fn wait_for_files(testbed: &Testbed, present: &[&str], absent: &[&str]) {
 #[test]
 #[ignore = "needs root: ./run test"]
 fn change_reaches_the_files_of_all_nodes_or_of_none() {
-    let files = ConfigFiles { crm: Some(VIP.into()), ..ConfigFiles::default() };
+    let files = ConfigFiles { crm: Some(VIP_CRM.into()), ..ConfigFiles::default() };
     let testbed = Testbed::new_pair(files, ECHO_PORT);
     ["a", "b"].into_iter().for_each(|name| testbed.cluster.start(name).unwrap());
     testbed.wait_for_status("a", "the protocol supports this command", |status| status.protocol_version >= Some(5));
     wait_for_files(&testbed, &["vip "], &[]);
 
-    let (code, message) = load(&testbed, "a", "primitive vip IPaddr2 params ip=10.77.0.50\nlocation l vap 5: a\n", &[]);
+    let (code, message) =
+        load_crm(&testbed, "a", "primitive vip IPaddr2 params ip=10.77.0.50\nlocation l vap 5: a\n", &[]);
     assert!(code == Some(6) && message.contains("new.crm:2:12"), "{code:?}: {message}");
-    assert_eq!([read_crm(&testbed, "a"), read_crm(&testbed, "b")], [VIP, VIP]);
+    assert_eq!([read_crm(&testbed, "a"), read_crm(&testbed, "b")], [VIP_CRM, VIP_CRM]);
 
     let results = std::thread::scope(|scope| {
-        let first = scope.spawn(|| load(&testbed, "a", &vip_primitive(51), &["--update"]));
-        let second = load(&testbed, "b", &vip_primitive(52), &["--update"]);
+        let first = scope.spawn(|| load_crm(&testbed, "a", &vip_primitive(51), &["--update"]));
+        let second = load_crm(&testbed, "b", &vip_primitive(52), &["--update"]);
         [first.join().unwrap(), second]
     });
     assert!(results.iter().all(|(code, _)| *code == Some(0)), "{results:?}");
     wait_for_files(&testbed, &["vip ", "vip51", "vip52"], &[]);
 
-    testbed.cluster.hearth("b", &["stop"]).unwrap();
-    let (code, message) = load(&testbed, "a", VIP, &[]);
+    testbed.cluster.run_hearth("b", &["stop"]).unwrap();
+    let (code, message) = load_crm(&testbed, "a", VIP_CRM, &[]);
     assert!(code == Some(0) && message.contains("offline, and will be updated on return: b"), "{code:?}: {message}");
     testbed.cluster.start("b").unwrap();
     wait_for_files(&testbed, &["vip "], &["vip51", "vip52"]);
@@ -76,27 +78,27 @@ fn change_reaches_the_files_of_all_nodes_or_of_none() {
 #[ignore = "needs root: ./run test"]
 fn a_change_that_would_stop_a_group_is_refused_or_reverted() {
     let testbed = Testbed::new_pair(
-        ConfigFiles { crm: Some(VIP.into()), haresources: String::new(), ..ConfigFiles::default() },
+        ConfigFiles { crm: Some(VIP_CRM.into()), haresources: String::new(), ..ConfigFiles::default() },
         ECHO_PORT,
     )
     .start_all();
     testbed.wait_for_status("a", "the protocol can revert", |status| status.protocol_version >= Some(7));
     let bans = "location not-a vip -inf: a\nlocation not-b vip -inf: b\n";
-    let (code, message) = load(&testbed, "a", bans, &["--update"]);
+    let (code, message) = load_crm(&testbed, "a", bans, &["--update"]);
     assert!(code == Some(6) && message.contains("vip would stop"), "{code:?}: {message}");
 
-    let (code, message) = load(&testbed, "b", &VIP.replace("eth0", "eht0"), &[]);
+    let (code, message) = load_crm(&testbed, "b", &VIP_CRM.replace("eth0", "eht0"), &[]);
     assert!(code == Some(2) && message.contains("was reverted"), "{code:?}: {message}");
     wait_for_files(&testbed, &["nic=eth0"], &["eht0"]);
 
-    std::fs::write(testbed.cluster.lab.host_dir("a").join("ha.d/resources.crm"), format!("{VIP}{bans}")).unwrap();
+    std::fs::write(testbed.cluster.lab.host_dir("a").join("ha.d/resources.crm"), format!("{VIP_CRM}{bans}")).unwrap();
     for command in [&["reload"][..], &["apply", "--yes", "-d", "/mnt/ha.d"]] {
-        let output = testbed.cluster.hearth("a", command).unwrap();
+        let output = testbed.cluster.run_hearth("a", command).unwrap();
         assert!(String::from_utf8_lossy(&output.stderr).contains("vip would stop"), "{command:?}: {output:?}");
     }
 
-    std::fs::write(testbed.cluster.lab.host_dir("a").join("ha.d/resources.crm"), VIP).unwrap();
-    assert_eq!(load(&testbed, "a", bans, &["--update", "--force"]).0, Some(0));
+    std::fs::write(testbed.cluster.lab.host_dir("a").join("ha.d/resources.crm"), VIP_CRM).unwrap();
+    assert_eq!(load_crm(&testbed, "a", bans, &["--update", "--force"]).0, Some(0));
     testbed.wait_for_status("b", "the group has stopped", |status| status.groups[0].state == "stopped");
 }
 
@@ -105,13 +107,13 @@ fn a_change_that_would_stop_a_group_is_refused_or_reverted() {
 #[test]
 #[ignore = "needs root: ./run test"]
 fn group_may_be_stopped_to_make_way_for_another() {
-    let crm = format!("{VIP}{}location spare vip51 -inf: a\ncolocation apart -inf: vip51 vip\n", vip_primitive(51));
+    let crm = format!("{VIP_CRM}{}location spare vip51 -inf: a\ncolocation apart -inf: vip51 vip\n", vip_primitive(51));
     let testbed = Testbed::new_pair(
         ConfigFiles { crm: Some(crm), haresources: String::new(), ..ConfigFiles::default() },
         ECHO_PORT,
     );
     ["a", "b"].into_iter().for_each(|name| testbed.cluster.start(name).unwrap());
     wait_for_files(&testbed, &["vip ", "vip51 "], &[]);
-    let (code, message) = load(&testbed, "a", "location not-a vip -inf: a\n", &["--update"]);
+    let (code, message) = load_crm(&testbed, "a", "location not-a vip -inf: a\n", &["--update"]);
     assert!(code == Some(0) && message.contains("stop vip51 on b"), "{code:?}: {message}");
 }

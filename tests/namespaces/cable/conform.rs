@@ -11,10 +11,10 @@ mod rules;
 use std::ops::Range;
 
 /// The default seeds. Any three consecutive seeds cover every kind of event.
-const SEEDS: Range<u64> = 0..3;
+const DEFAULT_SEEDS: Range<u64> = 0..3;
 
 fn seeds() -> Range<u64> {
-    let Ok(text) = std::env::var("HEARTH_CONFORM") else { return SEEDS };
+    let Ok(text) = std::env::var("HEARTH_CONFORM") else { return DEFAULT_SEEDS };
     let range = text.split_once("..").and_then(|(from, to)| Some(from.parse().ok()?..to.parse().ok()?));
     range.filter(|range| !range.is_empty()).expect("HEARTH_CONFORM is FROM..TO, with FROM below TO")
 }
@@ -24,7 +24,7 @@ fn seeds() -> Range<u64> {
 #[ignore = "needs root: ./run test"]
 fn real_daemons_obey_random_crm_configurations() {
     let seed_fails = |seed: &u64| {
-        let result = play::play(&draw::draw(*seed));
+        let result = play::run_plan(&draw::generate_plan(*seed));
         match &result {
             Ok(()) => println!("seed {seed}: ok"),
             Err(report) => println!("seed {seed} FAILED. To repeat: ./run conform {seed}..{}\n{report}", seed + 1),

@@ -9,11 +9,11 @@ use std::time::Duration;
 
 /// The number of nodes in the default run. Seven of them are voters.
 const SMALL_CLUSTER: usize = 9;
-/// The third of the nodes that is lost: the owner (a voter), another voter, and a non-voter.
+/// The indices of the nodes that the small cluster loses: the owner (a voter), another voter, and a non-voter.
 const LOST_IN_SMALL_CLUSTER: [usize; 3] = [0, 2, 8];
 /// The maximum number of nodes in a cluster.
 const LARGEST_CLUSTER: usize = 32;
-/// The third of the nodes that is lost: the owner (a voter), two more voters, and seven non-voters.
+/// The indices of the nodes that the largest cluster loses: the owner (a voter), two more voters, and seven non-voters.
 const LOST_IN_LARGEST_CLUSTER: [usize; 10] = [0, 2, 5, 8, 11, 14, 17, 20, 26, 31];
 /// The time within which the cluster must form. The timeouts are generous, because so many daemons overload the test
 /// machine.
@@ -115,20 +115,21 @@ fn large_cluster_survives_the_loss_of_a_third_of_its_nodes() {
     let powered_off_at = now();
     let new_owner = wait_for_agreement(&cluster, &names, &survivors, SETTLE_TIMEOUT, "the remaining nodes settle");
     let to = now();
-    let (stats, ownership, stalled) = (client.stats(from, to), observer.ownership(from, to), stalls.total(from, to));
+    let (stats, ownership, stalled) =
+        (client.stats(from, to), observer.ownership(from, to), stalls.total_stall_time(from, to));
     println!(
         "{count} formed in {:.1} s; a third off within {:.1} s, settled {:.1} s later, {owner} to {new_owner}, the client waited {:.0} ms \
          (this machine stalled {:.1} ms)",
         millis(formation_time) / 1000.0,
         millis(powered_off_at - from) / 1000.0,
         millis(to - powered_off_at) / 1000.0,
-        millis(stats.gap),
+        millis(stats.longest_gap),
         millis(stalled),
     );
 
     assert_eq!(ownership.overlap, 0, "two owners: {ownership:?}");
     if lost_nodes.contains(&owner) {
-        assert!(stats.gap <= DEADTIME + (powered_off_at - from) + ms(1000) + stalled, "{stats:?}");
+        assert!(stats.longest_gap <= DEADTIME + (powered_off_at - from) + ms(1000) + stalled, "{stats:?}");
     } else {
         assert_eq!(new_owner, owner, "a healthy owner was moved");
     }

@@ -1,6 +1,6 @@
 //! The owner's daemon is killed, or somebody tries to remove its address gate.
 
-use crate::testbed::{DEADTIME, NO_GAP, TIMEOUT, Testbed, measure_fault, ms};
+use crate::testbed::{DEADTIME, MAX_GAP_WITHOUT_OUTAGE, TIMEOUT, Testbed, measure_fault, ms};
 use hearth_lab::{now, wait_until};
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use std::time::Duration;
 #[test]
 #[ignore = "needs root: ./run test"]
 fn killed_daemon_is_restarted_without_an_outage() {
-    measure_fault("14 kill -9 of the daemon, restarted by its supervisor", NO_GAP, || {
+    measure_fault("14 kill -9 of the daemon, restarted by its supervisor", MAX_GAP_WITHOUT_OUTAGE, || {
         let testbed = Testbed::start_with_address("");
         let old_pids = daemon_pids(&testbed);
         let from = testbed.cluster.lab.kill_daemon("a", false).unwrap();
@@ -19,7 +19,7 @@ fn killed_daemon_is_restarted_without_an_outage() {
             (running.len() == 2).then(|| process_start_time(*new_pid))
         });
         match restarted_at {
-            Some(at) if at <= from + ms(200) + testbed.stalls.total(from, at.max(from)) => {}
+            Some(at) if at <= from + ms(200) + testbed.stalls.total_stall_time(from, at.max(from)) => {}
             other => {
                 testbed.fail(&format!("not restarted within 200 ms: {:?}", other.map(|at| at.saturating_sub(from))))
             }
@@ -84,7 +84,7 @@ fn service_of_a_killed_daemon_is_reported_as_possibly_active() {
 #[test]
 #[ignore = "needs root: ./run test"]
 fn address_gate_survives_a_flush_of_the_ruleset() {
-    measure_fault("15 nft flush ruleset on owner and standby", NO_GAP, || {
+    measure_fault("15 nft flush ruleset on owner and standby", MAX_GAP_WITHOUT_OUTAGE, || {
         let testbed = Testbed::start_with_address("");
         let from = now();
         for name in ["a", "b"] {

@@ -1,6 +1,6 @@
 //! A node's stored state is damaged, or replaced by an older backup (R-LEDGER-3).
 
-use crate::testbed::{DEADTIME, ECHO_PORT, NO_GAP, TIMEOUT, Testbed, measure_fault, ms};
+use crate::testbed::{DEADTIME, ECHO_PORT, MAX_GAP_WITHOUT_OUTAGE, TIMEOUT, Testbed, measure_fault, ms};
 use hearth_lab::{now, wait_until};
 use std::fs;
 use std::io::Write;
@@ -41,7 +41,7 @@ fn restore_state(testbed: &Testbed, name: &str) {
 /// Powers a host on and starts its daemon. Returns the time just before the daemon starts.
 fn power_on_and_start(testbed: &mut Testbed, name: &str) -> u64 {
     testbed.cluster.lab.power_on(name).unwrap();
-    testbed.observer.attach(&testbed.cluster.lab, name).unwrap();
+    testbed.observer.attach_host(&testbed.cluster.lab, name).unwrap();
     testbed.cluster.start_echo_service(name, ECHO_PORT).unwrap();
     let at = now();
     testbed.cluster.start(name).unwrap();
@@ -51,7 +51,7 @@ fn power_on_and_start(testbed: &mut Testbed, name: &str) -> u64 {
 /// Waits until the timeline of a node contains an event called `event`.
 fn wait_for_event(testbed: &Testbed, name: &str, event: &str) {
     let reported = wait_until(TIMEOUT, Duration::from_millis(20), || {
-        let timeline = testbed.cluster.hearth(name, &["timeline", "--json"]).ok()?;
+        let timeline = testbed.cluster.run_hearth(name, &["timeline", "--json"]).ok()?;
         let text = String::from_utf8_lossy(&timeline.stdout).into_owned();
         let mut events = text.lines().filter_map(|line| serde_json::from_str::<serde_json::Value>(line).ok());
         events.any(|entry| entry["name"] == event).then_some(())
@@ -77,7 +77,7 @@ fn start_with_old_backup(name: &str) -> Testbed {
 #[test]
 #[ignore = "needs root: ./run test"]
 fn standby_restored_from_an_old_backup_is_detected() {
-    measure_fault("50 standby node's disk put back to an older copy", NO_GAP, || {
+    measure_fault("50 standby node's disk put back to an older copy", MAX_GAP_WITHOUT_OUTAGE, || {
         let mut testbed = start_with_old_backup("b");
         testbed.cluster.lab.power_off("b").unwrap();
         restore_state(&testbed, "b");
@@ -95,7 +95,7 @@ fn standby_restored_from_an_old_backup_is_detected() {
 #[test]
 #[ignore = "needs root: ./run test"]
 fn owner_restored_from_an_old_backup_does_not_take_the_address() {
-    measure_fault("51 owner's disk put back to an older copy while it was off", NO_GAP, || {
+    measure_fault("51 owner's disk put back to an older copy while it was off", MAX_GAP_WITHOUT_OUTAGE, || {
         let mut testbed = start_with_old_backup("a");
         let powered_off_at = testbed.cluster.lab.power_off("a").unwrap();
         restore_state(&testbed, "a");
@@ -115,7 +115,7 @@ fn owner_restored_from_an_old_backup_does_not_take_the_address() {
 #[test]
 #[ignore = "needs root: ./run test"]
 fn standby_with_a_damaged_state_rejoins_by_itself() {
-    measure_fault("52 standby node comes back with a damaged state", NO_GAP, || {
+    measure_fault("52 standby node comes back with a damaged state", MAX_GAP_WITHOUT_OUTAGE, || {
         let mut testbed = Testbed::start_with_address("");
         testbed.cluster.lab.power_off("b").unwrap();
         let state_dir = host_subdirectory(&testbed, "b", "state");

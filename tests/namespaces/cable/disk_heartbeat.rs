@@ -1,6 +1,6 @@
 //! A shared disk as a heartbeat path in addition to the networks (R-WIRE-7).
 
-use crate::poison_pill::{create_disk, hearth_disk, shared_disk_path};
+use crate::poison_pill::{create_disk, run_disk_command, shared_disk_path};
 use crate::testbed::{DEADTIME, Testbed, WEB_UDP_PORT, ms, programs};
 use hearth_control::Status;
 use hearth_lab::{Cluster, ConfigFiles, Net, now};
@@ -14,7 +14,7 @@ fn start_pair() -> Testbed {
 
     let path = shared_disk_path(&testbed);
     create_disk(&path);
-    let output = hearth_disk(&["init", "a", "b"], &path);
+    let output = run_disk_command(&["init", "a", "b"], &path);
     assert!(output.starts_with("0 "), "{output}");
 
     files.ha_cf = format!("keepalive 100ms\nwarntime 400ms\ndeadtime 1s\ninitdead 3s\ndisk {}\n", path.display());
@@ -25,13 +25,13 @@ fn start_pair() -> Testbed {
 
     let testbed = testbed.start_all();
     for name in ["a", "b"] {
-        testbed.wait_for_status(name, "every link is up", |status| links_are(status, |_| true));
+        testbed.wait_for_status(name, "every link is up", |status| link_states_match(status, |_| true));
     }
     testbed
 }
 
 /// Returns true if exactly those links are up whose names `should_be_up` accepts.
-fn links_are(status: &Status, should_be_up: impl Fn(&str) -> bool) -> bool {
+fn link_states_match(status: &Status, should_be_up: impl Fn(&str) -> bool) -> bool {
     let peers = status.nodes.iter().filter(|node| !node.local);
     peers.flat_map(|node| &node.links).all(|link| (link.state == "up") == should_be_up(&link.name))
 }
@@ -51,7 +51,7 @@ fn with_all_cables_pulled_the_owner_hands_over_through_the_disk() {
     let from = testbed.cluster.lab.pull_cables("a", &Net::ALL).unwrap();
     testbed.wait_until_served_by("b", from);
     for name in ["a", "b"] {
-        testbed.wait_for_status(name, "only the disk link is up", |status| links_are(status, is_disk));
+        testbed.wait_for_status(name, "only the disk link is up", |status| link_states_match(status, is_disk));
     }
     let to = testbed.observe_for(3 * DEADTIME);
     assert_eq!(testbed.sample(from, to).ownership.overlap, 0, "two owners");
@@ -64,7 +64,7 @@ fn with_all_cables_pulled_the_owner_hands_over_through_the_disk() {
     }
 
     testbed.cluster.lab.reconnect_cables("a", &Net::ALL).unwrap();
-    testbed.wait_for_status("b", "every link is up again", |status| links_are(status, |_| true));
+    testbed.wait_for_status("b", "every link is up again", |status| link_states_match(status, |_| true));
 }
 
 /// A failed disk causes no failover, and works as a heartbeat path again when it returns.
@@ -75,19 +75,19 @@ fn failed_disk_only_takes_its_heartbeat_path_down() {
     let from = now();
     std::fs::File::options().write(true).open(shared_disk_path(&testbed)).unwrap().set_len(0).unwrap();
     for name in ["a", "b"] {
-        testbed.wait_for_status(name, "the disk is down", |status| links_are(status, |link| !is_disk(link)));
+        testbed.wait_for_status(name, "the disk is down", |status| link_states_match(status, |link| !is_disk(link)));
     }
 
     let to = testbed.observe_for(ms(3000));
     let sample = testbed.sample(from, to);
     assert_eq!(
-        (sample.ownership.overlap, sample.ownership.sequence()),
+        (sample.ownership.overlap, sample.ownership.owner_sequence()),
         (0, vec!["a"]),
         "a should have stayed the only owner"
     );
 
     create_disk(&shared_disk_path(&testbed));
-    let output = hearth_disk(&["init", "a", "b"], &shared_disk_path(&testbed));
+    let output = run_disk_command(&["init", "a", "b"], &shared_disk_path(&testbed));
     assert!(output.starts_with("0 "), "{output}");
-    testbed.wait_for_status("b", "the disk is up again", |status| links_are(status, |_| true));
+    testbed.wait_for_status("b", "the disk is up again", |status| link_states_match(status, |_| true));
 }

@@ -1,7 +1,7 @@
 //! A pair with a disk tiebreaker, on which a node takes the disk lock to continue without its peer. The disk is a file
 //! that both nodes access without the page cache.
 
-use crate::poison_pill::{create_disk, hearth_disk, shared_disk_path};
+use crate::poison_pill::{create_disk, run_disk_command, shared_disk_path};
 use crate::testbed::{ECHO_PORT, Testbed, ms};
 use hearth_lab::{ConfigFiles, Direction, Net};
 use std::path::Path;
@@ -17,7 +17,7 @@ fn start_pair() -> Testbed {
 
     let path = shared_disk_path(&testbed);
     create_disk(&path);
-    let output = hearth_disk(&["init", "a", "b"], &path);
+    let output = run_disk_command(&["init", "a", "b"], &path);
     assert!(output.starts_with("0 "), "{output}");
 
     files.ha_cf =
@@ -33,7 +33,7 @@ fn start_pair() -> Testbed {
 
 /// Returns the line of `hearth disk show` for the node `name`, or the whole output if there is none.
 fn lock_entry(path: &Path, name: &str) -> String {
-    let output = hearth_disk(&["show"], path);
+    let output = run_disk_command(&["show"], path);
     let line = output.lines().find(|line| line.contains(&format!(": {name} "))).map(str::to_owned);
     line.unwrap_or(output)
 }
@@ -57,12 +57,12 @@ fn owner_keeps_serving_by_the_disk_lock_in_a_split_and_later_fails_over() {
     // The client is cut off from the owner too, so only the observer's measurement counts.
     let split = testbed.sample(from, to);
     assert_eq!(
-        (split.ownership.sequence(), split.ownership.overlap),
+        (split.ownership.owner_sequence(), split.ownership.overlap),
         (vec!["a"], 0),
         "a should have been the only owner"
     );
     let starts = testbed.cluster.log_tail("a", 200).matches("event=resource-started").count();
-    assert!(starts == 1 || split.stalled > ms(50), "the owner stopped for a moment: {starts} starts");
+    assert!(starts == 1 || split.stall_time > ms(50), "the owner stopped for a moment: {starts} starts");
     assert!(
         lock_entry(&shared_disk_path(&testbed), "a").contains("for a"),
         "{}",
@@ -103,14 +103,14 @@ fn failed_disk_stops_both_nodes_in_a_split_but_neither_before() {
 
     let connected = testbed.sample(from, testbed.observe_for(ms(2000)));
     assert_eq!(
-        (connected.ownership.overlap, connected.ownership.sequence()),
+        (connected.ownership.overlap, connected.ownership.owner_sequence()),
         (0, vec!["a"]),
         "a should have stayed the only owner"
     );
 
     let from = testbed.cluster.lab.drop_packets("a", &Net::ALL, &Direction::BOTH).unwrap();
     let split = testbed.sample(from + ms(1500), testbed.observe_for(ms(4000)));
-    assert_eq!(split.ownership.sequence(), Vec::<&str>::new(), "a node continued although the disk had failed");
+    assert_eq!(split.ownership.owner_sequence(), Vec::<&str>::new(), "a node continued although the disk had failed");
 
     testbed.cluster.lab.heal().unwrap();
     testbed.wait_until_settled("a");

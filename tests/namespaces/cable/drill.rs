@@ -68,7 +68,7 @@ fn cable_drill_moves_the_group_to_the_standby_and_back() {
     assert!(output.status.success(), "{output:?}");
     testbed.wait_until_settled("a");
 
-    let timeline = |name| String::from_utf8(testbed.cluster.hearth(name, &["timeline"]).unwrap().stdout).unwrap();
+    let timeline = |name| String::from_utf8(testbed.cluster.run_hearth(name, &["timeline"]).unwrap().stdout).unwrap();
     let (timeline_b, timeline_a) = (timeline("b"), timeline("a"));
     assert!(
         timeline_b.contains("Drill by root: 10.77.0.50") && timeline_b.contains("finished, all steps passed"),
@@ -138,7 +138,7 @@ fn drill_refuses_to_fence_a_node_that_runs_resources() {
     }
 
     let args = ["drill", "10.77.0.50", "--fence", "a", "--window", "00:00-00:00", "--yes", "--keep", "/mnt/drills"];
-    let refused = testbed.cluster.hearth("b", &args).unwrap();
+    let refused = testbed.cluster.run_hearth("b", &args).unwrap();
     let text = String::from_utf8_lossy(&refused.stderr).into_owned();
     assert!(refused.status.code() == Some(2) && text.contains("hearth move --from a"), "{refused:?}");
     assert!(!testbed.cluster.lab.host_dir("b").join("switch/order").exists(), "a node was fenced");

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 /// A fence agent that reads its options from stdin, like those of fence-agents. It writes the requested action to a
 /// file in its host's directory, and returns the result that the test writes to another file.
-const AGENT: &str = r#"#!/bin/sh
+const FENCE_AGENT_SCRIPT: &str = r#"#!/bin/sh
 while read -r line; do
     case $line in action=*) action=${line#action=} ;; esac
 done
@@ -22,7 +22,7 @@ echo "the switch says $word" >&2
 exit 1
 "#;
 
-const DEVICES: &str = "timeout fence 2s\n\
+const FENCE_DEVICE_CONFIG: &str = "timeout fence 2s\n\
     stonith_host a /mnt/ha.d/resource.d/fence_lab pcmk_host_list=b\n\
     stonith_host b /mnt/ha.d/resource.d/fence_lab pcmk_host_list=a\n";
 
@@ -30,8 +30,8 @@ const DEVICES: &str = "timeout fence 2s\n\
 pub fn start_pair() -> Testbed {
     let script = Cluster::service_script(&programs().helper, WEB_UDP_PORT, 80);
     let mut files = ConfigFiles { haresources: "a 10.77.0.50/24/eth0 web\n".into(), ..ConfigFiles::default() };
-    files.ha_cf.push_str(DEVICES);
-    files.scripts = vec![("web".into(), script), ("fence_lab".into(), AGENT.into())];
+    files.ha_cf.push_str(FENCE_DEVICE_CONFIG);
+    files.scripts = vec![("web".into(), script), ("fence_lab".into(), FENCE_AGENT_SCRIPT.into())];
     Testbed::new_pair(files, WEB_UDP_PORT).start_all()
 }
 
@@ -80,7 +80,7 @@ fn isolated_owner_is_fenced_before_its_service_moves() {
     });
     assert!(status.protection.starts_with("Fenced: "), "{}", status.protection);
 
-    let explanation = testbed.cluster.hearth("b", &["why", "web"]).unwrap();
+    let explanation = testbed.cluster.run_hearth("b", &["why", "web"]).unwrap();
     let explanation = String::from_utf8_lossy(&explanation.stdout).into_owned();
     assert!(explanation.contains("reports that it was switched off"), "{explanation}");
 }
@@ -104,14 +104,14 @@ fn failed_fencing_blocks_the_failover_until_an_operator_confirms_power_off() {
         testbed.observer.responding_hosts()
     );
 
-    let self_confirmation = testbed.cluster.hearth("b", &["node", "confirm-off", "b", "--yes"]).unwrap();
+    let self_confirmation = testbed.cluster.run_hearth("b", &["node", "confirm-off", "b", "--yes"]).unwrap();
     assert!(!self_confirmation.status.success(), "a node confirmed its own power-off");
     testbed.run_command("b", &["node", "confirm-off", "a", "--yes"]);
     testbed.wait_until_served_by("b", from);
     let to = testbed.observe_for(ms(500));
     assert_eq!(testbed.sample(from, to).ownership.overlap, 0, "two owners");
 
-    let timeline = testbed.cluster.hearth("b", &["timeline", "a"]).unwrap();
+    let timeline = testbed.cluster.run_hearth("b", &["timeline", "a"]).unwrap();
     let timeline = String::from_utf8_lossy(&timeline.stdout).into_owned();
     assert!(timeline.contains("confirmed by root"), "{timeline}");
 }
@@ -121,11 +121,11 @@ fn failed_fencing_blocks_the_failover_until_an_operator_confirms_power_off() {
 #[ignore = "needs root: ./run test"]
 fn fence_test_queries_the_devices_without_powering_anything_off() {
     let testbed = start_pair();
-    let output = testbed.cluster.hearth("a", &["fence", "test", "b"]).unwrap();
+    let output = testbed.cluster.run_hearth("a", &["fence", "test", "b"]).unwrap();
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
     assert!(output.status.success() && text.contains("monitor is confirmed"), "{output:?}");
 
-    let refused = testbed.cluster.hearth("a", &["fence", "b"]).unwrap();
+    let refused = testbed.cluster.run_hearth("a", &["fence", "b"]).unwrap();
     let text = String::from_utf8_lossy(&refused.stderr).into_owned();
     assert!(!refused.status.success() && text.contains("b is not off"), "{refused:?}");
     assert!(!switch_file(&testbed, "a", "order").exists(), "the fence test powered a node off");
@@ -175,7 +175,7 @@ fn owner_with_two_power_supplies_is_fenced_only_when_both_are_off() {
     files.scripts = vec![("web".into(), script), ("fence_strip".into(), PDU_AGENT.into())];
     let mut testbed = Testbed::new_pair(files, WEB_UDP_PORT).start_all();
 
-    let fence_test = testbed.cluster.hearth("b", &["fence", "test", "a"]).unwrap();
+    let fence_test = testbed.cluster.run_hearth("b", &["fence", "test", "a"]).unwrap();
     let text = String::from_utf8_lossy(&fence_test.stdout).into_owned();
     assert!(fence_test.status.success() && text.contains("left: ") && text.contains("right: "), "{fence_test:?}");
 
@@ -213,7 +213,7 @@ fn owner_with_two_power_supplies_is_fenced_only_when_both_are_off() {
         fence_history(status) == expected_history
     });
 
-    let status_text = testbed.cluster.hearth("b", &["status"]).unwrap();
+    let status_text = testbed.cluster.run_hearth("b", &["status"]).unwrap();
     let status_text = String::from_utf8_lossy(&status_text.stdout).into_owned();
     for (action, device) in [
         ("a: switched on again", "device right (one of left, right)"),
@@ -236,7 +236,7 @@ case $(cat) in *action=metadata*)
 esac
 "#;
     let mut files = ConfigFiles { haresources: "a 10.77.0.50/24/eth0\n".into(), ..ConfigFiles::default() };
-    files.ha_cf.push_str(&DEVICES.replace("timeout fence 2s\n", ""));
+    files.ha_cf.push_str(&FENCE_DEVICE_CONFIG.replace("timeout fence 2s\n", ""));
     files.scripts = vec![("fence_lab".into(), agent.into())];
     let mut testbed = Testbed::new_pair(files, crate::testbed::ECHO_PORT).start_all();
 

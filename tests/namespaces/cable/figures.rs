@@ -11,42 +11,42 @@ pub struct FaultRow {
     /// The limit for the client's gap, as text.
     pub limit: String,
     /// The client's gap in each conclusive run, in milliseconds.
-    pub gaps: Vec<f64>,
+    pub gaps_ms: Vec<f64>,
     /// The longest time with two owners, in milliseconds.
-    pub overlap: f64,
+    pub overlap_ms: f64,
     /// The time between two probes of the observer, in milliseconds.
     pub probe_interval: f64,
     /// The longest stall of the test machine in these runs, in milliseconds.
-    pub stall: f64,
+    pub longest_stall_ms: f64,
     /// The number of runs that a stall made inconclusive.
     pub inconclusive_runs: usize,
 }
 
 /// Records a row, replacing an earlier row for the same fault.
 pub fn record_fault(row: &FaultRow) {
-    let mut gaps = row.gaps.clone();
-    gaps.sort_by(f64::total_cmp);
-    let median = gaps.get(gaps.len() / 2).copied().unwrap_or(f64::NAN);
-    let worst = gaps.last().copied().unwrap_or(f64::NAN);
+    let mut gaps_ms = row.gaps_ms.clone();
+    gaps_ms.sort_by(f64::total_cmp);
+    let median = gaps_ms.get(gaps_ms.len() / 2).copied().unwrap_or(f64::NAN);
+    let worst = gaps_ms.last().copied().unwrap_or(f64::NAN);
     write_row(
         "fault",
         &row.fault,
         json!({
-            "fault": row.fault, "bound": row.limit, "runs": gaps.len(), "gap_median_ms": median, "gap_worst_ms": worst,
-            "two_owners_ms": row.overlap, "step_ms": row.probe_interval, "worst_stall_ms": row.stall, "unjudged": row.inconclusive_runs,
+            "fault": row.fault, "bound": row.limit, "runs": gaps_ms.len(), "gap_median_ms": median, "gap_worst_ms": worst,
+            "two_owners_ms": row.overlap_ms, "step_ms": row.probe_interval, "worst_stall_ms": row.longest_stall_ms, "unjudged": row.inconclusive_runs,
         }),
     );
 }
 
-/// Records a measurement with its upper limit. Such a figure depends on the machine's speed, so it is only reported and
-/// never fails a test.
-pub fn record_guard(guard: &str, measured: f64, limit: f64) {
+/// Records a measurement together with its upper limit. The measurement depends on the speed of the test machine, so it
+/// is only reported and never fails a test.
+pub fn record_limit_check(guard: &str, measured: f64, limit: f64) {
     println!("{guard}: {measured:.1}, limit {limit}");
     write_row("guard", guard, json!({ "guard": guard, "measured": measured, "limit": limit }));
 }
 
 /// Records the resource usage of an idle node.
-pub fn record_cost(node: &str, cost: Value) {
+pub fn record_idle_cost(node: &str, cost: Value) {
     let mut line = json!({ "idle": node });
     if let (Some(line), Value::Object(cost)) = (line.as_object_mut(), cost) {
         line.extend(cost);
@@ -61,7 +61,7 @@ pub fn record_growth(node: &str, cpu: f64, bytes: f64) {
 }
 
 /// Records the resource usage for a given number of groups.
-pub fn record_groups(count: &str, cost: Value) {
+pub fn record_group_cost(count: &str, cost: Value) {
     let name = format!("{count:>8}");
     write_row("groups", &name, json!({ "groups": name, "cost": cost }));
 }
@@ -160,14 +160,14 @@ fn render_table(lines: &[Value]) -> String {
         ));
     }
 
-    text.push_str(&render_guards(lines));
+    text.push_str(&render_limit_checks(lines));
     text.push_str(&render_growth(lines));
     text.push_str(&render_soaks(lines));
     text.push_str(&render_groups(lines));
     text
 }
 
-fn render_guards(lines: &[Value]) -> String {
+fn render_limit_checks(lines: &[Value]) -> String {
     let mut text = String::from("\n| guard | measured | limit | result |\n| --- | --- | --- | --- |\n");
     for line in lines.iter().filter(|line| line["guard"].is_string()) {
         let [measured, limit] = ["measured", "limit"].map(|key| line[key].as_f64().unwrap_or(f64::NAN));

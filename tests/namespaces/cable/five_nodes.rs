@@ -1,6 +1,8 @@
 //! Five nodes: the majority continues, the minority stops its resources first, and the other nodes are not affected.
 
-use crate::testbed::{ADDRESS_LINE, DEADTIME, ECHO_PORT, NO_GAP, Testbed, WEB_UDP_PORT, measure_fault, ms, programs};
+use crate::testbed::{
+    ADDRESS_LINE, DEADTIME, ECHO_PORT, MAX_GAP_WITHOUT_OUTAGE, Testbed, WEB_UDP_PORT, measure_fault, ms, programs,
+};
 use hearth_lab::{Cluster, ConfigFiles, Direction, Net, now};
 
 fn start_five_nodes() -> Testbed {
@@ -56,7 +58,7 @@ fn address_fails_over_when_two_of_five_nodes_are_cut_off() {
 #[test]
 #[ignore = "needs root: ./run test"]
 fn rolling_restart_of_five_daemons_causes_no_outage() {
-    measure_fault("47 rolling restart of all five daemons", NO_GAP, || {
+    measure_fault("47 rolling restart of all five daemons", MAX_GAP_WITHOUT_OUTAGE, || {
         let testbed = start_five_nodes();
         let from = now();
         for name in testbed.cluster.lab.host_names() {

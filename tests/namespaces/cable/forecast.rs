@@ -4,14 +4,14 @@ use crate::testbed::{ECHO_PORT, TIMEOUT, Testbed};
 use hearth_lab::{ConfigFiles, now, wait_until};
 use std::time::Duration;
 
-const CRM: &str = "primitive ip IPaddr2 params ip=10.77.0.50 cidr_netmask=24 nic=eth0
+const CHECKED_GROUP_CRM: &str = "primitive ip IPaddr2 params ip=10.77.0.50 cidr_netmask=24 nic=eth0
 primitive answers ocf:hearth:check params test=true
 group shop ip answers meta hearth-needs=test::!::-e::/mnt/ha.d/sick hearth-notify=/mnt/ha.d/resource.d/hook
 location home shop 100: a
 rsc_defaults resource-stickiness=inf
 ";
-const HOOK: &str = "#!/bin/sh\necho \"hook $*\" >>/mnt/ha.d/log\n";
-const ALERT: &str = "#!/bin/sh\necho \"$HEARTH_alert_name: $HEARTH_alert_text\" >>/mnt/ha.d/log\n";
+const HOOK_SCRIPT: &str = "#!/bin/sh\necho \"hook $*\" >>/mnt/ha.d/log\n";
+const ALERT_SCRIPT: &str = "#!/bin/sh\necho \"$HEARTH_alert_name: $HEARTH_alert_text\" >>/mnt/ha.d/log\n";
 /// The time for which a condition must last before its alert is sent.
 const ALERT_DELAY: Duration = Duration::from_secs(10);
 
@@ -28,9 +28,9 @@ fn await_logged(testbed: &Testbed, text: &str) {
 /// Harm: the standby could not take over, and nobody learns of it before the owner fails.
 #[test]
 #[ignore = "needs root: ./run test"]
-fn an_unfit_standby_and_a_group_that_runs_nowhere_are_reported() {
-    let scripts = vec![("hook".into(), HOOK.into()), ("alert".into(), ALERT.into())];
-    let mut files = ConfigFiles { crm: Some(CRM.into()), scripts, ..ConfigFiles::default() };
+fn a_standby_that_fails_its_check_and_a_group_that_is_down_raise_alerts() {
+    let scripts = vec![("hook".into(), HOOK_SCRIPT.into()), ("alert".into(), ALERT_SCRIPT.into())];
+    let mut files = ConfigFiles { crm: Some(CHECKED_GROUP_CRM.into()), scripts, ..ConfigFiles::default() };
     files.ha_cf.push_str("monitor 100ms needs\nalert /mnt/ha.d/resource.d/alert\n");
     let testbed = Testbed::new_pair(files, ECHO_PORT).start_all();
     let failure_flag = |node| testbed.cluster.lab.host_dir(node).join("ha.d/sick");
@@ -39,7 +39,7 @@ fn an_unfit_standby_and_a_group_that_runs_nowhere_are_reported() {
     std::fs::write(failure_flag("b"), "").unwrap();
     for node in ["a", "b"] {
         testbed.wait_for_status(node, "the risk is shown", |status| {
-            status.health == "degraded" && status.groups[0].risk().is_some()
+            status.health == "degraded" && status.groups[0].unsurvivable_loss().is_some()
         });
     }
     await_logged(&testbed, "failover-at-risk: shop would not survive the loss of a: b fails the check");

@@ -1,8 +1,8 @@
 //! All processes of the owner are stopped for five deadtimes, and then resumed (R-MEM-5).
 
-use crate::testbed::{ADDRESS, DEADTIME, LEASE, NO_GAP, Testbed, measure_fault, ms, record_samples};
+use crate::testbed::{ADDRESS, DEADTIME, LEASE, MAX_GAP_WITHOUT_OUTAGE, Testbed, measure_fault, ms, record_samples};
 use hearth_control::Status;
-use hearth_lab::{AddressChange, AddressWatch, ChangeKind, PausedThread, millis, now};
+use hearth_lab::{AddressChange, AddressChangeKind, AddressWatch, PausedThread, millis, now};
 
 /// Freezes and thaws the owner `a`, and records one row for the failover and one for the thaw.
 pub fn measure_freeze_and_thaw(start: impl Fn() -> Testbed, fault: &str, limit: u64) {
@@ -18,25 +18,26 @@ pub fn measure_freeze_and_thaw(start: impl Fn() -> Testbed, fault: &str, limit: 
         let thawed_at = testbed.cluster.lab.thaw("a").unwrap();
         let end = testbed.observe_for(4 * DEADTIME);
         // The address must not come back even briefly: one packet from it would redirect clients to the wrong node.
-        let is_address_added = |change: &AddressChange| change.address == ADDRESS && change.kind == ChangeKind::Present;
+        let is_address_added =
+            |change: &AddressChange| change.address == ADDRESS && change.kind == AddressChangeKind::Present;
         if let Some(change) = watch.changes_since(thawed_at).into_iter().find(is_address_added) {
             let delay_ms = millis(change.at - thawed_at);
             testbed.fail(&format!("the thawed node added the address again, {delay_ms:.1} ms after the thaw"));
         }
 
         let after_thaw = testbed.sample(thawed_at, end);
-        if after_thaw.ownership.sequence() != ["b"] {
+        if after_thaw.ownership.owner_sequence() != ["b"] {
             testbed.fail(&format!("b does not keep the address after the thaw: {:?}", after_thaw.ownership));
         }
-        testbed.is_inconclusive(&after_thaw, NO_GAP, 0);
+        testbed.is_inconclusive(&after_thaw, MAX_GAP_WITHOUT_OUTAGE, 0);
         testbed.wait_until_settled("b");
         thaw_sample = Some(after_thaw);
         (testbed, sample)
     });
-    record_samples(&format!("{fault}; thawed"), NO_GAP, &[thaw_sample.unwrap()], 0);
+    record_samples(&format!("{fault}; thawed"), MAX_GAP_WITHOUT_OUTAGE, &[thaw_sample.unwrap()], 0);
 }
 
-/// R-LEASE-8
+/// The kernel closes the address gate when the lease of a frozen owner ends, so there are never two owners (R-LEASE-8).
 #[test]
 #[ignore = "needs root: ./run test"]
 fn address_gate_silences_a_frozen_owner() {
@@ -58,7 +59,7 @@ fn address_lifetime_silences_a_frozen_owner_without_the_gate() {
     );
 }
 
-/// Harm: the owner that was frozen reports for a year that its group had no outage.
+/// Harm: an owner that was frozen misses the outage, so its availability statistics show no outage for the next year.
 #[test]
 #[ignore = "needs root: ./run test"]
 fn thawed_owner_learns_of_the_outage_during_its_freeze() {

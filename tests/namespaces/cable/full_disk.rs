@@ -6,13 +6,14 @@ use hearth_lab::{ConfigFiles, now, wait_until};
 use std::time::Duration;
 
 /// Commands that mount a small file system on the state directory.
-const EXT4: &str =
+const MOUNT_EXT4: &str =
     "truncate -s 64M /mnt/image && mkfs.ext4 -qF -m0 -N 128 /mnt/image && mount -o loop /mnt/image /mnt/state";
-const XFS: &str = "truncate -s 300M /mnt/image && mkfs.xfs -qf /mnt/image && mount -o loop /mnt/image /mnt/state";
-const BTRFS: &str = "truncate -s 128M /mnt/image && mkfs.btrfs -qf /mnt/image && mount -o loop /mnt/image /mnt/state";
-const TMPFS: &str = "mount -t tmpfs -o size=1m,nr_inodes=64 tmpfs /mnt/state";
+const MOUNT_XFS: &str = "truncate -s 300M /mnt/image && mkfs.xfs -qf /mnt/image && mount -o loop /mnt/image /mnt/state";
+const MOUNT_BTRFS: &str =
+    "truncate -s 128M /mnt/image && mkfs.btrfs -qf /mnt/image && mount -o loop /mnt/image /mnt/state";
+const MOUNT_TMPFS: &str = "mount -t tmpfs -o size=1m,nr_inodes=64 tmpfs /mnt/state";
 
-fn shell(testbed: &Testbed, node: &str, command: &str) {
+fn run_shell(testbed: &Testbed, node: &str, command: &str) {
     testbed.cluster.lab.host(node).unwrap().run(&["sh", "-c", command]).unwrap();
 }
 
@@ -20,7 +21,7 @@ fn shell(testbed: &Testbed, node: &str, command: &str) {
 fn new_pair(prepare: &str) -> Testbed {
     let testbed =
         Testbed::new_pair(ConfigFiles { haresources: ADDRESS_LINE.into(), ..ConfigFiles::default() }, ECHO_PORT);
-    ["a", "b"].iter().for_each(|node| shell(&testbed, node, prepare));
+    ["a", "b"].iter().for_each(|node| run_shell(&testbed, node, prepare));
     testbed
 }
 
@@ -29,7 +30,7 @@ fn fill_disk(testbed: &Testbed, node: &str, directory: &str) {
     let fill_blocks = format!("cat /dev/zero >>{directory}/fill");
     let fill_inodes = format!("for n in $(seq 200); do touch {directory}/fill-$$-$n || break; done");
     let steps = format!("fallocate -l 1G {directory}/big; {fill_blocks}; sync -f {directory}; {fill_blocks}");
-    shell(testbed, node, &format!("exec 2>/dev/null; {steps}; {fill_inodes}"));
+    run_shell(testbed, node, &format!("exec 2>/dev/null; {steps}; {fill_inodes}"));
 
     let keep_filling =
         format!("while sleep 0.02; do {fill_blocks}; touch {directory}/more-$((n += 1)); done 2>/dev/null");
@@ -70,7 +71,7 @@ fn wait_until_all_report_disk(testbed: &Testbed, broken_node: &str) {
 #[test]
 #[ignore = "needs root: ./run test"]
 fn r_ledger_3_full_state_disks_prevent_no_move_restart_or_failover() {
-    for mount in [EXT4, XFS, BTRFS, TMPFS] {
+    for mount in [MOUNT_EXT4, MOUNT_XFS, MOUNT_BTRFS, MOUNT_TMPFS] {
         eprintln!("{mount}");
         let testbed = new_pair(mount).start_all();
         for node in ["a", "b"] {
@@ -83,7 +84,8 @@ fn r_ledger_3_full_state_disks_prevent_no_move_restart_or_failover() {
     }
 }
 
-/// Harm: a restarted daemon finds an outdated note or no lease, and stops a healthy service.
+/// Harm: /run is full, so a restarted daemon finds an outdated list of its resources or no lease there, and stops a
+/// healthy service.
 #[test]
 #[ignore = "needs root: ./run test"]
 fn r_take_4_a_full_run_directory_loses_no_note() {
@@ -97,8 +99,8 @@ fn r_take_4_a_full_run_directory_loses_no_note() {
 
     testbed.run_command("a", &["standby"]);
     testbed.wait_until_settled("b");
-    shell(&testbed, "b", "grep -q 10.77.0.50 /run/hearth/note && test -s /run/hearth/lease");
-    shell(&testbed, "a", "! grep -q 10.77.0.50 /run/hearth/note");
+    run_shell(&testbed, "b", "grep -q 10.77.0.50 /run/hearth/note && test -s /run/hearth/lease");
+    run_shell(&testbed, "a", "! grep -q 10.77.0.50 /run/hearth/note");
 
     testbed.run_command("a", &["takeover"]);
     testbed.wait_until_settled("a");
@@ -128,14 +130,14 @@ fn standard_error_on_a_full_disk_prevents_no_restart() {
 #[test]
 #[ignore = "needs root: ./run test"]
 fn r_ledger_3_a_read_only_disk_is_reported_by_every_idle_node_and_disturbs_no_service() {
-    let testbed = new_pair(TMPFS).start_all();
+    let testbed = new_pair(MOUNT_TMPFS).start_all();
     for node in ["b", "a"] {
         let from = now();
-        shell(&testbed, node, "mount --bind -o ro /mnt/state /mnt/state");
+        run_shell(&testbed, node, "mount --bind -o ro /mnt/state /mnt/state");
         wait_until_all_report_disk(&testbed, node);
         testbed.observe_for(4 * crate::testbed::DEADTIME);
         testbed.wait_until_served_by("a", from);
-        shell(&testbed, node, "umount /mnt/state");
+        run_shell(&testbed, node, "umount /mnt/state");
         testbed.wait_for_status(node, "the daemon has restarted", |status| {
             status.nodes.iter().all(|node| !node.cannot_write)
         });
@@ -155,10 +157,10 @@ impl Drop for FrozenDisk<'_> {
 #[test]
 #[ignore = "needs root: ./run test"]
 fn r_ledger_3_a_hung_disk_is_reported_by_every_idle_node_and_disturbs_no_service() {
-    let testbed = new_pair(EXT4).start_all();
+    let testbed = new_pair(MOUNT_EXT4).start_all();
     for node in ["b", "a"] {
         let frozen = FrozenDisk(&testbed, node);
-        shell(&testbed, node, "mountpoint -q /mnt/state && fsfreeze --freeze /mnt/state");
+        run_shell(&testbed, node, "mountpoint -q /mnt/state && fsfreeze --freeze /mnt/state");
         wait_until_all_report_disk(&testbed, node);
         testbed.wait_until_served_by("a", testbed.observe_for(4 * crate::testbed::DEADTIME));
         drop(frozen);
@@ -170,16 +172,16 @@ fn r_ledger_3_a_hung_disk_is_reported_by_every_idle_node_and_disturbs_no_service
 #[test]
 #[ignore = "needs root: ./run test"]
 fn r_ledger_3_a_node_without_a_reserve_is_reported_and_recovers_when_space_is_freed() {
-    let testbed = new_pair(TMPFS).start_all();
+    let testbed = new_pair(MOUNT_TMPFS).start_all();
     testbed.cluster.lab.kill_daemon("b", true).unwrap();
     // An earlier release leaves no spare file.
-    shell(&testbed, "b", "rm /mnt/state/spare; cat /dev/zero >/mnt/state/fill 2>/dev/null || true");
+    run_shell(&testbed, "b", "rm /mnt/state/spare; cat /dev/zero >/mnt/state/fill 2>/dev/null || true");
 
     testbed.cluster.start("b").unwrap();
     testbed.wait_for_status("b", "b reports its disk", |status| status.summary.contains("cannot write its state"));
     testbed.wait_for_status("a", "the cluster is not healthy", |status| status.health != "ok");
 
-    shell(&testbed, "b", "rm /mnt/state/fill");
+    run_shell(&testbed, "b", "rm /mnt/state/fill");
     testbed
         .wait_for_status("b", "the daemon has restarted", |status| status.nodes.iter().all(|node| !node.cannot_write));
     testbed.wait_until_settled("a");

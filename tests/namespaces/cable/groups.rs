@@ -3,7 +3,7 @@
 //! The default is 50 groups. `HEARTH_GROUPS=50,200,500,500crm` selects other numbers, as `./run bench` does. With the
 //! suffix `crm`, the groups are defined in resources.crm.
 
-use crate::figures::record_groups;
+use crate::figures::record_group_cost;
 use crate::idle::cpu_ns;
 use crate::slots::TestSlot;
 use crate::testbed::{host_disk_root, programs};
@@ -19,22 +19,22 @@ const IDLE_WINDOW: Duration = Duration::from_secs(20);
 const SETTLE_TIME: Duration = Duration::from_secs(10);
 /// The time between two status requests. It is long, because a status of hundreds of groups costs CPU time too.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-const TIMEOUT: Duration = Duration::from_secs(120);
+const GROUP_START_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The CPU time that a daemon and two of its threads have used so far, in nanoseconds.
 #[derive(Clone, Copy, Default)]
 struct CpuTime {
-    heartbeat: u64,
-    decisions: u64,
-    daemon: u64,
+    heartbeat_thread: u64,
+    decisions_thread: u64,
+    whole_daemon: u64,
 }
 
-struct ManyGroups {
+struct ManyGroupsPair {
     cluster: Cluster,
     count: usize,
 }
 
-impl ManyGroups {
+impl ManyGroupsPair {
     /// Starts a pair with the default timing and the number of groups in `spec`. Each group is one address.
     fn start(spec: &str) -> Self {
         let count = spec.trim_end_matches("crm").parse().expect("HEARTH_GROUPS is a list of numbers");
@@ -63,7 +63,7 @@ impl ManyGroups {
         };
 
         let mut running = 0;
-        let status = wait_until(TIMEOUT, POLL_INTERVAL, || {
+        let status = wait_until(GROUP_START_TIMEOUT, POLL_INTERVAL, || {
             let status = self.cluster.status(name).ok()?;
             running = count_running(&status);
             (running == self.count).then_some(status)
@@ -76,9 +76,9 @@ impl ManyGroups {
             let Ok(host) = self.cluster.lab.host(name) else { return CpuTime::default() };
             let daemons = host.processes().into_iter().filter(|process| process.name == "hearthd");
             daemons.fold(CpuTime::default(), |sum, process| CpuTime {
-                heartbeat: sum.heartbeat + cpu_ns(process.pid, Some("heartbeat")),
-                decisions: sum.decisions + cpu_ns(process.pid, Some("decisions")),
-                daemon: sum.daemon + cpu_ns(process.pid, None),
+                heartbeat_thread: sum.heartbeat_thread + cpu_ns(process.pid, Some("heartbeat")),
+                decisions_thread: sum.decisions_thread + cpu_ns(process.pid, Some("decisions")),
+                whole_daemon: sum.whole_daemon + cpu_ns(process.pid, None),
             })
         })
     }
@@ -95,9 +95,9 @@ impl ManyGroups {
         };
         json!({
             "took_ms": millis(duration),
-            "heartbeat_ms": spent(|cpu| cpu.heartbeat),
-            "decisions_ms": spent(|cpu| cpu.decisions),
-            "daemon_ms": spent(|cpu| cpu.daemon),
+            "heartbeat_ms": spent(|cpu| cpu.heartbeat_thread),
+            "decisions_ms": spent(|cpu| cpu.decisions_thread),
+            "daemon_ms": spent(|cpu| cpu.whole_daemon),
         })
     }
 }
@@ -111,7 +111,7 @@ fn no_node_is_declared_dead_while_all_groups_move() {
         let _slot = TestSlot::acquire();
         let stalls = StallMeter::start().unwrap();
         let from = now();
-        let mut pair = ManyGroups::start(count);
+        let mut pair = ManyGroupsPair::start(count);
         let start = pair.measure_cost(|| drop(pair.wait_until_all_on("a")));
         println!("{count} groups: start {start}");
 
@@ -143,12 +143,12 @@ fn no_node_is_declared_dead_while_all_groups_move() {
         pair.wait_until_all_on("a");
         let off = json!({
             "took_ms": millis(now() - at),
-            "decisions_ms": millis(pair.cpu_times()[0].decisions - before[0].decisions),
+            "decisions_ms": millis(pair.cpu_times()[0].decisions_thread - before[0].decisions_thread),
         });
 
-        let worst = millis(stalls.longest(from, now()));
+        let worst = millis(stalls.longest_stall(from, now()));
         println!("power off {off}, worst stall {worst:.1} ms");
-        record_groups(
+        record_group_cost(
             count,
             json!({ "start": start, "rest": idle, "rest_s": IDLE_WINDOW.as_secs(), "standby": moved, "off": off, "worst_stall_ms": worst }),
         );

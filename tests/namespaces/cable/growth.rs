@@ -3,7 +3,7 @@
 
 use crate::crowd::{FORMATION_TIMEOUT, config_files, node_name, wait_for_agreement};
 use crate::figures::record_growth;
-use crate::idle::{cpu_ns, wakeups};
+use crate::idle::{count_wakeups, cpu_ns};
 use crate::slots::TestSlot;
 use crate::testbed::{host_disk_root, programs};
 use hearth_lab::{Client, Cluster, Namespaces, Observer, now, wait_until};
@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 const SETTLE_TIME: Duration = Duration::from_secs(3);
-const WINDOW: Duration = Duration::from_secs(6);
+const MEASUREMENT_DURATION: Duration = Duration::from_secs(6);
 
 /// Returns the CPU nanoseconds and the wake-ups per received byte, averaged over the given nodes, and records the row.
 fn cost_per_byte(
@@ -22,13 +22,13 @@ fn cost_per_byte(
 ) -> (f64, f64) {
     let hosts = || names.iter().map(|name| cluster.lab.host(name).unwrap());
     let cpu = |host| daemon_pids(host).map(|pid| cpu_ns(pid, None)).sum::<u64>();
-    let total_wakeups = || hosts().flat_map(daemon_pids).map(wakeups).sum::<u64>();
+    let total_wakeups = || hosts().flat_map(daemon_pids).map(count_wakeups).sum::<u64>();
     let read_counters =
         || (now(), hosts().map(cpu).sum::<u64>(), hosts().map(received_bytes).sum::<u64>(), total_wakeups());
 
     wait_until(SETTLE_TIME, Duration::from_secs(1), || None::<()>);
     let (start, cpu_before, bytes_before, wakeups_before) = read_counters();
-    wait_until(WINDOW, Duration::from_secs(1), || None::<()>);
+    wait_until(MEASUREMENT_DURATION, Duration::from_secs(1), || None::<()>);
     let (end, cpu_after, bytes_after, wakeups_after) = read_counters();
 
     let seconds = (end - start) as f64 / 1e9;
@@ -85,7 +85,8 @@ fn cpu_time_per_byte_does_not_grow_with_the_number_of_nodes() {
     assert!(costs.iter().all(|cost| *cost <= costs[0]), "ns a byte among {counts}: {costs:?}");
 }
 
-/// Harm: a faster line makes a node check more often whether it may write.
+/// Harm: a node polls a faster serial line more often to see whether it can write, so its wake-ups grow faster than its
+/// traffic.
 #[test]
 #[ignore = "needs root: ./run test"]
 fn wakeups_grow_only_linearly_with_the_serial_line_speed() {

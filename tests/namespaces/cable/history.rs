@@ -8,7 +8,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::time::Duration;
 
 const PASSWORD: &str = "medlar-31";
-const SCRIPT: &str = "#!/bin/sh
+const SHOP_SCRIPT: &str = "#!/bin/sh
 case $2 in
 start) : >/mnt/shop-runs ;;
 stop) rm -f /mnt/shop-runs ;;
@@ -23,7 +23,7 @@ fn start_pair(extra_ha_cf: &str) -> Testbed {
         ..ConfigFiles::default()
     };
     files.ha_cf = files.ha_cf + "monitor 200ms\n" + extra_ha_cf;
-    files.scripts.push(("shop".into(), SCRIPT.into()));
+    files.scripts.push(("shop".into(), SHOP_SCRIPT.into()));
     Testbed::new_pair(files, ECHO_PORT).start_all()
 }
 
@@ -41,7 +41,7 @@ fn stop_daemon(testbed: &Testbed, name: &str) {
     wait_until(TIMEOUT, Duration::from_millis(10), is_gone).unwrap_or_else(|| testbed.fail("hearthd does not exit"));
 }
 
-fn rejoin(testbed: &Testbed, name: &str) {
+fn start_and_rejoin(testbed: &Testbed, name: &str) {
     testbed.cluster.start(name).unwrap();
     testbed.wait_for_status(name, "both nodes are online", |status| status.nodes.iter().all(|node| node.online));
 }
@@ -57,7 +57,7 @@ fn events_outlive_the_daemon_without_a_recording() {
 
     let before = timeline(&testbed, "b");
     stop_daemon(&testbed, "b");
-    rejoin(&testbed, "b");
+    start_and_rejoin(&testbed, "b");
     let after = timeline(&testbed, "b");
     assert!(before.len() > 3 && identify(&after).starts_with(&identify(&before)), "{before:#?}\n{after:#?}");
 
@@ -69,8 +69,8 @@ fn events_outlive_the_daemon_without_a_recording() {
     assert!(stored.contains("shop::") && !stored.contains(PASSWORD), "{stored}");
 }
 
-/// Harm: the node that was stopped first boots alone, starts a service that an operator has stopped, and erases the history.
-/// R-LEDGER-10
+/// Harm: the node that was stopped first boots alone, starts a service that an operator has stopped, and erases the
+/// configuration history (R-LEDGER-10).
 #[test]
 #[ignore = "needs root: ./run test"]
 fn commands_and_versions_survive_the_boot_of_the_node_that_stopped_first() {
@@ -105,7 +105,7 @@ fn commands_and_versions_survive_the_boot_of_the_node_that_stopped_first() {
     });
     assert_eq!(disabled(&alone).len(), 2, "{alone:#?}");
 
-    rejoin(&testbed, "b");
+    start_and_rejoin(&testbed, "b");
     for name in ["a", "b"] {
         let is_merged =
             |status: &Status| status.groups.iter().filter(|group| group.state == RunState::Started).count() == 3;
@@ -132,7 +132,7 @@ fn failure_has_the_same_time_on_every_node_and_after_restarts() {
     };
     let failed_ms = failure_time("a");
     for _ in 0..2 {
-        rejoin(&testbed, "b");
+        start_and_rejoin(&testbed, "b");
         assert_eq!(failure_time("b"), failed_ms);
         stop_daemon(&testbed, "b");
     }
@@ -157,7 +157,7 @@ fn state_is_encrypted_unless_wire_version_4_is_configured() {
     assert!(!files().contains(PASSWORD));
 
     testbed.cluster.write_config("b", &testbed.files).unwrap();
-    rejoin(&testbed, "b");
+    start_and_rejoin(&testbed, "b");
     assert!(is_plain());
     assert!(paths.iter().all(|path| path.metadata().unwrap().permissions().mode() & 0o077 == 0));
 }

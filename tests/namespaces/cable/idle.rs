@@ -1,41 +1,41 @@
 //! Measures the cost of an idle node. `HEARTH_KEEPALIVE=10` selects a heartbeat every 10 ms, and 200 selects the
 //! default timing. `./run bench` measures both.
 
-use crate::figures::{record_cost, record_guard};
+use crate::figures::{record_idle_cost, record_limit_check};
 use crate::testbed::{ADDRESS_LINE, ECHO_PORT, Testbed};
 use hearth_lab::{Client, ConfigFiles, Namespaces, Observer, now, wait_until};
 use serde_json::json;
 use std::time::Duration;
 
 /// The duration of one measurement.
-const WINDOW: Duration = Duration::from_secs(6);
+const MEASUREMENT_DURATION: Duration = Duration::from_secs(6);
 /// The number of measurements when `HEARTH_KEEPALIVE` is set. The median counts, because a single measurement varies by
 /// a tenth.
-const WINDOWS: usize = 9;
+const MEASUREMENT_COUNT: usize = 9;
 const SETTLE_TIME: Duration = Duration::from_secs(4);
 /// The time between two heartbeats in milliseconds, unless `HEARTH_KEEPALIVE` is set.
-const KEEPALIVE: u64 = 50;
-const DEFAULT_KEEPALIVE: u64 = 200;
+const TEST_KEEPALIVE_MS: u64 = 50;
+const DEFAULT_KEEPALIVE_MS: u64 = 200;
 /// The limits for an idle owner with the default timing, including its supervisor.
 const MAX_CPU_MS_PER_S: f64 = 3.0;
 const MAX_RESIDENT_MB: f64 = 16.0;
-/// The limit for the wake-ups per second of all threads at [`KEEPALIVE`]: 20 for the local heartbeats, 20 to 40 for the
+/// The limit for the wake-ups per second of all threads at [`TEST_KEEPALIVE_MS`]: 20 for the local heartbeats, 20 to 40 for the
 /// peer's (whose two packets may arrive together or separately), and 2 for the recording.
 const MAX_WAKEUPS_PER_S: f64 = 65.0;
-/// The heartbeats per second at [`KEEPALIVE`]: 20 on each of two networks.
+/// The heartbeats per second at [`TEST_KEEPALIVE_MS`]: 20 on each of two networks.
 const HEARTBEATS_PER_S: f64 = 40.0;
 /// The packets per second for neighbour discovery, which do not depend on the keepalive.
 const OTHER_PACKETS_PER_S: f64 = 5.0;
 
 /// The resources that the daemon processes of a host have used so far.
 struct ResourceUsage {
-    at: u64,
-    cpu: u64,
+    measured_at: u64,
+    cpu_time_ns: u64,
     wakeups: u64,
-    resident: u64,
+    resident_memory_kb: u64,
     processes: usize,
-    packets: u64,
-    bytes: u64,
+    packets_sent: u64,
+    bytes_sent: u64,
 }
 
 fn resource_usage(host: &Namespaces) -> ResourceUsage {
@@ -48,13 +48,13 @@ fn resource_usage(host: &Namespaces) -> ResourceUsage {
     };
 
     ResourceUsage {
-        at: now(),
-        cpu: sum(|pid| cpu_ns(pid, None)),
-        wakeups: sum(wakeups),
-        resident: sum(resident_kb),
+        measured_at: now(),
+        cpu_time_ns: sum(|pid| cpu_ns(pid, None)),
+        wakeups: sum(count_wakeups),
+        resident_memory_kb: sum(resident_kb),
         processes: processes.len(),
-        packets: counter("tx_packets"),
-        bytes: counter("tx_bytes"),
+        packets_sent: counter("tx_packets"),
+        bytes_sent: counter("tx_bytes"),
     }
 }
 
@@ -64,10 +64,10 @@ fn resource_usage(host: &Namespaces) -> ResourceUsage {
 fn idle_node_does_no_needless_work() {
     let requested_keepalive =
         std::env::var("HEARTH_KEEPALIVE").ok().map(|value| value.parse().expect("HEARTH_KEEPALIVE is a number"));
-    let keepalive: u64 = requested_keepalive.unwrap_or(KEEPALIVE);
+    let keepalive: u64 = requested_keepalive.unwrap_or(TEST_KEEPALIVE_MS);
     let mut files = ConfigFiles { haresources: ADDRESS_LINE.into(), ..ConfigFiles::default() };
     files.ha_cf = files.ha_cf.replace("keepalive 50ms", &format!("keepalive {keepalive}ms"));
-    if keepalive == DEFAULT_KEEPALIVE {
+    if keepalive == DEFAULT_KEEPALIVE_MS {
         files.ha_cf.clear();
     }
 
@@ -80,14 +80,14 @@ fn idle_node_does_no_needless_work() {
     wait_until(SETTLE_TIME, Duration::from_secs(1), || None::<()>);
     let read = || ["a", "b"].map(|name| resource_usage(cluster.lab.host(name).unwrap()));
     let mut readings = vec![read()];
-    for _ in 0..requested_keepalive.map_or(1, |_| WINDOWS) {
-        wait_until(WINDOW, Duration::from_secs(1), || None::<()>);
+    for _ in 0..requested_keepalive.map_or(1, |_| MEASUREMENT_COUNT) {
+        wait_until(MEASUREMENT_DURATION, Duration::from_secs(1), || None::<()>);
         readings.push(read());
     }
 
     for (node, role) in ["owner", "standby"].into_iter().enumerate() {
         let mut windows: Vec<_> = readings.windows(2).map(|pair| (&pair[0][node], &pair[1][node])).collect();
-        windows.sort_by_key(|(before, after)| after.cpu - before.cpu);
+        windows.sort_by_key(|(before, after)| after.cpu_time_ns - before.cpu_time_ns);
         let (before, after) = windows[windows.len() / 2];
         record_and_check(role, before, after, keepalive);
     }
@@ -95,31 +95,33 @@ fn idle_node_does_no_needless_work() {
 
 /// Records the row, and checks the figures that do not depend on the machine's speed.
 fn record_and_check(role: &str, before: &ResourceUsage, after: &ResourceUsage, keepalive: u64) {
-    let has_limits = role == "owner" && keepalive == DEFAULT_KEEPALIVE;
-    let role = if keepalive == KEEPALIVE { role.to_owned() } else { format!("{role}, every {keepalive} ms") };
-    let rate_factor = KEEPALIVE as f64 / keepalive as f64;
+    let has_limits = role == "owner" && keepalive == DEFAULT_KEEPALIVE_MS;
+    let role = if keepalive == TEST_KEEPALIVE_MS { role.to_owned() } else { format!("{role}, every {keepalive} ms") };
+    let rate_factor = TEST_KEEPALIVE_MS as f64 / keepalive as f64;
 
-    let seconds = (after.at - before.at) as f64 / 1e9;
+    let seconds = (after.measured_at - before.measured_at) as f64 / 1e9;
     let per_second = |from: u64, to: u64| (to - from) as f64 / seconds;
-    let (cpu, wakeups) = (per_second(before.cpu, after.cpu) / 1e6, per_second(before.wakeups, after.wakeups));
-    let (resident, packets) = (after.resident as f64 / 1024.0, per_second(before.packets, after.packets));
+    let (cpu, wakeups) =
+        (per_second(before.cpu_time_ns, after.cpu_time_ns) / 1e6, per_second(before.wakeups, after.wakeups));
+    let (resident, packets) =
+        (after.resident_memory_kb as f64 / 1024.0, per_second(before.packets_sent, after.packets_sent));
 
     println!(
         "{role}: {cpu:.2} ms/s, {wakeups:.1} wakes/s, {packets:.1} packets/s, {resident:.1} MB, {} \
          processes",
         after.processes
     );
-    record_cost(
+    record_idle_cost(
         &role,
         json!({
             "cpu_ms_per_s": cpu, "resident_mb": resident, "processes": after.processes,
-            "packets_per_s": packets, "bytes_per_s": per_second(before.bytes, after.bytes),
+            "packets_per_s": packets, "bytes_per_s": per_second(before.bytes_sent, after.bytes_sent),
         }),
     );
 
     if has_limits {
-        record_guard("idle owner, default times: CPU, ms a second", cpu, MAX_CPU_MS_PER_S);
-        record_guard("idle owner, default times: resident memory, MB", resident, MAX_RESIDENT_MB);
+        record_limit_check("idle owner, default times: CPU, ms a second", cpu, MAX_CPU_MS_PER_S);
+        record_limit_check("idle owner, default times: resident memory, MB", resident, MAX_RESIDENT_MB);
     }
 
     assert_eq!(after.processes, 2, "only the daemon and its supervisor should be running");
@@ -140,7 +142,7 @@ pub fn cpu_ns(pid: i32, name: Option<&str>) -> u64 {
 }
 
 /// Returns the number of voluntary context switches of all threads of a process.
-pub fn wakeups(pid: i32) -> u64 {
+pub fn count_wakeups(pid: i32) -> u64 {
     let count = |line: &str| line.strip_prefix("voluntary_ctxt_switches:")?.trim().parse().ok();
     sum_over_threads(pid, None, "status", |text| text.lines().find_map(count))
 }

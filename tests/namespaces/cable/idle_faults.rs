@@ -1,6 +1,6 @@
 //! Faults in a pair that has been idle for a while, so that the `heartbeat` thread runs the loop.
 
-use crate::testbed::{DEADTIME, IDLE_AFTER, NO_GAP, Testbed, ms};
+use crate::testbed::{DEADTIME, IDLE_AFTER, MAX_GAP_WITHOUT_OUTAGE, Testbed, ms};
 use hearth_lab::{Net, now};
 use hearth_recording::Replay;
 
@@ -10,7 +10,7 @@ fn assert_replays(testbed: &Testbed, name: &str) {
         let bytes = std::fs::read(file.unwrap().path()).unwrap();
         let mut replay = Replay::new(&bytes).unwrap();
         while let Some(step) = replay.step().unwrap() {
-            assert!(step.matches_recording, "{name}: different outputs at input {}", step.number);
+            assert!(step.matches_recording, "{name}: different outputs at input {}", step.input_number);
         }
     }
 }
@@ -34,8 +34,8 @@ fn idle_owner_keeps_serving_through_a_cut_path_and_a_daemon_restart() {
 
     testbed.cluster.lab.kill_daemon("a", false).unwrap();
     let sample = testbed.sample(from, testbed.observe_for(2 * DEADTIME));
-    testbed.is_inconclusive(&sample, NO_GAP, 0);
-    assert_eq!(sample.ownership.sequence(), ["a"]);
+    testbed.is_inconclusive(&sample, MAX_GAP_WITHOUT_OUTAGE, 0);
+    assert_eq!(sample.ownership.owner_sequence(), ["a"]);
 
     assert_replays(&testbed, "a");
     assert_replays(&testbed, "b");
@@ -53,6 +53,6 @@ fn an_owner_that_is_frozen_while_idle_does_not_answer_again() {
     testbed.cluster.lab.thaw("a").unwrap();
     let sample = testbed.sample(from, testbed.observe_for(3 * DEADTIME));
     testbed.is_inconclusive(&sample, DEADTIME + ms(100), 0);
-    assert_eq!(sample.ownership.sequence(), ["a", "b"]);
+    assert_eq!(sample.ownership.owner_sequence(), ["a", "b"]);
     assert_replays(&testbed, "a");
 }

@@ -1,6 +1,6 @@
 //! Interfaces are added, removed and renamed while the daemon is running, or the virtual IP is removed manually.
 
-use crate::testbed::{ADDRESS_LINE, DEADTIME, ECHO_PORT, NO_GAP, TIMEOUT, Testbed, measure_fault, ms};
+use crate::testbed::{ADDRESS_LINE, DEADTIME, ECHO_PORT, MAX_GAP_WITHOUT_OUTAGE, TIMEOUT, Testbed, measure_fault, ms};
 use hearth_lab::{ConfigFiles, Net, now, wait_until};
 use std::time::Duration;
 
@@ -17,11 +17,11 @@ fn wait_until_links_are_up(testbed: &Testbed) {
     });
 }
 
-/// R-WIRE-7
+/// A heartbeat path must recover when its interface is deleted and created again (R-WIRE-7).
 #[test]
 #[ignore = "needs root: ./run test"]
 fn recreated_heartbeat_interface_is_used_again() {
-    measure_fault("27 heartbeat interface deleted and made again", NO_GAP, || {
+    measure_fault("27 heartbeat interface deleted and made again", MAX_GAP_WITHOUT_OUTAGE, || {
         let testbed = Testbed::start_with_address("");
         let from = now();
         run_ip_on_a(&testbed, "link del eth1");
@@ -35,11 +35,11 @@ fn recreated_heartbeat_interface_is_used_again() {
     });
 }
 
-/// R-WIRE-7
+/// A heartbeat path must recover when its interface is renamed and then gets its old name back (R-WIRE-7).
 #[test]
 #[ignore = "needs root: ./run test"]
 fn heartbeat_interface_is_used_again_after_being_renamed_back() {
-    measure_fault("28 heartbeat interface renamed, and back", NO_GAP, || {
+    measure_fault("28 heartbeat interface renamed, and back", MAX_GAP_WITHOUT_OUTAGE, || {
         let testbed = Testbed::start_with_address("");
         let from = now();
         run_ip_on_a(&testbed, "link set eth1 down");
@@ -57,7 +57,7 @@ fn heartbeat_interface_is_used_again_after_being_renamed_back() {
     });
 }
 
-/// R-TAKE-7
+/// The owner must restore a virtual IP that an operator has removed manually (R-TAKE-7).
 #[test]
 #[ignore = "needs root: ./run test"]
 fn manually_removed_address_is_restored() {

@@ -1,7 +1,7 @@
 //! A cluster that uses only IPv6 for its heartbeat paths, its virtual IP and its client (R-WIRE-7, R-LEASE-8,
 //! R-TAKE-7).
 
-use crate::testbed::{DEADTIME, ECHO_PORT, NO_GAP, Testbed, measure_fault, ms, record_samples};
+use crate::testbed::{DEADTIME, ECHO_PORT, MAX_GAP_WITHOUT_OUTAGE, Testbed, measure_fault, ms, record_samples};
 use hearth_lab::ConfigFiles;
 use std::net::Ipv6Addr;
 
@@ -26,7 +26,7 @@ fn start_pair() -> Testbed {
     testbed
 }
 
-/// R-LEASE-8
+/// The address gate also silences an IPv6 address when the daemon is killed, so the peer can take it over (R-LEASE-8).
 #[test]
 #[ignore = "needs root: ./run test"]
 fn an_ipv6_address_is_taken_over() {
@@ -55,13 +55,18 @@ fn frozen_ipv6_owner_fails_over_and_stays_silent_after_the_thaw() {
 
         let thawed_at = testbed.cluster.lab.thaw("a").unwrap();
         let after_thaw = testbed.sample(thawed_at, testbed.observe_for(4 * DEADTIME));
-        if after_thaw.ownership.sequence() != ["b"] {
+        if after_thaw.ownership.owner_sequence() != ["b"] {
             testbed.fail(&format!("b does not keep the address after the thaw: {:?}", after_thaw.ownership));
         }
-        testbed.is_inconclusive(&after_thaw, NO_GAP, 0);
+        testbed.is_inconclusive(&after_thaw, MAX_GAP_WITHOUT_OUTAGE, 0);
         testbed.wait_until_settled("b");
         thaw_sample = Some(after_thaw);
         (testbed, sample)
     });
-    record_samples("42 IPv6: all processes frozen 5 x deadtime; thawed", NO_GAP, &[thaw_sample.unwrap()], 0);
+    record_samples(
+        "42 IPv6: all processes frozen 5 x deadtime; thawed",
+        MAX_GAP_WITHOUT_OUTAGE,
+        &[thaw_sample.unwrap()],
+        0,
+    );
 }

@@ -3,7 +3,8 @@
 //! owners.
 
 use crate::testbed::{
-    ADDRESS_LINE, DEADTIME, ECHO_PORT, NO_GAP, Sample, TIMEOUT, Testbed, ms, record_samples, record_samples_with_label,
+    ADDRESS_LINE, DEADTIME, ECHO_PORT, FailoverSample, MAX_GAP_WITHOUT_OUTAGE, TIMEOUT, Testbed, ms, record_samples,
+    record_samples_with_label,
 };
 use hearth_control::Status;
 use hearth_lab::{ConfigFiles, Direction, Net, millis, now, wait_until};
@@ -11,35 +12,35 @@ use std::time::Duration;
 
 /// A fault that is injected into one node.
 #[derive(Clone, Copy, Debug, PartialEq)]
-enum Fault {
+enum NodeFault {
     Cut,
     Kill,
     Freeze,
 }
 
-const FAULTS: [Fault; 3] = [Fault::Cut, Fault::Kill, Fault::Freeze];
+const NODE_FAULTS: [NodeFault; 3] = [NodeFault::Cut, NodeFault::Kill, NodeFault::Freeze];
 /// The maximum number of runs of a case that stalls of the test machine make inconclusive.
 const MAX_ATTEMPTS: usize = 3;
 
-type NodeFaults = Vec<(&'static str, Fault)>;
+type NodeFaults = Vec<(&'static str, NodeFault)>;
 
-fn inject(testbed: &Testbed, faults: &NodeFaults) {
+fn inject_faults(testbed: &Testbed, faults: &NodeFaults) {
     for (name, fault) in faults {
         match fault {
-            Fault::Cut => testbed.cluster.lab.drop_packets(name, &Net::ALL, &Direction::BOTH).unwrap(),
-            Fault::Kill => testbed.cluster.lab.kill_daemon(name, true).unwrap(),
-            Fault::Freeze => testbed.cluster.lab.freeze(name).unwrap(),
+            NodeFault::Cut => testbed.cluster.lab.drop_packets(name, &Net::ALL, &Direction::BOTH).unwrap(),
+            NodeFault::Kill => testbed.cluster.lab.kill_daemon(name, true).unwrap(),
+            NodeFault::Freeze => testbed.cluster.lab.freeze(name).unwrap(),
         };
     }
 }
 
-fn repair(testbed: &Testbed, faults: &NodeFaults) {
+fn repair_faults(testbed: &Testbed, faults: &NodeFaults) {
     testbed.cluster.lab.heal().unwrap();
     for (name, fault) in faults {
         match fault {
-            Fault::Cut => {}
-            Fault::Kill => testbed.cluster.start(name).unwrap(),
-            Fault::Freeze => {
+            NodeFault::Cut => {}
+            NodeFault::Kill => testbed.cluster.start(name).unwrap(),
+            NodeFault::Freeze => {
                 testbed.cluster.lab.thaw(name).unwrap();
             }
         }
@@ -93,16 +94,16 @@ fn expect_no_owner(testbed: &Testbed) {
 /// The measurements of all cases that have the same expected outcome.
 #[derive(Default)]
 struct CaseResults {
-    samples: Vec<Sample>,
+    samples: Vec<FailoverSample>,
     inconclusive_runs: usize,
 }
 
-/// Runs all cases on one cluster, and records three rows: the owner was hit, the owner was spared, and no majority was
-/// left.
+/// Runs all cases on one cluster, and records three rows: the owner had a fault, only other nodes had faults, and no
+/// majority was left.
 fn run_cases(names: &[&'static str], row: &str, cases: &[NodeFaults]) {
     let files = ConfigFiles { haresources: ADDRESS_LINE.into(), ..ConfigFiles::default() };
     let testbed = Testbed::new(names, files, ECHO_PORT).start_all();
-    let (mut owner_hit, mut owner_spared, mut no_majority) =
+    let (mut owner_hit, mut owner_unaffected, mut no_majority) =
         (CaseResults::default(), CaseResults::default(), CaseResults::default());
 
     for faults in cases {
@@ -112,11 +113,11 @@ fn run_cases(names: &[&'static str], row: &str, cases: &[NodeFaults]) {
                 names.iter().filter(|name| !faults.iter().any(|(victim, _)| victim == *name)).copied().collect();
 
             let from = now();
-            inject(&testbed, faults);
+            inject_faults(&testbed, faults);
             let has_majority = survivors.len() * 2 > names.len();
             let (limit, results) = match (has_majority, survivors.contains(&owner.as_str())) {
                 (true, false) => (DEADTIME + ms(100), &mut owner_hit),
-                (true, true) => (NO_GAP, &mut owner_spared),
+                (true, true) => (MAX_GAP_WITHOUT_OUTAGE, &mut owner_unaffected),
                 (false, _) => (u64::MAX, &mut no_majority),
             };
 
@@ -127,13 +128,13 @@ fn run_cases(names: &[&'static str], row: &str, cases: &[NodeFaults]) {
             }
 
             let repair_start = now();
-            repair(&testbed, faults);
+            repair_faults(&testbed, faults);
             wait_until_healthy(&testbed);
 
             // The overlap of two owners is measured until the cluster has recovered, but the client's gap only until
             // the repair began.
             let ownership = testbed.sample(from, now()).ownership;
-            let sample = Sample { ownership, ..testbed.sample(from, repair_start) };
+            let sample = FailoverSample { ownership, ..testbed.sample(from, repair_start) };
             println!("{faults:?}, owner {owner}: {:.1} ms", millis(sample.gap));
             if testbed.is_inconclusive(&sample, limit, 0) {
                 results.inconclusive_runs += 1;
@@ -146,7 +147,7 @@ fn run_cases(names: &[&'static str], row: &str, cases: &[NodeFaults]) {
 
     for (results, label, limit) in [
         (owner_hit, "the owner hit", DEADTIME + ms(100)),
-        (owner_spared, "the owner spared", NO_GAP),
+        (owner_unaffected, "the owner spared", MAX_GAP_WITHOUT_OUTAGE),
         (no_majority, "no majority", u64::MAX),
     ] {
         let row = format!("{row}, {label} ({} cases)", results.samples.len());
@@ -160,7 +161,7 @@ fn run_cases(names: &[&'static str], row: &str, cases: &[NodeFaults]) {
 
 /// Returns every fault on every node, and every combination of two faults on two different nodes.
 fn all_cases(names: &[&'static str]) -> Vec<NodeFaults> {
-    let faults_of = |name: &&'static str| FAULTS.map(|fault| (*name, fault));
+    let faults_of = |name: &&'static str| NODE_FAULTS.map(|fault| (*name, fault));
     let singles = names.iter().flat_map(faults_of).map(|node_fault| vec![node_fault]);
     let mut doubles = Vec::new();
     for (index, first_node) in names.iter().enumerate() {
@@ -183,20 +184,23 @@ fn select_cases(names: &[&'static str], default_cases: &[NodeFaults]) -> Vec<Nod
     if is_full_matrix() { all_cases(names) } else { default_cases.to_vec() }
 }
 
-/// docs/protocol.md, section 8, items 1 to 3; R-LEASE-4, R-LEDGER-4.
+/// Checks on three nodes that a majority serves, a minority is silent, and there are never two owners
+/// (docs/protocol.md, section 8, items 1 to 3; R-LEASE-4, R-LEDGER-4).
 #[test]
 #[ignore = "needs root: ./run test"]
 fn three_nodes_tolerate_single_and_double_faults() {
     let names = ["a", "b", "c"];
-    let default_cases = [vec![("a", Fault::Cut), ("b", Fault::Kill)], vec![("b", Fault::Freeze), ("c", Fault::Cut)]];
+    let default_cases =
+        [vec![("a", NodeFault::Cut), ("b", NodeFault::Kill)], vec![("b", NodeFault::Freeze), ("c", NodeFault::Cut)]];
     run_cases(&names, "60 three", &select_cases(&names, &default_cases));
 }
 
-/// The same checks with five nodes, which tolerate the loss of two at once.
+/// Checks on five nodes that a majority serves and that there are never two owners. Five nodes tolerate the loss of two
+/// at once.
 #[test]
 #[ignore = "needs root: ./run test"]
 fn five_nodes_tolerate_single_and_double_faults() {
     let names = ["a", "b", "c", "d", "e"];
-    let default_cases = [vec![("a", Fault::Kill), ("d", Fault::Freeze)]];
+    let default_cases = [vec![("a", NodeFault::Kill), ("d", NodeFault::Freeze)]];
     run_cases(&names, "61 five", &select_cases(&names, &default_cases));
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 /// The agent of the mock virtual machine. Its memory is a number that is chosen at the start and carried along by a
 /// migration. The migration fails if the file `lost` exists in the transfer directory.
-const AGENT: &str = r#"#!/bin/sh
+const VM_AGENT_SCRIPT: &str = r#"#!/bin/sh
 run=/run/vm way=$OCF_RESKEY_way
 live() { sleep 1000000 & echo $! >$run.pid; }
 die() { [ ! -e $run.pid ] || kill "$(cat $run.pid)"; rm -f $run.pid; }
@@ -33,7 +33,7 @@ fn start_pair(transfer_dir: &tempfile::TempDir) -> Testbed {
         transfer_dir.path().display()
     );
     let testbed = Testbed::new_pair(ConfigFiles { crm: Some(crm), ..ConfigFiles::default() }, ECHO_PORT);
-    start_all_with_agent(&testbed, "vm", AGENT);
+    start_all_with_agent(&testbed, "vm", VM_AGENT_SCRIPT);
     wait_until_running_on(&testbed, "a");
     testbed
 }

@@ -6,28 +6,28 @@ use hearth_control::{AttributeScope, AttributeView, Status};
 use hearth_lab::{ConfigFiles, now, wait_until};
 use std::time::Duration;
 
-const FAST_CHECKS: &str = "monitor 100ms needs\nfall 2\nrise 2\n";
+const FAST_CHECK_CONFIG: &str = "monitor 100ms needs\nfall 2\nrise 2\n";
 /// A check that passes unless `/mnt/ha.d/sick` exists on the node.
 const HEALTH_CHECK: &str = "test::!::-e::/mnt/ha.d/sick";
-const HOOK: &str = "#!/bin/sh\necho \"$*\" >>/mnt/ha.d/calls\n[ ! -e /mnt/ha.d/broken ] || { rm /mnt/ha.d/broken; echo 'no such table' >&2; exit 3; }\n";
+const HOOK_SCRIPT: &str = "#!/bin/sh\necho \"$*\" >>/mnt/ha.d/calls\n[ ! -e /mnt/ha.d/broken ] || { rm /mnt/ha.d/broken; echo 'no such table' >&2; exit 3; }\n";
 
 fn new_pair(line: &str, ha_cf: &str) -> Testbed {
     let shipped = ["IProute", "IPrule", "shellfuncs"].map(|name| {
         let path = format!("{}/resources/heartbeat/{name}", env!("CARGO_MANIFEST_DIR"));
         (name.to_owned(), std::fs::read_to_string(path).unwrap())
     });
-    let scripts = shipped.into_iter().chain([("hook".to_owned(), HOOK.to_owned())]).collect();
+    let scripts = shipped.into_iter().chain([("hook".to_owned(), HOOK_SCRIPT.to_owned())]).collect();
     let mut files = ConfigFiles { haresources: format!("a {line}\n"), scripts, ..ConfigFiles::default() };
     files.ha_cf.push_str(ha_cf);
     Testbed::new_pair(files, ECHO_PORT)
 }
 
-fn sh(testbed: &Testbed, node: &str, script: &str) -> String {
+fn run_shell(testbed: &Testbed, node: &str, script: &str) -> String {
     let host = testbed.cluster.lab.host(node).unwrap();
     host.run(&["sh", "-c", script]).unwrap_or_else(|error| testbed.fail(&format!("{error:#}")))
 }
 
-/// Creates or removes a flag file in the node's ha.d. Returns the time just before.
+/// Creates or removes a flag file in the node's ha.d. Returns the time just before the change.
 fn set_flag(testbed: &Testbed, node: &str, file: &str, exists: bool) -> u64 {
     let (path, at) = (testbed.cluster.lab.host_dir(node).join("ha.d").join(file), now());
     if exists { std::fs::write(path, "") } else { std::fs::remove_file(path) }.unwrap();
@@ -54,11 +54,11 @@ fn await_calls(testbed: &Testbed, node: &str, expected: &str) {
 #[test]
 #[ignore = "needs root: ./run test"]
 fn the_address_follows_a_required_check() {
-    let testbed = new_pair(&format!("10.77.0.50/24/eth0 needs::{HEALTH_CHECK}"), FAST_CHECKS).start_all();
+    let testbed = new_pair(&format!("10.77.0.50/24/eth0 needs::{HEALTH_CHECK}"), FAST_CHECK_CONFIG).start_all();
     let started_at = set_flag(&testbed, "b", "sick", true);
     await_summary(&testbed, "a", "There is no standby: b fails the check needs::test");
-    assert!(!testbed.cluster.hearth("a", &["standby"]).unwrap().status.success());
-    assert!(!testbed.cluster.hearth("a", &["node", "standby"]).unwrap().status.success());
+    assert!(!testbed.cluster.run_hearth("a", &["standby"]).unwrap().status.success());
+    assert!(!testbed.cluster.run_hearth("a", &["node", "standby"]).unwrap().status.success());
     set_flag(&testbed, "b", "sick", false);
     await_summary(&testbed, "a", "every node is online");
 
@@ -76,9 +76,11 @@ fn the_address_follows_a_required_check() {
 #[test]
 #[ignore = "needs root: ./run test"]
 fn a_restarted_daemon_moves_nothing_and_calls_no_hook() {
-    let testbed =
-        new_pair(&format!("10.77.0.50/24/eth0 needs::{HEALTH_CHECK} notify::/mnt/ha.d/resource.d/hook"), FAST_CHECKS)
-            .start_all();
+    let testbed = new_pair(
+        &format!("10.77.0.50/24/eth0 needs::{HEALTH_CHECK} notify::/mnt/ha.d/resource.d/hook"),
+        FAST_CHECK_CONFIG,
+    )
+    .start_all();
     await_calls(&testbed, "a", "BACKUP MASTER");
 
     let started_at = now();
@@ -104,13 +106,13 @@ fn the_first_start_waits_for_the_checks_of_all_nodes() {
         let testbed = new_pair(&format!("10.77.0.50/24/eth0 {kind}::/mnt/ha.d/slow"), "");
         for (node, seconds) in [("a", "0.7"), ("b", "0")] {
             let script = format!("printf '#!/bin/sh\\nsleep {seconds}\\n' >/mnt/ha.d/slow; chmod +x /mnt/ha.d/slow");
-            sh(&testbed, node, &script);
+            run_shell(&testbed, node, &script);
         }
 
         let started_at = now();
         ["a", "b"].iter().for_each(|node| testbed.cluster.start(node).unwrap());
         testbed.wait_until_settled("a");
-        assert_eq!(testbed.sample(started_at, now()).ownership.sequence(), ["a"]);
+        assert_eq!(testbed.sample(started_at, now()).ownership.owner_sequence(), ["a"]);
     }
 }
 
@@ -120,10 +122,10 @@ fn the_first_start_waits_for_the_checks_of_all_nodes() {
 fn exit_of_a_checked_process_is_noticed_at_once() {
     let testbed = new_pair("10.77.0.50/24/eth0 needs::process:proxy", "monitor 1000s needs\nfall 5\n");
     let start = "ln -s $(command -v sleep) /mnt/ha.d/proxy; /mnt/ha.d/proxy infinity >/dev/null 2>&1 & echo $!";
-    let pids = ["a", "b"].map(|node| sh(&testbed, node, start));
+    let pids = ["a", "b"].map(|node| run_shell(&testbed, node, start));
     let testbed = testbed.start_all();
     let killed_at = now();
-    sh(&testbed, "a", &format!("kill {}", pids[0].trim()));
+    run_shell(&testbed, "a", &format!("kill {}", pids[0].trim()));
     testbed.wait_until_served_by("b", killed_at);
 }
 
@@ -149,9 +151,11 @@ fn a_preferred_check_moves_only_to_a_better_node() {
 #[test]
 #[ignore = "needs root: ./run test"]
 fn failback_waits_for_its_delay() {
-    let testbed =
-        new_pair(&format!("10.77.0.50/24/eth0 needs::{HEALTH_CHECK}"), &format!("{FAST_CHECKS}auto_failback on 2s\n"))
-            .start_all();
+    let testbed = new_pair(
+        &format!("10.77.0.50/24/eth0 needs::{HEALTH_CHECK}"),
+        &format!("{FAST_CHECK_CONFIG}auto_failback on 2s\n"),
+    )
+    .start_all();
     testbed.run_command("a", &["clear"]);
     testbed.wait_until_served_by("b", set_flag(&testbed, "a", "sick", true));
     let recovered_at = set_flag(&testbed, "a", "sick", false);
@@ -231,16 +235,18 @@ fn a_failback_and_a_drill_leave_no_move_in_effect() {
 #[test]
 #[ignore = "needs root: ./run test"]
 fn a_required_check_acts_without_a_quorum() {
-    let mut testbed =
-        new_pair(&format!("10.77.0.50/24/eth0 needs::{HEALTH_CHECK}"), &format!("{FAST_CHECKS}unfenced_takeover no\n"))
-            .start_all();
+    let mut testbed = new_pair(
+        &format!("10.77.0.50/24/eth0 needs::{HEALTH_CHECK}"),
+        &format!("{FAST_CHECK_CONFIG}unfenced_takeover no\n"),
+    )
+    .start_all();
     testbed.cluster.lab.power_off("b").unwrap();
     testbed.wait_for_status("a", "there is no quorum", |status| !status.quorum);
 
     set_flag(&testbed, "a", "sick", true);
     let is_down = |status: &Status| status.health == "failed" && status.groups[0].reason.contains("a fails the check");
     testbed.wait_for_status("a", "the address is gone", |status| {
-        is_down(status) && !sh(&testbed, "a", "ip address").contains(".50/")
+        is_down(status) && !run_shell(&testbed, "a", "ip address").contains(".50/")
     });
     testbed.wait_until_served_by("a", set_flag(&testbed, "a", "sick", false));
 }
@@ -263,7 +269,7 @@ fn check_results_do_not_survive_a_power_failure() {
             status.groups.iter().any(|group| group.node.as_deref() == Some("b"))
         });
 
-        let timeline = String::from_utf8(testbed.cluster.hearth("a", &["timeline"]).unwrap().stdout).unwrap();
+        let timeline = String::from_utf8(testbed.cluster.run_hearth("a", &["timeline"]).unwrap().stdout).unwrap();
         let since_boot = timeline.rsplit("hearthd started").next().unwrap();
         assert!(!since_boot.contains("has failed"), "b has waited for `fall` failures:\n{timeline}");
         assert!(kind == "prefers" || !since_boot.contains("eth0: starting"), "{timeline}");
@@ -275,9 +281,9 @@ fn check_results_do_not_survive_a_power_failure() {
 #[ignore = "needs root: ./run test"]
 fn hooks_receive_every_change_in_order() {
     let line = format!("10.77.0.50/24/eth0 name::web needs::{HEALTH_CHECK} notify::/mnt/ha.d/resource.d/hook::own");
-    let testbed = new_pair(&line, FAST_CHECKS).start_all();
+    let testbed = new_pair(&line, FAST_CHECK_CONFIG).start_all();
     await_calls(&testbed, "a", "BACKUP MASTER");
-    assert_eq!(sh(&testbed, "b", "cat /mnt/ha.d/calls").trim(), "own INSTANCE web BACKUP 99");
+    assert_eq!(run_shell(&testbed, "b", "cat /mnt/ha.d/calls").trim(), "own INSTANCE web BACKUP 99");
 
     set_flag(&testbed, "a", "sick", true);
     await_calls(&testbed, "a", "BACKUP MASTER FAULT");
@@ -291,7 +297,7 @@ fn hooks_receive_every_change_in_order() {
     await_calls(&testbed, "a", "BACKUP MASTER FAULT BACKUP BACKUP MASTER");
     await_calls(&testbed, "b", "BACKUP MASTER STOP");
 
-    let timeline = String::from_utf8(testbed.cluster.hearth("a", &["timeline"]).unwrap().stdout).unwrap();
+    let timeline = String::from_utf8(testbed.cluster.run_hearth("a", &["timeline"]).unwrap().stdout).unwrap();
     assert!(timeline.contains("failed for web BACKUP") && timeline.contains("no such table"), "{timeline}");
 }
 
@@ -303,7 +309,7 @@ fn new_check_that_fails_on_every_node_is_refused() {
     let apply = |check: &str| {
         let line = format!("a 10.77.0.50/24/eth0 needs::{check}\n");
         std::fs::write(testbed.cluster.lab.host_dir("a").join("ha.d/haresources"), line).unwrap();
-        testbed.cluster.hearth("a", &["apply", "--yes", "-d", "/mnt/ha.d"]).unwrap()
+        testbed.cluster.run_hearth("a", &["apply", "--yes", "-d", "/mnt/ha.d"]).unwrap()
     };
 
     let refused = apply("process:haprxy");
@@ -333,10 +339,10 @@ fn a_virtual_mac_routes_and_rules_move_with_the_address() {
     let (testbed, started_at) = (new_pair(line, "").start_all(), now());
     let list_command =
         "ip -o link show type macvlan; ip route show table all proto 106; ip rule show | sed -n '/proto 106/p'";
-    let line_count = |node| sh(&testbed, node, list_command).lines().count();
+    let line_count = |node| run_shell(&testbed, node, list_command).lines().count();
 
     for (from, to) in [("a", "b"), ("b", "a")] {
-        assert_eq!((line_count(from), line_count(to)), (4, 0), "{}", sh(&testbed, from, list_command));
+        assert_eq!((line_count(from), line_count(to)), (4, 0), "{}", run_shell(&testbed, from, list_command));
         let neighbour = testbed.cluster.lab.client().run(&["ip", "neighbour", "show", "10.77.0.50"]).unwrap();
         assert!(neighbour.contains("00:00:5e:00:01:05"), "{neighbour}");
         testbed.wait_until_served_by(to, testbed.run_command(from, &["standby"]));
@@ -345,7 +351,7 @@ fn a_virtual_mac_routes_and_rules_move_with_the_address() {
     let frozen_at = now();
     testbed.cluster.lab.host("a").unwrap().freeze().unwrap();
     testbed.wait_until_served_by("b", frozen_at);
-    assert!(testbed.sample(started_at, testbed.observe_for(ms(500))).ownership.sequence().ends_with(&["b"]));
+    assert!(testbed.sample(started_at, testbed.observe_for(ms(500))).ownership.owner_sequence().ends_with(&["b"]));
 
     testbed.cluster.lab.host("a").unwrap().thaw();
     testbed.wait_for_status("b", "a has removed its interface, routes and rules", |_| line_count("a") == 0);

@@ -1,10 +1,10 @@
 //! The list of nodes changes while the service is running. The daemons either reload it, or are restarted one after the
 //! other and adopt the running resources.
 
-use crate::testbed::{ADDRESS_LINE, DEADTIME, ECHO_PORT, NO_GAP, Testbed, measure_fault, ms};
+use crate::testbed::{ADDRESS_LINE, DEADTIME, ECHO_PORT, MAX_GAP_WITHOUT_OUTAGE, Testbed, measure_fault, ms};
 use hearth_lab::{ConfigFiles, Net};
 
-fn files_listing(names: &[&str]) -> ConfigFiles {
+fn config_with_nodes(names: &[&str]) -> ConfigFiles {
     let configured_hosts = Some(names.iter().map(|name| (*name).to_owned()).collect());
     ConfigFiles { haresources: ADDRESS_LINE.into(), configured_hosts, ..ConfigFiles::default() }
 }
@@ -33,8 +33,8 @@ fn restart_daemon(testbed: &Testbed, name: &str) {
 #[test]
 #[ignore = "needs root: ./run test"]
 fn third_node_is_added_without_an_outage() {
-    measure_fault("51 a pair becomes three, daemons replaced", NO_GAP, || {
-        let testbed = Testbed::new(&["a", "b", "c"], files_listing(&["a", "b"]), ECHO_PORT);
+    measure_fault("51 a pair becomes three, daemons replaced", MAX_GAP_WITHOUT_OUTAGE, || {
+        let testbed = Testbed::new(&["a", "b", "c"], config_with_nodes(&["a", "b"]), ECHO_PORT);
         ["a", "b"].into_iter().for_each(|name| testbed.cluster.start(name).unwrap());
         ["a", "b"].into_iter().for_each(|name| wait_for_voters(&testbed, name, 2));
 
@@ -50,7 +50,7 @@ fn third_node_is_added_without_an_outage() {
 
         let from = hearth_lab::now();
         for name in ["a", "b", "c"] {
-            testbed.cluster.write_config(name, &files_listing(&["a", "b", "c"])).unwrap();
+            testbed.cluster.write_config(name, &config_with_nodes(&["a", "b", "c"])).unwrap();
         }
         restart_daemon(&testbed, "a");
         testbed.wait_for_status("a", "a reports that c is not a member yet", |status| {
@@ -74,8 +74,8 @@ fn third_node_is_added_without_an_outage() {
 #[test]
 #[ignore = "needs root: ./run test"]
 fn fourth_node_is_added_and_removed_without_an_outage() {
-    measure_fault("51b three become four and three again, by one order each", NO_GAP, || {
-        let testbed = Testbed::new(&["a", "b", "c", "d"], files_listing(&["a", "b", "c"]), ECHO_PORT);
+    measure_fault("51b three become four and three again, by one order each", MAX_GAP_WITHOUT_OUTAGE, || {
+        let testbed = Testbed::new(&["a", "b", "c", "d"], config_with_nodes(&["a", "b", "c"]), ECHO_PORT);
         ["a", "b", "c"].into_iter().for_each(|name| testbed.cluster.start(name).unwrap());
         ["a", "b", "c"].into_iter().for_each(|name| wait_for_voters(&testbed, name, 3));
 
@@ -95,22 +95,22 @@ fn fourth_node_is_added_and_removed_without_an_outage() {
         let args: Vec<String> =
             ["node", "add", "d"].map(str::to_owned).into_iter().chain(Net::ALL.map(ucast_option)).collect();
         testbed.run_command("b", &args.iter().map(String::as_str).collect::<Vec<_>>());
-        testbed.cluster.write_config("d", &files_listing(&["a", "b", "c", "d"])).unwrap();
+        testbed.cluster.write_config("d", &config_with_nodes(&["a", "b", "c", "d"])).unwrap();
         testbed.cluster.start("d").unwrap();
         ["a", "b", "c", "d"].into_iter().for_each(|name| wait_for_voters(&testbed, name, 4));
         testbed.observe_for(DEADTIME);
 
         for name in ["a", "b", "c"] {
-            testbed.cluster.write_config(name, &files_listing(&["a", "b", "c"])).unwrap();
+            testbed.cluster.write_config(name, &config_with_nodes(&["a", "b", "c"])).unwrap();
         }
-        let refused = testbed.cluster.hearth("a", &["reload"]).unwrap();
+        let refused = testbed.cluster.run_hearth("a", &["reload"]).unwrap();
         let stderr = String::from_utf8_lossy(&refused.stderr).into_owned();
         if refused.status.success() || !stderr.contains("d is removed from ha.cf but is still running") {
             testbed.fail(&format!("a reload removed a running member: {stderr}"));
         }
 
         for name in ["a", "b", "c"] {
-            testbed.cluster.write_config(name, &files_listing(&["a", "b", "c", "d"])).unwrap();
+            testbed.cluster.write_config(name, &config_with_nodes(&["a", "b", "c", "d"])).unwrap();
         }
         testbed.run_command("b", &["node", "remove", "d"]);
         // Restarted daemons must read the same list of nodes that is in use.

@@ -2,8 +2,10 @@
 //! R-LEASE-13).
 
 use crate::freeze::measure_freeze_and_thaw;
-use crate::providers::{await_probes, probe};
-use crate::testbed::{ADDRESS_LINE, DEADTIME, ECHO_PORT, NO_GAP, TIMEOUT, Testbed, measure_fault, ms, programs};
+use crate::providers::{await_probes, query_probe_port};
+use crate::testbed::{
+    ADDRESS_LINE, DEADTIME, ECHO_PORT, MAX_GAP_WITHOUT_OUTAGE, TIMEOUT, Testbed, measure_fault, ms, programs,
+};
 use hearth_lab::{ConfigFiles, wait_until};
 use std::time::Duration;
 
@@ -46,7 +48,7 @@ fn frozen_owner_falls_silent_in_time_even_after_a_ruleset_flush() {
 #[test]
 #[ignore = "needs root: ./run test"]
 fn a_restarted_daemon_takes_over_the_tables_without_a_gap() {
-    measure_fault("14 kill -9 of the daemon, restarted, fallback gate", NO_GAP, || {
+    measure_fault("14 kill -9 of the daemon, restarted, fallback gate", MAX_GAP_WITHOUT_OUTAGE, || {
         let testbed = start_with_old_kernel(ADDRESS_LINE);
         let from = testbed.cluster.lab.kill_daemon("a", false).unwrap();
         let sample = testbed.sample(from, testbed.observe_for(3 * DEADTIME));
@@ -68,7 +70,7 @@ fn the_probe_port_is_guarded_and_a_stopped_node_keeps_no_table() {
 
     testbed.cluster.lab.freeze("b").unwrap();
     testbed.observe_for(ms(1500));
-    assert_eq!(probe(&testbed, "b"), None);
+    assert_eq!(query_probe_port(&testbed, "b"), None);
     testbed.cluster.lab.thaw("b").unwrap();
 }
 

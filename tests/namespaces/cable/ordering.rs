@@ -9,7 +9,7 @@ use std::time::Duration;
 
 /// An agent that logs the beginning and end of each action. Its monitor logs the check level, and fails while
 /// `NAME.broken` exists.
-const AGENT: &str = r#"#!/bin/sh
+const LOGGING_AGENT_SCRIPT: &str = r#"#!/bin/sh
 name=$OCF_RESOURCE_INSTANCE
 case $1 in
 meta-data) echo '<resource-agent name="logged"><version>1.1</version><parameters><parameter name="port"/>
@@ -27,14 +27,14 @@ esac
 echo "$(date +%s%N) -$1 $name" >>/run/times; echo "-$1 $name" >>/run/actions
 "#;
 
-const CRM: &str = "\
+const ORDERED_RESOURCES_CRM: &str = "\
 primitive volume ocf:lab:logged params port=1 level=1 op monitor interval=200ms
 primitive database ocf:lab:logged op monitor interval=200ms op monitor interval=300ms OCF_CHECK_LEVEL=10
 location home volume inf: a
 colocation together inf: database volume
 order volume-first Mandatory: volume database
 ";
-const RESTART: [&str; 4] = ["stop database", "stop volume", "start volume", "start database"];
+const RESTART_ACTIONS: [&str; 4] = ["stop database", "stop volume", "start volume", "start database"];
 
 fn path_on_a(testbed: &Testbed, file: &str) -> PathBuf {
     path_on(testbed, "a", file)
@@ -71,9 +71,9 @@ fn load_crm(testbed: &Testbed, text: &str) {
 }
 
 fn start_pair() -> Testbed {
-    let text = format!("{CRM}location not-b volume -inf: b\n");
+    let text = format!("{ORDERED_RESOURCES_CRM}location not-b volume -inf: b\n");
     let testbed = Testbed::new_pair(ConfigFiles { crm: Some(text), ..ConfigFiles::default() }, ECHO_PORT);
-    start_all_with_agent(&testbed, "logged", AGENT);
+    start_all_with_agent(&testbed, "logged", LOGGING_AGENT_SCRIPT);
     expect_actions(&testbed, &["start volume", "start database"]);
     testbed.wait_for_status("a", "the protocol can distribute files", |status| status.protocol_version >= Some(5));
     testbed
@@ -87,16 +87,16 @@ fn order_holds_during_recovery_reconfiguration_and_shutdown() {
     wait_for(&testbed, "the deep monitor", || read_lines(&testbed, "database.levels").contains(&"10".to_owned()));
 
     std::fs::write(path_on_a(&testbed, "volume.broken"), "").unwrap();
-    expect_actions(&testbed, &RESTART);
+    expect_actions(&testbed, &RESTART_ACTIONS);
 
-    load_crm(&testbed, &CRM.replace("port=1 level=1", "level=2 port=1"));
+    load_crm(&testbed, &ORDERED_RESOURCES_CRM.replace("port=1 level=1", "level=2 port=1"));
     expect_actions(&testbed, &["reload-agent volume"]);
-    load_crm(&testbed, &CRM.replace("port=1", "port=2"));
-    expect_actions(&testbed, &RESTART);
+    load_crm(&testbed, &ORDERED_RESOURCES_CRM.replace("port=1", "port=2"));
+    expect_actions(&testbed, &RESTART_ACTIONS);
 
     testbed.run_command("b", &["stop"]);
     testbed.run_command("a", &["stop"]);
-    expect_actions(&testbed, &RESTART[..2]);
+    expect_actions(&testbed, &RESTART_ACTIONS[..2]);
 }
 
 /// Harm: a database that an administrator has stopped for a repair is started again.
@@ -104,7 +104,10 @@ fn order_holds_during_recovery_reconfiguration_and_shutdown() {
 #[ignore = "needs root: ./run test"]
 fn an_unmanaged_resource_is_reported_and_not_recovered() {
     let testbed = start_pair();
-    load_crm(&testbed, &CRM.replace("database ocf:lab:logged", "database ocf:lab:logged meta is-managed=false"));
+    load_crm(
+        &testbed,
+        &ORDERED_RESOURCES_CRM.replace("database ocf:lab:logged", "database ocf:lab:logged meta is-managed=false"),
+    );
     std::fs::remove_file(path_on_a(&testbed, "database.runs")).unwrap();
 
     testbed.wait_for_status("b", "b reports that the database is down and unmanaged", |status| {
@@ -116,7 +119,7 @@ fn an_unmanaged_resource_is_reported_and_not_recovered() {
     wait_for(&testbed, "two more probes", || read_lines(&testbed, "database.levels").len() >= probes + 2);
     expect_actions(&testbed, &[]);
 
-    load_crm(&testbed, CRM);
+    load_crm(&testbed, ORDERED_RESOURCES_CRM);
     expect_actions(&testbed, &["start database"]);
 }
 
@@ -154,7 +157,7 @@ fn orders_that_force_no_action_hold_across_nodes() {
     let testbed =
         Testbed::new_pair(ConfigFiles { crm: Some(crm("new", 1, stop_first)), ..ConfigFiles::default() }, ECHO_PORT);
     let mut expect = action_checker(&testbed);
-    start_all_with_agent(&testbed, "logged", AGENT);
+    start_all_with_agent(&testbed, "logged", LOGGING_AGENT_SCRIPT);
     expect(&["start old"]);
     testbed.wait_for_status("a", "the newest protocol is in use", |status| status.protocol_version >= Some(6));
 
@@ -172,31 +175,32 @@ fn orders_that_force_no_action_hold_across_nodes() {
 #[test]
 #[ignore = "needs root: ./run test"]
 fn restarts_and_commands_keep_the_order_across_nodes() {
-    let text = CRM.replace("colocation together inf: database volume", "location away database inf: b");
+    let text =
+        ORDERED_RESOURCES_CRM.replace("colocation together inf: database volume", "location away database inf: b");
     let testbed = Testbed::new_pair(ConfigFiles { crm: Some(text.clone()), ..ConfigFiles::default() }, ECHO_PORT);
     let mut expect = action_checker(&testbed);
-    start_all_with_agent(&testbed, "logged", AGENT);
-    expect(&RESTART[2..]);
+    start_all_with_agent(&testbed, "logged", LOGGING_AGENT_SCRIPT);
+    expect(&RESTART_ACTIONS[2..]);
     testbed.wait_for_status("a", "the newest protocol is in use", |status| status.protocol_version >= Some(6));
 
     std::fs::write(path_on_a(&testbed, "volume.broken"), "").unwrap();
-    expect(&RESTART);
+    expect(&RESTART_ACTIONS);
     load_crm(&testbed, &text.replace("port=1", "port=2"));
-    expect(&RESTART);
+    expect(&RESTART_ACTIONS);
 
     testbed.run_command("b", &["resource", "restart", "volume"]);
-    expect(&RESTART);
+    expect(&RESTART_ACTIONS);
     testbed.run_command("b", &["resource", "stop", "volume"]);
-    expect(&RESTART[..2]);
+    expect(&RESTART_ACTIONS[..2]);
     testbed.wait_for_status("a", "a deliberate stop does not degrade the health", |status| status.health == "ok");
     testbed.run_command("a", &["resource", "start", "volume"]);
-    expect(&RESTART[2..]);
+    expect(&RESTART_ACTIONS[2..]);
 
     testbed.run_command("b", &["node", "standby", "a"]);
-    expect(&RESTART);
+    expect(&RESTART_ACTIONS);
     assert!(path_on(&testbed, "b", "volume.runs").exists());
     testbed.run_command("a", &["node", "online"]);
-    expect(&RESTART);
+    expect(&RESTART_ACTIONS);
 }
 
 /// Harm: the first daemon stops the database that Pacemaker has handed over.
@@ -204,7 +208,10 @@ fn restarts_and_commands_keep_the_order_across_nodes() {
 #[ignore = "needs root: ./run test"]
 fn a_first_start_in_maintenance_mode_keeps_running_services() {
     let testbed = Testbed::new_pair(
-        ConfigFiles { crm: Some(format!("{CRM}property maintenance-mode=true\n")), ..ConfigFiles::default() },
+        ConfigFiles {
+            crm: Some(format!("{ORDERED_RESOURCES_CRM}property maintenance-mode=true\n")),
+            ..ConfigFiles::default()
+        },
         ECHO_PORT,
     );
     for file in ["volume.runs", "database.runs"] {
@@ -213,16 +220,16 @@ fn a_first_start_in_maintenance_mode_keeps_running_services() {
 
     let both_running =
         |status: &hearth_control::Status| status.groups.iter().filter(|group| group.state == "started").count() == 2;
-    start_node_with_agent(&testbed, "a", "logged", AGENT);
+    start_node_with_agent(&testbed, "a", "logged", LOGGING_AGENT_SCRIPT);
     wait_for(&testbed, "the probes", || {
         ["volume.levels", "database.levels"].iter().all(|file| !read_lines(&testbed, file).is_empty())
     });
 
-    start_node_with_agent(&testbed, "b", "logged", AGENT);
+    start_node_with_agent(&testbed, "b", "logged", LOGGING_AGENT_SCRIPT);
     testbed
         .wait_for_status("a", "both are adopted", |status| status.protocol_version >= Some(6) && both_running(status));
 
-    load_crm(&testbed, CRM);
+    load_crm(&testbed, ORDERED_RESOURCES_CRM);
     wait_for(&testbed, "the deep monitor", || read_lines(&testbed, "database.levels").contains(&"10".to_owned()));
     expect_actions(&testbed, &[]);
 }

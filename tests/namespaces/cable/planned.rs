@@ -1,9 +1,9 @@
 //! Planned moves (R-TAKE-5), which do not wait for `deadtime`. The median of the client's gap in ten moves is checked.
 
-use crate::figures::{record_guard, record_requests};
-use crate::testbed::{ECHO_PORT, Sample, TIMEOUT, Testbed, ms, programs, record_samples_with_label};
+use crate::figures::{record_limit_check, record_requests};
+use crate::testbed::{ECHO_PORT, FailoverSample, TIMEOUT, Testbed, ms, programs, record_samples_with_label};
 use hearth_control::GroupView;
-use hearth_lab::{Client, ConfigFiles, Helper, now, wait_until};
+use hearth_lab::{Client, ConfigFiles, HelperCommand, now, wait_until};
 use nix::sys::signal::Signal;
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
@@ -14,13 +14,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-const RUNS: usize = 10;
+const MOVE_COUNT: usize = 10;
 const MEDIAN_LIMIT: u64 = ms(10);
 
 /// The measurements for one kind of move.
 struct MoveSamples {
     fault: &'static str,
-    samples: Vec<Sample>,
+    samples: Vec<FailoverSample>,
     inconclusive_runs: usize,
 }
 
@@ -30,7 +30,7 @@ impl MoveSamples {
     }
 
     fn is_complete(&self) -> bool {
-        self.samples.len() >= RUNS || self.inconclusive_runs > RUNS
+        self.samples.len() >= MOVE_COUNT || self.inconclusive_runs > MOVE_COUNT
     }
 
     /// Adds the sample since `from`, or counts the run as inconclusive if the test machine stalled.
@@ -39,7 +39,7 @@ impl MoveSamples {
         if sample.ownership.overlap > 0 {
             testbed.fail(&format!("two owners: {:?}", sample.ownership));
         }
-        // A stall of the order of the limit can explain any gap.
+        // A stall of more than half the limit can explain an excessive gap, so the run is inconclusive.
         if sample.gap > MEDIAN_LIMIT && sample.worst_stall > MEDIAN_LIMIT / 2 {
             self.inconclusive_runs += 1;
         } else {
@@ -57,7 +57,7 @@ impl MoveSamples {
             self.inconclusive_runs,
         );
 
-        if gaps.len() < RUNS {
+        if gaps.len() < MOVE_COUNT {
             println!("{}: the timing was inconclusive, because this machine stalled", self.fault);
         } else if gaps[gaps.len() / 2] > MEDIAN_LIMIT {
             testbed.fail(&format!("{}: gaps {gaps:?} ns", self.fault));
@@ -105,7 +105,7 @@ fn standby_and_failback_cause_no_noticeable_gap() {
     back.check_median(&testbed);
 }
 
-/// R-TAKE-5
+/// `hearth takeover` is a planned move, so it must not wait for `deadtime` (R-TAKE-5).
 #[test]
 #[ignore = "needs root: ./run test"]
 fn takeover_causes_no_noticeable_gap() {
@@ -119,7 +119,7 @@ fn takeover_causes_no_noticeable_gap() {
     });
 }
 
-/// R-LEAVE-1
+/// An owner that is stopped hands its address over before its daemon exits (R-LEAVE-1).
 #[test]
 #[ignore = "needs root: ./run test"]
 fn orderly_stop_causes_no_noticeable_gap() {
@@ -139,9 +139,9 @@ fn orderly_stop_causes_no_noticeable_gap() {
 /// The last octets of the addresses in the group. Each address has its own clients.
 const GROUP_OCTETS: [u8; 3] = [50, 51, 52];
 /// The minimum number of requests of all UDP clients together. No request is retried.
-const REQUESTS: usize = 10_000;
+const MIN_REQUESTS: usize = 10_000;
 /// The pause between two requests of an HTTP client, and between two pings.
-const PAUSE: Duration = Duration::from_millis(5);
+const REQUEST_PAUSE: Duration = Duration::from_millis(5);
 
 /// A background thread that fetches a page repeatedly, each time over a new connection, and collects the errors.
 struct HttpClient {
@@ -158,7 +158,7 @@ impl HttpClient {
             while !thread_stop.load(Ordering::Relaxed) {
                 requests += 1;
                 errors.extend(fetch_page(service).err().map(|error| error.to_string()));
-                wait_until(PAUSE, PAUSE, || None::<()>);
+                wait_until(REQUEST_PAUSE, REQUEST_PAUSE, || None::<()>);
             }
             (requests, errors)
         };
@@ -166,7 +166,7 @@ impl HttpClient {
         Self { stop, thread }
     }
 
-    fn finish(self) -> (usize, Vec<String>) {
+    fn stop_and_collect(self) -> (usize, Vec<String>) {
         self.stop.store(true, Ordering::Relaxed);
         self.thread.join().unwrap()
     }
@@ -183,7 +183,7 @@ fn fetch_page(service: SocketAddr) -> std::io::Result<()> {
 
 /// Starts pinging `address` from the client's host.
 fn start_ping(testbed: &Testbed, address: Ipv4Addr) -> Child {
-    let (pause, address) = (PAUSE.as_secs_f64().to_string(), address.to_string());
+    let (pause, address) = (REQUEST_PAUSE.as_secs_f64().to_string(), address.to_string());
     let mut ping = testbed.cluster.lab.client().command("ping");
     ping.args(["-n", "-q", "-i", &pause, &address]).stdout(Stdio::piped()).spawn().unwrap()
 }
@@ -210,7 +210,7 @@ fn every_request_is_answered_once_while_a_group_moves() {
             .start_all();
 
     for name in ["a", "b"] {
-        let Helper { program, args } = programs().helper;
+        let HelperCommand { program, args } = programs().helper;
         let mut server = testbed.cluster.lab.host(name).unwrap().command(program);
         server.args(args).args(["serve", "--udp", "7779", "--http", "80", "--daemon", "--pidfile", "/run/pages.pid"]);
         assert!(server.status().unwrap().success());
@@ -224,7 +224,7 @@ fn every_request_is_answered_once_while_a_group_moves() {
     let from = now();
     let requests_until = |to| clients.iter().map(|client| client.stats(from, to).requests).sum::<usize>();
     let mut moves = 0;
-    while requests_until(now()) < REQUESTS || moves < 60 {
+    while requests_until(now()) < MIN_REQUESTS || moves < 60 {
         let (_, standby) = owner_and_standby(moves);
         testbed.run_command(standby, &["takeover"]);
         let runs_on_target = |group: &GroupView| group.state == "started" && group.node.as_deref() == Some(standby);
@@ -234,7 +234,7 @@ fn every_request_is_answered_once_while_a_group_moves() {
     }
 
     let to = now();
-    let http_results = http_clients.map(HttpClient::finish);
+    let http_results = http_clients.map(HttpClient::stop_and_collect);
     let processes = testbed.cluster.lab.client().processes();
     for process in processes.iter().filter(|process| process.name == "ping") {
         testbed.cluster.lab.client().signal(process, Signal::SIGINT).unwrap();
@@ -242,7 +242,7 @@ fn every_request_is_answered_once_while_a_group_moves() {
 
     // Wait for the responses that are still in flight.
     testbed.observe_for(ms(200));
-    let lost = clients.iter().map(|client| client.stats(from, to).lost).sum::<usize>();
+    let lost = clients.iter().map(|client| client.stats(from, to).lost_requests).sum::<usize>();
     let mut response_counts: BTreeMap<(usize, u64), usize> = BTreeMap::new();
     for (index, client) in clients.iter().enumerate() {
         for response in client.responses_since(from) {
@@ -265,12 +265,12 @@ fn every_request_is_answered_once_while_a_group_moves() {
         testbed.fail(&format!("{twice} requests and {answered_twice} pings were answered twice in {moves} moves"));
     }
     let ownership = testbed.sample(from, to).ownership;
-    if ownership.overlap > 0 || ownership.sequence().len() < 2 {
+    if ownership.overlap > 0 || ownership.owner_sequence().len() < 2 {
         testbed.fail(&format!("the address did not move between single owners: {ownership:?}"));
     }
 
     // Without R-TAKE-12, each move loses one or two requests. A few are still lost when the service is not scheduled
     // for a moment.
     let lost_per_100 = (lost + unanswered) as f64 * 100.0 / moves as f64;
-    record_guard("planned move of a group: requests lost in 100 moves", lost_per_100, 25.0);
+    record_limit_check("planned move of a group: requests lost in 100 moves", lost_per_100, 25.0);
 }

@@ -11,11 +11,11 @@ use std::time::Duration;
 const WATCHDOG_LINES: &str = "watchdog /dev/watchdog 2s\ntimeout fence 9s\n";
 
 pub fn shared_disk_path(testbed: &Testbed) -> PathBuf {
-    testbed.cluster.lab.disk().join("shared")
+    testbed.cluster.lab.root_dir().join("shared")
 }
 
 /// Runs `hearth disk` on the test machine, and returns its exit code followed by its output.
-pub fn hearth_disk(args: &[&str], path: &Path) -> String {
+pub fn run_disk_command(args: &[&str], path: &Path) -> String {
     let output = Command::new(programs().hearth).arg("disk").arg(args[0]).arg(path).args(&args[1..]).output().unwrap();
     let bytes = [output.stdout, output.stderr].concat();
     format!("{} {}", output.status.code().unwrap_or(-1), String::from_utf8_lossy(&bytes))
@@ -34,7 +34,7 @@ fn start_pair() -> Testbed {
 
     let path = shared_disk_path(&testbed);
     create_disk(&path);
-    let output = hearth_disk(&["init", "a", "b"], &path);
+    let output = run_disk_command(&["init", "a", "b"], &path);
     assert!(output.starts_with("0 "), "{output}");
 
     files.ha_cf.push_str(&format!("{WATCHDOG_LINES}stonith disk {}\n", path.display()));
@@ -53,12 +53,12 @@ fn start_pair() -> Testbed {
 fn wait_until_slot_is_read(testbed: &Testbed, name: &str) {
     let path = shared_disk_path(testbed);
     let is_read = wait_until(TIMEOUT, Duration::from_millis(50), || {
-        let output = hearth_disk(&["show"], &path);
+        let output = run_disk_command(&["show"], &path);
         let is_clean_read = |line: &str| line.contains(&format!(": {name} read its slot ")) && !line.contains("PILL");
         output.lines().any(is_clean_read).then_some(())
     });
     if is_read.is_none() {
-        testbed.fail(&format!("{name} is not reading its slot: {}", hearth_disk(&["show"], &path)));
+        testbed.fail(&format!("{name} is not reading its slot: {}", run_disk_command(&["show"], &path)));
     }
 }
 
@@ -72,13 +72,16 @@ fn in_a_full_split_the_owner_fences_the_standby_and_continues() {
     testbed.wait_for_status("b", "b reports its poison pill", |status| {
         status.notes.iter().any(|note| note.contains("a has fenced this node through the shared disk"))
     });
-    assert!(hearth_disk(&["show"], &shared_disk_path(&testbed)).contains("POISON PILL from a"), "no pill is shown");
+    assert!(
+        run_disk_command(&["show"], &shared_disk_path(&testbed)).contains("POISON PILL from a"),
+        "no pill is shown"
+    );
     let status = testbed.cluster.status("a").unwrap();
     assert_eq!(status.epoch.unwrap().voters.len(), 2, "a continued before the fencing was confirmed");
 
     testbed.cluster.lab.power_off("b").unwrap();
     testbed.cluster.lab.power_on("b").unwrap();
-    testbed.observer.attach(&testbed.cluster.lab, "b").unwrap();
+    testbed.observer.attach_host(&testbed.cluster.lab, "b").unwrap();
     testbed.cluster.start("b").unwrap();
 
     testbed.wait_for_status("a", "a continues without its peer", |status| {
@@ -109,17 +112,17 @@ fn failed_shared_disk_does_not_disturb_a_healthy_pair() {
     let to = testbed.observe_for(ms(5000));
     let sample = testbed.sample(from, to);
     assert_eq!(
-        (sample.ownership.overlap, sample.ownership.sequence()),
+        (sample.ownership.overlap, sample.ownership.owner_sequence()),
         (0, vec!["a"]),
         "a should have stayed the only owner"
     );
 
     create_disk(&shared_disk_path(&testbed));
-    let output = hearth_disk(&["init", "a", "b"], &shared_disk_path(&testbed));
+    let output = run_disk_command(&["init", "a", "b"], &shared_disk_path(&testbed));
     assert!(output.starts_with("0 "), "{output}");
     wait_until_slot_is_read(&testbed, "a");
 
-    let refused = hearth_disk(&["init", "a", "b"], &shared_disk_path(&testbed));
+    let refused = run_disk_command(&["init", "a", "b"], &shared_disk_path(&testbed));
     assert!(refused.starts_with("2 ") && refused.contains("already contains Hearth slots"), "{refused}");
     testbed.wait_until_settled("a");
 }

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 /// An OCF agent whose service is a file that contains its role. Promotion and demotion take a moment, as with a busy
 /// database.
-const AGENT: &str = r#"#!/bin/sh
+const PROMOTABLE_AGENT_SCRIPT: &str = r#"#!/bin/sh
 role=/run/$OCF_RESOURCE_INSTANCE.role
 hears() { echo $1 demote=$OCF_RESKEY_CRM_meta_notify_demote_uname promote=$OCF_RESKEY_CRM_meta_notify_promote_uname; }
 exec 3>>/run/$OCF_RESOURCE_INSTANCE.heard
@@ -27,7 +27,7 @@ monitor) [ -e "$role" ] || exit 7; read -r now <"$role"; [ "$now" != promoted ] 
 esac
 "#;
 
-const CRM: &str = "primitive db ocf:lab:state op monitor interval=1s op monitor interval=2s role=Promoted\n\
+const PROMOTABLE_CLONE_CRM: &str = "primitive db ocf:lab:state op monitor interval=1s op monitor interval=2s role=Promoted\n\
     primitive vip ocf:heartbeat:IPaddr2 params ip=10.77.0.50 cidr_netmask=24 nic=eth0\n\
     ms dbs db meta notify=true\n\
     location rather-a dbs role=Promoted 100: a\n\
@@ -67,7 +67,7 @@ impl PromotionWatcher {
     }
 
     /// Returns the nodes that were promoted, in order. Fails the test if two were ever promoted at once.
-    fn finish(self, testbed: &Testbed) -> Vec<String> {
+    fn stop_and_collect(self, testbed: &Testbed) -> Vec<String> {
         self.stop.store(true, Ordering::Relaxed);
         let history = self.thread.join().unwrap();
         if history.iter().any(|promoted| promoted.len() > 1) {
@@ -83,9 +83,9 @@ fn start_pair() -> Testbed {
 }
 
 fn start_cluster(hosts: &[&str]) -> Testbed {
-    let files = ConfigFiles { crm: Some(CRM.into()), ..ConfigFiles::default() };
+    let files = ConfigFiles { crm: Some(PROMOTABLE_CLONE_CRM.into()), ..ConfigFiles::default() };
     let testbed = Testbed::new(hosts, files, ECHO_PORT);
-    start_all_with_agent(&testbed, "state", AGENT);
+    start_all_with_agent(&testbed, "state", PROMOTABLE_AGENT_SCRIPT);
     wait_until_promoted(&testbed, "a");
     testbed
 }
@@ -131,7 +131,7 @@ fn promoted_role_and_its_address_move_on_request() {
     let watcher = PromotionWatcher::start(&testbed);
     testbed.run_command("b", &["takeover", "dbs:promoted"]);
     wait_until_promoted(&testbed, "b");
-    assert_eq!(watcher.finish(&testbed), ["a", "b"]);
+    assert_eq!(watcher.stop_and_collect(&testbed), ["a", "b"]);
 
     // Both instances are notified before and after each step, and the notifications show that the two steps form one
     // switchover.
@@ -164,7 +164,7 @@ fn restarted_daemon_adopts_the_instances_without_touching_them() {
     testbed.cluster.lab.kill_daemon("a", false).unwrap();
 
     let has_adopted = || {
-        let timeline = testbed.cluster.hearth("a", &["timeline"]).ok()?;
+        let timeline = testbed.cluster.run_hearth("a", &["timeline"]).ok()?;
         let timeline = String::from_utf8_lossy(&timeline.stdout).into_owned();
         let is_adopted = |id: &&str| timeline.contains(&format!("{id}: found running as expected"));
         ["db@a", "db:promoted"].iter().all(is_adopted).then_some(())
@@ -174,7 +174,7 @@ fn restarted_daemon_adopts_the_instances_without_touching_them() {
     }
 
     wait_until_promoted(&testbed, "a");
-    assert_eq!(watcher.finish(&testbed), ["a"]);
+    assert_eq!(watcher.stop_and_collect(&testbed), ["a"]);
 }
 
 /// Waits until the agent's log on a node ends with the `expected` calls.
@@ -227,7 +227,7 @@ fn only_one_of_three_instances_is_promoted_through_a_move_and_a_node_loss() {
     testbed.run_command("b", &["node", "confirm-off", "c", "--yes"]);
     wait_until_promoted(&testbed, "a");
     assert_eq!(testbed.observer.ownership(from, now()).overlap, 0, "two owners");
-    assert_eq!(watcher.finish(&testbed), ["a", "c", "a"]);
+    assert_eq!(watcher.stop_and_collect(&testbed), ["a", "c", "a"]);
 }
 
 /// When the promoted service dies, its instance is restarted, and only a running instance is promoted.
@@ -245,11 +245,11 @@ fn cluster_recovers_when_the_promoted_instance_dies() {
     if recovered.is_none() {
         testbed.fail("not all groups have recovered");
     }
-    assert!(!watcher.finish(&testbed).is_empty());
+    assert!(!watcher.stop_and_collect(&testbed).is_empty());
 }
 
 /// An agent that finds its node's name and its peers as the agents of resource-agents do.
-const NAMED_AGENT: &str = r#"#!/bin/sh
+const NODE_LOOKUP_AGENT_SCRIPT: &str = r#"#!/bin/sh
 if pacemakerd -$ | grep -q '^Pacemaker 2'; then me=$(crm_node -n); else me=unknown; fi
 case $1 in
 start)
@@ -273,8 +273,9 @@ esac
 #[test]
 #[ignore = "needs root: ./run test"]
 fn an_agent_finds_its_node_and_its_primary_and_bans_itself() {
-    let testbed = Testbed::new_pair(ConfigFiles { crm: Some(CRM.into()), ..ConfigFiles::default() }, ECHO_PORT);
-    start_all_with_agent(&testbed, "state", NAMED_AGENT);
+    let testbed =
+        Testbed::new_pair(ConfigFiles { crm: Some(PROMOTABLE_CLONE_CRM.into()), ..ConfigFiles::default() }, ECHO_PORT);
+    start_all_with_agent(&testbed, "state", NODE_LOOKUP_AGENT_SCRIPT);
     wait_until_promoted(&testbed, "a");
 
     let is_banned = || {

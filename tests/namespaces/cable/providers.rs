@@ -1,7 +1,7 @@
 //! Tests `assigned::` against a mock provider that is slow, refuses requests or applies an old request late. Also tests
 //! `probe::`.
 
-use crate::clients::{V4, await_log};
+use crate::clients::{IPV4_RESOURCE, await_log};
 use crate::testbed::{ECHO_PORT, TIMEOUT, Testbed, ms};
 use hearth_control::Status;
 use hearth_lab::{ConfigFiles, Net, now, wait_until};
@@ -12,7 +12,7 @@ use std::time::Duration;
 
 /// The mock provider. It keeps its state in the lab's directory, which all hosts can see. The file `holders` lists
 /// every node that has had the address.
-const PROVIDER: &str = r#"#!/bin/sh
+const MOCK_PROVIDER_SCRIPT: &str = r#"#!/bin/sh
 cd "$HA_cloud" || exit 1
 echo "$HA_CURHOST $*" >>calls
 [ ! -e "hangs-$HA_CURHOST" ] || exec sleep 1000
@@ -26,18 +26,19 @@ monitor) [ "$holder" = "$HA_CURHOST" ] && [ "$OCF_RESKEY_zone" = one ] || exit 7
 esac
 "#;
 
-struct Cloud {
+struct MockCloud {
     testbed: Testbed,
     directory: PathBuf,
 }
 
-impl Cloud {
-    fn new(hosts: &[&str], resource: &str) -> Cloud {
-        let scripts = vec![("assigned-test".into(), PROVIDER.into())];
-        let files = ConfigFiles { haresources: format!("a {V4} {resource}\n"), scripts, ..ConfigFiles::default() };
+impl MockCloud {
+    fn new(hosts: &[&str], resource: &str) -> MockCloud {
+        let scripts = vec![("assigned-test".into(), MOCK_PROVIDER_SCRIPT.into())];
+        let files =
+            ConfigFiles { haresources: format!("a {IPV4_RESOURCE} {resource}\n"), scripts, ..ConfigFiles::default() };
         let mut testbed = Testbed::new(hosts, files, ECHO_PORT);
 
-        let directory = testbed.cluster.lab.disk().to_owned();
+        let directory = testbed.cluster.lab.root_dir().to_owned();
         let settings = "monitor 100ms assigned\ntimeout monitor 2s assigned\ntimeout start 2s\n";
         testbed.files.ha_cf.push_str(&format!("{settings}env cloud={}\n", directory.display()));
         for name in hosts {
@@ -48,7 +49,7 @@ impl Cloud {
             testbed.cluster.lab.host(name).unwrap().run(&["sh", "-c", install]).unwrap();
         }
 
-        Cloud { testbed: testbed.start_all(), directory }
+        MockCloud { testbed: testbed.start_all(), directory }
     }
 
     fn set_flag(&self, file: &str, exists: bool) {
@@ -56,23 +57,24 @@ impl Cloud {
         if exists { std::fs::write(path, "") } else { std::fs::remove_file(path) }.unwrap();
     }
 
-    fn lines(&self, file: &str) -> Vec<String> {
+    fn read_lines(&self, file: &str) -> Vec<String> {
         std::fs::read_to_string(self.directory.join(file)).unwrap_or_default().lines().map(str::to_owned).collect()
     }
 
-    fn assign(&self, node: &str) {
+    fn assign_address_to(&self, node: &str) {
         let mut holders = std::fs::File::options().append(true).open(self.directory.join("holders")).unwrap();
         writeln!(holders, "{node}").unwrap();
     }
 
     fn wait_for(&self, description: &str, condition: impl Fn() -> bool) {
         if wait_until(TIMEOUT, Duration::from_millis(10), || condition().then_some(())).is_none() {
-            self.testbed.fail(&format!("timed out waiting for: {description}; holders: {:?}", self.lines("holders")));
+            self.testbed
+                .fail(&format!("timed out waiting for: {description}; holders: {:?}", self.read_lines("holders")));
         }
     }
 
     fn await_holder(&self, node: &str) {
-        self.wait_for(node, || self.lines("holders").last().is_some_and(|holder| holder == node));
+        self.wait_for(node, || self.read_lines("holders").last().is_some_and(|holder| holder == node));
     }
 
     fn await_summary(&self, node: &str, text: &str) -> Status {
@@ -84,11 +86,11 @@ impl Cloud {
 #[test]
 #[ignore = "needs root: ./run test"]
 fn a_provider_that_does_not_answer_changes_only_the_status() {
-    let cloud = Cloud::new(&["a", "b"], "assigned::test");
+    let cloud = MockCloud::new(&["a", "b"], "assigned::test");
     let check = cloud.testbed.cluster.run_command("a", &["check", "-d", "/mnt/ha.d"]).unwrap().1;
     assert!(check.contains("10.77.0.50 is requested by assigned::test") && !check.contains("no-program"), "{check}");
 
-    let (testbed, started_at, requests) = (&cloud.testbed, now(), cloud.lines("holders").len());
+    let (testbed, started_at, requests) = (&cloud.testbed, now(), cloud.read_lines("holders").len());
     for (fault, error) in [("refuses-a", "429 rate limit"), ("hangs-a", "2 s")] {
         cloud.set_flag(fault, true);
         let status = cloud.await_summary("b", "does not answer a; the service keeps running");
@@ -107,7 +109,7 @@ fn a_provider_that_does_not_answer_changes_only_the_status() {
     testbed.wait_until_settled("a");
     assert!(!testbed.sample(started_at, now()).has_moved_from("a"));
     assert_eq!(
-        cloud.lines("holders").len(),
+        cloud.read_lines("holders").len(),
         requests,
         "neither an unknown result nor a restart should cause a request"
     );
@@ -117,19 +119,19 @@ fn a_provider_that_does_not_answer_changes_only_the_status() {
 #[test]
 #[ignore = "needs root: ./run test"]
 fn a_slow_provider_is_an_outage_and_a_late_request_is_corrected() {
-    let cloud = Cloud::new(&["a", "b"], "assigned::test");
+    let cloud = MockCloud::new(&["a", "b"], "assigned::test");
     cloud.set_flag("slow", true);
     let (_, output) = cloud.testbed.cluster.run_command("a", &["standby"]).unwrap();
     assert!(output.contains("Waiting for the provider"), "{output}");
     let status = cloud.await_summary("a", "Waiting for the provider to assign 10.77.0.50 to b");
     assert!(status.groups[0].is_down(), "{status:?}");
 
-    cloud.wait_for("the request of b", || cloud.lines("pending").contains(&"b".to_owned()));
+    cloud.wait_for("the request of b", || cloud.read_lines("pending").contains(&"b".to_owned()));
     cloud.set_flag("slow", false);
-    cloud.assign("b");
+    cloud.assign_address_to("b");
     cloud.testbed.wait_until_settled("b");
 
-    cloud.assign("a");
+    cloud.assign_address_to("a");
     cloud.await_holder("b");
     cloud.testbed.wait_until_settled("b");
 }
@@ -138,15 +140,15 @@ fn a_slow_provider_is_an_outage_and_a_late_request_is_corrected() {
 #[test]
 #[ignore = "needs root: ./run test"]
 fn maintenance_suspends_corrections() {
-    let cloud = Cloud::new(&["a", "b"], "assigned::test");
+    let cloud = MockCloud::new(&["a", "b"], "assigned::test");
     cloud.testbed.run_command("a", &["maintenance", "on"]);
-    let queries = || cloud.lines("calls").iter().filter(|call| call.starts_with("a where")).count();
+    let queries = || cloud.read_lines("calls").iter().filter(|call| call.starts_with("a where")).count();
     let await_queries = |count: usize| cloud.wait_for("further queries of a", || queries() >= count);
     await_queries(queries() + 3);
 
-    cloud.assign("b");
+    cloud.assign_address_to("b");
     await_queries(queries() + 3);
-    assert_eq!(cloud.lines("holders").last().unwrap(), "b");
+    assert_eq!(cloud.read_lines("holders").last().unwrap(), "b");
 
     cloud.testbed.run_command("a", &["maintenance", "off"]);
     cloud.await_holder("a");
@@ -156,7 +158,7 @@ fn maintenance_suspends_corrections() {
 #[test]
 #[ignore = "needs root: ./run test"]
 fn three_nodes_fail_over_without_fencing_through_a_rate_limit() {
-    let mut cloud = Cloud::new(&["a", "b", "c"], "assigned::test");
+    let mut cloud = MockCloud::new(&["a", "b", "c"], "assigned::test");
     ["refuses-b", "refuses-c"].into_iter().for_each(|fault| cloud.set_flag(fault, true));
     cloud.testbed.cluster.lab.power_off("a").unwrap();
     let is_refused = |status: &Status| status.summary.contains("Waiting for the provider") && status.health == "failed";
@@ -172,11 +174,11 @@ fn three_nodes_fail_over_without_fencing_through_a_rate_limit() {
 #[test]
 #[ignore = "needs root: ./run test"]
 fn group_moves_on_if_the_provider_does_not_assign_its_address() {
-    let mut cloud = Cloud::new(&["a", "b", "c"], "assigned::test");
+    let mut cloud = MockCloud::new(&["a", "b", "c"], "assigned::test");
     cloud.set_flag("read-only-b", true);
     cloud.testbed.cluster.lab.power_off("a").unwrap();
     cloud.await_holder("c");
-    assert!(cloud.lines("calls").iter().any(|call| call.starts_with("b take")));
+    assert!(cloud.read_lines("calls").iter().any(|call| call.starts_with("b take")));
     let status = cloud.await_summary("c", "did not assign 10.77.0.50 to b: `take` exited with 1");
     assert_eq!(status.groups[0].node.as_deref(), Some("c"));
 
@@ -188,26 +190,26 @@ fn group_moves_on_if_the_provider_does_not_assign_its_address() {
 #[test]
 #[ignore = "needs root: ./run test"]
 fn a_standby_that_reaches_the_provider_is_preferred() {
-    let mut cloud = Cloud::new(&["a", "b", "c"], "assigned::test");
+    let mut cloud = MockCloud::new(&["a", "b", "c"], "assigned::test");
     cloud.set_flag("refuses-b", true);
     cloud.await_summary("c", "a failover to b may not work");
     cloud.testbed.cluster.lab.power_off("a").unwrap();
     cloud.await_holder("c");
-    assert!(!cloud.lines("calls").iter().any(|call| call.starts_with("b take")));
+    assert!(!cloud.read_lines("calls").iter().any(|call| call.starts_with("b take")));
 }
 
 /// Harm: during an outage of the provider, the group is restarted on one node after the other.
 #[test]
 #[ignore = "needs root: ./run test"]
 fn an_overdue_group_stays_until_another_node_reaches_the_provider() {
-    let cloud = Cloud::new(&["a", "b"], "assigned::test");
+    let cloud = MockCloud::new(&["a", "b"], "assigned::test");
     cloud.set_flag("read-only-a", true);
     cloud.set_flag("hangs-b", true);
-    cloud.assign("elsewhere");
+    cloud.assign_address_to("elsewhere");
     await_log(&cloud.testbed, "a", "The provider has not assigned 10.77.0.50");
     let status = cloud.await_summary("a", "a failover to b may not work");
     assert_eq!(status.groups[0].node.as_deref(), Some("a"));
-    assert!(!cloud.lines("calls").iter().any(|call| call.starts_with("b take")));
+    assert!(!cloud.read_lines("calls").iter().any(|call| call.starts_with("b take")));
 
     cloud.set_flag("hangs-b", false);
     cloud.await_holder("b");
@@ -218,7 +220,7 @@ fn an_overdue_group_stays_until_another_node_reaches_the_provider() {
 #[ignore = "needs root: ./run test"]
 fn an_address_that_the_image_added_is_adopted_only_if_the_provider_confirms_it() {
     for node in ["a", "b"] {
-        let mut cloud = Cloud::new(&["a", "b"], "assigned::test");
+        let mut cloud = MockCloud::new(&["a", "b"], "assigned::test");
 
         let cluster = &mut cloud.testbed.cluster;
         cluster.lab.freeze("b").unwrap();
@@ -228,18 +230,19 @@ fn an_address_that_the_image_added_is_adopted_only_if_the_provider_confirms_it()
         for name in ["a", "b"] {
             cluster.lab.power_on(name).unwrap();
             cluster.start_echo_service(name, ECHO_PORT).unwrap();
-            cloud.testbed.observer.attach(&cluster.lab, name).unwrap();
+            cloud.testbed.observer.attach_host(&cluster.lab, name).unwrap();
         }
 
         cluster.lab.host(node).unwrap().run(&["ip", "addr", "add", "10.77.0.50/24", "dev", "eth0"]).unwrap();
-        cloud.assign("elsewhere");
-        let queries = || cloud.lines("calls").iter().filter(|call| call.starts_with(&format!("{node} where"))).count();
+        cloud.assign_address_to("elsewhere");
+        let queries =
+            || cloud.read_lines("calls").iter().filter(|call| call.starts_with(&format!("{node} where"))).count();
         let queries_before = queries();
         ["a", "b"].into_iter().for_each(|name| cloud.testbed.cluster.start(name).unwrap());
-        cloud.wait_for("queries about the foreign address", || queries() > queries_before + 5);
+        cloud.wait_for("queries about the preexisting address", || queries() > queries_before + 5);
         cloud.await_summary("a", "Hearth did not add it");
 
-        cloud.assign(node);
+        cloud.assign_address_to(node);
         let is_healthy = |status: &Status| status.health == "ok" && status.groups[0].state == "started";
         let owner =
             cloud.testbed.wait_for_status("a", "the group is running", is_healthy).groups[0].node.clone().unwrap();
@@ -254,15 +257,15 @@ fn an_address_that_the_image_added_is_adopted_only_if_the_provider_confirms_it()
 #[test]
 #[ignore = "needs root: ./run test"]
 fn the_second_node_yields_in_a_split() {
-    let cloud = Cloud::new(&["a", "b"], "assigned::test");
-    let before = cloud.lines("holders").len() - 1;
+    let cloud = MockCloud::new(&["a", "b"], "assigned::test");
+    let before = cloud.read_lines("holders").len() - 1;
     cloud.testbed.cluster.lab.partition("a", "b").unwrap();
     cloud.await_summary("b", "b has yielded 10.77.0.50");
 
-    let queries = || cloud.lines("calls").iter().filter(|call| call.starts_with("b where")).count();
+    let queries = || cloud.read_lines("calls").iter().filter(|call| call.starts_with("b where")).count();
     let queries_before = queries();
     cloud.wait_for("further queries of b", || queries() > queries_before + 5);
-    let mut holders = cloud.lines("holders").split_off(before);
+    let mut holders = cloud.read_lines("holders").split_off(before);
     holders.dedup();
     assert_eq!(holders, ["a", "b", "a", "b", "a"]);
 
@@ -271,22 +274,22 @@ fn the_second_node_yields_in_a_split() {
         |status: &Status| status.nodes.iter().all(|node| node.online) && status.groups[0].state == "started";
     cloud.wait_for("the address is at the owner", || {
         let status = cloud.testbed.cluster.status("a").ok().filter(is_recovered);
-        status.is_some_and(|status| status.groups[0].node.as_ref() == cloud.lines("holders").last())
+        status.is_some_and(|status| status.groups[0].node.as_ref() == cloud.read_lines("holders").last())
     });
 }
 
 #[test]
 #[ignore = "needs root: ./run test"]
 fn an_ocf_agent_can_call_the_provider() {
-    let cloud = Cloud::new(&["a", "b"], "assigned::ocf:test:vip::zone=one");
+    let cloud = MockCloud::new(&["a", "b"], "assigned::ocf:test:vip::zone=one");
     cloud.testbed.run_command("a", &["standby"]);
     cloud.await_holder("b");
     await_log(&cloud.testbed, "b", "10.77.0.50 is assigned to this node");
-    assert!(!cloud.lines("calls").iter().any(|call| call.ends_with("stop")));
+    assert!(!cloud.read_lines("calls").iter().any(|call| call.ends_with("stop")));
 }
 
 /// Returns whether the probe port answers a request with 200, or `None` if it accepts no connection.
-pub fn probe(testbed: &Testbed, node: &str) -> Option<bool> {
+pub fn query_probe_port(testbed: &Testbed, node: &str) -> Option<bool> {
     let address = (testbed.cluster.lab.address(node, Net::Service).unwrap(), 61000).into();
     let timeout = Duration::from_millis(300);
     let mut stream =
@@ -298,7 +301,7 @@ pub fn probe(testbed: &Testbed, node: &str) -> Option<bool> {
 }
 
 pub fn await_probes(testbed: &Testbed, expected: [Option<bool>; 2]) {
-    let results = || ["a", "b"].map(|node| probe(testbed, node));
+    let results = || ["a", "b"].map(|node| query_probe_port(testbed, node));
     if wait_until(TIMEOUT, Duration::from_millis(20), || (results() == expected).then_some(())).is_none() {
         testbed.fail(&format!("the probes of a and b give {:?}, not {expected:?}", results()));
     }
@@ -308,14 +311,14 @@ pub fn await_probes(testbed: &Testbed, expected: [Option<bool>; 2]) {
 #[test]
 #[ignore = "needs root: ./run test"]
 fn the_probe_port_follows_the_group_and_closes_on_a_frozen_node() {
-    let files = ConfigFiles { haresources: format!("a {V4} probe::61000\n"), ..ConfigFiles::default() };
+    let files = ConfigFiles { haresources: format!("a {IPV4_RESOURCE} probe::61000\n"), ..ConfigFiles::default() };
     let testbed = Testbed::new_pair(files, ECHO_PORT).start_all();
     await_probes(&testbed, [Some(true), None]);
 
     let listen = || Ok(TcpListener::bind((Ipv4Addr::UNSPECIFIED, 61001))?);
     let conflicting_listener = testbed.cluster.lab.host("b").unwrap().in_network(listen).unwrap();
     let mut files = testbed.files.clone();
-    files.haresources = format!("a {V4} probe::61000 probe::61001\n");
+    files.haresources = format!("a {IPV4_RESOURCE} probe::61000 probe::61001\n");
     testbed.cluster.write_config("a", &files).unwrap();
     testbed.run_command("a", &["apply", "--yes", "-d", "/mnt/ha.d"]);
 
@@ -328,9 +331,10 @@ fn the_probe_port_follows_the_group_and_closes_on_a_frozen_node() {
     await_probes(&testbed, [None, Some(true)]);
 
     testbed.cluster.lab.freeze("b").unwrap();
-    // Polling would fill the frozen daemon's backlog, which closes the port even without the guard. So wait out the lifetime.
+    // Polling would fill the listen backlog of the frozen daemon, which would close the port even without the nftables
+    // guard. So the test waits until the guard's timeout has expired, and connects only once.
     testbed.observe_for(ms(1500));
-    assert_eq!(probe(&testbed, "b"), None);
+    assert_eq!(query_probe_port(&testbed, "b"), None);
     await_probes(&testbed, [Some(true), None]);
     testbed.cluster.lab.thaw("b").unwrap();
 }

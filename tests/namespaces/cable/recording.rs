@@ -6,13 +6,13 @@ use std::path::PathBuf;
 use std::process::{Command, Output};
 use std::time::Duration;
 
-const KEY: &[u8] = b"a-key-that-only-this-lab-knows";
+const CLUSTER_KEY: &[u8] = b"a-key-that-only-this-lab-knows";
 
 fn recording_dir(testbed: &Testbed, name: &str) -> PathBuf {
     testbed.cluster.lab.host_dir(name).join("state/recording")
 }
 
-fn replay(testbed: &Testbed, name: &str, args: &[&str]) -> Output {
+fn run_replay(testbed: &Testbed, name: &str, args: &[&str]) -> Output {
     let directory = recording_dir(testbed, name);
     Command::new(env!("CARGO_BIN_EXE_hearth")).arg("replay").arg(directory).args(args).output().unwrap()
 }
@@ -30,7 +30,7 @@ fn assert_replay_matches(testbed: &Testbed, name: &str, reported: &[String]) {
     // The inputs of the last second may not have been written to the recording yet.
     let mut replayed = Vec::new();
     let complete = wait_until(TIMEOUT, Duration::from_millis(100), || {
-        replayed = parse_events(&replay(testbed, name, &["--json"]));
+        replayed = parse_events(&run_replay(testbed, name, &["--json"]));
         (replayed.len() >= reported.len()).then_some(())
     });
     if complete.is_none() || replayed[..reported.len()] != *reported {
@@ -41,7 +41,7 @@ fn assert_replay_matches(testbed: &Testbed, name: &str, reported: &[String]) {
         ));
     }
 
-    let comparison = replay(testbed, name, &["--compare"]);
+    let comparison = run_replay(testbed, name, &["--compare"]);
     if comparison.status.code() != Some(0) {
         testbed.fail(&format!("the recording of {name} does not agree: {comparison:?}"));
     }
@@ -51,8 +51,9 @@ fn assert_replay_matches(testbed: &Testbed, name: &str, reported: &[String]) {
 #[ignore = "needs root: ./run test"]
 fn recordings_of_both_sides_of_a_takeover_replay_event_for_event() {
     let mut testbed = Testbed::start_with_group("");
-    let timeline =
-        |testbed: &Testbed, name: &str| parse_events(&testbed.cluster.hearth(name, &["timeline", "--json"]).unwrap());
+    let timeline = |testbed: &Testbed, name: &str| {
+        parse_events(&testbed.cluster.run_hearth(name, &["timeline", "--json"]).unwrap())
+    };
     let events_of_a = timeline(&testbed, "a");
     assert_replay_matches(&testbed, "a", &events_of_a);
 
@@ -76,7 +77,10 @@ fn recordings_of_both_sides_of_a_takeover_replay_event_for_event() {
         assert_replay_matches(&testbed, name, &reported);
         for file in std::fs::read_dir(recording_dir(&testbed, name)).unwrap() {
             let bytes = std::fs::read(file.unwrap().path()).unwrap();
-            assert!(!bytes.windows(KEY.len()).any(|window| window == KEY), "the recording of {name} holds the key");
+            assert!(
+                !bytes.windows(CLUSTER_KEY.len()).any(|window| window == CLUSTER_KEY),
+                "the recording of {name} holds the key"
+            );
         }
     }
 }

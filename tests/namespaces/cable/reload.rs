@@ -1,7 +1,7 @@
 //! The configuration files are changed and reloaded while the service is running.
 
-use crate::testbed::{DEADTIME, ECHO_PORT, NO_GAP, Testbed, measure_fault, ms};
-use hearth_lab::{AddressWatch, ChangeKind, ConfigFiles, Net, now};
+use crate::testbed::{DEADTIME, ECHO_PORT, MAX_GAP_WITHOUT_OUTAGE, Testbed, measure_fault, ms};
+use hearth_lab::{AddressChangeKind, AddressWatch, ConfigFiles, Net, now};
 use std::net::IpAddr;
 
 fn reload_both(testbed: &Testbed, files: &ConfigFiles) {
@@ -17,7 +17,7 @@ fn reload_both(testbed: &Testbed, files: &ConfigFiles) {
 #[test]
 #[ignore = "needs root: ./run test"]
 fn key_rotation_refuses_no_packet() {
-    measure_fault("30 key rolled on both nodes", NO_GAP, || {
+    measure_fault("30 key rolled on both nodes", MAX_GAP_WITHOUT_OUTAGE, || {
         let testbed = Testbed::start_with_address("");
         let from = now();
 
@@ -55,7 +55,7 @@ fn removing_a_key_that_the_peer_still_uses_is_refused() {
 
     let files = ConfigFiles { authkeys: "auth 2\n2 sha256 the-next-one-of-this-lab\n".into(), ..testbed.files.clone() };
     testbed.cluster.write_config("b", &files).unwrap();
-    let refused = testbed.cluster.hearth("b", &["reload"]).unwrap();
+    let refused = testbed.cluster.run_hearth("b", &["reload"]).unwrap();
     let message = String::from_utf8_lossy(&refused.stderr).into_owned() + &String::from_utf8_lossy(&refused.stdout);
     if refused.status.success() || !message.contains("a still signs with key 1") || !message.contains("`auth`") {
         testbed.fail(&format!("the reload is not refused with its reason: {message}"));
@@ -63,7 +63,7 @@ fn removing_a_key_that_the_peer_still_uses_is_refused() {
 
     let to = testbed.observe_for(3 * DEADTIME);
     let sample = testbed.sample(from, to);
-    if sample.ownership.sequence() != ["a"] || sample.ownership.overlap > 0 {
+    if sample.ownership.owner_sequence() != ["a"] || sample.ownership.overlap > 0 {
         testbed.fail(&format!("a does not keep the address alone: {:?}", sample.ownership));
     }
 }
@@ -72,7 +72,7 @@ fn removing_a_key_that_the_peer_still_uses_is_refused() {
 #[test]
 #[ignore = "needs root: ./run test"]
 fn reload_touches_only_the_changed_group() {
-    measure_fault("31 reload of one group of three", NO_GAP, || {
+    measure_fault("31 reload of one group of three", MAX_GAP_WITHOUT_OUTAGE, || {
         let files = ConfigFiles {
             haresources: "a 10.77.0.50/24/eth0\na 10.77.0.51/24/eth0\na 10.77.0.52/24/eth0\n".into(),
             ..ConfigFiles::default()
@@ -91,7 +91,7 @@ fn reload_touches_only_the_changed_group() {
         });
 
         let to = testbed.observe_for(DEADTIME);
-        let removals = watch.changes_since(from).into_iter().filter(|change| change.kind == ChangeKind::Removed);
+        let removals = watch.changes_since(from).into_iter().filter(|change| change.kind == AddressChangeKind::Removed);
         let removed: Vec<IpAddr> = removals.map(|change| change.address).collect();
         if removed != [IpAddr::from([10, 77, 0, 52])] {
             testbed.fail(&format!("the kernel removed {removed:?}"));
@@ -106,7 +106,7 @@ fn reload_touches_only_the_changed_group() {
 /// `removed_links` are ignored, because one node removes them from its ha.cf before the other.
 fn assert_no_loss_reported(testbed: &Testbed, removed_links: &[&str]) {
     for name in ["a", "b"] {
-        let output = testbed.cluster.hearth(name, &["timeline", "--last", "200"]).unwrap();
+        let output = testbed.cluster.run_hearth(name, &["timeline", "--last", "200"]).unwrap();
         let text = String::from_utf8_lossy(&output.stdout);
         let is_expected = |line: &str| removed_links.iter().any(|link| line.contains(&format!("Link {link} to")));
         let phrases = ["is dead", "is down", "address gate is damaged", "was put back"];
@@ -136,7 +136,7 @@ fn wait_for_links(testbed: &Testbed, links: &[&str]) {
 #[test]
 #[ignore = "needs root: ./run test"]
 fn heartbeat_paths_are_added_and_removed_without_an_outage() {
-    measure_fault("31a media added and removed by reloads", NO_GAP, || {
+    measure_fault("31a media added and removed by reloads", MAX_GAP_WITHOUT_OUTAGE, || {
         let testbed = Testbed::start_with_address("");
         wait_for_links(&testbed, &["eth0 ucast", "eth1 ucast"]);
         let from = now();
@@ -148,7 +148,7 @@ fn heartbeat_paths_are_added_and_removed_without_an_outage() {
         };
 
         testbed.cluster.write_config("a", &config_with("udpport 700\n", &Net::ALL)).unwrap();
-        let output = testbed.cluster.hearth("a", &["reload"]).unwrap();
+        let output = testbed.cluster.run_hearth("a", &["reload"]).unwrap();
         let message = String::from_utf8_lossy(&output.stderr);
         if output.status.code() != Some(6) || !message.contains("the last working heartbeat path to b") {
             testbed
@@ -185,7 +185,7 @@ fn heartbeat_paths_are_added_and_removed_without_an_outage() {
 #[test]
 #[ignore = "needs root: ./run test"]
 fn address_gate_is_enabled_without_an_outage() {
-    measure_fault("31b gate put up by a reload", NO_GAP, || {
+    measure_fault("31b gate put up by a reload", MAX_GAP_WITHOUT_OUTAGE, || {
         let testbed = Testbed::start_with_address("gate no\n");
         let from = now();
         let ha_cf = testbed.files.ha_cf.replace("gate no\n", "");

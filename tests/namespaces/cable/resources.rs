@@ -32,7 +32,7 @@ fn group_runs_on_the_next_node_after_a_failed_start() {
 
         let from = now();
         // The command reports the failure. This test checks only which node serves afterwards.
-        let output = testbed.cluster.hearth("b", &["failback"]).unwrap();
+        let output = testbed.cluster.run_hearth("b", &["failback"]).unwrap();
         println!("failback: {} {}", output.status, String::from_utf8_lossy(&output.stderr).trim());
         testbed.wait_for_status("b", "the failure is shown, and b serves", |status| {
             status.failures.iter().any(|failure| failure.node == "a" && failure.action == "start")
@@ -84,7 +84,7 @@ fn resource_that_cannot_be_stopped_does_not_start_elsewhere() {
     let testbed = Testbed::new_pair(files, ECHO_PORT).start_all();
 
     let from = now();
-    let output = testbed.cluster.hearth("a", &["standby", "--no-wait"]).unwrap();
+    let output = testbed.cluster.run_hearth("a", &["standby", "--no-wait"]).unwrap();
     println!("standby: {} {}", output.status, String::from_utf8_lossy(&output.stderr).trim());
     testbed.wait_for_status("b", "the failed stop is shown, and the member may be active on a", |status| {
         let stuck = status.resources.iter().find(|resource| resource.id.contains("stuck"));

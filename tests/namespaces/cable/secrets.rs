@@ -6,7 +6,7 @@ use hearth_lab::ConfigFiles;
 /// The prefix of every planted secret. Some secrets are ordinary words, which are masked by a different rule than the
 /// others.
 const SECRET_PREFIX: &str = "hush";
-const DIRECTORY: &str = "/mnt/ha.d";
+const CONFIG_DIRECTORY: &str = "/mnt/ha.d";
 
 /// A script that fails while `/mnt/ha.d/fail` exists, and then prints its arguments, parameters and input. As the fence
 /// agent and as the hook, it always fails.
@@ -28,7 +28,8 @@ case $* in *where*) echo here ;; esac
 const ALERT_SCRIPT: &str = "#!/bin/sh\nenv | grep _alert_ | grep -v ^CRM_alert_recipient >>/mnt/log/alerts\n\
                       echo \"$CRM_alert_recipient\" >>/mnt/ha.d/recipient\n";
 
-const HARESOURCES: &str = "a 10.77.0.50/24/eth0 assigned::/mnt/ha.d/resource.d/cloud::--token=hush-provider-1 \
+const HARESOURCES_WITH_SECRETS: &str =
+    "a 10.77.0.50/24/eth0 assigned::/mnt/ha.d/resource.d/cloud::--token=hush-provider-1 \
     prefers::/mnt/ha.d/resource.d/redis-cli::-a::hushprefers::ping \
     prefers::http://127.0.0.1:9/health?api_key=hush-url-2 \
     notify::/mnt/ha.d/resource.d/curl::-u::ops:hushhook
@@ -36,7 +37,7 @@ a db::--password=hush-script-3 check::/mnt/ha.d/resource.d/mysqladmin::-phushche
 a 10.77.0.51/24/eth0 needs::/mnt/ha.d/resource.d/ldapsearch::-w::hush\"needs
 everybody 192.0.2.54/32/lo needs::/mnt/ha.d/resource.d/snmpget::-c::hushanycast
 ";
-const HA_CF: &str = "env API_TOKEN=hush-env-4
+const HA_CF_WITH_SECRETS: &str = "env API_TOKEN=hush-env-4
 alert /mnt/ha.d/resource.d/scribe https://chat.example.org/hooks/hush-webhook-5
 alert /mnt/ha.d/resource.d/post https://chat.example.org/hushalert
 stonith_host * /mnt/ha.d/resource.d/fence_parrot pcmk_host_list=a,b passwd=hushfence
@@ -47,10 +48,11 @@ logfile /mnt/log/file
 debugfile /mnt/log/debug
 record 8M
 ";
-const CRM: &str = "primitive app heartbeat:app params 1=\"--secret=hush-crm-6\"\n";
+const CRM_WITH_SECRET: &str = "primitive app heartbeat:app params 1=\"--secret=hush-crm-6\"\n";
 
-/// The commands whose stdout and stderr are searched. `-d` stands for the directory of the files.
-const COMMANDS: [&str; 19] = [
+/// The `hearth` commands whose stdout and stderr are searched for secrets. The configuration directory is appended
+/// after a trailing `-d`.
+const CHECKED_COMMANDS: [&str; 19] = [
     "status",
     "status --json",
     "list",
@@ -72,15 +74,17 @@ const COMMANDS: [&str; 19] = [
     "report - -d",
 ];
 
-fn sh(testbed: &Testbed, node: &str, script: &str) -> String {
+fn run_shell(testbed: &Testbed, node: &str, script: &str) -> String {
     let output = testbed.cluster.lab.host(node).unwrap().command("sh").args(["-c", script]).output().unwrap();
     String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
 }
 
-fn hearth(testbed: &Testbed, node: &str, command: &str) -> String {
+fn run_hearth(testbed: &Testbed, node: &str, command: &str) -> String {
     let program = crate::testbed::programs().hearth;
-    let command = command.strip_suffix("-d").map_or(command.to_owned(), |prefix| format!("{prefix}-d {DIRECTORY}"));
-    let output = sh(testbed, node, &format!("HEARTH_RECORDING=/mnt/state/recording {} {command}", program.display()));
+    let command =
+        command.strip_suffix("-d").map_or(command.to_owned(), |prefix| format!("{prefix}-d {CONFIG_DIRECTORY}"));
+    let output =
+        run_shell(testbed, node, &format!("HEARTH_RECORDING=/mnt/state/recording {} {command}", program.display()));
     assert!(!output.is_empty() && !output.contains("Usage:"), "hearth {command}: {output}");
     output
 }
@@ -97,31 +101,38 @@ fn no_output_contains_a_planted_secret() {
     files.ha_cf.push_str("record 8M\n");
     let testbed = Testbed::new_pair(files, ECHO_PORT).start_all();
 
-    let (ha_cf, haresources) = (testbed.files.ha_cf.replace("record 8M\n", HA_CF), HARESOURCES.into());
+    let (ha_cf, haresources) =
+        (testbed.files.ha_cf.replace("record 8M\n", HA_CF_WITH_SECRETS), HARESOURCES_WITH_SECRETS.into());
     testbed
         .cluster
-        .write_config("a", &ConfigFiles { ha_cf, haresources, crm: Some(CRM.into()), ..testbed.files.clone() })
+        .write_config(
+            "a",
+            &ConfigFiles { ha_cf, haresources, crm: Some(CRM_WITH_SECRET.into()), ..testbed.files.clone() },
+        )
         .unwrap();
 
     let mut outputs = Vec::new();
     for command in ["apply --dry-run --json -d", "apply --yes -d"] {
-        outputs.push((format!("hearth {command}"), hearth(&testbed, "a", command)));
+        outputs.push((format!("hearth {command}"), run_hearth(&testbed, "a", command)));
     }
     testbed.wait_for_status("a", "all groups are running", |status| {
         status.groups.iter().filter(|group| group.node.is_some()).count() == 4
     });
 
     for node in ["a", "b"] {
-        sh(&testbed, node, ": >/mnt/ha.d/fail");
+        run_shell(&testbed, node, ": >/mnt/ha.d/fail");
     }
     for failure in ["check-failed", "hook-failed", "mysqladmin", "fence_parrot", "--token=*"] {
         let has_failed = |line: &str| line.contains(failure) && line.contains("parrot cannot use");
-        testbed.wait_for_status("a", failure, |_| sh(&testbed, "a", "cat /mnt/log/debug").lines().any(has_failed));
+        testbed
+            .wait_for_status("a", failure, |_| run_shell(&testbed, "a", "cat /mnt/log/debug").lines().any(has_failed));
     }
 
     for node in ["a", "b"] {
-        outputs
-            .extend(COMMANDS.map(|command| (format!("hearth {command} on {node}"), hearth(&testbed, node, command))));
+        outputs.extend(
+            CHECKED_COMMANDS
+                .map(|command| (format!("hearth {command} on {node}"), run_hearth(&testbed, node, command))),
+        );
         let readable =
             "find /mnt/ha.d/ha.cf /mnt/ha.d/haresources /mnt/ha.d/resources.crm /mnt/state /run -type f -perm -004";
         for script in [
@@ -129,7 +140,7 @@ fn no_output_contains_a_planted_secret() {
             &format!("{readable} -exec grep -aH '' {{}} +"),
             "find /run /mnt/state; find /sys/fs/cgroup -path '*/hearth-*' -name 'db*'",
         ] {
-            outputs.push((format!("`{script}` on {node}"), sh(&testbed, node, script)));
+            outputs.push((format!("`{script}` on {node}"), run_shell(&testbed, node, script)));
         }
     }
 
@@ -141,7 +152,10 @@ fn no_output_contains_a_planted_secret() {
     assert!(leaks.is_empty(), "{leaks}");
 
     // The programs get the real values, and the masked name of a resource is accepted in commands.
-    assert_eq!(sh(&testbed, "a", "head -n 1 /mnt/ha.d/recipient"), "https://chat.example.org/hooks/hush-webhook-5\n");
-    assert_eq!(sh(&testbed, "b", "cat /mnt/ha.d/haresources"), HARESOURCES);
+    assert_eq!(
+        run_shell(&testbed, "a", "head -n 1 /mnt/ha.d/recipient"),
+        "https://chat.example.org/hooks/hush-webhook-5\n"
+    );
+    assert_eq!(run_shell(&testbed, "b", "cat /mnt/ha.d/haresources"), HARESOURCES_WITH_SECRETS);
     testbed.run_command("a", &["why", "db::--password=*************"]);
 }

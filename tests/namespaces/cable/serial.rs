@@ -1,6 +1,8 @@
 //! Pairs with a serial line as their only heartbeat path, or as their last working one (R-WIRE-7, R-WIRE-8).
 
-use crate::testbed::{ADDRESS_LINE, ECHO_PORT, NO_GAP, Sample, Testbed, measure_fault, ms, record_samples};
+use crate::testbed::{
+    ADDRESS_LINE, ECHO_PORT, FailoverSample, MAX_GAP_WITHOUT_OUTAGE, Testbed, measure_fault, ms, record_samples,
+};
 use hearth_control::Status;
 use hearth_lab::{ConfigFiles, Net, SerialLine, now};
 use std::time::Duration;
@@ -8,8 +10,8 @@ use std::time::Duration;
 /// The line speed in bits per second. A heartbeat takes 25 ms, a quarter of the keepalive, which leaves the remainder
 /// for replicating the cluster state.
 const BAUD: u32 = 115_200;
-const TIMING: &str = "keepalive 100ms\nwarntime 400ms\ndeadtime 1s\ninitdead 3s\n";
-/// The `deadtime` in [`TIMING`].
+const TIMING_CONFIG: &str = "keepalive 100ms\nwarntime 400ms\ndeadtime 1s\ninitdead 3s\n";
+/// The `deadtime` in [`TIMING_CONFIG`].
 const DEADTIME: u64 = ms(1000);
 /// The limit for the client's gap in a planned move, each step of which is replicated over the serial line.
 const MOVE_LIMIT: u64 = ms(500);
@@ -26,12 +28,12 @@ pub fn new_pair(nets: &[Net], timing: &str, baud: u32) -> (Testbed, SerialLine) 
 }
 
 fn start_pair(nets: &[Net]) -> (Testbed, SerialLine) {
-    let (testbed, line) = new_pair(nets, TIMING, BAUD);
+    let (testbed, line) = new_pair(nets, TIMING_CONFIG, BAUD);
     (testbed.start_all(), line)
 }
 
 /// Returns true if all nodes are online and clean, and exactly those links are up whose names `should_be_up` accepts.
-fn links_are(status: &Status, should_be_up: impl Fn(&str) -> bool) -> bool {
+fn link_states_match(status: &Status, should_be_up: impl Fn(&str) -> bool) -> bool {
     let all_online = status.nodes.iter().all(|node| node.online && !node.unclean);
     let mut links = status.nodes.iter().filter(|node| !node.local).flat_map(|node| &node.links);
     all_online && links.all(|link| (link.state == "up") == should_be_up(&link.name))
@@ -41,7 +43,8 @@ fn links_are(status: &Status, should_be_up: impl Fn(&str) -> bool) -> bool {
 fn assert_healthy(testbed: &Testbed) {
     for name in ["a", "b"] {
         let status = testbed.cluster.status(name).unwrap();
-        let is_healthy = status.health == "ok" && status.quorum && links_are(&status, |link| link.contains("serial"));
+        let is_healthy =
+            status.health == "ok" && status.quorum && link_states_match(&status, |link| link.contains("serial"));
         if !is_healthy || !status.nodes.iter().any(|node| !node.local && node.links.len() == 1) {
             testbed.fail(&format!("{name} does not report a healthy cluster on the serial line: {status:#?}"));
         }
@@ -55,7 +58,7 @@ fn planned_moves_work_over_a_serial_line_alone() {
     let (testbed, _line) = start_pair(&[]);
     assert_healthy(&testbed);
 
-    let mut samples: Vec<Sample> = Vec::new();
+    let mut samples: Vec<FailoverSample> = Vec::new();
     for (node, command, owner) in
         [("a", "standby", "b"), ("a", "takeover", "a"), ("b", "takeover", "b"), ("b", "failback", "a")]
     {
@@ -89,23 +92,27 @@ fn power_loss_fails_over_with_a_serial_line_alone() {
 #[test]
 #[ignore = "needs root: ./run test"]
 fn restarted_daemon_rejoins_over_a_serial_line_alone() {
-    measure_fault("62 serial line only: kill -9 of the daemon, restarted by its supervisor", NO_GAP, || {
-        let (testbed, _line) = start_pair(&[]);
-        let from = testbed.cluster.lab.kill_daemon("a", false).unwrap();
-        testbed.wait_for_status("b", "the daemon of a is back", |status| {
-            let is_online = |name: &str| status.nodes.iter().any(|node| node.name == name && node.online);
-            is_online("a") && status.nodes.iter().all(|node| node.state == "active")
-        });
+    measure_fault(
+        "62 serial line only: kill -9 of the daemon, restarted by its supervisor",
+        MAX_GAP_WITHOUT_OUTAGE,
+        || {
+            let (testbed, _line) = start_pair(&[]);
+            let from = testbed.cluster.lab.kill_daemon("a", false).unwrap();
+            testbed.wait_for_status("b", "the daemon of a is back", |status| {
+                let is_online = |name: &str| status.nodes.iter().any(|node| node.name == name && node.online);
+                is_online("a") && status.nodes.iter().all(|node| node.state == "active")
+            });
 
-        let to = testbed.observe_for(3 * DEADTIME);
-        testbed.wait_until_settled("a");
-        assert_healthy(&testbed);
-        let sample = testbed.sample(from, to);
-        if sample.has_moved_from("a") {
-            testbed.fail(&format!("a does not keep the address: {:?}", sample.ownership));
-        }
-        (testbed, sample)
-    });
+            let to = testbed.observe_for(3 * DEADTIME);
+            testbed.wait_until_settled("a");
+            assert_healthy(&testbed);
+            let sample = testbed.sample(from, to);
+            if sample.has_moved_from("a") {
+                testbed.fail(&format!("a does not keep the address: {:?}", sample.ownership));
+            }
+            (testbed, sample)
+        },
+    );
 }
 
 /// If the daemon is not restarted, the peer takes over.
@@ -122,7 +129,7 @@ fn killed_daemon_fails_over_with_a_serial_line_alone() {
     });
 }
 
-/// The timing and line speed of many old Heartbeat pairs: slow, but it works.
+/// Uses the timing and the line speed of many old Heartbeat pairs. The cluster is slow with them, but must work.
 #[test]
 #[ignore = "needs root: ./run test"]
 fn pair_works_over_a_9600_baud_line() {
@@ -157,10 +164,10 @@ fn pair_works_over_a_9600_baud_line() {
 #[ignore = "needs root: ./run test"]
 fn serial_line_prevents_a_split_when_all_udp_is_dropped() {
     let mut move_sample = None;
-    measure_fault("65 all UDP cut, serial line stays", NO_GAP, || {
+    measure_fault("65 all UDP cut, serial line stays", MAX_GAP_WITHOUT_OUTAGE, || {
         let (testbed, _line) = start_pair(&Net::ALL);
         for name in ["a", "b"] {
-            testbed.wait_for_status(name, "every link is up", |status| links_are(status, |_| true));
+            testbed.wait_for_status(name, "every link is up", |status| link_states_match(status, |_| true));
         }
 
         let epoch = testbed.cluster.status("b").unwrap().epoch;
@@ -170,7 +177,7 @@ fn serial_line_prevents_a_split_when_all_udp_is_dropped() {
         }
         for name in ["a", "b"] {
             testbed.wait_for_status(name, "only the serial line is up", |status| {
-                links_are(status, |link| link.contains("serial"))
+                link_states_match(status, |link| link.contains("serial"))
             });
         }
 
@@ -179,7 +186,10 @@ fn serial_line_prevents_a_split_when_all_udp_is_dropped() {
             let status = testbed.cluster.status(name).unwrap();
             let warns_about_links =
                 status.summary.contains("serial") && status.summary.ends_with("is left. Check the cable.");
-            if status.epoch != epoch || !links_are(&status, |link| link.contains("serial")) || !warns_about_links {
+            if status.epoch != epoch
+                || !link_states_match(&status, |link| link.contains("serial"))
+                || !warns_about_links
+            {
                 testbed.fail(&format!(
                     "{name} is no longer in one cluster with its peer, or does not report the remaining link: {status:#?}"
                 ));
@@ -198,7 +208,7 @@ fn serial_line_prevents_a_split_when_all_udp_is_dropped() {
         }
         for name in ["a", "b"] {
             testbed.wait_for_status(name, "every link is up again", |status| {
-                status.health == "ok" && links_are(status, |_| true)
+                status.health == "ok" && link_states_match(status, |_| true)
             });
         }
         (testbed, sample)
@@ -210,12 +220,12 @@ fn serial_line_prevents_a_split_when_all_udp_is_dropped() {
 #[test]
 #[ignore = "needs root: ./run test"]
 fn pulled_serial_line_causes_no_outage_while_the_networks_work() {
-    measure_fault("67 serial line pulled, networks stay", NO_GAP, || {
+    measure_fault("67 serial line pulled, networks stay", MAX_GAP_WITHOUT_OUTAGE, || {
         let (testbed, line) = start_pair(&Net::ALL);
-        testbed.wait_for_status("b", "every link is up", |status| links_are(status, |_| true));
-        let from = line.pull();
+        testbed.wait_for_status("b", "every link is up", |status| link_states_match(status, |_| true));
+        let from = line.unplug();
         testbed.wait_for_status("b", "only the network links are up", |status| {
-            links_are(status, |link| !link.contains("serial"))
+            link_states_match(status, |link| !link.contains("serial"))
         });
         let to = testbed.observe_for(2 * DEADTIME);
         let sample = testbed.sample(from, to);

@@ -21,12 +21,16 @@ fn setup_chooses_unicast_where_broadcast_is_not_delivered() {
         "#!/bin/sh\ncase \" $* \" in *' a '*) pid={a} ;; *) pid={b} ;; esac\n\
          {{ echo 'getent() {{ :; }}'; cat; }} | nsenter -t $pid -n -m -u -i -p sh\n"
     );
-    std::fs::write(lab.disk().join("ssh"), ssh).unwrap();
-    std::fs::set_permissions(lab.disk().join("ssh"), PermissionsExt::from_mode(0o755)).unwrap();
+    std::fs::write(lab.root_dir().join("ssh"), ssh).unwrap();
+    std::fs::set_permissions(lab.root_dir().join("ssh"), PermissionsExt::from_mode(0o755)).unwrap();
 
     let hearth = programs().hearth;
-    let path =
-        format!("{}:{}:{}", lab.disk().display(), hearth.parent().unwrap().display(), std::env::var("PATH").unwrap());
+    let path = format!(
+        "{}:{}:{}",
+        lab.root_dir().display(),
+        hearth.parent().unwrap().display(),
+        std::env::var("PATH").unwrap()
+    );
     // Without a confirmation, the command prints the files and writes nothing.
     let args = ["setup", "a", "b", "--address", "10.77.0.50", "--replace"];
     let output = Command::new(hearth).args(args).env("PATH", path).stdin(Stdio::null()).output().unwrap();

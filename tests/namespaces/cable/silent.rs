@@ -1,6 +1,8 @@
 //! Packets are dropped while the carrier stays up, so no interface reports the fault.
 
-use crate::testbed::{DEADTIME, LEASE, NO_GAP, Sample, TIMEOUT, Testbed, measure_fault, ms, record_samples};
+use crate::testbed::{
+    DEADTIME, FailoverSample, LEASE, MAX_GAP_WITHOUT_OUTAGE, TIMEOUT, Testbed, measure_fault, ms, record_samples,
+};
 use hearth_lab::{Direction, Net, millis, now, wait_until};
 use std::time::Duration;
 
@@ -8,7 +10,7 @@ use std::time::Duration;
 const DEADPING: u64 = ms(500);
 const PING_LINES: &str = "ping 10.77.0.1\ndeadping 500ms\n";
 
-/// R-MEM-9
+/// An owner that no longer reaches the ping node hands its address over to a peer that still does (R-MEM-9).
 #[test]
 #[ignore = "needs root: ./run test"]
 fn owner_that_loses_the_ping_node_hands_over() {
@@ -22,11 +24,11 @@ fn owner_that_loses_the_ping_node_hands_over() {
     });
 }
 
-/// R-MEM-2: one working link is enough.
+/// A peer counts as alive as long as one heartbeat path works (R-MEM-2).
 #[test]
 #[ignore = "needs root: ./run test"]
 fn silent_heartbeat_network_causes_no_outage() {
-    measure_fault("10 packets dropped on one network", NO_GAP, || {
+    measure_fault("10 packets dropped on one network", MAX_GAP_WITHOUT_OUTAGE, || {
         let testbed = Testbed::start_with_address("");
         let from = testbed.cluster.lab.drop_packets("a", &[Net::Heartbeat], &Direction::BOTH).unwrap();
         let to = testbed.observe_for(3 * DEADTIME);
@@ -70,30 +72,30 @@ fn split_without_a_tiebreaker_heals_and_reports_the_overlap() {
         testbed.fail(&format!("the winner {winner} did not answer all the time after the heal: {periods:?}"));
     }
 
-    let reported = reported_ms(&testbed, loser);
+    let reported = reported_overlap_ms(&testbed, loser);
     if (reported as f64) < millis(split.ownership.overlap) {
         testbed.fail(&format!("{loser} reports {reported} ms, it was {:.0} ms", millis(split.ownership.overlap)));
     }
 
     let after_heal = testbed.sample(overlap_ended_at, end);
     // The client is on b's side of the split.
-    let during_split = Sample { ownership: split.ownership, ..testbed.sample(from, healed_at) };
+    let during_split = FailoverSample { ownership: split.ownership, ..testbed.sample(from, healed_at) };
     println!("split: two owners {:.0} ms, reported {reported} ms", millis(during_split.ownership.overlap));
     testbed.is_inconclusive(&during_split, DEADTIME + ms(100), u64::MAX);
-    testbed.is_inconclusive(&after_heal, NO_GAP, 0);
+    testbed.is_inconclusive(&after_heal, MAX_GAP_WITHOUT_OUTAGE, 0);
     record_samples(
         "11 all networks dropped, no tiebreaker (two owners reported)",
         DEADTIME + ms(100),
         &[during_split],
         0,
     );
-    record_samples("12 the same, healed", NO_GAP, &[after_heal], 0);
+    record_samples("12 the same, healed", MAX_GAP_WITHOUT_OUTAGE, &[after_heal], 0);
 }
 
 /// Returns the longest possible overlap of two owners that a node reports, in milliseconds.
-fn reported_ms(testbed: &Testbed, name: &str) -> u64 {
+fn reported_overlap_ms(testbed: &Testbed, name: &str) -> u64 {
     let duration_ms = wait_until(TIMEOUT, Duration::from_millis(20), || {
-        let output = testbed.cluster.hearth(name, &["timeline", "--json"]).ok()?;
+        let output = testbed.cluster.run_hearth(name, &["timeline", "--json"]).ok()?;
         let text = String::from_utf8_lossy(&output.stdout).into_owned();
         let lines = text.lines().filter(|line| line.contains("two-owners-possible"));
         lines.filter_map(|line| line.split(" ms").next()?.split(' ').next_back()?.parse().ok()).max()

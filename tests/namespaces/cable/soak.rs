@@ -23,7 +23,7 @@ const STARTUP_TIMEOUT: Duration = Duration::from_secs(30);
 const BUSY_LOOP: &str = "while :; do :; done";
 /// The disk, memory and process load, each in its own session. `$0` is a file on a real disk, and `$1` is a share of
 /// the free memory in bytes.
-const LOAD: [&str; 3] = [
+const LOAD_SCRIPTS: [&str; 3] = [
     "while :; do dd if=/dev/zero of=$0 bs=1M count=64 conv=fsync; done",
     // The input has no newline, so `tail` keeps all of it in memory.
     "while :; do head -c $1 /dev/zero | tail | wc -c; done",
@@ -31,21 +31,21 @@ const LOAD: [&str; 3] = [
 ];
 
 /// Two nodes, an observer for their address, and the failovers that were counted.
-struct Pair {
+struct SoakPair {
     name: &'static str,
     cluster: Cluster,
     observer: Observer,
-    /// The `deadtime` of a Hearth pair. `None` stands for keepalived, whose results never fail the test.
+    /// The `deadtime` of a Hearth pair, or `None` for a keepalived pair, whose results never fail the test.
     deadtime: Option<u64>,
     owner: String,
     failovers: usize,
     /// The number of failovers that a stall of the test machine explains.
-    excused: usize,
+    excused_failovers: usize,
     max_overlap: u64,
 }
 
-impl Pair {
-    fn new(name: &'static str, timing: &str, deadtime: Option<u64>) -> Pair {
+impl SoakPair {
+    fn new(name: &'static str, timing: &str, deadtime: Option<u64>) -> SoakPair {
         let files = ConfigFiles { haresources: ADDRESS_LINE.into(), ha_cf: timing.into(), ..ConfigFiles::default() };
         let cluster = Cluster::new(&programs(), &host_disk_root(), &["a", "b"], &files).unwrap();
         for name in ["a", "b"] {
@@ -60,8 +60,16 @@ impl Pair {
             }
         }
 
-        let mut pair =
-            Pair { name, cluster, observer, deadtime, owner: String::new(), failovers: 0, excused: 0, max_overlap: 0 };
+        let mut pair = SoakPair {
+            name,
+            cluster,
+            observer,
+            deadtime,
+            owner: String::new(),
+            failovers: 0,
+            excused_failovers: 0,
+            max_overlap: 0,
+        };
         pair.owner = pair.wait_for_stable_owner();
         pair
     }
@@ -96,9 +104,9 @@ impl Pair {
             let deadtime = self.deadtime.unwrap_or(ms(40));
             // Search further back than `deadtime`: a node that was frozen answers again at first, and its peer probes
             // the address before taking it.
-            let stall = stalls.longest(period.from.saturating_sub(deadtime + ms(500)), period.from);
+            let stall = stalls.longest_stall(period.from.saturating_sub(deadtime + ms(500)), period.from);
             let excused = stall >= deadtime - deadtime / 4;
-            self.excused += usize::from(excused);
+            self.excused_failovers += usize::from(excused);
             println!("{}: {} took over; the machine stalled for {:.1} ms", self.name, period.host, millis(stall));
         }
     }
@@ -122,11 +130,11 @@ fn healthy_pairs_do_not_fail_over_on_an_overloaded_machine() {
     let minutes = std::env::var("HEARTH_MINUTES").ok().map(|value| value.parse::<u64>().expect("HEARTH_MINUTES"));
     let duration = minutes.map_or(DEFAULT_DURATION, |minutes| ms(minutes * 60_000));
     let mut pairs = vec![
-        Pair::new("deadtime 50ms", "deadtime 50ms\ninitdead 2s\n", Some(ms(50))),
-        Pair::new("the usual times", "initdead 2s\n", Some(ms(2000))),
+        SoakPair::new("deadtime 50ms", "deadtime 50ms\ninitdead 2s\n", Some(ms(50))),
+        SoakPair::new("the usual times", "initdead 2s\n", Some(ms(2000))),
     ];
     if minutes.is_some() && KEEPALIVED.is_installed() {
-        pairs.push(Pair::new(KEEPALIVED.name, "", None));
+        pairs.push(SoakPair::new(KEEPALIVED.name, "", None));
     }
 
     let stalls = StallMeter::start_realtime().unwrap();
@@ -136,7 +144,7 @@ fn healthy_pairs_do_not_fail_over_on_an_overloaded_machine() {
     let client = pairs[0].cluster.lab.client();
     let (file, memory_bytes) = (disk.path().join("load"), memory_to_consume().to_string());
     let processors = std::thread::available_parallelism().map_or(2, usize::from);
-    for script in LOAD.into_iter().chain(std::iter::repeat_n(BUSY_LOOP, processors)) {
+    for script in LOAD_SCRIPTS.into_iter().chain(std::iter::repeat_n(BUSY_LOOP, processors)) {
         let args = ["sh", "-c", script, file.to_str().unwrap(), &memory_bytes];
         client.spawn_detached(&args, &[], "/dev/null".as_ref()).unwrap();
     }
@@ -151,12 +159,17 @@ fn healthy_pairs_do_not_fail_over_on_an_overloaded_machine() {
         from = to;
     }
 
-    let worst = millis(stalls.longest(started_at, from));
+    let worst = millis(stalls.longest_stall(started_at, from));
     for pair in &pairs {
-        let Pair { name, failovers, excused, max_overlap, .. } = pair;
-        record_soak(name, (from - started_at) / ms(1000), [*failovers, *excused], [millis(*max_overlap), worst]);
+        let SoakPair { name, failovers, excused_failovers, max_overlap, .. } = pair;
+        record_soak(
+            name,
+            (from - started_at) / ms(1000),
+            [*failovers, *excused_failovers],
+            [millis(*max_overlap), worst],
+        );
         if pair.deadtime.is_some() {
-            assert_eq!(failovers, excused, "{name}: a healthy owner was declared dead{}", pair.logs());
+            assert_eq!(failovers, excused_failovers, "{name}: a healthy owner was declared dead{}", pair.logs());
             assert_eq!(*max_overlap, 0, "{name}: two owners{}", pair.logs());
         }
     }

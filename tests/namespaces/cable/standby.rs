@@ -1,10 +1,10 @@
 //! A fault of the standby has no effect on the service (docs/protocol.md, section 3).
 
-use crate::testbed::{DEADTIME, NO_GAP, Testbed, measure_fault};
+use crate::testbed::{DEADTIME, MAX_GAP_WITHOUT_OUTAGE, Testbed, measure_fault};
 use hearth_lab::{Direction, Net};
 
 fn expect_no_outage(fault: &str, mut inject_fault: impl FnMut(&mut Testbed) -> u64) {
-    measure_fault(fault, NO_GAP, || {
+    measure_fault(fault, MAX_GAP_WITHOUT_OUTAGE, || {
         let mut testbed = Testbed::start_with_address("");
         let from = inject_fault(&mut testbed);
         let to = testbed.observe_for(4 * DEADTIME);

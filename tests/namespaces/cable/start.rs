@@ -1,6 +1,8 @@
 //! Nodes start one after the other, at the same time, and after a power cut (docs/protocol.md, section 7).
 
-use crate::testbed::{ADDRESS_LINE, ECHO_PORT, NO_GAP, Testbed, measure_fault, ms, record_samples, run_count};
+use crate::testbed::{
+    ADDRESS_LINE, ECHO_PORT, MAX_GAP_WITHOUT_OUTAGE, Testbed, measure_fault, ms, record_samples, run_count,
+};
 use hearth_lab::{ConfigFiles, now};
 
 /// The `initdead` of the default test configuration.
@@ -30,14 +32,15 @@ fn lone_node_serves_after_initdead_and_the_second_joins_without_a_move() {
         testbed.cluster.start("a").unwrap();
         testbed.wait_until_settled("b");
         let after_join = testbed.sample(second_started_at, now());
-        testbed.is_inconclusive(&after_join, NO_GAP, 0);
+        testbed.is_inconclusive(&after_join, MAX_GAP_WITHOUT_OUTAGE, 0);
         join_sample = Some(after_join);
         (testbed, sample)
     });
-    record_samples("34 start of the second", NO_GAP, &[join_sample.unwrap()], 0);
+    record_samples("34 start of the second", MAX_GAP_WITHOUT_OUTAGE, &[join_sample.unwrap()], 0);
 }
 
-/// R-JOIN-1. The time is measured from the launch of the second daemon, so it includes that daemon's whole startup.
+/// Nodes that all see each other found the cluster at once (R-JOIN-1). The time is measured from the launch of the
+/// second daemon, so it includes that daemon's whole startup.
 #[test]
 #[ignore = "needs root: ./run test"]
 fn nodes_that_start_together_serve_without_waiting_for_initdead() {
@@ -76,7 +79,7 @@ fn power_cut_of_both_nodes_is_followed_by_recovery() {
 
         for name in ["a", "b"] {
             testbed.cluster.lab.power_on(name).unwrap();
-            testbed.observer.attach(&testbed.cluster.lab, name).unwrap();
+            testbed.observer.attach_host(&testbed.cluster.lab, name).unwrap();
             testbed.cluster.start_echo_service(name, ECHO_PORT).unwrap();
         }
 

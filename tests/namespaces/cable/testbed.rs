@@ -6,8 +6,8 @@ use crate::figures::{FaultRow, record_fault};
 use crate::slots::TestSlot;
 use hearth_control::Status;
 use hearth_lab::{
-    Client, ClientStats, Cluster, ConfigFiles, Helper, Observer, Ownership, Programs, StallMeter, Verdict, check_limit,
-    millis, now, wait_until,
+    Client, ClientStats, Cluster, ConfigFiles, HelperCommand, Observer, Ownership, Programs, StallMeter, Verdict,
+    check_limit, millis, now, wait_until,
 };
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::os::unix::fs::OpenOptionsExt;
@@ -36,7 +36,7 @@ pub const DEADTIME: u64 = ms(500);
 /// The lease duration that follows from [`DEADTIME`].
 pub const LEASE: u64 = ms(400);
 /// The longest gap that counts as no outage, for a client that sends a request every 2 ms.
-pub const NO_GAP: u64 = ms(10);
+pub const MAX_GAP_WITHOUT_OUTAGE: u64 = ms(10);
 /// The time after the last request at which the `heartbeat` thread has taken over the loop of an idle node.
 pub const IDLE_AFTER: u64 = ms(1300);
 /// The timeout for conditions that have no specific time limit.
@@ -57,7 +57,7 @@ pub fn programs() -> Programs {
     let hearthd = PathBuf::from(env!("CARGO_BIN_EXE_hearthd"));
     let helper = hearthd.with_file_name("hearth-labhost");
     assert!(helper.is_file(), "{} is missing: cargo build -p hearth-lab --bins", helper.display());
-    let helper = Helper { program: helper, args: Vec::new() };
+    let helper = HelperCommand { program: helper, args: Vec::new() };
     Programs { hearthd, hearth: env!("CARGO_BIN_EXE_hearth").into(), helper }
 }
 
@@ -144,7 +144,7 @@ impl Testbed {
 
     /// Compiles `NAME.c` of this directory, and returns the path for `LD_PRELOAD`.
     pub fn build_library(&self, name: &str, flags: &[&str]) -> String {
-        let library = format!("{}/{name}.so", self.cluster.lab.disk().display());
+        let library = format!("{}/{name}.so", self.cluster.lab.root_dir().display());
         let source = format!("{}/tests/namespaces/cable/{name}.c", env!("CARGO_MANIFEST_DIR"));
         let mut compiler = std::process::Command::new("cc");
         let output = compiler.args(["-shared", "-fPIC", "-O1", "-o", &library, &source]).args(flags).output().unwrap();
@@ -241,11 +241,11 @@ impl Testbed {
     pub fn fail(&self, text: &str) -> ! {
         let mut report = text.to_owned();
         for name in self.cluster.lab.host_names() {
-            let explanation = self.cluster.hearth(&name, &["why", "10.77.0.50/24/eth0"]).ok();
+            let explanation = self.cluster.run_hearth(&name, &["why", "10.77.0.50/24/eth0"]).ok();
             let explanation =
                 explanation.map(|output| String::from_utf8_lossy(&output.stdout).into_owned()).unwrap_or_default();
             report.push_str(&format!("\n--- hearth why on {name}\n{explanation}"));
-            let events = self.cluster.hearth(&name, &["timeline", "--last", "60"]).ok();
+            let events = self.cluster.run_hearth(&name, &["timeline", "--last", "60"]).ok();
             let events = events.map(|output| String::from_utf8_lossy(&output.stdout).into_owned()).unwrap_or_default();
             report.push_str(&format!(
                 "\n--- log of {name}\n{}\n--- timeline of {name}\n{events}",
@@ -256,42 +256,43 @@ impl Testbed {
     }
 
     /// Returns the measurements for the interval from `from` to `to`.
-    pub fn sample(&self, from: u64, to: u64) -> Sample {
+    pub fn sample(&self, from: u64, to: u64) -> FailoverSample {
         let ownership = self.observer.ownership(from.saturating_sub(ms(20)), to);
         let client_stats = self.client.stats(from, to);
-        Sample {
+        FailoverSample {
             from,
-            gap: client_stats.gap,
+            gap: client_stats.longest_gap,
             client_stats,
-            stalled: self.time_lost(from, to),
-            worst_stall: self.stalls.longest(from, to),
-            was_frozen: self.stall_outlasts_lease(from, to),
+            stall_time: self.stall_delay(from, to),
+            worst_stall: self.stalls.longest_stall(from, to),
+            stall_exceeded_lease: self.stall_outlasts_lease(from, to),
             ownership,
         }
     }
 
-    /// Returns the nanoseconds by which stalls of this machine may have delayed the cluster. A stall that outlasts a lease costs
-    /// more than its own length: afterwards every node listens for another deadtime before it acts (R-MEM-5).
-    fn time_lost(&self, from: u64, to: u64) -> u64 {
-        self.stalls.total(from, to) + if self.stall_outlasts_lease(from, to) { DEADTIME } else { 0 }
+    /// Returns the nanoseconds by which stalls of the test machine may have delayed the cluster. A stall that outlasts
+    /// a lease costs more than its own length, because every node then listens for another deadtime before it acts
+    /// (R-MEM-5).
+    fn stall_delay(&self, from: u64, to: u64) -> u64 {
+        self.stalls.total_stall_time(from, to) + if self.stall_outlasts_lease(from, to) { DEADTIME } else { 0 }
     }
 
     fn stall_outlasts_lease(&self, from: u64, to: u64) -> bool {
         // A daemon measures the pause from its last wake-up, which can be a keepalive before the stall.
-        self.stalls.longest(from.saturating_sub(DEADTIME), to) + KEEPALIVE > LEASE
+        self.stalls.longest_stall(from.saturating_sub(DEADTIME), to) + KEEPALIVE > LEASE
     }
 
     /// Checks a sample against the limits for the client's gap and for the overlap of two owners. Fails the test if a
     /// limit is exceeded, and returns true if a stall makes the gap inconclusive.
-    pub fn is_inconclusive(&self, sample: &Sample, limit: u64, max_overlap: u64) -> bool {
-        let verdict = check_limit(sample.gap, limit, sample.stalled);
+    pub fn is_inconclusive(&self, sample: &FailoverSample, limit: u64, max_overlap: u64) -> bool {
+        let verdict = check_limit(sample.gap, limit, sample.stall_time);
         if verdict == Verdict::Exceeded {
             self.fail(&format!(
                 "the client waited {:.1} ms, the limit is {:.1} ms (this machine stalled {:.1} ms)\n\
                  from {:.1} ms after the fault; {:?}\n{:?}",
                 millis(sample.gap),
                 millis(limit),
-                millis(sample.stalled),
+                millis(sample.stall_time),
                 millis(sample.client_stats.gap_start.saturating_sub(sample.from)),
                 sample.client_stats,
                 sample.ownership
@@ -312,7 +313,7 @@ impl Testbed {
 }
 
 /// The measurements of one run. All times are in nanoseconds.
-pub struct Sample {
+pub struct FailoverSample {
     /// The start of the measured interval, usually the time of the fault.
     pub from: u64,
     pub client_stats: ClientStats,
@@ -320,25 +321,25 @@ pub struct Sample {
     pub gap: u64,
     pub ownership: Ownership,
     /// The time by which stalls of the test machine may have delayed the cluster.
-    pub stalled: u64,
+    pub stall_time: u64,
     /// The longest single stall of the test machine.
     pub worst_stall: u64,
     /// True if a processor of the test machine stalled for longer than a lease.
-    pub was_frozen: bool,
+    pub stall_exceeded_lease: bool,
 }
 
-impl Sample {
-    /// Returns true if the address has left `owner` without a cause. A daemon on a processor that stalls for longer
-    /// than its lease is a frozen node, and the other node is right to take over.
+impl FailoverSample {
+    /// Returns true if the address has left `owner` without a cause. A stall of the test machine that outlasts a lease
+    /// is a valid cause: the stalled daemon behaves like a frozen node, so its peer is right to take over.
     pub fn has_moved_from(&self, owner: &str) -> bool {
-        self.ownership.sequence() != [owner] && !self.was_frozen
+        self.ownership.owner_sequence() != [owner] && !self.stall_exceeded_lease
     }
 }
 
 /// Measures one row of the results table. Repeats `run_once`, which creates or reuses a test bed, until its timing is
 /// conclusive. If the test machine stalls in every attempt, the row has no timing, but all other checks have passed in
 /// each attempt.
-pub fn measure_fault(fault: &str, limit: u64, mut run_once: impl FnMut() -> (Testbed, Sample)) {
+pub fn measure_fault(fault: &str, limit: u64, mut run_once: impl FnMut() -> (Testbed, FailoverSample)) {
     for inconclusive_runs in 0..MAX_ATTEMPTS {
         let (testbed, sample) = run_once();
         if !testbed.is_inconclusive(&sample, limit, 0) {
@@ -350,23 +351,26 @@ pub fn measure_fault(fault: &str, limit: u64, mut run_once: impl FnMut() -> (Tes
 }
 
 /// Records the samples as one row of the results table.
-pub fn record_samples(fault: &str, limit: u64, samples: &[Sample], inconclusive_runs: usize) {
-    let limit_label = if limit == NO_GAP { "none".into() } else { format!("{:.0}", millis(limit)) };
+pub fn record_samples(fault: &str, limit: u64, samples: &[FailoverSample], inconclusive_runs: usize) {
+    let limit_label = if limit == MAX_GAP_WITHOUT_OUTAGE { "none".into() } else { format!("{:.0}", millis(limit)) };
     record_samples_with_label(fault, limit_label, samples, inconclusive_runs);
 }
 
 /// Records the samples as one row of the results table, with a text in the limit column.
-pub fn record_samples_with_label(fault: &str, limit: String, samples: &[Sample], inconclusive_runs: usize) {
-    let max_millis = |metric: fn(&Sample) -> u64| millis(samples.iter().map(metric).max().unwrap_or(0));
+pub fn record_samples_with_label(fault: &str, limit: String, samples: &[FailoverSample], inconclusive_runs: usize) {
+    let max_millis = |metric: fn(&FailoverSample) -> u64| millis(samples.iter().map(metric).max().unwrap_or(0));
     let row = FaultRow {
         fault: fault.into(),
         limit,
-        gaps: samples.iter().map(|sample| millis(sample.gap)).collect(),
-        overlap: max_millis(|sample| sample.ownership.overlap),
+        gaps_ms: samples.iter().map(|sample| millis(sample.gap)).collect(),
+        overlap_ms: max_millis(|sample| sample.ownership.overlap),
         probe_interval: millis(PROBE_INTERVAL),
-        stall: max_millis(|sample| sample.worst_stall),
+        longest_stall_ms: max_millis(|sample| sample.worst_stall),
         inconclusive_runs,
     };
-    println!("{fault}: gaps {:.1?} ms, two owners {:.1} ms, worst stall {:.1} ms", row.gaps, row.overlap, row.stall);
+    println!(
+        "{fault}: gaps {:.1?} ms, two owners {:.1} ms, worst stall {:.1} ms",
+        row.gaps_ms, row.overlap_ms, row.longest_stall_ms
+    );
     record_fault(&row);
 }

@@ -1,6 +1,6 @@
 //! Three nodes: the majority continues, and the healthy nodes are not affected.
 
-use crate::testbed::{ADDRESS_LINE, DEADTIME, ECHO_PORT, NO_GAP, Testbed, measure_fault, ms};
+use crate::testbed::{ADDRESS_LINE, DEADTIME, ECHO_PORT, MAX_GAP_WITHOUT_OUTAGE, Testbed, measure_fault, ms};
 use hearth_lab::{ConfigFiles, Direction, Net};
 
 /// Starts three nodes with an address on `a`. One of them can be a witness. `extra_ha_cf` is appended to ha.cf.
@@ -72,21 +72,25 @@ fn address_fails_over_when_the_owner_is_frozen() {
 #[ignore = "needs root: ./run test"]
 fn loss_of_another_node_does_not_disturb_the_owner() {
     for lose_dc in [true, false] {
-        measure_fault(if lose_dc { "43 DC off, owner elsewhere" } else { "44 third machine off" }, NO_GAP, || {
-            let mut testbed = start_three_nodes(None, "");
-            let dc = current_dc(&testbed);
-            let other = if dc == "b" { "c" } else { "b" };
-            let victim = if lose_dc && dc != "a" { dc.as_str() } else { other };
+        measure_fault(
+            if lose_dc { "43 DC off, owner elsewhere" } else { "44 third machine off" },
+            MAX_GAP_WITHOUT_OUTAGE,
+            || {
+                let mut testbed = start_three_nodes(None, "");
+                let dc = current_dc(&testbed);
+                let other = if dc == "b" { "c" } else { "b" };
+                let victim = if lose_dc && dc != "a" { dc.as_str() } else { other };
 
-            let from = testbed.cluster.lab.power_off(victim).unwrap();
-            let victim = victim.to_owned();
-            testbed.wait_for_status("a", "the node is reported offline", |status| {
-                status.nodes.iter().any(|node| node.name == victim && !node.online)
-            });
+                let from = testbed.cluster.lab.power_off(victim).unwrap();
+                let victim = victim.to_owned();
+                testbed.wait_for_status("a", "the node is reported offline", |status| {
+                    status.nodes.iter().any(|node| node.name == victim && !node.online)
+                });
 
-            let to = testbed.observe_for(ms(1500));
-            let sample = testbed.sample(from, to);
-            (testbed, sample)
-        });
+                let to = testbed.observe_for(ms(1500));
+                let sample = testbed.sample(from, to);
+                (testbed, sample)
+            },
+        );
     }
 }

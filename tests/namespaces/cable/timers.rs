@@ -6,7 +6,7 @@ use crate::three::wait_for_takeover;
 use hearth_lab::{ConfigFiles, millis};
 
 /// Returns a cluster whose owner `a` has six times the deadtime of the other nodes.
-fn start_with_slow_owner(hosts: &[&str]) -> Testbed {
+fn start_with_long_owner_deadtime(hosts: &[&str]) -> Testbed {
     let mut files = ConfigFiles { haresources: ADDRESS_LINE.into(), ..ConfigFiles::default() };
     files.ha_cf.push_str("wire_check no\n");
     let ha_cf = files.ha_cf.replace("deadtime 500ms", "deadtime 3s").replace("initdead 2s", "initdead 3s");
@@ -21,7 +21,7 @@ fn start_with_slow_owner(hosts: &[&str]) -> Testbed {
 #[ignore = "needs root: ./run test"]
 fn a_takeover_waits_for_the_longer_lease_of_a_frozen_owner() {
     for hosts in [&["a", "b"][..], &["a", "b", "c"]] {
-        let testbed = start_with_slow_owner(hosts);
+        let testbed = start_with_long_owner_deadtime(hosts);
         let from = testbed.cluster.lab.freeze("a").unwrap();
         wait_for_takeover(&testbed, from);
         let ownership = testbed.sample(from, testbed.observe_for(ms(500))).ownership;

@@ -8,14 +8,14 @@ use crate::testbed::{host_disk_root, programs};
 use hearth_lab::{Cluster, ConfigFiles, wait_until};
 use std::time::Duration;
 
-const PAGES: [&str; 2] = ["docs/tutorial.md", "README.md"];
+const CHECKED_PAGES: [&str; 2] = ["docs/tutorial.md", "README.md"];
 const NODES: [&str; 2] = ["web1", "web2"];
 /// The tutorial uses the default timers, which are longer than those of the other tests.
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// The configuration directory on a real node, and in the lab.
-const DIRECTORY: (&str, &str) = ("/etc/ha.d", "/mnt/ha.d");
+const CONFIG_DIRECTORIES: (&str, &str) = ("/etc/ha.d", "/mnt/ha.d");
 /// Words that change with the date, with the length of a duration, or with the order of simultaneous events.
-const VARYING: &str = "Mon Tue Wed Thu Fri Sat Sun Jan Feb Mar Apr May Jun Jul Aug Sep Oct Nov Dec us ms s ->";
+const VARYING_WORDS: &str = "Mon Tue Wed Thu Fri Sat Sun Jan Feb Mar Apr May Jun Jul Aug Sep Oct Nov Dec us ms s ->";
 
 fn page_path(page: &str) -> String {
     format!("{}/{page}", env!("CARGO_MANIFEST_DIR"))
@@ -28,10 +28,10 @@ fn code_blocks<'a>(text: &'a str, language: &str) -> Vec<&'a str> {
 }
 
 /// Returns the lines of an output without the parts that differ between runs.
-fn comparable(command: &str, output: &str) -> Vec<String> {
+fn normalise_output(command: &str, output: &str) -> Vec<String> {
     let is_stable = |word: &&str| {
         let is_number = word.trim_start_matches(['+', '(']).starts_with(|first: char| first.is_ascii_digit());
-        let is_varying = VARYING.split(' ').any(|varying| varying == word.trim_end_matches([')', '.', ':']));
+        let is_varying = VARYING_WORDS.split(' ').any(|varying| varying == word.trim_end_matches([')', '.', ':']));
         command == "hearth check" || word.starts_with("10.77.") || !(is_number || is_varying)
     };
 
@@ -48,40 +48,42 @@ fn comparable(command: &str, output: &str) -> Vec<String> {
 struct Tutorial {
     cluster: Cluster,
     /// The `console` blocks that have not been run yet. Each has one line `HOST# COMMAND`, followed by its output.
-    remaining: std::vec::IntoIter<String>,
+    remaining_steps: std::vec::IntoIter<String>,
 }
 
 impl Tutorial {
     /// Runs a shell script on a node or on the client, and returns its stdout and stderr.
-    fn shell(&self, host: &str, script: &str) -> String {
+    fn run_shell(&self, host: &str, script: &str) -> String {
         let lab = &self.cluster.lab;
         let namespaces = if host == "client" { lab.client() } else { lab.host(host).unwrap() };
-        let script = script.replace("hearth check", "hearth check -d /etc/ha.d").replace(DIRECTORY.0, DIRECTORY.1);
+        let script = script
+            .replace("hearth check", "hearth check -d /etc/ha.d")
+            .replace(CONFIG_DIRECTORIES.0, CONFIG_DIRECTORIES.1);
         let search_path = format!("{}:/usr/bin:/usr/sbin:/bin:/sbin", programs().hearth.parent().unwrap().display());
 
         let mut command = namespaces.command("sh");
         command.env_clear().env("PATH", search_path).env("TZ", "UTC").args(["-ec", &format!("exec 2>&1\n{script}")]);
-        String::from_utf8_lossy(&command.output().unwrap().stdout).replace(DIRECTORY.1, DIRECTORY.0)
+        String::from_utf8_lossy(&command.output().unwrap().stdout).replace(CONFIG_DIRECTORIES.1, CONFIG_DIRECTORIES.0)
     }
 
     /// Runs the next `console` block, which must begin with `prompt`, and compares or updates its output.
     #[track_caller]
-    fn step(&mut self, prompt: &str) {
-        let block = self.remaining.next().expect("the tutorial has fewer steps than this test");
+    fn run_step(&mut self, prompt: &str) {
+        let block = self.remaining_steps.next().expect("the tutorial has fewer steps than this test");
         let (line, shown) = block.split_once('\n').unwrap();
         assert!(line.starts_with(prompt), "the next step of the tutorial is `{line}`, not `{prompt}`");
 
         let (host, command) = line.split_once("# ").unwrap();
-        let output = self.shell(host, command);
+        let output = self.run_shell(host, command);
         if std::env::var_os("UPDATE_GOLDEN").is_some() {
-            for page in PAGES.map(page_path) {
+            for page in CHECKED_PAGES.map(page_path) {
                 let text = std::fs::read_to_string(&page).unwrap();
                 let updated = text.replacen(&format!("{block}```"), &format!("{line}\n{output}```"), 1);
                 std::fs::write(page, updated).unwrap();
             }
         } else {
             assert!(
-                comparable(command, &output) == comparable(command, shown),
+                normalise_output(command, &output) == normalise_output(command, shown),
                 "docs/tutorial.md is out of date; UPDATE_GOLDEN=1 rewrites it.\nIt shows:\n{block}\nThe output is:\n{output}"
             );
         }
@@ -106,7 +108,7 @@ impl Tutorial {
             settled.unwrap();
         }
 
-        let is_served = || self.shell("client", "curl -s -m 1 http://10.77.0.50/").contains(owner).then_some(());
+        let is_served = || self.run_shell("client", "curl -s -m 1 http://10.77.0.50/").contains(owner).then_some(());
         wait_until(TIMEOUT, Duration::from_millis(100), is_served).expect("the client gets the owner's page");
     }
 }
@@ -116,20 +118,20 @@ impl Tutorial {
 #[ignore = "needs root: ./run test"]
 fn tutorial_output_matches_real_daemons() {
     let _slot = TestSlot::acquire();
-    let [text, readme] = PAGES.map(|page| std::fs::read_to_string(page_path(page)).unwrap());
+    let [text, readme] = CHECKED_PAGES.map(|page| std::fs::read_to_string(page_path(page)).unwrap());
     let steps = code_blocks(&text, "console");
     assert!(code_blocks(&readme, "console").iter().all(|block| steps.contains(block)), "README.md shows other output");
 
     let mut cluster = Cluster::new(&programs(), &host_disk_root(), &NODES, &ConfigFiles::default()).unwrap();
     cluster.set_env("TZ", "UTC".into());
-    let remaining = steps.into_iter().map(str::to_owned).collect::<Vec<_>>().into_iter();
-    let mut tutorial = Tutorial { cluster, remaining };
+    let remaining_steps = steps.into_iter().map(str::to_owned).collect::<Vec<_>>().into_iter();
+    let mut tutorial = Tutorial { cluster, remaining_steps };
     for script in code_blocks(&text, "sh").into_iter().filter(|script| script.starts_with("cat > /etc/ha.d/")) {
         for node in NODES {
-            assert_eq!(tutorial.shell(node, script), "", "{script}");
+            assert_eq!(tutorial.run_shell(node, script), "", "{script}");
         }
     }
-    tutorial.step("web1# hearth check");
+    tutorial.run_step("web1# hearth check");
 
     for node in NODES {
         tutorial.cluster.start(node).unwrap();
@@ -137,20 +139,20 @@ fn tutorial_output_matches_real_daemons() {
     tutorial.await_owner("web1", &NODES);
     let commit = tutorial.cluster.status("web1").unwrap().commit;
     assert_eq!(commit.unwrap_or_default(), env!("HEARTH_BUILD_COMMIT"));
-    tutorial.step("web1# hearth list");
-    tutorial.step("client# curl");
+    tutorial.run_step("web1# hearth list");
+    tutorial.run_step("client# curl");
 
     tutorial.cluster.lab.power_off("web1").unwrap();
     tutorial.await_owner("web2", &["web2"]);
-    tutorial.step("client# curl");
-    tutorial.step("web2# hearth status");
-    tutorial.step("web2# hearth timeline");
+    tutorial.run_step("client# curl");
+    tutorial.run_step("web2# hearth status");
+    tutorial.run_step("web2# hearth timeline");
 
     tutorial.cluster.lab.power_on("web1").unwrap();
     tutorial.cluster.start("web1").unwrap();
     tutorial.await_owner("web2", &NODES);
-    tutorial.step("web2# hearth list");
-    tutorial.step("web2# hearth failback");
+    tutorial.run_step("web2# hearth list");
+    tutorial.run_step("web2# hearth failback");
     tutorial.await_owner("web1", &NODES);
-    assert_eq!(tutorial.remaining.next(), None, "this step of the tutorial is not tested");
+    assert_eq!(tutorial.remaining_steps.next(), None, "this step of the tutorial is not tested");
 }

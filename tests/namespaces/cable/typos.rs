@@ -3,15 +3,15 @@
 //!
 //! `HEARTH_TYPOS` sets the number of mistakes. They are drawn from a fixed seed.
 
-use crate::apply::{SERVER, edit_config, read_config};
+use crate::apply::{SERVER_SCRIPT, edit_config, read_config};
 use crate::testbed::{ECHO_PORT, Testbed};
 use hearth_control::Status;
 use hearth_lab::{ConfigFiles, now};
 use hearth_sim::Rng;
 use std::collections::BTreeMap;
 
-const HARESOURCES: &str = "a name::shop 10.77.0.50/24/eth0 server::one check::/bin/true needs::/bin/true\n";
-const CRM: &str = "primitive vip IPaddr2 params ip=10.77.0.60 cidr_netmask=24 nic=eth0 op monitor interval=1s\n\
+const WORKING_HARESOURCES: &str = "a name::shop 10.77.0.50/24/eth0 server::one check::/bin/true needs::/bin/true\n";
+const WORKING_CRM: &str = "primitive vip IPaddr2 params ip=10.77.0.60 cidr_netmask=24 nic=eth0 op monitor interval=1s\n\
                    primitive mail IPaddr2 params ip=10.77.0.61 cidr_netmask=24 nic=eth0\n\
                    location home vip 100: b\ncolocation together inf: mail vip\norder first Mandatory: vip mail\n";
 
@@ -35,8 +35,9 @@ fn is_serving(status: &Status) -> bool {
     status.quorum && status.groups.len() >= 3 && status.groups.iter().all(|group| group.state == "started")
 }
 
-fn apply(testbed: &Testbed, extra_args: &[&str]) -> (Option<i32>, String) {
-    let output = testbed.cluster.hearth("a", &[&["apply", "--yes", "-d", "/mnt/ha.d"], extra_args].concat()).unwrap();
+fn run_apply(testbed: &Testbed, extra_args: &[&str]) -> (Option<i32>, String) {
+    let output =
+        testbed.cluster.run_hearth("a", &[&["apply", "--yes", "-d", "/mnt/ha.d"], extra_args].concat()).unwrap();
     (output.status.code(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
 }
 
@@ -46,8 +47,9 @@ fn apply(testbed: &Testbed, extra_args: &[&str]) -> (Option<i32>, String) {
 fn no_typo_leaves_a_service_down() {
     let count = std::env::var("HEARTH_TYPOS").map_or(15, |count| count.parse().unwrap());
     // The service accepts only its own name, like one that reads a file of that name.
-    let server = SERVER.replace("[ $1 != bad ]", "[ $1 = one ]");
-    let (haresources, crm, scripts) = (HARESOURCES.into(), Some(CRM.into()), vec![("server".into(), server)]);
+    let server = SERVER_SCRIPT.replace("[ $1 != bad ]", "[ $1 = one ]");
+    let (haresources, crm, scripts) =
+        (WORKING_HARESOURCES.into(), Some(WORKING_CRM.into()), vec![("server".into(), server)]);
     let testbed =
         Testbed::new_pair(ConfigFiles { haresources, crm, scripts, ..ConfigFiles::default() }, ECHO_PORT).start_all();
     testbed.wait_for_status("a", "everything is running", |status| {
@@ -61,7 +63,7 @@ fn no_typo_leaves_a_service_down() {
         let original = read_config(&testbed, "a", name);
         let mistyped = mistype(&original, &mut rng);
         edit_config(&testbed, "a", name, |_| mistyped.clone());
-        let (code, output_text) = apply(&testbed, &["--timeout", "30"]);
+        let (code, output_text) = run_apply(&testbed, &["--timeout", "30"]);
 
         let has_address =
             |status: &Status| status.resources.iter().any(|resource| resource.id.starts_with("10.77.0.50/"));
@@ -88,7 +90,7 @@ fn no_typo_leaves_a_service_down() {
         }
 
         edit_config(&testbed, "a", name, |_| original);
-        let (code, output_text) = apply(&testbed, &["--force"]);
+        let (code, output_text) = run_apply(&testbed, &["--force"]);
         assert!(matches!(code, Some(0 | 1)), "the working {name} after:\n{mistyped}\n{output_text}");
         testbed.wait_for_status("b", "the working configuration is running", is_serving);
     }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 /// Returns a fence agent that registers and removes keys, like `fence_scsi`. It reports success when it fences a node
 /// that has no key.
-fn key_agent(keys: &Path) -> String {
+fn disk_key_fence_agent(keys: &Path) -> String {
     format!(
         r#"#!/bin/sh
 while read -r line; do
@@ -36,14 +36,14 @@ esac
 fn nodes_are_unfenced_before_starting_resources_and_lose_their_key_when_fenced() {
     let mut files = ConfigFiles { haresources: "a 10.77.0.50/24/eth0 web\n".into(), ..ConfigFiles::default() };
     let mut testbed = Testbed::new_pair(files.clone(), WEB_UDP_PORT);
-    let keys = testbed.cluster.lab.disk().join("keys");
+    let keys = testbed.cluster.lab.root_dir().join("keys");
     std::fs::create_dir(&keys).unwrap();
 
     let script = Cluster::service_script(&programs().helper, WEB_UDP_PORT, 80);
     let guarded_start = format!("start) [ -e {}/$(uname -n) ] || exit 1; runs", keys.display());
     files.scripts = vec![
         ("web".into(), script.replacen("start) runs", &guarded_start, 1)),
-        ("fence_keys".into(), key_agent(&keys)),
+        ("fence_keys".into(), disk_key_fence_agent(&keys)),
     ];
     files.ha_cf.push_str("timeout fence 2s\nstonith_host * /mnt/ha.d/resource.d/fence_keys pcmk_host_list=a,b\n");
 

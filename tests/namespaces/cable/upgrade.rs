@@ -1,6 +1,6 @@
 //! R-WIRE-6: a pair is upgraded one daemon at a time, and a downgraded daemon cannot rejoin.
 
-use crate::testbed::{DEADTIME, NO_GAP, TIMEOUT, Testbed, measure_fault};
+use crate::testbed::{DEADTIME, MAX_GAP_WITHOUT_OUTAGE, TIMEOUT, Testbed, measure_fault};
 use hearth_control::Status;
 use hearth_lab::{ConfigFiles, now};
 use hearth_wire::NEWEST_VERSION;
@@ -14,7 +14,7 @@ fn previous_version_line() -> String {
 
 /// Writes `files` and kills the daemon, while its resources keep running. The supervisor restarts it with the new
 /// files.
-fn restart_with(testbed: &Testbed, name: &str, files: &ConfigFiles) {
+fn restart_with_config(testbed: &Testbed, name: &str, files: &ConfigFiles) {
     testbed.cluster.write_config(name, files).unwrap();
     testbed.cluster.lab.kill_daemon(name, false).unwrap();
 }
@@ -22,7 +22,7 @@ fn restart_with(testbed: &Testbed, name: &str, files: &ConfigFiles) {
 #[test]
 #[ignore = "needs root: ./run test"]
 fn rolling_upgrade_causes_no_outage() {
-    measure_fault("40 both daemons upgraded by one wire version, one after the other", NO_GAP, || {
+    measure_fault("40 both daemons upgraded by one wire version, one after the other", MAX_GAP_WITHOUT_OUTAGE, || {
         let testbed = Testbed::start_with_address(&previous_version_line());
         let files =
             ConfigFiles { ha_cf: testbed.files.ha_cf.replace(&previous_version_line(), ""), ..testbed.files.clone() };
@@ -30,7 +30,7 @@ fn rolling_upgrade_causes_no_outage() {
         assert_eq!((version("a"), version("b")), (Some(PREVIOUS_VERSION), Some(PREVIOUS_VERSION)));
 
         let from = now();
-        restart_with(&testbed, "b", &files);
+        restart_with_config(&testbed, "b", &files);
         testbed.wait_for_status("b", "b waits for the upgrade of a", |status| {
             status.protocol_version == Some(PREVIOUS_VERSION)
                 && status.notes.iter().any(|note| note.contains("as soon as a supports it"))
@@ -38,7 +38,7 @@ fn rolling_upgrade_causes_no_outage() {
         testbed.wait_until_settled("a");
         assert_eq!((version("a"), version("b")), (Some(PREVIOUS_VERSION), Some(PREVIOUS_VERSION)));
 
-        restart_with(&testbed, "a", &files);
+        restart_with_config(&testbed, "a", &files);
         for name in ["a", "b"] {
             // The version is raised only after every node has supported it for 15 s.
             let in_use = |status: &Status| status.protocol_version == Some(NEWEST_VERSION);
@@ -59,7 +59,7 @@ fn rolling_upgrade_causes_no_outage() {
 #[test]
 #[ignore = "needs root: ./run test"]
 fn downgraded_daemon_is_refused_without_an_outage() {
-    measure_fault("41 standby node's daemon taken back by one wire version", NO_GAP, || {
+    measure_fault("41 standby node's daemon taken back by one wire version", MAX_GAP_WITHOUT_OUTAGE, || {
         let testbed = Testbed::start_with_address("");
         testbed.wait_for_status("a", "the newest version is in use", |status| {
             status.protocol_version == Some(NEWEST_VERSION)
@@ -68,7 +68,7 @@ fn downgraded_daemon_is_refused_without_an_outage() {
             ConfigFiles { ha_cf: testbed.files.ha_cf.clone() + &previous_version_line(), ..testbed.files.clone() };
 
         let from = now();
-        restart_with(&testbed, "b", &downgraded);
+        restart_with_config(&testbed, "b", &downgraded);
         testbed.wait_for_status("a", "b is refused by name", |status| {
             let expected_reason = format!(
                 "the cluster uses protocol version {NEWEST_VERSION}, but that node supports up to {PREVIOUS_VERSION}"

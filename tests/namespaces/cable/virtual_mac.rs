@@ -5,10 +5,10 @@ use crate::testbed::{ADDRESS_LINE, DEADTIME, ECHO_PORT, TIMEOUT, Testbed, ms};
 use hearth_lab::{ConfigFiles, Net, now, wait_until};
 use std::time::Duration;
 
-const MAC: &str = "00:00:5e:00:01:07";
+const VIRTUAL_MAC: &str = "00:00:5e:00:01:07";
 
 fn new_pair(addresses: &str) -> Testbed {
-    let haresources = format!("a VirtualMAC::shared::eth0::{MAC} {addresses}\n");
+    let haresources = format!("a VirtualMAC::shared::eth0::{VIRTUAL_MAC} {addresses}\n");
     Testbed::new_pair(ConfigFiles { haresources, ..ConfigFiles::default() }, ECHO_PORT)
 }
 
@@ -16,7 +16,7 @@ fn start_pair() -> Testbed {
     new_pair("10.77.0.50/24/shared").start_all()
 }
 
-fn sh(testbed: &Testbed, node: &str, script: &str) -> String {
+fn run_shell(testbed: &Testbed, node: &str, script: &str) -> String {
     let output = testbed.cluster.lab.host(node).unwrap().run(&["sh", "-c", script]);
     output.unwrap_or_else(|error| testbed.fail(&format!("{error:#}")))
 }
@@ -34,7 +34,7 @@ fn wait_for(testbed: &Testbed, description: &str, mut condition: impl FnMut() ->
 fn group_moves_when_the_parent_interface_loses_carrier() {
     let testbed = start_pair();
     testbed.wait_until_served_by("b", testbed.cluster.lab.pull_cables("a", &[Net::Service]).unwrap());
-    wait_for(&testbed, "a deletes its interface", || !sh(&testbed, "a", "ip link").contains(MAC));
+    wait_for(&testbed, "a deletes its interface", || !run_shell(&testbed, "a", "ip link").contains(VIRTUAL_MAC));
 }
 
 /// Harm: the standby has the same MAC address, and mistakes the owner's responses to its probes for its own.
@@ -48,14 +48,14 @@ fn standby_without_heartbeats_leaves_ipv4_and_ipv6_addresses_to_the_owner() {
         for node in ["a", "b"] {
             let rules = "add table inet cut; add chain inet cut in { type filter hook input priority 0; }; \
                          add rule inet cut in udp dport 694 drop";
-            sh(&testbed, node, &format!("nft '{rules}'"));
+            run_shell(&testbed, node, &format!("nft '{rules}'"));
         }
 
         testbed.wait_for_status("b", "b reports the owner's MAC address", |status| {
-            format!("{status:?}").contains(&format!(": {MAC}"))
+            format!("{status:?}").contains(&format!(": {VIRTUAL_MAC}"))
         });
         testbed.observe_for(2 * DEADTIME);
-        assert_eq!(sh(&testbed, "b", "ip -o address | grep -e 10.77.0.50/ -e fd77::50/; true").trim(), "");
+        assert_eq!(run_shell(&testbed, "b", "ip -o address | grep -e 10.77.0.50/ -e fd77::50/; true").trim(), "");
     }
 }
 
@@ -65,19 +65,23 @@ fn standby_without_heartbeats_leaves_ipv4_and_ipv6_addresses_to_the_owner() {
 #[ignore = "needs root: ./run test"]
 fn settings_and_the_interface_itself_are_restored() {
     let testbed = start_pair();
-    sh(&testbed, "a", "cd /proc/sys/net/ipv4/conf; for name in all eth0 shared; do echo 1 >$name/rp_filter; done");
+    run_shell(
+        &testbed,
+        "a",
+        "cd /proc/sys/net/ipv4/conf; for name in all eth0 shared; do echo 1 >$name/rp_filter; done",
+    );
     wait_for(&testbed, "the filter is loose", || {
-        sh(&testbed, "a", "cat /proc/sys/net/ipv4/conf/shared/rp_filter").trim() == "2"
+        run_shell(&testbed, "a", "cat /proc/sys/net/ipv4/conf/shared/rp_filter").trim() == "2"
     });
     testbed.wait_until_settled("a");
 
-    sh(&testbed, "a", "ip link delete shared");
+    run_shell(&testbed, "a", "ip link delete shared");
     testbed.wait_until_served_by("a", now() + ms(20));
     testbed.wait_until_settled("a");
 
-    sh(&testbed, "a", "ip link set shared down");
+    run_shell(&testbed, "a", "ip link set shared down");
     wait_for(&testbed, "a node has the interface up again", || {
-        ["a", "b"].iter().any(|node| sh(&testbed, node, "ip -o link show up").contains(MAC))
+        ["a", "b"].iter().any(|node| run_shell(&testbed, node, "ip -o link show up").contains(VIRTUAL_MAC))
     });
 }
 
@@ -87,9 +91,9 @@ fn settings_and_the_interface_itself_are_restored() {
 fn a_standby_whose_interface_name_is_taken_is_reported() {
     let testbed = start_pair();
     testbed.wait_for_status("a", "the cluster is healthy", |status| status.health == "ok");
-    sh(&testbed, "b", "ip link add shared type veth");
+    run_shell(&testbed, "b", "ip link add shared type veth");
     testbed.wait_for_status("a", "the cluster is not healthy", |status| status.health != "ok");
-    sh(&testbed, "b", "ip link delete shared");
+    run_shell(&testbed, "b", "ip link delete shared");
     testbed.wait_for_status("a", "the cluster is healthy again", |status| status.health == "ok");
 }
 
@@ -101,11 +105,12 @@ fn a_changed_mac_address_is_announced() {
         Testbed::new_pair(ConfigFiles { haresources: ADDRESS_LINE.into(), ..ConfigFiles::default() }, ECHO_PORT)
             .start_all();
     let neighbour = || testbed.cluster.lab.client().run(&["ip", "neighbour", "show", "10.77.0.50"]).unwrap();
-    // The periodic announcements could explain one of these in time, but not all.
+    // The MAC address is changed eight times, because a periodic announcement could update the client in time for one
+    // change by chance.
     let started_at = now();
     for octet in 1..=8 {
         let mac = format!("02:00:00:00:07:0{octet}");
-        sh(&testbed, "a", &format!("ip link set eth0 address {mac}"));
+        run_shell(&testbed, "a", &format!("ip link set eth0 address {mac}"));
         wait_for(&testbed, "the client learns the new MAC address", || neighbour().contains(&mac));
     }
     assert!(now() - started_at < ms(8000));

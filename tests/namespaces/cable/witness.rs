@@ -1,11 +1,11 @@
 //! Two nodes and a witness have the quorum of a three-node cluster, and no resource ever runs on the witness.
 
-use crate::testbed::{ADDRESS, DEADTIME, LEASE, NO_GAP, Sample, Testbed, measure_fault, ms};
+use crate::testbed::{ADDRESS, DEADTIME, FailoverSample, LEASE, MAX_GAP_WITHOUT_OUTAGE, Testbed, measure_fault, ms};
 use crate::three::{start_three_nodes, wait_for_takeover};
-use hearth_lab::{AddressWatch, ChangeKind, ConfigFiles, Direction, Net};
+use hearth_lab::{AddressChangeKind, AddressWatch, ConfigFiles, Direction, Net};
 
 /// Injects one fault into a stable cluster, measures the client's gap, and checks that nothing ran on the witness `c`.
-fn measure_with_witness(fault: &str, limit: u64, mut inject_fault: impl FnMut(&mut Testbed) -> Sample) {
+fn measure_with_witness(fault: &str, limit: u64, mut inject_fault: impl FnMut(&mut Testbed) -> FailoverSample) {
     measure_fault(fault, limit, || {
         let mut testbed = start_three_nodes(Some("c"), "");
         let watch = AddressWatch::start(testbed.cluster.lab.host("c").unwrap()).unwrap();
@@ -21,8 +21,8 @@ fn assert_nothing_ran_on_witness(testbed: &Testbed, watch: &AddressWatch) {
     let had_address = watch
         .changes_since(0)
         .into_iter()
-        .any(|change| change.kind == ChangeKind::Present && change.address == ADDRESS);
-    let answered = testbed.observer.ownership(0, hearth_lab::now()).sequence().contains(&"c");
+        .any(|change| change.kind == AddressChangeKind::Present && change.address == ADDRESS);
+    let answered = testbed.observer.ownership(0, hearth_lab::now()).owner_sequence().contains(&"c");
     let log = testbed.cluster.log_tail("c", usize::MAX);
     let started = log.lines().find(|line| line.contains("10.77.0.50/24/eth0: start"));
 
@@ -40,13 +40,14 @@ fn assert_nothing_ran_on_witness(testbed: &Testbed, watch: &AddressWatch) {
 }
 
 /// Fails the test if the address has left `a`.
-fn assert_a_keeps_address(testbed: &Testbed, sample: &Sample) {
+fn assert_a_keeps_address(testbed: &Testbed, sample: &FailoverSample) {
     if sample.has_moved_from("a") {
         testbed.fail(&format!("a does not keep the address: {:?}", sample.ownership));
     }
 }
 
-/// R-LEASE-4, R-LEDGER-4
+/// The standby and the witness form a majority, which takes over once the owner's lease has expired (R-LEASE-4,
+/// R-LEDGER-4).
 #[test]
 #[ignore = "needs root: ./run test"]
 fn address_fails_over_when_the_owner_loses_power() {
@@ -77,7 +78,7 @@ fn address_fails_over_when_the_owner_is_cut_off_from_peer_and_witness() {
 #[test]
 #[ignore = "needs root: ./run test"]
 fn owner_keeps_the_address_when_both_nodes_reach_only_the_witness() {
-    measure_with_witness("49a nodes cut from each other, both hear the witness", NO_GAP, |testbed| {
+    measure_with_witness("49a nodes cut from each other, both hear the witness", MAX_GAP_WITHOUT_OUTAGE, |testbed| {
         let from = testbed.cluster.lab.partition("a", "b").unwrap();
         for (name, other) in [("a", "b"), ("b", "a")] {
             testbed.wait_for_status(name, "all links between the nodes are down", |status| {
@@ -97,7 +98,7 @@ fn owner_keeps_the_address_when_both_nodes_reach_only_the_witness() {
 #[test]
 #[ignore = "needs root: ./run test"]
 fn loss_of_the_witness_causes_no_outage() {
-    measure_with_witness("49b witness off", NO_GAP, |testbed| {
+    measure_with_witness("49b witness off", MAX_GAP_WITHOUT_OUTAGE, |testbed| {
         let from = testbed.cluster.lab.power_off("c").unwrap();
         testbed.wait_for_status("a", "the witness is reported offline", |status| {
             status.nodes.iter().any(|node| node.name == "c" && !node.online)
@@ -110,7 +111,7 @@ fn loss_of_the_witness_causes_no_outage() {
         testbed.wait_until_served_by("b", from);
         let to = testbed.observe_for(ms(500));
         let ownership = testbed.sample(from, to).ownership;
-        if ownership.overlap > 0 || ownership.sequence().last() != Some(&"b") {
+        if ownership.overlap > 0 || ownership.owner_sequence().last() != Some(&"b") {
             testbed.fail(&format!("`hearth standby` did not work without the witness: {ownership:?}"));
         }
         sample
@@ -184,7 +185,7 @@ fn owner_can_become_a_witness_and_a_node_again_by_reloads() {
 
         let tables = testbed.cluster.lab.host("c").unwrap().run(&["nft", "list", "tables"]).unwrap();
         let sample = testbed.sample(from, to);
-        if !tables.contains("netdev") || sample.ownership.sequence() != ["a", "c", "a", "c"] {
+        if !tables.contains("netdev") || sample.ownership.owner_sequence() != ["a", "c", "a", "c"] {
             testbed.fail(&format!("{tables}: {:?}", sample.ownership));
         }
         (testbed, sample)
@@ -202,7 +203,7 @@ fn witness_refuses_a_takeover_command() {
     std::os::unix::fs::symlink(env!("CARGO_BIN_EXE_hearth"), link).unwrap();
 
     let outputs = [
-        testbed.cluster.hearth("c", &["takeover"]).unwrap(),
+        testbed.cluster.run_hearth("c", &["takeover"]).unwrap(),
         host.command(std::path::Path::new(legacy_command)).arg("all").output().unwrap(),
     ];
     for output in outputs {

@@ -14,7 +14,8 @@ pub fn configure_child(command: &mut Command, inherited_fds: Vec<RawFd>) {
         let has_death_signal = unsafe { libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL) } == 0;
         let mut succeeded = has_death_signal && unsafe { libc::setpriority(libc::PRIO_PROCESS, 0, 10) } == 0;
         for fd in &inherited_fds {
-            // SAFETY: as above.
+            // SAFETY: this fcntl call takes only integers. A descriptor that is not open causes an error, not undefined
+            // behaviour.
             succeeded = succeeded && unsafe { libc::fcntl(*fd, libc::F_SETFD, 0) } == 0;
         }
         if succeeded { Ok(()) } else { Err(io::Error::last_os_error()) }
@@ -32,8 +33,8 @@ pub fn configure_child(command: &mut Command, inherited_fds: Vec<RawFd>) {
 /// # Errors
 /// When the kernel refuses, or the thread no longer exists.
 pub fn stop_thread(thread: i32) -> io::Result<()> {
-    trace(libc::PTRACE_SEIZE, thread)?;
-    trace(libc::PTRACE_INTERRUPT, thread)?;
+    send_ptrace_request(libc::PTRACE_SEIZE, thread)?;
+    send_ptrace_request(libc::PTRACE_INTERRUPT, thread)?;
     let mut status = 0;
     // SAFETY: waitpid writes one int through a valid pointer.
     match unsafe { libc::waitpid(thread, &raw mut status, libc::__WALL) } {
@@ -47,10 +48,10 @@ pub fn stop_thread(thread: i32) -> io::Result<()> {
 /// # Errors
 /// When the thread no longer exists.
 pub fn release_thread(thread: i32) -> io::Result<()> {
-    trace(libc::PTRACE_DETACH, thread)
+    send_ptrace_request(libc::PTRACE_DETACH, thread)
 }
 
-fn trace(request: libc::c_uint, thread: i32) -> io::Result<()> {
+fn send_ptrace_request(request: libc::c_uint, thread: i32) -> io::Result<()> {
     let null = std::ptr::null_mut::<libc::c_void>();
     // SAFETY: these requests read no memory of this process. The address and data arguments are null, as they require.
     match unsafe { libc::ptrace(request, thread, null, null) } {

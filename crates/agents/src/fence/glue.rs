@@ -4,10 +4,10 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
 /// The directory of `ha_log.sh`, through which `external/*` plugins report errors.
-pub(super) const HELPERS: &str = "/usr/share/cluster-glue";
+pub(super) const HELPER_DIR: &str = "/usr/share/cluster-glue";
 
 /// Returns the program and its arguments for an action of a plugin. Both kinds read their parameters from the environment.
-pub(super) fn command(plugin: &Path, action: &str, host: &str) -> (PathBuf, Vec<OsString>) {
+pub(super) fn command_line(plugin: &Path, action: &str, host: &str) -> (PathBuf, Vec<OsString>) {
     let is_switch = matches!(action, "off" | "on" | "reset");
     let Some(name) = plugin.file_stem().filter(|_| plugin.extension().is_some_and(|extension| extension == "so"))
     else {

@@ -2,7 +2,7 @@
 //! disk.
 
 use super::table::parse_device_number;
-use super::{if_exists, list_dir};
+use super::{list_dir, none_if_not_found};
 use anyhow::{Context, Result, bail};
 use nix::errno::Errno;
 use nix::fcntl::{OFlag, open};
@@ -26,11 +26,11 @@ pub(super) enum DiskUsage {
 /// Tests whether a disk is in use by opening it exclusively. The kernel refuses that if the disk is mounted in any
 /// namespace, and also if device-mapper or md has claimed it. In the latter case, the stacked devices are tested
 /// instead.
-pub(super) fn usage(disk: &Path) -> Result<DiskUsage> {
-    usage_in(Path::new("/sys"), disk, 8)
+pub(super) fn query_usage(disk: &Path) -> Result<DiskUsage> {
+    query_usage_in(Path::new("/sys"), disk, 8)
 }
 
-fn usage_in(sys: &Path, disk: &Path, depth: u8) -> Result<DiskUsage> {
+fn query_usage_in(sys: &Path, disk: &Path, depth: u8) -> Result<DiskUsage> {
     // Open read-only, because closing a device that was open for writing makes udev probe it again.
     let flags = OFlag::O_RDONLY | OFlag::O_EXCL | OFlag::O_NONBLOCK | OFlag::O_CLOEXEC;
     match open(disk, flags, Mode::empty()) {
@@ -42,12 +42,12 @@ fn usage_in(sys: &Path, disk: &Path, depth: u8) -> Result<DiskUsage> {
         Err(errno) => bail!("cannot check whether {} is in use: {}", disk.display(), errno.desc()),
     }
 
-    let holders = number_of(disk).map(|number| holder_names(sys, number)).transpose()?.unwrap_or_default();
+    let holders = device_number(disk).map(|number| holder_names(sys, number)).transpose()?.unwrap_or_default();
     if holders.is_empty() || depth == 0 {
         return Ok(DiskUsage::Mounted);
     }
     for name in &holders {
-        if usage_in(sys, &Path::new("/dev").join(name), depth - 1)? != DiskUsage::Free {
+        if query_usage_in(sys, &Path::new("/dev").join(name), depth - 1)? != DiskUsage::Free {
             return Ok(DiskUsage::UsedByHolders(holders));
         }
     }
@@ -58,10 +58,10 @@ fn usage_in(sys: &Path, disk: &Path, depth: u8) -> Result<DiskUsage> {
 /// mounted.
 pub(super) fn usage_of_disk_or_image(disk: &Path, device: u64) -> Result<DiskUsage> {
     let sys = Path::new("/sys");
-    match if_exists(disk, fs::metadata(disk))? {
-        Some(metadata) if metadata.file_type().is_block_device() => return usage(disk),
+    match none_if_not_found(disk, fs::metadata(disk))? {
+        Some(metadata) if metadata.file_type().is_block_device() => return query_usage(disk),
         None if disk.starts_with("/dev")
-            && require_sysfs(sys).and_then(|()| read_number(&sysfs_dir(sys, device)))?.is_some() =>
+            && require_sysfs(sys).and_then(|()| read_device_number(&sysfs_dir(sys, device)))?.is_some() =>
         {
             bail!("cannot check whether {} is in use: the device exists, but its file is gone", disk.display());
         }
@@ -69,7 +69,7 @@ pub(super) fn usage_of_disk_or_image(disk: &Path, device: u64) -> Result<DiskUsa
     }
 
     for (name, _) in loop_devices(|_, file| file == disk)? {
-        let loop_usage = usage(&Path::new("/dev").join(name))?;
+        let loop_usage = query_usage(&Path::new("/dev").join(name))?;
         if loop_usage != DiskUsage::Free {
             return Ok(loop_usage);
         }
@@ -78,15 +78,15 @@ pub(super) fn usage_of_disk_or_image(disk: &Path, device: u64) -> Result<DiskUsa
 }
 
 /// Returns the device number of a block device, or `None` for any other path.
-pub(super) fn number_of(path: &Path) -> Option<u64> {
+pub(super) fn device_number(path: &Path) -> Option<u64> {
     fs::metadata(path).ok().filter(|metadata| metadata.file_type().is_block_device()).map(|metadata| metadata.rdev())
 }
 
 /// Returns the path of the block device with this number.
-pub(super) fn path_of(device: u64) -> Option<PathBuf> {
+pub(super) fn device_path(device: u64) -> Option<PathBuf> {
     let text = fs::read_to_string(sysfs_dir(Path::new("/sys"), device).join("uevent")).ok()?;
     let path = Path::new("/dev").join(text.lines().find_map(|line| line.strip_prefix("DEVNAME="))?);
-    (number_of(&path) == Some(device)).then_some(path)
+    (device_number(&path) == Some(device)).then_some(path)
 }
 
 /// Returns the sysfs directory of a device.
@@ -109,7 +109,7 @@ fn file_names(directory: &Path) -> Result<Vec<String>> {
     Ok(list_dir(directory)?.iter().filter_map(|path| Some(path.file_name()?.to_string_lossy().into_owned())).collect())
 }
 
-/// Fails if sysfs is not mounted, because every disk would then seem to have no relatives and no loop devices.
+/// Fails if sysfs is not mounted, because every disk would then seem to have no related devices and no loop devices.
 fn require_sysfs(sys: &Path) -> Result<()> {
     let path = sys.join("dev/block");
     fs::read_dir(&path).map(drop).with_context(|| format!("cannot read {}", path.display()))
@@ -119,7 +119,7 @@ fn read_text(path: &Path) -> Result<Option<String>> {
     match fs::read(path).map(|bytes| String::from_utf8_lossy(&bytes).into_owned()) {
         // The device is being removed.
         Err(error) if error.raw_os_error() == Some(Errno::ENODEV as i32) => Ok(None),
-        result => if_exists(path, result),
+        result => none_if_not_found(path, result),
     }
 }
 
@@ -137,7 +137,7 @@ fn related_devices_in(sys: &Path, device: u64) -> Result<BTreeSet<u64>> {
         let mut next = vec![sysfs_dir(sys, device)];
         while let Some(dir) = next.pop() {
             for dir in list_dir(&dir.join(relation))? {
-                if read_number(&dir)?.is_some_and(|number| related.insert(number)) {
+                if read_device_number(&dir)?.is_some_and(|number| related.insert(number)) {
                     next.push(dir);
                 }
             }
@@ -147,7 +147,7 @@ fn related_devices_in(sys: &Path, device: u64) -> Result<BTreeSet<u64>> {
     for volume in list_dir(&sys.join("fs/btrfs"))? {
         let devices = list_dir(&volume.join("devices"))?;
         let numbers: BTreeSet<u64> =
-            devices.iter().filter_map(|device| read_number(device).transpose()).collect::<Result<_, _>>()?;
+            devices.iter().filter_map(|device| read_device_number(device).transpose()).collect::<Result<_, _>>()?;
         if numbers.iter().any(|number| related.contains(number)) {
             related.extend(numbers);
         }
@@ -155,7 +155,7 @@ fn related_devices_in(sys: &Path, device: u64) -> Result<BTreeSet<u64>> {
     Ok(related)
 }
 
-fn read_number(dir: &Path) -> Result<Option<u64>> {
+fn read_device_number(dir: &Path) -> Result<Option<u64>> {
     Ok(read_text(&dir.join("dev"))?.and_then(|text| parse_device_number(&text)))
 }
 
@@ -175,7 +175,7 @@ fn stacked_devices_in(sys: &Path, device: u64, depth: u8) -> Vec<(String, u64)> 
 
     let mut stack = Vec::new();
     for dir in next.filter(|_| depth > 0) {
-        if let (Some(name), Ok(Some(number))) = (dir.file_name(), read_number(&dir)) {
+        if let (Some(name), Ok(Some(number))) = (dir.file_name(), read_device_number(&dir)) {
             stack.extend(stacked_devices_in(sys, number, depth - 1));
             stack.push((name.to_string_lossy().into_owned(), number));
         }
@@ -207,8 +207,8 @@ pub(super) fn loop_devices(matches: impl Fn(&str, &Path) -> bool) -> Result<Vec<
 }
 
 /// Returns the device number of a device in /sys/block.
-pub(super) fn number_by_name(name: &str) -> Result<Option<u64>> {
-    read_number(&Path::new("/sys/block").join(name))
+pub(super) fn device_number_by_name(name: &str) -> Result<Option<u64>> {
+    read_device_number(&Path::new("/sys/block").join(name))
 }
 
 #[cfg(test)]
@@ -219,7 +219,7 @@ mod tests {
 
     /// Creates a sysfs tree with two paths (8:0, 8:16) to one disk, combined as 253:0, which has the partition 253:1;
     /// two logical volumes, 253:5 and 253:6, on 8:32; and a btrfs on 8:48 and 8:64.
-    fn sys() -> tempfile::TempDir {
+    fn fake_sysfs() -> tempfile::TempDir {
         let sys = tempfile::tempdir().expect("a directory");
         let block = |name: &str| sys.path().join("block").join(name);
         let disks = [
@@ -259,7 +259,7 @@ mod tests {
 
     #[test]
     fn related_devices_include_all_paths_but_no_sibling_volumes() {
-        let sys = sys();
+        let sys = fake_sysfs();
         let related = |major_id, minor_id| {
             let numbers = related_devices_in(sys.path(), makedev(major_id, minor_id)).expect("an answer").into_iter();
             numbers.map(|number| (major(number), minor(number))).collect::<Vec<_>>()
@@ -272,7 +272,7 @@ mod tests {
 
     #[test]
     fn devices_stacked_on_a_disk_are_listed() {
-        let sys = sys();
+        let sys = fake_sysfs();
         let part = sys.path().join("block/sdc/sdc1");
         fs::create_dir_all(part.join("holders")).expect("a directory");
         fs::write(part.join("dev"), "8:33\n").expect("a file");

@@ -1,9 +1,9 @@
 //! Finds the processes and devices that keep a mounted file system busy.
 
 use super::namespaces::{self, MountNamespace};
-use super::table::{self, Entry};
+use super::table::{self, MountEntry};
 use super::{disk, records::MountRecord};
-use crate::process::procfs::{self, Stat};
+use crate::process::procfs::{self, ProcessStat};
 use nix::fcntl::{OFlag, open};
 use nix::sys::stat::{Mode, fstat};
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 
 /// The mount that must be unmounted.
 #[derive(Clone, Debug)]
-pub(super) struct Target {
+pub(super) struct UnmountTarget {
     /// The record of the mount, which may already be unmounted.
     pub record: MountRecord,
     /// The path within the file system that is the root of the mount.
@@ -32,51 +32,55 @@ pub(super) struct Target {
 
 /// The processes and devices that keep a mount busy.
 #[derive(Debug, Default)]
-pub(super) struct Holders {
+pub(super) struct MountHolders {
     /// The processes that use the mount, in any namespace.
-    pub processes: Vec<Stat>,
+    pub processes: Vec<ProcessStat>,
     /// The users of the mount that are never killed: pid 1, this process and its parents.
-    pub spared: Vec<Stat>,
+    pub protected: Vec<ProcessStat>,
     /// The processes that have the disk itself open, such as fsck. Killing them could corrupt the disk.
-    pub disk_users: Vec<Stat>,
-    /// The copies in other mount namespaces, each as the pid of one member, all members, and the mount ids.
-    pub copies: Vec<(i32, Vec<Stat>, BTreeSet<u64>)>,
+    pub disk_users: Vec<ProcessStat>,
+    /// The copies of the mount in other mount namespaces. Each tuple holds the pid of one process in the namespace, all
+    /// its processes, and the mount ids.
+    pub namespace_copies: Vec<(i32, Vec<ProcessStat>, BTreeSet<u64>)>,
     /// The swap files on the mount.
-    pub swaps: Vec<PathBuf>,
+    pub swap_files: Vec<PathBuf>,
     /// The loop devices whose backing files are on the mount.
     pub loops: Vec<(String, PathBuf)>,
     /// The name and number of each device stacked on those loop devices, topmost first: partitions, logical volumes,
     /// encrypted disks.
     pub stacked_devices: Vec<(String, u64)>,
     /// The processes that have one of the loop devices or stacked devices open.
-    pub stacked_device_users: Vec<Stat>,
+    pub stacked_device_users: Vec<ProcessStat>,
 }
 
-impl Target {
+impl UnmountTarget {
     /// Creates the target for a file system that is no longer mounted, but whose disk is still in use.
-    pub fn for_detached_mount(record: MountRecord, disks: BTreeSet<u64>) -> Target {
+    pub fn for_detached_mount(record: MountRecord, disks: BTreeSet<u64>) -> UnmountTarget {
         let (root, peers, nested_devices) = (PathBuf::from("/"), BTreeSet::new(), BTreeSet::new());
-        Target { record, root, peers, nested_devices, disks, entire_device: true }
+        UnmountTarget { record, root, peers, nested_devices, disks, entire_device: true }
     }
 
     /// Returns the ids of the mounts in a table that must be unmounted, excluding the mounts on top of them.
-    pub fn mount_ids(&self, entries: &[Entry], is_local_namespace: bool) -> BTreeSet<u64> {
-        let must_unmount = |entry: &&Entry| {
+    pub fn mount_ids(&self, entries: &[MountEntry], is_local_namespace: bool) -> BTreeSet<u64> {
+        let must_unmount = |entry: &&MountEntry| {
             let same_device = entry.device == self.record.device;
+            let is_target_itself = is_local_namespace && entry.id == self.record.id;
+            // An unmount propagates to copies in other namespaces, and fails if one of them is busy.
+            let is_propagated_copy =
+                !is_local_namespace && entry.root == self.root && !entry.peers.is_disjoint(&self.peers);
             self.nested_devices.contains(&entry.device)
-                || same_device && self.entire_device
-                || same_device && is_local_namespace && entry.id == self.record.id
-                // An unmount propagates to copies in other namespaces, and fails if one of them is busy.
-                || same_device && !is_local_namespace && entry.root == self.root && !entry.peers.is_disjoint(&self.peers)
+                || same_device && (self.entire_device || is_target_itself || is_propagated_copy)
         };
         let mut mount_ids: BTreeSet<u64> = entries.iter().filter(must_unmount).map(|entry| entry.id).collect();
 
         // An overlay keeps the disks of its layers in use, wherever the overlay itself is mounted.
         let to_unmount: BTreeSet<u64> =
-            table::with_all_above(entries, &mount_ids).iter().map(|entry| entry.id).collect();
+            table::with_submounts(entries, &mount_ids).iter().map(|entry| entry.id).collect();
         let is_visible = entries.iter().any(|entry| entry.device == self.record.device);
         let is_on_target = |path: &str| match is_visible {
-            true => table::containing(entries, Path::new(path)).is_some_and(|entry| to_unmount.contains(&entry.id)),
+            true => {
+                table::mount_containing(entries, Path::new(path)).is_some_and(|entry| to_unmount.contains(&entry.id))
+            }
             // A container has its own root directory, in which the disk is not visible.
             false => self.entire_device && Path::new(path).starts_with(&self.record.directory),
         };
@@ -86,18 +90,20 @@ impl Target {
     }
 }
 
-/// Finds all holders of the target, as far as /proc can be read. A holder that is missed makes the stop fail, never
-/// succeed.
-pub(super) fn find(target: &Target) -> Holders {
-    let spared = procfs::protected_pids();
-    let namespaces = namespaces::all(procfs::all().into_iter().flatten().filter(Stat::is_alive).collect());
+/// Finds all processes and devices that keep the target mount busy, as far as /proc can be read. Missing one is safe:
+/// the stop then fails, and never succeeds wrongly.
+pub(super) fn find_holders(target: &UnmountTarget) -> MountHolders {
+    let protected_pids = procfs::protected_pids();
+    let namespaces = namespaces::group_by_namespace(
+        procfs::list_processes().into_iter().flatten().filter(ProcessStat::is_alive).collect(),
+    );
     let all_mount_ids: BTreeSet<u64> =
         namespaces.iter().flat_map(|namespace| &namespace.entries).map(|entry| entry.id).collect();
 
     let mut to_unmount = Vec::with_capacity(namespaces.len());
     for namespace in &namespaces {
         let mount_ids = target.mount_ids(&namespace.entries, namespace.is_local);
-        let with_all_above = table::with_all_above(&namespace.entries, &mount_ids);
+        let with_all_above = table::with_submounts(&namespace.entries, &mount_ids);
         to_unmount.push((namespace, mount_ids, with_all_above));
     }
 
@@ -105,30 +111,32 @@ pub(super) fn find(target: &Target) -> Holders {
     // own table.
     let target_mount_ids: BTreeSet<u64> =
         to_unmount.iter().flat_map(|(.., entries)| entries).map(|entry| entry.id).collect();
-    let mut holders = Holders::default();
-    let mut sockets = Sockets::default();
+    let mut holders = MountHolders::default();
+    let mut sockets = SocketPaths::default();
     for (namespace, mount_ids, to_unmount) in to_unmount {
-        let search = Search {
+        let search = HolderSearch {
             target,
             namespace,
             to_unmount,
             target_mount_ids: &target_mount_ids,
             all_mount_ids: &all_mount_ids,
         };
-        let users = namespace.members.iter().filter(|stat| search.uses(stat.pid, &mut sockets)).cloned();
-        let (protected, users): (Vec<Stat>, Vec<Stat>) = users.partition(|stat| spared.contains(&stat.pid));
+        let users = namespace.members.iter().filter(|stat| search.process_uses_target(stat.pid, &mut sockets)).cloned();
+        let (protected, users): (Vec<ProcessStat>, Vec<ProcessStat>) =
+            users.partition(|stat| protected_pids.contains(&stat.pid));
         holders.processes.extend(users);
-        holders.spared.extend(protected);
+        holders.protected.extend(protected);
         holders
             .disk_users
             .extend(namespace.members.iter().filter(|stat| has_disk_open(stat.pid, &target.disks)).cloned());
 
         if let Some(first) = namespace.members.first().filter(|_| !namespace.is_local && !mount_ids.is_empty()) {
-            let members = namespace.members.iter().filter(|stat| !spared.contains(&stat.pid)).cloned().collect();
-            holders.copies.push((first.pid, members, mount_ids));
+            let members =
+                namespace.members.iter().filter(|stat| !protected_pids.contains(&stat.pid)).cloned().collect();
+            holders.namespace_copies.push((first.pid, members, mount_ids));
         }
 
-        if namespace.is_local && holders.swaps.is_empty() && holders.loops.is_empty() {
+        if namespace.is_local && holders.swap_files.is_empty() && holders.loops.is_empty() {
             let is_backed_by_target =
                 |name: &str| disk::file_system_of_loop(name).is_some_and(|device| target.record.has_device(device));
             holders.loops = disk::loop_devices(|name, file| {
@@ -136,18 +144,21 @@ pub(super) fn find(target: &Target) -> Holders {
             })
             .unwrap_or_default();
             let loops: Vec<u64> =
-                holders.loops.iter().filter_map(|(name, _)| disk::number_by_name(name).ok()?).collect();
+                holders.loops.iter().filter_map(|(name, _)| disk::device_number_by_name(name).ok()?).collect();
             holders.stacked_devices = loops.iter().flat_map(|number| disk::stacked_devices(*number)).collect();
             let devices: BTreeSet<u64> =
                 loops.into_iter().chain(holders.stacked_devices.iter().map(|(_, number)| *number)).collect();
-            let is_stacked_device = |file: &Path| disk::number_of(file).is_some_and(|number| devices.contains(&number));
-            holders.swaps =
-                swaps().into_iter().filter(|file| search.is_on_target(file) || is_stacked_device(file)).collect();
+            let is_stacked_device =
+                |file: &Path| disk::device_number(file).is_some_and(|number| devices.contains(&number));
+            holders.swap_files = active_swaps()
+                .into_iter()
+                .filter(|file| search.is_on_target(file) || is_stacked_device(file))
+                .collect();
             if !devices.is_empty() {
                 let all = namespaces
                     .iter()
                     .flat_map(|namespace| &namespace.members)
-                    .filter(|stat| !spared.contains(&stat.pid));
+                    .filter(|stat| !protected_pids.contains(&stat.pid));
                 holders.stacked_device_users = all.filter(|stat| has_disk_open(stat.pid, &devices)).cloned().collect();
             }
         }
@@ -160,34 +171,35 @@ pub(super) fn find(target: &Target) -> Holders {
 fn has_disk_open(pid: i32, disks: &BTreeSet<u64>) -> bool {
     let files = fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten().map(|entry| entry.path());
     let mut devices = files.filter(|file| fs::read_link(file).is_ok_and(|path| path.starts_with("/dev")));
-    devices.any(|file| disk::number_of(&file).is_some_and(|number| disks.contains(&number)))
+    devices.any(|file| disk::device_number(&file).is_some_and(|number| disks.contains(&number)))
 }
 
 /// Returns the active swap files and devices.
-fn swaps() -> Vec<PathBuf> {
+fn active_swaps() -> Vec<PathBuf> {
     let text = fs::read_to_string("/proc/swaps").unwrap_or_default();
     let files = text.lines().filter_map(|line| line.split_whitespace().next()).filter(|name| name.starts_with('/'));
     files.map(|name| PathBuf::from(table::unescape(name))).collect()
 }
 
 /// The search for holders within one mount namespace.
-struct Search<'a> {
-    target: &'a Target,
+struct HolderSearch<'a> {
+    target: &'a UnmountTarget,
     namespace: &'a MountNamespace,
     /// The mounts that must be unmounted, including those on top of them.
-    to_unmount: Vec<&'a Entry>,
+    to_unmount: Vec<&'a MountEntry>,
     target_mount_ids: &'a BTreeSet<u64>,
     /// The mount ids of all namespaces. A mount that is in none of them was unmounted lazily.
     all_mount_ids: &'a BTreeSet<u64>,
 }
 
-impl Search<'_> {
+impl HolderSearch<'_> {
     /// Returns true if a path is on one of the target mounts.
     fn is_on_target(&self, path: &Path) -> bool {
-        table::containing(&self.namespace.entries, path).is_some_and(|entry| self.target_mount_ids.contains(&entry.id))
+        table::mount_containing(&self.namespace.entries, path)
+            .is_some_and(|entry| self.target_mount_ids.contains(&entry.id))
     }
 
-    fn uses(&self, pid: i32, sockets: &mut Sockets) -> bool {
+    fn process_uses_target(&self, pid: i32, sockets: &mut SocketPaths) -> bool {
         let mut links = ["cwd", "root", "exe"].into_iter().map(|name| PathBuf::from(format!("/proc/{pid}/{name}")));
         links.any(|link| self.link_is_on_target(&link)) || self.has_open_file(pid, sockets) || self.has_mapped_file(pid)
     }
@@ -196,7 +208,7 @@ impl Search<'_> {
     /// its path alone, because accessing it would block for ever if the server does not respond.
     fn link_is_on_target(&self, link: &Path) -> bool {
         let Ok(path) = fs::read_link(link) else { return false };
-        match table::containing(&self.namespace.entries, &path) {
+        match table::mount_containing(&self.namespace.entries, &path) {
             Some(entry) if entry.is_remote() => self.target_mount_ids.contains(&entry.id),
             _ => open_path(link).is_some_and(|file| {
                 let id = mount_id_of(&format!("/proc/self/fdinfo/{}", file.as_raw_fd()));
@@ -216,7 +228,7 @@ impl Search<'_> {
             || self.target.entire_device && !self.all_mount_ids.contains(&id) && detached()
     }
 
-    fn has_open_file(&self, pid: i32, sockets: &mut Sockets) -> bool {
+    fn has_open_file(&self, pid: i32, sockets: &mut SocketPaths) -> bool {
         let mut files = fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten();
         files.any(|file| {
             let number = file.file_name();
@@ -233,7 +245,7 @@ impl Search<'_> {
 
     /// Returns true if a Unix socket is bound to a path on a target mount. Such a socket keeps the mount busy while it
     /// exists.
-    fn socket_is_on_target(&self, pid: i32, inode: u64, sockets: &mut Sockets) -> bool {
+    fn socket_is_on_target(&self, pid: i32, inode: u64, sockets: &mut SocketPaths) -> bool {
         let Some(path) = sockets.path(pid, inode) else { return false };
         if path.is_absolute() {
             return self.is_on_target(path);
@@ -278,9 +290,9 @@ fn mount_id_of(fdinfo: &str) -> Option<u64> {
 
 /// The paths of bound Unix sockets by inode, for each network namespace.
 #[derive(Default)]
-struct Sockets(BTreeMap<PathBuf, BTreeMap<u64, PathBuf>>);
+struct SocketPaths(BTreeMap<PathBuf, BTreeMap<u64, PathBuf>>);
 
-impl Sockets {
+impl SocketPaths {
     fn path(&mut self, pid: i32, inode: u64) -> Option<&PathBuf> {
         let namespace = fs::read_link(format!("/proc/{pid}/ns/net")).ok()?;
         let read = || {
@@ -324,8 +336,8 @@ mod tests {
             "42 1 8:1 /www /srv/www rw - ext4 /dev/sda1 rw",
             "43 1 8:1 / /srv/data rw shared:6 - ext4 /dev/sda1 rw",
         ];
-        let entries: Vec<Entry> = lines.iter().filter_map(|line| table::parse(line)).collect();
-        let target = |entire_device| Target {
+        let entries: Vec<MountEntry> = lines.iter().filter_map(|line| table::parse(line)).collect();
+        let target = |entire_device| UnmountTarget {
             record: MountRecord::from_entry(&entries[0], None),
             root: entries[0].root.clone(),
             peers: entries[0].peers.clone(),
@@ -346,8 +358,8 @@ mod tests {
             "44 1 0:50 / /mnt/merged rw - overlay overlay rw,lowerdir=/usr:/srv/data/layer,upperdir=/up",
             "45 1 0:51 / /mnt/other rw - overlay overlay rw,lowerdir=/usr,upperdir=/up",
         ];
-        let entries: Vec<Entry> = lines.iter().filter_map(|line| table::parse(line)).collect();
-        let target = Target::for_detached_mount(MountRecord::from_entry(&entries[1], None), BTreeSet::new());
+        let entries: Vec<MountEntry> = lines.iter().filter_map(|line| table::parse(line)).collect();
+        let target = UnmountTarget::for_detached_mount(MountRecord::from_entry(&entries[1], None), BTreeSet::new());
         assert_eq!(target.mount_ids(&entries, true), BTreeSet::from([43, 44]));
         let container = "1 0 0:50 / / rw - overlay overlay rw,lowerdir=/usr:/srv/data/layer,upperdir=/up";
         assert_eq!(target.mount_ids(&[table::parse(container).expect("a mountinfo line")], false), BTreeSet::from([1]));

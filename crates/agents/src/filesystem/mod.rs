@@ -26,12 +26,12 @@ use crate::process::Invocation;
 use anyhow::{Context, Result, anyhow, bail};
 use hearth_types::{MountPolicy, OpAction, OpOutcome};
 use records::MountRecord;
-use source::Source;
+use source::MountSource;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
-use table::Entry;
+use table::MountEntry;
 
 /// A mount, as configured.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -44,7 +44,7 @@ pub struct Mount {
     pub fstype: String,
     /// The options, in the syntax of mount(8).
     pub options: String,
-    /// `None` if the mount is no longer in this node's configuration.
+    /// The policy for fsck and forced unmounts, or `None` if the mount is no longer in this node's configuration.
     pub policy: Option<MountPolicy>,
 }
 
@@ -52,15 +52,15 @@ pub struct Mount {
 #[derive(Debug)]
 enum MountState {
     /// The file system is mounted, and is the topmost mount at its mount point.
-    Mounted(Entry),
+    Mounted(MountEntry),
     /// The file system is mounted (first entry), but another one (second entry) was mounted over it.
-    Covered(Entry, Entry),
+    Covered(MountEntry, MountEntry),
     /// The file system was unmounted, but its disk is still in use.
     DiskBusy,
     /// The disk is mounted on another directory, and not by an agent.
-    Elsewhere(Entry),
+    MountedElsewhere(MountEntry),
     /// The file system is not mounted, and another one occupies its mount point.
-    Occupied(Entry),
+    Occupied(MountEntry),
     /// The file system is not mounted anywhere.
     Absent,
 }
@@ -69,7 +69,7 @@ enum MountState {
 #[derive(Debug)]
 struct MountStatus {
     state: MountState,
-    source: Source,
+    source: MountSource,
     /// The mount point as the mount table names it.
     directory: PathBuf,
     /// The record of the mount, kept while it is mounted or its disk is in use.
@@ -105,7 +105,7 @@ impl Mount {
     }
 }
 
-/// The longest time beyond the timeout that it takes to kill a hanging helper program and verify that it is gone.
+/// The extra time after the timeout for killing a hanging helper program and verifying that it has exited.
 const CLEANUP_MARGIN: Duration = Duration::from_secs(4);
 
 /// Runs one operation on a mount. Returns by `timeout`, or up to 4 s later if a helper program had to be killed. A
@@ -157,7 +157,7 @@ async fn probe(mount: &Mount, is_monitor: bool) -> Result<OpOutcome> {
                 mount.describe()
             );
         }
-        MountState::Elsewhere(entry) => return Err(mounted_elsewhere_error(mount, &entry)),
+        MountState::MountedElsewhere(entry) => return Err(mounted_elsewhere_error(mount, &entry)),
         MountState::Absent | MountState::Occupied(_) => {
             // A probe reports a missing device as "not installed", so that the resource is not started on this node.
             let missing =
@@ -184,7 +184,7 @@ async fn probe(mount: &Mount, is_monitor: bool) -> Result<OpOutcome> {
     Ok(OpOutcome::Ok)
 }
 
-fn mounted_elsewhere_error(mount: &Mount, entry: &Entry) -> anyhow::Error {
+fn mounted_elsewhere_error(mount: &Mount, entry: &MountEntry) -> anyhow::Error {
     let directory = entry.directory.display();
     anyhow!(
         "{} is mounted elsewhere on this node: on {directory}; unmount it there (umount {directory}) first",
@@ -197,16 +197,17 @@ async fn query_status(mount: &Mount) -> Result<MountStatus> {
     if mount::is_hanging(&mount.directory).await {
         bail!("an earlier attempt to mount {} is still hanging in the kernel", mount.describe());
     }
-    let source = source::find(mount).await?;
+    let source = source::resolve_source(mount).await?;
     let mount = mount.clone();
-    blocking(move || inspect(&mount, source)).await?
+    run_blocking(move || inspect_mount(&mount, source)).await?
 }
 
 /// Determines the state of a mount, and updates or removes its record.
-fn inspect(mount: &Mount, source: Source) -> Result<MountStatus> {
+fn inspect_mount(mount: &Mount, source: MountSource) -> Result<MountStatus> {
     let record = records::load(mount)?;
-    let is_listed =
-        |entries: &[Entry]| record.as_ref().is_some_and(|record| entries.iter().any(|entry| record.matches(entry)));
+    let is_listed = |entries: &[MountEntry]| {
+        record.as_ref().is_some_and(|record| entries.iter().any(|entry| record.matches(entry)))
+    };
     let mut entries = table::read()?;
     if record.is_some() && !is_listed(&entries) {
         // Before Linux 5.8, a reader can miss a line while other mounts come and go.
@@ -214,14 +215,14 @@ fn inspect(mount: &Mount, source: Source) -> Result<MountStatus> {
     }
 
     let others = if is_listed(&entries) { Vec::new() } else { records::load_others(mount)? };
-    let resolved = resolve(&entries, &mount.directory);
+    let resolved = resolve_mount_point(&entries, &mount.directory);
     let directory = resolved.as_ref().unwrap_or(&mount.directory).clone();
-    let state = classify(mount, &source, &directory, &entries, record.as_ref(), &others);
+    let state = classify_mount(mount, &source, &directory, &entries, record.as_ref(), &others);
 
     let record = match &state {
         MountState::Mounted(entry) | MountState::Covered(entry, _) => {
             let recorded_disk = record.filter(|record| record.matches(entry)).and_then(|record| record.disk);
-            // A disk that has lost its name in the meantime is still the same disk.
+            // Keep the recorded disk if its device name has disappeared since the mount.
             let disk = source.disk_of(entry).or(recorded_disk).or_else(|| source.lost_disk_of(entry));
             let record = MountRecord::from_entry(entry, disk.as_deref());
             records::save(mount, &record);
@@ -229,12 +230,12 @@ fn inspect(mount: &Mount, source: Source) -> Result<MountStatus> {
         }
         MountState::Absent | MountState::Occupied(_) => {
             // Check the disk instead of the mount table, because another mount namespace may still have it mounted.
-            let held = record
+            let busy_reason = record
                 .as_ref()
                 .map(|record| umount::disk_busy_reason(record, &entries, &others))
                 .transpose()?
                 .flatten();
-            if held.is_some() {
+            if busy_reason.is_some() {
                 return Ok(MountStatus { state: MountState::DiskBusy, source, directory, record });
             }
             if let Some(reason) = source.query_error.as_ref().or(resolved.as_ref().err()) {
@@ -243,13 +244,13 @@ fn inspect(mount: &Mount, source: Source) -> Result<MountStatus> {
             records::remove(mount);
             None
         }
-        MountState::DiskBusy | MountState::Elsewhere(_) => record,
+        MountState::DiskBusy | MountState::MountedElsewhere(_) => record,
     };
     Ok(MountStatus { state, source, directory, record })
 }
 
 /// Returns `None` if the error proves that `path` does not exist. Any other error leaves that unknown and is passed on.
-fn if_exists<T>(path: &Path, result: io::Result<T>) -> Result<Option<T>> {
+fn none_if_not_found<T>(path: &Path, result: io::Result<T>) -> Result<Option<T>> {
     use nix::libc::{ELOOP, ENAMETOOLONG, ENOENT, ENOTDIR};
     match result {
         Ok(value) => Ok(Some(value)),
@@ -261,42 +262,43 @@ fn if_exists<T>(path: &Path, result: io::Result<T>) -> Result<Option<T>> {
 /// Returns the paths in a directory, or none if it does not exist.
 fn list_dir(directory: &Path) -> Result<Vec<PathBuf>> {
     let paths = fs::read_dir(directory).and_then(|entries| entries.map(|entry| Ok(entry?.path())).collect());
-    Ok(if_exists(directory, paths)?.unwrap_or_default())
+    Ok(none_if_not_found(directory, paths)?.unwrap_or_default())
 }
 
 /// Runs work that may block in the kernel on a thread where it delays nothing else.
-async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T> {
+async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T> {
     tokio::task::spawn_blocking(work).await.context("internal error")
 }
 
 /// Returns the directory as the mount table names it, with symbolic links resolved. A path that is already a mount
 /// point is not accessed, because an unresponsive network file system would block the caller.
-fn resolve(entries: &[Entry], directory: &Path) -> Result<PathBuf> {
-    if table::on_top(entries, directory).is_some() {
+fn resolve_mount_point(entries: &[MountEntry], directory: &Path) -> Result<PathBuf> {
+    if table::topmost_mount(entries, directory).is_some() {
         return Ok(directory.to_path_buf());
     }
-    Ok(if_exists(directory, fs::canonicalize(directory))?.unwrap_or_else(|| directory.to_path_buf()))
+    Ok(none_if_not_found(directory, fs::canonicalize(directory))?.unwrap_or_else(|| directory.to_path_buf()))
 }
 
 /// Derives the state of a mount from the mount table.
 ///
-/// A recorded mount is ours, whatever the table calls its device. So is any mount at our mount point that is not
-/// certainly something else, because reporting "not mounted" allows another node to mount the disk.
-fn classify(
+/// A recorded mount belongs to this resource, whatever the table calls its device. Any other mount at the configured
+/// mount point also counts as this resource, unless it certainly has a different source. This is the safe choice,
+/// because reporting "not mounted" allows another node to mount the disk.
+fn classify_mount(
     mount: &Mount,
-    source: &Source,
+    source: &MountSource,
     directory: &Path,
-    entries: &[Entry],
+    entries: &[MountEntry],
     record: Option<&MountRecord>,
     others: &[MountRecord],
 ) -> MountState {
-    let is_recorded = |entry: &&Entry| record.is_some_and(|record| record.matches(entry));
+    let is_recorded = |entry: &&MountEntry| record.is_some_and(|record| record.matches(entry));
     if let Some(entry) = entries.iter().find(is_recorded).filter(|entry| entry.directory != directory) {
         // The mount point was a symbolic link whose target has changed, or the mount was moved.
         return MountState::Mounted(entry.clone());
     }
 
-    let stacked: Vec<&Entry> =
+    let stacked: Vec<&MountEntry> =
         entries.iter().filter(|entry| entry.directory == directory && !entry.is_automount()).collect();
     let ours = stacked.iter().rposition(|entry| is_recorded(entry) || source.is_source_of(entry, mount));
     match (ours, stacked.last()) {
@@ -306,12 +308,12 @@ fn classify(
         (Some(index), _) => MountState::Mounted(stacked[index].clone()),
         (None, Some(top)) if !source.is_certainly_not_source_of(top, mount) => MountState::Mounted((*top).clone()),
         (None, top) => {
-            let is_other_resource = |entry: &Entry| others.iter().any(|record| record.matches(entry));
+            let is_other_resource = |entry: &MountEntry| others.iter().any(|record| record.matches(entry));
             // Two subvolumes of one btrfs are two mounts of one disk. A manual mount on another directory is not ours
             // to unmount.
             let mut same_disk = entries.iter().filter(|entry| source.is_disk() && source.is_source_of(entry, mount));
             match (same_disk.find(|entry| !is_other_resource(entry)), top) {
-                (Some(entry), _) => MountState::Elsewhere(entry.clone()),
+                (Some(entry), _) => MountState::MountedElsewhere(entry.clone()),
                 (None, Some(top)) => MountState::Occupied((*top).clone()),
                 (None, None) => MountState::Absent,
             }

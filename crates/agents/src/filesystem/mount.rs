@@ -1,9 +1,9 @@
 //! The start operation, which mounts the file system.
 
-use super::source::{Source, SourceKind};
-use super::{Mount, MountState, blocking, mounted_elsewhere_error, prepare, query_status, system_program};
+use super::source::{MountSource, SourceKind};
+use super::{Mount, MountState, mounted_elsewhere_error, prepare, query_status, run_blocking, system_program};
 use crate::operation::format_duration;
-use crate::process::{self, Ending, Leader, procfs};
+use crate::process::{self, GroupLeader, Termination, procfs};
 use anyhow::{Result, anyhow, bail};
 use hearth_types::OpOutcome;
 use nix::errno::Errno;
@@ -15,7 +15,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 /// The options that mount(8) turns into flags: the name, the flag, and whether the option sets or clears the flag.
-const FLAGS: &[(&str, MsFlags, bool)] = &[
+const MOUNT_FLAG_OPTIONS: &[(&str, MsFlags, bool)] = &[
     ("ro", MsFlags::MS_RDONLY, true),
     ("rw", MsFlags::MS_RDONLY, false),
     ("nosuid", MsFlags::MS_NOSUID, true),
@@ -39,9 +39,9 @@ const FLAGS: &[(&str, MsFlags, bool)] = &[
     ("loud", MsFlags::MS_SILENT, false),
 ];
 /// Options that are meant for other readers of fstab.
-const IGNORED: &[&str] = &["defaults", "auto", "noauto", "nouser", "_netdev", "nofail", "comment"];
+const IGNORED_OPTIONS: &[&str] = &["defaults", "auto", "noauto", "nouser", "_netdev", "nofail", "comment"];
 /// Options that only mount(8) understands. `user` and its relatives imply `nosuid` and `nodev`.
-const NEED_MOUNT: &[&str] = &[
+const HELPER_ONLY_OPTIONS: &[&str] = &[
     "loop",
     "offset",
     "sizelimit",
@@ -68,7 +68,7 @@ const NEED_MOUNT: &[&str] = &[
     "runbindable",
 ];
 /// Types that have their own mount helper, or that need more than one system call.
-const NEED_HELPER: &[&str] =
+const HELPER_ONLY_TYPES: &[&str] =
     &["nfs", "nfs4", "cifs", "smb3", "ntfs", "ntfs-3g", "fuse", "glusterfs", "ceph", "ocfs2", "gfs2", "zfs"];
 
 /// The time that a newly activated device may take to get its device file.
@@ -86,12 +86,12 @@ pub(super) const NOT_INSTALLED: i32 = 5;
 
 /// The mount points with a mount call that has not returned. An abandoned start may still succeed, so the state of such
 /// a mount point is unknown until the call returns.
-static PENDING: Mutex<BTreeSet<PathBuf>> = Mutex::new(BTreeSet::new());
+static PENDING_MOUNTS: Mutex<BTreeSet<PathBuf>> = Mutex::new(BTreeSet::new());
 
 /// Waits up to [`PENDING_TIMEOUT`] for a mount call on this mount point to return. Returns true if the call is hanging.
 pub(super) async fn is_hanging(directory: &Path) -> bool {
     let deadline = Instant::now() + PENDING_TIMEOUT;
-    while PENDING.lock().unwrap_or_else(PoisonError::into_inner).contains(directory) {
+    while PENDING_MOUNTS.lock().unwrap_or_else(PoisonError::into_inner).contains(directory) {
         if Instant::now() >= deadline {
             return true;
         }
@@ -100,26 +100,26 @@ pub(super) async fn is_hanging(directory: &Path) -> bool {
     false
 }
 
-/// A guard that keeps a mount point in [`PENDING`] until it is dropped.
-struct Pending(PathBuf);
+/// A guard that keeps a mount point in [`PENDING_MOUNTS`] until it is dropped.
+struct PendingMount(PathBuf);
 
-impl Pending {
-    fn new(directory: &Path) -> Pending {
-        PENDING.lock().unwrap_or_else(PoisonError::into_inner).insert(directory.to_path_buf());
-        Pending(directory.to_path_buf())
+impl PendingMount {
+    fn new(directory: &Path) -> PendingMount {
+        PENDING_MOUNTS.lock().unwrap_or_else(PoisonError::into_inner).insert(directory.to_path_buf());
+        PendingMount(directory.to_path_buf())
     }
 }
 
-impl Drop for Pending {
+impl Drop for PendingMount {
     fn drop(&mut self) {
-        PENDING.lock().unwrap_or_else(PoisonError::into_inner).remove(&self.0);
+        PENDING_MOUNTS.lock().unwrap_or_else(PoisonError::into_inner).remove(&self.0);
     }
 }
 
 /// A guard that keeps a mount point pending after it is dropped, until the process group of mount(8) is gone. A helper
 /// that was killed on a timeout or cancellation may be stuck in the kernel, and may still complete the mount.
 struct HelperGuard {
-    pending: Option<Pending>,
+    pending: Option<PendingMount>,
     group: Option<Pid>,
 }
 
@@ -157,7 +157,7 @@ pub(super) async fn start(mount: &Mount, deadline: Instant) -> Result<OpOutcome>
 
     match status.state {
         MountState::Mounted(entry) if entry.directory == status.directory => return Ok(OpOutcome::Ok),
-        MountState::Mounted(entry) | MountState::Elsewhere(entry) => {
+        MountState::Mounted(entry) | MountState::MountedElsewhere(entry) => {
             return Err(mounted_elsewhere_error(mount, &entry));
         }
         MountState::Covered(_, other) => {
@@ -179,7 +179,7 @@ pub(super) async fn start(mount: &Mount, deadline: Instant) -> Result<OpOutcome>
     if let Some(missing) = missing_device_error(mount, &status.source) {
         return Ok(OpOutcome::Failed { code: Some(NOT_INSTALLED), message: missing });
     }
-    prepare::run(mount, &status.source, deadline).await?;
+    prepare::prepare_mount(mount, &status.source, deadline).await?;
     if needs_helper(mount, &status.source) {
         mount_by_helper(mount, &status.source, deadline).await
     } else {
@@ -196,7 +196,7 @@ pub(super) async fn start(mount: &Mount, deadline: Instant) -> Result<OpOutcome>
 }
 
 /// Returns an error message if the device does not exist on this node.
-pub(super) fn missing_device_error(mount: &Mount, source: &Source) -> Option<String> {
+pub(super) fn missing_device_error(mount: &Mount, source: &MountSource) -> Option<String> {
     if !matches!(source.kind, SourceKind::Missing) {
         return None;
     }
@@ -206,15 +206,17 @@ pub(super) fn missing_device_error(mount: &Mount, source: &Source) -> Option<Str
     })
 }
 
-fn needs_helper(mount: &Mount, source: &Source) -> bool {
+/// Returns true if the mount needs mount(8), because a single mount(2) call cannot handle its type, source or options.
+fn needs_helper(mount: &Mount, source: &MountSource) -> bool {
     let fstype = mount.fstype.as_str();
-    matches!(fstype, "" | "auto" | "none")
-        || !matches!(source.kind, SourceKind::Disk(_)) && source.name.starts_with('/')
-        || NEED_HELPER.contains(&fstype)
-        || fstype.starts_with("fuse.")
-        || NEED_MOUNT.iter().any(|option| mount.has_option(option))
-        || mount.options.split(',').any(|option| option.starts_with("X-") || option.starts_with("helper="))
-        || ["/sbin", "/usr/sbin"].iter().any(|dir| Path::new(dir).join(format!("mount.{fstype}")).exists())
+    let is_type_unknown = matches!(fstype, "" | "auto" | "none");
+    let is_non_disk_path = !matches!(source.kind, SourceKind::Disk(_)) && source.name.starts_with('/');
+    let is_helper_type = HELPER_ONLY_TYPES.contains(&fstype) || fstype.starts_with("fuse.");
+    let has_helper_option = HELPER_ONLY_OPTIONS.iter().any(|option| mount.has_option(option))
+        || mount.options.split(',').any(|option| option.starts_with("X-") || option.starts_with("helper="));
+    let is_helper_installed =
+        || ["/sbin", "/usr/sbin"].iter().any(|dir| Path::new(dir).join(format!("mount.{fstype}")).exists());
+    is_type_unknown || is_non_disk_path || is_helper_type || has_helper_option || is_helper_installed()
 }
 
 /// Splits the options into the flags of mount(2) and the data that the file system parses.
@@ -223,9 +225,9 @@ fn split_options(options: &str) -> (MsFlags, String) {
     let mut data = Vec::new();
     for option in options.split(',').map(str::trim).filter(|option| !option.is_empty()) {
         let name = option.split('=').next().unwrap_or(option);
-        match FLAGS.iter().find(|(flag_name, ..)| *flag_name == option) {
+        match MOUNT_FLAG_OPTIONS.iter().find(|(flag_name, ..)| *flag_name == option) {
             Some((_, flag, sets)) => flags.set(*flag, *sets),
-            None if IGNORED.contains(&name) || name.starts_with("x-") => {}
+            None if IGNORED_OPTIONS.contains(&name) || name.starts_with("x-") => {}
             None => data.push(option),
         }
     }
@@ -234,8 +236,8 @@ fn split_options(options: &str) -> (MsFlags, String) {
 
 async fn mount_by_syscall(mount: &Mount, name: String, deadline: Instant) -> Result<()> {
     let config = mount.clone();
-    let pending = Pending::new(&mount.directory);
-    let result = blocking(move || {
+    let pending = PendingMount::new(&mount.directory);
+    let result = run_blocking(move || {
         let _pending = pending;
         let (flags, data) = split_options(&config.options);
         let data = (!data.is_empty()).then_some(data.as_str());
@@ -243,7 +245,8 @@ async fn mount_by_syscall(mount: &Mount, name: String, deadline: Instant) -> Res
         loop {
             let result =
                 nix::mount::mount(Some(name.as_str()), &config.directory, Some(config.fstype.as_str()), flags, data);
-            // A check of whether the disk is free holds it exclusively for an instant.
+            // Retry on EBUSY, because a concurrent check of whether the disk is free opens it exclusively for an
+            // instant.
             if result != Err(Errno::EBUSY) || retries.next().is_none() {
                 return result;
             }
@@ -269,7 +272,7 @@ async fn mount_by_syscall(mount: &Mount, name: String, deadline: Instant) -> Res
     })
 }
 
-async fn mount_by_helper(mount: &Mount, source: &Source, deadline: Instant) -> Result<()> {
+async fn mount_by_helper(mount: &Mount, source: &MountSource, deadline: Instant) -> Result<()> {
     let directory = mount.directory.display().to_string();
     let device = if source.is_disk() { &source.name } else { &mount.device };
     let mut args = Vec::new();
@@ -286,27 +289,27 @@ async fn mount_by_helper(mount: &Mount, source: &Source, deadline: Instant) -> R
         bail!("mounting {} needs mount(8), which is not installed", mount.describe());
     };
 
-    let mut guard = HelperGuard { pending: Some(Pending::new(&mount.directory)), group: None };
-    let mut on_spawn = |leader: Leader| guard.group = Some(Pid::from_raw(leader.pid));
-    let finished = process::run_recorded(&invocation, &mut on_spawn).await?;
-    if finished.ending != (Ending::TimedOut { gone: false }) {
+    let mut guard = HelperGuard { pending: Some(PendingMount::new(&mount.directory)), group: None };
+    let mut on_spawn = |leader: GroupLeader| guard.group = Some(Pid::from_raw(leader.pid));
+    let finished = process::run_with_spawn_callback(&invocation, &mut on_spawn).await?;
+    if finished.termination != (Termination::TimedOut { all_exited: false }) {
         // A process that remains after mount(8) has ended, such as a FUSE server, belongs to the mount.
         guard.group = None;
     }
 
-    match finished.ending {
-        Ending::Exited(0) => Ok(()),
-        Ending::Exited(code) => {
+    match finished.termination {
+        Termination::Exited(0) => Ok(()),
+        Termination::Exited(code) => {
             bail!("cannot mount {}: mount(8) exited with {code}: {}", mount.describe(), finished.output)
         }
-        Ending::TimedOut { gone: false } => {
+        Termination::TimedOut { all_exited: false } => {
             bail!(
                 "mounting {}: mount(8) was sent SIGKILL after {}, but is hanging in the kernel",
                 mount.describe(),
                 format_duration(remaining)
             )
         }
-        Ending::TimedOut { .. } => {
+        Termination::TimedOut { .. } => {
             bail!("mounting {} took longer than {} and was aborted", mount.describe(), format_duration(remaining))
         }
         _ => bail!("mounting {}: mount(8) was killed: {}", mount.describe(), finished.output),

@@ -1,7 +1,7 @@
 //! Mount namespaces of other processes: containers, and services with `PrivateTmp=` or `ProtectSystem=`.
 
-use super::table::{self, Entry};
-use crate::process::procfs::Stat;
+use super::table::{self, MountEntry};
+use crate::process::procfs::ProcessStat;
 use nix::fcntl::{OFlag, open, openat};
 use nix::mount::{MntFlags, umount2};
 use nix::sched::{CloneFlags, setns, unshare};
@@ -17,13 +17,13 @@ pub(super) struct MountNamespace {
     /// True if this is the namespace of this process.
     pub is_local: bool,
     /// The processes in the namespace.
-    pub members: Vec<Stat>,
+    pub members: Vec<ProcessStat>,
     /// The mount table.
-    pub entries: Vec<Entry>,
+    pub entries: Vec<MountEntry>,
 }
 
 /// Groups `processes` by mount namespace and root directory.
-pub(super) fn all(processes: Vec<Stat>) -> Vec<MountNamespace> {
+pub(super) fn group_by_namespace(processes: Vec<ProcessStat>) -> Vec<MountNamespace> {
     let namespace_key = |pid: &str| {
         let link = |name: &str| fs::read_link(format!("/proc/{pid}/{name}")).unwrap_or_default();
         (link("ns/mnt"), link("root"))
@@ -67,11 +67,11 @@ fn enter_and_unmount(member: i32, ids: &BTreeSet<u64>) -> Option<BTreeSet<u64>> 
         let table = openat(&proc, "thread-self/mountinfo", OFlag::O_RDONLY | OFlag::O_CLOEXEC, Mode::empty()).ok()?;
         let mut text = Vec::new();
         File::from(table).read_to_end(&mut text).ok()?;
-        Some(table::parse_all(&text))
+        Some(table::parse_lenient(&text))
     };
 
     let entries = read()?;
-    for entry in table::with_all_above(&entries, ids).into_iter().rev() {
+    for entry in table::with_submounts(&entries, ids).into_iter().rev() {
         if entry.directory != Path::new("/") {
             let _ = umount2(&entry.directory, MntFlags::UMOUNT_NOFOLLOW);
         }

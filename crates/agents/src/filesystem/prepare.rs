@@ -1,9 +1,9 @@
 //! Prepares a mount: the mount point, the disk's cache, and fsck where the file system has no journal.
 
-use super::source::{self, Source, SourceKind};
-use super::{Mount, blocking, system_program, table};
+use super::source::{self, MountSource, SourceKind};
+use super::{Mount, run_blocking, system_program, table};
 use crate::cancel::Cancel;
-use crate::process::{self, Ending};
+use crate::process::{self, Termination};
 use anyhow::{Context, Result, bail};
 use nix::errno::Errno;
 use nix::fcntl::{OFlag, PosixFadviseAdvice, open, posix_fadvise};
@@ -15,7 +15,7 @@ use std::path::Path;
 use std::time::Instant;
 
 /// Types that recover from a crash by themselves, or that several nodes mount at once.
-const NO_FSCK: &[&str] = &[
+const TYPES_WITHOUT_FSCK: &[&str] = &[
     "ext3", "ext4", "ext4dev", "reiserfs", "reiser4", "nss", "xfs", "jfs", "vfat", "fat", "btrfs", "bcachefs", "ocfs2",
     "gfs2", "gpfs", "lustre", "zfs", "cvfs", "none",
 ];
@@ -23,18 +23,18 @@ const NO_FSCK: &[&str] = &[
 /// The lowest exit code by which fsck reports errors that it did not correct.
 const FSCK_UNCORRECTED: i32 = 4;
 
-/// Does everything that must precede the mount call.
-pub(super) async fn run(mount: &Mount, source: &Source, deadline: Instant) -> Result<()> {
+/// Prepares for the mount call: drops the disk's cache, creates the mount point, and runs fsck if necessary.
+pub(super) async fn prepare_mount(mount: &Mount, source: &MountSource, deadline: Instant) -> Result<()> {
     let disk = source.disk().filter(|_| matches!(source.kind, SourceKind::Disk(_)));
     let (config, cached) = (mount.clone(), disk.map(Path::to_path_buf));
-    blocking(move || {
+    run_blocking(move || {
         cached.iter().for_each(|disk| drop_cache(disk));
-        make_mount_point(&config).and_then(|()| refuse_to_hide(&config))
+        make_mount_point(&config).and_then(|()| reject_hidden_submounts(&config))
     })
     .await??;
 
-    let may_write = mount.policy.unwrap_or_default().run_fsck && !mount.has_option("ro");
-    match disk.filter(|_| may_write) {
+    let should_run_fsck = mount.policy.unwrap_or_default().run_fsck && !mount.has_option("ro");
+    match disk.filter(|_| should_run_fsck) {
         Some(disk) => fsck(mount, disk, deadline).await,
         None => Ok(()),
     }
@@ -56,13 +56,15 @@ fn make_mount_point(mount: &Mount) -> Result<()> {
         // A file can be bound over a file.
         Ok(_) if mount.is_bind_mount() => Ok(()),
         Ok(_) => bail!("mount point {directory} is not a directory"),
-        Err(Errno::ENOENT) => create(mount).with_context(|| format!("cannot create mount point {directory}")),
+        Err(Errno::ENOENT) => {
+            create_mount_point(mount).with_context(|| format!("cannot create mount point {directory}"))
+        }
         Err(errno) => bail!("mount point {directory}: {}", errno.desc()),
     }
 }
 
 /// Creates the mount point with its parents: a directory, or an empty file if a file is to be bound there.
-fn create(mount: &Mount) -> io::Result<()> {
+fn create_mount_point(mount: &Mount) -> io::Result<()> {
     let make = |path: &Path| DirBuilder::new().recursive(true).mode(0o755).create(path);
     match mount.directory.parent().filter(|_| mount.is_bind_mount() && !Path::new(&mount.device).is_dir()) {
         Some(parent) => make(parent).and_then(|()| File::create_new(&mount.directory)).map(drop),
@@ -71,10 +73,10 @@ fn create(mount: &Mount) -> io::Result<()> {
 }
 
 /// Fails if something is mounted below the mount point. The new mount would hide it, and it could no longer be unmounted.
-fn refuse_to_hide(mount: &Mount) -> Result<()> {
+fn reject_hidden_submounts(mount: &Mount) -> Result<()> {
     let entries = table::read()?;
-    let directory = super::resolve(&entries, &mount.directory)?;
-    let parent = table::containing(&entries, &directory).map(|entry| entry.id);
+    let directory = super::resolve_mount_point(&entries, &mount.directory)?;
+    let parent = table::mount_containing(&entries, &directory).map(|entry| entry.id);
     match entries.iter().find(|entry| Some(entry.parent) == parent && entry.directory.starts_with(&directory)) {
         Some(entry) => bail!(
             "cannot mount {}: it would hide {}, which is mounted on {}; unmount that first",
@@ -93,7 +95,7 @@ async fn fsck(mount: &Mount, disk: &Path, deadline: Instant) -> Result<()> {
         _ => source::read_tag(disk, "TYPE").await?,
     };
     // If the disk holds no file system that blkid knows, the mount call reports that.
-    if fstype.is_empty() || NO_FSCK.contains(&fstype.as_str()) {
+    if fstype.is_empty() || TYPES_WITHOUT_FSCK.contains(&fstype.as_str()) {
         return Ok(());
     }
 
@@ -107,12 +109,14 @@ async fn run_fsck(disk: &str, fstype: &str, deadline: Instant) -> Result<()> {
     let invocation = system_program("fsck", &["-T", "-t", fstype, disk, "--", "-p"], remaining)
         .context("fsck(8) is not installed; install it, or set run_fsck=no")?;
     let finished = process::run(&invocation, Cancel::never()).await?;
-    match finished.ending {
-        Ending::Exited(code) if code < FSCK_UNCORRECTED => Ok(()),
-        Ending::Exited(code) => {
+    match finished.termination {
+        Termination::Exited(code) if code < FSCK_UNCORRECTED => Ok(()),
+        Termination::Exited(code) => {
             bail!("fsck exited with {code}; repair the file system on one node only: {}", finished.output)
         }
-        Ending::TimedOut { .. } => bail!("fsck did not finish in time; raise the start timeout, or set run_fsck=no"),
+        Termination::TimedOut { .. } => {
+            bail!("fsck did not finish in time; raise the start timeout, or set run_fsck=no")
+        }
         _ => bail!("fsck was killed: {}", finished.output),
     }
 }

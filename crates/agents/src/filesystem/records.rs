@@ -3,8 +3,8 @@
 //! The kernel's mount id identifies a mount whatever the mount table calls its device. A record is kept until the mount
 //! is gone and its disk is free. While a record exists, the disk may be in use on this node.
 
-use super::table::Entry;
-use super::{Mount, if_exists, list_dir};
+use super::table::MountEntry;
+use super::{Mount, list_dir, none_if_not_found};
 use crate::hash::stable_hash;
 use anyhow::{Context, Result, bail};
 use std::fs;
@@ -39,7 +39,7 @@ pub(super) struct MountRecord {
 
 impl MountRecord {
     /// Creates the record for an entry of the mount table.
-    pub fn from_entry(entry: &Entry, disk: Option<&Path>) -> MountRecord {
+    pub fn from_entry(entry: &MountEntry, disk: Option<&Path>) -> MountRecord {
         let metadata = if entry.is_remote() { None } else { fs::symlink_metadata(&entry.directory).ok() };
         let file_device = metadata.map_or(entry.device, |metadata| metadata.dev());
         let (disk, directory) = (disk.map(Path::to_path_buf), entry.directory.clone());
@@ -48,7 +48,7 @@ impl MountRecord {
 
     /// Returns true if the entry is the recorded mount. The device is compared too, because mount ids are reused after
     /// an unmount.
-    pub fn matches(&self, entry: &Entry) -> bool {
+    pub fn matches(&self, entry: &MountEntry) -> bool {
         (self.id, self.device) == (entry.id, entry.device)
     }
 
@@ -106,8 +106,8 @@ fn boot_id() -> Result<String> {
     Ok(fs::read_to_string(path).with_context(|| format!("cannot read {path}"))?.trim().to_string())
 }
 
-fn read(path: &Path) -> Result<Option<MountRecord>> {
-    let Some(text) = if_exists(path, fs::read(path))? else { return Ok(None) };
+fn read_record(path: &Path) -> Result<Option<MountRecord>> {
+    let Some(text) = none_if_not_found(path, fs::read(path))? else { return Ok(None) };
     let boot = boot_id()?;
     match MountRecord::parse(&text, &boot) {
         None if text.starts_with(boot.as_bytes()) => bail!(
@@ -120,19 +120,20 @@ fn read(path: &Path) -> Result<Option<MountRecord>> {
 
 /// Returns the record of a mount, or `None` if it was not mounted here since the last boot or is gone.
 pub(super) fn load(mount: &Mount) -> Result<Option<MountRecord>> {
-    RECORD_DIR.get().map_or(Ok(None), |dir| read(&record_path(dir, mount)))
+    RECORD_DIR.get().map_or(Ok(None), |dir| read_record(&record_path(dir, mount)))
 }
 
-/// Returns the records of all other mounts. Skipping an unreadable record can only make this mount count as in use.
+/// Returns the records of all other mounts. Unreadable records are skipped. That is safe, because at worst this mount's
+/// disk then counts as still in use.
 pub(super) fn load_others(mount: &Mount) -> Result<Vec<MountRecord>> {
     let Some(dir) = RECORD_DIR.get() else { return Ok(Vec::new()) };
     let excluded = record_path(dir, mount);
     let files = list_dir(dir)?.into_iter().filter(|path| *path != excluded && path.extension().is_none());
-    Ok(files.filter_map(|path| read(&path).ok().flatten()).collect())
+    Ok(files.filter_map(|path| read_record(&path).ok().flatten()).collect())
 }
 
 /// Returns true if a stop may signal processes. A mount that was removed from the configuration keeps its last setting.
-pub(super) fn may_signal(mount: &Mount) -> bool {
+pub(super) fn may_signal_holders(mount: &Mount) -> bool {
     let is_unmarked = |dir: &PathBuf| no_force_marker(dir, mount).try_exists().is_ok_and(|exists| !exists);
     mount.policy.map_or_else(|| RECORD_DIR.get().is_none_or(is_unmarked), |policy| policy.force_unmount)
 }
@@ -140,12 +141,12 @@ pub(super) fn may_signal(mount: &Mount) -> bool {
 /// Writes the record, unless it is already stored.
 pub(super) fn save(mount: &Mount, record: &MountRecord) {
     let Some(dir) = RECORD_DIR.get() else { return };
-    if let Err(error) = write(dir, mount, record) {
+    if let Err(error) = write_record(dir, mount, record) {
         tracing::warn!(folder = %dir.display(), error = %format_args!("{error:#}"), "cannot record which disk is mounted");
     }
 }
 
-fn write(dir: &Path, mount: &Mount, record: &MountRecord) -> Result<()> {
+fn write_record(dir: &Path, mount: &Mount, record: &MountRecord) -> Result<()> {
     let (path, text) = (record_path(dir, mount), record.serialize(&boot_id()?));
     if !fs::read(&path).is_ok_and(|stored| stored == text) {
         let temp_path = path.with_extension("new");

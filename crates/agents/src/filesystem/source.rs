@@ -1,9 +1,9 @@
 //! Resolves the configured device of a mount on this node.
 
-use super::table::{self, Entry};
-use super::{Mount, blocking, disk, if_exists, system_program};
+use super::table::{self, MountEntry};
+use super::{Mount, disk, none_if_not_found, run_blocking, system_program};
 use crate::cancel::Cancel;
-use crate::process::{self, Ending};
+use crate::process::{self, Termination};
 use anyhow::{Context, Result, bail};
 use nix::sys::stat::major;
 use std::collections::BTreeSet;
@@ -17,7 +17,7 @@ const BLKID_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The resolved device of a mount.
 #[derive(Debug)]
-pub(super) struct Source {
+pub(super) struct MountSource {
     /// The name that is passed to the mount call.
     pub name: String,
     pub kind: SourceKind,
@@ -41,9 +41,9 @@ pub(super) enum SourceKind {
     Missing,
 }
 
-impl Source {
-    fn new(name: String, kind: SourceKind) -> Source {
-        Source { name, kind, query_error: None }
+impl MountSource {
+    fn new(name: String, kind: SourceKind) -> MountSource {
+        MountSource { name, kind, query_error: None }
     }
 
     /// Returns true if only one node at a time may mount this source.
@@ -58,15 +58,15 @@ impl Source {
 
     /// Returns the disk behind a mounted entry. The configured name may by now lead to another disk, such as a snapshot
     /// with the same UUID.
-    pub fn disk_of(&self, entry: &Entry) -> Option<PathBuf> {
+    pub fn disk_of(&self, entry: &MountEntry) -> Option<PathBuf> {
         let mounted_disk =
-            |kind: &SourceKind| matches!(kind, SourceKind::Disk(_)).then(|| disk::path_of(entry.device)).flatten();
+            |kind: &SourceKind| matches!(kind, SourceKind::Disk(_)).then(|| disk::device_path(entry.device)).flatten();
         mounted_disk(&self.kind).or_else(|| self.disk().map(Path::to_path_buf))
     }
 
     /// Returns the disk behind a mounted entry if the configured name no longer exists.
-    pub fn lost_disk_of(&self, entry: &Entry) -> Option<PathBuf> {
-        matches!(self.kind, SourceKind::Missing).then(|| disk::path_of(entry.device)).flatten()
+    pub fn lost_disk_of(&self, entry: &MountEntry) -> Option<PathBuf> {
+        matches!(self.kind, SourceKind::Missing).then(|| disk::device_path(entry.device)).flatten()
     }
 
     /// Returns the device numbers of the underlying disks.
@@ -79,25 +79,25 @@ impl Source {
 
     /// Returns true if the entry is a mount of this source. Compares device numbers, and names only if there are no
     /// numbers.
-    pub fn is_source_of(&self, entry: &Entry, mount: &Mount) -> bool {
+    pub fn is_source_of(&self, entry: &MountEntry, mount: &Mount) -> bool {
         match &self.kind {
             SourceKind::Disk(device_numbers) | SourceKind::Image(device_numbers) => {
                 device_numbers.contains(&entry.device)
                     // Btrfs, FUSE and others use an anonymous device number, and name one or more disks as the source.
                     || major(entry.device) == 0 && entry.source.starts_with('/') && {
                         let parts = entry.source.split(':').chain([entry.source.as_str()]);
-                        parts.filter_map(|part| disk::number_of(Path::new(part))).any(|part| device_numbers.contains(&part))
+                        parts.filter_map(|part| disk::device_number(Path::new(part))).any(|part| device_numbers.contains(&part))
                     }
             }
             SourceKind::Bind(device, root) => (entry.device, &entry.root) == (*device, root),
-            SourceKind::Other => same_share(&entry.source, &self.name) && !self.differs_in_type(entry, mount),
+            SourceKind::Other => is_same_share(&entry.source, &self.name) && !self.differs_in_type(entry, mount),
             SourceKind::Missing => false,
         }
     }
 
     /// Returns true if the entry is certainly not a mount of this source. Servers and helper programs name their mounts
     /// as they like, so a mount that cannot be distinguished from ours counts as ours.
-    pub fn is_certainly_not_source_of(&self, entry: &Entry, mount: &Mount) -> bool {
+    pub fn is_certainly_not_source_of(&self, entry: &MountEntry, mount: &Mount) -> bool {
         if self.differs_in_type(entry, mount) {
             return true;
         }
@@ -105,7 +105,7 @@ impl Source {
             SourceKind::Disk(_) | SourceKind::Image(_) => {
                 let hides_device = matches!(entry.fstype.as_str(), "btrfs" | "bcachefs" | "zfs");
                 let hides_device = hides_device || entry.fstype.starts_with("fuse");
-                major(entry.device) != 0 || !hides_device || disk::number_of(Path::new(&entry.source)).is_some()
+                major(entry.device) != 0 || !hides_device || disk::device_number(Path::new(&entry.source)).is_some()
             }
             // The file system that held the source directory may have been unmounted since.
             SourceKind::Bind(..) => {
@@ -120,7 +120,7 @@ impl Source {
         }
     }
 
-    fn differs_in_type(&self, entry: &Entry, mount: &Mount) -> bool {
+    fn differs_in_type(&self, entry: &MountEntry, mount: &Mount) -> bool {
         let family = |fstype: &str| match fstype {
             "ext2" | "ext3" | "ext4" => "ext".to_string(),
             "nfs4" => "nfs".to_string(),
@@ -139,25 +139,26 @@ fn share_path(name: &str) -> Option<&str> {
     Some(name[index + 1..].trim_end_matches('/'))
 }
 
-fn same_share(first: &str, second: &str) -> bool {
+fn is_same_share(first: &str, second: &str) -> bool {
     first.trim_end_matches('/') == second.trim_end_matches('/')
 }
 
-/// Resolves the device. A failed query is recorded in [`Source::query_error`], so that a known mount can still be
+/// Resolves the device. A failed query is recorded in [`MountSource::query_error`], so that a known mount can still be
 /// stopped.
-pub(super) async fn find(mount: &Mount) -> Result<Source> {
+pub(super) async fn resolve_source(mount: &Mount) -> Result<MountSource> {
     let name = match parse_tag(&mount.device) {
         Some((tag, value)) => find_by_tag(tag, value).await,
         None => Ok(Some(mount.device.clone())),
     };
 
-    let (is_bind_mount, missing) = (mount.is_bind_mount(), Source::new(mount.device.clone(), SourceKind::Missing));
-    let found = blocking(move || name?.map(|name| resolve_name(name, is_bind_mount)).transpose()).await?;
+    let (is_bind_mount, missing) = (mount.is_bind_mount(), MountSource::new(mount.device.clone(), SourceKind::Missing));
+    let found = run_blocking(move || name?.map(|name| resolve_name(name, is_bind_mount)).transpose()).await?;
     let mut source = match found {
         Ok(source) => source.unwrap_or(missing),
-        // Whatever is at the mount point of a missing source counts as ours, and a bind mount can be nowhere else.
+        // Treat an unresolvable bind source as missing. Any mount at the mount point then counts as this resource, and
+        // a bind mount cannot be active anywhere else.
         Err(_) if is_bind_mount => missing,
-        Err(reason) => Source { query_error: Some(reason), ..missing },
+        Err(reason) => MountSource { query_error: Some(reason), ..missing },
     };
 
     if let (Some((tag, value)), SourceKind::Disk(_)) = (parse_tag(&mount.device), &source.kind) {
@@ -170,22 +171,23 @@ pub(super) async fn find(mount: &Mount) -> Result<Source> {
     Ok(source)
 }
 
-/// Returns the disk at the mount point if it is another one with the same tag: a snapshot and its origin, or two paths to
-/// one disk without multipath.
-async fn find_disk_with_same_tag(mount: &Mount, source: &Source, tag: &str, value: &str) -> Result<Option<u64>> {
+/// Returns the device number of the disk at the mount point, if that disk differs from `source` but has the same tag.
+/// This happens with a snapshot and its origin, or with two paths to one disk without multipath.
+async fn find_disk_with_same_tag(mount: &Mount, source: &MountSource, tag: &str, value: &str) -> Result<Option<u64>> {
     let directory = mount.directory.clone();
-    let top = blocking(move || {
+    let top = run_blocking(move || {
         let entries = table::read()?;
-        super::resolve(&entries, &directory).map(|directory| table::on_top(&entries, &directory).cloned())
+        super::resolve_mount_point(&entries, &directory)
+            .map(|directory| table::topmost_mount(&entries, &directory).cloned())
     });
-    let is_candidate = |entry: &Entry| {
+    let is_candidate = |entry: &MountEntry| {
         major(entry.device) != 0
             && !source.device_numbers().contains(&entry.device)
             && !source.differs_in_type(entry, mount)
     };
     let Some(entry) = top.await??.filter(is_candidate) else { return Ok(None) };
 
-    let path = disk::path_of(entry.device)
+    let path = disk::device_path(entry.device)
         .with_context(|| format!("{} at the mount point has no device file", entry.describe()))?;
     let name = match tag {
         "PARTUUID" => "PART_ENTRY_UUID",
@@ -207,10 +209,10 @@ async fn blkid(args: &[&str]) -> Result<Option<String>> {
     // (util-linux 2.38).
     invocation.env.push(("BLKID_FILE".into(), "/dev/null".into()));
     let finished = process::run(&invocation, Cancel::never()).await.context("blkid")?;
-    match finished.ending {
-        Ending::Exited(0) => Ok(finished.stdout.lines().next().map(str::to_owned)),
-        Ending::Exited(2) => Ok(None),
-        Ending::TimedOut { .. } => {
+    match finished.termination {
+        Termination::Exited(0) => Ok(finished.stdout.lines().next().map(str::to_owned)),
+        Termination::Exited(2) => Ok(None),
+        Termination::TimedOut { .. } => {
             bail!("blkid did not finish within {}", crate::operation::format_duration(BLKID_TIMEOUT))
         }
         _ => bail!("blkid failed: {}", finished.output),
@@ -235,18 +237,18 @@ fn parse_tag(device: &str) -> Option<(&str, &str)> {
     })
 }
 
-fn resolve_name(name: String, is_bind_mount: bool) -> Result<Source> {
+fn resolve_name(name: String, is_bind_mount: bool) -> Result<MountSource> {
     if !name.starts_with('/') {
-        return Ok(Source::new(name, SourceKind::Other));
+        return Ok(MountSource::new(name, SourceKind::Other));
     }
 
     // A udev link may contain colons, as the name of a network share does.
     let found = fs::canonicalize(&name).and_then(|path| Ok((fs::metadata(&path)?, path)));
     if found.is_err() && name.starts_with("//") {
-        return Ok(Source::new(name, SourceKind::Other));
+        return Ok(MountSource::new(name, SourceKind::Other));
     }
-    let Some((metadata, path)) = if_exists(Path::new(&name), found)? else {
-        return Ok(Source::new(name, SourceKind::Missing));
+    let Some((metadata, path)) = none_if_not_found(Path::new(&name), found)? else {
+        return Ok(MountSource::new(name, SourceKind::Missing));
     };
 
     let mut query_error = None;
@@ -255,23 +257,26 @@ fn resolve_name(name: String, is_bind_mount: bool) -> Result<Source> {
     } else if metadata.file_type().is_block_device() {
         SourceKind::Disk(disk::related_devices(metadata.rdev()).unwrap_or_else(|reason| {
             // Without sysfs, an exclusive open can still prove that nothing uses the disk under any name.
-            query_error = Some(reason).filter(|_| !matches!(disk::usage(&path), Ok(disk::DiskUsage::Free)));
+            query_error = Some(reason).filter(|_| !matches!(disk::query_usage(&path), Ok(disk::DiskUsage::Free)));
             BTreeSet::from([metadata.rdev()])
         }))
     } else if metadata.is_file() {
         let loops = disk::loop_devices(|_, file| file == path)?;
         SourceKind::Image(
-            loops.iter().filter_map(|(name, _)| disk::number_by_name(name).transpose()).collect::<Result<_, _>>()?,
+            loops
+                .iter()
+                .filter_map(|(name, _)| disk::device_number_by_name(name).transpose())
+                .collect::<Result<_, _>>()?,
         )
     } else {
-        return Ok(Source::new(name, SourceKind::Other));
+        return Ok(MountSource::new(name, SourceKind::Other));
     };
-    Ok(Source { name: path.display().to_string(), kind, query_error })
+    Ok(MountSource { name: path.display().to_string(), kind, query_error })
 }
 
 /// Returns the device number of the file system that holds a path, and the path within that file system.
 fn locate_in_file_system(path: &Path) -> Result<Option<(u64, PathBuf)>> {
-    Ok(table::containing(&table::read()?, path).and_then(|entry| {
+    Ok(table::mount_containing(&table::read()?, path).and_then(|entry| {
         let relative = path.strip_prefix(&entry.directory).ok()?;
         // Joining an empty path would add a slash.
         let root = if relative.as_os_str().is_empty() { entry.root.clone() } else { entry.root.join(relative) };
@@ -283,7 +288,7 @@ fn locate_in_file_system(path: &Path) -> Result<Option<(u64, PathBuf)>> {
 async fn find_by_tag(tag: &str, value: &str) -> Result<Option<String>> {
     let value = value.trim_matches('"');
     let link = PathBuf::from(format!("/dev/disk/by-{}/{}", tag.to_lowercase(), link_name(value)));
-    if if_exists(&link, fs::metadata(&link))?.is_some() {
+    if none_if_not_found(&link, fs::metadata(&link))?.is_some() {
         return Ok(Some(link.display().to_string()));
     }
 
@@ -314,15 +319,15 @@ mod tests {
         assert_eq!(link_name("größe_2"), "größe_2");
     }
 
-    fn entry(line: &str) -> Entry {
+    fn entry(line: &str) -> MountEntry {
         table::parse(line).expect("a mountinfo line")
     }
 
     #[test]
-    fn mount_is_foreign_only_if_it_certainly_differs() {
+    fn mount_counts_as_another_source_only_if_it_certainly_differs() {
         let nfs = entry("9 1 0:50 / /srv rw - nfs4 10.0.0.9:/data rw");
         let share = |device: &str| {
-            let source = Source::new(device.into(), SourceKind::Other);
+            let source = MountSource::new(device.into(), SourceKind::Other);
             let mount = Mount::new(device, "/srv", "nfs", "");
             (source.is_source_of(&nfs, &mount), source.is_certainly_not_source_of(&nfs, &mount))
         };
@@ -330,7 +335,7 @@ mod tests {
         assert_eq!(share("filer:/data"), (false, false), "the same share by another name of its server");
         assert_eq!(share("filer:/home"), (false, true));
 
-        let gone = Source::new("/dev/sdb1".into(), SourceKind::Missing);
+        let gone = MountSource::new("/dev/sdb1".into(), SourceKind::Missing);
         let disk = Mount::new("/dev/sdb1", "/srv", "ext4", "");
         assert!(
             !gone.is_certainly_not_source_of(&entry("9 1 8:33 / /srv rw - ext4 /dev/sdc1 rw"), &disk),

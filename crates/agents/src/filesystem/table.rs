@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 /// One mounted file system.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Entry {
+pub(super) struct MountEntry {
     /// The kernel's mount id, which is unique across all namespaces at any one time.
     pub id: u64,
     /// The id of the parent mount.
@@ -29,7 +29,7 @@ pub(super) struct Entry {
     pub super_options: String,
 }
 
-impl Entry {
+impl MountEntry {
     /// Returns true for an automount trigger of systemd or autofs. The real file system is mounted over it on first
     /// access.
     pub fn is_automount(&self) -> bool {
@@ -58,34 +58,34 @@ impl Entry {
 }
 
 /// Returns the mount table of this process in mount order. Of two mounts on one directory, the later one is on top.
-pub(super) fn read() -> Result<Vec<Entry>> {
+pub(super) fn read() -> Result<Vec<MountEntry>> {
     let text = fs::read("/proc/self/mountinfo").context("cannot read /proc/self/mountinfo")?;
-    parse_complete(&text).context("/proc/self/mountinfo is empty or has a line that is not understood")
+    parse_strict(&text).context("/proc/self/mountinfo is empty or has a line that is not understood")
 }
 
 /// Parses a whole table. Returns `None` if it is empty or has a malformed line, which might describe the mount in question.
-fn parse_complete(text: &[u8]) -> Option<Vec<Entry>> {
-    let entries: Vec<Entry> = String::from_utf8_lossy(text).lines().map(parse).collect::<Option<_>>()?;
+fn parse_strict(text: &[u8]) -> Option<Vec<MountEntry>> {
+    let entries: Vec<MountEntry> = String::from_utf8_lossy(text).lines().map(parse).collect::<Option<_>>()?;
     (!entries.is_empty()).then_some(entries)
 }
 
 /// Returns the mount table as another process sees it, or an empty one if the process is gone.
-pub(super) fn read_for_pid(pid: i32) -> Vec<Entry> {
-    parse_all(&fs::read(format!("/proc/{pid}/mountinfo")).unwrap_or_default())
+pub(super) fn read_for_pid(pid: i32) -> Vec<MountEntry> {
+    parse_lenient(&fs::read(format!("/proc/{pid}/mountinfo")).unwrap_or_default())
 }
 
 /// Parses all well-formed lines, and skips the others.
-pub(super) fn parse_all(text: &[u8]) -> Vec<Entry> {
+pub(super) fn parse_lenient(text: &[u8]) -> Vec<MountEntry> {
     String::from_utf8_lossy(text).lines().filter_map(parse).collect()
 }
 
 /// Parses one line. Returns `None` if it is malformed.
-pub(super) fn parse(line: &str) -> Option<Entry> {
+pub(super) fn parse(line: &str) -> Option<MountEntry> {
     let (mount, fs_fields) = line.split_once(" - ")?;
     let mount: Vec<&str> = mount.split(' ').collect();
     let mut fs_fields = fs_fields.split(' ');
     let peers = mount.get(6..).unwrap_or_default().iter().filter_map(|field| field.split_once(':'));
-    Some(Entry {
+    Some(MountEntry {
         id: mount.first()?.parse().ok()?,
         parent: mount.get(1)?.parse().ok()?,
         device: parse_device_number(mount.get(2)?)?,
@@ -128,19 +128,19 @@ pub(super) fn unescape(text: &str) -> String {
 }
 
 /// Returns the topmost mount on a directory, ignoring automount triggers.
-pub(super) fn on_top<'a>(entries: &'a [Entry], directory: &Path) -> Option<&'a Entry> {
+pub(super) fn topmost_mount<'a>(entries: &'a [MountEntry], directory: &Path) -> Option<&'a MountEntry> {
     entries.iter().rev().find(|entry| entry.directory == directory && !entry.is_automount())
 }
 
 /// Returns the mount that contains a path.
-pub(super) fn containing<'a>(entries: &'a [Entry], path: &Path) -> Option<&'a Entry> {
-    let depth = |entry: &&Entry| entry.directory.components().count();
+pub(super) fn mount_containing<'a>(entries: &'a [MountEntry], path: &Path) -> Option<&'a MountEntry> {
+    let depth = |entry: &&MountEntry| entry.directory.components().count();
     // Among equally deep mounts, `max_by_key` returns the last one, which is on top.
     entries.iter().filter(|entry| path.starts_with(&entry.directory)).max_by_key(depth)
 }
 
 /// Returns the mounts in `ids` and all mounts on top of them, in mount order.
-pub(super) fn with_all_above<'a>(entries: &'a [Entry], ids: &BTreeSet<u64>) -> Vec<&'a Entry> {
+pub(super) fn with_submounts<'a>(entries: &'a [MountEntry], ids: &BTreeSet<u64>) -> Vec<&'a MountEntry> {
     let mut found = ids.clone();
     // A mount that was moved is listed before its parent.
     while let Some(child) = entries.iter().find(|entry| found.contains(&entry.parent) && !found.contains(&entry.id)) {
@@ -153,8 +153,8 @@ pub(super) fn with_all_above<'a>(entries: &'a [Entry], ids: &BTreeSet<u64>) -> V
 mod tests {
     use super::*;
 
-    fn table(lines: &[&str]) -> Vec<Entry> {
-        parse_all(lines.join("\n").as_bytes())
+    fn table(lines: &[&str]) -> Vec<MountEntry> {
+        parse_lenient(lines.join("\n").as_bytes())
     }
 
     #[test]
@@ -173,20 +173,20 @@ mod tests {
     fn damaged_table_is_an_error_and_not_an_absent_mount() {
         let root = "1 0 8:1 / / rw - ext4 /dev/sda1 rw\n";
         assert_eq!(
-            parse_complete(format!("{root}2 1 0:5 / /srv rw - tmpfs  rw\n").as_bytes()).map(|entries| entries.len()),
+            parse_strict(format!("{root}2 1 0:5 / /srv rw - tmpfs  rw\n").as_bytes()).map(|entries| entries.len()),
             Some(2)
         );
-        assert_eq!(parse_complete(format!("{root}2 1 8:17 / /srv rw").as_bytes()), None);
-        assert_eq!(parse_complete(b""), None);
+        assert_eq!(parse_strict(format!("{root}2 1 8:17 / /srv rw").as_bytes()), None);
+        assert_eq!(parse_strict(b""), None);
     }
 
     #[test]
     fn later_mount_is_on_top_and_automounts_are_skipped() {
         let mut entries = table(&["1 0 8:1 / /srv rw - ext4 /dev/sda1 rw", "2 1 0:5 / /srv rw - tmpfs none rw"]);
-        assert_eq!(on_top(&entries, Path::new("/srv")).map(|entry| entry.id), Some(2));
-        assert_eq!(containing(&entries, Path::new("/srv/a")).map(|entry| entry.id), Some(2));
+        assert_eq!(topmost_mount(&entries, Path::new("/srv")).map(|entry| entry.id), Some(2));
+        assert_eq!(mount_containing(&entries, Path::new("/srv/a")).map(|entry| entry.id), Some(2));
         entries = table(&["1 0 0:9 / /srv rw - autofs systemd-1 rw"]);
-        assert_eq!(on_top(&entries, Path::new("/srv")), None);
+        assert_eq!(topmost_mount(&entries, Path::new("/srv")), None);
     }
 
     #[test]
@@ -197,7 +197,7 @@ mod tests {
             "3 1 8:1 / /srv/data rw - ext4 /dev/sda1 rw",
             "4 3 0:8 / /srv/data/sub rw - tmpfs on-it rw",
         ]);
-        let ids: Vec<u64> = with_all_above(&entries, &BTreeSet::from([3])).iter().map(|entry| entry.id).collect();
+        let ids: Vec<u64> = with_submounts(&entries, &BTreeSet::from([3])).iter().map(|entry| entry.id).collect();
         assert_eq!(ids, [5, 3, 4]);
     }
 }

@@ -5,8 +5,8 @@ use std::pin::Pin;
 use std::task::{Context, Poll, Waker, ready};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// A stream that hides two common deviations from hyper, which rejects both: a response that is sent before the request
-/// arrives, and a connection that closes without the empty line after the headers.
+/// A stream that compensates for two common protocol violations that hyper rejects: a response that is sent before the
+/// request arrives, and a connection that closes without the empty line after the headers.
 pub(super) struct LenientStream<S> {
     inner: S,
     has_written: bool,
@@ -29,7 +29,7 @@ impl<S> LenientStream<S> {
         LenientStream { inner, has_written: false, early_reader: None, head: HeadState::Empty }
     }
 
-    fn track(&mut self, bytes: &[u8]) {
+    fn track_header_end(&mut self, bytes: &[u8]) {
         for byte in bytes {
             self.head = match (self.head, byte) {
                 (HeadState::Complete, _) => return,
@@ -56,7 +56,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for LenientStream<S> {
             buffer.put_slice(b"\n");
             result = Ok(());
         }
-        self.track(&buffer.filled()[start..]);
+        self.track_header_end(&buffer.filled()[start..]);
         Poll::Ready(result)
     }
 }

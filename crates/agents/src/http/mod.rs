@@ -26,7 +26,8 @@ const MAX_HEADERS: usize = 1000;
 /// Delay before an unfinished body is first searched. It doubles after each search, up to the maximum.
 const FIRST_SEARCH_DELAY: Duration = Duration::from_millis(50);
 const MAX_SEARCH_DELAY: Duration = Duration::from_secs(1);
-/// Larger excerpts are searched on another thread, so that a large page does not delay other checks.
+/// The largest excerpt, in bytes, that is searched on the async thread. Larger excerpts are searched on another thread,
+/// so that a large page does not delay other checks.
 const MAX_INLINE_SEARCH: usize = 16 << 10;
 
 /// A request without a body.
@@ -55,12 +56,12 @@ pub struct Response {
 
 /// A contiguous part of a response body.
 #[derive(Clone, Debug)]
-pub struct Excerpt {
-    /// The content.
+pub struct BodyExcerpt {
+    /// The bytes of this part of the body.
     pub bytes: Vec<u8>,
-    /// Whether the body starts here.
+    /// True if the excerpt begins at the start of the body.
     pub is_start: bool,
-    /// Whether the body ends here.
+    /// True if the excerpt reaches the end of the body.
     pub is_end: bool,
 }
 
@@ -70,12 +71,12 @@ pub struct Excerpt {
 /// The TLS handshake or the connection fails, or the response is not HTTP.
 pub async fn send(stream: TcpStream, request: Request<'_>) -> io::Result<Response> {
     match request.tls {
-        true => exchange(tls::connect(stream, split_port(request.host).0).await?, request).await,
-        false => exchange(stream, request).await,
+        true => send_over_stream(tls::connect(stream, split_port(request.host).0).await?, request).await,
+        false => send_over_stream(stream, request).await,
     }
 }
 
-async fn exchange<S>(stream: S, request: Request<'_>) -> io::Result<Response>
+async fn send_over_stream<S>(stream: S, request: Request<'_>) -> io::Result<Response>
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
@@ -111,7 +112,7 @@ impl Response {
     ///
     /// # Errors
     /// The connection fails or closes before the announced end of the body.
-    pub async fn chunk(&mut self) -> io::Result<Option<Bytes>> {
+    pub async fn next_chunk(&mut self) -> io::Result<Option<Bytes>> {
         let frame = poll_fn(|context| Pin::new(&mut self.body).poll_frame(context)).await;
         Ok(frame.transpose().map_err(to_io_error)?.map(|frame| frame.into_data().unwrap_or_default()))
     }
@@ -121,12 +122,16 @@ impl Response {
     /// The body may have any length. About `window` bytes are held in memory, and consecutive excerpts overlap by an
     /// eighth of that. A read error counts as the end of the body, because simple servers often reset the connection or
     /// announce a wrong length.
-    pub async fn search(mut self, window: usize, is_match: impl Fn(&Excerpt) -> bool + Send + Sync + 'static) -> bool {
+    pub async fn search_body(
+        mut self,
+        window: usize,
+        is_match: impl Fn(&BodyExcerpt) -> bool + Send + Sync + 'static,
+    ) -> bool {
         let is_match = Arc::new(is_match);
-        let mut excerpt = Excerpt { bytes: Vec::new(), is_start: true, is_end: false };
+        let mut excerpt = BodyExcerpt { bytes: Vec::new(), is_start: true, is_end: false };
         let mut delay = FIRST_SEARCH_DELAY;
         loop {
-            self.extend(&mut excerpt, window, delay).await;
+            self.extend_excerpt(&mut excerpt, window, delay).await;
             let found;
             if excerpt.bytes.len() <= MAX_INLINE_SEARCH {
                 found = is_match(&excerpt);
@@ -150,15 +155,15 @@ impl Response {
     }
 
     /// Appends to `excerpt` until the body ends, the window is full, or `delay` has passed since the first new bytes.
-    async fn extend(&mut self, excerpt: &mut Excerpt, window: usize, delay: Duration) {
-        let mut next = self.chunk().await;
+    async fn extend_excerpt(&mut self, excerpt: &mut BodyExcerpt, window: usize, delay: Duration) {
+        let mut next = self.next_chunk().await;
         let deadline = Instant::now() + delay;
         while let Ok(Some(chunk)) = next {
             excerpt.bytes.extend_from_slice(&chunk);
             if excerpt.bytes.len() >= window {
                 return;
             }
-            let Ok(more) = timeout_at(deadline, self.chunk()).await else { return };
+            let Ok(more) = timeout_at(deadline, self.next_chunk()).await else { return };
             next = more;
         }
         excerpt.is_end = true;

@@ -24,13 +24,13 @@ pub async fn probe(stream: TcpStream) -> io::Result<()> {
             Ok(())
         }
         Err(error) if matches!(tls_error(&error), Some(Error::AlertReceived(_) | Error::PeerIncompatible(_))) => Ok(()),
-        Err(error) => Err(explain(error)),
+        Err(error) => Err(explain_handshake_error(error)),
     }
 }
 
 /// Performs the handshake. `host` is sent as the server name if it is a DNS name.
 pub(super) async fn connect(stream: TcpStream, host: &str) -> io::Result<TlsStream<TcpStream>> {
-    handshake(stream, host).await.map_err(explain)
+    handshake(stream, host).await.map_err(explain_handshake_error)
 }
 
 async fn handshake(stream: TcpStream, host: &str) -> io::Result<TlsStream<TcpStream>> {
@@ -55,7 +55,7 @@ fn tls_error(error: &io::Error) -> Option<&Error> {
     error.get_ref()?.downcast_ref()
 }
 
-fn explain(error: io::Error) -> io::Error {
+fn explain_handshake_error(error: io::Error) -> io::Error {
     let reason = match tls_error(&error) {
         Some(Error::InvalidMessage(_)) => "the server does not use TLS on this port".to_owned(),
         Some(

@@ -1,6 +1,6 @@
 //! Captures the output of a child without ever waiting for end of file.
 
-use super::Tail;
+use super::TailBuffer;
 use nix::fcntl::{FcntlArg, OFlag, fcntl, open};
 use nix::sys::stat::Mode;
 use nix::unistd::{pipe2, read};
@@ -13,27 +13,30 @@ use tokio::net::unix::pipe::Receiver;
 /// The program that drains the pipe for processes that keep writing to it.
 const DRAIN_PROGRAM: &str = "/bin/cat";
 
-/// The read end of a pipe that its writers also have open for reading.
+/// Captures one output stream of a child through a pipe.
 ///
 /// A service that a start script leaves running may write to the pipe for years. A process that outlives this daemon
 /// then drains the pipe, so that nothing fills up and no write fails or blocks (R-LEAVE-2). The write end is also
 /// opened for reading, so that a write does not raise SIGPIPE even if that process is killed.
-pub(super) struct Capture {
+pub(super) struct OutputCapture {
     reader: Receiver,
-    /// Kept open until the child has ended. Otherwise a child that closes its output would make the pipe permanently
-    /// ready.
+    /// The write end of the pipe, which is kept open until the child has exited. Otherwise a child that closes its
+    /// output would make the pipe permanently ready.
     writer: OwnedFd,
-    tail: Tail,
+    tail: TailBuffer,
 }
 
-impl Capture {
+impl OutputCapture {
     /// Returns the capture and the descriptor to pass to the child.
-    pub(super) fn open(capacity: usize) -> std::io::Result<(Capture, OwnedFd)> {
+    pub(super) fn open(capacity: usize) -> std::io::Result<(OutputCapture, OwnedFd)> {
         let (read, _write) = pipe2(OFlag::O_CLOEXEC)?;
         let path = format!("/proc/self/fd/{}", read.as_raw_fd());
         let writer = open(path.as_str(), OFlag::O_RDWR | OFlag::O_CLOEXEC, Mode::empty())?;
         let child_end = writer.try_clone()?;
-        Ok((Capture { reader: Receiver::from_owned_fd(read)?, writer, tail: Tail::new(capacity) }, child_end))
+        Ok((
+            OutputCapture { reader: Receiver::from_owned_fd(read)?, writer, tail: TailBuffer::new(capacity) },
+            child_end,
+        ))
     }
 
     pub(super) async fn readable(&self) -> std::io::Result<()> {
@@ -41,7 +44,7 @@ impl Capture {
     }
 
     /// Reads the available output, at most one buffer.
-    pub(super) fn read_some(&mut self, output: &mut Tail) {
+    pub(super) fn read_available(&mut self, output: &mut TailBuffer) {
         let mut buffer = [0_u8; 8192];
         loop {
             match self.reader.try_read(&mut buffer) {
@@ -57,7 +60,7 @@ impl Capture {
 
     /// Reads the remaining output of the child, and hands the pipe to a draining process if it still has writers.
     /// Returns the end of this pipe's output.
-    pub(super) fn finish(mut self, output: &mut Tail) -> String {
+    pub(super) fn finish(mut self, output: &mut TailBuffer) -> String {
         drop(self.writer);
         if let Ok(reader) = self.reader.into_nonblocking_fd() {
             // A pipe holds 64 KiB, so any more was written by another process after the child ended.

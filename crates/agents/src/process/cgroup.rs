@@ -4,7 +4,7 @@
 //! The groups are created below the daemon's own, in the unified hierarchy or else in systemd's named one. Under
 //! systemd, that is the subtree that the unit delegates. A restarted daemon finds the groups by name.
 
-use super::procfs::{Stat, unreadable};
+use super::procfs::{ProcessStat, read_error};
 use crate::hash::stable_hash;
 use nix::unistd::{AccessFlags, Pid, access};
 use std::fs;
@@ -38,13 +38,14 @@ impl Cgroup {
     }
 
     /// Returns the processes of the group at a path from the top of the hierarchy, as systemd names it.
-    pub(crate) fn members_at(path: &str) -> io::Result<Vec<Stat>> {
+    pub(crate) fn members_at(path: &str) -> io::Result<Vec<ProcessStat>> {
         let table = Path::new("/proc/self/mountinfo");
-        let mounts = fs::read(table).map_err(|error| unreadable(table, &error))?;
+        let mounts = fs::read(table).map_err(|error| read_error(table, &error))?;
         let (mounts, cgroup_file) = (String::from_utf8_lossy(&mounts), format!("1:name=systemd:{path}\n0::{path}"));
         // Where there are both hierarchies, systemd may use either.
-        for path in
-            [Hierarchy::Unified, Hierarchy::Named].into_iter().filter_map(|kind| locate(&mounts, &cgroup_file, kind))
+        for path in [Hierarchy::Unified, Hierarchy::Named]
+            .into_iter()
+            .filter_map(|kind| locate_cgroup(&mounts, &cgroup_file, kind))
         {
             let members = Cgroup { path }.members()?;
             if !members.is_empty() {
@@ -82,7 +83,7 @@ impl Cgroup {
     ///
     /// # Errors
     /// The group or /proc cannot be read.
-    pub fn members(&self) -> io::Result<Vec<Stat>> {
+    pub fn members(&self) -> io::Result<Vec<ProcessStat>> {
         let mut found = Vec::new();
         collect_members(&self.path, &mut found)?;
         Ok(found)
@@ -98,7 +99,7 @@ impl Cgroup {
     }
 }
 
-fn collect_members(path: &Path, found: &mut Vec<Stat>) -> io::Result<()> {
+fn collect_members(path: &Path, found: &mut Vec<ProcessStat>) -> io::Result<()> {
     let (pids, children) =
         match fs::read_to_string(path.join("cgroup.procs")).and_then(|pids| Ok((pids, child_groups(path)?))) {
             Ok(read) => read,
@@ -106,12 +107,12 @@ fn collect_members(path: &Path, found: &mut Vec<Stat>) -> io::Result<()> {
             Err(error) if matches!(error.raw_os_error(), Some(libc::ENOENT | libc::ENODEV | libc::EOPNOTSUPP)) => {
                 return Ok(());
             }
-            Err(error) => return Err(unreadable(path, &error)),
+            Err(error) => return Err(read_error(path, &error)),
         };
 
     // The pid 0 represents a process outside our pid namespace.
     for pid in pids.lines().filter_map(|line| line.parse().ok()).filter(|pid| *pid > 0) {
-        found.extend(Stat::read(pid)?.filter(Stat::is_alive));
+        found.extend(ProcessStat::read(pid)?.filter(ProcessStat::is_alive));
     }
     children.iter().try_for_each(|path| collect_members(path, found))
 }
@@ -136,7 +137,7 @@ fn daemon_cgroup() -> Option<PathBuf> {
     };
     [Hierarchy::Unified, Hierarchy::Named]
         .into_iter()
-        .find_map(|kind| locate(&mounts, &cgroup_file, kind).filter(usable))
+        .find_map(|kind| locate_cgroup(&mounts, &cgroup_file, kind).filter(usable))
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -148,7 +149,7 @@ enum Hierarchy {
 }
 
 /// Returns the directory of a process's control group, given the contents of /proc/PID/mountinfo and /proc/PID/cgroup.
-fn locate(mounts: &str, cgroup_file: &str, kind: Hierarchy) -> Option<PathBuf> {
+fn locate_cgroup(mounts: &str, cgroup_file: &str, kind: Hierarchy) -> Option<PathBuf> {
     let path = cgroup_file.lines().find_map(|line| {
         let (_, tail) = line.split_once(':')?;
         let (controllers, path) = tail.split_once(':')?;
@@ -184,7 +185,7 @@ fn file_name(label: &str, resource: &str) -> String {
 mod tests {
     use super::*;
 
-    const HYBRID: &str = "32 23 0:29 / /sys/fs/cgroup rw,relatime - tmpfs tmpfs rw,mode=755\n\
+    const HYBRID_MOUNTINFO: &str = "32 23 0:29 / /sys/fs/cgroup rw,relatime - tmpfs tmpfs rw,mode=755\n\
         39 32 0:36 / /sys/fs/cgroup/pids rw,relatime shared:7 - cgroup cgroup rw,pids\n\
         41 32 0:38 / /sys/fs/cgroup/systemd rw,relatime shared:9 - cgroup cgroup rw,xattr,name=systemd\n\
         42 32 0:39 / /sys/fs/cgroup/unified rw,relatime - cgroup2 cgroup2 rw";
@@ -193,7 +194,8 @@ mod tests {
 
     #[test]
     fn daemon_cgroup_is_found_in_either_hierarchy() {
-        let locate_path = |kind| locate(HYBRID, CGROUP_FILE, kind).map(|path| path.display().to_string());
+        let locate_path =
+            |kind| locate_cgroup(HYBRID_MOUNTINFO, CGROUP_FILE, kind).map(|path| path.display().to_string());
         assert_eq!(
             locate_path(Hierarchy::Unified).as_deref(),
             Some("/sys/fs/cgroup/unified/system.slice/hearthd.service")
@@ -208,10 +210,10 @@ mod tests {
     fn container_finds_its_cgroup_below_the_mounted_subtree() {
         let mounts = "9 8 0:39 /lxc/web /sys/fs/cgroup rw - cgroup2 cgroup rw";
         let locate_path =
-            |cgroup_file| locate(mounts, cgroup_file, Hierarchy::Unified).map(|path| path.display().to_string());
+            |cgroup_file| locate_cgroup(mounts, cgroup_file, Hierarchy::Unified).map(|path| path.display().to_string());
         assert_eq!(locate_path("0::/lxc/web/hearthd").as_deref(), Some("/sys/fs/cgroup/hearthd"));
         assert_eq!(locate_path("0::/lxc/other"), None, "outside the mounted subtree");
-        assert_eq!(locate(mounts, "0::/lxc/web", Hierarchy::Named), None, "no such hierarchy");
+        assert_eq!(locate_cgroup(mounts, "0::/lxc/web", Hierarchy::Named), None, "no such hierarchy");
     }
 
     #[test]

@@ -22,7 +22,7 @@ pub(super) fn spawn(
     processes: &ProcessTracker,
     stdout: OwnedFd,
     stderr: OwnedFd,
-) -> io::Result<(Child, reaper::Registration)> {
+) -> io::Result<(Child, reaper::ChildRegistration)> {
     let (reader, mut release) = io::pipe()?;
     let mut command = Command::new("/bin/sh");
     command.args(["-c", WRAPPER_SCRIPT]).arg(&invocation.program).args(&invocation.args);

@@ -14,7 +14,7 @@ pub(crate) mod reason;
 mod tracker;
 mod watch;
 
-pub use leader::Leader;
+pub use leader::GroupLeader;
 pub use program::run_program;
 pub use reaper::{Reaper, become_subreaper};
 pub use tracker::ProcessTracker;
@@ -23,7 +23,7 @@ pub use watch::ProcessWatch;
 use crate::cancel::Cancel;
 use crate::operation::format_duration;
 use anyhow::bail;
-use capture::Capture;
+use capture::OutputCapture;
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 use reason::reason_suffix;
@@ -44,7 +44,7 @@ const MAX_OUTPUT_BYTES: usize = 4 * 1024;
 /// The maximum size of a child's standard input: half the capacity of a pipe.
 const MAX_STDIN_BYTES: usize = 32 * 1024;
 /// The time that killed processes may take to disappear. Only a process that is blocked in the kernel takes longer.
-const KILL_WAIT: Duration = Duration::from_secs(2);
+const SIGKILL_TIMEOUT: Duration = Duration::from_secs(2);
 /// The interval at which a signalled process group is polled.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -75,43 +75,43 @@ pub struct Invocation {
     pub grace: Duration,
 }
 
-/// The way in which a child ended.
+/// The way in which a child process terminated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Ending {
+pub enum Termination {
     /// The child exited with this code.
     Exited(i32),
     /// The child was killed by a signal that this process did not send.
     Signalled(i32),
     /// The child timed out, and its process group was killed.
     TimedOut {
-        /// True if no member is left alive, and false if one is still stuck in the kernel.
-        gone: bool,
+        /// True if no process of the group is left alive, and false if one is still stuck in the kernel.
+        all_exited: bool,
     },
     /// The child was cancelled, and its process group was killed.
     Cancelled,
 }
 
-/// The result of a child that has ended.
+/// The exit status and output of a child process that has terminated.
 #[derive(Clone, Debug)]
-pub struct Finished {
+pub struct ProcessResult {
     /// The exit code, signal, timeout or cancellation.
-    pub ending: Ending,
+    pub termination: Termination,
     /// The end of standard output, at most 64 KiB.
     pub stdout: String,
     /// The end of standard output and standard error, interleaved in order of arrival, at most 4 KiB.
     pub output: String,
 }
 
-impl Finished {
+impl ProcessResult {
     /// Returns the exit code, or an error that describes how `action` ended without one.
     pub(crate) fn exit_code(&self, action: &str, timeout: Duration) -> anyhow::Result<i32> {
-        match self.ending {
-            Ending::Exited(code) => Ok(code),
-            Ending::TimedOut { .. } => {
+        match self.termination {
+            Termination::Exited(code) => Ok(code),
+            Termination::TimedOut { .. } => {
                 bail!("{action} did not finish within {}{}", format_duration(timeout), reason_suffix(self))
             }
-            Ending::Signalled(signal) => bail!("{action} was killed by signal {signal}{}", reason_suffix(self)),
-            Ending::Cancelled => bail!("{action} was cancelled"),
+            Termination::Signalled(signal) => bail!("{action} was killed by signal {signal}{}", reason_suffix(self)),
+            Termination::Cancelled => bail!("{action} was cancelled"),
         }
     }
 }
@@ -130,15 +130,18 @@ pub struct SpawnError {
 ///
 /// Returns at most `timeout + grace + 2 s` after the call. Dropping the future kills the child's group.
 /// A process that the child leaves running may keep the output open and write to it indefinitely. It is not waited for.
-pub async fn run(invocation: &Invocation, cancel: Cancel) -> Result<Finished, SpawnError> {
+pub async fn run(invocation: &Invocation, cancel: Cancel) -> Result<ProcessResult, SpawnError> {
     run_boxed(invocation, None, cancel, None).await
 }
 
 /// A callback that receives a child as soon as it is running.
-pub type OnSpawn<'a> = &'a mut (dyn FnMut(Leader) + Send);
+pub type OnSpawn<'a> = &'a mut (dyn FnMut(GroupLeader) + Send);
 
 /// Runs a child like [`run`], and passes it to `on_spawn` first.
-pub(crate) async fn run_recorded(invocation: &Invocation, on_spawn: OnSpawn<'_>) -> Result<Finished, SpawnError> {
+pub(crate) async fn run_with_spawn_callback(
+    invocation: &Invocation,
+    on_spawn: OnSpawn<'_>,
+) -> Result<ProcessResult, SpawnError> {
     run_boxed(invocation, None, Cancel::never(), Some(on_spawn)).await
 }
 
@@ -149,13 +152,13 @@ pub async fn run_service(
     invocation: &Invocation,
     processes: &ProcessTracker,
     cancel: Cancel,
-) -> Result<Finished, SpawnError> {
+) -> Result<ProcessResult, SpawnError> {
     run_boxed(invocation, Some(processes), cancel, None).await
 }
 
-type RunFuture<'a> = Pin<Box<dyn Future<Output = Result<Finished, SpawnError>> + Send + 'a>>;
+type RunFuture<'a> = Pin<Box<dyn Future<Output = Result<ProcessResult, SpawnError>> + Send + 'a>>;
 
-/// Boxes the future, because every caller would otherwise compile all of this again.
+/// Runs a child through a boxed future. Without the box, the process handling would be compiled again for every caller.
 fn run_boxed<'a>(
     invocation: &'a Invocation,
     processes: Option<&'a ProcessTracker>,
@@ -170,10 +173,10 @@ async fn run_to_completion(
     processes: Option<&ProcessTracker>,
     cancel: Cancel,
     on_spawn: Option<OnSpawn<'_>>,
-) -> Result<Finished, SpawnError> {
+) -> Result<ProcessResult, SpawnError> {
     let failed = |cause: std::io::Error| SpawnError { program: invocation.program.display().to_string(), cause };
-    let (mut stdout, stdout_end) = Capture::open(MAX_STDOUT_BYTES).map_err(failed)?;
-    let (mut stderr, stderr_end) = Capture::open(0).map_err(failed)?;
+    let (mut stdout, stdout_end) = OutputCapture::open(MAX_STDOUT_BYTES).map_err(failed)?;
+    let (mut stderr, stderr_end) = OutputCapture::open(0).map_err(failed)?;
     let (mut child, _registration) = match processes {
         None => spawn(invocation, stdout_end, stderr_end).map_err(failed)?,
         // Use one pipe for both outputs, so that a service that keeps writing needs only one reader.
@@ -187,31 +190,31 @@ async fn run_to_completion(
     let pid = Pid::from_raw(child.id().unwrap_or_default() as i32);
     let mut group = GroupGuard { pid, armed: true };
     if let Some(on_spawn) = on_spawn {
-        Leader::from_pid(pid).into_iter().for_each(on_spawn);
+        GroupLeader::from_pid(pid).into_iter().for_each(on_spawn);
     }
 
-    let mut output = Tail::new(MAX_OUTPUT_BYTES);
+    let mut output = TailBuffer::new(MAX_OUTPUT_BYTES);
     let deadline = Instant::now() + invocation.timeout;
-    let ending = tokio::select! {
-        status = wait_and_capture(&mut child, &mut stdout, &mut stderr, &mut output) => ending_of(status.map_err(failed)?),
+    let termination = tokio::select! {
+        status = wait_and_capture(&mut child, &mut stdout, &mut stderr, &mut output) => termination_of(status.map_err(failed)?),
         _ = tokio::time::sleep_until(deadline.into()) => {
-            Ending::TimedOut { gone: terminate_all(pid, processes, invocation.grace).await }
+            Termination::TimedOut { all_exited: terminate_all(pid, processes, invocation.grace).await }
         }
         _ = cancelled(cancel) => {
             terminate_all(pid, processes, invocation.grace).await;
-            Ending::Cancelled
+            Termination::Cancelled
         }
     };
 
     group.armed = false;
-    if !matches!(ending, Ending::Exited(_) | Ending::Signalled(_)) {
+    if !matches!(termination, Termination::Exited(_) | Termination::Signalled(_)) {
         // By now the leader is dead, a zombie, or stuck. In the last case, the reaper collects it later.
         let _ = child.try_wait();
     }
 
     let stdout = stdout.finish(&mut output);
     stderr.finish(&mut output);
-    Ok(Finished { ending, stdout, output: output.text() })
+    Ok(ProcessResult { termination, stdout, output: output.text() })
 }
 
 async fn cancelled(mut cancel: Cancel) {
@@ -222,7 +225,7 @@ fn spawn(
     invocation: &Invocation,
     stdout: std::os::fd::OwnedFd,
     stderr: std::os::fd::OwnedFd,
-) -> std::io::Result<(Child, reaper::Registration)> {
+) -> std::io::Result<(Child, reaper::ChildRegistration)> {
     let mut command = Command::new(&invocation.program);
     command.args(&invocation.args).stdin(prefilled_stdin(invocation.stdin.as_deref())?).stdout(stdout).stderr(stderr);
     configure_command(&mut command, invocation);
@@ -253,24 +256,24 @@ fn prefilled_stdin(text: Option<&str>) -> std::io::Result<Stdio> {
 /// Reads both outputs until the child exits.
 async fn wait_and_capture(
     child: &mut Child,
-    stdout: &mut Capture,
-    stderr: &mut Capture,
-    output: &mut Tail,
+    stdout: &mut OutputCapture,
+    stderr: &mut OutputCapture,
+    output: &mut TailBuffer,
 ) -> std::io::Result<ExitStatus> {
     loop {
         tokio::select! {
             biased;
             status = child.wait() => return status,
-            ready = stdout.readable() => { ready?; stdout.read_some(output); }
-            ready = stderr.readable() => { ready?; stderr.read_some(output); }
+            ready = stdout.readable() => { ready?; stdout.read_available(output); }
+            ready = stderr.readable() => { ready?; stderr.read_available(output); }
         }
     }
 }
 
-fn ending_of(status: ExitStatus) -> Ending {
+fn termination_of(status: ExitStatus) -> Termination {
     match status.code() {
-        Some(code) => Ending::Exited(code),
-        None => Ending::Signalled(status.signal().unwrap_or_default()),
+        Some(code) => Termination::Exited(code),
+        None => Termination::Signalled(status.signal().unwrap_or_default()),
     }
 }
 
@@ -279,14 +282,14 @@ fn ending_of(status: ExitStatus) -> Ending {
 async fn terminate_all(leader: Pid, processes: Option<&ProcessTracker>, grace: Duration) -> bool {
     let Some(processes) = processes else { return terminate_group(leader, grace).await };
     // List the descendants before killing anything, because an orphan no longer shows its original parent.
-    let descendants = procfs::in_background(move || procfs::descendants(leader.as_raw())).await;
-    let gone = terminate_group(leader, grace).await;
-    processes.terminate(descendants.as_deref().unwrap_or_default(), grace).await && gone && descendants.is_ok()
+    let descendants = procfs::scan_in_background(move || procfs::descendants(leader.as_raw())).await;
+    let all_exited = terminate_group(leader, grace).await;
+    processes.terminate(descendants.as_deref().unwrap_or_default(), grace).await && all_exited && descendants.is_ok()
 }
 
 /// Sends SIGTERM to a process group, and SIGKILL after `grace`. Returns true if every member is dead or a zombie.
 async fn terminate_group(group: Pid, grace: Duration) -> bool {
-    for (signal, wait) in [(Signal::SIGTERM, grace), (Signal::SIGKILL, KILL_WAIT)] {
+    for (signal, wait) in [(Signal::SIGTERM, grace), (Signal::SIGKILL, SIGKILL_TIMEOUT)] {
         if killpg(group, signal) == Err(nix::errno::Errno::ESRCH) {
             return true;
         }
@@ -322,14 +325,14 @@ impl Drop for GroupGuard {
 }
 
 /// A buffer that keeps the last bytes of a stream.
-struct Tail {
+struct TailBuffer {
     bytes: Vec<u8>,
     capacity: usize,
 }
 
-impl Tail {
-    fn new(capacity: usize) -> Tail {
-        Tail { bytes: Vec::new(), capacity }
+impl TailBuffer {
+    fn new(capacity: usize) -> TailBuffer {
+        TailBuffer { bytes: Vec::new(), capacity }
     }
 
     fn push(&mut self, data: &[u8]) {

@@ -12,7 +12,7 @@ const SCAN_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The fields of /proc/PID/stat that Hearth uses.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Stat {
+pub struct ProcessStat {
     /// The process id.
     pub pid: i32,
     /// The process name, which the kernel truncates to 15 bytes.
@@ -29,22 +29,22 @@ pub struct Stat {
     pub start_time: u64,
 }
 
-impl Stat {
+impl ProcessStat {
     /// Returns the state of a process, or `None` if it is gone.
     ///
     /// # Errors
     /// /proc cannot be read, so the process may exist.
-    pub fn read(pid: i32) -> io::Result<Option<Stat>> {
-        Ok(read_file(pid, "stat")?.and_then(|line| Stat::parse(&String::from_utf8_lossy(&line))))
+    pub fn read(pid: i32) -> io::Result<Option<ProcessStat>> {
+        Ok(read_file(pid, "stat")?.and_then(|line| ProcessStat::parse(&String::from_utf8_lossy(&line))))
     }
 
-    /// Returns the state of a process, or `None` if it is gone or cannot be read. Use [`Stat::read`] to prove that it
+    /// Returns the state of a process, or `None` if it is gone or cannot be read. Use [`ProcessStat::read`] to prove that it
     /// is gone.
-    pub fn of(pid: i32) -> Option<Stat> {
-        Stat::read(pid).ok().flatten()
+    pub fn try_read(pid: i32) -> Option<ProcessStat> {
+        ProcessStat::read(pid).ok().flatten()
     }
 
-    fn parse(line: &str) -> Option<Stat> {
+    fn parse(line: &str) -> Option<ProcessStat> {
         // The name may contain spaces and parentheses, so it ends at the last closing parenthesis.
         let (pid, tail) = line.split_once(" (")?;
         let (name, tail) = tail.rsplit_once(") ")?;
@@ -55,7 +55,7 @@ impl Stat {
             (state, _) => state,
         };
 
-        Some(Stat {
+        Some(ProcessStat {
             pid: pid.parse().ok()?,
             name: name.to_string(),
             state,
@@ -72,8 +72,8 @@ impl Stat {
     }
 }
 
-/// Reads a file in /proc/PID. Returns `None` if the process is gone, or if it is hidden from us and so cannot be one of
-/// ours.
+/// Reads a file in /proc/PID. Returns `None` if the process is gone, or if access is denied, which means that this
+/// daemon did not start it.
 fn read_file(pid: i32, name: &str) -> io::Result<Option<Vec<u8>>> {
     let path = format!("/proc/{pid}/{name}");
     match fs::read(&path) {
@@ -81,12 +81,12 @@ fn read_file(pid: i32, name: &str) -> io::Result<Option<Vec<u8>>> {
         Err(error) if matches!(error.raw_os_error(), Some(libc::ENOENT | libc::ESRCH | libc::EACCES | libc::EPERM)) => {
             Ok(None)
         }
-        Err(error) => Err(unreadable(path.as_ref(), &error)),
+        Err(error) => Err(read_error(path.as_ref(), &error)),
     }
 }
 
 /// Adds the path to an error.
-pub(crate) fn unreadable(path: &Path, error: &io::Error) -> io::Error {
+pub(crate) fn read_error(path: &Path, error: &io::Error) -> io::Error {
     io::Error::new(error.kind(), format!("cannot read {}: {error}", path.display()))
 }
 
@@ -94,12 +94,12 @@ pub(crate) fn unreadable(path: &Path, error: &io::Error) -> io::Error {
 ///
 /// # Errors
 /// /proc cannot be read, or is not mounted.
-pub fn all() -> io::Result<Vec<Stat>> {
-    let failed = |error| unreadable(Path::new("/proc"), &error);
+pub fn list_processes() -> io::Result<Vec<ProcessStat>> {
+    let failed = |error| read_error(Path::new("/proc"), &error);
     let mut found = Vec::new();
     for entry in fs::read_dir("/proc").map_err(failed)? {
         if let Some(pid) = entry.map_err(failed)?.file_name().to_str().and_then(|name| name.parse().ok()) {
-            found.extend(Stat::read(pid)?);
+            found.extend(ProcessStat::read(pid)?);
         }
     }
     if found.is_empty() { Err(io::Error::other("/proc is not mounted")) } else { Ok(found) }
@@ -109,7 +109,7 @@ pub fn all() -> io::Result<Vec<Stat>> {
 ///
 /// # Errors
 /// The scan failed or did not finish in time.
-pub(crate) async fn in_background<T: Send + 'static>(
+pub(crate) async fn scan_in_background<T: Send + 'static>(
     scan: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> io::Result<T> {
     match tokio::time::timeout(SCAN_TIMEOUT, tokio::task::spawn_blocking(scan)).await {
@@ -123,8 +123,8 @@ pub(crate) async fn in_background<T: Send + 'static>(
 /// Signalling the group also succeeds for zombies, and an orphan may remain one for a while, so each member is
 /// inspected.
 pub fn is_group_alive(group: Pid) -> bool {
-    let has_member = |all: Vec<Stat>| all.iter().any(|stat| stat.group == group.as_raw() && stat.is_alive());
-    nix::sys::signal::killpg(group, None) != Err(nix::errno::Errno::ESRCH) && all().map_or(true, has_member)
+    let has_member = |all: Vec<ProcessStat>| all.iter().any(|stat| stat.group == group.as_raw() && stat.is_alive());
+    nix::sys::signal::killpg(group, None) != Err(nix::errno::Errno::ESRCH) && list_processes().map_or(true, has_member)
 }
 
 /// Returns the processes that must never be signalled: pid 1, this process and its ancestors.
@@ -132,13 +132,13 @@ pub fn protected_pids() -> BTreeSet<i32> {
     let mut protected = BTreeSet::from([1]);
     let mut next = getpid().as_raw();
     while next > 0 && protected.insert(next) {
-        next = Stat::of(next).map_or(0, |stat| stat.parent);
+        next = ProcessStat::try_read(next).map_or(0, |stat| stat.parent);
     }
     protected
 }
 
 /// Removes the [`protected_pids`] from a list.
-pub(crate) fn without_protected(mut stats: Vec<Stat>) -> Vec<Stat> {
+pub(crate) fn without_protected(mut stats: Vec<ProcessStat>) -> Vec<ProcessStat> {
     if !stats.is_empty() {
         let protected = protected_pids();
         stats.retain(|stat| !protected.contains(&stat.pid));
@@ -150,9 +150,9 @@ pub(crate) fn without_protected(mut stats: Vec<Stat>) -> Vec<Stat> {
 ///
 /// # Errors
 /// /proc cannot be read.
-pub fn find_by_environment(markers: &[String]) -> io::Result<Vec<Stat>> {
+pub fn find_by_environment(markers: &[String]) -> io::Result<Vec<ProcessStat>> {
     let mut found = Vec::new();
-    for stat in without_protected(all()?).into_iter().filter(Stat::is_alive) {
+    for stat in without_protected(list_processes()?).into_iter().filter(ProcessStat::is_alive) {
         let Some(environment) = read_file(stat.pid, "environ")? else { continue };
         if markers.iter().all(|marker| environment.split(|byte| *byte == 0).any(|entry| entry == marker.as_bytes())) {
             found.push(stat);
@@ -174,14 +174,16 @@ pub(crate) fn is_running_by_name(name: &str) -> io::Result<bool> {
 
     // The kernel keeps 15 bytes of a name.
     let comm = name.get(..15).unwrap_or(name);
-    Ok(without_protected(all()?).iter().any(|stat| stat.is_alive() && (stat.name == comm || pids.contains(&stat.pid))))
+    Ok(without_protected(list_processes()?)
+        .iter()
+        .any(|stat| stat.is_alive() && (stat.name == comm || pids.contains(&stat.pid))))
 }
 
 /// Returns a process, its descendants, and all processes that share a session with one of them. Protected processes and
 /// their sessions are excluded.
-pub(crate) fn descendants(leader: i32) -> io::Result<Vec<Stat>> {
+pub(crate) fn descendants(leader: i32) -> io::Result<Vec<ProcessStat>> {
     let protected = protected_pids();
-    let all: Vec<Stat> = all()?.into_iter().filter(Stat::is_alive).collect();
+    let all: Vec<ProcessStat> = list_processes()?.into_iter().filter(ProcessStat::is_alive).collect();
     let protected_sessions: BTreeSet<i32> =
         all.iter().filter(|stat| protected.contains(&stat.pid)).map(|stat| stat.session).collect();
     let (mut pids, mut sessions) = (BTreeSet::from([leader]), BTreeSet::new());
@@ -204,15 +206,15 @@ pub(crate) fn descendants(leader: i32) -> io::Result<Vec<Stat>> {
 }
 
 /// Returns the processes whose parent is not in the list.
-pub fn top_level(stats: Vec<Stat>) -> Vec<Stat> {
+pub fn top_level_processes(stats: Vec<ProcessStat>) -> Vec<ProcessStat> {
     let pids: BTreeSet<i32> = stats.iter().map(|stat| stat.pid).collect();
     stats.into_iter().filter(|stat| !pids.contains(&stat.parent)).collect()
 }
 
 /// Sends a signal to each target, unless its pid has been reused by another process.
-pub fn signal(targets: &[Stat], signal: nix::sys::signal::Signal) {
+pub fn signal_all(targets: &[ProcessStat], signal: nix::sys::signal::Signal) {
     for target in targets {
-        if Stat::of(target.pid).is_some_and(|current| current.start_time == target.start_time) {
+        if ProcessStat::try_read(target.pid).is_some_and(|current| current.start_time == target.start_time) {
             let _ = nix::sys::signal::kill(Pid::from_raw(target.pid), signal);
         }
     }
@@ -220,9 +222,9 @@ pub fn signal(targets: &[Stat], signal: nix::sys::signal::Signal) {
 
 /// Resumes the targets that a signal or a terminal has stopped. A stopped process cannot exit, so the service's stop
 /// would wait for it.
-pub fn resume(targets: &[Stat]) {
-    let stopped: Vec<Stat> = targets.iter().filter(|stat| stat.state == 'T').cloned().collect();
-    signal(&stopped, nix::sys::signal::Signal::SIGCONT);
+pub fn resume_stopped(targets: &[ProcessStat]) {
+    let stopped: Vec<ProcessStat> = targets.iter().filter(|stat| stat.state == 'T').cloned().collect();
+    signal_all(&stopped, nix::sys::signal::Signal::SIGCONT);
 }
 
 /// Returns true if SIGTERM kills a process immediately, because the process neither catches nor ignores it.
@@ -234,7 +236,7 @@ pub fn has_default_sigterm_action(pid: i32) -> bool {
 }
 
 /// Formats the first eight processes for a message, such as `mysqld (4711), sh (4712)`.
-pub fn format_list(stats: &[Stat]) -> String {
+pub fn format_list(stats: &[ProcessStat]) -> String {
     let mut shown: Vec<String> = stats.iter().take(8).map(|stat| format!("{} ({})", stat.name, stat.pid)).collect();
     if stats.len() > shown.len() {
         shown.push(format!("and {} more", stats.len() - shown.len()));
@@ -249,7 +251,7 @@ mod tests {
     #[test]
     fn name_with_spaces_and_parentheses_is_parsed_in_full() {
         let line = "42 (a) b (c) S 7 9 8 0 -1 4194560 1 0 0 0 0 0 0 0 20 0 1 0 12345 1 2";
-        let stat = Stat::parse(line).expect("a stat line");
+        let stat = ProcessStat::parse(line).expect("a stat line");
         assert_eq!((stat.pid, stat.name.as_str(), stat.state), (42, "a) b (c", 'S'));
         assert_eq!((stat.parent, stat.group, stat.session, stat.start_time), (7, 9, 8, 12345));
     }
@@ -257,7 +259,8 @@ mod tests {
     /// Harm: a database counts as stopped while its worker threads are still writing.
     #[test]
     fn a_process_is_alive_while_any_of_its_threads_is() {
-        let stat = |threads| Stat::parse(&format!("42 (db) Z 7 9 8 0 -1 0 1 0 0 0 0 0 0 0 20 0 {threads} 0 12345 1 2"));
+        let stat =
+            |threads| ProcessStat::parse(&format!("42 (db) Z 7 9 8 0 -1 0 1 0 0 0 0 0 0 0 20 0 {threads} 0 12345 1 2"));
         assert_eq!([1, 5].map(|threads| stat(threads).expect("a stat line").is_alive()), [false, true]);
     }
 

@@ -6,7 +6,7 @@
 //! with `kill -0` is not delayed. Otherwise ([`Reaper::new`]), a zombie is reaped only if it still exists
 //! [`REAP_DELAY`] later, long after any waiter would have collected it.
 
-use super::procfs::{self, Stat};
+use super::procfs::{self, ProcessStat};
 use nix::errno::Errno;
 use nix::sys::wait::{Id, WaitPidFlag, WaitStatus, waitid, waitpid};
 use nix::unistd::{Pid, getpid};
@@ -19,28 +19,28 @@ use tokio::signal::unix::{SignalKind, signal};
 /// The time between the two checks of a zombie that other code in this process may be waiting for.
 const REAP_DELAY: Duration = Duration::from_secs(1);
 
-static REGISTERED: Mutex<BTreeSet<i32>> = Mutex::new(BTreeSet::new());
+static REGISTERED_PIDS: Mutex<BTreeSet<i32>> = Mutex::new(BTreeSet::new());
 
 fn registered_pids() -> MutexGuard<'static, BTreeSet<i32>> {
-    REGISTERED.lock().unwrap_or_else(PoisonError::into_inner)
+    REGISTERED_PIDS.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// A guard for a child that is being waited for. The reaper ignores the child while the guard exists.
-pub(super) struct Registration(i32);
+pub(super) struct ChildRegistration(i32);
 
-impl Drop for Registration {
+impl Drop for ChildRegistration {
     fn drop(&mut self) {
         registered_pids().remove(&self.0);
     }
 }
 
 /// Starts and registers a child in one step, so that the reaper cannot run in between.
-pub(super) fn spawn_registered(command: &mut Command) -> std::io::Result<(Child, Registration)> {
+pub(super) fn spawn_registered(command: &mut Command) -> std::io::Result<(Child, ChildRegistration)> {
     let mut registered = registered_pids();
     let child = command.spawn()?;
     let pid = child.id().unwrap_or_default() as i32;
     registered.insert(pid);
-    Ok((child, Registration(pid)))
+    Ok((child, ChildRegistration(pid)))
 }
 
 /// Makes this process the parent of every orphaned descendant (`PR_SET_CHILD_SUBREAPER`). Call it once, before the
@@ -53,7 +53,7 @@ pub fn become_subreaper() -> std::io::Result<()> {
 #[derive(Debug, Default)]
 pub struct Reaper {
     is_immediate: bool,
-    seen: BTreeSet<(i32, u64)>,
+    seen_zombies: BTreeSet<(i32, u64)>,
 }
 
 impl Reaper {
@@ -71,7 +71,7 @@ impl Reaper {
     pub async fn run(mut self) -> std::io::Result<()> {
         let mut children = signal(SignalKind::child())?;
         loop {
-            while self.sweep() > 0 {
+            while self.sweep_zombies() > 0 {
                 tokio::time::sleep(REAP_DELAY).await;
             }
             children.recv().await;
@@ -84,16 +84,16 @@ impl Reaper {
 
     /// Reaps the unregistered zombies that the previous sweep saw, and records new ones. Returns the number of new
     /// ones.
-    pub fn sweep(&mut self) -> usize {
+    pub fn sweep_zombies(&mut self) -> usize {
         let flags = WaitPidFlag::WEXITED | WaitPidFlag::WNOHANG | WaitPidFlag::WNOWAIT;
         if matches!(waitid(Id::All, flags), Ok(WaitStatus::StillAlive) | Err(Errno::ECHILD)) {
-            self.seen.clear();
+            self.seen_zombies.clear();
             return 0;
         }
 
         let registered = registered_pids();
         let daemon_pid = getpid().as_raw();
-        let zombies: Vec<Stat> = procfs::all()
+        let zombies: Vec<ProcessStat> = procfs::list_processes()
             .into_iter()
             .flatten()
             .filter(|stat| stat.parent == daemon_pid && stat.state == 'Z' && !registered.contains(&stat.pid))
@@ -102,14 +102,14 @@ impl Reaper {
         let mut new_zombies = BTreeSet::new();
         for zombie in zombies {
             let key = (zombie.pid, zombie.start_time);
-            if self.is_immediate || self.seen.contains(&key) {
+            if self.is_immediate || self.seen_zombies.contains(&key) {
                 let _ = waitpid(Pid::from_raw(zombie.pid), Some(WaitPidFlag::WNOHANG));
             } else {
                 new_zombies.insert(key);
             }
         }
 
-        self.seen = new_zombies;
-        self.seen.len()
+        self.seen_zombies = new_zombies;
+        self.seen_zombies.len()
     }
 }

@@ -2,21 +2,21 @@
 //!
 //! Fence agents prefix each log line with a timestamp, print the reason first, and end with usage advice.
 
-use super::Finished;
-use hearth_types::output::{OUTPUT_SEPARATOR, one_line, reason_line};
+use super::ProcessResult;
+use hearth_types::output::{OUTPUT_SEPARATOR, extract_failure_reason, to_single_line};
 
 /// The maximum number of characters of a program's output that a message quotes.
 const MAX_REASON_CHARS: usize = 200;
 /// The log levels, as they appear between the timestamp and the text of a log line.
-const ERROR: &str = " ERROR: ";
-const CRITICAL: &str = " CRITICAL: ";
-const LEVELS: [&str; 5] = [ERROR, CRITICAL, " WARNING: ", " INFO: ", " DEBUG: "];
+const ERROR_LEVEL: &str = " ERROR: ";
+const CRITICAL_LEVEL: &str = " CRITICAL: ";
+const LOG_LEVELS: [&str; 5] = [ERROR_LEVEL, CRITICAL_LEVEL, " WARNING: ", " INFO: ", " DEBUG: "];
 /// The prefixes of lines that report an error without a log level.
 const ERROR_PREFIXES: [&str; 8] =
     ["error", "fatal", "failed", "failure", "unable to", "could not", "cannot ", "connection refused"];
 
 /// Returns the reason in a program's output as a suffix for a message, or an empty string if there is none.
-pub(crate) fn reason_suffix(finished: &Finished) -> String {
+pub(crate) fn reason_suffix(finished: &ProcessResult) -> String {
     let reason = extract_reason(&finished.output);
     if reason.is_empty() { String::new() } else { format!("{OUTPUT_SEPARATOR}{reason}") }
 }
@@ -25,12 +25,12 @@ pub(crate) fn reason_suffix(finished: &Finished) -> String {
 pub(crate) fn first_error(text: &str) -> Option<String> {
     let is_error = |line: &&str| {
         let has_prefix = |error: &&str| strip_log_prefix(line).to_ascii_lowercase().starts_with(*error);
-        is_logged(line, ERROR)
-            || is_logged(line, CRITICAL)
+        is_logged_at_level(line, ERROR_LEVEL)
+            || is_logged_at_level(line, CRITICAL_LEVEL)
             || !has_log_level(line) && ERROR_PREFIXES.iter().any(has_prefix)
     };
     let line = text.lines().map(str::trim).find(is_error)?;
-    Some(one_line(strip_log_prefix(line)).chars().take(MAX_REASON_CHARS).collect())
+    Some(to_single_line(strip_log_prefix(line)).chars().take(MAX_REASON_CHARS).collect())
 }
 
 /// Returns the errors that a program logged, or else its most relevant line. Usage text counts only if there is nothing else.
@@ -46,7 +46,8 @@ pub(crate) fn extract_reason(text: &str) -> String {
     let relevant: Vec<&str> = lines.iter().take(end).filter(|line| !is_advice(line)).copied().collect();
 
     let mut errors: Vec<&str> = Vec::new();
-    for line in relevant.iter().filter(|line| is_logged(line, ERROR)).map(|line| strip_log_prefix(line)) {
+    for line in relevant.iter().filter(|line| is_logged_at_level(line, ERROR_LEVEL)).map(|line| strip_log_prefix(line))
+    {
         if !line.is_empty() && !errors.contains(&line) {
             errors.push(line);
         }
@@ -55,13 +56,13 @@ pub(crate) fn extract_reason(text: &str) -> String {
     let joined = match errors.is_empty() {
         false => errors.join("; "),
         true if relevant.is_empty() => lines.last().map(|line| strip_log_prefix(line).to_owned()).unwrap_or_default(),
-        true => strip_log_prefix(&reason_line(&relevant.join("\n"))).to_owned(),
+        true => strip_log_prefix(&extract_failure_reason(&relevant.join("\n"))).to_owned(),
     };
-    one_line(&joined).chars().take(MAX_REASON_CHARS).collect()
+    to_single_line(&joined).chars().take(MAX_REASON_CHARS).collect()
 }
 
 /// Returns true if a line begins with a timestamp followed by `level`.
-fn is_logged(line: &str, level: &str) -> bool {
+fn is_logged_at_level(line: &str, level: &str) -> bool {
     let timestamp = line.split_once(level).map(|(timestamp, _)| timestamp);
     timestamp.is_some_and(|timestamp| {
         !timestamp.is_empty()
@@ -71,24 +72,24 @@ fn is_logged(line: &str, level: &str) -> bool {
 
 /// Returns true if a line begins with a timestamp followed by any log level.
 fn has_log_level(line: &str) -> bool {
-    LEVELS.into_iter().any(|level| is_logged(line, level))
+    LOG_LEVELS.into_iter().any(|level| is_logged_at_level(line, level))
 }
 
 /// Returns a line without its timestamp and log level.
 fn strip_log_prefix(line: &str) -> &str {
-    let level = LEVELS.into_iter().find(|level| is_logged(line, level));
+    let level = LOG_LEVELS.into_iter().find(|level| is_logged_at_level(line, level));
     level.and_then(|level| line.split_once(level)).map_or(line, |(_, text)| text.trim())
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{extract_reason, first_error, one_line};
+    use super::{extract_reason, first_error, to_single_line};
 
     #[test]
     fn terminal_output_becomes_one_plain_line() {
         let text =
             "\u{1b}]0;title\u{7}db\r\n.\n\u{1b}[1;31mdown\u{1b}(B\u{1b}[m\0\tfür\u{2028}\u{202e}now\u{1b}[3\nend\n";
-        assert_eq!(one_line(text), "db . down für now end");
+        assert_eq!(to_single_line(text), "db . down für now end");
         assert_eq!(extract_reason("\u{1b}[31mno route\u{1b}[0m\n"), "no route");
     }
 

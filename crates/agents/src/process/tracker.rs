@@ -1,7 +1,7 @@
 //! Finds all processes of one resource, however they were started.
 
 use super::cgroup::Cgroup;
-use super::procfs::{self, Stat};
+use super::procfs::{self, ProcessStat};
 use crate::hash::stable_hash;
 use nix::sys::signal::Signal;
 use std::collections::BTreeSet;
@@ -55,31 +55,31 @@ impl ProcessTracker {
     }
 
     /// Returns the live processes of the resource.
-    pub(crate) async fn alive(&self) -> io::Result<Vec<Stat>> {
+    pub(crate) async fn live_processes(&self) -> io::Result<Vec<ProcessStat>> {
         let tracker = self.clone();
-        procfs::in_background(move || tracker.scan()).await
+        procfs::scan_in_background(move || tracker.scan_processes()).await
     }
 
     /// Returns the members of the resource's control group, which is cheap; without control groups, all its processes.
-    pub(crate) async fn cgroup_members(&self) -> io::Result<Vec<Stat>> {
+    pub(crate) async fn cgroup_members(&self) -> io::Result<Vec<ProcessStat>> {
         match self.cgroup() {
             Some(cgroup) => cgroup.members().map(procfs::without_protected),
-            None => self.alive().await,
+            None => self.live_processes().await,
         }
     }
 
     /// Returns the members of the control group if the resource was started in one, else all its processes.
-    pub(crate) async fn service_processes(&self) -> io::Result<Vec<Stat>> {
-        if self.has_cgroup() { self.cgroup_members().await } else { self.alive().await }
+    pub(crate) async fn service_processes(&self) -> io::Result<Vec<ProcessStat>> {
+        if self.has_cgroup() { self.cgroup_members().await } else { self.live_processes().await }
     }
 
     /// Returns the live processes that any script of the same cluster has started on this node.
-    pub(crate) async fn cluster_processes(&self) -> io::Result<Vec<Stat>> {
+    pub(crate) async fn cluster_processes(&self) -> io::Result<Vec<ProcessStat>> {
         let markers = self.markers.get(1..).unwrap_or_default().to_vec();
-        ProcessTracker::new(markers, self.cluster_cgroup_dir().map(Cgroup::from_dir)).alive().await
+        ProcessTracker::new(markers, self.cluster_cgroup_dir().map(Cgroup::from_dir)).live_processes().await
     }
 
-    fn scan(&self) -> io::Result<Vec<Stat>> {
+    fn scan_processes(&self) -> io::Result<Vec<ProcessStat>> {
         let mut found = procfs::find_by_environment(&self.markers)?;
         let pids: BTreeSet<i32> = found.iter().map(|stat| stat.pid).collect();
         let members = self.cgroup().map(Cgroup::members).transpose()?.unwrap_or_default();
@@ -89,19 +89,19 @@ impl ProcessTracker {
 
     /// Sends SIGTERM, and SIGKILL after `grace`, to all processes of the resource and to `others`, including those
     /// forked in the meantime. Returns true if none is left.
-    pub(crate) async fn terminate(&self, others: &[Stat], grace: Duration) -> bool {
-        for (signal, wait) in [(Signal::SIGTERM, grace), (Signal::SIGKILL, super::KILL_WAIT)] {
+    pub(crate) async fn terminate(&self, others: &[ProcessStat], grace: Duration) -> bool {
+        for (signal, wait) in [(Signal::SIGTERM, grace), (Signal::SIGKILL, super::SIGKILL_TIMEOUT)] {
             let deadline = Instant::now() + wait;
             let mut signalled = BTreeSet::new();
             loop {
-                let Ok(mut remaining) = self.alive().await else { return false };
+                let Ok(mut remaining) = self.live_processes().await else { return false };
                 remaining.extend(others.iter().filter(|other| may_be_alive(other)).cloned());
                 if remaining.is_empty() {
                     return true;
                 }
 
                 remaining.retain(|stat| signalled.insert((stat.pid, stat.start_time)));
-                procfs::signal(&remaining, signal);
+                procfs::signal_all(&remaining, signal);
                 if Instant::now() >= deadline {
                     break;
                 }
@@ -112,9 +112,9 @@ impl ProcessTracker {
     }
 }
 
-/// Returns false if the process is known to have ended.
-fn may_be_alive(stat: &Stat) -> bool {
-    Stat::read(stat.pid).map_or(true, |current| {
+/// Returns true unless the process is known to have exited.
+fn may_be_alive(stat: &ProcessStat) -> bool {
+    ProcessStat::read(stat.pid).map_or(true, |current| {
         current.is_some_and(|current| current.start_time == stat.start_time && current.is_alive())
     })
 }

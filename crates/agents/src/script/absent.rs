@@ -11,7 +11,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// Returns the resources whose last start found no script. Such a start did nothing, so there is nothing to stop. A
 /// restarted daemon probes these resources instead.
-fn never_started() -> MutexGuard<'static, BTreeSet<(PathBuf, ResourceId)>> {
+fn never_started_resources() -> MutexGuard<'static, BTreeSet<(PathBuf, ResourceId)>> {
     static NEVER_STARTED: Mutex<BTreeSet<(PathBuf, ResourceId)>> = Mutex::new(BTreeSet::new());
     NEVER_STARTED.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -20,9 +20,9 @@ fn never_started() -> MutexGuard<'static, BTreeSet<(PathBuf, ResourceId)>> {
 pub(super) fn record_start(scripts: &Scripts, resource: &ResourceId, has_agent: bool) {
     let key = (scripts.ha_dir.clone(), resource.clone());
     if has_agent {
-        never_started().remove(&key);
+        never_started_resources().remove(&key);
     } else {
-        never_started().insert(key);
+        never_started_resources().insert(key);
     }
 }
 
@@ -34,11 +34,13 @@ pub(super) async fn run(
     request: &OpRequest,
     message: String,
 ) -> io::Result<OpOutcome> {
-    let remaining = processes.alive().await?;
+    let remaining = processes.live_processes().await?;
     if remaining.is_empty() {
         match request.action {
             OpAction::Probe => return Ok(OpOutcome::NotRunning),
-            OpAction::Stop if never_started().contains(&(scripts.ha_dir.clone(), request.resource.id.clone())) => {
+            OpAction::Stop
+                if never_started_resources().contains(&(scripts.ha_dir.clone(), request.resource.id.clone())) =>
+            {
                 return Ok(OpOutcome::Ok);
             }
             _ => {}

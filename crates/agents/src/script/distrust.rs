@@ -1,12 +1,12 @@
 //! Tracks scripts whose status action is unreliable.
 //!
 //! Old scripts have no `status` action, or always report "running". Trusting them would restart a healthy database
-//! endlessly, and a standby that "finds it running" would take it from its owner. A script's status is therefore
-//! compared with the last operation and with the processes that exist. Once it has been wrong, a warning is logged and
-//! the status is ignored.
+//! endlessly, and a standby that wrongly detects the service as running would take it from its owner. A script's status
+//! is therefore compared with the last operation and with the processes that exist. Once the status has been wrong, a
+//! warning is logged and the status is ignored.
 
 use super::ScriptOperation;
-use crate::process::procfs::unreadable;
+use crate::process::procfs::read_error;
 use std::fs;
 use std::io;
 use std::path::PathBuf;
@@ -14,7 +14,7 @@ use std::path::PathBuf;
 /// The known state of a resource whose status action was wrong on this node. It is stored in a file until the next
 /// boot, because a restarted daemon must not trust that status either.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct StatusDistrust {
+pub(super) struct UnreliableStatus {
     /// True if the last operation was a start, and false if it was a stop.
     pub started: bool,
     /// True if the resource's processes are known, so it is running while one of them is alive. Otherwise it counts as
@@ -24,14 +24,14 @@ pub(super) struct StatusDistrust {
     pub always_running: bool,
 }
 
-impl StatusDistrust {
+impl UnreliableStatus {
     /// Loads the stored state, if the status has been wrong before.
-    pub(super) fn load(operation: &ScriptOperation<'_>) -> io::Result<Option<StatusDistrust>> {
+    pub(super) fn load(operation: &ScriptOperation<'_>) -> io::Result<Option<UnreliableStatus>> {
         let Some(path) = state_path(operation) else { return Ok(None) };
         match fs::read_to_string(&path) {
-            Ok(text) => Ok(StatusDistrust::parse(&text)),
+            Ok(text) => Ok(UnreliableStatus::parse(&text)),
             Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => Ok(None),
-            Err(error) => Err(unreadable(&path, &error)),
+            Err(error) => Err(read_error(&path, &error)),
         }
     }
 
@@ -79,10 +79,10 @@ impl StatusDistrust {
         tokens.join(" ") + "\n"
     }
 
-    fn parse(text: &str) -> Option<StatusDistrust> {
+    fn parse(text: &str) -> Option<UnreliableStatus> {
         let candidates = [true, false].into_iter().flat_map(|started| {
             [true, false].into_iter().flat_map(move |has_processes| {
-                [true, false].map(|always_running| StatusDistrust { started, has_processes, always_running })
+                [true, false].map(|always_running| UnreliableStatus { started, has_processes, always_running })
             })
         });
         candidates.into_iter().find(|distrust| distrust.serialize() == text)

@@ -1,6 +1,6 @@
 //! The search paths of scripts, and the environment that scripts receive.
 
-use super::{Convention, ScriptFile};
+use super::{CallingConvention, ScriptFile};
 use crate::process::ProcessTracker;
 use crate::process::cgroup::Cgroup;
 use hearth_types::{NodeName, ResourceId};
@@ -8,7 +8,8 @@ use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
-/// The shell for `SHELL_COMMANDS`. The library of resource-agents passes bash syntax to it when an agent calls `crm_mon`.
+/// The shell that OCF agents receive in `SHELL`. The library of resource-agents passes bash syntax to it when an agent
+/// calls `crm_mon`.
 const BASH: &str = "/bin/bash";
 
 /// The locations of scripts, and the settings that are passed to all of them.
@@ -29,7 +30,7 @@ pub struct Scripts {
     /// The number of this node's clone instances, from 0.
     pub clone_number: usize,
     /// A directory that exists if this node was booted with systemd.
-    pub systemd: PathBuf,
+    pub systemd_dir: PathBuf,
     /// The directory of the tools through which OCF agents talk to the cluster, and the socket that these tools use.
     /// `None` if there are no such tools.
     pub tools: Option<(PathBuf, PathBuf)>,
@@ -44,11 +45,22 @@ impl Scripts {
         let mut resource_dirs = vec![ha_dir.join("resource.d"), PathBuf::from("/etc/ha.d/resource.d"), shipped.into()];
         resource_dirs.dedup();
         let init_dirs = vec![PathBuf::from("/etc/init.d")];
-        let systemd = PathBuf::from("/run/systemd/system");
+        let systemd_dir = PathBuf::from("/run/systemd/system");
         let ocf_root = PathBuf::from("/usr/lib/ocf");
         let env = BTreeMap::new();
         let (ha_dir, node_id, clone_number) = (ha_dir.into(), 1, 0);
-        Scripts { ha_dir, resource_dirs, init_dirs, ocf_root, node, node_id, clone_number, systemd, tools: None, env }
+        Scripts {
+            ha_dir,
+            resource_dirs,
+            init_dirs,
+            ocf_root,
+            node,
+            node_id,
+            clone_number,
+            systemd_dir,
+            tools: None,
+            env,
+        }
     }
 
     /// Adds the `env` settings of ha.cf, each as HA_NAME.
@@ -119,12 +131,12 @@ impl Scripts {
 
     pub(super) fn environment(&self, id: &ResourceId, script: &ScriptFile) -> Vec<(OsString, OsString)> {
         let mut env = BTreeMap::from([("HA_RESOURCEDIR".to_owned(), script.directory.clone().into())]);
-        if script.convention == Convention::Ocf && Path::new(BASH).exists() {
+        if script.convention == CallingConvention::Ocf && Path::new(BASH).exists() {
             env.insert("SHELL".to_owned(), BASH.into());
         }
         env.extend(self.base_environment());
 
-        if let Some((dir, socket)) = self.tools.as_ref().filter(|_| script.convention == Convention::Ocf) {
+        if let Some((dir, socket)) = self.tools.as_ref().filter(|_| script.convention == CallingConvention::Ocf) {
             // Agents call the tools either by their path in that directory or by their bare names.
             let path = env.get("PATH").cloned().unwrap_or_default();
             let path = format!("{}:{}", dir.display(), path.display());

@@ -1,6 +1,6 @@
 //! Finds the script, OCF agent or unit file of a resource.
 
-use super::{Convention, ScriptFile, Scripts};
+use super::{CallingConvention, ScriptFile, Scripts};
 use anyhow::{Result, bail};
 use hearth_types::{AgentClass, ResourceSpec, ScriptName};
 use std::fs;
@@ -10,8 +10,8 @@ use std::path::{Path, PathBuf};
 /// The provider of OCF agents that are named without one.
 const DEFAULT_PROVIDER: &str = "heartbeat";
 
-/// The shipped script that is only there to be copied. It must not hide an init script of the same name.
-const TEMPLATE: &str = "sample";
+/// The name of the shipped script that serves only as a template. It must not hide an init script of the same name.
+const TEMPLATE_SCRIPT: &str = "sample";
 
 /// The directories in which systemd searches for units, with those of generated units last.
 const UNIT_DIRS: [&str; 7] = [
@@ -27,25 +27,25 @@ const UNIT_DIRS: [&str; 7] = [
 impl Scripts {
     /// Returns the class and file of the agent that would run a resource of this name. Finds a unit file even if
     /// systemd is not running.
-    pub fn locate(&self, name: &str) -> Option<(AgentClass, PathBuf)> {
+    pub fn locate_agent(&self, name: &str) -> Option<(AgentClass, PathBuf)> {
         let found = match ScriptName::parse(name) {
             ScriptName::Ocf { provider, kind } => find_ocf_agent(self, provider, kind).ok(),
             ScriptName::Unit(name) => return find_unit_file(name).map(|path| (AgentClass::Heartbeat, path)),
             ScriptName::Plain(name) => find_plain_script(self, AgentClass::Heartbeat, name).ok(),
         };
         match found {
-            Some(ScriptFile { path, convention: Convention::Lsb, .. }) => Some((AgentClass::Lsb, path)),
+            Some(ScriptFile { path, convention: CallingConvention::Lsb, .. }) => Some((AgentClass::Lsb, path)),
             Some(found) => Some((AgentClass::Heartbeat, found.path)),
             None => find_unit_file(name).map(|path| (AgentClass::Heartbeat, path)),
         }
     }
 
     /// Returns the sorted names of all scripts and OCF agents.
-    pub fn names(&self) -> Vec<String> {
+    pub fn agent_names(&self) -> Vec<String> {
         let dirs = self.resource_dirs.iter().chain(&self.init_dirs);
         let mut names: Vec<String> = dirs.flat_map(|dir| executables(dir)).collect();
         let providers = self.ocf_root.join("resource.d");
-        for provider in entries(&providers) {
+        for provider in file_names(&providers) {
             let kinds = executables(&providers.join(&provider));
             names.extend(kinds.iter().map(|kind| format!("ocf:{provider}:{kind}")));
         }
@@ -55,14 +55,14 @@ impl Scripts {
     }
 }
 
-fn entries(dir: &Path) -> Vec<String> {
+fn file_names(dir: &Path) -> Vec<String> {
     let entries = fs::read_dir(dir).into_iter().flatten().flatten();
     entries.map(|entry| entry.file_name().to_string_lossy().into_owned()).collect()
 }
 
 /// Returns the names of the programs in a directory, without hidden and non-executable files such as shell libraries.
 fn executables(dir: &Path) -> Vec<String> {
-    let mut names = entries(dir);
+    let mut names = file_names(dir);
     names.retain(|name| is_valid_name(name) && is_executable(&dir.join(name)) == Some(true));
     names
 }
@@ -84,7 +84,7 @@ fn find_unit_file(name: &str) -> Option<PathBuf> {
 }
 
 /// Finds the script of a resource.
-pub(super) fn find(scripts: &Scripts, resource: &ResourceSpec) -> Result<ScriptFile> {
+pub(super) fn find_script(scripts: &Scripts, resource: &ResourceSpec) -> Result<ScriptFile> {
     match ScriptName::parse(&resource.agent) {
         ScriptName::Ocf { provider, kind } => find_ocf_agent(scripts, provider, kind),
         ScriptName::Plain(_) | ScriptName::Unit(_) => find_plain_script(scripts, resource.class, &resource.agent),
@@ -104,7 +104,7 @@ fn find_ocf_agent(scripts: &Scripts, provider: &str, kind: &str) -> Result<Scrip
     let directory = scripts.ocf_root.join("resource.d").join(provider);
     let path = directory.join(kind);
     match is_executable(&path) {
-        Some(true) => Ok(ScriptFile { path, convention: Convention::Ocf, directory }),
+        Some(true) => Ok(ScriptFile { path, convention: CallingConvention::Ocf, directory }),
         Some(false) => bail!("{} is not an executable file; run chmod +x on it", path.display()),
         None => bail!("there is no OCF agent {}; install the package that provides it", path.display()),
     }
@@ -119,10 +119,10 @@ fn find_plain_script(scripts: &Scripts, class: AgentClass, agent: &str) -> Resul
 
     let mut unusable = None;
     let resource = scripts.resource_dirs.iter().filter(|_| class != AgentClass::Lsb);
-    let resource = resource.map(|directory| (directory, Convention::Heartbeat));
-    let init = scripts.init_dirs.iter().map(|directory| (directory, Convention::Lsb));
+    let resource = resource.map(|directory| (directory, CallingConvention::Heartbeat));
+    let init = scripts.init_dirs.iter().map(|directory| (directory, CallingConvention::Lsb));
     let mut search_path: Vec<_> = resource.chain(init).collect();
-    if agent == TEMPLATE {
+    if agent == TEMPLATE_SCRIPT {
         // The shipped directory is the last one of `resource_dirs`.
         search_path.sort_by_key(|(directory, _)| Some(*directory) == scripts.resource_dirs.last());
     }

@@ -3,10 +3,10 @@
 mod absent;
 mod bus;
 mod distrust;
+mod drop_ins;
 mod environment;
 mod file;
 mod find;
-mod hold;
 mod ocf;
 mod reload;
 mod role;
@@ -20,31 +20,31 @@ mod triggers;
 mod unit;
 
 pub use bus::SuspendInhibitor;
+pub use drop_ins::RELEASED_UNITS;
+pub(crate) use drop_ins::install_mount_drop_in;
 pub use environment::Scripts;
-pub use file::{Convention, ScriptFile};
-pub use hold::RELEASED_UNITS;
-pub(crate) use hold::hold_mount;
+pub use file::{CallingConvention, ScriptFile};
 pub use ocf::query_metadata;
 pub use reload::reload_action;
-pub(crate) use reload::{cannot_reload, is_run_by_ocf_agent};
+pub(crate) use reload::{is_run_by_ocf_agent, reload_unsupported_outcome};
 pub use stop::MAX_STOP_OVERRUN;
 
 use crate::cancel::Cancel;
 use crate::operation::format_duration;
 use crate::process::procfs::{self, format_list};
-use crate::process::{self, Ending, Finished, Invocation, ProcessTracker, ProcessWatch};
-use distrust::StatusDistrust;
-use hearth_types::output::{OUTPUT_SEPARATOR, REPEATED_REASON, reason_line};
+use crate::process::{self, Invocation, ProcessResult, ProcessTracker, ProcessWatch, Termination};
+use distrust::UnreliableStatus;
+use hearth_types::output::{OUTPUT_SEPARATOR, REPEATED_REASON_PREFIX, extract_failure_reason};
 use hearth_types::{OpAction, OpOutcome, OpRequest, ResourceSpec, ScriptName};
-use service::{Service, Snapshot};
-use state::Unit;
-use status::{StatusResponse, Verdict};
+use service::{SystemdService, UnitSnapshot};
+use state::UnitState;
+use status::{StatusResponse, StatusVerdict};
 use std::collections::BTreeMap;
 use std::io;
 use std::time::{Duration, Instant};
 
 /// The time that a script's process group has to exit after SIGTERM.
-const GRACE: Duration = Duration::from_secs(3);
+const SIGTERM_GRACE: Duration = Duration::from_secs(3);
 /// The OCF exit code for "not installed", which is the closest match for a missing script.
 const NOT_INSTALLED: i32 = 5;
 /// The OCF exit code for parameters that are invalid on this node.
@@ -56,7 +56,7 @@ const STATUS_ATTEMPTS: u32 = 3;
 /// The program or unit that runs a resource on this node.
 enum Agent {
     Script(ScriptFile),
-    Unit(Service),
+    Unit(SystemdService),
     /// A unit that cannot exist here, with the reason.
     NoUnit(anyhow::Error),
     /// Neither a script nor a unit, with the reason.
@@ -77,15 +77,15 @@ async fn find_agent(
         ScriptName::Ocf { .. } => None,
     };
 
-    let error = match find::find(scripts, resource) {
+    let error = match find::find_script(scripts, resource) {
         Ok(script) => return Ok(Agent::Script(script)),
         Err(error) => error,
     };
 
     if let Some(Ok(service)) = name.map(unit) {
-        let state = service.unit().await?;
+        let state = service.query_unit().await?;
         // A unit keeps running when its file is removed or masked.
-        if state.load == "loaded" || !state.is_down() {
+        if state.load_state == "loaded" || !state.is_down() {
             return Ok(Agent::Unit(service));
         }
     }
@@ -97,14 +97,17 @@ fn is_primitive(resource: &ResourceSpec) -> bool {
     !resource.id.as_str().contains("::")
 }
 
-/// Returns the arguments of a script that precede the action. Of a primitive's parameters, an init script gets none, and a
-/// script of resource.d gets the values of those that are named 1, 2 and so on.
-fn arguments(resource: &ResourceSpec, convention: Convention) -> Vec<&str> {
+/// Returns the arguments of a script that precede the action. For a crm primitive, an init script gets no arguments,
+/// and a script in resource.d gets the values of the parameters that are named 1, 2 and so on.
+fn script_arguments(resource: &ResourceSpec, convention: CallingConvention) -> Vec<&str> {
     if !is_primitive(resource) {
         return resource.args.iter().map(String::as_str).collect();
     }
-    let params =
-        resource.args.iter().filter_map(|arg| arg.split_once('=')).filter(|_| convention == Convention::Heartbeat);
+    let params = resource
+        .args
+        .iter()
+        .filter_map(|arg| arg.split_once('='))
+        .filter(|_| convention == CallingConvention::Heartbeat);
     let numbered: BTreeMap<u32, &str> = params.filter_map(|(name, value)| Some((name.parse().ok()?, value))).collect();
     numbered.into_values().collect()
 }
@@ -115,9 +118,9 @@ struct ScriptOperation<'a> {
     request: &'a OpRequest,
     script: ScriptFile,
     processes: ProcessTracker,
-    distrust: Option<StatusDistrust>,
+    distrust: Option<UnreliableStatus>,
     /// The systemd unit of an init script.
-    service: Option<Service>,
+    service: Option<SystemdService>,
 }
 
 /// Runs one operation through the resource's script or unit. `remark` receives a note for the operator about an
@@ -157,7 +160,7 @@ async fn dispatch(
     let script = match agent {
         Agent::Script(script) => script,
         Agent::Unit(service) => return unit::run(&service, request, remark).await,
-        Agent::NoUnit(error) => return Ok(unit::missing(format!("{error:#}"))),
+        Agent::NoUnit(error) => return Ok(unit::not_installed_outcome(format!("{error:#}"))),
         Agent::NoScript(error) => return absent::run(scripts, &processes, request, format!("{error:#}")).await,
     };
 
@@ -170,9 +173,9 @@ async fn dispatch(
         return operation.mask_probe_failure(role::run(&operation, cancel, remark).await).await;
     }
 
-    let service = Service::of_script(scripts, &script, request.timeout, cancel);
+    let service = SystemdService::for_init_script(scripts, &script, request.timeout, cancel);
     let mut operation = ScriptOperation { scripts, request, script, processes, distrust: None, service };
-    operation.distrust = StatusDistrust::load(&operation)?;
+    operation.distrust = UnreliableStatus::load(&operation)?;
     match request.action {
         OpAction::Probe => operation.probe(cancel).await,
         OpAction::Monitor => operation.monitor(cancel).await,
@@ -192,8 +195,10 @@ pub(crate) async fn watch_processes(scripts: &Scripts, resource: &ResourceSpec) 
         Agent::Unit(service) => service.main_processes().await.ok()?,
         Agent::Script(script) => {
             let main_processes =
-                procfs::top_level(scripts.process_tracker(&resource.id).service_processes().await.ok()?);
-            match Service::of_script(scripts, &script, timeout, &cancel).filter(|_| main_processes.is_empty()) {
+                procfs::top_level_processes(scripts.process_tracker(&resource.id).service_processes().await.ok()?);
+            match SystemdService::for_init_script(scripts, &script, timeout, &cancel)
+                .filter(|_| main_processes.is_empty())
+            {
                 Some(service) => service.main_processes().await.ok()?,
                 None => main_processes,
             }
@@ -205,21 +210,21 @@ pub(crate) async fn watch_processes(scripts: &Scripts, resource: &ResourceSpec) 
 
 impl ScriptOperation<'_> {
     /// Calls the script once with `action` as its last argument.
-    async fn invoke(&self, action: &str, timeout: Duration, cancel: &Cancel) -> Result<Finished, OpOutcome> {
+    async fn invoke(&self, action: &str, timeout: Duration, cancel: &Cancel) -> Result<ProcessResult, OpOutcome> {
         let resource = &self.request.resource;
         let mut env = self.scripts.environment(&resource.id, &self.script);
         let args = match self.script.convention {
-            Convention::Ocf => {
+            CallingConvention::Ocf => {
                 env.extend(ocf::action_environment(self, action, timeout));
                 vec![self.action_name(action).into()]
             }
-            Convention::Heartbeat | Convention::Lsb => {
-                arguments(resource, self.script.convention).into_iter().chain([action]).map(Into::into).collect()
+            CallingConvention::Heartbeat | CallingConvention::Lsb => {
+                script_arguments(resource, self.script.convention).into_iter().chain([action]).map(Into::into).collect()
             }
         };
 
         let invocation =
-            Invocation { program: self.script.path.clone(), args, env, stdin: None, timeout, grace: GRACE };
+            Invocation { program: self.script.path.clone(), args, env, stdin: None, timeout, grace: SIGTERM_GRACE };
         let finished = match action {
             // Some agents restart the service to change its role.
             "start" | "promote" | "demote" | "notify" | "migrate_from" | "reload" | "reload-agent" => {
@@ -228,19 +233,19 @@ impl ScriptOperation<'_> {
             _ => process::run(&invocation, cancel.clone()).await,
         };
 
-        let finished = finished.map_err(|error| cannot_run(&error))?;
-        match finished.ending {
-            Ending::Cancelled => Err(OpOutcome::Cancelled),
-            Ending::TimedOut { gone } => {
-                Err(OpOutcome::TimedOut { message: self.timeout_message(action, timeout, gone, &finished) })
+        let finished = finished.map_err(|error| spawn_failure_outcome(&error))?;
+        match finished.termination {
+            Termination::Cancelled => Err(OpOutcome::Cancelled),
+            Termination::TimedOut { all_exited } => {
+                Err(OpOutcome::TimedOut { message: self.timeout_message(action, timeout, all_exited, &finished) })
             }
-            Ending::Exited(_) | Ending::Signalled(_) => Ok(finished),
+            Termination::Exited(_) | Termination::Signalled(_) => Ok(finished),
         }
     }
 
     /// Sends a notification. Only OCF agents support this action.
     async fn notify(&self, cancel: &Cancel) -> OpOutcome {
-        if self.script.convention != Convention::Ocf {
+        if self.script.convention != CallingConvention::Ocf {
             return OpOutcome::Ok;
         }
         self.run_action("notify", cancel).await
@@ -249,8 +254,8 @@ impl ScriptOperation<'_> {
     /// Runs an action whose success is determined by the exit code alone.
     async fn run_action(&self, action: &str, cancel: &Cancel) -> OpOutcome {
         match self.invoke(action, self.request.timeout, cancel).await {
-            Ok(finished) if finished.ending == Ending::Exited(0) => OpOutcome::Ok,
-            Ok(finished) => self.failure_outcome(action, finished.ending, &finished),
+            Ok(finished) if finished.termination == Termination::Exited(0) => OpOutcome::Ok,
+            Ok(finished) => self.failure_outcome(action, finished.termination, &finished),
             Err(outcome) => outcome,
         }
     }
@@ -258,14 +263,14 @@ impl ScriptOperation<'_> {
     /// Returns the script's name for an action.
     fn action_name<'a>(&self, action: &'a str) -> &'a str {
         match (self.script.convention, action) {
-            (Convention::Ocf, "status") => "monitor",
+            (CallingConvention::Ocf, "status") => "monitor",
             _ => action,
         }
     }
 
     /// Infers whether the resource is running from its processes or its last operation, because its status action is
     /// unreliable.
-    async fn infer_state(&self, distrust: StatusDistrust) -> io::Result<OpOutcome> {
+    async fn infer_state(&self, distrust: UnreliableStatus) -> io::Result<OpOutcome> {
         let is_running = (distrust.started && !distrust.has_processes) || self.has_processes().await?;
         Ok(if is_running { OpOutcome::Ok } else { OpOutcome::NotRunning })
     }
@@ -285,43 +290,45 @@ impl ScriptOperation<'_> {
         };
 
         // A status that calls systemctl reports "stopped" during a restart, and when systemctl fails.
-        let is_running = |unit: &Unit| unit.is_running_service() || (unit.has_job && unit.has_run);
+        let is_running = |unit: &UnitState| unit.is_running_service() || (unit.has_job && unit.has_been_active);
         let is_running = outcome == OpOutcome::Ok || snapshot.all().any(is_running);
         service.adopt(&snapshot.unit, is_running).await?;
         if is_running {
             return Ok(OpOutcome::Ok);
         }
 
-        let leftovers = snapshot.all().map(Unit::leftovers).collect::<io::Result<Vec<_>>>()?.concat();
+        let leftovers = snapshot.all().map(UnitState::leftover_processes).collect::<io::Result<Vec<_>>>()?.concat();
         Ok(self.stopped_outcome(&leftovers))
     }
 
     /// Returns whether the resource is running, by the script's status and by the processes that exist.
     async fn probe_status(&self, cancel: &Cancel) -> io::Result<OpOutcome> {
         let response = match self.query_status(self.request.timeout, cancel).await {
-            Ok((response, _)) if response.verdict == Verdict::Running => response,
-            Ok((response, finished)) if response.verdict == Verdict::Unknown => {
-                return Ok(self.failure_outcome("status", finished.ending, &finished));
+            Ok((response, _)) if response.verdict == StatusVerdict::Running => response,
+            Ok((response, finished)) if response.verdict == StatusVerdict::Unknown => {
+                return Ok(self.failure_outcome("status", finished.termination, &finished));
             }
             Ok(_) => return Ok(self.stopped_outcome(&self.processes.cgroup_members().await?)),
             Err(outcome) => return Ok(outcome),
         };
 
-        if self.script.convention == Convention::Ocf || self.has_processes().await.unwrap_or(true) {
+        if self.script.convention == CallingConvention::Ocf || self.has_processes().await.unwrap_or(true) {
             return Ok(OpOutcome::Ok);
         }
-        // The script may exit with 0 and no output in every case. Nothing here has started the service, and a stop on
-        // such weak evidence could disrupt it on its real owner.
-        let unproven =
-            self.script.convention == Convention::Lsb && response.is_silent() && !self.has_similar_process().await?;
+        // Some scripts always exit with 0 and print nothing, so such a status alone does not prove that the service is
+        // running. This node has not started the service, and a needless stop could disrupt it on its real owner.
+        let unproven = self.script.convention == CallingConvention::Lsb
+            && response.is_silent()
+            && !self.has_similar_process().await?;
         Ok(if unproven || self.is_masked().await? { OpOutcome::NotRunning } else { OpOutcome::Ok })
     }
 
     /// Turns a probe that failed because the resource cannot run on this node into "stopped", unless the resource has processes.
     async fn mask_probe_failure(&self, outcome: OpOutcome) -> io::Result<OpOutcome> {
         let is_probe = self.request.action == OpAction::Probe;
-        let cannot_run_here =
-            |code| code == NOT_INSTALLED || (code == INVALID_PARAMETERS && self.script.convention == Convention::Ocf);
+        let cannot_run_here = |code| {
+            code == NOT_INSTALLED || (code == INVALID_PARAMETERS && self.script.convention == CallingConvention::Ocf)
+        };
         Ok(match outcome {
             OpOutcome::Failed { code: Some(code), message } if is_probe && cannot_run_here(code) => {
                 if self.has_processes().await? {
@@ -336,7 +343,7 @@ impl ScriptOperation<'_> {
     }
 
     /// Returns the outcome of a probe whose status did not report "running", given the processes that remain.
-    fn stopped_outcome(&self, remaining: &[procfs::Stat]) -> OpOutcome {
+    fn stopped_outcome(&self, remaining: &[procfs::ProcessStat]) -> OpOutcome {
         if remaining.is_empty() {
             return OpOutcome::NotRunning;
         }
@@ -350,11 +357,11 @@ impl ScriptOperation<'_> {
 
     /// Returns true if the resource has processes, or its systemd unit is not down.
     async fn has_processes(&self) -> io::Result<bool> {
-        if !self.processes.cgroup_members().await?.is_empty() || !self.processes.alive().await?.is_empty() {
+        if !self.processes.cgroup_members().await?.is_empty() || !self.processes.live_processes().await?.is_empty() {
             return Ok(true);
         }
         match &self.service {
-            Some(service) => Ok(!service.unit().await?.is_down()),
+            Some(service) => Ok(!service.query_unit().await?.is_down()),
             None => Ok(false),
         }
     }
@@ -363,15 +370,15 @@ impl ScriptOperation<'_> {
     /// pid file of that name.
     async fn has_similar_process(&self) -> io::Result<bool> {
         let agent = self.request.resource.agent.clone();
-        procfs::in_background(move || procfs::is_running_by_name(&agent)).await
+        procfs::scan_in_background(move || procfs::is_running_by_name(&agent)).await
     }
 
     /// Returns true if the unit is masked and down. systemd then starts nothing, although the init script reports
     /// success.
     async fn is_masked(&self) -> io::Result<bool> {
         let Some(service) = &self.service else { return Ok(false) };
-        let unit = service.unit().await?;
-        Ok(unit.load == "masked" && unit.is_down())
+        let unit = service.query_unit().await?;
+        Ok(unit.load_state == "masked" && unit.is_down())
     }
 
     fn status_command(&self) -> String {
@@ -386,7 +393,7 @@ impl ScriptOperation<'_> {
             let started_at = state::monotonic_now();
             let outcome = match self.distrust {
                 Some(distrust) => self.infer_state(distrust).await?,
-                None => self.status(timeout, cancel).await,
+                None => self.status_outcome(timeout, cancel).await,
             };
 
             let Some(service) = &self.service else { return Ok(outcome) };
@@ -410,20 +417,20 @@ impl ScriptOperation<'_> {
 
     /// Describes a failed part of the script's unit, if no other part is active. A unit that only starts others, as Debian's
     /// postgresql.service, stays active when they fail.
-    fn describe_failed_part(&self, Snapshot { unit, parts }: &Snapshot) -> Option<String> {
-        let has_no_active_part = unit.is_active() && !parts.iter().any(Unit::is_active);
+    fn describe_failed_part(&self, UnitSnapshot { unit, parts }: &UnitSnapshot) -> Option<String> {
+        let has_no_active_part = unit.is_active() && !parts.iter().any(UnitState::is_active);
         let part = parts.iter().find(|part| has_no_active_part && part.state == "failed" && !part.has_job)?;
         Some(format!("{}, which {} starts, {}", part.name, self.request.resource.agent, part.describe_exit()))
     }
 
     /// Returns whether the resource is running, by the script's status alone.
-    async fn status(&self, timeout: Duration, cancel: &Cancel) -> OpOutcome {
+    async fn status_outcome(&self, timeout: Duration, cancel: &Cancel) -> OpOutcome {
         match self.query_status(timeout, cancel).await {
             Ok((response, finished)) => match response.verdict {
-                Verdict::Running => OpOutcome::Ok,
-                Verdict::Stopped | Verdict::Unclear => self.not_running_outcome(&finished),
+                StatusVerdict::Running => OpOutcome::Ok,
+                StatusVerdict::Stopped | StatusVerdict::Unclear => self.not_running_outcome(&finished),
                 // A status call that was killed or could not check proves nothing about the resource.
-                Verdict::Unknown => self.failure_outcome("status", finished.ending, &finished),
+                StatusVerdict::Unknown => self.failure_outcome("status", finished.termination, &finished),
             },
             Err(outcome) => outcome,
         }
@@ -431,7 +438,7 @@ impl ScriptOperation<'_> {
 
     /// Returns the outcome for a stopped resource. A monitor includes the OCF agent's exit reason, which tells the
     /// operator why the service died.
-    fn not_running_outcome(&self, finished: &Finished) -> OpOutcome {
+    fn not_running_outcome(&self, finished: &ProcessResult) -> OpOutcome {
         let reason = ocf::exit_reason(&finished.output).filter(|_| self.request.action == OpAction::Monitor);
         match reason {
             Some(reason) => OpOutcome::Failed {
@@ -442,28 +449,32 @@ impl ScriptOperation<'_> {
         }
     }
 
-    async fn query_status(&self, timeout: Duration, cancel: &Cancel) -> Result<(StatusResponse, Finished), OpOutcome> {
+    async fn query_status(
+        &self,
+        timeout: Duration,
+        cancel: &Cancel,
+    ) -> Result<(StatusResponse, ProcessResult), OpOutcome> {
         let finished = self.invoke("status", timeout, cancel).await?;
         Ok((StatusResponse::new(self.script.convention, &finished), finished))
     }
 
     /// Returns the outcome of a stop action that ran to completion.
-    fn stop_outcome(&self, finished: &Finished) -> OpOutcome {
-        match finished.ending {
-            Ending::Exited(0) => OpOutcome::Ok,
+    fn stop_outcome(&self, finished: &ProcessResult) -> OpOutcome {
+        match finished.termination {
+            Termination::Exited(0) => OpOutcome::Ok,
             ending => self.failure_outcome("stop", ending, finished),
         }
     }
 
-    fn failure_outcome(&self, action: &str, ending: Ending, finished: &Finished) -> OpOutcome {
+    fn failure_outcome(&self, action: &str, ending: Termination, finished: &ProcessResult) -> OpOutcome {
         let (code, termination) = match ending {
-            Ending::Exited(code) => (Some(code), format!("exited with {code}")),
-            Ending::Signalled(signal) => (None, format!("was killed by signal {signal}")),
-            Ending::TimedOut { .. } | Ending::Cancelled => (None, "did not finish".to_string()),
+            Termination::Exited(code) => (Some(code), format!("exited with {code}")),
+            Termination::Signalled(signal) => (None, format!("was killed by signal {signal}")),
+            Termination::TimedOut { .. } | Termination::Cancelled => (None, "did not finish".to_string()),
         };
 
         let message = match self.script.convention {
-            Convention::Ocf => ocf::failure_message(
+            CallingConvention::Ocf => ocf::failure_message(
                 &self.request.resource.agent,
                 self.action_name(action),
                 code,
@@ -475,7 +486,7 @@ impl ScriptOperation<'_> {
         OpOutcome::Failed { code, message }
     }
 
-    fn timeout_message(&self, action: &str, timeout: Duration, gone: bool, finished: &Finished) -> String {
+    fn timeout_message(&self, action: &str, timeout: Duration, gone: bool, finished: &ProcessResult) -> String {
         let cleanup = match gone {
             true => "its process group was killed",
             false => "its process group was sent SIGKILL, but one process is stuck in the kernel",
@@ -489,24 +500,25 @@ impl ScriptOperation<'_> {
     }
 }
 
-/// Returns a script's output as the end of a message. The cluster state keeps only the end of a long message, so a reason that
-/// is further up is repeated there.
+/// Formats a script's output as the suffix of a message. The cluster state keeps only the end of a long message. If the
+/// failure reason appears earlier in the output, it is therefore repeated at the end.
 fn output_suffix(output: &str) -> String {
-    const ALWAYS_KEPT: usize = 400;
+    const KEPT_TAIL_BYTES: usize = 400;
     if output.is_empty() {
         return "; it printed no output".to_string();
     }
-    let reason = reason_line(output);
-    let is_kept = output.rfind(&reason).map_or(output.len(), |index| output.len() - index) <= ALWAYS_KEPT;
+    let reason = extract_failure_reason(output);
+    let is_kept = output.rfind(&reason).map_or(output.len(), |index| output.len() - index) <= KEPT_TAIL_BYTES;
     if is_kept {
         format!("{OUTPUT_SEPARATOR}{output}")
     } else {
-        format!("{OUTPUT_SEPARATOR}{output}\n{REPEATED_REASON}{reason}")
+        format!("{OUTPUT_SEPARATOR}{output}\n{REPEATED_REASON_PREFIX}{reason}")
     }
 }
 
-/// Returns the outcome for a script that could not be started. A lack of memory, processes or descriptors is not "not installed".
-fn cannot_run(error: &process::SpawnError) -> OpOutcome {
+/// Returns the outcome for a script that could not be spawned. A lack of memory, processes or file descriptors is
+/// reported as a generic failure, not as "not installed".
+fn spawn_failure_outcome(error: &process::SpawnError) -> OpOutcome {
     let (code, hint) = match error.cause.raw_os_error() {
         Some(libc::ENOEXEC) => (Some(NOT_INSTALLED), "; its first line must name its interpreter, as #!/bin/sh does"),
         Some(libc::ENOENT) => (Some(NOT_INSTALLED), "; the interpreter that its first line names is not installed"),

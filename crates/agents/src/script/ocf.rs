@@ -1,12 +1,12 @@
 //! OCF agents: their environment and metadata, and the meaning of their exit codes and output.
 
-use super::file::{Convention, ScriptFile};
-use super::{GRACE, ScriptOperation, Scripts};
+use super::file::{CallingConvention, ScriptFile};
+use super::{SIGTERM_GRACE, ScriptOperation, Scripts};
 use crate::cancel::Cancel;
 use crate::hash::stable_hash;
 use crate::metadata::AgentMetadata;
 use crate::operation::format_duration;
-use crate::process::{self, Ending, Invocation, reason};
+use crate::process::{self, Invocation, Termination, reason};
 use anyhow::{Result, bail};
 use hearth_types::{Instance, OpAction, OpRequest, OpTimeouts, meta_variable};
 use std::collections::BTreeMap;
@@ -28,7 +28,7 @@ const CRM_FEATURE_SET: &str = "3.16.1";
 const CHECK_LEVEL: &str = "OCF_CHECK_LEVEL";
 
 /// Returns the meaning of an exit code that indicates an error.
-fn meaning(code: i32) -> Option<&'static str> {
+fn exit_code_meaning(code: i32) -> Option<&'static str> {
     Some(match code {
         2 => "invalid arguments",
         3 => "action not implemented",
@@ -53,7 +53,7 @@ pub(super) fn exit_reason(output: &str) -> Option<&str> {
 pub(super) fn failure_message(agent: &str, action: &str, code: Option<i32>, termination: &str, output: &str) -> String {
     let logged = || Some(reason::extract_reason(output)).filter(|text| !text.is_empty());
     let reason = exit_reason(output).map(str::to_owned).or_else(logged);
-    let meaning = code.and_then(meaning).map(|text| format!(" ({text})")).unwrap_or_default();
+    let meaning = code.and_then(exit_code_meaning).map(|text| format!(" ({text})")).unwrap_or_default();
     let reason = reason.map(|text| format!(": {text}")).unwrap_or_default();
     format!("{agent} {action} {termination}{meaning}{reason}")
 }
@@ -139,7 +139,7 @@ pub(super) async fn extend_timeout(scripts: &Scripts, request: &OpRequest, scrip
         OpAction::MigrateFrom => (default.start, "migrate_from"),
         OpAction::Reload => (default.start, "reload-agent"),
     };
-    if script.convention != Convention::Ocf || request.timeout != default {
+    if script.convention != CallingConvention::Ocf || request.timeout != default {
         return None;
     }
 
@@ -182,10 +182,10 @@ pub(super) async fn cached_metadata(scripts: &Scripts, path: &Path) -> Option<Ar
 pub async fn query_metadata(scripts: &Scripts, path: &Path) -> Result<AgentMetadata> {
     let env = scripts.base_environment().into_iter().map(|(name, value)| (name.into(), value)).collect();
     let (program, args) = (path.to_owned(), vec!["meta-data".into()]);
-    let invocation = Invocation { program, args, env, stdin: None, timeout: METADATA_TIMEOUT, grace: GRACE };
+    let invocation = Invocation { program, args, env, stdin: None, timeout: METADATA_TIMEOUT, grace: SIGTERM_GRACE };
     let finished = process::run(&invocation, Cancel::never()).await?;
-    match finished.ending {
-        Ending::Exited(_) => AgentMetadata::parse(&finished.stdout),
+    match finished.termination {
+        Termination::Exited(_) => AgentMetadata::parse(&finished.stdout),
         _ => bail!("the agent did not print its metadata within {}", format_duration(METADATA_TIMEOUT)),
     }
 }

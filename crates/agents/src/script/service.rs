@@ -3,86 +3,87 @@
 //! Init scripts have such a unit too: on many systems `/etc/init.d/NAME start` only starts `NAME.service`. The script can return
 //! while related units are still stopping, each by a job of its own.
 
-use super::bus::Job;
-use super::state::Unit;
-use super::systemd::Control;
-use super::{ScriptFile, Scripts, hold, triggers};
+use super::bus::UnitJob;
+use super::state::UnitState;
+use super::systemd::SystemdClient;
+use super::{ScriptFile, Scripts, drop_ins, triggers};
 use crate::cancel::Cancel;
-use crate::process::procfs::{self, Stat};
-use crate::process::{Ending, Finished};
+use crate::process::procfs::{self, ProcessStat};
+use crate::process::{ProcessResult, Termination};
 use hearth_types::OpRequest;
-use hearth_types::output::reason_line;
+use hearth_types::output::extract_failure_reason;
 use nix::sys::signal::Signal;
 use std::io;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-/// Number of steps for which the relations that propagate a stop are followed.
-const DEPTH: usize = 4;
-/// Time between two checks whether a stop is waiting for hearthd.
+/// The maximum number of dependency levels that are followed to find the units that stop with a unit.
+const MAX_STOP_PROPAGATION_DEPTH: usize = 4;
+/// The interval between two checks of whether a systemd stop job is waiting for hearthd.
 const UNBLOCK_INTERVAL: Duration = Duration::from_millis(500);
 /// Time that systemd has to send a signal.
 const SIGNAL_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The unit behind a resource.
-pub(super) struct Service {
-    pub control: Control,
+/// The systemd unit that runs a resource.
+pub(super) struct SystemdService {
+    pub control: SystemdClient,
     /// The name in the configuration, which may be an alias.
     pub name: String,
 }
 
-/// The state of a unit and of its [parts](Unit::parts).
-pub(super) struct Snapshot {
-    pub unit: Unit,
-    pub parts: Vec<Unit>,
+/// The state of a systemd unit and of its [parts](UnitState::parts).
+pub(super) struct UnitSnapshot {
+    pub unit: UnitState,
+    pub parts: Vec<UnitState>,
 }
 
-impl Snapshot {
+impl UnitSnapshot {
     /// Returns the unit, then its parts.
-    pub(super) fn all(&self) -> impl Iterator<Item = &Unit> {
+    pub(super) fn all(&self) -> impl Iterator<Item = &UnitState> {
         std::iter::once(&self.unit).chain(&self.parts)
     }
 }
 
-impl Service {
+impl SystemdService {
     /// Returns the unit that systemd generates from an init script or uses in its place, or `None` for any other
     /// script.
-    pub(super) fn of_script(
+    pub(super) fn for_init_script(
         scripts: &Scripts,
         script_file: &ScriptFile,
         timeout: Duration,
         cancel: &Cancel,
-    ) -> Option<Service> {
-        let control = Control::new(scripts, timeout, cancel)?;
+    ) -> Option<SystemdService> {
+        let control = SystemdClient::new(scripts, timeout, cancel)?;
         let script = script_file.path.canonicalize().ok()?;
         let is_init = scripts.init_dirs.iter().any(|dir| dir.canonicalize().is_ok_and(|dir| script.starts_with(dir)));
         let name = script_file.path.file_name().filter(|_| is_init)?.to_str()?;
-        Some(Service { control, name: format!("{}.service", name.strip_suffix(".sh").unwrap_or(name)) })
+        Some(SystemdService { control, name: format!("{}.service", name.strip_suffix(".sh").unwrap_or(name)) })
     }
 
-    pub(super) async fn unit(&self) -> io::Result<Unit> {
-        self.control.show_one(&self.name).await
+    pub(super) async fn query_unit(&self) -> io::Result<UnitState> {
+        self.control.query_unit(&self.name).await
     }
 
-    /// Returns the line that best explains a failed start, from what the unit's processes have logged since `began`.
+    /// Returns the journal line that best explains a failed start, from what the unit's processes have logged since
+    /// `started_at`.
     pub(super) async fn logged_reason(&self, started_at: SystemTime) -> Option<String> {
-        let unit = format!("_SYSTEMD_UNIT={}", self.unit().await.ok()?.name);
+        let unit = format!("_SYSTEMD_UNIT={}", self.query_unit().await.ok()?.name);
         let since = started_at.duration_since(UNIX_EPOCH).ok()?;
         let since = format!("--since=@{}.{:06}", since.as_secs(), since.subsec_micros());
-        let log = self.control.journal(&["--quiet", "--output=cat", "--lines=50", &since, &unit]).await;
-        Some(reason_line(&log)).filter(|reason| !reason.is_empty())
+        let log = self.control.read_journal(&["--quiet", "--output=cat", "--lines=50", &since, &unit]).await;
+        Some(extract_failure_reason(&log)).filter(|reason| !reason.is_empty())
     }
 
-    pub(super) async fn snapshot(&self) -> io::Result<Snapshot> {
-        let unit = self.unit().await?;
-        let parts = self.control.show(&unit.parts()).await?;
-        Ok(Snapshot { unit, parts })
+    pub(super) async fn snapshot(&self) -> io::Result<UnitSnapshot> {
+        let unit = self.query_unit().await?;
+        let parts = self.control.query_units(&unit.parts()).await?;
+        Ok(UnitSnapshot { unit, parts })
     }
 
     /// Returns the state for a monitor, after waiting for a restart that an operator or a package has requested.
     ///
     /// Returns `None` if the restart is still in progress after half of the monitor's timeout. A restart has not failed
     /// until it takes longer than the resource's stop and start timeouts together.
-    pub(super) async fn snapshot_after_restart(&self, monitor: &OpRequest) -> io::Result<Option<Snapshot>> {
+    pub(super) async fn snapshot_after_restart(&self, monitor: &OpRequest) -> io::Result<Option<UnitSnapshot>> {
         let limit = monitor.resource.timeouts.stop + monitor.resource.timeouts.start;
         let mut backoff = self.control.backoff();
         loop {
@@ -98,39 +99,40 @@ impl Service {
     }
 
     /// Takes control of the unit after a probe: installs the drop-ins and, unless it is running, stops its triggers.
-    pub(super) async fn adopt(&self, unit: &Unit, is_running: bool) -> io::Result<()> {
+    pub(super) async fn adopt(&self, unit: &UnitState, is_running: bool) -> io::Result<()> {
         if is_running {
-            hold::release(&self.control, unit);
+            drop_ins::release_boot_hold(&self.control, unit);
         } else {
             triggers::stop(&self.control, unit).await?;
         }
-        hold::hold(&self.control, unit).await;
+        drop_ins::install_for_unit(&self.control, unit).await;
         Ok(())
     }
 
-    /// Installs the drop-ins, lifts the hold from boot, and starts the triggers that were stopped.
+    /// Prepares the unit for a start: installs the drop-ins, lifts the hold that `hearth-generator` set at boot, and
+    /// starts the trigger units that were stopped.
     pub(super) async fn prepare_start(&self) -> io::Result<()> {
-        let unit = self.unit().await?;
-        hold::hold(&self.control, &unit).await;
-        hold::release(&self.control, &unit);
+        let unit = self.query_unit().await?;
+        drop_ins::install_for_unit(&self.control, &unit).await;
+        drop_ins::release_boot_hold(&self.control, &unit);
         triggers::start(&self.control, &unit).await;
         Ok(())
     }
 
     /// Returns the processes of the unit and its parts whose parent is not among them.
-    pub(super) async fn main_processes(&self) -> io::Result<Vec<Stat>> {
-        processes(self.snapshot().await?.all()).map(procfs::top_level)
+    pub(super) async fn main_processes(&self) -> io::Result<Vec<ProcessStat>> {
+        unit_processes(self.snapshot().await?.all()).map(procfs::top_level_processes)
     }
 
     /// Returns the unit, whose state is `unit`, and all units that stop with it.
-    pub(super) async fn stop_set(&self, unit: &Unit) -> io::Result<StopSet<'_>> {
-        let (mut names, mut next) = (vec![unit.name.clone()], unit.stops.clone());
-        for _ in 0..DEPTH {
+    pub(super) async fn stop_set(&self, unit: &UnitState) -> io::Result<StopSet<'_>> {
+        let (mut names, mut next) = (vec![unit.name.clone()], unit.stopped_with.clone());
+        for _ in 0..MAX_STOP_PROPAGATION_DEPTH {
             next.sort();
             next.dedup();
             next.retain(|name| !names.contains(name));
             names.extend(next.clone());
-            next = self.control.show(&next).await?.into_iter().flat_map(|unit| unit.stops).collect();
+            next = self.control.query_units(&next).await?.into_iter().flat_map(|unit| unit.stopped_with).collect();
         }
 
         let unit_and_parts = unit.parts().into_iter().chain([unit.name.as_str()]).map(str::to_owned).collect();
@@ -140,7 +142,7 @@ impl Service {
 
 /// A unit and all units that stop with it.
 pub(super) struct StopSet<'a> {
-    control: &'a Control,
+    control: &'a SystemdClient,
     names: Vec<String>,
     /// The unit and its parts.
     unit_and_parts: Vec<String>,
@@ -148,16 +150,20 @@ pub(super) struct StopSet<'a> {
 
 impl StopSet<'_> {
     /// Returns the state of each unit; the first is that of the resource.
-    pub(super) async fn show(&self) -> io::Result<Vec<Unit>> {
-        self.control.show(&self.names).await
+    pub(super) async fn query_units(&self) -> io::Result<Vec<UnitState>> {
+        self.control.query_units(&self.names).await
     }
 
-    /// Returns the units that have not stopped, and the processes that stopped units have left. The resource's unit and its parts
-    /// count while `is_active` holds; the others only while they are changing.
-    pub(super) async fn remaining(&self, is_active: fn(&Unit) -> bool) -> io::Result<(Vec<String>, Vec<Stat>)> {
+    /// Returns the units that have not stopped, and the processes that stopped units have left behind. A unit counts as
+    /// not stopped while it is changing state. The resource's own unit and its parts also count while `is_active`
+    /// returns true.
+    pub(super) async fn remaining_units_and_processes(
+        &self,
+        is_active: fn(&UnitState) -> bool,
+    ) -> io::Result<(Vec<String>, Vec<ProcessStat>)> {
         let (mut names, mut leftovers) = (Vec::new(), Vec::new());
-        for unit in self.show().await? {
-            leftovers.extend(unit.leftovers()?);
+        for unit in self.query_units().await? {
+            leftovers.extend(unit.leftover_processes()?);
             if unit.is_changing() || (self.unit_and_parts.contains(&unit.name) && is_active(&unit)) {
                 names.push(unit.name);
             }
@@ -167,12 +173,14 @@ impl StopSet<'_> {
 
     /// Returns true if a normal stop job could wait for hearthd to exit, while hearthd waits for that job.
     pub(super) async fn would_deadlock(&self) -> io::Result<bool> {
-        Ok(self.control.is_shutting_down().await || self.control.show_one(hold::DAEMON).await?.is_changing())
+        Ok(self.control.is_shutting_down().await || self.control.query_unit(drop_ins::DAEMON_UNIT).await?.is_changing())
     }
 
-    /// Runs a stop, and meanwhile pushes through the stop jobs that would wait for hearthd. A script queues such a job with a plain
-    /// `systemctl stop`, even for a unit that has stopped; and a shutdown can begin in the middle of any stop.
-    pub(super) async fn unblocking<T>(&self, stop: impl Future<Output = T>) -> T {
+    /// Runs `stop`, and meanwhile forces any systemd stop jobs that would otherwise wait for hearthd to exit.
+    ///
+    /// A script queues such a job with a plain `systemctl stop`, even for a unit that has already stopped. A system
+    /// shutdown can also begin in the middle of any stop.
+    pub(super) async fn with_deadlock_prevention<T>(&self, stop: impl Future<Output = T>) -> T {
         let unblock = async {
             loop {
                 tokio::time::sleep(UNBLOCK_INTERVAL).await;
@@ -190,27 +198,28 @@ impl StopSet<'_> {
 
     /// Stops the units without waiting for other jobs, in the order that systemd would use. Returns the result of the last job; a
     /// timeout or a cancellation ends the sequence.
-    pub(super) async fn stop_now(&self) -> io::Result<Finished> {
-        let mut pending = self.show().await?;
+    pub(super) async fn stop_now(&self) -> io::Result<ProcessResult> {
+        let mut pending = self.query_units().await?;
         pending.retain(|unit| !unit.is_down() || unit.has_job);
 
-        let mut last = Finished { ending: Ending::Exited(0), stdout: String::new(), output: String::new() };
-        while !pending.is_empty() && matches!(last.ending, Ending::Exited(_)) {
-            let is_needed = |unit: &Unit| pending.iter().any(|other| other.after.contains(&unit.name));
-            let (mut later, mut now): (Vec<Unit>, Vec<Unit>) = pending.iter().cloned().partition(is_needed);
+        let mut last =
+            ProcessResult { termination: Termination::Exited(0), stdout: String::new(), output: String::new() };
+        while !pending.is_empty() && matches!(last.termination, Termination::Exited(_)) {
+            let is_needed = |unit: &UnitState| pending.iter().any(|other| other.after.contains(&unit.name));
+            let (mut later, mut now): (Vec<UnitState>, Vec<UnitState>) = pending.iter().cloned().partition(is_needed);
             if now.is_empty() {
                 // The units are ordered in a cycle.
                 std::mem::swap(&mut now, &mut later);
             }
             let names: Vec<&str> = now.iter().map(|unit| unit.name.as_str()).collect();
-            last = self.control.run_job(Job::StopNow, &names, self.control.time_left()).await?;
+            last = self.control.run_job(UnitJob::StopNow, &names, self.control.time_left()).await?;
             pending = later;
         }
         Ok(last)
     }
 
     /// Sends a signal to all processes of the named units. A failure is logged; the caller queries the units afterwards.
-    pub(super) async fn signal(&self, names: &[String], signal: Signal) {
+    pub(super) async fn signal_units(&self, names: &[String], signal: Signal) {
         let mut arguments = vec!["kill", "--signal", signal.as_str()];
         arguments.extend(names.iter().map(String::as_str));
         if let Err(error) = self.control.systemctl(&arguments, SIGNAL_TIMEOUT).await {
@@ -220,6 +229,6 @@ impl StopSet<'_> {
 }
 
 /// Returns the processes of all the units.
-pub(super) fn processes<'a>(units: impl IntoIterator<Item = &'a Unit>) -> io::Result<Vec<Stat>> {
-    Ok(units.into_iter().map(Unit::processes).collect::<io::Result<Vec<Vec<Stat>>>>()?.concat())
+pub(super) fn unit_processes<'a>(units: impl IntoIterator<Item = &'a UnitState>) -> io::Result<Vec<ProcessStat>> {
+    Ok(units.into_iter().map(UnitState::processes).collect::<io::Result<Vec<Vec<ProcessStat>>>>()?.concat())
 }

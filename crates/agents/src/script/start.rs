@@ -1,18 +1,19 @@
 //! Starts a script resource, and verifies that the service is running afterwards.
 
 use super::ScriptOperation;
-use super::distrust::StatusDistrust;
-use super::file::Convention;
-use super::status::Verdict;
+use super::distrust::UnreliableStatus;
+use super::file::CallingConvention;
+use super::status::StatusVerdict;
 use crate::cancel::Cancel;
-use crate::process::{Ending, Finished};
+use crate::process::{ProcessResult, Termination};
 use hearth_types::OpOutcome;
 use std::io;
 use std::time::{Duration, Instant, SystemTime};
 
 /// The time that the status may take to report "running" after a successful start.
 const STATUS_DELAY: Duration = Duration::from_secs(3);
-/// The same delay if the service has processes. A database may have to replay its journal first.
+/// The time that the status may take to report "running" after a start, if the service has processes. A database may
+/// have to replay its journal first.
 const STATUS_DELAY_WITH_PROCESSES: Duration = Duration::from_secs(15);
 /// The time for which a status is polled that reports neither "running" nor "stopped".
 const UNCLEAR_STATUS_DELAY: Duration = Duration::from_millis(500);
@@ -22,7 +23,7 @@ const INITIAL_BACKOFF: Duration = Duration::from_millis(50);
 const MASKED_REMEDY: &str = "its systemd unit is masked. Run `systemctl unmask`; `systemctl disable` is enough to keep it \
     from starting at boot";
 /// The exit codes of a shell that cannot run a script.
-const CANNOT_RUN: std::ops::RangeInclusive<i32> = 126..=127;
+const SHELL_CANNOT_RUN_CODES: std::ops::RangeInclusive<i32> = 126..=127;
 
 /// Runs the script's start action. The start fails if both the status and the absence of processes show that the
 /// service is not running afterwards.
@@ -36,9 +37,9 @@ pub(super) async fn run(
 
     let distrusted = operation.distrust.is_some();
     let mut was_reported_running = false;
-    if operation.script.convention == Convention::Heartbeat || distrusted {
+    if operation.script.convention == CallingConvention::Heartbeat || distrusted {
         // As in Heartbeat, a service that is reported as running is not started again. Old scripts rely on that.
-        match operation.status(remaining(), cancel).await {
+        match operation.status_outcome(remaining(), cancel).await {
             OpOutcome::Ok if distrusted => was_reported_running = true,
             OpOutcome::NotRunning | OpOutcome::Failed { .. } => {}
             other => return Ok(other),
@@ -54,24 +55,24 @@ pub(super) async fn run(
         Ok(finished) => finished,
         Err(outcome) => return Ok(outcome),
     };
-    match finished.ending {
-        Ending::Exited(0) => {}
+    match finished.termination {
+        Termination::Exited(0) => {}
         // A status call executes the script without the wrapper shell, so the kernel reports the exact reason.
-        Ending::Exited(code) if CANNOT_RUN.contains(&code) => {
+        Termination::Exited(code) if SHELL_CANNOT_RUN_CODES.contains(&code) => {
             match operation.invoke("status", remaining(), cancel).await {
                 Err(outcome @ OpOutcome::Failed { .. }) => return Ok(outcome),
-                _ => return Ok(operation.failure_outcome("start", finished.ending, &finished)),
+                _ => return Ok(operation.failure_outcome("start", finished.termination, &finished)),
             }
         }
         _ => return Ok(explain_failure(operation, started_at, &finished).await),
     }
 
-    *remark = warnings(&finished.output);
+    *remark = extract_warnings(&finished.output);
     if let Some(warning) = &remark {
         tracing::warn!(resource = %operation.request.resource.id, "the start action printed a warning: {warning}");
     }
 
-    if operation.script.convention == Convention::Ocf {
+    if operation.script.convention == CallingConvention::Ocf {
         // An OCF agent returns only when its service is running.
         return Ok(OpOutcome::Ok);
     }
@@ -85,8 +86,12 @@ pub(super) async fn run(
 }
 
 /// Returns the outcome of a failed start. An init script that only calls systemd does not know the reason, but the journal does.
-async fn explain_failure(operation: &ScriptOperation<'_>, started_at: SystemTime, finished: &Finished) -> OpOutcome {
-    let outcome = operation.failure_outcome("start", finished.ending, finished);
+async fn explain_failure(
+    operation: &ScriptOperation<'_>,
+    started_at: SystemTime,
+    finished: &ProcessResult,
+) -> OpOutcome {
+    let outcome = operation.failure_outcome("start", finished.termination, finished);
     if let (OpOutcome::Failed { code, .. }, Some(service)) = (&outcome, &operation.service)
         && let Some(reason) = Box::pin(service.logged_reason(started_at)).await
     {
@@ -98,7 +103,7 @@ async fn explain_failure(operation: &ScriptOperation<'_>, started_at: SystemTime
 /// Records that the service is started, and that its status reports "running" in every case.
 async fn distrust_running_status(operation: &ScriptOperation<'_>, reason: &str) -> io::Result<()> {
     let has_processes = operation.has_processes().await?;
-    StatusDistrust { started: true, has_processes, always_running: true }.save(operation, reason);
+    UnreliableStatus { started: true, has_processes, always_running: true }.save(operation, reason);
     Ok(())
 }
 
@@ -121,17 +126,17 @@ async fn verify_start(operation: &ScriptOperation<'_>, deadline: Instant, cancel
             }
         };
 
-        if response.verdict == Verdict::Running {
+        if response.verdict == StatusVerdict::Running {
             if let Some(service) = &operation.service
                 && let Some(message) = operation.describe_failed_part(&service.snapshot().await?)
             {
-                return Ok(start_had_no_effect(&message));
+                return Ok(ineffective_start_outcome(&message));
             }
             if !operation.has_processes().await? {
                 if operation.is_masked().await? {
-                    return Ok(start_had_no_effect(MASKED_REMEDY));
+                    return Ok(ineffective_start_outcome(MASKED_REMEDY));
                 }
-                if operation.script.convention == Convention::Lsb && response.is_silent() {
+                if operation.script.convention == CallingConvention::Lsb && response.is_silent() {
                     distrust_running_status(
                         operation,
                         "it exits with 0 without output, and nothing shows that the service is running",
@@ -140,21 +145,21 @@ async fn verify_start(operation: &ScriptOperation<'_>, deadline: Instant, cancel
                     return Ok(OpOutcome::Ok);
                 }
             }
-            StatusDistrust::clear(operation);
+            UnreliableStatus::clear(operation);
             return Ok(OpOutcome::Ok);
         }
 
         let has_processes = operation.has_processes().await?;
         let limit = match (response.verdict, has_processes) {
             _ if operation.distrust.is_some() => Duration::ZERO,
-            (Verdict::Stopped, true) => STATUS_DELAY_WITH_PROCESSES,
-            (Verdict::Stopped, false) => STATUS_DELAY,
+            (StatusVerdict::Stopped, true) => STATUS_DELAY_WITH_PROCESSES,
+            (StatusVerdict::Stopped, false) => STATUS_DELAY,
             _ => UNCLEAR_STATUS_DELAY,
         };
         if started_at.elapsed() >= limit || remaining <= backoff * 2 {
-            let report = format!("reported {}", response.quoted());
+            let report = format!("reported {}", response.quoted_output());
             return Ok(match (response.verdict, has_processes) {
-                (Verdict::Stopped, false) => start_had_no_effect(&format!(
+                (StatusVerdict::Stopped, false) => ineffective_start_outcome(&format!(
                     "{} {report}, and the service has no processes",
                     operation.status_command()
                 )),
@@ -171,7 +176,7 @@ async fn verify_start(operation: &ScriptOperation<'_>, deadline: Instant, cancel
     }
 }
 
-fn start_had_no_effect(reason: &str) -> OpOutcome {
+fn ineffective_start_outcome(reason: &str) -> OpOutcome {
     OpOutcome::Failed {
         code: None,
         message: format!("start reported success, but the service is not running: {reason}"),
@@ -180,13 +185,13 @@ fn start_had_no_effect(reason: &str) -> OpOutcome {
 
 /// Accepts a start that only the script's own status contradicts, and records that the status is unreliable.
 fn distrust_stopped_status(operation: &ScriptOperation<'_>, has_processes: bool, report: String) -> OpOutcome {
-    StatusDistrust { started: true, has_processes, always_running: false }
+    UnreliableStatus { started: true, has_processes, always_running: false }
         .save(operation, &format!("right after the start it {report}"));
     OpOutcome::Ok
 }
 
 /// Returns the first three warnings in the output of a successful action.
-fn warnings(output: &str) -> Option<String> {
+fn extract_warnings(output: &str) -> Option<String> {
     let lines: Vec<&str> = output.lines().filter(|line| line.starts_with("WARNING: ")).take(3).collect();
     (!lines.is_empty()).then(|| lines.join("; "))
 }

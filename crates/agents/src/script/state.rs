@@ -1,13 +1,13 @@
 //! The state of a systemd unit, as its properties describe it.
 
 use crate::process::cgroup::Cgroup;
-use crate::process::procfs::{self, Stat};
+use crate::process::procfs::{self, ProcessStat};
 use nix::time::{ClockId, clock_gettime};
 use std::io;
 use std::time::Duration;
 
-/// The properties that [`Unit`] is made of.
-pub(super) const PROPERTIES: [&str; 21] = [
+/// The systemd properties from which a [`UnitState`] is built.
+pub(super) const UNIT_PROPERTIES: [&str; 21] = [
     "Id",
     "LoadState",
     "ActiveState",
@@ -31,25 +31,25 @@ pub(super) const PROPERTIES: [&str; 21] = [
     "PropagatesStopTo",
 ];
 
-/// The state of one unit.
+/// The state of one systemd unit.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Unit {
+pub(super) struct UnitState {
     /// The unit's own name, also if it was queried by an alias.
     pub name: String,
-    /// `loaded`, `not-found`, `masked` ...
-    pub load: String,
-    /// `active`, `activating`, `failed` ...
+    /// The unit's `LoadState`, such as `loaded`, `not-found` or `masked`.
+    pub load_state: String,
+    /// The unit's `ActiveState`, such as `active`, `activating` or `failed`.
     pub state: String,
-    /// `running`, `exited`, `auto-restart` ...
+    /// The unit's `SubState`, such as `running`, `exited` or `auto-restart`.
     sub_state: String,
-    /// `success`, `exit-code` ...
+    /// The unit's `Result`, such as `success` or `exit-code`.
     result: String,
-    /// How the main process ended: `si_code` and `si_status` of waitid(2).
+    /// The exit of the main process, as `si_code` and `si_status` of waitid(2).
     main_exit: (String, String),
     /// Whether a start, stop, restart or reload is queued or in progress.
     pub has_job: bool,
     /// Whether the unit has been active since systemd loaded it.
-    pub has_run: bool,
+    pub has_been_active: bool,
     /// The time of the last state change on the clock of [`monotonic_now`].
     pub changed_at: Duration,
     /// The control group, from the top of the hierarchy; empty if none is in use.
@@ -60,24 +60,26 @@ pub(super) struct Unit {
     /// Units that systemd stops only after this one.
     pub after: Vec<String>,
     /// Units that systemd stops together with this one.
-    pub stops: Vec<String>,
-    starts: Vec<String>,
+    pub stopped_with: Vec<String>,
+    started_with: Vec<String>,
     consists_of: Vec<String>,
 }
 
-impl Unit {
+impl UnitState {
     /// Builds a unit from the values of its properties.
     ///
     /// # Errors
     /// The name or the state is missing.
-    pub(super) fn from_properties<'a>(properties: impl Iterator<Item = (&'a str, Vec<String>)>) -> io::Result<Unit> {
-        let mut unit = Unit::default();
+    pub(super) fn from_properties<'a>(
+        properties: impl Iterator<Item = (&'a str, Vec<String>)>,
+    ) -> io::Result<UnitState> {
+        let mut unit = UnitState::default();
         for (name, values) in properties {
             let first = values.first().cloned().unwrap_or_default();
             let number = first.parse::<u64>().unwrap_or_default();
             match name {
                 "Id" => unit.name = first,
-                "LoadState" => unit.load = first,
+                "LoadState" => unit.load_state = first,
                 "ActiveState" => unit.state = first,
                 "SubState" => unit.sub_state = first,
                 "Result" => unit.result = first,
@@ -87,15 +89,15 @@ impl Unit {
                 "ExecMainCode" => unit.main_exit.0 = first,
                 "ExecMainStatus" => unit.main_exit.1 = first,
                 "StateChangeTimestampMonotonic" => unit.changed_at = Duration::from_micros(number),
-                "ActiveEnterTimestampMonotonic" => unit.has_run = number != 0,
+                "ActiveEnterTimestampMonotonic" => unit.has_been_active = number != 0,
                 "TriggeredBy" => unit.triggers = values,
                 "After" => unit.after = values,
-                "Wants" | "Requires" | "BindsTo" => unit.starts.extend(values),
+                "Wants" | "Requires" | "BindsTo" => unit.started_with.extend(values),
                 "ConsistsOf" => {
-                    unit.stops.extend(values.clone());
+                    unit.stopped_with.extend(values.clone());
                     unit.consists_of = values;
                 }
-                "BoundBy" | "RequiredBy" | "PropagatesStopTo" => unit.stops.extend(values),
+                "BoundBy" | "RequiredBy" | "PropagatesStopTo" => unit.stopped_with.extend(values),
                 _ => {}
             }
         }
@@ -105,22 +107,24 @@ impl Unit {
         Ok(unit)
     }
 
-    /// Parses what `systemctl show` prints for one unit. Fails like [`Unit::from_properties`].
-    pub(super) fn parse(text: &str) -> io::Result<Unit> {
+    /// Parses the output of `systemctl show` for one unit. Fails if the name or the state is missing.
+    pub(super) fn parse(text: &str) -> io::Result<UnitState> {
         // In a list, systemctl quotes a name that contains a backslash.
         let unquote = |word: &str| match word.strip_prefix('"').and_then(|tail| tail.strip_suffix('"')) {
             Some(quoted) => quoted.replace("\\\\", "\\"),
             None => word.to_owned(),
         };
         let lines = text.lines().filter_map(|line| line.split_once('='));
-        Unit::from_properties(lines.map(|(name, value)| (name, value.split_whitespace().map(unquote).collect())))
+        UnitState::from_properties(lines.map(|(name, value)| (name, value.split_whitespace().map(unquote).collect())))
     }
 
-    /// Returns the units that this one starts and that declare `PartOf=` it, as `postgresql@15-main` of `postgresql`.
+    /// Returns the unit's parts: the units that it starts and that declare `PartOf=` it. For example,
+    /// `postgresql@15-main` is a part of `postgresql`.
     ///
-    /// `PartOf=` alone only propagates stops and restarts, so such a unit says nothing about the health of this one.
+    /// `PartOf=` alone only propagates stops and restarts. A unit that this one does not also start is therefore no
+    /// evidence of this unit's health.
     pub(super) fn parts(&self) -> Vec<&str> {
-        self.consists_of.iter().filter(|name| self.starts.contains(name)).map(String::as_str).collect()
+        self.consists_of.iter().filter(|name| self.started_with.contains(name)).map(String::as_str).collect()
     }
 
     /// Returns true if the unit has started and has not begun to stop.
@@ -161,13 +165,13 @@ impl Unit {
     }
 
     /// Returns the processes in the unit's control group.
-    pub(super) fn processes(&self) -> io::Result<Vec<Stat>> {
+    pub(super) fn processes(&self) -> io::Result<Vec<ProcessStat>> {
         if self.cgroup.is_empty() { Ok(Vec::new()) } else { Cgroup::members_at(&self.cgroup) }
     }
 
-    /// Returns the processes of a unit that has stopped. With `KillMode=process`, which every init script gets, systemd ends only
-    /// the main process, and its children continue to write.
-    pub(super) fn leftovers(&self) -> io::Result<Vec<Stat>> {
+    /// Returns the processes that remain after a unit has stopped. With `KillMode=process`, which every init script
+    /// gets, systemd kills only the main process, and its children may continue to write.
+    pub(super) fn leftover_processes(&self) -> io::Result<Vec<ProcessStat>> {
         let cgroup =
             if self.cgroup.is_empty() { cgroup_path(&self.slice, &self.name) } else { Some(self.cgroup.clone()) };
         match cgroup.filter(|_| self.is_down() && !self.has_job) {
@@ -176,7 +180,7 @@ impl Unit {
         }
     }
 
-    /// Describes how the unit ended, as the rest of a sentence that begins with its name.
+    /// Describes how the unit exited. The text is meant to follow the unit's name in a message.
     pub(super) fn describe_exit(&self) -> String {
         let (code, status) = &self.main_exit;
         match code.as_str() {
@@ -211,18 +215,18 @@ mod tests {
         let instance = cgroup_path("system-postgresql.slice", "postgresql@15-main.service");
         assert_eq!(instance.as_deref(), Some("/system.slice/system-postgresql.slice/postgresql@15-main.service"));
         assert_eq!(cgroup_path("-.slice", "db.service").as_deref(), Some("/db.service"));
-        assert_eq!(cgroup_path("", "db.service"), None, "systemd does not know it");
+        assert_eq!(cgroup_path("", "db.service"), None, "an unknown unit has no slice");
     }
 
     #[test]
     fn a_unit_with_a_job_or_an_unknown_state_has_not_stopped() {
-        let unit = |text: &str| Unit::parse(&format!("Id=db.service\n{text}")).expect("a unit");
+        let unit = |text: &str| UnitState::parse(&format!("Id=db.service\n{text}")).expect("a unit");
         for text in ["ActiveState=active\nJob=4711", "ActiveState=deactivating", "ActiveState=maintenance"] {
             assert!(unit(text).is_changing(), "{text}");
         }
         let stopped = unit("ActiveState=inactive\nJob=\nConsistsOf=db@a.service\nRequiredBy=\"my\\\\x2dapp.service\"");
         assert!(!stopped.is_changing() && stopped.is_down());
-        assert_eq!(stopped.stops, ["db@a.service", "my\\x2dapp.service"]);
-        assert!(Unit::parse("Failed to connect to bus").is_err() && Unit::parse("Id=db.service").is_err());
+        assert_eq!(stopped.stopped_with, ["db@a.service", "my\\x2dapp.service"]);
+        assert!(UnitState::parse("Failed to connect to bus").is_err() && UnitState::parse("Id=db.service").is_err());
     }
 }

@@ -1,7 +1,7 @@
 //! Interprets the result of a script's status action.
 
-use super::file::Convention;
-use crate::process::{Ending, Finished};
+use super::file::CallingConvention;
+use crate::process::{ProcessResult, Termination};
 
 /// The exit code of an OCF monitor for a resource that is not running.
 pub(super) const OCF_NOT_RUNNING: i32 = 7;
@@ -11,14 +11,14 @@ const MAX_QUOTED_CHARS: usize = 80;
 /// The result of one status call.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct StatusResponse {
-    pub verdict: Verdict,
+    pub verdict: StatusVerdict,
     /// The first non-empty line of the output.
     text: String,
 }
 
 /// The meaning of a status response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Verdict {
+pub(super) enum StatusVerdict {
     /// The service is running.
     Running,
     /// The service is not running.
@@ -30,21 +30,23 @@ pub(super) enum Verdict {
 }
 
 impl StatusResponse {
-    pub(super) fn new(convention: Convention, finished: &Finished) -> StatusResponse {
-        let verdict = match (convention, finished.ending) {
-            (_, Ending::Signalled(_) | Ending::TimedOut { .. } | Ending::Cancelled) => Verdict::Unknown,
-            (Convention::Ocf, Ending::Exited(code)) => evaluate_ocf_code(code),
-            (Convention::Lsb, Ending::Exited(code)) => match evaluate_lsb_code(code) {
-                Some(true) => Verdict::Running,
-                Some(false) if is_usage_text(&finished.output) => Verdict::Unclear,
-                Some(false) => Verdict::Stopped,
-                None => Verdict::Unknown,
+    pub(super) fn new(convention: CallingConvention, finished: &ProcessResult) -> StatusResponse {
+        let verdict = match (convention, finished.termination) {
+            (_, Termination::Signalled(_) | Termination::TimedOut { .. } | Termination::Cancelled) => {
+                StatusVerdict::Unknown
+            }
+            (CallingConvention::Ocf, Termination::Exited(code)) => evaluate_ocf_code(code),
+            (CallingConvention::Lsb, Termination::Exited(code)) => match evaluate_lsb_code(code) {
+                Some(true) => StatusVerdict::Running,
+                Some(false) if is_usage_text(&finished.output) => StatusVerdict::Unclear,
+                Some(false) => StatusVerdict::Stopped,
+                None => StatusVerdict::Unknown,
             },
-            _ if output_reports_running(&finished.stdout) => Verdict::Running,
-            _ if output_reports_stopped(&finished.stdout) => Verdict::Stopped,
+            _ if output_reports_running(&finished.stdout) => StatusVerdict::Running,
+            _ if output_reports_stopped(&finished.stdout) => StatusVerdict::Stopped,
             // 4 is "unknown" in LSB. From 126 on, a shell could not run a command, or the command was killed.
-            (_, Ending::Exited(4 | 126..)) if !is_usage_text(&finished.output) => Verdict::Unknown,
-            _ => Verdict::Unclear,
+            (_, Termination::Exited(4 | 126..)) if !is_usage_text(&finished.output) => StatusVerdict::Unknown,
+            _ => StatusVerdict::Unclear,
         };
 
         let text = finished.output.lines().map(str::trim).find(|line| !line.is_empty()).unwrap_or_default();
@@ -57,7 +59,7 @@ impl StatusResponse {
     }
 
     /// Returns the output, quoted for a message.
-    pub(super) fn quoted(&self) -> String {
+    pub(super) fn quoted_output(&self) -> String {
         match self.text.as_str() {
             "" => "nothing".to_owned(),
             text => format!("`{text}`"),
@@ -97,12 +99,12 @@ fn is_usage_text(output: &str) -> bool {
 }
 
 /// Evaluates the exit code of an OCF monitor.
-fn evaluate_ocf_code(code: i32) -> Verdict {
+fn evaluate_ocf_code(code: i32) -> StatusVerdict {
     match code {
-        // Running, promoted, and the degraded form of each.
-        0 | 8 | 190 | 191 => Verdict::Running,
-        OCF_NOT_RUNNING => Verdict::Stopped,
-        _ => Verdict::Unknown,
+        // The exit codes for running (0), promoted (8), and their degraded forms (190, 191).
+        0 | 8 | 190 | 191 => StatusVerdict::Running,
+        OCF_NOT_RUNNING => StatusVerdict::Stopped,
+        _ => StatusVerdict::Unknown,
     }
 }
 
@@ -110,7 +112,7 @@ fn evaluate_ocf_code(code: i32) -> Verdict {
 fn evaluate_lsb_code(code: i32) -> Option<bool> {
     match code {
         0 => Some(true),
-        // Dead with a pid file, dead with a lock file, not running.
+        // The LSB codes for dead with a pid file (1), dead with a lock file (2), and not running (3).
         1..=3 => Some(false),
         _ => None,
     }
@@ -162,32 +164,33 @@ mod tests {
         );
     }
 
-    fn verdict_of(convention: Convention, code: i32, text: &str) -> Verdict {
+    fn verdict_of(convention: CallingConvention, code: i32, text: &str) -> StatusVerdict {
         let (stdout, output) = (text.to_owned(), text.to_owned());
-        StatusResponse::new(convention, &Finished { ending: Ending::Exited(code), stdout, output }).verdict
+        StatusResponse::new(convention, &ProcessResult { termination: Termination::Exited(code), stdout, output })
+            .verdict
     }
 
     /// Harm: the tool that a status calls is missing or crashes, and the running service counts as stopped.
     #[test]
     fn a_status_that_could_not_check_is_unknown() {
         for (code, text) in [(127, "dbctl: not found"), (137, "Killed"), (255, ""), (4, "no idea")] {
-            assert_eq!(verdict_of(Convention::Heartbeat, code, text), Verdict::Unknown, "{code}");
+            assert_eq!(verdict_of(CallingConvention::Heartbeat, code, text), StatusVerdict::Unknown, "{code}");
         }
-        assert_eq!(verdict_of(Convention::Heartbeat, 255, "stopped"), Verdict::Stopped);
+        assert_eq!(verdict_of(CallingConvention::Heartbeat, 255, "stopped"), StatusVerdict::Stopped);
     }
 
     /// Harm: an unclear status counts as "stopped", and a running service is restarted endlessly.
     #[test]
     fn script_without_a_status_action_does_not_report_stopped() {
-        let heartbeat = |text| verdict_of(Convention::Heartbeat, 0, text);
+        let heartbeat = |text| verdict_of(CallingConvention::Heartbeat, 0, text);
         for text in ["", "up 3 days, 4:02", "l\u{e4}uft nicht", "Usage: db {start|stop}", "usage: stopped"] {
-            assert_eq!(heartbeat(text), Verdict::Unclear, "{text:?}");
+            assert_eq!(heartbeat(text), StatusVerdict::Unclear, "{text:?}");
         }
         for text in ["is stopped", "Not Running", "db: DOWN", "inactive"] {
-            assert_eq!(heartbeat(text), Verdict::Stopped, "{text:?}");
+            assert_eq!(heartbeat(text), StatusVerdict::Stopped, "{text:?}");
         }
-        assert_eq!(verdict_of(Convention::Lsb, 3, "Usage: db {start|stop|restart}"), Verdict::Unclear);
-        assert_eq!(verdict_of(Convention::Lsb, 3, ""), Verdict::Stopped);
-        assert_eq!(verdict_of(Convention::Lsb, 4, "who knows"), Verdict::Unknown);
+        assert_eq!(verdict_of(CallingConvention::Lsb, 3, "Usage: db {start|stop|restart}"), StatusVerdict::Unclear);
+        assert_eq!(verdict_of(CallingConvention::Lsb, 3, ""), StatusVerdict::Stopped);
+        assert_eq!(verdict_of(CallingConvention::Lsb, 4, "who knows"), StatusVerdict::Unknown);
     }
 }

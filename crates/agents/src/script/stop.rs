@@ -1,17 +1,17 @@
 //! The escalation stages of a script resource's stop (R-TAKE-8).
 
 use super::ScriptOperation;
-use super::distrust::StatusDistrust;
-use super::file::Convention;
-use super::hold;
+use super::distrust::UnreliableStatus;
+use super::drop_ins;
+use super::file::CallingConvention;
 use super::service::{self, StopSet};
-use super::state::Unit;
-use super::systemd::Control;
+use super::state::UnitState;
+use super::systemd::SystemdClient;
 use super::triggers;
 use crate::cancel::Cancel;
 use crate::operation::format_duration;
-use crate::process::Finished;
-use crate::process::procfs::{self, Stat};
+use crate::process::ProcessResult;
+use crate::process::procfs::{self, ProcessStat};
 use hearth_types::OpOutcome;
 use nix::sys::signal::Signal;
 use std::fmt;
@@ -19,25 +19,26 @@ use std::io;
 use std::time::{Duration, Instant};
 
 /// The time that processes have to exit after SIGTERM.
-const TERM_WAIT: Duration = Duration::from_secs(5);
+const SIGTERM_GRACE: Duration = Duration::from_secs(5);
 /// The time that killed processes may take to disappear.
-const KILL_WAIT: Duration = Duration::from_secs(2);
+const SIGKILL_TIMEOUT: Duration = Duration::from_secs(2);
 /// The longest timeout of the final status call.
 const FINAL_STATUS_TIMEOUT: Duration = Duration::from_secs(10);
 /// The longest time that a stop may take beyond its timeout. It covers killing a hanging script, SIGTERM, SIGKILL, the
 /// final status call, and killing that call.
 pub const MAX_STOP_OVERRUN: Duration = Duration::from_secs(27);
 /// The maximum number of calls of the stop action.
-const MAX_ATTEMPTS: u32 = 4;
+const MAX_STOP_ATTEMPTS: u32 = 4;
 /// The delay before the second attempt. Each later delay is twice as long.
 const INITIAL_BACKOFF: Duration = Duration::from_millis(250);
 /// The time after a successful stop action at which leftover processes are sent SIGTERM, unless they may already be
 /// shutting down.
 const LEFTOVER_GRACE: Duration = Duration::from_secs(2);
-/// The same delay for an OCF agent. Its stop returns only when nothing is running, so it has overlooked any remaining
-/// process.
+/// The time after a successful stop by an OCF agent at which leftover processes are sent SIGTERM. It is short, because
+/// an OCF stop should return only when nothing is running, so the agent has overlooked any remaining process.
 const OCF_LEFTOVER_GRACE: Duration = Duration::from_millis(250);
-/// The time after which a slow stop action causes suspended services, which it may be waiting for, to be resumed.
+/// The time after which a slow stop action is assumed to wait for a suspended service. All suspended processes of the
+/// cluster are then resumed.
 const RESUME_DELAY: Duration = Duration::from_secs(3);
 /// The time for which the status may still report "running" after all processes are gone.
 const STATUS_DELAY: Duration = Duration::from_secs(2);
@@ -62,13 +63,17 @@ pub(super) async fn run(
     cancel: &Cancel,
     remark: &mut Option<String>,
 ) -> io::Result<OpOutcome> {
-    match prepare(operation).await? {
-        Some(units) => units.unblocking(Box::pin(escalate(operation, Some(&units), cancel, remark))).await,
-        None => escalate(operation, None, cancel, remark).await,
+    match prepare_stop(operation).await? {
+        Some(units) => {
+            units
+                .with_deadlock_prevention(Box::pin(stop_with_escalation(operation, Some(&units), cancel, remark)))
+                .await
+        }
+        None => stop_with_escalation(operation, None, cancel, remark).await,
     }
 }
 
-async fn escalate(
+async fn stop_with_escalation(
     operation: &ScriptOperation<'_>,
     units: Option<&StopSet<'_>>,
     cancel: &Cancel,
@@ -85,7 +90,7 @@ async fn escalate(
         StopActionResult::Failed(stage) => vec![stage],
     };
 
-    for (signal, wait) in [(Signal::SIGTERM, TERM_WAIT), (Signal::SIGKILL, KILL_WAIT)] {
+    for (signal, wait) in [(Signal::SIGTERM, SIGTERM_GRACE), (Signal::SIGKILL, SIGKILL_TIMEOUT)] {
         let Some(stage) = signal_and_wait(operation, units, signal, wait, cancel).await? else { break };
         stages.push(stage);
         if cancel.is_cancelled() {
@@ -122,18 +127,19 @@ async fn escalate(
 }
 
 /// Prepares the script's stop, and returns the units that stop with it. They are queried now, because systemd may unload them.
-async fn prepare<'a>(operation: &'a ScriptOperation<'_>) -> io::Result<Option<StopSet<'a>>> {
+async fn prepare_stop<'a>(operation: &'a ScriptOperation<'_>) -> io::Result<Option<StopSet<'a>>> {
     // A process that a signal has suspended cannot exit, and the stop would wait for it until its timeout.
-    procfs::resume(&operation.processes.service_processes().await.unwrap_or_default());
+    procfs::resume_stopped(&operation.processes.service_processes().await.unwrap_or_default());
 
     let Some(service) = &operation.service else { return Ok(None) };
-    let unit = service.unit().await?;
+    let unit = service.query_unit().await?;
     let units = service.stop_set(&unit).await?;
     triggers::stop(&service.control, &unit).await?;
-    procfs::resume(&service::processes(&units.show().await?).unwrap_or_default());
+    procfs::resume_stopped(&service::unit_processes(&units.query_units().await?).unwrap_or_default());
 
     if units.would_deadlock().await? {
-        // Before the script, because the unit's own stop may run that script too. The result is verified afterwards.
+        // Stop the units before calling the script, because a unit's own stop may run that script too. The result is
+        // verified afterwards.
         units.stop_now().await?;
     }
     Ok(Some(units))
@@ -145,7 +151,7 @@ async fn run_stop_action(
     operation: &ScriptOperation<'_>,
     timeout: Duration,
     cancel: &Cancel,
-) -> Result<Finished, OpOutcome> {
+) -> Result<ProcessResult, OpOutcome> {
     let stop = operation.invoke("stop", timeout, cancel);
     tokio::pin!(stop);
     tokio::select! {
@@ -153,17 +159,18 @@ async fn run_stop_action(
         () = tokio::time::sleep(RESUME_DELAY) => {}
     }
 
-    // This only helps the stop along, so errors are ignored.
+    // Resuming processes is only an attempt to speed up the stop, so errors are ignored.
     let mut others = operation.processes.cluster_processes().await.unwrap_or_default();
-    if let Some(control) = Control::new(operation.scripts, Duration::ZERO, cancel) {
-        let held = control.show(&hold::held_units(&control)).await;
-        others.extend(held.and_then(|units| service::processes(&units)).unwrap_or_default());
+    if let Some(control) = SystemdClient::new(operation.scripts, Duration::ZERO, cancel) {
+        let held = control.query_units(&drop_ins::managed_units(&control)).await;
+        others.extend(held.and_then(|units| service::unit_processes(&units)).unwrap_or_default());
     }
-    procfs::resume(&others);
+    procfs::resume_stopped(&others);
     stop.await
 }
 
-/// Runs the script's stop action up to `MAX_ATTEMPTS` times with growing delays, all within the operation's timeout.
+/// Runs the script's stop action up to `MAX_STOP_ATTEMPTS` times with growing delays, all within the operation's
+/// timeout.
 async fn stop_with_retries(
     operation: &ScriptOperation<'_>,
     units: Option<&StopSet<'_>>,
@@ -197,7 +204,7 @@ async fn stop_with_retries(
         }
 
         let remaining = deadline.saturating_duration_since(Instant::now());
-        if attempts >= MAX_ATTEMPTS || remaining <= backoff * 2 {
+        if attempts >= MAX_STOP_ATTEMPTS || remaining <= backoff * 2 {
             let tried = if attempts == 1 { "once".to_string() } else { format!("{attempts} times") };
             return Ok(StopActionResult::Failed(format!(
                 "stop was tried {tried} within {}: {why}",
@@ -237,22 +244,22 @@ async fn wait_for_exit(
             )));
         }
 
-        let is_ocf = operation.script.convention == Convention::Ocf;
+        let is_ocf = operation.script.convention == CallingConvention::Ocf;
         let grace = if is_ocf { OCF_LEFTOVER_GRACE } else { LEFTOVER_GRACE };
         if !sent_sigterm && started_at.elapsed() >= grace {
             sent_sigterm = true;
-            // A process that catches SIGTERM may have received it from the script and be flushing its data. The others
-            // exit at once.
+            // Leave processes alone that catch SIGTERM: the script may already have sent it, and they may be flushing
+            // their data. Processes with the default action exit at once.
             let stragglers =
                 leftovers.processes.into_iter().filter(|stat| is_ocf || procfs::has_default_sigterm_action(stat.pid));
-            let stragglers: Vec<Stat> = stragglers.collect();
+            let stragglers: Vec<ProcessStat> = stragglers.collect();
             if !stragglers.is_empty() {
                 tracing::info!(
                     resource = %operation.request.resource.id,
                     "terminated processes left over after the stop: {}",
                     procfs::format_list(&stragglers)
                 );
-                procfs::signal(&stragglers, Signal::SIGTERM);
+                procfs::signal_all(&stragglers, Signal::SIGTERM);
             }
         }
 
@@ -265,7 +272,7 @@ async fn wait_for_exit(
     }
 
     // An OCF agent's exit code 0 already confirms that nothing is running, and an unreliable status proves nothing.
-    let skip_status = operation.distrust.is_some() || operation.script.convention == Convention::Ocf;
+    let skip_status = operation.distrust.is_some() || operation.script.convention == CallingConvention::Ocf;
     Ok(StopActionResult::Done(if skip_status {
         OpOutcome::Ok
     } else {
@@ -273,11 +280,13 @@ async fn wait_for_exit(
     }))
 }
 
-/// Returns whether the resource is running after a failed stop. A resource that is tracked only by its last operation
-/// stays unknown: its unreliable status proves nothing, and trusting it would let another node start the service too.
+/// Returns whether the resource is running after a failed stop.
+///
+/// If the status action is unreliable and no processes are known, the state is reported as unknown. Trusting the status
+/// would let another node start the service while it may still be running here.
 async fn status_after_failed_stop(operation: &ScriptOperation<'_>, timeout: Duration, cancel: &Cancel) -> OpOutcome {
     match operation.distrust {
-        None => operation.status(timeout, cancel).await,
+        None => operation.status_outcome(timeout, cancel).await,
         Some(distrust) if distrust.started && !distrust.has_processes => {
             OpOutcome::Failed { code: None, message: "the status action is known to be unreliable".to_owned() }
         }
@@ -288,7 +297,7 @@ async fn status_after_failed_stop(operation: &ScriptOperation<'_>, timeout: Dura
 /// Records that a resource with an unreliable status is stopped. The status stays distrusted.
 fn record_stopped(operation: &ScriptOperation<'_>) {
     if let Some(distrust) = operation.distrust {
-        StatusDistrust { started: false, ..distrust }.store(operation);
+        UnreliableStatus { started: false, ..distrust }.store(operation);
     }
 }
 
@@ -299,13 +308,13 @@ async fn verify_status_after_stop(operation: &ScriptOperation<'_>, deadline: Ins
     let mut backoff = Duration::from_millis(50);
     loop {
         let timeout = operation.request.resource.timeouts.monitor.min(FINAL_STATUS_TIMEOUT);
-        match operation.status(timeout, cancel).await {
+        match operation.status_outcome(timeout, cancel).await {
             OpOutcome::Ok => {}
             OpOutcome::Cancelled => return OpOutcome::Cancelled,
             _ => return OpOutcome::Ok,
         }
         if Instant::now() + backoff >= wait_until {
-            let distrust = StatusDistrust { started: false, has_processes: false, always_running: true };
+            let distrust = UnreliableStatus { started: false, has_processes: false, always_running: true };
             distrust.save(
                 operation,
                 "right after the stop it reported the service as running, although no process was left",
@@ -356,7 +365,7 @@ async fn signal_and_wait(
 
 /// The processes and units of a resource that are still running.
 struct Leftovers {
-    processes: Vec<Stat>,
+    processes: Vec<ProcessStat>,
     units: Vec<String>,
 }
 
@@ -366,12 +375,12 @@ impl Leftovers {
     }
 
     async fn find_all(operation: &ScriptOperation<'_>, units: Option<&StopSet<'_>>) -> io::Result<Leftovers> {
-        Leftovers::with_units(operation.processes.alive().await?, units).await
+        Leftovers::with_units(operation.processes.live_processes().await?, units).await
     }
 
-    async fn with_units(mut processes: Vec<Stat>, units: Option<&StopSet<'_>>) -> io::Result<Leftovers> {
+    async fn with_units(mut processes: Vec<ProcessStat>, units: Option<&StopSet<'_>>) -> io::Result<Leftovers> {
         let (units, others) = match units {
-            Some(units) => units.remaining(Unit::is_running_service).await?,
+            Some(units) => units.remaining_units_and_processes(UnitState::is_running_service).await?,
             None => Default::default(),
         };
         processes.extend(others);
@@ -385,9 +394,9 @@ impl Leftovers {
     }
 
     async fn signal(&self, units: Option<&StopSet<'_>>, signal: Signal) {
-        procfs::signal(&self.processes, signal);
+        procfs::signal_all(&self.processes, signal);
         if let Some(units) = units.filter(|_| !self.units.is_empty()) {
-            units.signal(&self.units, signal).await;
+            units.signal_units(&self.units, signal).await;
         }
     }
 }

@@ -3,51 +3,52 @@
 //! A query returns a state for every unit that it names, or an error. An error means that the units may be active.
 
 use super::Scripts;
-use super::bus::{self, Job};
-use super::state::{PROPERTIES, Unit};
+use super::bus::{self, UnitJob};
+use super::state::{UNIT_PROPERTIES, UnitState};
 use crate::cancel::Cancel;
 use crate::operation::format_duration;
 use crate::process::reason::reason_suffix;
-use crate::process::{self, Ending, Finished, Invocation, SpawnError};
+use crate::process::{self, Invocation, ProcessResult, SpawnError, Termination};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use tokio::sync::Semaphore;
 
 /// Time that `systemctl` has for a query.
-const TIMEOUT: Duration = Duration::from_secs(5);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
 /// Limits the concurrent queries by `systemctl`: systemd responds to one at a time, and the last of hundreds would time out.
-static QUERIES: Semaphore = Semaphore::const_new(4);
+static QUERY_PERMITS: Semaphore = Semaphore::const_new(4);
 
 /// Access to this node's systemd for the duration of one operation.
 #[derive(Clone, Debug)]
-pub(super) struct Control {
+pub(super) struct SystemdClient {
     program: PathBuf,
-    bus: PathBuf,
-    /// `/run`.
+    bus_socket: PathBuf,
+    /// The runtime directory, normally `/run`.
     pub runtime_dir: PathBuf,
-    /// `/run/systemd/system`.
+    /// The directory of runtime units, normally `/run/systemd/system`.
     pub unit_dir: PathBuf,
     /// Failed queries are repeated until this time.
     deadline: Instant,
     cancel: Cancel,
 }
 
-impl Control {
-    /// Returns `None` if this node was not booted with systemd. Failed queries are repeated for `timeout` from now.
-    pub(super) fn new(scripts: &Scripts, timeout: Duration, cancel: &Cancel) -> Option<Control> {
-        if !scripts.systemd.is_dir() {
+impl SystemdClient {
+    /// Creates a client that retries failed queries for `timeout` from now. Returns `None` if this node was not booted
+    /// with systemd.
+    pub(super) fn new(scripts: &Scripts, timeout: Duration, cancel: &Cancel) -> Option<SystemdClient> {
+        if !scripts.systemd_dir.is_dir() {
             return None;
         }
 
         let env = scripts.base_environment();
         let mut programs = std::env::split_paths(env.get("PATH")?).map(|path| path.join("systemctl"));
-        let runtime_dir = scripts.systemd.ancestors().nth(2)?.to_owned();
-        Some(Control {
+        let runtime_dir = scripts.systemd_dir.ancestors().nth(2)?.to_owned();
+        Some(SystemdClient {
             program: programs.find(|path| path.is_file()).unwrap_or_else(|| "/bin/systemctl".into()),
-            bus: runtime_dir.join("dbus/system_bus_socket"),
+            bus_socket: runtime_dir.join("dbus/system_bus_socket"),
             runtime_dir,
-            unit_dir: scripts.systemd.clone(),
+            unit_dir: scripts.systemd_dir.clone(),
             deadline: Instant::now() + timeout,
             cancel: cancel.clone(),
         })
@@ -58,19 +59,19 @@ impl Control {
         self.deadline.saturating_duration_since(Instant::now())
     }
 
-    /// Returns the pauses of a polling loop that ends when the operation is cancelled.
+    /// Returns the backoff for a polling loop that ends when the operation is cancelled.
     pub(super) fn backoff(&self) -> Backoff {
-        Backoff { pause: Duration::from_millis(20), cancel: self.cancel.clone() }
+        Backoff { delay: Duration::from_millis(20), cancel: self.cancel.clone() }
     }
 
     /// Runs a job for each unit and waits for them, at most for `timeout`. If systemd refuses a job on the bus, `systemctl`
     /// repeats it, because `systemctl` explains the refusal.
-    pub(super) async fn run_job(&self, job: Job, units: &[&str], timeout: Duration) -> io::Result<Finished> {
+    pub(super) async fn run_job(&self, job: UnitJob, units: &[&str], timeout: Duration) -> io::Result<ProcessResult> {
         let (deadline, mut cancel) = (Instant::now() + timeout, self.cancel.clone());
-        let (ending, message) = tokio::select! {
-            result = Box::pin(bus::run(&self.bus, job, units)) => match result {
-                Ok(None) => (Ending::Exited(0), String::new()),
-                Ok(Some(message)) => (Ending::Exited(1), message),
+        let (termination, message) = tokio::select! {
+            result = Box::pin(bus::run(&self.bus_socket, job, units)) => match result {
+                Ok(None) => (Termination::Exited(0), String::new()),
+                Ok(Some(message)) => (Termination::Exited(1), message),
                 Err(error) => {
                     tracing::debug!("calling systemctl: {error}");
                     let remaining = deadline.saturating_duration_since(Instant::now());
@@ -78,19 +79,19 @@ impl Control {
                     return finished.map_err(io::Error::other);
                 }
             },
-            () = tokio::time::sleep(timeout) => (Ending::TimedOut { gone: true }, String::new()),
-            () = cancel.cancelled() => (Ending::Cancelled, String::new()),
+            () = tokio::time::sleep(timeout) => (Termination::TimedOut { all_exited: true }, String::new()),
+            () = cancel.cancelled() => (Termination::Cancelled, String::new()),
         };
-        Ok(Finished { ending, stdout: String::new(), output: message })
+        Ok(ProcessResult { termination, stdout: String::new(), output: message })
     }
 
-    /// Runs `systemctl` and returns its output. Any ending but exit code 0 is an error.
+    /// Runs `systemctl` and returns its output. Any result other than exit code 0 is an error.
     pub(super) async fn systemctl(&self, arguments: &[&str], timeout: Duration) -> io::Result<String> {
         let finished = self.spawn(&self.program, arguments, timeout).await.map_err(io::Error::other)?;
         let command = arguments.first().unwrap_or(&"");
-        match finished.ending {
-            Ending::Exited(0) => Ok(finished.stdout),
-            Ending::TimedOut { .. } => Err(io::Error::other(format!(
+        match finished.termination {
+            Termination::Exited(0) => Ok(finished.stdout),
+            Termination::TimedOut { .. } => Err(io::Error::other(format!(
                 "`systemctl {command}` did not finish within {}",
                 format_duration(timeout)
             ))),
@@ -100,19 +101,19 @@ impl Control {
 
     /// Returns true if systemd reports that the node is shutting down.
     pub(super) async fn is_shutting_down(&self) -> bool {
-        if let Ok(state) = Box::pin(bus::system_state(&self.bus)).await {
+        if let Ok(state) = Box::pin(bus::system_state(&self.bus_socket)).await {
             return state == "stopping";
         }
-        let finished = self.spawn(&self.program, &["is-system-running"], TIMEOUT).await;
+        let finished = self.spawn(&self.program, &["is-system-running"], QUERY_TIMEOUT).await;
         finished.is_ok_and(|finished| finished.stdout.trim() == "stopping")
     }
 
     /// Returns the output of `journalctl`; empty if it fails.
-    pub(super) async fn journal(&self, arguments: &[&str]) -> String {
-        let finished = self.spawn(&self.program.with_file_name("journalctl"), arguments, TIMEOUT).await;
+    pub(super) async fn read_journal(&self, arguments: &[&str]) -> String {
+        let finished = self.spawn(&self.program.with_file_name("journalctl"), arguments, QUERY_TIMEOUT).await;
         finished
             .ok()
-            .filter(|finished| finished.ending == Ending::Exited(0))
+            .filter(|finished| finished.termination == Termination::Exited(0))
             .map(|finished| finished.stdout)
             .unwrap_or_default()
     }
@@ -121,18 +122,18 @@ impl Control {
     ///
     /// # Errors
     /// systemd gave no complete response before the deadline, or the operation was cancelled.
-    pub(super) async fn show(&self, names: &[impl AsRef<str>]) -> io::Result<Vec<Unit>> {
+    pub(super) async fn query_units(&self, names: &[impl AsRef<str>]) -> io::Result<Vec<UnitState>> {
         let names: Vec<&str> = names.iter().map(AsRef::as_ref).collect();
         let (mut backoff, mut cancel) = (self.backoff(), self.cancel.clone());
         loop {
             let error = tokio::select! {
-                units = Box::pin(self.show_once(&names)) => match units {
+                units = Box::pin(self.query_without_retry(&names)) => match units {
                     Ok(units) => return Ok(units),
                     Err(error) => error,
                 },
                 () = cancel.cancelled() => return Err(io::ErrorKind::Interrupted.into()),
             };
-            if self.time_left() <= backoff.pause {
+            if self.time_left() <= backoff.delay {
                 let names = names.join(", ");
                 return Err(io::Error::other(format!("systemd did not report the state of {names}: {error}")));
             }
@@ -140,33 +141,34 @@ impl Control {
         }
     }
 
-    /// Returns the state of one unit. Fails like [`Control::show`].
-    pub(super) async fn show_one(&self, name: &str) -> io::Result<Unit> {
-        self.show(&[name]).await?.pop().ok_or_else(|| io::ErrorKind::UnexpectedEof.into())
+    /// Returns the state of one unit. Fails if systemd gives no response before the deadline, or if the operation is
+    /// cancelled.
+    pub(super) async fn query_unit(&self, name: &str) -> io::Result<UnitState> {
+        self.query_units(&[name]).await?.pop().ok_or_else(|| io::ErrorKind::UnexpectedEof.into())
     }
 
-    async fn show_once(&self, names: &[&str]) -> io::Result<Vec<Unit>> {
+    async fn query_without_retry(&self, names: &[&str]) -> io::Result<Vec<UnitState>> {
         let mut units = Vec::new();
         for name in names {
-            match bus::show(&self.bus, name).await {
+            match bus::query_unit(&self.bus_socket, name).await {
                 Ok(unit) => units.push(unit),
                 Err(error) => {
                     tracing::debug!("querying systemctl: {error}");
-                    return self.show_by_systemctl(names).await;
+                    return self.query_with_systemctl(names).await;
                 }
             }
         }
         Ok(units)
     }
 
-    async fn show_by_systemctl(&self, names: &[&str]) -> io::Result<Vec<Unit>> {
-        let properties = format!("--property={}", PROPERTIES.join(","));
+    async fn query_with_systemctl(&self, names: &[&str]) -> io::Result<Vec<UnitState>> {
+        let properties = format!("--property={}", UNIT_PROPERTIES.join(","));
         let mut units = Vec::new();
-        // Only the last 64 KiB of a program's output are kept.
+        // Query in chunks, because only the last 64 KiB of a program's output are kept.
         for names in names.chunks(16) {
-            let _permit = QUERIES.acquire().await;
-            let output = self.systemctl(&[&["show", properties.as_str()], names].concat(), TIMEOUT).await?;
-            let found = output.split("\n\n").map(Unit::parse).collect::<io::Result<Vec<Unit>>>()?;
+            let _permit = QUERY_PERMITS.acquire().await;
+            let output = self.systemctl(&[&["show", properties.as_str()], names].concat(), QUERY_TIMEOUT).await?;
+            let found = output.split("\n\n").map(UnitState::parse).collect::<io::Result<Vec<UnitState>>>()?;
             if found.len() != names.len() {
                 return Err(io::Error::other("the response is incomplete"));
             }
@@ -175,7 +177,7 @@ impl Control {
         Ok(units)
     }
 
-    async fn spawn(&self, program: &Path, arguments: &[&str], timeout: Duration) -> Result<Finished, SpawnError> {
+    async fn spawn(&self, program: &Path, arguments: &[&str], timeout: Duration) -> Result<ProcessResult, SpawnError> {
         let invocation = Invocation {
             program: program.to_owned(),
             args: arguments.iter().map(Into::into).collect(),
@@ -188,21 +190,21 @@ impl Control {
     }
 }
 
-/// The pauses of a polling loop, which double up to 250 ms.
+/// The exponential backoff of a polling loop. The delay doubles up to 250 ms.
 pub(super) struct Backoff {
-    /// The next pause.
-    pub pause: Duration,
+    /// The delay before the next poll.
+    pub delay: Duration,
     cancel: Cancel,
 }
 
 impl Backoff {
-    /// Sleeps for the next pause. Fails if the operation is cancelled.
+    /// Sleeps for the current delay, and doubles it. Fails if the operation is cancelled.
     pub(super) async fn wait(&mut self) -> io::Result<()> {
         tokio::select! {
-            () = tokio::time::sleep(self.pause) => {}
+            () = tokio::time::sleep(self.delay) => {}
             () = self.cancel.cancelled() => return Err(io::ErrorKind::Interrupted.into()),
         }
-        self.pause = (self.pause * 2).min(Duration::from_millis(250));
+        self.delay = (self.delay * 2).min(Duration::from_millis(250));
         Ok(())
     }
 }

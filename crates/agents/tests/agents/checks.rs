@@ -8,9 +8,9 @@ use std::time::{Duration, Instant};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 
-fn check(action: OpAction, args: &[&str]) -> OpRequest {
-    let mut spec = resource(AgentClass::Heartbeat, "check", args, ResourceKind::Script);
-    spec.owns.clear();
+fn check_request(action: OpAction, args: &[&str]) -> OpRequest {
+    let mut spec = resource_spec(AgentClass::Heartbeat, "check", args, ResourceKind::Script);
+    spec.exclusive_objects.clear();
     spec.on_stop_fail = OnStopFail::Ignore;
     op_request(action, spec)
 }
@@ -47,9 +47,9 @@ async fn hanging_server_is_detected_in_bounded_time() {
     let (responds, request_count) = (Arc::new(AtomicBool::new(true)), Arc::<AtomicU32>::default());
     let page = "HTTP/1.0 200 OK\r\nContent-Type: text/plain\r\n\r\nall is ok\n";
     let server = spawn_web_server(page, responds.clone(), request_count.clone()).await;
-    let (site, url) = (Site::new(), format!("http://{server}/health"));
+    let (site, url) = (TestSite::new(), format!("http://{server}/health"));
     let short_check = |action| {
-        let mut request = check(action, &[&url, "ok"]);
+        let mut request = check_request(action, &[&url, "ok"]);
         request.timeout = Duration::from_millis(1500);
         request
     };
@@ -64,7 +64,7 @@ async fn hanging_server_is_detected_in_bounded_time() {
     assert_eq!(site.run(short_check(OpAction::Probe)).await, OpOutcome::Ok, "a restarted daemon adopts the check");
     assert_eq!(site.run(short_check(OpAction::Monitor)).await, OpOutcome::Ok);
 
-    let wrong = site.run(check(OpAction::Monitor, &[&url, "fine"])).await;
+    let wrong = site.run(check_request(OpAction::Monitor, &[&url, "fine"])).await;
     assert!(fails_with(&wrong, "responded without the expected text `fine`"), "{wrong:?}");
 
     responds.store(false, Ordering::SeqCst);
@@ -82,7 +82,7 @@ async fn hanging_server_is_detected_in_bounded_time() {
 
 #[tokio::test]
 async fn unusual_responses_do_not_restart_a_healthy_web_server() {
-    let site = Site::new();
+    let site = TestSite::new();
     // The text straddles the end of the first search window, or follows several windows.
     let large = |length| &*format!("HTTP/1.1 200 OK\r\n\r\n{}all is ok", "x".repeat(length)).leak();
     for page in [
@@ -93,42 +93,42 @@ async fn unusual_responses_do_not_restart_a_healthy_web_server() {
         "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n4\r\nall \r\n5\r\nis ok\r\n0\r\n\r\n",
     ] {
         let server = spawn_web_server(page, Arc::new(AtomicBool::new(true)), Arc::default()).await;
-        let outcome = site.run(check(OpAction::Monitor, &[&format!("http://{server}/"), "all is ok"])).await;
+        let outcome = site.run(check_request(OpAction::Monitor, &[&format!("http://{server}/"), "all is ok"])).await;
         assert_eq!(outcome, OpOutcome::Ok, "{page:.60}");
     }
 }
 
 #[tokio::test]
 async fn an_error_status_or_a_missing_tls_handshake_fails_the_check() {
-    let site = Site::new();
+    let site = TestSite::new();
     let server = spawn_web_server("HTTP/1.1 503 Busy\r\n\r\n", Arc::new(AtomicBool::new(true)), Arc::default()).await;
     for (scheme, reason) in [("http", "responded with HTTP status 503"), ("https", "does not use TLS")] {
         let url = format!("{scheme}://{server}/");
-        let outcome = site.run(check(OpAction::Monitor, &[&url])).await;
+        let outcome = site.run(check_request(OpAction::Monitor, &[&url])).await;
         assert!(fails_with(&outcome, &url) && fails_with(&outcome, reason), "{outcome:?}");
     }
 }
 
 #[tokio::test]
 async fn ports_and_commands_can_be_checked() {
-    let site = Site::new();
+    let site = TestSite::new();
     let server = spawn_web_server("", Arc::default(), Arc::default()).await;
-    assert_eq!(site.run(check(OpAction::Monitor, &[&server])).await, OpOutcome::Ok);
+    assert_eq!(site.run(check_request(OpAction::Monitor, &[&server])).await, OpOutcome::Ok);
     // A port that was free a moment ago.
     let free = TcpListener::bind("127.0.0.1:0").await.expect("a port").local_addr().expect("its address").to_string();
-    let closed = site.run(check(OpAction::Monitor, &[&free])).await;
+    let closed = site.run(check_request(OpAction::Monitor, &[&free])).await;
     assert!(fails_with(&closed, "cannot be reached"), "{closed:?}");
 
-    assert_eq!(site.run(check(OpAction::Monitor, &["test", "-d", "/proc"])).await, OpOutcome::Ok);
-    let outcome = site.run(check(OpAction::Monitor, &["/bin/sh", "-c", "echo no replica >&2; exit 3"])).await;
+    assert_eq!(site.run(check_request(OpAction::Monitor, &["test", "-d", "/proc"])).await, OpOutcome::Ok);
+    let outcome = site.run(check_request(OpAction::Monitor, &["/bin/sh", "-c", "echo no replica >&2; exit 3"])).await;
     assert!(fails_with(&outcome, "/bin/sh exited with 3; it said: no replica"), "{outcome:?}");
     let script_with_advice = "echo \"error: 'Host is not allowed'\"; echo Check the socket; exit 1";
-    let outcome = site.run(check(OpAction::Monitor, &["/bin/sh", "-c", script_with_advice])).await;
+    let outcome = site.run(check_request(OpAction::Monitor, &["/bin/sh", "-c", script_with_advice])).await;
     assert!(fails_with(&outcome, "exited with 1; it said: error: 'Host is not allowed'"), "{outcome:?}");
 
-    let missing = site.run(check(OpAction::Monitor, &["there-is-none"])).await;
+    let missing = site.run(check_request(OpAction::Monitor, &["there-is-none"])).await;
     assert!(fails_with(&missing, "there is no program there-is-none in /usr/local/sbin:"), "{missing:?}");
-    let mut slow = check(OpAction::Monitor, &["sleep", "600"]);
+    let mut slow = check_request(OpAction::Monitor, &["sleep", "600"]);
     slow.timeout = Duration::from_millis(900);
     let timed_out = site.run(slow).await;
     assert!(fails_with(&timed_out, "sleep did not finish within 200 ms"), "{timed_out:?}");
@@ -139,15 +139,15 @@ async fn ports_and_commands_can_be_checked() {
 #[ignore = "needs root: ./run test"]
 fn a_process_check_times_out_if_proc_blocks() {
     crate::mounts::in_mount_namespace(async {
-        let site = Site::new();
-        assert!(crate::mounts::shell("mount -t tmpfs none /proc && mkdir /proc/7 && mkfifo /proc/7/stat"));
+        let site = TestSite::new();
+        assert!(crate::mounts::run_shell("mount -t tmpfs none /proc && mkdir /proc/7 && mkfifo /proc/7/stat"));
         // Reading the FIFO blocks until its only writer is closed.
         let writer = std::fs::File::options().read(true).write(true).open("/proc/7/stat").expect("a FIFO");
         let (finished, wait) = std::sync::mpsc::channel::<()>();
         std::thread::spawn(move || drop((wait.recv_timeout(Duration::from_secs(10)), writer)));
 
         let timeout = Duration::from_millis(100);
-        let result = hearth_agents::node_check::run_once(&site.scripts, "needs::process:db", timeout).await;
+        let result = hearth_agents::node_check::run_check_once(&site.scripts, "needs::process:db", timeout).await;
         drop(finished);
         nix::mount::umount2("/proc", nix::mount::MntFlags::MNT_DETACH).expect("an unmount");
         assert_eq!(format!("{:#}", result.unwrap_err()), "db did not respond within 100 ms");

@@ -10,9 +10,9 @@ use std::time::Duration;
 #[ignore = "needs root: ./run test"]
 fn mount_is_started_monitored_and_stopped() {
     in_mount_namespace(async {
-        let site = Site::new();
+        let site = TestSite::new();
         let mount_point = make_dir(&site, "with blank");
-        let request = |action| filesystem(action, "tmpfs", &mount_point, "tmpfs", "size=1m,noexec,_netdev");
+        let request = |action| mount_request(action, "tmpfs", &mount_point, "tmpfs", "size=1m,noexec,_netdev");
         assert_eq!(site.run(request(OpAction::Probe)).await, OpOutcome::NotRunning);
         assert_eq!(site.run(request(OpAction::Stop)).await, OpOutcome::Ok);
         assert_eq!(site.run(request(OpAction::Start)).await, OpOutcome::Ok);
@@ -25,7 +25,7 @@ fn mount_is_started_monitored_and_stopped() {
         assert_eq!(table.matches("with\\040blank").count(), 1, "mounted once");
 
         let slash = PathBuf::from(format!("{}/", mount_point.display()));
-        assert_eq!(site.run(filesystem(OpAction::Stop, "tmpfs", &slash, "tmpfs", "")).await, OpOutcome::Ok);
+        assert_eq!(site.run(mount_request(OpAction::Stop, "tmpfs", &slash, "tmpfs", "")).await, OpOutcome::Ok);
         assert_eq!(site.run(request(OpAction::Probe)).await, OpOutcome::NotRunning);
     });
 }
@@ -36,10 +36,10 @@ fn mount_is_started_monitored_and_stopped() {
 #[ignore = "needs root: ./run test"]
 fn clone_instance_of_another_node_is_not_found_locally() {
     in_mount_namespace(async {
-        let site = Site::new();
+        let site = TestSite::new();
         let mount_point = make_dir(&site, "here");
         let request = |action, node: &str| {
-            let mut op = filesystem(action, "tmpfs", &mount_point, "tmpfs", "");
+            let mut op = mount_request(action, "tmpfs", &mount_point, "tmpfs", "");
             let spec = std::sync::Arc::make_mut(&mut op.resource);
             spec.id = format!("disk@{node}").as_str().into();
             spec.args.push("CRM_meta_clone=0".into());
@@ -56,31 +56,32 @@ fn clone_instance_of_another_node_is_not_found_locally() {
 #[ignore = "needs root: ./run test"]
 fn failed_start_names_its_cause() {
     in_mount_namespace(async {
-        let site = Site::new();
+        let site = TestSite::new();
         let mount_point = make_dir(&site, "here");
         let error = failure_message(
-            site.run(filesystem(OpAction::Start, "tmpfs", Path::new("/proc/missing"), "tmpfs", "")).await,
+            site.run(mount_request(OpAction::Start, "tmpfs", Path::new("/proc/missing"), "tmpfs", "")).await,
         );
         assert!(error.contains("cannot create mount point /proc/missing"), "{error}");
         let error =
-            failure_message(site.run(filesystem(OpAction::Start, "/dev/nonesuch", &mount_point, "ext4", "")).await);
+            failure_message(site.run(mount_request(OpAction::Start, "/dev/nonesuch", &mount_point, "ext4", "")).await);
         assert!(error.contains("/dev/nonesuch does not exist"), "{error}");
         let error = failure_message(
-            site.run(filesystem(OpAction::Start, "UUID=no-such-thing", &mount_point, "ext4", "")).await,
+            site.run(mount_request(OpAction::Start, "UUID=no-such-thing", &mount_point, "ext4", "")).await,
         );
         assert!(error.contains("no device on this node has UUID=no-such-thing"), "{error}");
         let error =
-            failure_message(site.run(filesystem(OpAction::Start, "tmpfs", &mount_point, "nonesuchfs", "")).await);
+            failure_message(site.run(mount_request(OpAction::Start, "tmpfs", &mount_point, "nonesuchfs", "")).await);
         assert!(error.contains("no such file system type"), "{error}");
-        let error = failure_message(site.run(filesystem(OpAction::Start, "tmpfs", Path::new("/"), "tmpfs", "")).await);
+        let error =
+            failure_message(site.run(mount_request(OpAction::Start, "tmpfs", Path::new("/"), "tmpfs", "")).await);
         assert!(error.contains("cannot be a mount point"), "{error}");
 
-        assert!(shell(&format!("mount -t ramfs another {}", mount_point.display())));
-        let error = failure_message(site.run(filesystem(OpAction::Start, "tmpfs", &mount_point, "tmpfs", "")).await);
+        assert!(run_shell(&format!("mount -t ramfs another {}", mount_point.display())));
+        let error = failure_message(site.run(mount_request(OpAction::Start, "tmpfs", &mount_point, "tmpfs", "")).await);
         assert!(error.contains("in use by another (ramfs)"), "{error}");
-        let stop = filesystem(OpAction::Stop, "tmpfs", &mount_point, "tmpfs", "");
-        assert_eq!(site.run(stop).await, OpOutcome::Ok, "a foreign mount is left alone");
-        assert!(shell(&format!("grep -q ' {} .* ramfs another ' /proc/self/mountinfo", mount_point.display())));
+        let stop = mount_request(OpAction::Stop, "tmpfs", &mount_point, "tmpfs", "");
+        assert_eq!(site.run(stop).await, OpOutcome::Ok, "an unrelated mount is left alone");
+        assert!(run_shell(&format!("grep -q ' {} .* ramfs another ' /proc/self/mountinfo", mount_point.display())));
     });
 }
 
@@ -88,39 +89,40 @@ fn failed_start_names_its_cause() {
 #[ignore = "needs root: ./run test"]
 fn disk_is_mounted_on_one_directory_only() {
     in_mount_namespace(async {
-        let site = Site::new();
+        let site = TestSite::new();
         let (mount_point, other_dir) = (make_dir(&site, "here"), make_dir(&site, "there"));
-        let disk = Disk::new(&site.file("disk"));
-        assert!(shell(&format!("mount {} {}", disk.0, other_dir.display())));
+        let disk = LoopDisk::new(&site.file("disk"));
+        assert!(run_shell(&format!("mount {} {}", disk.0, other_dir.display())));
         for action in [OpAction::Start, OpAction::Probe, OpAction::Stop] {
-            let error = failure_message(site.run(filesystem(action, &disk.0, &mount_point, "ext4", "")).await);
+            let error = failure_message(site.run(mount_request(action, &disk.0, &mount_point, "ext4", "")).await);
             assert!(
                 error.contains("elsewhere on this node") && error.contains(&other_dir.display().to_string()),
                 "{error}"
             );
         }
 
-        assert!(shell(&format!("umount {}", other_dir.display())));
+        assert!(run_shell(&format!("umount {}", other_dir.display())));
         assert_eq!(
-            site.run(filesystem(OpAction::Start, &disk.0, &mount_point, "ext4", "noatime")).await,
+            site.run(mount_request(OpAction::Start, &disk.0, &mount_point, "ext4", "noatime")).await,
             OpOutcome::Ok
         );
         // A later bind mount of the disk is unmounted and reported too. Otherwise no other node could use the disk.
-        assert!(shell(&format!("mount --bind {} {}", mount_point.display(), other_dir.display())));
-        let result = site.result(filesystem(OpAction::Stop, &disk.0, &mount_point, "ext4", "")).await;
-        assert_eq!((result.outcome, mount_count(&other_dir), is_free(&disk.0)), (OpOutcome::Ok, 0, true));
+        assert!(run_shell(&format!("mount --bind {} {}", mount_point.display(), other_dir.display())));
+        let result = site.run_for_result(mount_request(OpAction::Stop, &disk.0, &mount_point, "ext4", "")).await;
+        assert_eq!((result.outcome, mount_count(&other_dir), is_disk_free(&disk.0)), (OpOutcome::Ok, 0, true));
         assert!(result.remark.as_ref().is_some_and(|remark| remark.contains("unmounted from")), "{:?}", result.remark);
 
         assert_eq!(
-            site.run(filesystem(OpAction::Start, &disk.0, &mount_point, "", "")).await,
+            site.run(mount_request(OpAction::Start, &disk.0, &mount_point, "", "")).await,
             OpOutcome::Ok,
             "type found by mount(8)"
         );
-        assert!(shell(&format!("mount -o remount,ro {}", mount_point.display())));
-        let error = failure_message(site.run(filesystem(OpAction::Monitor, &disk.0, &mount_point, "ext4", "")).await);
+        assert!(run_shell(&format!("mount -o remount,ro {}", mount_point.display())));
+        let error =
+            failure_message(site.run(mount_request(OpAction::Monitor, &disk.0, &mount_point, "ext4", "")).await);
         assert!(error.contains("became read-only"), "{error}");
-        assert_eq!(site.run(filesystem(OpAction::Probe, &disk.0, &mount_point, "ext4", "")).await, OpOutcome::Ok);
-        assert_eq!(site.run(filesystem(OpAction::Stop, &disk.0, &mount_point, "ext4", "")).await, OpOutcome::Ok);
+        assert_eq!(site.run(mount_request(OpAction::Probe, &disk.0, &mount_point, "ext4", "")).await, OpOutcome::Ok);
+        assert_eq!(site.run(mount_request(OpAction::Stop, &disk.0, &mount_point, "ext4", "")).await, OpOutcome::Ok);
     });
 }
 
@@ -128,12 +130,12 @@ fn disk_is_mounted_on_one_directory_only() {
 #[ignore = "needs root: ./run test"]
 fn a_file_is_mounted_by_a_loop_device() {
     in_mount_namespace(async {
-        let site = Site::new();
+        let site = TestSite::new();
         let mount_point = make_dir(&site, "here");
         let image = site.file("image");
-        assert!(shell(&format!("truncate -s 8M {0} && mkfs.ext4 -q {0}", image.display())));
+        assert!(run_shell(&format!("truncate -s 8M {0} && mkfs.ext4 -q {0}", image.display())));
         let image = image.display().to_string();
-        let request = |action| filesystem(action, &image, &mount_point, "ext4", "loop");
+        let request = |action| mount_request(action, &image, &mount_point, "ext4", "loop");
         assert_eq!(site.run(request(OpAction::Start)).await, OpOutcome::Ok);
         assert_eq!(site.run(request(OpAction::Monitor)).await, OpOutcome::Ok);
         assert_eq!(site.run(request(OpAction::Stop)).await, OpOutcome::Ok);
@@ -141,15 +143,15 @@ fn a_file_is_mounted_by_a_loop_device() {
     });
 }
 
-/// R-TAKE-8: holders are sent SIGTERM, then SIGKILL.
+/// The processes that keep a mount busy are sent SIGTERM, then SIGKILL (R-TAKE-8).
 #[test]
 #[ignore = "needs root: ./run test"]
 fn holders_are_killed() {
     in_mount_namespace(async {
-        let mounted = Mounted::in_memory().await;
+        let mounted = MountFixture::in_memory().await;
         let mount_point = &mounted.mount_point;
-        let bystander = Holder::spawn(mounted.site.dir.path(), "exec sleep 600").await;
-        let cooperative = Holder::spawn(mount_point, "exec sleep 600").await;
+        let bystander = MountHolder::spawn(mounted.site.dir.path(), "exec sleep 600").await;
+        let cooperative = MountHolder::spawn(mount_point, "exec sleep 600").await;
         // The stop succeeds, and its remark names the killed process.
         let result = mounted.stop().await;
         assert_eq!(result.outcome, OpOutcome::Ok);
@@ -163,9 +165,11 @@ fn holders_are_killed() {
         assert_eq!(mounted.stop().await.remark, None, "there was no holder");
 
         assert_eq!(mounted.run(OpAction::Start).await, OpOutcome::Ok);
-        let ignores_term =
-            Holder::spawn(Path::new("/"), &format!("trap '' TERM; exec sleep 600 >{}/open", mount_point.display()))
-                .await;
+        let ignores_term = MountHolder::spawn(
+            Path::new("/"),
+            &format!("trap '' TERM; exec sleep 600 >{}/open", mount_point.display()),
+        )
+        .await;
         assert_eq!(
             mounted.site.run(with_timeout(mounted.request(OpAction::Stop), Duration::from_secs(6))).await,
             OpOutcome::Ok

@@ -1,8 +1,8 @@
 //! Test support for mounts: private mount namespaces, loop devices, and processes that keep a mount busy.
 
 use crate::namespaces::run_in_namespaces;
-use crate::support::{Site, eventually, op_request, resource};
-use hearth_agents::process::procfs::Stat;
+use crate::support::{TestSite, eventually, op_request, resource_spec};
+use hearth_agents::process::procfs::ProcessStat;
 use hearth_types::{AgentClass, OpAction, OpOutcome, OpRequest, OpResult, ResourceKind};
 use nix::fcntl::{OFlag, open};
 use nix::sys::stat::Mode;
@@ -20,37 +20,37 @@ pub fn in_mount_namespace(body: impl Future<Output = ()>) {
     run_in_namespaces(&["--mount", "--propagation", "private"], setup_records, body);
 }
 
-pub fn filesystem(action: OpAction, device: &str, directory: &Path, fstype: &str, options: &str) -> OpRequest {
+pub fn mount_request(action: OpAction, device: &str, directory: &Path, fstype: &str, options: &str) -> OpRequest {
     let directory = directory.display().to_string();
     let (device, fstype, options) = (device.to_string(), fstype.to_string(), options.to_string());
     let kind = ResourceKind::Filesystem { device, directory, fstype, options };
-    op_request(action, resource(AgentClass::Native, "Filesystem", &[], kind))
+    op_request(action, resource_spec(AgentClass::Native, "Filesystem", &[], kind))
 }
 
 /// The command that simulates a container: a shell with a private copy of our mount table.
-pub const CONTAINER: [&str; 5] = ["unshare", "-m", "--propagation", "private", "sh"];
+pub const CONTAINER_COMMAND: [&str; 5] = ["unshare", "-m", "--propagation", "private", "sh"];
 
 /// A file system that the agent has mounted on a temporary directory.
-pub struct Mounted {
-    // Declared first, so that it is dropped before the directory that holds its image.
-    disk: Option<Disk>,
-    pub site: Site,
+pub struct MountFixture {
+    // This field is declared first, so that the disk is dropped before the directory that holds its image.
+    disk: Option<LoopDisk>,
+    pub site: TestSite,
     pub mount_point: PathBuf,
 }
 
-impl Mounted {
-    pub async fn on_disk() -> Mounted {
-        let site = Site::new();
-        Mounted::start(Some(Disk::new(&site.file("disk"))), site).await
+impl MountFixture {
+    pub async fn on_disk() -> MountFixture {
+        let site = TestSite::new();
+        MountFixture::start(Some(LoopDisk::new(&site.file("disk"))), site).await
     }
 
-    pub async fn in_memory() -> Mounted {
-        Mounted::start(None, Site::new()).await
+    pub async fn in_memory() -> MountFixture {
+        MountFixture::start(None, TestSite::new()).await
     }
 
-    async fn start(disk: Option<Disk>, site: Site) -> Mounted {
+    async fn start(disk: Option<LoopDisk>, site: TestSite) -> MountFixture {
         let mount_point = make_dir(&site, "here");
-        let mounted = Mounted { disk, site, mount_point };
+        let mounted = MountFixture { disk, site, mount_point };
         assert_eq!(mounted.run(OpAction::Start).await, OpOutcome::Ok);
         mounted
     }
@@ -62,7 +62,7 @@ impl Mounted {
 
     pub fn request(&self, action: OpAction) -> OpRequest {
         let fstype = if self.disk.is_some() { "ext4" } else { "tmpfs" };
-        filesystem(action, self.device(), &self.mount_point, fstype, "")
+        mount_request(action, self.device(), &self.mount_point, fstype, "")
     }
 
     pub async fn run(&self, action: OpAction) -> OpOutcome {
@@ -70,22 +70,22 @@ impl Mounted {
     }
 
     pub async fn stop(&self) -> OpResult {
-        self.site.result(self.request(OpAction::Stop)).await
+        self.site.run_for_result(self.request(OpAction::Stop)).await
     }
 
     /// Returns true if the disk is unused, so that another node could mount it.
     pub fn is_free(&self) -> bool {
-        is_free(self.device())
+        is_disk_free(self.device())
     }
 }
 
-pub fn make_dir(site: &Site, name: &str) -> PathBuf {
+pub fn make_dir(site: &TestSite, name: &str) -> PathBuf {
     let path = site.file(name);
     std::fs::create_dir(&path).expect("a directory");
     path
 }
 
-pub fn shell(command: &str) -> bool {
+pub fn run_shell(command: &str) -> bool {
     Command::new("sh").args(["-c", command]).status().expect("sh").success()
 }
 
@@ -97,38 +97,38 @@ pub fn mount_count(directory: &Path) -> usize {
 }
 
 /// Returns true if the kernel allows an exclusive open, which proves that the disk is not mounted.
-pub fn is_free(disk: &str) -> bool {
+pub fn is_disk_free(disk: &str) -> bool {
     open(disk, OFlag::O_RDONLY | OFlag::O_EXCL | OFlag::O_CLOEXEC, Mode::empty()).is_ok()
 }
 
 /// A process that keeps a mount busy. It is killed on drop.
-pub struct Holder(pub Child);
+pub struct MountHolder(pub Child);
 
-impl Holder {
+impl MountHolder {
     /// Starts a script in `directory`, and returns once it has executed its final program.
-    pub async fn spawn(directory: &Path, script: &str) -> Holder {
-        Holder::in_namespace(directory, &["sh"], script).await
+    pub async fn spawn(directory: &Path, script: &str) -> MountHolder {
+        MountHolder::in_namespace(directory, &["sh"], script).await
     }
 
-    /// Starts a script like [`Holder::spawn`], through a wrapper such as `unshare` that executes `sh`.
-    pub async fn in_namespace(directory: &Path, program: &[&str], script: &str) -> Holder {
+    /// Starts a script like [`MountHolder::spawn`], through a wrapper such as `unshare` that executes `sh`.
+    pub async fn in_namespace(directory: &Path, program: &[&str], script: &str) -> MountHolder {
         let (first, args) = program.split_first().expect("a program");
         let holder = Command::new(first).args(args).args(["-c", script]).current_dir(directory).spawn();
-        let holder = Holder(holder.expect("a process"));
+        let holder = MountHolder(holder.expect("a process"));
         eventually("the holder is running", || matches!(holder.name().as_str(), "sleep" | "python3")).await;
         holder
     }
 
     pub fn name(&self) -> String {
-        Stat::of(self.0.id() as i32).map(|stat| stat.name).unwrap_or_default()
+        ProcessStat::try_read(self.0.id() as i32).map(|stat| stat.name).unwrap_or_default()
     }
 
     pub fn is_alive(&self) -> bool {
-        Stat::of(self.0.id() as i32).is_some_and(|stat| stat.is_alive())
+        ProcessStat::try_read(self.0.id() as i32).is_some_and(|stat| stat.is_alive())
     }
 }
 
-impl Drop for Holder {
+impl Drop for MountHolder {
     fn drop(&mut self) {
         let _ = self.0.kill();
         let _ = self.0.wait();
@@ -136,25 +136,25 @@ impl Drop for Holder {
 }
 
 /// A loop device over a new image file. It is detached on drop.
-pub struct Disk(pub String);
+pub struct LoopDisk(pub String);
 
-impl Disk {
+impl LoopDisk {
     /// Creates a disk with an ext4 file system.
-    pub fn new(file: &Path) -> Disk {
-        Disk::with_format(file, "8M", "mkfs.ext4 -q")
+    pub fn new(file: &Path) -> LoopDisk {
+        LoopDisk::with_format(file, "8M", "mkfs.ext4 -q")
     }
 
     /// Creates a disk of `size`, and formats it with `command`.
-    pub fn with_format(file: &Path, size: &str, command: &str) -> Disk {
-        assert!(shell(&format!("truncate -s {size} {0} && {command} {0}", file.display())), "{command}");
+    pub fn with_format(file: &Path, size: &str, command: &str) -> LoopDisk {
+        assert!(run_shell(&format!("truncate -s {size} {0} && {command} {0}", file.display())), "{command}");
         let output = Command::new("losetup").args(["-f", "--show"]).arg(file).output().expect("losetup");
         assert!(output.status.success(), "losetup: {}", String::from_utf8_lossy(&output.stderr));
-        Disk(String::from_utf8_lossy(&output.stdout).trim().to_string())
+        LoopDisk(String::from_utf8_lossy(&output.stdout).trim().to_string())
     }
 }
 
-impl Drop for Disk {
+impl Drop for LoopDisk {
     fn drop(&mut self) {
-        shell(&format!("umount -A {0} 2>/dev/null; losetup -d {0}", self.0));
+        run_shell(&format!("umount -A {0} 2>/dev/null; losetup -d {0}", self.0));
     }
 }

@@ -4,9 +4,9 @@ use crate::support::*;
 use hearth_types::{OpAction, OpOutcome, OpRequest};
 use std::fs;
 
-fn site_with_agent(version: &str, actions: &[&str]) -> Site {
-    let site = Site::new();
-    site.ocf("db", r#"if [ $1 = meta-data ]; then cat "$SITE/meta"; else printf %s $1 >>"$SITE/log"; fi"#);
+fn site_with_agent(version: &str, actions: &[&str]) -> TestSite {
+    let site = TestSite::new();
+    site.write_ocf_agent("db", r#"if [ $1 = meta-data ]; then cat "$SITE/meta"; else printf %s $1 >>"$SITE/log"; fi"#);
     let actions: String = actions.iter().map(|name| format!("<action name='{name}'/>")).collect();
     let meta = format!(
         "<resource-agent name='db' version='3.0'><version>{version}</version><parameters>\
@@ -18,13 +18,13 @@ fn site_with_agent(version: &str, actions: &[&str]) -> Site {
 }
 
 fn with_changed_params(mut request: OpRequest, names: &[&str]) -> OpRequest {
-    request.options.changed = names.iter().map(|name| (*name).to_owned()).collect();
+    request.options.changed_parameters = names.iter().map(|name| (*name).to_owned()).collect();
     request
 }
 
 /// Harm: a change of the log level restarts a database, or a change of its port is never applied.
 #[tokio::test]
-async fn the_meta_data_decide_between_reload_and_restart() {
+async fn metadata_decide_between_reload_and_restart() {
     let both = &["reload", "reload-agent"][..];
     for (version, actions, changed, called) in [
         ("1.1", both, &["level"][..], "reload-agent"),
@@ -38,24 +38,24 @@ async fn the_meta_data_decide_between_reload_and_restart() {
     ] {
         let site = site_with_agent(version, actions);
         // The promoted role follows the same decision, and the agent is called once for both.
-        for request in [instance, promoted_role] {
+        for request in [instance_request, promoted_role_request] {
             match site.run(with_changed_params(request(OpAction::Reload), changed)).await {
                 OpOutcome::Ok if !called.is_empty() => {}
                 OpOutcome::Failed { code: Some(3), .. } if called.is_empty() => {}
                 other => panic!("{version} {actions:?} {changed:?}: {other:?}"),
             }
         }
-        assert_eq!(site.content("log"), called, "{version} {actions:?} {changed:?}");
+        assert_eq!(site.read_file("log"), called, "{version} {actions:?} {changed:?}");
     }
 }
 
 /// Harm: a reload of a resource that is not an OCF agent succeeds without any effect.
 #[tokio::test]
 async fn scripts_and_units_cannot_reload() {
-    let site = Site::new();
-    site.script("plain", "exit 0");
+    let site = TestSite::new();
+    site.write_script("plain", "exit 0");
     for agent in ["plain", "systemd:plain"] {
-        let outcome = site.run(with_changed_params(heartbeat(OpAction::Reload, agent, &[]), &["level"])).await;
+        let outcome = site.run(with_changed_params(heartbeat_request(OpAction::Reload, agent, &[]), &["level"])).await;
         assert!(matches!(outcome, OpOutcome::Failed { code: Some(3), .. }), "{agent}: {outcome:?}");
     }
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// A script with a state file, which start creates, stop removes, and status checks.
-const PLAIN: &str = r#"
+const PLAIN_SCRIPT: &str = r#"
 for action; do :; done
 case $action in
 start) echo "$*" >>"$SITE/calls"; : >"$SITE/state" ;;
@@ -18,25 +18,25 @@ esac"#;
 
 #[tokio::test]
 async fn a_heartbeat_script_is_called_with_its_arguments_and_the_action_last() {
-    let site = Site::new();
-    site.script("plain", PLAIN);
+    let site = TestSite::new();
+    site.write_script("plain", PLAIN_SCRIPT);
     let args = ["one two", "*", "$HOME"];
-    assert_eq!(site.run(heartbeat(OpAction::Probe, "plain", &args)).await, OpOutcome::NotRunning);
-    assert_eq!(site.run(heartbeat(OpAction::Start, "plain", &args)).await, OpOutcome::Ok);
-    assert_eq!(site.run(heartbeat(OpAction::Monitor, "plain", &args)).await, OpOutcome::Ok);
+    assert_eq!(site.run(heartbeat_request(OpAction::Probe, "plain", &args)).await, OpOutcome::NotRunning);
+    assert_eq!(site.run(heartbeat_request(OpAction::Start, "plain", &args)).await, OpOutcome::Ok);
+    assert_eq!(site.run(heartbeat_request(OpAction::Monitor, "plain", &args)).await, OpOutcome::Ok);
     assert_eq!(
-        site.run(heartbeat(OpAction::Start, "plain", &args)).await,
+        site.run(heartbeat_request(OpAction::Start, "plain", &args)).await,
         OpOutcome::Ok,
         "a running service is not started again"
     );
-    assert_eq!(site.run(heartbeat(OpAction::Stop, "plain", &args)).await, OpOutcome::Ok);
-    assert_eq!(site.content("calls"), "one two * $HOME start\none two * $HOME stop\n");
+    assert_eq!(site.run(heartbeat_request(OpAction::Stop, "plain", &args)).await, OpOutcome::Ok);
+    assert_eq!(site.read_file("calls"), "one two * $HOME start\none two * $HOME stop\n");
 }
 
 #[tokio::test]
 async fn heartbeat_status_depends_on_the_output_and_not_on_the_exit_code() {
-    let site = Site::new();
-    site.script("says", "case $2 in status) echo \"$1\"; echo 'running' >&2; exit 1 ;; esac");
+    let site = TestSite::new();
+    site.write_script("says", "case $2 in status) echo \"$1\"; echo 'running' >&2; exit 1 ;; esac");
     for (text, outcome) in [
         ("stopped, not OK", OpOutcome::Ok),
         ("Running", OpOutcome::Ok),
@@ -44,19 +44,19 @@ async fn heartbeat_status_depends_on_the_output_and_not_on_the_exit_code() {
         ("stopped", OpOutcome::NotRunning),
         ("", OpOutcome::NotRunning),
     ] {
-        assert_eq!(site.run(heartbeat(OpAction::Monitor, "says", &[text])).await, outcome, "{text:?}");
+        assert_eq!(site.run(heartbeat_request(OpAction::Monitor, "says", &[text])).await, outcome, "{text:?}");
     }
 }
 
 #[tokio::test]
 async fn lsb_status_depends_on_the_exit_code() {
-    let site = Site::new();
-    site.init_script("coded", "echo 'apache2 is running'; exit $(cat \"$SITE/code\")");
+    let site = TestSite::new();
+    site.write_init_script("coded", "echo 'apache2 is running'; exit $(cat \"$SITE/code\")");
     for (code, running) in
         [(0, Some(true)), (1, Some(false)), (2, Some(false)), (3, Some(false)), (4, None), (150, None)]
     {
         std::fs::write(site.file("code"), code.to_string()).expect("a code");
-        match (site.run(lsb(OpAction::Monitor, "coded")).await, running) {
+        match (site.run(lsb_request(OpAction::Monitor, "coded")).await, running) {
             (OpOutcome::Ok, Some(true)) | (OpOutcome::NotRunning, Some(false)) => {}
             (OpOutcome::Failed { code: Some(actual), .. }, None) => assert_eq!(actual, code),
             (other, _) => panic!("{code}: {other:?}"),
@@ -65,48 +65,48 @@ async fn lsb_status_depends_on_the_exit_code() {
 
     // A heartbeat-class resource whose script is in init.d is also evaluated by its exit code.
     std::fs::write(site.file("code"), "3").expect("a code");
-    assert_eq!(site.run(heartbeat(OpAction::Probe, "coded", &[])).await, OpOutcome::NotRunning);
+    assert_eq!(site.run(heartbeat_request(OpAction::Probe, "coded", &[])).await, OpOutcome::NotRunning);
 }
 
 #[tokio::test]
 async fn scripts_are_found_in_search_order_or_reported_as_missing() {
-    let site = Site::new();
-    site.init_script("both", "exit 0");
-    site.script("both", "echo running");
-    site.script("Delay", "echo running from the site");
+    let site = TestSite::new();
+    site.write_init_script("both", "exit 0");
+    site.write_script("both", "echo running");
+    site.write_script("Delay", "echo running from the site");
     assert_eq!(
-        site.run(heartbeat(OpAction::Monitor, "Delay", &[])).await,
+        site.run(heartbeat_request(OpAction::Monitor, "Delay", &[])).await,
         OpOutcome::Ok,
         "the site's script comes first"
     );
-    assert_eq!(site.run(heartbeat(OpAction::Monitor, "both", &[])).await, OpOutcome::Ok);
+    assert_eq!(site.run(heartbeat_request(OpAction::Monitor, "both", &[])).await, OpOutcome::Ok);
 
-    assert_eq!(site.run(heartbeat(OpAction::Probe, "nowhere", &[])).await, OpOutcome::NotRunning);
-    let error = failure_message(site.run(heartbeat(OpAction::Start, "nowhere", &[])).await);
+    assert_eq!(site.run(heartbeat_request(OpAction::Probe, "nowhere", &[])).await, OpOutcome::NotRunning);
+    let error = failure_message(site.run(heartbeat_request(OpAction::Start, "nowhere", &[])).await);
     assert!(
         error.contains("no script nowhere in ") && error.contains("resource.d") && error.contains("init.d"),
         "{error}"
     );
 
     std::fs::write(site.dir.path().join("resource.d/plain.txt"), "text").expect("a file");
-    let error = failure_message(site.run(heartbeat(OpAction::Start, "plain.txt", &[])).await);
+    let error = failure_message(site.run(heartbeat_request(OpAction::Start, "plain.txt", &[])).await);
     assert!(error.contains("chmod +x"), "{error}");
-    let error = failure_message(site.run(heartbeat(OpAction::Start, "../resource.d/both", &[])).await);
+    let error = failure_message(site.run(heartbeat_request(OpAction::Start, "../resource.d/both", &[])).await);
     assert!(error.contains("not the name of a script"), "{error}");
 }
 
 #[tokio::test]
 async fn environment_is_clean_and_has_the_heartbeat_variables() {
-    let mut site = Site::new();
+    let mut site = TestSite::new();
     site.scripts = site
         .scripts
         .clone()
         .with_env(&[("COLOUR".to_string(), "blue sky".to_string())].into())
         .with_logging(1, None, None, Some("local0"));
-    site.script("environment", "env >\"$SITE/env\"; . \"$HA_FUNCS\" && ocf_log info sourced; echo OK");
-    site.run(heartbeat(OpAction::Probe, "environment", &[])).await;
+    site.write_script("environment", "env >\"$SITE/env\"; . \"$HA_FUNCS\" && ocf_log info sourced; echo OK");
+    site.run(heartbeat_request(OpAction::Probe, "environment", &[])).await;
 
-    let env = site.content("env");
+    let env = site.read_file("env");
     let dir = site.dir.path().display();
     for line in [
         &format!("HA_DIR={dir}"),
@@ -125,24 +125,24 @@ async fn environment_is_clean_and_has_the_heartbeat_variables() {
 
 #[tokio::test]
 async fn site_script_like_drbddisk_works_unchanged() {
-    let mut site = Site::new();
-    let fixtures = repository().join("tests/cargo/agents");
+    let mut site = TestSite::new();
+    let fixtures = repository_root().join("tests/cargo/agents");
     site.scripts.resource_dirs.push(fixtures.join("resource.d"));
     site.scripts.env.insert("DRBDADM".into(), fixtures.join("drbdadm").display().to_string());
     site.scripts.env.insert("DRBD_STATE".into(), site.file("drbd").display().to_string());
-    assert_eq!(site.run(heartbeat(OpAction::Probe, "drbddisk", &["r0"])).await, OpOutcome::NotRunning);
-    assert_eq!(site.run(heartbeat(OpAction::Start, "drbddisk", &["r0"])).await, OpOutcome::Ok);
-    assert_eq!(site.run(heartbeat(OpAction::Monitor, "drbddisk", &["r0"])).await, OpOutcome::Ok);
-    assert_eq!(site.content("drbd.r0"), "Primary/Secondary\n");
-    assert_eq!(site.run(heartbeat(OpAction::Stop, "drbddisk", &["r0"])).await, OpOutcome::Ok);
-    assert_eq!(site.run(heartbeat(OpAction::Probe, "drbddisk", &["r0"])).await, OpOutcome::NotRunning);
+    assert_eq!(site.run(heartbeat_request(OpAction::Probe, "drbddisk", &["r0"])).await, OpOutcome::NotRunning);
+    assert_eq!(site.run(heartbeat_request(OpAction::Start, "drbddisk", &["r0"])).await, OpOutcome::Ok);
+    assert_eq!(site.run(heartbeat_request(OpAction::Monitor, "drbddisk", &["r0"])).await, OpOutcome::Ok);
+    assert_eq!(site.read_file("drbd.r0"), "Primary/Secondary\n");
+    assert_eq!(site.run(heartbeat_request(OpAction::Stop, "drbddisk", &["r0"])).await, OpOutcome::Ok);
+    assert_eq!(site.run(heartbeat_request(OpAction::Probe, "drbddisk", &["r0"])).await, OpOutcome::NotRunning);
 }
 
 #[tokio::test]
 async fn a_failed_start_shows_its_code_and_its_last_lines() {
-    let site = Site::new();
-    site.script("broken", "[ $1 = status ] && exit; echo first; echo 'disk is full' >&2; exit 7");
-    match site.run(heartbeat(OpAction::Start, "broken", &[])).await {
+    let site = TestSite::new();
+    site.write_script("broken", "[ $1 = status ] && exit; echo first; echo 'disk is full' >&2; exit 7");
+    match site.run(heartbeat_request(OpAction::Start, "broken", &[])).await {
         OpOutcome::Failed { code: Some(7), message } => {
             assert!(
                 message.contains("broken start exited with 7; it said:") && message.contains("disk is full"),
@@ -153,14 +153,14 @@ async fn a_failed_start_shows_its_code_and_its_last_lines() {
     }
 }
 
-/// R-TAKE-8: every operation has a timeout, after which no process of the script remains.
+/// Every operation has a timeout, after which no process of the script remains (R-TAKE-8).
 #[tokio::test]
 async fn hanging_start_is_killed_with_all_its_children() {
-    let site = Site::new();
-    site.script("hangs", "[ $1 = status ] && exit; echo waiting for the moon; sleep 600 & (sleep 600; :) ; wait");
+    let site = TestSite::new();
+    site.write_script("hangs", "[ $1 = status ] && exit; echo waiting for the moon; sleep 600 & (sleep 600; :) ; wait");
     let started_at = Instant::now();
     let error = failure_message(
-        site.run(with_timeout(heartbeat(OpAction::Start, "hangs", &[]), Duration::from_millis(300))).await,
+        site.run(with_timeout(heartbeat_request(OpAction::Start, "hangs", &[]), Duration::from_millis(300))).await,
     );
     assert!(error.contains("did not finish within") && error.contains("waiting for the moon"), "{error}");
     assert!(started_at.elapsed() < Duration::from_secs(3), "TERM was enough: {:?}", started_at.elapsed());
@@ -168,16 +168,16 @@ async fn hanging_start_is_killed_with_all_its_children() {
 }
 
 #[tokio::test]
-async fn a_script_that_ignores_term_gets_kill() {
-    let site = Site::new();
-    site.script("deaf", "[ $1 = status ] && exit; trap '' TERM; while :; do sleep 600; done");
+async fn script_that_ignores_sigterm_is_sent_sigkill() {
+    let site = TestSite::new();
+    site.write_script("deaf", "[ $1 = status ] && exit; trap '' TERM; while :; do sleep 600; done");
     let mut durations: Vec<Duration> = Vec::new();
     // SIGKILL never comes before the grace period ends, and soon after it. A busy host may miss the upper bound, but
     // not every time.
     while durations.len() < 4 && durations.iter().all(|duration| *duration >= Duration::from_secs(6)) {
         let started_at = Instant::now();
         failure_message(
-            site.run(with_timeout(heartbeat(OpAction::Start, "deaf", &[]), Duration::from_millis(200))).await,
+            site.run(with_timeout(heartbeat_request(OpAction::Start, "deaf", &[]), Duration::from_millis(200))).await,
         );
         durations.push(started_at.elapsed());
         assert!(durations.iter().all(|duration| *duration > Duration::from_secs(3)), "{durations:?}");
@@ -188,11 +188,12 @@ async fn a_script_that_ignores_term_gets_kill() {
 
 #[tokio::test]
 async fn cancelled_operation_leaves_no_processes() {
-    let site = Site::new();
-    site.script("slow", "[ $1 = status ] && exit; : >\"$SITE/began\"; sleep 600");
-    let (handle, cancel) = Cancel::pair();
+    let site = TestSite::new();
+    site.write_script("slow", "[ $1 = status ] && exit; : >\"$SITE/began\"; sleep 600");
+    let (handle, cancel) = Cancel::with_handle();
     let agents = site.agents();
-    let running = tokio::spawn(async move { agents.run(heartbeat(OpAction::Start, "slow", &[]), cancel).await });
+    let running =
+        tokio::spawn(async move { agents.run(heartbeat_request(OpAction::Start, "slow", &[]), cancel).await });
     eventually("the script has started", || site.file("began").exists()).await;
     handle.cancel();
     assert_eq!(running.await.expect("no panic").outcome, OpOutcome::Cancelled);
@@ -201,52 +202,52 @@ async fn cancelled_operation_leaves_no_processes() {
 
 #[tokio::test]
 async fn dropped_operation_leaves_no_processes() {
-    let site = Site::new();
-    site.script("slow", "[ $1 = status ] && exit; : >\"$SITE/began\"; sleep 600");
+    let site = TestSite::new();
+    site.write_script("slow", "[ $1 = status ] && exit; : >\"$SITE/began\"; sleep 600");
     let agents = site.agents();
     let running =
-        tokio::spawn(async move { agents.run(heartbeat(OpAction::Start, "slow", &[]), Cancel::never()).await });
+        tokio::spawn(async move { agents.run(heartbeat_request(OpAction::Start, "slow", &[]), Cancel::never()).await });
     eventually("the script has started", || site.file("began").exists()).await;
     running.abort();
     eventually("its processes are gone", || site.processes().is_empty()).await;
 }
 
-/// R-TAKE-8: the stop escalates from the agent to SIGTERM and SIGKILL, and then the status decides. All stages are
-/// reported.
+/// The stop escalates from the agent to SIGTERM and SIGKILL, and then checks the status. All stages are reported
+/// (R-TAKE-8).
 #[tokio::test]
 async fn failing_stop_kills_the_processes_that_the_start_left() {
-    let site = Site::new();
+    let site = TestSite::new();
     let body = r#"case $1 in
 start) setsid sleep 600 >/dev/null 2>&1 & ;;
 stop) echo x >>"$SITE/tries"; exit 1 ;;
 status) pid=$(pgrep -x -f 'sleep 600' | while read p; do grep -qs "HEARTH_DIR=$HEARTH_DIR" /proc/$p/environ && echo $p; done)
         [ -n "$pid" ] && echo running || echo stopped ;;
 esac"#;
-    site.script("clings", body);
-    assert_eq!(site.run(heartbeat(OpAction::Start, "clings", &[])).await, OpOutcome::Ok);
+    site.write_script("clings", body);
+    assert_eq!(site.run(heartbeat_request(OpAction::Start, "clings", &[])).await, OpOutcome::Ok);
     eventually("the service is running", || site.processes().len() == 1).await;
 
-    let stopped = site.result(heartbeat(OpAction::Stop, "clings", &[])).await;
+    let stopped = site.run_for_result(heartbeat_request(OpAction::Stop, "clings", &[])).await;
     assert_eq!(stopped.outcome, OpOutcome::Ok);
     let remark = stopped.remark.expect("the escalation is reported");
     assert!(remark.contains("tried 4 times") && remark.contains("SIGTERM sent to sleep"), "{remark}");
-    assert_eq!(site.content("tries").lines().count(), 4, "a few tries, with pauses");
+    assert_eq!(site.read_file("tries").lines().count(), 4, "a few tries, with pauses");
     assert_eq!(site.processes(), []);
 }
 
 #[tokio::test]
 async fn unconfirmed_stop_fails_and_reports_every_stage() {
-    let site = Site::new();
+    let site = TestSite::new();
     let body = r#"case $1 in
 start) (trap '' TERM; exec sleep 600) >/dev/null 2>&1 & ;;
 stop) echo 'the disk is busy' >&2; exit 5 ;;
 status) [ -e "$SITE/asked" ] && echo running; : >"$SITE/asked" ;;
 esac"#;
-    site.script("sticks", body);
-    assert_eq!(site.run(heartbeat(OpAction::Start, "sticks", &[])).await, OpOutcome::Ok);
+    site.write_script("sticks", body);
+    assert_eq!(site.run(heartbeat_request(OpAction::Start, "sticks", &[])).await, OpOutcome::Ok);
     eventually("the service is running", || site.processes().iter().any(|stat| stat.name == "sleep")).await;
 
-    let stop = with_timeout(heartbeat(OpAction::Stop, "sticks", &[]), Duration::from_secs(1));
+    let stop = with_timeout(heartbeat_request(OpAction::Stop, "sticks", &[]), Duration::from_secs(1));
     let error = failure_message(site.run(stop).await);
     for part in [
         "may still be active",
@@ -265,21 +266,21 @@ esac"#;
 
 #[tokio::test]
 async fn failing_stop_of_a_stopped_service_succeeds() {
-    let site = Site::new();
-    site.script("refuses", "case $1 in stop) exit 1 ;; status) echo not running ;; esac");
-    assert_eq!(site.run(heartbeat(OpAction::Stop, "refuses", &[])).await, OpOutcome::Ok);
+    let site = TestSite::new();
+    site.write_script("refuses", "case $1 in stop) exit 1 ;; status) echo not running ;; esac");
+    assert_eq!(site.run(heartbeat_request(OpAction::Stop, "refuses", &[])).await, OpOutcome::Ok);
 }
 
 /// Harm: a misspelt service cannot be stopped, and blocks its group for ever, even after the name is corrected.
 #[tokio::test]
 async fn a_start_without_a_script_leaves_nothing_to_stop() {
-    let site = Site::new();
-    let run = async |action| site.run(heartbeat(action, "late", &[])).await;
+    let site = TestSite::new();
+    let run = async |action| site.run(heartbeat_request(action, "late", &[])).await;
     let is_missing = |outcome: OpOutcome| matches!(outcome, OpOutcome::Failed { code: Some(5), .. });
     assert!(is_missing(run(OpAction::Stop).await), "an earlier daemon may have started it");
     assert!(is_missing(run(OpAction::Start).await));
     assert_eq!(run(OpAction::Stop).await, OpOutcome::Ok);
-    site.script("late", PLAIN);
+    site.write_script("late", PLAIN_SCRIPT);
     assert_eq!(run(OpAction::Start).await, OpOutcome::Ok);
     std::fs::remove_file(site.file("../resource.d/late")).expect("the script");
     assert!(is_missing(run(OpAction::Stop).await), "the service was started, and its script is gone");
@@ -287,14 +288,14 @@ async fn a_start_without_a_script_leaves_nothing_to_stop() {
 
 #[tokio::test]
 async fn stop_kills_only_the_processes_of_the_same_resource() {
-    let site = Site::new();
+    let site = TestSite::new();
     let body = "case $2 in start) setsid sleep 600 >/dev/null 2>&1 & ;; stop) exit 1 ;; status) ;; esac";
-    site.script("twins", body);
+    site.write_script("twins", body);
     for name in ["a", "b"] {
-        assert_eq!(site.run(heartbeat(OpAction::Start, "twins", &[name])).await, OpOutcome::Ok);
+        assert_eq!(site.run(heartbeat_request(OpAction::Start, "twins", &[name])).await, OpOutcome::Ok);
     }
     eventually("both run", || site.processes().iter().filter(|stat| stat.name == "sleep").count() == 2).await;
-    let stop = with_timeout(heartbeat(OpAction::Stop, "twins", &["a"]), Duration::from_millis(500));
+    let stop = with_timeout(heartbeat_request(OpAction::Stop, "twins", &["a"]), Duration::from_millis(500));
     assert_eq!(site.run(stop).await, OpOutcome::Ok);
     assert_eq!(site.processes().len(), 1, "the other resource is still running");
     assert!(procfs::find_by_environment(&["HEARTH_RESOURCE=twins::a".to_string()]).expect("/proc").is_empty());
@@ -302,10 +303,13 @@ async fn stop_kills_only_the_processes_of_the_same_resource() {
 
 #[tokio::test]
 async fn a_flood_of_output_is_bounded() {
-    let site = Site::new();
-    site.script("floods", "[ $1 = status ] && exit; yes 0123456789012345678901234567890123456789 & yes flood >&2");
+    let site = TestSite::new();
+    site.write_script(
+        "floods",
+        "[ $1 = status ] && exit; yes 0123456789012345678901234567890123456789 & yes flood >&2",
+    );
     let error = failure_message(
-        site.run(with_timeout(heartbeat(OpAction::Start, "floods", &[]), Duration::from_millis(500))).await,
+        site.run(with_timeout(heartbeat_request(OpAction::Start, "floods", &[]), Duration::from_millis(500))).await,
     );
     assert!(error.len() < 5000, "{} bytes", error.len());
     assert_eq!(site.processes(), []);
@@ -313,16 +317,18 @@ async fn a_flood_of_output_is_bounded() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn hundred_operations_run_concurrently() {
-    let site = Site::new();
+    let site = TestSite::new();
     // Each script waits for all the others, so running them in sequence would never finish.
-    site.script("meets", "[ $2 = status ] && { [ ! -e \"$SITE/all\" ] || echo running; exit; }; : >\"$SITE/m$1\"; until [ -e \"$SITE/all\" ]; do sleep 0.1; done");
+    site.write_script("meets", "[ $2 = status ] && { [ ! -e \"$SITE/all\" ] || echo running; exit; }; : >\"$SITE/m$1\"; until [ -e \"$SITE/all\" ]; do sleep 0.1; done");
     let agents = Arc::new(site.agents());
     let mut running = tokio::task::JoinSet::new();
     for number in 0..100 {
         let agents = agents.clone();
         running.spawn(async move {
-            let request =
-                with_timeout(heartbeat(OpAction::Start, "meets", &[&number.to_string()]), Duration::from_secs(60));
+            let request = with_timeout(
+                heartbeat_request(OpAction::Start, "meets", &[&number.to_string()]),
+                Duration::from_secs(60),
+            );
             agents.run(request, Cancel::never()).await.outcome
         });
     }
@@ -338,21 +344,21 @@ async fn hundred_operations_run_concurrently() {
     }
 }
 
-/// R-LEASE-5: an agent must not act after the lease has expired.
+/// An agent must not start a resource after the lease has expired (R-LEASE-5).
 #[tokio::test]
 async fn start_after_the_lease_has_expired_does_nothing() {
-    let site = Site::new();
-    site.script("plain", PLAIN);
-    let mut start = heartbeat(OpAction::Start, "plain", &[]);
+    let site = TestSite::new();
+    site.write_script("plain", PLAIN_SCRIPT);
+    let mut start = heartbeat_request(OpAction::Start, "plain", &[]);
     start.not_after = Some(Timestamp(1));
     let error = failure_message(site.run(start).await);
     assert!(error.contains("this node's lease expired"), "{error}");
-    assert_eq!(site.content("calls"), "");
+    assert_eq!(site.read_file("calls"), "");
 }
 
 #[tokio::test]
-async fn an_address_operation_ends_at_its_timeout() {
-    let site = Site::new();
+async fn address_operation_is_aborted_at_its_timeout() {
+    let site = TestSite::new();
     let address = hearth_types::AddressSpec {
         ip: "10.0.0.50".parse().expect("an address"),
         prefix: None,
@@ -360,7 +366,8 @@ async fn an_address_operation_ends_at_its_timeout() {
         label: None,
         broadcast: None,
     };
-    let spec = resource(hearth_types::AgentClass::Native, "IPaddr", &["10.0.0.50"], ResourceKind::Address(address));
+    let spec =
+        resource_spec(hearth_types::AgentClass::Native, "IPaddr", &["10.0.0.50"], ResourceKind::Address(address));
     let error =
         failure_message(site.run(with_timeout(op_request(OpAction::Probe, spec), Duration::from_millis(50))).await);
     assert!(error.contains("probe of 10.0.0.50 took longer than 50 ms"), "{error}");
@@ -369,25 +376,26 @@ async fn an_address_operation_ends_at_its_timeout() {
 /// Harm: the shipped template reports a site's service as started, and the service never runs.
 #[test]
 fn the_shipped_sample_does_not_hide_an_init_script() {
-    let site = Site::new();
-    site.init_script("sample", "exit 3");
+    let site = TestSite::new();
+    site.write_init_script("sample", "exit 3");
     assert_eq!(
-        site.scripts.locate("sample"),
+        site.scripts.locate_agent("sample"),
         Some((hearth_types::AgentClass::Lsb, site.dir.path().join("init.d/sample")))
     );
 }
 
-/// Harm: an init script takes a parameter or a clone's meta attribute for its action, and starts on no node.
+/// Harm: an init script mistakes a parameter or a clone's meta attribute for its action, and cannot start on any node.
 #[tokio::test]
-async fn the_parameters_of_a_primitive_reach_a_script_only_by_number() {
-    let site = Site::new();
+async fn script_receives_only_the_numbered_parameters_of_a_primitive() {
+    let site = TestSite::new();
     let body = "echo \"$*\" >\"$SITE/called\"; exit 3";
-    site.init_script("mailer", body);
-    site.script("sorter", body);
+    site.write_init_script("mailer", body);
+    site.write_script("sorter", body);
     for (agent, called) in [("mailer", "status\n"), ("sorter", "in a=b status\n")] {
-        let mut request = heartbeat(OpAction::Probe, agent, &["2=a=b", "config=/etc/x", "1=in", "CRM_meta_clone=0"]);
+        let mut request =
+            heartbeat_request(OpAction::Probe, agent, &["2=a=b", "config=/etc/x", "1=in", "CRM_meta_clone=0"]);
         std::sync::Arc::make_mut(&mut request.resource).id = "mail@nodea".into();
         assert_eq!(site.run(request).await, OpOutcome::NotRunning);
-        assert_eq!(site.content("called"), called);
+        assert_eq!(site.read_file("called"), called);
     }
 }

@@ -14,10 +14,10 @@ use std::time::{Duration, Instant};
 /// Runs `body` in a child whose network has only a loopback device and the veth pair `v0`, `v1`.
 fn in_network_namespace(body: impl Future<Output = ()>) {
     let links = "ip link set lo up && ip link add v0 type veth peer name v1 && ip link set v0 up && ip link set v1 up";
-    run_in_namespaces(&["--net"], || assert!(shell(links)), body);
+    run_in_namespaces(&["--net"], || assert!(run_shell(links)), body);
 }
 
-fn shell(command: &str) -> bool {
+fn run_shell(command: &str) -> bool {
     Command::new("sh").args(["-c", command]).status().expect("sh").success()
 }
 
@@ -27,7 +27,7 @@ fn stdout_of(command: &str) -> String {
 }
 
 /// Runs a probe, start, monitor and stop cycle, and checks that repeated starts and stops succeed.
-async fn assert_lifecycle(site: &Site, agent: &str, args: &[&str]) {
+async fn assert_lifecycle(site: &TestSite, agent: &str, args: &[&str]) {
     use OpAction::{Monitor, Probe, Start, Stop};
     for (action, outcome) in [
         (Probe, OpOutcome::NotRunning),
@@ -39,21 +39,21 @@ async fn assert_lifecycle(site: &Site, agent: &str, args: &[&str]) {
         (Probe, OpOutcome::NotRunning),
         (Stop, OpOutcome::Ok),
     ] {
-        assert_eq!(site.run(heartbeat(action, agent, args)).await, outcome, "{agent} {action}");
+        assert_eq!(site.run(heartbeat_request(action, agent, args)).await, outcome, "{agent} {action}");
     }
 }
 
 #[test]
 fn scripts_are_executable_and_function_libraries_are_not() {
     let mut names = Vec::new();
-    for entry in fs::read_dir(repository().join("resources/heartbeat")).expect("the directory").flatten() {
+    for entry in fs::read_dir(repository_root().join("resources/heartbeat")).expect("the directory").flatten() {
         if entry.file_name() == "README" {
             continue;
         }
         let mode = entry.metadata().expect("its metadata").permissions().mode();
         let name = entry.file_name().to_string_lossy().into_owned();
         assert_eq!(mode & 0o111 != 0, !["shellfuncs", "assigned-functions"].contains(&name.as_str()), "{name}");
-        assert!(shell(&format!("sh -n {}", entry.path().display())), "{name}");
+        assert!(run_shell(&format!("sh -n {}", entry.path().display())), "{name}");
         names.push(name);
     }
     names.sort();
@@ -81,23 +81,24 @@ fn scripts_are_executable_and_function_libraries_are_not() {
     assert_eq!(names, tested, "each has a test here");
 }
 
-/// Harm: resource-agents installs functions of the same names that print nothing, so no `status` would be trusted.
+/// Harm: the package resource-agents installs shell functions with the same names that print nothing. If the scripts
+/// used those, their `status` would always count as unreliable.
 #[test]
 fn scripts_use_the_shell_functions_in_their_own_directory() {
-    let site = Site::new();
+    let site = TestSite::new();
     let other = site.file("shellfuncs");
     fs::write(&other, "ha_pseudo_resource() { return 3; }\n").expect("functions");
-    let delay = repository().join("resources/heartbeat/Delay");
+    let delay = repository_root().join("resources/heartbeat/Delay");
     let (state_dir, other, delay) = (site.dir.path().display(), other.display(), delay.display());
     assert_eq!(stdout_of(&format!("HA_RSCTMP={state_dir} HA_FUNCS={other} {delay} 0 status")), "stopped\n");
 }
 
 #[tokio::test]
-async fn the_sample_runs_a_service_once_its_lines_are_changed() {
-    let site = Site::new();
-    let sample = fs::read_to_string(repository().join("resources/heartbeat/sample")).expect("the sample");
+async fn customised_sample_script_runs_a_service() {
+    let site = TestSite::new();
+    let sample = fs::read_to_string(repository_root().join("resources/heartbeat/sample")).expect("the sample");
     let pidfile = site.file("own.pid").display().to_string();
-    site.script("own", &sample.replace("/run/${0##*/}.pid", &pidfile));
+    site.write_script("own", &sample.replace("/run/${0##*/}.pid", &pidfile));
     assert_lifecycle(&site, "own", &[]).await;
     assert!(site.processes().is_empty());
 }
@@ -107,40 +108,40 @@ async fn the_sample_runs_a_service_once_its_lines_are_changed() {
 #[ignore = "needs root: ./run test"]
 fn scripts_of_native_agents_check_locally_and_delegate_moves_to_the_cluster() {
     in_network_namespace(async {
-        let site = Site::new();
-        site.script("hearth", &format!("echo \"$*\" >>{}", site.file("asked").display()));
+        let site = TestSite::new();
+        site.write_script("hearth", &format!("echo \"$*\" >>{}", site.file("asked").display()));
         let script = |name: &str, args: &str| {
-            let path = repository().join("resources/heartbeat").join(name);
+            let path = repository_root().join("resources/heartbeat").join(name);
             format!("PATH={}:$PATH {} {args}", site.dir.path().join("resource.d").display(), path.display())
         };
 
-        assert!(shell("ip addr add 10.77.0.50/24 dev v0"));
+        assert!(run_shell("ip addr add 10.77.0.50/24 dev v0"));
         assert_eq!(stdout_of(&script("IPaddr", "10.77.0.50/24/eth0 status")), "running\n");
         assert_eq!(stdout_of(&script("IPaddr2", "10.77.0.5 status")), "stopped\n");
         assert_eq!(stdout_of(&script("Filesystem", "proc /proc proc status")), "running\n");
         assert_eq!(stdout_of(&script("Filesystem", "/dev/sdb1 /nowhere status")), "stopped\n");
-        assert!(shell(&script("IPaddr", "10.77.0.50 start")), "the address is already on this node");
-        assert!(shell(&script("IPaddr", "10.77.0.50/24 stop")));
-        assert!(shell(&script("Filesystem", "/dev/sdb1 /nowhere ext4 start")));
-        assert_eq!(site.content("asked"), "standby 10.77.0.50\ntakeover Filesystem::/dev/sdb1::/nowhere\n");
+        assert!(run_shell(&script("IPaddr", "10.77.0.50 start")), "the address is already on this node");
+        assert!(run_shell(&script("IPaddr", "10.77.0.50/24 stop")));
+        assert!(run_shell(&script("Filesystem", "/dev/sdb1 /nowhere ext4 start")));
+        assert_eq!(site.read_file("asked"), "standby 10.77.0.50\ntakeover Filesystem::/dev/sdb1::/nowhere\n");
     });
 }
 
 #[tokio::test]
 async fn delay_waits_at_start_and_at_stop() {
-    let site = Site::new();
+    let site = TestSite::new();
     assert_lifecycle(&site, "Delay", &["0.1", "0"]).await;
     let started_at = Instant::now();
-    assert_eq!(site.run(heartbeat(OpAction::Start, "Delay", &["0.3", "0"])).await, OpOutcome::Ok);
+    assert_eq!(site.run(heartbeat_request(OpAction::Start, "Delay", &["0.3", "0"])).await, OpOutcome::Ok);
     assert!(started_at.elapsed().as_millis() >= 300);
-    let other = heartbeat(OpAction::Probe, "Delay", &["0.1", "0"]);
+    let other = heartbeat_request(OpAction::Probe, "Delay", &["0.1", "0"]);
     assert_eq!(site.run(other).await, OpOutcome::NotRunning, "each keeps its own state");
-    let error = failure_message(site.run(heartbeat(OpAction::Start, "Delay", &["soon"])).await);
+    let error = failure_message(site.run(heartbeat_request(OpAction::Start, "Delay", &["soon"])).await);
     assert!(error.contains("\"soon\" is not a number of seconds"), "{error}");
 }
 
 /// Gives the site a search path with the standard tools and no mail program.
-fn without_mail(site: &mut Site) {
+fn remove_mail_program(site: &mut TestSite) {
     let tools = site.file("bin");
     fs::create_dir(&tools).expect("a directory");
     for tool in ["cat", "cksum", "date", "mkdir", "rm", "sleep", "tr", "uname"] {
@@ -153,15 +154,15 @@ fn without_mail(site: &mut Site) {
 /// Harm: a node fails together with the mail server, and the service stays down because a mail cannot be sent.
 #[tokio::test]
 async fn undeliverable_mail_does_not_keep_a_service_down() {
-    let mut site = Site::new();
-    without_mail(&mut site);
-    let assert_warns = async |site: &Site, args: &[&str], part: &str| {
-        let started = site.result(heartbeat(OpAction::Start, "MailTo", args)).await;
+    let mut site = TestSite::new();
+    remove_mail_program(&mut site);
+    let assert_warns = async |site: &TestSite, args: &[&str], part: &str| {
+        let started = site.run_for_result(heartbeat_request(OpAction::Start, "MailTo", args)).await;
         assert_eq!(started.outcome, OpOutcome::Ok, "{args:?}");
         let remark = started.remark.expect("the lost mail is reported");
         assert!(remark.starts_with("WARNING: ") && remark.contains(part), "{remark}");
-        assert_eq!(site.run(heartbeat(OpAction::Monitor, "MailTo", args)).await, OpOutcome::Ok, "{args:?}");
-        assert_eq!(site.run(heartbeat(OpAction::Stop, "MailTo", args)).await, OpOutcome::Ok, "{args:?}");
+        assert_eq!(site.run(heartbeat_request(OpAction::Monitor, "MailTo", args)).await, OpOutcome::Ok, "{args:?}");
+        assert_eq!(site.run(heartbeat_request(OpAction::Stop, "MailTo", args)).await, OpOutcome::Ok, "{args:?}");
     };
 
     assert_warns(&site, &["root@localhost"], "could not send mail to root@localhost").await;
@@ -170,7 +171,7 @@ async fn undeliverable_mail_does_not_keep_a_service_down() {
     for (mail, part) in
         [("echo 'no route to host' >&2; exit 1", "could not send mail to"), ("sleep 600", "still being sent")]
     {
-        site.script("mail", mail);
+        site.write_script("mail", mail);
         fs::copy(site.dir.path().join("resource.d/mail"), site.file("bin/mail")).expect("a mail program");
         assert_warns(&site, &["root@localhost", "Web"], part).await;
     }
@@ -178,12 +179,12 @@ async fn undeliverable_mail_does_not_keep_a_service_down() {
 
 #[tokio::test]
 async fn mailto_sends_mail_on_start_and_on_stop() {
-    let mut site = Site::new();
-    without_mail(&mut site);
-    site.script("mail", "{ echo \"$*\"; cat; } >>\"$SITE/mails\"");
+    let mut site = TestSite::new();
+    remove_mail_program(&mut site);
+    site.write_script("mail", "{ echo \"$*\"; cat; } >>\"$SITE/mails\"");
     fs::copy(site.dir.path().join("resource.d/mail"), site.file("bin/mail")).expect("a mail program");
     assert_lifecycle(&site, "MailTo", &["root@localhost", "Web"]).await;
-    let mails = site.content("mails");
+    let mails = site.read_file("mails");
     assert_eq!(mails.matches("Takeover in progress").count(), 2, "one start, in subject and text: {mails}");
     assert!(
         mails.contains("-s Web Migrating resource away at ") && mails.contains(" on nodea root@localhost"),
@@ -194,10 +195,10 @@ async fn mailto_sends_mail_on_start_and_on_stop() {
 /// Harm: `alert MailTo ADDRESS` sends no mail or falsely reports success, or the sample script does not run.
 #[tokio::test]
 async fn alert_scripts_report_the_event() {
-    let mut site = Site::new();
-    without_mail(&mut site);
+    let mut site = TestSite::new();
+    remove_mail_program(&mut site);
     let shipped = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-    let run_alert = async |site: &Site, script: &str, recipient: &str| {
+    let run_alert = async |site: &TestSite, script: &str, recipient: &str| {
         let mut env = site.scripts.base_environment();
         let variables = [
             ("CRM_alert_kind", "resource"),
@@ -219,10 +220,10 @@ async fn alert_scripts_report_the_event() {
     let error = run_alert(&site, mail_to, "root@localhost").await.expect_err("there is no mail program");
     assert!(error.contains("exited with 5") && error.contains("neither mail nor sendmail"), "{error}");
 
-    site.script("mail", "{ echo \"$*\"; cat; } >>\"$SITE/mails\"");
+    site.write_script("mail", "{ echo \"$*\"; cat; } >>\"$SITE/mails\"");
     fs::copy(site.dir.path().join("resource.d/mail"), site.file("bin/mail")).expect("a mail program");
     run_alert(&site, mail_to, "root@localhost").await.expect("the mail is sent");
-    let mails = site.content("mails");
+    let mails = site.read_file("mails");
     assert!(
         mails.starts_with("-s hearth: takeover web ") && mails.contains("root@localhost\nweb runs on b."),
         "{mails}"
@@ -234,9 +235,9 @@ async fn alert_scripts_report_the_event() {
     let log = site.file("alerts.log").display().to_string();
     run_alert(&site, "etc/alert.sh", &log).await.expect("the log is written");
     assert!(
-        site.content("alerts.log").starts_with(r"C:\new takeover: web runs on b. (3 similar alerts"),
+        site.read_file("alerts.log").starts_with(r"C:\new takeover: web runs on b. (3 similar alerts"),
         "{}",
-        site.content("alerts.log")
+        site.read_file("alerts.log")
     );
 }
 
@@ -244,8 +245,8 @@ async fn alert_scripts_report_the_event() {
 #[ignore = "needs root: ./run test"]
 fn portblock_blocks_and_unblocks() {
     in_network_namespace(async {
-        let site = Site::new();
-        assert!(shell("nft add table inet other && nft add chain inet other c"));
+        let site = TestSite::new();
+        assert!(run_shell("nft add table inet other && nft add chain inet other c"));
         assert_lifecycle(&site, "portblock", &["tcp", "80,443", "block"]).await;
         assert_lifecycle(&site, "portblock", &["udp", "8000:8010", "block"]).await;
 
@@ -262,11 +263,16 @@ fn portblock_blocks_and_unblocks() {
             (OpAction::Stop, first, false),
             (OpAction::Stop, last, false),
         ] {
-            assert_eq!(site.run(heartbeat(action, "portblock", &args)).await, OpOutcome::Ok, "{action} {args:?}");
+            assert_eq!(
+                site.run(heartbeat_request(action, "portblock", &args)).await,
+                OpOutcome::Ok,
+                "{action} {args:?}"
+            );
             assert_eq!(blocked(), expected, "after {action} {args:?}");
         }
         assert!(stdout_of("nft list ruleset").contains("table inet other"), "other rules are not touched");
-        let error = failure_message(site.run(heartbeat(OpAction::Start, "portblock", &["tcp", "http", "block"])).await);
+        let error =
+            failure_message(site.run(heartbeat_request(OpAction::Start, "portblock", &["tcp", "http", "block"])).await);
         assert!(error.contains("\"http\" is not a list of ports"), "{error}");
     });
 }
@@ -275,24 +281,24 @@ fn portblock_blocks_and_unblocks() {
 #[ignore = "needs root: ./run test"]
 fn ipsrcaddr_sets_the_source_of_the_default_route_and_the_local_network() {
     in_network_namespace(async {
-        let site = Site::new();
-        assert!(shell("ip addr add 10.77.0.1/24 dev v0 && ip route add default via 10.77.0.254 dev v0 metric 7"));
-        let error = failure_message(site.run(heartbeat(OpAction::Start, "IPsrcaddr", &["10.77.0.50"])).await);
+        let site = TestSite::new();
+        assert!(run_shell("ip addr add 10.77.0.1/24 dev v0 && ip route add default via 10.77.0.254 dev v0 metric 7"));
+        let error = failure_message(site.run(heartbeat_request(OpAction::Start, "IPsrcaddr", &["10.77.0.50"])).await);
         assert!(error.contains("not an address of this node"), "{error}");
 
-        assert!(shell("ip addr add 10.77.0.50/24 dev v0"));
+        assert!(run_shell("ip addr add 10.77.0.50/24 dev v0"));
         let before = stdout_of("ip route");
         assert_lifecycle(&site, "IPsrcaddr", &["10.77.0.50"]).await;
         assert_eq!(stdout_of("ip route"), before, "the routes are as they were");
-        site.run(heartbeat(OpAction::Start, "IPsrcaddr", &["10.77.0.50"])).await;
+        site.run(heartbeat_request(OpAction::Start, "IPsrcaddr", &["10.77.0.50"])).await;
         assert!(stdout_of("ip route get 192.0.2.1").contains("src 10.77.0.50"));
         assert!(stdout_of("ip route get 10.77.0.9").contains("src 10.77.0.50"));
-        assert!(shell("ip addr del 10.77.0.50/24 dev v0"));
+        assert!(run_shell("ip addr del 10.77.0.50/24 dev v0"));
         assert_eq!(stdout_of("ip route"), before, "the node keeps its routes when the address expires");
 
         let v6 = "ip addr add fd77::1/64 dev v0 nodad; ip addr add fd77::50/64 dev v0 nodad; \
                   ip -6 route add default via fd77::fe dev v0";
-        assert!(shell(v6));
+        assert!(run_shell(v6));
         assert_lifecycle(&site, "IPsrcaddr", &["fd77::50"]).await;
         let routes = stdout_of("ip -6 route show default");
         assert!(routes.lines().count() == 1 && !routes.contains("src"), "{routes}");
@@ -303,23 +309,23 @@ fn ipsrcaddr_sets_the_source_of_the_default_route_and_the_local_network() {
 #[ignore = "needs root: ./run test"]
 fn sendarp_announces_only_configured_addresses() {
     in_network_namespace(async {
-        let site = Site::new();
+        let site = TestSite::new();
         for (argument, part) in [("10.77.0.50/v9", "no interface v9"), ("10.77.0.50/v0", "not an address of v0")] {
-            let started = site.result(heartbeat(OpAction::Start, "SendArp", &[argument])).await;
+            let started = site.run_for_result(heartbeat_request(OpAction::Start, "SendArp", &[argument])).await;
             assert_eq!(started.outcome, OpOutcome::Ok, "a failed announcement keeps no service down");
             assert!(started.remark.as_ref().is_some_and(|remark| remark.contains(part)), "{started:?}");
-            assert_eq!(site.run(heartbeat(OpAction::Stop, "SendArp", &[argument])).await, OpOutcome::Ok);
+            assert_eq!(site.run(heartbeat_request(OpAction::Stop, "SendArp", &[argument])).await, OpOutcome::Ok);
         }
 
-        assert!(shell("ip addr add 10.77.0.50/24 dev v0"));
+        assert!(run_shell("ip addr add 10.77.0.50/24 dev v0"));
         let capture = fs::File::create(site.file("heard")).expect("a file");
         let stderr = fs::File::create(site.file("noted")).expect("a file");
         let listener = Command::new("tcpdump").args(["-lnn", "-i", "v1", "arp"]).stdout(capture).stderr(stderr).spawn();
-        let listener = Listener(listener.expect("tcpdump"));
-        eventually("tcpdump is listening", || site.content("noted").contains("listening on")).await;
+        let listener = PacketCapture(listener.expect("tcpdump"));
+        eventually("tcpdump is listening", || site.read_file("noted").contains("listening on")).await;
         assert_lifecycle(&site, "SendArp", &["10.77.0.50/v0"]).await;
         eventually("the other end receives a request and a reply", || {
-            let capture = site.content("heard");
+            let capture = site.read_file("heard");
             capture.contains("who-has 10.77.0.50") && capture.contains("Reply 10.77.0.50 is-at")
         })
         .await;
@@ -328,9 +334,9 @@ fn sendarp_announces_only_configured_addresses() {
 }
 
 /// A child process that is killed on drop.
-struct Listener(std::process::Child);
+struct PacketCapture(std::process::Child);
 
-impl Drop for Listener {
+impl Drop for PacketCapture {
     fn drop(&mut self) {
         let _ = self.0.kill();
         let _ = self.0.wait();
@@ -341,8 +347,8 @@ impl Drop for Listener {
 #[ignore = "needs root: ./run test"]
 fn routes_and_rules_leave_nothing_behind() {
     in_network_namespace(async {
-        let site = Site::new();
-        assert!(shell("ip addr add 10.77.0.1/24 dev v0 && ip route add default via 10.77.0.254"));
+        let site = TestSite::new();
+        assert!(run_shell("ip addr add 10.77.0.1/24 dev v0 && ip route add default via 10.77.0.254"));
         let state = || stdout_of("ip -4 route show table all; ip rule");
         let before = state();
         assert_lifecycle(&site, "IProute", &["default", "via", "10.77.0.9"]).await;

@@ -27,7 +27,7 @@ impl AddressOps for NoAddresses {
     }
 }
 
-pub fn repository() -> PathBuf {
+pub fn repository_root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").canonicalize().expect("the repository")
 }
 
@@ -42,41 +42,41 @@ pub fn write_program(path: &Path, text: &str) {
 }
 
 /// A temporary configuration directory with resource.d, init.d, and a directory for the scripts' output.
-pub struct Site {
+pub struct TestSite {
     pub dir: TempDir,
     pub scripts: Scripts,
 }
 
-impl Site {
-    pub fn new() -> Site {
+impl TestSite {
+    pub fn new() -> TestSite {
         let dir = tempfile::tempdir().expect("a directory");
         for name in ["resource.d", "init.d", "tmp", "ocf/resource.d/site"] {
             fs::create_dir_all(dir.path().join(name)).expect("a directory");
         }
 
-        let shipped = repository().join("resources/heartbeat");
+        let shipped = repository_root().join("resources/heartbeat");
         let mut scripts = Scripts::with_default_dirs(dir.path(), &shipped, NodeName::from("nodea".to_string()));
         // Use nothing from the host that runs the tests.
         scripts.resource_dirs = vec![dir.path().join("resource.d"), shipped];
         scripts.init_dirs = vec![dir.path().join("init.d")];
-        scripts.systemd = dir.path().join("no-systemd");
+        scripts.systemd_dir = dir.path().join("no-systemd");
         scripts.ocf_root = dir.path().join("ocf");
         scripts.env.insert("SITE".into(), dir.path().join("tmp").display().to_string());
         scripts.env.insert("HA_RSCTMP".into(), dir.path().join("tmp").display().to_string());
-        Site { dir, scripts }
+        TestSite { dir, scripts }
     }
 
     /// Writes a script of resource.d; `body` follows `#!/bin/sh`.
-    pub fn script(&self, name: &str, body: &str) {
+    pub fn write_script(&self, name: &str, body: &str) {
         self.write("resource.d", name, body);
     }
 
-    pub fn init_script(&self, name: &str, body: &str) {
+    pub fn write_init_script(&self, name: &str, body: &str) {
         self.write("init.d", name, body);
     }
 
     /// Writes an OCF agent of the provider `site`.
-    pub fn ocf(&self, name: &str, body: &str) {
+    pub fn write_ocf_agent(&self, name: &str, body: &str) {
         self.write("ocf/resource.d/site", name, body);
     }
 
@@ -89,7 +89,7 @@ impl Site {
         self.dir.path().join("tmp").join(name)
     }
 
-    pub fn content(&self, name: &str) -> String {
+    pub fn read_file(&self, name: &str) -> String {
         fs::read_to_string(self.file(name)).unwrap_or_default()
     }
 
@@ -98,21 +98,21 @@ impl Site {
     }
 
     pub async fn run(&self, request: OpRequest) -> OpOutcome {
-        self.result(request).await.outcome
+        self.run_for_result(request).await.outcome
     }
 
     /// Runs an operation and returns its full result.
-    pub async fn result(&self, request: OpRequest) -> OpResult {
+    pub async fn run_for_result(&self, request: OpRequest) -> OpResult {
         self.agents().run(request, Cancel::never()).await
     }
 
     /// Returns the live processes that this site's scripts have started.
-    pub fn processes(&self) -> Vec<procfs::Stat> {
+    pub fn processes(&self) -> Vec<procfs::ProcessStat> {
         procfs::find_by_environment(&[format!("HEARTH_DIR={}", self.dir.path().display())]).expect("/proc")
     }
 }
 
-impl Site {
+impl TestSite {
     /// Removes the control groups of resources that were never stopped.
     fn remove_cgroups(&self) {
         let Some(cluster) = self.scripts.process_tracker(&"any".into()).cluster_cgroup_dir() else { return };
@@ -138,9 +138,9 @@ impl Site {
     }
 }
 
-impl Drop for Site {
+impl Drop for TestSite {
     fn drop(&mut self) {
-        procfs::signal(&self.processes(), Signal::SIGKILL);
+        procfs::signal_all(&self.processes(), Signal::SIGKILL);
         self.remove_cgroups();
         for point in self.mount_points() {
             let _ = nix::mount::umount2(&point, nix::mount::MntFlags::MNT_DETACH);
@@ -151,7 +151,7 @@ impl Drop for Site {
     }
 }
 
-pub fn resource(class: AgentClass, agent: &str, args: &[&str], kind: ResourceKind) -> ResourceSpec {
+pub fn resource_spec(class: AgentClass, agent: &str, args: &[&str], kind: ResourceKind) -> ResourceSpec {
     let name = [&[agent], args].concat().join("::");
     ResourceSpec {
         id: ResourceId::from(name.as_str()),
@@ -159,11 +159,11 @@ pub fn resource(class: AgentClass, agent: &str, args: &[&str], kind: ResourceKin
         agent: agent.to_string(),
         args: args.iter().map(|arg| arg.to_string()).collect(),
         kind,
-        owns: BTreeSet::new(),
+        exclusive_objects: BTreeSet::new(),
         timeouts: OpTimeouts::default(),
         monitor: None,
         on_stop_fail: OnStopFail::Block,
-        wire_check: false,
+        probe_before_add: false,
     }
 }
 
@@ -174,23 +174,23 @@ pub fn op_request(action: OpAction, resource: ResourceSpec) -> OpRequest {
 }
 
 /// Returns a request for a heartbeat-class script.
-pub fn heartbeat(action: OpAction, agent: &str, args: &[&str]) -> OpRequest {
-    op_request(action, resource(AgentClass::Heartbeat, agent, args, ResourceKind::Script))
+pub fn heartbeat_request(action: OpAction, agent: &str, args: &[&str]) -> OpRequest {
+    op_request(action, resource_spec(AgentClass::Heartbeat, agent, args, ResourceKind::Script))
 }
 
-pub fn lsb(action: OpAction, agent: &str) -> OpRequest {
-    op_request(action, resource(AgentClass::Lsb, agent, &[], ResourceKind::Script))
+pub fn lsb_request(action: OpAction, agent: &str) -> OpRequest {
+    op_request(action, resource_spec(AgentClass::Lsb, agent, &[], ResourceKind::Script))
 }
 
 /// Returns a request for this node's instance of a clone of `ocf:site:db`.
-pub fn instance(action: OpAction) -> OpRequest {
-    let spec = resource(AgentClass::Heartbeat, "ocf:site:db", &["CRM_meta_notify=true"], ResourceKind::Script);
+pub fn instance_request(action: OpAction) -> OpRequest {
+    let spec = resource_spec(AgentClass::Heartbeat, "ocf:site:db", &["CRM_meta_notify=true"], ResourceKind::Script);
     op_request(action, ResourceSpec { id: "db@nodea".into(), ..spec })
 }
 
-/// Returns a request for the promoted role of [`instance`].
-pub fn promoted_role(action: OpAction) -> OpRequest {
-    let mut spec = ResourceSpec { id: "db:promoted".into(), ..ResourceSpec::clone(&instance(action).resource) };
+/// Returns a request for the promoted role of [`instance_request`].
+pub fn promoted_role_request(action: OpAction) -> OpRequest {
+    let mut spec = ResourceSpec { id: "db:promoted".into(), ..ResourceSpec::clone(&instance_request(action).resource) };
     spec.args.push("CRM_meta_role=Promoted".into());
     op_request(action, spec)
 }

@@ -7,7 +7,7 @@ use nix::sys::signal::Signal;
 use std::fs;
 use std::time::Duration;
 
-const SYSTEMCTL: &str = r#"
+const MOCK_SYSTEMCTL: &str = r#"
 [ ! -e "$SITE/silent" ] || exit 1
 [ ! -e "$SITE/busy" ] || { rm "$SITE/busy"; exit 1; }
 becomes() { sed -i --follow-symlinks "s/^ActiveState=.*/ActiveState=$1/" "$SITE/$2"; }
@@ -26,13 +26,13 @@ stop) echo "$*" >>"$SITE/calls"; ends; [ ! -e "$SITE/hangs" ] || exec touch "$SI
 is-system-running) cat "$SITE/system" ;;
 esac"#;
 
-pub fn with_units(units: &[(&str, &str)]) -> Site {
-    let mut site = Site::new();
+pub fn site_with_units(units: &[(&str, &str)]) -> TestSite {
+    let mut site = TestSite::new();
     let tools = site.file("bin");
     fs::create_dir(&tools).expect("a directory");
-    site.script("systemctl", &format!("SITE='{}'; {SYSTEMCTL}", site.file("").display()));
+    site.write_script("systemctl", &format!("SITE='{}'; {MOCK_SYSTEMCTL}", site.file("").display()));
     fs::copy(site.dir.path().join("resource.d/systemctl"), tools.join("systemctl")).expect("a program");
-    site.scripts.systemd = tools.clone();
+    site.scripts.systemd_dir = tools.clone();
     site.scripts.env.insert("PATH".into(), format!("{}:/usr/sbin:/usr/bin:/sbin:/bin", tools.display()));
     fs::write(site.file("system"), "running\n").expect("a state");
     for (name, text) in units {
@@ -41,8 +41,8 @@ pub fn with_units(units: &[(&str, &str)]) -> Site {
     site
 }
 
-pub fn unit(action: OpAction, name: &str) -> OpRequest {
-    op_request(action, resource(AgentClass::Heartbeat, name, &[], ResourceKind::Script))
+pub fn unit_request(action: OpAction, name: &str) -> OpRequest {
+    op_request(action, resource_spec(AgentClass::Heartbeat, name, &[], ResourceKind::Script))
 }
 
 /// Harm: systemd restarts a crashed service, so its repeated failures go unnoticed. At shutdown, systemd stops the
@@ -50,7 +50,7 @@ pub fn unit(action: OpAction, name: &str) -> OpRequest {
 #[tokio::test]
 async fn unit_is_controlled_by_the_cluster_and_not_restarted_by_systemd() {
     use OpAction::{Monitor, Probe, Start, Stop};
-    let site = with_units(&[("web.service", "ActiveState=inactive")]);
+    let site = site_with_units(&[("web.service", "ActiveState=inactive")]);
     for (action, outcome) in [
         (Probe, OpOutcome::NotRunning),
         (Start, OpOutcome::Ok),
@@ -59,33 +59,33 @@ async fn unit_is_controlled_by_the_cluster_and_not_restarted_by_systemd() {
         (Stop, OpOutcome::Ok),
         (Monitor, OpOutcome::NotRunning),
     ] {
-        assert_eq!(site.run(unit(action, "systemd:web")).await, outcome, "{action}");
+        assert_eq!(site.run(unit_request(action, "systemd:web")).await, outcome, "{action}");
     }
 
-    assert_eq!(site.content("calls"), "start web.service\nstop web.service\n");
-    let drop_in = site.content("bin/web.service.d/50-hearth.conf");
+    assert_eq!(site.read_file("calls"), "start web.service\nstop web.service\n");
+    let drop_in = site.read_file("bin/web.service.d/50-hearth.conf");
     assert!(drop_in.contains("\nRestart=no\n") && drop_in.contains("\nBefore=hearth-shutdown.service\n"), "{drop_in}");
     assert!(
         site.file("guarded").exists() && !drop_in.contains("hearthd.service"),
-        "that could close an ordering cycle"
+        "ordering the unit before hearthd.service could create a cycle"
     );
 
     // A plain name refers to a script if there is one, and otherwise to the unit.
-    assert_eq!(site.run(unit(Start, "web")).await, OpOutcome::Ok);
-    site.script("web", "echo stopped");
-    assert_eq!(site.run(unit(Monitor, "web")).await, OpOutcome::NotRunning);
+    assert_eq!(site.run(unit_request(Start, "web")).await, OpOutcome::Ok);
+    site.write_script("web", "echo stopped");
+    assert_eq!(site.run(unit_request(Monitor, "web")).await, OpOutcome::NotRunning);
 }
 
 #[tokio::test]
 async fn failure_of_a_unit_is_explained() {
     let killed = "ActiveState=failed\nResult=signal\nExecMainCode=2\nExecMainStatus=9";
-    let site = with_units(&[
+    let site = site_with_units(&[
         ("web.service", killed),
         ("db.service", "ActiveState=active\nConsistsOf=db@main.service\nWants=db@main.service"),
         ("db@main.service", "ActiveState=failed\nExecMainCode=1\nExecMainStatus=3"),
         ("off.service", "LoadState=masked\nActiveState=inactive"),
     ]);
-    assert_eq!(site.run(unit(OpAction::Probe, "systemd:web")).await, OpOutcome::NotRunning);
+    assert_eq!(site.run(unit_request(OpAction::Probe, "systemd:web")).await, OpOutcome::NotRunning);
     for (name, action, expected) in [
         ("systemd:web", OpAction::Monitor, "web.service failed: its main process was killed by signal 9"),
         (
@@ -98,7 +98,7 @@ async fn failure_of_a_unit_is_explained() {
         ("systemd:--all", OpAction::Stop, "`--all` is not the name of a systemd unit"),
     ] {
         fs::write(site.file("broken"), "").expect("a file");
-        let error = failure_message(site.run(unit(action, name)).await);
+        let error = failure_message(site.run(unit_request(action, name)).await);
         assert!(error.contains(expected), "{name}: {error}");
     }
 }
@@ -106,16 +106,16 @@ async fn failure_of_a_unit_is_explained() {
 /// Harm: a database is stopped before it listens, hangs, and is killed after a minute.
 #[tokio::test]
 async fn starting_unit_is_stopped_after_it_has_started() {
-    let site = with_units(&[("db.service", "ActiveState=activating")]);
-    let stop = site.run(unit(OpAction::Stop, "systemd:db"));
+    let site = site_with_units(&[("db.service", "ActiveState=activating")]);
+    let stop = site.run(unit_request(OpAction::Stop, "systemd:db"));
     let finish_start = async {
-        eventually("the unit is polled", || site.content("asked").lines().count() > 5).await;
-        assert_eq!(site.content("calls"), "");
+        eventually("the unit is polled", || site.read_file("asked").lines().count() > 5).await;
+        assert_eq!(site.read_file("calls"), "");
         fs::write(site.file("db.service"), "LoadState=loaded\nActiveState=active\n")
     };
     let (outcome, written) = tokio::join!(stop, finish_start);
     written.expect("a unit");
-    assert_eq!((outcome, site.content("calls").as_str()), (OpOutcome::Ok, "stop db.service\n"));
+    assert_eq!((outcome, site.read_file("calls").as_str()), (OpOutcome::Ok, "stop db.service\n"));
 }
 
 /// Harm: while systemd is stopping hearthd, the unit's stop job is queued behind that job, and hearthd waits for it
@@ -123,14 +123,14 @@ async fn starting_unit_is_stopped_after_it_has_started() {
 #[tokio::test]
 async fn stop_during_shutdown_does_not_wait_for_hearthd() {
     for (system, daemon) in [("stopping", "active"), ("running", "deactivating")] {
-        let site = with_units(&[
+        let site = site_with_units(&[
             ("db.service", "ActiveState=active\nConsistsOf=db@main.service\nWants=db@main.service"),
             ("db@main.service", "ActiveState=active"),
             ("hearthd.service", &format!("ActiveState={daemon}")),
         ]);
         fs::write(site.file("system"), format!("{system}\n")).expect("a state");
-        assert_eq!(site.run(unit(OpAction::Stop, "systemd:db")).await, OpOutcome::Ok);
-        let calls = site.content("calls");
+        assert_eq!(site.run(unit_request(OpAction::Stop, "systemd:db")).await, OpOutcome::Ok);
+        let calls = site.read_file("calls");
         assert_eq!(calls, "stop --job-mode=ignore-dependencies db.service db@main.service\n", "{system}, {daemon}");
     }
 }
@@ -140,16 +140,16 @@ async fn stop_during_shutdown_does_not_wait_for_hearthd() {
 #[tokio::test]
 async fn init_script_fails_once_all_parts_of_its_unit_are_down() {
     let killed = "ActiveState=failed\nExecMainCode=2\nExecMainStatus=9";
-    let site = with_units(&[
+    let site = site_with_units(&[
         ("db.service", "ActiveState=active\nConsistsOf=db@a.service db@b.service\nWants=db@a.service db@b.service"),
         ("db@a.service", killed),
         ("db@b.service", "ActiveState=active"),
     ]);
-    site.init_script("db", "exit 0");
-    assert_eq!(site.run(lsb(OpAction::Monitor, "db")).await, OpOutcome::Ok, "one part is still active");
+    site.write_init_script("db", "exit 0");
+    assert_eq!(site.run(lsb_request(OpAction::Monitor, "db")).await, OpOutcome::Ok, "one part is still active");
     fs::write(site.file("db@b.service"), "LoadState=loaded\nActiveState=inactive\n").expect("a unit");
     for action in [OpAction::Monitor, OpAction::Start] {
-        let error = failure_message(site.run(lsb(action, "db")).await);
+        let error = failure_message(site.run(lsb_request(action, "db")).await);
         let expected = "db@a.service, which db starts, failed: its main process was killed by signal 9";
         assert!(error.contains(expected), "{action}: {error}");
     }
@@ -157,7 +157,7 @@ async fn init_script_fails_once_all_parts_of_its_unit_are_down() {
 
 /// Creates a control group with a process that the mock's stop does not kill. Returns the process, and the group's path
 /// as systemd reports it.
-pub fn with_process(site: &Site) -> (std::process::Child, String) {
+pub fn spawn_in_cgroup(site: &TestSite) -> (std::process::Child, String) {
     let group = site
         .scripts
         .process_tracker(&"any".into())
@@ -181,12 +181,12 @@ pub fn with_process(site: &Site) -> (std::process::Child, String) {
 #[ignore = "needs root: ./run test"]
 async fn leftover_processes_are_killed_before_a_unit_counts_as_stopped() {
     for is_script in [false, true] {
-        let site = with_units(&[("db.service", "ActiveState=inactive")]);
-        site.init_script("db", "case $1 in stop) systemctl stop db.service;; status) echo stopped;; esac");
-        let (mut worker, path) = with_process(&site);
+        let site = site_with_units(&[("db.service", "ActiveState=inactive")]);
+        site.write_init_script("db", "case $1 in stop) systemctl stop db.service;; status) echo stopped;; esac");
+        let (mut worker, path) = spawn_in_cgroup(&site);
         fs::write(site.file("db.service"), format!("LoadState=loaded\nActiveState=active\nControlGroup={path}\n"))
             .expect("a unit");
-        let request = |action| if is_script { lsb(action, "db") } else { unit(action, "systemd:db") };
+        let request = |action| if is_script { lsb_request(action, "db") } else { unit_request(action, "systemd:db") };
         assert_eq!(site.run(request(OpAction::Stop)).await, OpOutcome::Ok);
         let ended = worker.try_wait().expect("its state");
         let _ = worker.kill();
@@ -199,22 +199,23 @@ async fn leftover_processes_are_killed_before_a_unit_counts_as_stopped() {
 #[ignore = "needs root: ./run test"]
 async fn suspended_unit_stops_at_once() {
     for is_script in [false, true] {
-        let site = with_units(&[]);
-        site.init_script("db", "case $1 in stop) systemctl stop db.service;; status) exit 3;; esac");
-        let (mut worker, path) = with_process(&site);
+        let site = site_with_units(&[]);
+        site.write_init_script("db", "case $1 in stop) systemctl stop db.service;; status) exit 3;; esac");
+        let (mut worker, path) = spawn_in_cgroup(&site);
         fs::write(site.file("db.service"), format!("LoadState=loaded\nActiveState=active\nControlGroup={path}\n"))
             .expect("a unit");
         fs::write(site.file("main"), format!("{}\n", worker.id())).expect("its main process");
 
-        let stat = procfs::Stat::of(worker.id() as i32).expect("a process");
-        procfs::signal(&[stat], Signal::SIGSTOP);
+        let stat = procfs::ProcessStat::try_read(worker.id() as i32).expect("a process");
+        procfs::signal_all(&[stat], Signal::SIGSTOP);
         eventually("the process is suspended", || {
-            procfs::Stat::of(worker.id() as i32).is_some_and(|stat| stat.state == 'T')
+            procfs::ProcessStat::try_read(worker.id() as i32).is_some_and(|stat| stat.state == 'T')
         })
         .await;
 
-        let request = if is_script { lsb(OpAction::Stop, "db") } else { unit(OpAction::Stop, "systemd:db") };
-        let stopped = tokio::time::timeout(Duration::from_secs(15), site.result(request)).await;
+        let request =
+            if is_script { lsb_request(OpAction::Stop, "db") } else { unit_request(OpAction::Stop, "systemd:db") };
+        let stopped = tokio::time::timeout(Duration::from_secs(15), site.run_for_result(request)).await;
         worker.kill().and_then(|()| worker.wait()).expect("the worker is killed");
         let stopped = stopped.expect("the stop does not wait for a suspended process");
         assert_eq!((stopped.outcome, stopped.remark), (OpOutcome::Ok, None), "script: {is_script}");
@@ -225,14 +226,14 @@ async fn suspended_unit_stops_at_once() {
 #[tokio::test]
 #[ignore = "needs root: ./run test"]
 async fn inactive_unit_with_leftover_processes_may_be_active() {
-    let site = with_units(&[]);
-    let (mut worker, path) = with_process(&site);
+    let site = site_with_units(&[]);
+    let (mut worker, path) = spawn_in_cgroup(&site);
     fs::write(site.file("db.service"), format!("LoadState=loaded\nActiveState=inactive\nControlGroup={path}\n"))
         .expect("a unit");
-    let error = failure_message(site.run(unit(OpAction::Probe, "systemd:db")).await);
+    let error = failure_message(site.run(unit_request(OpAction::Probe, "systemd:db")).await);
     worker.kill().and_then(|()| worker.wait()).expect("the worker is killed");
     assert!(error.contains("left running: sleep"), "{error}");
-    assert_eq!(site.run(unit(OpAction::Probe, "systemd:db")).await, OpOutcome::NotRunning);
+    assert_eq!(site.run(unit_request(OpAction::Probe, "systemd:db")).await, OpOutcome::NotRunning);
 }
 
 /// Harm: a client connects to a standby, and systemd starts a service there that another node is running.
@@ -240,21 +241,24 @@ async fn inactive_unit_with_leftover_processes_may_be_active() {
 async fn socket_is_stopped_where_its_unit_should_not_run() {
     use OpAction::{Probe, Start, Stop};
     for is_script in [false, true] {
-        let site = with_units(&[
+        let site = site_with_units(&[
             ("web.service", "ActiveState=inactive\nTriggeredBy=web.socket"),
             ("web.socket", "ActiveState=active"),
         ]);
         let status_case = "status) grep -q =active \"$SITE/web.service\" && echo running || exit 3";
-        site.init_script("web", &format!("case $1 in start|stop) systemctl $1 web.service;; {status_case};; esac"));
+        site.write_init_script(
+            "web",
+            &format!("case $1 in start|stop) systemctl $1 web.service;; {status_case};; esac"),
+        );
         for (action, outcome, socket) in [
             (Probe, OpOutcome::NotRunning, "inactive"),
             (Start, OpOutcome::Ok, "active"),
             (Stop, OpOutcome::Ok, "inactive"),
             (Start, OpOutcome::Ok, "active"),
         ] {
-            let request = if is_script { lsb(action, "web") } else { unit(action, "systemd:web") };
+            let request = if is_script { lsb_request(action, "web") } else { unit_request(action, "systemd:web") };
             assert_eq!(site.run(request).await, outcome, "{action}, script: {is_script}");
-            let state = site.content("web.socket");
+            let state = site.read_file("web.socket");
             assert!(state.contains(&format!("ActiveState={socket}\n")), "{action}, script: {is_script}: {state}");
         }
     }
@@ -264,13 +268,13 @@ async fn socket_is_stopped_where_its_unit_should_not_run() {
 /// monitor.
 #[tokio::test]
 async fn monitor_waits_for_a_part_that_is_failing() {
-    let site = with_units(&[
+    let site = site_with_units(&[
         ("db.service", "ActiveState=active\nConsistsOf=db@main.service\nWants=db@main.service"),
         ("db@main.service", "ActiveState=deactivating"),
     ]);
-    let monitor = site.run(unit(OpAction::Monitor, "systemd:db"));
+    let monitor = site.run(unit_request(OpAction::Monitor, "systemd:db"));
     let fail_part = async {
-        eventually("the part is queried", || site.content("asked").contains("db@main")).await;
+        eventually("the part is queried", || site.read_file("asked").contains("db@main")).await;
         fs::write(
             site.file("db@main.service"),
             "LoadState=loaded\nActiveState=failed\nExecMainCode=2\nExecMainStatus=9\n",
@@ -285,7 +289,7 @@ async fn monitor_waits_for_a_part_that_is_failing() {
 /// Harm: systemd responds late on an overloaded node, and every healthy service is restarted.
 #[tokio::test]
 async fn slow_response_of_systemd_is_not_a_unit_failure() {
-    let site = with_units(&[("web.service", "ActiveState=active")]);
+    let site = site_with_units(&[("web.service", "ActiveState=active")]);
     fs::write(site.file("busy"), "").expect("a file");
-    assert_eq!(site.run(unit(OpAction::Monitor, "systemd:web")).await, OpOutcome::Ok);
+    assert_eq!(site.run(unit_request(OpAction::Monitor, "systemd:web")).await, OpOutcome::Ok);
 }

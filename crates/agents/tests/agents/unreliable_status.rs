@@ -18,7 +18,7 @@ fn script_with_status(status: &str) -> String {
 /// Harm: a running service is restarted endlessly, because its script has no usable status action.
 #[tokio::test]
 async fn service_without_a_usable_status_counts_as_running_after_its_start() {
-    let site = Site::new();
+    let site = TestSite::new();
     let statuses = [
         "",
         "echo 'Usage: db {start|stop}'; exit 1",
@@ -38,48 +38,51 @@ async fn service_without_a_usable_status_counts_as_running_after_its_start() {
     };
 
     for status in statuses {
-        site.script("db", &script_with_status(status));
-        assert_lifecycle(|action| heartbeat(action, "db", &[]), status).await;
+        site.write_script("db", &script_with_status(status));
+        assert_lifecycle(|action| heartbeat_request(action, "db", &[]), status).await;
     }
 
-    site.script("db", &script_with_status(""));
-    assert_eq!(site.run(heartbeat(OpAction::Probe, "db", &[])).await, OpOutcome::NotRunning);
-    site.init_script("old", &script_with_status("echo 'Usage: old {start|stop}'; exit 3"));
-    assert_lifecycle(|action| lsb(action, "old"), "usage").await;
-    assert_eq!(site.run(lsb(OpAction::Probe, "old")).await, OpOutcome::NotRunning);
+    site.write_script("db", &script_with_status(""));
+    assert_eq!(site.run(heartbeat_request(OpAction::Probe, "db", &[])).await, OpOutcome::NotRunning);
+    site.write_init_script("old", &script_with_status("echo 'Usage: old {start|stop}'; exit 3"));
+    assert_lifecycle(|action| lsb_request(action, "old"), "usage").await;
+    assert_eq!(site.run(lsb_request(OpAction::Probe, "old")).await, OpOutcome::NotRunning);
 }
 
 /// Harm: `start` does nothing (`ENABLED=no` in /etc/default), and the cluster reports the service as healthy.
 #[tokio::test]
 async fn start_without_effect_fails() {
-    let site = Site::new();
-    site.script("off", "[ $1 = status ] && echo stopped; exit 0");
-    site.init_script("off", "[ $1 != status ] || exit 3");
-    for request in [heartbeat(OpAction::Start, "off", &[]), lsb(OpAction::Start, "off")] {
+    let site = TestSite::new();
+    site.write_script("off", "[ $1 = status ] && echo stopped; exit 0");
+    site.write_init_script("off", "[ $1 != status ] || exit 3");
+    for request in [heartbeat_request(OpAction::Start, "off", &[]), lsb_request(OpAction::Start, "off")] {
         let error = failure_message(site.run(request).await);
         assert!(error.contains("start reported success, but the service is not running"), "{error}");
     }
 }
 
-/// R-TAKE-8. Harm: a stop fails, the silent status counts as "stopped", and another node starts the service too.
+/// Harm: a stop fails, the empty status output counts as "stopped", and another node starts the service too (R-TAKE-8).
 #[tokio::test]
 async fn failed_stop_without_a_status_is_not_confirmed() {
-    let site = Site::new();
-    site.script("db", "case $1 in stop) exit 1 ;; esac");
-    assert_eq!(site.run(heartbeat(OpAction::Start, "db", &[])).await, OpOutcome::Ok);
-    let stop = with_timeout(heartbeat(OpAction::Stop, "db", &[]), Duration::from_millis(400));
+    let site = TestSite::new();
+    site.write_script("db", "case $1 in stop) exit 1 ;; esac");
+    assert_eq!(site.run(heartbeat_request(OpAction::Start, "db", &[])).await, OpOutcome::Ok);
+    let stop = with_timeout(heartbeat_request(OpAction::Stop, "db", &[]), Duration::from_millis(400));
     assert!(failure_message(site.run(stop).await).contains("may still be active"));
 }
 
 /// Harm: the crash of a database goes unnoticed, because its script has no status action.
 #[tokio::test]
 async fn service_without_a_status_is_monitored_by_its_processes() {
-    let site = Site::new();
-    site.script("db", "case $1 in start) setsid sleep 600 >/dev/null 2>&1 & ;; stop) exit 0 ;; status) echo ;; esac");
-    let request = |action| heartbeat(action, "db", &[]);
+    let site = TestSite::new();
+    site.write_script(
+        "db",
+        "case $1 in start) setsid sleep 600 >/dev/null 2>&1 & ;; stop) exit 0 ;; status) echo ;; esac",
+    );
+    let request = |action| heartbeat_request(action, "db", &[]);
     assert_eq!(site.run(request(OpAction::Start)).await, OpOutcome::Ok);
     assert_eq!(site.run(request(OpAction::Monitor)).await, OpOutcome::Ok);
-    procfs::signal(&site.processes(), Signal::SIGKILL);
+    procfs::signal_all(&site.processes(), Signal::SIGKILL);
     eventually("the service has exited", || site.processes().is_empty()).await;
     assert_eq!(site.run(request(OpAction::Monitor)).await, OpOutcome::NotRunning);
 
@@ -89,37 +92,37 @@ async fn service_without_a_status_is_monitored_by_its_processes() {
     assert!(site.processes().is_empty());
 }
 
-/// Harm: a standby "finds it running" and stops the owner's service, or an owner adopts a service that was never
-/// started.
+/// Harm: a standby wrongly detects the service as running and stops the owner's instance, or an owner adopts a service
+/// that was never started.
 #[tokio::test]
 async fn silent_exit_code_0_does_not_prove_that_a_service_is_running() {
-    let site = Site::new();
-    site.init_script("floating", &script_with_status("exit 0"));
-    let request = |action| lsb(action, "floating");
+    let site = TestSite::new();
+    site.write_init_script("floating", &script_with_status("exit 0"));
+    let request = |action| lsb_request(action, "floating");
     assert_eq!(site.run(request(OpAction::Probe)).await, OpOutcome::NotRunning);
     assert_eq!(site.run(request(OpAction::Start)).await, OpOutcome::Ok);
     assert_eq!(site.run(request(OpAction::Probe)).await, OpOutcome::Ok, "it was started here");
     assert_eq!(site.run(request(OpAction::Stop)).await, OpOutcome::Ok);
     assert_eq!(site.run(request(OpAction::Probe)).await, OpOutcome::NotRunning);
-    assert_eq!(site.content("calls"), "start\nstop\n");
+    assert_eq!(site.read_file("calls"), "start\nstop\n");
 }
 
 /// Harm: a standby keeps stopping a service that its script always reports as running, and no takeover ever starts it.
 #[tokio::test]
 async fn status_that_always_reports_running_is_distrusted_after_a_stop() {
-    let site = Site::new();
-    site.script("floating", &script_with_status("echo running"));
-    let request = |action| heartbeat(action, "floating", &[]);
+    let site = TestSite::new();
+    site.write_script("floating", &script_with_status("echo running"));
+    let request = |action| heartbeat_request(action, "floating", &[]);
     assert_eq!(site.run(request(OpAction::Stop)).await, OpOutcome::Ok);
     assert_eq!(site.run(request(OpAction::Probe)).await, OpOutcome::NotRunning);
     assert_eq!(site.run(request(OpAction::Start)).await, OpOutcome::Ok);
     assert_eq!(site.run(request(OpAction::Monitor)).await, OpOutcome::Ok);
     assert_eq!(site.run(request(OpAction::Stop)).await, OpOutcome::Ok);
     assert_eq!(site.run(request(OpAction::Monitor)).await, OpOutcome::NotRunning);
-    assert_eq!(site.content("calls"), "stop\nstart\nstop\n", "the start action runs despite the status");
+    assert_eq!(site.read_file("calls"), "stop\nstart\nstop\n", "the start action runs despite the status");
 
     // Once the script is fixed, its status is trusted again.
-    site.script("floating", &script_with_status("[ -e \"$SITE/on\" ] && echo running || echo stopped"));
+    site.write_script("floating", &script_with_status("[ -e \"$SITE/on\" ] && echo running || echo stopped"));
     assert_eq!(site.run(request(OpAction::Start)).await, OpOutcome::Ok);
     std::fs::remove_file(site.file("on")).expect("the start action ran");
     assert_eq!(site.run(request(OpAction::Monitor)).await, OpOutcome::NotRunning);
@@ -127,8 +130,8 @@ async fn status_that_always_reports_running_is_distrusted_after_a_stop() {
 
 /// Returns a site with a mock `systemctl` that keeps the state of each unit in a file. A unit with a `.work` file stops
 /// after that many queries.
-fn with_systemd() -> Site {
-    let mut site = Site::new();
+fn site_with_mock_systemd() -> TestSite {
+    let mut site = TestSite::new();
     let tools = site.file("bin");
     std::fs::create_dir(&tools).expect("a directory");
     let systemctl = r#"case $1 in
@@ -143,9 +146,9 @@ show) shift 2; first=; for unit; do
 kill) echo "$*" >>"$SITE/killed"; shift 3; for unit; do rm -f "$SITE/$unit"; done ;;
 esac"#;
 
-    site.script("systemctl", &format!("SITE='{}'; {systemctl}", site.file("").display()));
+    site.write_script("systemctl", &format!("SITE='{}'; {systemctl}", site.file("").display()));
     std::fs::copy(site.dir.path().join("resource.d/systemctl"), tools.join("systemctl")).expect("a program");
-    site.scripts.systemd = tools.clone();
+    site.scripts.systemd_dir = tools.clone();
     site.scripts.env.insert("PATH".into(), format!("{}:/usr/sbin:/usr/bin:/sbin:/bin", tools.display()));
     site
 }
@@ -154,39 +157,40 @@ esac"#;
 /// nothing is running.
 #[tokio::test]
 async fn masked_unit_does_not_count_as_running() {
-    let site = with_systemd();
-    site.init_script("web", "exit 0");
+    let site = site_with_mock_systemd();
+    site.write_init_script("web", "exit 0");
     std::fs::write(site.file("web.service"), "LoadState=masked\nActiveState=inactive\n").expect("a unit");
-    assert_eq!(site.run(lsb(OpAction::Probe, "web")).await, OpOutcome::NotRunning);
-    let error = failure_message(site.run(lsb(OpAction::Start, "web")).await);
+    assert_eq!(site.run(lsb_request(OpAction::Probe, "web")).await, OpOutcome::NotRunning);
+    let error = failure_message(site.run(lsb_request(OpAction::Start, "web")).await);
     assert!(error.contains("is not running") && error.contains("systemctl unmask"), "{error}");
 }
 
 /// Harm: the script's stop returns at once, and the database that is part of its unit is killed in its last checkpoint.
 #[tokio::test]
 async fn stop_waits_for_the_jobs_that_the_script_queued() {
-    let site = with_systemd();
+    let site = site_with_mock_systemd();
     let jobs = r#"case $1 in
 stop) echo ActiveState=inactive >"$SITE/db.service"; echo ActiveState=deactivating >"$SITE/db@main.service" ;;
 status) grep -q =active "$SITE/db.service" || exit 3 ;;
 esac"#;
-    site.init_script("db", jobs);
+    site.write_init_script("db", jobs);
     let activate_units = || {
         std::fs::write(site.file("db.service"), "ActiveState=active\nConsistsOf=db@main.service\n").expect("a unit");
         std::fs::write(site.file("db@main.service"), "ActiveState=active\n").expect("a unit");
     };
 
     activate_units();
-    assert_eq!(site.run(lsb(OpAction::Probe, "db")).await, OpOutcome::Ok, "a unit is active");
+    assert_eq!(site.run(lsb_request(OpAction::Probe, "db")).await, OpOutcome::Ok, "a unit is active");
     std::fs::write(site.file("db@main.service.work"), "7").expect("a number");
-    let stopped = site.result(lsb(OpAction::Stop, "db")).await;
+    let stopped = site.run_for_result(lsb_request(OpAction::Stop, "db")).await;
     assert_eq!((stopped.outcome, stopped.remark), (OpOutcome::Ok, None));
-    assert_eq!(site.content("data"), "clean\n");
+    assert_eq!(site.read_file("data"), "clean\n");
 
     // A unit that does not stop is signalled at the timeout, and the remark reports that.
     activate_units();
-    let stopped = site.result(with_timeout(lsb(OpAction::Stop, "db"), Duration::from_millis(500))).await;
+    let stopped =
+        site.run_for_result(with_timeout(lsb_request(OpAction::Stop, "db"), Duration::from_millis(500))).await;
     assert_eq!(stopped.outcome, OpOutcome::Ok);
     assert!(stopped.remark.is_some_and(|remark| remark.contains("db@main.service")));
-    assert_eq!(site.content("killed"), "kill --signal SIGTERM db@main.service\n");
+    assert_eq!(site.read_file("killed"), "kill --signal SIGTERM db@main.service\n");
 }

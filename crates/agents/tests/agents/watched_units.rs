@@ -10,10 +10,10 @@ use std::process::Command;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-const SYSTEMCTL: &str = r#"echo asked >>"$SITE/asked"; echo Id=web.service; cat "$SITE/unit""#;
+const MOCK_SYSTEMCTL: &str = r#"echo asked >>"$SITE/asked"; echo Id=web.service; cat "$SITE/unit""#;
 
-fn monitor() -> OpRequest {
-    let mut spec = resource(AgentClass::Heartbeat, "systemd:web", &[], ResourceKind::Script);
+fn monitor_request() -> OpRequest {
+    let mut spec = resource_spec(AgentClass::Heartbeat, "systemd:web", &[], ResourceKind::Script);
     spec.monitor = Some(Duration::from_secs(10));
     op_request(OpAction::Monitor, spec)
 }
@@ -22,12 +22,12 @@ fn monitor() -> OpRequest {
 #[tokio::test]
 #[ignore = "needs root: ./run test"]
 async fn systemd_is_rarely_queried_for_a_running_unit() {
-    let mut site = Site::new();
+    let mut site = TestSite::new();
     let tools = site.file("bin");
     fs::create_dir(&tools).expect("a directory");
-    site.script("systemctl", &format!("SITE='{}'; {SYSTEMCTL}", site.file("").display()));
+    site.write_script("systemctl", &format!("SITE='{}'; {MOCK_SYSTEMCTL}", site.file("").display()));
     fs::copy(site.dir.path().join("resource.d/systemctl"), tools.join("systemctl")).expect("a program");
-    site.scripts.systemd = tools.clone();
+    site.scripts.systemd_dir = tools.clone();
     site.scripts.env.insert("PATH".into(), format!("{}:/usr/sbin:/usr/bin:/sbin:/bin", tools.display()));
 
     let mut service = Command::new("sleep").arg("600").env("HEARTH_DIR", site.dir.path()).spawn().expect("sleep");
@@ -46,11 +46,11 @@ async fn systemd_is_rarely_queried_for_a_running_unit() {
 
     let (exit_tx, mut exit_rx) = tokio::sync::mpsc::unbounded_channel();
     let agents = site.agents().with_exit_callback(Arc::new(move |resource| drop(exit_tx.send(resource))));
-    let query_count = || site.content("asked").lines().count();
+    let query_count = || site.read_file("asked").lines().count();
     let deadline = Instant::now() + Duration::from_secs(10);
     loop {
         let before = query_count();
-        assert_eq!(agents.run(monitor(), Cancel::never()).await.outcome, OpOutcome::Ok);
+        assert_eq!(agents.run(monitor_request(), Cancel::never()).await.outcome, OpOutcome::Ok);
         if before > 0 && query_count() == before {
             break;
         }
@@ -62,7 +62,7 @@ async fn systemd_is_rarely_queried_for_a_running_unit() {
     service.kill().and_then(|()| service.wait()).expect("the service is killed");
     let event = tokio::time::timeout(Duration::from_secs(5), exit_rx.recv()).await;
     assert!(event.expect("the exit is reported in time").is_some());
-    let error = failure_message(agents.run(monitor(), Cancel::never()).await.outcome);
+    let error = failure_message(agents.run(monitor_request(), Cancel::never()).await.outcome);
     assert!(error.contains("web.service failed"), "{error}");
     group.remove();
 }

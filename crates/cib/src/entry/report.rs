@@ -10,39 +10,40 @@ use serde::{Deserialize, Serialize};
 pub enum ReportKind {
     /// A start has succeeded.
     Started,
-    /// A stop is confirmed. Clears the flag (R-TAKE-1).
+    /// A stop is confirmed. This clears the resource's may-be-active flag (R-TAKE-1).
     Stopped,
-    /// A probe has found the resource stopped. Clears the flag.
+    /// A probe has found the resource stopped. This clears its may-be-active flag.
     NotRunning,
-    /// A probe has found the resource running. Sets the flag if it is not set.
+    /// A probe has found the resource running. This sets its may-be-active flag.
     Running,
-    /// A probe has failed, so the resource may be active. Sets the flag if it is not set (R-TAKE-1).
+    /// A probe has failed, so the resource may be active. This sets its may-be-active flag (R-TAKE-1).
     ProbeFailed {
         /// Exit code, if a process was involved.
         code: Option<i32>,
         /// The agent's message.
         message: String,
     },
-    /// The resource was sent to its migration target (R-TAKE-11). Requires [`crate::MIGRATION_WIRE_VERSION`].
+    /// The source node of a live migration has completed `migrate_to` (R-TAKE-11). Requires
+    /// [`crate::MIGRATION_WIRE_VERSION`].
     Sent,
-    /// The migration has failed. This counts as a failure and clears no flag, because both nodes must stop the
-    /// resource. Requires [`crate::MIGRATION_WIRE_VERSION`].
+    /// The live migration has failed. This counts as a failure. The resource stays flagged as possibly active, because
+    /// both nodes must stop it. Requires [`crate::MIGRATION_WIRE_VERSION`].
     MigrationFailed {
         /// Exit code, if a process was involved.
         code: Option<i32>,
         /// The agent's message.
         message: String,
     },
-    /// A start has failed, and the stop that cleans up is confirmed. Counts as a failure, and clears the flag
-    /// (R-TAKE-8).
+    /// A start has failed, and the cleanup stop is confirmed. This counts as a failure, and clears the resource's
+    /// may-be-active flag (R-TAKE-8).
     StartFailed {
         /// Exit code of the start, if a process was involved.
         code: Option<i32>,
         /// The agent's message.
         message: String,
     },
-    /// Every stage of a stop has failed. The flag stays, unless the resource is not exclusive and `on_stop_fail` is
-    /// `ignore`.
+    /// Every stage of a stop has failed. The resource stays flagged as possibly active, unless it is not exclusive and
+    /// `on_stop_fail` is `ignore`.
     StopFailed {
         /// Exit code, if a process was involved.
         code: Option<i32>,
@@ -51,36 +52,38 @@ pub enum ReportKind {
     },
     /// A stop has succeeded, but needed SIGTERM or SIGKILL (R-TAKE-8). Requires [`crate::FAILURE_EXPIRY_WIRE_VERSION`].
     ///
-    /// This counts as a failed stop and clears no flag. A separate `Stopped` report does that, unless the resource is
-    /// restarted in place.
+    /// This counts as a failed stop, and does not clear the may-be-active flag. A separate `Stopped` report clears the
+    /// flag, unless the resource is restarted in place.
     StopForced {
         /// The steps that forced the stop, for operators.
         message: String,
     },
-    /// The resource is being restarted in place. Clears no flag. Requires [`crate::OVERRIDES_WIRE_VERSION`].
-    Stale,
-    /// The action that other nodes should expect. Changes no flag and no state. Requires
+    /// The resource is being restarted in place, and stays flagged as possibly active. Requires
     /// [`crate::OVERRIDES_WIRE_VERSION`].
-    Outlook(Option<crate::Outlook>),
-    /// The monitor has found the resource stopped or unhealthy. That counts as a failure, and the flag stays.
+    Stale,
+    /// The node's forecast of the resource's next action, for the ordering on other nodes. This changes neither the
+    /// may-be-active flag nor the resource's state. Requires [`crate::OVERRIDES_WIRE_VERSION`].
+    Outlook(Option<crate::ActionForecast>),
+    /// The monitor has found the resource stopped or unhealthy. This counts as a failure, and the resource stays
+    /// flagged as possibly active.
     MonitorFailed {
         /// Exit code, if a process was involved.
         code: Option<i32>,
         /// The agent's message.
         message: String,
     },
-    /// A start or stop has failed, and `on-fail` selects a response that the other reports cannot express. Counts as a
-    /// failure, and the flag stays. Requires [`crate::OVERRIDES_WIRE_VERSION`].
+    /// A start or stop has failed, and `on-fail` selects a response that the other reports cannot express. This counts
+    /// as a failure, and the resource stays flagged as possibly active. Requires [`crate::OVERRIDES_WIRE_VERSION`].
     ActionFailed {
-        /// The action.
+        /// The action that failed.
         action: OpAction,
         /// Exit code, if a process was involved.
         code: Option<i32>,
         /// The agent's message.
         message: String,
     },
-    /// An instance was found that Hearth did not start, and that is not assigned to this node. Changes no flag.
-    /// Requires [`crate::OVERRIDES_WIRE_VERSION`].
+    /// The node has found an instance that Hearth did not start and that is not assigned to it. This does not change
+    /// the may-be-active flag. Requires [`crate::OVERRIDES_WIRE_VERSION`].
     Unexpected {
         /// The response if another node runs the resource too.
         response: MultipleActive,
@@ -102,9 +105,10 @@ pub struct Report {
     pub number: u64,
     /// The resource that the report is about.
     pub resource: ResourceId,
-    /// The highest assignment id that the node had applied when it began the operation. Only flags at or below it are
-    /// cleared.
-    pub upto: AssignmentId,
+    /// The highest assignment id that the node had applied when it began the operation. The report cannot clear a
+    /// may-be-active flag that a later assignment set.
+    #[serde(rename = "upto")]
+    pub up_to_assignment: AssignmentId,
     /// The reported event.
     #[serde(rename = "what")]
     pub kind: ReportKind,

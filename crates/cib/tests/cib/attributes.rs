@@ -10,7 +10,12 @@ fn new_cluster() -> Cluster {
     cluster
 }
 
-fn update(cluster: &Cluster, sender: &str, number: u64, changes: &[(AttributeOwner, &str, Option<&str>)]) -> Entry {
+fn attribute_update(
+    cluster: &Cluster,
+    sender: &str,
+    number: u64,
+    changes: &[(AttributeOwner, &str, Option<&str>)],
+) -> Entry {
     let change = |(owner, name, value): &(AttributeOwner, &str, Option<&str>)| AttributeChange {
         owner: owner.clone(),
         name: (*name).into(),
@@ -28,11 +33,11 @@ fn an_unchanged_value_is_rejected() {
         (AttributeOwner::Transient("a".into()), "master-db", Some("10")),
         (AttributeOwner::Transient("a".into()), "ping", None),
     );
-    let entry = update(&cluster, "a", 1, &[score.clone(), deleted.clone()]);
+    let entry = attribute_update(&cluster, "a", 1, &[score.clone(), deleted.clone()]);
     cluster.apply_ok(entry);
     assert_eq!(cluster.0.promotion_score("db", &"a".into()), Some("10"));
     assert_eq!(cluster.0.promotion_score("db", &"b".into()), None);
-    let again = update(&cluster, "a", 2, &[score, deleted]);
+    let again = attribute_update(&cluster, "a", 2, &[score, deleted]);
     cluster.assert_rejected("R-LEDGER-9", again);
 }
 
@@ -42,15 +47,15 @@ fn a_delayed_update_does_not_overwrite_a_newer_one() {
     let mut cluster = new_cluster();
     let owner = || AttributeOwner::Transient("a".into());
     let (old, new) = (
-        update(&cluster, "a", 1, &[(owner(), "x", Some("1"))]),
-        update(&cluster, "a", 2, &[(owner(), "x", Some("2"))]),
+        attribute_update(&cluster, "a", 1, &[(owner(), "x", Some("1"))]),
+        attribute_update(&cluster, "a", 2, &[(owner(), "x", Some("2"))]),
     );
     cluster.apply_ok(new);
     cluster.assert_rejected("R-LEDGER-9", old);
     assert_eq!(cluster.0.attribute(&"a".into(), "x"), Some("2"));
 
     // Each node numbers its updates separately.
-    let other = update(&cluster, "b", 1, &[(owner(), "x", Some("3"))]);
+    let other = attribute_update(&cluster, "b", 1, &[(owner(), "x", Some("3"))]);
     cluster.apply_ok(other);
     assert_eq!(cluster.0.attribute(&"a".into(), "x"), Some("3"));
 }
@@ -66,7 +71,7 @@ fn a_lost_node_keeps_only_its_permanent_attributes() {
         (AttributeOwner::Set("mysql_replication".into()), "db_REPL_INFO", Some("a|log.1|4")),
         (AttributeOwner::Transient("b".into()), "x", Some("3")),
     ];
-    let entry = update(&cluster, "b", 1, &changes);
+    let entry = attribute_update(&cluster, "b", 1, &changes);
     cluster.apply_ok(entry);
     assert_eq!(cluster.0.attribute(&"a".into(), "x"), Some("1"), "the transient value takes precedence");
 
@@ -74,7 +79,7 @@ fn a_lost_node_keeps_only_its_permanent_attributes() {
     cluster.apply_ok(Entry::Lost { node: "a".into(), generation });
     assert_eq!(cluster.0.attribute(&"a".into(), "x"), Some("2"));
     assert_eq!(cluster.0.attributes.iter().count(), 4);
-    let late = update(&cluster, "b", 2, &[(AttributeOwner::Transient("a".into()), "x", Some("9"))]);
+    let late = attribute_update(&cluster, "b", 2, &[(AttributeOwner::Transient("a".into()), "x", Some("9"))]);
     cluster.assert_rejected("R-LEDGER-9", late);
 
     // The state survives serialisation.
@@ -86,7 +91,7 @@ fn a_lost_node_keeps_only_its_permanent_attributes() {
 fn attributes_require_their_wire_version() {
     let mut cluster = new_cluster();
     cluster.0.wire_version = ATTRIBUTES_WIRE_VERSION - 1;
-    let entry = update(&cluster, "a", 1, &[(AttributeOwner::Transient("a".into()), "x", Some("1"))]);
+    let entry = attribute_update(&cluster, "a", 1, &[(AttributeOwner::Transient("a".into()), "x", Some("1"))]);
     cluster.assert_rejected("R-WIRE-6", entry);
     let text = serde_json::to_string(&cluster.0).unwrap();
     assert!(!text.contains("attributes"), "a field that an older daemon would drop must be omitted: {text}");

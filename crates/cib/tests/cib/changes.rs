@@ -40,7 +40,7 @@ fn stored_texts_never_change() {
 
 #[test]
 fn a_stored_change_is_reworded_for_display() {
-    let describe = |text: &str| LastChange { index: Index(1), text: text.into() }.describe();
+    let describe = |text: &str| LastChange { index: Index(1), text: text.into() }.display_text();
     for (stored, displayed) in [
         ("a was lost", "a went down"),
         (

@@ -5,8 +5,8 @@ use hearth_types::*;
 use std::collections::BTreeSet;
 
 /// Returns a resource whose kind depends on its id: `10.0.0.1` is an address, `10.0.0.1@2` is the same address under
-/// another id, `/srv` is a file system, and anything else is a script. `mail` owns no key.
-pub fn spec(id: &str) -> ResourceSpec {
+/// another id, `/srv` is a file system, and anything else is a script. `mail` has no exclusive object.
+pub fn test_resource(id: &str) -> ResourceSpec {
     let (kind, key) = match id.chars().next() {
         Some('0'..='9') => {
             let ip = id.split('@').next().unwrap().parse().expect("an address");
@@ -26,18 +26,18 @@ pub fn spec(id: &str) -> ResourceSpec {
         agent: id.into(),
         args: Vec::new(),
         kind,
-        owns: if id.starts_with("mail") { BTreeSet::new() } else { BTreeSet::from([key]) },
+        exclusive_objects: if id.starts_with("mail") { BTreeSet::new() } else { BTreeSet::from([key]) },
         timeouts: OpTimeouts::default(),
         monitor: None,
         on_stop_fail: if id.starts_with("mail") { OnStopFail::Ignore } else { OnStopFail::Block },
-        wire_check: true,
+        probe_before_add: true,
     }
 }
 
-pub fn model(groups: &[&str]) -> ResourceModel {
+pub fn test_model(groups: &[&str]) -> ResourceModel {
     let group = |members: &&str| {
-        let resources: Vec<ResourceSpec> = members.split_whitespace().map(spec).collect();
-        GroupSpec { id: resources[0].id.as_str().into(), preferred: vec!["a".into()], resources }
+        let resources: Vec<ResourceSpec> = members.split_whitespace().map(test_resource).collect();
+        GroupSpec { id: resources[0].id.as_str().into(), preferred_nodes: vec!["a".into()], resources }
     };
     ResourceModel {
         groups: groups.iter().map(group).collect(),
@@ -59,13 +59,17 @@ pub struct Cluster(pub ClusterState);
 impl Cluster {
     pub fn new(groups: &[&str]) -> Cluster {
         let mut cluster = Cluster(ClusterState::new(epoch(1), vec![voter("a", 1), voter("b", 2)]));
-        cluster.apply_ok(Entry::Configure { model: model(groups), digest: 1, nodes: vec!["a".into(), "b".into()] });
-        cluster.join("a", 1);
-        cluster.join("b", 2);
+        cluster.apply_ok(Entry::Configure {
+            model: test_model(groups),
+            digest: 1,
+            nodes: vec!["a".into(), "b".into()],
+        });
+        cluster.join_node("a", 1);
+        cluster.join_node("b", 2);
         cluster
     }
 
-    pub fn join(&mut self, node: &str, number: u64) {
+    pub fn join_node(&mut self, node: &str, number: u64) {
         let (identity, incarnation) = (NodeIdentity(number), Incarnation(number * 10));
         self.apply_ok(Entry::Admit { node: node.into(), identity, incarnation });
         self.apply_ok(Entry::Probed { node: node.into(), incarnation });
@@ -108,14 +112,14 @@ impl Cluster {
         Entry::Unassign { group: group.into(), reason: "test".into() }
     }
 
-    pub fn report(&self, node: &str, resource: &str, upto: u64, kind: ReportKind) -> Entry {
+    pub fn report_entry(&self, node: &str, resource: &str, upto: u64, kind: ReportKind) -> Entry {
         let state = &self.0.nodes[&NodeName::from(node)];
         Entry::Report(Report {
             node: node.into(),
             incarnation: state.incarnation,
-            number: state.reported + 1,
+            number: state.last_report_number + 1,
             resource: resource.into(),
-            upto: AssignmentId(upto),
+            up_to_assignment: AssignmentId(upto),
             wall_ms: None,
             kind,
         })
@@ -123,15 +127,15 @@ impl Cluster {
 
     pub fn apply_report(&mut self, node: &str, resource: &str, kind: ReportKind) {
         let upto = self.0.applied.0;
-        let entry = self.report(node, resource, upto, kind);
+        let entry = self.report_entry(node, resource, upto, kind);
         self.apply_ok(entry);
     }
 
     pub fn is_flagged(&self, resource: &str, node: &str) -> bool {
-        self.0.flag(&resource.into(), &node.into()).is_some()
+        self.0.active_flag(&resource.into(), &node.into()).is_some()
     }
 
-    pub fn request(&self, number: u64) -> RequestId {
+    pub fn request_id(&self, number: u64) -> RequestId {
         RequestId { origin: "a".into(), incarnation: Incarnation(10), number }
     }
 
@@ -140,18 +144,18 @@ impl Cluster {
     }
 }
 
-pub fn failure(make_kind: fn(Option<i32>, String) -> ReportKind) -> ReportKind {
+pub fn failure_report(make_kind: fn(Option<i32>, String) -> ReportKind) -> ReportKind {
     make_kind(Some(1), "no".into())
 }
 
 pub fn start_failed() -> ReportKind {
-    failure(|code, message| ReportKind::StartFailed { code, message })
+    failure_report(|code, message| ReportKind::StartFailed { code, message })
 }
 
 pub fn stop_failed() -> ReportKind {
-    failure(|code, message| ReportKind::StopFailed { code, message })
+    failure_report(|code, message| ReportKind::StopFailed { code, message })
 }
 
 pub fn monitor_failed() -> ReportKind {
-    failure(|code, message| ReportKind::MonitorFailed { code, message })
+    failure_report(|code, message| ReportKind::MonitorFailed { code, message })
 }

@@ -4,16 +4,16 @@ use crate::cluster::*;
 use hearth_cib::*;
 use hearth_types::*;
 
-fn node<'a>(cluster: &'a Cluster, name: &str) -> &'a NodeState {
+fn node_state<'a>(cluster: &'a Cluster, name: &str) -> &'a NodeState {
     &cluster.0.nodes[&NodeName::from(name)]
 }
 
-fn admit(name: &str, identity: u64, incarnation: u64) -> Entry {
+fn admit_entry(name: &str, identity: u64, incarnation: u64) -> Entry {
     Entry::Admit { node: name.into(), identity: NodeIdentity(identity), incarnation: Incarnation(incarnation) }
 }
 
-fn lose(cluster: &mut Cluster, name: &str) {
-    cluster.apply_ok(Entry::Lost { node: name.into(), generation: node(cluster, name).generation });
+fn declare_lost(cluster: &mut Cluster, name: &str) {
+    cluster.apply_ok(Entry::Lost { node: name.into(), generation: node_state(cluster, name).generation });
 }
 
 /// Harm: a restarted daemon's reports are dropped as repeats, or a repeated report is applied twice.
@@ -21,22 +21,22 @@ fn lose(cluster: &mut Cluster, name: &str) {
 fn report_numbers_restart_only_with_a_new_incarnation() {
     let mut cluster = Cluster::new(&["one"]);
     cluster.apply_report("b", "one", ReportKind::NotRunning);
-    cluster.apply_ok(admit("b", 2, 20));
-    assert_eq!(node(&cluster, "b").reported, 1);
-    cluster.apply_ok(admit("b", 2, 21));
-    assert_eq!(node(&cluster, "b").reported, 0);
+    cluster.apply_ok(admit_entry("b", 2, 20));
+    assert_eq!(node_state(&cluster, "b").last_report_number, 1);
+    cluster.apply_ok(admit_entry("b", 2, 21));
+    assert_eq!(node_state(&cluster, "b").last_report_number, 0);
 }
 
 /// Harm: restarting the owner's daemon moves its groups to a node that seems to reach more ping targets.
 #[test]
 fn ping_results_outlast_a_restart_but_not_a_loss() {
     let mut cluster = Cluster::new(&["one"]);
-    cluster.0.nodes.get_mut(&NodeName::from("b")).unwrap().pings = (1, 1);
-    cluster.apply_ok(admit("b", 2, 21));
-    assert_eq!(node(&cluster, "b").pings, (1, 1));
-    lose(&mut cluster, "b");
-    cluster.apply_ok(admit("b", 2, 22));
-    assert_eq!(node(&cluster, "b").pings, (0, 0));
+    cluster.0.nodes.get_mut(&NodeName::from("b")).unwrap().ping_counts = (1, 1);
+    cluster.apply_ok(admit_entry("b", 2, 21));
+    assert_eq!(node_state(&cluster, "b").ping_counts, (1, 1));
+    declare_lost(&mut cluster, "b");
+    cluster.apply_ok(admit_entry("b", 2, 22));
+    assert_eq!(node_state(&cluster, "b").ping_counts, (0, 0));
 }
 
 #[test]
@@ -47,7 +47,7 @@ fn joining_or_leaving_clears_only_the_results_of_that_node() {
     cluster.apply_report("a", "one", start_failed());
     cluster.apply_report("b", "one", start_failed());
 
-    cluster.apply_ok(admit("b", 2, 21));
+    cluster.apply_ok(admit_entry("b", 2, 21));
     let failed: Vec<&str> = cluster.0.failures.keys().map(|(_, node, _)| node.as_str()).collect();
     assert_eq!(failed, ["a"]);
     cluster.apply_ok(Entry::Left { node: "b".into() });
@@ -62,7 +62,7 @@ fn removing_a_resource_clears_only_its_own_failures() {
     cluster.apply_report("a", "one", ReportKind::Started);
     cluster.apply_report("b", "two", start_failed());
 
-    cluster.apply_ok(Entry::Configure { model: model(&["two"]), digest: 2, nodes: cluster.0.node_order.clone() });
+    cluster.apply_ok(Entry::Configure { model: test_model(&["two"]), digest: 2, nodes: cluster.0.node_order.clone() });
     cluster.apply_report("a", "one", stop_failed());
     cluster.apply_report("a", "one", ReportKind::Stopped);
     let failed: Vec<&str> = cluster.0.failures.keys().map(|(id, ..)| id.as_str()).collect();
@@ -80,7 +80,7 @@ fn an_epoch_has_at_most_seven_voters() {
 /// Harm: a resource that the operator has stopped is started before the maintenance ends.
 #[test]
 fn maintenance_allows_assigning_only_a_fully_running_group() {
-    let failed_probe = failure(|code, message| ReportKind::ProbeFailed { code, message });
+    let failed_probe = failure_report(|code, message| ReportKind::ProbeFailed { code, message });
     for (version, second, is_adopted) in [
         (OVERRIDES_WIRE_VERSION, ReportKind::Running, true),
         (OVERRIDES_WIRE_VERSION, ReportKind::NotRunning, false),
@@ -89,11 +89,11 @@ fn maintenance_allows_assigning_only_a_fully_running_group() {
     ] {
         let mut cluster = Cluster::new(&["one two"]);
         cluster.0.wire_version = version;
-        let author = Maintenance { by: "root".into(), since: "noon".into(), since_ms: 1 };
+        let author = MaintenanceRequest { by: "root".into(), since: "noon".into(), since_ms: 1 };
         cluster.apply_ok(Entry::Maintain {
-            request: cluster.request(1),
+            request: cluster.request_id(1),
             subject: MaintenanceSubject::All,
-            begins: true,
+            is_enabled: true,
             author,
         });
 
@@ -117,8 +117,8 @@ fn only_an_active_resource_can_be_stale() {
 #[test]
 fn a_key_conflict_inside_a_group_names_the_other_owner() {
     let cluster = Cluster::new(&["one"]);
-    let group = &model(&["web 10.0.0.1 10.0.0.1@2"]).groups[0];
-    let Err(Rejection::KeyInUse { resource, other, .. }) = cluster.0.check_exclusive(group, &"a".into()) else {
+    let group = &test_model(&["web 10.0.0.1 10.0.0.1@2"]).groups[0];
+    let Err(Rejection::KeyInUse { resource, other, .. }) = cluster.0.check_no_second_owner(group, &"a".into()) else {
         panic!()
     };
     assert_eq!([resource.as_str(), other.as_str()], ["10.0.0.1@2", "10.0.0.1"]);
@@ -136,15 +136,15 @@ fn a_fence_makes_a_node_clean_only_from_its_wire_version_on() {
             running: Vec::new(),
             identity: None,
         });
-        lose(&mut cluster, "b");
-        let (generation, upto) = (node(&cluster, "b").generation, cluster.0.applied);
+        declare_lost(&mut cluster, "b");
+        let (generation, up_to_index) = (node_state(&cluster, "b").generation, cluster.0.applied);
         cluster.apply_ok(Entry::Fenced {
             node: "b".into(),
             generation,
             confirmation: "test".into(),
-            upto,
+            up_to_index,
             request: None,
         });
-        assert_eq!(node(&cluster, "b").unclean.is_none(), is_clean);
+        assert_eq!(node_state(&cluster, "b").unclean.is_none(), is_clean);
     }
 }

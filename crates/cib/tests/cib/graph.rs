@@ -4,7 +4,7 @@ use crate::cluster::*;
 use hearth_cib::*;
 use hearth_model::graph::Management;
 
-fn stored() -> Vec<Entry> {
+fn stored_graph_entries() -> Vec<Entry> {
     serde_json::from_str(include_str!("../../../../tests/cargo/stored/wire-6/graph.json")).unwrap()
 }
 
@@ -15,18 +15,18 @@ fn new_cluster() -> Cluster {
     cluster
 }
 
-fn outlooks(state: &ClusterState) -> [Option<Outlook>; 2] {
-    ["disk", "db"].map(|id| state.outlook(&id.into(), &"a".into()))
+fn action_forecasts(state: &ClusterState) -> [Option<ActionForecast>; 2] {
+    ["disk", "db"].map(|id| state.action_forecast(&id.into(), &"a".into()))
 }
 
-/// Harm: after an upgrade a node cannot read its state, or manages a resource that the operator has withheld.
+/// Harm: after an upgrade, a node cannot read its state, or manages a resource that the operator has set to unmanaged.
 #[test]
 fn a_stored_graph_is_read_from_the_log_and_from_the_state() {
     let mut cluster = new_cluster();
-    for mut entry in stored() {
+    for mut entry in stored_graph_entries() {
         if let Entry::Report(report) = &mut entry {
             let node = &cluster.0.nodes[&report.node];
-            (report.incarnation, report.number) = (node.incarnation, node.reported + 1);
+            (report.incarnation, report.number) = (node.incarnation, node.last_report_number + 1);
         }
         cluster.apply_ok(entry);
     }
@@ -47,12 +47,12 @@ fn a_stored_graph_is_read_from_the_log_and_from_the_state() {
 /// Harm: new resources are placed by the constraints of the old ones.
 #[test]
 fn a_graph_belongs_to_one_configuration() {
-    let (mut cluster, graph) = (new_cluster(), stored().remove(0));
+    let (mut cluster, graph) = (new_cluster(), stored_graph_entries().remove(0));
     let configure =
-        |digest| Entry::Configure { model: model(&["disk", "db"]), digest, nodes: vec!["a".into(), "b".into()] };
+        |digest| Entry::Configure { model: test_model(&["disk", "db"]), digest, nodes: vec!["a".into(), "b".into()] };
 
     cluster.apply_ok(graph.clone());
-    assert_eq!(outlooks(&cluster.0), [Some(Outlook::MayRestart); 2]);
+    assert_eq!(action_forecasts(&cluster.0), [Some(ActionForecast::MayRestart); 2]);
     cluster.apply_ok(configure(1));
     assert!(cluster.0.graph.is_some());
     cluster.apply_ok(configure(2));
@@ -64,5 +64,8 @@ fn a_graph_belongs_to_one_configuration() {
 fn a_graph_needs_wire_version_6() {
     let mut state = new_cluster().0;
     state.wire_version = 5;
-    assert!(matches!(state.apply(state.applied.next(), &stored()[0]), Err(Rejection::VersionNotInUse { .. })));
+    assert!(matches!(
+        state.apply(state.applied.next(), &stored_graph_entries()[0]),
+        Err(Rejection::VersionNotInUse { .. })
+    ));
 }

@@ -4,18 +4,18 @@ use crate::cluster::*;
 use hearth_cib::*;
 use hearth_types::*;
 
-fn maintain(cluster: &Cluster, number: u64, subject: MaintenanceSubject, begins: bool) -> Entry {
-    let author = Maintenance { by: "root".into(), since: "noon".into(), since_ms: 1 };
-    Entry::Maintain { request: cluster.request(number), subject, begins, author }
+fn maintenance_entry(cluster: &Cluster, number: u64, subject: MaintenanceSubject, is_enabled: bool) -> Entry {
+    let author = MaintenanceRequest { by: "root".into(), since: "noon".into(), since_ms: 1 };
+    Entry::Maintain { request: cluster.request_id(number), subject, is_enabled, author }
 }
 
-fn in_maintenance(groups: &[&str], subject: MaintenanceSubject) -> Cluster {
+fn cluster_in_maintenance(groups: &[&str], subject: MaintenanceSubject) -> Cluster {
     let mut cluster = Cluster::new(groups);
     cluster.0.wire_version = MAINTENANCE_WIRE_VERSION;
     for group in groups {
         cluster.apply_ok(Cluster::assign(group.split(' ').next().unwrap(), "a"));
     }
-    let entry = maintain(&cluster, 1, subject, true);
+    let entry = maintenance_entry(&cluster, 1, subject, true);
     cluster.apply_ok(entry);
     cluster
 }
@@ -25,7 +25,7 @@ fn in_maintenance(groups: &[&str], subject: MaintenanceSubject) -> Cluster {
 fn maintenance_requires_its_wire_version() {
     let mut cluster = Cluster::new(&["web"]);
     cluster.0.wire_version = MAINTENANCE_WIRE_VERSION - 1;
-    let entry = maintain(&cluster, 1, MaintenanceSubject::All, true);
+    let entry = maintenance_entry(&cluster, 1, MaintenanceSubject::All, true);
     cluster.assert_rejected("R-WIRE-6", entry);
     let text = serde_json::to_string(&cluster.0).unwrap();
     assert!(!text.contains("maintenance"), "a field that an older daemon would drop must be omitted: {text}");
@@ -35,8 +35,8 @@ fn maintenance_requires_its_wire_version() {
 /// hand.
 #[test]
 fn a_group_that_loses_its_node_is_not_assigned_during_maintenance() {
-    // R-TAKE-10
-    let mut cluster = in_maintenance(&["web", "db"], MaintenanceSubject::Group("web".into()));
+    // A group in maintenance does not fail over when its node is lost (R-TAKE-10).
+    let mut cluster = cluster_in_maintenance(&["web", "db"], MaintenanceSubject::Group("web".into()));
     let generation = cluster.0.nodes[&NodeName::from("a")].generation;
     cluster.apply_ok(Entry::Lost { node: "a".into(), generation });
     cluster.apply_ok(Entry::Resigned { node: "a".into(), generation });
@@ -44,9 +44,9 @@ fn a_group_that_loses_its_node_is_not_assigned_during_maintenance() {
     cluster.apply_ok(Cluster::assign("db", "b"));
     assert!(!cluster.0.is_all_in_maintenance(), "db is managed normally");
 
-    let end = maintain(&cluster, 2, MaintenanceSubject::All, false);
+    let end = maintenance_entry(&cluster, 2, MaintenanceSubject::All, false);
     // This request number has already been used.
-    cluster.assert_rejected("R-LEDGER-9", maintain(&cluster, 1, MaintenanceSubject::All, false));
+    cluster.assert_rejected("R-LEDGER-9", maintenance_entry(&cluster, 1, MaintenanceSubject::All, false));
     cluster.apply_ok(end);
     assert!(cluster.0.maintenance.is_empty());
     cluster.apply_ok(Cluster::assign("web", "b"));
@@ -54,7 +54,7 @@ fn a_group_that_loses_its_node_is_not_assigned_during_maintenance() {
 
 #[test]
 fn the_groups_of_a_lost_node_in_maintenance_fail_over() {
-    let mut cluster = in_maintenance(&["web"], MaintenanceSubject::Node("a".into()));
+    let mut cluster = cluster_in_maintenance(&["web"], MaintenanceSubject::Node("a".into()));
     assert!(cluster.0.maintenance_of(&"web".into()).is_some());
 
     // Once the node is lost, its groups are recovered elsewhere, as in Pacemaker.
@@ -63,7 +63,7 @@ fn the_groups_of_a_lost_node_in_maintenance_fail_over() {
     cluster.apply_ok(Entry::Resigned { node: "a".into(), generation });
     assert!(cluster.0.maintenance_of(&"web".into()).is_none());
     cluster.apply_ok(Cluster::assign("web", "b"));
-    let unknown = maintain(&cluster, 2, MaintenanceSubject::Group("mail".into()), true);
+    let unknown = maintenance_entry(&cluster, 2, MaintenanceSubject::Group("mail".into()), true);
     cluster.assert_rejected("R-LEDGER-1", unknown);
 }
 
@@ -74,7 +74,7 @@ fn a_move_in_progress_completes_during_maintenance() {
     cluster.0.wire_version = MAINTENANCE_WIRE_VERSION;
     cluster.apply_ok(Cluster::assign("web", "a"));
     cluster.apply_ok(Cluster::unassign("web"));
-    let entry = maintain(&cluster, 1, MaintenanceSubject::All, true);
+    let entry = maintenance_entry(&cluster, 1, MaintenanceSubject::All, true);
     cluster.apply_ok(entry);
     cluster.apply_report("a", "web", ReportKind::Stopped);
     cluster.apply_ok(Cluster::assign("web", "b"));
@@ -88,13 +88,13 @@ fn a_move_in_progress_completes_during_maintenance() {
 /// A group is named after its first resource. Inserting another one before it must not end the maintenance.
 #[test]
 fn a_reload_keeps_the_maintenance_and_starts_no_new_group() {
-    let mut cluster = in_maintenance(&["web db"], MaintenanceSubject::Group("web".into()));
+    let mut cluster = cluster_in_maintenance(&["web db"], MaintenanceSubject::Group("web".into()));
     let nodes = vec![NodeName::from("a"), NodeName::from("b")];
-    cluster.apply_ok(Entry::Configure { model: model(&["first web db"]), digest: 2, nodes: nodes.clone() });
+    cluster.apply_ok(Entry::Configure { model: test_model(&["first web db"]), digest: 2, nodes: nodes.clone() });
     assert!(cluster.0.maintenance_of(&"first".into()).is_some());
 
-    let all = maintain(&cluster, 2, MaintenanceSubject::All, true);
+    let all = maintenance_entry(&cluster, 2, MaintenanceSubject::All, true);
     cluster.apply_ok(all);
-    cluster.apply_ok(Entry::Configure { model: model(&["first web db", "new"]), digest: 3, nodes });
+    cluster.apply_ok(Entry::Configure { model: test_model(&["first web db", "new"]), digest: 3, nodes });
     cluster.assert_rejected("R-TAKE-10", Cluster::assign("new", "a"));
 }

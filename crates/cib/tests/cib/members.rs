@@ -1,6 +1,6 @@
 //! The transition table of a node's membership: the effect of every entry in every state.
 
-use crate::cluster::{Cluster, epoch, model, voter};
+use crate::cluster::{Cluster, epoch, test_model, voter};
 use crate::table::{Cells, compare, decisions, flag, input};
 use hearth_cib::*;
 use hearth_types::*;
@@ -19,7 +19,7 @@ fn member_name(state: MemberState) -> &'static str {
 }
 
 /// Returns the name of an entry in the table. The match is exhaustive, so a new entry must be added here and to
-/// [`entries`].
+/// [`entries_for_node_b`].
 fn entry_name(entry: &Entry) -> &'static str {
     match entry {
         Entry::Noop => "noop",
@@ -63,14 +63,14 @@ fn entry_name(entry: &Entry) -> &'static str {
     }
 }
 
-const KINDS: usize = 38;
+const ENTRY_KIND_COUNT: usize = 38;
 
 fn attribute(owner: AttributeOwner) -> Vec<AttributeChange> {
     vec![AttributeChange { owner, name: "x".into(), value: Some("1".into()) }]
 }
 
 /// Returns every entry that concerns node b, in valid and invalid variants.
-fn entries(cluster: &Cluster) -> Vec<(&'static str, Entry)> {
+fn entries_for_node_b(cluster: &Cluster) -> Vec<(&'static str, Entry)> {
     [membership_entries(cluster), other_entries(cluster)].concat()
 }
 
@@ -85,11 +85,11 @@ fn membership_entries(cluster: &Cluster) -> Vec<(&'static str, Entry)> {
         ("", Entry::Noop),
         (
             "that keeps it",
-            Entry::Configure { model: model(&["10.0.0.1 web"]), digest: 2, nodes: node_list(cluster, true) },
+            Entry::Configure { model: test_model(&["10.0.0.1 web"]), digest: 2, nodes: node_list(cluster, true) },
         ),
         (
             "without it",
-            Entry::Configure { model: model(&["10.0.0.1 web"]), digest: 2, nodes: node_list(cluster, false) },
+            Entry::Configure { model: test_model(&["10.0.0.1 web"]), digest: 2, nodes: node_list(cluster, false) },
         ),
         ("the same run", Entry::Admit { node: name(), identity, incarnation }),
         ("another run", Entry::Admit { node: name(), identity, incarnation: Incarnation(77) }),
@@ -115,14 +115,23 @@ fn membership_entries(cluster: &Cluster) -> Vec<(&'static str, Entry)> {
         ("another run", Entry::WatchdogStatus { node: name(), incarnation: Incarnation(77), timeout_ms: Some(9000) }),
         ("", Entry::WatchdogReset { node: name(), generation }),
         ("", Entry::Resigned { node: name(), generation }),
-        ("", Entry::Fenced { node: name(), generation, confirmation: "said".into(), upto: Index(0), request: None }),
+        (
+            "",
+            Entry::Fenced {
+                node: name(),
+                generation,
+                confirmation: "said".into(),
+                up_to_index: Index(0),
+                request: None,
+            },
+        ),
         (
             "an older admission",
             Entry::Fenced {
                 node: name(),
                 generation: MembershipGeneration(generation.0.wrapping_sub(1)),
                 confirmation: "said".into(),
-                upto: Index(0),
+                up_to_index: Index(0),
                 request: None,
             },
         ),
@@ -140,14 +149,15 @@ fn other_entries(cluster: &Cluster) -> Vec<(&'static str, Entry)> {
     let request = |number| RequestId { origin: name(), incarnation, number };
     let next = epoch(cluster.0.epoch.number + 1);
     let without: Vec<Voter> = cluster.0.voters.iter().filter(|voter| voter.name != name()).cloned().collect();
-    let support = |newest| vec![VersionSupport { node: "a".into(), incarnation: Incarnation(10), newest }];
+    let support =
+        |newest_version| vec![VersionSupport { node: "a".into(), incarnation: Incarnation(10), newest_version }];
 
     vec![
         ("", Cluster::assign("10.0.0.1", B)),
         ("to it", Entry::Migrate { group: "10.0.0.1".into(), node: name(), reason: "test".into() }),
         ("", Cluster::unassign("10.0.0.1")),
-        ("stopped", cluster.report(B, "web", cluster.0.applied.0, ReportKind::Stopped)),
-        ("running", cluster.report(B, "web", cluster.0.applied.0, ReportKind::Running)),
+        ("stopped", cluster.report_entry(B, "web", cluster.0.applied.0, ReportKind::Stopped)),
+        ("running", cluster.report_entry(B, "web", cluster.0.applied.0, ReportKind::Running)),
         (
             "of its run",
             Entry::Attributes {
@@ -180,14 +190,14 @@ fn other_entries(cluster: &Cluster) -> Vec<(&'static str, Entry)> {
         ("", Entry::Failback { request: request(1), groups: vec!["10.0.0.1".into()], by: "root".into() }),
         ("", Entry::EndPlacement { group: "10.0.0.1".into(), index: cluster.0.applied, failed_check: None }),
         ("", Entry::Clear { request: request(1), subject: ClearSubject::All }),
-        ("it", maintain(request(1))),
-        ("", Entry::Version { request: request(1), version: crate::versions::version(1, 7) }),
+        ("it", maintenance_entry(request(1))),
+        ("", Entry::Version { request: request(1), version: crate::versions::test_version(1, 7) }),
         ("standby", Entry::Override { request: request(1), change: Override::Standby(name()), by: "root".into() }),
-        ("", Entry::Limit { group: "10.0.0.1".into(), from: Some("web".into()), reason: "test".into() }),
+        ("", Entry::Limit { group: "10.0.0.1".into(), first_excluded: Some("web".into()), reason: "test".into() }),
         ("", Entry::Graph { digest: cluster.0.digest, source: Default::default() }),
-        ("", rewrite(request(1))),
-        ("", Entry::Verify { fallback: Fallback::BeforeVersion { number: 1, id: 7 } }),
-        ("", Entry::Verified { began: cluster.0.applied, revert_reason: None, wall_ms: 0 }),
+        ("", rewrite_entry(request(1))),
+        ("", Entry::Verify { fallback: RevertTarget::BeforeVersion { number: 1, id: 7 } }),
+        ("", Entry::Verified { began_at_index: cluster.0.applied, revert_reason: None, wall_ms: 0 }),
         (
             "of it",
             Entry::FailureExpired {
@@ -209,14 +219,14 @@ fn other_entries(cluster: &Cluster) -> Vec<(&'static str, Entry)> {
 }
 
 /// Returns the entry that puts node b into maintenance.
-fn maintain(request: RequestId) -> Entry {
-    let author = Maintenance { by: "root".into(), since: "noon".into(), since_ms: 0 };
-    Entry::Maintain { request, subject: MaintenanceSubject::Node(B.into()), begins: true, author }
+fn maintenance_entry(request: RequestId) -> Entry {
+    let author = MaintenanceRequest { by: "root".into(), since: "noon".into(), since_ms: 0 };
+    Entry::Maintain { request, subject: MaintenanceSubject::Node(B.into()), is_enabled: true, author }
 }
 
 /// Returns an entry that replaces resources.crm.
-fn rewrite(request: RequestId) -> Entry {
-    Entry::Rewrite { request, before: 1, digest: 2, text: "primitive web Dummy".into(), by: "root".into() }
+fn rewrite_entry(request: RequestId) -> Entry {
+    Entry::Rewrite { request, base_digest: 1, digest: 2, text: "primitive web Dummy".into(), by: "root".into() }
 }
 
 fn with_node_b(others: &[Voter], identity: NodeIdentity) -> Vec<Voter> {
@@ -232,49 +242,49 @@ fn new_cluster(count: usize) -> Cluster {
     let names: Vec<NodeName> = ["a", "b", "c"][..count].iter().map(|name| (*name).into()).collect();
     let voters = names.iter().enumerate().map(|(i, name)| voter(name.as_str(), i as u64 + 1)).collect();
     let mut cluster = Cluster(ClusterState::new(epoch(1), voters));
-    cluster.apply_ok(Entry::Configure { model: model(&["10.0.0.1 web"]), digest: 1, nodes: names.clone() });
+    cluster.apply_ok(Entry::Configure { model: test_model(&["10.0.0.1 web"]), digest: 1, nodes: names.clone() });
     for (i, name) in names.iter().enumerate().filter(|(_, name)| name.as_str() != B) {
-        cluster.join(name.as_str(), i as u64 + 1);
+        cluster.join_node(name.as_str(), i as u64 + 1);
     }
     cluster.0.wire_version = NEWEST_WIRE_VERSION;
     cluster
 }
 
-type Setup = fn(&mut Cluster);
+type StateSetup = fn(&mut Cluster);
 
 /// Every state of node b, each reached by the shortest sequence of entries.
-const STATES: [Setup; 10] = [
+const NODE_STATE_SETUPS: [StateSetup; 10] = [
     |_| {},
     |cluster| {
         cluster.apply_ok(Entry::Admit { node: B.into(), identity: NodeIdentity(2), incarnation: Incarnation(20) })
     },
-    |cluster| cluster.join(B, 2),
+    |cluster| cluster.join_node(B, 2),
     |cluster| {
-        cluster.join(B, 2);
+        cluster.join_node(B, 2);
         cluster.apply_ok(Cluster::assign("10.0.0.1", B));
     },
     |cluster| {
-        cluster.join(B, 2);
+        cluster.join_node(B, 2);
         cluster.apply_ok(Entry::Lost { node: B.into(), generation: MembershipGeneration(1) });
     },
     |cluster| {
-        cluster.join(B, 2);
+        cluster.join_node(B, 2);
         cluster.apply_ok(Cluster::assign("10.0.0.1", B));
         cluster.apply_ok(Entry::Lost { node: B.into(), generation: MembershipGeneration(1) });
     },
     |cluster| {
-        cluster.join(B, 2);
+        cluster.join_node(B, 2);
         let lease = Entry::Leased { node: B.into(), incarnation: Incarnation(20), epoch: cluster.0.epoch.clone() };
         let _ = cluster.apply(lease);
         cluster.apply_ok(Cluster::assign("10.0.0.1", B));
         cluster.apply_ok(Entry::Lost { node: B.into(), generation: MembershipGeneration(1) });
     },
     |cluster| {
-        cluster.join(B, 2);
+        cluster.join_node(B, 2);
         cluster.apply_ok(Entry::Left { node: B.into() });
     },
     |cluster| {
-        cluster.join(B, 2);
+        cluster.join_node(B, 2);
         cluster.apply_ok(Entry::Unclean {
             node: B.into(),
             reason: "split".into(),
@@ -283,7 +293,7 @@ const STATES: [Setup; 10] = [
         });
     },
     |cluster| {
-        cluster.join(B, 2);
+        cluster.join_node(B, 2);
         cluster.apply_ok(Entry::Lost { node: B.into(), generation: MembershipGeneration(1) });
         cluster.apply_ok(Entry::Unclean {
             node: B.into(),
@@ -298,10 +308,10 @@ fn describe_node(state: &ClusterState) -> String {
     let name = NodeName::from(B);
     let Some(node) = state.nodes.get(&name) else { return "not in the record".into() };
     let marks = [
-        (node.probed, "probed"),
-        (node.leased, "leased"),
+        (node.has_probed, "probed"),
+        (node.uses_lease, "leased"),
         (node.unclean.is_some(), "unclean"),
-        (state.active_on(&name).next().is_some(), "may run something"),
+        (state.resources_active_on(&name).next().is_some(), "may run something"),
         (state.voters.iter().any(|voter| voter.name == name), "votes"),
     ];
     let marks = marks.into_iter().filter(|(is_set, _)| *is_set).map(|(_, mark)| mark);
@@ -339,7 +349,7 @@ fn member_transitions_match_the_table() {
 
     for (count, votes) in [(2, true), (2, false), (3, true), (3, false)] {
         let mut cells = Cells::default();
-        for setup in STATES {
+        for setup in NODE_STATE_SETUPS {
             let mut before = new_cluster(count);
             setup(&mut before);
             if !votes {
@@ -348,7 +358,7 @@ fn member_transitions_match_the_table() {
             }
 
             states.insert(member_name(before.0.nodes[&NodeName::from(B)].member));
-            for (variant, entry) in entries(&before) {
+            for (variant, entry) in entries_for_node_b(&before) {
                 tried.insert(entry_name(&entry));
                 let mut after = Cluster(before.0.clone());
                 let verdict = after.apply(entry.clone());
@@ -372,7 +382,7 @@ fn member_transitions_match_the_table() {
         text.push('\n');
     }
 
-    assert_eq!(tried.len(), KINDS, "every entry is tried");
+    assert_eq!(tried.len(), ENTRY_KIND_COUNT, "every entry is tried");
     assert_eq!(states.len(), 4, "every state of a member");
     let head = "Machine b in the record (crates/cib): what comes of every entry in every state of it.\n\
                 -> the state after it; refused: why, and by which clause. `10.0.0.1 web` is one group, nothing runs on a.";
@@ -381,7 +391,7 @@ fn member_transitions_match_the_table() {
 
 /// Checks the column "resources cleared" of protocol section 5, and which addresses still need a probe.
 #[test]
-fn permits_clear_the_flags_in_the_table() {
+fn permits_clear_active_flags_as_the_table_specifies() {
     let kinds = ["10.0.0.1", "/srv", "web"];
     // The match is exhaustive, so a new permit must be added to this test.
     let permit_name = |permit: PermitKind| match permit {
@@ -395,7 +405,7 @@ fn permits_clear_the_flags_in_the_table() {
         [PermitKind::Unfenced, PermitKind::Tiebreaker, PermitKind::Watchdog, PermitKind::Resigned, PermitKind::Fenced];
     let inputs = [
         input("permit", &permits.map(permit_name)),
-        // With the permit `watchdog`, the flag means that the node has provably been reset.
+        // With the permit `watchdog`, this input means that the node has provably been reset.
         flag("b silent, or reset"),
         input("resource", &["address", "file system", "script"]),
         input("machines", &["2", "3"]),
@@ -407,9 +417,9 @@ fn permits_clear_the_flags_in_the_table() {
         let names = ["a", "b", "c"][..nodes + 2].iter().map(|name| (*name).into()).collect();
         let mut cluster = Cluster(ClusterState::new(epoch(1), vec![voter("a", 1), voter("b", 2)]));
         cluster.0.wire_version = NEWEST_WIRE_VERSION;
-        cluster.apply_ok(Entry::Configure { model: model(&[kinds[kind]]), digest: 1, nodes: names });
-        cluster.join("a", 1);
-        cluster.join("b", 2);
+        cluster.apply_ok(Entry::Configure { model: test_model(&[kinds[kind]]), digest: 1, nodes: names });
+        cluster.join_node("a", 1);
+        cluster.join_node("b", 2);
         cluster.apply_ok(Cluster::assign(kinds[kind], B));
 
         if votes == 0 {
@@ -436,9 +446,10 @@ fn permits_clear_the_flags_in_the_table() {
     compare("permits-clear.txt", head, &text);
 }
 
-/// R-LEASE-4, R-TAKE-2
+/// Compares the effect of a lease expiry entry in every state with the stored table. At most virtual IPs are released
+/// (R-LEASE-4, R-TAKE-2).
 #[test]
-fn proofs_of_expiry_clear_the_flags_in_the_table() {
+fn lease_expiry_clears_active_flags_as_the_table_specifies() {
     let inputs = [
         input("voters", &["2", "3"]),
         input("b is", &["admitted", "lost", "lost, admitted again", "left"]),
@@ -453,9 +464,9 @@ fn proofs_of_expiry_clear_the_flags_in_the_table() {
         let id = ["10.0.0.1", "/srv", "web"][kind];
         let mut cluster = Cluster(ClusterState::new(epoch(1), vec![voter("a", 1), voter("b", 2), voter("c", 3)]));
         let names = ["a", "b", "c"].map(NodeName::from).to_vec();
-        cluster.apply_ok(Entry::Configure { model: model(&[id]), digest: 1, nodes: names });
+        cluster.apply_ok(Entry::Configure { model: test_model(&[id]), digest: 1, nodes: names });
         for (number, name) in [(1, "a"), (2, "b"), (3, "c")] {
-            cluster.join(name, number);
+            cluster.join_node(name, number);
         }
 
         if leased == 1 {
@@ -470,7 +481,7 @@ fn proofs_of_expiry_clear_the_flags_in_the_table() {
             _ => cluster.apply_ok(Entry::Lost { node: B.into(), generation: MembershipGeneration(1) }),
         }
         if member == 2 {
-            cluster.join(B, 2);
+            cluster.join_node(B, 2);
         }
         if voters == 0 {
             cluster.apply_ok(Entry::Epoch { name: epoch(2), voters: vec![voter("a", 1), voter("c", 3)], permit: None });

@@ -10,19 +10,19 @@ fn new_cluster() -> Cluster {
     cluster
 }
 
-fn overriding(cluster: &Cluster, change: Override) -> Entry {
-    Entry::Override { request: cluster.request(cluster.0.applied.0), change, by: "root".into() }
+fn override_entry(cluster: &Cluster, change: Override) -> Entry {
+    Entry::Override { request: cluster.request_id(cluster.0.applied.0), change, by: "root".into() }
 }
 
-fn limit(from: Option<&str>) -> Entry {
-    Entry::Limit { group: "disk".into(), from: from.map(Into::into), reason: "test".into() }
+fn limit_entry(from: Option<&str>) -> Entry {
+    Entry::Limit { group: "disk".into(), first_excluded: from.map(Into::into), reason: "test".into() }
 }
 
-fn configure(cluster: &mut Cluster, groups: &[&str]) {
-    cluster.apply_ok(Entry::Configure { model: model(groups), digest: 2, nodes: cluster.0.node_order.clone() });
+fn configure_groups(cluster: &mut Cluster, groups: &[&str]) {
+    cluster.apply_ok(Entry::Configure { model: test_model(groups), digest: 2, nodes: cluster.0.node_order.clone() });
 }
 
-fn wanted(cluster: &Cluster) -> Vec<&str> {
+fn assigned_resources(cluster: &Cluster) -> Vec<&str> {
     let ids = cluster.0.model.resources().map(|(_, spec)| &spec.id);
     ids.filter(|id| cluster.0.assignment_for(id, &"a".into()).is_some()).map(ResourceId::as_str).collect()
 }
@@ -32,40 +32,40 @@ fn wanted(cluster: &Cluster) -> Vec<&str> {
 fn overrides_and_limits_require_their_wire_version() {
     let mut cluster = new_cluster();
     cluster.0.wire_version = OVERRIDES_WIRE_VERSION - 1;
-    cluster.assert_rejected("R-WIRE-6", overriding(&cluster, Override::Standby("a".into())));
-    cluster.assert_rejected("R-WIRE-6", limit(Some("db")));
+    cluster.assert_rejected("R-WIRE-6", override_entry(&cluster, Override::Standby("a".into())));
+    cluster.assert_rejected("R-WIRE-6", limit_entry(Some("db")));
     let text = serde_json::to_string(&cluster.0).unwrap();
     assert!(!text.contains("overrides") && !text.contains("limits"), "{text}");
 }
 
 /// Harm: lifting a limit starts a member without the check that it is not active elsewhere.
 #[test]
-fn only_an_assignment_starts_the_members_that_a_limit_releases() {
+fn lifting_a_limit_starts_nothing_until_the_next_assignment() {
     let mut cluster = new_cluster();
-    cluster.apply_ok(limit(Some("db")));
+    cluster.apply_ok(limit_entry(Some("db")));
     cluster.apply_ok(Cluster::assign("disk", "a"));
-    assert_eq!((wanted(&cluster), cluster.is_flagged("db", "a")), (vec!["disk"], false));
+    assert_eq!((assigned_resources(&cluster), cluster.is_flagged("db", "a")), (vec!["disk"], false));
     cluster.apply_report("b", "web", ReportKind::Running);
-    cluster.apply_ok(limit(None));
-    assert_eq!(wanted(&cluster), ["disk"]);
+    cluster.apply_ok(limit_entry(None));
+    assert_eq!(assigned_resources(&cluster), ["disk"]);
     cluster.assert_rejected("R-TAKE-3", Cluster::assign("disk", "a"));
 }
 
 #[test]
-fn a_limit_clears_no_flag() {
+fn excluded_resources_stay_flagged_as_active() {
     let mut cluster = new_cluster();
     cluster.apply_ok(Cluster::assign("disk", "a"));
-    cluster.apply_ok(limit(Some("db")));
-    assert_eq!((wanted(&cluster), cluster.is_flagged("web", "a")), (vec!["disk"], true));
+    cluster.apply_ok(limit_entry(Some("db")));
+    assert_eq!((assigned_resources(&cluster), cluster.is_flagged("web", "a")), (vec!["disk"], true));
 }
 
 #[test]
-fn a_restart_ends_with_the_stop() {
+fn restart_override_ends_when_the_resource_stops() {
     let mut cluster = new_cluster();
-    cluster.apply_ok(overriding(&cluster, Override::Restart(vec!["db".into()])));
+    cluster.apply_ok(override_entry(&cluster, Override::Restart(vec!["db".into()])));
     assert!(cluster.0.overrides.is_empty(), "the resource was not running");
     cluster.apply_ok(Cluster::assign("disk", "a"));
-    cluster.apply_ok(overriding(&cluster, Override::Restart(vec!["db".into()])));
+    cluster.apply_ok(override_entry(&cluster, Override::Restart(vec!["db".into()])));
     assert_eq!(cluster.0.overrides.restarting.len(), 1);
     cluster.apply_report("a", "db", ReportKind::Stopped);
     assert!(cluster.0.overrides.is_empty());
@@ -75,10 +75,10 @@ fn a_restart_ends_with_the_stop() {
 #[test]
 fn overrides_follow_changes_of_the_configuration() {
     let mut cluster = new_cluster();
-    cluster.apply_ok(overriding(&cluster, Override::Disable(["disk", "db", "web"].map(Into::into).to_vec())));
-    configure(&mut cluster, &["volume disk db", "mail"]);
+    cluster.apply_ok(override_entry(&cluster, Override::Disable(["disk", "db", "web"].map(Into::into).to_vec())));
+    configure_groups(&mut cluster, &["volume disk db", "mail"]);
     assert_eq!(cluster.0.overrides.disabled.keys().collect::<Vec<_>>(), ["db", "disk", "volume"]);
-    configure(&mut cluster, &["mail"]);
+    configure_groups(&mut cluster, &["mail"]);
     assert!(cluster.0.overrides.is_empty());
 }
 

@@ -6,7 +6,7 @@ use hearth_types::*;
 
 fn move_entry(cluster: &Cluster, groups: &[&str], to: Option<&str>, away_from: Option<&str>) -> Entry {
     Entry::Move {
-        request: cluster.request(cluster.0.applied.0),
+        request: cluster.request_id(cluster.0.applied.0),
         groups: groups.iter().copied().map(GroupId::from).collect(),
         to: to.map(Into::into),
         away_from: away_from.map(Into::into),
@@ -14,11 +14,11 @@ fn move_entry(cluster: &Cluster, groups: &[&str], to: Option<&str>, away_from: O
     }
 }
 
-fn failback(cluster: &Cluster, group: &str) -> Entry {
-    Entry::Failback { request: cluster.request(cluster.0.applied.0), groups: vec![group.into()], by: "root".into() }
+fn failback_entry(cluster: &Cluster, group: &str) -> Entry {
+    Entry::Failback { request: cluster.request_id(cluster.0.applied.0), groups: vec![group.into()], by: "root".into() }
 }
 
-fn placed(cluster: &Cluster) -> Vec<&str> {
+fn groups_with_placement(cluster: &Cluster) -> Vec<&str> {
     cluster.0.placements.keys().map(GroupId::as_str).collect()
 }
 
@@ -29,20 +29,20 @@ fn a_move_needs_known_groups_and_a_direction() {
     assert_eq!(cluster.apply(move_entry(&cluster, &["one"], None, None)), Err(Rejection::EmptyMove));
     let unknown = Err(Rejection::UnknownGroup { group: "two".into() });
     assert_eq!(cluster.apply(move_entry(&cluster, &["one", "two"], Some("a"), None)), unknown);
-    assert_eq!(cluster.apply(failback(&cluster, "two")), unknown);
-    assert!(placed(&cluster).is_empty());
+    assert_eq!(cluster.apply(failback_entry(&cluster, "two")), unknown);
+    assert!(groups_with_placement(&cluster).is_empty());
 }
 
 #[test]
 fn failback_requests_the_preferred_node_unless_the_group_is_there() {
     for (owner, expected) in [("a", None), ("b", Some(NodeName::from("a")))] {
         let mut cluster = Cluster::new(&["one"]);
-        let mut preferring = model(&["one"]);
-        preferring.groups[0].preferred = vec!["a".into()];
+        let mut preferring = test_model(&["one"]);
+        preferring.groups[0].preferred_nodes = vec!["a".into()];
         cluster.apply_ok(Entry::Configure { model: preferring, digest: 2, nodes: cluster.0.node_order.clone() });
         cluster.apply_ok(Cluster::assign("one", owner));
         cluster.apply_ok(move_entry(&cluster, &["one"], Some(owner), None));
-        cluster.apply_ok(failback(&cluster, "one"));
+        cluster.apply_ok(failback_entry(&cluster, "one"));
         assert_eq!(
             cluster.0.placements.get(&GroupId::from("one")).map(|placement| placement.to.clone()),
             expected.map(Some)
@@ -60,12 +60,12 @@ fn a_lost_node_ends_only_the_placements_that_concern_it() {
     cluster.apply_ok(move_entry(&cluster, &["other", "owned"], Some("a"), None));
     cluster.apply_ok(move_entry(&cluster, &["to"], Some("b"), None));
     cluster.apply_ok(Entry::Lost { node: "b".into(), generation: cluster.0.nodes[&NodeName::from("b")].generation });
-    assert_eq!(placed(&cluster), ["other"]);
+    assert_eq!(groups_with_placement(&cluster), ["other"]);
 }
 
 /// Harm: after an upgrade a node cannot read its log, or the end of an old move cancels a newer one.
 #[test]
-fn a_stored_end_of_a_placement_removes_only_the_placement_that_it_names() {
+fn end_placement_entry_does_not_remove_a_newer_placement() {
     let end: Entry =
         serde_json::from_str(include_str!("../../../../tests/cargo/stored/wire-7/end-placement.json")).unwrap();
     let moved_at = |index: u64, wire_version| {
@@ -77,7 +77,7 @@ fn a_stored_end_of_a_placement_removes_only_the_placement_that_it_names() {
 
     let mut cluster = moved_at(100, END_PLACEMENT_WIRE_VERSION);
     cluster.apply_ok(end.clone());
-    assert!(placed(&cluster).is_empty());
+    assert!(groups_with_placement(&cluster).is_empty());
 
     let replaced = moved_at(101, END_PLACEMENT_WIRE_VERSION).apply(end.clone());
     assert_eq!(replaced, Err(Rejection::PlacementReplaced { group: "one".into() }));

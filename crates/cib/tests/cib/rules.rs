@@ -2,12 +2,12 @@
 //!
 //! In one file: this is a flat list of independent tests.
 
-use crate::cluster::{Cluster, epoch, model, monitor_failed, start_failed, stop_failed, voter};
+use crate::cluster::{Cluster, epoch, monitor_failed, start_failed, stop_failed, test_model, voter};
 use hearth_cib::*;
 use hearth_types::*;
 use std::collections::BTreeSet;
 
-/// R-TAKE-3
+/// A group moves only after its old node has confirmed the stop of every exclusive resource (R-TAKE-3).
 #[test]
 fn a_file_system_is_never_assigned_to_two_nodes() {
     let mut cluster = Cluster::new(&["/srv web"]);
@@ -22,7 +22,7 @@ fn a_file_system_is_never_assigned_to_two_nodes() {
     assert!(cluster.is_flagged("/srv", "b") && !cluster.is_flagged("/srv", "a"));
 }
 
-/// R-TAKE-1
+/// A stop report clears only the may-be-active flag of the assignment under which the stop was issued (R-TAKE-1).
 #[test]
 fn a_late_stop_report_does_not_clear_a_newer_assignment() {
     let mut cluster = Cluster::new(&["web"]);
@@ -30,19 +30,19 @@ fn a_late_stop_report_does_not_clear_a_newer_assignment() {
     let first = cluster.0.applied.0;
     cluster.apply_ok(Cluster::unassign("web"));
     cluster.apply_ok(Cluster::assign("web", "a"));
-    let late = cluster.report("a", "web", first, ReportKind::Stopped);
+    let late = cluster.report_entry("a", "web", first, ReportKind::Stopped);
     cluster.apply_ok(late);
     assert!(cluster.is_flagged("web", "a"));
     cluster.apply_ok(Cluster::unassign("web"));
     cluster.assert_rejected("R-TAKE-3", Cluster::assign("web", "b"));
 }
 
-/// R-TAKE-1
+/// Only the admitted incarnation of a node can confirm a stop (R-TAKE-1).
 #[test]
 fn a_report_of_an_old_incarnation_is_rejected() {
     let mut cluster = Cluster::new(&["web"]);
     cluster.apply_ok(Cluster::assign("web", "a"));
-    let old = cluster.report("a", "web", cluster.0.applied.0, ReportKind::Stopped);
+    let old = cluster.report_entry("a", "web", cluster.0.applied.0, ReportKind::Stopped);
     cluster.apply_ok(Entry::Admit { node: "a".into(), identity: NodeIdentity(1), incarnation: Incarnation(77) });
     cluster.assert_rejected("R-TAKE-1", old);
     assert!(cluster.is_flagged("web", "a"));
@@ -52,12 +52,12 @@ fn a_report_of_an_old_incarnation_is_rejected() {
 fn reports_are_applied_once_and_in_order() {
     let mut cluster = Cluster::new(&["web"]);
     cluster.apply_ok(Cluster::assign("web", "a"));
-    let report = cluster.report("a", "web", cluster.0.applied.0, monitor_failed());
+    let report = cluster.report_entry("a", "web", cluster.0.applied.0, monitor_failed());
     cluster.apply_ok(report.clone());
     cluster.assert_rejected("R-TAKE-1", report);
     assert_eq!(cluster.0.failure_count(&"web".into(), &"a".into(), OpAction::Monitor), 1);
 
-    let Entry::Report(mut early) = cluster.report("a", "web", cluster.0.applied.0, ReportKind::Stopped) else {
+    let Entry::Report(mut early) = cluster.report_entry("a", "web", cluster.0.applied.0, ReportKind::Stopped) else {
         unreachable!()
     };
     early.number += 1;
@@ -65,7 +65,7 @@ fn reports_are_applied_once_and_in_order() {
     assert!(cluster.is_flagged("web", "a"));
 }
 
-/// R-TAKE-1
+/// A node receives no group until it is a member and has probed its resources (R-TAKE-1).
 #[test]
 fn a_group_is_assigned_only_to_a_probed_member() {
     let mut cluster = Cluster::new(&["web"]);
@@ -85,7 +85,7 @@ fn a_group_is_assigned_only_to_a_probed_member() {
     assert!(cluster.is_flagged("web", "b"), "the loss of a node does not prove a stop");
 }
 
-/// R-TAKE-8
+/// After a failed stop, an exclusive resource may still be active and must not start elsewhere (R-TAKE-8).
 #[test]
 fn a_failed_stop_blocks_the_start_on_another_node() {
     let mut cluster = Cluster::new(&["web mail"]);
@@ -102,7 +102,7 @@ fn a_failed_stop_blocks_the_start_on_another_node() {
 #[test]
 fn an_ignored_stop_failure_does_not_clear_an_exclusive_resource() {
     let mut cluster = Cluster::new(&[]);
-    let mut ignoring = model(&["/srv"]);
+    let mut ignoring = test_model(&["/srv"]);
     ignoring.groups[0].resources[0].on_stop_fail = OnStopFail::Ignore;
     cluster.apply_ok(Entry::Configure { model: ignoring, digest: 2, nodes: vec!["a".into(), "b".into()] });
     cluster.apply_ok(Cluster::assign("/srv", "a"));
@@ -110,7 +110,7 @@ fn an_ignored_stop_failure_does_not_clear_an_exclusive_resource() {
     assert!(cluster.is_flagged("/srv", "a"));
 }
 
-/// R-TAKE-8
+/// A failed start stays in the cluster state, with its exit code, until an operator clears it (R-TAKE-8).
 #[test]
 fn a_failed_start_is_recorded_until_it_is_cleared() {
     let mut cluster = Cluster::new(&["web"]);
@@ -119,7 +119,7 @@ fn a_failed_start_is_recorded_until_it_is_cleared() {
     assert!(!cluster.is_flagged("web", "a"));
     let key = ("web".into(), "a".into(), OpAction::Start);
     assert_eq!((cluster.0.failures[&key].count, cluster.0.failures[&key].code), (1, Some(1)));
-    cluster.apply_ok(Entry::Clear { request: cluster.request(1), subject: ClearSubject::Resource("web".into()) });
+    cluster.apply_ok(Entry::Clear { request: cluster.request_id(1), subject: ClearSubject::Resource("web".into()) });
     assert!(cluster.0.failures.is_empty());
 }
 
@@ -132,7 +132,7 @@ fn long_agent_output_is_truncated() {
     assert!(kept.len() <= 512 && kept.ends_with("the end"));
 }
 
-/// R-TAKE-9
+/// Two resources that use the same IP address cannot both be assigned (R-TAKE-9).
 #[test]
 fn an_address_is_exclusive_even_under_two_ids() {
     let mut cluster = Cluster::new(&["10.0.0.1", "10.0.0.1@2"]);
@@ -143,30 +143,30 @@ fn an_address_is_exclusive_even_under_two_ids() {
     cluster.assert_rejected("R-TAKE-9", Cluster::assign("10.0.0.1", "a"));
 }
 
-/// R-TAKE-9
+/// The address of a removed resource cannot be assigned under a new id until the old resource has stopped (R-TAKE-9).
 #[test]
 fn a_removed_resource_holds_its_address_until_it_stops() {
     let mut cluster = Cluster::new(&["10.0.0.1 web"]);
     cluster.apply_ok(Cluster::assign("10.0.0.1", "a"));
     let nodes = vec!["a".into(), "b".into()];
-    cluster.apply_ok(Entry::Configure { model: model(&["10.0.0.1@2"]), digest: 2, nodes });
-    assert_eq!(cluster.0.orphans.len(), 2);
+    cluster.apply_ok(Entry::Configure { model: test_model(&["10.0.0.1@2"]), digest: 2, nodes });
+    assert_eq!(cluster.0.orphaned_resources.len(), 2);
 
     cluster.assert_rejected("R-TAKE-9", Cluster::assign("10.0.0.1@2", "b"));
     cluster.apply_report("a", "10.0.0.1", ReportKind::Stopped);
-    assert_eq!(cluster.0.orphans.len(), 1, "kept until its last flag is cleared, and no longer");
+    assert_eq!(cluster.0.orphaned_resources.len(), 1, "kept until its last flag is cleared, and no longer");
     cluster.apply_ok(Cluster::assign("10.0.0.1@2", "b"));
     cluster.apply_report("a", "web", ReportKind::Stopped);
-    assert!(cluster.0.orphans.is_empty() && cluster.0.states.keys().all(|(id, _)| id.as_str() != "web"));
+    assert!(cluster.0.orphaned_resources.is_empty() && cluster.0.states.keys().all(|(id, _)| id.as_str() != "web"));
 }
 
 #[test]
-fn new_keys_under_an_old_id_are_checked_again() {
+fn changed_exclusive_objects_require_a_new_assignment() {
     let mut cluster = Cluster::new(&["/srv", "/old"]);
     cluster.apply_ok(Cluster::assign("/srv", "a"));
-    let mut changed = model(&["/srv", "/old"]);
-    changed.groups[0].resources[0].owns = BTreeSet::from(["mount:/new".to_string()]);
-    changed.groups[1].resources[0].owns = BTreeSet::from(["mount:/srv".to_string()]);
+    let mut changed = test_model(&["/srv", "/old"]);
+    changed.groups[0].resources[0].exclusive_objects = BTreeSet::from(["mount:/new".to_string()]);
+    changed.groups[1].resources[0].exclusive_objects = BTreeSet::from(["mount:/srv".to_string()]);
     cluster.apply_ok(Entry::Configure { model: changed, digest: 2, nodes: vec!["a".into(), "b".into()] });
 
     cluster.assert_rejected("R-TAKE-9", Cluster::assign("/old", "b"));
@@ -174,7 +174,7 @@ fn new_keys_under_an_old_id_are_checked_again() {
     cluster.apply_ok(Cluster::assign("/srv", "a"));
 }
 
-/// Protocol section 5, column "resources cleared".
+/// Each permit releases only the resources that protocol section 5 lists in the column "resources cleared".
 #[test]
 fn a_permit_clears_only_what_the_protocol_allows() {
     for (permit, silent, file_system_cleared, needs_probe) in [
@@ -199,12 +199,12 @@ fn a_permit_clears_only_what_the_protocol_allows() {
     }
 }
 
-/// R-LEDGER-4
+/// A node may continue without its peer only if exactly two nodes are configured (R-LEDGER-4).
 #[test]
 fn a_permit_is_rejected_with_a_third_configured_node() {
     let mut cluster = Cluster::new(&["web"]);
     let nodes = vec!["a".into(), "b".into(), "c".into()];
-    cluster.apply_ok(Entry::Configure { model: model(&["web"]), digest: 2, nodes });
+    cluster.apply_ok(Entry::Configure { model: test_model(&["web"]), digest: 2, nodes });
     cluster.continue_alone();
     cluster.assert_rejected(
         "R-LEDGER-4",
@@ -219,7 +219,7 @@ fn a_required_address_probe_lasts_until_the_address_is_started() {
     cluster.continue_alone();
     cluster.apply_ok(Entry::Forced { node: "b".into(), permit: PermitKind::Unfenced, node_silent: false });
     let nodes = vec!["a".into(), "b".into()];
-    cluster.apply_ok(Entry::Configure { model: model(&["10.0.0.1@2"]), digest: 2, nodes });
+    cluster.apply_ok(Entry::Configure { model: test_model(&["10.0.0.1@2"]), digest: 2, nodes });
     assert!(
         cluster.0.needs_address_probe.contains(&"10.0.0.1@2".into()),
         "the probe belongs to the address, not to the id"
@@ -229,7 +229,8 @@ fn a_required_address_probe_lasts_until_the_address_is_started() {
     assert!(cluster.0.needs_address_probe.is_empty());
 }
 
-/// R-LEDGER-6
+/// After a split heals, the losing node receives no group until it has confirmed that its resources have stopped
+/// (R-LEDGER-6).
 #[test]
 fn the_loser_of_a_split_is_unclean_until_it_has_stopped() {
     let mut cluster = Cluster::new(&["10.0.0.1 web"]);
@@ -241,7 +242,7 @@ fn the_loser_of_a_split_is_unclean_until_it_has_stopped() {
 
     assert!(cluster.is_flagged("10.0.0.1", "a") && cluster.is_flagged("10.0.0.1", "b"));
     cluster.assert_rejected("R-LEAVE-1", Entry::ConfirmedClean { node: "b".into() });
-    cluster.join("b", 2);
+    cluster.join_node("b", 2);
     cluster.assert_rejected("R-LEDGER-6", Cluster::assign("10.0.0.1", "b"));
 
     cluster.apply_report("b", "10.0.0.1", ReportKind::Stopped);
@@ -253,7 +254,7 @@ fn the_loser_of_a_split_is_unclean_until_it_has_stopped() {
 
 /// R-TAKE-1: a node that was marked as unclean for some resources may be running more by now.
 #[test]
-fn an_earlier_unclean_entry_does_not_hide_further_resources() {
+fn unclean_node_can_report_further_running_resources() {
     let mut cluster = Cluster::new(&["10.0.0.1 web", "mail"]);
     cluster.continue_alone();
     cluster.apply_ok(Entry::Forced { node: "b".into(), permit: PermitKind::Unfenced, node_silent: true });
@@ -271,7 +272,8 @@ fn an_earlier_unclean_entry_does_not_hide_further_resources() {
     assert!(is_unclean_with(&cluster, &["web", "unheard-of"]) && !is_unclean_with(&cluster, &["web", "mail"]));
 }
 
-/// R-LEDGER-3, R-JOIN-5
+/// A node that has lost its state can join under its new identity, although it has reported running resources
+/// (R-LEDGER-3, R-JOIN-5).
 #[test]
 fn a_node_with_a_new_identity_is_not_locked_out_by_its_own_flags() {
     let mut cluster = Cluster::new(&["10.0.0.1 web"]);
@@ -290,7 +292,7 @@ fn a_node_with_a_new_identity_is_not_locked_out_by_its_own_flags() {
     cluster.apply_ok(Entry::Admit { node: "b".into(), identity: new, incarnation: Incarnation(9) });
 }
 
-/// R-LEAVE-1
+/// A clean shutdown is recorded only after all of the node's resources have stopped (R-LEAVE-1).
 #[test]
 fn a_node_cannot_leave_while_a_resource_may_be_active() {
     let mut cluster = Cluster::new(&["web"]);
@@ -313,7 +315,7 @@ fn a_resource_found_by_a_probe_is_not_started_elsewhere() {
     cluster.assert_rejected("R-TAKE-3", Cluster::assign("web", "a"));
 }
 
-/// R-JOIN-5
+/// A node name cannot be bound to a new identity while the old one votes or may be running resources (R-JOIN-5).
 #[test]
 fn another_identity_cannot_take_a_name_in_use() {
     let mut cluster = Cluster::new(&["web"]);
@@ -335,18 +337,18 @@ fn another_identity_cannot_take_a_name_in_use() {
     cluster.apply_ok(other);
 }
 
-/// R-LEDGER-4
+/// A node cannot be removed from the configuration while it votes or may be running resources (R-LEDGER-4).
 #[test]
 fn a_node_with_resources_cannot_be_removed() {
     let mut cluster = Cluster::new(&["web"]);
     cluster.apply_ok(Cluster::assign("web", "b"));
-    let without = Entry::Configure { model: model(&["web"]), digest: 1, nodes: vec!["a".into()] };
+    let without = Entry::Configure { model: test_model(&["web"]), digest: 1, nodes: vec!["a".into()] };
     cluster.assert_rejected("R-LEDGER-4", without.clone());
     cluster.continue_alone();
     cluster.assert_rejected("R-LEDGER-4", without);
 }
 
-/// R-LEDGER-5
+/// A new epoch must have a higher number than the current one (R-LEDGER-5).
 #[test]
 fn epoch_numbers_must_increase() {
     let mut cluster = Cluster::new(&["web"]);
@@ -363,7 +365,7 @@ fn epoch_numbers_must_increase() {
     );
 }
 
-/// R-LEDGER-9
+/// A repeated request, or one from an old incarnation, is rejected (R-LEDGER-9).
 #[test]
 fn a_request_is_applied_only_once() {
     let mut cluster = Cluster::new(&["web"]);
@@ -375,16 +377,16 @@ fn a_request_is_applied_only_once() {
         by: "standby by root".into(),
     };
 
-    let request = cluster.request(1);
+    let request = cluster.request_id(1);
     cluster.apply_ok(standby(request.clone()));
     cluster.apply_ok(Entry::Failback {
-        request: cluster.request(2),
+        request: cluster.request_id(2),
         groups: vec!["web".into()],
         by: "failback by root".into(),
     });
     cluster.assert_rejected("R-LEDGER-9", standby(request));
 
-    let mut old = cluster.request(3);
+    let mut old = cluster.request_id(3);
     old.incarnation = Incarnation(1);
     cluster.assert_rejected("R-LEDGER-9", standby(old));
     cluster.apply_ok(Entry::Admit { node: "a".into(), identity: NodeIdentity(1), incarnation: Incarnation(11) });
@@ -398,7 +400,7 @@ fn a_request_is_applied_only_once() {
 #[test]
 fn a_placement_ends_when_a_fault_moves_the_group_elsewhere() {
     let request_move = |cluster: &mut Cluster, number, to: Option<&str>, away_from: Option<&str>| {
-        let (request, groups) = (cluster.request(number), vec!["web".into()]);
+        let (request, groups) = (cluster.request_id(number), vec!["web".into()]);
         let (to, away_from) = (to.map(Into::into), away_from.map(Into::into));
         cluster.apply_ok(Entry::Move { request, groups, to, away_from, by: "an order".into() });
         assert_eq!(cluster.0.placements.len(), 1);
@@ -431,7 +433,7 @@ fn a_placement_ends_when_a_fault_moves_the_group_elsewhere() {
 #[test]
 fn a_placement_ends_with_a_failed_start_a_lost_node_or_a_clear() {
     let request_move = |cluster: &mut Cluster, number| {
-        let request = cluster.request(number);
+        let request = cluster.request_id(number);
         let groups = vec!["web".into()];
         cluster.apply_ok(Entry::Move { request, groups, to: Some("b".into()), away_from: None, by: "takeover".into() });
         assert_eq!(cluster.0.placements.len(), 1);
@@ -447,13 +449,13 @@ fn a_placement_ends_with_a_failed_start_a_lost_node_or_a_clear() {
     cluster.apply_ok(Entry::Lost { node: "b".into(), generation: MembershipGeneration(1) });
     assert!(cluster.0.placements.is_empty(), "the node is lost");
 
-    cluster.join("b", 2);
+    cluster.join_node("b", 2);
     request_move(&mut cluster, 3);
-    cluster.apply_ok(Entry::Clear { request: cluster.request(4), subject: ClearSubject::Group("web".into()) });
+    cluster.apply_ok(Entry::Clear { request: cluster.request_id(4), subject: ClearSubject::Group("web".into()) });
     assert!(cluster.0.placements.is_empty(), "the group was cleared");
 
     cluster.apply_ok(Entry::Lost { node: "b".into(), generation: MembershipGeneration(2) });
-    let request = cluster.request(5);
+    let request = cluster.request_id(5);
     let (groups, to) = (vec!["web".into()], Some("b".into()));
     cluster.assert_rejected("R-TAKE-1", Entry::Move { request, groups, to, away_from: None, by: "takeover".into() });
 }
@@ -483,7 +485,7 @@ fn a_reload_of_one_group_does_not_affect_another() {
     cluster.apply_ok(Cluster::assign("db", "b"));
     let before = cluster.0.clone();
     let nodes = vec!["a".into(), "b".into()];
-    cluster.apply_ok(Entry::Configure { model: model(&["/srv 10.0.0.1 web", "db"]), digest: 2, nodes });
+    cluster.apply_ok(Entry::Configure { model: test_model(&["/srv 10.0.0.1 web", "db"]), digest: 2, nodes });
 
     assert_eq!(cluster.0.may_be_active, before.may_be_active);
     assert_eq!(cluster.0.assignments[&"db".into()], before.assignments[&"db".into()]);
@@ -521,17 +523,17 @@ fn states_and_entries_survive_serialisation() {
     let decoded: ClusterState = minicbor_serde::from_slice(&bytes).unwrap();
     assert_eq!(decoded, cluster.0);
 
-    let entry = Entry::Batch(vec![cluster.report("b", "web", 3, start_failed()), Entry::Noop]);
+    let entry = Entry::Batch(vec![cluster.report_entry("b", "web", 3, start_failed()), Entry::Noop]);
     let bytes = minicbor_serde::to_vec(&entry).unwrap();
     assert_eq!(minicbor_serde::from_slice::<Entry>(&bytes).unwrap(), entry);
     assert_eq!(serde_json::from_str::<Entry>(&serde_json::to_string(&entry).unwrap()).unwrap(), entry);
 }
 
-fn raise(version: u8, support: &[(&str, u64, u8)]) -> Entry {
-    let to_support = |&(node, incarnation, newest): &(&str, u64, u8)| VersionSupport {
+fn raise_version_entry(version: u8, support: &[(&str, u64, u8)]) -> Entry {
+    let to_support = |&(node, incarnation, newest_version): &(&str, u64, u8)| VersionSupport {
         node: node.into(),
         incarnation: Incarnation(incarnation),
-        newest,
+        newest_version,
     };
     Entry::RaiseWireVersion { version, support: support.iter().map(to_support).collect() }
 }
@@ -543,30 +545,35 @@ fn the_wire_version_is_raised_only_if_every_node_supports_it() {
     let mut cluster = Cluster::new(&["web"]);
     assert_eq!(cluster.0.wire_version, 1);
     let both = [("a", 10, 2), ("b", 20, 2)];
-    cluster.assert_rejected("R-WIRE-6", raise(2, &both[..1]));
-    cluster.assert_rejected("R-WIRE-6", raise(2, &[("a", 10, 2), ("b", 20, 1)]));
-    cluster.assert_rejected("R-WIRE-6", raise(2, &[("a", 10, 2), ("b", 77, 2)]));
-    cluster.assert_rejected("R-WIRE-6", raise(3, &[("a", 10, 9), ("b", 20, 9)]));
-    cluster.assert_rejected("R-WIRE-6", raise(1, &both));
+    cluster.assert_rejected("R-WIRE-6", raise_version_entry(2, &both[..1]));
+    cluster.assert_rejected("R-WIRE-6", raise_version_entry(2, &[("a", 10, 2), ("b", 20, 1)]));
+    cluster.assert_rejected("R-WIRE-6", raise_version_entry(2, &[("a", 10, 2), ("b", 77, 2)]));
+    cluster.assert_rejected("R-WIRE-6", raise_version_entry(3, &[("a", 10, 9), ("b", 20, 9)]));
+    cluster.assert_rejected("R-WIRE-6", raise_version_entry(1, &both));
 
     // The admitted incarnation may be a different release than the one that reported support.
     cluster.apply_ok(Entry::Admit { node: "b".into(), identity: NodeIdentity(2), incarnation: Incarnation(21) });
-    cluster.assert_rejected("R-WIRE-6", raise(2, &both));
-    cluster.apply_ok(raise(2, &[("a", 10, 2), ("b", 21, 3)]));
+    cluster.assert_rejected("R-WIRE-6", raise_version_entry(2, &both));
+    cluster.apply_ok(raise_version_entry(2, &[("a", 10, 2), ("b", 21, 3)]));
     assert_eq!(cluster.0.wire_version, 2);
-    cluster.assert_rejected("R-WIRE-6", raise(2, &[("a", 10, 2), ("b", 21, 2)]));
-    cluster.assert_rejected("R-WIRE-6", raise(1, &[("a", 10, 2), ("b", 21, 2)]));
+    cluster.assert_rejected("R-WIRE-6", raise_version_entry(2, &[("a", 10, 2), ("b", 21, 2)]));
+    cluster.assert_rejected("R-WIRE-6", raise_version_entry(1, &[("a", 10, 2), ("b", 21, 2)]));
 }
 
-/// R-WIRE-6, R-TAKE-1: below version 3, a daemon that does not know these entries may have to read the log, and could
-/// not start.
+/// Below wire version 3, an older daemon may have to read the log. It would not understand fence entries and could not
+/// start, so they are rejected (R-WIRE-6, R-TAKE-1).
 #[test]
 fn fence_entries_require_their_wire_version() {
     let mut cluster = Cluster::new(&["web"]);
     cluster.apply_ok(Cluster::assign("web", "b"));
     let generation = cluster.0.nodes[&NodeName::from("b")].generation;
-    let fenced =
-        Entry::Fenced { node: "b".into(), generation, confirmation: "said".into(), upto: Index(0), request: None };
+    let fenced = Entry::Fenced {
+        node: "b".into(),
+        generation,
+        confirmation: "said".into(),
+        up_to_index: Index(0),
+        request: None,
+    };
     let permit = PermitKind::Fenced;
     let alone = Entry::Epoch { name: epoch(2), voters: vec![voter("a", 1)], permit: Some(permit) };
     let forced = Entry::Forced { node: "b".into(), permit, node_silent: true };
@@ -578,7 +585,7 @@ fn fence_entries_require_their_wire_version() {
         cluster.assert_rejected("R-WIRE-6", alone.clone());
         cluster.assert_rejected("R-WIRE-6", forced.clone());
         assert!(lost.is_flagged("web", "b") && cluster.0.permit.is_none());
-        cluster.apply_ok(raise(version, &[("a", 10, 3), ("b", 20, 3)]));
+        cluster.apply_ok(raise_version_entry(version, &[("a", 10, 3), ("b", 20, 3)]));
     }
 
     let mut lost = Cluster(cluster.0.clone());
@@ -594,8 +601,8 @@ fn fence_entries_require_their_wire_version() {
 fn the_fence_batch_for_older_daemons_also_requires_an_address_probe() {
     let mut cluster = Cluster::new(&["10.0.0.1 web"]);
     let nodes: Vec<NodeName> = ["a", "b", "c"].map(NodeName::from).to_vec();
-    cluster.apply_ok(Entry::Configure { model: model(&["10.0.0.1 web"]), digest: 2, nodes });
-    cluster.join("c", 3);
+    cluster.apply_ok(Entry::Configure { model: test_model(&["10.0.0.1 web"]), digest: 2, nodes });
+    cluster.join_node("c", 3);
     let voters = vec![voter("a", 1), voter("b", 2), voter("c", 3)];
     cluster.apply_ok(Entry::Epoch { name: epoch(2), voters, permit: None });
     cluster.apply_ok(Cluster::assign("10.0.0.1", "b"));
@@ -609,7 +616,7 @@ fn the_fence_batch_for_older_daemons_also_requires_an_address_probe() {
         node: node.clone(),
         generation,
         confirmation: "said".into(),
-        upto: Index(0),
+        up_to_index: Index(0),
         request: None,
     });
     let batch = |generation: MembershipGeneration| {
@@ -624,12 +631,13 @@ fn the_fence_batch_for_older_daemons_also_requires_an_address_probe() {
     cluster.assert_rejected("R-LEASE-3", batch(generation.next()));
     cluster.apply_ok(batch(generation));
     for cluster in [&cluster, &newer] {
-        assert!(cluster.0.may_be_active.is_empty() && !cluster.0.nodes[&node].leased);
+        assert!(cluster.0.may_be_active.is_empty() && !cluster.0.nodes[&node].uses_lease);
         assert!(cluster.0.needs_address_probe.iter().eq([&ResourceId::from("10.0.0.1")]));
     }
 }
 
-/// R-TAKE-1: a flag that a node reported after its loss lasts only until the node is confirmed off.
+/// A node may report a running resource after it was lost. A fence clears that may-be-active flag only if the fence was
+/// confirmed after the report (R-TAKE-1).
 #[test]
 fn a_later_fence_clears_flags_that_were_set_after_the_loss() {
     let mut cluster = Cluster::new(&["10.0.0.1"]);
@@ -641,11 +649,11 @@ fn a_later_fence_clears_flags_that_were_set_after_the_loss() {
     cluster.apply_ok(Entry::Unclean { node: node.clone(), reason: "too old".into(), running, identity: None });
 
     let unclean_at = cluster.0.applied;
-    let fenced = |upto: Index| Entry::Fenced {
+    let fenced = |up_to_index: Index| Entry::Fenced {
         node: node.clone(),
         generation,
         confirmation: "said".into(),
-        upto,
+        up_to_index,
         request: None,
     };
     cluster.apply_ok(fenced(Index(unclean_at.0 - 1)));
@@ -658,20 +666,20 @@ fn failure_expired(node: &str, action: OpAction, index: Index) -> Entry {
     Entry::FailureExpired { resource: "web".into(), node: node.into(), action, index }
 }
 
-/// R-TAKE-8, R-WIRE-6
+/// An expiry entry applies only to the failure that it names, and only from wire version 3 on (R-TAKE-8, R-WIRE-6).
 #[test]
 fn a_newer_failure_does_not_expire_with_an_older_one() {
     let mut cluster = Cluster::new(&["web"]);
     let failed = |message: &str| ReportKind::MonitorFailed { code: Some(1), message: message.into() };
-    cluster.apply_ok(cluster.report("a", "web", 0, failed("first")));
+    cluster.apply_ok(cluster.report_entry("a", "web", 0, failed("first")));
     let first = cluster.0.applied;
     cluster.assert_rejected("R-WIRE-6", failure_expired("a", OpAction::Monitor, first));
-    cluster.apply_ok(raise(2, &[("a", 10, 3), ("b", 20, 3)]));
-    cluster.apply_ok(raise(3, &[("a", 10, 3), ("b", 20, 3)]));
+    cluster.apply_ok(raise_version_entry(2, &[("a", 10, 3), ("b", 20, 3)]));
+    cluster.apply_ok(raise_version_entry(3, &[("a", 10, 3), ("b", 20, 3)]));
     cluster.assert_rejected("R-TAKE-8", failure_expired("b", OpAction::Monitor, first));
     cluster.assert_rejected("R-TAKE-8", failure_expired("a", OpAction::Start, first));
 
-    cluster.apply_ok(cluster.report("a", "web", 0, failed("second")));
+    cluster.apply_ok(cluster.report_entry("a", "web", 0, failed("second")));
     let second = cluster.0.applied;
     cluster.assert_rejected("R-TAKE-8", failure_expired("a", OpAction::Monitor, first));
     assert_eq!(cluster.0.failure_count(&"web".into(), &"a".into(), OpAction::Monitor), 2);
@@ -684,27 +692,37 @@ fn a_newer_failure_does_not_expire_with_an_older_one() {
 #[test]
 fn failed_stops_and_probes_never_expire() {
     let mut cluster = Cluster::new(&["web"]);
-    cluster.apply_ok(raise(2, &[("a", 10, 3), ("b", 20, 3)]));
-    cluster.apply_ok(raise(3, &[("a", 10, 3), ("b", 20, 3)]));
-    cluster.apply_ok(cluster.report("a", "web", 0, ReportKind::StopFailed { code: None, message: "hangs".into() }));
+    cluster.apply_ok(raise_version_entry(2, &[("a", 10, 3), ("b", 20, 3)]));
+    cluster.apply_ok(raise_version_entry(3, &[("a", 10, 3), ("b", 20, 3)]));
+    cluster.apply_ok(cluster.report_entry(
+        "a",
+        "web",
+        0,
+        ReportKind::StopFailed { code: None, message: "hangs".into() },
+    ));
     let index = cluster.0.applied;
     cluster.assert_rejected("R-TAKE-8", failure_expired("a", OpAction::Stop, index));
     assert_eq!(cluster.0.states[&("web".into(), "a".into())], ResourceState::Blocked);
 
-    cluster.apply_ok(cluster.report("a", "web", 0, ReportKind::ProbeFailed { code: None, message: "hangs".into() }));
+    cluster.apply_ok(cluster.report_entry(
+        "a",
+        "web",
+        0,
+        ReportKind::ProbeFailed { code: None, message: "hangs".into() },
+    ));
     let index = cluster.0.applied;
     cluster.assert_rejected("R-TAKE-8", failure_expired("a", OpAction::Probe, index));
 }
 
-/// R-TAKE-8: this report only describes how the resource was stopped. A separate report confirms the stop.
+/// A `StopForced` report only describes how the resource was stopped. A separate report confirms the stop (R-TAKE-8).
 #[test]
 fn a_forced_stop_report_clears_no_flag() {
     let mut cluster = Cluster::new(&["web"]);
     cluster.apply_ok(Cluster::assign("web", "a"));
-    let flag = cluster.0.flag(&"web".into(), &"a".into());
+    let flag = cluster.0.active_flag(&"web".into(), &"a".into());
     let forced = ReportKind::StopForced { message: "KILL sent to web".into() };
-    cluster.apply_ok(cluster.report("a", "web", cluster.0.applied.0, forced));
-    assert_eq!(cluster.0.flag(&"web".into(), &"a".into()), flag);
+    cluster.apply_ok(cluster.report_entry("a", "web", cluster.0.applied.0, forced));
+    assert_eq!(cluster.0.active_flag(&"web".into(), &"a".into()), flag);
     let failure = &cluster.0.failures[&("web".into(), "a".into(), OpAction::Stop)];
     assert_eq!((failure.count, &*failure.message), (1, "had to be forced: KILL sent to web"));
     assert_eq!(cluster.0.states.get(&("web".into(), "a".into())), None);
@@ -716,20 +734,20 @@ fn the_wire_version_is_not_raised_while_a_node_is_absent() {
     let mut cluster = Cluster::new(&["web"]);
     cluster.continue_alone();
     cluster.apply_ok(Entry::Forced { node: "b".into(), permit: PermitKind::Unfenced, node_silent: true });
-    cluster.assert_rejected("R-TAKE-1", raise(2, &[("a", 10, 2), ("b", 20, 2)]));
+    cluster.assert_rejected("R-TAKE-1", raise_version_entry(2, &[("a", 10, 2), ("b", 20, 2)]));
     cluster.apply_ok(Entry::Admit { node: "b".into(), identity: NodeIdentity(2), incarnation: Incarnation(21) });
-    cluster.apply_ok(raise(2, &[("a", 10, 2), ("b", 21, 2)]));
+    cluster.apply_ok(raise_version_entry(2, &[("a", 10, 2), ("b", 21, 2)]));
 }
 
-/// R-WIRE-6: the old package can be reinstalled while version 1 is in use, so the state must have no field that it does
-/// not know.
+/// The old package can be reinstalled while wire version 1 is in use. The stored state must therefore have no field
+/// that the old daemon does not know (R-WIRE-6).
 #[test]
 fn a_state_of_version_1_omits_the_wire_version() {
     let mut cluster = Cluster::new(&["web"]);
     let json = serde_json::to_string(&cluster.0).unwrap();
     assert!(!json.contains("wire_version"), "{json}");
     assert_eq!(serde_json::from_str::<ClusterState>(&json).unwrap(), cluster.0);
-    cluster.apply_ok(raise(2, &[("a", 10, 2), ("b", 20, 2)]));
+    cluster.apply_ok(raise_version_entry(2, &[("a", 10, 2), ("b", 20, 2)]));
     let json = serde_json::to_string(&cluster.0).unwrap();
     assert_eq!(serde_json::from_str::<ClusterState>(&json).unwrap().wire_version, 2);
     let bytes = minicbor_serde::to_vec(&cluster.0).unwrap();

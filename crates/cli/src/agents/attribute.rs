@@ -2,14 +2,15 @@
 
 use super::options::{OptionSpec, ParsedOptions, ValueMode};
 use super::{
-    NO_SUCH_OBJECT, ToolError, ToolResult, configured, fetch_status, node_id, node_option, set_attribute, usage_error,
+    EXIT_NO_SUCH_OBJECT, ToolError, ToolResult, configured, fetch_status, node_id, node_option, set_attribute,
+    usage_error,
 };
 use hearth_control::{AttributeScope, AttributeView, Status};
 use std::path::Path;
 use std::time::Duration;
 
 const NOT_FOUND_MESSAGE: &str = "Error performing operation: No such device or address";
-/// The set that holds a cluster property if the command names no set.
+/// The property set in which a cluster property is stored if the command does not name one.
 const DEFAULT_PROPERTY_SET: &str = "cib-bootstrap-options";
 /// Cluster properties that would change Pacemaker's behaviour. Hearth reads them only from resources.crm.
 const CONFIGURED_PROPERTIES: [&str; 8] = [
@@ -23,7 +24,7 @@ const CONFIGURED_PROPERTIES: [&str; 8] = [
     "symmetric-cluster",
 ];
 
-const CRM_ATTRIBUTE: &[OptionSpec] = &[
+const CRM_ATTRIBUTE_OPTIONS: &[OptionSpec] = &[
     ("n", &["name", "attr-name"], ValueMode::Required),
     ("N", &["node", "uname"], ValueMode::Required),
     ("U", &["node"], ValueMode::Required),
@@ -42,7 +43,7 @@ const CRM_ATTRIBUTE: &[OptionSpec] = &[
     ("!", &["inhibit-policy-engine"], ValueMode::None),
 ];
 
-const ATTRD_UPDATER: &[OptionSpec] = &[
+const ATTRD_UPDATER_OPTIONS: &[OptionSpec] = &[
     ("n", &["name"], ValueMode::Required),
     ("UvB", &["update", "update-both"], ValueMode::Required),
     ("Y", &["update-delay"], ValueMode::None),
@@ -61,17 +62,17 @@ const ATTRD_UPDATER: &[OptionSpec] = &[
 ];
 
 pub(super) fn crm_attribute(socket: &Path, arguments: &[String]) -> ToolResult {
-    let options = ParsedOptions::parse(arguments, CRM_ATTRIBUTE)?;
+    let options = ParsedOptions::parse(arguments, CRM_ATTRIBUTE_OPTIONS)?;
     // By default, the promotion score of a clone instance is transient (lifetime `reboot`).
-    run_attribute_command(socket, &options, if options.has("promotion") { "reboot" } else { "forever" })
+    run_attribute_command(socket, &options, if options.has_option("promotion") { "reboot" } else { "forever" })
 }
 
 /// Queries, sets or deletes the promotion score of the calling resource.
 pub(super) fn crm_master(socket: &Path, arguments: &[String]) -> ToolResult {
-    let mut specs = CRM_ATTRIBUTE.to_vec();
+    let mut specs = CRM_ATTRIBUTE_OPTIONS.to_vec();
     specs.push(("r", &["promotion", "resource"], ValueMode::Required));
     let mut options = ParsedOptions::parse(arguments, &specs)?;
-    if !options.has("promotion") {
+    if !options.has_option("promotion") {
         options.add_flag("promotion");
     }
     run_attribute_command(socket, &options, "forever")
@@ -81,7 +82,7 @@ pub(super) fn crm_master(socket: &Path, arguments: &[String]) -> ToolResult {
 fn run_attribute_command(socket: &Path, options: &ParsedOptions, default_lifetime: &str) -> ToolResult {
     let name = match options.value("name") {
         Some(name) => name.to_owned(),
-        None if options.has("promotion") => {
+        None if options.has_option("promotion") => {
             let instance = options.value("promotion").map(str::to_owned);
             let instance = instance.or_else(|| std::env::var("OCF_RESOURCE_INSTANCE").ok());
             let missing_resource = || usage_error("-p needs a resource, or OCF_RESOURCE_INSTANCE".to_owned());
@@ -91,14 +92,16 @@ fn run_attribute_command(socket: &Path, options: &ParsedOptions, default_lifetim
     };
 
     let status = fetch_status(socket)?;
-    let is_node_attribute =
-        options.has("node") || options.has("lifetime") || options.has("promotion") || options.has("utilization");
+    let is_node_attribute = options.has_option("node")
+        || options.has_option("lifetime")
+        || options.has_option("promotion")
+        || options.has_option("utilization");
     let (section, scope) = match options.value("type") {
-        None | Some("nodes" | "status") if is_node_attribute || options.has("type") => {
+        None | Some("nodes" | "status") if is_node_attribute || options.has_option("type") => {
             let node = node_option(&status, options)?;
             let default_lifetime = if options.value("type") == Some("status") { "reboot" } else { default_lifetime };
             match options.value("lifetime").unwrap_or(default_lifetime) {
-                _ if options.has("utilization") => ("nodes", AttributeScope::Capacity { node }),
+                _ if options.has_option("utilization") => ("nodes", AttributeScope::Capacity { node }),
                 "reboot" => ("status", AttributeScope::Run { node }),
                 "forever" => ("nodes", AttributeScope::Node { node }),
                 other => {
@@ -114,14 +117,14 @@ fn run_attribute_command(socket: &Path, options: &ParsedOptions, default_lifetim
     };
 
     if let Some(value) = options.value("update") {
-        refuse_without_effect(&scope, &name)?;
+        reject_ineffective_update(&scope, &name)?;
         return set_attribute(socket, scope, &name, Some(value), Duration::ZERO).map(|()| String::new());
     }
 
-    let found = find_value(&status.attributes, &scope, &name, options.has("set-name"));
-    if options.has("delete") {
+    let found = find_attribute_value(&status.attributes, &scope, &name, options.has_option("set-name"));
+    if options.has_option("delete") {
         if found.is_none() {
-            return match configured::attribute(&configured::read_model()?, &scope, &name) {
+            return match configured::configured_attribute(&configured::read_model()?, &scope, &name) {
                 Some(_) => {
                     Err(usage_error(format!("{name} is set in resources.crm; remove it with `hearth configure edit`")))
                 }
@@ -142,18 +145,18 @@ fn run_attribute_command(socket: &Path, options: &ParsedOptions, default_lifetim
         return Ok(format!("Deleted {section} attribute: id={id} name={name}\n"));
     }
 
-    let found = if found.is_some() { found } else { initial_value(&status, &scope, &name)? };
+    let found = if found.is_some() { found } else { initial_attribute_value(&status, &scope, &name)? };
     let value = found.or_else(|| options.value("default").map(str::to_owned));
-    let value = value.ok_or_else(|| ToolError::new(NOT_FOUND_MESSAGE.to_owned(), NO_SUCH_OBJECT))?;
-    Ok(if options.has("quiet") {
+    let value = value.ok_or_else(|| ToolError::new(NOT_FOUND_MESSAGE.to_owned(), EXIT_NO_SUCH_OBJECT))?;
+    Ok(if options.has_option("quiet") {
         format!("{value}\n")
     } else {
         format!("scope={section}  name={name} value={value}\n")
     })
 }
 
-/// Refuses an update that Pacemaker would act on and that Hearth would only store.
-fn refuse_without_effect(scope: &AttributeScope, name: &str) -> Result<(), ToolError> {
+/// Rejects an attribute update that would trigger an action in Pacemaker but would have no effect in Hearth.
+fn reject_ineffective_update(scope: &AttributeScope, name: &str) -> Result<(), ToolError> {
     let remedy = match scope {
         AttributeScope::Set { .. } if CONFIGURED_PROPERTIES.contains(&name) => {
             format!("hearth configure add property {name}=VALUE")
@@ -167,19 +170,24 @@ fn refuse_without_effect(scope: &AttributeScope, name: &str) -> Result<(), ToolE
 }
 
 /// Returns the value that an attribute has while no agent has set it.
-fn initial_value(status: &Status, scope: &AttributeScope, name: &str) -> Result<Option<String>, ToolError> {
+fn initial_attribute_value(status: &Status, scope: &AttributeScope, name: &str) -> Result<Option<String>, ToolError> {
     let in_maintenance = status.maintenance.iter().any(|maintenance| maintenance.scope == "all");
     Ok(match (scope, name) {
         (AttributeScope::Run { .. }, _) => None,
         (AttributeScope::Set { .. }, "cluster-name") => Some(status.cluster.clone()),
         (AttributeScope::Set { .. }, "stonith-enabled") if status.fencing.is_some() => Some("true".to_owned()),
         (AttributeScope::Set { .. }, "maintenance-mode") if in_maintenance => Some("true".to_owned()),
-        _ => configured::attribute(&configured::read_model()?, scope, name),
+        _ => configured::configured_attribute(&configured::read_model()?, scope, name),
     })
 }
 
 /// Returns the value of an attribute. A cluster property is found in any set, unless `is_set_named` is true.
-fn find_value(attributes: &[AttributeView], scope: &AttributeScope, name: &str, is_set_named: bool) -> Option<String> {
+fn find_attribute_value(
+    attributes: &[AttributeView],
+    scope: &AttributeScope,
+    name: &str,
+    is_set_named: bool,
+) -> Option<String> {
     let is_match = |view: &&AttributeView| {
         let any_set =
             matches!((&view.of, scope), (AttributeScope::Set { .. }, AttributeScope::Set { .. })) && !is_set_named;
@@ -202,8 +210,8 @@ fn is_same_scope(left: &AttributeScope, right: &AttributeScope) -> bool {
 }
 
 pub(super) fn attrd_updater(socket: &Path, arguments: &[String]) -> ToolResult {
-    let options = ParsedOptions::parse(arguments, ATTRD_UPDATER)?;
-    if options.has("refresh") || options.has("update-delay") {
+    let options = ParsedOptions::parse(arguments, ATTRD_UPDATER_OPTIONS)?;
+    if options.has_option("refresh") || options.has_option("update-delay") {
         // Neither option has anything to do: an update is repeated until the cluster has stored it, and each update
         // carries its own delay.
         return Ok(String::new());
@@ -213,10 +221,10 @@ pub(super) fn attrd_updater(socket: &Path, arguments: &[String]) -> ToolResult {
     let status = fetch_status(socket)?;
     let (node, attributes) = (node_option(&status, &options)?, &status.attributes);
 
-    if options.has("query") {
+    if options.has_option("query") {
         let is_selected = |view: &&AttributeView| match &view.of {
             AttributeScope::Run { node: host } | AttributeScope::Private { node: host } => {
-                view.name == name && (options.has("all") || host.eq_ignore_ascii_case(&node))
+                view.name == name && (options.has_option("all") || host.eq_ignore_ascii_case(&node))
             }
             _ => false,
         };
@@ -228,22 +236,23 @@ pub(super) fn attrd_updater(socket: &Path, arguments: &[String]) -> ToolResult {
         };
 
         let text: String = attributes.iter().filter(is_selected).map(line).collect();
-        let not_found =
-            || ToolError::new(format!("Could not query value of {name}: attribute does not exist"), NO_SUCH_OBJECT);
+        let not_found = || {
+            ToolError::new(format!("Could not query value of {name}: attribute does not exist"), EXIT_NO_SUCH_OBJECT)
+        };
         return if text.is_empty() { Err(not_found()) } else { Ok(text) };
     }
 
     let value = options.value("update");
-    if value.is_none() && !options.has("delete") {
+    if value.is_none() && !options.has_option("delete") {
         return Err(usage_error("Must specify one of --update, --query or --delete".to_owned()));
     }
-    refuse_without_effect(&AttributeScope::Run { node: node.clone() }, name)?;
+    reject_ineffective_update(&AttributeScope::Run { node: node.clone() }, name)?;
     let delay = options.value("delay").map_or(Ok(Duration::ZERO), parse_duration)?;
 
     // A private attribute stays private, even if it is updated without `--private`.
     let private = AttributeScope::Private { node: node.clone() };
-    let is_private =
-        options.has("private") || attributes.iter().any(|view| view.name == name && is_same_scope(&view.of, &private));
+    let is_private = options.has_option("private")
+        || attributes.iter().any(|view| view.name == name && is_same_scope(&view.of, &private));
     let scope = if is_private { private } else { AttributeScope::Run { node } };
     set_attribute(socket, scope, name, value, delay).map(|()| String::new())
 }

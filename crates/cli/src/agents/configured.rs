@@ -1,30 +1,30 @@
 //! Values that resources.crm gives to resources, nodes and the cluster, for agents that query them.
 
-use super::{FAILED, ToolError};
+use super::{EXIT_FAILED, ToolError};
 use hearth_control::AttributeScope;
-use hearth_model::{Meta, Model, TargetRole};
+use hearth_model::{MetaAttributes, Model, TargetRole};
 use std::path::PathBuf;
 
 /// Returns the configuration directory of the daemon that runs the calling agent.
-pub(crate) fn directory() -> Option<PathBuf> {
+pub(crate) fn agent_config_dir() -> Option<PathBuf> {
     std::env::var_os("HEARTH_DIR").map(PathBuf::from)
 }
 
 /// Reads resources.crm. Without that file the model is empty.
 pub(super) fn read_model() -> Result<Model, ToolError> {
-    let path = directory().unwrap_or_else(|| "/etc/ha.d".into()).join("resources.crm");
+    let path = agent_config_dir().unwrap_or_else(|| "/etc/ha.d".into()).join("resources.crm");
     let text = hearth_runtime::files::read_text(&path);
-    let text = text.map_err(|error| ToolError::new(format!("cannot read {}: {error}", path.display()), FAILED))?;
+    let text = text.map_err(|error| ToolError::new(format!("cannot read {}: {error}", path.display()), EXIT_FAILED))?;
     Ok(hearth_crm::read(&text.unwrap_or_default()).0)
 }
 
 /// Returns a permanent node attribute, a node's utilization or a cluster property.
-pub(super) fn attribute(model: &Model, scope: &AttributeScope, name: &str) -> Option<String> {
+pub(super) fn configured_attribute(model: &Model, scope: &AttributeScope, name: &str) -> Option<String> {
     let node = |name: &str| model.nodes.iter().find(|node| node.name.text.eq_ignore_ascii_case(name));
     let properties = &model.properties;
     match scope {
-        AttributeScope::Node { node: node_name } => lookup(&node(node_name)?.attributes, name),
-        AttributeScope::Capacity { node: node_name } => lookup(&node(node_name)?.capacity, name),
+        AttributeScope::Node { node: node_name } => lookup_value(&node(node_name)?.attributes, name),
+        AttributeScope::Capacity { node: node_name } => lookup_value(&node(node_name)?.capacity, name),
         AttributeScope::Set { .. } => match name {
             "maintenance-mode" => to_text(properties.maintenance),
             "stop-all-resources" => to_text(properties.stop_all),
@@ -49,7 +49,7 @@ pub(super) fn meta_attribute(model: &Model, resource: &str, name: &str) -> Optio
     meta_value(&meta, name)
 }
 
-fn meta_value(meta: &Meta, name: &str) -> Option<String> {
+fn meta_value(meta: &MetaAttributes, name: &str) -> Option<String> {
     match name {
         "target-role" => to_text(meta.target.map(|role| match role {
             TargetRole::Started => "Started",
@@ -73,12 +73,12 @@ fn meta_value(meta: &Meta, name: &str) -> Option<String> {
         "ordered" => to_text(meta.ordered),
         "notify" => to_text(meta.notify),
         "globally-unique" => to_text(meta.unique),
-        _ => lookup(&meta.custom, name),
+        _ => lookup_value(&meta.custom, name),
     }
 }
 
 /// Returns the value for `name` in a list of name-value pairs.
-pub(super) fn lookup(pairs: &[(String, impl ToString)], name: &str) -> Option<String> {
+pub(super) fn lookup_value(pairs: &[(String, impl ToString)], name: &str) -> Option<String> {
     pairs.iter().find(|(key, _)| key == name).map(|(_, value)| value.to_string())
 }
 

@@ -3,7 +3,7 @@
 //! daemons of a pair would otherwise fence each other.
 
 use super::drbd::with_retries;
-use super::{FAILED, ToolError, ToolResult, fetch_status, node_named, to_tool_error, usage_error};
+use super::{EXIT_FAILED, ToolError, ToolResult, fetch_status, find_node_by_name, to_tool_error, usage_error};
 use crate::connection::{query, reply_error};
 use hearth_control::{NodeView, Reply, Request, Status};
 use std::io::Read;
@@ -15,15 +15,16 @@ use std::time::Duration;
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How long to wait for the result of a fence command. The daemon enforces the timeouts of the devices, which may be long.
 const FENCE_TIMEOUT: Duration = Duration::from_secs(86_400);
-/// The time by which corosync may detect a loss later than Hearth. A node does not fail twice within this time.
+/// The maximum delay, in milliseconds, by which corosync may detect a node loss later than Hearth. A node is assumed
+/// not to fail twice within this period.
 const COROSYNC_LAG_MS: u64 = 60_000;
 /// The resolution of dlm's timestamps, which are whole seconds.
-const SECOND_MS: u64 = 1000;
+const DLM_TIME_RESOLUTION_MS: u64 = 1000;
 
 /// The next step for a node that dlm wants fenced.
 #[derive(Debug, PartialEq)]
 enum FenceDecision {
-    /// The node has been fenced.
+    /// The node has already been fenced, so dlm may release its locks.
     Fenced,
     /// Hearth is about to declare the node dead and fence it, or another node will request the fencing.
     Wait,
@@ -32,11 +33,11 @@ enum FenceDecision {
 }
 
 /// Reads dlm's request from stdin, and returns once the lost node has been fenced.
-pub(super) fn fence(socket: &Path) -> ToolResult {
+pub(super) fn run_fence_handler(socket: &Path) -> ToolResult {
     let mut input = String::new();
     std::io::stdin()
         .read_to_string(&mut input)
-        .map_err(|error| ToolError::new(format!("standard input: {error}"), FAILED))?;
+        .map_err(|error| ToolError::new(format!("standard input: {error}"), EXIT_FAILED))?;
     let number_field =
         |name: &str| input.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('=')?.parse().ok());
     let (id, lost_s): (u64, u64) = number_field("node").zip(number_field("fail_time")).ok_or_else(|| {
@@ -49,9 +50,9 @@ pub(super) fn fence(socket: &Path) -> ToolResult {
     let name = corosync_name(id)?;
     loop {
         let status = with_retries(Duration::MAX, || fetch_status(socket))?;
-        let node = node_named(&status, &name).filter(|node| !node.local);
-        let node = node.ok_or_else(|| ToolError::new(format!("{name} is not a peer of this node"), FAILED))?;
-        match decide(&status, node, lost_s * SECOND_MS) {
+        let node = find_node_by_name(&status, &name).filter(|node| !node.local);
+        let node = node.ok_or_else(|| ToolError::new(format!("{name} is not a peer of this node"), EXIT_FAILED))?;
+        match decide_fencing(&status, node, lost_s * DLM_TIME_RESOLUTION_MS) {
             FenceDecision::Fenced => return Ok(String::new()),
             FenceDecision::Wait => std::thread::sleep(POLL_INTERVAL),
             FenceDecision::RequestFence => return request_fence(socket, node.name.clone()),
@@ -62,16 +63,17 @@ pub(super) fn fence(socket: &Path) -> ToolResult {
 fn request_fence(socket: &Path, node: String) -> ToolResult {
     match query(socket, &Request::Fence { node }, FENCE_TIMEOUT).map_err(|error| to_tool_error(&error))? {
         Reply::Done { .. } => Ok(String::new()),
-        Reply::Refused { reason, .. } | Reply::Failed { reason, .. } => Err(ToolError::new(reason, FAILED)),
+        Reply::Refused { reason, .. } | Reply::Failed { reason, .. } => Err(ToolError::new(reason, EXIT_FAILED)),
         other => Err(to_tool_error(&reply_error(&other))),
     }
 }
 
 fn corosync_name(id: u64) -> Result<String, ToolError> {
     let output = Command::new("corosync-cmapctl").arg("nodelist.node.").output();
-    let output = output.map_err(|error| ToolError::new(format!("corosync-cmapctl: {error}"), FAILED))?;
-    find_node_name(&String::from_utf8_lossy(&output.stdout), id)
-        .ok_or_else(|| ToolError::new(format!("corosync.conf has no `name` for the node with `nodeid: {id}`"), FAILED))
+    let output = output.map_err(|error| ToolError::new(format!("corosync-cmapctl: {error}"), EXIT_FAILED))?;
+    find_node_name(&String::from_utf8_lossy(&output.stdout), id).ok_or_else(|| {
+        ToolError::new(format!("corosync.conf has no `name` for the node with `nodeid: {id}`"), EXIT_FAILED)
+    })
 }
 
 /// Returns the name of the node with this id from the output of `corosync-cmapctl`, which has lines such as
@@ -88,7 +90,7 @@ fn find_node_name(nodes: &str, id: u64) -> Option<String> {
 }
 
 /// Decides what to do about a node that corosync lost at the wall time `lost_ms`.
-fn decide(status: &Status, node: &NodeView, lost_ms: u64) -> FenceDecision {
+fn decide_fencing(status: &Status, node: &NodeView, lost_ms: u64) -> FenceDecision {
     let to_wall_ms = |ago_ms: u64| status.wall_ms.saturating_sub(ago_ms);
     let last_heartbeat_ms = node.heard_ms.map(to_wall_ms);
 
@@ -96,9 +98,10 @@ fn decide(status: &Status, node: &NodeView, lost_ms: u64) -> FenceDecision {
     let fenced_ms =
         history.filter(|entry| entry.fenced && entry.node == node.name).map(|entry| to_wall_ms(entry.ago_ms)).max();
     let is_fenced = fenced_ms.is_some_and(|fenced_ms| {
-        fenced_ms >= lost_ms
-            || (fenced_ms + COROSYNC_LAG_MS >= lost_ms
-                && last_heartbeat_ms.is_none_or(|last_heartbeat_ms| last_heartbeat_ms < fenced_ms))
+        let is_after_loss = fenced_ms >= lost_ms;
+        let is_within_lag = fenced_ms.saturating_add(COROSYNC_LAG_MS) >= lost_ms;
+        let is_silent_since = last_heartbeat_ms.is_none_or(|last_heartbeat_ms| last_heartbeat_ms < fenced_ms);
+        is_after_loss || (is_within_lag && is_silent_since)
     });
     if is_fenced {
         return FenceDecision::Fenced;
@@ -108,7 +111,7 @@ fn decide(status: &Status, node: &NodeView, lost_ms: u64) -> FenceDecision {
     // pair, therefore, only the DC may send it.
     let may_request = status.nodes.len() > 2 || status.dc.as_ref() == Some(&status.local);
     let is_lost_only_to_corosync =
-        last_heartbeat_ms.is_some_and(|last_heartbeat_ms| last_heartbeat_ms > lost_ms + SECOND_MS);
+        last_heartbeat_ms.is_some_and(|last_heartbeat_ms| last_heartbeat_ms > lost_ms + DLM_TIME_RESOLUTION_MS);
     let may_run = status.resources.iter().any(|resource| resource.may_be_active.contains(&node.name));
     let is_fencing =
         status.nodes.len() == 2 && status.fencing.as_ref().is_some_and(|fencing| !fencing.in_progress.is_empty());

@@ -1,17 +1,22 @@
 //! DRBD's `fence-peer` and `unfence-peer` handlers. The cluster state marks the nodes whose data is outdated, and a rule in
 //! resources.crm prevents promotion there.
 //!
-//! Only one side of a cut link may continue. A handler succeeds only if one snapshot of the cluster state, agreed after the handler
-//! began, shows the peer marked and this node unmarked. All nodes apply changes in the same order, so two handlers cannot both
-//! see that. Handlers that run at once first take a lock, so that one of them succeeds and its node is never marked.
+//! When the replication link is cut, only one side may continue writing. A handler succeeds only if it sees a cluster
+//! state in which the peer is marked as outdated and this node is not. That state must have been committed after the
+//! handler started. All nodes apply changes in the same order, so the handlers on two nodes cannot both succeed.
+//!
+//! Concurrent handlers first take a lock. This ensures that one of them succeeds, and that its node is never marked.
 
-use super::{FAILED, NO_SUCH_OBJECT, ToolError, ToolResult, fetch_status, node_named, set_attribute, usage_error};
+use super::{
+    EXIT_FAILED, EXIT_NO_SUCH_OBJECT, ToolError, ToolResult, fetch_status, find_node_by_name, set_attribute,
+    usage_error,
+};
 use hearth_control::{AttributeScope, AttributeView, Status};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
 /// DRBD's exit code for "the peer's data is outdated", after which writes continue.
-const OUTDATED: u8 = 4;
+const EXIT_PEER_OUTDATED: u8 = 4;
 /// The value of the attribute that marks a node as outdated. It is not 1, because a simulation assumes 1 for every
 /// attribute that a rule tests, and would then promote no node.
 const OUTDATED_MARK: &str = "yes";
@@ -19,7 +24,8 @@ const OUTDATED_MARK: &str = "yes";
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The time for which the `unfence-peer` handler retries while the daemon does not respond.
 const UNFENCE_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long another node's lock is respected: a handler that was killed never releases it.
+/// The time after which another node's lock is ignored. The limit is needed because a killed handler never releases its
+/// lock.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(10);
 /// DRBD 9 numbers the nodes of a resource from 0 to 31.
 const MAX_NODE_IDS: u32 = 32;
@@ -32,7 +38,7 @@ struct HandlerArgs {
     /// All nodes of the resource; empty with DRBD 8.4.
     nodes: Vec<String>,
     /// The nodes that DRBD 9 does not count as up to date.
-    outdated: Vec<String>,
+    outdated_nodes: Vec<String>,
 }
 
 impl HandlerArgs {
@@ -59,24 +65,32 @@ impl HandlerArgs {
                 .map_err(|_| usage_error(format!("UP_TO_DATE_NODES={mask} is not a hexadecimal number")))?,
             None => u64::MAX,
         };
-        let outdated = (0..MAX_NODE_IDS).filter(|id| up_to_date & (1 << id) == 0).filter_map(node).collect();
-        Ok(HandlerArgs { resource, peers, nodes, outdated })
+        let outdated_nodes = (0..MAX_NODE_IDS).filter(|id| up_to_date & (1 << id) == 0).filter_map(node).collect();
+        Ok(HandlerArgs { resource, peers, nodes, outdated_nodes })
     }
 
     /// Returns the name of the attribute that marks a node's data as outdated.
-    fn mark_name(&self) -> String {
+    fn outdated_attribute_name(&self) -> String {
         format!("drbd-old-{}", self.resource)
     }
 
     /// Returns the attribute that marks `node` as outdated, whether it is committed or still pending.
-    fn mark_of<'a>(&self, status: &'a Status, node: &str) -> Option<&'a AttributeView> {
-        let (scope, name) = (AttributeScope::Node { node: node.to_owned() }, self.mark_name());
+    fn find_outdated_mark<'a>(&self, status: &'a Status, node: &str) -> Option<&'a AttributeView> {
+        let (scope, name) = (AttributeScope::Node { node: node.to_owned() }, self.outdated_attribute_name());
         status.attributes.iter().find(|view| view.of == scope && view.name == name && view.value == OUTDATED_MARK)
     }
 
-    fn set_mark(&self, socket: &Path, node: &str, value: Option<&str>, timeout: Duration) -> Result<(), ToolError> {
+    fn set_outdated_mark(
+        &self,
+        socket: &Path,
+        node: &str,
+        value: Option<&str>,
+        timeout: Duration,
+    ) -> Result<(), ToolError> {
         let scope = AttributeScope::Node { node: node.to_owned() };
-        with_retries(timeout, || set_attribute(socket, scope.clone(), &self.mark_name(), value, Duration::ZERO))
+        with_retries(timeout, || {
+            set_attribute(socket, scope.clone(), &self.outdated_attribute_name(), value, Duration::ZERO)
+        })
     }
 
     fn lock_prefix(&self) -> String {
@@ -94,8 +108,8 @@ impl HandlerArgs {
 }
 
 /// Translates node names from drbd.conf into the cluster's names, and omits nodes that are not in the cluster.
-fn cluster_names(status: &Status, names: &[String]) -> Vec<String> {
-    names.iter().filter_map(|name| Some(node_named(status, name)?.name.clone())).collect()
+fn to_cluster_node_names(status: &Status, names: &[String]) -> Vec<String> {
+    names.iter().filter_map(|name| Some(find_node_by_name(status, name)?.name.clone())).collect()
 }
 
 /// Marks the peer as outdated, and returns once the cluster has committed the mark. Until then the peer could be
@@ -106,53 +120,57 @@ pub(super) fn fence_peer(socket: &Path) -> ToolResult {
     let initial_status = with_retries(Duration::MAX, || fetch_status(socket))?;
     let local = &initial_status.local;
 
-    if let Some(unknown_peer) = args.peers.iter().find(|peer| node_named(&initial_status, peer).is_none()) {
+    if let Some(unknown_peer) = args.peers.iter().find(|peer| find_node_by_name(&initial_status, peer).is_none()) {
         return Err(ToolError::new(
             format!("DRBD's peer {unknown_peer} is not a node of this cluster; writes stay suspended"),
-            NO_SUCH_OBJECT,
+            EXIT_NO_SUCH_OBJECT,
         ));
     }
-    if cluster_names(&initial_status, &args.outdated).contains(local) {
+    if to_cluster_node_names(&initial_status, &args.outdated_nodes).contains(local) {
         return Err(ToolError::new(
             format!("the data of {} on {local} is not up to date; writes stay suspended", args.resource),
-            FAILED,
+            EXIT_FAILED,
         ));
     }
 
-    let mut peers = cluster_names(&initial_status, &args.peers);
+    let mut peers = to_cluster_node_names(&initial_status, &args.peers);
     peers.retain(|peer| peer != local);
     if peers.is_empty() {
         return Err(usage_error(format!("DRBD names no peer other than {local}")));
     }
 
     // DRBD 9 runs one handler for each lost connection, possibly at the same time.
-    let lock = Lock {
+    let lock = FencePeerLock {
         scope: AttributeScope::Run { node: local.clone() },
         name: args.lock_prefix() + &peers.join(","),
         token: format!("{}-{}", initial_status.wall_ms, std::process::id()),
     };
-    let result = lock.acquire(socket, &args).and_then(|()| mark_peers(socket, &args, &peers));
+    let result = lock.acquire(socket, &args).and_then(|()| mark_peers_outdated(socket, &args, &peers));
     // Ignore errors: a lock that is not released only delays the next handler.
     let _ = set_attribute(socket, lock.scope, &lock.name, None, Duration::ZERO);
     result?;
-    Err(ToolError::new(format!("{} will not be promoted before it has this node's data", peers.join(", ")), OUTDATED))
+    Err(ToolError::new(
+        format!("{} will not be promoted before it has this node's data", peers.join(", ")),
+        EXIT_PEER_OUTDATED,
+    ))
 }
 
 /// A node's request for the exclusive right to set the marks of a resource.
-struct Lock {
+struct FencePeerLock {
     scope: AttributeScope,
     name: String,
-    /// Unique to this call, so that a cluster state that contains it cannot be stale.
+    /// A value that is unique to this handler call. A cluster state that contains the token must be newer than the
+    /// start of the call.
     token: String,
 }
 
-impl Lock {
-    /// Waits until the request is committed and no other node has one. If two nodes compete, the one whose name sorts
-    /// later yields.
+impl FencePeerLock {
+    /// Waits until this node's lock request is committed and no other node holds or requests the lock. If two nodes
+    /// compete, the node whose name sorts later withdraws its request.
     fn acquire(&self, socket: &Path, args: &HandlerArgs) -> Result<(), ToolError> {
         let mut contended_since: Option<Instant> = None;
         loop {
-            let status = unmarked_status(socket, args)?;
+            let status = fetch_status_unless_outdated(socket, args)?;
             let competitor = args.locks(&status).map(|(node, _)| node).filter(|node| **node != status.local).min();
             let competitor =
                 competitor.filter(|_| contended_since.get_or_insert_with(Instant::now).elapsed() < LOCK_TIMEOUT);
@@ -174,24 +192,24 @@ impl Lock {
 }
 
 /// Marks the peers, and waits until the marks are committed. Fails if this node is marked first.
-fn mark_peers(socket: &Path, args: &HandlerArgs, peers: &[String]) -> Result<(), ToolError> {
+fn mark_peers_outdated(socket: &Path, args: &HandlerArgs, peers: &[String]) -> Result<(), ToolError> {
     loop {
         for peer in peers {
-            args.set_mark(socket, peer, Some(OUTDATED_MARK), Duration::MAX)?;
+            args.set_outdated_mark(socket, peer, Some(OUTDATED_MARK), Duration::MAX)?;
         }
 
-        let status = unmarked_status(socket, args)?;
-        if peers.iter().all(|peer| args.mark_of(&status, peer).is_some_and(|mark| !mark.is_pending)) {
+        let status = fetch_status_unless_outdated(socket, args)?;
+        if peers.iter().all(|peer| args.find_outdated_mark(&status, peer).is_some_and(|mark| !mark.is_pending)) {
             return Ok(());
         }
         std::thread::sleep(POLL_INTERVAL);
     }
 }
 
-/// Returns the cluster's status, or fails if another node has marked this one.
-fn unmarked_status(socket: &Path, args: &HandlerArgs) -> Result<Status, ToolError> {
+/// Returns the cluster status. Fails if another node has marked this node's data as outdated.
+fn fetch_status_unless_outdated(socket: &Path, args: &HandlerArgs) -> Result<Status, ToolError> {
     let status = with_retries(Duration::MAX, || fetch_status(socket))?;
-    if args.mark_of(&status, &status.local).is_none() {
+    if args.find_outdated_mark(&status, &status.local).is_none() {
         return Ok(status);
     }
 
@@ -199,9 +217,9 @@ fn unmarked_status(socket: &Path, args: &HandlerArgs) -> Result<Status, ToolErro
     let reason = format!(
         "another node has continued without {local}, so the data of {resource} here is outdated and writes stay suspended. \
          Make {local} secondary and reconnect it; the resynchronization removes the attribute {}",
-        args.mark_name()
+        args.outdated_attribute_name()
     );
-    Err(ToolError::new(reason, FAILED))
+    Err(ToolError::new(reason, EXIT_FAILED))
 }
 
 /// Removes the marks of nodes that are synchronized again. DRBD blocks during the call, so this handler gives up after
@@ -209,19 +227,19 @@ fn unmarked_status(socket: &Path, args: &HandlerArgs) -> Result<Status, ToolErro
 pub(super) fn unfence_peer(socket: &Path) -> ToolResult {
     let args = HandlerArgs::from_environment()?;
     let status = with_retries(UNFENCE_TIMEOUT, || fetch_status(socket))?;
-    let mut synchronized = cluster_names(&status, &args.peers);
+    let mut synchronized = to_cluster_node_names(&status, &args.peers);
     synchronized.retain(|peer| *peer != status.local);
     synchronized.push(status.local.clone());
 
     // Two outdated nodes that resynchronize with each other still lack the writes of a third one.
-    let is_marked = |node: &String| args.mark_of(&status, node).is_some();
-    if synchronized.iter().all(is_marked) && !cluster_names(&status, &args.nodes).iter().all(is_marked) {
+    let is_marked = |node: &String| args.find_outdated_mark(&status, node).is_some();
+    if synchronized.iter().all(is_marked) && !to_cluster_node_names(&status, &args.nodes).iter().all(is_marked) {
         return Ok(String::new());
     }
 
-    let outdated = cluster_names(&status, &args.outdated);
+    let outdated = to_cluster_node_names(&status, &args.outdated_nodes);
     for node in synchronized.iter().filter(|node| !outdated.contains(node)) {
-        args.set_mark(socket, node, None, UNFENCE_TIMEOUT)?;
+        args.set_outdated_mark(socket, node, None, UNFENCE_TIMEOUT)?;
     }
     Ok(String::new())
 }
@@ -232,7 +250,7 @@ pub(super) fn with_retries<T>(timeout: Duration, attempt: impl Fn() -> Result<T,
     let started = Instant::now();
     loop {
         match attempt() {
-            Err(error) if error.exit_code != NO_SUCH_OBJECT && started.elapsed() < timeout => {
+            Err(error) if error.exit_code != EXIT_NO_SUCH_OBJECT && started.elapsed() < timeout => {
                 std::thread::sleep(POLL_INTERVAL)
             }
             result => return result,

@@ -18,10 +18,10 @@ use std::path::Path;
 use std::time::Duration;
 
 /// Pacemaker's exit codes.
-const FAILED: u8 = 1;
-const USAGE: u8 = 64;
-const DISCONNECTED: u8 = 102;
-pub(crate) const NO_SUCH_OBJECT: u8 = 105;
+const EXIT_FAILED: u8 = 1;
+const EXIT_USAGE: u8 = 64;
+const EXIT_DISCONNECTED: u8 = 102;
+pub(crate) const EXIT_NO_SUCH_OBJECT: u8 = 105;
 
 /// The failure of an emulated tool.
 #[derive(Debug)]
@@ -50,8 +50,8 @@ pub(crate) fn run(program: &str, socket: &Path, arguments: &[String]) -> Option<
         "crm_node" => node::run(socket, arguments)?,
         "crm_resource" => resource::run(socket, arguments)?,
         "crm_failcount" => resource::crm_failcount(socket, arguments)?,
-        "pacemakerd" => pacemakerd(arguments),
-        "dlm-fence" => dlm::fence(socket),
+        "pacemakerd" => run_pacemakerd(arguments),
+        "dlm-fence" => dlm::run_fence_handler(socket),
         "drbd-fence-peer" => drbd::fence_peer(socket),
         "drbd-unfence-peer" => drbd::unfence_peer(socket),
         _ => return None,
@@ -62,7 +62,7 @@ pub(crate) fn run(program: &str, socket: &Path, arguments: &[String]) -> Option<
 pub(crate) fn print_result(program: &str, result: ToolResult) -> u8 {
     match result {
         // Do not mask secrets: an agent must read a value exactly as it was set.
-        Ok(text) => crate::output::write_unmasked(&text).map_or(FAILED, |_| 0),
+        Ok(text) => crate::output::write_unmasked(&text).map_or(EXIT_FAILED, |_| 0),
         Err(error) => {
             eprintln!("{program}: {}", hearth_display::sanitize_lines(&error.message));
             error.exit_code
@@ -72,7 +72,7 @@ pub(crate) fn print_result(program: &str, result: ToolResult) -> u8 {
 
 /// Prints the version of Pacemaker whose interface Hearth offers to agents. Their libraries call `crm_node -n` for the
 /// node's name only if this command succeeds, and otherwise use the host name.
-fn pacemakerd(arguments: &[String]) -> ToolResult {
+fn run_pacemakerd(arguments: &[String]) -> ToolResult {
     match arguments {
         [option] if option == "-$" || option == "--version" => {
             Ok(format!("Pacemaker 2.1.5 (emulated by Hearth {})\n", env!("CARGO_PKG_VERSION")))
@@ -82,30 +82,30 @@ fn pacemakerd(arguments: &[String]) -> ToolResult {
 }
 
 pub(crate) fn usage_error(reason: String) -> ToolError {
-    ToolError::new(reason, USAGE)
+    ToolError::new(reason, EXIT_USAGE)
 }
 
 fn to_tool_error(error: &CliError) -> ToolError {
-    let code = if error.exit == Exit::NoDaemon { DISCONNECTED } else { FAILED };
+    let code = if error.exit == Exit::NoDaemon { EXIT_DISCONNECTED } else { EXIT_FAILED };
     ToolError::new(error.text.clone(), code)
 }
 
 pub(crate) fn fetch_status(socket: &Path) -> Result<Status, ToolError> {
-    crate::status::fetch(socket, RESPONSE_TIMEOUT).map_err(|error| to_tool_error(&error))
+    crate::status::fetch_status(socket, RESPONSE_TIMEOUT).map_err(|error| to_tool_error(&error))
 }
 
 fn set_attribute(
     socket: &Path,
-    of: AttributeScope,
+    scope: AttributeScope,
     name: &str,
     value: Option<&str>,
     delay: Duration,
 ) -> Result<(), ToolError> {
     let delay_ms = u64::try_from(delay.as_millis()).unwrap_or(u64::MAX);
-    let request = Request::Attribute { of, name: name.to_owned(), value: value.map(str::to_owned), delay_ms };
+    let request = Request::Attribute { of: scope, name: name.to_owned(), value: value.map(str::to_owned), delay_ms };
     match query(socket, &request, RESPONSE_TIMEOUT).map_err(|error| to_tool_error(&error))? {
         Reply::Done { .. } => Ok(()),
-        Reply::Refused { reason, .. } => Err(ToolError::new(reason, NO_SUCH_OBJECT)),
+        Reply::Refused { reason, .. } => Err(ToolError::new(reason, EXIT_NO_SUCH_OBJECT)),
         other => Err(to_tool_error(&reply_error(&other))),
     }
 }
@@ -123,18 +123,18 @@ fn local_node_name(socket: &Path) -> Result<String, ToolError> {
 fn node_option(status: &Status, options: &ParsedOptions) -> Result<String, ToolError> {
     let Some(name) = options.value("node") else { return Ok(status.local.clone()) };
     let is_host_name = || nix::unistd::gethostname().is_ok_and(|host| host.eq_ignore_ascii_case(name));
-    match node_named(status, name) {
+    match find_node_by_name(status, name) {
         Some(node) => Ok(node.name.clone()),
         None if matches!(name, "" | "auto" | "localhost") || is_host_name() => Ok(status.local.clone()),
         None => Err(ToolError::new(
             format!("{name} is not a node of this cluster; `crm_node -l` lists the nodes"),
-            NO_SUCH_OBJECT,
+            EXIT_NO_SUCH_OBJECT,
         )),
     }
 }
 
 /// Returns the node that DRBD or corosync calls `name`. Case is ignored, and one of the two names may lack the domain.
-fn node_named<'a>(status: &'a Status, name: &str) -> Option<&'a NodeView> {
+fn find_node_by_name<'a>(status: &'a Status, name: &str) -> Option<&'a NodeView> {
     let is_host_of = |host: &str, full: &str| {
         full.split('.').next().is_some_and(|first_label| first_label.eq_ignore_ascii_case(host))
     };

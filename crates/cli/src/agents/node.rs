@@ -1,10 +1,10 @@
 //! Emulates `crm_node`.
 
 use super::options::{OptionSpec, ParsedOptions, ValueMode};
-use super::{NO_SUCH_OBJECT, ToolError, ToolResult, fetch_status, local_node_name, node_id};
+use super::{EXIT_NO_SUCH_OBJECT, ToolError, ToolResult, fetch_status, local_node_name, node_id};
 use std::path::Path;
 
-const OPTIONS: &[OptionSpec] = &[
+const CRM_NODE_OPTIONS: &[OptionSpec] = &[
     ("n", &["name"], ValueMode::None),
     ("l", &["list"], ValueMode::None),
     ("p", &["partition"], ValueMode::None),
@@ -17,13 +17,13 @@ const OPTIONS: &[OptionSpec] = &[
 
 /// Answers a query. Returns `None` for any other command line, for which `hearth` has its own command.
 pub(super) fn run(socket: &Path, arguments: &[String]) -> Option<ToolResult> {
-    let options = ParsedOptions::parse(arguments, OPTIONS).ok()?;
+    let options = ParsedOptions::parse(arguments, CRM_NODE_OPTIONS).ok()?;
     let queries = ["name", "list", "partition", "quorum", "cluster-id", "name-for-id"];
-    queries.iter().any(|name| options.has(name)).then(|| respond(socket, &options))
+    queries.iter().any(|name| options.has_option(name)).then(|| respond_to_query(socket, &options))
 }
 
-fn respond(socket: &Path, options: &ParsedOptions) -> ToolResult {
-    if options.has("name") {
+fn respond_to_query(socket: &Path, options: &ParsedOptions) -> ToolResult {
+    if options.has_option("name") {
         return Ok(local_node_name(socket)? + "\n");
     }
 
@@ -32,17 +32,17 @@ fn respond(socket: &Path, options: &ParsedOptions) -> ToolResult {
         let node = id.parse().ok().and_then(|id: usize| status.nodes.get(id.checked_sub(1)?));
         return node
             .map(|node| format!("{}\n", node.name))
-            .ok_or_else(|| ToolError::new(format!("no node has the id {id}"), NO_SUCH_OBJECT));
+            .ok_or_else(|| ToolError::new(format!("no node has the id {id}"), EXIT_NO_SUCH_OBJECT));
     }
-    if options.has("cluster-id") {
+    if options.has_option("cluster-id") {
         return Ok(format!("{}\n", node_id(&status, &status.local)));
     }
-    if options.has("quorum") {
+    if options.has_option("quorum") {
         return Ok(if status.quorum { "1\n" } else { "0\n" }.to_owned());
     }
 
     let online = status.nodes.iter().filter(|node| node.online);
-    if options.has("partition") {
+    if options.has_option("partition") {
         return Ok(online.map(|node| format!("{} ", node.name)).collect::<String>() + "\n");
     }
 

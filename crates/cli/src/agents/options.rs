@@ -9,7 +9,8 @@ pub(crate) enum ValueMode {
     None,
     /// The value is the rest of the argument, or else the next argument.
     Required,
-    /// Like `Required`, but the value may be missing: the next argument is not consumed if it is an option.
+    /// The value is optional. It is the rest of the argument, or else the next argument unless that argument is itself
+    /// an option.
     Optional,
 }
 
@@ -70,7 +71,7 @@ impl ParsedOptions {
         self.0.push((name, None));
     }
 
-    pub(crate) fn has(&self, name: &str) -> bool {
+    pub(crate) fn has_option(&self, name: &str) -> bool {
         self.0.iter().any(|(option, _)| *option == name)
     }
 
@@ -110,7 +111,7 @@ mod tests {
 
         let negative = parse("-p -qv -INFINITY").unwrap();
         assert_eq!((negative.value("update"), negative.value("promotion")), (Some("-INFINITY"), None));
-        assert!(negative.has("quiet") && negative.has("promotion"));
+        assert!(negative.has_option("quiet") && negative.has_option("promotion"));
         assert_eq!(parse("-v5 --attr-value=a=b").unwrap().value("update"), Some("a=b"));
         assert_eq!(parse("--promotion db -U 1").unwrap().value("promotion"), Some("db"));
 

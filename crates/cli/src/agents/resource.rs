@@ -1,13 +1,15 @@
 //! Emulates the parts of `crm_resource` and `crm_failcount` that agents use.
 
 use super::options::{OptionSpec, ParsedOptions, ValueMode};
-use super::{NO_SUCH_OBJECT, ToolError, ToolResult, configured, fetch_status, node_option, set_attribute, usage_error};
+use super::{
+    EXIT_NO_SUCH_OBJECT, ToolError, ToolResult, configured, fetch_status, node_option, set_attribute, usage_error,
+};
 use hearth_control::{AttributeScope, ResourceView, RunState, Status};
 use hearth_types::{Instance, meta_variable};
 use std::path::Path;
 use std::time::Duration;
 
-const OPTIONS: &[OptionSpec] = &[
+const CRM_RESOURCE_OPTIONS: &[OptionSpec] = &[
     ("r", &["resource"], ValueMode::Required),
     ("NH", &["node", "host", "host-uname"], ValueMode::Required),
     ("W", &["locate"], ValueMode::None),
@@ -23,7 +25,7 @@ const OPTIONS: &[OptionSpec] = &[
     ("V", &["verbose"], ValueMode::None),
 ];
 
-const CRM_FAILCOUNT: &[OptionSpec] = &[
+const CRM_FAILCOUNT_OPTIONS: &[OptionSpec] = &[
     ("r", &["resource"], ValueMode::Required),
     ("NU", &["node"], ValueMode::Required),
     ("G", &["query", "get-value"], ValueMode::None),
@@ -31,27 +33,29 @@ const CRM_FAILCOUNT: &[OptionSpec] = &[
     ("V", &["verbose"], ValueMode::None),
 ];
 
-/// Runs a query or a change of utilization. Returns `None` for any other command line, for which `hearth` has its own
-/// command.
+/// Handles a `crm_resource` query or utilization update. Returns `None` for any other command line, which the caller
+/// translates into a `hearth` command instead.
 pub(super) fn run(socket: &Path, arguments: &[String]) -> Option<ToolResult> {
-    let options = ParsedOptions::parse(arguments, OPTIONS).ok()?;
-    let is_update = options.has("utilization") && (options.has("set-parameter") || options.has("delete-parameter"));
-    let is_query = ["locate", "list-raw", "list-operations", "get-parameter"].iter().any(|name| options.has(name));
-    (is_query || is_update).then(|| respond(socket, &options))
+    let options = ParsedOptions::parse(arguments, CRM_RESOURCE_OPTIONS).ok()?;
+    let is_update = options.has_option("utilization")
+        && (options.has_option("set-parameter") || options.has_option("delete-parameter"));
+    let is_query =
+        ["locate", "list-raw", "list-operations", "get-parameter"].iter().any(|name| options.has_option(name));
+    (is_query || is_update).then(|| handle_command(socket, &options))
 }
 
-fn respond(socket: &Path, options: &ParsedOptions) -> ToolResult {
+fn handle_command(socket: &Path, options: &ParsedOptions) -> ToolResult {
     let status = fetch_status(socket)?;
-    if options.has("list-raw") {
+    if options.has_option("list-raw") {
         return Ok(status.resources.iter().map(|resource| format!("{}\n", resource.id)).collect());
     }
-    if options.has("list-operations") {
+    if options.has_option("list-operations") {
         return list_operations(options, &status);
     }
 
     let (name, instances) = select_resources(options, &status)?;
-    if options.has("locate") {
-        return Ok(locate(options, name, &instances));
+    if options.has_option("locate") {
+        return Ok(format_locations(options, name, &instances));
     }
 
     let scope = AttributeScope::Set { set: format!("{name}-utilization") };
@@ -68,11 +72,11 @@ fn respond(socket: &Path, options: &ParsedOptions) -> ToolResult {
     }
 
     let param = options.value("get-parameter").unwrap_or_default();
-    let value = match options.has("utilization") {
+    let value = match options.has_option("utilization") {
         true => {
             status.attributes.iter().find(|view| view.of == scope && view.name == param).map(|view| view.value.clone())
         }
-        false => environment_value(name, param, options.has("meta")),
+        false => environment_value(name, param, options.has_option("meta")),
     };
     let value = if value.is_some() { value } else { configured_value(options, name, param)? };
     match value {
@@ -111,7 +115,7 @@ fn select_resources<'a>(
     if let Some(id) = std::env::var("HEARTH_RESOURCE").ok().filter(|_| found.is_empty() && is_calling_resource(name)) {
         found = find_by_name(&id);
     }
-    // The status does not name a group inside a clone.
+    // The status does not contain the name of a group that is inside a clone, so look the name up in resources.crm.
     if found.is_empty() {
         let model = configured::read_model()?;
         let unit = model.units.iter().find(|unit| unit.names().any(|id| id.text == name));
@@ -119,13 +123,13 @@ fn select_resources<'a>(
     }
 
     if found.is_empty() {
-        Err(ToolError::new(format!("Resource '{name}' not found"), NO_SUCH_OBJECT))
+        Err(ToolError::new(format!("Resource '{name}' not found"), EXIT_NO_SUCH_OBJECT))
     } else {
         Ok((name, found))
     }
 }
 
-fn locate(options: &ParsedOptions, name: &str, instances: &[&ResourceView]) -> String {
+fn format_locations(options: &ParsedOptions, name: &str, instances: &[&ResourceView]) -> String {
     let running = || instances.iter().filter(|instance| instance.state == RunState::Started);
     let mut nodes: Vec<&String> = Vec::new();
     for node in running().filter_map(|instance| instance.node.as_ref()) {
@@ -140,7 +144,7 @@ fn locate(options: &ParsedOptions, name: &str, instances: &[&ResourceView]) -> S
         // LINBIT's agent only recognises the older name of this role.
         format!("resource {name} is running on: {node}{}\n", if is_promoted { " Master" } else { "" })
     };
-    match (nodes.is_empty(), options.has("quiet")) {
+    match (nodes.is_empty(), options.has_option("quiet")) {
         (_, true) => nodes.iter().map(|node| format!("{node}\n")).collect(),
         (true, false) => format!("resource {name} is NOT running\n"),
         (false, false) => nodes.iter().map(line).collect(),
@@ -150,8 +154,11 @@ fn locate(options: &ParsedOptions, name: &str, instances: &[&ResourceView]) -> S
 /// Lists the last start, stop, promotion or demotion of each active resource. Agents look for lines that end with `pending`.
 fn list_operations(options: &ParsedOptions, status: &Status) -> ToolResult {
     let node = options.value("node").map(|_| node_option(status, options)).transpose()?;
-    let resources =
-        if options.has("resource") { select_resources(options, status)?.1 } else { status.resources.iter().collect() };
+    let resources = if options.has_option("resource") {
+        select_resources(options, status)?.1
+    } else {
+        status.resources.iter().collect()
+    };
     let line = |resource: &ResourceView| {
         let active_node =
             resource.node.as_ref().filter(|active_node| node.as_ref().is_none_or(|node| node == *active_node))?;
@@ -182,19 +189,19 @@ fn environment_value(name: &str, param: &str, is_meta: bool) -> Option<String> {
 
 fn configured_value(options: &ParsedOptions, name: &str, param: &str) -> Result<Option<String>, ToolError> {
     let model = configured::read_model()?;
-    if options.has("meta") {
+    if options.has_option("meta") {
         return Ok(configured::meta_attribute(&model, name, param));
     }
     let primitive = model.primitives().map(|(_, primitive)| primitive).find(|primitive| primitive.id.text == name);
-    Ok(primitive.and_then(|primitive| match options.has("utilization") {
-        true => configured::lookup(&primitive.utilization, param),
-        false => configured::lookup(&primitive.params, param),
+    Ok(primitive.and_then(|primitive| match options.has_option("utilization") {
+        true => configured::lookup_value(&primitive.utilization, param),
+        false => configured::lookup_value(&primitive.params, param),
     }))
 }
 
 /// Answers a query of a fail count. Returns `None` for any other command line.
 pub(super) fn crm_failcount(socket: &Path, arguments: &[String]) -> Option<ToolResult> {
-    let options = ParsedOptions::parse(arguments, CRM_FAILCOUNT).ok()?;
+    let options = ParsedOptions::parse(arguments, CRM_FAILCOUNT_OPTIONS).ok()?;
     Some(fetch_status(socket).and_then(|status| {
         let node = node_option(&status, &options)?;
         let (name, instances) = select_resources(&options, &status)?;
@@ -205,8 +212,11 @@ pub(super) fn crm_failcount(socket: &Path, arguments: &[String]) -> Option<ToolR
             .map(|failure| failure.count)
             .sum();
 
-        let prefix =
-            if options.has("quiet") { String::new() } else { format!("scope=status  name=fail-count-{name} value=") };
+        let prefix = if options.has_option("quiet") {
+            String::new()
+        } else {
+            format!("scope=status  name=fail-count-{name} value=")
+        };
         Ok(format!("{prefix}{count}\n"))
     }))
 }

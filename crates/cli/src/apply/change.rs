@@ -2,13 +2,13 @@
 //! confirmation.
 
 use super::cluster::ClusterClient;
-use super::diff::{changed_files, unified};
-use super::guards::{check_transition, refuse_objections, refuse_risks, validate};
-use super::install::{Installed, install};
+use super::diff::{changed_files, unified_diff};
+use super::guards::{check_transition, reject_risky_change, require_nodes_accept, validate_files};
+use super::install::{InstalledChange, install_change};
 use super::{ChangeOptions, copies};
 use crate::error::{CliError, Exit};
-use crate::output::{ask_confirmation, section, write_stdout};
-use crate::plan::{Plan, compare_failover};
+use crate::output::{ask_confirmation, format_section, write_stdout};
+use crate::plan::{ChangePlan, compare_failover};
 use hearth_config::{Config, Sources, TransitionConfig};
 use hearth_control::{ConfigFiles, FileCheck};
 use hearth_display::sanitize_lines;
@@ -19,7 +19,7 @@ use std::path::Path;
 /// The maximum length of a comment in the history, in characters.
 const MAX_COMMENT_CHARS: usize = 200;
 
-/// The files that all nodes should have.
+/// A request to install a set of configuration files on all nodes.
 pub(super) struct ChangeRequest {
     pub(super) files: ConfigFiles,
     pub(super) comment: Option<String>,
@@ -32,18 +32,19 @@ pub(super) struct ReviewedChange {
     pub(super) files: ConfigFiles,
     pub(super) config: Config,
     pub(super) comment: String,
-    /// The node whose files the cluster is running, and those files.
-    pub(super) before: (String, ConfigFiles),
+    /// The name of a node that has the current configuration, and the files that it was running before the change.
+    pub(super) previous_files: (String, ConfigFiles),
     /// The files that each online node is running.
-    running: Vec<(String, ConfigFiles)>,
+    running_files: Vec<(String, ConfigFiles)>,
     /// The intermediate configuration to install first, if heartbeat paths or timing cannot change in one step.
     pub(super) transition: Option<TransitionConfig>,
     /// The changes that take effect only after a restart of hearthd.
     pub(super) restart_reasons: Vec<String>,
-    pub(super) plan: Plan,
+    pub(super) plan: ChangePlan,
     /// True if the previous files should be restored when a group that was running fails.
     pub(super) may_revert: bool,
-    /// The reason why the change would be refused. A dry run reports it after its diff.
+    /// The reason why the change would be refused because of unapplied edits on a node. A dry run reports the reason
+    /// after the diff.
     conflict: Option<String>,
     diff: String,
     /// One line for each referenced file that will be copied.
@@ -54,12 +55,12 @@ pub(super) struct ReviewedChange {
 }
 
 pub(super) fn read_sources(directory: &Path) -> Result<Sources, CliError> {
-    files::read(directory)
+    files::read_sources(directory)
         .map_err(|error| CliError::new(Exit::Configuration, format!("cannot read {error}")).help("run it as root"))
 }
 
 /// Reviews the change, and carries it out unless it is a dry run or not confirmed.
-pub(super) fn run(
+pub(super) fn review_and_install(
     cluster: &ClusterClient<'_>,
     request: ChangeRequest,
     options: &ChangeOptions,
@@ -68,14 +69,15 @@ pub(super) fn run(
         return Err(CliError::new(Exit::Usage, "--json cannot ask for confirmation").help("add --yes or --dry-run"));
     }
 
-    let Some(change) = review(cluster, request, options).map_err(|error| error.help("nothing was changed"))? else {
+    let Some(change) = review_change(cluster, request, options).map_err(|error| error.help("nothing was changed"))?
+    else {
         let text = format!("Nothing to apply: these files are running on {}.\n", cluster.history.online.join(", "));
-        write_stdout(&if options.json { json(cluster, None, None, options) } else { text })?;
+        write_stdout(&if options.json { render_json(cluster, None, None, options) } else { text })?;
         return Ok(Exit::Negative);
     };
 
     if !options.json {
-        write_stdout(&change.text())?;
+        write_stdout(&change.render_text())?;
     }
     if let Some(conflict) = &change.conflict {
         return Err(CliError::new(Exit::Configuration, conflict).help("apply or undo them, or add --force"));
@@ -89,23 +91,23 @@ pub(super) fn run(
             );
         }
         if !options.yes {
-            require_unchanged(cluster, &change)?;
+            require_files_unchanged(cluster, &change)?;
         }
-        installed = Some(install(cluster, &change, options)?);
+        installed = Some(install_change(cluster, &change, options)?);
     }
 
     match &installed {
-        _ if options.json => write_stdout(&json(cluster, Some(&change), installed.as_ref(), options))?,
+        _ if options.json => write_stdout(&render_json(cluster, Some(&change), installed.as_ref(), options))?,
         Some(installed) => write_stdout(&installed.text(cluster))?,
         None => write_stdout("Dry run: nothing was changed.\n")?,
     };
 
-    let Some(Installed { problem: Some(problem), number, reverted_as, .. }) = installed else {
+    let Some(InstalledChange { problem: Some(problem), version_number, reverted_as, .. }) = installed else {
         return Ok(Exit::Success);
     };
     let remedy = match reverted_as {
         Some(_) => format!(
-            "`hearth history {number}` shows your change, and `hearth rollback {number} --no-revert` applies it again"
+            "`hearth history {version_number}` shows your change, and `hearth rollback {version_number} --no-revert` applies it again"
         ),
         None => "`hearth why` explains it; `hearth rollback` undoes the change".to_owned(),
     };
@@ -113,8 +115,8 @@ pub(super) fn run(
 }
 
 /// Fails if a node has loaded other files while the operator was reading the plan.
-fn require_unchanged(cluster: &ClusterClient<'_>, change: &ReviewedChange) -> Result<(), CliError> {
-    for (node, files) in &change.running {
+fn require_files_unchanged(cluster: &ClusterClient<'_>, change: &ReviewedChange) -> Result<(), CliError> {
+    for (node, files) in &change.running_files {
         if cluster.running_files(node)? != *files {
             let error =
                 CliError::new(Exit::Error, format!("the files on {node} have changed since the plan was shown"));
@@ -131,7 +133,7 @@ fn parse_config(
 ) -> Result<Option<Config>, CliError> {
     let sources =
         Sources { nodeinfo: Some(cluster.history.local.clone()), ..with_files(&read_sources(directory)?, files) };
-    Ok(hearth_config::parse(&sources, &files::System::new(directory)).config)
+    Ok(hearth_config::parse(&sources, &files::LocalEnvironment::new(directory)).config)
 }
 
 /// Refuses to return to a version with a different node list. That is rarely intended, and it changes how failover
@@ -148,7 +150,7 @@ pub(super) fn require_same_nodes(
     let parse_as = |node: &&str| {
         let sources =
             Sources { nodeinfo: Some((*node).to_owned()), ..with_files(&read_sources(directory).ok()?, files) };
-        hearth_config::parse(&sources, &files::System::new(directory)).config
+        hearth_config::parse(&sources, &files::LocalEnvironment::new(directory)).config
     };
 
     let Some(config) = current_nodes.iter().find_map(parse_as) else { return Ok(()) };
@@ -176,16 +178,16 @@ fn caveats(checks: &[(&str, FileCheck)], restart_reasons: &BTreeSet<&String>, of
 }
 
 /// Returns the reviewed change, or `None` if the cluster is running these files already.
-fn review(
+fn review_change(
     cluster: &ClusterClient<'_>,
     request: ChangeRequest,
     options: &ChangeOptions,
 ) -> Result<Option<ReviewedChange>, CliError> {
     let refusal = |text: String| CliError::new(Exit::Configuration, text);
     let ChangeRequest { files, comment, is_rollback } = request;
-    let checks = validate(cluster, &files)?;
+    let checks = validate_files(cluster, &files)?;
     let running: Vec<(&str, ConfigFiles)> =
-        cluster.nodes().map(|node| Ok((node, cluster.running_files(node)?))).collect::<Result<_, CliError>>()?;
+        cluster.online_nodes().map(|node| Ok((node, cluster.running_files(node)?))).collect::<Result<_, CliError>>()?;
 
     let overwrites_edits = checks.iter().any(|(_, check)| check.overwrites_edits);
     let copies = copies::planned_copies(&files, &checks, &cluster.history.offline);
@@ -193,19 +195,20 @@ fn review(
         running.iter().all(|(_, node_files)| *node_files == files) && cluster.history.is_current && copies.is_empty();
     if is_running && !(overwrites_edits && options.force) {
         if !options.json {
-            write_stdout(&section("note", &copies::kept_file_notes(&checks)))?;
+            write_stdout(&format_section("note", &copies::kept_file_notes(&checks)))?;
         }
         return Ok(None);
     }
 
-    // A dry run must show its diff even if two nodes have edits, because the refusal refers the operator to it.
+    // A dry run reports the conflict only after showing the diff, because the refusal tells the operator to use
+    // `--dry-run` to see the edits. That must work even if two nodes have edits.
     let conflict = checks
         .iter()
         .find(|(_, check)| check.overwrites_edits)
         .map(|(node, _)| format!("the files on {node} have edits that were never applied, and would be overwritten"))
         .filter(|_| !options.force);
     if !options.force {
-        refuse_risks(&checks, is_rollback)?;
+        reject_risky_change(&checks, is_rollback)?;
     }
     if let Some(text) = conflict.clone().filter(|_| !options.dry_run) {
         return Err(
@@ -240,7 +243,7 @@ fn review(
         Some(transition) => {
             check_transition(cluster, transition, before, changes_nodes.is_some() || !restart_reasons.is_empty())?
         }
-        None => refuse_objections(&checks)?,
+        None => require_nodes_accept(&checks)?,
     }
 
     let mut notes = caveats(&checks, &restart_reasons, &cluster.history.offline);
@@ -250,11 +253,11 @@ fn review(
     let names = if names.is_empty() { "no file changed".to_owned() } else { Vec::from_iter(names).join(", ") };
     let warnings: BTreeSet<&String> = checks.iter().flat_map(|(_, check)| &check.warnings).collect();
 
-    let plan = Plan::compute(cluster.socket, &options.directory, &config)?;
-    plan.refuse_stranded(options.force)?;
+    let plan = ChangePlan::compute(cluster.socket, &options.directory, &config)?;
+    plan.reject_stranded_groups(options.force)?;
 
     let changes_resources =
-        old.as_ref().is_none_or(|old| hearth_config::digest(old).1 != hearth_config::digest(&config).1);
+        old.as_ref().is_none_or(|old| hearth_config::config_digests(old).1 != hearth_config::config_digests(&config).1);
     let is_reversible = changes_nodes.is_none() && restart_reasons.is_empty() && cluster.history.can_revert;
     let wants_revert = changes_resources && !options.force && !options.no_revert;
     if wants_revert && !is_reversible {
@@ -263,13 +266,16 @@ fn review(
 
     Ok(Some(ReviewedChange {
         comment: hearth_display::sanitize(&comment.unwrap_or(names)).chars().take(MAX_COMMENT_CHARS).collect(),
-        before: ((*node).to_owned(), copies::with_replaced(cluster.with_referenced(before.clone()), &checks)),
+        previous_files: (
+            (*node).to_owned(),
+            copies::with_replaced_contents(cluster.with_referenced_files(before.clone()), &checks),
+        ),
         copies: copies.into_iter().map(|(_, line)| line).collect(),
-        running: running.iter().map(|(node, files)| ((*node).to_owned(), files.clone())).collect(),
+        running_files: running.iter().map(|(node, files)| ((*node).to_owned(), files.clone())).collect(),
         transition,
         restart_reasons: restart_reasons.into_iter().cloned().collect(),
         plan,
-        diff: diffs(&running, &files),
+        diff: render_diffs(&running, &files),
         failover: changes_nodes.map(|old| compare_failover(old, &config).lines).unwrap_or_default(),
         notes,
         warnings: warnings.into_iter().cloned().collect(),
@@ -281,52 +287,52 @@ fn review(
 }
 
 /// Returns one diff for each set of nodes that are running the same files.
-fn diffs(running: &[(&str, ConfigFiles)], new: &ConfigFiles) -> String {
+fn render_diffs(running: &[(&str, ConfigFiles)], new: &ConfigFiles) -> String {
     let mut text = String::new();
     for (index, (_, old)) in running.iter().enumerate() {
         if running[..index].iter().all(|(_, other)| other != old) {
             let nodes: Vec<&str> = running.iter().filter(|(_, other)| other == old).map(|(node, _)| *node).collect();
-            text.push_str(&unified(old, new, (&format!("running on {}", nodes.join(", ")), "new")));
+            text.push_str(&unified_diff(old, new, (&format!("running on {}", nodes.join(", ")), "new")));
         }
     }
     text
 }
 
 impl ReviewedChange {
-    fn steps(&self) -> Vec<String> {
+    fn step_descriptions(&self) -> Vec<String> {
         let steps =
             |transition: &TransitionConfig| [format!("1. {}", transition.description), "2. the new files".to_owned()];
         self.transition.iter().flat_map(steps).collect()
     }
 
-    fn text(&self) -> String {
+    fn render_text(&self) -> String {
         let warnings: String =
             self.warnings.iter().map(|warning| format!("{}\n\n", sanitize_lines(warning.trim_end()))).collect();
         let diff = sanitize_lines(self.diff.trim_end());
-        let sections = section("copies", &self.copies)
-            + &section("steps", &self.steps())
+        let sections = format_section("copies", &self.copies)
+            + &format_section("steps", &self.step_descriptions())
             + &self.plan.text()
-            + &section("failover", &self.failover);
-        format!("{warnings}{diff}\n\n{sections}{}", section("note", &self.notes))
+            + &format_section("failover", &self.failover);
+        format!("{warnings}{diff}\n\n{sections}{}", format_section("note", &self.notes))
     }
 }
 
-fn json(
+fn render_json(
     cluster: &ClusterClient<'_>,
     change: Option<&ReviewedChange>,
-    installed: Option<&Installed>,
+    installed: Option<&InstalledChange>,
     options: &ChangeOptions,
 ) -> String {
     let list = |field: fn(&ReviewedChange) -> Vec<String>| change.map(field).unwrap_or_default();
     let value = serde_json::json!({
         "changed": change.is_some(),
         "dry_run": options.dry_run,
-        "version": installed.map(|installed| installed.number),
+        "version": installed.map(|installed| installed.version_number),
         "nodes": cluster.history.online,
         "offline": cluster.history.offline,
         "diff": change.map_or("", |change| &change.diff),
         "copies": list(|change| change.copies.clone()),
-        "steps": list(ReviewedChange::steps),
+        "steps": list(ReviewedChange::step_descriptions),
         "plan": list(|change| change.plan.steps.clone()),
         "pauses": list(|change| change.plan.pauses.clone()),
         "notes": list(|change| [&change.warnings[..], &change.failover, &change.plan.assumptions, &change.notes].concat()),

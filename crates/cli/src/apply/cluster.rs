@@ -19,7 +19,8 @@ pub(super) struct ClusterClient<'a> {
 }
 
 impl ClusterClient<'_> {
-    /// Reads the history. With `for_change`, fails unless the cluster could commit a version now.
+    /// Reads the configuration history from the local daemon. If `for_change` is true, fails unless the cluster is
+    /// currently able to commit a new version.
     pub(super) fn open(socket: &Path, for_change: bool) -> Result<ClusterClient<'_>, CliError> {
         match query(socket, &Request::History { for_change }, RESPONSE_TIMEOUT)? {
             Reply::History { history } => Ok(ClusterClient { socket, history: *history }),
@@ -28,12 +29,13 @@ impl ClusterClient<'_> {
     }
 
     /// Returns the online nodes, the local one first.
-    pub(super) fn nodes(&self) -> impl Iterator<Item = &str> {
+    pub(super) fn online_nodes(&self) -> impl Iterator<Item = &str> {
         let History { local, online, .. } = &self.history;
         [local].into_iter().chain(online.iter().filter(move |node| *node != local)).map(String::as_str)
     }
 
-    /// Runs an operation on `node`. The inner error is the reason for which that node reported a failure.
+    /// Runs a file operation on `node`. The outer error means that the request to the local daemon failed. The inner
+    /// error is the failure that `node` reported.
     pub(super) fn try_run_on(
         &self,
         node: &str,
@@ -62,7 +64,7 @@ impl ClusterClient<'_> {
 
     /// Returns `files` together with the local copies of the scripts and other files that they refer to. With an older
     /// daemon, `files` is returned unchanged.
-    pub(super) fn with_referenced(&self, files: ConfigFiles) -> ConfigFiles {
+    pub(super) fn with_referenced_files(&self, files: ConfigFiles) -> ConfigFiles {
         match self.run_on(&self.history.local, FileOperation::Attach(files.clone())) {
             Ok(FileResult::Running(files)) => files,
             _ => files,
@@ -70,7 +72,7 @@ impl ClusterClient<'_> {
     }
 
     /// Checks `files` on every online node.
-    pub(super) fn check(&self, files: &ConfigFiles) -> Result<Vec<(&str, FileCheck)>, CliError> {
+    pub(super) fn check_files(&self, files: &ConfigFiles) -> Result<Vec<(&str, FileCheck)>, CliError> {
         let check = |node| match self.try_run_on(node, FileOperation::Check(files.clone()))? {
             Ok(FileResult::Checked(check)) => Ok((node, check)),
             Ok(_) => Err(unexpected_response(node)),
@@ -78,12 +80,12 @@ impl ClusterClient<'_> {
                 Err(CliError::new(Exit::Configuration, format!("{node} refuses the files:\n{}", reason.trim_end())))
             }
         };
-        self.nodes().map(check).collect()
+        self.online_nodes().map(check).collect()
     }
 
     /// Returns the files of a version from the first node that has them.
     pub(super) fn fetch_version(&self, version: &ConfigVersion) -> Result<Option<ConfigFiles>, CliError> {
-        for node in self.nodes() {
+        for node in self.online_nodes() {
             if let Ok(FileResult::Fetched { files, .. }) = self.try_run_on(node, FileOperation::Fetch(version.id))? {
                 return Ok(Some(files));
             }
@@ -100,7 +102,7 @@ pub(super) fn unexpected_response(node: &str) -> CliError {
 }
 
 /// Calls `attempt` until its inner result is `Ok`, or `timeout` has passed. Returns the last inner result.
-pub(super) fn poll<T, E>(
+pub(super) fn poll_until_ok<T, E>(
     timeout: Duration,
     mut attempt: impl FnMut() -> Result<Result<T, E>, CliError>,
 ) -> Result<Result<T, E>, CliError> {

@@ -4,10 +4,13 @@ use hearth_control::{ConfigFiles, FileCheck};
 use std::collections::BTreeMap;
 
 /// The result of checking a change on each online node.
-type Checks<'a> = [(&'a str, FileCheck)];
+type NodeFileChecks<'a> = [(&'a str, FileCheck)];
 
-/// Returns each path with the nodes for which `paths` lists it.
-fn nodes_by_path<'a>(checks: &'a Checks<'a>, paths: fn(&FileCheck) -> Vec<&String>) -> BTreeMap<&'a str, Vec<&'a str>> {
+/// Maps each file path to the nodes on which it occurs. `paths` extracts the paths from the check result of one node.
+fn nodes_by_path<'a>(
+    checks: &'a NodeFileChecks<'a>,
+    paths: fn(&FileCheck) -> Vec<&String>,
+) -> BTreeMap<&'a str, Vec<&'a str>> {
     let mut nodes: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for (node, check) in checks {
         paths(check).into_iter().for_each(|path| nodes.entry(path).or_default().push(node));
@@ -17,7 +20,11 @@ fn nodes_by_path<'a>(checks: &'a Checks<'a>, paths: fn(&FileCheck) -> Vec<&Strin
 
 /// Returns the path of each file that will be written on some node, with a line that describes the copy. The `offline`
 /// nodes will get the files that were edited.
-pub(super) fn planned_copies(files: &ConfigFiles, checks: &Checks<'_>, offline: &[String]) -> Vec<(String, String)> {
+pub(super) fn planned_copies(
+    files: &ConfigFiles,
+    checks: &NodeFileChecks<'_>,
+    offline: &[String],
+) -> Vec<(String, String)> {
     let mut nodes = nodes_by_path(checks, |check| check.copies.keys().collect());
     for (path, _) in files.referenced.iter().filter(|(_, file)| file.is_edited && !offline.is_empty()) {
         nodes.entry(path).or_default().extend(offline.iter().map(String::as_str));
@@ -25,16 +32,17 @@ pub(super) fn planned_copies(files: &ConfigFiles, checks: &Checks<'_>, offline: 
     nodes.into_iter().map(|(path, nodes)| (path.to_owned(), format!("{path} to {}", nodes.join(", ")))).collect()
 }
 
-/// Returns a note for each file that differs on some node and is kept there.
-pub(super) fn kept_file_notes(checks: &Checks<'_>) -> Vec<String> {
+/// Returns a note for each referenced file that has different contents on some node and will not be overwritten there.
+pub(super) fn kept_file_notes(checks: &NodeFileChecks<'_>) -> Vec<String> {
     let note = |(path, nodes): (&str, Vec<&str>)| {
         format!("{path} differs on {}, and is kept; to replace it, delete it there", nodes.join(", "))
     };
     nodes_by_path(checks, |check| check.differing.iter().collect()).into_iter().map(note).collect()
 }
 
-/// Returns `before` with the contents that the change will replace, so that a revert or a rollback restores them.
-pub(super) fn with_replaced(mut before: ConfigFiles, checks: &Checks<'_>) -> ConfigFiles {
+/// Adds the old contents of the referenced files that the change will overwrite to `before`, so that a revert or
+/// rollback can restore them.
+pub(super) fn with_replaced_contents(mut before: ConfigFiles, checks: &NodeFileChecks<'_>) -> ConfigFiles {
     let replaced = checks.iter().flat_map(|(_, check)| &check.copies);
     before.referenced.extend(replaced.filter_map(|(path, old)| Some((path.clone(), old.clone()?))));
     before

@@ -1,7 +1,7 @@
 //! The difference between two sets of files, as a unified diff in which passwords are masked.
 
 use hearth_config::spans::star_out_secrets;
-use hearth_config::{FileKind, masked};
+use hearth_config::{FileKind, mask_secrets};
 use hearth_control::ConfigFiles;
 use similar::{ChangeTag, TextDiff};
 use std::fmt::Write as _;
@@ -9,10 +9,11 @@ use std::time::Duration;
 
 /// The number of unchanged lines that are shown around each change.
 const CONTEXT_LINES: usize = 1;
-/// After this time the diff is completed with larger hunks than necessary.
-const TIMEOUT: Duration = Duration::from_secs(2);
+/// The time limit for computing a minimal diff. Once it has passed, the diff is completed with larger hunks than
+/// necessary.
+const DIFF_TIMEOUT: Duration = Duration::from_secs(2);
 /// The kinds of the files, in the order of [`ConfigFiles::texts`].
-const KINDS: [FileKind; 3] = [FileKind::HaCf, FileKind::Haresources, FileKind::Crm];
+const FILE_KINDS: [FileKind; 3] = [FileKind::HaCf, FileKind::Haresources, FileKind::Crm];
 
 /// Returns the names of the files that differ.
 pub(super) fn changed_files(old: &ConfigFiles, new: &ConfigFiles) -> Vec<&'static str> {
@@ -21,14 +22,14 @@ pub(super) fn changed_files(old: &ConfigFiles, new: &ConfigFiles) -> Vec<&'stati
 }
 
 /// Returns the diff of all files. `labels` describe the old and the new side.
-pub(super) fn unified(old: &ConfigFiles, new: &ConfigFiles, labels: (&str, &str)) -> String {
+pub(super) fn unified_diff(old: &ConfigFiles, new: &ConfigFiles, labels: (&str, &str)) -> String {
     let mut text = String::new();
-    for (kind, ((name, old), (_, new))) in KINDS.into_iter().zip(old.texts().into_iter().zip(new.texts())) {
+    for (kind, ((name, old), (_, new))) in FILE_KINDS.into_iter().zip(old.texts().into_iter().zip(new.texts())) {
         if old != new {
             let absent = |side: Option<&str>| if side.is_none() { ": no such file" } else { "" };
             let _ =
                 writeln!(text, "--- {name} ({}{})\n+++ {name} ({}{})", labels.0, absent(old), labels.1, absent(new));
-            text.push_str(&hunks(kind, old.unwrap_or_default(), new.unwrap_or_default()));
+            text.push_str(&render_hunks(kind, old.unwrap_or_default(), new.unwrap_or_default()));
         }
     }
     text
@@ -36,13 +37,13 @@ pub(super) fn unified(old: &ConfigFiles, new: &ConfigFiles, labels: (&str, &str)
 
 /// Returns the hunks of one file. The unmasked lines are compared, so that a changed password appears as a change, but
 /// the masked lines are printed.
-fn hunks(kind: FileKind, old: &str, new: &str) -> String {
+fn render_hunks(kind: FileKind, old: &str, new: &str) -> String {
     let masked_text =
-        [old, new].map(|text| if kind == FileKind::Crm { star_out_secrets(text) } else { masked(kind, text) });
-    let [old_masked, new_masked] =
-        [(old, &masked_text[0]), (new, &masked_text[1])].map(|(text, masked_text)| split_like(text, masked_text));
+        [old, new].map(|text| if kind == FileKind::Crm { star_out_secrets(text) } else { mask_secrets(kind, text) });
+    let [old_masked, new_masked] = [(old, &masked_text[0]), (new, &masked_text[1])]
+        .map(|(text, masked_text)| split_masked_lines(text, masked_text));
     let [old_lines, new_lines] = [old, new].map(|text| text.split_inclusive('\n').collect::<Vec<_>>());
-    let diff = TextDiff::configure().timeout(TIMEOUT).diff_slices(&old_lines, &new_lines);
+    let diff = TextDiff::configure().timeout(DIFF_TIMEOUT).diff_slices(&old_lines, &new_lines);
 
     let mut text = String::new();
     for hunk in diff.unified_diff().context_radius(CONTEXT_LINES).iter_hunks() {
@@ -61,7 +62,7 @@ fn hunks(kind: FileKind, old: &str, new: &str) -> String {
 
 /// Splits `masked_text` at the offsets where `text` has line ends. Both have the same length, but a masked value may
 /// span lines.
-fn split_like<'a>(text: &str, mut masked_text: &'a str) -> Vec<&'a str> {
+fn split_masked_lines<'a>(text: &str, mut masked_text: &'a str) -> Vec<&'a str> {
     let next_line = |line: &str| {
         let (head, tail) = masked_text.split_at_checked(line.len()).unwrap_or(("***", ""));
         masked_text = tail;
@@ -74,14 +75,14 @@ fn split_like<'a>(text: &str, mut masked_text: &'a str) -> Vec<&'a str> {
 mod tests {
     use super::*;
 
-    /// Harm: a password is printed, or its change goes unnoticed.
+    /// Guards against printing a password, and against a password change going unnoticed.
     #[test]
     fn a_changed_password_shows_as_a_masked_line() {
         let files = |password: &str| ConfigFiles {
             ha_cf: Some(format!("node a b\nstonith_host * fence_ipmilan ip=10.0.0.9 password={password}\n")),
             ..ConfigFiles::default()
         };
-        let text = unified(&files("hunter2"), &files("hunter3"), ("running", "new"));
+        let text = unified_diff(&files("hunter2"), &files("hunter3"), ("running", "new"));
         assert!(!text.contains("hunter"), "{text}");
         assert_eq!(text.lines().filter(|line| line.contains("password=***")).count(), 2, "{text}");
     }
@@ -91,7 +92,7 @@ mod tests {
         let crm = "primitive ip IPaddr2 params ip=10.0.0.1 nic=eth0\nprimitive db mysql params test_passwd=\"hunter 2\" \\\n\
                    port=3306 # password=hunter3\nprimitive f stonith:fence_x params cookie=hunter4\n";
         let new = ConfigFiles { crm: Some(crm.into()), ..ConfigFiles::default() };
-        let text = unified(&ConfigFiles::default(), &new, ("running", "new"));
+        let text = unified_diff(&ConfigFiles::default(), &new, ("running", "new"));
         assert!(text.contains("nic=eth0") && text.contains("test_passwd=***") && text.contains("port=3306"), "{text}");
         assert!(!text.contains("hunter"), "{text}");
     }
@@ -100,7 +101,7 @@ mod tests {
     fn an_added_or_removed_file_is_labelled() {
         let old = ConfigFiles { haresources: Some("a 10.0.0.1".into()), ..ConfigFiles::default() };
         let new = ConfigFiles { crm: Some("primitive p Dummy\n".into()), ..ConfigFiles::default() };
-        let text = unified(&old, &new, ("running", "new"));
+        let text = unified_diff(&old, &new, ("running", "new"));
         assert!(text.contains("+++ haresources (new: no such file)") && text.contains("\n-a 10.0.0.1\n"), "{text}");
         assert!(
             text.contains("--- resources.crm (running: no such file)") && text.ends_with("+primitive p Dummy\n"),

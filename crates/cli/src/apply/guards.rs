@@ -6,18 +6,18 @@ use hearth_config::TransitionConfig;
 use hearth_control::{CONFIG_BYTES_MAX, ConfigFiles, FileCheck};
 
 /// Returns the result of checking `files` on each online node, the local one first.
-pub(super) fn validate<'a>(
+pub(super) fn validate_files<'a>(
     cluster: &'a ClusterClient<'_>,
     files: &ConfigFiles,
 ) -> Result<Vec<(&'a str, FileCheck)>, CliError> {
     let refusal = |text: String| CliError::new(Exit::Configuration, text);
-    let size = files.size();
+    let size = files.total_size();
     if size > CONFIG_BYTES_MAX {
         let error = refusal(format!("the files have {} KiB, and the limit is {}", size >> 10, CONFIG_BYTES_MAX >> 10));
         return Err(error.help("copy them to every node, and run `hearth reload` on each"));
     }
 
-    let checks = cluster.check(files)?;
+    let checks = cluster.check_files(files)?;
     if checks.iter().any(|(node, check)| *node == cluster.history.local && check.has_key_edits) {
         let error = refusal("authkeys was edited, and this command does not distribute keys".to_owned());
         return Err(error.help("undo the edit and use `hearth key rotate`, or load it with `hearth reload`"));
@@ -26,7 +26,7 @@ pub(super) fn validate<'a>(
 }
 
 /// Refuses a change that is most likely a mistake. The first of `checks` must be that of the local node.
-pub(super) fn refuse_risks(checks: &[(&str, FileCheck)], is_rollback: bool) -> Result<(), CliError> {
+pub(super) fn reject_risky_change(checks: &[(&str, FileCheck)], is_rollback: bool) -> Result<(), CliError> {
     let refusal = |text: String, help: String| {
         Err(CliError::new(Exit::Configuration, text).help(format!("{help}, or add --force")))
     };
@@ -57,8 +57,8 @@ pub(super) fn refuse_risks(checks: &[(&str, FileCheck)], is_rollback: bool) -> R
     Ok(())
 }
 
-/// Fails with the objections of the first node that has any.
-pub(super) fn refuse_objections(checks: &[(&str, FileCheck)]) -> Result<(), CliError> {
+/// Fails if any node refuses the files, and reports the reasons of the first such node.
+pub(super) fn require_nodes_accept(checks: &[(&str, FileCheck)]) -> Result<(), CliError> {
     let Some((node, check)) = checks.iter().find(|(_, check)| !check.objections.is_empty()) else { return Ok(()) };
     Err(CliError::new(Exit::Configuration, format!("{node} refuses the files: {}", check.objections.join("\n"))))
 }
@@ -83,6 +83,6 @@ pub(super) fn check_transition(
     }
 
     let step = ConfigFiles { ha_cf: Some(transition.ha_cf.clone()), ..before.clone() };
-    let checked = cluster.check(&step).and_then(|checks| refuse_objections(&checks));
+    let checked = cluster.check_files(&step).and_then(|checks| require_nodes_accept(&checks));
     checked.map_err(|error| error.help(format!("this concerns the intermediate step: {}", transition.description)))
 }

@@ -11,10 +11,10 @@ use hearth_types::{ConfigVersion, VersionKind};
 use std::path::Path;
 
 /// The start of a rollback's comment, which is followed by the number of the restored version.
-const ROLLBACK_TO: &str = "rollback to version ";
+const ROLLBACK_COMMENT_PREFIX: &str = "rollback to version ";
 
-/// Lists the versions, or shows the diff of one.
-pub(crate) fn history(socket: &Path, options: &HistoryOptions, style: &OutputStyle) -> Result<Exit, CliError> {
+/// Lists the versions of the configuration, or shows the diff of one version.
+pub(crate) fn show_history(socket: &Path, options: &HistoryOptions, style: &OutputStyle) -> Result<Exit, CliError> {
     let cluster = ClusterClient::open(socket, false)?;
     let versions = &cluster.history.versions;
     let text = match options.version {
@@ -28,7 +28,7 @@ pub(crate) fn history(socket: &Path, options: &HistoryOptions, style: &OutputSty
 }
 
 /// Applies the files of an earlier version again.
-pub(crate) fn rollback(socket: &Path, options: &RollbackOptions) -> Result<Exit, CliError> {
+pub(crate) fn roll_back_config(socket: &Path, options: &RollbackOptions) -> Result<Exit, CliError> {
     let cluster = ClusterClient::open(socket, true)?;
     let (number, files) = match options.version {
         Some(number) => (number, version_files(&cluster, find_version(&cluster, number)?)?),
@@ -39,8 +39,9 @@ pub(crate) fn rollback(socket: &Path, options: &RollbackOptions) -> Result<Exit,
     if !options.change.json {
         write_stdout(&format!("Returning to version {number}.\n\n"))?;
     }
-    let goal = ChangeRequest { files, comment: Some(format!("{ROLLBACK_TO}{number}")), is_rollback: true };
-    change::run(&cluster, goal, &options.change)
+    let request =
+        ChangeRequest { files, comment: Some(format!("{ROLLBACK_COMMENT_PREFIX}{number}")), is_rollback: true };
+    change::review_and_install(&cluster, request, &options.change)
 }
 
 fn find_version<'a>(cluster: &'a ClusterClient<'_>, number: u64) -> Result<&'a ConfigVersion, CliError> {
@@ -69,15 +70,17 @@ fn previous_version(cluster: &ClusterClient<'_>) -> Result<(u64, ConfigFiles), C
     while let Some(version) = versions.iter().rfind(|version| version.number <= max_number && was_in_force(version)) {
         let files = version_files(cluster, version)?;
         let replaces_script = || {
-            let checks = cluster.check(&files)?;
+            let checks = cluster.check_files(&files)?;
             Ok::<_, CliError>(checks.iter().any(|(_, check)| check.copies.values().any(Option::is_some)))
         };
         if files != running || (!files.referenced.is_empty() && replaces_script()?) {
             return Ok((version.number, files));
         }
 
-        // Skip what a rollback or a revert has undone. A revert has the id of the version that it restores.
-        let rolled_back_to = version.comment.strip_prefix(ROLLBACK_TO).and_then(|number| number.parse().ok());
+        // Skip the versions that a rollback or a revert has undone. A revert can be traced because it reuses the id of
+        // the version that it restores.
+        let rolled_back_to =
+            version.comment.strip_prefix(ROLLBACK_COMMENT_PREFIX).and_then(|number| number.parse().ok());
         let first_with_id = versions.iter().find(|entry| entry.id == version.id);
         let original = first_with_id.map_or(version.number, |entry| entry.number);
         max_number = rolled_back_to.unwrap_or(original).min(version.number.saturating_sub(1));
@@ -91,7 +94,7 @@ fn version_diff(cluster: &ClusterClient<'_>, version: &ConfigVersion) -> Result<
 
     let old_label = earlier.map_or_else(|| "before".to_owned(), |earlier| format!("version {}", earlier.number));
     let new_label = format!("version {}", version.number);
-    let text = diff::unified(&old, &version_files(cluster, version)?, (&old_label, &new_label));
+    let text = diff::unified_diff(&old, &version_files(cluster, version)?, (&old_label, &new_label));
 
     let unchanged_text =
         || format!("Version {} has the same configuration files as the one before it.", version.number);

@@ -1,9 +1,10 @@
-//! Commits the versions of a reviewed change, and waits until the nodes have installed them and the resources have followed.
+//! Commits the versions of a reviewed change. Then waits until the nodes have installed the files and the resources
+//! have settled.
 
 use super::ChangeOptions;
 use super::change::ReviewedChange;
-use super::cluster::{ClusterClient, poll, random_id, unexpected_response};
-use super::guards::refuse_objections;
+use super::cluster::{ClusterClient, poll_until_ok, random_id, unexpected_response};
+use super::guards::require_nodes_accept;
 use super::verify::{ChangeObserver, ChangeOutcome};
 use crate::connection::{query, reply_error};
 use crate::error::{CliError, Exit};
@@ -20,13 +21,14 @@ const NEW_PATHS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long the cluster may take to configure the resources that a node has loaded.
 const CONFIGURE_TIMEOUT: Duration = Duration::from_secs(2);
-/// The comment of a version that saves running files which no command has added to the history.
+/// The history comment of an automatically saved version. Such a version preserves files that were running but had
+/// never been added to the history.
 pub(super) const UNRECORDED_COMMENT: &str = "the files that were running before the next version";
 
 /// The result of a change that was committed.
-pub(super) struct Installed {
-    pub(super) number: u64,
-    /// The reason why the resources are not as planned, if they are not.
+pub(super) struct InstalledChange {
+    pub(super) version_number: u64,
+    /// The reason why the resources did not reach their planned state, or `None` if they did.
     pub(super) problem: Option<String>,
     /// The version that has restored the previous files, if the change was reverted.
     pub(super) reverted_as: Option<u64>,
@@ -34,9 +36,10 @@ pub(super) struct Installed {
     summary: String,
 }
 
-impl Installed {
+impl InstalledChange {
     pub(super) fn text(&self, cluster: &ClusterClient<'_>) -> String {
-        let (number, nodes, summary) = (self.number, cluster.history.online.join(", "), sanitize(&self.summary));
+        let (number, nodes, summary) =
+            (self.version_number, cluster.history.online.join(", "), sanitize(&self.summary));
         match self.reverted_as {
             None => format!("Version {number} is installed on {nodes}.\n{summary}\n"),
             Some(next) => format!(
@@ -47,30 +50,37 @@ impl Installed {
 }
 
 /// Numbers and commits the versions of one change.
-struct Committer<'a> {
+struct VersionCommitter<'a> {
     cluster: &'a ClusterClient<'a>,
-    latest: u64,
+    latest_version: u64,
     /// True if the cluster should revert the next version when a running group fails with it.
     may_revert: bool,
 }
 
 /// Commits and installs `change`, and waits until the resources have settled.
-pub(super) fn install(
+pub(super) fn install_change(
     cluster: &ClusterClient<'_>,
     change: &ReviewedChange,
     options: &ChangeOptions,
-) -> Result<Installed, CliError> {
-    let (node, before) = &change.before;
-    let mut committer = Committer::after_saving(cluster, node, before)?;
+) -> Result<InstalledChange, CliError> {
+    let (node, before) = &change.previous_files;
+    let mut committer = VersionCommitter::save_running_files(cluster, node, before)?;
     let local = &cluster.history.local;
 
     if let Some(transition) = &change.transition {
         let step = ConfigFiles { ha_cf: Some(transition.ha_cf.clone()), ..before.clone() };
-        committer.commit(VersionKind::Step, local, &step, &format!("intermediate step: {}", transition.description))?;
+        committer.commit_version(
+            VersionKind::Step,
+            local,
+            &step,
+            &format!("intermediate step: {}", transition.description),
+        )?;
         let timeout = NEW_PATHS_TIMEOUT + change.config.cluster.timing.deadtime;
-        if let Err(refusal) = poll(timeout, || Ok(refuse_objections(&cluster.check(&change.files)?)))? {
-            // This also replaces the edited files, with which a restarted daemon would lose its peers.
-            committer.commit(VersionKind::Applied, node, before, "intermediate step undone")?;
+        if let Err(refusal) = poll_until_ok(timeout, || Ok(require_nodes_accept(&cluster.check_files(&change.files)?)))?
+        {
+            // Restore the previous version. Doing so also overwrites the edited files on disk, which would otherwise
+            // cut a restarted daemon off from its peers.
+            committer.commit_version(VersionKind::Applied, node, before, "intermediate step undone")?;
             let text = "the new heartbeat paths or times do not work, so the old ones were restored";
             return Err(CliError::new(Exit::Configuration, text)
                 .help("check interfaces, addresses and firewalls; all nodes get the same ha.cf, so it needs a `ucast` line for each")
@@ -81,25 +91,25 @@ pub(super) fn install(
 
     let observer = ChangeObserver::before_change(cluster.socket)?;
     committer.may_revert = change.may_revert;
-    committer.commit(VersionKind::Applied, local, &change.files, &change.comment)?;
-    let number = committer.latest;
+    committer.commit_version(VersionKind::Applied, local, &change.files, &change.comment)?;
+    let version_number = committer.latest_version;
 
     if !change.restart_reasons.is_empty() {
         let summary = "It takes effect when you restart hearthd, on one node after the other.".to_owned();
-        return Ok(Installed { number, problem: None, reverted_as: None, summary });
+        return Ok(InstalledChange { version_number, problem: None, reverted_as: None, summary });
     }
 
     let (planned, timeout) = (Some(&change.plan.started_groups), Duration::from_secs(options.timeout));
-    let ChangeOutcome { summary, problem, is_reverted } = observer.wait(planned, timeout, !options.json)?;
+    let ChangeOutcome { summary, problem, is_reverted } = observer.wait_for_outcome(planned, timeout, !options.json)?;
     let versions = ClusterClient::open(cluster.socket, false)?.history.versions;
     let reverted_as = versions.last().filter(|_| is_reverted).map(|revert| revert.number);
-    Ok(Installed { number, problem, reverted_as, summary })
+    Ok(InstalledChange { version_number, problem, reverted_as, summary })
 }
 
 /// Runs a command that changes the files without creating a version, and then adds its change to the history.
 ///
-/// The change does not depend on the history, which needs root and quorum. If the entry cannot be added, the next
-/// `hearth apply` saves the missing version.
+/// Recording the history needs root and quorum, so the command does not depend on it. If the entry cannot be added, the
+/// next `hearth apply` saves the missing version.
 pub(crate) fn with_history_entry<T>(
     socket: &Path,
     name: &str,
@@ -123,26 +133,26 @@ pub(crate) fn with_history_entry<T>(
             let cluster = ClusterClient::open(socket, true)?;
             Ok(if cluster.history.is_current { Ok(cluster) } else { Err(()) })
         };
-        let cluster = poll(CONFIGURE_TIMEOUT, open_if_current).ok()?.ok()?;
+        let cluster = poll_until_ok(CONFIGURE_TIMEOUT, open_if_current).ok()?.ok()?;
 
         let local = &cluster.history.local;
-        let mut committer = Committer::new(&cluster);
+        let mut committer = VersionCommitter::new(&cluster);
         if committer.latest_files().ok()?.is_some_and(|(_, files)| files == after) {
             return None;
         }
         if cluster_before.history.is_current {
-            committer = Committer::after_saving(&cluster, local, &before).ok()?;
+            committer = VersionCommitter::save_running_files(&cluster, local, &before).ok()?;
         }
-        committer.commit(VersionKind::Saved, local, &after, name).ok()
+        committer.commit_version(VersionKind::Saved, local, &after, name).ok()
     };
     add_to_history();
     Ok(result)
 }
 
-impl<'a> Committer<'a> {
-    fn new(cluster: &'a ClusterClient<'a>) -> Committer<'a> {
-        let latest = cluster.history.versions.last().map_or(0, |version| version.number);
-        Committer { cluster, latest, may_revert: false }
+impl<'a> VersionCommitter<'a> {
+    fn new(cluster: &'a ClusterClient<'a>) -> VersionCommitter<'a> {
+        let latest_version = cluster.history.versions.last().map_or(0, |version| version.number);
+        VersionCommitter { cluster, latest_version, may_revert: false }
     }
 
     /// Returns the id and the files of the latest version at the beginning of the command, if an online node has them.
@@ -151,32 +161,39 @@ impl<'a> Committer<'a> {
         Ok(self.cluster.fetch_version(latest)?.map(|files| (latest.id, files)))
     }
 
-    /// Makes the `running` files of `node` the latest version, and stores them on every online node, so that a revert finds them.
-    fn after_saving(
+    /// Creates a committer after making sure that the `running` files of `node` are the latest version in the history.
+    /// The files are stored on every online node, so that a later revert can restore them.
+    fn save_running_files(
         cluster: &'a ClusterClient<'a>,
         node: &str,
         running: &ConfigFiles,
-    ) -> Result<Committer<'a>, CliError> {
-        let mut committer = Committer::new(cluster);
+    ) -> Result<VersionCommitter<'a>, CliError> {
+        let mut committer = VersionCommitter::new(cluster);
         match committer.latest_files()? {
             Some((id, files)) if files == *running && files.has_same_referenced_files(running) => {
-                committer.store(id, &files)?
+                committer.store_on_nodes(id, &files)?
             }
-            _ => committer.commit(VersionKind::Saved, node, running, UNRECORDED_COMMENT)?,
+            _ => committer.commit_version(VersionKind::Saved, node, running, UNRECORDED_COMMENT)?,
         }
         Ok(committer)
     }
 
-    fn store(&self, id: u64, files: &ConfigFiles) -> Result<(), CliError> {
+    fn store_on_nodes(&self, id: u64, files: &ConfigFiles) -> Result<(), CliError> {
         self.cluster
-            .nodes()
+            .online_nodes()
             .try_for_each(|node| self.cluster.run_on(node, FileOperation::Store(id, files.clone())).map(drop))
     }
 
     /// Stores `files` on the online nodes, commits them as the next version, and waits until those nodes have installed it.
-    fn commit(&mut self, kind: VersionKind, node: &str, files: &ConfigFiles, comment: &str) -> Result<(), CliError> {
-        let (cluster, id, number) = (self.cluster, random_id()?, self.latest + 1);
-        self.store(id, files)?;
+    fn commit_version(
+        &mut self,
+        kind: VersionKind,
+        node: &str,
+        files: &ConfigFiles,
+        comment: &str,
+    ) -> Result<(), CliError> {
+        let (cluster, id, number) = (self.cluster, random_id()?, self.latest_version + 1);
+        self.store_on_nodes(id, files)?;
 
         let wall_ms = SystemTime::UNIX_EPOCH.elapsed().map_or(0, |elapsed| elapsed.as_millis() as u64);
         let version = ConfigVersion {
@@ -200,19 +217,19 @@ impl<'a> Committer<'a> {
             return Err(error.help("see `hearth history`; the replaced files are in /var/lib/hearth/versions/replaced"));
         }
 
-        self.latest = number;
-        cluster.nodes().filter(|_| kind.is_installed()).try_for_each(|node| self.await_installed(node, id))
+        self.latest_version = number;
+        cluster.online_nodes().filter(|_| kind.is_installed()).try_for_each(|node| self.await_installed(node, id))
     }
 
     fn await_installed(&self, node: &str, id: u64) -> Result<(), CliError> {
         let is_replaced = || {
             let versions = ClusterClient::open(self.cluster.socket, false)?.history.versions;
             Ok::<_, CliError>(
-                versions.iter().any(|version| version.number > self.latest && version.kind.is_installed()),
+                versions.iter().any(|version| version.number > self.latest_version && version.kind.is_installed()),
             )
         };
         let progress = || match self.cluster.try_run_on(node, FileOperation::Progress(id))? {
-            // A slow node skips a version that has been reverted meanwhile.
+            // If the version has already been reverted, a slow node skips it and will never report it as installed.
             _ if self.may_revert && is_replaced()? => Ok(Ok(())),
             Ok(FileResult::Progress(Progress::Installed)) => Ok(Ok(())),
             Ok(FileResult::Progress(Progress::Pending)) => Ok(Err("the installation has not begun".to_owned())),
@@ -220,10 +237,10 @@ impl<'a> Committer<'a> {
             Ok(_) => Err(unexpected_response(node)),
         };
 
-        poll(INSTALL_TIMEOUT, progress)?.map_err(|reason| {
+        poll_until_ok(INSTALL_TIMEOUT, progress)?.map_err(|reason| {
             CliError::new(
                 Exit::Error,
-                format!("version {} is committed, but not installed on {node}: {reason}", self.latest),
+                format!("version {} is committed, but not installed on {node}: {reason}", self.latest_version),
             )
             .help(format!("{node} keeps trying; fix the cause, and run this command again to complete the change"))
         })

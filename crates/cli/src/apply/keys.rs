@@ -1,7 +1,8 @@
-//! `hearth key rotate` (R-WIRE-3). After each step, every node accepts the key that every other node signs with.
+//! `hearth key rotate`: replaces the authentication key in three steps (R-WIRE-3). At every step, each node accepts the
+//! keys that all other nodes sign with, so no heartbeat is rejected.
 
 use super::KeyCommand;
-use super::cluster::{ClusterClient, poll, random_id, unexpected_response};
+use super::cluster::{ClusterClient, poll_until_ok, random_id, unexpected_response};
 use crate::error::{CliError, Exit};
 use crate::output::write_stdout;
 use hearth_control::{FileOperation, FileResult, KeyStep};
@@ -23,7 +24,7 @@ pub(crate) fn rotate_key(socket: &Path, KeyCommand::Rotate: &KeyCommand) -> Resu
     }
 
     let (mut used, mut encrypts) = (BTreeSet::new(), false);
-    for node in cluster.nodes() {
+    for node in cluster.online_nodes() {
         let FileResult::Keys { numbers, encrypts: is_encrypting } = cluster.run_on(node, FileOperation::ListKeys)?
         else {
             return Err(unexpected_response(node));
@@ -47,8 +48,9 @@ pub(crate) fn rotate_key(socket: &Path, KeyCommand::Rotate: &KeyCommand) -> Resu
         (KeyStep::RemoveOthers(number), NEW_KEY_TIMEOUT),
     ];
     for (step, timeout) in steps {
-        for node in cluster.nodes() {
-            let result = poll(timeout, || cluster.try_run_on(node, FileOperation::RotateKey(rotation, step.clone())))?;
+        for node in cluster.online_nodes() {
+            let result =
+                poll_until_ok(timeout, || cluster.try_run_on(node, FileOperation::RotateKey(rotation, step.clone())))?;
             result.map_err(|reason| {
                 CliError::new(Exit::Error, format!("the key rotation stopped at {node}: {reason}"))
                     .help("the nodes still accept each other's keys; fix the cause, and run the command again")

@@ -1,8 +1,9 @@
 //! `hearth apply`, `rollback`, `history` and `key rotate`: the commands that change the configuration files on all
 //! nodes.
 //!
-//! A command checks and sequences a change. The daemons install the latest committed version (R-JOIN-6), and keep or
-//! revert it (R-JOIN-7), so the command may be interrupted at any point.
+//! The command only validates a change and commits its versions in order. The daemons install the latest committed
+//! version (R-JOIN-6), and decide whether to keep or revert it (R-JOIN-7). The command can therefore be interrupted
+//! safely at any point.
 
 mod change;
 mod cluster;
@@ -14,7 +15,7 @@ mod install;
 mod keys;
 mod verify;
 
-pub(crate) use history::{history, rollback};
+pub(crate) use history::{roll_back_config, show_history};
 pub(crate) use install::with_history_entry;
 pub(crate) use keys::rotate_key;
 pub(crate) use verify::ChangeObserver;
@@ -25,13 +26,13 @@ use hearth_runtime::config_files;
 use std::path::{Path, PathBuf};
 
 /// The default directory of the configuration files.
-pub(crate) const DIRECTORY: &str = "/etc/ha.d";
+pub(crate) const DEFAULT_CONFIG_DIR: &str = "/etc/ha.d";
 
-const EXIT_CODES: &str = "Exit codes: 0 something was changed (or would be, with --dry-run), 1 nothing was changed, \
+const EXIT_CODES_HELP: &str = "Exit codes: 0 something was changed (or would be, with --dry-run), 1 nothing was changed, \
 2 the change failed, 5 no quorum, 6 the files were refused.";
 
 #[derive(Debug, Args)]
-#[command(after_help = EXIT_CODES)]
+#[command(after_help = EXIT_CODES_HELP)]
 pub(crate) struct ApplyOptions {
     /// Describe the change in `hearth history`
     #[arg(long, short, value_name = "TEXT")]
@@ -41,7 +42,7 @@ pub(crate) struct ApplyOptions {
 }
 
 #[derive(Debug, Args)]
-#[command(after_help = EXIT_CODES)]
+#[command(after_help = EXIT_CODES_HELP)]
 pub(crate) struct RollbackOptions {
     /// A number from `hearth history` [default: the one before the latest change that has not been undone]
     version: Option<u64>,
@@ -67,7 +68,7 @@ struct ChangeOptions {
     #[arg(long, short)]
     json: bool,
     /// Directory of ha.cf
-    #[arg(long, short, value_name = "DIR", default_value = DIRECTORY)]
+    #[arg(long, short, value_name = "DIR", default_value = DEFAULT_CONFIG_DIR)]
     directory: PathBuf,
     /// Wait at most this many seconds for the resources to start and stop
     #[arg(long, value_name = "SECONDS", default_value_t = 300, value_parser = clap::value_parser!(u64).range(1..=86_400))]
@@ -90,8 +91,8 @@ pub(crate) enum KeyCommand {
     Rotate,
 }
 
-/// Installs this node's files on all nodes.
-pub(crate) fn apply(socket: &Path, options: &ApplyOptions) -> Result<Exit, CliError> {
+/// Installs this node's configuration files on all nodes.
+pub(crate) fn apply_config(socket: &Path, options: &ApplyOptions) -> Result<Exit, CliError> {
     let files = config_files(&change::read_sources(&options.change.directory)?);
     if files.ha_cf.is_none() {
         let text = format!("{} does not exist", options.change.directory.join("ha.cf").display());
@@ -99,7 +100,7 @@ pub(crate) fn apply(socket: &Path, options: &ApplyOptions) -> Result<Exit, CliEr
     }
 
     let cluster = cluster::ClusterClient::open(socket, true)?;
-    let files = cluster.with_referenced(files);
-    let goal = change::ChangeRequest { files, comment: options.message.clone(), is_rollback: false };
-    change::run(&cluster, goal, &options.change)
+    let files = cluster.with_referenced_files(files);
+    let request = change::ChangeRequest { files, comment: options.message.clone(), is_rollback: false };
+    change::review_and_install(&cluster, request, &options.change)
 }

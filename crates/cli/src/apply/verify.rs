@@ -1,7 +1,7 @@
 //! Follows a committed change until the resources have settled. The cluster itself decides whether to revert the change
 //! (R-JOIN-7).
 
-use super::cluster::{ClusterClient, poll};
+use super::cluster::{ClusterClient, poll_until_ok};
 use crate::connection::RESPONSE_TIMEOUT;
 use crate::error::CliError;
 use crate::output::write_stdout;
@@ -28,7 +28,7 @@ pub(crate) struct ChangeObserver<'a> {
 pub(crate) struct ChangeOutcome {
     /// The first line of the status.
     pub(crate) summary: String,
-    /// The reason why the resources are not as planned, if they are not.
+    /// The reason why the resources did not reach their planned state, or `None` if they did.
     pub(crate) problem: Option<String>,
     /// True if the cluster has restored the previous configuration because of the problem.
     pub(crate) is_reverted: bool,
@@ -37,12 +37,16 @@ pub(crate) struct ChangeOutcome {
 impl<'a> ChangeObserver<'a> {
     pub(crate) fn before_change(socket: &'a Path) -> Result<ChangeObserver<'a>, CliError> {
         let last_revert = ClusterClient::open(socket, false)?.history.last_revert;
-        Ok(ChangeObserver { socket, status_before: crate::status::fetch(socket, RESPONSE_TIMEOUT)?, last_revert })
+        Ok(ChangeObserver {
+            socket,
+            status_before: crate::status::fetch_status(socket, RESPONSE_TIMEOUT)?,
+            last_revert,
+        })
     }
 
-    /// Waits until the cluster has kept or reverted the change. With `planned`, also waits for those groups and for the ones that were
-    /// running before. Other groups do not count.
-    pub(crate) fn wait(
+    /// Waits until the cluster has kept or reverted the change. If `planned` is given, also waits for the planned
+    /// groups and for the groups that were running before the change. All other groups are ignored.
+    pub(crate) fn wait_for_outcome(
         &self,
         planned: Option<&BTreeSet<String>>,
         timeout: Duration,
@@ -55,9 +59,9 @@ impl<'a> ChangeObserver<'a> {
 
         let (started, mut down_since, mut last_line) = (Instant::now(), None, String::new());
         let mut revert = None;
-        let settled = poll(timeout, || {
+        let settled = poll_until_ok(timeout, || {
             let history = ClusterClient::open(self.socket, false)?.history;
-            let status = crate::status::fetch(self.socket, RESPONSE_TIMEOUT)?;
+            let status = crate::status::fetch_status(self.socket, RESPONSE_TIMEOUT)?;
             revert = history
                 .last_revert
                 .filter(|revert| Some(revert) != self.last_revert.as_ref())

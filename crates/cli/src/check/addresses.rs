@@ -1,12 +1,13 @@
 //! Explains how clients reach each virtual IP that needs more than ARP, and which faults that setup tolerates.
 
 use super::guarantees::format_duration;
-use hearth_config::{Config, HeartbeatPath, Provider};
+use hearth_config::{Config, HeartbeatPath, ProviderConfig};
 use hearth_types::ResourceSpec;
 use std::time::Duration;
 
-/// Returns one paragraph for each setup in the files.
-pub(super) fn explain(config: &Config) -> Vec<String> {
+/// Returns one paragraph for each addressing feature that the configuration uses, such as client resets,
+/// provider-assigned addresses, probe ports and anycast.
+pub(super) fn describe_addressing(config: &Config) -> Vec<String> {
     let addressing = &config.addressing;
     let addresses: Vec<&ResourceSpec> = config
         .resources
@@ -89,7 +90,7 @@ fn describe_resets(config: &Config, addresses: &[&ResourceSpec]) -> Option<Strin
     Some(text)
 }
 
-fn describe_provider(config: &Config, provider: &Provider) -> String {
+fn describe_provider(config: &Config, provider: &ProviderConfig) -> String {
     let cluster = &config.cluster;
     let split = match &cluster.nodes[..] {
         [_, second] if !cluster.fencing.is_configured() => format!(" In a split-brain, {second} yields the address."),

@@ -3,7 +3,7 @@
 use hearth_config::{Config, Level};
 use hearth_display::{Page, Tone};
 use hearth_runtime::director::{self, CheckKind, DirectorConfig};
-use hearth_runtime::files::System;
+use hearth_runtime::files::LocalEnvironment;
 use serde_json::{Value, json};
 use std::path::Path;
 
@@ -16,35 +16,35 @@ pub(super) struct DirectorReport {
 }
 
 /// Reads the files of all directors.
-pub(super) fn read_all(directory: &Path, config: &Config) -> Vec<DirectorReport> {
-    let system = System::new(directory);
+pub(super) fn read_director_reports(directory: &Path, config: &Config) -> Vec<DirectorReport> {
+    let system = LocalEnvironment::new(directory);
     let read_director = |(group, name): (_, String)| {
-        let director_config = director::read(directory, &name);
+        let director_config = director::read_director_config(directory, &name);
         let group_warnings =
             director_config.balancer.as_ref().map(|balancer| director::group_warnings(group, balancer, &system));
         DirectorReport { name, config: director_config, group_warnings: group_warnings.unwrap_or_default() }
     };
-    director::directors(config, &system).map(read_director).collect()
+    director::configured_directors(config, &system).map(read_director).collect()
 }
 
 impl DirectorReport {
     /// Returns the number of diagnostics of a level.
-    pub(super) fn count(&self, level: Level) -> usize {
-        self.config.count(level) + if level == Level::Warning { self.group_warnings.len() } else { 0 }
+    pub(super) fn count_diagnostics(&self, level: Level) -> usize {
+        self.config.count_diagnostics(level) + if level == Level::Warning { self.group_warnings.len() } else { 0 }
     }
 
     /// Renders the diagnostics with their source locations.
     pub(super) fn render_diagnostics(&self, colour: bool) -> String {
-        let missing: String = self.config.missing.iter().map(|reason| format!("error: {reason}\n\n")).collect();
+        let missing: String = self.config.read_errors.iter().map(|reason| format!("error: {reason}\n\n")).collect();
         let group_warnings: String =
             self.group_warnings.iter().map(|reason| format!("warning: {}: {reason}\n\n", self.name)).collect();
         self.config.render(colour) + &missing + &group_warnings
     }
 
     /// Appends each virtual server and its real servers to the page.
-    pub(super) fn write(&self, page: &mut Page) {
+    pub(super) fn append_to_page(&self, page: &mut Page) {
         let Some(balancer) = &self.config.balancer else {
-            return page.line(Tone::Bad, &format!("  * {}: not used, it has errors", self.name));
+            return page.push_line(Tone::Bad, &format!("  * {}: not used, it has errors", self.name));
         };
 
         for server in &balancer.servers {
@@ -53,10 +53,10 @@ impl DirectorReport {
             page.push(&format!("  * {}, scheduler {}{persistence} ({})", server.service, server.scheduler, self.name))
                 .end_line();
             for real_server in &server.servers {
-                let pace = real_server.check.timing;
+                let timing = real_server.check.timing;
                 let check = match &real_server.check.kind {
                     probe @ (CheckKind::AlwaysUp | CheckKind::AlwaysDown) => probe.to_string(),
-                    probe => format!("{probe}, every {:?}, fall {}", pace.interval, pace.fall),
+                    probe => format!("{probe}, every {:?}, fall {}", timing.interval, timing.fall),
                 };
                 page.push(&format!(
                     "      {:<24} {:<7} {:<5} {check}",

@@ -2,10 +2,10 @@
 //! group that does not move.
 
 use super::forecast::Forecast;
-use super::guarantees::{Fault, format_upper_bound, interruptions};
+use super::guarantees::{Fault, format_upper_bound, predict_interruptions};
 use hearth_config::{ClusterConfig, Config, PingTarget};
 use hearth_forecast::Risk;
-use hearth_types::fence::reset::TIMEOUT_FACTOR;
+use hearth_types::fence::reset::TIMEOUTS_UNTIL_RESET;
 use hearth_types::{GroupSpec, ResourceKind, with_clock_drift};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use std::time::Duration;
 pub(crate) struct FaultOutcome {
     /// The fault that has occurred.
     pub(crate) fault: Fault,
-    /// The length of the interruption, or what the groups wait for.
+    /// A description of how long clients are interrupted, or of the condition that the groups must wait for.
     pub(crate) text: String,
     /// True if the groups continue, on any node, without an operator.
     pub(crate) is_automatic: bool,
@@ -34,17 +34,18 @@ impl FaultOutcome {
 
 /// The outcome for the groups that do not fail over together with the others.
 enum RemainingGroups {
-    /// The groups wait for what the text describes. The flag is true if no operator is needed.
+    /// The groups fail over only after a delay or a condition, which the string describes. The flag is true if no
+    /// operator action is needed.
     Wait(String, bool),
     /// Another line of the output covers these groups.
     ReportedElsewhere,
 }
 
 /// Returns the outcomes of all faults, in the order in which they are shown.
-pub(super) fn outcomes(config: &Config, forecast: &Forecast<'_>) -> Vec<FaultOutcome> {
+pub(super) fn predict_fault_outcomes(config: &Config, forecast: &Forecast<'_>) -> Vec<FaultOutcome> {
     let cluster = &config.cluster;
     let has_ping_nodes = cluster.ping_targets.iter().any(PingTarget::is_usable);
-    let mut faults = interruptions(cluster);
+    let mut faults = predict_interruptions(cluster);
     faults.retain(|(fault, _)| has_ping_nodes || *fault != Fault::PingNodesLost);
 
     let mut results: Vec<FaultOutcome> =
@@ -114,8 +115,8 @@ fn outcomes_for_fault(config: &Config, fault: Fault, interruption: String) -> Ve
 /// A predicate that selects groups.
 type GroupPredicate = fn(&GroupSpec) -> bool;
 
-/// Returns a predicate for the only groups that fail over at once after this fault, and the outcome for the others.
-/// Returns `None` if all groups fail over.
+/// Determines whether only some groups fail over immediately after `fault`. If so, returns a predicate that selects
+/// those groups, and the outcome for the remaining groups. Returns `None` if all groups fail over.
 fn partial_failover(cluster: &ClusterConfig, fault: Fault) -> Option<(GroupPredicate, RemainingGroups)> {
     let has_fencing = cluster.fencing.is_configured();
     let may_be_frozen = fault.may_be_frozen();
@@ -123,11 +124,12 @@ fn partial_failover(cluster: &ClusterConfig, fault: Fault) -> Option<(GroupPredi
         // R-TAKE-2: virtual IPs move after a timeout, but all other resources need proof that they have stopped.
         3.. if fault.may_be_powered_off() || may_be_frozen => Some((
             needs_no_fencing,
-            if has_fencing { RemainingGroups::ReportedElsewhere } else { wait_for_proof(cluster) },
+            if has_fencing { RemainingGroups::ReportedElsewhere } else { outcome_awaiting_stop_proof(cluster) },
         )),
         2 if has_fencing || !may_be_frozen => None,
-        2 if cluster.tiebreaker_disk.is_some() => Some((has_no_mounts, wait_for_proof(cluster))),
-        // A kernel that is still running answers for its node, and its file systems stay mounted (permit `unfenced`).
+        2 if cluster.tiebreaker_disk.is_some() => Some((has_no_mounts, outcome_awaiting_stop_proof(cluster))),
+        // A pair without fencing (permit `unfenced`): if only hearthd has failed, the old owner's kernel still responds
+        // and its file systems stay mounted.
         2 => {
             let text = "no failover: that node still holds the disk lock; start hearthd there, or power it off";
             Some((has_no_mounts, RemainingGroups::Wait(text.to_owned(), false)))
@@ -145,10 +147,10 @@ fn has_no_mounts(group: &GroupSpec) -> bool {
 }
 
 /// Returns the outcome for groups that move only once their old node has provably stopped them.
-fn wait_for_proof(cluster: &ClusterConfig) -> RemainingGroups {
+fn outcome_awaiting_stop_proof(cluster: &ClusterConfig) -> RemainingGroups {
     match &cluster.watchdog {
         Some(watchdog) => {
-            let reset_time = cluster.timing.lease() + watchdog.timeout * TIMEOUT_FACTOR;
+            let reset_time = cluster.timing.lease() + watchdog.timeout * TIMEOUTS_UNTIL_RESET;
             let proof_time = with_clock_drift(reset_time) + Duration::from_secs(1);
             let text = "provided that a hardware watchdog has reset that node by then; longer with iTCO_wdt or the \
                 SBSA watchdog";

@@ -1,8 +1,8 @@
 //! Predicts the node of each group and the effect of the loss of a node, with the daemon's own code.
 
 use hearth_config::Config;
-use hearth_forecast::{Preview, Risk};
-use hearth_model::{Constraint, Model, Preference, Rule, RuleExpression, RuleScore, TargetRole, Unit};
+use hearth_forecast::{HealthyPreview, Risk};
+use hearth_model::{Constraint, LocationPreference, Model, PlacementUnit, Rule, RuleExpression, RuleScore, TargetRole};
 use hearth_scheduler::score::UnitExplanation;
 use hearth_types::{GroupSpec, NodeName};
 use std::collections::BTreeMap;
@@ -20,42 +20,43 @@ pub(super) struct Placement<'a> {
 /// The predicted state of the cluster with all nodes online, and after the loss of each node.
 pub(crate) struct Forecast<'a> {
     config: &'a Config,
-    /// The index of the unit in the model, by each of its names.
-    units: BTreeMap<&'a str, usize>,
+    /// Maps every resource, group and clone name to the index of its placement unit in the model.
+    unit_indices: BTreeMap<&'a str, usize>,
     /// The nodes that are not witnesses.
-    eligible: Vec<&'a NodeName>,
+    eligible_nodes: Vec<&'a NodeName>,
     /// The cluster with all nodes online.
-    initial: Preview<'a>,
+    initial_preview: HealthyPreview<'a>,
     /// The effects of the loss of each node on the initial placement.
-    losses: hearth_forecast::Forecast,
+    node_loss_forecast: hearth_forecast::Forecast,
     /// For each node, the cluster after its loss and after its return. Empty without resources.crm.
-    failovers: BTreeMap<&'a NodeName, [Preview<'a>; 2]>,
+    failovers: BTreeMap<&'a NodeName, [HealthyPreview<'a>; 2]>,
     /// For each node, the cluster when only that node is online. Empty without resources.crm.
-    alone: BTreeMap<&'a NodeName, Preview<'a>>,
-    /// For each unit, true if its placement depends on values that agents report.
+    single_node_previews: BTreeMap<&'a NodeName, HealthyPreview<'a>>,
+    /// For each placement unit, true if its node depends on values that agents report at run time.
     is_dynamic: Vec<bool>,
-    /// For each unit, true if several nodes have the best score for it, or for a resource that it is colocated with.
+    /// For each placement unit, true if load balancing decides its node. That is the case if several nodes tie for the
+    /// best score, either for the unit or for a resource that is colocated with it.
     is_balanced: Vec<bool>,
 }
 
 impl<'a> Forecast<'a> {
     pub(crate) fn new(config: &'a Config) -> Forecast<'a> {
         let (model, nodes) = (config.model.rules.scored_model(), &config.cluster.nodes);
-        let eligible: Vec<&NodeName> = nodes.iter().filter(|node| !config.resources.is_witness(node)).collect();
-        let offline = Preview::offline(config, hearth_crm::assumed_attributes(model));
-        let joined = offline.clone().with(nodes);
-        let (scores, initial) = (joined.scores(), joined.settled());
+        let eligible_nodes: Vec<&NodeName> = nodes.iter().filter(|node| !config.resources.is_witness(node)).collect();
+        let offline = HealthyPreview::offline(config, hearth_crm::assumed_attributes(model));
+        let joined = offline.clone().with_nodes(nodes);
+        let (scores, initial_preview) = (joined.scores(), joined.settled());
 
-        let scored = || eligible.iter().copied().filter(|_| !config.model.rules.is_empty());
+        let scored = || eligible_nodes.iter().copied().filter(|_| !config.model.rules.is_empty());
         let failover = |lost: &'a NodeName| {
-            let after_loss = initial.clone().without(lost).settled();
-            let after_return = after_loss.clone().with([lost]).settled();
+            let after_loss = initial_preview.clone().without_node(lost).settled();
+            let after_return = after_loss.clone().with_nodes([lost]).settled();
             (lost, [after_loss, after_return])
         };
         let failovers = scored().map(failover).collect();
-        let alone = scored().map(|node| (node, offline.clone().with([node]).settled())).collect();
+        let single_node_previews = scored().map(|node| (node, offline.clone().with_nodes([node]).settled())).collect();
 
-        let units: BTreeMap<&str, usize> = (model.units.iter().enumerate())
+        let unit_indices: BTreeMap<&str, usize> = (model.units.iter().enumerate())
             .flat_map(|(index, unit)| unit.names().map(move |name| (name.text.as_str(), index)))
             .collect();
 
@@ -70,37 +71,44 @@ impl<'a> Forecast<'a> {
         };
 
         let is_colocation = |constraint: &Constraint| matches!(constraint, Constraint::Colocation(_));
-        let is_balanced = propagate(model, &units, scores.iter().map(has_tie).collect(), is_colocation);
+        let is_balanced =
+            propagate_along_constraints(model, &unit_indices, scores.iter().map(has_tie).collect(), is_colocation);
         let is_link = |constraint: &Constraint| !matches!(constraint, Constraint::Location(_));
-        let is_dynamic = propagate(model, &units, reported_by_agents(model, &units), is_link);
+        let is_dynamic = propagate_along_constraints(
+            model,
+            &unit_indices,
+            find_agent_dependent_units(model, &unit_indices),
+            is_link,
+        );
 
         Forecast {
             config,
-            units,
-            eligible,
-            losses: initial.forecast(),
-            initial,
+            unit_indices,
+            eligible_nodes,
+            node_loss_forecast: initial_preview.forecast(),
+            initial_preview,
             failovers,
-            alone,
+            single_node_previews,
             is_dynamic,
             is_balanced,
         }
     }
 
-    /// Returns the second line of the status that the healthy cluster would show, which describes its protection.
-    pub(crate) fn protection(&self) -> String {
-        self.initial.protection(&self.losses)
+    /// Returns the sentence about the cluster's protection against node failures, as `hearth status` would show it for
+    /// the healthy cluster.
+    pub(crate) fn protection_summary(&self) -> String {
+        self.initial_preview.protection_summary(&self.node_loss_forecast)
     }
 
     /// Returns each group that would not survive the loss of a node, with the reason.
     pub(crate) fn risks(&self) -> impl Iterator<Item = (&'a GroupSpec, &Risk)> {
-        self.losses.risks().map(|(index, _, risk)| (&self.config.resources.groups[index], risk))
+        self.node_loss_forecast.risks().map(|(index, _, risk)| (&self.config.resources.groups[index], risk))
     }
 
     /// Returns where a group will run, or `None` for a group of haresources.
     pub(super) fn placement(&self, group: &GroupSpec) -> Option<Placement<'a>> {
         let (name, is_promoted) = group.clone_role().unwrap_or((group.id.as_str(), false));
-        let index = *self.units.get(name)?;
+        let index = *self.unit_indices.get(name)?;
         let (model, names) = (self.config.model.rules.scored_model(), &self.config.cluster.nodes);
         let fixed_placement = |nodes: &[&'a NodeName], text: &str| {
             Some(Placement { nodes: nodes.to_vec(), fails_back: false, text: text.to_owned() })
@@ -108,8 +116,8 @@ impl<'a> Forecast<'a> {
 
         let unit = &model.units[index];
         let meta = unit.meta_of(&unit.members[0], &model.defaults);
-        let preferred = names.iter().find(|node| group.preferred.first() == Some(node));
-        let candidates = preferred.map_or_else(|| self.eligible.clone(), |node| vec![node]);
+        let preferred = names.iter().find(|node| group.preferred_nodes.first() == Some(node));
+        let candidates = preferred.map_or_else(|| self.eligible_nodes.clone(), |node| vec![node]);
 
         if meta.managed == Some(false) || meta.maintenance == Some(true) || model.properties.maintenance == Some(true) {
             return fixed_placement(&candidates, "unmanaged: Hearth does not start, stop or move it");
@@ -128,7 +136,7 @@ impl<'a> Forecast<'a> {
         }
 
         if let Some(node) = preferred {
-            let condition = match (self.initial.node_of(&group.id).is_some(), self.is_dynamic[index]) {
+            let condition = match (self.initial_preview.node_of(&group.id).is_some(), self.is_dynamic[index]) {
                 (true, false) => "",
                 (_, true) => ", if the constraints and clone-max allow it",
                 (false, false) => "; not started while all nodes are online",
@@ -141,21 +149,21 @@ impl<'a> Forecast<'a> {
                 "on a node that depends on promotion scores or attributes that agents set",
             );
         }
-        match names.iter().find(|node| self.initial.node_of(&group.id) == Some(node)) {
-            Some(first) => Some(self.with_failover(index, group, first)),
+        match names.iter().find(|node| self.initial_preview.node_of(&group.id) == Some(node)) {
+            Some(first) => Some(self.placement_with_failover(index, group, first)),
             None => fixed_placement(&[], "not started: no node is allowed to run it; `hearth simulate` shows why"),
         }
     }
 
-    /// Describes a unit that starts on the node `first`.
-    fn with_failover(&self, unit: usize, group: &GroupSpec, first: &'a NodeName) -> Placement<'a> {
+    /// Predicts the failover order and the failback behaviour of a placement unit that starts on the node `first`.
+    fn placement_with_failover(&self, unit: usize, group: &GroupSpec, first: &'a NodeName) -> Placement<'a> {
         let [after_loss, after_return] = &self.failovers[first];
-        let second = self.eligible.iter().copied().find(|node| after_loss.node_of(&group.id) == Some(node));
+        let second = self.eligible_nodes.iter().copied().find(|node| after_loss.node_of(&group.id) == Some(node));
         let is_further = |node: &&NodeName| {
             second.is_some_and(|second| ![first, second].contains(node))
-                && self.alone[*node].node_of(&group.id).is_some()
+                && self.single_node_previews[*node].node_of(&group.id).is_some()
         };
-        let further: Vec<&NodeName> = self.eligible.iter().copied().filter(is_further).collect();
+        let further: Vec<&NodeName> = self.eligible_nodes.iter().copied().filter(is_further).collect();
         let nodes: Vec<&NodeName> = [first].iter().chain(&second).chain(&further).copied().collect();
         let fails_back = second.is_some() && after_return.node_of(&group.id) == Some(first);
 
@@ -164,7 +172,7 @@ impl<'a> Forecast<'a> {
         if !further.is_empty() {
             text += &format!(", else {}", nodes[2..].iter().map(|node| node.as_str()).collect::<Vec<_>>().join(" or "));
         }
-        if nodes.len() < self.eligible.len() {
+        if nodes.len() < self.eligible_nodes.len() {
             text += ", else nowhere";
         }
         if self.is_balanced[unit] {
@@ -178,8 +186,9 @@ impl<'a> Forecast<'a> {
     }
 }
 
-/// Returns, for each unit, whether it is promotable or has a rule on an attribute that no `node` line sets.
-fn reported_by_agents(model: &Model, units: &BTreeMap<&str, usize>) -> Vec<bool> {
+/// Returns a flag for each placement unit that is true if the placement depends on values that agents report. That is
+/// the case if the unit is promotable, or has a rule on an attribute that no `node` line sets.
+fn find_agent_dependent_units(model: &Model, unit_indices: &BTreeMap<&str, usize>) -> Vec<bool> {
     fn needs_agent(rule: &Rule, is_reported: &impl Fn(&str) -> bool) -> bool {
         let tests_reported = |test: &RuleExpression| match test {
             RuleExpression::Defined(attribute, _) | RuleExpression::Compare { attribute, .. } => is_reported(attribute),
@@ -193,15 +202,15 @@ fn reported_by_agents(model: &Model, units: &BTreeMap<&str, usize>) -> Vec<bool>
         let mut configured = model.nodes.iter().flat_map(|node| &node.attributes);
         (!name.starts_with('#') || name.starts_with("#health")) && !configured.any(|(key, _)| key == name)
     };
-    let is_promotable = |unit: &Unit| unit.clone.is_some() && unit.meta(&model.defaults).promotable == Some(true);
+    let is_promotable =
+        |unit: &PlacementUnit| unit.clone.is_some() && unit.meta(&model.defaults).promotable == Some(true);
 
     let mut is_dynamic: Vec<bool> = model.units.iter().map(is_promotable).collect();
     for constraint in &model.constraints {
         let Constraint::Location(location) = constraint else { continue };
-        let is_agent_rule =
-            |preference: &Preference| matches!(preference, Preference::Rule(rule) if needs_agent(rule, &is_reported));
+        let is_agent_rule = |preference: &LocationPreference| matches!(preference, LocationPreference::Rule(rule) if needs_agent(rule, &is_reported));
         if location.preferences.iter().any(is_agent_rule) {
-            for unit in location.resources.iter().filter_map(|name| units.get(&*name.text)) {
+            for unit in location.resources.iter().filter_map(|name| unit_indices.get(&*name.text)) {
                 is_dynamic[*unit] = true;
             }
         }
@@ -209,17 +218,18 @@ fn reported_by_agents(model: &Model, units: &BTreeMap<&str, usize>) -> Vec<bool>
     is_dynamic
 }
 
-/// Extends the marked units to all that are connected to them by constraints for which `links` is true.
-fn propagate(
+/// Propagates the flags in `marked` to every placement unit that is connected to a marked unit. Only the constraints
+/// for which `links` returns true are followed.
+fn propagate_along_constraints(
     model: &Model,
-    units: &BTreeMap<&str, usize>,
+    unit_indices: &BTreeMap<&str, usize>,
     mut marked: Vec<bool>,
     links: impl Fn(&Constraint) -> bool,
 ) -> Vec<bool> {
     let mut neighbours = vec![Vec::new(); marked.len()];
     for constraint in model.constraints.iter().filter(|constraint| links(constraint)) {
         let members: Vec<usize> =
-            constraint.resources().into_iter().filter_map(|name| units.get(&*name.text).copied()).collect();
+            constraint.resources().into_iter().filter_map(|name| unit_indices.get(&*name.text).copied()).collect();
         for pair in members.windows(2) {
             neighbours[pair[0]].push(pair[1]);
             neighbours[pair[1]].push(pair[0]);

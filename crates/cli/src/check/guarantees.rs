@@ -14,7 +14,7 @@ const STALL_TEST_DURATION: Duration = Duration::from_secs(2);
 pub(crate) fn describe_budget(config: &Config) -> Vec<String> {
     let cluster = &config.cluster;
     let budget = hearth_config::lease_budget(&cluster.timing);
-    let spare = budget.spare().unwrap_or_default();
+    let spare = budget.safety_margin().unwrap_or_default();
     let mut lines = vec![format!(
         "lease {:?} - 2 x keepalive {:?} - {:?} for round trips and scheduling = {spare:?} to spare",
         budget.lease, cluster.timing.keepalive, budget.allowance
@@ -171,7 +171,7 @@ fn describe_watchdog(config: &Config) -> Vec<String> {
 
 /// Returns a warning if the node may be reset before the stop timeouts of its resources have expired.
 fn describe_early_reset(config: &Config, budget: Duration) -> Option<String> {
-    let longest = Some(config.model.graph.longest_stop(&config.resources)).filter(|longest| *longest > budget)?;
+    let longest = Some(config.model.graph.longest_stop_time(&config.resources)).filter(|longest| *longest > budget)?;
     Some(format!(
         "self-fence: the timeouts allow a clean stop to take {}, but the node is reset if the stop takes longer than {}",
         format_duration(longest),
@@ -187,7 +187,7 @@ fn describe_self_fence(config: &Config) -> Vec<String> {
         return Vec::new();
     };
 
-    let longest = config.model.graph.longest_stop(&config.resources);
+    let longest = config.model.graph.longest_stop_time(&config.resources);
     let derivation = match self_fence.within {
         Some(_) => String::new(),
         None if longest.is_zero() => " (only virtual IPs need to be stopped)".to_owned(),
@@ -217,7 +217,8 @@ fn describe_self_fence(config: &Config) -> Vec<String> {
     lines
 }
 
-/// Describes how this node reads its slot on the shared disk, and after what time a poison pill there proves a reset.
+/// Describes the timing of shared-disk fencing: how often this node reads its disk slot, and how long after a poison
+/// pill is written the target is known to have reset.
 fn describe_poison_pill(cluster: &ClusterConfig) -> Option<String> {
     let (disk, watchdog) = (cluster.fencing.disk()?, cluster.watchdog.as_ref()?);
     let (read_timeout, proof) = (hearth_config::slot_read_timeout(cluster)?, hearth_config::pill_proof_time(cluster)?);
@@ -235,7 +236,7 @@ fn describe_poison_pill(cluster: &ClusterConfig) -> Option<String> {
     ))
 }
 
-const LONGER_WITHOUT_GATE: &str = "several seconds longer, until the kernel removes the virtual IP (gate no)";
+const UNGATED_INTERRUPTION_TEXT: &str = "several seconds longer, until the kernel removes the virtual IP (gate no)";
 
 /// A fault or an operator action whose effect on clients is predicted.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -295,7 +296,7 @@ impl Fault {
 }
 
 /// Returns each fault with a description of the longest interruption that clients should see.
-pub(crate) fn interruptions(cluster: &ClusterConfig) -> Vec<(Fault, String)> {
+pub(crate) fn predict_interruptions(cluster: &ClusterConfig) -> Vec<(Fault, String)> {
     let timing = &cluster.timing;
     let lease = timing.lease();
     let planned = match hearth_config::serial_move_time(&cluster.heartbeat_paths, timing) {
@@ -312,33 +313,35 @@ pub(crate) fn interruptions(cluster: &ClusterConfig) -> Vec<(Fault, String)> {
         let fault = if is_larger_than_pair { Fault::ServiceOwnerLost } else { Fault::OwnerOffFrozenOrCut };
         let text = format!(
             "{}, including detection, the fencing delay and trying every fence device",
-            at_most(max_fenced_failover_time(cluster))
+            format_at_most(max_fenced_failover_time(cluster))
         );
         lines.push((fault, text));
     }
 
     if cluster.nodes.len() == 2 && cluster.tiebreaker_disk.is_some() {
-        let interruption =
-            format!("{}, plus the latency of the disk", at_most(hearth_config::max_disk_lock_failover_time(timing)));
+        let interruption = format!(
+            "{}, plus the latency of the disk",
+            format_at_most(hearth_config::max_disk_lock_failover_time(timing))
+        );
         lines.push((Fault::OwnerOffFrozenOrCut, interruption));
-        lines.push((Fault::ServiceLinkDown, at_most(timing.carrier_grace + TAKEOVER_REACTION_TIME)));
+        lines.push((Fault::ServiceLinkDown, format_at_most(timing.carrier_grace + TAKEOVER_REACTION_TIME)));
     }
 
     let may_continue_alone = cluster.permits.tiebreaker_ping || cluster.permits.unfenced;
     if is_larger_than_pair || (cluster.nodes.len() > 1 && may_continue_alone) {
-        lines.push((Fault::OwnerOffOrCut, at_most(timing.deadtime + TAKEOVER_REACTION_TIME)));
+        lines.push((Fault::OwnerOffOrCut, format_at_most(timing.deadtime + TAKEOVER_REACTION_TIME)));
         // Without the gate, a frozen owner keeps answering until the kernel removes the address (R-LEASE-11).
         let frozen = if cluster.gate {
-            at_most(timing.deadtime + TAKEOVER_REACTION_TIME)
+            format_at_most(timing.deadtime + TAKEOVER_REACTION_TIME)
         } else {
-            LONGER_WITHOUT_GATE.to_owned()
+            UNGATED_INTERRUPTION_TEXT.to_owned()
         };
         lines.push((Fault::OwnerFrozen, frozen));
-        lines.push((Fault::ServiceLinkDown, at_most(timing.carrier_grace + TAKEOVER_REACTION_TIME)));
+        lines.push((Fault::ServiceLinkDown, format_at_most(timing.carrier_grace + TAKEOVER_REACTION_TIME)));
     }
 
     if cluster.nodes.len() > 1 && !cluster.ping_targets.is_empty() {
-        lines.push((Fault::PingNodesLost, at_most(timing.deadping + lease + TAKEOVER_REACTION_TIME)));
+        lines.push((Fault::PingNodesLost, format_at_most(timing.deadping + lease + TAKEOVER_REACTION_TIME)));
     }
 
     let restart_window = lease.saturating_sub(timing.keepalive).saturating_sub(lease / 8);
@@ -353,7 +356,7 @@ pub(crate) fn interruptions(cluster: &ClusterConfig) -> Vec<(Fault, String)> {
                 format_duration(timing.initdead)
             ),
         )
-    } else if !cluster.fencing.is_configured() && !timing.initdead_is_written && has_tiebreaker {
+    } else if !cluster.fencing.is_configured() && !timing.is_initdead_explicit && has_tiebreaker {
         // With a tiebreaker and no explicit `initdead`, the node waits for only one deadtime (R-MEM-8).
         (
             Fault::LoneStart,
@@ -369,7 +372,7 @@ pub(crate) fn interruptions(cluster: &ClusterConfig) -> Vec<(Fault, String)> {
     lines
 }
 
-fn at_most(interruption: Duration) -> String {
+fn format_at_most(interruption: Duration) -> String {
     format!("at most {}", format_upper_bound(interruption))
 }
 

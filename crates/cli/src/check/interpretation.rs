@@ -4,27 +4,32 @@
 use super::forecast::{Forecast, Placement};
 use hearth_config::{Config, Environment, FenceDevice, PingTarget};
 use hearth_display::Page;
-use hearth_runtime::files::System;
-use hearth_types::resource::check::Schedule;
+use hearth_runtime::files::LocalEnvironment;
+use hearth_types::resource::check::CheckSchedule;
 use hearth_types::{AgentClass, AutoFailback, GroupSpec, NodeName, ResourceKind, ResourceSpec, ScriptName};
 
 /// Appends every heartbeat path, ping node, group and fence device to the page.
-pub(super) fn write(page: &mut Page, config: &Config, forecast: &Forecast<'_>, system: &System) {
+pub(super) fn append_interpretation(
+    page: &mut Page,
+    config: &Config,
+    forecast: &Forecast<'_>,
+    system: &LocalEnvironment,
+) {
     let cluster = &config.cluster;
-    page.heading("Heartbeat paths:");
+    page.push_heading("Heartbeat paths:");
     for path in &cluster.heartbeat_paths {
         page.push(&format!("  * {path}")).end_line();
     }
 
     if !cluster.ping_targets.is_empty() {
-        page.heading("Ping nodes:");
+        page.push_heading("Ping nodes:");
     }
     for target in &cluster.ping_targets {
         page.push(&format!("  * {}", describe_ping_target(target))).end_line();
     }
 
     if !config.resources.groups.is_empty() {
-        page.heading("Groups, each started from top to bottom:");
+        page.push_heading("Groups, each started from top to bottom:");
     }
     for group in &config.resources.groups {
         let line = match forecast.placement(group) {
@@ -42,7 +47,7 @@ pub(super) fn write(page: &mut Page, config: &Config, forecast: &Forecast<'_>, s
     }
 
     if cluster.fencing.is_configured() {
-        page.heading("Fence devices and their parameters:");
+        page.push_heading("Fence devices and their parameters:");
     }
     for device in &cluster.fencing.devices {
         page.push(&format!("  * {}", describe_device(device))).end_line();
@@ -52,7 +57,7 @@ pub(super) fn write(page: &mut Page, config: &Config, forecast: &Forecast<'_>, s
 /// Returns the node checks and hooks of a group, each with its effect.
 pub(super) fn checks_and_hooks(config: &Config, group: &GroupSpec) -> Vec<(String, String)> {
     let checks = config.model.graph.checks().get(&group.id).into_iter().flatten().map(|check| {
-        let Schedule { interval, rise, fall, .. } = check.schedule;
+        let CheckSchedule { interval, rise, fall, .. } = check.schedule;
         let effect = if check.is_required { "required" } else { "preferred" };
         (check.attribute.clone(), format!("{effect}; runs on every node every {interval:?}, fall {fall}, rise {rise}"))
     });
@@ -75,14 +80,16 @@ fn describe_ping_target(target: &PingTarget) -> String {
 /// Returns the nodes that can run a group, preferred nodes first.
 fn node_order<'a>(config: &'a Config, group: &'a GroupSpec) -> Vec<&'a NodeName> {
     let nodes = &config.cluster.nodes;
-    let others = nodes.iter().filter(|node| !group.preferred.contains(node) && !is_restricted(config, group));
-    let preferred = group.preferred.iter().filter(|node| nodes.contains(node));
+    let others = nodes
+        .iter()
+        .filter(|node| !group.preferred_nodes.contains(node) && !is_restricted_to_named_nodes(config, group));
+    let preferred = group.preferred_nodes.iter().filter(|node| nodes.contains(node));
     preferred.chain(others.filter(|node| !config.resources.is_witness(node))).collect()
 }
 
 /// Returns true if only the nodes that the group's line names may run the group.
-fn is_restricted(config: &Config, group: &GroupSpec) -> bool {
-    group.preferred.iter().any(|node| node.is_nobody() && !config.cluster.nodes.contains(node))
+fn is_restricted_to_named_nodes(config: &Config, group: &GroupSpec) -> bool {
+    group.preferred_nodes.iter().any(|node| node.is_nobody() && !config.cluster.nodes.contains(node))
 }
 
 /// Returns where a group of haresources will run.
@@ -95,7 +102,7 @@ pub(super) fn haresources_placement<'a>(config: &'a Config, group: &'a GroupSpec
         AutoFailback::On => "; moves back when its preferred node is online again",
         AutoFailback::Off => "; does not move back when its preferred node returns",
     };
-    let restriction_text = if is_restricted(config, group) { ", else nowhere" } else { "" };
+    let restriction_text = if is_restricted_to_named_nodes(config, group) { ", else nowhere" } else { "" };
     let delay = config.model.graph.failback_delay().filter(|_| names.len() > 1);
     let delay = delay.map(|delay| format!(" for {delay:?}")).unwrap_or_default();
 
@@ -104,7 +111,7 @@ pub(super) fn haresources_placement<'a>(config: &'a Config, group: &'a GroupSpec
 }
 
 /// Returns a short description of what a resource is on this node.
-pub(crate) fn describe_resource(resource: &ResourceSpec, system: &System) -> String {
+pub(crate) fn describe_resource(resource: &ResourceSpec, system: &LocalEnvironment) -> String {
     if let Some(spec) = resource.virtual_mac().filter(|_| !system.has_virtual_mac_script()) {
         return format!("virtual MAC {} on {}", spec.name, spec.parent);
     }
@@ -119,9 +126,9 @@ pub(crate) fn describe_resource(resource: &ResourceSpec, system: &System) -> Str
             format!("mounts {device} at {directory}{kind}")
         }
         ResourceKind::Script
-            if hearth_runtime::director::file_of(resource).is_some() && !system.is_site_script(resource) =>
+            if hearth_runtime::director::director_file_name(resource).is_some() && !system.is_site_script(resource) =>
         {
-            format!("virtual servers of {}", hearth_runtime::director::file_of(resource).unwrap_or_default())
+            format!("virtual servers of {}", hearth_runtime::director::director_file_name(resource).unwrap_or_default())
         }
         ResourceKind::Script => {
             // Of the primitives of resources.crm, only OCF agents and scripts of resource.d receive parameters.

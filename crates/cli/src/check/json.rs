@@ -15,7 +15,7 @@ const SCHEMA_VERSION: u32 = 1;
 
 /// Renders the result as one JSON object. Without a valid configuration, the members that describe it are null or
 /// empty.
-pub(super) fn render(
+pub(super) fn render_check_json(
     directory: &Path,
     sources: &Sources,
     config: Option<&Config>,
@@ -37,12 +37,12 @@ pub(super) fn render(
         "links": cluster_list(cluster, |cluster| cluster.heartbeat_paths.iter().map(|path| json!(path.to_string())).collect()),
         "pings": cluster_list(cluster, |cluster| cluster.ping_targets.iter().map(ping_json).collect()),
         "groups": config_and_forecast.map_or_else(Vec::new, |(config, forecast)| {
-            let system = files::System::new(directory);
+            let system = files::LocalEnvironment::new(directory);
             config.resources.groups.iter().map(|group| group_json(config, forecast, group, &system)).collect()
         }),
         "fence_devices": cluster_list(cluster, |cluster| cluster.fencing.devices.iter().map(device_json).collect()),
         "directors": directors.iter().map(super::directors::DirectorReport::json).collect::<Vec<_>>(),
-        "protection": forecast.as_ref().map(Forecast::protection),
+        "protection": forecast.as_ref().map(Forecast::protection_summary),
         "faults": config_and_forecast.map_or_else(Vec::new, |(config, forecast)| faults_json(config, forecast)),
     });
 
@@ -78,7 +78,7 @@ fn ping_json(target: &PingTarget) -> Value {
     json!({ "name": target.name, "addresses": addresses })
 }
 
-fn group_json(config: &Config, forecast: &Forecast<'_>, group: &GroupSpec, system: &files::System) -> Value {
+fn group_json(config: &Config, forecast: &Forecast<'_>, group: &GroupSpec, system: &files::LocalEnvironment) -> Value {
     let placement = forecast.placement(group).unwrap_or_else(|| interpretation::haresources_placement(config, group));
     let nodes: Vec<&str> = placement.nodes.into_iter().map(NodeName::as_str).collect();
     let resource = |resource: &hearth_types::ResourceSpec| {
@@ -109,5 +109,5 @@ fn faults_json(config: &Config, forecast: &Forecast<'_>) -> Vec<Value> {
         json!({ "fault": outcome.fault.as_str(), "served": outcome.is_automatic, "text": outcome.text,
                 "groups": groups })
     };
-    fault::outcomes(config, forecast).into_iter().map(fault).collect()
+    fault::predict_fault_outcomes(config, forecast).into_iter().map(fault).collect()
 }

@@ -34,33 +34,34 @@ pub(crate) struct CheckOptions {
 /// Checks the files in `options.directory`, and prints their diagnostics and their interpretation. Starts nothing.
 pub(crate) fn run(options: &CheckOptions, style: &OutputStyle) -> Result<Exit, CliError> {
     let directory = &options.directory;
-    let sources = files::read(directory).map_err(|error| {
+    let sources = files::read_sources(directory).map_err(|error| {
         CliError::new(Exit::Configuration, format!("cannot read {error}"))
             .help("ha.cf, haresources and authkeys must be readable files; run the command as root")
             .help("to check another directory, run `hearth check -d DIR`")
     })?;
 
-    let mut parsed = hearth_config::parse(&sources, &files::System::new(directory));
+    let mut parsed = hearth_config::parse(&sources, &files::LocalEnvironment::new(directory));
     if let Some(config) = &mut parsed.config {
         hearth_runtime::read_fence_timeouts(&mut config.cluster.fencing);
         parsed.diagnostics.extend(kernel::probe_gate(config));
         // Add the most serious findings last, so that they appear directly above the summary.
-        parsed.diagnostics.extend(files::survey(&sources, config));
+        parsed.diagnostics.extend(files::find_host_conflicts(&sources, config));
     }
 
-    let directors = parsed.config.as_ref().map_or_else(Vec::new, |config| directors::read_all(directory, config));
+    let directors =
+        parsed.config.as_ref().map_or_else(Vec::new, |config| directors::read_director_reports(directory, config));
     let diagnostics_text = match options.json {
-        true => json::render(directory, &sources, parsed.config.as_ref(), &parsed.diagnostics, &directors)?,
+        true => json::render_check_json(directory, &sources, parsed.config.as_ref(), &parsed.diagnostics, &directors)?,
         false => {
             let director_diagnostics: String =
                 directors.iter().map(|director| director.render_diagnostics(style.colour)).collect();
-            director_diagnostics + &files::render(&sources, &parsed.diagnostics, style.colour)
+            director_diagnostics + &files::render_diagnostics(&sources, &parsed.diagnostics, style.colour)
         }
     };
 
     let Some(config) = &parsed.config else {
         write_stdout(&diagnostics_text)?;
-        let errors = format_count(count_level(&parsed.diagnostics, Level::Error), "error");
+        let errors = format_count(count_diagnostics(&parsed.diagnostics, Level::Error), "error");
         return Err(CliError::new(
             Exit::Configuration,
             format!("{errors} in {}; hearthd would not start with this configuration", directory.display()),
@@ -68,7 +69,7 @@ pub(crate) fn run(options: &CheckOptions, style: &OutputStyle) -> Result<Exit, C
     };
 
     // The cluster starts despite errors in a director's file, but the virtual servers in that file do not.
-    let errors: usize = directors.iter().map(|director| director.count(Level::Error)).sum();
+    let errors: usize = directors.iter().map(|director| director.count_diagnostics(Level::Error)).sum();
     if errors > 0 {
         write_stdout(&diagnostics_text)?;
         let errors = format_count(errors, "error");
@@ -89,7 +90,7 @@ pub(crate) fn run(options: &CheckOptions, style: &OutputStyle) -> Result<Exit, C
     Ok(Exit::Success)
 }
 
-fn count_level(diagnostics: &[Diagnostic], level: Level) -> usize {
+fn count_diagnostics(diagnostics: &[Diagnostic], level: Level) -> usize {
     diagnostics.iter().filter(|diagnostic| diagnostic.level == level).count()
 }
 
@@ -100,17 +101,17 @@ fn describe_config(
     style: &OutputStyle,
 ) -> String {
     let mut page = Page::new(style);
-    let director_warnings: usize = directors.iter().map(|director| director.count(Level::Warning)).sum();
-    let warnings = count_level(diagnostics, Level::Warning) + director_warnings;
+    let director_warnings: usize = directors.iter().map(|director| director.count_diagnostics(Level::Warning)).sum();
+    let warnings = count_diagnostics(diagnostics, Level::Warning) + director_warnings;
     let suffix = if warnings > 0 { format!(", with {}", format_count(warnings, "warning")) } else { String::new() };
     let tone = if warnings > 0 { Tone::Warn } else { Tone::Good };
-    page.line(tone, &format!("The configuration in {} is valid{suffix}.", directory.display()));
+    page.push_line(tone, &format!("The configuration in {} is valid{suffix}.", directory.display()));
 
     let forecast = forecast::Forecast::new(config);
-    page.line(Tone::Dim, &forecast.protection());
+    page.push_line(Tone::Dim, &forecast.protection_summary());
 
     let cluster = &config.cluster;
-    page.heading("Cluster:");
+    page.push_heading("Cluster:");
     let is_witness = |name: &&NodeName| config.resources.is_witness(name);
     let (witnesses, nodes): (Vec<_>, Vec<_>) = cluster.nodes.iter().partition(is_witness);
     let names = |nodes: &[&NodeName]| nodes.iter().map(|name| name.as_str()).collect::<Vec<_>>().join(" ");
@@ -135,16 +136,16 @@ fn describe_config(
         page.push(&format!("  * alerts are sent to: {}", receivers.join(", "))).end_line();
     }
 
-    let system = files::System::new(directory);
-    interpretation::write(&mut page, config, &forecast, &system);
+    let system = files::LocalEnvironment::new(directory);
+    interpretation::append_interpretation(&mut page, config, &forecast, &system);
     if !directors.is_empty() {
-        page.heading("Virtual servers and their real servers:");
+        page.push_heading("Virtual servers and their real servers:");
     }
-    directors.iter().for_each(|director| director.write(&mut page));
+    directors.iter().for_each(|director| director.append_to_page(&mut page));
 
-    let address_notes = addresses::explain(config);
+    let address_notes = addresses::describe_addressing(config);
     if !address_notes.is_empty() {
-        page.heading("How clients follow an address:");
+        page.push_heading("How clients follow an address:");
     }
     for line in address_notes {
         page.push(&format!("  * {line}")).end_line();
@@ -155,7 +156,7 @@ fn describe_config(
     // outage.
     fencing_notes.extend(hearth_runtime::foreseen_fences(&cluster.fencing));
     if !fencing_notes.is_empty() {
-        page.heading("Fencing:");
+        page.push_heading("Fencing:");
     }
     for line in fencing_notes {
         page.push(&format!("  * {line}")).end_line();
@@ -163,14 +164,14 @@ fn describe_config(
 
     let script_notes = scripts::describe_scripts(directory, config, &system);
     if !script_notes.is_empty() {
-        page.heading("Scripts:");
+        page.push_heading("Scripts:");
     }
     for line in script_notes {
         page.push(&format!("  * {line}")).end_line();
     }
 
     let timing = &cluster.timing;
-    page.heading("Times:");
+    page.push_heading("Times:");
     let times = [
         ("keepalive", timing.keepalive),
         ("warntime", timing.warntime),
@@ -185,17 +186,17 @@ fn describe_config(
         page.push(&format!("  {name:<24} {duration:?}")).end_line();
     }
 
-    page.heading("Budget:");
+    page.push_heading("Budget:");
     for line in guarantees::describe_budget(config) {
         page.push(&format!("  {line}")).end_line();
     }
 
-    page.heading("Expected interruption for clients:");
-    for outcome in fault::outcomes(config, &forecast) {
+    page.push_heading("Expected interruption for clients:");
+    for outcome in fault::predict_fault_outcomes(config, &forecast) {
         page.push(&format!("  {:<46} ", outcome.fault.label()));
         match outcome.is_automatic {
             true => page.push(&outcome.describe()).end_line(),
-            false => page.line(Tone::Bad, &outcome.describe()),
+            false => page.push_line(Tone::Bad, &outcome.describe()),
         }
     }
     if addresses::depends_on_external_routing(config) {

@@ -7,7 +7,7 @@ pub(crate) use options::{
     MoveToOptions, NodeStandbyOptions, ReleaseOptions, ResourceCommand, StopOptions, WaitOptions,
 };
 
-use crate::connection::{Connection, RESPONSE_TIMEOUT, Received, closed_error, print_reply, reply_error};
+use crate::connection::{Connection, RESPONSE_TIMEOUT, ReceiveOutcome, closed_error, print_reply, reply_error};
 use crate::error::{CliError, Exit};
 use crate::output::write_stdout;
 use hearth_control::{BalanceRequest, GroupSelector, NodeView, Reply, Request, ResourceAction, RunState};
@@ -18,7 +18,7 @@ use std::io::BufRead;
 use std::path::Path;
 use std::time::Duration;
 
-pub(crate) fn standby(socket: &Path, options: &MoveOptions) -> Result<Exit, CliError> {
+pub(crate) fn run_standby(socket: &Path, options: &MoveOptions) -> Result<Exit, CliError> {
     let selector = parse_selector(&options.groups)?;
     run_command(
         socket,
@@ -27,7 +27,7 @@ pub(crate) fn standby(socket: &Path, options: &MoveOptions) -> Result<Exit, CliE
     )
 }
 
-pub(crate) fn takeover(socket: &Path, options: &MoveOptions) -> Result<Exit, CliError> {
+pub(crate) fn run_takeover(socket: &Path, options: &MoveOptions) -> Result<Exit, CliError> {
     let selector = invert_for_takeover(parse_selector(&options.groups)?);
     run_command(
         socket,
@@ -36,13 +36,13 @@ pub(crate) fn takeover(socket: &Path, options: &MoveOptions) -> Result<Exit, Cli
     )
 }
 
-pub(crate) fn move_to(socket: &Path, options: MoveToOptions) -> Result<Exit, CliError> {
+pub(crate) fn run_move(socket: &Path, options: MoveToOptions) -> Result<Exit, CliError> {
     let MoveToOptions { resource: name, node: to, from, wait } = options;
     let from = from.filter(|node| !node.is_empty());
     run_command(socket, &Request::Move { name, from, to, wait: !wait.no_wait }, reply_timeout(&wait))
 }
 
-pub(crate) fn failback(socket: &Path, options: &WaitOptions) -> Result<Exit, CliError> {
+pub(crate) fn run_failback(socket: &Path, options: &WaitOptions) -> Result<Exit, CliError> {
     run_command(socket, &Request::Failback { wait: !options.no_wait }, reply_timeout(options))
 }
 
@@ -55,7 +55,7 @@ pub(crate) fn node_online(socket: &Path, node: Option<String>) -> Result<Exit, C
     run_command(socket, &Request::NodeStandby { node, on: false, force: false, wait: true }, RESPONSE_TIMEOUT)
 }
 
-pub(crate) fn resource(socket: &Path, command: ResourceCommand) -> Result<Exit, CliError> {
+pub(crate) fn run_resource_command(socket: &Path, command: ResourceCommand) -> Result<Exit, CliError> {
     let (action, options) = match command {
         ResourceCommand::Stop(options) => (ResourceAction::Stop, options),
         ResourceCommand::Start(options) => (ResourceAction::Start, options),
@@ -68,7 +68,7 @@ pub(crate) fn resource(socket: &Path, command: ResourceCommand) -> Result<Exit, 
     )
 }
 
-pub(crate) fn clear(socket: &Path, resource: Option<String>) -> Result<Exit, CliError> {
+pub(crate) fn clear_failures(socket: &Path, resource: Option<String>) -> Result<Exit, CliError> {
     // Also restore the real servers that are excluded because they failed too often.
     if resource.as_ref().is_none_or(|name| ["ldirectord", "balance"].iter().any(|agent| name.starts_with(agent))) {
         drop(query_all(run_dir(socket), &BalanceRequest::Clear));
@@ -76,14 +76,14 @@ pub(crate) fn clear(socket: &Path, resource: Option<String>) -> Result<Exit, Cli
     run_command(socket, &Request::Clear { resource }, RESPONSE_TIMEOUT)
 }
 
-pub(crate) fn release(socket: &Path, name: String) -> Result<Exit, CliError> {
+pub(crate) fn run_release(socket: &Path, name: String) -> Result<Exit, CliError> {
     run_command(socket, &Request::Release { name }, RESPONSE_TIMEOUT)
 }
 
-pub(crate) fn reload(socket: &Path, force: bool) -> Result<Exit, CliError> {
+pub(crate) fn reload_config(socket: &Path, force: bool) -> Result<Exit, CliError> {
     let send_reload = || send_command(socket, &Request::Reload { force }, RELOAD_TIMEOUT);
     match crate::apply::with_history_entry(socket, "hearth reload", send_reload)? {
-        // Unless quorum is missing, a refused reload means that the configuration is at fault.
+        // If the reload was refused for any reason other than missing quorum, the configuration has errors.
         reply @ Reply::Refused { quorum: false, .. } => {
             Err(CliError { exit: Exit::Configuration, ..reply_error(&reply) })
         }
@@ -91,7 +91,11 @@ pub(crate) fn reload(socket: &Path, force: bool) -> Result<Exit, CliError> {
     }
 }
 
-pub(crate) fn maintenance(socket: &Path, options: &MaintenanceOptions, style: &OutputStyle) -> Result<Exit, CliError> {
+pub(crate) fn set_maintenance(
+    socket: &Path,
+    options: &MaintenanceOptions,
+    style: &OutputStyle,
+) -> Result<Exit, CliError> {
     let now = jiff::Zoned::now().with_time_zone(style.zone.clone());
     let request = Request::Maintenance {
         on: options.switch.eq_ignore_ascii_case("on"),
@@ -102,12 +106,12 @@ pub(crate) fn maintenance(socket: &Path, options: &MaintenanceOptions, style: &O
     run_command(socket, &request, Duration::from_secs(options.timeout))
 }
 
-pub(crate) fn stop(socket: &Path, options: &StopOptions) -> Result<Exit, CliError> {
+pub(crate) fn stop_daemon(socket: &Path, options: &StopOptions) -> Result<Exit, CliError> {
     let request = if options.all { Request::StopAll } else { Request::Stop };
     run_command(socket, &request, Duration::from_secs(options.timeout))
 }
 
-pub(crate) fn fence(socket: &Path, options: &FenceOptions) -> Result<Exit, CliError> {
+pub(crate) fn fence_node(socket: &Path, options: &FenceOptions) -> Result<Exit, CliError> {
     let request = match &options.words[..] {
         [argument, node] if argument == "test" => Request::FenceTest { node: node.clone() },
         [node] if node != "test" => Request::Fence { node: node.clone() },
@@ -143,7 +147,7 @@ pub(crate) fn confirm_off(socket: &Path, options: &ConfirmOffOptions) -> Result<
     let node = sanitize(&options.node);
     if !options.yes {
         // Do not prompt for a node that is unknown or online.
-        if let Ok(status) = crate::status::fetch(socket, RESPONSE_TIMEOUT) {
+        if let Ok(status) = crate::status::fetch_status(socket, RESPONSE_TIMEOUT) {
             require_offline_node(&status.nodes, &node)?;
         }
 
@@ -214,7 +218,7 @@ fn run_command(socket: &Path, request: &Request, timeout: Duration) -> Result<Ex
             | Request::Failback { wait: true }
             | Request::NodeStandby { wait: true, .. }
     );
-    if waited_for_move && let Ok(status) = crate::status::fetch(socket, RESPONSE_TIMEOUT) {
+    if waited_for_move && let Ok(status) = crate::status::fetch_status(socket, RESPONSE_TIMEOUT) {
         // A group whose members are all running still counts as starting until its provider or load balancer sends it
         // clients.
         let starting = status.groups.iter().filter(|group| group.state == RunState::Starting);
@@ -233,21 +237,21 @@ fn run_command(socket: &Path, request: &Request, timeout: Duration) -> Result<Ex
 pub(crate) fn send_command(socket: &Path, request: &Request, timeout: Duration) -> Result<Reply, CliError> {
     let mut connection = Connection::open(socket, request)?;
     let mut received = connection.receive(Some(timeout.min(PROGRESS_NOTICE_DELAY)))?;
-    if matches!(received, Received::TimedOut) && timeout > PROGRESS_NOTICE_DELAY {
+    if matches!(received, ReceiveOutcome::TimedOut) && timeout > PROGRESS_NOTICE_DELAY {
         if let Request::NodeRemove { node } = request {
-            // The summary would advise starting the node again.
+            // Do not print the status summary here, because it would advise starting the removed node again.
             CliError::new(Exit::Success, format!("still waiting for {node} to shut down and leave the cluster"))
                 .print("hearth");
-        } else if let Ok(status) = crate::status::fetch(socket, RESPONSE_TIMEOUT) {
+        } else if let Ok(status) = crate::status::fetch_status(socket, RESPONSE_TIMEOUT) {
             CliError::new(Exit::Success, format!("still waiting: {}", status.summary)).print("hearth");
         }
         received = connection.receive(Some(timeout - PROGRESS_NOTICE_DELAY))?;
     }
 
     match received {
-        Received::Reply(reply) => Ok(reply),
-        Received::Closed => Err(closed_error(socket)),
-        Received::TimedOut => {
+        ReceiveOutcome::Reply(reply) => Ok(reply),
+        ReceiveOutcome::Closed => Err(closed_error(socket)),
+        ReceiveOutcome::TimedOut => {
             let text = format!(
                 "not finished within {} s; the command remains in effect and may still complete",
                 timeout.as_secs()

@@ -1,16 +1,16 @@
 //! `cibadmin --query`: prints the configuration and state as a Pacemaker CIB, for programs that read one.
 
 use super::status_xml::{clone_of, is_lone_primitive, is_promotable};
-use super::xml::{Element, Xml, bool_text};
-use super::xpath::{SUPPORTED, XPath};
+use super::xml::{XmlBuilder, XmlElement, bool_text};
+use super::xpath::{SUPPORTED_SYNTAX, XPath};
 use crate::agents::options::{OptionSpec, ParsedOptions, ValueMode};
-use crate::agents::{NO_SUCH_OBJECT, ToolError, ToolResult, fetch_status, node_id, usage_error};
+use crate::agents::{EXIT_NO_SUCH_OBJECT, ToolError, ToolResult, fetch_status, node_id, usage_error};
 use hearth_control::{AttributeScope, GroupView, ResourceView, Status};
 use hearth_types::Instance;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-pub(super) const HELP: &str = "\
+pub(super) const CIBADMIN_HELP: &str = "\
 usage: cibadmin --query [--local] [--scope SECTION | --xpath PATH]
 
   -Q, --query           print nodes, attributes, resources and preferences as XML
@@ -21,7 +21,7 @@ Parameters, operations and the constraints of resources.crm are left out: `heart
 Hearth emulates this Pacemaker tool. Any other option prints the Hearth command to use instead.
 ";
 
-const OPTIONS: &[OptionSpec] = &[
+const CIBADMIN_OPTIONS: &[OptionSpec] = &[
     ("Q", &["query"], ValueMode::None),
     ("l", &["local"], ValueMode::None),
     ("o", &["scope"], ValueMode::Required),
@@ -31,40 +31,42 @@ const OPTIONS: &[OptionSpec] = &[
 ];
 
 /// The property set that exists in every cluster.
-const DEFAULT_SET: &str = "cib-bootstrap-options";
+const DEFAULT_PROPERTY_SET: &str = "cib-bootstrap-options";
 
 /// Answers a query. Returns `None` for any other command line.
 pub(crate) fn run(socket: &Path, arguments: &[String]) -> Option<ToolResult> {
-    let options = ParsedOptions::parse(arguments, OPTIONS).ok().filter(|options| options.has("query"))?;
-    Some(query(socket, &options))
+    let options =
+        ParsedOptions::parse(arguments, CIBADMIN_OPTIONS).ok().filter(|options| options.has_option("query"))?;
+    Some(query_cib(socket, &options))
 }
 
-fn query(socket: &Path, options: &ParsedOptions) -> ToolResult {
+fn query_cib(socket: &Path, options: &ParsedOptions) -> ToolResult {
     let section = options.value("scope").map(|section| format!("//{section}"));
     let Some(path) = options.value("xpath").or(section.as_deref()) else {
-        return Ok(build_cib(&fetch_status(socket)?).document());
+        return Ok(build_cib(&fetch_status(socket)?).to_document());
     };
 
-    let unsupported = || usage_error(format!("Hearth cannot evaluate the XPath {path}; it supports {SUPPORTED}"));
+    let unsupported =
+        || usage_error(format!("Hearth cannot evaluate the XPath {path}; it supports {SUPPORTED_SYNTAX}"));
     let xpath = XPath::parse(path).ok_or_else(unsupported)?;
     match &xpath.select(&build_cib(&fetch_status(socket)?))[..] {
-        [] => Err(ToolError::new(format!("no element matches {path}"), NO_SUCH_OBJECT)),
-        [element] => Ok(element.text(0)),
+        [] => Err(ToolError::new(format!("no element matches {path}"), EXIT_NO_SUCH_OBJECT)),
+        [element] => Ok(element.to_text(0)),
         elements => Ok(format!(
             "<xpath-query>\n{}</xpath-query>\n",
-            elements.iter().map(|element| element.text(1)).collect::<String>()
+            elements.iter().map(|element| element.to_text(1)).collect::<String>()
         )),
     }
 }
 
 /// A CIB document under construction. Its ids are unique XML names, as the schema requires.
-struct Cib<'a> {
+struct CibBuilder<'a> {
     status: &'a Status,
-    xml: Xml,
+    xml: XmlBuilder,
     ids: BTreeSet<String>,
 }
 
-fn build_cib(status: &Status) -> Element {
+fn build_cib(status: &Status) -> XmlElement {
     let dc = status.dc.as_ref().map(|dc| node_id(status, dc).to_string()).unwrap_or_default();
     let root = [
         ("validate-with", "pacemaker-3.7"),
@@ -75,7 +77,7 @@ fn build_cib(status: &Status) -> Element {
         ("dc-uuid", &dc),
     ];
 
-    let mut cib = Cib { status, xml: Xml::new("cib", &root), ids: BTreeSet::new() };
+    let mut cib = CibBuilder { status, xml: XmlBuilder::new("cib", &root), ids: BTreeSet::new() };
     cib.xml.open("configuration", &[]);
     cib.add_properties();
     cib.add_nodes();
@@ -83,11 +85,12 @@ fn build_cib(status: &Status) -> Element {
     cib.add_preferences(&groups);
     cib.xml.close();
     cib.add_node_states();
-    cib.xml.finish()
+    cib.xml.into_root()
 }
 
-impl<'a> Cib<'a> {
-    /// Returns an unused id that resembles `name`. Names from haresources contain slashes and colons, or begin with a digit.
+impl<'a> CibBuilder<'a> {
+    /// Returns an unused XML id that resembles `name`. Invalid characters are replaced, because names from haresources
+    /// may contain slashes and colons, or begin with a digit.
     fn unique_id(&mut self, name: &str) -> String {
         let mut id = name.replace(|ch: char| !ch.is_ascii_alphanumeric() && !"-_.".contains(ch), "_");
         if !id.starts_with(|ch: char| ch.is_ascii_alphabetic() || ch == '_') {
@@ -119,7 +122,7 @@ impl<'a> Cib<'a> {
         self.xml.open(tag, &[("id", &id)]);
         for (name, value) in pairs {
             let id = self.unique_id(&format!("{id}-{name}"));
-            self.xml.empty("nvpair", &[("id", &id), ("name", name), ("value", value)]);
+            self.xml.add_empty("nvpair", &[("id", &id), ("name", name), ("value", value)]);
         }
         self.xml.close();
     }
@@ -130,7 +133,7 @@ impl<'a> Cib<'a> {
             ("cluster-name", self.status.cluster.as_str()),
             ("stonith-enabled", bool_text(self.status.fencing.is_some())),
         ];
-        let mut sets = BTreeMap::from([(DEFAULT_SET, built_in)]);
+        let mut sets = BTreeMap::from([(DEFAULT_PROPERTY_SET, built_in)]);
         for attribute in &self.status.attributes {
             if let AttributeScope::Set { set } = &attribute.of {
                 sets.entry(set).or_default().push((&attribute.name, &attribute.value));
@@ -171,7 +174,8 @@ impl<'a> Cib<'a> {
                 Some(_) => {}
                 None if is_lone_primitive(group) => groups.push((group, self.add_primitive(&group.id, members[0]))),
                 None => {
-                    // A group of haresources has the name of its first resource.
+                    // A group from haresources has the same name as its first resource, so it needs a prefix to get a
+                    // distinct id.
                     let is_taken = group.resources.contains(&group.id);
                     let id = self.unique_id(&if is_taken { format!("group-{}", group.id) } else { group.id.clone() });
                     self.xml.open("group", &[("id", &id)]);
@@ -217,7 +221,7 @@ impl<'a> Cib<'a> {
             _ => attributes.extend([("class", class), ("type", kind)]),
         }
         attributes.extend((id != name).then_some(("description", name)));
-        self.xml.empty("primitive", &attributes);
+        self.xml.add_empty("primitive", &attributes);
         id
     }
 
@@ -228,7 +232,8 @@ impl<'a> Cib<'a> {
             for (index, node) in group.preferred.iter().enumerate() {
                 let score = (group.preferred.len() - index).to_string();
                 let id = self.unique_id(&format!("prefer-{resource}-{node}"));
-                self.xml.empty("rsc_location", &[("id", &id), ("rsc", resource), ("node", node), ("score", &score)]);
+                self.xml
+                    .add_empty("rsc_location", &[("id", &id), ("rsc", resource), ("node", node), ("score", &score)]);
             }
         }
         self.xml.close();

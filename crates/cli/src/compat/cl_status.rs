@@ -2,7 +2,7 @@
 
 use super::heartbeat_status::{HeartbeatNode, resource_status};
 use crate::error::{CliError, Exit};
-use crate::status::fetch;
+use crate::status::fetch_status;
 use hearth_control::Status;
 use hearth_display::sanitize;
 use std::fmt::Write as _;
@@ -10,19 +10,19 @@ use std::path::Path;
 use std::time::Duration;
 
 /// The exit code for success, or for a positive answer.
-const OK: u8 = 0;
+const EXIT_OK: u8 = 0;
 /// The exit code for a negative answer, or if no daemon is running.
-const NEGATIVE: u8 = 1;
+const EXIT_NEGATIVE: u8 = 1;
 /// The exit code for an invalid sub-command, argument or node.
-const BAD_PARAMETER: u8 = 11;
+const EXIT_BAD_PARAMETER: u8 = 11;
 /// The exit code if the daemon does not respond in time.
-const TIMED_OUT: u8 = 12;
+const EXIT_TIMED_OUT: u8 = 12;
 /// The exit code for an unknown link.
-const UNKNOWN_LINK: u8 = 13;
+const EXIT_UNKNOWN_LINK: u8 = 13;
 /// The time after which Heartbeat's own `cl_status` gives up.
-const TIMEOUT: Duration = Duration::from_secs(5);
+const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
 
-pub(super) const HELP: &str = "\
+pub(super) const CL_STATUS_HELP: &str = "\
 usage: cl_status SUB-COMMAND [OPTIONS] [ARGUMENTS]
 
   hbstatus [-v]                 is the cluster running on this machine?
@@ -43,11 +43,11 @@ Hearth emulates this Heartbeat tool; see also: hearth status
 
 /// The options of all sub-commands. As with getopt(3), they may appear anywhere on the command line.
 #[derive(Debug, Default)]
-struct Options {
-    sentences: bool,
+struct ClStatusOptions {
+    human_readable: bool,
     verbose: bool,
-    ping: bool,
-    normal: bool,
+    ping_only: bool,
+    normal_only: bool,
     parameter: Option<String>,
     operands: Vec<String>,
 }
@@ -57,7 +57,7 @@ type CommandResult = Result<(String, u8), (String, u8)>;
 
 /// Runs `cl_status`, and returns the exit code.
 pub(crate) fn run(socket: &Path, arguments: &[String]) -> u8 {
-    let (out, err, code) = match execute(socket, arguments) {
+    let (out, err, code) = match run_subcommand(socket, arguments) {
         Ok((out, code)) => (out, String::new(), code),
         Err((err, code)) => (String::new(), err, code),
     };
@@ -69,15 +69,15 @@ pub(crate) fn run(socket: &Path, arguments: &[String]) -> u8 {
         Ok(_) => code,
         Err(error) => {
             error.print("cl_status");
-            NEGATIVE
+            EXIT_NEGATIVE
         }
     }
 }
 
-fn execute(socket: &Path, arguments: &[String]) -> CommandResult {
-    let Some((command, args)) = arguments.split_first() else { return Ok((HELP.to_owned(), OK)) };
+fn run_subcommand(socket: &Path, arguments: &[String]) -> CommandResult {
+    let Some((command, args)) = arguments.split_first() else { return Ok((CL_STATUS_HELP.to_owned(), EXIT_OK)) };
     if matches!(command.as_str(), "-h" | "--help") {
-        return Ok((HELP.to_owned(), OK));
+        return Ok((CL_STATUS_HELP.to_owned(), EXIT_OK));
     }
 
     let commands = ["hbstatus", "listnodes", "nodestatus", "nodetype", "nodeweight", "nodesite", "listhblinks"];
@@ -85,30 +85,30 @@ fn execute(socket: &Path, arguments: &[String]) -> CommandResult {
     if !commands.contains(&command.as_str()) && !more_commands.contains(&command.as_str()) {
         return Err((
             format!("{} is not a valid cl_status sub-command; `cl_status -h` lists them\n", sanitize(command)),
-            BAD_PARAMETER,
+            EXIT_BAD_PARAMETER,
         ));
     }
 
     let options = parse_options(args)?;
-    let status = fetch(socket, TIMEOUT);
+    let status = fetch_status(socket, STATUS_TIMEOUT);
     if command == "hbstatus" {
         return hbstatus(&options, status);
     }
 
     let status = status.map_err(|error| signon_error(&error))?;
     match command.as_str() {
-        "listnodes" => Ok((list_nodes(&options, &status), OK)),
+        "listnodes" => Ok((list_nodes(&options, &status), EXIT_OK)),
         "rscstatus" => {
             let held = resource_status(&status);
-            Ok((format_output(&options, held, || format!("This node is holding {held} resources.")), OK))
+            Ok((format_output(&options, held, || format!("This node is holding {held} resources.")), EXIT_OK))
         }
         "hbparameter" => query_parameter(&options, &status),
         command => query_node(command, &options, &status),
     }
 }
 
-fn parse_options(arguments: &[String]) -> Result<Options, (String, u8)> {
-    let mut options = Options::default();
+fn parse_options(arguments: &[String]) -> Result<ClStatusOptions, (String, u8)> {
+    let mut options = ClStatusOptions::default();
     let mut args = arguments.iter();
     while let Some(argument) = args.next() {
         let Some(flags) = argument.strip_prefix('-').filter(|flags| !flags.is_empty()) else {
@@ -117,13 +117,13 @@ fn parse_options(arguments: &[String]) -> Result<Options, (String, u8)> {
         };
         for (index, flag) in flags.char_indices() {
             match flag {
-                'm' => options.sentences = true,
+                'm' => options.human_readable = true,
                 'v' => options.verbose = true,
-                'n' => options.normal = true,
+                'n' => options.normal_only = true,
                 'p' if flags[index + 1..].is_empty() => {
                     // `listnodes` takes a bare -p, and `hbparameter` takes -p NAME. Both are recorded, and each
                     // sub-command uses its own.
-                    options.ping = true;
+                    options.ping_only = true;
                     options.parameter = args.clone().next().cloned();
                 }
                 'p' => {
@@ -133,7 +133,7 @@ fn parse_options(arguments: &[String]) -> Result<Options, (String, u8)> {
                 other => {
                     return Err((
                         format!("cl_status: unknown option -{}\n", sanitize(&other.to_string())),
-                        BAD_PARAMETER,
+                        EXIT_BAD_PARAMETER,
                     ));
                 }
             }
@@ -142,45 +142,54 @@ fn parse_options(arguments: &[String]) -> Result<Options, (String, u8)> {
     Ok(options)
 }
 
-fn format_output(options: &Options, bare: &str, sentence: impl FnOnce() -> String) -> String {
-    if options.sentences { format!("{}\n", sanitize(&sentence())) } else { format!("{}\n", sanitize(bare)) }
+fn format_output(options: &ClStatusOptions, bare: &str, sentence: impl FnOnce() -> String) -> String {
+    if options.human_readable { format!("{}\n", sanitize(&sentence())) } else { format!("{}\n", sanitize(bare)) }
 }
 
-fn hbstatus(options: &Options, status: Result<Status, CliError>) -> CommandResult {
+fn hbstatus(options: &ClStatusOptions, status: Result<Status, CliError>) -> CommandResult {
     let status = match status {
         Ok(status) => status,
         Err(error) => {
             let detail = if options.verbose { format!("({})\n", sanitize(&error.text)) } else { String::new() };
             // A daemon that refuses this user or does not respond in time must not be reported as stopped.
             let (message, code) = match error.exit {
-                _ if error.is_timeout => return Err((format!("cl_status: {}\n", sanitize(&error.text)), TIMED_OUT)),
-                Exit::NoDaemon => ("Heartbeat is stopped on this machine.", NEGATIVE),
-                _ => ("Heartbeat is apparently running on this machine, but refuses my connection", OK),
+                _ if error.is_timeout => {
+                    return Err((format!("cl_status: {}\n", sanitize(&error.text)), EXIT_TIMED_OUT));
+                }
+                Exit::NoDaemon => ("Heartbeat is stopped on this machine.", EXIT_NEGATIVE),
+                _ => ("Heartbeat is apparently running on this machine, but refuses my connection", EXIT_OK),
             };
             return Ok((format!("{message}\n{detail}"), code));
         }
     };
 
     if !options.verbose {
-        return Ok(("Heartbeat is running on this machine.\n".to_owned(), OK));
+        return Ok(("Heartbeat is running on this machine.\n".to_owned(), EXIT_OK));
     }
 
-    let mut text = if options.sentences {
+    let mut text = if options.human_readable {
         format!("Heartbeat version {} (Hearth)\nResources controlled by \"haresources\"\n", sanitize(&status.version))
     } else {
         format!("version:\t{} (Hearth)\nmanaged by:\t\"haresources\"\n", sanitize(&status.version))
     };
-    text.push_str(&list_nodes(&Options { verbose: true, sentences: options.sentences, ..Options::default() }, &status));
-    Ok((text, OK))
+    text.push_str(&list_nodes(
+        &ClStatusOptions { verbose: true, human_readable: options.human_readable, ..ClStatusOptions::default() },
+        &status,
+    ));
+    Ok((text, EXIT_OK))
 }
 
-fn list_nodes(options: &Options, status: &Status) -> String {
+fn list_nodes(options: &ClStatusOptions, status: &Status) -> String {
     let mut text = String::new();
-    if options.sentences {
+    if options.human_readable {
         text.push_str("The nodes are as follow:\n");
     }
 
-    let (ping, normal) = if options.ping && options.normal { (false, false) } else { (options.ping, options.normal) };
+    let (ping, normal) = if options.ping_only && options.normal_only {
+        (false, false)
+    } else {
+        (options.ping_only, options.normal_only)
+    };
     for node in HeartbeatNode::all(status) {
         let is_ping = node.node_type() == "ping";
         if (ping && !is_ping) || (normal && is_ping) {
@@ -190,7 +199,11 @@ fn list_nodes(options: &Options, status: &Status) -> String {
             let _ = writeln!(text, "\n{}\t{}\t(nodetype: {})", sanitize(node.name()), node.state(), node.node_type());
             text.push_str(&list_links(
                 node,
-                &Options { verbose: true, sentences: options.sentences, ..Options::default() },
+                &ClStatusOptions {
+                    verbose: true,
+                    human_readable: options.human_readable,
+                    ..ClStatusOptions::default()
+                },
             ));
         } else {
             let _ = writeln!(text, "{}", sanitize(node.name()));
@@ -199,9 +212,9 @@ fn list_nodes(options: &Options, status: &Status) -> String {
     text
 }
 
-fn list_links(node: HeartbeatNode<'_>, options: &Options) -> String {
+fn list_links(node: HeartbeatNode<'_>, options: &ClStatusOptions) -> String {
     let mut text = String::new();
-    if options.sentences {
+    if options.human_readable {
         text.push_str("\tthis node has the following heartbeat links:\n");
     }
     for (name, state) in node.links() {
@@ -215,49 +228,56 @@ fn list_links(node: HeartbeatNode<'_>, options: &Options) -> String {
 }
 
 /// Runs a sub-command that queries one node.
-fn query_node(command: &str, options: &Options, status: &Status) -> CommandResult {
+fn query_node(command: &str, options: &ClStatusOptions, status: &Status) -> CommandResult {
     let needed = if matches!(command, "hblinkstatus" | "clientstatus") { 2 } else { 1 };
     if options.operands.len() < needed {
-        return Err((format!("Not enough parameters: `cl_status -h` shows what {command} takes\n"), BAD_PARAMETER));
+        return Err((
+            format!("Not enough parameters: `cl_status -h` shows what {command} takes\n"),
+            EXIT_BAD_PARAMETER,
+        ));
     }
 
     let name = options.operands[0].as_str();
     let Some(node) = HeartbeatNode::find(status, name) else {
-        let code = if matches!(command, "listhblinks" | "hblinkstatus") { UNKNOWN_LINK } else { BAD_PARAMETER };
+        let code =
+            if matches!(command, "listhblinks" | "hblinkstatus") { EXIT_UNKNOWN_LINK } else { EXIT_BAD_PARAMETER };
         return Err((format!("Error. May be due to incorrect node name: unknown node {}\n", sanitize(name)), code));
     };
 
     Ok(match command {
         "nodestatus" => {
             let state = node.state();
-            let code = if matches!(state, "active" | "up" | "ping") { OK } else { NEGATIVE };
+            let code = if matches!(state, "active" | "up" | "ping") { EXIT_OK } else { EXIT_NEGATIVE };
             (format_output(options, state, || format!("The cluster node {name} is {state}")), code)
         }
-        "nodetype" => {
-            (format_output(options, node.node_type(), || format!("The node {name}'s type: {}", node.node_type())), OK)
+        "nodetype" => (
+            format_output(options, node.node_type(), || format!("The node {name}'s type: {}", node.node_type())),
+            EXIT_OK,
+        ),
+        "nodeweight" => {
+            (format_output(options, "100", || format!("The weight of the cluster node {name} is 100")), EXIT_OK)
         }
-        "nodeweight" => (format_output(options, "100", || format!("The weight of the cluster node {name} is 100")), OK),
-        "nodesite" => (format_output(options, "", || format!("The site of the cluster node {name} is ")), OK),
-        "listhblinks" => (list_links(node, options), OK),
-        "clientstatus" => ("offline\n".to_owned(), NEGATIVE),
+        "nodesite" => (format_output(options, "", || format!("The site of the cluster node {name} is ")), EXIT_OK),
+        "listhblinks" => (list_links(node, options), EXIT_OK),
+        "clientstatus" => ("offline\n".to_owned(), EXIT_NEGATIVE),
         _ => {
             let link = options.operands[1].as_str();
             let Some((_, state)) = node.links().into_iter().find(|(link_name, _)| *link_name == link) else {
                 return Err((
                     format!("Cannot get heartbeat link status: {} has no link {}\n", sanitize(name), sanitize(link)),
-                    UNKNOWN_LINK,
+                    EXIT_UNKNOWN_LINK,
                 ));
             };
             let sentence = || format!("The node {name}'s heartbeat link {link} is {state}");
-            (format_output(options, state, sentence), if state == "up" { OK } else { NEGATIVE })
+            (format_output(options, state, sentence), if state == "up" { EXIT_OK } else { EXIT_NEGATIVE })
         }
     })
 }
 
 /// Runs `hbparameter`, which prints the value of a directive in ha.cf. As in Heartbeat, the last line wins.
-fn query_parameter(options: &Options, status: &Status) -> CommandResult {
+fn query_parameter(options: &ClStatusOptions, status: &Status) -> CommandResult {
     let Some(name) = options.parameter.as_deref().or(options.operands.first().map(String::as_str)) else {
-        return Err(("parameter name required\n".to_owned(), BAD_PARAMETER));
+        return Err(("parameter name required\n".to_owned(), EXIT_BAD_PARAMETER));
     };
 
     let directory = std::env::var("HA_DIR").unwrap_or_else(|_| "/etc/ha.d".to_owned());
@@ -266,7 +286,10 @@ fn query_parameter(options: &Options, status: &Status) -> CommandResult {
         _ => {
             let file = Path::new(&directory).join("ha.cf");
             let text = std::fs::read(&file).map_err(|error| {
-                (format!("Cannot get parameter {}'s value: {}: {error}\n", sanitize(name), file.display()), NEGATIVE)
+                (
+                    format!("Cannot get parameter {}'s value: {}: {error}\n", sanitize(name), file.display()),
+                    EXIT_NEGATIVE,
+                )
             })?;
             find_directive(&String::from_utf8_lossy(&text), name)
         }
@@ -275,10 +298,10 @@ fn query_parameter(options: &Options, status: &Status) -> CommandResult {
     let Some(value) = value else {
         return Err((
             format!("Cannot get parameter {}'s value: {directory}/ha.cf does not set it\n", sanitize(name)),
-            NEGATIVE,
+            EXIT_NEGATIVE,
         ));
     };
-    Ok((format_output(options, &value, || format!("Heartbeat parameter {name}'s value: {value}")), OK))
+    Ok((format_output(options, &value, || format!("Heartbeat parameter {name}'s value: {value}")), EXIT_OK))
 }
 
 fn find_directive(text: &str, name: &str) -> Option<String> {
@@ -295,7 +318,7 @@ fn find_directive(text: &str, name: &str) -> Option<String> {
 }
 
 fn signon_error(error: &CliError) -> (String, u8) {
-    let code = if error.is_timeout { TIMED_OUT } else { NEGATIVE };
+    let code = if error.is_timeout { EXIT_TIMED_OUT } else { EXIT_NEGATIVE };
     let reason = sanitize(&error.text);
     (format!("cl_status: ERROR: Cannot signon with heartbeat\ncl_status: ERROR: REASON: {reason}\n"), code)
 }

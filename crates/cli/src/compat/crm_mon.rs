@@ -9,13 +9,13 @@ use hearth_display::OutputStyle;
 use std::path::{Path, PathBuf};
 
 /// Pacemaker's exit code for an invalid command line.
-const USAGE: u8 = 64;
+const EXIT_USAGE: u8 = 64;
 /// Pacemaker's exit code if the cluster is not running on this node.
-const DISCONNECTED: u8 = 102;
+const EXIT_DISCONNECTED: u8 = 102;
 /// Pacemaker's exit code for any other failure.
-const FAILED: u8 = 1;
+const EXIT_FAILED: u8 = 1;
 
-pub(super) const HELP: &str = "\
+pub(super) const CRM_MON_HELP: &str = "\
 usage: crm_mon [-1|-X|--as-html=FILE] [display options]
 
   -1, --one-shot       print the status once, instead of at each change
@@ -87,7 +87,7 @@ pub(crate) fn run(socket: &Path, arguments: &[String]) -> u8 {
         match argument.as_str() {
             "--one-shot" => once = true,
             "-h" | "-?" | "--help" | "--help-all" => {
-                return exit_code("crm_mon", write_stdout(HELP).map(|_| Exit::Success));
+                return exit_code("crm_mon", write_stdout(CRM_MON_HELP).map(|_| Exit::Success));
             }
             "--version" | "-$" => {
                 let text = format!("hearth {}\n", env!("CARGO_PKG_VERSION"));
@@ -116,29 +116,31 @@ pub(crate) fn run(socket: &Path, arguments: &[String]) -> u8 {
                     let text = format!("{other} is not supported");
                     let help = "use `crm_mon -1` for text, or `hearth status --json` for machine-readable output";
                     CliError::new(Exit::Usage, text).help(help).print("crm_mon");
-                    return USAGE;
+                    return EXIT_USAGE;
                 }
             },
         }
     }
 
-    exit_code("crm_mon", show(socket, once, by_node, &output_format))
+    exit_code("crm_mon", show_status(socket, once, by_node, &output_format))
 }
 
-fn show(socket: &Path, once: bool, by_node: bool, output_format: &OutputFormat) -> Result<Exit, CliError> {
+fn show_status(socket: &Path, once: bool, by_node: bool, output_format: &OutputFormat) -> Result<Exit, CliError> {
     match output_format {
         OutputFormat::Text => {
             let options = StatusOptions { watch: !once, omits_commit: true, ..StatusOptions::default() };
             return status::run(socket, &options, &OutputStyle::for_stdout());
         }
         OutputFormat::Xml(request) => write_stdout(&status_xml::render_status(
-            &status::fetch(socket, RESPONSE_TIMEOUT)?,
+            &status::fetch_status(socket, RESPONSE_TIMEOUT)?,
             by_node,
             request.as_deref(),
         ))?,
-        OutputFormat::Html(None) => write_stdout(&hearth_web::static_page(status::fetch(socket, RESPONSE_TIMEOUT)?))?,
+        OutputFormat::Html(None) => {
+            write_stdout(&hearth_web::static_page(status::fetch_status(socket, RESPONSE_TIMEOUT)?))?
+        }
         OutputFormat::Html(Some(file)) => {
-            let page = hearth_web::static_page(status::fetch(socket, RESPONSE_TIMEOUT)?);
+            let page = hearth_web::static_page(status::fetch_status(socket, RESPONSE_TIMEOUT)?);
             std::fs::write(file, page)
                 .map_err(|error| CliError::new(Exit::Error, format!("cannot write {}: {error}", file.display())))?;
             true
@@ -199,7 +201,7 @@ fn exit_code(program: &str, result: Result<Exit, CliError>) -> u8 {
         Ok(_) => 0,
         Err(error) => {
             error.print(program);
-            if error.exit == Exit::NoDaemon { DISCONNECTED } else { FAILED }
+            if error.exit == Exit::NoDaemon { EXIT_DISCONNECTED } else { EXIT_FAILED }
         }
     }
 }

@@ -32,15 +32,15 @@ Hearth emulates this Heartbeat tool; see also: hearth takeover --help
 ";
 
 /// Runs `hb_standby [all|foreign|local|failback]`, and returns the exit code.
-pub(crate) fn standby(socket: &Path, arguments: &[String]) -> u8 {
-    run("hb_standby", STANDBY_HELP, socket, arguments, |scope, which| {
+pub(crate) fn run_hb_standby(socket: &Path, arguments: &[String]) -> u8 {
+    send_handover_request("hb_standby", STANDBY_HELP, socket, arguments, |scope, which| {
         (format!("Going standby [{scope}].\n"), Request::Standby { which, wait: false })
     })
 }
 
 /// Runs `hb_takeover [all|foreign|local|failback]`, and returns the exit code. The scope is relative to this node.
-pub(crate) fn takeover(socket: &Path, arguments: &[String]) -> u8 {
-    run("hb_takeover", TAKEOVER_HELP, socket, arguments, |scope, which| {
+pub(crate) fn run_hb_takeover(socket: &Path, arguments: &[String]) -> u8 {
+    send_handover_request("hb_takeover", TAKEOVER_HELP, socket, arguments, |scope, which| {
         // `failback` takes over the groups that prefer this node. Heartbeat's tool took all groups, by an oversight
         // (docs/cli.md).
         let which = if scope == "failback" { GroupSelector::Local } else { which };
@@ -48,7 +48,7 @@ pub(crate) fn takeover(socket: &Path, arguments: &[String]) -> u8 {
     })
 }
 
-fn run(
+fn send_handover_request(
     program: &str,
     help: &str,
     socket: &Path,

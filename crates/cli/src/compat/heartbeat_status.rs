@@ -62,8 +62,8 @@ impl<'a> HeartbeatNode<'a> {
 
         for link in &view.links {
             let state = if link.state == LinkState::Up { "up" } else { "dead" };
-            match links.iter_mut().find(|(name, _)| *name == interface(link)) {
-                None => links.push((interface(link), state)),
+            match links.iter_mut().find(|(name, _)| *name == interface_name(link)) {
+                None => links.push((interface_name(link), state)),
                 Some((_, existing)) if state == "up" => *existing = state,
                 Some(_) => {}
             }
@@ -72,7 +72,7 @@ impl<'a> HeartbeatNode<'a> {
     }
 }
 
-fn interface(link: &LinkView) -> &str {
+fn interface_name(link: &LinkView) -> &str {
     link.name.split_whitespace().next().unwrap_or(&link.name)
 }
 
@@ -92,8 +92,8 @@ pub(crate) fn resource_status(status: &Status) -> &'static str {
 
     match (holds_local, holds_foreign) {
         (true, true) => "all",
-        // As in Heartbeat, a node that continues alone or has taken over everything holds `all`, even if it had nothing
-        // to add.
+        // As in Heartbeat, report `all` for a node that is running every group, if it is alone or has taken the groups
+        // over. This applies even if all groups are local or all are foreign.
         (true, false) if holds_everything && is_alone => "all",
         (false, true) if holds_everything => "all",
         (true, false) => "local",

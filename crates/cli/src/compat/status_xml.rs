@@ -1,12 +1,12 @@
 //! `crm_mon -X`: the status in Pacemaker's XML, which its exporters and checks read.
 
-use super::xml::{Xml, bool_text, format_time};
+use super::xml::{XmlBuilder, bool_text, format_time};
 use crate::agents::node_id;
 use hearth_control::{AttributeScope, AttributeView, GroupView, NodeState, NodeView, ResourceView, RunState, Status};
 use hearth_types::Instance;
 
 /// Pacemaker's INFINITY, used as an unlimited `migration-threshold`.
-const NO_LIMIT: &str = "1000000";
+const UNLIMITED_THRESHOLD: &str = "1000000";
 
 /// The version of Pacemaker's schema for `pacemaker-result` that the document follows.
 const API_VERSION: &str = "2.25";
@@ -15,8 +15,8 @@ const API_VERSION: &str = "2.25";
 /// (the command line) is given, the root element is `pacemaker-result`.
 pub(super) fn render_status(status: &Status, by_node: bool, request: Option<&str>) -> String {
     let mut xml = match request {
-        Some(request) => Xml::new("pacemaker-result", &[("api-version", API_VERSION), ("request", request)]),
-        None => Xml::new("crm_mon", &[("version", env!("CARGO_PKG_VERSION"))]),
+        Some(request) => XmlBuilder::new("pacemaker-result", &[("api-version", API_VERSION), ("request", request)]),
+        None => XmlBuilder::new("crm_mon", &[("version", env!("CARGO_PKG_VERSION"))]),
     };
     write_summary(&mut xml, status);
 
@@ -70,31 +70,31 @@ pub(super) fn render_status(status: &Status, by_node: bool, request: Option<&str
     write_node_attributes(&mut xml, status);
     write_history(&mut xml, status);
     if request.is_some() {
-        xml.empty("status", &[("code", "0"), ("message", "OK")]);
+        xml.add_empty("status", &[("code", "0"), ("message", "OK")]);
     }
-    xml.finish().document()
+    xml.into_root().to_document()
 }
 
-fn write_summary(xml: &mut Xml, status: &Status) {
+fn write_summary(xml: &mut XmlBuilder, status: &Status) {
     let changed = format_time(status.last_change.as_ref().map_or(0, |change| change.wall_ms));
     let blocked = status.resources.iter().filter(|resource| resource.state == RunState::Blocked).count().to_string();
     let dc = status.dc.as_deref().unwrap_or_default();
 
     xml.open("summary", &[]);
-    xml.empty("stack", &[("type", "hearth")]);
+    xml.add_empty("stack", &[("type", "hearth")]);
     let dc_id = node_id(status, dc).to_string();
     let quorum = bool_text(status.quorum);
     let present = bool_text(status.dc.is_some());
-    xml.empty(
+    xml.add_empty(
         "current_dc",
         &[("present", present), ("version", &status.version), ("name", dc), ("id", &dc_id), ("with_quorum", quorum)],
     );
-    xml.empty("last_update", &[("time", &format_time(status.wall_ms))]);
-    xml.empty("last_change", &[("time", &changed), ("user", ""), ("client", "hearthd"), ("origin", dc)]);
-    xml.empty("nodes_configured", &[("number", &status.nodes.len().to_string())]);
+    xml.add_empty("last_update", &[("time", &format_time(status.wall_ms))]);
+    xml.add_empty("last_change", &[("time", &changed), ("user", ""), ("client", "hearthd"), ("origin", dc)]);
+    xml.add_empty("nodes_configured", &[("number", &status.nodes.len().to_string())]);
     let number = status.resources.len().to_string();
-    xml.empty("resources_configured", &[("number", &number), ("disabled", "0"), ("blocked", &blocked)]);
-    xml.empty(
+    xml.add_empty("resources_configured", &[("number", &number), ("disabled", "0"), ("blocked", &blocked)]);
+    xml.add_empty(
         "cluster_options",
         &[
             ("stonith-enabled", bool_text(status.fencing.is_some())),
@@ -109,7 +109,7 @@ fn write_summary(xml: &mut Xml, status: &Status) {
     xml.close();
 }
 
-fn write_node(xml: &mut Xml, status: &Status, node: &NodeView, stays_open: bool) {
+fn write_node(xml: &mut XmlBuilder, status: &Status, node: &NodeView, stays_open: bool) {
     let running = status.resources.iter().filter(|resource| runs_on(resource, &node.name)).count().to_string();
     let id = node_id(status, &node.name).to_string();
     let attributes = [
@@ -127,7 +127,7 @@ fn write_node(xml: &mut Xml, status: &Status, node: &NodeView, stays_open: bool)
         ("resources_running", &running),
         ("type", "member"),
     ];
-    if stays_open { xml.open("node", &attributes) } else { xml.empty("node", &attributes) }
+    if stays_open { xml.open("node", &attributes) } else { xml.add_empty("node", &attributes) }
 }
 
 fn runs_on(resource: &ResourceView, node: &str) -> bool {
@@ -169,9 +169,9 @@ fn is_promoted_role(status: &Status, resource: &ResourceView) -> bool {
     Instance::split(&resource.id).1.is_promoted() && clone_of_resource(status, resource).is_some()
 }
 
-/// Writes a clone with all its instances, each under the name of its primitive. Agents search there for the promoted
-/// instance.
-fn write_clone(xml: &mut Xml, status: &Status, id: &str) {
+/// Writes a clone with all its instances, each under the name of its primitive. Resource agents search this element to
+/// find the promoted instance.
+fn write_clone(xml: &mut XmlBuilder, status: &Status, id: &str) {
     let instances = status
         .resources
         .iter()
@@ -209,7 +209,7 @@ fn instance_role(status: &Status, resource: &ResourceView) -> Option<&'static st
     Some(if promoted_roles.any(is_promoted_here) { "Promoted" } else { "Unpromoted" })
 }
 
-fn write_resource(xml: &mut Xml, status: &Status, resource: &ResourceView) {
+fn write_resource(xml: &mut XmlBuilder, status: &Status, resource: &ResourceView) {
     let id = if clone_of_resource(status, resource).is_some() { Instance::split(&resource.id).0 } else { &resource.id };
     let role = match resource.state {
         RunState::Started => instance_role(status, resource).unwrap_or("Started"),
@@ -238,13 +238,13 @@ fn write_resource(xml: &mut Xml, status: &Status, resource: &ResourceView) {
         ],
     );
     if let Some(node) = &resource.node {
-        xml.empty("node", &[("name", node), ("id", &node_id(status, node).to_string()), ("cached", "true")]);
+        xml.add_empty("node", &[("name", node), ("id", &node_id(status, node).to_string()), ("cached", "true")]);
     }
     xml.close();
 }
 
 /// Writes the transient and permanent attributes of each node.
-fn write_node_attributes(xml: &mut Xml, status: &Status) {
+fn write_node_attributes(xml: &mut XmlBuilder, status: &Status) {
     let attributes_of = |node: &str| {
         let belongs_to_node = |attribute: &&AttributeView| matches!(&attribute.of, AttributeScope::Run { node: owner } | AttributeScope::Node { node: owner } if owner == node);
         status.attributes.iter().filter(belongs_to_node).collect::<Vec<_>>()
@@ -262,15 +262,15 @@ fn write_node_attributes(xml: &mut Xml, status: &Status) {
     xml.open("node_attributes", &[]);
     for (node, attributes) in by_node {
         xml.open("node", &[("name", &node.name)]);
-        attributes
-            .into_iter()
-            .for_each(|attribute| xml.empty("attribute", &[("name", &attribute.name), ("value", &attribute.value)]));
+        attributes.into_iter().for_each(|attribute| {
+            xml.add_empty("attribute", &[("name", &attribute.name), ("value", &attribute.value)])
+        });
         xml.close();
     }
     xml.close();
 }
 
-fn write_history(xml: &mut Xml, status: &Status) {
+fn write_history(xml: &mut XmlBuilder, status: &Status) {
     xml.open("node_history", &[]);
     for node in &status.nodes {
         xml.open("node", &[("name", &node.name)]);
@@ -292,12 +292,12 @@ fn write_history(xml: &mut Xml, status: &Status) {
             }
 
             let last = failures.map(|failure| failure.wall_ms).max().map(format_time).unwrap_or_default();
-            xml.empty(
+            xml.add_empty(
                 "resource_history",
                 &[
                     ("id", id),
                     ("orphan", "false"),
-                    ("migration-threshold", NO_LIMIT),
+                    ("migration-threshold", UNLIMITED_THRESHOLD),
                     ("fail-count", &count.to_string()),
                     ("last-failure", &last),
                 ],
@@ -310,7 +310,7 @@ fn write_history(xml: &mut Xml, status: &Status) {
     xml.open("failures", &[]);
     for failure in &status.failures {
         let key = format!("{}_{}_0", failure.resource, failure.action);
-        xml.empty(
+        xml.add_empty(
             "failure",
             &[
                 ("op_key", &key),

@@ -4,26 +4,26 @@ use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use std::fmt::Write as _;
 
-/// An element with its descendants.
+/// An XML element with its attributes and children.
 #[derive(Debug, Default)]
-pub(super) struct Element {
+pub(super) struct XmlElement {
     pub name: &'static str,
     attributes: Vec<(&'static str, String)>,
-    pub children: Vec<Element>,
+    pub children: Vec<XmlElement>,
 }
 
-impl Element {
+impl XmlElement {
     pub(super) fn attribute(&self, name: &str) -> Option<&str> {
         self.attributes.iter().find(|(key, _)| *key == name).map(|(_, value)| value.as_str())
     }
 
     /// Returns the element as a document with an XML declaration.
-    pub(super) fn document(&self) -> String {
-        format!("<?xml version=\"1.0\"?>\n{}", self.text(0))
+    pub(super) fn to_document(&self) -> String {
+        format!("<?xml version=\"1.0\"?>\n{}", self.to_text(0))
     }
 
     /// Returns the element with one tag on each line, because agents read it with grep and sed.
-    pub(super) fn text(&self, depth: usize) -> String {
+    pub(super) fn to_text(&self, depth: usize) -> String {
         let indent = "  ".repeat(depth);
         let mut text = format!("{indent}<{}", self.name);
         for (name, value) in &self.attributes {
@@ -45,34 +45,34 @@ impl Element {
         if self.children.is_empty() {
             return text + "/>\n";
         }
-        let children: String = self.children.iter().map(|child| child.text(depth + 1)).collect();
+        let children: String = self.children.iter().map(|child| child.to_text(depth + 1)).collect();
         format!("{text}>\n{children}{indent}</{}>\n", self.name)
     }
 }
 
-/// A document being built in document order.
+/// A builder that constructs an XML document in document order.
 #[derive(Debug, Default)]
-pub(super) struct Xml {
+pub(super) struct XmlBuilder {
     /// The innermost open element.
-    current: Element,
-    parents: Vec<Element>,
+    current: XmlElement,
+    parents: Vec<XmlElement>,
 }
 
-impl Xml {
+impl XmlBuilder {
     /// Begins a document with its root element.
-    pub(super) fn new(name: &'static str, attributes: &[(&'static str, &str)]) -> Xml {
+    pub(super) fn new(name: &'static str, attributes: &[(&'static str, &str)]) -> XmlBuilder {
         let attributes = attributes.iter().map(|(name, value)| (*name, (*value).to_owned())).collect();
-        Xml { current: Element { name, attributes, children: Vec::new() }, parents: Vec::new() }
+        XmlBuilder { current: XmlElement { name, attributes, children: Vec::new() }, parents: Vec::new() }
     }
 
     /// Adds an element without children.
-    pub(super) fn empty(&mut self, name: &'static str, attributes: &[(&'static str, &str)]) {
-        self.current.children.push(Xml::new(name, attributes).current);
+    pub(super) fn add_empty(&mut self, name: &'static str, attributes: &[(&'static str, &str)]) {
+        self.current.children.push(XmlBuilder::new(name, attributes).current);
     }
 
     /// Opens an element, which contains everything that is added until the matching `close`.
     pub(super) fn open(&mut self, name: &'static str, attributes: &[(&'static str, &str)]) {
-        self.parents.push(std::mem::replace(&mut self.current, Xml::new(name, attributes).current));
+        self.parents.push(std::mem::replace(&mut self.current, XmlBuilder::new(name, attributes).current));
     }
 
     pub(super) fn close(&mut self) {
@@ -82,7 +82,7 @@ impl Xml {
     }
 
     /// Closes all elements and returns the root.
-    pub(super) fn finish(mut self) -> Element {
+    pub(super) fn into_root(mut self) -> XmlElement {
         while !self.parents.is_empty() {
             self.close();
         }

@@ -1,61 +1,62 @@
 //! The subset of XPath that agents pass to `cibadmin --xpath`: paths of element names, with tests on attributes.
 
-use super::xml::Element;
+use super::xml::XmlElement;
 use std::collections::BTreeSet;
 
 /// The supported syntax, for messages.
-pub(super) const SUPPORTED: &str = "/NAME, //NAME and *, with [@A], [@A='V'], [@A!='V'], [starts-with(@A,'V')] and [contains(@A,'V')], joined by `and` or `or`";
+pub(super) const SUPPORTED_SYNTAX: &str = "/NAME, //NAME and *, with [@A], [@A='V'], [@A!='V'], [starts-with(@A,'V')] and [contains(@A,'V')], joined by `and` or `or`";
 
-/// A parsed expression.
+/// A parsed XPath expression.
 #[derive(Debug)]
-pub(super) struct XPath<'a>(Vec<Step<'a>>);
+pub(super) struct XPath<'a>(Vec<LocationStep<'a>>);
 
 #[derive(Debug)]
-struct Step<'a> {
+struct LocationStep<'a> {
     /// True for `//`, which selects descendants at any depth.
-    is_deep: bool,
+    matches_descendants: bool,
     name: &'a str,
     /// All predicates must hold. Each is a list of alternatives, and each alternative is a list of tests that must all hold.
-    predicates: Vec<Vec<Vec<Test<'a>>>>,
+    predicates: Vec<Vec<Vec<AttributeTest<'a>>>>,
 }
 
 #[derive(Debug)]
-struct Test<'a> {
+struct AttributeTest<'a> {
     attribute: &'a str,
     compare: fn(&str, &str) -> bool,
     value: &'a str,
 }
 
 impl<'a> XPath<'a> {
-    /// Parses an expression. Returns `None` for anything but the [`SUPPORTED`] syntax.
+    /// Parses an expression. Returns `None` for anything but the [`SUPPORTED_SYNTAX`] syntax.
     pub(super) fn parse(text: &'a str) -> Option<XPath<'a>> {
-        let (mut parser, mut steps) = (Parser(text.trim()), Vec::new());
+        let (mut parser, mut steps) = (XPathParser(text.trim()), Vec::new());
         while steps.is_empty() || !parser.0.is_empty() {
-            let is_deep = parser.skip("//").is_some();
-            if !is_deep {
+            let matches_descendants = parser.skip("//").is_some();
+            if !matches_descendants {
                 parser.skip("/")?;
             }
 
-            let name = parser.skip("*").or_else(|| parser.name())?;
+            let name = parser.skip("*").or_else(|| parser.parse_name())?;
             let mut predicates = Vec::new();
             while parser.skip("[").is_some() {
-                predicates.push(parser.predicate()?);
+                predicates.push(parser.parse_predicate()?);
             }
-            steps.push(Step { is_deep, name, predicates });
+            steps.push(LocationStep { matches_descendants, name, predicates });
         }
         Some(XPath(steps))
     }
 
     /// Returns the matching elements in document order.
-    pub(super) fn select<'e>(&self, root: &'e Element) -> Vec<&'e Element> {
+    pub(super) fn select<'e>(&self, root: &'e XmlElement) -> Vec<&'e XmlElement> {
         let mut found = Vec::new();
         self.visit(root, &BTreeSet::from([0]), &mut found);
         found
     }
 
     /// Visits an element and its descendants. `candidates` holds the indices of the steps that the element may match.
-    fn visit<'e>(&self, element: &'e Element, candidates: &BTreeSet<usize>, found: &mut Vec<&'e Element>) {
-        let mut next: BTreeSet<usize> = candidates.iter().copied().filter(|index| self.0[*index].is_deep).collect();
+    fn visit<'e>(&self, element: &'e XmlElement, candidates: &BTreeSet<usize>, found: &mut Vec<&'e XmlElement>) {
+        let mut next: BTreeSet<usize> =
+            candidates.iter().copied().filter(|index| self.0[*index].matches_descendants).collect();
         next.extend(candidates.iter().filter(|index| self.0[**index].matches(element)).map(|index| index + 1));
         if next.remove(&self.0.len()) {
             found.push(element);
@@ -64,9 +65,9 @@ impl<'a> XPath<'a> {
     }
 }
 
-impl Step<'_> {
-    fn matches(&self, element: &Element) -> bool {
-        let holds = |test: &Test<'_>| {
+impl LocationStep<'_> {
+    fn matches(&self, element: &XmlElement) -> bool {
+        let holds = |test: &AttributeTest<'_>| {
             element.attribute(test.attribute).is_some_and(|actual| (test.compare)(actual, test.value))
         };
         (self.name == "*" || self.name == element.name)
@@ -74,23 +75,23 @@ impl Step<'_> {
     }
 }
 
-/// The text that is not parsed yet.
-struct Parser<'a>(&'a str);
+/// The parser of an XPath expression. It holds the remaining unparsed text.
+struct XPathParser<'a>(&'a str);
 
-impl<'a> Parser<'a> {
+impl<'a> XPathParser<'a> {
     fn skip(&mut self, token: &'static str) -> Option<&'a str> {
         self.0 = self.0.trim_start().strip_prefix(token)?;
         Some(token)
     }
 
-    fn name(&mut self) -> Option<&'a str> {
+    fn parse_name(&mut self) -> Option<&'a str> {
         let end = self.0.find(|ch: char| !ch.is_ascii_alphanumeric() && !"-_".contains(ch)).unwrap_or(self.0.len());
         let name;
         (name, self.0) = self.0.split_at(end);
         (!name.is_empty()).then_some(name)
     }
 
-    fn literal(&mut self) -> Option<&'a str> {
+    fn parse_literal(&mut self) -> Option<&'a str> {
         let quote = self.skip("'").or_else(|| self.skip("\""))?;
         let value;
         (value, self.0) = self.0.split_once(quote)?;
@@ -98,10 +99,10 @@ impl<'a> Parser<'a> {
     }
 
     /// Parses a predicate after its opening bracket.
-    fn predicate(&mut self) -> Option<Vec<Vec<Test<'a>>>> {
+    fn parse_predicate(&mut self) -> Option<Vec<Vec<AttributeTest<'a>>>> {
         let (mut alternatives, mut tests) = (Vec::new(), Vec::new());
         loop {
-            tests.push(self.test()?);
+            tests.push(self.parse_test()?);
             if self.skip("and").is_none() {
                 alternatives.push(std::mem::take(&mut tests));
                 if self.skip("or").is_none() {
@@ -111,10 +112,10 @@ impl<'a> Parser<'a> {
         }
     }
 
-    fn test(&mut self) -> Option<Test<'a>> {
+    fn parse_test(&mut self) -> Option<AttributeTest<'a>> {
         let function = self.skip("starts-with(").or_else(|| self.skip("contains("));
         self.skip("@")?;
-        let attribute = self.name()?;
+        let attribute = self.parse_name()?;
 
         let operator = match function {
             Some(_) => self.skip(",").and(function)?,
@@ -126,32 +127,32 @@ impl<'a> Parser<'a> {
             "!=" => |actual, value| actual != value,
             "contains(" => |actual, value| actual.contains(value),
             "starts-with(" => |actual, value| actual.starts_with(value),
-            _ => return Some(Test { attribute, compare: |_, _| true, value: "" }),
+            _ => return Some(AttributeTest { attribute, compare: |_, _| true, value: "" }),
         };
 
-        let value = self.literal()?;
+        let value = self.parse_literal()?;
         if function.is_some() {
             self.skip(")")?;
         }
-        Some(Test { attribute, compare, value })
+        Some(AttributeTest { attribute, compare, value })
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::xml::Xml;
+    use super::super::xml::XmlBuilder;
     use super::XPath;
 
     #[test]
     fn supported_paths_match_and_others_are_refused() {
-        let mut xml = Xml::new("a", &[("id", "0")]);
+        let mut xml = XmlBuilder::new("a", &[("id", "0")]);
         xml.open("b", &[("id", "1"), ("up", "yes")]);
         xml.open("b", &[("id", "2")]);
-        xml.empty("c", &[("id", "3"), ("name", "db-x]")]);
+        xml.add_empty("c", &[("id", "3"), ("name", "db-x]")]);
         xml.close();
         xml.close();
-        xml.empty("c", &[("id", "4"), ("name", "web")]);
-        let root = xml.finish();
+        xml.add_empty("c", &[("id", "4"), ("name", "web")]);
+        let root = xml.into_root();
 
         for (path, ids) in [
             ("/a", "0"),

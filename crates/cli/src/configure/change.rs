@@ -2,14 +2,14 @@
 //! once. If another operator changes the file first, the two changes are merged.
 
 use super::masks::{mask_secrets, restore_secrets};
-use super::merge::{Difference, DifferenceKind, differences, merge};
-use super::text::{ObjectKey, lines_of, merge_update, replace_objects};
+use super::merge::{DifferenceKind, ObjectDifference, diff_objects, three_way_merge};
+use super::text::{ObjectKey, merge_update, object_lines, replace_objects};
 use super::{ChangeOptions, read_sources};
 use crate::apply::{ChangeObserver, with_history_entry};
-use crate::connection::{Connection, Received, print_reply};
+use crate::connection::{Connection, ReceiveOutcome, print_reply};
 use crate::error::{CliError, Exit};
 use crate::output::{ask_confirmation, write_stdout};
-use crate::plan::Plan;
+use crate::plan::ChangePlan;
 use hearth_config::{
     Config, Diagnostic, FileKind, Level, Sources, crm_digest, find_changed_device, parse, without_devices,
 };
@@ -34,18 +34,18 @@ const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_ATTEMPTS: usize = 10;
 /// The code of warnings about settings that hearthd does not implement. They are shown with every change, even if they
 /// are not new.
-const NOT_YET: &str = "not-yet";
-const CONCURRENT_CHANGE: &str = "resources.crm was changed by someone else in the meantime";
+const UNIMPLEMENTED_CODE: &str = "not-yet";
+const CONCURRENT_CHANGE_MESSAGE: &str = "resources.crm was changed by someone else in the meantime";
 
 /// A pending change of resources.crm.
-struct Change<'a> {
+struct CrmChange<'a> {
     socket: &'a Path,
     directory: &'a Path,
     /// The name by which diagnostics refer to the new text.
-    name: String,
-    /// The text of the file when it was read.
-    old: String,
-    new: String,
+    source_name: String,
+    /// The text of resources.crm on which the change is based.
+    old_text: String,
+    new_text: String,
 }
 
 /// The result of checking the configuration with the new text.
@@ -64,14 +64,14 @@ fn read_as_crm(path: &Path) -> Result<(String, String), CliError> {
     }
 }
 
-pub(super) fn load(socket: &Path, file: &Path, update: bool, options: &ChangeOptions) -> Result<Exit, CliError> {
-    let change = Change::from_file(socket, file, update, &options.directory)?;
-    change.apply(options, file != Path::new("-"))
+pub(super) fn load_file(socket: &Path, file: &Path, update: bool, options: &ChangeOptions) -> Result<Exit, CliError> {
+    let change = CrmChange::from_file(socket, file, update, &options.directory)?;
+    change.confirm_and_apply(options, file != Path::new("-"))
 }
 
-pub(super) fn diff(socket: &Path, file: &Path, update: bool, directory: &Path) -> Result<Exit, CliError> {
-    let change = Change::from_file(socket, file, update, directory)?;
-    let checked = change.check()?;
+pub(super) fn diff_file(socket: &Path, file: &Path, update: bool, directory: &Path) -> Result<Exit, CliError> {
+    let change = CrmChange::from_file(socket, file, update, directory)?;
+    let checked = change.check_config()?;
     if change.show_plan(&checked)?.is_none() {
         write_stdout("nothing differs\n")?;
     }
@@ -79,28 +79,30 @@ pub(super) fn diff(socket: &Path, file: &Path, update: bool, directory: &Path) -
 }
 
 /// Adds a definition, or replaces the definition with the same name.
-pub(super) fn add(socket: &Path, arguments: &[String], options: &ChangeOptions) -> Result<Exit, CliError> {
+pub(super) fn add_definition(socket: &Path, arguments: &[String], options: &ChangeOptions) -> Result<Exit, CliError> {
     let text = super::text::join_arguments(arguments) + "\n";
-    Change::from_text(socket, ("definition".to_owned(), text), true, &options.directory)?.apply(options, true)
+    CrmChange::from_text(socket, ("definition".to_owned(), text), true, &options.directory)?
+        .confirm_and_apply(options, true)
 }
 
 /// Removes definitions, and the constraints that refer to them.
-pub(super) fn remove(socket: &Path, ids: &[String], options: &ChangeOptions) -> Result<Exit, CliError> {
-    let old = read_sources(&options.directory)?.crm.unwrap_or_default();
-    let removed = super::text::objects_referring_to(&old, ids).map_err(|id| {
+pub(super) fn remove_definitions(socket: &Path, ids: &[String], options: &ChangeOptions) -> Result<Exit, CliError> {
+    let old_text = read_sources(&options.directory)?.crm.unwrap_or_default();
+    let removed = super::text::objects_referring_to(&old_text, ids).map_err(|id| {
         CliError::new(Exit::Negative, format!("resources.crm does not define {}", sanitize(id)))
             .help("`hearth configure show` lists the definitions")
     })?;
 
-    let new = replace_objects(&old, removed.into_iter().map(|key| (key, None)).collect(), &[]);
-    let name = "resources.crm after the removal".to_owned();
-    Change { socket, directory: &options.directory, name, old, new }.apply(options, true)
+    let new_text = replace_objects(&old_text, removed.into_iter().map(|key| (key, None)).collect(), &[]);
+    let source_name = "resources.crm after the removal".to_owned();
+    CrmChange { socket, directory: &options.directory, source_name, old_text, new_text }
+        .confirm_and_apply(options, true)
 }
 
 /// Sets the target-role of a resource, group or clone.
 pub(super) fn set_role(socket: &Path, id: &str, role: &str, directory: &Path) -> Result<Exit, CliError> {
-    let old = read_sources(directory)?.crm.unwrap_or_default();
-    let (model, _) = hearth_crm::read(&old);
+    let old_text = read_sources(directory)?.crm.unwrap_or_default();
+    let (model, _) = hearth_crm::read(&old_text);
     let unit = model.units.iter().find(|unit| unit.names().any(|name| name.text == id));
     let needs_promotion = ["Promoted", "Unpromoted"].iter().any(|name| name.eq_ignore_ascii_case(role));
     if needs_promotion && unit.is_some_and(|unit| unit.meta(&model.defaults).promotable != Some(true)) {
@@ -108,42 +110,51 @@ pub(super) fn set_role(socket: &Path, id: &str, role: &str, directory: &Path) ->
             .help(format!("to define one: hearth configure add ms {0}-clone {0}", sanitize(id))));
     }
 
-    let new = super::text::with_role(&old, id, role).ok_or_else(|| {
+    let new_text = super::text::with_target_role(&old_text, id, role).ok_or_else(|| {
         let text = format!("resources.crm does not define a resource {}", sanitize(id));
         CliError::new(Exit::Negative, text)
             .help("resources in haresources have no target-role; use `hearth resource stop` or `hearth resource start`")
     })?;
-    let change = Change { socket, directory, name: "resources.crm".to_owned(), old, new };
-    change.apply(&ChangeOptions { directory: directory.to_owned(), yes: true, force: false, no_revert: false }, true)
+    let change = CrmChange { socket, directory, source_name: "resources.crm".to_owned(), old_text, new_text };
+    change.confirm_and_apply(
+        &ChangeOptions { directory: directory.to_owned(), yes: true, force: false, no_revert: false },
+        true,
+    )
 }
 
 /// Opens the whole text, or only the definitions named in `ids`, in the operator's editor, and applies the result.
-pub(super) fn edit(socket: &Path, ids: &[String], options: &ChangeOptions) -> Result<Exit, CliError> {
-    let old = read_sources(&options.directory)?.crm.unwrap_or_default();
-    let keys: Vec<ObjectKey> = super::text::objects(&old).into_iter().map(|(key, _)| key).collect();
+pub(super) fn edit_definitions(socket: &Path, ids: &[String], options: &ChangeOptions) -> Result<Exit, CliError> {
+    let old_text = read_sources(&options.directory)?.crm.unwrap_or_default();
+    let keys: Vec<ObjectKey> = super::text::parse_objects(&old_text).into_iter().map(|(key, _)| key).collect();
     let is_named = |key: &&ObjectKey| ids.iter().any(|id| key.rsplit(' ').next() == Some(id.as_str()));
     let chosen: Vec<ObjectKey> = keys.iter().filter(is_named).cloned().collect();
     if let Some(id) = ids.iter().find(|id| !chosen.iter().any(|key| key.rsplit(' ').next() == Some(id.as_str()))) {
         return Err(CliError::new(Exit::Negative, format!("resources.crm does not define {}", sanitize(id))));
     }
 
-    let selection: String = chosen.iter().map(|key| lines_of(&old, key)).collect();
-    let original: &str = if ids.is_empty() { &old } else { &selection };
+    let selection: String = chosen.iter().map(|key| object_lines(&old_text, key)).collect();
+    let original: &str = if ids.is_empty() { &old_text } else { &selection };
     let (edited, path) = run_editor(original)?;
     let is_modified = edited != original;
-    let new = if ids.is_empty() {
+    let new_text = if ids.is_empty() {
         edited
     } else {
         // Definitions that were deleted from the selection are removed, and new ones are added.
         let removed: BTreeMap<ObjectKey, Option<String>> = chosen.into_iter().map(|key| (key, None)).collect();
-        let kept = super::text::objects(&edited);
+        let kept = super::text::parse_objects(&edited);
         let removed =
             removed.into_iter().filter(|(key, _)| !kept.iter().any(|(kept_key, _)| kept_key == key)).collect();
-        merge_update(&replace_objects(&old, removed, &[]), &edited)
+        merge_update(&replace_objects(&old_text, removed, &[]), &edited)
     };
 
-    let mut change = Change { socket, directory: &options.directory, name: "resources.crm".to_owned(), old, new };
-    let result = change.restore_masks().and_then(|()| change.apply(options, true));
+    let mut change = CrmChange {
+        socket,
+        directory: &options.directory,
+        source_name: "resources.crm".to_owned(),
+        old_text,
+        new_text,
+    };
+    let result = change.restore_masks().and_then(|()| change.confirm_and_apply(options, true));
     if result.is_err() && is_modified {
         // Keep the file, or a single typo would discard all of the operator's work.
         let update = if ids.is_empty() { "" } else { "--update " };
@@ -184,37 +195,38 @@ fn run_editor(text: &str) -> Result<(String, PathBuf), CliError> {
     Ok((edited.map_err(failed)?, path))
 }
 
-impl<'a> Change<'a> {
-    fn from_file(socket: &'a Path, file: &Path, update: bool, directory: &'a Path) -> Result<Change<'a>, CliError> {
-        Change::from_text(socket, read_as_crm(file)?, update, directory)
+impl<'a> CrmChange<'a> {
+    fn from_file(socket: &'a Path, file: &Path, update: bool, directory: &'a Path) -> Result<CrmChange<'a>, CliError> {
+        CrmChange::from_text(socket, read_as_crm(file)?, update, directory)
     }
 
     /// Creates a change from a named text. If `update` is true, the text is merged into the current file instead of
     /// replacing it.
     fn from_text(
         socket: &'a Path,
-        (name, text): (String, String),
+        (source_name, text): (String, String),
         update: bool,
         directory: &'a Path,
-    ) -> Result<Change<'a>, CliError> {
-        let old = read_sources(directory)?.crm.unwrap_or_default();
+    ) -> Result<CrmChange<'a>, CliError> {
+        let old_text = read_sources(directory)?.crm.unwrap_or_default();
         crate::crm_file::collect_secrets(&text);
-        let mut change = Change { socket, directory, name, old, new: text };
+        let mut change = CrmChange { socket, directory, source_name, old_text, new_text: text };
         change.restore_masks()?;
 
         if update {
-            // Report self-contained errors before merging, while their positions still refer to the operator's file.
+            // Before merging, report the errors that do not depend on other definitions. At this point their positions
+            // still refer to the operator's file.
             change.check_syntax()?;
-            change.new = merge_update(&change.old, &change.new);
-            change.name = "resources.crm after the change".to_owned();
+            change.new_text = merge_update(&change.old_text, &change.new_text);
+            change.source_name = "resources.crm after the change".to_owned();
         }
         Ok(change)
     }
 
     /// Replaces the masks that `hearth configure show` printed with the current values.
     fn restore_masks(&mut self) -> Result<(), CliError> {
-        self.new = restore_secrets(&self.new, &self.old).map_err(|unknown| {
-            let line_index = hearth_crm::LineIndex::new(&self.new);
+        self.new_text = restore_secrets(&self.new_text, &self.old_text).map_err(|unknown| {
+            let line_index = hearth_crm::LineIndex::new(&self.new_text);
             for mask in &unknown {
                 let title = format!(
                     "`{}` of {} is masked with stars, and resources.crm has no matching value to keep",
@@ -223,27 +235,27 @@ impl<'a> Change<'a> {
                 let help = "replace the stars with the real value, or use `hearth configure edit`, which masks nothing";
                 self.print_error(line_index.line_and_column(mask.offset), &title, help);
             }
-            self.refusal(unknown.len())
+            self.refusal_error(unknown.len())
         })?;
         Ok(())
     }
 
     fn sources(&self) -> Result<Sources, CliError> {
-        Ok(Sources { crm: Some(self.new.clone()), ..read_sources(self.directory)? })
+        Ok(Sources { crm: Some(self.new_text.clone()), ..read_sources(self.directory)? })
     }
 
     /// Reports the errors in the new text that do not depend on other definitions, and fails if there are any.
     fn check_syntax(&self) -> Result<(), CliError> {
-        let (_, diagnostics) = hearth_crm::read(&self.new);
+        let (_, diagnostics) = hearth_crm::read(&self.new_text);
         let reference_errors = ["no-resource", "no-template"];
-        let errors = diagnostics.iter().filter(|diagnostic| diagnostic.level == hearth_crm::Level::Error);
+        let errors = diagnostics.iter().filter(|diagnostic| diagnostic.level == hearth_crm::CrmLevel::Error);
         let errors: Vec<_> = errors.filter(|diagnostic| !reference_errors.contains(&diagnostic.code)).collect();
 
-        let line_index = hearth_crm::LineIndex::new(&self.new);
+        let line_index = hearth_crm::LineIndex::new(&self.new_text);
         for diagnostic in &errors {
             self.print_error(line_index.line_and_column(diagnostic.range.start), &diagnostic.title, &diagnostic.help);
         }
-        if errors.is_empty() { Ok(()) } else { Err(self.refusal(errors.len())) }
+        if errors.is_empty() { Ok(()) } else { Err(self.refusal_error(errors.len())) }
     }
 
     fn print_error(&self, (line, column): (usize, usize), title: &str, help: &str) {
@@ -251,26 +263,26 @@ impl<'a> Change<'a> {
         if !help.is_empty() {
             error = error.help(help);
         }
-        error.print(&format!("{}:{line}:{column}", self.name));
+        error.print(&format!("{}:{line}:{column}", self.source_name));
     }
 
-    fn refusal(&self, errors: usize) -> CliError {
+    fn refusal_error(&self, errors: usize) -> CliError {
         let errors = hearth_display::status::format_count(errors, "error");
-        CliError::new(Exit::Configuration, format!("{errors} in {}: nothing was changed", self.name))
+        CliError::new(Exit::Configuration, format!("{errors} in {}: nothing was changed", self.source_name))
     }
 
     /// Parses the configuration with the new text, and prints each error with its position.
-    fn check(&self) -> Result<CheckedChange, CliError> {
-        if let Some((offset, id)) = find_changed_device(&self.new, &self.old) {
-            let position = hearth_crm::LineIndex::new(&self.new).line_and_column(offset);
+    fn check_config(&self) -> Result<CheckedChange, CliError> {
+        if let Some((offset, id)) = find_changed_device(&self.new_text, &self.old_text) {
+            let position = hearth_crm::LineIndex::new(&self.new_text).line_and_column(offset);
             let title = format!("the fence device {id} differs from its definition in this node's resources.crm");
             let help = "fence devices contain passwords, so edit resources.crm directly and run `hearth apply`";
             self.print_error(position, &title, help);
-            return Err(self.refusal(1));
+            return Err(self.refusal_error(1));
         }
 
         let sources = self.sources()?;
-        let parsed = parse(&sources, &files::System::new(self.directory));
+        let parsed = parse(&sources, &files::LocalEnvironment::new(self.directory));
         let errors = parsed
             .diagnostics
             .iter()
@@ -282,8 +294,8 @@ impl<'a> Change<'a> {
             self.print_error(position, &diagnostic.title, diagnostic.help.as_deref().unwrap_or_default());
         }
 
-        let old = Sources { crm: Some(self.old.clone()), ..read_sources(self.directory)? };
-        let old = parse(&old, &files::System::new(self.directory));
+        let old = Sources { crm: Some(self.old_text.clone()), ..read_sources(self.directory)? };
+        let old = parse(&old, &files::LocalEnvironment::new(self.directory));
         let is_known =
             |diagnostic: &&Diagnostic| old.diagnostics.iter().any(|earlier| earlier.title == diagnostic.title);
         let warnings = parsed
@@ -291,7 +303,7 @@ impl<'a> Change<'a> {
             .iter()
             .filter(|diagnostic| diagnostic.level != Level::Error && diagnostic.file == FileKind::Crm);
         let warnings: Vec<_> =
-            warnings.filter(|diagnostic| diagnostic.code == NOT_YET || !is_known(diagnostic)).collect();
+            warnings.filter(|diagnostic| diagnostic.code == UNIMPLEMENTED_CODE || !is_known(diagnostic)).collect();
 
         // An agent is probably misspelled if this node lacks it, but has one with a similar name.
         let misspellings: Vec<_> = warnings
@@ -310,7 +322,7 @@ impl<'a> Change<'a> {
 
         match parsed.config {
             Some(_) if !misspellings.is_empty() || !crm_errors.is_empty() => {
-                Err(self.refusal(misspellings.len() + crm_errors.len()))
+                Err(self.refusal_error(misspellings.len() + crm_errors.len()))
             }
             Some(config) => {
                 let warnings = warnings.iter().map(|diagnostic| diagnostic.title.clone()).collect();
@@ -320,18 +332,18 @@ impl<'a> Change<'a> {
                 let text = format!("{} errors in other files of {}", other_errors.len(), self.directory.display());
                 Err(CliError::new(Exit::Configuration, text).help("`hearth check` shows them"))
             }
-            None => Err(self.refusal(crm_errors.len())),
+            None => Err(self.refusal_error(crm_errors.len())),
         }
     }
 
     /// Shows the differences and returns their plan, or `None` if nothing differs.
-    fn show_plan(&self, checked: &CheckedChange) -> Result<Option<Plan>, CliError> {
-        let differences = differences(&self.old, &self.new);
+    fn show_plan(&self, checked: &CheckedChange) -> Result<Option<ChangePlan>, CliError> {
+        let differences = diff_objects(&self.old_text, &self.new_text);
         if differences.is_empty() {
             return Ok(None);
         }
 
-        let plan = Plan::compute(self.socket, self.directory, &checked.config)?;
+        let plan = ChangePlan::compute(self.socket, self.directory, &checked.config)?;
         let descriptions: Vec<String> = differences.iter().map(describe_difference).collect();
         let mut text = format!("changes   {}\n", descriptions.join("\n          "));
         text.push_str(&plan.text());
@@ -343,13 +355,13 @@ impl<'a> Change<'a> {
     }
 
     /// Checks, shows and carries out the change, and waits until the cluster has kept or reverted it.
-    fn apply(mut self, options: &ChangeOptions, can_prompt: bool) -> Result<Exit, CliError> {
-        let Some(plan) = self.show_plan(&self.check()?)? else {
+    fn confirm_and_apply(mut self, options: &ChangeOptions, can_prompt: bool) -> Result<Exit, CliError> {
+        let Some(plan) = self.show_plan(&self.check_config()?)? else {
             write_stdout("nothing differs: nothing was changed\n")?;
             return Ok(Exit::Success);
         };
 
-        plan.refuse_stranded(options.force).map_err(|error| error.help("nothing was changed"))?;
+        plan.reject_stranded_groups(options.force).map_err(|error| error.help("nothing was changed"))?;
         if !options.yes && !ask_confirmation(can_prompt)? {
             return Err(
                 CliError::new(Exit::Negative, "not confirmed: nothing was changed").help("in a script, add --yes")
@@ -359,8 +371,8 @@ impl<'a> Change<'a> {
         // An older daemon has no history, and reverts nothing.
         let observer = ChangeObserver::before_change(self.socket).ok().filter(|_| !options.force && !options.no_revert);
         with_history_entry(self.socket, "hearth configure", || {
-            let exit = self.submit(observer.is_some())?;
-            match observer.as_ref().map(|observer| observer.wait(None, VERIFY_TIMEOUT, true)).transpose()? {
+            let exit = self.submit_to_cluster(observer.is_some())?;
+            match observer.as_ref().map(|observer| observer.wait_for_outcome(None, VERIFY_TIMEOUT, true)).transpose()? {
                 Some(outcome) if outcome.is_reverted => {
                     write_stdout(&format!("The change was reverted on all nodes.\n{}\n", sanitize(&outcome.summary)))?;
                     Err(CliError::new(Exit::Error, outcome.problem.unwrap_or_default())
@@ -372,18 +384,18 @@ impl<'a> Change<'a> {
     }
 
     /// Submits the new text to the cluster, merged with the changes that others have made meanwhile.
-    fn submit(&mut self, may_revert: bool) -> Result<Exit, CliError> {
+    fn submit_to_cluster(&mut self, may_revert: bool) -> Result<Exit, CliError> {
         for _ in 0..MAX_ATTEMPTS {
-            if crm_digest(&self.old) == crm_digest(&self.new) {
+            if crm_digest(&self.old_text) == crm_digest(&self.new_text) {
                 write_stdout("only comments differ, and `hearth configure` does not distribute comments\n")?;
                 return Ok(Exit::Success);
             }
 
-            let text = without_devices(&self.new);
-            let previous = may_revert.then(|| without_devices(&self.old));
-            let request = Request::Rewrite { before: crm_digest(&self.old), text, previous };
+            let text = without_devices(&self.new_text);
+            let previous = may_revert.then(|| without_devices(&self.old_text));
+            let request = Request::Rewrite { before: crm_digest(&self.old_text), text, previous };
             let reply = match Connection::open(self.socket, &request)?.receive(Some(WRITE_TIMEOUT))? {
-                Received::Reply(reply) => reply,
+                ReceiveOutcome::Reply(reply) => reply,
                 _ => {
                     let text = "hearthd did not respond in time; the change may still take effect";
                     return Err(CliError::new(Exit::Error, text).help("check with `hearth configure diff FILE`"));
@@ -407,33 +419,33 @@ impl<'a> Change<'a> {
         let started_at = Instant::now();
         let theirs = loop {
             let theirs = read_sources(self.directory)?.crm.unwrap_or_default();
-            if crm_digest(&theirs) != crm_digest(&self.old) {
+            if crm_digest(&theirs) != crm_digest(&self.old_text) {
                 break theirs;
             }
             if started_at.elapsed() >= PROPAGATION_TIMEOUT {
-                let text = format!("{CONCURRENT_CHANGE}, and that change has not reached this node yet");
+                let text = format!("{CONCURRENT_CHANGE_MESSAGE}, and that change has not reached this node yet");
                 return Err(CliError::new(Exit::Error, text).help("see `hearth status`, and try again"));
             }
             std::thread::sleep(Duration::from_millis(50));
         };
 
-        let merged = merge(&self.old, &self.new, &theirs).map_err(|keys| {
-            let mut text = format!("{CONCURRENT_CHANGE}; the changes conflict, so yours was not applied");
+        let merged = three_way_merge(&self.old_text, &self.new_text, &theirs).map_err(|keys| {
+            let mut text = format!("{CONCURRENT_CHANGE_MESSAGE}; the changes conflict, so yours was not applied");
             for key in &keys {
-                text.push_str(&format!("\ntheirs: {}", mask_secrets(&lines_of(&theirs, key)).trim_end()));
-                text.push_str(&format!("\nyours:  {}", mask_secrets(&lines_of(&self.new, key)).trim_end()));
+                text.push_str(&format!("\ntheirs: {}", mask_secrets(&object_lines(&theirs, key)).trim_end()));
+                text.push_str(&format!("\nyours:  {}", mask_secrets(&object_lines(&self.new_text, key)).trim_end()));
             }
             CliError::new(Exit::Negative, text).help("merge the two versions, and load the result")
         })?;
 
         write_stdout("someone else changed resources.crm in the meantime; both changes are kept\n")?;
-        (self.old, self.new) = (theirs, merged);
-        self.name = "resources.crm merged with the other change".to_owned();
-        self.check().map(drop)
+        (self.old_text, self.new_text) = (theirs, merged);
+        self.source_name = "resources.crm merged with the other change".to_owned();
+        self.check_config().map(drop)
     }
 }
 
-fn describe_difference(difference: &Difference) -> String {
+fn describe_difference(difference: &ObjectDifference) -> String {
     let key = sanitize(&difference.key);
     match &difference.kind {
         DifferenceKind::New => format!("{key} is new"),

@@ -8,11 +8,11 @@ use hearth_runtime::files;
 use std::fmt::Write;
 use std::path::Path;
 
-pub(super) fn from_haresources(directory: &Path) -> Result<Exit, CliError> {
+pub(super) fn print_haresources_as_crm(directory: &Path) -> Result<Exit, CliError> {
     let mut sources = read_sources(directory)?;
     // An existing resources.crm is not part of the translation.
     sources.crm = None;
-    let system = files::System::new(directory);
+    let system = files::LocalEnvironment::new(directory);
     let parsed = parse(&sources, &system);
     let is_error = |diagnostic: &&Diagnostic| diagnostic.level == Level::Error;
     let Some(config) = parsed.config else {

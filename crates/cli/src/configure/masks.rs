@@ -1,12 +1,12 @@
 //! Masks secrets for `hearth configure show`, and restores them when that output is loaded again.
 
 use super::text::{ObjectKey, object_key, quote_value};
-use hearth_config::spans::{MASK, in_definition, is_mask, mask, masked_comment, secret_comments};
-use hearth_crm::definitions;
+use hearth_config::spans::{MASK, find_in_definition, is_mask, mask, masked_comment, secret_comments};
+use hearth_crm::split_definitions;
 use std::ops::Range;
 
 /// Keywords that begin a list of parameters.
-const SECTIONS: [&str; 5] = ["params", "op", "meta", "attributes", "utilization"];
+const SECTION_KEYWORDS: [&str; 5] = ["params", "op", "meta", "attributes", "utilization"];
 
 /// A token that contains a secret or a mask, with the context that identifies it in another version of the file.
 struct SecretToken {
@@ -26,13 +26,13 @@ impl SecretToken {
         self.text.split_once('=').map_or("", |(name, _)| name)
     }
 
-    fn masked(&self) -> String {
+    fn masked_text(&self) -> String {
         mask(&self.text, self.secrets.clone())
     }
 
-    /// Returns the secrets that are masks. If the parameter had secrets before, stars elsewhere in it count too, since an edit
-    /// may have removed their label.
-    fn masks(&self, had_secrets: bool) -> Vec<Range<usize>> {
+    /// Returns the ranges of the token that hold a mask instead of a real secret. If `had_secrets` is true, stars
+    /// anywhere else in the token count as masks too, because an edit may have removed the label that identified them.
+    fn mask_ranges(&self, had_secrets: bool) -> Vec<Range<usize>> {
         let masks = self.secrets.iter().filter(|range| is_mask(&self.text[(*range).clone()])).cloned();
         let others = self.text.match_indices(MASK).map(|(offset, _)| offset..offset + MASK.len());
         masks
@@ -64,7 +64,7 @@ pub(super) struct UnknownMask {
 /// Returns a text in crm syntax with its secrets masked.
 pub(super) fn mask_secrets(text: &str) -> String {
     let tokens = secret_tokens(text).into_iter().filter(|token| !token.secrets.is_empty());
-    let tokens = tokens.map(|token| (token.range.clone(), quote_value(&token.masked())));
+    let tokens = tokens.map(|token| (token.range.clone(), quote_value(&token.masked_text())));
     let comments = secret_comments(text).into_iter().map(|range| (range.clone(), masked_comment(&text[range])));
     apply_replacements(text, tokens.chain(comments).collect())
 }
@@ -77,13 +77,14 @@ pub(super) fn restore_secrets(new: &str, old: &str) -> Result<String, Vec<Unknow
     let (new_tokens, old_tokens) = (secret_tokens(new), secret_tokens(old));
     let (mut changes, mut unknown) = (Vec::new(), Vec::new());
     for token in new_tokens.iter().filter(|token| token.text.contains(MASK)) {
-        let masks = token.masks(old_tokens.iter().any(|old| old.is_same_parameter(token) && !old.secrets.is_empty()));
+        let masks =
+            token.mask_ranges(old_tokens.iter().any(|old| old.is_same_parameter(token) && !old.secrets.is_empty()));
         if masks.is_empty() {
             continue;
         }
 
         let text = find_counterpart(token, &new_tokens, &old_tokens).and_then(|former| {
-            match token.text == former.masked() || token.text == former.text {
+            match token.text == former.masked_text() || token.text == former.text {
                 true => Some(old[former.range.clone()].to_owned()),
                 false => restore_edited_value(token, masks, former),
             }
@@ -138,13 +139,13 @@ fn restore_edited_value(token: &SecretToken, masks: Vec<Range<usize>>, former: &
 /// Returns the tokens that contain secrets or masks.
 fn secret_tokens(text: &str) -> Vec<SecretToken> {
     let mut tokens = Vec::new();
-    for definition in definitions(text) {
+    for definition in split_definitions(text) {
         let (object, mut section) = (object_key(&definition).unwrap_or_default(), String::new());
-        let secrets = in_definition(&definition.tokens);
+        let secrets = find_in_definition(&definition.tokens);
         for ((text, range), secrets) in definition.tokens.into_iter().zip(definition.ranges).zip(secrets) {
             if !secrets.is_empty() || text.contains(MASK) {
                 tokens.push(SecretToken { object: object.clone(), section: section.clone(), text, range, secrets });
-            } else if SECTIONS.contains(&text.as_str()) {
+            } else if SECTION_KEYWORDS.contains(&text.as_str()) {
                 section = text;
             } else if !text.contains('=') {
                 section = format!("{section} {text}");
@@ -170,7 +171,7 @@ fn apply_replacements(text: &str, mut changes: Vec<(Range<usize>, String)>) -> S
 mod tests {
     use super::*;
 
-    const FILE: &str = r#"# primitive old Db params password="hush one"
+    const CRM_WITH_SECRETS: &str = r#"# primitive old Db params password="hush one"
 primitive db Db params password='hush "two"' keyfile=/etc/hush.pem \ # was passwd=hush3
     url="pg://app:hush/4@db1/shop" conninfo="host=db1 password='hush 5' port=1" note="*** careful ***" \
     op monitor interval=10s token=hush6
@@ -184,10 +185,10 @@ node a attributes secret=hush15
 
     #[test]
     fn show_then_load_keeps_every_value() {
-        let shown = mask_secrets(FILE);
+        let shown = mask_secrets(CRM_WITH_SECRETS);
         assert!(!shown.contains("hush") && !shown.contains("14") && !shown.contains("two"), "{shown}");
         assert!(shown.contains("url=pg://app:***@db1/shop") && shown.contains("ip=10.0.0.9"), "{shown}");
-        assert_eq!(restore_secrets(&shown, FILE).as_deref(), Ok(FILE));
+        assert_eq!(restore_secrets(&shown, CRM_WITH_SECRETS).as_deref(), Ok(CRM_WITH_SECRETS));
     }
 
     #[test]
@@ -201,7 +202,7 @@ node a attributes secret=hush15
             ("token=***", "token=\"******\"", "token=hush6"),
             ("rule #uname eq a password=*** params ", "", "params rule #uname eq b password=hush10\n"),
         ] {
-            let text = restore_secrets(&mask_secrets(FILE).replace(from, to), FILE).unwrap();
+            let text = restore_secrets(&mask_secrets(CRM_WITH_SECRETS).replace(from, to), CRM_WITH_SECRETS).unwrap();
             assert!(text.contains(expected), "{to}: {text}");
         }
     }
@@ -214,7 +215,8 @@ node a attributes secret=hush15
             ("//app:", "//admin:", "url"),
             ("eq b", "eq c", "password"),
         ] {
-            let unknown = restore_secrets(&mask_secrets(FILE).replace(from, to), FILE).unwrap_err();
+            let unknown =
+                restore_secrets(&mask_secrets(CRM_WITH_SECRETS).replace(from, to), CRM_WITH_SECRETS).unwrap_err();
             assert_eq!(unknown[0].parameter, parameter);
         }
     }

@@ -1,11 +1,11 @@
 //! Compares two versions of resources.crm, and merges concurrent changes.
 
-use super::text::{ObjectKey, lines_of, objects, replace_objects};
+use super::text::{ObjectKey, object_lines, parse_objects, replace_objects};
 use std::collections::BTreeMap;
 
-/// An object that differs between two versions.
+/// An object of resources.crm that differs between two versions of the file.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Difference {
+pub(super) struct ObjectDifference {
     pub(super) key: ObjectKey,
     pub(super) kind: DifferenceKind,
 }
@@ -14,22 +14,23 @@ pub(super) struct Difference {
 pub(super) enum DifferenceKind {
     New,
     Removed,
-    /// The names of the options whose values differ. Empty if only something else differs.
+    /// The object was changed. Holds the names of the options whose values differ, and is empty if the change affects
+    /// no option.
     Changed(Vec<String>),
 }
 
 /// Returns every object that was added, changed or removed.
-pub(super) fn differences(old: &str, new: &str) -> Vec<Difference> {
-    let (old, new) = (objects(old), objects(new));
+pub(super) fn diff_objects(old: &str, new: &str) -> Vec<ObjectDifference> {
+    let (old, new) = (parse_objects(old), parse_objects(new));
     let before: BTreeMap<&ObjectKey, &Vec<String>> = old.iter().map(|(key, tokens)| (key, tokens)).collect();
     let after: BTreeMap<&ObjectKey, &Vec<String>> = new.iter().map(|(key, tokens)| (key, tokens)).collect();
 
     let removed = old.iter().filter(|(key, _)| !after.contains_key(key));
-    let removed = removed.map(|(key, _)| Difference { key: key.clone(), kind: DifferenceKind::Removed });
+    let removed = removed.map(|(key, _)| ObjectDifference { key: key.clone(), kind: DifferenceKind::Removed });
     let added_or_changed = new.iter().filter_map(|(key, tokens)| match before.get(key) {
-        None => Some(Difference { key: key.clone(), kind: DifferenceKind::New }),
+        None => Some(ObjectDifference { key: key.clone(), kind: DifferenceKind::New }),
         Some(old_tokens) if *old_tokens == tokens => None,
-        Some(old_tokens) => Some(Difference {
+        Some(old_tokens) => Some(ObjectDifference {
             key: key.clone(),
             kind: DifferenceKind::Changed(changed_option_names(old_tokens, tokens)),
         }),
@@ -51,11 +52,11 @@ fn changed_option_names(old: &[String], new: &[String]) -> Vec<String> {
 
 /// Applies the changes from `base` to `ours` to the text `theirs`. Fails with the objects that both sides have changed
 /// differently.
-pub(super) fn merge(base: &str, ours: &str, theirs: &str) -> Result<String, Vec<ObjectKey>> {
-    let (our_changes, their_changes) = (differences(base, ours), differences(base, theirs));
+pub(super) fn three_way_merge(base: &str, ours: &str, theirs: &str) -> Result<String, Vec<ObjectKey>> {
+    let (our_changes, their_changes) = (diff_objects(base, ours), diff_objects(base, theirs));
 
-    let is_conflict = |change: &&Difference| {
-        let same = lines_of(ours, &change.key) == lines_of(theirs, &change.key);
+    let is_conflict = |change: &&ObjectDifference| {
+        let same = object_lines(ours, &change.key) == object_lines(theirs, &change.key);
         !same && their_changes.iter().any(|other| other.key == change.key)
     };
     let conflicts: Vec<ObjectKey> = our_changes.iter().filter(is_conflict).map(|change| change.key.clone()).collect();
@@ -63,7 +64,8 @@ pub(super) fn merge(base: &str, ours: &str, theirs: &str) -> Result<String, Vec<
         return Err(conflicts);
     }
 
-    let lines = |change: &Difference| (change.kind != DifferenceKind::Removed).then(|| lines_of(ours, &change.key));
+    let lines =
+        |change: &ObjectDifference| (change.kind != DifferenceKind::Removed).then(|| object_lines(ours, &change.key));
     let changes = our_changes.iter().map(|change| (change.key.clone(), lines(change))).collect();
     let order: Vec<ObjectKey> = our_changes.into_iter().map(|change| change.key).collect();
     Ok(replace_objects(theirs, changes, &order))
@@ -73,28 +75,28 @@ pub(super) fn merge(base: &str, ours: &str, theirs: &str) -> Result<String, Vec<
 mod tests {
     use super::*;
 
-    const BASE: &str = "primitive a Dummy params x=1\nprimitive b Dummy\nlocation l a 5: n1\n";
+    const BASE_CRM: &str = "primitive a Dummy params x=1\nprimitive b Dummy\nlocation l a 5: n1\n";
 
-    /// Harm: the operator who saves last reverts the change that another operator has made in the meantime.
+    /// Guards against the operator who saves last undoing a change that another operator has made in the meantime.
     #[test]
     fn concurrent_changes_are_both_kept() {
-        let ours = BASE.replace("x=1", "x=2").replace("location l a 5: n1\n", "");
-        let theirs = format!("{BASE}primitive c Dummy\n");
-        let merged = merge(BASE, &ours, &theirs).unwrap();
+        let ours = BASE_CRM.replace("x=1", "x=2").replace("location l a 5: n1\n", "");
+        let theirs = format!("{BASE_CRM}primitive c Dummy\n");
+        let merged = three_way_merge(BASE_CRM, &ours, &theirs).unwrap();
         assert_eq!(merged, "primitive a Dummy params x=2\nprimitive b Dummy\nprimitive c Dummy\n");
     }
 
     #[test]
     fn conflicting_objects_are_reported() {
-        let (ours, theirs) = (BASE.replace("x=1", "x=2"), BASE.replace("x=1", "x=3"));
-        assert_eq!(merge(BASE, &ours, &theirs), Err(vec!["primitive a".to_owned()]));
-        assert_eq!(merge(BASE, &ours, &ours), Ok(ours.clone()));
+        let (ours, theirs) = (BASE_CRM.replace("x=1", "x=2"), BASE_CRM.replace("x=1", "x=3"));
+        assert_eq!(three_way_merge(BASE_CRM, &ours, &theirs), Err(vec!["primitive a".to_owned()]));
+        assert_eq!(three_way_merge(BASE_CRM, &ours, &ours), Ok(ours.clone()));
     }
 
     #[test]
     fn a_difference_lists_the_changed_options() {
-        let changed = differences(BASE, &BASE.replace("x=1", "x=2 y=3"));
+        let changed = diff_objects(BASE_CRM, &BASE_CRM.replace("x=1", "x=2 y=3"));
         let kind = DifferenceKind::Changed(vec!["x".to_owned(), "y".to_owned()]);
-        assert_eq!(changed, [Difference { key: "primitive a".to_owned(), kind }]);
+        assert_eq!(changed, [ObjectDifference { key: "primitive a".to_owned(), kind }]);
     }
 }

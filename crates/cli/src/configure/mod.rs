@@ -116,20 +116,20 @@ pub(crate) struct ChangeOptions {
 /// Runs a subcommand of `hearth configure`.
 pub(crate) fn run(socket: &Path, command: &ConfigureCommand) -> Result<Exit, CliError> {
     match command {
-        ConfigureCommand::Show { directory, ids } => show(directory, ids),
-        ConfigureCommand::Load { file, update, options } => change::load(socket, file, *update, options),
-        ConfigureCommand::Edit { options, ids } => change::edit(socket, ids, options),
-        ConfigureCommand::Diff { file, update, directory } => change::diff(socket, file, *update, directory),
-        ConfigureCommand::Add { options, words } => change::add(socket, words, options),
-        ConfigureCommand::Remove { options, ids } => change::remove(socket, ids, options),
+        ConfigureCommand::Show { directory, ids } => show_definitions(directory, ids),
+        ConfigureCommand::Load { file, update, options } => change::load_file(socket, file, *update, options),
+        ConfigureCommand::Edit { options, ids } => change::edit_definitions(socket, ids, options),
+        ConfigureCommand::Diff { file, update, directory } => change::diff_file(socket, file, *update, directory),
+        ConfigureCommand::Add { options, words } => change::add_definition(socket, words, options),
+        ConfigureCommand::Remove { options, ids } => change::remove_definitions(socket, ids, options),
         ConfigureCommand::Role { id, role, directory } => change::set_role(socket, id, role, directory),
-        ConfigureCommand::FromHaresources { directory } => haresources::from_haresources(directory),
+        ConfigureCommand::FromHaresources { directory } => haresources::print_haresources_as_crm(directory),
         ConfigureCommand::ToCrm { file } => crate::crm_file::print_as_crm(file),
     }
 }
 
 fn read_sources(directory: &Path) -> Result<hearth_config::Sources, CliError> {
-    files::read(directory).map_err(|error| {
+    files::read_sources(directory).map_err(|error| {
         CliError::new(Exit::Configuration, format!("cannot read {error}")).help("to use another directory, add -d DIR")
     })
 }
@@ -143,8 +143,9 @@ pub(crate) fn read_crm_text(directory: &Path) -> Result<String, CliError> {
     })
 }
 
-fn show(directory: &Path, ids: &[String]) -> Result<Exit, CliError> {
-    // `load` restores only these masks. With any other masking, it would replace a value with stars.
+fn show_definitions(directory: &Path, ids: &[String]) -> Result<Exit, CliError> {
+    // Mask secrets only with `mask_secrets`, because `load` can restore only those masks. With any other masking,
+    // loading the output again would replace a value with stars.
     let text = masks::mask_secrets(&read_crm_text(directory)?);
     if ids.is_empty() {
         write_unmasked(&text)?;
@@ -155,7 +156,7 @@ fn show(directory: &Path, ids: &[String]) -> Result<Exit, CliError> {
         let tokens: BTreeSet<&str> = definition.split([' ', '\t', '\n', ':', '\\']).collect();
         ids.iter().any(|id| tokens.contains(id.as_str()))
     };
-    let definitions = hearth_crm::definitions(&text).into_iter().map(|definition| &text[definition.lines]);
+    let definitions = hearth_crm::split_definitions(&text).into_iter().map(|definition| &text[definition.lines]);
     let found: String = definitions.filter(|lines| mentions_id(lines)).collect();
     if found.is_empty() {
         return Err(CliError::new(Exit::Negative, format!("resources.crm does not mention {}", ids.join(", "))));

@@ -1,17 +1,17 @@
 //! Edits resources.crm object by object, so that a change leaves the lines and comments of all other objects as they
 //! are.
 
-use hearth_crm::{Definition, SHELL_COMMANDS, definitions};
+use hearth_crm::{Definition, SHELL_COMMANDS, split_definitions};
 use std::collections::BTreeMap;
 
 /// The keyword and id that identify an object, such as `primitive www` or `property`.
 pub(super) type ObjectKey = String;
 
 /// The definitions that may be spread over several lines, each of which adds NAME=VALUE pairs.
-const SETTINGS: [&str; 3] = ["property", "rsc_defaults", "op_defaults"];
+const SETTINGS_KEYWORDS: [&str; 3] = ["property", "rsc_defaults", "op_defaults"];
 
 fn is_setting(key: &str) -> bool {
-    SETTINGS.iter().any(|token| key.starts_with(token))
+    SETTINGS_KEYWORDS.iter().any(|token| key.starts_with(token))
 }
 
 /// Returns the key of the object that a definition defines, or `None` for a shell command.
@@ -24,7 +24,7 @@ pub(super) fn object_key(definition: &Definition) -> Option<ObjectKey> {
     let id = match kind.as_str() {
         "node" => tokens[1..].iter().find(is_name),
         token if SHELL_COMMANDS.contains(&token) => return None,
-        token if SETTINGS.contains(&token) => {
+        token if SETTINGS_KEYWORDS.contains(&token) => {
             // A named set is a separate object. Pacemaker's own sets, such as `cib-bootstrap-options`, count as the
             // unnamed set.
             let set = tokens.get(1).filter(|token| token.ends_with(':') && !token.contains("options"));
@@ -41,9 +41,9 @@ pub(super) fn object_key(definition: &Definition) -> Option<ObjectKey> {
 }
 
 /// Returns the objects with their tokens, in file order.
-pub(super) fn objects(text: &str) -> Vec<(ObjectKey, Vec<String>)> {
+pub(super) fn parse_objects(text: &str) -> Vec<(ObjectKey, Vec<String>)> {
     let mut objects: Vec<(ObjectKey, Vec<String>)> = Vec::new();
-    for definition in definitions(text) {
+    for definition in split_definitions(text) {
         let Some(key) = object_key(&definition) else { continue };
         match objects.iter_mut().find(|(existing, _)| *existing == key && is_setting(&key)) {
             Some((_, tokens)) => tokens.extend(definition.tokens.into_iter().skip(1)),
@@ -54,9 +54,9 @@ pub(super) fn objects(text: &str) -> Vec<(ObjectKey, Vec<String>)> {
 }
 
 /// Returns the source lines of an object.
-pub(super) fn lines_of(text: &str, wanted_key: &str) -> String {
+pub(super) fn object_lines(text: &str, wanted_key: &str) -> String {
     let matching =
-        definitions(text).into_iter().filter(|definition| object_key(definition).as_deref() == Some(wanted_key));
+        split_definitions(text).into_iter().filter(|definition| object_key(definition).as_deref() == Some(wanted_key));
     matching.map(|definition| with_final_newline(&text[definition.lines])).collect()
 }
 
@@ -73,7 +73,7 @@ pub(super) fn replace_objects(
 ) -> String {
     let (mut result, mut copied_until) = (String::new(), 0);
     let mut replaced_keys = Vec::new();
-    for definition in definitions(text) {
+    for definition in split_definitions(text) {
         let Some(key) = object_key(&definition) else { continue };
         if !changes.contains_key(&key) && !replaced_keys.contains(&key) {
             continue;
@@ -99,12 +99,12 @@ pub(super) fn replace_objects(
 /// Returns `old` with the objects of `new` added or replaced. In properties and defaults, only the values that `new`
 /// sets are replaced.
 pub(super) fn merge_update(old: &str, new: &str) -> String {
-    let before: BTreeMap<ObjectKey, Vec<String>> = objects(old).into_iter().collect();
+    let before: BTreeMap<ObjectKey, Vec<String>> = parse_objects(old).into_iter().collect();
     let (mut changes, mut order) = (BTreeMap::new(), Vec::new());
-    for (key, tokens) in objects(new) {
+    for (key, tokens) in parse_objects(new) {
         let lines = match before.get(&key).filter(|_| is_setting(&key)) {
             Some(old_tokens) => merge_settings(old_tokens, &tokens),
-            None => lines_of(new, &key),
+            None => object_lines(new, &key),
         };
         order.push(key.clone());
         changes.insert(key, Some(lines));
@@ -113,14 +113,15 @@ pub(super) fn merge_update(old: &str, new: &str) -> String {
 }
 
 /// Returns the text with the target-role of a resource, group or clone set to `role`, or `None` if `id` is not defined.
-pub(super) fn with_role(text: &str, id: &str, role: &str) -> Option<String> {
-    const KINDS: [&str; 5] = ["primitive", "group", "clone", "ms", "master"];
-    let is_target =
-        |key: &ObjectKey| key.split_once(' ').is_some_and(|(kind, name)| KINDS.contains(&kind) && name == id);
-    let (key, tokens) = objects(text).into_iter().find(|(key, _)| is_target(key))?;
+pub(super) fn with_target_role(text: &str, id: &str, role: &str) -> Option<String> {
+    const RESOURCE_KEYWORDS: [&str; 5] = ["primitive", "group", "clone", "ms", "master"];
+    let is_target = |key: &ObjectKey| {
+        key.split_once(' ').is_some_and(|(kind, name)| RESOURCE_KEYWORDS.contains(&kind) && name == id)
+    };
+    let (key, tokens) = parse_objects(text).into_iter().find(|(key, _)| is_target(key))?;
 
     let value = format!("target-role={role}");
-    let lines = lines_of(text, &key);
+    let lines = object_lines(text, &key);
     let lines = match tokens.iter().find(|token| token.starts_with("target-role=")) {
         Some(current) => {
             let quoted = current.replace('=', "=\"") + "\"";
@@ -128,7 +129,7 @@ pub(super) fn with_role(text: &str, id: &str, role: &str) -> Option<String> {
         }
         None => {
             // Insert before a trailing comment, which would swallow the line continuation.
-            let end = definitions(&lines).last()?.ranges.last()?.end;
+            let end = split_definitions(&lines).last()?.ranges.last()?.end;
             format!("{} \\\n\tmeta {value}{}", &lines[..end], &lines[end..])
         }
     };
@@ -138,8 +139,8 @@ pub(super) fn with_role(text: &str, id: &str, role: &str) -> Option<String> {
 /// Returns the objects with these ids, and the constraints that refer to them. Fails with the first id that is not
 /// defined.
 pub(super) fn objects_referring_to<'a>(text: &str, ids: &'a [String]) -> Result<Vec<ObjectKey>, &'a str> {
-    const CONSTRAINTS: [&str; 5] = ["location", "colocation", "collocation", "order", "rsc_ticket"];
-    let parsed = objects(text);
+    const CONSTRAINT_KEYWORDS: [&str; 5] = ["location", "colocation", "collocation", "order", "rsc_ticket"];
+    let parsed = parse_objects(text);
     let name = |key: &ObjectKey| key.split_once(' ').map(|(_, name)| name.to_owned());
     if let Some(id) = ids.iter().find(|id| !parsed.iter().any(|(key, _)| name(key).as_ref() == Some(id))) {
         return Err(id);
@@ -147,15 +148,15 @@ pub(super) fn objects_referring_to<'a>(text: &str, ids: &'a [String]) -> Result<
 
     let is_named = |token: &str| ids.iter().any(|id| id == token);
     let refers_to_named = |(key, tokens): &&(ObjectKey, Vec<String>)| {
-        let constrains = CONSTRAINTS.iter().any(|kind| key.split(' ').next() == Some(kind));
+        let constrains = CONSTRAINT_KEYWORDS.iter().any(|kind| key.split(' ').next() == Some(kind));
         let mut parts = tokens.iter().skip(2).flat_map(|token| token.split([':', '(', ')', '[', ']', '{', '}']));
         name(key).is_some_and(|name| is_named(&name)) || (constrains && parts.any(is_named))
     };
     Ok(parsed.iter().filter(refers_to_named).map(|(key, _)| key.clone()).collect())
 }
 
-/// Joins command-line arguments into a definition. Each value reaches the agent as it was typed, except that quotes around a
-/// whole value are crm syntax.
+/// Joins command-line arguments into a crm definition. Values are quoted so that the agent receives them exactly as
+/// typed. The exception is a value that is already enclosed in quotes, which are treated as crm syntax.
 pub(super) fn join_arguments(tokens: &[String]) -> String {
     let has_own_quotes = |token: &str| {
         let value = token.split_once('=').map_or("", |(_, value)| value);
@@ -191,12 +192,14 @@ fn merge_settings(old: &[String], new: &[String]) -> String {
 mod tests {
     use super::*;
 
-    const TEXT: &str = "# ours\nprimitive a Dummy \\\n\tparams x=1\n# the other\nprimitive b Dummy\nproperty x=1 y=2\n";
+    const SAMPLE_CRM: &str =
+        "# ours\nprimitive a Dummy \\\n\tparams x=1\n# the other\nprimitive b Dummy\nproperty x=1 y=2\n";
 
-    /// Harm: an order constraint that refers to a removed resource makes the file invalid.
+    /// Guards against a leftover constraint that refers to a removed resource, which would make the file invalid.
     #[test]
     fn removing_an_object_removes_its_constraints() {
-        let text = format!("{TEXT}order o Mandatory: a:start b\nlocation l b 5: n1\ncolocation c inf: ( a b ) d\n");
+        let text =
+            format!("{SAMPLE_CRM}order o Mandatory: a:start b\nlocation l b 5: n1\ncolocation c inf: ( a b ) d\n");
         let named =
             |id: &str| objects_referring_to(&text, &[id.to_owned()]).map(|keys| keys.join(", ")).map_err(str::to_owned);
         assert_eq!(named("a").unwrap(), "primitive a, order o, colocation c");
@@ -210,13 +213,13 @@ mod tests {
     #[test]
     fn a_typed_value_is_not_changed() {
         let typed = ["primitive", "a=it's'", r#"b=say "x" 'y'"#, r"c=end\", "d=\"one two\""].map(str::to_owned);
-        let tokens = definitions(&join_arguments(&typed)).remove(0).tokens;
+        let tokens = split_definitions(&join_arguments(&typed)).remove(0).tokens;
         assert_eq!((&tokens[..4], tokens[4].as_str()), (&typed[..4], "d=one two"));
     }
 
     #[test]
     fn an_update_replaces_objects_of_the_same_name() {
-        let text = merge_update(TEXT, "property y=3 z=\"a b\"\nprimitive a Dummy params x=2\nlocation l a 5: n1");
+        let text = merge_update(SAMPLE_CRM, "property y=3 z=\"a b\"\nprimitive a Dummy params x=2\nlocation l a 5: n1");
         let expected = "# ours\nprimitive a Dummy params x=2\n# the other\nprimitive b Dummy\n\
                       property x=1 y=3 z=\"a b\"\nlocation l a 5: n1\n";
         assert_eq!(text, expected);
@@ -224,24 +227,27 @@ mod tests {
 
     #[test]
     fn the_target_role_is_changed_in_place() {
-        let stopped = with_role(TEXT, "b", "Stopped").unwrap();
+        let stopped = with_target_role(SAMPLE_CRM, "b", "Stopped").unwrap();
         assert!(stopped.contains("primitive b Dummy \\\n\tmeta target-role=Stopped\nproperty"), "{stopped}");
-        let started = with_role(&stopped.replace("=Stopped", "=\"Stopped\""), "b", "Started").unwrap();
+        let started = with_target_role(&stopped.replace("=Stopped", "=\"Stopped\""), "b", "Started").unwrap();
         assert_eq!(started, stopped.replace("Stopped", "Started"));
-        assert_eq!(with_role(TEXT, "x", "Stopped"), None);
+        assert_eq!(with_target_role(SAMPLE_CRM, "x", "Stopped"), None);
     }
 
     #[test]
     fn removing_an_object_keeps_the_other_lines() {
         let gone = BTreeMap::from([("primitive a".to_owned(), None)]);
-        assert_eq!(replace_objects(TEXT, gone, &[]), "# ours\n# the other\nprimitive b Dummy\nproperty x=1 y=2\n");
+        assert_eq!(
+            replace_objects(SAMPLE_CRM, gone, &[]),
+            "# ours\n# the other\nprimitive b Dummy\nproperty x=1 y=2\n"
+        );
     }
 
     /// Harm: a resource cannot be stopped because its definition ends with a comment.
     #[test]
     fn the_target_role_is_added_before_a_trailing_comment() {
-        let stopped = with_role("primitive a Dummy # the shop\n", "a", "Stopped").unwrap();
+        let stopped = with_target_role("primitive a Dummy # the shop\n", "a", "Stopped").unwrap();
         assert_eq!(stopped, "primitive a Dummy \\\n\tmeta target-role=Stopped # the shop\n");
-        assert_eq!(definitions(&stopped)[0].tokens, ["primitive", "a", "Dummy", "meta", "target-role=Stopped"]);
+        assert_eq!(split_definitions(&stopped)[0].tokens, ["primitive", "a", "Dummy", "meta", "target-role=Stopped"]);
     }
 }

@@ -11,12 +11,13 @@ use std::time::Duration;
 
 /// The shortest interruption that is reported, because a user would notice it.
 const NOTICEABLE_GAP_NS: u64 = 50_000_000;
-/// The interval between requests. It is longer than during the scenes, because this client may run all day.
+/// The interval between client requests. It is longer than during the demo scenarios, because the interactive client
+/// may run all day.
 const REQUEST_INTERVAL_NS: u64 = 10_000_000;
 
 /// Prints commands to try, and then reports the client's interruptions until the process is ended.
 pub(super) fn keep_running(demo: &DemoCluster, style: &OutputStyle) -> anyhow::Result<()> {
-    let directory = demo.lab().disk();
+    let directory = demo.lab().root_dir();
     for name in [ALDER, BIRCH] {
         write_wrapper(demo, &directory.join(name).with_extension("sh"), demo.lab().host(name)?)?;
     }
@@ -26,16 +27,17 @@ pub(super) fn keep_running(demo: &DemoCluster, style: &OutputStyle) -> anyhow::R
     let directory_name = directory.display();
     let mut page = Page::new(style);
     page.push("").end_line();
-    page.line(
+    page.push_line(
         Tone::Heading,
         "The cluster keeps running until you press Ctrl-C here, which removes it. Try these in another terminal:",
     );
     page.push("").end_line();
     page.push(&format!("    cd {directory_name}")).end_line();
 
-    // The last scene leaves the service on birch. A fault on the other node would have no visible effect.
+    // The last scenario leaves the service on birch, so suggest faults there. A fault on the other node would have no
+    // visible effect.
     let owner = BIRCH;
-    let port = demo.lab().port(owner, Net::Service)?;
+    let port = demo.lab().switch_port(owner, Net::Service)?;
     for (command, description) in [
         (format!("./{ALDER}.sh hearth status"), "show what is running where"),
         (format!("./{ALDER}.sh hearth timeline -n 20"), "show recent events and their causes"),

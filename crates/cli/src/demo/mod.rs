@@ -12,9 +12,9 @@ use crate::error::{CliError, Exit};
 use crate::output::write_stdout;
 use clap::Args;
 use hearth_display::{OutputStyle, Page, Tone};
-use outcome::SceneOutcome;
+use outcome::ScenarioOutcome;
 use runner::DemoCluster;
-use scenes::SCENES;
+use scenes::DEMO_SCENARIOS;
 
 #[derive(Debug, Default, Args)]
 pub(crate) struct DemoOptions {
@@ -23,7 +23,7 @@ pub(crate) struct DemoOptions {
     pub(crate) stay: bool,
 }
 
-/// Runs all scenes. Exits with 1 if any of them has failed.
+/// Runs all demo scenarios. Exits with 1 if any scenario has failed.
 pub(crate) fn run(options: &DemoOptions, style: &OutputStyle) -> Result<Exit, CliError> {
     let to_cli_error = |error: anyhow::Error| {
         let mut message = format!("{error:#}");
@@ -37,12 +37,12 @@ pub(crate) fn run(options: &DemoOptions, style: &OutputStyle) -> Result<Exit, Cl
     let mut demo = DemoCluster::new().map_err(to_cli_error)?;
 
     let mut outcomes = Vec::new();
-    for (index, scene) in SCENES.iter().enumerate() {
+    for (index, scene) in DEMO_SCENARIOS.iter().enumerate() {
         let mut page = Page::new(style);
-        page.line(Tone::Heading, &format!("{:2}  {}", index + 1, scene.title));
+        page.push_line(Tone::Heading, &format!("{:2}  {}", index + 1, scene.title));
         write_stdout(page.text())?;
 
-        let outcome = demo.run_scene(scene);
+        let outcome = demo.run_scenario(scene);
         write_stdout(&render_outcome(&outcome, style))?;
         let must_stop = outcome.is_fatal;
         outcomes.push(outcome);
@@ -52,7 +52,7 @@ pub(crate) fn run(options: &DemoOptions, style: &OutputStyle) -> Result<Exit, Cl
     }
 
     write_stdout(&render_summary(&outcomes, style))?;
-    let all_passed = outcomes.len() == SCENES.len() && outcomes.iter().all(|outcome| outcome.failure.is_none());
+    let all_passed = outcomes.len() == DEMO_SCENARIOS.len() && outcomes.iter().all(|outcome| outcome.failure.is_none());
     if options.stay {
         interactive::keep_running(&demo, style).map_err(to_cli_error)?;
     }
@@ -61,7 +61,10 @@ pub(crate) fn run(options: &DemoOptions, style: &OutputStyle) -> Result<Exit, Cl
 
 fn render_introduction(style: &OutputStyle) -> String {
     let mut page = Page::new(style);
-    page.line(Tone::Heading, "Two nodes, alder and birch, keep one small web service reachable through eleven faults.");
+    page.push_line(
+        Tone::Heading,
+        "Two nodes, alder and birch, keep one small web service reachable through eleven faults.",
+    );
     for line in [
         "",
         "    client ----+------------+--------------  service network    10.77.0.0/24  (eth0)",
@@ -81,7 +84,7 @@ fn render_introduction(style: &OutputStyle) -> String {
     page.text().to_owned()
 }
 
-fn render_outcome(outcome: &SceneOutcome, style: &OutputStyle) -> String {
+fn render_outcome(outcome: &ScenarioOutcome, style: &OutputStyle) -> String {
     let mut page = Page::new(style);
     match &outcome.failure {
         None => {
@@ -103,9 +106,9 @@ fn render_outcome(outcome: &SceneOutcome, style: &OutputStyle) -> String {
     page.text().to_owned() + "\n"
 }
 
-fn render_summary(outcomes: &[SceneOutcome], style: &OutputStyle) -> String {
+fn render_summary(outcomes: &[ScenarioOutcome], style: &OutputStyle) -> String {
     let mut page = Page::new(style);
-    page.line(Tone::Heading, "How long the client waited");
+    page.push_line(Tone::Heading, "How long the client waited");
     page.push("").end_line();
 
     let row = |cells: [&str; 6]| {
@@ -113,7 +116,7 @@ fn render_summary(outcomes: &[SceneOutcome], style: &OutputStyle) -> String {
             .trim_end()
             .to_owned()
     };
-    page.line(Tone::Dim, &row(["scene", "waited ms", "allowed ms", "two owners", "owner", ""]));
+    page.push_line(Tone::Dim, &row(["scene", "waited ms", "allowed ms", "two owners", "owner", ""]));
     for outcome in outcomes {
         let (gap, allowed) = (format!("{:.1}", outcome.gap_ms), format!("{:.0}", outcome.allowed_ms));
         let two_owners = format!("{:.0}", outcome.two_owners_ms);
@@ -129,19 +132,19 @@ fn render_summary(outcomes: &[SceneOutcome], style: &OutputStyle) -> String {
     let failed = outcomes.iter().filter(|outcome| outcome.failure.is_some()).count();
     let inconclusive =
         outcomes.iter().filter(|outcome| outcome.failure.is_none() && outcome.inconclusive_stall_ms.is_some()).count();
-    let skipped = SCENES.len() - outcomes.len();
+    let skipped = DEMO_SCENARIOS.len() - outcomes.len();
     match (failed, skipped) {
-        (0, 0) if inconclusive > 0 => page.line(
+        (0, 0) if inconclusive > 0 => page.push_line(
             Tone::Good,
             &format!(
                 "No scene failed. In {inconclusive} of {} scenes, this machine was too busy to measure the client's wait reliably.",
                 outcomes.len()
             ),
         ),
-        (0, 0) => page.line(Tone::Good, &format!("All {} scenes passed.", outcomes.len())),
-        (failed, 0) => page.line(Tone::Bad, &format!("{failed} of {} scenes failed.", outcomes.len())),
+        (0, 0) => page.push_line(Tone::Good, &format!("All {} scenes passed.", outcomes.len())),
+        (failed, 0) => page.push_line(Tone::Bad, &format!("{failed} of {} scenes failed.", outcomes.len())),
         (failed, skipped) => {
-            page.line(Tone::Bad, &format!("{failed} scenes failed, and {skipped} later scenes could not be run."))
+            page.push_line(Tone::Bad, &format!("{failed} scenes failed, and {skipped} later scenes could not be run."))
         }
     };
 

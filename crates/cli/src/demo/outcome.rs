@@ -1,8 +1,8 @@
-//! The result of one scene.
+//! The result of one demo scenario.
 
-/// The measurements and the result of one scene.
+/// The measurements and the verdict of one demo scenario.
 #[derive(Default)]
-pub(crate) struct SceneOutcome {
+pub(crate) struct ScenarioOutcome {
     pub(crate) title: &'static str,
     /// The longest time for which the client received no response.
     pub(crate) gap_ms: f64,
@@ -11,19 +11,19 @@ pub(crate) struct SceneOutcome {
     pub(crate) two_owners_ms: f64,
     /// The owners of the service in order, such as `alder -> birch`.
     pub(crate) owner_sequence: String,
-    /// The reason why the scene failed, if it did.
+    /// The reason why the scenario failed, or `None` if it passed.
     pub(crate) failure: Option<String>,
     /// The time for which this host stalled, if that makes the measurement inconclusive.
     pub(crate) inconclusive_stall_ms: Option<f64>,
     /// The owner's explanation of the placement, as from `hearth why`.
     pub(crate) explanation: Option<String>,
-    /// A description of the effect of undoing the fault.
+    /// A description of what the client saw while the fault was being undone.
     pub(crate) recovery: Option<String>,
-    /// True if the cluster is in a state in which the next scene cannot run.
+    /// True if the cluster was left in a state in which the next scenario cannot run.
     pub(crate) is_fatal: bool,
 }
 
-impl SceneOutcome {
+impl ScenarioOutcome {
     pub(crate) fn gap_text(&self) -> String {
         format!("{:.1} ms", self.gap_ms)
     }

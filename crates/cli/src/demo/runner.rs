@@ -1,11 +1,11 @@
-//! Sets up the nodes, the client and the observer of the demo, and runs and evaluates a scene.
+//! Sets up the nodes, the client and the observer of the demo, and runs and evaluates its scenarios.
 
-use super::outcome::SceneOutcome;
+use super::outcome::ScenarioOutcome;
 use anyhow::Context;
 use hearth_control::{Reply, Request, RunState};
 use hearth_lab::{
-    Client, Cluster, ConfigFiles, Helper, Lab, Observer, Ownership, Programs, StallMeter, Verdict, check_limit, millis,
-    now, wait_until,
+    Client, Cluster, ConfigFiles, HelperCommand, Lab, Observer, Ownership, Programs, StallMeter, Verdict, check_limit,
+    millis, now, wait_until,
 };
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::path::{Path, PathBuf};
@@ -18,11 +18,11 @@ pub(crate) const SERVICE_IP: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 50);
 pub(crate) const UDP_PORT: u16 = 7778;
 const HTTP_PORT: u16 = 80;
 const MILLISECOND_NS: u64 = 1_000_000;
-/// The time after which a scene that has not finished counts as failed.
-const SCENE_TIMEOUT: Duration = Duration::from_secs(15);
+/// The time after which a demo scenario that has not finished counts as failed.
+const SCENARIO_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// The first argument with which this program runs as the helper of a lab.
-pub(crate) const LAB_HELPER: &str = "lab-helper";
+/// The first command-line argument that makes this program run as the helper process of the namespace lab.
+pub(crate) const LAB_HELPER_ARGUMENT: &str = "lab-helper";
 
 /// Finds hearthd next to this program, in a system directory for daemons, or in `PATH`.
 fn find_hearthd(hearth: &Path) -> anyhow::Result<PathBuf> {
@@ -46,24 +46,24 @@ pub(crate) struct DemoCluster {
 }
 
 /// One step of the demo: a fault or a command, and its expected result.
-pub(crate) struct Scene {
+pub(crate) struct DemoScenario {
     /// The description that is shown to the user.
     pub(crate) title: &'static str,
-    /// Causes the fault or runs the command. Returns the time just before it.
+    /// The function that injects the fault or runs the command. It returns the timestamp taken just before it acted.
     pub(crate) action: fn(&mut DemoCluster) -> anyhow::Result<u64>,
     /// The node that should own the service at the end.
     pub(crate) owner: &'static str,
     /// The longest time for which the client may have to wait, in milliseconds.
     pub(crate) allowed_ms: u64,
     /// The step that undoes the fault. It must not interrupt the client.
-    pub(crate) recovery: Option<Recovery>,
+    pub(crate) recovery: Option<RecoveryStep>,
 }
 
-/// The step that undoes the fault of a scene.
-pub(crate) struct Recovery {
+/// The step that undoes the fault of a demo scenario.
+pub(crate) struct RecoveryStep {
     /// The description that is shown to the user.
     pub(crate) text: &'static str,
-    /// Undoes the fault. Returns the time just before it.
+    /// The function that undoes the fault. It returns the timestamp taken just before it acted.
     pub(crate) action: fn(&mut DemoCluster) -> anyhow::Result<u64>,
 }
 
@@ -71,7 +71,7 @@ impl DemoCluster {
     pub(crate) fn new() -> anyhow::Result<Self> {
         let hearth = std::env::current_exe()?;
         // This program is its own helper, so nothing else has to be installed.
-        let helper = Helper { program: hearth.clone(), args: vec![LAB_HELPER.into()] };
+        let helper = HelperCommand { program: hearth.clone(), args: vec![LAB_HELPER_ARGUMENT.into()] };
         let programs = Programs { hearthd: find_hearthd(&hearth)?, hearth, helper };
 
         let mut files =
@@ -89,15 +89,15 @@ impl DemoCluster {
         &self.cluster.lab
     }
 
-    pub(crate) fn start(&self, name: &str) -> anyhow::Result<u64> {
+    pub(crate) fn start_node(&self, name: &str) -> anyhow::Result<u64> {
         let started = now();
         self.cluster.start(name)?;
         Ok(started)
     }
 
-    pub(crate) fn start_both(&self) -> anyhow::Result<u64> {
-        let started = self.start(ALDER)?;
-        self.start(BIRCH)?;
+    pub(crate) fn start_both_nodes(&self) -> anyhow::Result<u64> {
+        let started = self.start_node(ALDER)?;
+        self.start_node(BIRCH)?;
         Ok(started)
     }
 
@@ -112,43 +112,47 @@ impl DemoCluster {
     pub(crate) fn power_on(&mut self, name: &str) -> anyhow::Result<u64> {
         let started = now();
         self.cluster.lab.power_on(name)?;
-        self.observer.attach(&self.cluster.lab, name)?;
+        self.observer.attach_host(&self.cluster.lab, name)?;
         self.cluster.start(name)?;
         Ok(started)
     }
 
-    /// Runs a scene to its end, and evaluates it.
-    pub(crate) fn run_scene(&mut self, scene: &Scene) -> SceneOutcome {
-        let mut outcome =
-            SceneOutcome { title: scene.title, allowed_ms: scene.allowed_ms as f64, ..SceneOutcome::default() };
-        if let Err(error) = self.try_run_scene(scene, &mut outcome) {
+    /// Runs a demo scenario to completion, and returns its evaluated outcome.
+    pub(crate) fn run_scenario(&mut self, scenario: &DemoScenario) -> ScenarioOutcome {
+        let mut outcome = ScenarioOutcome {
+            title: scenario.title,
+            allowed_ms: scenario.allowed_ms as f64,
+            ..ScenarioOutcome::default()
+        };
+        if let Err(error) = self.try_run_scenario(scenario, &mut outcome) {
             outcome.failure = Some(format!("{error:#}"));
             outcome.is_fatal = true;
         }
         outcome
     }
 
-    fn try_run_scene(&mut self, scene: &Scene, outcome: &mut SceneOutcome) -> anyhow::Result<()> {
-        let from = (scene.action)(self)?;
+    fn try_run_scenario(&mut self, scenario: &DemoScenario, outcome: &mut ScenarioOutcome) -> anyhow::Result<()> {
+        let from = (scenario.action)(self)?;
 
-        // A scene that should move nothing is observed for longer than a takeover would take.
-        let observe_ms = if scene.allowed_ms < 50 { 1500 } else { 500 };
-        let first_response = wait_until(SCENE_TIMEOUT, Duration::from_millis(2), || {
+        // If the service should not move in this scenario, observe it for longer than a takeover would take.
+        let observe_ms = if scenario.allowed_ms < 50 { 1500 } else { 500 };
+        let first_response = wait_until(SCENARIO_TIMEOUT, Duration::from_millis(2), || {
             let recently = from.max(now() - 20 * MILLISECOND_NS);
-            (self.client.last_responder(recently)? == scene.owner).then_some(())
+            (self.client.last_responder(recently)? == scenario.owner).then_some(())
         });
 
         let to = sleep_ms(observe_ms);
-        self.measure(from, to, outcome);
-        first_response
-            .with_context(|| format!("{} did not start serving within {} s", scene.owner, SCENE_TIMEOUT.as_secs()))?;
-        outcome.explanation = self.explain_placement(scene.owner);
+        self.measure_interruption(from, to, outcome);
+        first_response.with_context(|| {
+            format!("{} did not start serving within {} s", scenario.owner, SCENARIO_TIMEOUT.as_secs())
+        })?;
+        outcome.explanation = self.explain_placement(scenario.owner);
 
-        if let Some(recovery) = &scene.recovery {
+        if let Some(recovery) = &scenario.recovery {
             let recovery_start = (recovery.action)(self)?;
-            self.wait_until_settled(scene.owner)?;
-            let mut recovery_outcome = SceneOutcome { allowed_ms: 10.0, ..SceneOutcome::default() };
-            self.measure(recovery_start, now(), &mut recovery_outcome);
+            self.wait_until_settled(scenario.owner)?;
+            let mut recovery_outcome = ScenarioOutcome { allowed_ms: 10.0, ..ScenarioOutcome::default() };
+            self.measure_interruption(recovery_start, now(), &mut recovery_outcome);
             outcome.recovery = Some(format!(
                 "{}: the client waited {}, {}",
                 recovery.text,
@@ -161,20 +165,21 @@ impl DemoCluster {
             }
             return Ok(());
         }
-        self.wait_until_settled(scene.owner)
+        self.wait_until_settled(scenario.owner)
     }
 
     /// Records in `outcome` what the client and the observer saw between `from` and `to`, and checks it against the
     /// limit.
-    fn measure(&self, from: u64, to: u64, outcome: &mut SceneOutcome) {
+    fn measure_interruption(&self, from: u64, to: u64, outcome: &mut ScenarioOutcome) {
         let interruption = self.client.stats(from, to);
         let owners: Ownership = self.observer.ownership(from.saturating_sub(20 * MILLISECOND_NS), to);
-        let stalled = self.stall_meter.total(from, to);
-        (outcome.gap_ms, outcome.two_owners_ms) = (millis(interruption.gap), millis(owners.overlap));
-        outcome.owner_sequence = owners.sequence().join(" -> ");
+        let stalled = self.stall_meter.total_stall_time(from, to);
+        outcome.gap_ms = millis(interruption.longest_gap);
+        outcome.two_owners_ms = millis(owners.overlap);
+        outcome.owner_sequence = owners.owner_sequence().join(" -> ");
 
         let allowed = outcome.allowed_ms as u64 * MILLISECOND_NS;
-        match check_limit(interruption.gap, allowed, stalled) {
+        match check_limit(interruption.longest_gap, allowed, stalled) {
             Verdict::WithinLimit => {}
             Verdict::Inconclusive(stalled) => outcome.inconclusive_stall_ms = Some(millis(stalled)),
             Verdict::Exceeded => {
@@ -193,7 +198,7 @@ impl DemoCluster {
     fn wait_until_settled(&self, owner: &str) -> anyhow::Result<()> {
         let mut last_summary = String::new();
         let mut unsettled_at = now();
-        let settled = wait_until(SCENE_TIMEOUT, Duration::from_millis(20), || {
+        let settled = wait_until(SCENARIO_TIMEOUT, Duration::from_millis(20), || {
             for name in [ALDER, BIRCH] {
                 let is_healthy = match self.cluster.status(name) {
                     Ok(status) => {
@@ -217,7 +222,7 @@ impl DemoCluster {
             (now() - unsettled_at > 500 * MILLISECOND_NS).then_some(())
         });
 
-        let text = || format!("the two nodes did not rejoin within {} s: {last_summary}", SCENE_TIMEOUT.as_secs());
+        let text = || format!("the two nodes did not rejoin within {} s: {last_summary}", SCENARIO_TIMEOUT.as_secs());
         settled.with_context(text)
     }
 

@@ -1,101 +1,102 @@
-//! The scenes of the demo: the faults, and the interruption that each may cause.
+//! The scenarios of the demo. Each has a fault or command, and the longest interruption that it may cause.
 
-use super::runner::{ALDER, BIRCH, Recovery, Scene};
+use super::runner::{ALDER, BIRCH, DemoScenario, RecoveryStep};
 use hearth_lab::Net;
 
-/// The limit when the client should notice nothing. The client sends a request every 2 ms.
+/// The longest allowed wait, in milliseconds, in a scenario that the client should not notice. The client sends a
+/// request every 2 ms.
 const NO_INTERRUPTION_MS: u64 = 10;
 /// The limit for stopping the service and starting it on the other node.
-const MOVE_MS: u64 = 100;
+const MOVE_LIMIT_MS: u64 = 100;
 /// The limit for a failover: deadtime, plus the time to decide, add the address and start the service.
-const TAKEOVER_MS: u64 = 500 + 100;
+const TAKEOVER_LIMIT_MS: u64 = 500 + 100;
 
-/// The scenes, in the order in which they run.
-pub(crate) const SCENES: &[Scene] = &[
-    Scene {
+/// The demo scenarios, in the order in which they run.
+pub(crate) const DEMO_SCENARIOS: &[DemoScenario] = &[
+    DemoScenario {
         title: "Both nodes start at the same moment",
-        action: |demo| demo.start_both(),
+        action: |demo| demo.start_both_nodes(),
         owner: ALDER,
         allowed_ms: 1500,
         recovery: None,
     },
-    Scene {
+    DemoScenario {
         title: "alder hands the service over (hearth standby)",
         action: |demo| demo.run_command(ALDER, "standby"),
         owner: BIRCH,
-        allowed_ms: MOVE_MS,
+        allowed_ms: MOVE_LIMIT_MS,
         recovery: None,
     },
-    Scene {
+    DemoScenario {
         title: "alder takes the service back (hearth takeover)",
         action: |demo| demo.run_command(ALDER, "takeover"),
         owner: ALDER,
-        allowed_ms: MOVE_MS,
+        allowed_ms: MOVE_LIMIT_MS,
         recovery: None,
     },
-    Scene {
+    DemoScenario {
         title: "The heartbeat cable of alder, the owner, is pulled",
         action: |demo| demo.lab().pull_cables(ALDER, &[Net::Heartbeat]),
         owner: ALDER,
         allowed_ms: NO_INTERRUPTION_MS,
-        recovery: Some(Recovery {
+        recovery: Some(RecoveryStep {
             text: "the cable is put back",
             action: |demo| demo.lab().reconnect_cables(ALDER, &[Net::Heartbeat]),
         }),
     },
-    Scene {
+    DemoScenario {
         title: "The service cable of alder, the owner, is pulled",
         action: |demo| demo.lab().pull_cables(ALDER, &[Net::Service]),
         owner: BIRCH,
-        allowed_ms: 50 + MOVE_MS,
-        recovery: Some(Recovery {
+        allowed_ms: 50 + MOVE_LIMIT_MS,
+        recovery: Some(RecoveryStep {
             text: "the cable is put back",
             action: |demo| demo.lab().reconnect_cables(ALDER, &[Net::Service]),
         }),
     },
-    Scene {
+    DemoScenario {
         title: "Every cable of birch, the owner, is pulled",
         action: |demo| demo.lab().pull_cables(BIRCH, &Net::ALL),
         owner: ALDER,
-        allowed_ms: TAKEOVER_MS,
-        recovery: Some(Recovery {
+        allowed_ms: TAKEOVER_LIMIT_MS,
+        recovery: Some(RecoveryStep {
             text: "the cables are put back",
             action: |demo| demo.lab().reconnect_cables(BIRCH, &Net::ALL),
         }),
     },
-    Scene {
+    DemoScenario {
         title: "The power of alder, the owner, fails",
         action: |demo| demo.power_off(ALDER),
         owner: BIRCH,
-        allowed_ms: TAKEOVER_MS,
-        recovery: Some(Recovery { text: "alder is switched on again", action: |demo| demo.power_on(ALDER) }),
+        allowed_ms: TAKEOVER_LIMIT_MS,
+        recovery: Some(RecoveryStep { text: "alder is switched on again", action: |demo| demo.power_on(ALDER) }),
     },
-    Scene {
+    DemoScenario {
         title: "The daemon of birch, the owner, is killed (kill -9)",
         action: |demo| demo.lab().kill_daemon(BIRCH, false),
         owner: BIRCH,
         allowed_ms: NO_INTERRUPTION_MS,
         recovery: None,
     },
-    Scene {
+    DemoScenario {
         title: "Every process of birch, the owner, is frozen",
         action: |demo| demo.lab().freeze(BIRCH),
         owner: ALDER,
-        allowed_ms: TAKEOVER_MS,
-        recovery: Some(Recovery { text: "birch is unfrozen", action: |demo| demo.lab().thaw(BIRCH) }),
+        allowed_ms: TAKEOVER_LIMIT_MS,
+        recovery: Some(RecoveryStep { text: "birch is unfrozen", action: |demo| demo.lab().thaw(BIRCH) }),
     },
-    Scene {
+    DemoScenario {
         title: "The power of birch, the standby, fails",
         action: |demo| demo.power_off(BIRCH),
         owner: ALDER,
         allowed_ms: NO_INTERRUPTION_MS,
-        recovery: Some(Recovery { text: "birch is switched on again", action: |demo| demo.power_on(BIRCH) }),
+        recovery: Some(RecoveryStep { text: "birch is switched on again", action: |demo| demo.power_on(BIRCH) }),
     },
-    Scene {
+    DemoScenario {
         title: "alder, the owner, is shut down cleanly (hearth stop)",
         action: |demo| demo.run_command(ALDER, "stop"),
         owner: BIRCH,
-        allowed_ms: MOVE_MS,
-        recovery: Some(Recovery { text: "alder is started again", action: |demo| demo.start(ALDER) }),
+        allowed_ms: MOVE_LIMIT_MS,
+        recovery: Some(RecoveryStep { text: "alder is started again", action: |demo| demo.start_node(ALDER) }),
     },
 ];

@@ -4,13 +4,13 @@
 use super::{Drill, SETTLE_TIMEOUT, StepOutcome};
 use crate::connection::RESPONSE_TIMEOUT;
 use crate::error::{CliError, Exit};
-use crate::remote::{Host, shell_quote};
-use crate::status::fetch;
+use crate::remote::{SshHost, shell_quote};
+use crate::status::fetch_status;
 use anyhow::{Context, bail};
 use clap::Args;
 use hearth_control::{GroupView, Health, LinkState, Status};
 use hearth_display::sanitize;
-use hearth_runtime::{Snapshot, TrafficBlock, looks_like_virtual_ip};
+use hearth_runtime::{NetworkSnapshot, TrafficBlock, looks_like_virtual_ip};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -25,7 +25,7 @@ pub(crate) struct WithdrawOptions {
 }
 
 /// Disconnects an interface of this node, and returns once it is connected again.
-pub(crate) fn withdraw(socket: &Path, options: &WithdrawOptions) -> Result<Exit, CliError> {
+pub(crate) fn disconnect_interface(socket: &Path, options: &WithdrawOptions) -> Result<Exit, CliError> {
     let WithdrawOptions { interface, seconds } = options;
     let refusal = |text: String| CliError::new(Exit::Error, text);
     if TrafficBlock::is_unsupported() {
@@ -35,11 +35,12 @@ pub(crate) fn withdraw(socket: &Path, options: &WithdrawOptions) -> Result<Exit,
         return Err(refusal(text).help("pull the cable, or disable its switch port"));
     }
 
-    let status = fetch(socket, RESPONSE_TIMEOUT)?;
+    let status = fetch_status(socket, RESPONSE_TIMEOUT)?;
     if status.health != Health::Ok {
         return Err(refusal(format!("the cluster is not healthy: {}", status.summary)));
     }
-    let network = Snapshot::read().map_err(|error| refusal(format!("cannot list the network interfaces: {error}")))?;
+    let network =
+        NetworkSnapshot::read().map_err(|error| refusal(format!("cannot list the network interfaces: {error}")))?;
     require_redundant_paths(&status, &network, interface).map_err(|error| CliError::from_error(Exit::Error, error))?;
 
     if *seconds > 0 {
@@ -54,7 +55,7 @@ pub(crate) fn withdraw(socket: &Path, options: &WithdrawOptions) -> Result<Exit,
 
 /// Fails unless every peer is reachable over another network without `interface`. Otherwise, this node would be
 /// declared dead while it is serving, and could not be reached.
-fn require_redundant_paths(status: &Status, network: &Snapshot, interface: &str) -> anyhow::Result<()> {
+fn require_redundant_paths(status: &Status, network: &NetworkSnapshot, interface: &str) -> anyhow::Result<()> {
     /// The kinds of virtual link that have their own cable, or are stacked on a link that has. Tunnels are excluded,
     /// because a tunnel may use any interface.
     const WIRED_KINDS: [&str; 6] = ["veth", "vlan", "bond", "team", "bridge", "macvlan"];
@@ -92,20 +93,20 @@ fn require_redundant_paths(status: &Status, network: &Snapshot, interface: &str)
 
 /// An interface of the group's owner that can be disconnected safely.
 #[derive(Debug)]
-pub(super) struct Cable {
-    node: Host,
+pub(super) struct CableDrill {
+    node: SshHost,
     interface: String,
     duration: Duration,
 }
 
-impl Cable {
+impl CableDrill {
     /// Checks over ssh that the interface of the group's owner can be disconnected safely.
     pub(super) fn prepare(
         group: &GroupView,
         local_node: &str,
         interface: &str,
         seconds: u64,
-    ) -> Result<Cable, CliError> {
+    ) -> Result<CableDrill, CliError> {
         let node = group.node.as_deref().unwrap_or(local_node);
         if node == local_node {
             let text =
@@ -113,8 +114,8 @@ impl Cable {
             return Err(CliError::new(Exit::Error, text).help("run the same command on another node"));
         }
 
-        let (node, interface) = (Host::new(node)?, interface.to_owned());
-        let cable = Cable { node, interface, duration: Duration::from_secs(seconds) };
+        let (node, interface) = (SshHost::new(node)?, interface.to_owned());
+        let cable = CableDrill { node, interface, duration: Duration::from_secs(seconds) };
         cable.disconnect(Duration::ZERO)?;
         Ok(cable)
     }
@@ -122,12 +123,12 @@ impl Cable {
     fn disconnect(&self, duration: Duration) -> Result<(), CliError> {
         let interface = shell_quote(self.interface.as_ref());
         let script = format!("exec hearth withdraw -- {} {}\n", interface.display(), duration.as_secs());
-        self.node.run(&script).map(drop)
+        self.node.run_script(&script).map(drop)
     }
 
     /// Describes this step for the confirmation prompt.
-    pub(super) fn describe(&self) -> String {
-        let Cable { node, interface, duration } = self;
+    pub(super) fn describe_step(&self) -> String {
+        let CableDrill { node, interface, duration } = self;
         format!(
             " Then {} on {} will be disconnected for {} s. Clients that use it will wait until the group has moved or \
              that time is over. The kernel restores {0} by itself, even if this command is interrupted.",
@@ -141,12 +142,12 @@ impl Cable {
 impl Drill<'_> {
     /// Disconnects the interface, waits until the cluster is healthy again, and moves the group back if it has failed
     /// over.
-    pub(super) fn disconnect_cable(&self, cable: &Cable) -> Vec<StepOutcome> {
+    pub(super) fn disconnect_cable(&self, cable: &CableDrill) -> Vec<StepOutcome> {
         let (node, mut owner) = (cable.node.name(), None);
         let text = format!("{} on {node} disconnected for {} s", cable.interface, cable.duration.as_secs());
         let mut outcome = self.run_step("cable", &text, || {
             self.require_open_window()?;
-            if self.owner().as_deref() != Some(node) {
+            if self.current_owner().as_deref() != Some(node) {
                 bail!("skipped: {node} is not running the group");
             }
 
@@ -155,7 +156,7 @@ impl Drill<'_> {
             // Wait for the full duration even if the ssh command breaks off: the remote node keeps the interface
             // blocked until then.
             std::thread::sleep(end.saturating_duration_since(Instant::now()));
-            owner = self.owner();
+            owner = self.current_owner();
             self.wait_until_healthy()?;
             Ok(result?)
         });
@@ -172,7 +173,7 @@ impl Drill<'_> {
 
     pub(super) fn wait_until_healthy(&self) -> anyhow::Result<()> {
         let started = Instant::now();
-        while !fetch(self.socket, RESPONSE_TIMEOUT).is_ok_and(|status| status.health == Health::Ok) {
+        while !fetch_status(self.socket, RESPONSE_TIMEOUT).is_ok_and(|status| status.health == Health::Ok) {
             if started.elapsed() > SETTLE_TIMEOUT {
                 bail!("the cluster is still not healthy after {} s", SETTLE_TIMEOUT.as_secs());
             }

@@ -17,7 +17,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_millis(30);
 pub(super) struct ProbeClient {
     response_times: Arc<Mutex<Vec<Instant>>>,
     /// True once a connection to the port has succeeded.
-    is_open: Arc<AtomicBool>,
+    is_port_open: Arc<AtomicBool>,
     should_stop: Arc<AtomicBool>,
     thread: Option<JoinHandle<()>>,
 }
@@ -25,9 +25,9 @@ pub(super) struct ProbeClient {
 impl ProbeClient {
     pub(super) fn start(address: IpAddr, port: u16) -> ProbeClient {
         let response_times = Arc::new(Mutex::new(Vec::new()));
-        let (is_open, should_stop) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicBool::new(false)));
+        let (is_port_open, should_stop) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicBool::new(false)));
         let (thread_response_times, thread_is_open, thread_should_stop) =
-            (response_times.clone(), is_open.clone(), should_stop.clone());
+            (response_times.clone(), is_port_open.clone(), should_stop.clone());
 
         let thread = std::thread::spawn(move || {
             while !thread_should_stop.load(Ordering::Relaxed) {
@@ -49,12 +49,12 @@ impl ProbeClient {
             }
         });
 
-        ProbeClient { response_times, is_open, should_stop, thread: Some(thread) }
+        ProbeClient { response_times, is_port_open, should_stop, thread: Some(thread) }
     }
 
     /// Returns true if a service has accepted a connection, as opposed to the address only refusing it.
     pub(super) fn has_reached_service(&self) -> bool {
-        self.is_open.load(Ordering::Relaxed)
+        self.is_port_open.load(Ordering::Relaxed)
     }
 
     /// Returns true if a response has arrived after `since`.

@@ -4,7 +4,7 @@
 use super::{Drill, SETTLE_TIMEOUT, StepOutcome};
 use crate::connection::RESPONSE_TIMEOUT;
 use crate::error::{CliError, Exit};
-use crate::status::fetch;
+use crate::status::fetch_status;
 use anyhow::{Context, anyhow, bail};
 use hearth_control::{FenceAttemptView, Health, NodeView, Request, Status};
 use hearth_display::sanitize;
@@ -56,7 +56,7 @@ impl IdleNode {
     }
 
     /// Describes this step for the confirmation prompt.
-    pub(super) fn describe(&self) -> String {
+    pub(super) fn describe_step(&self) -> String {
         format!(
             " Finally, {0} will be fenced (switched off and on). Until it has booted, it is not available as a standby.",
             self.0
@@ -66,7 +66,7 @@ impl IdleNode {
 
 impl Drill<'_> {
     /// Fences the node, and waits until it is a member again.
-    pub(super) fn fence(&self, idle_node: &IdleNode, all_passed: bool) -> StepOutcome {
+    pub(super) fn fence_idle_node(&self, idle_node: &IdleNode, all_passed: bool) -> StepOutcome {
         let (name, mut measurements) = (&idle_node.0, Vec::new());
         let outcome = self.run_step("fenced", &format!("{name} fenced"), || {
             self.require_open_window()?;
@@ -111,7 +111,7 @@ impl Drill<'_> {
     }
 
     fn status(&self) -> anyhow::Result<Status> {
-        Ok(fetch(self.socket, RESPONSE_TIMEOUT)?)
+        Ok(fetch_status(self.socket, RESPONSE_TIMEOUT)?)
     }
 
     /// Waits until `condition` is true for the node. Returns false after a timeout.

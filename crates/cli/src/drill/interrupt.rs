@@ -7,21 +7,21 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 /// A flag that is set when a signal asks the drill to end.
 #[derive(Clone, Debug)]
-pub(super) struct Interrupt(Arc<AtomicBool>);
+pub(super) struct InterruptFlag(Arc<AtomicBool>);
 
-impl Interrupt {
+impl InterruptFlag {
     /// Blocks SIGINT, SIGTERM and SIGHUP, so that they only set the flag. Threads that are started later inherit the
     /// signal mask.
-    pub(super) fn catch() -> nix::Result<Interrupt> {
+    pub(super) fn catch_signals() -> nix::Result<InterruptFlag> {
         let signals: SigSet = [Signal::SIGINT, Signal::SIGTERM, Signal::SIGHUP].into_iter().collect();
         signals.thread_block()?;
 
         let requested = Arc::new(AtomicBool::new(false));
-        let interrupt = Interrupt(requested.clone());
+        let interrupt = InterruptFlag(requested.clone());
         std::thread::spawn(move || {
             while signals.wait().is_ok() {
                 requested.store(true, Ordering::Relaxed);
-                // The terminal may be gone.
+                // Ignore write errors, because the terminal may have been closed.
                 let _ = writeln!(std::io::stderr(), "hearth: interrupted; moving the group back before exiting");
             }
         });

@@ -10,9 +10,9 @@ mod window;
 use crate::connection::{RESPONSE_TIMEOUT, query, reply_error};
 use crate::error::{CliError, Exit};
 use crate::output::write_stdout;
-use crate::status::fetch;
+use crate::status::fetch_status;
 use anyhow::{anyhow, bail};
-use cable::Cable;
+use cable::CableDrill;
 use clap::Args;
 use client::ProbeClient;
 use fence::IdleNode;
@@ -20,7 +20,7 @@ use hearth_control::{GroupSelector, GroupView, Health, Reply, Request, Status};
 use hearth_display::clock::format_duration_ms;
 use hearth_display::status::find_groups;
 use hearth_display::{OutputStyle, Page, Tone, sanitize};
-use interrupt::Interrupt;
+use interrupt::InterruptFlag;
 use serde_json::{Value, json};
 use std::io::{BufRead, Write};
 use std::net::IpAddr;
@@ -29,7 +29,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 use window::TimeWindow;
 
-pub(crate) use cable::{WithdrawOptions, withdraw};
+pub(crate) use cable::{WithdrawOptions, disconnect_interface};
 
 /// The time limit for a command. A move may take as long as the slowest service needs to stop.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(300);
@@ -85,7 +85,7 @@ struct StepOutcome {
     waited_ms: Option<u64>,
     /// The reason why the step failed, if it did.
     failure_reason: Option<String>,
-    /// A further observation, as text.
+    /// An additional observation that is printed with the result of the step.
     note: Option<String>,
     /// Further measurements in milliseconds, each with the name of its member in JSON.
     measurements: Vec<(&'static str, u64)>,
@@ -93,7 +93,7 @@ struct StepOutcome {
 
 /// Checks the preconditions, asks for confirmation, runs the steps, restores the placement, and reports the results.
 pub(crate) fn run(socket: &Path, options: &DrillOptions, style: &OutputStyle) -> Result<Exit, CliError> {
-    let status = fetch(socket, RESPONSE_TIMEOUT)?;
+    let status = fetch_status(socket, RESPONSE_TIMEOUT)?;
     if status.health != Health::Ok {
         let text = format!("cannot start a drill while the cluster is not healthy: {}", status.summary);
         return Err(CliError::new(Exit::Error, text)
@@ -113,20 +113,23 @@ pub(crate) fn run(socket: &Path, options: &DrillOptions, style: &OutputStyle) ->
         .help("omit --kill to only move the group"));
     }
 
-    let cable =
-        options.cable.as_ref().map(|name| Cable::prepare(group, &status.local, name, options.seconds)).transpose()?;
+    let cable = options
+        .cable
+        .as_ref()
+        .map(|name| CableDrill::prepare(group, &status.local, name, options.seconds))
+        .transpose()?;
     let standby = options.fence.as_ref().map(|name| IdleNode::find(&status, name)).transpose()?;
-    let descriptions = (cable.as_ref().map(Cable::describe), standby.as_ref().map(IdleNode::describe));
+    let descriptions = (cable.as_ref().map(CableDrill::describe_step), standby.as_ref().map(IdleNode::describe_step));
     let plan = describe_plan(&status, group, options, descriptions);
-    confirm(&plan, options)?;
+    confirm_drill(&plan, options)?;
 
-    let interrupt = Interrupt::catch().map_err(|error| {
+    let interrupt = InterruptFlag::catch_signals().map_err(|error| {
         CliError::new(Exit::Error, format!("cannot start the drill: cannot install a signal handler: {error}"))
     })?;
     let client = ProbeClient::start(address, options.port);
     let drill = Drill { socket, options, group, local_node: &status.local, client, interrupt };
     drill.wait_for_first_response(address)?;
-    drill.announce(plan).map_err(|error| {
+    drill.announce_drill(plan).map_err(|error| {
         CliError::new(Exit::Error, format!("cannot start the drill, because it could not be announced: {error:#}"))
     })?;
 
@@ -142,7 +145,7 @@ pub(crate) fn run(socket: &Path, options: &DrillOptions, style: &OutputStyle) ->
     }
     if let Some(standby) = standby.filter(|_| !drill.interrupt.is_requested()) {
         let all_passed = outcomes.iter().all(|outcome| outcome.failure_reason.is_none());
-        outcomes.push(drill.fence(&standby, all_passed));
+        outcomes.push(drill.fence_idle_node(&standby, all_passed));
     }
 
     let previous_steps = read_previous_steps(&options.keep, &group.id, options.port);
@@ -154,7 +157,7 @@ pub(crate) fn run(socket: &Path, options: &DrillOptions, style: &OutputStyle) ->
     let passed = outcomes.iter().all(|outcome| outcome.failure_reason.is_none());
     let verdict = if passed { "all steps passed" } else { "not all steps passed" };
     // Ignore errors: if the daemon no longer responds, a step has already failed.
-    let _ = drill.announce(format!("finished, {verdict}."));
+    let _ = drill.announce_drill(format!("finished, {verdict}."));
 
     if options.json {
         write_stdout(&format!("{record:#}\n"))?;
@@ -170,7 +173,7 @@ pub(crate) fn run(socket: &Path, options: &DrillOptions, style: &OutputStyle) ->
     }
 
     if drill.interrupt.is_requested() {
-        let on_node = drill.owner().map(|node| format!(" on {node}")).unwrap_or_default();
+        let on_node = drill.current_owner().map(|node| format!(" on {node}")).unwrap_or_default();
         return Err(CliError::new(Exit::Negative, format!("interrupted: {} is{on_node}", sanitize(&group.id))));
     }
     Ok(if passed { Exit::Success } else { Exit::Negative })
@@ -182,7 +185,7 @@ struct Drill<'a> {
     group: &'a GroupView,
     local_node: &'a str,
     client: ProbeClient,
-    interrupt: Interrupt,
+    interrupt: InterruptFlag,
 }
 
 impl Drill<'_> {
@@ -204,7 +207,7 @@ impl Drill<'_> {
         Ok(())
     }
 
-    fn announce(&self, text: String) -> anyhow::Result<()> {
+    fn announce_drill(&self, text: String) -> anyhow::Result<()> {
         self.send_command(&Request::Drill { text })
     }
 
@@ -223,12 +226,13 @@ impl Drill<'_> {
     /// Moves the group back if a step has moved it away. Returns the outcome of that step, followed by that of the move
     /// back.
     fn move_back_after(&self, outcome: StepOutcome, text: &str) -> Vec<StepOutcome> {
-        // A group that has not moved needs no move back. The target is named, because a larger cluster could choose
-        // another node.
-        let has_moved = self.owner() != self.group.node;
+        // Move the group back only if it has moved. Name the original node explicitly, because a cluster of more than
+        // two nodes could choose another one.
+        let has_moved = self.current_owner() != self.group.node;
         let to = self.group.node.clone();
         let back = Request::Move { name: Some(self.group.id.clone()), from: None, to, wait: true };
-        // The daemon ends a drill's move when the group is back. A move that preceded the drill must stay in effect.
+        // The daemon cancels a drill's move request once the group is back. If an operator had moved the group before
+        // the drill, send an ordinary move instead, so that it stays in effect.
         let back =
             if self.group.requested_nodes.is_empty() { Request::AsDrill { order: Box::new(back) } } else { back };
 
@@ -239,7 +243,7 @@ impl Drill<'_> {
 
         let back = has_moved.then(|| self.run_step("back", text, || self.retry_move_back(&back)));
         let mut outcomes: Vec<StepOutcome> = std::iter::once(outcome).chain(back).collect();
-        if let (Some(last), false) = (outcomes.last_mut(), self.owner() == self.group.node) {
+        if let (Some(last), false) = (outcomes.last_mut(), self.current_owner() == self.group.node) {
             last.failure_reason.get_or_insert(format!("{} did not return to its original node", self.group.id));
         }
         outcomes
@@ -272,7 +276,7 @@ impl Drill<'_> {
 
             let started = Instant::now();
             loop {
-                let status = fetch(self.socket, RESPONSE_TIMEOUT);
+                let status = fetch_status(self.socket, RESPONSE_TIMEOUT);
                 // Remote clients are interrupted if the restart takes longer than the lease. The local client cannot
                 // see that, because the address still answers its own node.
                 downtime = downtime.or(status.is_ok().then(|| started.elapsed()));
@@ -319,8 +323,8 @@ impl Drill<'_> {
         }
     }
 
-    fn owner(&self) -> Option<String> {
-        let status = fetch(self.socket, RESPONSE_TIMEOUT).ok()?;
+    fn current_owner(&self) -> Option<String> {
+        let status = fetch_status(self.socket, RESPONSE_TIMEOUT).ok()?;
         status.groups.into_iter().find(|group| group.id == self.group.id)?.node
     }
 
@@ -391,7 +395,7 @@ fn describe_plan(
     )
 }
 
-fn confirm(plan: &str, options: &DrillOptions) -> Result<(), CliError> {
+fn confirm_drill(plan: &str, options: &DrillOptions) -> Result<(), CliError> {
     if options.yes {
         return Ok(());
     }
@@ -466,9 +470,9 @@ fn render_results(
         page.end_line();
     }
 
-    page.line(Tone::Dim, &format!("Measured from {local_node}, with a resolution of about 35 ms."));
+    page.push_line(Tone::Dim, &format!("Measured from {local_node}, with a resolution of about 35 ms."));
     if let Err(error) = save_result {
-        page.line(Tone::Warn, &format!("The results could not be saved: {error}"));
+        page.push_line(Tone::Warn, &format!("The results could not be saved: {error}"));
     }
     page.text().to_owned()
 }

@@ -44,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_window_may_last_over_midnight() {
+    fn time_window_may_span_midnight() {
         let contains =
             |window: &str, hour: i8| TimeWindow::parse(window).unwrap().contains(Time::constant(hour, 30, 0, 0));
         assert_eq!([1, 2, 4].map(|hour| contains("02:00-04:30", hour)), [false, true, false]);

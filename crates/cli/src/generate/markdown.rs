@@ -3,12 +3,18 @@
 use pulldown_cmark::{Event, HeadingLevel, Options, Parser, Tag, TagEnd};
 use roff::{Inline, Roff, bold, italic, roman};
 
-/// Headings of table columns that are not repeated in front of their cells.
-const PLAIN_COLUMNS: &[&str] = &["", "meaning", "does", "says", "holds", "form", "value", "do"];
+/// The table columns whose cells are printed without a label. The cells of all other columns are prefixed with their
+/// column heading.
+const UNLABELLED_COLUMNS: &[&str] = &["", "meaning", "does", "says", "holds", "form", "value", "do"];
 
 /// Appends a document to a manual page, or only the second-level section with the given title. `reference` returns the manual
 /// page for the target of a link.
-pub(super) fn append(page: &mut Roff, text: &str, section: Option<&str>, reference: &dyn Fn(&str) -> Option<String>) {
+pub(super) fn append_markdown(
+    page: &mut Roff,
+    text: &str,
+    section: Option<&str>,
+    reference: &dyn Fn(&str) -> Option<String>,
+) {
     let mut events: Vec<Event<'_>> = Parser::new_ext(text, Options::ENABLE_TABLES).collect();
     if let Some(title) = section {
         let is_start = |event: &Event<'_>| matches!(event, Event::Start(Tag::Heading { level: HeadingLevel::H2, .. }));
@@ -18,31 +24,31 @@ pub(super) fn append(page: &mut Roff, text: &str, section: Option<&str>, referen
     }
 
     let title_level = if section.is_some() { HeadingLevel::H2 } else { HeadingLevel::H1 };
-    let mut writer = Writer { page, reference, title_level, line: Vec::new(), state: State::default() };
+    let mut writer = RoffWriter { page, reference, title_level, line: Vec::new(), state: MarkupState::default() };
     for event in events {
         match event {
-            Event::Start(tag) => writer.start(tag),
-            Event::End(tag) => writer.end(tag),
+            Event::Start(tag) => writer.start_tag(tag),
+            Event::End(tag) => writer.end_tag(tag),
             Event::Code(text) => writer.push(bold(&*text)),
-            Event::Text(text) | Event::Html(text) | Event::InlineHtml(text) => writer.text(&text),
-            Event::SoftBreak | Event::HardBreak => writer.text(" "),
+            Event::Text(text) | Event::Html(text) | Event::InlineHtml(text) => writer.push_text(&text),
+            Event::SoftBreak | Event::HardBreak => writer.push_text(" "),
             _ => {}
         }
     }
 }
 
-struct Writer<'a> {
+struct RoffWriter<'a> {
     page: &'a mut Roff,
     reference: &'a dyn Fn(&str) -> Option<String>,
     /// The level of the document's title, which is not printed.
     title_level: HeadingLevel,
     /// The text of the current block.
     line: Vec<Inline>,
-    state: State,
+    state: MarkupState,
 }
 
 #[derive(Default)]
-struct State {
+struct MarkupState {
     is_strong: bool,
     is_emphasized: bool,
     /// The target of the current link.
@@ -57,14 +63,14 @@ struct State {
     cells: Vec<Vec<Inline>>,
 }
 
-impl Writer<'_> {
-    fn start(&mut self, tag: Tag<'_>) {
+impl RoffWriter<'_> {
+    fn start_tag(&mut self, tag: Tag<'_>) {
         match tag {
             Tag::Paragraph if self.state.is_new_item => {}
             Tag::Paragraph if self.state.lists.is_empty() => _ = self.page.control("PP", []),
             Tag::Paragraph => _ = self.page.control("IP", ["\"\"", "4"]),
             Tag::List(first) => {
-                self.flush();
+                self.flush_block();
                 if !self.state.lists.is_empty() {
                     self.page.control("RS", ["4"]);
                 }
@@ -77,7 +83,7 @@ impl Writer<'_> {
                 self.page.control("IP", [marker.as_str(), "4"]);
                 self.state.is_new_item = true;
             }
-            Tag::CodeBlock(_) | Tag::Table(_) => self.flush(),
+            Tag::CodeBlock(_) | Tag::Table(_) => self.flush_block(),
             Tag::Strong => self.state.is_strong = true,
             Tag::Emphasis => self.state.is_emphasized = true,
             Tag::Link { dest_url, .. } => self.state.link = dest_url.into_string(),
@@ -85,9 +91,9 @@ impl Writer<'_> {
         }
     }
 
-    fn end(&mut self, tag: TagEnd) {
+    fn end_tag(&mut self, tag: TagEnd) {
         match tag {
-            TagEnd::Paragraph | TagEnd::Item | TagEnd::HtmlBlock => self.flush(),
+            TagEnd::Paragraph | TagEnd::Item | TagEnd::HtmlBlock => self.flush_block(),
             TagEnd::Heading(level) => {
                 let title = plain_text(&std::mem::take(&mut self.line));
                 match (level as usize).saturating_sub(self.title_level as usize) {
@@ -117,15 +123,15 @@ impl Writer<'_> {
             TagEnd::Emphasis => self.state.is_emphasized = false,
             TagEnd::Link => {
                 if let Some(page) = (self.reference)(&self.state.link) {
-                    self.text(&format!(" [{page}]"));
+                    self.push_text(&format!(" [{page}]"));
                 }
             }
             _ => {}
         }
     }
 
-    fn text(&mut self, text: &str) {
-        let State { is_strong, is_emphasized, .. } = self.state;
+    fn push_text(&mut self, text: &str) {
+        let MarkupState { is_strong, is_emphasized, .. } = self.state;
         self.push(match () {
             () if is_strong => bold(text),
             () if is_emphasized => italic(text),
@@ -142,7 +148,7 @@ impl Writer<'_> {
         }
     }
 
-    fn flush(&mut self) {
+    fn flush_block(&mut self) {
         self.state.is_new_item = false;
         if !self.line.is_empty() {
             self.page.text(std::mem::take(&mut self.line));
@@ -159,7 +165,7 @@ impl Writer<'_> {
             if index > 0 {
                 self.page.control("br", []);
             }
-            if columns.len() > 2 && !PLAIN_COLUMNS.contains(&plain_text(column).as_str()) {
+            if columns.len() > 2 && !UNLABELLED_COLUMNS.contains(&plain_text(column).as_str()) {
                 cell.splice(0..0, column.iter().cloned().chain([roman(": ")]));
             }
             self.page.text(cell);
@@ -182,7 +188,7 @@ mod tests {
 
     fn render(text: &str, section: Option<&str>) -> String {
         let mut page = Roff::new();
-        append(&mut page, text, section, &|target| (target == "a.md").then(|| "a(7)".to_owned()));
+        append_markdown(&mut page, text, section, &|target| (target == "a.md").then(|| "a(7)".to_owned()));
         page.to_roff()
     }
 

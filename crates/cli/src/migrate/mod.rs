@@ -6,9 +6,9 @@
 //! * Before a manager is stopped on any node, it is prevented from starting on every node. A node that reboots then
 //!   runs nothing.
 //! * Pacemaker and Hearth are stopped in maintenance mode, in which neither takes over any resource.
-//! * keepalived and Heartbeat have no such mode. They are frozen on all nodes and then killed on all, well within their
-//!   dead time. A node resumes its daemon if no kill follows, and releases its resources if it does not learn that all
-//!   daemons were killed.
+//! * keepalived and Heartbeat have no maintenance mode. They are frozen on all nodes and then killed on all, well
+//!   within their dead time. If the kill command does not arrive in time, a node resumes its frozen daemon. If a node
+//!   receives no confirmation that all daemons were killed, it releases its resources.
 //! * Until all nodes have joined, `initdead` prevents hearthd from continuing without one of them.
 
 mod node;
@@ -16,15 +16,15 @@ mod plan;
 mod protocol;
 mod session;
 
-pub(crate) use node::serve;
+pub(crate) use node::serve_requests;
 
 use crate::error::{CliError, Exit};
 use crate::output::write_stdout;
 use clap::Args;
 use hearth_control::{GroupHealth, Health, Status};
 use hearth_display::sanitize;
-use protocol::{Manager, Request, Response, Step};
-use session::{Nodes, unexpected_response};
+use protocol::{HelperRequest, HelperResponse, MigrationStep, OldManager};
+use session::{NodeSessions, unexpected_response};
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
@@ -49,37 +49,42 @@ pub(crate) struct MigrateOptions {
 }
 
 pub(crate) fn run(options: &MigrateOptions) -> Result<Exit, CliError> {
-    let mut nodes = Nodes::open(&options.hosts)?;
-    let steps: BTreeSet<Step> = nodes.facts.iter().filter_map(|facts| Some(facts.progress.as_ref()?.step)).collect();
+    let mut nodes = NodeSessions::open(&options.hosts)?;
+    let steps: BTreeSet<MigrationStep> =
+        nodes.facts.iter().filter_map(|facts| Some(facts.progress.as_ref()?.step)).collect();
     if options.undo && steps.is_empty() {
         return Err(CliError::new(Exit::Negative, format!("there is no migration to undo on {}", nodes.names())));
     }
 
     let from = detect_manager(&nodes)?;
     match steps.last() {
-        Some(last) if options.undo => undo(&mut nodes, from, *last, options),
-        Some(Step::Undoing) => {
+        Some(last) if options.undo => undo_migration(&mut nodes, from, *last, options),
+        Some(MigrationStep::Undoing) => {
             Err(CliError::new(Exit::Error, "an undo was interrupted").help("finish it first, with --undo"))
         }
-        Some(Step::Done) if steps.len() == 1 => {
+        Some(MigrationStep::Done) if steps.len() == 1 => {
             Err(CliError::new(Exit::Negative, format!("{} were migrated already", nodes.names())))
         }
-        last => migrate(&mut nodes, from, last.is_some_and(|step| *step > Step::Prepared), options),
+        last => migrate_cluster(&mut nodes, from, last.is_some_and(|step| *step > MigrationStep::Prepared), options),
     }
 }
 
-/// Returns the manager that an earlier run has recorded, or else the one that is running on all nodes.
-fn detect_manager(nodes: &Nodes) -> Result<Manager, CliError> {
+/// Returns the cluster manager that an earlier `hearth migrate` has recorded. Without such a record, returns the
+/// manager that is running on all nodes.
+fn detect_manager(nodes: &NodeSessions) -> Result<OldManager, CliError> {
     if let Some(progress) = nodes.facts.iter().find_map(|facts| facts.progress.as_ref()) {
         return Ok(progress.from);
     }
 
     let first = &nodes.facts[0];
-    match (&first.running[..], nodes.facts.iter().find(|facts| facts.running != first.running)) {
+    match (
+        &first.running_managers[..],
+        nodes.facts.iter().find(|facts| facts.running_managers != first.running_managers),
+    ) {
         ([manager], None) => Ok(*manager),
         (_, other) => {
             let describe = |facts: &protocol::NodeFacts| {
-                let names: Vec<String> = facts.running.iter().map(ToString::to_string).collect();
+                let names: Vec<String> = facts.running_managers.iter().map(ToString::to_string).collect();
                 format!(
                     "{} runs {}",
                     facts.name,
@@ -97,7 +102,7 @@ fn detect_manager(nodes: &Nodes) -> Result<Manager, CliError> {
 }
 
 /// Asks the operator for confirmation, and fails if it is refused. Returns false for a dry run, which must not proceed.
-fn confirm(options: &MigrateOptions) -> Result<bool, CliError> {
+fn confirm_migration(options: &MigrateOptions) -> Result<bool, CliError> {
     if options.dry_run {
         write_stdout("Dry run: nothing was changed.\n")?;
     } else if !options.yes && !crate::output::ask_confirmation(true)? {
@@ -106,20 +111,25 @@ fn confirm(options: &MigrateOptions) -> Result<bool, CliError> {
     Ok(!options.dry_run)
 }
 
-fn migrate(nodes: &mut Nodes, from: Manager, is_resumed: bool, options: &MigrateOptions) -> Result<Exit, CliError> {
+fn migrate_cluster(
+    nodes: &mut NodeSessions,
+    from: OldManager,
+    is_resumed: bool,
+    options: &MigrateOptions,
+) -> Result<Exit, CliError> {
     if is_resumed {
         plan::require_all_nodes(nodes, &[])?;
         write_stdout(&format!("The migration from {from} was interrupted, and will be finished.\n"))?;
-        if !confirm(options)? {
+        if !confirm_migration(options)? {
             return Ok(Exit::Success);
         }
     } else {
         let plan = plan::make_plan(nodes, from).map_err(|error| error.help("nothing was changed"))?;
-        if !confirm(options)? {
+        if !confirm_migration(options)? {
             return Ok(Exit::Success);
         }
-        if let Err(error) = plan.prepare(nodes) {
-            let outcome = if nodes.call_all(&Request::Restore).is_ok() {
+        if let Err(error) = plan.prepare_nodes(nodes) {
+            let outcome = if nodes.call_all(&HelperRequest::Restore).is_ok() {
                 "nothing was changed"
             } else {
                 "--undo removes Hearth's files"
@@ -135,27 +145,27 @@ fn migrate(nodes: &mut Nodes, from: Manager, is_resumed: bool, options: &Migrate
 }
 
 /// Stops the old manager on all nodes, starts hearthd, and waits until hearthd has adopted the resources.
-fn switch_to_hearth(nodes: &mut Nodes, from: Manager) -> Result<Box<Status>, CliError> {
-    nodes.call_all(&Request::Inhibit)?;
+fn switch_to_hearth(nodes: &mut NodeSessions, from: OldManager) -> Result<Box<Status>, CliError> {
+    nodes.call_all(&HelperRequest::Inhibit)?;
 
-    if from == Manager::Pacemaker {
-        if let Some(index) = nodes.facts.iter().position(|facts| facts.running.contains(&from)) {
-            nodes.sessions[index].call(&Request::PacemakerMaintenance(true))?;
+    if from == OldManager::Pacemaker {
+        if let Some(index) = nodes.facts.iter().position(|facts| facts.running_managers.contains(&from)) {
+            nodes.sessions[index].call(&HelperRequest::PacemakerMaintenance(true))?;
         }
         for unit in 0..from.units().len() {
-            nodes.call_all(&Request::StopUnit(unit))?;
+            nodes.call_all(&HelperRequest::StopUnit(unit))?;
         }
     } else {
-        nodes.call_all(&Request::Freeze)?;
-        nodes.call_all(&Request::Kill)?;
-        nodes.call_all(&Request::Confirm)?;
+        nodes.call_all(&HelperRequest::Freeze)?;
+        nodes.call_all(&HelperRequest::Kill)?;
+        nodes.call_all(&HelperRequest::Confirm)?;
     }
 
-    nodes.call_all(&Request::Adopt)?;
+    nodes.call_all(&HelperRequest::Adopt)?;
     let started_at = Instant::now();
     loop {
         let statuses =
-            nodes.call_all(&Request::Status)?.into_iter().map(expect_status).collect::<Result<Vec<_>, _>>()?;
+            nodes.call_all(&HelperRequest::Status)?.into_iter().map(expect_status).collect::<Result<Vec<_>, _>>()?;
         let is_settled = |status: &Status| {
             let is_changing = status.groups.iter().any(|group| group.health == Some(GroupHealth::Changing));
             status.quorum && status.nodes.iter().all(|node| node.online) && !is_changing
@@ -171,17 +181,23 @@ fn switch_to_hearth(nodes: &mut Nodes, from: Manager) -> Result<Box<Status>, Cli
         }
     }
 
-    nodes.call_all(&Request::Finish)?;
-    expect_status(nodes.sessions[0].call(&Request::Status)?)
+    nodes.call_all(&HelperRequest::Finish)?;
+    expect_status(nodes.sessions[0].call(&HelperRequest::Status)?)
 }
 
-fn expect_status(response: Response) -> Result<Box<Status>, CliError> {
-    if let Response::Status(status) = response { Ok(status) } else { Err(unexpected_response()) }
+fn expect_status(response: HelperResponse) -> Result<Box<Status>, CliError> {
+    if let HelperResponse::Status(status) = response { Ok(status) } else { Err(unexpected_response()) }
 }
 
 /// Hands the resources back to the old manager. `last` is the furthest step that any node has reached.
-fn undo(nodes: &mut Nodes, from: Manager, last: Step, options: &MigrateOptions) -> Result<Exit, CliError> {
-    let is_switched = last > Step::Prepared && nodes.facts.iter().any(|facts| !facts.running.contains(&from));
+fn undo_migration(
+    nodes: &mut NodeSessions,
+    from: OldManager,
+    last: MigrationStep,
+    options: &MigrateOptions,
+) -> Result<Exit, CliError> {
+    let is_switched =
+        last > MigrationStep::Prepared && nodes.facts.iter().any(|facts| !facts.running_managers.contains(&from));
     if is_switched {
         plan::check_undo(nodes, from)?;
     }
@@ -191,24 +207,24 @@ fn undo(nodes: &mut Nodes, from: Manager, last: Step, options: &MigrateOptions) 
          carried over, unless they are in Heartbeat's own files.\n",
         nodes.names()
     ))?;
-    if !confirm(options)? {
+    if !confirm_migration(options)? {
         return Ok(Exit::Success);
     }
 
     let mut run_steps = || {
         if is_switched {
-            nodes.call_all(&Request::BeginUndo)?;
+            nodes.call_all(&HelperRequest::BeginUndo)?;
             for node in &mut nodes.sessions {
-                node.call(&Request::HearthMaintenance)?;
+                node.call(&HelperRequest::HearthMaintenance)?;
             }
-            nodes.call_all(&Request::KillHearthd)?;
-            nodes.call_all(&Request::Arm)?;
-            nodes.call_all(&Request::StartOld)?;
+            nodes.call_all(&HelperRequest::KillHearthd)?;
+            nodes.call_all(&HelperRequest::Arm)?;
+            nodes.call_all(&HelperRequest::StartOld)?;
         }
-        if from == Manager::Pacemaker && last > Step::Prepared {
-            nodes.sessions[0].call(&Request::PacemakerMaintenance(false))?;
+        if from == OldManager::Pacemaker && last > MigrationStep::Prepared {
+            nodes.sessions[0].call(&HelperRequest::PacemakerMaintenance(false))?;
         }
-        nodes.call_all(&Request::Restore)
+        nodes.call_all(&HelperRequest::Restore)
     };
 
     run_steps().map_err(|error| error.help("run the same command again to finish"))?;

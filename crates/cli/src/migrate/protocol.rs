@@ -12,31 +12,31 @@ use std::time::Duration;
 /// The cluster manager that is replaced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(super) enum Manager {
+pub(super) enum OldManager {
     Keepalived,
     Heartbeat,
     Pacemaker,
 }
 
-impl Manager {
-    pub(super) const ALL: [Manager; 3] = [Manager::Keepalived, Manager::Heartbeat, Manager::Pacemaker];
+impl OldManager {
+    pub(super) const ALL: [OldManager; 3] = [OldManager::Keepalived, OldManager::Heartbeat, OldManager::Pacemaker];
 
     /// Returns the manager's systemd units, in the order in which they are stopped.
     pub(super) fn units(self) -> &'static [&'static str] {
         match self {
-            Manager::Keepalived => &["keepalived.service"],
-            Manager::Heartbeat => &["heartbeat.service"],
-            Manager::Pacemaker => &["pacemaker.service", "corosync.service"],
+            OldManager::Keepalived => &["keepalived.service"],
+            OldManager::Heartbeat => &["heartbeat.service"],
+            OldManager::Pacemaker => &["pacemaker.service", "corosync.service"],
         }
     }
 }
 
-impl fmt::Display for Manager {
+impl fmt::Display for OldManager {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Manager::Keepalived => "keepalived",
-            Manager::Heartbeat => "Heartbeat",
-            Manager::Pacemaker => "Pacemaker",
+            OldManager::Keepalived => "keepalived",
+            OldManager::Heartbeat => "Heartbeat",
+            OldManager::Pacemaker => "Pacemaker",
         })
     }
 }
@@ -44,7 +44,7 @@ impl fmt::Display for Manager {
 /// The step of the migration that a node has reached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(super) enum Step {
+pub(super) enum MigrationStep {
     /// Hearth's files are written. The old manager is untouched.
     Prepared,
     /// The old manager is prevented from starting, and may have been stopped.
@@ -56,9 +56,9 @@ pub(super) enum Step {
 
 /// The contents of the progress file on each node. The file is kept after the migration, for `--undo`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(super) struct Progress {
-    pub(super) from: Manager,
-    pub(super) step: Step,
+pub(super) struct MigrationProgress {
+    pub(super) from: OldManager,
+    pub(super) step: MigrationStep,
     /// The files in /etc/ha.d that the migration has written.
     pub(super) files: Vec<String>,
     /// The path of keepalived.conf.
@@ -70,9 +70,10 @@ pub(super) struct Progress {
 pub(super) struct NodeFacts {
     pub(super) version: String,
     pub(super) name: String,
-    pub(super) progress: Option<Progress>,
+    pub(super) progress: Option<MigrationProgress>,
     /// The old managers that are running.
-    pub(super) running: Vec<Manager>,
+    #[serde(rename = "running")]
+    pub(super) running_managers: Vec<OldManager>,
     pub(super) runs_hearthd: bool,
     pub(super) has_ha_cf: bool,
     /// True if hearthd has saved state on this node.
@@ -84,7 +85,7 @@ pub(super) struct NodeFacts {
 
 /// A summary of Hearth's configuration, as a node has parsed it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct Inspection {
+pub(super) struct ConfigSummary {
     pub(super) nodes: Vec<String>,
     pub(super) deadtime: Duration,
     pub(super) has_watchdog: bool,
@@ -100,22 +101,25 @@ pub(super) struct GroupSummary {
     pub(super) name: String,
     pub(super) preferred: Option<String>,
     pub(super) addresses: Vec<IpAddr>,
-    /// The members that are not virtual IPs.
-    pub(super) others: Vec<String>,
+    /// The ids of the group's resources that are not virtual IPs.
+    #[serde(rename = "others")]
+    pub(super) non_address_members: Vec<String>,
     /// The checks that the group requires with `needs::`.
-    pub(super) needs: Vec<String>,
+    #[serde(rename = "needs")]
+    pub(super) required_checks: Vec<String>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) enum Request {
+pub(super) enum HelperRequest {
     /// Returns the state of the node.
     Survey,
     Read(PathBuf),
     List(PathBuf),
     ReadCib,
-    /// Checks these files as if they were in /etc/ha.d, together with those that are there.
+    /// Validates the given files as if they were installed in /etc/ha.d, together with the files that are already
+    /// there.
     Inspect(Vec<OutputFile>),
-    Prepare(Manager, Vec<OutputFile>),
+    Prepare(OldManager, Vec<OutputFile>),
     /// Runs every `needs::` check once.
     TryChecks,
     /// Opens the heartbeat ports for a connectivity test.
@@ -126,9 +130,9 @@ pub(super) enum Request {
     ProbePaths(Vec<SocketAddr>, usize),
     /// Prevents the old manager from starting again.
     Inhibit,
-    /// Pauses the old daemon. The daemon is resumed unless [`Request::Kill`] follows in time.
+    /// Pauses the old daemon. The daemon is resumed unless [`HelperRequest::Kill`] follows in time.
     Freeze,
-    /// Kills the frozen daemon. The node releases its resources unless [`Request::Confirm`] follows in time.
+    /// Kills the frozen daemon. The node releases its resources unless [`HelperRequest::Confirm`] follows in time.
     Kill,
     /// Confirms that the old daemon is dead on all nodes, which cancels the pending release.
     Confirm,
@@ -145,7 +149,8 @@ pub(super) enum Request {
     /// Kills hearthd, and leaves its resources running.
     #[serde(rename = "Leave")]
     KillHearthd,
-    /// Arms the fallback: the node releases its resources unless [`Request::StartOld`] follows in time and succeeds.
+    /// Starts the fallback timer of an undo. The node releases its resources unless the request to start the old
+    /// manager follows in time and succeeds.
     Arm,
     StartOld,
     /// Removes everything that the migration has added.
@@ -153,12 +158,12 @@ pub(super) enum Request {
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) enum Response {
+pub(super) enum HelperResponse {
     Done,
     Facts(Box<NodeFacts>),
     Text(String),
     Names(Vec<String>),
-    Inspection(Inspection),
+    Inspection(ConfigSummary),
     /// The failing checks, each with the reason.
     Failures(BTreeMap<String, String>),
     Status(Box<hearth_control::Status>),

@@ -1,8 +1,8 @@
 //! The ssh connections to the helpers. They stay open, so that a step reaches all nodes within milliseconds.
 
-use super::protocol::{NodeFacts, Request, Response};
+use super::protocol::{HelperRequest, HelperResponse, NodeFacts};
 use crate::error::{CliError, Exit};
-use crate::remote::Host;
+use crate::remote::SshHost;
 use hearth_import::FileSource;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::path::Path;
@@ -16,15 +16,15 @@ const HELPER_COMMAND: &str =
     "if [ \"$(id -u)\" = 0 ]; then exec hearth migrate-node; else exec sudo -n hearth migrate-node; fi";
 
 /// The ssh connection to the helper on one node.
-pub(super) struct Session {
-    host: Host,
+pub(super) struct HelperSession {
+    host: SshHost,
     child: Child,
     lines: Receiver<String>,
 }
 
 /// The sessions with all nodes, and the state of each node when the command began.
-pub(super) struct Nodes {
-    pub(super) sessions: Vec<Session>,
+pub(super) struct NodeSessions {
+    pub(super) sessions: Vec<HelperSession>,
     pub(super) facts: Vec<NodeFacts>,
 }
 
@@ -33,9 +33,9 @@ pub(super) fn unexpected_response() -> CliError {
         .help("install the same release of Hearth everywhere")
 }
 
-impl Session {
-    fn open(name: &str) -> Result<Session, CliError> {
-        let host = Host::new(name)?;
+impl HelperSession {
+    fn open(name: &str) -> Result<HelperSession, CliError> {
+        let host = SshHost::new(name)?;
         let mut child = host.spawn(HELPER_COMMAND)?;
 
         let (sender, lines) = channel();
@@ -44,21 +44,21 @@ impl Session {
                 BufReader::new(output).lines().map_while(Result::ok).try_for_each(|line| sender.send(line))
             });
         }
-        Ok(Session { host, child, lines })
+        Ok(HelperSession { host, child, lines })
     }
 
-    fn send(&mut self, request: &Request) {
+    fn send(&mut self, request: &HelperRequest) {
         let line = serde_json::to_string(request).unwrap_or_default() + "\n";
-        // A broken connection is detected when the response does not arrive.
+        // Ignore write errors. A broken connection is detected later, when the response does not arrive.
         let _ = self.child.stdin.as_mut().map(|input| input.write_all(line.as_bytes()));
     }
 
-    fn receive(&mut self) -> Result<Response, CliError> {
+    fn receive(&mut self) -> Result<HelperResponse, CliError> {
         loop {
             let Ok(line) = self.lines.recv_timeout(RESPONSE_TIMEOUT) else { return Err(self.connection_lost()) };
-            // A login script may print other lines.
+            // Skip lines that are not JSON responses, because a login script may print to stdout.
             match serde_json::from_str(&line) {
-                Ok(Response::Failed(reason)) => {
+                Ok(HelperResponse::Failed(reason)) => {
                     return Err(CliError::new(Exit::Error, format!("{}: {reason}", self.host.name())));
                 }
                 Ok(response) => return Ok(response),
@@ -80,13 +80,13 @@ impl Session {
         CliError::new(Exit::Error, format!("{} does not respond{detail}", self.host.name()))
     }
 
-    pub(super) fn call(&mut self, request: &Request) -> Result<Response, CliError> {
+    pub(super) fn call(&mut self, request: &HelperRequest) -> Result<HelperResponse, CliError> {
         self.send(request);
         self.receive()
     }
 }
 
-impl Drop for Session {
+impl Drop for HelperSession {
     /// Closes the helper's input, which makes the helper carry out its pending fallback and exit.
     fn drop(&mut self) {
         drop(self.child.stdin.take());
@@ -95,31 +95,31 @@ impl Drop for Session {
     }
 }
 
-impl FileSource for Session {
+impl FileSource for HelperSession {
     fn read(&mut self, path: &Path) -> anyhow::Result<String> {
-        match self.call(&Request::Read(path.to_owned()))? {
-            Response::Text(text) => Ok(text),
+        match self.call(&HelperRequest::Read(path.to_owned()))? {
+            HelperResponse::Text(text) => Ok(text),
             _ => Err(unexpected_response().into()),
         }
     }
 
     fn list(&mut self, directory: &Path) -> anyhow::Result<Vec<String>> {
-        match self.call(&Request::List(directory.to_owned()))? {
-            Response::Names(names) => Ok(names),
+        match self.call(&HelperRequest::List(directory.to_owned()))? {
+            HelperResponse::Names(names) => Ok(names),
             _ => Err(unexpected_response().into()),
         }
     }
 }
 
-impl Nodes {
-    pub(super) fn open(hosts: &[String]) -> Result<Nodes, CliError> {
-        let mut nodes = Nodes { sessions: Vec::new(), facts: Vec::new() };
+impl NodeSessions {
+    pub(super) fn open(hosts: &[String]) -> Result<NodeSessions, CliError> {
+        let mut nodes = NodeSessions { sessions: Vec::new(), facts: Vec::new() };
         for host in hosts {
-            let mut session = Session::open(host)?;
+            let mut session = HelperSession::open(host)?;
             let help = |error: CliError| {
                 error.help(format!("this command must work without a prompt: ssh {host} hearth --version"))
             };
-            let Response::Facts(facts) = session.call(&Request::Survey).map_err(help)? else {
+            let HelperResponse::Facts(facts) = session.call(&HelperRequest::Survey).map_err(help)? else {
                 return Err(unexpected_response());
             };
             if facts.version != env!("CARGO_PKG_VERSION") {
@@ -137,10 +137,10 @@ impl Nodes {
     }
 
     /// Sends a request to all nodes at once, and returns their responses or the first error.
-    pub(super) fn call_all(&mut self, request: &Request) -> Result<Vec<Response>, CliError> {
+    pub(super) fn call_all(&mut self, request: &HelperRequest) -> Result<Vec<HelperResponse>, CliError> {
         self.sessions.iter_mut().for_each(|session| session.send(request));
         // Receive every response before returning an error, so that all sessions stay in step.
-        let responses: Vec<_> = self.sessions.iter_mut().map(Session::receive).collect();
+        let responses: Vec<_> = self.sessions.iter_mut().map(HelperSession::receive).collect();
         responses.into_iter().collect()
     }
 }

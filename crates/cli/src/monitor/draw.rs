@@ -1,7 +1,7 @@
 //! Lays out the screen: one column on a terminal of 80 characters, and the nodes next to the groups on a wide terminal.
 
 use super::rows::{self, wrap_text};
-use super::screen::Screen;
+use super::screen::MonitorScreen;
 use hearth_control::Status;
 use hearth_display::labels::cluster_label;
 use hearth_display::sanitize;
@@ -11,15 +11,15 @@ use ratatui::style::{Modifier, Style};
 use ratatui::text::Line;
 use ratatui::widgets::{Block, Clear, Paragraph, Wrap};
 
-const KEYS: &str = " t move here  s move away  h fail back  c clear  w why";
-const WIDE_KEYS: &str = " up/down select  t move here  s move away  h fail back  c clear failures  w why";
+const KEY_HELP: &str = " t move here  s move away  h fail back  c clear  w why";
+const WIDE_KEY_HELP: &str = " up/down select  t move here  s move away  h fail back  c clear failures  w why";
 /// The terminal width from which the nodes are shown next to the groups.
 const WIDE_MIN_COLUMNS: u16 = 120;
 /// The minimum height of the timeline: its heading and three lines.
 const TIMELINE_MIN_HEIGHT: u16 = 4;
 
 /// Draws the whole screen.
-pub(super) fn draw(frame: &mut Frame<'_>, screen: &Screen) {
+pub(super) fn draw_screen(frame: &mut Frame<'_>, screen: &MonitorScreen) {
     let area = frame.area();
     let status = match &screen.status {
         Ok(status) => status,
@@ -47,7 +47,7 @@ pub(super) fn draw(frame: &mut Frame<'_>, screen: &Screen) {
         0,
     );
 
-    let help = if area.width >= WIDE_MIN_COLUMNS { WIDE_KEYS } else { KEYS };
+    let help = if area.width >= WIDE_MIN_COLUMNS { WIDE_KEY_HELP } else { KEY_HELP };
     let help = format!("{help}  v {} events  q quit", if screen.is_verbose { "fewer" } else { "all" });
     frame.render_widget(Paragraph::new(help).style(Style::new().add_modifier(Modifier::REVERSED)), keys);
 
@@ -59,7 +59,7 @@ pub(super) fn draw(frame: &mut Frame<'_>, screen: &Screen) {
 }
 
 /// Draws the groups and the nodes at the top of `area`, and returns the part that is left for the timeline.
-fn draw_cluster(frame: &mut Frame<'_>, screen: &Screen, status: &Status, area: Rect) -> Rect {
+fn draw_cluster(frame: &mut Frame<'_>, screen: &MonitorScreen, status: &Status, area: Rect) -> Rect {
     let is_wide = area.width >= WIDE_MIN_COLUMNS;
     let [left, right] = match is_wide {
         true => Layout::horizontal([Constraint::Fill(2), Constraint::Fill(1)]).spacing(2).areas(area),

@@ -11,7 +11,7 @@ use crate::error::{CliError, Exit};
 use hearth_control::{Reply, Request, Status, TimelineEvent};
 use hearth_display::OutputStyle;
 use ratatui::crossterm::event::{self, Event, KeyCode, KeyEvent, KeyEventKind, KeyModifiers};
-use screen::{Key, KeyAction, Screen};
+use screen::{Key, KeyAction, MonitorScreen};
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::Duration;
@@ -24,7 +24,7 @@ const COMMAND_TIMEOUT: Duration = Duration::from_secs(300);
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// A message from a background thread to the drawing loop.
-enum Message {
+enum MonitorMessage {
     Status(Box<Status>, Vec<TimelineEvent>),
     Disconnected(String),
     Key(Key),
@@ -46,10 +46,10 @@ pub(crate) fn run(socket: &Path, style: &OutputStyle) -> Result<Exit, CliError> 
     std::thread::spawn(move || watch_status(&path, &status_sender));
     std::thread::spawn(move || read_keys(&key_sender));
 
-    let screen = Screen {
+    let screen = MonitorScreen {
         status: Err("Connecting to hearthd ...".into()),
         events: Vec::new(),
-        selected: None,
+        selected_group: None,
         confirmation: None,
         popup: None,
         is_verbose: false,
@@ -69,23 +69,23 @@ fn terminal_error(error: &std::io::Error) -> CliError {
 
 fn event_loop(
     terminal: &mut ratatui::DefaultTerminal,
-    mut screen: Screen,
-    receiver: &Receiver<Message>,
+    mut screen: MonitorScreen,
+    receiver: &Receiver<MonitorMessage>,
     socket: &Path,
-    sender: &Sender<Message>,
+    sender: &Sender<MonitorMessage>,
 ) -> std::io::Result<()> {
     loop {
-        terminal.draw(|frame| draw::draw(frame, &screen))?;
+        terminal.draw(|frame| draw::draw_screen(frame, &screen))?;
         // Handle all pending messages before drawing again, so that a slow terminal is not sent outdated frames.
         let Ok(first) = receiver.recv() else { return Ok(()) };
         for message in std::iter::once(first).chain(receiver.try_iter()) {
             match message {
-                Message::Status(status, events) => (screen.status, screen.events) = (Ok(*status), events),
-                Message::Disconnected(text) => screen.status = Err(text),
-                Message::CommandResult(text) => screen.popup = Some(text),
-                Message::Resized => {}
-                Message::Quit => return Ok(()),
-                Message::Key(key) => match screen.handle_key(key) {
+                MonitorMessage::Status(status, events) => (screen.status, screen.events) = (Ok(*status), events),
+                MonitorMessage::Disconnected(text) => screen.status = Err(text),
+                MonitorMessage::CommandResult(text) => screen.popup = Some(text),
+                MonitorMessage::Resized => {}
+                MonitorMessage::Quit => return Ok(()),
+                MonitorMessage::Key(key) => match screen.handle_key(key) {
                     KeyAction::Redraw => {}
                     KeyAction::Quit => return Ok(()),
                     KeyAction::Send(request) => spawn_request(socket.to_owned(), request, sender.clone()),
@@ -96,14 +96,14 @@ fn event_loop(
 }
 
 /// Sends the status and the events after each change, and reconnects after errors. Returns when the screen is closed.
-fn watch_status(socket: &Path, sender: &Sender<Message>) {
+fn watch_status(socket: &Path, sender: &Sender<MonitorMessage>) {
     let timeline = Request::Timeline { last: Some(EVENT_HISTORY_LEN), subject: None, follow: false };
     loop {
         let result = Connection::open(socket, &Request::Watch).and_then(|mut connection| {
             loop {
                 let (status, _) = next_status(&mut connection, true)?;
                 let Reply::Timeline { events, .. } = query(socket, &timeline, RESPONSE_TIMEOUT)? else { continue };
-                if sender.send(Message::Status(status, events)).is_err() {
+                if sender.send(MonitorMessage::Status(status, events)).is_err() {
                     return Ok(());
                 }
             }
@@ -111,7 +111,7 @@ fn watch_status(socket: &Path, sender: &Sender<Message>) {
 
         let Err(error) = result else { return };
         let text = std::iter::once(error.text).chain(error.help).collect::<Vec<_>>().join("; ");
-        if sender.send(Message::Disconnected(text)).is_err() {
+        if sender.send(MonitorMessage::Disconnected(text)).is_err() {
             return;
         }
         std::thread::sleep(RETRY_DELAY);
@@ -119,7 +119,7 @@ fn watch_status(socket: &Path, sender: &Sender<Message>) {
 }
 
 /// Sends a request from a new thread, so that the screen keeps updating, and reports the result.
-fn spawn_request(socket: PathBuf, request: Request, sender: Sender<Message>) {
+fn spawn_request(socket: PathBuf, request: Request, sender: Sender<MonitorMessage>) {
     std::thread::spawn(move || {
         let text = match query(&socket, &request, COMMAND_TIMEOUT) {
             Ok(Reply::Done { text, took_ms, notes }) => {
@@ -136,37 +136,37 @@ fn spawn_request(socket: PathBuf, request: Request, sender: Sender<Message>) {
             Err(error) => error.text,
         };
         // The receiver is gone if the screen has been closed.
-        let _ = sender.send(Message::CommandResult(text));
+        let _ = sender.send(MonitorMessage::CommandResult(text));
     });
 }
 
-fn read_keys(sender: &Sender<Message>) {
+fn read_keys(sender: &Sender<MonitorMessage>) {
     loop {
         let message = match event::read() {
             Ok(Event::Key(key)) if key.kind == KeyEventKind::Press => match translate_key(&key) {
                 Some(message) => message,
                 None => continue,
             },
-            Ok(Event::Resize(..)) => Message::Resized,
+            Ok(Event::Resize(..)) => MonitorMessage::Resized,
             Ok(_) => continue,
-            Err(_) => Message::Quit,
+            Err(_) => MonitorMessage::Quit,
         };
 
-        let is_last = matches!(message, Message::Quit);
+        let is_last = matches!(message, MonitorMessage::Quit);
         if sender.send(message).is_err() || is_last {
             return;
         }
     }
 }
 
-fn translate_key(key: &KeyEvent) -> Option<Message> {
+fn translate_key(key: &KeyEvent) -> Option<MonitorMessage> {
     let key = match key.code {
-        KeyCode::Char('c') if key.modifiers.contains(KeyModifiers::CONTROL) => return Some(Message::Quit),
+        KeyCode::Char('c') if key.modifiers.contains(KeyModifiers::CONTROL) => return Some(MonitorMessage::Quit),
         KeyCode::Char(character) => Key::Char(character),
         KeyCode::Up => Key::Up,
         KeyCode::Down => Key::Down,
         KeyCode::Esc | KeyCode::Enter => Key::Escape,
         _ => return None,
     };
-    Some(Message::Key(key))
+    Some(MonitorMessage::Key(key))
 }

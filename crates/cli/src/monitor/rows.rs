@@ -1,8 +1,8 @@
 //! Builds the lines of each section of the screen. Colours never carry information that the text lacks.
 
-use super::screen::Screen;
+use super::screen::MonitorScreen;
 use hearth_control::{GroupView, Status, TimelineEvent};
-use hearth_display::labels::{self, Label};
+use hearth_display::labels::{self, StateLabel};
 use hearth_display::status::format_percent;
 use hearth_display::{Tone, clock, sanitize};
 use ratatui::style::{Color, Modifier, Style};
@@ -15,7 +15,7 @@ const STATE_WIDTH: usize = 24;
 /// Returns the lines of all groups with their resources, and the range that belongs to the selected group. A wide terminal
 /// also shows availability and agents.
 pub(super) fn group_lines(
-    screen: &Screen,
+    screen: &MonitorScreen,
     status: &Status,
     width: usize,
     is_wide: bool,
@@ -26,9 +26,12 @@ pub(super) fn group_lines(
     let other_columns = STATE_WIDTH + 4 + if is_wide { 20 } else { 0 };
     let name_width = longest_name.min(width.saturating_sub(other_columns));
 
-    let row = |marker: char, name: &str, style: Style, (tone, state): Label, extra: String| {
+    let row = |marker: char, name: &str, style: Style, (tone, state): StateLabel, extra: String| {
         Line::from(vec![
-            Span::styled(format!("{marker} {:name_width$}  ", truncate(&sanitize(name), name_width)), style),
+            Span::styled(
+                format!("{marker} {:name_width$}  ", truncate_with_ellipsis(&sanitize(name), name_width)),
+                style,
+            ),
             Span::styled(format!("{:STATE_WIDTH$}", sanitize(&state)), screen.style(tone)),
             Span::raw(if is_wide { format!("  {}", sanitize(&extra)) } else { String::new() }),
         ])
@@ -68,8 +71,9 @@ fn availability_text(status: &Status, group: &GroupView) -> String {
     availability.map(|availability| format!("{} available", format_percent(availability.month))).unwrap_or_default()
 }
 
-/// Returns the lines of all nodes with the heartbeat paths to them. Paths that are up are omitted unless `has_space`.
-pub(super) fn node_lines(screen: &Screen, status: &Status, width: usize, has_space: bool) -> Vec<Line<'static>> {
+/// Returns the screen lines of all nodes, each with its heartbeat paths. Paths that are up are listed only if
+/// `has_space` is true.
+pub(super) fn node_lines(screen: &MonitorScreen, status: &Status, width: usize, has_space: bool) -> Vec<Line<'static>> {
     let name_width = status.nodes.iter().map(|node| node.name.chars().count()).max().unwrap_or(0);
     let mut lines = Vec::new();
     for node in &status.nodes {
@@ -93,13 +97,18 @@ pub(super) fn node_lines(screen: &Screen, status: &Status, width: usize, has_spa
 }
 
 /// Returns the newest events that fit below a heading.
-pub(super) fn timeline_lines(screen: &Screen, status: &Status, width: usize, height: usize) -> Vec<Line<'static>> {
-    let shown = screen.events.iter().rev().filter(|event| screen.is_verbose || labels::is_important(event));
+pub(super) fn timeline_lines(
+    screen: &MonitorScreen,
+    status: &Status,
+    width: usize,
+    height: usize,
+) -> Vec<Line<'static>> {
+    let shown = screen.events.iter().rev().filter(|event| screen.is_verbose || labels::is_important_event(event));
     shown.flat_map(|event| event_lines(screen, status, event, width)).take(height.saturating_sub(1)).collect()
 }
 
 /// Returns the lines of one event. Warnings and errors are wrapped, and other events are cut at the margin.
-fn event_lines(screen: &Screen, status: &Status, event: &TimelineEvent, width: usize) -> Vec<Line<'static>> {
+fn event_lines(screen: &MonitorScreen, status: &Status, event: &TimelineEvent, width: usize) -> Vec<Line<'static>> {
     let (marker, style) = match event.severity.as_str() {
         "error" => ('E', screen.style(Tone::Bad)),
         "warning" => ('W', screen.style(Tone::Warn)),
@@ -110,7 +119,8 @@ fn event_lines(screen: &Screen, status: &Status, event: &TimelineEvent, width: u
     let mut prefix = format!("  {time} {marker} ");
     let text = sanitize(&labels::event_text(status, event)).into_owned();
     let text_width = width.saturating_sub(prefix.len());
-    let parts = if marker == ' ' { vec![truncate(&text, text_width)] } else { wrap_text(&text, text_width) };
+    let parts =
+        if marker == ' ' { vec![truncate_with_ellipsis(&text, text_width)] } else { wrap_text(&text, text_width) };
 
     let mut lines = Vec::new();
     for part in parts {
@@ -125,7 +135,7 @@ fn wrap_indented(text: &str, indent: usize, width: usize, style: Style) -> Vec<L
     parts.iter().map(|part| Line::styled(format!("{:indent$}{part}", ""), style)).collect()
 }
 
-fn truncate(text: &str, width: usize) -> String {
+fn truncate_with_ellipsis(text: &str, width: usize) -> String {
     match text.chars().count() > width {
         true => text.chars().take(width.saturating_sub(3)).chain("...".chars()).collect(),
         false => text.to_owned(),
@@ -162,7 +172,7 @@ pub(super) fn wrap_text(text: &str, width: usize) -> Vec<String> {
     lines
 }
 
-impl Screen {
+impl MonitorScreen {
     /// Returns the style of a tone, which is plain on a screen without colours.
     pub(super) fn style(&self, tone: Tone) -> Style {
         match tone {

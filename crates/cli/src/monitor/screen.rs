@@ -4,15 +4,15 @@ use hearth_control::{GroupSelector, GroupView, Request, Status, TimelineEvent};
 use hearth_display::sanitize;
 use jiff::tz::TimeZone;
 
-/// The state of the screen.
+/// The state of the `hearth monitor` screen: the displayed data, the selection and any open dialog.
 #[derive(Debug)]
-pub(super) struct Screen {
+pub(super) struct MonitorScreen {
     /// The cluster status, or the reason why it is not available.
     pub(super) status: Result<Status, String>,
     /// The recent events, oldest first.
     pub(super) events: Vec<TimelineEvent>,
     /// The id of the selected group. An index would shift when other groups are added or removed.
-    pub(super) selected: Option<String>,
+    pub(super) selected_group: Option<String>,
     /// A command that is waiting for the user's confirmation.
     pub(super) confirmation: Option<Confirmation>,
     /// The text of the pop-up window: the result of the last command, or an explanation.
@@ -49,14 +49,14 @@ pub(super) enum Key {
     Char(char),
 }
 
-impl Screen {
+impl MonitorScreen {
     pub(super) fn groups(&self) -> &[GroupView] {
         self.status.as_ref().map_or(&[], |status| &status.groups)
     }
 
     /// Returns the index of the selected group, or 0 if that group no longer exists.
     pub(super) fn selected_index(&self) -> usize {
-        let is_selected = |group: &GroupView| Some(&group.id) == self.selected.as_ref();
+        let is_selected = |group: &GroupView| Some(&group.id) == self.selected_group.as_ref();
         self.groups().iter().position(is_selected).unwrap_or(0)
     }
 
@@ -72,8 +72,8 @@ impl Screen {
 
         let had_popup = self.popup.take().is_some();
         match key {
-            Key::Up | Key::Char('k') => self.select(self.selected_index().saturating_sub(1)),
-            Key::Down | Key::Char('j') => self.select(self.selected_index() + 1),
+            Key::Up | Key::Char('k') => self.select_group(self.selected_index().saturating_sub(1)),
+            Key::Down | Key::Char('j') => self.select_group(self.selected_index() + 1),
             Key::Escape if had_popup => {}
             Key::Escape | Key::Char('q') => return KeyAction::Quit,
             Key::Char('v') => self.is_verbose = !self.is_verbose,
@@ -82,9 +82,9 @@ impl Screen {
         KeyAction::Redraw
     }
 
-    fn select(&mut self, index: usize) {
+    fn select_group(&mut self, index: usize) {
         let index = index.min(self.groups().len().saturating_sub(1));
-        self.selected = self.groups().get(index).map(|group| group.id.clone());
+        self.selected_group = self.groups().get(index).map(|group| group.id.clone());
     }
 
     /// Handles the key of a command. A command that changes the cluster must be confirmed first.

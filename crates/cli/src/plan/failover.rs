@@ -23,7 +23,7 @@ pub(crate) fn compare_failover(old: &Config, new: &Config) -> FailoverChange {
 
     let already_at_risk: BTreeSet<_> = old_forecast.risks().map(|(group, _)| &group.id).collect();
     let newly_at_risk = new_forecast.risks().filter(|(group, _)| !already_at_risk.contains(&group.id));
-    let mut newly_at_risk: Vec<&str> = newly_at_risk.map(|(group, _)| new.label(&group.id)).collect();
+    let mut newly_at_risk: Vec<&str> = newly_at_risk.map(|(group, _)| new.group_label(&group.id)).collect();
     newly_at_risk.dedup();
     if !newly_at_risk.is_empty() {
         let more = if newly_at_risk.len() > MAX_NAMED_GROUPS {
@@ -45,10 +45,10 @@ pub(crate) fn compare_failover(old: &Config, new: &Config) -> FailoverChange {
         lines.push("WARNING: two nodes have no majority. Add a tiebreaker or a fence device afterwards.".to_owned());
     }
 
-    if old_forecast.protection() == new_forecast.protection() {
+    if old_forecast.protection_summary() == new_forecast.protection_summary() {
         lines.push("The rules for failover stay the same.".to_owned());
     } else {
-        lines.push(format!("Afterwards: {}", new_forecast.protection()));
+        lines.push(format!("Afterwards: {}", new_forecast.protection_summary()));
     }
     if after > 2 {
         let voters = after.min(MAX_VOTERS);

@@ -1,4 +1,4 @@
-//! The plan of a configuration change: the trace of a dry run from the daemon's live state, as text.
+//! Computes the plan of a configuration change by a dry run from the daemon's live state, and renders it as text.
 
 mod failover;
 
@@ -6,12 +6,12 @@ pub(crate) use failover::compare_failover;
 
 use crate::connection::{Connection, RESPONSE_TIMEOUT, query, reply_error};
 use crate::error::{CliError, Exit};
-use crate::output::section;
+use crate::output::format_section;
 use anyhow::anyhow;
 use hearth_config::Config;
 use hearth_control::{Reply, Request, TimelineEvent};
 use hearth_display::clock;
-use hearth_dryrun::{AgentCall, DryRunEvent, InitialState, Trace, dry_run};
+use hearth_dryrun::{AgentCall, DryRunEvent, DryRunTrace, InitialState, dry_run};
 use hearth_runtime::files;
 use hearth_types::{OpAction, ResourceSpec};
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,47 +23,49 @@ const MAX_TIMELINE_QUERIES: usize = 20;
 
 /// The planned actions, as lines of text.
 #[derive(Debug, Default)]
-pub(crate) struct Plan {
+pub(crate) struct ChangePlan {
     pub(crate) steps: Vec<String>,
     /// The groups that stop and start again, with the expected duration.
     pub(crate) pauses: Vec<String>,
     pub(crate) assumptions: Vec<String>,
     /// The groups in which a resource starts.
     pub(crate) started_groups: BTreeSet<String>,
-    /// A clause for each running group that would have no node.
-    stranded: Vec<String>,
+    /// A message for each running group that would be left without a node to run on.
+    stranded_groups: Vec<String>,
 }
 
-impl Plan {
+impl ChangePlan {
     /// Returns the plan for loading `config`. `directory` holds the configuration files.
     ///
     /// # Errors
     /// Fails if no daemon responds. A daemon that withholds its state is not an error: the plan then explains why it is
     /// unknown.
-    pub(crate) fn compute(socket: &Path, directory: &Path, config: &Config) -> Result<Plan, CliError> {
+    pub(crate) fn compute(socket: &Path, directory: &Path, config: &Config) -> Result<ChangePlan, CliError> {
         compute_plan(socket, directory, config)
     }
 
     /// Refuses a plan that leaves a running group without a node, unless it `is_forced`.
-    pub(crate) fn refuse_stranded(&self, is_forced: bool) -> Result<(), CliError> {
-        if is_forced || self.stranded.is_empty() {
+    pub(crate) fn reject_stranded_groups(&self, is_forced: bool) -> Result<(), CliError> {
+        if is_forced || self.stranded_groups.is_empty() {
             return Ok(());
         }
-        Err(CliError::new(Exit::Configuration, self.stranded.join("\n"))
+        Err(CliError::new(Exit::Configuration, self.stranded_groups.join("\n"))
             .help("correct the constraints, or add --force"))
     }
 
     /// Returns the sections `plan`, `pause` and `assumes`.
     pub(crate) fn text(&self) -> String {
-        section("plan", &self.steps) + &section("pause", &self.pauses) + &section("assumes", &self.assumptions)
+        format_section("plan", &self.steps)
+            + &format_section("pause", &self.pauses)
+            + &format_section("assumes", &self.assumptions)
     }
 }
 
-fn compute_plan(socket: &Path, directory: &Path, config: &Config) -> Result<Plan, CliError> {
+fn compute_plan(socket: &Path, directory: &Path, config: &Config) -> Result<ChangePlan, CliError> {
     let can_reload = |spec: &ResourceSpec, changed: &[String]| files::can_reload(directory, spec, changed);
-    let mut stranded = Vec::new();
+    let mut stranded_groups = Vec::new();
     let trace = live_state(socket)?.and_then(|state| {
-        stranded = hearth_forecast::stranded_by(&state.cluster_state, &state.view, config);
+        stranded_groups = hearth_forecast::groups_stranded_by(&state.cluster_state, &state.view, config);
         dry_run(&state, &[DryRunEvent::Configure(config)], &can_reload)
             .map_err(|reason| anyhow!("the cluster will refuse this change: {reason:#}"))
     });
@@ -71,9 +73,9 @@ fn compute_plan(socket: &Path, directory: &Path, config: &Config) -> Result<Plan
     let trace = match trace {
         Ok(trace) => trace,
         Err(reason) => {
-            return Ok(Plan {
+            return Ok(ChangePlan {
                 steps: vec![format!("unknown, so resources may stop or move: {reason:#}")],
-                ..Plan::default()
+                ..ChangePlan::default()
             });
         }
     };
@@ -108,7 +110,13 @@ fn compute_plan(socket: &Path, directory: &Path, config: &Config) -> Result<Plan
     let started: BTreeSet<_> = starts.map(|call| &call.request.resource.id).collect();
     let groups = config.resources.resources().filter(|(_, spec)| started.contains(&spec.id));
     let started_groups = groups.map(|(group, _)| group.id.to_string()).collect();
-    Ok(Plan { steps, pauses: describe_pauses(socket, config, &trace)?, assumptions, started_groups, stranded })
+    Ok(ChangePlan {
+        steps,
+        pauses: describe_pauses(socket, config, &trace)?,
+        assumptions,
+        started_groups,
+        stranded_groups,
+    })
 }
 
 /// Returns the daemon's state, or the reason why it is not available.
@@ -123,7 +131,7 @@ fn live_state(socket: &Path) -> Result<anyhow::Result<InitialState>, CliError> {
 }
 
 /// Returns a line for each group or clone that stops and starts again, with the duration of its last stop and start.
-fn describe_pauses(socket: &Path, config: &Config, trace: &Trace) -> Result<Vec<String>, CliError> {
+fn describe_pauses(socket: &Path, config: &Config, trace: &DryRunTrace) -> Result<Vec<String>, CliError> {
     let ids = |action| {
         trace.actions().filter(move |call| call.request.action == action).map(|call| &call.request.resource.id)
     };

@@ -1,6 +1,6 @@
 //! `hearth status --all-clusters`: one line for each cluster, worst first.
 
-use super::{Host, SSH_OPTIONS, ssh_program};
+use super::{SSH_OPTIONS, SshHost, ssh_program};
 use crate::error::{CliError, Exit};
 use crate::output::write_stdout;
 use anyhow::{Context, anyhow};
@@ -15,13 +15,13 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 /// The time for which one node may stay silent before the next node is queried as well.
-const HEAD_START: Duration = Duration::from_secs(2);
+const NEXT_NODE_QUERY_DELAY: Duration = Duration::from_secs(2);
 /// The time limit for one node. A host that is frozen, or whose disk hangs, may never respond.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(12);
 
 /// The status of one cluster.
 #[derive(Debug)]
-struct Row {
+struct ClusterRow {
     name: String,
     /// The host that responded; empty if none did.
     host: String,
@@ -35,17 +35,17 @@ struct Row {
 /// # Errors
 /// Fails if the file is missing or invalid.
 pub(crate) fn run(file: Option<&Path>, json: bool, exit_code: bool, style: &OutputStyle) -> Result<Exit, CliError> {
-    let clusters = read_clusters(&file.map_or_else(default_file, Path::to_owned))?;
+    let clusters = read_clusters(&file.map_or_else(default_clusters_file, Path::to_owned))?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| CliError::new(Exit::Error, format!("cannot query the clusters: {error}")))?;
     let mut rows = runtime.block_on(async {
         clusters.into_iter().map(|(name, hosts)| query_cluster(name, hosts)).collect::<JoinSet<_>>().join_all().await
     });
 
-    rows.sort_by(|a, b| (rank(&a.health), &a.name).cmp(&(rank(&b.health), &b.name)));
+    rows.sort_by(|a, b| (health_rank(&a.health), &a.name).cmp(&(health_rank(&b.health), &b.name)));
     write_stdout(&if json { render_json(&rows) } else { render_table(&rows, style) })?;
 
-    Ok(match rows.first().map(|row| rank(&row.health)) {
+    Ok(match rows.first().map(|row| health_rank(&row.health)) {
         Some(0 | 1) if exit_code => Exit::Error,
         Some(2) if exit_code => Exit::Negative,
         _ => Exit::Success,
@@ -54,7 +54,7 @@ pub(crate) fn run(file: Option<&Path>, json: bool, exit_code: bool, style: &Outp
 
 /// Returns a sort key that is lower for worse health. A cluster that does not respond may have failed, so it ranks next
 /// to a failed one.
-fn rank(health: &Health) -> u8 {
+fn health_rank(health: &Health) -> u8 {
     match health {
         Health::Ok => 3,
         Health::Degraded => 2,
@@ -64,7 +64,7 @@ fn rank(health: &Health) -> u8 {
 }
 
 /// Returns the path of the user's list of clusters if it exists, and otherwise that of the system-wide list.
-fn default_file() -> PathBuf {
+fn default_clusters_file() -> PathBuf {
     let home = std::env::var_os("HOME").map(|home| Path::new(&home).join(".config"));
     let user_file = std::env::var_os("XDG_CONFIG_HOME")
         .map(PathBuf::from)
@@ -73,7 +73,7 @@ fn default_file() -> PathBuf {
     user_file.filter(|file| file.symlink_metadata().is_ok()).unwrap_or_else(|| "/etc/ha.d/clusters".into())
 }
 
-fn read_clusters(file: &Path) -> Result<Vec<(String, Vec<Host>)>, CliError> {
+fn read_clusters(file: &Path) -> Result<Vec<(String, Vec<SshHost>)>, CliError> {
     let unusable = |reason: &str| {
         CliError::new(Exit::Configuration, format!("the list of clusters cannot be read: {}: {reason}", file.display()))
             .help("write one line for each cluster: its name, then the ssh host names of its nodes, such as")
@@ -97,7 +97,7 @@ fn read_clusters(file: &Path) -> Result<Vec<(String, Vec<Host>)>, CliError> {
 
         let mut words = line.split_whitespace();
         let Some(name) = words.next() else { continue };
-        let hosts = words.map(Host::new).collect::<Result<Vec<_>, _>>().map_err(|error| invalid(&error.text))?;
+        let hosts = words.map(SshHost::new).collect::<Result<Vec<_>, _>>().map_err(|error| invalid(&error.text))?;
         if hosts.is_empty() {
             return Err(invalid(&format!("{name} has no nodes")).help("list its nodes after its name"));
         }
@@ -107,19 +107,21 @@ fn read_clusters(file: &Path) -> Result<Vec<(String, Vec<Host>)>, CliError> {
 }
 
 /// Returns the status of a cluster from the first of its nodes that responds.
-async fn query_cluster(name: String, hosts: Vec<Host>) -> Row {
+async fn query_cluster(name: String, hosts: Vec<SshHost>) -> ClusterRow {
     let (mut hosts, mut queries, mut errors) = (hosts.into_iter(), JoinSet::new(), Vec::new());
     loop {
         if let Some(host) = hosts.next() {
             queries.spawn(query_node(host));
         }
-        match timeout(HEAD_START, queries.join_next()).await {
+        match timeout(NEXT_NODE_QUERY_DELAY, queries.join_next()).await {
             Ok(Some(Ok(Ok((host, status))))) => {
-                return Row { name, host: host.0, health: status.health, summary: status.summary };
+                return ClusterRow { name, host: host.0, health: status.health, summary: status.summary };
             }
             Ok(Some(Ok(Err(error)))) => errors.push(format!("{error:#}")),
             Ok(Some(Err(error))) => errors.push(error.to_string()),
-            Ok(None) => return Row { name, host: String::new(), health: "unknown".into(), summary: errors.join("; ") },
+            Ok(None) => {
+                return ClusterRow { name, host: String::new(), health: "unknown".into(), summary: errors.join("; ") };
+            }
             Err(_) => {}
         }
     }
@@ -127,7 +129,7 @@ async fn query_cluster(name: String, hosts: Vec<Host>) -> Row {
 
 /// Queries the status from one node. ssh runs in batch mode, because nobody could answer the prompts of so many
 /// parallel connections.
-async fn query_node(host: Host) -> anyhow::Result<(Host, Status)> {
+async fn query_node(host: SshHost) -> anyhow::Result<(SshHost, Status)> {
     let mut command = Command::new(ssh_program());
     command.args(SSH_OPTIONS).args(["-o", "BatchMode=yes", "--", host.name(), "hearth status --json"]);
     let output = timeout(QUERY_TIMEOUT, command.stdin(Stdio::null()).kill_on_drop(true).output()).await;
@@ -144,18 +146,18 @@ async fn query_node(host: Host) -> anyhow::Result<(Host, Status)> {
     Err(anyhow!("{}: {reason}", host.name()))
 }
 
-fn render_table(rows: &[Row], style: &OutputStyle) -> String {
+fn render_table(rows: &[ClusterRow], style: &OutputStyle) -> String {
     let width = rows.iter().map(|row| row.name.chars().count()).max().unwrap_or(0);
     let mut page = Page::new(style);
     for row in rows {
-        let tone = [Tone::Bad, Tone::Bad, Tone::Warn, Tone::Good][usize::from(rank(&row.health))];
+        let tone = [Tone::Bad, Tone::Bad, Tone::Warn, Tone::Good][usize::from(health_rank(&row.health))];
         page.push(&format!("{:width$}  ", row.name)).push_styled(tone, &format!("{:8}", row.health));
         page.push(&format!("  {}", row.summary)).end_line();
     }
     page.text().to_owned()
 }
 
-fn render_json(rows: &[Row]) -> String {
-    let row = |row: &Row| serde_json::json!({"cluster": row.name, "node": row.host, "health": row.health, "summary": row.summary});
+fn render_json(rows: &[ClusterRow]) -> String {
+    let row = |row: &ClusterRow| serde_json::json!({"cluster": row.name, "node": row.host, "health": row.health, "summary": row.summary});
     format!("{:#}\n", serde_json::Value::from(rows.iter().map(row).collect::<Vec<_>>()))
 }

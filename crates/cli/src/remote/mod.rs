@@ -18,7 +18,7 @@ fn ssh_program() -> OsString {
 /// Replaces this process with one that runs `hearth` with these arguments on another host. Returns only on failure.
 pub(crate) fn exec_on_host(host: &str, arguments: &[OsString]) -> Result<Exit, CliError> {
     let on_terminal = std::io::stdin().is_terminal() && std::io::stdout().is_terminal();
-    Err(Host::new(host)?.exec_hearth(arguments, on_terminal))
+    Err(SshHost::new(host)?.exec_hearth(arguments, on_terminal))
 }
 
 /// Options that make ssh print only errors, and keep it from waiting for minutes for a host that is off.
@@ -29,22 +29,21 @@ const SSH_CONNECTION_FAILED: i32 = 255;
 
 /// The name of a remote host, which is safe to pass to ssh.
 #[derive(Clone, Debug)]
-pub(crate) struct Host(String);
+pub(crate) struct SshHost(String);
 
-impl Host {
+impl SshHost {
     /// Validates a host name.
     ///
     /// # Errors
     /// Fails if the name is empty, contains whitespace or control characters, or could be mistaken for an option of
     /// ssh.
-    pub(crate) fn new(name: &str) -> Result<Host, CliError> {
-        if name.is_empty()
-            || name.split('@').any(|part| part.starts_with('-'))
-            || name.chars().any(|c| c.is_whitespace() || c.is_control())
-        {
+    pub(crate) fn new(name: &str) -> Result<SshHost, CliError> {
+        let looks_like_option = name.split('@').any(|part| part.starts_with('-'));
+        let has_invalid_char = name.chars().any(|c| c.is_whitespace() || c.is_control());
+        if name.is_empty() || looks_like_option || has_invalid_char {
             return Err(CliError::new(Exit::Usage, format!("`{}` is not a valid host name", sanitize(name))));
         }
-        Ok(Host(name.to_owned()))
+        Ok(SshHost(name.to_owned()))
     }
 
     pub(crate) fn name(&self) -> &str {
@@ -75,7 +74,7 @@ impl Host {
     ///
     /// # Errors
     /// Fails if the host is not reachable or the script fails. The message includes the script's stderr.
-    pub(crate) fn run(&self, script: &str) -> Result<String, CliError> {
+    pub(crate) fn run_script(&self, script: &str) -> Result<String, CliError> {
         let shell = "if [ \"$(id -u)\" = 0 ]; then exec sh -s; else exec sudo -n sh -s; fi";
         let mut child = self.spawn(shell)?;
 
@@ -126,7 +125,7 @@ pub(crate) fn shell_quote(argument: &OsStr) -> OsString {
 mod tests {
     use super::*;
 
-    /// Harm: `hearth --node web2 why "a; reboot"` reboots the remote node.
+    /// Guards against shell injection, such as `hearth --node web2 why "a; reboot"` rebooting the remote node.
     #[test]
     fn arguments_reach_the_remote_shell_unchanged() {
         for (argument, expected) in
@@ -134,7 +133,7 @@ mod tests {
         {
             assert_eq!(shell_quote(OsStr::new(argument)), OsStr::new(expected));
         }
-        assert!(Host::new("-oProxyCommand=reboot").is_err() && Host::new("root@-oProxyCommand=reboot").is_err());
+        assert!(SshHost::new("-oProxyCommand=reboot").is_err() && SshHost::new("root@-oProxyCommand=reboot").is_err());
         assert_eq!(shell_quote(OsStr::from_bytes(b"f\xfcr")).as_bytes(), b"'f\xfcr'");
     }
 }

@@ -1,17 +1,18 @@
-//! The events that a recording confirms, for runs that have no stored events.
+//! Recovers events by replaying a recording, for daemon incarnations whose events were not stored.
 //!
-//! A recording holds inputs, and with each a checksum of all outputs so far. While the checksums match, a replay produces exactly the
-//! events of the daemon that recorded it. From the first mismatch on it may produce events that never happened.
+//! A recording holds the inputs, each with a checksum of all outputs so far. While the checksums match, a replay
+//! produces exactly the events of the daemon that made the recording. These events are called confirmed. After the
+//! first mismatch, the replay may produce events that never happened.
 
-use super::outputs::{collect_secrets, events as events_of, next_step, to_timeline_event};
+use super::outputs::{collect_secrets, next_step, step_events as events_of, to_timeline_event};
 use hearth_control::{Reply, Request, TimelineEvent};
 use hearth_controller::{Controller, Input, Output};
 use hearth_recording::Replay;
 use hearth_types::Timestamp;
 use std::path::PathBuf;
 
-/// Events that are kept after a mismatch. They report a start or an operator's command, which are recorded inputs and
-/// not decisions.
+/// The events that remain trustworthy after the replay has diverged from the recording. They report a daemon start or
+/// an operator's command, which are recorded inputs and not decisions.
 const INPUT_EVENTS: [&str; 7] = [
     "started",
     "ordered",
@@ -22,9 +23,10 @@ const INPUT_EVENTS: [&str; 7] = [
     "failures-cleared",
 ];
 
-/// Returns the confirmed events of one run, oldest first. `files` are the parts of its recording, oldest first.
+/// Returns the confirmed events of one daemon incarnation, oldest first. `files` are the files of its recording, oldest
+/// first.
 pub(crate) fn confirmed_events(files: &[PathBuf]) -> Vec<TimelineEvent> {
-    // The checkpoint that begins a later part includes the events before it.
+    // Only the newest readable file is needed, because its initial checkpoint includes the earlier events.
     let events_of_file = |file: &PathBuf| events_of_part(&hearth_runtime::vault::read_recording(file).ok()?);
     files.iter().rev().find_map(events_of_file).unwrap_or_default()
 }
@@ -36,7 +38,7 @@ fn events_of_part(bytes: &[u8]) -> Option<Vec<TimelineEvent>> {
     collect_secrets(Some(controller));
 
     let mut found = Vec::new();
-    if matches!(head.begin, hearth_recording::InitialState::Checkpoint(_)) && controller.can_be_cloned() {
+    if matches!(head.initial_state, hearth_recording::InitialState::Checkpoint(_)) && controller.can_be_cloned() {
         found = events_in_memory(controller.clone(), replay.now());
         for event in &mut found {
             event.wall_ms = replay.wall_ms(Timestamp(event.at_ns));

@@ -1,6 +1,6 @@
 //! Short descriptions of the controller's inputs and outputs.
 
-use hearth_controller::{Input, Output, PulseStep};
+use hearth_controller::{BatchedHeartbeat, Input, Output};
 use hearth_types::{DiskLockHolder, DiskLockRequest, OpOutcome};
 use hearth_wire::Message;
 use std::collections::BTreeMap;
@@ -27,7 +27,7 @@ pub(crate) fn input(input: &Input) -> String {
         Input::ForeignAddresses(addresses) => {
             format!("this node has {} virtual IPs that Hearth did not add", addresses.len())
         }
-        Input::ProcessEnded { resource } => format!("{resource} may have changed, or one of its processes has ended"),
+        Input::ProcessExited { resource } => format!("{resource} may have changed, or one of its processes has ended"),
         Input::Watched { resource } => format!("{resource} is watched from its current operation on"),
         Input::PingAnswered { target, .. } => format!("ping node {target} answered"),
         Input::OpFinished(result) => match &result.outcome {
@@ -54,8 +54,8 @@ pub(crate) fn input(input: &Input) -> String {
             )
         }
         Input::IdleBatch(batch) => {
-            let sent = batch.steps.iter().filter(|step| matches!(step, PulseStep::Sent(_))).count();
-            format!("idle, heartbeats sent: {sent}, received: {}", batch.steps.len() - sent)
+            let sent = batch.heartbeats.iter().filter(|step| matches!(step, BatchedHeartbeat::Sent(_))).count();
+            format!("idle, heartbeats sent: {sent}, received: {}", batch.heartbeats.len() - sent)
         }
         Input::FenceTimeouts(timeouts) => format!("the fence agents recommend these timeouts: {timeouts:?}"),
         Input::WallClock { .. } => "the wall clock was read".to_owned(),
@@ -71,7 +71,7 @@ pub(crate) fn input(input: &Input) -> String {
             format!("the address gate is not intact: {}", error.as_deref().unwrap_or("no reason"))
         }
         Input::WatchdogStatus(Ok(armed)) => format!("the watchdog is armed: {}", armed.driver),
-        Input::SlotRead(Ok(reading)) => match &reading.pill {
+        Input::SlotRead(Ok(reading)) => match &reading.pill_sender {
             Some(sender) => format!("a poison pill from {sender} is in this node's slot"),
             None => "this node's slot on the shared disk was read".to_owned(),
         },
@@ -87,7 +87,7 @@ pub(crate) fn input(input: &Input) -> String {
         Input::PersistFailed { ticket, error } => format!("write {ticket} failed: {error}"),
         Input::Request { request, by, .. } => format!("request from {by}: {request:?}"),
         Input::PeerAddress { node, address } => format!("{node} has the address {address}"),
-        Input::RequestEnded { token } => format!("the client of request {token} has disconnected"),
+        Input::ClientDisconnected { token } => format!("the client of request {token} has disconnected"),
         Input::Reconfigured(_) | Input::Installed { .. } => "the configuration was reloaded".to_owned(),
         Input::CheckResult { name, result } => {
             format!("{name}: {}", result.as_ref().err().map_or("passes", String::as_str))
@@ -95,7 +95,7 @@ pub(crate) fn input(input: &Input) -> String {
         Input::WatchMembers(_) => "a hook has been removed".to_owned(),
         Input::HookFailed { text, .. } | Input::Condition { text, .. } => text.clone(),
         Input::Address(report) => format!("{report:?}"),
-        Input::NotInstalled { number, reason } => format!("version {number} is not in effect: {reason}"),
+        Input::InstallFailed { number, reason } => format!("version {number} is not in effect: {reason}"),
         Input::ToPeer { node, payload } => format!("{} encrypted bytes for {node}", payload.len()),
         Input::NodeListChanged { id, result: Ok(_) } => format!("node list change {id} was validated or written"),
         Input::NodeListChanged { id, result: Err(reason) } => format!("node list change {id} failed: {reason}"),
@@ -155,7 +155,7 @@ fn describe_output(output: &Output) -> Option<String> {
         Output::RenewLifetime { resources, .. } => format!("renew the address lifetime of {}", join_ids(&**resources)),
         Output::Slot { command: Some(command) } => format!("read the slot on {}", command.device),
         Output::Tiebreaker { command: Some(command) } => {
-            let action = match command.want {
+            let action = match command.desired_state {
                 DiskLockRequest::Idle => "check the disk",
                 DiskLockRequest::Release => "release the disk lock",
                 DiskLockRequest::Hold { .. } => "acquire the disk lock",

@@ -6,7 +6,7 @@ use serde_json::Value;
 /// lines.
 pub(crate) fn diff_lines(before: &Value, after: &Value, max_lines: usize) -> (Vec<String>, usize) {
     let mut changes = Vec::new();
-    compare(&mut String::new(), before, after, &mut changes);
+    collect_changes(&mut String::new(), before, after, &mut changes);
     let omitted = changes.len().saturating_sub(max_lines);
     changes.truncate(max_lines);
     (changes, omitted)
@@ -20,7 +20,7 @@ pub(crate) fn value_at<'a>(state: &'a Value, path: &str) -> Option<&'a Value> {
     })
 }
 
-fn compare(path: &mut String, before: &Value, after: &Value, changes: &mut Vec<String>) {
+fn collect_changes(path: &mut String, before: &Value, after: &Value, changes: &mut Vec<String>) {
     if before == after {
         return;
     }
@@ -32,7 +32,7 @@ fn compare(path: &mut String, before: &Value, after: &Value, changes: &mut Vec<S
         }
         path.push_str(name);
         match (old_value, new_value) {
-            (Some(old_value), Some(new_value)) => compare(path, old_value, new_value, changes),
+            (Some(old_value), Some(new_value)) => collect_changes(path, old_value, new_value, changes),
             (None, Some(new)) => changes.push(format!("{path}: new: {}", abbreviate(new))),
             (Some(old), None) => changes.push(format!("{path}: removed: {}", abbreviate(old))),
             (None, None) => {}

@@ -1,12 +1,12 @@
 //! Reads a recording from a single file, or from the files of the newest incarnation in a directory.
 
 use crate::error::{CliError, Exit};
-use hearth_recording::{ReadError, Reader, Record, ReplayError};
+use hearth_recording::{ReadError, Record, RecordingReader, ReplayError};
 use hearth_runtime::vault::read_recording;
 use std::path::{Path, PathBuf};
 
 /// The maximum size of a recording in bytes, which is also the limit of the `record` directive.
-const SIZE_MAX: u64 = 2 << 30;
+const MAX_RECORDING_BYTES: u64 = 2 << 30;
 
 /// Reads a file. For a directory, concatenates all files of the newest incarnation, oldest first.
 pub(crate) fn load_recording(path: &Path) -> Result<Vec<u8>, CliError> {
@@ -17,8 +17,8 @@ pub(crate) fn load_recording(path: &Path) -> Result<Vec<u8>, CliError> {
 
     let metadata = std::fs::metadata(path).map_err(unreadable)?;
     if !metadata.is_dir() {
-        if metadata.len() > SIZE_MAX {
-            return Err(replay_error(path, ReadError::Foreign.into()));
+        if metadata.len() > MAX_RECORDING_BYTES {
+            return Err(replay_error(path, ReadError::NotARecording.into()));
         }
         return read_recording(path).map_err(unreadable);
     }
@@ -35,8 +35,10 @@ pub(crate) fn load_recording(path: &Path) -> Result<Vec<u8>, CliError> {
     let (mut incarnation, mut parts) = (None, Vec::new());
     while let Some(file) = files.pop() {
         let bytes = read_recording(&file).map_err(unreadable)?;
-        // Skip a part that the daemon had only just begun, and stop at the first part of another incarnation.
-        let Ok(Some(Ok(Record::Head(head)))) = Reader::new(&bytes).map(|mut reader| reader.next()) else { continue };
+        // Skip a file that has no complete header yet, and stop at the first file of another daemon incarnation.
+        let Ok(Some(Ok(Record::Head(head)))) = RecordingReader::new(&bytes).map(|mut reader| reader.next()) else {
+            continue;
+        };
         if *incarnation.get_or_insert(head.incarnation) != head.incarnation {
             break;
         }
@@ -54,7 +56,7 @@ pub(crate) fn load_recording(path: &Path) -> Result<Vec<u8>, CliError> {
 /// Converts a replay error to a CLI error with a remedy.
 pub(crate) fn replay_error(path: &Path, error: ReplayError) -> CliError {
     let help = match &error {
-        ReplayError::Read(ReadError::Foreign) => "name /var/lib/hearth/recording, or a file in it",
+        ReplayError::Read(ReadError::NotARecording) => "name /var/lib/hearth/recording, or a file in it",
         ReplayError::Read(ReadError::Empty | ReadError::Damaged(_)) => "other files of the same run may be intact",
         ReplayError::Read(ReadError::Format(_) | ReadError::Unknown(_)) | ReplayError::Begin { .. } => {
             "replay it with the version of hearth that recorded it"

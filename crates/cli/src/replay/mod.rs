@@ -15,9 +15,9 @@ use clap::Args;
 use hearth_control::TimelineEvent;
 use hearth_display::timeline::TimelineRenderer;
 use hearth_display::{OutputStyle, Page, Tone, clock};
-use hearth_recording::{Replay, Step};
+use hearth_recording::{Replay, ReplayStep};
 use jiff::civil::{DateTime, Time};
-use outputs::{collect_secrets, events, next_step, to_timeline_event};
+use outputs::{collect_secrets, next_step, step_events, to_timeline_event};
 use serde_json::json;
 use std::fs::File;
 use std::io::Read;
@@ -52,8 +52,8 @@ pub(crate) fn run(options: &ReplayOptions, style: &OutputStyle) -> Result<Exit, 
     collect_secrets(replay.controller());
 
     let until = match &options.until {
-        None => Until::End,
-        Some(text) => Until::parse(text, &replay, style).map_err(|error| {
+        None => StopPoint::End,
+        Some(text) => StopPoint::parse(text, &replay, style).map_err(|error| {
             CliError::from_error(Exit::Usage, error)
                 .help("write 14:05:03.250, 2026-11-21T14:05:03 or the number of an event")
         })?,
@@ -72,7 +72,7 @@ pub(crate) fn run(options: &ReplayOptions, style: &OutputStyle) -> Result<Exit, 
     };
     while !until.is_passed(&printer.replay) {
         let Some(step) = next_step(&mut printer.replay).map_err(to_cli_error)? else {
-            printer.ended_early = !matches!(until, Until::End);
+            printer.ended_early = !matches!(until, StopPoint::End);
             break;
         };
         let reached = until.is_reached_by(&step);
@@ -93,26 +93,27 @@ pub(crate) fn run(options: &ReplayOptions, style: &OutputStyle) -> Result<Exit, 
         .help("other files of the same run may contain inputs; name their directory"));
     }
     write_stdout(&printer.render_summary(options)?)?;
-    // Another version may decide differently. That is a failure only with `--compare`.
+    // A different version of Hearth may make different decisions than the recorded one. A mismatch is therefore an
+    // error only with `--compare`.
     Ok(if options.compare && printer.first_mismatch.is_some() { Exit::Negative } else { Exit::Success })
 }
 
 /// The point at which the replay stops.
-enum Until {
+enum StopPoint {
     End,
-    /// Before the first input after this wall time, in milliseconds since 1970.
-    Wall(u64),
-    /// After the input that caused the event with this id.
+    /// Stop before the first input that is later than this wall time, in milliseconds since 1970.
+    WallTime(u64),
+    /// Stop after the input that caused the event with this id.
     Event(u64),
 }
 
-impl Until {
+impl StopPoint {
     /// Parses an event number, a date and time, or a time of day. A time of day means its next occurrence in the
     /// recording.
-    fn parse(text: &str, replay: &Replay<'_>, style: &OutputStyle) -> anyhow::Result<Until> {
+    fn parse(text: &str, replay: &Replay<'_>, style: &OutputStyle) -> anyhow::Result<StopPoint> {
         let text = text.trim();
         if let Ok(event) = text.trim_start_matches('#').parse() {
-            return Ok(Until::Event(event));
+            return Ok(StopPoint::Event(event));
         }
 
         let current = clock::local_time(replay.wall_ms(replay.now()), &style.zone);
@@ -129,15 +130,15 @@ impl Until {
                 in_zone(next_day.to_datetime(time))?
             }
         };
-        Ok(Until::Wall(u64::try_from(moment.timestamp().as_millisecond()).unwrap_or(0)))
+        Ok(StopPoint::WallTime(u64::try_from(moment.timestamp().as_millisecond()).unwrap_or(0)))
     }
 
-    fn is_reached_by(&self, step: &Step) -> bool {
-        matches!(self, Until::Event(id) if events(step).any(|event| event.id.0 == *id))
+    fn is_reached_by(&self, step: &ReplayStep) -> bool {
+        matches!(self, StopPoint::Event(id) if step_events(step).any(|event| event.id.0 == *id))
     }
 
     fn is_passed(&self, replay: &Replay<'_>) -> bool {
-        let Until::Wall(wall_ms) = self else { return false };
+        let StopPoint::WallTime(wall_ms) = self else { return false };
         replay.next_at().is_some_and(|at| replay.wall_ms(at) > *wall_ms)
     }
 }
@@ -147,7 +148,7 @@ struct ReplayPrinter<'a> {
     replay: Replay<'a>,
     renderer: TimelineRenderer,
     /// The first step at which the replay differs from the recording.
-    first_mismatch: Option<Step>,
+    first_mismatch: Option<ReplayStep>,
     input_count: u64,
     /// True if the recording ended before the point given with `--until`.
     ended_early: bool,
@@ -156,29 +157,30 @@ struct ReplayPrinter<'a> {
 
 impl ReplayPrinter<'_> {
     /// Counts a step, notes the first mismatch, and returns the text to print for the step.
-    fn render_step(&mut self, step: &Step, options: &ReplayOptions) -> Result<String, CliError> {
+    fn render_step(&mut self, step: &ReplayStep, options: &ReplayOptions) -> Result<String, CliError> {
         self.input_count += 1;
         let mut text = String::new();
         if !step.matches_recording && self.first_mismatch.is_none() {
             let warning = format!(
                 "From input {} on, this version behaves differently from the recorded node, so the following events \
                  may not have happened.",
-                step.number
+                step.input_number
             );
             match (options.compare, options.json) {
                 (true, _) => {}
                 (false, true) => eprintln!("{warning}"),
                 (false, false) => {
                     let mut page = Page::new(self.style);
-                    page.line(Tone::Bad, &warning);
+                    page.push_line(Tone::Bad, &warning);
                     text.push_str(page.text());
                 }
             }
-            self.first_mismatch = Some(Step { outputs: step.outputs.clone(), input: step.input.clone(), ..*step });
+            self.first_mismatch =
+                Some(ReplayStep { outputs: step.outputs.clone(), input: step.input.clone(), ..*step });
         }
 
         let timeline_events: Vec<TimelineEvent> =
-            events(step).map(|event| to_timeline_event(event, &self.replay)).collect();
+            step_events(step).map(|event| to_timeline_event(event, &self.replay)).collect();
         text.push_str(&if options.json {
             json_lines(&timeline_events)?
         } else {
@@ -196,7 +198,7 @@ impl ReplayPrinter<'_> {
                 return Ok(String::new());
             }
             let mismatch = self.first_mismatch.as_ref().map(|step| {
-                json!({ "input": step.number, "at_ns": step.at.0, "wall_ms": replay.wall_ms(step.at),
+                json!({ "input": step.input_number, "at_ns": step.at.0, "wall_ms": replay.wall_ms(step.at),
                         "told": describe::input(&step.input), "orders": describe::outputs(&step.outputs) })
             });
             let value = json!({
@@ -211,42 +213,45 @@ impl ReplayPrinter<'_> {
         let node = head.node.as_str();
         if options.compare {
             match &self.first_mismatch {
-                None => page.line(
+                None => page.push_line(
                     Tone::Good,
                     &format!(
                         "Identical: {} replayed, and every output of {node} matches.",
                         format_input_count(self.input_count)
                     ),
                 ),
-                Some(step) => page.line(Tone::Bad, &self.describe_mismatch(step)),
+                Some(step) => page.push_line(Tone::Bad, &self.describe_mismatch(step)),
             };
         } else {
             let last =
                 clock::local_time(replay.wall_ms(replay.now()), &style.zone).strftime("%H:%M:%S.%3f").to_string();
-            page.line(Tone::Dim, &format!("({} of {node}, the last at {last})", format_input_count(self.input_count)));
+            page.push_line(
+                Tone::Dim,
+                &format!("({} of {node}, the last at {last})", format_input_count(self.input_count)),
+            );
             if self.ended_early {
-                page.line(Tone::Warn, "The recording ends before the point given with --until.");
+                page.push_line(Tone::Warn, "The recording ends before the point given with --until.");
             }
         }
 
         if replay.missing_inputs() > 0 {
             let missing = format_input_count(replay.missing_inputs());
-            page.line(Tone::Warn, &format!("Missing: {missing}. The disk was too slow, or a file is missing."));
+            page.push_line(Tone::Warn, &format!("Missing: {missing}. The disk was too slow, or a file is missing."));
         }
         if replay.is_truncated() {
-            page.line(Tone::Dim, "(truncated during a write: hearthd was killed, or is still running)");
+            page.push_line(Tone::Dim, "(truncated during a write: hearthd was killed, or is still running)");
         }
         Ok(page.text().to_owned())
     }
 
-    fn describe_mismatch(&self, step: &Step) -> String {
+    fn describe_mismatch(&self, step: &ReplayStep) -> String {
         let at = clock::local_time(self.replay.wall_ms(step.at), &self.style.zone).strftime("%H:%M:%S.%3f").to_string();
         let version = self.replay.head().map_or("", |head| head.version.as_str());
         let outputs = describe::outputs(&step.outputs);
         format!(
             "Different from input {} on, at {at}: {}. This version outputs {}; the recorded node (hearth {version}) \
              had another input or output.",
-            step.number,
+            step.input_number,
             describe::input(&step.input),
             if outputs.is_empty() { "nothing".to_owned() } else { outputs.join(", ") },
         )

@@ -2,10 +2,10 @@
 
 use hearth_control::TimelineEvent;
 use hearth_controller::{Controller, Event, Input, Output};
-use hearth_recording::{Replay, ReplayError, Step};
+use hearth_recording::{Replay, ReplayError, ReplayStep};
 use hearth_runtime::secrets;
 
-pub(super) fn events(step: &Step) -> impl Iterator<Item = &Event> {
+pub(super) fn step_events(step: &ReplayStep) -> impl Iterator<Item = &Event> {
     step.outputs.iter().filter_map(|output| match output {
         Output::Event(event) => Some(event),
         _ => None,
@@ -26,12 +26,12 @@ pub(super) fn collect_secrets(controller: Option<&Controller>) {
 }
 
 /// Replays the next input, and registers any new secrets that the input introduced.
-pub(super) fn next_step(replay: &mut Replay<'_>) -> Result<Option<Step>, ReplayError> {
+pub(super) fn next_step(replay: &mut Replay<'_>) -> Result<Option<ReplayStep>, ReplayError> {
     let digests = |replay: &Replay<'_>| replay.controller().map(Controller::resource_digests);
     let before = digests(replay);
     let step = replay.step()?;
 
-    let is_reconfigured = |step: &Step| matches!(*step.input, Input::Reconfigured(_) | Input::Installed { .. });
+    let is_reconfigured = |step: &ReplayStep| matches!(*step.input, Input::Reconfigured(_) | Input::Installed { .. });
     if digests(replay) != before || step.as_ref().is_some_and(is_reconfigured) {
         collect_secrets(replay.controller());
     }

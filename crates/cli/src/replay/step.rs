@@ -1,8 +1,8 @@
 //! `hearth replay --step`: steps through a recording interactively, forwards or backwards, and shows the state at each
 //! point.
 
-use super::outputs::{events, next_step, to_timeline_event};
-use super::{Until, describe, diff};
+use super::outputs::{next_step, step_events, to_timeline_event};
+use super::{StopPoint, describe, diff};
 use crate::error::{CliError, Exit};
 use crate::output::write_stdout;
 use crate::why::render_explanation;
@@ -11,18 +11,19 @@ use hearth_controller::{Controller, Input, Output};
 use hearth_display::status::{StatusFilter, status_text};
 use hearth_display::timeline::TimelineRenderer;
 use hearth_display::{OutputStyle, Page, Tone, clock, sanitize};
-use hearth_recording::{Bookmark, Replay, ReplayError, Step, resume, state_as_json};
+use hearth_recording::{Bookmark, Replay, ReplayError, ReplayStep, resume, state_as_json};
 use serde_json::Value;
 use std::io::{BufRead, IsTerminal};
 
 /// The initial number of inputs between two bookmarks.
 const BOOKMARK_INTERVAL: u64 = 500;
-/// The maximum number of bookmarks. Above it, every second one is dropped, so that the beginning remains reachable.
+/// The maximum number of replay bookmarks. When it is exceeded, every second bookmark is dropped, so that the beginning
+/// of the recording remains reachable.
 const MAX_BOOKMARKS: usize = 64;
 /// The maximum number of lines that `diff` prints.
 const MAX_DIFF_LINES: usize = 60;
 
-const HELP: &str = "\
+const STEP_HELP: &str = "\
 next [N]        replay the next input, or the next N; an empty line does the same
 event           continue to the next input that caused an event
 back [N]        go back one input, or N
@@ -37,7 +38,7 @@ quit            exit
 
 type ErrorMapper<'a> = &'a dyn Fn(ReplayError) -> CliError;
 
-struct Session<'a> {
+struct StepSession<'a> {
     replay: Replay<'a>,
     /// The bookmarks to which the replay can return, ordered by input number.
     bookmarks: Vec<Bookmark<'a>>,
@@ -52,13 +53,13 @@ struct Session<'a> {
 /// Reads and executes commands from stdin until `quit` or the end of the input.
 pub(crate) fn run<'a>(
     replay: Replay<'a>,
-    until: Until,
+    until: StopPoint,
     style: &'a OutputStyle,
     map_error: ErrorMapper<'a>,
 ) -> Result<Exit, CliError> {
     let is_interactive = std::io::stdin().is_terminal();
     let (bookmarks, renderer) = (Vec::new(), TimelineRenderer::default());
-    let mut session = Session {
+    let mut session = StepSession {
         replay,
         bookmarks,
         bookmark_interval: BOOKMARK_INTERVAL,
@@ -70,7 +71,7 @@ pub(crate) fn run<'a>(
     session.add_bookmark();
 
     let mut text = session.describe_start();
-    if !matches!(until, Until::End) {
+    if !matches!(until, StopPoint::End) {
         text.push_str(&session.run_until(|step, _| until.is_reached_by(step), |replay| until.is_passed(replay))?);
     }
     if is_interactive {
@@ -92,7 +93,7 @@ pub(crate) fn run<'a>(
             return Ok(Exit::Success);
         }
 
-        text = match session.execute(&words) {
+        text = match session.execute_command(&words) {
             Ok(text) => text,
             Err(error) if error.exit == Exit::Usage => format!("{}\n", sanitize(&error.text)),
             Err(error) => return Err(error),
@@ -108,28 +109,28 @@ fn parse_number(word: &str) -> Result<u64, CliError> {
     word.parse().map_err(|_| usage_error(format!("`{word}` is not a number")))
 }
 
-impl<'a> Session<'a> {
-    fn execute(&mut self, words: &[&str]) -> Result<String, CliError> {
+impl<'a> StepSession<'a> {
+    fn execute_command(&mut self, words: &[&str]) -> Result<String, CliError> {
         match words {
-            [] | ["next" | "n"] => self.forward(1),
-            ["next" | "n", count] => self.forward(parse_number(count)?),
-            ["event" | "e"] => self.run_until(|step, _| events(step).next().is_some(), |_| false),
-            ["back" | "b"] => self.go_to(self.replay.number().saturating_sub(1)),
-            ["back" | "b", count] => self.go_to(self.replay.number().saturating_sub(parse_number(count)?)),
+            [] | ["next" | "n"] => self.step_forward(1),
+            ["next" | "n", count] => self.step_forward(parse_number(count)?),
+            ["event" | "e"] => self.run_until(|step, _| step_events(step).next().is_some(), |_| false),
+            ["back" | "b"] => self.go_to(self.replay.input_number().saturating_sub(1)),
+            ["back" | "b", count] => self.go_to(self.replay.input_number().saturating_sub(parse_number(count)?)),
             ["goto" | "g", to] => self.go_to(parse_number(to)?),
             ["until" | "u", when] => {
-                let until = Until::parse(when, &self.replay, self.style)
+                let until = StopPoint::parse(when, &self.replay, self.style)
                     .map_err(|error| CliError::from_error(Exit::Usage, error))?;
                 self.run_until(|step, _| until.is_reached_by(step), |replay| until.is_passed(replay))
             }
             ["status" | "s"] => self.status(),
-            ["why" | "w", resource] => self.explain(resource),
+            ["why" | "w", resource] => self.explain_placement(resource),
             ["state"] => self.state_text(""),
             ["state", path] => self.state_text(path),
-            ["diff" | "d"] => self.diff_text(self.replay.number().saturating_sub(1), self.replay.number()),
-            ["diff" | "d", from] => self.diff_text(parse_number(from)?, self.replay.number()),
+            ["diff" | "d"] => self.diff_text(self.replay.input_number().saturating_sub(1), self.replay.input_number()),
+            ["diff" | "d", from] => self.diff_text(parse_number(from)?, self.replay.input_number()),
             ["diff" | "d", from, to] => self.diff_text(parse_number(from)?, parse_number(to)?),
-            ["help" | "h" | "?"] => Ok(HELP.to_owned()),
+            ["help" | "h" | "?"] => Ok(STEP_HELP.to_owned()),
             _ => Err(usage_error(format!("there is no command `{}`; help lists them", words.join(" ")))),
         }
     }
@@ -137,15 +138,19 @@ impl<'a> Session<'a> {
     fn describe_start(&self) -> String {
         let Some(head) = self.replay.head() else { return String::new() };
         let date = clock::format_date(head.wall_ms, &self.style.zone);
-        format!("{}, hearth {}, from {date}, after input {}\n", head.node, head.version, self.replay.number())
+        format!("{}, hearth {}, from {date}, after input {}\n", head.node, head.version, self.replay.input_number())
     }
 
-    fn step(&mut self) -> Result<Option<Step>, CliError> {
+    fn step(&mut self) -> Result<Option<ReplayStep>, CliError> {
         let step = next_step(&mut self.replay).map_err(self.map_error)?;
         if let Some(step) = step.as_ref().filter(|step| !step.matches_recording) {
-            self.first_mismatch.get_or_insert(step.number);
+            self.first_mismatch.get_or_insert(step.input_number);
         }
-        if self.bookmarks.last().is_none_or(|last| self.replay.number() >= last.number() + self.bookmark_interval) {
+        if self
+            .bookmarks
+            .last()
+            .is_none_or(|last| self.replay.input_number() >= last.input_number() + self.bookmark_interval)
+        {
             self.add_bookmark();
         }
         Ok(step)
@@ -163,16 +168,16 @@ impl<'a> Session<'a> {
         }
     }
 
-    fn forward(&mut self, count: u64) -> Result<String, CliError> {
-        let end = self.replay.number().saturating_add(count);
-        self.run_until(|step, _| step.number >= end, |_| false)
+    fn step_forward(&mut self, count: u64) -> Result<String, CliError> {
+        let end = self.replay.input_number().saturating_add(count);
+        self.run_until(|step, _| step.input_number >= end, |_| false)
     }
 
     /// Replays until `stop_after` accepts a step, or until `stop_before` is true before a step. Returns the events
     /// along the way and a description of the last input.
     fn run_until(
         &mut self,
-        stop_after: impl Fn(&Step, &Replay<'a>) -> bool,
+        stop_after: impl Fn(&ReplayStep, &Replay<'a>) -> bool,
         stop_before: impl Fn(&Replay<'a>) -> bool,
     ) -> Result<String, CliError> {
         let (mut text, mut last) = (String::new(), None);
@@ -182,7 +187,8 @@ impl<'a> Session<'a> {
                 return Ok(text + "(the recording ends here)\n");
             };
 
-            let timeline_events: Vec<_> = events(&step).map(|event| to_timeline_event(event, &self.replay)).collect();
+            let timeline_events: Vec<_> =
+                step_events(&step).map(|event| to_timeline_event(event, &self.replay)).collect();
             let is_target = stop_after(&step, &self.replay);
             if is_target {
                 text.push_str(&self.describe_step(&step));
@@ -196,21 +202,24 @@ impl<'a> Session<'a> {
         Ok(text + &last.map_or_else(String::new, |step| self.describe_step(&step)))
     }
 
-    fn describe_step(&self, step: &Step) -> String {
+    fn describe_step(&self, step: &ReplayStep) -> String {
         let mut page = Page::new(self.style);
         let at = clock::local_time(self.replay.wall_ms(step.at), &self.style.zone).strftime("%H:%M:%S.%3f").to_string();
-        page.line(Tone::Heading, &format!("input {} at {at}: {}", step.number, describe::input(&step.input)));
+        page.push_line(
+            Tone::Heading,
+            &format!("input {} at {at}: {}", step.input_number, describe::input(&step.input)),
+        );
         let outputs = describe::outputs(&step.outputs);
         if !outputs.is_empty() {
-            page.line(Tone::Dim, &format!("  outputs: {}", outputs.join(", ")));
+            page.push_line(Tone::Dim, &format!("  outputs: {}", outputs.join(", ")));
         }
 
         match self.first_mismatch {
-            Some(first) if first == step.number => {
-                page.line(Tone::Bad, "  from here on, the replay differs from the recording")
+            Some(first) if first == step.input_number => {
+                page.push_line(Tone::Bad, "  from here on, the replay differs from the recording")
             }
             Some(first) if !step.matches_recording => {
-                page.line(Tone::Dim, &format!("  (differs from the recording since input {first})"))
+                page.push_line(Tone::Dim, &format!("  (differs from the recording since input {first})"))
             }
             _ => {}
         }
@@ -218,16 +227,16 @@ impl<'a> Session<'a> {
     }
 
     /// Moves to the point just after input `target`, without printing events. Returns the last step that it replayed.
-    fn seek(&mut self, target: u64) -> Result<Option<Step>, CliError> {
-        if target < self.replay.number() {
-            let bookmark = self.bookmarks.iter().rev().find(|bookmark| bookmark.number() <= target).cloned();
+    fn seek(&mut self, target: u64) -> Result<Option<ReplayStep>, CliError> {
+        if target < self.replay.input_number() {
+            let bookmark = self.bookmarks.iter().rev().find(|bookmark| bookmark.input_number() <= target).cloned();
             let bookmark = bookmark.ok_or_else(|| usage_error("the recording begins after that input"))?;
             self.replay.return_to(&bookmark).map_err(self.map_error)?;
             self.renderer = TimelineRenderer::default();
         }
 
         let mut last = None;
-        while self.replay.number() < target {
+        while self.replay.input_number() < target {
             match self.step()? {
                 Some(step) => last = Some(step),
                 None => return Err(usage_error("the recording ends before that input")),
@@ -261,7 +270,7 @@ impl<'a> Session<'a> {
 
     /// Explains a resource's placement. The request goes to a copy of the controller, because it is not part of the
     /// recording.
-    fn explain(&self, resource: &str) -> Result<String, CliError> {
+    fn explain_placement(&self, resource: &str) -> Result<String, CliError> {
         let bookmark = self.replay.bookmark().ok_or_else(state_unavailable)?;
         let mut copy = resume(bookmark.checkpoint()).map_err(|error| usage_error(error.to_string()))?;
         let (token, mut outputs) = (u64::MAX, Vec::new());
@@ -295,7 +304,7 @@ impl<'a> Session<'a> {
     }
 
     fn diff_text(&mut self, from: u64, to: u64) -> Result<String, CliError> {
-        let current = self.replay.number();
+        let current = self.replay.input_number();
         let states = (|| {
             self.seek(from)?;
             let before = self.state()?;
@@ -307,14 +316,14 @@ impl<'a> Session<'a> {
 
         let (lines, omitted) = diff::diff_lines(&before, &after, MAX_DIFF_LINES);
         let mut page = Page::new(self.style);
-        page.line(Tone::Heading, &format!("input {from} -> {to}"));
+        page.push_line(Tone::Heading, &format!("input {from} -> {to}"));
         for line in &lines {
             page.push("  ").push(line).end_line();
         }
         if lines.is_empty() {
-            page.line(Tone::Dim, "  (nothing changed)");
+            page.push_line(Tone::Dim, "  (nothing changed)");
         } else if omitted > 0 {
-            page.line(Tone::Dim, &format!("  ({omitted} more)"));
+            page.push_line(Tone::Dim, &format!("  ({omitted} more)"));
         }
         Ok(page.text().to_owned())
     }

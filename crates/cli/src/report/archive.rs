@@ -1,4 +1,4 @@
-//! The content of a report. Every file passes through [`Archive::finish`], which masks secrets and then checks the result.
+//! The content of a report. Every file passes through [`ReportArchive::finish`], which masks secrets and then checks the result.
 
 use super::recording::Recording;
 use crate::tar::TarBuilder;
@@ -7,21 +7,22 @@ use serde_json::Value;
 use std::fmt::Write as _;
 
 /// One file of a report, before its secrets are masked.
-pub(super) enum Content {
+pub(super) enum ReportContent {
     Text(Vec<u8>),
     /// One indented JSON document.
     Json(Value),
     /// One JSON document on each line.
     JsonLines(Vec<Value>),
-    /// Masking would change what the node decides in a replay, so a recording that contains a secret is omitted.
+    /// A recording of the daemon's inputs. It cannot be masked, because that would change the decisions in a replay, so
+    /// a recording that contains a secret is omitted.
     Recording(Recording),
 }
 
 /// A report that is being collected.
 #[derive(Default)]
-pub(super) struct Archive {
+pub(super) struct ReportArchive {
     pub(super) secrets: Secrets,
-    files: Vec<(String, Content)>,
+    files: Vec<(String, ReportContent)>,
     notes: String,
 }
 
@@ -33,44 +34,46 @@ pub(super) struct FinishedReport {
     pub(super) notes: String,
 }
 
-impl Archive {
-    pub(super) fn add(&mut self, name: &str, content: Content) {
-        if let Content::Recording(recording) = &content
+impl ReportArchive {
+    pub(super) fn add_file(&mut self, name: &str, content: ReportContent) {
+        if let ReportContent::Recording(recording) = &content
             && recording.collect_secrets(&mut self.secrets)
         {
-            return self.omit(name, CONTAINS_SECRET);
+            return self.note_omission(name, CONTAINS_SECRET_REASON);
         }
         self.files.push((name.to_owned(), content));
     }
 
     /// Notes that an item is not in the report, with the reason.
-    pub(super) fn omit(&mut self, item: &str, reason: &str) {
+    pub(super) fn note_omission(&mut self, item: &str, reason: &str) {
         let _ = write!(self.notes, "\nOmitted {item}: {reason}.");
     }
 
     /// Masks all files, and omits those in which a known secret remains.
-    pub(super) fn finish(mut self) -> FinishedReport {
+    pub(super) fn mask_and_pack(mut self) -> FinishedReport {
         let (mut tar, mut names) = (TarBuilder::default(), Vec::new());
         let now = jiff::Timestamp::now().as_second().unsigned_abs();
         for (name, content) in std::mem::take(&mut self.files) {
             match self.masked_bytes(content) {
                 Some(bytes) => {
-                    tar.add(&format!("hearth-report/{name}"), &bytes, now);
+                    tar.add_file(&format!("hearth-report/{name}"), &bytes, now);
                     names.push(name);
                 }
-                None => self.omit(&name, CONTAINS_SECRET),
+                None => self.note_omission(&name, CONTAINS_SECRET_REASON),
             }
         }
-        FinishedReport { tar: tar.finish(), names, notes: self.notes }
+        FinishedReport { tar: tar.into_archive(), names, notes: self.notes }
     }
 
     /// Returns the masked bytes of a file, or `None` if they would still contain a secret.
-    fn masked_bytes(&self, content: Content) -> Option<Vec<u8>> {
+    fn masked_bytes(&self, content: ReportContent) -> Option<Vec<u8>> {
         let text = match content {
-            Content::Recording(recording) => return (!recording.contains(&self.secrets)).then_some(recording.bytes),
-            Content::Text(bytes) => self.secrets.mask_foreign(&bytes),
-            Content::Json(value) => format!("{:#}\n", self.mask_json(value)),
-            Content::JsonLines(values) => {
+            ReportContent::Recording(recording) => {
+                return (!recording.contains(&self.secrets)).then_some(recording.bytes);
+            }
+            ReportContent::Text(bytes) => self.secrets.mask_external(&bytes),
+            ReportContent::Json(value) => format!("{:#}\n", self.mask_json(value)),
+            ReportContent::JsonLines(values) => {
                 values.into_iter().map(|value| format!("{}\n", self.mask_json(value))).collect()
             }
         };
@@ -79,7 +82,7 @@ impl Archive {
 
     /// Masks the strings of a document one by one, so that it remains valid JSON.
     fn mask_json(&self, value: Value) -> Value {
-        let mask = |text: String| self.secrets.mask_foreign(text.as_bytes());
+        let mask = |text: String| self.secrets.mask_external(text.as_bytes());
         match value {
             Value::String(text) => mask(text).into(),
             Value::Array(values) => values.into_iter().map(|value| self.mask_json(value)).collect(),
@@ -91,4 +94,4 @@ impl Archive {
     }
 }
 
-const CONTAINS_SECRET: &str = "it contains a key or password that cannot be masked";
+const CONTAINS_SECRET_REASON: &str = "it contains a key or password that cannot be masked";

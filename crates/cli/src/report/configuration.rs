@@ -1,33 +1,32 @@
 //! Adds the configuration to a report, and collects the secrets that no file of the report may contain.
 
-use super::archive::{Archive, Content};
-use hearth_config::{FileKind, redacted};
+use super::archive::{ReportArchive, ReportContent};
+use hearth_config::{FileKind, redacted_copy};
 use hearth_runtime::files::{MAX_FILE_BYTES, decode_text, read_text};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 /// The facts about the configuration that the rest of a report needs.
 #[derive(Default)]
-pub(super) struct Configuration {
+pub(super) struct ConfigFacts {
     /// The files of `logfile` and `debugfile`, each with its directive.
-    pub(super) logs: Vec<(String, PathBuf)>,
+    pub(super) log_files: Vec<(String, PathBuf)>,
     /// Files whose secrets are unknown because they cannot be read.
-    pub(super) unreadable: Vec<PathBuf>,
+    pub(super) unreadable_files: Vec<PathBuf>,
 }
 
-impl Configuration {
-    pub(super) fn collect(directory: &Path, archive: &mut Archive) -> Configuration {
-        let (mut configuration, mut files) = (Configuration::default(), Vec::new());
+impl ConfigFacts {
+    pub(super) fn collect(directory: &Path, archive: &mut ReportArchive) -> ConfigFacts {
+        let (mut configuration, mut files) = (ConfigFacts::default(), Vec::new());
         let mut parameter_files = director_files(directory);
         for kind in [FileKind::HaCf, FileKind::Haresources, FileKind::Authkeys, FileKind::Crm] {
             let path = directory.join(kind.name());
             match read_text(&path) {
-                Ok(Some(text)) => {
-                    archive.add(&format!("ha.d/{}", kind.name()), Content::Text(redacted(kind, &text).into()))
-                }
+                Ok(Some(text)) => archive
+                    .add_file(&format!("ha.d/{}", kind.name()), ReportContent::Text(redacted_copy(kind, &text).into())),
                 Ok(None) if kind == FileKind::Crm => {}
-                Ok(None) => archive.omit(kind.name(), &format!("{} does not exist", path.display())),
-                Err(error) => archive.omit(kind.name(), &error.to_string()),
+                Ok(None) => archive.note_omission(kind.name(), &format!("{} does not exist", path.display())),
+                Err(error) => archive.note_omission(kind.name(), &error.to_string()),
             }
             files.extend(configuration.read_for_secrets(&path).map(|text| (kind, text)));
         }
@@ -37,7 +36,7 @@ impl Configuration {
             let words: Vec<&str> = line.split('#').next().unwrap_or_default().split_whitespace().collect();
             match (words.first().map(|word| word.to_ascii_lowercase()).as_deref(), &words[..]) {
                 (Some(directive @ ("logfile" | "debugfile")), [_, file]) => {
-                    configuration.logs.push((directive.into(), file.into()))
+                    configuration.log_files.push((directive.into(), file.into()))
                 }
                 (Some("stonith"), [_, kind, file]) if !kind.eq_ignore_ascii_case("disk") => {
                     parameter_files.push(directory.join(file.trim_matches(['"', '\''])));
@@ -63,7 +62,7 @@ impl Configuration {
             false => Err(io::ErrorKind::NotFound.into()),
         });
         if let Err(error) = result {
-            self.unreadable.extend((error.kind() != io::ErrorKind::NotFound).then(|| path.to_owned()));
+            self.unreadable_files.extend((error.kind() != io::ErrorKind::NotFound).then(|| path.to_owned()));
             return None;
         }
 

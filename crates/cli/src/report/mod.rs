@@ -9,14 +9,14 @@ use crate::connection::{RESPONSE_TIMEOUT, query};
 use crate::error::{CliError, Exit};
 use crate::output::write_stdout;
 use crate::past_events;
-use crate::status::fetch;
-use archive::{Archive, Content, FinishedReport};
+use crate::status::fetch_status;
+use archive::{FinishedReport, ReportArchive, ReportContent};
 use clap::Args;
-use configuration::Configuration;
+use configuration::ConfigFacts;
 use hearth_control::{Reply, Request};
 use hearth_display::status::{StatusFilter, status_text};
 use hearth_display::{OutputStyle, sanitize};
-use hearth_recording::{Reader, Record};
+use hearth_recording::{Record, RecordingReader};
 use jiff::tz::TimeZone;
 use recording::Recording;
 use std::fmt::Write as _;
@@ -45,26 +45,26 @@ pub(crate) struct ReportOptions {
 
 /// Collects everything that is available into an archive, and reports what is missing.
 pub(crate) fn run(socket: &Path, options: &ReportOptions) -> Result<Exit, CliError> {
-    let mut archive = Archive::default();
+    let mut archive = ReportArchive::default();
     let style = OutputStyle { colour: false, is_terminal: false, zone: TimeZone::system() };
-    let configuration = Configuration::collect(&options.directory, &mut archive);
+    let configuration = ConfigFacts::collect(&options.directory, &mut archive);
 
     let mut node = command_output(Command::new("uname").arg("-n"));
-    match fetch(socket, RESPONSE_TIMEOUT) {
+    match fetch_status(socket, RESPONSE_TIMEOUT) {
         Ok(status) => {
             node.clone_from(&status.local);
             status.resources.iter().for_each(|resource| _ = archive.secrets.add_text(&resource.id));
-            archive.add("status.txt", Content::Text(status_text(&status, StatusFilter::All, &style).into()));
-            archive.add("status.json", Content::Json(serde_json::json!(status)));
+            archive.add_file("status.txt", ReportContent::Text(status_text(&status, StatusFilter::All, &style).into()));
+            archive.add_file("status.json", ReportContent::Json(serde_json::json!(status)));
         }
-        Err(error) => archive.omit("the status", &error.text),
+        Err(error) => archive.note_omission("the status", &error.text),
     }
 
     add_timeline(socket, &mut archive);
     add_recordings(socket, &mut archive);
     add_logs(options, &configuration, &mut archive);
-    archive.add("versions.txt", Content::Text(versions().into()));
-    let report = archive.finish();
+    archive.add_file("versions.txt", ReportContent::Text(collect_versions().into()));
+    let report = archive.mask_and_pack();
 
     let default_name = || {
         let timestamp = jiff::Timestamp::now().to_zoned(style.zone.clone()).strftime("%Y%m%d-%H%M%S").to_string();
@@ -73,22 +73,22 @@ pub(crate) fn run(socket: &Path, options: &ReportOptions) -> Result<Exit, CliErr
     let file = options.file.clone().unwrap_or_else(default_name);
     if file.as_os_str() == "-" {
         write_to_stdout(&report.tar)?;
-        eprint!("{}", summary(&report, &configuration, Path::new("FILE")));
+        eprint!("{}", render_summary(&report, &configuration, Path::new("FILE")));
     } else {
         write_to_file(&report.tar, &file)?;
-        write_stdout(&summary(&report, &configuration, &file))?;
+        write_stdout(&render_summary(&report, &configuration, &file))?;
     }
     Ok(Exit::Success)
 }
 
 /// Adds the events of the running daemon and of its earlier incarnations.
-fn add_timeline(socket: &Path, archive: &mut Archive) {
+fn add_timeline(socket: &Path, archive: &mut ReportArchive) {
     let current = match query(socket, &Request::Timeline { last: None, subject: None, follow: false }, RESPONSE_TIMEOUT)
     {
         Ok(Reply::Timeline { events, .. }) => events,
         Ok(_) => Vec::new(),
         Err(error) => {
-            archive.omit("the events of the running daemon", &error.text);
+            archive.note_omission("the events of the running daemon", &error.text);
             Vec::new()
         }
     };
@@ -100,16 +100,16 @@ fn add_timeline(socket: &Path, archive: &mut Archive) {
     let events = events.inspect(|event| archive.secrets.add_name(&event.subject));
     let events: Vec<_> = events.map(|event| serde_json::json!(event)).collect();
     if !events.is_empty() {
-        archive.add("timeline.jsonl", Content::JsonLines(events));
+        archive.add_file("timeline.jsonl", ReportContent::JsonLines(events));
     }
 }
 
-/// Adds one recording for each of the newest incarnations.
-fn add_recordings(socket: &Path, archive: &mut Archive) {
+/// Adds the recordings of the most recent runs of hearthd to the archive, one file for each run.
+fn add_recordings(socket: &Path, archive: &mut ReportArchive) {
     let Some(directory) = past_events::recording_dir(socket) else { return };
     let mut files = match past_events::recording_files(&directory) {
         Ok(files) => files,
-        Err(error) => return archive.omit("recordings", &format!("{}: {error}", directory.display())),
+        Err(error) => return archive.note_omission("recordings", &format!("{}: {error}", directory.display())),
     };
 
     let (mut incarnations, mut size) = (Vec::<(_, Vec<Vec<u8>>, PathBuf)>::new(), 0);
@@ -121,7 +121,9 @@ fn add_recordings(socket: &Path, archive: &mut Archive) {
         }
 
         // A file that has only just been created has no header yet.
-        let Ok(Some(Ok(Record::Head(head)))) = Reader::new(&bytes).map(|mut reader| reader.next()) else { continue };
+        let Ok(Some(Ok(Record::Head(head)))) = RecordingReader::new(&bytes).map(|mut reader| reader.next()) else {
+            continue;
+        };
         match incarnations.last_mut() {
             Some((incarnation, parts, _)) if *incarnation == head.incarnation => parts.insert(0, bytes),
             _ => incarnations.push((head.incarnation, vec![bytes], file)),
@@ -131,40 +133,41 @@ fn add_recordings(socket: &Path, archive: &mut Archive) {
     for (_, parts, file) in incarnations {
         let name = format!("recording/{}", file.file_name().unwrap_or_default().display());
         match Recording::decode(&parts) {
-            Ok(recording) => archive.add(&name, Content::Recording(recording)),
-            Err(error) => archive.omit(&name, &error.to_string()),
+            Ok(recording) => archive.add_file(&name, ReportContent::Recording(recording)),
+            Err(error) => archive.note_omission(&name, &error.to_string()),
         }
     }
 }
 
 /// Adds the journal of hearthd and of the kernel, also from before the last boot, and the log files that ha.cf names.
-fn add_logs(options: &ReportOptions, configuration: &Configuration, archive: &mut Archive) {
+fn add_logs(options: &ReportOptions, configuration: &ConfigFacts, archive: &mut ReportArchive) {
     let since = format!("--since={}", options.since);
     for (name, filter) in [("journal.txt", "--unit=hearthd"), ("kernel.txt", "_TRANSPORT=kernel")] {
         let arguments = ["--quiet", "--output=short-iso", "--no-pager", &since, filter];
         // A host without journalctl has no journal.
         let Ok(output) = Command::new("journalctl").args(arguments).output() else { break };
         if !output.stdout.is_empty() {
-            archive.add(name, Content::Text(output.stdout));
+            archive.add_file(name, ReportContent::Text(output.stdout));
         } else if !output.status.success() {
-            archive.omit(name, &sanitize(String::from_utf8_lossy(&output.stderr).trim().trim_end_matches('.')));
+            archive
+                .note_omission(name, &sanitize(String::from_utf8_lossy(&output.stderr).trim().trim_end_matches('.')));
         }
     }
 
-    for (directive, file) in &configuration.logs {
+    for (directive, file) in &configuration.log_files {
         match read_log_tail(file) {
-            Ok(bytes) => archive.add(&format!("{directive}.txt"), Content::Text(bytes)),
-            Err(error) => archive.omit(&file.display().to_string(), &error.to_string()),
+            Ok(bytes) => archive.add_file(&format!("{directive}.txt"), ReportContent::Text(bytes)),
+            Err(error) => archive.note_omission(&file.display().to_string(), &error.to_string()),
         }
     }
 }
 
 /// Describes what the report contains and what it lacks, and how to open it.
-fn summary(report: &FinishedReport, configuration: &Configuration, file: &Path) -> String {
+fn render_summary(report: &FinishedReport, configuration: &ConfigFacts, file: &Path) -> String {
     let file = file.display();
-    let masking_note = if configuration.unreadable.is_empty() { ", without keys and passwords" } else { "" };
+    let masking_note = if configuration.unreadable_files.is_empty() { ", without keys and passwords" } else { "" };
     let mut text = format!("{file}: {} files{masking_note}.{}\n", report.names.len(), report.notes);
-    for path in &configuration.unreadable {
+    for path in &configuration.unreadable_files {
         let path = path.display();
         let _ = writeln!(
             text,
@@ -222,7 +225,7 @@ fn command_output(command: &mut Command) -> String {
     command.output().map(|output| String::from_utf8_lossy(&output.stdout).into_owned()).unwrap_or_default()
 }
 
-fn versions() -> String {
+fn collect_versions() -> String {
     let system = std::fs::read_to_string("/etc/os-release").unwrap_or_default();
     let programs =
         command_output(Command::new("hearthd").arg("--version")) + &command_output(Command::new("uname").arg("-a"));

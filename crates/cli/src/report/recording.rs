@@ -2,7 +2,7 @@
 
 use hearth_config::Secrets;
 use hearth_controller::Input;
-use hearth_recording::{InitialState, ReadError, Reader, Record};
+use hearth_recording::{InitialState, ReadError, Record, RecordingReader};
 use hearth_types::{Incarnation, NodeName};
 use hearth_wire::{Message, Segment};
 use serde_json::Value;
@@ -13,14 +13,14 @@ use std::collections::{BTreeMap, HashSet};
 pub(super) struct Recording {
     /// The recording without damaged or incomplete blocks, which cannot be checked.
     pub(super) bytes: Vec<u8>,
-    /// Every distinct string.
+    /// Every distinct text string that occurs in the recording.
     strings: HashSet<String>,
-    /// Every distinct sequence of bytes.
+    /// Every distinct byte string that occurs in the recording.
     binaries: HashSet<Vec<u8>>,
 }
 
 /// The fragments received over each channel between nodes, by their number.
-type Channels = BTreeMap<(NodeName, Incarnation, u64), BTreeMap<u64, Segment>>;
+type FragmentsByChannel = BTreeMap<(NodeName, Incarnation, u64), BTreeMap<u64, Segment>>;
 
 impl Recording {
     /// Decodes the files of one run, oldest first.
@@ -28,9 +28,9 @@ impl Recording {
     /// # Errors
     /// A record was written by a version that this one cannot read.
     pub(super) fn decode(parts: &[Vec<u8>]) -> Result<Recording, ReadError> {
-        let (mut recording, mut channels) = (Recording::default(), Channels::new());
+        let (mut recording, mut channels) = (Recording::default(), FragmentsByChannel::new());
         for part in parts {
-            let (mut reader, mut end) = (Reader::new(part)?, 0);
+            let (mut reader, mut end) = (RecordingReader::new(part)?, 0);
             while let Some(item) = reader.next().filter(|_| !reader.is_truncated()) {
                 match item {
                     Err(ReadError::Damaged(_)) => break,
@@ -41,9 +41,9 @@ impl Recording {
             recording.bytes.extend_from_slice(&part[..end]);
         }
 
-        // A message between nodes may be split in the middle of a password.
+        // Reassemble the messages between nodes, because a fragment boundary may fall in the middle of a password.
         let fragments: Vec<Segment> = channels.into_values().flat_map(BTreeMap::into_values).collect();
-        for fragments in fragments.split_inclusive(|fragment| fragment.last) {
+        for fragments in fragments.split_inclusive(|fragment| fragment.ends_message) {
             let message: Vec<u8> = fragments.iter().flat_map(|fragment| fragment.bytes.iter().copied()).collect();
             recording.add_cbor(&message);
             recording.binaries.insert(message);
@@ -51,8 +51,8 @@ impl Recording {
         Ok(recording)
     }
 
-    /// Adds the secrets in the recording to `secrets`, and returns true if it has any. The files may have different
-    /// secrets by now.
+    /// Adds the secrets found in the recording to `secrets`, and returns true if there are any. The recording must be
+    /// searched itself, because the configuration files may have changed since it was written.
     pub(super) fn collect_secrets(&self, secrets: &mut Secrets) -> bool {
         // Use `count` rather than `any`, so that every string is added.
         self.strings.iter().filter(|string| secrets.add_text(string)).count() > 0
@@ -64,12 +64,12 @@ impl Recording {
         contents.any(|bytes| secrets.occur_in(bytes))
     }
 
-    fn add_item(&mut self, item: Record, channels: &mut Channels) -> Result<(), ReadError> {
+    fn add_item(&mut self, item: Record, channels: &mut FragmentsByChannel) -> Result<(), ReadError> {
         match item {
-            Record::Head(head) => match &head.begin {
+            Record::Head(head) => match &head.initial_state {
                 InitialState::Checkpoint(checkpoint) => self.add_cbor(&checkpoint.0),
                 InitialState::Start(start) => {
-                    self.strings.extend(start.config.words().map(String::from));
+                    self.strings.extend(start.config.configured_names().map(String::from));
                     self.add_json(serde_json::to_value(start).map_err(|error| ReadError::Unknown(error.to_string()))?);
                 }
             },
@@ -78,14 +78,15 @@ impl Recording {
                     let channel = channels.entry((segment.from.clone(), segment.incarnation, segment.session));
                     channel.or_default().insert(segment.number, Segment::clone(&segment));
                 }
-                // The arguments of a hook are separate strings, in which no password can be recognized.
+                // Use the words of the configuration as well. In the encoded input, the arguments of a hook are
+                // separate strings, so a password cannot be recognized there.
                 Input::Reconfigured(config) | Input::Installed { config, .. } => {
-                    self.strings.extend(config.words().map(String::from));
+                    self.strings.extend(config.configured_names().map(String::from));
                     self.add_cbor(&bytes);
                 }
                 _ => self.add_cbor(&bytes),
             },
-            Record::Gap(_) | Record::Wall(..) | Record::End => {}
+            Record::Gap(_) | Record::WallTime(..) | Record::End => {}
         }
         Ok(())
     }

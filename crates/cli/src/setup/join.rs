@@ -4,7 +4,7 @@ use super::steps::{self, CONFIG_DIR};
 use super::survey::{SurveyedNode, survey_node};
 use crate::error::{CliError, Exit};
 use crate::output::write_stdout;
-use crate::remote::{Host, shell_quote};
+use crate::remote::{SshHost, shell_quote};
 use hearth_config::NodeListChange;
 use hearth_display::sanitize;
 use nix::unistd::Group;
@@ -14,7 +14,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 /// The files that all nodes have in common.
-const FILES: [&str; 4] = ["ha.cf", "haresources", "resources.crm", "authkeys"];
+const SHARED_CONFIG_FILES: [&str; 4] = ["ha.cf", "haresources", "resources.crm", "authkeys"];
 
 /// Checks that `host` can become the node that `change` adds, and that it accepts the files. Runs before the cluster is
 /// changed.
@@ -24,7 +24,7 @@ const FILES: [&str; 4] = ["ha.cf", "haresources", "resources.crm", "authkeys"];
 /// the files. Also fails if this user cannot read the local files.
 pub(crate) fn check_new_node(host: &str, change: &NodeListChange, replace: bool) -> Result<SurveyedNode, CliError> {
     let (copies, node) = (copy_files_script()?, change.node().as_str());
-    let new_node = survey_node(&Host::new(host)?, &[], replace)?;
+    let new_node = survey_node(&SshHost::new(host)?, &[], replace)?;
     if new_node.name != node {
         let text =
             format!("the host name of {} is {}, not {}", sanitize(host), sanitize(&new_node.name), sanitize(node));
@@ -37,19 +37,23 @@ pub(crate) fn check_new_node(host: &str, change: &NodeListChange, replace: bool)
     // already listed.
     let ha_cf =
         hearth_runtime::files::read_text(&Path::new(CONFIG_DIR).join("ha.cf")).ok().flatten().unwrap_or_default();
-    if let Ok(edited) = change.edit(&ha_cf) {
-        let script = format!("set -e\n{}{}", referenced_script(Path::new(CONFIG_DIR))?, trial_script(&copies, &edited));
-        new_node.host.run(&script).map_err(|error| error.help("the cluster is unchanged"))?;
+    if let Ok(edited) = change.apply_to_ha_cf(&ha_cf) {
+        let script = format!(
+            "set -e\n{}{}",
+            copy_referenced_files_script(Path::new(CONFIG_DIR))?,
+            trial_script(&copies, &edited)
+        );
+        new_node.host.run_script(&script).map_err(|error| error.help("the cluster is unchanged"))?;
     }
     Ok(new_node)
 }
 
 /// Returns a script that copies the scripts and other files that the configuration in `directory` refers to, unless
 /// they already exist on the new node.
-fn referenced_script(directory: &Path) -> Result<String, CliError> {
+fn copy_referenced_files_script(directory: &Path) -> Result<String, CliError> {
     let read_error =
         |error: std::io::Error| CliError::new(Exit::Error, format!("cannot read the files to copy: {error}"));
-    let sources = hearth_runtime::files::read(directory).map_err(read_error)?;
+    let sources = hearth_runtime::files::read_sources(directory).map_err(read_error)?;
 
     let mut script = String::from("umask 022\n");
     for name in hearth_runtime::referenced_files(directory, &hearth_runtime::config_files(&sources)) {
@@ -64,13 +68,14 @@ fn referenced_script(directory: &Path) -> Result<String, CliError> {
     Ok(script)
 }
 
-/// Returns a script that checks the `copies`, with another ha.cf, in a temporary directory that links to the node's other files.
+/// Returns a script that runs `hearth check` in a temporary directory. The directory holds the files that the `copies`
+/// script writes, the given `ha_cf`, and links to the node's other files.
 fn trial_script(copies: &str, ha_cf: &str) -> String {
     format!(
         "trial=$(mktemp -d)\ntrap 'rm -rf \"$trial\"' EXIT\ncd \"$trial\"\n\
          for file in {CONFIG_DIR}/*; do [ ! -e \"$file\" ] || ln -s \"$file\" .; done\nrm -f {}\n\
          {copies}printf %b '{}' >ha.cf\nhearth check -d \"$trial\" >&2\n",
-        FILES.join(" "),
+        SHARED_CONFIG_FILES.join(" "),
         escape_for_printf(ha_cf.as_bytes())
     )
 }
@@ -87,7 +92,7 @@ pub(crate) fn install_and_start(new_node: &SurveyedNode) -> Result<(), CliError>
 
     let with_pending_note =
         |error: CliError| error.help(format!("the other nodes already have {name} in ha.cf, and are waiting for it"));
-    let check_output = steps::write_on_all_nodes(nodes, &script, &|new_node, script| new_node.host.run(script))
+    let check_output = steps::write_on_all_nodes(nodes, &script, &|new_node, script| new_node.host.run_script(script))
         .map_err(with_pending_note)?;
     super::start_daemons(nodes, &[]).map_err(with_pending_note)?;
 
@@ -112,7 +117,7 @@ fn diagnostic_notes(check_output: &str) -> Vec<String> {
 /// Returns a script that writes copies of this node's files into the current directory.
 fn copy_files_script() -> Result<String, CliError> {
     let mut script = String::new();
-    for name in FILES {
+    for name in SHARED_CONFIG_FILES {
         match copy_script(Path::new(CONFIG_DIR), name) {
             Ok(copy) => script.push_str(&copy),
             Err(error) if error.kind() == ErrorKind::NotFound && name != "authkeys" => {}
@@ -159,7 +164,8 @@ fn escape_for_printf(bytes: &[u8]) -> String {
 mod tests {
     use super::*;
 
-    /// Harm: the new node starts the service at each boot, while the owner is also running it.
+    /// Guards against missing the warning that the new node starts the service at boot while the owner is also running
+    /// it.
     #[test]
     fn reports_the_diagnostics_of_the_new_node() {
         let check_output =
@@ -171,7 +177,7 @@ mod tests {
     #[test]
     fn a_copy_has_the_mode_of_its_original() {
         let (from, to) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-        for (name, mode) in FILES.into_iter().zip([0o600, 0o644, 0o640, 0o400]) {
+        for (name, mode) in SHARED_CONFIG_FILES.into_iter().zip([0o600, 0o644, 0o640, 0o400]) {
             let original = from.path().join(name);
             std::fs::write(&original, name).unwrap();
             std::fs::set_permissions(original, std::os::unix::fs::PermissionsExt::from_mode(mode)).unwrap();
@@ -184,7 +190,8 @@ mod tests {
         }
     }
 
-    /// Harm: the trial overwrites the new node's files, leaves the key in /tmp, or hides that the check has failed.
+    /// Guards against the trial check overwriting the new node's files, leaving the key in /tmp, or hiding a failed
+    /// check.
     #[test]
     fn a_trial_checks_a_temporary_copy() {
         let (directory, temporary) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
@@ -201,9 +208,9 @@ mod tests {
         assert_eq!(std::fs::read_dir(temporary.path()).unwrap().count(), 0);
     }
 
-    /// Harm: a password with a quote or a `%` in ha.cf runs as a command on the new node.
+    /// Guards against a password with a quote or a `%` in ha.cf being run as a command on the new node.
     #[test]
-    fn every_byte_survives_the_shell() {
+    fn printf_escaping_preserves_every_byte() {
         let bytes: Vec<u8> = (1..=255).chain(*b"'; reboot #\n100%d 7\\n").collect();
         let script = format!("printf %b '{}'", escape_for_printf(&bytes));
         let output = std::process::Command::new("sh").args(["-c", &script]).output().expect("a shell");

@@ -9,7 +9,7 @@ mod trial;
 
 use crate::error::{CliError, Exit};
 use crate::output::write_stdout;
-use crate::remote::{Host, shell_quote};
+use crate::remote::{SshHost, shell_quote};
 use clap::Args;
 use files::{GeneratedFiles, generate_files};
 use hearth_display::sanitize;
@@ -46,8 +46,8 @@ pub(crate) fn run(options: &SetupOptions) -> Result<Exit, CliError> {
         return Err(CliError::new(Exit::Usage, text).help("use one word, as in haresources: apache2, systemd:nginx"));
     }
 
-    let hosts = options.hosts.iter().map(|name| Host::new(name)).collect::<Result<Vec<_>, _>>()?;
-    let survey_host = |host: &Host| survey_node(host, &options.hosts, options.replace);
+    let hosts = options.hosts.iter().map(|name| SshHost::new(name)).collect::<Result<Vec<_>, _>>()?;
+    let survey_host = |host: &SshHost| survey_node(host, &options.hosts, options.replace);
     let nodes = hosts.iter().map(survey_host).collect::<Result<Vec<_>, _>>()?;
     for (index, node) in nodes.iter().enumerate() {
         if let Some(other) = nodes[..index].iter().find(|other| other.name == node.name) {
@@ -58,21 +58,21 @@ pub(crate) fn run(options: &SetupOptions) -> Result<Exit, CliError> {
         }
     }
 
-    let has_broadcast = |interface: &_| broadcast::is_delivered(&nodes, interface);
+    let has_broadcast = |interface: &_| broadcast::is_broadcast_delivered(&nodes, interface);
     let mut files = generate_files(&nodes, &options.address, &options.service, &has_broadcast)?;
     let address = options.address.split('/').next().unwrap_or_default();
     trial::check_on_nodes(&nodes, &mut files, address)?;
-    confirm(&nodes, &files, options)?;
+    confirm_setup(&nodes, &files, options)?;
 
     let script = format!("{}hearth check >&2\n", write_files_script(&files, &generate_key()?));
-    steps::write_on_all_nodes(&nodes, &script, &|node, script| node.host.run(script))?;
+    steps::write_on_all_nodes(&nodes, &script, &|node, script| node.host.run_script(script))?;
     write_stdout(&format!("files written and checked on {}\n", node_names(&nodes)))?;
 
     start_daemons(&nodes, &options.service)?;
     write_stdout(&format!("hearthd started on {}\n", node_names(&nodes)))?;
 
     write_stdout("Waiting up to a minute for all resources to start ...\n")?;
-    let status = nodes[0].host.run(&wait_until_healthy_script())?;
+    let status = nodes[0].host.run_script(&wait_until_healthy_script())?;
     write_stdout(&format!("\n{}", hearth_display::sanitize_lines(&status)))?;
     write_stdout("\n")?;
     Ok(if status.contains(NOT_HEALTHY_MESSAGE) { Exit::Negative } else { Exit::Success })
@@ -92,9 +92,10 @@ fn wait_until_healthy_script() -> String {
 /// Starts hearthd on all nodes before waiting for any, because a node that is alone for too long continues without its
 /// peers.
 fn start_daemons(nodes: &[SurveyedNode], services: &[String]) -> Result<(), CliError> {
-    let start_results: Vec<_> = nodes.iter().map(|node| node.host.run(&steps::start_script(node, services))).collect();
+    let start_results: Vec<_> =
+        nodes.iter().map(|node| node.host.run_script(&steps::start_script(node, services))).collect();
     let errors = nodes.iter().zip(start_results).map(|(node, start_result)| {
-        let result = start_result.and_then(|_| node.host.run(steps::wait_for_start_script(node)));
+        let result = start_result.and_then(|_| node.host.run_script(steps::wait_for_start_script(node)));
         result.err().map(|error| (node, error))
     });
 
@@ -114,7 +115,7 @@ fn node_names(nodes: &[SurveyedNode]) -> String {
     nodes.iter().map(|node| node.name.as_str()).collect::<Vec<_>>().join(", ")
 }
 
-fn confirm(nodes: &[SurveyedNode], files: &GeneratedFiles, options: &SetupOptions) -> Result<(), CliError> {
+fn confirm_setup(nodes: &[SurveyedNode], files: &GeneratedFiles, options: &SetupOptions) -> Result<(), CliError> {
     let names = node_names(nodes);
     let indented = |text: &str| text.lines().map(|line| format!("    {line}\n")).collect::<String>();
     let mut text = format!("{CONFIG_DIR}/ha.cf on {names}:\n\n{}\n", indented(&files.ha_cf));

@@ -7,7 +7,7 @@ use crate::remote::shell_quote;
 
 pub(super) const CONFIG_DIR: &str = "/etc/ha.d";
 /// The configuration files of a cluster. `nodeinfo` is not among them, because it belongs to one node.
-const FILES: &str = "ha.cf haresources resources.crm authkeys";
+const CLUSTER_FILE_NAMES: &str = "ha.cf haresources resources.crm authkeys";
 
 /// A function that runs a script on a node, and returns its output.
 pub(super) type ScriptRunner<'a> = &'a dyn Fn(&SurveyedNode, &str) -> Result<String, CliError>;
@@ -26,23 +26,23 @@ pub(super) fn write_on_all_nodes(
     let backup_dir = jiff::Zoned::now().strftime("old-%Y%m%d-%H%M%S").to_string();
     let script = format!(
         "set -e\numask 022\nmkdir -p {CONFIG_DIR}\ncd {CONFIG_DIR}\nmkdir -m 700 {backup_dir}\n\
-         for file in {FILES}; do [ ! -e $file ] || mv $file {backup_dir}/; done\n{script}"
+         for file in {CLUSTER_FILE_NAMES}; do [ ! -e $file ] || mv $file {backup_dir}/; done\n{script}"
     );
 
     let mut outputs = Vec::new();
     for (index, node) in nodes.iter().enumerate() {
         match run(node, &script) {
             Ok(text) => outputs.push(text),
-            Err(error) => return Err(roll_back(&nodes[..=index], &backup_dir, run, error)),
+            Err(error) => return Err(restore_backups(&nodes[..=index], &backup_dir, run, error)),
         }
     }
     Ok(outputs)
 }
 
 /// Restores the old files on the nodes where they were backed up, and adds the result to `error` as a remedy.
-fn roll_back(nodes: &[SurveyedNode], backup_dir: &str, run: ScriptRunner, error: CliError) -> CliError {
+fn restore_backups(nodes: &[SurveyedNode], backup_dir: &str, run: ScriptRunner, error: CliError) -> CliError {
     let script = format!(
-        "set -e\n[ -d {CONFIG_DIR}/{backup_dir} ] || exit 0\ncd {CONFIG_DIR}\nrm -f {FILES}\n\
+        "set -e\n[ -d {CONFIG_DIR}/{backup_dir} ] || exit 0\ncd {CONFIG_DIR}\nrm -f {CLUSTER_FILE_NAMES}\n\
          [ -z \"$(ls {backup_dir})\" ] || mv {backup_dir}/* .\nrmdir {backup_dir}\n"
     );
 
@@ -95,7 +95,12 @@ mod tests {
 
     /// Runs a script with a directory in place of each node. `web2` loses its connection before or after the script, as
     /// `failure_point` selects.
-    fn run_in(directory: &Path, node: &SurveyedNode, script: &str, failure_point: &str) -> Result<String, CliError> {
+    fn run_in_mock_node(
+        directory: &Path,
+        node: &SurveyedNode,
+        script: &str,
+        failure_point: &str,
+    ) -> Result<String, CliError> {
         let connection_error = || CliError::new(Exit::Error, "web2 is not reachable");
         let is_writing = script.contains("new files");
         if node.name == "web2" && is_writing && failure_point == "before" {
@@ -123,7 +128,8 @@ mod tests {
         files.into_iter().map(read).collect()
     }
 
-    /// Harm: half of the nodes have a new key, and the next attempt overwrites the only copy of the old files.
+    /// Guards against a partial setup in which only some nodes have the new key, and the next attempt overwrites the
+    /// only copy of the old files.
     #[test]
     fn all_nodes_get_the_files_or_none() {
         let nodes = [test_node("web1", ""), test_node("web2", "")];
@@ -139,7 +145,7 @@ mod tests {
             let before = read_files(&web1_dir);
 
             let written = write_on_all_nodes(&nodes, script, &|node, script| {
-                run_in(directory.path(), node, script, failure_point)
+                run_in_mock_node(directory.path(), node, script, failure_point)
             });
             if failure_point.is_empty() {
                 written.expect("the write succeeds");

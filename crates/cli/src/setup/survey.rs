@@ -1,7 +1,7 @@
 //! Collects the facts about a host that is to become a node.
 
 use crate::error::{CliError, Exit};
-use crate::remote::{Host, shell_quote};
+use crate::remote::{SshHost, shell_quote};
 use std::net::Ipv4Addr;
 
 /// A shell script that prints one fact on each line. `ip` is installed on any host that can run hearthd.
@@ -44,7 +44,7 @@ pub(super) fn netmask(prefix: u8) -> u32 {
 /// The facts that the survey has found about one host.
 #[derive(Clone, Debug)]
 pub(crate) struct SurveyedNode {
-    pub(super) host: Host,
+    pub(super) host: SshHost,
     /// The node name, from the `nodeinfo` file or else from `uname -n`.
     pub(super) name: String,
     pub(super) interfaces: Vec<Interface>,
@@ -58,9 +58,9 @@ pub(crate) struct SurveyedNode {
 ///
 /// # Errors
 /// Fails if the host is not reachable, does not have Hearth installed, or already belongs to a cluster.
-pub(super) fn survey_node(host: &Host, names: &[String], replace: bool) -> Result<SurveyedNode, CliError> {
+pub(super) fn survey_node(host: &SshHost, names: &[String], replace: bool) -> Result<SurveyedNode, CliError> {
     let names: Vec<String> = names.iter().map(|name| shell_quote(name.as_ref()).display().to_string()).collect();
-    let output = host.run(&SURVEY_SCRIPT.replace("NAMES", &names.join(" ")))?;
+    let output = host.run_script(&SURVEY_SCRIPT.replace("NAMES", &names.join(" ")))?;
     let node = parse_survey(host, &output);
     let has_fact = |fact: &str| output.lines().any(|line| line == fact);
     let host = host.name();
@@ -85,7 +85,7 @@ pub(super) fn survey_node(host: &Host, names: &[String], replace: bool) -> Resul
     Ok(node)
 }
 
-fn parse_survey(host: &Host, output: &str) -> SurveyedNode {
+fn parse_survey(host: &SshHost, output: &str) -> SurveyedNode {
     let mut node = SurveyedNode {
         host: host.clone(),
         name: String::new(),
@@ -120,5 +120,5 @@ fn parse_survey(host: &Host, output: &str) -> SurveyedNode {
 #[cfg(test)]
 /// Returns a node whose survey has printed `output`.
 pub(super) fn test_node(name: &str, output: &str) -> SurveyedNode {
-    parse_survey(&Host::new(name).expect("a valid host name"), &format!("name {name}\n{output}"))
+    parse_survey(&SshHost::new(name).expect("a valid host name"), &format!("name {name}\n{output}"))
 }

@@ -9,7 +9,7 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 
 /// The line that the script prints if a host responds at the virtual IP.
-const ADDRESS_IN_USE: &str = "the address answers";
+const ADDRESS_IN_USE_MARKER: &str = "the address answers";
 /// The code of the diagnostic with which `hearth check` reports a service that the node does not have.
 const MISSING_SERVICE_CODE: &str = "unknown-script";
 
@@ -26,7 +26,7 @@ pub(super) fn check_on_nodes(
     for node in nodes {
         // One node is enough to find out whether the address is in use.
         let address = Some(address).filter(|_| outputs.is_empty());
-        outputs.push((node.name.as_str(), node.host.run(&trial_script(files, address))?));
+        outputs.push((node.name.as_str(), node.host.run_script(&trial_script(files, address))?));
     }
     files.notes.extend(evaluate_outputs(&outputs, address)?);
     Ok(())
@@ -34,7 +34,7 @@ pub(super) fn check_on_nodes(
 
 /// Evaluates the script's output from each node, given with the node's name, and returns the notes for the operator.
 fn evaluate_outputs(outputs: &[(&str, String)], address: &str) -> Result<Vec<String>, CliError> {
-    if outputs.iter().any(|(_, output)| output.lines().any(|line| line == ADDRESS_IN_USE)) {
+    if outputs.iter().any(|(_, output)| output.lines().any(|line| line == ADDRESS_IN_USE_MARKER)) {
         let error = CliError::new(Exit::Error, format!("{address} is already in use on the network"));
         return Err(error.help("choose a free address, or remove this one from the machine that has it"));
     }
@@ -66,8 +66,8 @@ fn evaluate_outputs(outputs: &[(&str, String)], address: &str) -> Result<Vec<Str
 /// Returns a script that checks the files in a temporary directory and removes it again. A version of `hearth` without
 /// `--json` yields no diagnostics.
 fn trial_script(files: &GeneratedFiles, address: Option<&str>) -> String {
-    let ping =
-        address.map(|address| format!("! ping -c 1 -W 1 {address} >/dev/null 2>&1 || echo '{ADDRESS_IN_USE}'\n"));
+    let ping = address
+        .map(|address| format!("! ping -c 1 -W 1 {address} >/dev/null 2>&1 || echo '{ADDRESS_IN_USE_MARKER}'\n"));
     let files = write_files_script(files, &"0".repeat(64));
     format!(
         "{}umask 077\nfolder=$(mktemp -d) && cd \"$folder\" || exit 1\n{files}\
@@ -85,7 +85,7 @@ fn parse_diagnostics(output: &str) -> Vec<Value> {
 mod tests {
     use super::*;
 
-    /// Harm: a misspelt service name results in a cluster that runs nothing.
+    /// Guards against a misspelt service name resulting in a cluster that runs nothing.
     #[test]
     fn a_service_that_no_node_has_is_refused_before_anything_is_written() {
         let missing_service = |level: &str| {
@@ -110,7 +110,7 @@ mod tests {
             Err("web1 would refuse the files: there is no apach".into())
         );
         assert_eq!(
-            evaluate(format!("{ADDRESS_IN_USE}\n{}", no_diagnostics()), no_diagnostics()),
+            evaluate(format!("{ADDRESS_IN_USE_MARKER}\n{}", no_diagnostics()), no_diagnostics()),
             Err("10.0.0.50 is already in use on the network".into())
         );
         assert_eq!(

@@ -1,11 +1,11 @@
 //! Renders the result of a simulation as JSON. `placement` maps each resource to its nodes, and each node to a role.
 
-use super::{SimulateOptions, SimulationOutcome, assumptions};
+use super::{SimulateOptions, SimulationOutcome, list_assumptions};
 use crate::crm_file::CrmFile;
-use hearth_dryrun::{Instance, Placement, Simulation, Step};
+use hearth_dryrun::{AgentStep, Instance, SimulatedPlacement, Simulation};
 use serde_json::{Map, Value, json};
 
-fn placement_json(placement: &Placement) -> Value {
+fn placement_json(placement: &SimulatedPlacement) -> Value {
     let nodes = |nodes: &std::collections::BTreeMap<String, Instance>| {
         nodes.iter().map(|(node, state)| (node.clone(), Value::from(state.to_string()))).collect::<Map<_, _>>()
     };
@@ -16,12 +16,12 @@ fn placement_json(placement: &Placement) -> Value {
         .into()
 }
 
-fn steps_json(steps: &[Step]) -> Value {
+fn steps_json(steps: &[AgentStep]) -> Value {
     steps.iter().map(|step| Value::from(step.to_string())).collect()
 }
 
 /// Returns one JSON object, followed by a newline.
-pub(super) fn render(
+pub(super) fn render_simulation_json(
     options: &SimulateOptions,
     file: &CrmFile,
     simulation: &Simulation,
@@ -42,8 +42,8 @@ pub(super) fn render(
     let mut object = json!({
         "file": file.name,
         "situation": situation,
-        "nodes": file.assumed.nodes,
-        "assumed": assumptions(file, simulation),
+        "nodes": file.assumptions.nodes,
+        "assumed": list_assumptions(file, simulation),
         "placement": placement_json(&outcome.placement),
         "actions": steps_json(&outcome.steps),
         "at_rest": simulation.is_settled(),

@@ -9,7 +9,7 @@ use hearth_control::{NodeScore, PlacementCandidate, Reply, Request, ScorePart};
 use hearth_display::{OutputStyle, Page, Tone};
 use std::path::Path;
 
-pub(super) fn why_not(socket: &Path, options: &WhyNotOptions, style: &OutputStyle) -> Result<Exit, CliError> {
+pub(super) fn query_why_not(socket: &Path, options: &WhyNotOptions, style: &OutputStyle) -> Result<Exit, CliError> {
     let name = &options.resource;
     let explanation = match query(socket, &Request::Why { resource: name.clone() }, RESPONSE_TIMEOUT)? {
         Reply::Why { why: explanation } => explanation,
@@ -28,11 +28,11 @@ pub(super) fn why_not(socket: &Path, options: &WhyNotOptions, style: &OutputStyl
 
     // The file only supplies line numbers, so it may be missing or unreadable.
     let text = crate::configure::read_crm_text(&options.directory).ok();
-    let file = text.and_then(|text| crm_file::from_text("resources.crm".to_owned(), &text).ok());
+    let file = text.and_then(|text| crm_file::parse_crm_file("resources.crm".to_owned(), &text).ok());
 
     let mut page = Page::new(style);
     let state = if target.chosen { "is assigned to" } else { "is not running on" };
-    page.line(Tone::Heading, &format!("{name} {state} {}:", target.node));
+    page.push_line(Tone::Heading, &format!("{name} {state} {}:", target.node));
 
     let width = explanation.nodes.iter().map(|candidate| candidate.node.len()).max().unwrap_or(0);
     for PlacementCandidate { node, chosen, reason, score } in &explanation.nodes {
@@ -46,7 +46,7 @@ pub(super) fn why_not(socket: &Path, options: &WhyNotOptions, style: &OutputStyl
         if target.score.is_some() {
             page.push(&format!("{} {}", target.node, target.reason)).end_line();
         }
-        advice(name, target).into_iter().for_each(|advice| page.push(&advice).end_line());
+        placement_advice(name, target).into_iter().for_each(|advice| page.push(&advice).end_line());
     }
     write_stdout(page.text())?;
     Ok(Exit::Success)
@@ -66,7 +66,7 @@ fn format_score(NodeScore { total, parts }: &NodeScore, file: Option<&CrmFile>) 
 }
 
 /// Returns advice on how to run a resource on the node `target`, if its scores or its reason suggest any.
-fn advice(name: &str, target: &PlacementCandidate) -> Option<String> {
+fn placement_advice(name: &str, target: &PlacementCandidate) -> Option<String> {
     let parts = target.score.iter().flat_map(|score| &score.parts);
     match parts.filter(|part| part.score == "-inf").find(|part| part.constraint.is_some()) {
         Some(ScorePart { source, .. }) if source.starts_with("colocation") => {

@@ -11,7 +11,7 @@ use crate::error::{CliError, Exit};
 use crate::output::write_stdout;
 use clap::Args;
 use hearth_display::OutputStyle;
-use hearth_dryrun::{NOT_RUNNING, Placement, Simulation, Step, UnknownName};
+use hearth_dryrun::{AgentStep, OCF_NOT_RUNNING, SimulatedPlacement, Simulation, UnknownName};
 use std::path::{Path, PathBuf};
 
 #[derive(Debug, Args)]
@@ -48,21 +48,21 @@ pub(crate) struct WhyNotOptions {
 struct FailureStep {
     /// The node on which the monitor failed.
     node: String,
-    placement: Placement,
-    steps: Vec<Step>,
+    placement: SimulatedPlacement,
+    steps: Vec<AgentStep>,
 }
 
 /// The result of a whole simulation.
 struct SimulationOutcome {
-    placement: Placement,
-    steps: Vec<Step>,
+    placement: SimulatedPlacement,
+    steps: Vec<AgentStep>,
     failures: Vec<FailureStep>,
 }
 
 fn unknown_name_error(unknown: UnknownName, file: &CrmFile) -> CliError {
     match unknown {
         UnknownName::Node(name) => CliError::new(Exit::Usage, format!("unknown node `{name}` in {}", file.name))
-            .help(format!("its nodes are: {}", file.assumed.nodes.join(" "))),
+            .help(format!("its nodes are: {}", file.assumptions.nodes.join(" "))),
         UnknownName::Resource(name) => {
             let names: Vec<&str> = file.model.primitives().take(20).map(|(_, member)| &*member.id.text).collect();
             CliError::new(Exit::Usage, format!("there is no primitive `{name}` in {}", file.name))
@@ -72,18 +72,18 @@ fn unknown_name_error(unknown: UnknownName, file: &CrmFile) -> CliError {
 }
 
 /// Returns the assumptions on which the result is based.
-fn assumptions(file: &CrmFile, simulation: &Simulation) -> Vec<String> {
+fn list_assumptions(file: &CrmFile, simulation: &Simulation) -> Vec<String> {
     let too_large =
         "only the placement is computed, without actions, because the configuration is too large to simulate";
     let size_note = (!simulation.is_executable()).then(|| too_large.to_owned());
-    file.assumed.descriptions.iter().cloned().chain(size_note).collect()
+    file.assumptions.descriptions.iter().cloned().chain(size_note).collect()
 }
 
 /// Simulates the first start of the cluster, followed by the faults that the options request.
-fn simulate(options: &SimulateOptions, file: &CrmFile) -> Result<(Simulation, SimulationOutcome), CliError> {
+fn run_simulation(options: &SimulateOptions, file: &CrmFile) -> Result<(Simulation, SimulationOutcome), CliError> {
     let mut simulation = file.start_simulation();
     if let Some(node) = &options.lost {
-        simulation.lose(node).map_err(|unknown| unknown_name_error(unknown, file))?;
+        simulation.lose_node(node).map_err(|unknown| unknown_name_error(unknown, file))?;
         simulation.settle();
     }
 
@@ -91,7 +91,8 @@ fn simulate(options: &SimulateOptions, file: &CrmFile) -> Result<(Simulation, Si
     let failure_count = if options.failed.is_some() { 2 } else { 0 };
     for _ in 0..failure_count {
         let resource = options.failed.as_deref().unwrap_or_default();
-        let Some(node) = simulation.fail(resource, NOT_RUNNING).map_err(|unknown| unknown_name_error(unknown, file))?
+        let Some(node) =
+            simulation.fail_monitor(resource, OCF_NOT_RUNNING).map_err(|unknown| unknown_name_error(unknown, file))?
         else {
             break;
         };
@@ -104,27 +105,27 @@ fn simulate(options: &SimulateOptions, file: &CrmFile) -> Result<(Simulation, Si
 
 /// Shows where every resource would run.
 pub(crate) fn run(options: &SimulateOptions, style: &OutputStyle) -> Result<Exit, CliError> {
-    let file = crm_file::read(&options.config)?;
-    let (simulation, outcome) = simulate(options, &file)?;
+    let file = crm_file::read_keepalived_conf(&options.config)?;
+    let (simulation, outcome) = run_simulation(options, &file)?;
     if options.json {
-        write_stdout(&json::render(options, &file, &simulation, &outcome))?;
+        write_stdout(&json::render_simulation_json(options, &file, &simulation, &outcome))?;
     } else {
-        write_stdout(&table::render(options, &file, &simulation, &outcome, style))?;
+        write_stdout(&table::render_simulation_table(options, &file, &simulation, &outcome, style))?;
     }
     file.require_no_errors()
 }
 
 /// Explains why a resource is or is not running on a node, with the scores of all nodes.
-pub(crate) fn why_not(socket: &Path, options: &WhyNotOptions, style: &OutputStyle) -> Result<Exit, CliError> {
+pub(crate) fn run_why_not(socket: &Path, options: &WhyNotOptions, style: &OutputStyle) -> Result<Exit, CliError> {
     if let Some(path) = &options.config {
-        let file = crm_file::read(path)?;
+        let file = crm_file::read_keepalived_conf(path)?;
         let simulation = file.start_simulation();
         let placement = simulation.placement();
         let runs_on = |member: &str| -> Vec<String> {
             placement.get(member).into_iter().flat_map(|nodes| nodes.keys()).cloned().collect()
         };
-        write_stdout(&reasons::render(options, &file, &simulation.scores(), runs_on, style)?)?;
+        write_stdout(&reasons::render_node_scores(options, &file, &simulation.scores(), runs_on, style)?)?;
         return file.require_no_errors();
     }
-    live::why_not(socket, options, style)
+    live::query_why_not(socket, options, style)
 }

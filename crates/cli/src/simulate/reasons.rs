@@ -23,7 +23,7 @@ fn format_score(score: Score, components: &[ScoreComponent], file: &CrmFile) -> 
     if parts.is_empty() { format!("{score:>6}") } else { format!("{score:>6} = {}", parts.join(" + ")) }
 }
 
-/// Describes why a member of a unit is not running, although the unit has been placed.
+/// Describes why a resource is not running, although its group or clone has been assigned to a node.
 pub(super) fn describe_not_running(reason: &NotRunningReason) -> String {
     match reason {
         NotRunningReason::Disabled => "it is disabled (target-role, a ticket, or unmanaged)".to_owned(),
@@ -34,7 +34,8 @@ pub(super) fn describe_not_running(reason: &NotRunningReason) -> String {
     }
 }
 
-/// Returns the explanation of the unit that contains a resource, and the index of the resource among its members.
+/// Finds the placement unit (primitive, group or clone) that contains a resource. Returns the unit's explanation, and
+/// the index of the resource among the unit's members.
 fn find_unit<'w>(
     name: &str,
     file: &CrmFile,
@@ -50,7 +51,7 @@ fn find_unit<'w>(
 }
 
 /// Renders the score of every node with its components, followed by advice.
-pub(super) fn render(
+pub(super) fn render_node_scores(
     options: &WhyNotOptions,
     file: &CrmFile,
     explanations: &[UnitExplanation],
@@ -72,7 +73,7 @@ pub(super) fn render(
     let mut page = Page::new(style);
     let name = &options.resource;
     let is_running_there = runs_on.contains(target);
-    page.line(
+    page.push_line(
         Tone::Heading,
         &format!("{name} {} on {target}:", if is_running_there { "is running" } else { "is not running" }),
     );

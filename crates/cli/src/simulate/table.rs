@@ -1,19 +1,19 @@
 //! Renders the result of a simulation as text: each resource with its node and the deciding reason.
 
 use super::reasons::{describe_not_running, describe_source};
-use super::{SimulateOptions, SimulationOutcome, assumptions};
+use super::{SimulateOptions, SimulationOutcome, list_assumptions};
 use crate::crm_file::CrmFile;
-use hearth_crm::Level;
+use hearth_crm::CrmLevel;
 use hearth_display::{OutputStyle, Page, Tone};
-use hearth_dryrun::{Instance, Placement, Simulation, Step};
+use hearth_dryrun::{AgentStep, Instance, SimulatedPlacement, Simulation};
 use hearth_model::{Role, Score};
 use hearth_scheduler::score::UnitExplanation;
 
 /// The maximum number of steps that are shown. The JSON output has all of them.
-const MAX_STEPS: usize = 30;
+const MAX_SHOWN_STEPS: usize = 30;
 
 /// Returns the nodes on which a resource is running, or `-` if there are none.
-fn format_nodes(placement: &Placement, name: &str) -> String {
+fn format_nodes(placement: &SimulatedPlacement, name: &str) -> String {
     let Some(nodes) = placement.get(name).filter(|nodes| !nodes.is_empty()) else { return "-".to_owned() };
     let labels = nodes.iter().map(|(node, state)| match state {
         Instance { is_blocked: true, .. } => format!("{node} (blocked)"),
@@ -27,7 +27,7 @@ fn format_nodes(placement: &Placement, name: &str) -> String {
 fn deciding_reason(
     explanation: &UnitExplanation,
     member: usize,
-    placement: &Placement,
+    placement: &SimulatedPlacement,
     name: &str,
     file: &CrmFile,
 ) -> String {
@@ -73,8 +73,9 @@ fn deciding_reason(
     }
 }
 
-/// Renders the complete result.
-pub(super) fn render(
+/// Renders the result of a simulation as text: the placement of each resource, the actions after a fault, and any
+/// notes.
+pub(super) fn render_simulation_table(
     options: &SimulateOptions,
     file: &CrmFile,
     simulation: &Simulation,
@@ -84,7 +85,7 @@ pub(super) fn render(
     let mut page = Page::new(style);
     let lost = options.lost.as_ref().map(|node| format!(" without {node}")).unwrap_or_default();
     let after = options.failed.as_ref().map(|name| format!(" after two failures of {name}")).unwrap_or_default();
-    page.line(Tone::Heading, &format!("hearthd would run {} like this{lost}{after}:", file.name));
+    page.push_line(Tone::Heading, &format!("hearthd would run {} like this{lost}{after}:", file.name));
 
     let names: Vec<&str> = file.model.primitives().map(|(_, member)| member.id.text.as_str()).collect();
     let width = names.iter().map(|name| name.len()).max().unwrap_or(0).min(40);
@@ -105,28 +106,28 @@ pub(super) fn render(
 
     for (index, failure) in outcome.failures.iter().enumerate() {
         let ordinal = if index == 0 { "First" } else { "Second" };
-        page.heading(&format!("{ordinal} failure, on {}:", failure.node));
+        page.push_heading(&format!("{ordinal} failure, on {}:", failure.node));
         write_steps(&mut page, &failure.steps);
     }
     if options.lost.is_some() && outcome.failures.is_empty() {
-        page.heading("Actions:");
+        page.push_heading("Actions:");
         write_steps(&mut page, &outcome.steps);
     }
 
     if !simulation.is_settled() {
-        page.line(Tone::Warn, "The cluster does not settle: these constraints keep moving resources.");
+        page.push_line(Tone::Warn, "The cluster does not settle: these constraints keep moving resources.");
     }
-    write_notes(&mut page, file, &assumptions(file, simulation));
+    write_notes(&mut page, file, &list_assumptions(file, simulation));
     page.text().to_owned()
 }
 
-fn write_steps(page: &mut Page, steps: &[Step]) {
+fn write_steps(page: &mut Page, steps: &[AgentStep]) {
     if steps.is_empty() {
         page.push("  nothing").end_line();
     }
-    steps.iter().take(MAX_STEPS).for_each(|step| page.push(&format!("  {step}")).end_line());
-    if steps.len() > MAX_STEPS {
-        page.push(&format!("  and {} more; --json lists all", steps.len() - MAX_STEPS)).end_line();
+    steps.iter().take(MAX_SHOWN_STEPS).for_each(|step| page.push(&format!("  {step}")).end_line());
+    if steps.len() > MAX_SHOWN_STEPS {
+        page.push(&format!("  and {} more; --json lists all", steps.len() - MAX_SHOWN_STEPS)).end_line();
     }
 }
 
@@ -134,16 +135,16 @@ fn write_steps(page: &mut Page, steps: &[Step]) {
 fn write_notes(page: &mut Page, file: &CrmFile, assumed: &[String]) {
     let unsupported = file.unsupported_by_hearthd();
     if !unsupported.is_empty() {
-        page.heading("Not supported by hearthd yet:");
+        page.push_heading("Not supported by hearthd yet:");
     }
     for (line, text) in unsupported {
-        page.line(Tone::Warn, &format!("  line {line}: {text}"));
+        page.push_line(Tone::Warn, &format!("  line {line}: {text}"));
     }
 
     let notes: Vec<_> =
-        file.diagnostics.iter().filter(|(_, _, diagnostic)| diagnostic.level <= Level::Warning).collect();
+        file.diagnostics.iter().filter(|(_, _, diagnostic)| diagnostic.level <= CrmLevel::Warning).collect();
     if !notes.is_empty() || !assumed.is_empty() {
-        page.heading("Notes:");
+        page.push_heading("Notes:");
     }
     for text in assumed {
         page.push(&format!("  assumed: {text}")).end_line();

@@ -2,22 +2,27 @@
 
 use super::DeviceReader;
 use crate::AlertScript;
-use crate::ha_cf::RECEIVERS_MAX;
+use crate::ha_cf::MAX_ALERT_RECEIVERS;
 use crate::report::warning;
 use alloc::format;
 use alloc::vec::Vec;
 use hearth_model::Name;
 
-const USAGE: &str = "write: alert ID /PATH/OF/A/SCRIPT to RECIPIENT";
+const ALERT_USAGE: &str = "write: alert ID /PATH/OF/A/SCRIPT to RECIPIENT";
 
 impl DeviceReader<'_> {
     /// Reads `alert ID PATH [to RECIPIENT]...`. crmsh may put braces around a recipient.
-    pub(super) fn alert(&mut self, keyword: &Name, rest: &[Name]) {
+    pub(super) fn read_alert(&mut self, keyword: &Name, rest: &[Name]) {
         let [_, path, rest @ ..] = rest else {
-            return self.refuse("bad-alert", keyword, "`alert` needs a name and a path".into(), USAGE);
+            return self.report_error("bad-alert", keyword, "`alert` needs a name and a path".into(), ALERT_USAGE);
         };
         if !path.text.starts_with('/') {
-            return self.refuse("bad-alert", path, "the program of an alert needs a full path".into(), USAGE);
+            return self.report_error(
+                "bad-alert",
+                path,
+                "the program of an alert needs a full path".into(),
+                ALERT_USAGE,
+            );
         }
 
         let (mut recipients, mut words) = (Vec::new(), rest.iter().filter(|word| !matches!(&*word.text, "{" | "}")));
@@ -30,9 +35,9 @@ impl DeviceReader<'_> {
                 ("attributes", _) => "set these variables in a script that calls the program",
                 ("meta", _) => "remove it: `timeout alert` in ha.cf sets the timeout, and timestamps have one format",
                 ("select", _) => "remove it, and let the program test CRM_alert_kind",
-                _ => return self.refuse("bad-alert", word, "expected `to` and a recipient".into(), USAGE),
+                _ => return self.report_error("bad-alert", word, "expected `to` and a recipient".into(), ALERT_USAGE),
             };
-            return self.refuse("bad-alert", word, format!("`{}` of an alert is not supported", word.text), help);
+            return self.report_error("bad-alert", word, format!("`{}` of an alert is not supported", word.text), help);
         }
 
         // The nodes share this file, so a program that one of them lacks must not keep that node from starting.
@@ -43,9 +48,9 @@ impl DeviceReader<'_> {
 
         let alerts = &mut self.file.cluster.alerts;
         alerts.scripts.push(AlertScript { program: path.text.clone(), recipients });
-        if alerts.receivers().count() > RECEIVERS_MAX {
-            let title = format!("more than {RECEIVERS_MAX} alert recipients");
-            self.refuse(
+        if alerts.receivers().count() > MAX_ALERT_RECEIVERS {
+            let title = format!("more than {MAX_ALERT_RECEIVERS} alert recipients");
+            self.report_error(
                 "too-many-recipients",
                 keyword,
                 title,

@@ -1,21 +1,22 @@
 //! Builds the groups that represent a clone in the cluster state.
 
-use super::resources::{monitor_interval, timeout_of, timeouts};
-use crate::haresources::Nodes;
+use super::resources::{monitor_interval, operation_timeouts, timeout_of};
+use crate::haresources::NodeLists;
 use alloc::vec::Vec;
-use hearth_model::{Meta, Operation, Unit};
+use hearth_model::{MetaAttributes, Operation, PlacementUnit};
 use hearth_types::{CloneOptions, GroupSpec, Instance, NodeName, ResourceSpec};
 
-/// More instances than the cluster state can hold, so that the size check refuses a larger clone.
-const MAX_NUMBERED: usize = 4096;
+/// The maximum number of instances that are generated for one clone. It exceeds what the cluster state can hold, so the
+/// size check rejects a larger clone instead of it being truncated silently.
+const MAX_NUMBERED_INSTANCES: usize = 4096;
 
 /// Adds a group for the instance on each node, and one for each of the `promoted-max` promoted roles.
 pub(super) fn add_per_node_instances(
-    unit: &Unit,
-    meta: &Meta,
+    unit: &PlacementUnit,
+    meta: &MetaAttributes,
     specs: &[ResourceSpec],
     defaults: &Operation,
-    nodes: Nodes<'_>,
+    nodes: NodeLists<'_>,
     groups: &mut Vec<GroupSpec>,
 ) {
     let resource_nodes: Vec<&NodeName> = nodes.all.iter().filter(|node| !nodes.witnesses.contains(node)).collect();
@@ -23,8 +24,8 @@ pub(super) fn add_per_node_instances(
 
     for (number, node) in resource_nodes.iter().enumerate() {
         let mut group = instance_group(unit, specs, Instance::OnNode(node.as_str()), number, &options);
-        // Only its own node may run it.
-        group.preferred = [(*node).clone(), NodeName::new("nobody")].into();
+        // A per-node clone instance may run only on the node that it is named after.
+        group.preferred_nodes = [(*node).clone(), NodeName::new("nobody")].into();
         for (spec, member) in group.resources.iter_mut().zip(&unit.members) {
             spec.timeouts.notify = timeout_of(member, defaults, "notify").filter(|_| options.is_notified);
         }
@@ -34,7 +35,7 @@ pub(super) fn add_per_node_instances(
     for number in 0..options.promoted_max.unwrap_or(0).min(resource_nodes.len()) {
         let mut group = instance_group(unit, specs, Instance::Promoted(number), number, &options);
         for (spec, member) in group.resources.iter_mut().zip(&unit.members) {
-            spec.timeouts = timeouts(member, defaults, spec.timeouts, ["promote", "demote"]);
+            spec.timeouts = operation_timeouts(member, defaults, spec.timeouts, ["promote", "demote"]);
             spec.monitor = monitor_interval(member, true).or(spec.monitor);
         }
         groups.push(group);
@@ -43,33 +44,33 @@ pub(super) fn add_per_node_instances(
 
 /// Adds a group for each instance of a clone of which a node may run several.
 pub(super) fn add_numbered_instances(
-    unit: &Unit,
-    meta: &Meta,
+    unit: &PlacementUnit,
+    meta: &MetaAttributes,
     specs: &[ResourceSpec],
-    nodes: Nodes<'_>,
+    nodes: NodeLists<'_>,
     groups: &mut Vec<GroupSpec>,
 ) {
     let node_count = nodes.all.len().saturating_sub(nodes.witnesses.len());
     let options = clone_options(meta, node_count);
-    let numbers = 0..options.max.min(node_count.saturating_mul(options.node_max)).min(MAX_NUMBERED);
+    let numbers = 0..options.clone_max.min(node_count.saturating_mul(options.node_max)).min(MAX_NUMBERED_INSTANCES);
     groups.extend(numbers.map(|number| instance_group(unit, specs, Instance::Numbered(number), number, &options)));
 }
 
 fn instance_group(
-    unit: &Unit,
+    unit: &PlacementUnit,
     specs: &[ResourceSpec],
     instance: Instance<'_>,
     number: usize,
     options: &CloneOptions,
 ) -> GroupSpec {
     let resources = specs.iter().map(|spec| spec.to_instance(instance, number, options)).collect();
-    GroupSpec { id: instance.id(&unit.id().text), preferred: Vec::new(), resources }
+    GroupSpec { id: instance.id(&unit.id().text), preferred_nodes: Vec::new(), resources }
 }
 
 /// Returns the options of a clone in a cluster where `nodes` nodes can run resources.
-fn clone_options(meta: &Meta, nodes: usize) -> CloneOptions {
+fn clone_options(meta: &MetaAttributes, nodes: usize) -> CloneOptions {
     CloneOptions {
-        max: meta.clone_max.map_or(nodes, |count| count as usize),
+        clone_max: meta.clone_max.map_or(nodes, |count| count as usize),
         node_max: meta.clone_node_max.unwrap_or(1) as usize,
         is_unique: meta.unique == Some(true),
         is_notified: meta.notify == Some(true),

@@ -10,7 +10,7 @@ use hearth_types::NodeName;
 
 impl DeviceReader<'_> {
     /// Handles `location ID DEVICE ...`. `rest` are the words after the keyword `at`.
-    pub(super) fn location(&mut self, model: &Model, at: &Name, rest: &[Name]) {
+    pub(super) fn read_location(&mut self, model: &Model, at: &Name, rest: &[Name]) {
         let (device, score, node) = match rest {
             [_, device, score, node] => (device, score, node),
             [_, device, rule, score, name, operator, node]
@@ -18,7 +18,7 @@ impl DeviceReader<'_> {
             {
                 (device, score, node)
             }
-            _ => return self.location_with_rules(model, at, &rest[0], &rest[1]),
+            _ => return self.read_location_rules(model, at, &rest[0], &rest[1]),
         };
 
         let Some(position) = self.find_device(device) else { return };
@@ -28,12 +28,12 @@ impl DeviceReader<'_> {
 
         match score.text.trim_end_matches(':').to_lowercase().as_str() {
             "-inf" | "-infinity" => {
-                self.file.stonith[position].device.barred.insert(NodeName::new(&node.text));
+                self.file.fence_devices[position].device.barred.insert(NodeName::new(&node.text));
             }
             number if matches!(number, "inf" | "infinity" | "+inf" | "+infinity") || number.parse::<i64>().is_ok() => {
                 self.note_preference(device, score)
             }
-            _ => self.refuse(
+            _ => self.report_error(
                 "bad-crm",
                 score,
                 format!("`{}` is not a valid score", score.text),
@@ -47,12 +47,12 @@ impl DeviceReader<'_> {
         self.report.push(note("replaced", at.range.clone(), title));
     }
 
-    fn location_with_rules(&mut self, model: &Model, at: &Name, id: &Name, device: &Name) {
+    fn read_location_rules(&mut self, model: &Model, at: &Name, id: &Name, device: &Name) {
         let Some(position) = self.find_device(device) else { return };
         let found = model.constraints.iter().find(|constraint| constraint.id().range == id.range);
         let Some(Constraint::Location(location)) = found else {
             let help = "write: location ID DEVICE -inf: NODE, for a node that cannot use the device";
-            return self.refuse("bad-crm", at, "this location of a fence device is invalid".to_owned(), help);
+            return self.report_error("bad-crm", at, "this location of a fence device is invalid".to_owned(), help);
         };
 
         let nodes = &self.file.cluster.nodes;
@@ -66,6 +66,6 @@ impl DeviceReader<'_> {
         } else if banned.is_empty() {
             return self.note_preference(device, id);
         }
-        self.file.stonith[position].device.barred.extend(banned.into_iter().map(|node| nodes[node].clone()));
+        self.file.fence_devices[position].device.barred.extend(banned.into_iter().map(|node| nodes[node].clone()));
     }
 }

@@ -15,18 +15,19 @@ use hearth_types::{
     ResourceSpec, ScriptName,
 };
 
-/// The difference in score between two neighbours in the node list of a line.
+/// The difference in location score between two consecutive nodes in a group's list of preferred nodes.
 const SCORE_STEP: usize = 100;
 
 /// Returns the groups of a configuration without resources.crm in crm syntax. Comments name what must stay in haresources.
 pub fn to_crm(config: &Config) -> String {
-    // ha.cf and authkeys stay as they are. `source` follows from the rest, and the printer reads the others.
+    // The ignored fields need no translation here. ha.cf and authkeys stay in use, `source` is derived, and the printer
+    // reads the other fields itself.
     let Config { cluster: _, keys: _, model: _, source: _, mounts: _, hooks: _, names, resources, addressing } = config;
     let ResourceModel { groups, auto_failback, witnesses: _ } = resources;
     let Addressing { without_reset: _, providers: _, probes: _, anycast } = addressing;
 
-    let mut printer = Printer { config, ids: names.values().cloned().collect(), text: String::new() };
-    groups.iter().for_each(|group| printer.group(group));
+    let mut printer = CrmPrinter { config, ids: names.values().cloned().collect(), text: String::new() };
+    groups.iter().for_each(|group| printer.print_group(group));
     for address in anycast.iter().flat_map(|line| &line.addresses) {
         let _ = writeln!(
             printer.text,
@@ -40,7 +41,7 @@ pub fn to_crm(config: &Config) -> String {
     printer.text
 }
 
-struct Printer<'a> {
+struct CrmPrinter<'a> {
     config: &'a Config,
     /// The ids that are in use.
     ids: BTreeSet<String>,
@@ -48,7 +49,7 @@ struct Printer<'a> {
 }
 
 /// Returns ` NAME="VALUE"`, or nothing for an empty value.
-fn pair(name: &str, value: &str) -> String {
+fn format_parameter(name: &str, value: &str) -> String {
     match value {
         "" => String::new(),
         value => format!(" {name}=\"{}\"", value.replace('\\', "\\\\").replace('"', "\\\"")),
@@ -56,7 +57,7 @@ fn pair(name: &str, value: &str) -> String {
 }
 
 /// Returns the `meta` section for words of haresources such as `needs::process:nginx`.
-fn meta(words: &[String]) -> String {
+fn format_meta(words: &[String]) -> String {
     let mut text = String::from(if words.is_empty() { "" } else { " meta" });
     for (at, word) in words.iter().enumerate() {
         let (keyword, value) = word.split_once("::").unwrap_or((word, ""));
@@ -64,24 +65,24 @@ fn meta(words: &[String]) -> String {
             0 => String::new(),
             earlier => format!("-{}", earlier + 1),
         };
-        text += &pair(&format!("hearth-{keyword}{suffix}"), value);
+        text += &format_parameter(&format!("hearth-{keyword}{suffix}"), value);
     }
     text
 }
 
-impl Printer<'_> {
+impl CrmPrinter<'_> {
     /// Prints a group with its members, and a location for each node that it prefers.
-    fn group(&mut self, group: &GroupSpec) {
-        let (config, GroupSpec { id, preferred, resources }) = (self.config, group);
+    fn print_group(&mut self, group: &GroupSpec) {
+        let (config, GroupSpec { id, preferred_nodes, resources }) = (self.config, group);
         let checks = config.model.graph.checks().get(id).into_iter().flatten().map(|check| check.attribute.clone());
-        let hooks = config.hooks.get(id).into_iter().flatten().map(|hook| hook.word());
+        let hooks = config.hooks.get(id).into_iter().flatten().map(|hook| hook.haresources_token());
         let probes =
             config.addressing.probes.iter().filter(|(_, owner)| *owner == id).map(|(port, _)| format!("probe::{port}"));
         let mut extensions: Vec<String> = checks.chain(hooks).chain(probes).collect();
 
         let mut members = Vec::new();
         for spec in resources {
-            match self.agent(spec) {
+            match self.format_agent(spec) {
                 Some(agent) => members.push((spec, agent)),
                 None => {
                     let note = "a resource.d script cannot be written in crm syntax; keep it in haresources";
@@ -95,11 +96,11 @@ impl Printer<'_> {
         let mut ids = Vec::new();
         for (spec, agent) in members {
             let name = alias.filter(|_| is_single).cloned().unwrap_or_else(|| self.unique_id(&short_name(spec)));
-            let mut words = Vec::from_iter(self.provider(&spec.id));
+            let mut words = Vec::from_iter(self.provider_token(&spec.id));
             if is_single {
                 words.append(&mut extensions);
             }
-            let _ = writeln!(self.text, "primitive {name} {agent}{}", meta(&words));
+            let _ = writeln!(self.text, "primitive {name} {agent}{}", format_meta(&words));
             ids.push(name);
         }
 
@@ -108,27 +109,28 @@ impl Printer<'_> {
             [single] => single.clone(),
             several => {
                 let id = alias.cloned().unwrap_or_else(|| self.unique_id(&format!("{}-group", several[0])));
-                let _ = writeln!(self.text, "group {id} {}{}", several.join(" "), meta(&extensions));
+                let _ = writeln!(self.text, "group {id} {}{}", several.join(" "), format_meta(&extensions));
                 id
             }
         };
 
-        let nodes: Vec<&str> = preferred.iter().filter(|node| !node.is_nobody()).map(|node| node.as_str()).collect();
+        let nodes: Vec<&str> =
+            preferred_nodes.iter().filter(|node| !node.is_nobody()).map(|node| node.as_str()).collect();
         for (at, node) in nodes.iter().enumerate() {
             let _ = writeln!(self.text, "location {id}-on-{node} {id} {}: {node}", SCORE_STEP * (nodes.len() - at));
         }
-        if nodes.len() < preferred.len() {
+        if nodes.len() < preferred_nodes.len() {
             let others: Vec<String> = nodes.iter().map(|node| format!("#uname ne {node}")).collect();
             let _ = writeln!(self.text, "location {id}-nowhere-else {id} rule -inf: {}", others.join(" and "));
         }
     }
 
-    fn provider(&self, address: &ResourceId) -> Option<String> {
+    fn provider_token(&self, address: &ResourceId) -> Option<String> {
         self.config.addressing.providers.get(address).map(|provider| provider.word.clone())
     }
 
     /// Returns the agent and its parameters, or `None` if only haresources can call the resource.
-    fn agent(&self, spec: &ResourceSpec) -> Option<String> {
+    fn format_agent(&self, spec: &ResourceSpec) -> Option<String> {
         // ha.cf sets the remaining fields, and it stays in force.
         let ResourceSpec {
             id: _,
@@ -136,13 +138,13 @@ impl Printer<'_> {
             agent,
             args,
             kind,
-            owns: _,
+            exclusive_objects: _,
             timeouts: _,
             monitor: _,
             on_stop_fail: _,
-            wire_check: _,
+            probe_before_add: _,
         } = spec;
-        let optional = |name: &str, value: Option<String>| pair(name, &value.unwrap_or_default());
+        let optional = |name: &str, value: Option<String>| format_parameter(name, &value.unwrap_or_default());
         match kind {
             ResourceKind::Address(AddressSpec { ip, prefix, interface, label, broadcast }) => {
                 let optional_params = [
@@ -157,23 +159,23 @@ impl Printer<'_> {
                 let MountPolicy { force_unmount, run_fsck, fast_stop } =
                     self.config.mounts.get(directory).copied().unwrap_or_default();
                 let params = [
-                    pair("device", device),
-                    pair("directory", directory),
-                    pair("fstype", fstype),
-                    pair("options", options),
-                    pair("force_unmount", if force_unmount { "" } else { "false" }),
-                    pair("run_fsck", if run_fsck { "" } else { "no" }),
+                    format_parameter("device", device),
+                    format_parameter("directory", directory),
+                    format_parameter("fstype", fstype),
+                    format_parameter("options", options),
+                    format_parameter("force_unmount", if force_unmount { "" } else { "false" }),
+                    format_parameter("run_fsck", if run_fsck { "" } else { "no" }),
                     optional("fast_stop", fast_stop.map(|fast| fast.to_string())),
                 ];
                 Some(format!("ocf:heartbeat:Filesystem params{}", params.concat()))
             }
             ResourceKind::Script if spec.is_check() => {
-                Some(format!("{CHECK_AGENT} params{}", pair(CHECK_PARAMETER, &args.join("::"))))
+                Some(format!("{CHECK_AGENT} params{}", format_parameter(CHECK_PARAMETER, &args.join("::"))))
             }
             ResourceKind::Script => match ScriptName::parse(agent) {
                 ScriptName::Ocf { .. } | ScriptName::Unit(_) => {
                     let pairs = args.iter().filter_map(|arg| arg.split_once('='));
-                    let params: String = pairs.map(|(name, value)| pair(name, value)).collect();
+                    let params: String = pairs.map(|(name, value)| format_parameter(name, value)).collect();
                     let keyword = if params.is_empty() { "" } else { " params" };
                     Some(format!("{agent}{keyword}{params}"))
                 }

@@ -2,7 +2,7 @@
 
 use super::clones::{add_numbered_instances, add_per_node_instances};
 use super::extensions;
-use crate::haresources::{Nodes, Param, Reader};
+use crate::haresources::{NodeLists, OcfParam, ResourceReader};
 use crate::lex::Word;
 use crate::report::{Report, error, warning};
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -10,8 +10,10 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::time::Duration;
-use hearth_crm::{Definition, definitions};
-use hearth_model::{Agent, Constraint, Meta, Model, Name, Operation, Preference, Primitive, Role, Unit};
+use hearth_crm::{Definition, split_definitions};
+use hearth_model::{
+    Agent, Constraint, LocationPreference, MetaAttributes, Model, Name, Operation, PlacementUnit, Primitive, Role,
+};
 use hearth_types::{AgentClass, GroupSpec, NodeName, OnStopFail, OpTimeouts, ResourceKind, ResourceSpec};
 
 /// The monitor interval of a placeholder that has no `op monitor`.
@@ -22,7 +24,7 @@ const AGENT_DIAGNOSTIC_CODES: [&str; 2] = ["unknown-script", "foreign-resource"]
 
 /// Returns true if the file defines any resource other than fence devices.
 pub(crate) fn has_resources(text: &str) -> bool {
-    definitions(text).iter().any(is_resource)
+    split_definitions(text).iter().any(is_resource)
 }
 
 fn is_primitive(definition: &Definition) -> bool {
@@ -66,11 +68,11 @@ impl DeviceNames {
 pub(crate) fn add_resources(
     text: &str,
     model: &Model,
-    nodes: Nodes<'_>,
-    reader: &mut Reader<'_>,
+    nodes: NodeLists<'_>,
+    reader: &mut ResourceReader<'_>,
     groups: &mut Vec<GroupSpec>,
 ) {
-    let parsed: Vec<Vec<Name>> = definitions(text).iter().map(Definition::located_tokens).collect();
+    let parsed: Vec<Vec<Name>> = split_definitions(text).iter().map(Definition::located_tokens).collect();
     // All nodes must derive the same resources whatever their version, so `default-action-timeout` is only in the model.
     let timeout = model.operations.timeout.filter(|_| model.properties.action_timeout.is_none());
     let operations = Operation { timeout, ..model.operations.clone() };
@@ -108,20 +110,23 @@ pub(crate) fn add_resources(
         add_groups(unit, &meta, specs, &operations, nodes, groups);
     }
 
-    point_at_agents(&parsed, reader.report);
+    move_spans_to_agents(&parsed, reader.report);
 }
 
 fn add_groups(
-    unit: &Unit,
-    meta: &Meta,
+    unit: &PlacementUnit,
+    meta: &MetaAttributes,
     specs: Vec<ResourceSpec>,
     defaults: &Operation,
-    nodes: Nodes<'_>,
+    nodes: NodeLists<'_>,
     groups: &mut Vec<GroupSpec>,
 ) {
     match &unit.clone {
-        None => groups.push(GroupSpec { id: unit.id().text.as_str().into(), preferred: Vec::new(), resources: specs }),
-        // Roles and notifications name an instance by its node. The file is refused if it asks for them and for more instances.
+        None => {
+            groups.push(GroupSpec { id: unit.id().text.as_str().into(), preferred_nodes: Vec::new(), resources: specs })
+        }
+        // Promotion and notifications identify a clone instance by its node. A file that combines them with several
+        // instances per node is rejected.
         Some(_) if unit.has_numbered_instances(meta) && meta.promotable != Some(true) => {
             add_numbered_instances(unit, meta, &specs, nodes, groups);
         }
@@ -138,14 +143,14 @@ pub fn placeholder_groups(model: &Model, nodes: &[NodeName]) -> Vec<GroupSpec> {
         agent: "ocf:heartbeat:Dummy".into(),
         args: Vec::new(),
         kind: ResourceKind::Script,
-        owns: [member.id.text.clone()].into(),
+        exclusive_objects: [member.id.text.clone()].into(),
         timeouts: OpTimeouts::default(),
         monitor: monitor_interval(member, false).or(Some(PLACEHOLDER_MONITOR)),
         on_stop_fail: OnStopFail::Block,
-        wire_check: false,
+        probe_before_add: false,
     };
 
-    let (nodes, mut groups) = (Nodes { all: nodes, witnesses: &[] }, Vec::new());
+    let (nodes, mut groups) = (NodeLists { all: nodes, witnesses: &[] }, Vec::new());
     for unit in &model.units {
         let specs = unit.enabled_members(&model.defaults).iter().map(placeholder).collect();
         add_groups(unit, &unit.meta(&model.defaults), specs, &model.operations, nodes, &mut groups);
@@ -154,7 +159,7 @@ pub fn placeholder_groups(model: &Model, nodes: &[NodeName]) -> Vec<GroupSpec> {
 }
 
 /// Moves the span of each diagnostic about an agent from the resource's id to the agent's name.
-fn point_at_agents(parsed: &[Vec<Name>], report: &mut Report) {
+fn move_spans_to_agents(parsed: &[Vec<Name>], report: &mut Report) {
     for diagnostic in
         report.diagnostics.iter_mut().filter(|diagnostic| AGENT_DIAGNOSTIC_CODES.contains(&diagnostic.code))
     {
@@ -168,13 +173,15 @@ fn point_at_agents(parsed: &[Vec<Name>], report: &mut Report) {
 
 /// Rejects a resource that haresources also defines (R-TAKE-9).
 fn check_not_in_haresources(
-    unit: &Unit,
+    unit: &PlacementUnit,
     specs: &[ResourceSpec],
     haresources_groups: &[GroupSpec],
     report: &mut Report,
 ) {
     for (spec, member) in specs.iter().zip(&unit.members) {
-        let conflicts = |other: &&ResourceSpec| other.id == spec.id || !other.owns.is_disjoint(&spec.owns);
+        let conflicts = |other: &&ResourceSpec| {
+            other.id == spec.id || !other.exclusive_objects.is_disjoint(&spec.exclusive_objects)
+        };
         let Some(other) = haresources_groups.iter().flat_map(|group| &group.resources).find(conflicts) else {
             continue;
         };
@@ -184,8 +191,9 @@ fn check_not_in_haresources(
 }
 
 /// Warns about location constraints for nodes that do not exist, which have no effect.
-fn warn_unknown_nodes(model: &Model, nodes: Nodes<'_>, report: &mut Report) {
-    let names: BTreeSet<&str> = model.units.iter().flat_map(Unit::names).map(|name| name.text.as_str()).collect();
+fn warn_unknown_nodes(model: &Model, nodes: NodeLists<'_>, report: &mut Report) {
+    let names: BTreeSet<&str> =
+        model.units.iter().flat_map(PlacementUnit::names).map(|name| name.text.as_str()).collect();
     for constraint in &model.constraints {
         let Constraint::Location(location) = constraint else { continue };
         // The locations of fence devices are checked elsewhere.
@@ -193,13 +201,13 @@ fn warn_unknown_nodes(model: &Model, nodes: Nodes<'_>, report: &mut Report) {
             continue;
         }
         for preference in &location.preferences {
-            let Preference::Node(_, name) = preference else { continue };
+            let LocationPreference::Node(_, name) = preference else { continue };
             if nodes.all.contains(&NodeName::new(&name.text)) || report.count_if_suppressed("no-node") {
                 continue;
             }
             let title = format!("`{}` is not a node in ha.cf", name.text);
             let diagnostic = warning("no-node", name.range.clone(), title).label("this constraint has no effect");
-            report.push(diagnostic.nearest(&name.text, nodes.all.iter().map(NodeName::as_str)));
+            report.push(diagnostic.suggest_closest(&name.text, nodes.all.iter().map(NodeName::as_str)));
         }
     }
 }
@@ -217,21 +225,21 @@ fn haresources_agent_name(agent: &Agent) -> String {
 fn build_spec(
     member: &Primitive,
     tokens: &[Name],
-    clone: Option<&Meta>,
+    clone: Option<&MetaAttributes>,
     defaults: &Operation,
-    reader: &mut Reader<'_>,
+    reader: &mut ResourceReader<'_>,
 ) -> Option<ResourceSpec> {
     let word = Word { text: &member.id.text, span: member.id.range.clone() };
     let spans: BTreeMap<&str, _> = tokens.iter().rev().map(|token| (token.text.as_str(), &token.range)).collect();
     let param = |text: String| {
         // A parameter from a template is not among the tokens.
         let span = spans.get(text.as_str()).map_or(&word.span, |span| *span).clone();
-        Param { text, span }
+        OcfParam { text, span }
     };
-    let params: Vec<Param> = member.params.iter().map(|(name, value)| param(format!("{name}={value}"))).collect();
+    let params: Vec<OcfParam> = member.params.iter().map(|(name, value)| param(format!("{name}={value}"))).collect();
 
     let mut spec = match haresources_agent_name(&member.agent).as_str() {
-        extensions::CHECK_AGENT => extensions::service_check(member, clone.is_some(), reader)?,
+        extensions::CHECK_AGENT => extensions::build_service_check(member, clone.is_some(), reader)?,
         path if path.starts_with('/') => {
             let help = "link the script into /etc/init.d on every node, and write `lsb:NAME`";
             reader.report.push(
@@ -239,14 +247,14 @@ fn build_spec(
             );
             return None;
         }
-        agent => reader.build(&word, agent, "", &params, clone)?,
+        agent => reader.build_resource(&word, agent, "", &params, clone)?,
     };
 
     if spec.class == AgentClass::Native {
         warn_about_monitor_depth(tokens, reader.report);
     }
 
-    spec.timeouts = timeouts(member, defaults, spec.timeouts, ["start", "stop"]);
+    spec.timeouts = operation_timeouts(member, defaults, spec.timeouts, ["start", "stop"]);
     let migrations =
         member.operations.iter().filter(|operation| matches!(&*operation.action, "migrate_to" | "migrate_from"));
     spec.timeouts.migrate = migrations.filter_map(|operation| operation.timeout).max();
@@ -267,7 +275,7 @@ fn warn_about_monitor_depth(tokens: &[Name], report: &mut Report) {
     }
 }
 
-pub(super) fn timeouts(
+pub(super) fn operation_timeouts(
     member: &Primitive,
     defaults: &Operation,
     fallback: OpTimeouts,

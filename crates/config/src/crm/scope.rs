@@ -1,17 +1,17 @@
 //! Divides resources.crm between fence devices and resources, and reports every definition that neither of them would use.
 
 use super::resources::DeviceNames;
-use crate::report::{Report, error, note, refusal};
+use crate::report::{Report, blocking_warning, error, note};
 use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::vec::Vec;
 use core::ops::Range;
-use hearth_crm::{CrmDiagnostic, Definition, Level, allows_start};
+use hearth_crm::{CrmDiagnostic, CrmLevel, Definition, allows_start};
 use hearth_model::{Model, Primitive};
 
 /// The two models that are built from a file.
 #[derive(Default)]
-pub(crate) struct Models {
+pub(crate) struct CrmModels {
     /// The resources, without fence devices.
     pub(crate) resources: Model,
     /// The resources and the fence devices. Devices count when resources are balanced between nodes.
@@ -19,7 +19,7 @@ pub(crate) struct Models {
 }
 
 /// Parses the file, and reports the parser's diagnostics.
-pub(super) fn parse_models(text: &str, definitions: &[Definition], report: &mut Report) -> Models {
+pub(super) fn parse_models(text: &str, definitions: &[Definition], report: &mut Report) -> CrmModels {
     let devices = DeviceNames::new(definitions);
     let spans: Vec<&Range<usize>> = definitions
         .iter()
@@ -48,15 +48,16 @@ pub(super) fn parse_models(text: &str, definitions: &[Definition], report: &mut 
         .filter(|definition| super::resources::is_resource(definition) && devices.is_device_definition(definition))
     {
         let title = format!("`{}` is the name of both a resource and a fence device", definition.tokens[1]);
-        report.push(refusal(definition.ranges[1].clone(), title).help("rename one of them"));
+        report.push(blocking_warning(definition.ranges[1].clone(), title).help("rename one of them"));
     }
 
     let mut resources = with_devices.clone();
     remove_devices(&mut resources, belongs_to_device, report);
-    Models { resources, with_devices }
+    CrmModels { resources, with_devices }
 }
 
-/// Removes fence devices from the model, and reports what loses its meaning with them.
+/// Removes fence devices from the model, and reports the groups, clones and constraints that have no effect without
+/// them.
 fn remove_devices(model: &mut Model, belongs_to_device: impl Fn(&Range<usize>) -> bool, report: &mut Report) {
     let is_device = |member: &Primitive| member.agent.class == "stonith";
     let (removed, kept) =
@@ -68,12 +69,12 @@ fn remove_devices(model: &mut Model, belongs_to_device: impl Fn(&Range<usize>) -
         for member in unit.members.iter().filter(|member| is_device(member) && !belongs_to_device(&member.id.range)) {
             let title = format!("the fence device `{}` is not used, because it comes from a template", member.id.text);
             let help = "write its agent and all its parameters in the primitive: primitive ID stonith:TYPE params ...";
-            report.push(refusal(member.id.range.clone(), title).help(help));
+            report.push(blocking_warning(member.id.range.clone(), title).help(help));
         }
         let id = unit.id();
         if !unit.members.iter().all(is_device) {
             let title = format!("`{}` is not started, because it contains a fence device", id.text);
-            report.push(refusal(id.range.clone(), title).help("remove the fence device from the group"));
+            report.push(blocking_warning(id.range.clone(), title).help("remove the fence device from the group"));
         } else if !belongs_to_device(&id.range) && id.range != unit.members[0].id.range {
             let title = format!("`{}` has no effect: every node can use its fence devices already", id.text);
             report.push(note("no-effect", id.range.clone(), title));
@@ -94,10 +95,10 @@ fn remove_devices(model: &mut Model, belongs_to_device: impl Fn(&Range<usize>) -
 fn convert_diagnostic(diagnostic: CrmDiagnostic) -> crate::Diagnostic {
     let CrmDiagnostic { level, code, range, title, help } = diagnostic;
     let result = match level {
-        Level::Note => note(code, range, title),
-        Level::Warning => crate::report::warning(code, range, title),
-        _ if allows_start(code) => crate::Diagnostic { code, ..refusal(range, title) },
-        Level::Unsupported | Level::Error => error(code, range, title),
+        CrmLevel::Note => note(code, range, title),
+        CrmLevel::Warning => crate::report::warning(code, range, title),
+        _ if allows_start(code) => crate::Diagnostic { code, ..blocking_warning(range, title) },
+        CrmLevel::Unsupported | CrmLevel::Error => error(code, range, title),
     };
     if help.is_empty() { result } else { result.help(help) }
 }

@@ -8,7 +8,7 @@ use crate::lex::lines;
 use alloc::string::String;
 use alloc::vec::Vec;
 use hearth_codec::GraphSource;
-use hearth_crm::{Definition, definitions, outline, split_tokens};
+use hearth_crm::{Definition, placement_outline, split_definitions, split_tokens};
 use hearth_model::Rules;
 use hearth_types::FailurePolicy;
 
@@ -32,18 +32,19 @@ pub fn crm_digest(text: &str) -> u64 {
 
     let mut hash = FieldHasher::new();
     for words in logical_lines.iter().filter(|words| !words.is_empty()) {
-        hash.texts(words.iter().map(String::as_str));
+        hash.write_texts(words.iter().map(String::as_str));
     }
-    // Releases before 0.3 only pass these attributes to the agent. With another digest, such a node never agrees to the file.
+    // Releases before 0.3 do not implement the `hearth-` attributes, and only pass them to the agent. Changing the
+    // digest ensures that a node with such a release never reports the same configuration.
     if has_extensions(text) {
-        hash.texts(["extensions"].into_iter());
+        hash.write_texts(["extensions"].into_iter());
     }
     hash.value()
 }
 
 /// Returns the graph of a file as the cluster state stores it. `can_fence` decides what `on-fail=fence` means.
 pub(crate) fn graph_source(text: &str, rules: &Rules, failing: &FailurePolicy, can_fence: bool) -> GraphSource {
-    let text = outline(text);
+    let text = placement_outline(text);
     // The devices may be at a different position in each node's file.
     let mut devices: Vec<&str> =
         device_definitions(&text).into_iter().map(|definition| &text[definition.lines]).collect();
@@ -51,14 +52,20 @@ pub(crate) fn graph_source(text: &str, rules: &Rules, failing: &FailurePolicy, c
     devices.extend(can_fence.then_some("can fence"));
 
     let mut hash = FieldHasher::new();
-    hash.texts(devices.into_iter());
-    let (digest, failing) = (rules.digest(), failing.configured().clone());
-    GraphSource { text: text.into(), digest, devices: hash.value(), failing, ..GraphSource::default() }
+    hash.write_texts(devices.into_iter());
+    let (crm_digest, failure_settings) = (rules.digest(), failing.crm_settings().clone());
+    GraphSource {
+        text: text.into(),
+        crm_digest,
+        fence_devices_digest: hash.value(),
+        failure_settings,
+        ..GraphSource::default()
+    }
 }
 
 /// Returns each definition that is a fence device or names one.
 fn device_definitions(text: &str) -> Vec<Definition> {
-    let mut all = definitions(text);
+    let mut all = split_definitions(text);
     let devices = DeviceNames::new(&all);
     all.retain(|definition| devices.is_device_definition(definition));
     all
@@ -99,19 +106,19 @@ pub fn find_changed_device(text: &str, local: &str) -> Option<(usize, String)> {
 mod tests {
     use super::*;
 
-    const LOCAL_FILE: &str = "# ours\nprimitive f stonith:fence_x params ip=10.0.0.9 \\\n  passwd=geheim\nprimitive a Dummy\n\
+    const CRM_WITH_DEVICE: &str = "# ours\nprimitive f stonith:fence_x params ip=10.0.0.9 \\\n  passwd=geheim\nprimitive a Dummy\n\
                        location l f -inf: n1\nlocation m a 5: n1";
 
     /// Harm: the password of a power switch crosses the network, and is stored in every node's cluster state.
     #[test]
     fn fence_devices_are_not_shared() {
-        let shared = without_devices(LOCAL_FILE);
+        let shared = without_devices(CRM_WITH_DEVICE);
         assert_eq!(shared, "# ours\nprimitive a Dummy\nlocation m a 5: n1");
-        let merged = with_devices_of(&shared, LOCAL_FILE);
-        assert_eq!(crm_digest(&merged), crm_digest(LOCAL_FILE));
-        assert_eq!(find_changed_device(&merged, LOCAL_FILE), None);
+        let merged = with_devices_of(&shared, CRM_WITH_DEVICE);
+        assert_eq!(crm_digest(&merged), crm_digest(CRM_WITH_DEVICE));
+        assert_eq!(find_changed_device(&merged, CRM_WITH_DEVICE), None);
         assert!(merged.ends_with("passwd=geheim\nlocation l f -inf: n1\n"), "{merged}");
-        assert_eq!(find_changed_device(LOCAL_FILE, &shared), Some((7, "f".into())));
+        assert_eq!(find_changed_device(CRM_WITH_DEVICE, &shared), Some((7, "f".into())));
     }
 
     #[test]

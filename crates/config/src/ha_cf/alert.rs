@@ -1,6 +1,6 @@
 //! Parses `alert PATH [RECIPIENT...]`, which configures notifications for operators.
 
-use super::Reader;
+use super::HaCfReader;
 use crate::AlertScript;
 use crate::lex::Word;
 use crate::report::{error, warning};
@@ -8,13 +8,14 @@ use alloc::borrow::ToOwned;
 use alloc::format;
 use alloc::string::String;
 
-/// The only script that may be given by name: the haresources agent that can also mail an alert.
+/// The name of the `MailTo` agent, which can also send an alert by mail. It is the only alert script that may be given
+/// without a path.
 const MAIL_TO: &str = "MailTo";
 /// The maximum number of script and recipient pairs. Each pair has its own queue.
-pub(crate) const RECEIVERS_MAX: usize = 32;
+pub(crate) const MAX_ALERT_RECEIVERS: usize = 32;
 
-impl Reader<'_> {
-    pub(super) fn alert(&mut self, name: &Word<'_>, words: &[Word<'_>]) {
+impl HaCfReader<'_> {
+    pub(super) fn parse_alert(&mut self, name: &Word<'_>, words: &[Word<'_>]) {
         let [script, recipients @ ..] = words else { return };
         let Some(program) = self.alert_program(script) else { return };
         if script.text == MAIL_TO {
@@ -36,8 +37,8 @@ impl Reader<'_> {
 
         let recipients = recipients.iter().map(|word| word.text.to_owned()).collect();
         self.file.cluster.alerts.scripts.push(AlertScript { program, recipients });
-        if self.file.cluster.alerts.receivers().count() > RECEIVERS_MAX {
-            let title = format!("more than {RECEIVERS_MAX} alert recipients");
+        if self.file.cluster.alerts.receivers().count() > MAX_ALERT_RECEIVERS {
+            let title = format!("more than {MAX_ALERT_RECEIVERS} alert recipients");
             let diagnostic = error("too-many-recipients", name.span.clone(), title);
             self.report.push(diagnostic.help("use a mailing list, or one script that notifies them all"));
         }

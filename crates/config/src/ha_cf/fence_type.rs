@@ -8,7 +8,7 @@ use alloc::format;
 use alloc::string::String;
 
 /// Agents of fence-agents, without `fence_`, that control a single machine through its service processor or a cable.
-const SINGLE_MACHINE: [&str; 22] = [
+const SINGLE_HOST_AGENTS: [&str; 22] = [
     "alom",
     "amt",
     "amt_ws",
@@ -38,8 +38,8 @@ fn base_name(kind: &str) -> &str {
 }
 
 /// Returns true if the agent ignores the name of the node to fence.
-pub(super) fn controls_one_machine(kind: &str) -> bool {
-    base_name(kind).strip_prefix("fence_").is_some_and(|name| SINGLE_MACHINE.contains(&name))
+pub(super) fn controls_single_host(kind: &str) -> bool {
+    base_name(kind).strip_prefix("fence_").is_some_and(|name| SINGLE_HOST_AGENTS.contains(&name))
 }
 
 /// Returns the program of a fence device of this type and its calling convention, or `None` after reporting an error.

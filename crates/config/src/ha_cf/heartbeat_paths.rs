@@ -1,6 +1,6 @@
 //! Parses the lines that configure a heartbeat path or a ping node.
 
-use super::{HaCf, Reader};
+use super::{HaCf, HaCfReader};
 use crate::address::{explain_bad_ipv4, missing_interface_diagnostic, network_contains};
 use crate::lex::{Word, span_of_words};
 use crate::report::{error, warning};
@@ -31,21 +31,21 @@ fn no_broadcast_diagnostic(word: &Word<'_>, facts: &crate::InterfaceFacts) -> cr
     diagnostic.help("for an IPv6-only interface, use ucast6 or mcast6")
 }
 
-impl Reader<'_> {
+impl HaCfReader<'_> {
     pub(super) fn parse_path_or_ping(&mut self, name: &Word<'_>, list: &[Word<'_>]) {
         let port = self.file.port;
         match name.text {
             "bcast" | "udp" => {
                 for word in list {
-                    let facts = self.interface(word);
+                    let facts = self.look_up_interface(word);
                     if let Some(facts) = facts.filter(|facts| !facts.has_broadcast) {
                         self.report.push(no_broadcast_diagnostic(word, &facts));
                     }
                     self.add_path(word, HeartbeatPath::Bcast { interface: word.text.to_owned(), port });
                 }
             }
-            "ucast" | "ucast6" => self.ucast(name, list),
-            "mcast" | "mcast6" => self.mcast(name, list),
+            "ucast" | "ucast6" => self.parse_ucast(name, list),
+            "mcast" | "mcast6" => self.parse_mcast(name, list),
             "serial" => {
                 for word in list {
                     if !self.environment.is_character_device(word.text) {
@@ -70,7 +70,7 @@ impl Reader<'_> {
                     self.add_path(word, HeartbeatPath::Disk { device: word.text.to_owned() });
                 }
             }
-            "ping_group" => self.ping_group(list),
+            "ping_group" => self.parse_ping_group(list),
             _ => {
                 for word in list {
                     let addresses = self.resolve_ping_node(name.text, word);
@@ -123,8 +123,8 @@ impl Reader<'_> {
         self.file.ping_spans.push(word.span.clone());
     }
 
-    fn ping_group(&mut self, list: &[Word<'_>]) {
-        let addresses: Vec<IpAddr> = list[1..].iter().flat_map(|word| self.resolve(word)).collect();
+    fn parse_ping_group(&mut self, list: &[Word<'_>]) {
+        let addresses: Vec<IpAddr> = list[1..].iter().flat_map(|word| self.resolve_host(word)).collect();
         if list.len() < 2 {
             let title = format!("the ping group `{}` has no hosts", list[0].text);
             let diagnostic = error("empty-value", list[0].span.clone(), title);
@@ -135,7 +135,7 @@ impl Reader<'_> {
 
     /// Resolves a host to its addresses in the family of the directive (`ping` or `ping6`).
     fn resolve_ping_node(&mut self, directive: &str, word: &Word<'_>) -> Vec<IpAddr> {
-        let addresses = self.resolve(word);
+        let addresses = self.resolve_host(word);
         let is_ipv6 = directive == "ping6";
         let matching: Vec<IpAddr> = addresses.iter().copied().filter(|ip| ip.is_ipv6() == is_ipv6).collect();
         if matching.is_empty()
@@ -153,7 +153,7 @@ impl Reader<'_> {
         matching
     }
 
-    fn interface(&mut self, word: &Word<'_>) -> Option<crate::InterfaceFacts> {
+    fn look_up_interface(&mut self, word: &Word<'_>) -> Option<crate::InterfaceFacts> {
         let facts = self.environment.interface(word.text);
         if facts.is_none() && !self.report.count_if_suppressed("unknown-interface") {
             self.report.push(missing_interface_diagnostic(word.span.clone(), word.text, self.environment));
@@ -161,7 +161,7 @@ impl Reader<'_> {
         facts
     }
 
-    fn resolve(&mut self, word: &Word<'_>) -> Vec<IpAddr> {
+    fn resolve_host(&mut self, word: &Word<'_>) -> Vec<IpAddr> {
         // Stop resolving after many failures, because each lookup may take seconds if no name server answers.
         if self.report.count_if_suppressed("unresolvable") {
             return Vec::new();
@@ -203,7 +203,7 @@ impl Reader<'_> {
         addresses
     }
 
-    fn ucast(&mut self, name: &Word<'_>, list: &[Word<'_>]) {
+    fn parse_ucast(&mut self, name: &Word<'_>, list: &[Word<'_>]) {
         if let Some(extra) = list.get(2) {
             let diagnostic = error("extra-word", extra.span.clone(), format!("`{}` takes two values", name.text));
             self.report.push(diagnostic.label("one too many").help("one line per peer: ucast eth0 192.168.0.2"));
@@ -224,7 +224,7 @@ impl Reader<'_> {
             return self.report.push(diagnostic.help(format!("write: {} {fix}", name.text)).fix(fix));
         }
 
-        let facts = self.interface(interface);
+        let facts = self.look_up_interface(interface);
         if let Some((_, scope)) = host.text.split_once('%').filter(|(_, scope)| *scope != interface.text) {
             let title = format!("the peer's address is on `{scope}`, but this line is for `{}`", interface.text);
             let diagnostic = error("wrong-scope", host.span.clone(), title);
@@ -233,7 +233,7 @@ impl Reader<'_> {
         }
 
         let unscoped = Word { text: host.text.split('%').next().unwrap_or(""), span: host.span.clone() };
-        let addresses = self.resolve(&unscoped);
+        let addresses = self.resolve_host(&unscoped);
         let Some(peer) =
             addresses.iter().find(|ip| ip.is_ipv6() == (name.text == "ucast6")).or(addresses.first()).copied()
         else {
@@ -277,7 +277,7 @@ impl Reader<'_> {
         self.add_path(host, path);
     }
 
-    fn mcast(&mut self, name: &Word<'_>, list: &[Word<'_>]) {
+    fn parse_mcast(&mut self, name: &Word<'_>, list: &[Word<'_>]) {
         let example =
             if name.text == "mcast" { "mcast eth0 239.0.0.1 694 1 0" } else { "mcast6 eth0 ff05::694 694 1 0" };
         let [interface, group, port, ttl, loop_flag] = list else {
@@ -288,7 +288,7 @@ impl Reader<'_> {
             return;
         };
 
-        self.interface(interface);
+        self.look_up_interface(interface);
         let Some(port_number) = port.text.parse::<u16>().ok().filter(|port| *port > 0) else {
             return self.report_bad_value(port, "a port must be between 1 and 65535");
         };

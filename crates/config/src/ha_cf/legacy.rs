@@ -1,13 +1,13 @@
 //! Handles Heartbeat directives that Hearth rejects, or ignores with a note about their replacement.
 
-use super::Reader;
+use super::HaCfReader;
 use crate::lex::Word;
 use crate::report::{error, note};
 use alloc::format;
 
-impl Reader<'_> {
+impl HaCfReader<'_> {
     /// Reports an error or a note for a Heartbeat directive that Hearth does not implement.
-    pub(super) fn legacy_directive(&mut self, name: &Word<'_>, value: &Word<'_>, rest: &[Word<'_>]) {
+    pub(super) fn report_legacy_directive(&mut self, name: &Word<'_>, value: &Word<'_>, rest: &[Word<'_>]) {
         let (span, lowercase) = (name.span.clone(), value.text.to_lowercase());
         let is_off = matches!(lowercase.as_str(), "off" | "no" | "n" | "0" | "false" | "none");
         let is_ipfail = rest.get(1).is_some_and(|word| word.text.ends_with("/ipfail"));

@@ -1,6 +1,6 @@
 //! Explains common mistakes in ha.cf: lines that begin with no directive, and syntax from other file formats.
 
-use super::Reader;
+use super::HaCfReader;
 use crate::Diagnostic;
 use crate::directives::{DIRECTIVES, canonical_directive};
 use crate::lex::Word;
@@ -11,7 +11,7 @@ use alloc::string::String;
 use hearth_types::NodeName;
 
 /// The comment markers of other file formats.
-const FOREIGN_COMMENT_MARKERS: [&str; 4] = ["//", "--", ";", "/*"];
+const OTHER_COMMENT_MARKERS: [&str; 4] = ["//", "--", ";", "/*"];
 /// Files that are mistaken for ha.cf, each with the words that its lines begin with.
 const OTHER_FILES: [(&str, &[&str]); 4] = [
     ("authkeys", &["auth", "1", "2", "3"]),
@@ -25,9 +25,9 @@ pub(super) fn begins_other_file(word: &str) -> bool {
     OTHER_FILES.iter().any(|(_, names)| names.contains(&word))
 }
 
-/// Returns an error if the line has a foreign comment marker or ends with `;`.
-pub(super) fn check_foreign_punctuation(words: &[Word<'_>]) -> Option<Diagnostic> {
-    let is_comment = |word: &&Word<'_>| FOREIGN_COMMENT_MARKERS.contains(&word.text) || word.text.starts_with("//");
+/// Returns an error if the line has the comment marker of another file format, or ends with `;`.
+pub(super) fn check_stray_punctuation(words: &[Word<'_>]) -> Option<Diagnostic> {
+    let is_comment = |word: &&Word<'_>| OTHER_COMMENT_MARKERS.contains(&word.text) || word.text.starts_with("//");
     if let Some(word) = words.iter().find(is_comment) {
         let diagnostic =
             error("comment-sign", word.span.clone(), format!("`{}` does not begin a comment in this file", word.text));
@@ -47,7 +47,7 @@ pub(super) fn check_foreign_punctuation(words: &[Word<'_>]) -> Option<Diagnostic
     Some(diagnostic.help(format!("write: {trimmed}")).fix(trimmed))
 }
 
-impl Reader<'_> {
+impl HaCfReader<'_> {
     /// Returns an error if the line begins with a directive that is split in two, or with a node name.
     pub(super) fn explain_misplaced_word(&self, written: &Word<'_>, rest: &[Word<'_>]) -> Option<Diagnostic> {
         // Examples: `keep alive 2`, `auto failback on`.
@@ -78,7 +78,7 @@ impl Reader<'_> {
 
     /// Splits a directive from the local node's name if the space is missing: `nodealpha beta`, `stonith_hostalpha
     /// ...`.
-    pub(super) fn glued_to_node<'a>(&self, written: &'a str) -> Option<(&'static str, &'a str)> {
+    pub(super) fn split_glued_node_name<'a>(&self, written: &'a str) -> Option<(&'static str, &'a str)> {
         let is_local = |value: &&str| !value.is_empty() && NodeName::new(value) == self.file.cluster.local;
         DIRECTIVES.iter().find_map(|name| {
             let prefix = written.get(..name.len()).filter(|prefix| prefix.eq_ignore_ascii_case(name))?;

@@ -9,15 +9,15 @@ mod stonith;
 mod values;
 
 use crate::characters::{report_lookalikes, report_unreadable, to_ascii_lookalikes};
-use crate::directives::{DIRECTIVES, FREE_FORM, REPEATABLE, SINGLE_VALUED, canonical_directive};
+use crate::directives::{DIRECTIVES, FREE_FORM, REPEATABLE_DIRECTIVES, SINGLE_VALUED, canonical_directive};
 use crate::failure;
-use crate::haresources::Defaults;
-use crate::lex::{Word, line_and_column, lines, uncommented, words};
+use crate::haresources::ResourceDefaults;
+use crate::lex::{Word, line_and_column, lines, strip_comment, words};
 use crate::name::{check_node_name, separator_error, trim_punctuation};
 use crate::report::{Report, error, note, warning};
 use crate::secret::without_value;
 use crate::{Alerts, ClusterConfig, Environment, Fencing, Logging, Permits, Sources, Timing, quotes, tuning};
-pub(crate) use alert::RECEIVERS_MAX;
+pub(crate) use alert::MAX_ALERT_RECEIVERS;
 use alloc::borrow::ToOwned;
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -28,24 +28,24 @@ use core::time::Duration;
 pub(crate) use fence_type::fence_program;
 pub(crate) use heartbeat_paths::{min_serial_keepalive, slowest_serial_line};
 use hearth_types::{AutoFailback, NEWEST_WIRE_VERSION, NodeName, OpTimeouts};
-pub(crate) use stonith::{Param, ParsedDevice, fence_device, open_quotes_error};
+pub(crate) use stonith::{FenceParam, ParsedDevice, fence_device, open_quotes_error};
 use values::parse_size;
 
 /// The contents of ha.cf, before the checks that span several lines.
 pub(crate) struct HaCf {
     pub(crate) cluster: ClusterConfig,
-    pub(crate) defaults: Defaults,
+    pub(crate) defaults: ResourceDefaults,
     pub(crate) auto_failback: AutoFailback,
     /// The delay from `auto_failback on TIME`.
     pub(crate) failback_delay: Option<Duration>,
-    pub(crate) tunings: Vec<tuning::Tuning>,
+    pub(crate) tunings: Vec<tuning::TuningLine>,
     pub(crate) wire_checks: Vec<(String, bool, Range<usize>)>,
-    pub(crate) reset_clients: Vec<crate::addressing::ResetLine>,
+    pub(crate) reset_clients: Vec<crate::addressing::ResetClientsLine>,
     /// The resources that `stateless` names, each with its location.
     pub(crate) stateless: Vec<(String, Range<usize>)>,
     /// The lines that set failure options, in file order.
     pub(crate) failure_lines: Vec<failure::FailureLine>,
-    pub(crate) times: BTreeMap<&'static str, (Duration, Range<usize>)>,
+    pub(crate) durations: BTreeMap<&'static str, (Duration, Range<usize>)>,
     /// The span of each node name, in the order of `cluster.nodes`.
     pub(crate) node_spans: Vec<Range<usize>>,
     /// The span of each ping target, in the order of `cluster.ping_targets`.
@@ -73,12 +73,12 @@ pub(crate) struct HaCf {
     /// True if resources.crm sets `stonith-timeout`.
     pub(crate) has_stonith_timeout: bool,
     /// The fence devices, in file order.
-    pub(crate) stonith: Vec<ParsedDevice>,
+    pub(crate) fence_devices: Vec<ParsedDevice>,
     port: u16,
     baud: u32,
 }
 
-struct Reader<'a> {
+struct HaCfReader<'a> {
     file: HaCf,
     environment: &'a dyn Environment,
     report: &'a mut Report,
@@ -99,12 +99,12 @@ pub(crate) fn parse(sources: &Sources, environment: &dyn Environment, report: &m
         return file;
     };
 
-    let mut reader = Reader { file, environment, report, in_device: false };
+    let mut reader = HaCfReader { file, environment, report, in_device: false };
     let mut path_counts = BTreeMap::new();
     let mut seen: BTreeMap<&str, Range<usize>> = BTreeMap::new();
     let mut first_words = Vec::new();
     for (start, line) in lines(text) {
-        let line_words = words(uncommented(line), start, false);
+        let line_words = words(strip_comment(line), start, false);
         let Some(written) = line_words.first() else { continue };
         if report_unreadable(&line_words, reader.report) {
             continue;
@@ -122,7 +122,7 @@ pub(crate) fn parse(sources: &Sources, environment: &dyn Environment, report: &m
             return reader.file;
         }
         first_words.push(written.clone());
-        if let Some(diagnostic) = mistakes::check_foreign_punctuation(&line_words)
+        if let Some(diagnostic) = mistakes::check_stray_punctuation(&line_words)
             .filter(|_| is_strict || written.text.starts_with([';', '/', '-']))
         {
             reader.report.push(diagnostic);
@@ -146,8 +146,8 @@ pub(crate) fn parse(sources: &Sources, environment: &dyn Environment, report: &m
             }
         }
 
-        let is_repeated = REPEATABLE.contains(&name.text)
-            || failure::has_subject(name.text, &line_words[1..])
+        let is_repeated = REPEATABLE_DIRECTIVES.contains(&name.text)
+            || failure::names_resource(name.text, &line_words[1..])
             || tuning::is_tuning(name.text, &line_words[1..]);
         if let Some(first) = seen.get(name.text).filter(|_| !is_repeated) {
             if !reader.report.count_if_suppressed("duplicate-directive") {
@@ -165,14 +165,14 @@ pub(crate) fn parse(sources: &Sources, environment: &dyn Environment, report: &m
         }
 
         if name.text == "stonith_host" {
-            reader.stonith_host(&name, &quotes::words(line, start)[1..], line, start);
+            reader.parse_stonith_host(&name, &quotes::split_quoted_words(line, start)[1..], line, start);
             continue;
         }
         if reader.rejects_quotes(&name, &line_words[1..]) {
             continue;
         }
 
-        let comma_words = words(uncommented(line), start, true);
+        let comma_words = words(strip_comment(line), start, true);
         let list = if comma_words.first().is_some_and(|word| word.text == written.text) {
             &comma_words[1..]
         } else {
@@ -187,7 +187,7 @@ pub(crate) fn parse(sources: &Sources, environment: &dyn Environment, report: &m
         first_words.first().filter(|_| is_empty && reader.report.has_only_unfixable("unknown-directive"))
     {
         let diagnostic = mistakes::other_file_error(first, first_words.iter().map(|word| word.text));
-        reader.report.replace("unknown-directive", diagnostic);
+        reader.report.replace_all_with_code("unknown-directive", diagnostic);
     }
     reader.file
 }
@@ -199,7 +199,7 @@ fn default_settings(local: NodeName) -> HaCf {
         deadtime: second * 2,
         warntime: second,
         initdead: second * 10,
-        initdead_is_written: false,
+        is_initdead_explicit: false,
         deadping: second * 2,
         carrier_grace: second / 20,
         failure_timeout: None,
@@ -221,7 +221,7 @@ fn default_settings(local: NodeName) -> HaCf {
         rtprio: 2,
         watchdog: None,
         self_fence: None,
-        record: Some(RECORD_DEFAULT),
+        record: Some(DEFAULT_RECORDING_BYTES),
         wire_version: NEWEST_WIRE_VERSION,
         logging: Logging::default(),
         fencing: Fencing::default(),
@@ -229,7 +229,7 @@ fn default_settings(local: NodeName) -> HaCf {
         alerts: Alerts::default(),
     };
 
-    let defaults = Defaults { timeouts: OpTimeouts::default(), monitor: Some(second * 10), wire_check: true };
+    let defaults = ResourceDefaults { timeouts: OpTimeouts::default(), monitor: Some(second * 10), wire_check: true };
     HaCf {
         cluster,
         defaults,
@@ -240,7 +240,7 @@ fn default_settings(local: NodeName) -> HaCf {
         reset_clients: Vec::new(),
         stateless: Vec::new(),
         failure_lines: Vec::new(),
-        times: BTreeMap::new(),
+        durations: BTreeMap::new(),
         node_spans: Vec::new(),
         ping_spans: Vec::new(),
         witnesses: Vec::new(),
@@ -254,7 +254,7 @@ fn default_settings(local: NodeName) -> HaCf {
         disk_span: None,
         has_fence_timeout: false,
         has_stonith_timeout: false,
-        stonith: Vec::new(),
+        fence_devices: Vec::new(),
         port: 694,
         baud: 19200,
     }
@@ -264,9 +264,9 @@ fn default_settings(local: NodeName) -> HaCf {
 const MAX_NODES_PARSED: usize = 200;
 
 /// The default size of the input recording in bytes, which is a few hours at the default keepalive.
-const RECORD_DEFAULT: u64 = 8 << 20;
+const DEFAULT_RECORDING_BYTES: u64 = 8 << 20;
 
-impl Reader<'_> {
+impl HaCfReader<'_> {
     /// Returns the directive that begins a line in its canonical spelling, or `None` after reporting an error.
     fn parse_directive_name(&mut self, written: &Word<'_>, rest: &[Word<'_>]) -> Option<Word<'static>> {
         let span = written.span.clone();
@@ -300,7 +300,7 @@ impl Reader<'_> {
             return None;
         }
         if let Some((text, value)) =
-            self.split_glued_directive(written.text).or_else(|| self.glued_to_node(written.text))
+            self.split_glued_directive(written.text).or_else(|| self.split_glued_node_name(written.text))
         {
             let title = format!("`{}`: a space is missing after `{text}`", written.text);
             let fix = format!("{text} {value}");
@@ -310,7 +310,8 @@ impl Reader<'_> {
 
         let diagnostic =
             error("unknown-directive", span, format!("unknown directive `{}`", without_value(written.text)));
-        let mut diagnostic = diagnostic.label("no such directive").nearest(written.text, DIRECTIVES.iter().copied());
+        let mut diagnostic =
+            diagnostic.label("no such directive").suggest_closest(written.text, DIRECTIVES.iter().copied());
         diagnostic.help.get_or_insert_with(|| "remove the line; ha.cf(5) lists the directives".to_owned());
         self.report.push(diagnostic);
         None
@@ -394,11 +395,11 @@ impl Reader<'_> {
             _ if tuning::is_tuning(name.text, rest) => {
                 self.file.tunings.extend(tuning::parse_line(name, rest, self.report))
             }
-            "auto_failback" if rest.len() > 1 => self.failback_delay(value, &rest[1..]),
+            "auto_failback" if rest.len() > 1 => self.parse_failback_delay(value, &rest[1..]),
             "on_fail" | "migration_threshold" => {
                 self.file.failure_lines.extend(failure::parse_line(name, rest, self.report))
             }
-            "failure_timeout" if failure::has_subject(name.text, rest) => {
+            "failure_timeout" if failure::names_resource(name.text, rest) => {
                 self.file.failure_lines.extend(failure::parse_line(name, rest, self.report));
             }
             "keepalive" | "deadtime" | "warntime" | "initdead" | "deadping" | "carrier_grace" | "timeout"
@@ -407,7 +408,7 @@ impl Reader<'_> {
             }
             "bcast" | "udp" | "mcast" | "mcast6" | "ucast" | "ucast6" | "serial" | "disk" | "ping" | "ping6"
             | "ping_group" => self.parse_path_or_ping(name, list),
-            "udpport" | "baud" => self.port_or_baud(name, value),
+            "udpport" | "baud" => self.parse_port_or_baud(name, value),
             "auto_failback" if value.text.eq_ignore_ascii_case("legacy") => {
                 self.file.auto_failback = AutoFailback::On;
                 self.report.push(note("legacy", value.span.clone(), "`auto_failback legacy` is treated as `on`"));
@@ -415,11 +416,11 @@ impl Reader<'_> {
             "auto_failback" | "gate" | "unfenced_takeover" | "wait_for_all" | "realtime" | "wire_check" => {
                 self.boolean_directive(name, value, list)
             }
-            "reset_clients" => self.reset_clients(value, &rest[1..]),
+            "reset_clients" => self.parse_reset_clients(value, &rest[1..]),
             "stateless" => {
                 self.file.stateless.extend(rest.iter().map(|word| (word.text.to_owned(), word.span.clone())))
             }
-            "tiebreaker" => self.tiebreaker(value, rest),
+            "tiebreaker" => self.parse_tiebreaker(value, rest),
             "rtprio" | "debug" => match (name.text, value.text.parse::<u8>()) {
                 ("rtprio", Ok(number)) if (1..=99).contains(&number) => self.file.cluster.rtprio = number,
                 ("debug", Ok(number)) => self.file.cluster.logging.debug = number,
@@ -429,17 +430,17 @@ impl Reader<'_> {
                 Some(size) => self.file.cluster.record = size,
                 None => self.report_bad_value(value, "record must be `off` or a size from 1M to 1G, such as 8M"),
             },
-            "watchdog" => self.watchdog(value, &rest[1..]),
-            "self_fence" => self.self_fence(value, &rest[1..]),
-            "wire_version" => self.wire_version(value),
+            "watchdog" => self.parse_watchdog(value, &rest[1..]),
+            "self_fence" => self.parse_self_fence(value, &rest[1..]),
+            "wire_version" => self.parse_wire_version(value),
             "cluster" => self.file.cluster.name = value.text.to_owned(),
             "logfile" => self.file.cluster.logging.logfile = Some(value.text.to_owned()),
             "debugfile" => self.file.cluster.logging.debugfile = Some(value.text.to_owned()),
-            "logfacility" => self.facility(value),
-            "env" => self.env(rest),
-            "alert" => self.alert(name, rest),
-            "stonith" => self.stonith(name, rest),
-            _ => self.legacy_directive(name, value, rest),
+            "logfacility" => self.parse_log_facility(value),
+            "env" => self.parse_env(rest),
+            "alert" => self.parse_alert(name, rest),
+            "stonith" => self.parse_stonith(name, rest),
+            _ => self.report_legacy_directive(name, value, rest),
         }
     }
 }

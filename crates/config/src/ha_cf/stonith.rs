@@ -1,7 +1,7 @@
 //! `stonith_host HOST TYPE NAME=VALUE...`, `stonith TYPE FILE` and `stonith disk DEVICE`: fence devices.
 
-use super::Reader;
-use super::fence_type::{controls_one_machine, fence_program};
+use super::HaCfReader;
+use super::fence_type::{controls_single_host, fence_program};
 use crate::address::explain_bad_ipv4;
 use crate::characters::{find_invisible, report_unreadable};
 use crate::duration;
@@ -15,7 +15,7 @@ use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::ops::Range;
-use hearth_crm::{Context, Lookup, Support};
+use hearth_crm::{OptionContext, OptionLookup, OptionSupport};
 use hearth_types::NodeName;
 
 /// A fence device as parsed, before it is checked against the node list.
@@ -24,11 +24,11 @@ pub(crate) struct ParsedDevice {
     /// The file that defines the device.
     pub(crate) file: FileKind,
     /// The span of the HOST field, if the line has one.
-    pub(crate) host: Option<Range<usize>>,
+    pub(crate) host_span: Option<Range<usize>>,
     /// The span of the device type.
-    pub(crate) kind: Range<usize>,
+    pub(crate) type_span: Range<usize>,
     /// The span of the parameter that lists the device's targets.
-    pub(crate) targets: Range<usize>,
+    pub(crate) targets_span: Range<usize>,
     /// True if the device is also used for nodes that no host list names, provided that it confirms that it controls
     /// them.
     pub(crate) queries_targets: bool,
@@ -36,7 +36,7 @@ pub(crate) struct ParsedDevice {
 
 impl ParsedDevice {
     /// Adds `nodes` as targets if the device is queried for the nodes that it controls.
-    pub(crate) fn add_unlisted(&mut self, nodes: &[NodeName]) {
+    pub(crate) fn add_unlisted_targets(&mut self, nodes: &[NodeName]) {
         for node in nodes.iter().filter(|_| self.queries_targets) {
             if !self.device.targets.contains_key(node) {
                 self.device.targets.insert(node.clone(), String::new());
@@ -54,12 +54,12 @@ const TARGET_PARAMETERS: [(&str, bool); 4] =
 const MAX_ATTEMPTS: u32 = 100;
 
 /// The name, value and span of a `name=value` parameter.
-pub(crate) type Param = (String, String, Range<usize>);
+pub(crate) type FenceParam = (String, String, Range<usize>);
 
-impl Reader<'_> {
+impl HaCfReader<'_> {
     /// Parses `stonith_host`. HOST is the node that can use the device, or `*` for all nodes. No diagnostic quotes a
     /// word that may be a password.
-    pub(super) fn stonith_host(&mut self, name: &Word<'_>, words: &[Word<'_>], line: &str, start: usize) {
+    pub(super) fn parse_stonith_host(&mut self, name: &Word<'_>, words: &[Word<'_>], line: &str, start: usize) {
         if report_unreadable(words, self.report) {
             return;
         }
@@ -72,7 +72,7 @@ impl Reader<'_> {
         };
 
         let Some(program) = fence_program(self.environment, kind, self.report) else { return };
-        let mut list: Vec<Param> = Vec::new();
+        let mut list: Vec<FenceParam> = Vec::new();
         for word in params {
             let Some((key, value)) = word.text.split_once('=').filter(|(key, _)| !key.is_empty()) else {
                 let help = "write NAME=VALUE without spaces around `=`, and quote a value that contains spaces; `man \
@@ -81,7 +81,7 @@ impl Reader<'_> {
                     .report
                     .push(error("bad-stonith", word.span.clone(), "expected a parameter here").help(help));
             };
-            let Some(value) = quotes::unquoted(value) else {
+            let Some(value) = quotes::parse_quoted_value(value) else {
                 return self.report.push(open_quotes_error(key, word.span.clone()));
             };
             list.push((key.to_owned(), value, word.span.clone()));
@@ -98,13 +98,13 @@ impl Reader<'_> {
     }
 
     /// Parses `stonith`. Every node can use the device, and its parameters are in a file, one per line.
-    pub(super) fn stonith(&mut self, name: &Word<'_>, words: &[Word<'_>]) {
+    pub(super) fn parse_stonith(&mut self, name: &Word<'_>, words: &[Word<'_>]) {
         let [kind, file] = words else {
             let diagnostic = error("bad-stonith", span_of_words(words, name), "`stonith` needs a type and a file");
             return self.report.push(diagnostic.help("write: stonith fence_ipmilan /etc/ha.d/stonith.cfg"));
         };
         if kind.text.eq_ignore_ascii_case("disk") {
-            return self.shared_disk(kind, file);
+            return self.parse_stonith_disk(kind, file);
         }
 
         let Some(program) = fence_program(self.environment, kind, self.report) else { return };
@@ -118,7 +118,7 @@ impl Reader<'_> {
             }
         };
 
-        let mut list: Vec<Param> = Vec::new();
+        let mut list: Vec<FenceParam> = Vec::new();
         for (number, line) in text.lines().map(str::trim).enumerate() {
             if line.is_empty() || line.starts_with('#') {
                 continue;
@@ -138,8 +138,10 @@ impl Reader<'_> {
                 let reason = "contains an invisible character, or is not valid UTF-8";
                 return self.report.push(line_error(reason, "delete the line and retype it"));
             }
-            let Some(value) = quotes::unquoted(value) else {
-                return self.report.push(line_error(OPEN_QUOTES, "write plain quotes around the whole value, or none"));
+            let Some(value) = quotes::parse_quoted_value(value) else {
+                return self
+                    .report
+                    .push(line_error(OPEN_QUOTES_MESSAGE, "write plain quotes around the whole value, or none"));
             };
 
             if line.contains(" #") && !line.ends_with(['"', '\'']) {
@@ -158,11 +160,11 @@ impl Reader<'_> {
 
     /// Parses `stonith disk`, which fences by writing a poison pill to a shared disk. Its targets are the nodes of the
     /// cluster.
-    fn shared_disk(&mut self, kind: &Word<'_>, path: &Word<'_>) {
+    fn parse_stonith_disk(&mut self, kind: &Word<'_>, path: &Word<'_>) {
         if !path.text.starts_with('/') {
             return self.report_bad_value(path, "write the path of the shared disk: stonith disk /dev/disk/by-id/...");
         }
-        if self.file.stonith.iter().any(|parsed| parsed.device.kind == FenceKind::Disk) {
+        if self.file.fence_devices.iter().any(|parsed| parsed.device.kind == FenceKind::Disk) {
             let diagnostic = error("second-disk", path.span.clone(), "only one shared disk is supported");
             return self
                 .report
@@ -181,14 +183,14 @@ impl Reader<'_> {
             params: Vec::new(),
         };
 
-        let (kind, targets) = (kind.span.clone(), path.span.clone());
-        self.file.disk_span = Some(targets.clone());
-        self.file.stonith.push(ParsedDevice {
+        let (type_span, targets_span) = (kind.span.clone(), path.span.clone());
+        self.file.disk_span = Some(targets_span.clone());
+        self.file.fence_devices.push(ParsedDevice {
             device,
             file: FileKind::HaCf,
-            host: None,
-            kind,
-            targets,
+            host_span: None,
+            type_span,
+            targets_span,
             queries_targets: false,
         });
     }
@@ -198,34 +200,35 @@ impl Reader<'_> {
         kind: &Word<'_>,
         program: (String, FenceKind),
         (user, host): (Option<NodeName>, Option<Range<usize>>),
-        list: Vec<Param>,
+        list: Vec<FenceParam>,
     ) {
         let same_type_count =
-            self.file.stonith.iter().filter(|parsed| device_type(&parsed.device) == kind.text).count();
+            self.file.fence_devices.iter().filter(|parsed| device_type(&parsed.device) == kind.text).count();
         let name =
             if same_type_count > 0 { format!("{}#{}", kind.text, same_type_count + 1) } else { kind.text.to_owned() };
         if let Some(mut parsed) = fence_device(kind, name, program, list, self.report) {
-            (parsed.device.user, parsed.host) = (user, host);
-            self.file.stonith.push(parsed);
+            (parsed.device.user, parsed.host_span) = (user, host);
+            self.file.fence_devices.push(parsed);
         }
     }
 }
 
-const OPEN_QUOTES: &str = "has quotes that do not enclose the whole value";
+const OPEN_QUOTES_MESSAGE: &str = "has quotes that do not enclose the whole value";
 
 /// Returns the error for a parameter whose value begins with a quote but does not end with one.
 pub(crate) fn open_quotes_error(key: &str, span: Range<usize>) -> Diagnostic {
     let subject = if is_identifier(key) { format!("`{key}`") } else { "this word".to_owned() };
-    let diagnostic = error("open-quotes", span, format!("{subject} {OPEN_QUOTES}"));
+    let diagnostic = error("open-quotes", span, format!("{subject} {OPEN_QUOTES_MESSAGE}"));
     diagnostic.help("write plain quotes around the whole value, or none")
 }
 
-/// Returns a device of ha.cf that every node can use, or `None` after reporting an error.
+/// Builds a fence device from its type and parameters, or returns `None` after reporting an error. The result is marked
+/// as defined in ha.cf and usable by every node; callers override that where needed.
 pub(crate) fn fence_device(
     kind: &Word<'_>,
     name: String,
     (program, convention): (String, FenceKind),
-    list: Vec<Param>,
+    list: Vec<FenceParam>,
     report: &mut Report,
 ) -> Option<ParsedDevice> {
     let mut device = FenceDevice {
@@ -240,7 +243,7 @@ pub(crate) fn fence_device(
         params: Vec::new(),
     };
 
-    let mut targets = kind.span.clone();
+    let mut targets_span = kind.span.clone();
     let (mut seen, mut host_check) = (BTreeSet::new(), None);
     for (key, value, span) in list {
         let key = normalize_key(&key, convention);
@@ -270,7 +273,7 @@ pub(crate) fn fence_device(
                 }
                 let target_parameter = TARGET_PARAMETERS.iter().find(|(name, _)| *name == key);
                 if target_parameter.is_some() {
-                    targets = span.clone();
+                    targets_span = span.clone();
                     device.targets.extend(parse_targets(&key, &value));
                 } else if let Some(name) = key.strip_prefix("pcmk_") {
                     apply_pcmk_option(&mut device.settings, name, &value, span, report)?;
@@ -289,7 +292,14 @@ pub(crate) fn fence_device(
     }
 
     let queries_targets = should_query_targets(kind, &device, host_check.as_deref(), report)?;
-    Some(ParsedDevice { device, file: FileKind::HaCf, host: None, kind: kind.span.clone(), targets, queries_targets })
+    Some(ParsedDevice {
+        device,
+        file: FileKind::HaCf,
+        host_span: None,
+        type_span: kind.span.clone(),
+        targets_span,
+        queries_targets,
+    })
 }
 
 /// Returns true if the device must be queried for the nodes that it controls, or `None` after reporting that its
@@ -303,7 +313,7 @@ fn should_query_targets(
     let is_wanted = host_check.map_or(device.targets.is_empty(), |check| check != "static-list");
     let has_port = device.params.iter().any(|(name, _)| matches!(name.as_str(), "port" | "plug" | "nodename"));
     let is_fixed =
-        has_port || controls_one_machine(kind.text) || device.settings.host_argument.as_deref() == Some("none");
+        has_port || controls_single_host(kind.text) || device.settings.host_argument.as_deref() == Some("none");
 
     let (span, name) = (kind.span.clone(), kind.text);
     if is_wanted && !is_fixed {
@@ -377,24 +387,24 @@ fn apply_pcmk_option(
     report: &mut Report,
 ) -> Option<()> {
     let option = format!("pcmk_{name}");
-    let refusal = match Context::Fence.lookup(&option, value) {
-        Lookup::Found(row) => match row.support {
-            Support::Obeyed { .. } => None,
-            Support::Harmless { note: text } | Support::Ignored { note: text } => {
+    let refusal = match OptionContext::Fence.lookup(&option, value) {
+        OptionLookup::Found(row) => match row.support {
+            OptionSupport::Obeyed { .. } => None,
+            OptionSupport::Harmless { note: text } | OptionSupport::Ignored { note: text } => {
                 report.push(note("no-effect", span, format!("`{option}` has no effect: {text}")));
                 return Some(());
             }
-            Support::Refused { remedy } => {
+            OptionSupport::Refused { remedy } => {
                 Some(error("bad-stonith", span.clone(), format!("`{option}={value}` is not supported")).help(remedy))
             }
         },
-        Lookup::InvalidValue { expected, .. } => {
+        OptionLookup::InvalidValue { expected, .. } => {
             let title = format!("`{option}={value}` is invalid: expected {expected}");
             Some(error("bad-stonith", span.clone(), title).help("correct the value, or remove the parameter"))
         }
-        Lookup::UnknownName => {
+        OptionLookup::UnknownName => {
             let diagnostic = error("unsupported-stonith", span.clone(), format!("unknown parameter `{option}`"));
-            let suggestion = closest_match(&option, Context::Fence.rows().flat_map(|row| row.names).copied());
+            let suggestion = closest_match(&option, OptionContext::Fence.rows().flat_map(|row| row.names).copied());
             let help = suggestion.map(|suggestion| format!("did you mean `{suggestion}`?"));
             Some(diagnostic.help(help.unwrap_or_else(|| "hearth-crm-options(7) lists the pcmk_ parameters".into())))
         }

@@ -1,7 +1,7 @@
 //! Parses the values of the directives that take more than a list of names.
 
-use super::Reader;
-use crate::directives::FACILITIES;
+use super::HaCfReader;
+use crate::directives::SYSLOG_FACILITIES;
 use crate::lex::{Word, parse_boolean, span_of_words};
 use crate::report::{error, note, warning};
 use crate::{HeartbeatPath, SelfFence, WatchdogDevice, duration, quotes};
@@ -17,7 +17,7 @@ const SUSPICIOUS_BARE_SECONDS: Duration = Duration::from_secs(600);
 
 /// The default watchdog timeout. Most nodes can stop their resources within it, and an outage should not last much
 /// longer.
-const WATCHDOG_DEFAULT: Duration = Duration::from_secs(10);
+const DEFAULT_WATCHDOG_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The timeouts that all drivers accept. The minimum leaves one second for a restarted daemon, and several drivers
 /// store the value in one byte.
@@ -46,10 +46,10 @@ pub(super) fn parse_size(text: &str) -> Option<Option<u64>> {
     (1 << 20..=1 << 30).contains(&size).then_some(Some(size))
 }
 
-impl Reader<'_> {
+impl HaCfReader<'_> {
     /// Parses `tiebreaker`. Only one kind is allowed, because a second could grant a permit that the first refuses
     /// (R-PAIR-1).
-    pub(super) fn tiebreaker(&mut self, kind: &Word<'_>, rest: &[Word<'_>]) {
+    pub(super) fn parse_tiebreaker(&mut self, kind: &Word<'_>, rest: &[Word<'_>]) {
         let kind = &kind.with_canonical_case(&["ping", "disk"]);
         let expected = if kind.text == "disk" { 2 } else { 1 };
         if let Some(extra) = rest.get(expected) {
@@ -76,14 +76,17 @@ impl Reader<'_> {
 
     /// Parses `watchdog DEVICE [TIMEOUT]` (R-LEASE-7). Heartbeat accepted only the device, and used the deadtime as the
     /// timeout.
-    pub(super) fn watchdog(&mut self, device: &Word<'_>, rest: &[Word<'_>]) {
+    pub(super) fn parse_watchdog(&mut self, device: &Word<'_>, rest: &[Word<'_>]) {
         if !device.text.starts_with('/') {
             return self.report_bad_value(device, "write the path of the device: watchdog /dev/watchdog");
         }
 
         let text = rest.iter().map(|word| word.text).collect::<Vec<_>>().join(" ");
-        let timeout =
-            if text.is_empty() { Some(WATCHDOG_DEFAULT) } else { duration::parse(&text).map(|(duration, _)| duration) };
+        let timeout = if text.is_empty() {
+            Some(DEFAULT_WATCHDOG_TIMEOUT)
+        } else {
+            duration::parse(&text).map(|(duration, _)| duration)
+        };
         let seconds = timeout.map(|duration| duration.as_millis().div_ceil(1000) as u64);
         let Some(seconds) = seconds.filter(|seconds| WATCHDOG_SECONDS.contains(seconds)) else {
             let at = span_of_words(rest, device);
@@ -98,8 +101,9 @@ impl Reader<'_> {
         self.file.watchdog_span = Some(device.span.clone());
     }
 
-    /// Parses `self_fence reboot [TIME]`, which implements R-LEASE-6 without a watchdog.
-    pub(super) fn self_fence(&mut self, action: &Word<'_>, rest: &[Word<'_>]) {
+    /// Parses `self_fence reboot [TIME]`. It makes a node without a watchdog reset itself if it cannot stop its
+    /// resources after losing its lease (R-LEASE-6).
+    pub(super) fn parse_self_fence(&mut self, action: &Word<'_>, rest: &[Word<'_>]) {
         if !action.text.eq_ignore_ascii_case("reboot") {
             return self.report_bad_value(
                 action,
@@ -127,9 +131,9 @@ impl Reader<'_> {
         self.file.self_fence_span = Some(action.span.clone());
     }
 
-    /// Parses `wire_version`. Holding a node back gets a note, because no newer version is used until the line is
-    /// removed (R-WIRE-6).
-    pub(super) fn wire_version(&mut self, value: &Word<'_>) {
+    /// Parses `wire_version`. A value below the newest protocol version gets a note, because the cluster cannot use a
+    /// newer version until the line is removed (R-WIRE-6).
+    pub(super) fn parse_wire_version(&mut self, value: &Word<'_>) {
         let (released, newest) = (RELEASED_WIRE_VERSION, NEWEST_WIRE_VERSION);
         match value.text.parse::<u8>() {
             Ok(written) if (OLDEST_WIRE_VERSION..=newest).contains(&written) => {
@@ -150,9 +154,9 @@ impl Reader<'_> {
         }
     }
 
-    pub(super) fn facility(&mut self, value: &Word<'_>) {
-        let value = &value.with_canonical_case(FACILITIES);
-        if FACILITIES.contains(&value.text) {
+    pub(super) fn parse_log_facility(&mut self, value: &Word<'_>) {
+        let value = &value.with_canonical_case(SYSLOG_FACILITIES);
+        if SYSLOG_FACILITIES.contains(&value.text) {
             self.file.cluster.logging.facility = (value.text != "none").then(|| value.text.to_owned());
             if value.text != "none" {
                 let title = format!("`logfacility {}` is only passed to scripts, as HA_LOGFACILITY", value.text);
@@ -166,12 +170,12 @@ impl Reader<'_> {
 
         let diagnostic = error("bad-facility", value.span.clone(), format!("syslog has no facility `{}`", value.text));
         let diagnostic = diagnostic.help("facilities: daemon, user, local0 to local7, none");
-        self.report.push(diagnostic.nearest(value.text, FACILITIES.iter().copied()));
+        self.report.push(diagnostic.suggest_closest(value.text, SYSLOG_FACILITIES.iter().copied()));
     }
 
     /// Parses `env`. As in Heartbeat, each word is one variable, and its value may contain anything except spaces and
     /// `#`.
-    pub(super) fn env(&mut self, words: &[Word<'_>]) {
+    pub(super) fn parse_env(&mut self, words: &[Word<'_>]) {
         for word in words {
             match word.text.split_once('=') {
                 Some((key, text)) if !key.is_empty() => {
@@ -192,7 +196,7 @@ impl Reader<'_> {
     }
 
     /// Parses `udpport` or `baud`, which apply to the heartbeat paths below them.
-    pub(super) fn port_or_baud(&mut self, name: &Word<'_>, value: &Word<'_>) {
+    pub(super) fn parse_port_or_baud(&mut self, name: &Word<'_>, value: &Word<'_>) {
         let (number, paths) = (value.text.parse::<u32>().unwrap_or(0), &self.file.cluster.heartbeat_paths);
         let has_path_above = if name.text == "baud" {
             if !crate::budget::BAUD_RATES.contains(&number) {
@@ -242,15 +246,15 @@ impl Reader<'_> {
     }
 
     /// Parses `reset_clients yes|no [ADDRESS...]`.
-    pub(super) fn reset_clients(&mut self, value: &Word<'_>, addresses: &[Word<'_>]) {
+    pub(super) fn parse_reset_clients(&mut self, value: &Word<'_>, addresses: &[Word<'_>]) {
         let Some(is_on) = parse_boolean(value.text) else { return self.report_bad_value(value, "write yes or no") };
         let named = addresses.iter().map(|word| Some((word.text.to_owned(), word.span.clone())));
         let subjects = named.chain(addresses.is_empty().then_some(None));
-        self.file.reset_clients.extend(subjects.map(|subject| crate::addressing::ResetLine { is_on, subject }));
+        self.file.reset_clients.extend(subjects.map(|subject| crate::addressing::ResetClientsLine { is_on, subject }));
     }
 
     /// Parses `auto_failback on TIME`.
-    pub(super) fn failback_delay(&mut self, value: &Word<'_>, words: &[Word<'_>]) {
+    pub(super) fn parse_failback_delay(&mut self, value: &Word<'_>, words: &[Word<'_>]) {
         let text = words.iter().map(|word| word.text).collect::<Vec<_>>().join(" ");
         let Some((delay, _)) = duration::parse(&text).filter(|_| parse_boolean(value.text) == Some(true)) else {
             let diagnostic = error(
@@ -328,6 +332,6 @@ impl Reader<'_> {
             ("worst_pause", _) => "worst_pause",
             _ => "deadping",
         };
-        self.file.times.insert(key, (value, at));
+        self.file.durations.insert(key, (value, at));
     }
 }

@@ -1,6 +1,6 @@
 //! Parses addresses in haresources syntax: `IP/PREFIX/INTERFACE/BROADCAST`.
 
-use super::{Draft, Reader, subspan};
+use super::{ResourceDraft, ResourceReader, subspan};
 use crate::address::{explain_bad_ipv4, is_on_link, missing_interface_diagnostic};
 use crate::lex::Word;
 use crate::report::{error, warning};
@@ -12,12 +12,12 @@ use core::net::{IpAddr, Ipv4Addr};
 use hearth_types::{AddressSpec, AgentClass, GroupSpec, ResourceKind};
 
 /// The longest `INTERFACE:LABEL` that the kernel accepts.
-const LABEL_BYTES: usize = 15;
+const MAX_LABEL_BYTES: usize = 15;
 
-impl Reader<'_> {
+impl ResourceReader<'_> {
     /// Builds an address from its short form, `text`.
-    pub(super) fn address(&mut self, word: &Word<'_>, agent: &str, text: &str) -> Option<Draft> {
-        let spec = match address_spec(text) {
+    pub(super) fn build_address(&mut self, word: &Word<'_>, agent: &str, text: &str) -> Option<ResourceDraft> {
+        let spec = match parse_address_spec(text) {
             Ok(spec) => spec,
             Err(reason) => {
                 let diagnostic = error("bad-address", word.span.clone(), reason.to_string());
@@ -30,7 +30,8 @@ impl Reader<'_> {
         self.address_draft(word, agent, [text.to_owned()].into(), spec, &remedy)
     }
 
-    /// Checks an address in either form. `remedy` explains how to name its interface in that form.
+    /// Validates a virtual IP from either the short syntax or an OCF agent's parameters. `remedy` explains how to name
+    /// the interface in that syntax.
     pub(super) fn address_draft(
         &mut self,
         word: &Word<'_>,
@@ -38,7 +39,7 @@ impl Reader<'_> {
         args: Vec<String>,
         spec: AddressSpec,
         remedy: &str,
-    ) -> Option<Draft> {
+    ) -> Option<ResourceDraft> {
         self.check_address_parts(word, &spec, remedy)?;
         if spec.prefix.is_some_and(|length| is_network_or_broadcast(spec.ip, length)) {
             let title = format!("{} is the network address or the broadcast address of its subnet", spec.ip);
@@ -46,7 +47,7 @@ impl Reader<'_> {
             self.report.push(diagnostic.help("write a free address of that network"));
         }
 
-        let owns = [self.address_key(&spec)].into();
+        let exclusive_objects = [self.address_key(&spec)].into();
         match spec.interface.as_deref() {
             _ if !self.runs_resources => {}
             Some(name) if !self.has_interface(name) => {
@@ -62,17 +63,17 @@ impl Reader<'_> {
             _ => {}
         }
 
-        Some(Draft {
+        Some(ResourceDraft {
             class: AgentClass::Native,
             agent: agent.to_owned(),
             args,
             kind: ResourceKind::Address(spec),
-            owns,
+            exclusive_objects,
         })
     }
 
     /// Registers the addresses and virtual MACs of haresources before resources.crm is read.
-    pub(crate) fn continue_after(&mut self, groups: &[GroupSpec]) {
+    pub(crate) fn register_existing_groups(&mut self, groups: &[GroupSpec]) {
         for resource in groups.iter().flat_map(|group| &group.resources) {
             self.virtual_macs.extend(resource.virtual_mac());
             if let Some(address) = resource.address() {
@@ -124,10 +125,10 @@ impl Reader<'_> {
                 );
             }
             (IpAddr::V4(_), Some(label))
-                if spec.interface.as_ref().map_or(1, String::len) + 1 + label.len() > LABEL_BYTES =>
+                if spec.interface.as_ref().map_or(1, String::len) + 1 + label.len() > MAX_LABEL_BYTES =>
             {
                 let title = format!(
-                    "the label (iflabel) `{label}` is too long: INTERFACE:LABEL may have {LABEL_BYTES} characters"
+                    "the label (iflabel) `{label}` is too long: INTERFACE:LABEL may have {MAX_LABEL_BYTES} characters"
                 );
                 self.report.push(error("bad-address", word.span.clone(), title).help("shorten the label"));
                 return None;
@@ -163,7 +164,7 @@ pub(super) enum AddressError {
     BroadcastNeedsPrefix,
 }
 
-pub(super) fn address_spec(text: &str) -> Result<AddressSpec, AddressError> {
+pub(super) fn parse_address_spec(text: &str) -> Result<AddressSpec, AddressError> {
     let parts: Vec<&str> = text.split('/').collect();
     if text.is_empty() {
         return Err(AddressError::Missing);

@@ -1,35 +1,37 @@
 //! `assigned::`, `probe::` and lines that start with `everybody`: the ways to reach an address other than ARP.
 
-use super::Reader;
+use super::ResourceReader;
 use super::observers::keyword;
 use crate::lex::Word;
 use crate::report::{error, warning};
-use crate::{Anycast, Provider};
+use crate::{AnycastConfig, ProviderConfig};
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::time::Duration;
 use hearth_types::{AddressSpec, GroupId, NodeName, ResourceId, ResourceSpec, ScriptName};
 
-const ASSIGNED: &str = "assigned";
-const PROBE: &str = "probe";
-const EVERYBODY: &str = "everybody";
+const ASSIGNED_KEYWORD: &str = "assigned";
+const PROBE_KEYWORD: &str = "probe";
+const ANYCAST_KEYWORD: &str = "everybody";
 /// The most providers, probe ports and anycast addresses together. Each may have an attribute on every node.
-const ATTRIBUTES_MAX: usize = 64;
+const MAX_ADDRESS_ATTRIBUTES: usize = 64;
 /// Providers limit the rate of requests, so the owner queries them less often than it monitors resources.
 const PROVIDER_INTERVAL: Duration = Duration::from_secs(60);
-/// The default interval grows for each such number of addresses that share a program. The owners then make at most 300 queries
-/// an hour, which cost a quarter of the 3,600 requests that Hetzner Cloud allows a project.
+/// The number of virtual IPs that can share one provider program at the default query interval. Each further batch of
+/// this size lengthens the interval. The owners then make at most 300 queries an hour, which cost a quarter of the
+/// 3,600 requests that Hetzner Cloud allows a project.
 const ADDRESSES_PER_INTERVAL: u32 = 5;
 
-impl Reader<'_> {
+impl ResourceReader<'_> {
     /// Returns true for `assigned::` and `probe::`. A site's own script with such a name is still a resource.
     pub(super) fn is_addressing(&self, word: &Word<'_>) -> bool {
         let name = word.text.split("::").next().unwrap_or_default();
-        [ASSIGNED, PROBE].contains(&name) && self.environment.script(name).is_none()
+        [ASSIGNED_KEYWORD, PROBE_KEYWORD].contains(&name) && self.environment.script(name).is_none()
     }
 
-    /// Adds these words of a group. `addresses` holds its virtual IPs, each with its offset in the file.
+    /// Adds the `assigned::` and `probe::` tokens of a group. `addresses` holds the group's virtual IPs, each with its
+    /// offset in the file.
     pub(crate) fn add_addressing(
         &mut self,
         group: &GroupId,
@@ -37,7 +39,7 @@ impl Reader<'_> {
         addresses: &[(usize, ResourceId, AddressSpec)],
     ) {
         for word in words {
-            if word.text.starts_with(PROBE) {
+            if word.text.starts_with(PROBE_KEYWORD) {
                 self.add_probe(group, word);
             } else {
                 self.add_provider(word, addresses.iter().rfind(|(offset, ..)| *offset < word.span.start).cloned());
@@ -81,7 +83,7 @@ impl Reader<'_> {
             return refuse(&format!("{} has two providers", address.ip), "write each one after its own address");
         }
 
-        let program = if is_agent || name.starts_with('/') { name } else { format!("{ASSIGNED}-{name}") };
+        let program = if is_agent || name.starts_with('/') { name } else { format!("{ASSIGNED_KEYWORD}-{name}") };
         if program.starts_with('/') {
             self.warn_about_missing_program(word, &program);
         } else if self.runs_resources && self.environment.script(&program).is_none() {
@@ -93,7 +95,7 @@ impl Reader<'_> {
 
         let (where_timeout, take_timeout) = (self.defaults.timeouts.monitor, self.defaults.timeouts.start);
         let (word, interval) = (word.text.to_string(), PROVIDER_INTERVAL);
-        let provider = Provider { word, address, program, args, interval, where_timeout, take_timeout };
+        let provider = ProviderConfig { word, address, program, args, interval, where_timeout, take_timeout };
 
         let addressing = &mut self.observers.addressing;
         addressing.providers.insert(id, provider.clone());
@@ -107,13 +109,13 @@ impl Reader<'_> {
 
     /// Returns true if a line starts with `everybody`, unless a node has that name.
     pub(super) fn is_anycast(&self, first: &Word<'_>) -> bool {
-        first.text == EVERYBODY && !self.nodes.all.contains(&NodeName::new(EVERYBODY))
+        first.text == ANYCAST_KEYWORD && !self.nodes.all.contains(&NodeName::new(ANYCAST_KEYWORD))
     }
 
     /// Reads an `everybody` line. Its checks are kept under the id of its first address until ha.cf has tuned them.
     pub(super) fn add_anycast(&mut self, first: &Word<'_>, rest: &[Word<'_>]) {
         let (checks, words): (Vec<Word<'_>>, Vec<Word<'_>>) =
-            rest.iter().cloned().partition(|word| self.is_observer(word) && keyword(word) == "needs");
+            rest.iter().cloned().partition(|word| self.is_check_or_hook(word) && keyword(word) == "needs");
         let example = "write: everybody 192.0.2.54/32/lo needs::process:named; systemd should start the service";
 
         let mut addresses = Vec::new();
@@ -143,16 +145,17 @@ impl Reader<'_> {
         }
 
         let Some(id) = addresses.first().map(|address| anycast_id(address.ip)) else { return };
-        self.add_observers(&id, &checks);
-        self.observers.addressing.anycast.push(Anycast { addresses, checks: Vec::new() });
+        self.add_checks_and_hooks(&id, &checks);
+        self.observers.addressing.anycast.push(AnycastConfig { addresses, checks: Vec::new() });
         self.check_attribute_count(first);
     }
 
     fn check_attribute_count(&mut self, word: &Word<'_>) {
-        if self.observers.addressing.attribute_count() > ATTRIBUTES_MAX
+        if self.observers.addressing.attribute_count() > MAX_ADDRESS_ATTRIBUTES
             && !self.report.count_if_suppressed("too-many-addresses")
         {
-            let title = format!("there are more than {ATTRIBUTES_MAX} providers, probe ports and anycast addresses");
+            let title =
+                format!("there are more than {MAX_ADDRESS_ATTRIBUTES} providers, probe ports and anycast addresses");
             self.report.push(error("too-many-addresses", word.span.clone(), title).help("remove some of them"));
         }
     }
@@ -160,5 +163,5 @@ impl Reader<'_> {
 
 /// Returns the key for the checks of an `everybody` line. No group can have this id, because it contains a space.
 pub(crate) fn anycast_id(first: core::net::IpAddr) -> GroupId {
-    GroupId::from(format!("{EVERYBODY} {first}").as_str())
+    GroupId::from(format!("{ANYCAST_KEYWORD} {first}").as_str())
 }

@@ -1,32 +1,32 @@
 //! `name::ALIAS`: a name for the group of a line.
 
-use super::Reader;
+use super::ResourceReader;
 use crate::lex::Word;
 use crate::report::error;
 use alloc::borrow::ToOwned;
 use alloc::format;
 use hearth_types::{GroupId, GroupSpec, NodeName};
 
-const KEYWORD: &str = "name";
+const ALIAS_KEYWORD: &str = "name";
 const MAX_ALIAS_LEN: usize = 63;
 /// Words that commands accept in place of a group.
-const RESERVED: [&str; 3] = ["all", "local", "foreign"];
+const RESERVED_ALIASES: [&str; 3] = ["all", "local", "foreign"];
 
-impl Reader<'_> {
+impl ResourceReader<'_> {
     /// Returns true if a word names its group. A site's own script called `name` is still a resource.
     pub(super) fn is_alias(&self, word: &Word<'_>) -> bool {
-        word.text.split_once("::").is_some_and(|(agent, _)| agent == KEYWORD)
-            && self.environment.script(KEYWORD).is_none()
+        word.text.split_once("::").is_some_and(|(agent, _)| agent == ALIAS_KEYWORD)
+            && self.environment.script(ALIAS_KEYWORD).is_none()
     }
 
     /// Records the alias that these words give to a group, or reports why it is invalid.
     pub(super) fn add_alias(&mut self, group: &GroupId, words: &[Word<'_>]) {
         let Some((word, extra)) = words.split_first() else { return };
-        let name = &word.text[KEYWORD.len() + 2..];
+        let name = &word.text[ALIAS_KEYWORD.len() + 2..];
         let is_valid = name.starts_with(|c: char| c.is_ascii_alphabetic())
             && name.len() <= MAX_ALIAS_LEN
             && name.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.'));
-        let is_taken = RESERVED.iter().any(|word| word.eq_ignore_ascii_case(name))
+        let is_taken = RESERVED_ALIASES.iter().any(|word| word.eq_ignore_ascii_case(name))
             || self.nodes.all.contains(&NodeName::new(name))
             || self.aliases.iter().any(|(_, other, _)| other.eq_ignore_ascii_case(name));
 

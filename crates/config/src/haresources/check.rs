@@ -1,48 +1,48 @@
 //! Parses `check::TEST` at the end of a line, which monitors whether the group's service responds.
 
-use super::Reader;
+use super::ResourceReader;
 use crate::lex::Word;
 use crate::report::error;
 use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::ToString;
 use core::time::Duration;
-use hearth_types::resource::check::{CHECK, Check};
+use hearth_types::resource::check::{CHECK_KEYWORD, HealthCheck};
 use hearth_types::{AgentClass, OnStopFail, ResourceKind, ResourceSpec};
 
 /// The interval of a check if ha.cf has `monitor off`. A check that is not monitored would do nothing.
 const FALLBACK_INTERVAL: Duration = Duration::from_secs(10);
 
-impl Reader<'_> {
+impl ResourceReader<'_> {
     /// Returns true if `agent` is the built-in check. A site's own script with that name takes precedence.
     pub(super) fn is_check(&self, agent: &str) -> bool {
-        agent == CHECK && self.environment.script(CHECK).is_none()
+        agent == CHECK_KEYWORD && self.environment.script(CHECK_KEYWORD).is_none()
     }
 
-    pub(crate) fn check(&mut self, word: &Word<'_>) -> Option<ResourceSpec> {
-        let args = Check::arguments(word.text);
-        match Check::parse(&args) {
+    pub(crate) fn build_check(&mut self, word: &Word<'_>) -> Option<ResourceSpec> {
+        let args = HealthCheck::parse_arguments(word.text);
+        match HealthCheck::parse(&args) {
             Err((reason, help)) => {
                 self.report
                     .push(error("bad-check", word.span.clone(), format!("`{}`: {reason}", word.text)).help(help));
                 return None;
             }
-            Ok(Check::Command { program, .. }) => self.warn_about_missing_program(word, program),
+            Ok(HealthCheck::Command { program, .. }) => self.warn_about_missing_program(word, program),
             Ok(_) => {}
         }
 
         Some(ResourceSpec {
             id: self.unique_id(word.text),
             class: AgentClass::Heartbeat,
-            agent: CHECK.to_string(),
+            agent: CHECK_KEYWORD.to_string(),
             args,
             kind: ResourceKind::Script,
             // Any number of groups may run the same check.
-            owns: BTreeSet::new(),
+            exclusive_objects: BTreeSet::new(),
             timeouts: self.defaults.timeouts,
             monitor: Some(self.defaults.monitor.unwrap_or(FALLBACK_INTERVAL)),
             on_stop_fail: OnStopFail::Ignore,
-            wire_check: self.defaults.wire_check,
+            probe_before_add: self.defaults.wire_check,
         })
     }
 

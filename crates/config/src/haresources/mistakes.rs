@@ -8,7 +8,7 @@ use alloc::string::{String, ToString};
 use core::net::Ipv6Addr;
 
 /// The comment markers of other file formats.
-const FOREIGN_COMMENT_MARKERS: [&str; 5] = ["//", "--", "/*", "!", "REM"];
+const OTHER_COMMENT_MARKERS: [&str; 5] = ["//", "--", "/*", "!", "REM"];
 /// The actions that the cluster passes to a script.
 const SCRIPT_ACTIONS: [&str; 5] = ["start", "stop", "status", "restart", "reload"];
 /// The mount options that operators mistakenly write in place of the type.
@@ -39,7 +39,7 @@ const DISK_FILE_SYSTEMS: [&str; 6] = ["ext2", "ext3", "ext4", "xfs", "btrfs", "j
 
 /// Returns true if `word` looks like the start of a comment in another file format.
 pub(super) fn is_comment(word: &str) -> bool {
-    word.starts_with(';') || FOREIGN_COMMENT_MARKERS.contains(&word)
+    word.starts_with(';') || OTHER_COMMENT_MARKERS.contains(&word)
 }
 
 /// Returns an error if a word that names no local script cannot name one on any node. Returns `None` if another node

@@ -1,6 +1,6 @@
 //! `Filesystem::DEVICE::DIRECTORY::TYPE::OPTIONS`.
 
-use super::{Draft, Reader, mistakes, subspan};
+use super::{ResourceDraft, ResourceReader, mistakes, subspan};
 use crate::lex::Word;
 use crate::report::{closest_match, error, similar_name, warning};
 use alloc::borrow::ToOwned;
@@ -62,14 +62,14 @@ const FILE_SYSTEMS: &[&str] = &[
     "gpfs",
 ];
 
-/// The values of a mount, from either form.
-pub(super) struct MountWords<'a> {
+/// The arguments of a mount, from either the short syntax or the OCF agent's parameters.
+pub(super) struct MountArguments<'a> {
     pub(super) device: &'a str,
     pub(super) directory: &'a str,
     pub(super) fstype: Word<'a>,
     pub(super) options: &'a str,
-    /// Help that shows how this form is written.
-    pub(super) form: &'static str,
+    /// The help text that shows the syntax in which this mount is written.
+    pub(super) usage_help: &'static str,
 }
 
 /// Returns the exclusive keys of a mount.
@@ -82,9 +82,9 @@ pub(super) fn mount_keys(device: &str, directory: &str) -> BTreeSet<String> {
     keys
 }
 
-impl Reader<'_> {
+impl ResourceReader<'_> {
     /// Builds a mount from its short form, `text`.
-    pub(super) fn filesystem(&mut self, word: &Word<'_>, text: &str) -> Option<Draft> {
+    pub(super) fn build_filesystem(&mut self, word: &Word<'_>, text: &str) -> Option<ResourceDraft> {
         let parts: Vec<&str> = text.split("::").collect();
         let [device, directory, ..] = parts[..] else {
             let diagnostic = error("bad-filesystem", word.span.clone(), "Filesystem needs a device and a directory");
@@ -95,8 +95,9 @@ impl Reader<'_> {
         let part = |index: usize| parts.get(index).copied().unwrap_or_default();
         let at = word.text.match_indices("::").nth(2).map(|(at, separator)| at + separator.len());
         let fstype = Word { text: part(2), span: subspan(word, at, part(2)) };
-        let form = "write: Filesystem::DEVICE::DIRECTORY::TYPE::OPTIONS, such as Filesystem::/dev/sdb1::/srv::ext4";
-        let words = MountWords { device, directory, fstype, options: part(3), form };
+        let usage_help =
+            "write: Filesystem::DEVICE::DIRECTORY::TYPE::OPTIONS, such as Filesystem::/dev/sdb1::/srv::ext4";
+        let words = MountArguments { device, directory, fstype, options: part(3), usage_help };
         let draft = self.mount_draft(word, parts.iter().map(|part| (*part).to_owned()).collect(), &words)?;
 
         if parts.iter().skip(4).any(|part| !part.is_empty()) {
@@ -108,19 +109,24 @@ impl Reader<'_> {
         Some(draft)
     }
 
-    /// Checks a mount in either form.
-    pub(super) fn mount_draft(&mut self, word: &Word<'_>, args: Vec<String>, words: &MountWords<'_>) -> Option<Draft> {
-        let MountWords { device, directory, fstype, options, form } = words;
+    /// Validates a mount from either the short syntax or the OCF agent's parameters, and builds its resource.
+    pub(super) fn mount_draft(
+        &mut self,
+        word: &Word<'_>,
+        args: Vec<String>,
+        words: &MountArguments<'_>,
+    ) -> Option<ResourceDraft> {
+        let MountArguments { device, directory, fstype, options, usage_help } = words;
         if let Some(title) = mistakes::explain_bad_mount(device, directory, fstype.text) {
-            self.report.push(error("bad-filesystem", word.span.clone(), title).help(form));
+            self.report.push(error("bad-filesystem", word.span.clone(), title).help(usage_help));
             return None;
         }
 
         self.check_fstype(fstype)?;
-        let owns = mount_keys(device, directory);
+        let exclusive_objects = mount_keys(device, directory);
         let [device, directory, fstype, options] = [*device, *directory, fstype.text, *options].map(str::to_owned);
         let kind = ResourceKind::Filesystem { device, directory, fstype, options };
-        Some(Draft { class: AgentClass::Native, agent: "Filesystem".to_owned(), args, kind, owns })
+        Some(ResourceDraft { class: AgentClass::Native, agent: "Filesystem".to_owned(), args, kind, exclusive_objects })
     }
 
     /// Checks the type, which mount receives as it is. Returns `None` after reporting an error.

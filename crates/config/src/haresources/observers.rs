@@ -1,6 +1,6 @@
 //! `needs::`, `prefers::` and `notify::`: the words of a line that are not resources, and act on every node.
 
-use super::Reader;
+use super::ResourceReader;
 use crate::Hook;
 use crate::lex::Word;
 use crate::report::{error, warning};
@@ -9,61 +9,63 @@ use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use hearth_model::graph::{NodeCheck, NodeChecks};
-use hearth_types::resource::check::{CHECK, Check, Schedule};
+use hearth_types::resource::check::{CHECK_KEYWORD, CheckSchedule, HealthCheck};
 use hearth_types::{AgentClass, GroupId, OnStopFail, ResourceKind, ResourceSpec};
 
-const NEEDS: &str = "needs";
-const PREFERS: &str = "prefers";
-const NOTIFY: &str = "notify";
+const NEEDS_KEYWORD: &str = "needs";
+const PREFERS_KEYWORD: &str = "prefers";
+const NOTIFY_KEYWORD: &str = "notify";
 /// The maximum length of a check in bytes. Its text is used as the name of a node attribute.
 const MAX_CHECK_LEN: usize = 512;
 /// The maximum number of distinct checks. Each has an attribute on every node, and the cluster state holds 4,096
 /// attributes.
-const CHECKS_MAX: usize = 40;
+const MAX_NODE_CHECKS: usize = 40;
 
-/// The checks and hooks of all lines.
+/// The node checks, hooks and address settings of all groups.
 #[derive(Default)]
-pub(crate) struct Observers {
+pub(crate) struct GroupExtensions {
     pub(crate) checks: NodeChecks,
     pub(crate) hooks: BTreeMap<GroupId, Vec<Hook>>,
     pub(crate) addressing: crate::Addressing,
-    names: BTreeSet<String>,
+    check_names: BTreeSet<String>,
 }
 
 pub(super) fn keyword<'a>(word: &Word<'a>) -> &'a str {
     word.text.split_once("::").map_or("", |(keyword, _)| keyword)
 }
 
-impl Reader<'_> {
+impl ResourceReader<'_> {
     /// Returns true for `needs::`, `prefers::` and `notify::`. A site's own script with such a name is still a
     /// resource.
-    pub(super) fn is_observer(&self, word: &Word<'_>) -> bool {
-        [NEEDS, PREFERS, NOTIFY].contains(&keyword(word)) && self.environment.script(keyword(word)).is_none()
+    pub(super) fn is_check_or_hook(&self, word: &Word<'_>) -> bool {
+        [NEEDS_KEYWORD, PREFERS_KEYWORD, NOTIFY_KEYWORD].contains(&keyword(word))
+            && self.environment.script(keyword(word)).is_none()
     }
 
-    /// Returns the member of a group that has only hooks. It does nothing, and gives the group an owner.
-    pub(super) fn placeholder(&mut self, words: &[Word<'_>]) -> Option<ResourceSpec> {
-        let word = words.iter().find(|word| keyword(word) == NOTIFY)?;
+    /// Returns a placeholder resource for a group that has only hooks. The resource does nothing, but it lets the group
+    /// have an owner.
+    pub(super) fn placeholder_resource(&mut self, words: &[Word<'_>]) -> Option<ResourceSpec> {
+        let word = words.iter().find(|word| keyword(word) == NOTIFY_KEYWORD)?;
         Some(ResourceSpec {
             id: self.unique_id(word.text),
             class: AgentClass::Heartbeat,
-            agent: CHECK.to_string(),
+            agent: CHECK_KEYWORD.to_string(),
             args: ["true".to_string()].into(),
             kind: ResourceKind::Script,
-            owns: BTreeSet::new(),
+            exclusive_objects: BTreeSet::new(),
             timeouts: self.defaults.timeouts,
             monitor: None,
             on_stop_fail: OnStopFail::Ignore,
-            wire_check: self.defaults.wire_check,
+            probe_before_add: self.defaults.wire_check,
         })
     }
 
-    pub(crate) fn add_observers(&mut self, group: &GroupId, words: &[Word<'_>]) {
+    pub(crate) fn add_checks_and_hooks(&mut self, group: &GroupId, words: &[Word<'_>]) {
         for word in words {
             self.warn_about_secret(word);
             match keyword(word) {
-                NOTIFY => self.add_hook(group, word),
-                kind => self.add_node_check(group, word, kind == NEEDS),
+                NOTIFY_KEYWORD => self.add_hook(group, word),
+                kind => self.add_node_check(group, word, kind == NEEDS_KEYWORD),
             }
         }
     }
@@ -80,15 +82,15 @@ impl Reader<'_> {
     }
 
     fn add_node_check(&mut self, group: &GroupId, word: &Word<'_>, is_required: bool) {
-        let (args, span) = (Check::arguments(word.text), word.span.clone());
+        let (args, span) = (HealthCheck::parse_arguments(word.text), word.span.clone());
         let is_repeated = self
             .observers
             .checks
             .get(group)
             .is_some_and(|checks| checks.iter().any(|check| check.attribute == word.text));
-        self.observers.names.insert(word.text.to_string());
+        self.observers.check_names.insert(word.text.to_string());
 
-        let diagnostic = match Check::parse(&args) {
+        let diagnostic = match HealthCheck::parse(&args) {
             Err((reason, help)) => {
                 let help = help.replace("check::", &format!("{}::", keyword(word)));
                 error("bad-check", span, format!("`{}`: {reason}", word.text)).help(help)
@@ -98,22 +100,23 @@ impl Reader<'_> {
                     .help("put the command into a script")
             }
             Ok(_) if is_repeated => error("bad-check", span, "this line has the same check twice").help("remove one"),
-            Ok(_) if self.observers.names.len() > CHECKS_MAX => {
+            Ok(_) if self.observers.check_names.len() > MAX_NODE_CHECKS => {
                 if self.report.count_if_suppressed("too-many-checks") {
                     return;
                 }
                 error(
                     "too-many-checks",
                     span,
-                    format!("there are more than {CHECKS_MAX} different needs:: and prefers::"),
+                    format!("there are more than {MAX_NODE_CHECKS} different needs:: and prefers::"),
                 )
                 .help("groups may share a check, or one script may test several things")
             }
             Ok(check) => {
-                if let Check::Command { program, .. } = check {
+                if let HealthCheck::Command { program, .. } = check {
                     self.warn_about_missing_program(word, program);
                 }
-                let check = NodeCheck { attribute: word.text.to_string(), is_required, schedule: Schedule::default() };
+                let check =
+                    NodeCheck { attribute: word.text.to_string(), is_required, schedule: CheckSchedule::default() };
                 return self.observers.checks.entry(group.clone()).or_default().push(check);
             }
         };

@@ -7,12 +7,12 @@ use core::ops::Range;
 
 /// One `NAME=VALUE` with its location in the file.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Param {
+pub(crate) struct OcfParam {
     pub(crate) text: String,
     pub(crate) span: Range<usize>,
 }
 
-impl Param {
+impl OcfParam {
     /// Returns the name, or an empty string if there is no `=`.
     pub(super) fn name(&self) -> &str {
         self.text.split_once('=').map_or("", |(name, _)| name)
@@ -28,8 +28,8 @@ impl Param {
 
 /// Splits `text`, which begins at byte `start` of the file, at each `::` that is followed by `NAME=`. Any other `::`
 /// belongs to the value, as in an IPv6 address.
-pub(super) fn params(text: &str, mut start: usize) -> Vec<Param> {
-    let mut params: Vec<Param> = Vec::new();
+pub(super) fn split_params(text: &str, mut start: usize) -> Vec<OcfParam> {
+    let mut params: Vec<OcfParam> = Vec::new();
     for part in text.split("::") {
         let end = start + part.len();
         match params.last_mut() {
@@ -39,7 +39,7 @@ pub(super) fn params(text: &str, mut start: usize) -> Vec<Param> {
                 last.span.end = end;
             }
             _ if part.is_empty() => {}
-            _ => params.push(Param { text: part.into(), span: start..end }),
+            _ => params.push(OcfParam { text: part.into(), span: start..end }),
         }
         start = end + "::".len();
     }
@@ -61,7 +61,7 @@ mod tests {
     #[test]
     fn value_may_contain_a_double_colon() {
         let split = |text: &'static str| {
-            let parsed = params(text, 0);
+            let parsed = split_params(text, 0);
             assert!(parsed.iter().all(|param| text[param.span.clone()] == param.text), "{parsed:?}");
             parsed.into_iter().map(|param| param.text).collect::<Vec<_>>()
         };

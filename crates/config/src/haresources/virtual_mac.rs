@@ -1,6 +1,6 @@
 //! Validates `VirtualMAC::NAME::PARENT::MAC`.
 
-use super::{Draft, Reader, subspan};
+use super::{ResourceDraft, ResourceReader, subspan};
 use crate::address::missing_interface_diagnostic;
 use crate::lex::Word;
 use crate::report::{error, warning};
@@ -10,10 +10,10 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use hearth_types::{AgentClass, ResourceKind, VirtualMac};
 
-impl Reader<'_> {
+impl ResourceReader<'_> {
     /// Builds a virtual MAC. Its class, kind and keys are those of a script, so that daemons of all releases compute the same
     /// digest, and an upgrade restarts nothing.
-    pub(super) fn virtual_mac(&mut self, word: &Word<'_>, args: Vec<String>) -> Option<Draft> {
+    pub(super) fn build_virtual_mac(&mut self, word: &Word<'_>, args: Vec<String>) -> Option<ResourceDraft> {
         let spec = match VirtualMac::parse(&args) {
             Ok(spec) => spec,
             Err(reason) => {
@@ -38,8 +38,8 @@ impl Reader<'_> {
         }
 
         self.virtual_macs.push(spec);
-        let (agent, owns) = (VirtualMac::AGENT.into(), BTreeSet::new());
-        Some(Draft { class: AgentClass::Heartbeat, agent, args, kind: ResourceKind::Script, owns })
+        let (agent, exclusive_objects) = (VirtualMac::AGENT.into(), BTreeSet::new());
+        Some(ResourceDraft { class: AgentClass::Heartbeat, agent, args, kind: ResourceKind::Script, exclusive_objects })
     }
 
     /// Returns true if this node has the interface, or an earlier resource creates it.

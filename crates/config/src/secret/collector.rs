@@ -1,8 +1,8 @@
 //! Collects the values of all secrets in a configuration, and masks them in any text that repeats them.
 
-use super::redact::{comments, in_directive, redacted};
-use super::search::{Needle, Needles, Origin, encodings, percent_decoded};
-use super::spans::{embedded, in_definition, is_mask, is_secret, labelled, mask};
+use super::redact::{find_comments, find_unknown_directive, redacted_copy};
+use super::search::{SecretPattern, SecretPatterns, TextOrigin, encoded_forms, percent_decoded};
+use super::spans::{find_embedded, find_in_definition, find_labelled, is_mask, is_secret, mask};
 use super::{find_in_authkeys_line, find_in_word, is_identifier, is_secret_option, webhook_paths, without_quotes};
 use crate::lex::{lines, parse_boolean, words};
 use crate::{Config, FileKind, quotes};
@@ -18,14 +18,14 @@ const MIN_SUSPECT_LEN: usize = 8;
 
 /// Keys and passwords that must not appear in output.
 ///
-/// Hearth's own text is masked with [`Secrets::mask`], and the text of other programs with [`Secrets::mask_foreign`].
+/// Hearth's own text is masked with [`Secrets::mask`], and the text of other programs with [`Secrets::mask_external`].
 #[derive(Clone, Default)]
 pub struct Secrets {
-    needles: Needles,
+    needles: SecretPatterns,
     /// The names of nodes, resources and programs. They stay readable even if a password equals one of them.
-    public: BTreeSet<String>,
+    public_names: BTreeSet<String>,
     /// The words of haresources that have arguments. Operators see them masked, and use the masked form in commands.
-    names: BTreeSet<String>,
+    resource_names: BTreeSet<String>,
 }
 
 impl fmt::Debug for Secrets {
@@ -38,33 +38,33 @@ impl Secrets {
     /// Adds the secrets in configuration files. The files need not be valid.
     pub fn add_files<'a>(&mut self, files: impl IntoIterator<Item = (FileKind, &'a str)>) {
         let files: Vec<(FileKind, &str)> = files.into_iter().collect();
-        let public: String = files.iter().map(|(kind, text)| redacted(*kind, text) + "\n").collect();
+        let public: String = files.iter().map(|(kind, text)| redacted_copy(*kind, text) + "\n").collect();
         public.split_whitespace().for_each(|word| self.add_public(word));
 
         for (kind, text) in files {
             // Most parameters in resources.crm are ordinary settings, which logs and recordings repeat.
             let spans = if kind == FileKind::Crm { Vec::new() } else { super::find_secrets(kind, text) };
-            let mut suspects: Vec<String> = spans.into_iter().map(|span| unquoted(&text[span])).collect();
+            let mut suspects: Vec<String> = spans.into_iter().map(|span| remove_quotes(&text[span])).collect();
             match kind {
                 FileKind::Authkeys => {
                     let key =
                         |(start, line)| find_in_authkeys_line(line, start).into_iter().find(|span| !span.is_empty());
-                    lines(text).filter_map(key).for_each(|span| self.add_foreign(&text[span]));
+                    lines(text).filter_map(key).for_each(|span| self.add_for_external_text(&text[span]));
                 }
                 FileKind::Haresources => text.split_whitespace().for_each(|word| self.add_word(word)),
                 FileKind::Crm => {
-                    for words in hearth_crm::definitions(text).into_iter().map(|definition| definition.tokens) {
-                        for (word, spans) in words.iter().zip(in_definition(&words)) {
+                    for words in hearth_crm::split_definitions(text).into_iter().map(|definition| definition.tokens) {
+                        for (word, spans) in words.iter().zip(find_in_definition(&words)) {
                             self.add_argument(word);
                             suspects.extend(spans.into_iter().map(|span| word[span].into()));
                         }
                     }
                 }
                 FileKind::HaCf => {
-                    for words in lines(text).map(|(start, line)| quotes::words(line, start)) {
+                    for words in lines(text).map(|(start, line)| quotes::split_quoted_words(line, start)) {
                         words.iter().for_each(|word| self.add_line(word.text));
                         self.add_spans(text, webhook_paths(&words));
-                        suspects.extend(in_directive(&words).map(|span| unquoted(&text[span])));
+                        suspects.extend(find_unknown_directive(&words).map(|span| remove_quotes(&text[span])));
                     }
                 }
             }
@@ -85,7 +85,7 @@ impl Secrets {
             self.add_command(recipient);
         }
 
-        config.words().for_each(|word| self.add_name(&word));
+        config.configured_names().for_each(|word| self.add_name(&word));
         let arguments = config.resources.resources().flat_map(|(_, resource)| &resource.args);
         arguments.for_each(|argument| self.add_argument(argument));
     }
@@ -98,7 +98,7 @@ impl Secrets {
 
     /// Adds the secrets in a shell command, or in a line of another cluster manager's configuration.
     pub fn add_command(&mut self, text: &str) {
-        self.add_spans(text, embedded(text));
+        self.add_spans(text, find_embedded(text));
     }
 
     /// Adds the secrets in a file of `NAME = VALUE` lines, such as the parameters of a fence device or ldirectord.cf.
@@ -108,14 +108,14 @@ impl Secrets {
 
     /// Adds what may be a secret in the comments of a file, such as a former password that old logs still contain.
     pub fn add_comments(&mut self, kind: FileKind, text: &str) {
-        let public = redacted(kind, text);
-        for comment in comments(kind, text).into_iter().map(|span| &text[span]) {
+        let public = redacted_copy(kind, text);
+        for comment in find_comments(kind, text).into_iter().map(|span| &text[span]) {
             self.add_comment(comment);
             let is_mixed =
                 |word: &&str| word.contains(|c: char| c.is_ascii_digit()) && word.contains(char::is_alphabetic);
             let words = words(comment, 0, true).into_iter().map(|word| word.text).filter(is_mixed);
             if mentions_secret(comment) {
-                words.for_each(|word| self.add_suspect(&unquoted(word), &public));
+                words.for_each(|word| self.add_suspect(&remove_quotes(word), &public));
             }
         }
     }
@@ -127,10 +127,10 @@ impl Secrets {
         // The cluster state is JSON, whose strings are examined one by one.
         let text = text.replace("\\n", "\n");
         for part in text.lines().flat_map(|line| core::iter::once(line).chain(line.split('"'))) {
-            let mut spans = labelled(part);
+            let mut spans = find_labelled(part);
             match part.split_once('=') {
                 _ if part.contains("::") && !part.contains([' ', '"']) => spans.extend(find_in_word(part)),
-                Some((name, _)) if is_identifier(name) && !part.contains('"') => spans.extend(embedded(part)),
+                Some((name, _)) if is_identifier(name) && !part.contains('"') => spans.extend(find_embedded(part)),
                 _ => {}
             }
             let is_value = |value: &str| !value.trim_matches(['*', '\\']).is_empty() && !value.starts_with("***");
@@ -146,13 +146,13 @@ impl Secrets {
     /// Adds everything that `other` has collected.
     pub fn merge(&mut self, other: Secrets) {
         self.needles.merge(other.needles);
-        self.public.extend(other.public);
-        self.names.extend(other.names);
+        self.public_names.extend(other.public_names);
+        self.resource_names.extend(other.resource_names);
     }
 
     /// Returns true if the bytes contain a known secret, in plain or encoded form.
     pub fn occur_in(&self, bytes: &[u8]) -> bool {
-        !self.needles.find(bytes, Origin::Foreign).is_empty()
+        !self.needles.find(bytes, TextOrigin::External).is_empty()
     }
 
     /// Returns Hearth's own text with a star for each byte of a secret. Tables stay aligned, and JSON stays valid.
@@ -160,7 +160,7 @@ impl Secrets {
     /// A password that is an ordinary word is masked only after its label, as in `--password=postgres`.
     pub fn mask(&self, text: &str) -> String {
         let mut bytes = text.as_bytes().to_vec();
-        for mut span in self.needles.find(text.as_bytes(), Origin::Own(&self.public)) {
+        for mut span in self.needles.find(text.as_bytes(), TextOrigin::Hearth(&self.public_names)) {
             // Half of a character or of an escape sequence must not remain.
             let is_escaped = |at: usize| bytes[..at].iter().rev().take_while(|byte| **byte == b'\\').count() % 2 == 1;
             span.start -= usize::from(is_escaped(span.start));
@@ -174,9 +174,9 @@ impl Secrets {
 
     /// Returns the output of another program, or an old log, with `***` in place of every known secret and of every value that is
     /// labelled as one (`password=...`).
-    pub fn mask_foreign(&self, bytes: &[u8]) -> String {
+    pub fn mask_external(&self, bytes: &[u8]) -> String {
         let (mut masked, mut end) = (Vec::with_capacity(bytes.len()), 0);
-        for span in self.needles.find(bytes, Origin::Foreign) {
+        for span in self.needles.find(bytes, TextOrigin::External) {
             masked.extend_from_slice(&bytes[end..span.start]);
             masked.extend_from_slice(super::spans::MASK.as_bytes());
             end = span.end;
@@ -184,7 +184,7 @@ impl Secrets {
         masked.extend_from_slice(&bytes[end..]);
 
         let text = String::from_utf8_lossy(&masked);
-        let mut spans = labelled(&text);
+        let mut spans = find_labelled(&text);
         for (start, line) in lines(&text).filter(|(_, line)| line.contains("::")) {
             for word in words(line, start, false).into_iter().filter(|word| word.text.contains("::")) {
                 let (name, at) = (word.text.trim_end_matches([':', ',', ';', '.', ')', '"', '`']), word.span.start);
@@ -197,7 +197,7 @@ impl Secrets {
     /// Returns a request in JSON with each masked name replaced by the real one, unless several names look alike when masked.
     pub fn restore_names(&self, json: &str) -> String {
         let mut by_mask: BTreeMap<String, Vec<String>> = BTreeMap::new();
-        for name in self.names.iter().filter(|_| json.contains('*')) {
+        for name in self.resource_names.iter().filter(|_| json.contains('*')) {
             let string = format!("\"{}\"", name.replace('\\', "\\\\").replace('"', "\\\""));
             by_mask.entry(self.mask(&string)).or_default().push(string);
         }
@@ -208,16 +208,16 @@ impl Secrets {
     /// Adds the names in a word, without its arguments.
     fn add_public(&mut self, word: &str) {
         let name = word.strip_prefix("name::").unwrap_or(word).split("::").next().unwrap_or_default();
-        for token in name.split(|c: char| !c.is_ascii() || !super::search::is_in_name(c as u8)) {
-            if !self.public.contains(token) {
-                self.public.insert(token.into());
+        for token in name.split(|c: char| !c.is_ascii() || !super::search::is_name_byte(c as u8)) {
+            if !self.public_names.contains(token) {
+                self.public_names.insert(token.into());
             }
         }
     }
 
     fn add_word(&mut self, word: &str) {
         if word.contains("::") {
-            self.names.insert(word.into());
+            self.resource_names.insert(word.into());
         }
         self.add_spans(word, find_in_word(word));
     }
@@ -228,7 +228,7 @@ impl Secrets {
         if name.contains("::") || (name.is_empty() && value.contains("::")) {
             return self.add_word(line);
         }
-        self.add_parameter(name.trim(), &unquoted(value.trim()));
+        self.add_parameter(name.trim(), &remove_quotes(value.trim()));
     }
 
     fn add_argument(&mut self, argument: &str) {
@@ -238,7 +238,7 @@ impl Secrets {
 
     fn add_parameter(&mut self, name: &str, value: &str) {
         if is_secret(name, value) {
-            self.add(&format!("{name}="), value);
+            self.add_secret(&format!("{name}="), value);
         }
         self.add_command(value);
     }
@@ -246,55 +246,56 @@ impl Secrets {
     /// Adds a comment that mentions a secret as a whole, since `hearth configure load` sends comments to the daemon. Returns
     /// true if the comment was added.
     fn add_comment(&mut self, comment: &str) -> bool {
-        self.add_spans(comment, labelled(comment));
+        self.add_spans(comment, find_labelled(comment));
         let is_sensitive = comment.len() >= MIN_SUSPECT_LEN && mentions_secret(comment) && !comment.contains("***");
         if is_sensitive {
-            self.add_foreign(comment.trim_end());
+            self.add_for_external_text(comment.trim_end());
         }
         is_sensitive
     }
 
     fn add_suspect(&mut self, value: &str, public: &str) {
         if value.len() >= MIN_SUSPECT_LEN && !value.starts_with('/') && !public.contains(value) {
-            self.add_foreign(value);
+            self.add_for_external_text(value);
         }
     }
 
     fn add_spans(&mut self, text: &str, spans: impl IntoIterator<Item = Range<usize>>) {
         for span in spans.into_iter().map(|span| without_quotes(text, span)) {
-            self.add(&text[..span.start], &text[span]);
+            self.add_secret(&text[..span.start], &text[span]);
         }
     }
 
     /// Adds a secret that follows the text `before` in the configuration.
-    fn add(&mut self, before: &str, value: &str) {
+    fn add_secret(&mut self, before: &str, value: &str) {
         if value.bytes().all(|byte| byte == b'*') || value.starts_with("***") {
             return;
         }
-        self.needles.add(value.into(), Needle::for_own_text(before, value));
-        self.add_foreign(value);
+        self.needles.add(value.into(), SecretPattern::for_own_text(before, value));
+        self.add_for_external_text(value);
     }
 
     /// Adds a secret that Hearth never prints, but that a program may repeat.
-    fn add_foreign(&mut self, value: &str) {
+    fn add_for_external_text(&mut self, value: &str) {
         // Searching for these would mask ordinary text and protect nothing. They are masked where they are labelled.
         let is_number = value.len() < 4 && value.bytes().all(|byte| byte.is_ascii_digit());
-        if value.len() < 3 || is_number || parse_boolean(value).is_some() || is_mask(value) || value.starts_with("***")
-        {
+        let is_common_text = value.len() < 3 || is_number || parse_boolean(value).is_some();
+        let is_already_masked = is_mask(value) || value.starts_with("***");
+        if is_common_text || is_already_masked {
             return;
         }
 
         for form in core::iter::once(value.into()).chain(percent_decoded(value)) {
-            encodings(&form)
+            encoded_forms(&form)
                 .into_iter()
                 .chain([form])
-                .for_each(|encoded| self.needles.add(encoded, Needle::for_foreign_text()));
+                .for_each(|encoded| self.needles.add(encoded, SecretPattern::for_external_text()));
         }
     }
 }
 
-fn unquoted(value: &str) -> String {
-    quotes::unquoted(value).unwrap_or_else(|| quotes::strip_quotes(value).unwrap_or(value).into())
+fn remove_quotes(value: &str) -> String {
+    quotes::parse_quoted_value(value).unwrap_or_else(|| quotes::strip_quotes(value).unwrap_or(value).into())
 }
 
 fn mentions_secret(comment: &str) -> bool {

@@ -19,21 +19,21 @@ const PASSWORD_OPTIONS: [(&[&str], &str); 9] = [
     (&["nsupdate"], "y"),
 ];
 /// Programs whose one-letter options are commonly combined, as in `curl -fsu`.
-const COMBINING: [&str; 2] = ["curl", "ldap"];
+const OPTION_COMBINING_PROGRAMS: [&str; 2] = ["curl", "ldap"];
 /// Long options that take `USER:PASSWORD`.
 const LOGIN_OPTIONS: [&str; 4] = ["--user", "--username", "--proxy-user", "--login"];
 /// The words that precede the credential in an HTTP header `Authorization`.
-const SCHEMES: [&str; 3] = ["Bearer", "Basic", "Token"];
+const AUTH_SCHEMES: [&str; 3] = ["Bearer", "Basic", "Token"];
 
 /// The programs that a command line has named so far. A wrapper such as `timeout` or `sudo` may precede the real one.
 #[derive(Default)]
-struct Context {
+struct CommandContext {
     password_options: Vec<char>,
     combines_options: bool,
     is_sqlplus: bool,
 }
 
-impl Context {
+impl CommandContext {
     fn add_program(&mut self, path: &str) {
         let name = path.rsplit('/').next().unwrap_or_default();
         let is_among = |parts: &[&str]| parts.iter().any(|part| name.contains(part));
@@ -44,7 +44,7 @@ impl Context {
                 self.password_options.push(option);
             }
         }
-        self.combines_options |= is_among(&COMBINING);
+        self.combines_options |= is_among(&OPTION_COMBINING_PROGRAMS);
         self.is_sqlplus |= name == "sqlplus";
     }
 
@@ -54,15 +54,15 @@ impl Context {
         let is_combined = self.combines_options && letters.bytes().all(|byte| byte.is_ascii_alphabetic());
         match letters.strip_prefix(options) {
             Some("") => next.cloned(),
-            Some(_) => Some(after(argument, 2)),
+            Some(_) => Some(skip_prefix(argument, 2)),
             None => next.filter(|_| is_combined && letters.ends_with(options)).cloned(),
         }
     }
 }
 
 /// Finds the passwords among the arguments of a command. The spans are in the coordinates of the arguments.
-pub(super) fn in_command(arguments: &[Word<'_>]) -> Vec<Range<usize>> {
-    let (mut found, mut context) = (Vec::<Range<usize>>::new(), Context::default());
+pub(super) fn find_in_command(arguments: &[Word<'_>]) -> Vec<Range<usize>> {
+    let (mut found, mut context) = (Vec::<Range<usize>>::new(), CommandContext::default());
     let has_user = arguments.iter().any(|word| word.text.starts_with("-u") || word.text.starts_with("--user"));
     for (index, argument) in arguments.iter().enumerate() {
         if found.last().is_some_and(|secret| secret.start == argument.span.start) {
@@ -71,7 +71,8 @@ pub(super) fn in_command(arguments: &[Word<'_>]) -> Vec<Range<usize>> {
 
         let next = arguments.get(index + 1);
         if !argument.text.starts_with('-') {
-            let is_named = index > 0 && (SECRET_OPTION_NAMES.contains(&argument.text) || argument.text == SCHEMES[0]);
+            let is_named =
+                index > 0 && (SECRET_OPTION_NAMES.contains(&argument.text) || argument.text == AUTH_SCHEMES[0]);
             found.extend(next.filter(|_| is_named).map(|word| word.span.clone()));
             found.extend(context.is_sqlplus.then(|| oracle_password(argument)).flatten());
             context.add_program(argument.text);
@@ -93,24 +94,25 @@ pub(super) fn in_command(arguments: &[Word<'_>]) -> Vec<Range<usize>> {
             || context.short_value(&['u', 'U'], argument, next).or_else(|| long_value(&LOGIN_OPTIONS, argument, next));
         let header =
             || context.short_value(&['H'], argument, next).or_else(|| long_value(&["--header"], argument, next));
-        let span = password.map(|word| word.span).or_else(|| in_login(&login()?)).or_else(|| in_header(&header()?));
+        let span =
+            password.map(|word| word.span).or_else(|| find_in_login(&login()?)).or_else(|| find_in_header(&header()?));
         found.extend(span.filter(|span| !span.is_empty()));
     }
     found
 }
 
 /// Finds the passwords in a shell command, and in the commands that it quotes.
-pub(super) fn in_shell(text: &str, offset: usize) -> Vec<Range<usize>> {
+pub(super) fn find_in_shell(text: &str, offset: usize) -> Vec<Range<usize>> {
     let arguments = shell_words(text, offset);
     let quoted =
         arguments.iter().filter(|word| word.text.len() < text.len() && word.text.contains(char::is_whitespace));
-    let mut found: Vec<Range<usize>> = quoted.flat_map(|word| in_shell(word.text, word.span.start)).collect();
+    let mut found: Vec<Range<usize>> = quoted.flat_map(|word| find_in_shell(word.text, word.span.start)).collect();
 
-    // In prose, a word such as "password" announces nothing.
+    // In ordinary prose, a word such as "password" does not mean that the next word is a secret.
     let is_prose = |span: &Range<usize>| {
         SECRET_OPTION_NAMES.contains(&text[..span.start - offset].split_whitespace().last().unwrap_or(""))
     };
-    found.extend(in_command(&arguments).into_iter().filter(|span| !is_prose(span)));
+    found.extend(find_in_command(&arguments).into_iter().filter(|span| !is_prose(span)));
     found
 }
 
@@ -131,14 +133,14 @@ fn shell_words(text: &str, offset: usize) -> Vec<Word<'_>> {
     words
 }
 
-fn after<'a>(word: &Word<'a>, length: usize) -> Word<'a> {
+fn skip_prefix<'a>(word: &Word<'a>, length: usize) -> Word<'a> {
     Word { text: &word.text[length..], span: word.span.start + length..word.span.end }
 }
 
 /// Returns the value of `--name=VALUE` or `--name VALUE`.
 fn long_value<'a>(names: &[&str], argument: &Word<'a>, next: Option<&Word<'a>>) -> Option<Word<'a>> {
     match argument.text.split_once('=') {
-        Some((name, _)) => names.contains(&name).then(|| after(argument, name.len() + 1)),
+        Some((name, _)) => names.contains(&name).then(|| skip_prefix(argument, name.len() + 1)),
         None => next.filter(|_| names.contains(&argument.text)).cloned(),
     }
 }
@@ -150,18 +152,18 @@ fn names_secret(option: &str, next: &str) -> bool {
 }
 
 /// Finds the password of `USER:PASSWORD`, or of Samba's `USER%PASSWORD`. Two numbers are a user and a group.
-fn in_login(login: &Word<'_>) -> Option<Range<usize>> {
+fn find_in_login(login: &Word<'_>) -> Option<Range<usize>> {
     let (user, password) = login.text.split_once([':', '%'])?;
     let is_not_password =
         password.starts_with("//") || (user.parse::<u32>().is_ok() && password.parse::<u32>().is_ok());
-    (!is_not_password).then(|| after(login, user.len() + 1).span)
+    (!is_not_password).then(|| skip_prefix(login, user.len() + 1).span)
 }
 
 /// Finds the credential in an HTTP header.
-fn in_header(header: &Word<'_>) -> Option<Range<usize>> {
+fn find_in_header(header: &Word<'_>) -> Option<Range<usize>> {
     let (name, value) = header.text.split_once(':')?;
     let value = value.trim_start();
-    let value = SCHEMES.iter().find_map(|scheme| value.strip_prefix(scheme)?.strip_prefix(' ')).unwrap_or(value);
+    let value = AUTH_SCHEMES.iter().find_map(|scheme| value.strip_prefix(scheme)?.strip_prefix(' ')).unwrap_or(value);
     let is_credential = is_secret_name(name) || name.eq_ignore_ascii_case("cookie");
     is_credential.then(|| header.span.end - value.len()..header.span.end)
 }

@@ -19,29 +19,29 @@ const DISTINCTIVE_LEN: usize = 16;
 
 /// The program that produced a text.
 #[derive(Clone, Copy)]
-pub(super) enum Origin<'a> {
+pub(super) enum TextOrigin<'a> {
     /// Hearth, with the names that must stay readable.
-    Own(&'a BTreeSet<String>),
+    Hearth(&'a BTreeSet<String>),
     /// Another program, which may print a secret anywhere and in any form.
-    Foreign,
+    External,
 }
 
 /// The contexts in which a string counts as a secret.
 #[derive(Clone, Default)]
-pub(super) struct Needle {
+pub(super) struct SecretPattern {
     /// The prefixes after which the string counts in any text, such as `password=` or `-a `.
     labels: BTreeSet<String>,
     /// True if the string counts anywhere in Hearth's own text, because it cannot be mistaken for an ordinary word.
     is_distinctive: bool,
     /// True if the string counts anywhere in the text of other programs.
-    is_foreign: bool,
+    is_external: bool,
 }
 
-impl Needle {
+impl SecretPattern {
     /// Returns the needle for a value that follows the text `before` in the configuration.
-    pub(super) fn for_own_text(before: &str, value: &str) -> Needle {
+    pub(super) fn for_own_text(before: &str, value: &str) -> SecretPattern {
         let before = before.trim_end_matches(['"', '\'', '\\']);
-        let is_name = |c: char| c.is_ascii() && is_in_name(c as u8);
+        let is_name = |c: char| c.is_ascii() && is_name_byte(c as u8);
         let (head, separator) = before.split_at(before.trim_end_matches(|c| !is_name(c)).len());
         let name = &head[head.trim_end_matches(is_name).len()..];
 
@@ -51,15 +51,15 @@ impl Needle {
         let labels = separators.filter(|_| !name.is_empty()).map(|separator| format!("{name}{separator}")).collect();
 
         let is_mixed = value.contains(char::is_alphabetic) && value.contains(|c: char| !c.is_alphabetic() && c != '_');
-        Needle {
+        SecretPattern {
             labels,
             is_distinctive: value.len() >= DISTINCTIVE_LEN || (value.len() >= SHORT_SECRET_LEN && is_mixed),
-            is_foreign: false,
+            is_external: false,
         }
     }
 
-    pub(super) fn for_foreign_text() -> Needle {
-        Needle { is_foreign: true, ..Needle::default() }
+    pub(super) fn for_external_text() -> SecretPattern {
+        SecretPattern { is_external: true, ..SecretPattern::default() }
     }
 
     fn is_labelled(&self, before: &[u8]) -> bool {
@@ -70,58 +70,60 @@ impl Needle {
 
 /// The strings to search for.
 #[derive(Clone, Default)]
-pub(super) struct Needles {
-    /// Indexed by [`bucket`] of the first byte.
-    buckets: BTreeMap<u8, BTreeMap<String, Needle>>,
+pub(super) struct SecretPatterns {
+    /// Indexed by [`bucket_of`] of the first byte.
+    buckets: BTreeMap<u8, BTreeMap<String, SecretPattern>>,
     /// One bit for each bucket that matters in Hearth's own text. Most clusters have none, and their output is not searched.
     own_buckets: u128,
 }
 
-/// ASCII letters and digits are never escaped. All other characters share one bucket.
-fn bucket(byte: u8) -> u8 {
+/// Returns the bucket for secrets that begin with `byte`. Each ASCII letter and digit has its own bucket, because
+/// programs never escape them. All other characters share one bucket.
+fn bucket_of(byte: u8) -> u8 {
     if byte.is_ascii_alphanumeric() { byte } else { 0 }
 }
 
 /// Returns true for the characters of the name of a node, resource or option.
-pub(super) fn is_in_name(byte: u8) -> bool {
+pub(super) fn is_name_byte(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || b"-_.".contains(&byte)
 }
 
-impl Needles {
-    pub(super) fn add(&mut self, value: String, needle: Needle) {
-        let Some(first) = value.bytes().next().map(bucket) else { return };
+impl SecretPatterns {
+    pub(super) fn add(&mut self, value: String, needle: SecretPattern) {
+        let Some(first) = value.bytes().next().map(bucket_of) else { return };
         self.own_buckets |= u128::from(needle.is_distinctive || !needle.labels.is_empty()) << first;
         let existing = self.buckets.entry(first).or_default().entry(value).or_default();
         existing.labels.extend(needle.labels);
         existing.is_distinctive |= needle.is_distinctive;
-        existing.is_foreign |= needle.is_foreign;
+        existing.is_external |= needle.is_external;
     }
 
-    pub(super) fn merge(&mut self, other: Needles) {
+    pub(super) fn merge(&mut self, other: SecretPatterns) {
         other.buckets.into_values().flatten().for_each(|(value, needle)| self.add(value, needle));
     }
 
     /// Returns the matches in order. Overlapping matches are merged.
-    pub(super) fn find(&self, text: &[u8], origin: Origin<'_>) -> Vec<Range<usize>> {
+    pub(super) fn find(&self, text: &[u8], origin: TextOrigin<'_>) -> Vec<Range<usize>> {
         let (mut found, mut scratch) = (Vec::new(), Default::default());
-        let is_foreign = matches!(origin, Origin::Foreign);
-        let buckets = if is_foreign { u128::MAX } else { self.own_buckets };
+        let is_external = matches!(origin, TextOrigin::External);
+        let buckets = if is_external { u128::MAX } else { self.own_buckets };
         if buckets == 0 {
             return found;
         }
 
         let is_glued = |at: Option<usize>| at.and_then(|at| text.get(at)).is_some_and(u8::is_ascii_alphanumeric);
-        for (start, byte) in text.iter().enumerate().filter(|(_, byte)| buckets >> bucket(**byte) & 1 == 1) {
-            for (value, needle) in self.buckets.get(&bucket(*byte)).into_iter().flatten() {
-                let counts_anywhere = if is_foreign { needle.is_foreign } else { needle.is_distinctive };
+        for (start, byte) in text.iter().enumerate().filter(|(_, byte)| buckets >> bucket_of(**byte) & 1 == 1) {
+            for (value, needle) in self.buckets.get(&bucket_of(*byte)).into_iter().flatten() {
+                let counts_anywhere = if is_external { needle.is_external } else { needle.is_distinctive };
                 if !may_begin(value, &text[start..]) || !(counts_anywhere || needle.is_labelled(&text[..start])) {
                     continue;
                 }
 
-                let is_truncated = is_foreign && text.len() >= MIN_TRUNCATED_LEN;
+                let is_truncated = is_external && text.len() >= MIN_TRUNCATED_LEN;
                 let Some(end) = match_end(value, (text, is_truncated), start, &mut scratch) else { continue };
                 let needs_boundary = value.len() < SHORT_SECRET_LEN || value.bytes().all(|byte| byte.is_ascii_digit());
-                let is_public = || matches!(origin, Origin::Own(names) if names.contains(name_at(text, start..end)));
+                let is_public =
+                    || matches!(origin, TextOrigin::Hearth(names) if names.contains(name_at(text, start..end)));
                 let is_unlabelled_match =
                     || counts_anywhere && !(needs_boundary && is_glued(start.checked_sub(1))) && !is_public();
                 if !(needs_boundary && is_glued(Some(end)))
@@ -147,8 +149,8 @@ fn may_begin(value: &str, text: &[u8]) -> bool {
 
 /// Returns the whole name that a span is part of.
 fn name_at(text: &[u8], span: Range<usize>) -> &str {
-    let before = text[..span.start].iter().rev().take_while(|byte| is_in_name(**byte)).count();
-    let after = text[span.end..].iter().take_while(|byte| is_in_name(**byte)).count();
+    let before = text[..span.start].iter().rev().take_while(|byte| is_name_byte(**byte)).count();
+    let after = text[span.end..].iter().take_while(|byte| is_name_byte(**byte)).count();
     core::str::from_utf8(&text[span.start - before..span.end + after]).unwrap_or("*").trim_end_matches('.')
 }
 
@@ -166,7 +168,7 @@ fn match_end(
         for end in ends.iter().copied() {
             // UTF-16 has a zero byte between ASCII characters.
             let at = end + usize::from(matched > 0 && text.get(end) == Some(&0));
-            spellings(character, &text[at..], &mut |length| next.push(at + length));
+            find_spellings(character, &text[at..], &mut |length| next.push(at + length));
         }
 
         if next.is_empty() {
@@ -179,12 +181,12 @@ fn match_end(
         next.dedup();
         core::mem::swap(ends, next);
     }
-    // The shortest match leaves a backslash that escapes the next character alone.
+    // Return the shortest match, so that a backslash that escapes the following character is not masked.
     ends.first().copied()
 }
 
 /// Reports the length of each spelling of the character that the text starts with.
-fn spellings(character: char, text: &[u8], report: &mut dyn FnMut(usize)) {
+fn find_spellings(character: char, text: &[u8], report: &mut dyn FnMut(usize)) {
     let Some(first) = text.first().copied() else { return };
     let mut buffer = [0; 4];
     let utf8 = character.encode_utf8(&mut buffer).as_bytes();
@@ -227,7 +229,7 @@ fn spellings(character: char, text: &[u8], report: &mut dyn FnMut(usize)) {
 }
 
 /// Returns the hexadecimal and Base64 forms of a secret.
-pub(super) fn encodings(secret: &str) -> Vec<String> {
+pub(super) fn encoded_forms(secret: &str) -> Vec<String> {
     const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
     if secret.len() < SHORT_SECRET_LEN {
         return Vec::new();

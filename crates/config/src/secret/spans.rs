@@ -1,12 +1,12 @@
 //! Locates secrets in parameters, comments and free text. Every function returns byte ranges of its input.
 
-use super::commands::in_shell;
+use super::commands::find_in_shell;
 use super::{find_in_other_line, is_identifier, is_public_parameter, merge_spans, suggests_secret};
 use crate::lex::{lines, parse_boolean, words};
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::ops::Range;
-use hearth_crm::{Definition, definitions};
+use hearth_crm::{Definition, split_definitions};
 
 /// The text that replaces a secret. It does not reveal the secret's length.
 pub const MASK: &str = "***";
@@ -14,7 +14,7 @@ pub const MASK: &str = "***";
 /// Values of parameters such as `auth` that select a method and are not credentials.
 const AUTH_METHODS: [&str; 6] = ["basic", "md5", "none", "password", "sha", "trust"];
 /// The shortest part of a URL path that is taken for a token. Chat services use 24 characters or more.
-const URL_TOKEN_MIN: usize = 20;
+const MIN_URL_TOKEN_LEN: usize = 20;
 
 /// Returns the text with [`MASK`] in place of each span. Spans may overlap.
 pub fn mask(text: &str, spans: Vec<Range<usize>>) -> String {
@@ -57,8 +57,8 @@ pub(super) fn is_secret(name: &str, value: &str) -> bool {
 }
 
 /// Finds the secrets that identify themselves in any text: `password=VALUE`, `--password VALUE` and credentials in URLs.
-pub(super) fn labelled(text: &str) -> Vec<Range<usize>> {
-    let (mut found, mut end) = (in_urls(text), 0);
+pub(super) fn find_labelled(text: &str) -> Vec<Range<usize>> {
+    let (mut found, mut end) = (find_in_urls(text), 0);
     for (at, sign) in text.match_indices(['=', ' ']) {
         if at < end {
             continue;
@@ -100,7 +100,7 @@ fn value_at(text: &str, start: usize) -> Range<usize> {
 }
 
 /// Finds the password of `scheme://user:password@host`, and the token of `https://token@host`.
-pub(super) fn in_urls(text: &str) -> Vec<Range<usize>> {
+pub(super) fn find_in_urls(text: &str) -> Vec<Range<usize>> {
     let credential = |(at, separator): (usize, &str)| {
         let start = at + separator.len();
         let url = text[start..].split(char::is_whitespace).next()?;
@@ -118,14 +118,14 @@ pub(super) fn in_urls(text: &str) -> Vec<Range<usize>> {
 }
 
 /// Finds the parts of URL paths that look like the token of a webhook: long, with letters and digits, and no file name.
-pub(super) fn in_url_paths(text: &str) -> Vec<Range<usize>> {
+pub(super) fn find_in_url_paths(text: &str) -> Vec<Range<usize>> {
     let mut found = Vec::new();
     for word in words(text, 0, false) {
         let Some(path) = super::url_path(word.text) else { continue };
         let mut start = word.span.start + path.start;
         for part in word.text[path].split(['?', '"', '\'']).next().unwrap_or_default().split('/') {
             let is_mixed = part.contains(|c: char| c.is_ascii_digit()) && part.contains(char::is_alphabetic);
-            if part.len() >= URL_TOKEN_MIN && is_mixed && !part.contains('.') {
+            if part.len() >= MIN_URL_TOKEN_LEN && is_mixed && !part.contains('.') {
                 found.push(start..start + part.len());
             }
             start += part.len() + 1;
@@ -135,21 +135,21 @@ pub(super) fn in_url_paths(text: &str) -> Vec<Range<usize>> {
 }
 
 /// Finds secrets inside a parameter value or a comment: mount options, connection strings, URLs and command lines.
-pub fn embedded(text: &str) -> Vec<Range<usize>> {
-    let mut found = labelled(text);
+pub fn find_embedded(text: &str) -> Vec<Range<usize>> {
+    let mut found = find_labelled(text);
     // `find_in_other_line` ignores quotes, so the result of `labelled` is more exact where both find a secret.
     let is_new =
         |span: &Range<usize>| !found.iter().any(|existing| existing.start < span.end && span.start < existing.end);
     let additional: Vec<_> = find_in_other_line(text, 0).into_iter().filter(is_new).collect();
     found.extend(additional);
-    found.extend(in_shell(text, 0));
+    found.extend(find_in_shell(text, 0));
     merge_spans(found)
 }
 
 /// Finds what to mask in each word of a crm definition. The spans refer to the words without their quotes.
 ///
 /// A parameter of a fence device is masked unless its name is known to be harmless.
-pub fn in_definition(words: &[String]) -> Vec<Vec<Range<usize>>> {
+pub fn find_in_definition(words: &[String]) -> Vec<Vec<Range<usize>>> {
     let is_device = words.get(2).is_some_and(|agent| agent.to_ascii_lowercase().starts_with("stonith:"));
     let mut in_parameters = is_device;
     let in_word = |(index, word): (usize, &String)| {
@@ -162,7 +162,7 @@ pub fn in_definition(words: &[String]) -> Vec<Vec<Range<usize>>> {
             _ if is_secret_name(name) || (in_parameters && !is_public_parameter(name)) => {
                 return merge_spans(core::iter::once(start..word.len()).collect());
             }
-            _ => return embedded(value).into_iter().map(|span| start + span.start..start + span.end).collect(),
+            _ => return find_embedded(value).into_iter().map(|span| start + span.start..start + span.end).collect(),
         }
         Vec::new()
     };
@@ -186,13 +186,13 @@ pub fn crm_comments(text: &str, definitions: &[Definition]) -> Vec<Range<usize>>
 
 /// Returns the comments of a text in crm syntax that contain secrets or masks.
 pub fn secret_comments(text: &str) -> Vec<Range<usize>> {
-    let ranges = crm_comments(text, &definitions(text)).into_iter();
+    let ranges = crm_comments(text, &split_definitions(text)).into_iter();
     ranges.filter(|range| masked_comment(&text[range.clone()]).contains(MASK)).collect()
 }
 
 /// Returns a comment with its secrets masked.
 pub fn masked_comment(comment: &str) -> String {
-    mask(comment, embedded(comment))
+    mask(comment, find_embedded(comment))
 }
 
 /// Returns a text in crm syntax with a star for each byte of a value or comment that contains a secret, so that offsets
@@ -201,8 +201,8 @@ pub fn star_out_secrets(text: &str) -> String {
     let mut starred = String::from(text);
     let mut star_out = |range: Range<usize>| starred.replace_range(range.clone(), &"*".repeat(range.len()));
 
-    for definition in definitions(text) {
-        let tokens = definition.tokens.iter().zip(&definition.ranges).zip(in_definition(&definition.tokens));
+    for definition in split_definitions(text) {
+        let tokens = definition.tokens.iter().zip(&definition.ranges).zip(find_in_definition(&definition.tokens));
         for ((token, range), secrets) in tokens.filter(|(_, secrets)| !secrets.is_empty()) {
             let name_length = token.find('=').unwrap_or(0);
             let keeps_name = secrets.iter().all(|secret| secret.start > name_length);

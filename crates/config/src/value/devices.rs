@@ -24,7 +24,8 @@ pub struct Fencing {
     /// The timeouts that the programs' metadata recommend, by device name. They apply only together with
     /// `agent_timeout`. Parsing leaves this empty, because a restarted daemon has no time to wait for the programs.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub advised: BTreeMap<String, ActionTimeouts>,
+    #[serde(rename = "advised")]
+    pub recommended_timeouts: BTreeMap<String, ActionTimeouts>,
     /// The fencing levels of each node in order of preference (`fencing_topology`). A level lists the indices of
     /// devices that must all succeed. For a node that is not listed, each device is a level of its own.
     #[serde(default)]
@@ -41,7 +42,7 @@ impl Default for Fencing {
             devices: Vec::new(),
             timeout: Duration::from_secs(20),
             agent_timeout: None,
-            advised: BTreeMap::new(),
+            recommended_timeouts: BTreeMap::new(),
             topology: BTreeMap::new(),
             starts_alone: false,
         }
@@ -51,7 +52,7 @@ impl Default for Fencing {
 impl Fencing {
     /// Returns true if both have the same devices, topology and timeouts.
     pub fn has_same_devices(&self, other: &Fencing) -> bool {
-        let Fencing { devices, timeout, agent_timeout, advised: _, topology, starts_alone: _ } = self;
+        let Fencing { devices, timeout, agent_timeout, recommended_timeouts: _, topology, starts_alone: _ } = self;
         (devices, timeout, agent_timeout, topology)
             == (&other.devices, &other.timeout, &other.agent_timeout, &other.topology)
     }
@@ -98,7 +99,7 @@ impl Fencing {
             if device.kind == FenceKind::Disk || self.agent_timeout.is_none() {
                 return self.timeout;
             }
-            let advised = self.advised.get(&device.name).and_then(|advised| timeout_of(advised, task));
+            let advised = self.recommended_timeouts.get(&device.name).and_then(|advised| timeout_of(advised, task));
             self.timeout.max(advised.max(at_least).unwrap_or_default())
         };
         timeout_of(&device.settings.timeouts, task).unwrap_or_else(default)
@@ -110,8 +111,11 @@ impl Fencing {
         self.total_time(user, target, pill_time, self.agent_timeout)
     }
 
-    /// Returns how long `target` lets `user` go first in a pair (R-PAIR-2). Unlike [`Fencing::worst_case_time`] it leaves out `agent_timeout`:
-    /// every failover from a dead owner waits this long, and a device cuts the power well before a slow reboot is confirmed.
+    /// Returns the length of the fencing time slot in which `user` may fence first while `target` holds back
+    /// (R-PAIR-2).
+    ///
+    /// Unlike [`Fencing::worst_case_time`], this ignores `agent_timeout`. Every failover from a dead owner waits this
+    /// long, and a device cuts the power well before a slow reboot is confirmed.
     pub fn head_start(&self, user: &NodeName, target: &NodeName, pill_time: Duration) -> Duration {
         self.total_time(user, target, pill_time, None)
     }

@@ -1,12 +1,12 @@
 //! `reset_clients`, `assigned::`, `probe::` and `everybody`.
 
 use crate::environment::FakeEnvironment;
-use hearth_config::{Addressing, Level, Parsed, Sources, digest, parse};
+use hearth_config::{Addressing, Level, ParseResult, Sources, config_digests, parse};
 use std::time::Duration;
 
 const TWO_ADDRESSES: &str = "alpha 192.0.2.9/24/eth0 192.0.2.8/24/eth0";
 
-fn read(ha_cf: &str, haresources: &str) -> Parsed {
+fn parse_files(ha_cf: &str, haresources: &str) -> ParseResult {
     let sources = Sources {
         directory: "etc".into(),
         ha_cf: Some(format!("node alpha beta\nbcast eth0\n{ha_cf}\n")),
@@ -18,15 +18,16 @@ fn read(ha_cf: &str, haresources: &str) -> Parsed {
     parse(&sources, &FakeEnvironment)
 }
 
-fn addressing(ha_cf: &str, haresources: &str) -> Addressing {
-    let parsed = read(ha_cf, haresources);
+fn parse_addressing(ha_cf: &str, haresources: &str) -> Addressing {
+    let parsed = parse_files(ha_cf, haresources);
     parsed.config.unwrap_or_else(|| panic!("{:#?}", parsed.diagnostics)).addressing
 }
 
 #[test]
 fn a_reset_line_for_one_address_outranks_the_line_for_all() {
-    let not_reset =
-        |ha_cf| addressing(ha_cf, TWO_ADDRESSES).without_reset.iter().map(ToString::to_string).collect::<Vec<_>>();
+    let not_reset = |ha_cf| {
+        parse_addressing(ha_cf, TWO_ADDRESSES).without_reset.iter().map(ToString::to_string).collect::<Vec<_>>()
+    };
     assert!(not_reset("").is_empty());
     assert_eq!(not_reset("reset_clients no 192.0.2.8"), ["192.0.2.8/24/eth0"]);
     assert_eq!(not_reset("reset_clients yes 192.0.2.8/24/eth0\nreset_clients no"), ["192.0.2.9/24/eth0"]);
@@ -35,7 +36,7 @@ fn a_reset_line_for_one_address_outranks_the_line_for_all() {
 #[test]
 fn a_provider_belongs_to_the_address_before_it() {
     let line = "alpha 192.0.2.9/24/eth0 systemd:nginx assigned::aws::eu-west-1 192.0.2.8/24/eth0 assigned::/bin/own";
-    let providers = addressing("monitor 5 assigned::/bin/own\nmonitor 30 assigned", line).providers;
+    let providers = parse_addressing("monitor 5 assigned::/bin/own\nmonitor 30 assigned", line).providers;
     let actual: Vec<_> = providers
         .values()
         .map(|provider| {
@@ -47,13 +48,13 @@ fn a_provider_belongs_to_the_address_before_it() {
         actual,
         expected.map(|(ip, program, args, seconds)| (ip.into(), program, args, Duration::from_secs(seconds)))
     );
-    assert!(self::read("", line).diagnostics.iter().any(|diagnostic| diagnostic.code == "no-program"));
+    assert!(self::parse_files("", line).diagnostics.iter().any(|diagnostic| diagnostic.code == "no-program"));
 }
 
 #[test]
 fn anycast_line_defines_no_group_and_its_checks_can_be_tuned() {
     let config =
-        read("fall 7", "everybody 192.0.2.54/32/lo needs::process:named").config.expect("a valid configuration");
+        parse_files("fall 7", "everybody 192.0.2.54/32/lo needs::process:named").config.expect("a valid configuration");
     assert!(config.resources.groups.is_empty() && config.model.graph.checks().is_empty());
     assert_eq!(config.addressing.anycast[0].checks[0].schedule.fall, 7);
 }
@@ -61,8 +62,9 @@ fn anycast_line_defines_no_group_and_its_checks_can_be_tuned() {
 /// Harm: only one node notifies the provider, and the status does not show that the files differ.
 #[test]
 fn addressing_settings_change_the_digest() {
-    let digest_with =
-        |suffix: &str| digest(&read("", &format!("{TWO_ADDRESSES}{suffix}")).config.expect("a valid configuration")).1;
+    let digest_with = |suffix: &str| {
+        config_digests(&parse_files("", &format!("{TWO_ADDRESSES}{suffix}")).config.expect("a valid configuration")).1
+    };
     for suffix in [" assigned::aws", " probe::61000", "\neverybody 192.0.2.54/32/lo"] {
         assert_ne!(digest_with(suffix), digest_with(""), "{suffix}");
     }
@@ -94,7 +96,7 @@ fn invalid_addressing_settings_are_rejected() {
         ("", "\neverybody 192.0.2.54/32/lo prefers::true", "bad-anycast"),
         ("", "\neverybody 192.0.2.9/32/lo", "owned-twice"),
     ] {
-        let parsed = read(ha_cf, &format!("{TWO_ADDRESSES}{suffix}"));
+        let parsed = parse_files(ha_cf, &format!("{TWO_ADDRESSES}{suffix}"));
         let codes: Vec<&str> = parsed
             .diagnostics
             .iter()

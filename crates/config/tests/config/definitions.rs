@@ -2,13 +2,14 @@
 
 use crate::environment::FakeEnvironment;
 use hearth_config::{
-    Config, Diagnostic, FileKind, Level, Parsed, Sources, crm_digest, digest, masked, parse, without_devices,
+    Config, Diagnostic, FileKind, Level, ParseResult, Sources, config_digests, crm_digest, mask_secrets, parse,
+    without_devices,
 };
 
-const WEB: &str = "primitive web apache";
-const DEVICE: &str = "primitive pdu stonith:fence_pdu params password=s3cr3t pcmk_host_list=\"alpha beta\"";
+const WEB_PRIMITIVE: &str = "primitive web apache";
+const DEVICE_PRIMITIVE: &str = "primitive pdu stonith:fence_pdu params password=s3cr3t pcmk_host_list=\"alpha beta\"";
 
-fn read(crm: &str) -> Parsed {
+fn parse_crm(crm: &str) -> ParseResult {
     let sources = Sources {
         ha_cf: Some("node alpha beta\nbcast eth0\n".into()),
         haresources: Some(String::new()),
@@ -20,28 +21,30 @@ fn read(crm: &str) -> Parsed {
     parse(&sources, &FakeEnvironment)
 }
 
-fn config(crm: &str) -> Config {
-    let parsed = read(crm);
+fn valid_config(crm: &str) -> Config {
+    let parsed = parse_crm(crm);
     parsed.config.unwrap_or_else(|| panic!("{crm}: {:#?}", parsed.diagnostics))
 }
 
 /// Harm: the pair runs unfenced, and the password of the device is sent to the peer as part of a resource.
 #[test]
 fn a_device_and_a_resource_are_both_read_however_they_are_pasted() {
-    let clean = config(&format!("{WEB}\n{DEVICE}\n"));
+    let clean = valid_config(&format!("{WEB_PRIMITIVE}\n{DEVICE_PRIMITIVE}\n"));
     for text in [
-        format!("{WEB} \\\n#  op monitor interval=5\n{DEVICE}\n"),
-        format!("{DEVICE} \\\n  op monitor interval=60 \\\n  # meta target-role=Started\n  {WEB}\n"),
-        format!("{WEB}\ncrm(live)configure# {DEVICE}\n"),
-        format!("crm configure {WEB}\ncrm configure {DEVICE}\ncommit\n"),
-        format!("{WEB}\n{}  # rack 4\n", DEVICE.replace(" params", " \\\n\n  params")),
-        format!("{WEB}\n{}\n", DEVICE.replace("stonith", "STONITH")),
+        format!("{WEB_PRIMITIVE} \\\n#  op monitor interval=5\n{DEVICE_PRIMITIVE}\n"),
+        format!(
+            "{DEVICE_PRIMITIVE} \\\n  op monitor interval=60 \\\n  # meta target-role=Started\n  {WEB_PRIMITIVE}\n"
+        ),
+        format!("{WEB_PRIMITIVE}\ncrm(live)configure# {DEVICE_PRIMITIVE}\n"),
+        format!("crm configure {WEB_PRIMITIVE}\ncrm configure {DEVICE_PRIMITIVE}\ncommit\n"),
+        format!("{WEB_PRIMITIVE}\n{}  # rack 4\n", DEVICE_PRIMITIVE.replace(" params", " \\\n\n  params")),
+        format!("{WEB_PRIMITIVE}\n{}\n", DEVICE_PRIMITIVE.replace("stonith", "STONITH")),
     ] {
-        let pasted = config(&text);
+        let pasted = valid_config(&text);
         assert!(pasted.cluster.fencing == clean.cluster.fencing, "{text}");
         assert_eq!(pasted.resources, clean.resources, "{text}");
         assert!(
-            !without_devices(&text).contains("s3cr3t") && !masked(FileKind::Crm, &text).contains("s3cr3t"),
+            !without_devices(&text).contains("s3cr3t") && !mask_secrets(FileKind::Crm, &text).contains("s3cr3t"),
             "{text}"
         );
     }
@@ -50,15 +53,18 @@ fn a_device_and_a_resource_are_both_read_however_they_are_pasted() {
 #[test]
 fn unused_definition_allows_startup_but_blocks_changes() {
     for (text, cause) in [
-        (format!("{WEB}\n{DEVICE}\ngroup all pdu web"), "`all` is not started"),
-        (format!("{WEB}\nrsc_template t stonith:fence_pdu\nprimitive pdu @t params pcmk_host_list=beta"), "template"),
-        (format!("{DEVICE}\nprimitive pdu apache"), "both a resource and a fence device"),
-        (format!("{DEVICE}\nclone pdus pdu meta target-role=Stopped"), "`target-role=` is not supported"),
-        (format!("{DEVICE} op monitor interval=60 \\\n  location l pdu -inf: beta"), "has no value"),
-        (format!("{DEVICE} username=“admin”"), "typographic quote"),
-        (format!("{WEB} meta critical=false"), "`critical=false` is not supported"),
+        (format!("{WEB_PRIMITIVE}\n{DEVICE_PRIMITIVE}\ngroup all pdu web"), "`all` is not started"),
+        (
+            format!("{WEB_PRIMITIVE}\nrsc_template t stonith:fence_pdu\nprimitive pdu @t params pcmk_host_list=beta"),
+            "template",
+        ),
+        (format!("{DEVICE_PRIMITIVE}\nprimitive pdu apache"), "both a resource and a fence device"),
+        (format!("{DEVICE_PRIMITIVE}\nclone pdus pdu meta target-role=Stopped"), "`target-role=` is not supported"),
+        (format!("{DEVICE_PRIMITIVE} op monitor interval=60 \\\n  location l pdu -inf: beta"), "has no value"),
+        (format!("{DEVICE_PRIMITIVE} username=“admin”"), "typographic quote"),
+        (format!("{WEB_PRIMITIVE} meta critical=false"), "`critical=false` is not supported"),
     ] {
-        let parsed = read(&text);
+        let parsed = parse_crm(&text);
         let is_reported = |diagnostic: &Diagnostic| diagnostic.blocks_changes() && diagnostic.title.contains(cause);
         assert!(
             parsed.config.is_some() && parsed.diagnostics.iter().any(is_reported),
@@ -72,7 +78,7 @@ fn unused_definition_allows_startup_but_blocks_changes() {
 /// maintenance.
 #[test]
 fn resource_options_are_reported_in_a_file_without_resources() {
-    let levels = |text: &str| read(text).diagnostics.iter().map(|diagnostic| diagnostic.level).collect::<Vec<_>>();
+    let levels = |text: &str| parse_crm(text).diagnostics.iter().map(|diagnostic| diagnostic.level).collect::<Vec<_>>();
     assert_eq!(levels("property maintenance-mode=true"), [Level::Error]);
     assert_eq!(levels("node beta attributes standby=on"), [Level::Error]);
     assert_eq!(levels("rsc_defaults resource-stickiness=100"), [Level::Warning]);
@@ -81,9 +87,14 @@ fn resource_options_are_reported_in_a_file_without_resources() {
 
 #[test]
 fn a_comment_that_a_diagnostic_quotes_is_masked() {
-    for text in [format!("# crm configure {DEVICE}"), "primitive p stonith:fence_pdu ip=192.0.2.8 # was s3cr3t".into()]
-    {
-        assert!(!read(&text).diagnostics.is_empty() && !masked(FileKind::Crm, &text).contains("s3cr3t"), "{text}");
+    for text in [
+        format!("# crm configure {DEVICE_PRIMITIVE}"),
+        "primitive p stonith:fence_pdu ip=192.0.2.8 # was s3cr3t".into(),
+    ] {
+        assert!(
+            !parse_crm(&text).diagnostics.is_empty() && !mask_secrets(FileKind::Crm, &text).contains("s3cr3t"),
+            "{text}"
+        );
     }
 }
 
@@ -99,25 +110,27 @@ fn digests_are_those_of_the_released_versions() {
         ),
     ] {
         assert_eq!(crm_digest(text), released, "{text}");
-        assert_eq!(crm_digest(&format!("{DEVICE}\n{text}")), released, "{text}");
+        assert_eq!(crm_digest(&format!("{DEVICE_PRIMITIVE}\n{text}")), released, "{text}");
     }
 
-    let with_timeout = config(&format!("{WEB}\nproperty default-action-timeout=240s"));
-    assert_eq!(with_timeout.resources, config(WEB).resources);
-    assert_eq!(digest(&with_timeout).0, digest(&config(WEB)).0);
+    let with_timeout = valid_config(&format!("{WEB_PRIMITIVE}\nproperty default-action-timeout=240s"));
+    assert_eq!(with_timeout.resources, valid_config(WEB_PRIMITIVE).resources);
+    assert_eq!(config_digests(&with_timeout).0, config_digests(&valid_config(WEB_PRIMITIVE)).0);
 }
 
 /// Harm: the pager stays silent after a migration from Pacemaker.
 #[test]
 fn crm_alert_takes_effect_or_is_rejected() {
-    let alerts = config(&format!("{WEB}\nalert pager /opt/page to night to {{ \"day shift\" }}\n")).cluster.alerts;
+    let alerts = valid_config(&format!("{WEB_PRIMITIVE}\nalert pager /opt/page to night to {{ \"day shift\" }}\n"))
+        .cluster
+        .alerts;
     let [script] = &alerts.scripts[..] else { panic!("{} scripts", alerts.scripts.len()) };
     assert_eq!((&*script.program, script.recipients.join("|")), ("/opt/page", "night|day shift".into()));
 
     for invalid in
         ["page", "/opt/page night", "/opt/page to", "/opt/page select nodes", "/opt/page to { a meta timeout=5 }"]
     {
-        let parsed = read(&format!("{WEB}\nalert pager {invalid}\n"));
+        let parsed = parse_crm(&format!("{WEB_PRIMITIVE}\nalert pager {invalid}\n"));
         assert!(
             parsed.config.is_none() && parsed.diagnostics.iter().any(|diagnostic| diagnostic.code == "bad-alert"),
             "{invalid}"
@@ -129,7 +142,7 @@ fn crm_alert_takes_effect_or_is_rejected() {
 #[test]
 fn monitors_that_differ_in_on_fail_are_reported() {
     let is_reported = |options: &str| {
-        let parsed = read(&format!("{WEB} op monitor interval=5 op monitor interval=60 {options}"));
+        let parsed = parse_crm(&format!("{WEB_PRIMITIVE} op monitor interval=5 op monitor interval=60 {options}"));
         parsed
             .diagnostics
             .iter()

@@ -1,9 +1,9 @@
 //! Checks, hooks, providers and probe ports in crm syntax, and the translation of haresources.
 
 use crate::environment::FakeEnvironment;
-use hearth_config::{Config, Level, Parsed, Sources, parse, to_crm};
+use hearth_config::{Config, Level, ParseResult, Sources, parse, to_crm};
 
-fn read(ha_cf: &str, haresources: &str, crm: Option<&str>) -> Parsed {
+fn parse_files(ha_cf: &str, haresources: &str, crm: Option<&str>) -> ParseResult {
     let sources = Sources {
         directory: "etc".into(),
         ha_cf: Some(format!("node alpha beta\nbcast eth0\nauto_failback off\n{ha_cf}\n")),
@@ -16,7 +16,7 @@ fn read(ha_cf: &str, haresources: &str, crm: Option<&str>) -> Parsed {
     parse(&sources, &FakeEnvironment)
 }
 
-fn config(parsed: Parsed) -> Config {
+fn valid_config(parsed: ParseResult) -> Config {
     parsed.config.unwrap_or_else(|| panic!("{:#?}", parsed.diagnostics))
 }
 
@@ -25,8 +25,8 @@ fn config(parsed: Parsed) -> Config {
 fn the_translation_of_a_line_keeps_its_checks_hooks_and_providers() {
     let line = "alpha name::shop 192.0.2.8/24/eth0 assigned::/bin/true::a=b check::http://[::1]:80/::ok probe::61000 \
                 needs::process:haproxy needs::carrier:eth0 prefers::/bin/true::\"x\" notify::/bin/true::one";
-    let old = config(read("rise 3 needs", line, None));
-    let new = config(read("rise 3 needs", "", Some(&to_crm(&old))));
+    let old = valid_config(parse_files("rise 3 needs", line, None));
+    let new = valid_config(parse_files("rise 3 needs", "", Some(&to_crm(&old))));
 
     assert_eq!(new.resources.groups[0].id.as_str(), "shop");
     assert!(old.model.graph.checks().values().eq(new.model.graph.checks().values()));
@@ -43,7 +43,8 @@ fn the_translation_of_a_line_keeps_its_checks_hooks_and_providers() {
 #[test]
 fn translation_mentions_an_anycast_line() {
     assert!(
-        to_crm(&config(read("", "everybody 192.0.2.54/32/lo", None))).contains("# 192.0.2.54: an `everybody` line")
+        to_crm(&valid_config(parse_files("", "everybody 192.0.2.54/32/lo", None)))
+            .contains("# 192.0.2.54: an `everybody` line")
     );
 }
 
@@ -56,7 +57,7 @@ fn an_extension_that_could_not_take_effect_is_refused() {
         ("primitive a Dummy meta hearth-notify=relative", "full path"),
         ("primitive a ocf:hearth:check params tset=true", "exactly one parameter"),
     ] {
-        let diagnostics = read("", "", Some(crm)).diagnostics;
+        let diagnostics = parse_files("", "", Some(crm)).diagnostics;
         assert!(
             diagnostics
                 .iter()
@@ -71,7 +72,7 @@ fn an_extension_that_could_not_take_effect_is_refused() {
 fn no_quorum_policy_ignore_is_a_warning_with_three_nodes() {
     let crm = Some("primitive a Dummy\nproperty no-quorum-policy=ignore");
     let warns = |ha_cf| {
-        read(ha_cf, "", crm)
+        parse_files(ha_cf, "", crm)
             .diagnostics
             .iter()
             .any(|diagnostic| diagnostic.level == Level::Warning && diagnostic.code == "no-effect")
@@ -82,13 +83,13 @@ fn no_quorum_policy_ignore_is_a_warning_with_three_nodes() {
 /// Harm: ha.cf refuses the name that every command and the status use.
 #[test]
 fn ha_cf_accepts_the_alias_of_a_group() {
-    let config = config(read("monitor 3 shop", "alpha name::shop 192.0.2.8/24/eth0 check::true", None));
+    let config = valid_config(parse_files("monitor 3 shop", "alpha name::shop 192.0.2.8/24/eth0 check::true", None));
     assert!(config.resources.resources().all(|(_, spec)| spec.monitor == Some(std::time::Duration::from_secs(3))));
 }
 
 #[test]
 fn a_line_with_an_error_causes_no_false_error_in_ha_cf() {
-    let diagnostics = read("fall 3 needs", "alhpa 192.0.2.8/24/eth0 needs::process:haproxy", None).diagnostics;
+    let diagnostics = parse_files("fall 3 needs", "alhpa 192.0.2.8/24/eth0 needs::process:haproxy", None).diagnostics;
     let errors: Vec<_> = diagnostics
         .iter()
         .filter(|diagnostic| diagnostic.level == Level::Error)
@@ -99,7 +100,7 @@ fn a_line_with_an_error_causes_no_false_error_in_ha_cf() {
 
 #[test]
 fn an_alias_with_one_colon_is_corrected() {
-    let diagnostics = read("", "alpha name:shop 192.0.2.8/24/eth0", None).diagnostics;
+    let diagnostics = parse_files("", "alpha name:shop 192.0.2.8/24/eth0", None).diagnostics;
     assert!(
         diagnostics.iter().any(|diagnostic| diagnostic.help.as_deref() == Some("write: name::shop")),
         "{diagnostics:#?}"

@@ -1,11 +1,11 @@
 //! Tests the failure settings from ha.cf and resources.crm.
 
 use crate::environment::FakeEnvironment;
-use hearth_config::{Level, Parsed, Sources, parse};
+use hearth_config::{Level, ParseResult, Sources, parse};
 use hearth_types::{FailureOptions, OnFail, OpAction};
 use std::time::Duration;
 
-fn read(ha_cf: &str, crm: Option<&str>) -> Parsed {
+fn parse_files(ha_cf: &str, crm: Option<&str>) -> ParseResult {
     let haresources = "alpha 192.0.2.9/24/eth0 systemd:nginx ocf:heartbeat:redis::config=/a check::192.0.2.9:80\n";
     let sources = Sources {
         directory: "etc".into(),
@@ -19,7 +19,7 @@ fn read(ha_cf: &str, crm: Option<&str>) -> Parsed {
     parse(&sources, &FakeEnvironment)
 }
 
-fn options_of(parsed: &Parsed, id: &str) -> FailureOptions {
+fn options_of(parsed: &ParseResult, id: &str) -> FailureOptions {
     parsed
         .config
         .as_ref()
@@ -31,7 +31,7 @@ fn options_of(parsed: &Parsed, id: &str) -> FailureOptions {
 
 #[test]
 fn resource_settings_override_the_defaults() {
-    let parsed = read(
+    let parsed = parse_files(
         "on_fail Stop systemd:nginx\non_fail ignore\nmigration_threshold 1\nmigration_threshold off ocf:heartbeat:redis\n\
          failure_timeout 10 m systemd:nginx\nfailure_timeout 60m\nfailure_timeout off check\n",
         None,
@@ -66,7 +66,7 @@ fn invalid_setting_is_rejected_with_its_span() {
         ("on_fail stop\non_fail block", "duplicate-directive"),
         ("on_fail stop systemd:nginx\non_fail block systemd:nginx", "duplicate-directive"),
     ] {
-        let parsed = read(&format!("{line}\n"), None);
+        let parsed = parse_files(&format!("{line}\n"), None);
         let errors: Vec<_> = parsed.diagnostics.iter().filter(|diagnostic| diagnostic.level == Level::Error).collect();
         assert!(errors.len() == 1 && errors[0].code == code && errors[0].span.is_some(), "{line}: {errors:#?}");
     }
@@ -75,7 +75,7 @@ fn invalid_setting_is_rejected_with_its_span() {
 /// Harm: a node that cannot be fenced keeps the resource that failed there.
 #[test]
 fn on_fail_fence_becomes_standby_without_a_fence_device() {
-    let parsed = read("on_fail fence systemd:nginx\n", None);
+    let parsed = parse_files("on_fail fence systemd:nginx\n", None);
     assert_eq!(options_of(&parsed, "systemd:nginx").on_fail, Some(OnFail::Standby));
     assert!(
         parsed
@@ -90,7 +90,7 @@ fn crm_syntax_sets_failure_options() {
     let crm = "primitive web apache op monitor interval=10 on-fail=block meta failure-timeout=60s\n\
                primitive cache redis op monitor interval=10 op monitor interval=5 role=Master on-fail=standby\n\
                ms caches cache\nop_defaults on-fail=ignore\n";
-    let parsed = read("on_fail stop\n", Some(crm));
+    let parsed = parse_files("on_fail stop\n", Some(crm));
     let on_fail = |id| options_of(&parsed, id).on_fail;
     assert_eq!(
         (on_fail("web"), options_of(&parsed, "web").timeout),
@@ -107,10 +107,10 @@ fn crm_syntax_sets_failure_options() {
 fn fence_device_gets_the_configured_timeout_or_a_sufficient_default() {
     // Returns, in seconds: the timeout of a command, the peer's head start, and the total that `hearth check` reports.
     let times = |options: &str, crm: Option<&str>, advised: Option<u64>| {
-        let parsed = read(&format!("stonith_host * fence_bmc pcmk_host_list=alpha,beta {options}\n"), crm);
+        let parsed = parse_files(&format!("stonith_host * fence_bmc pcmk_host_list=alpha,beta {options}\n"), crm);
         let mut cluster = parsed.config.unwrap_or_else(|| panic!("{:#?}", parsed.diagnostics)).cluster;
         let advised = advised.map(|seconds| [("off".to_owned(), Duration::from_secs(seconds))].into());
-        cluster.fencing.advised.extend(advised.map(|timeouts| ("fence_bmc".to_owned(), timeouts)));
+        cluster.fencing.recommended_timeouts.extend(advised.map(|timeouts| ("fence_bmc".to_owned(), timeouts)));
         let fencing = &cluster.fencing;
         let limit = fencing.timeout_for(&fencing.devices[0], hearth_types::FenceTask::Reboot);
         let head_start = fencing.head_start(&"alpha".into(), &"beta".into(), Duration::ZERO);
@@ -142,13 +142,14 @@ fn each_action_has_its_own_response_and_invalid_ones_fall_back_to_the_default() 
         ("\nop_defaults on-fail=standby", [Standby, Fence, Standby, Standby]),
         ("\nop_defaults on-fail=demote", [Restart, Fence, Demote, Restart]),
     ] {
-        let parsed = read("", Some(&format!("primitive cache redis {operations}\nms caches cache\n")));
+        let parsed = parse_files("", Some(&format!("primitive cache redis {operations}\nms caches cache\n")));
         let failing = parsed.config.unwrap().model.failure_policy;
-        let responses = |id: &str| [OpAction::Start, OpAction::Stop].map(|action| failing.response(&id.into(), action));
+        let responses =
+            |id: &str| [OpAction::Start, OpAction::Stop].map(|action| failing.failure_response(&id.into(), action));
         assert_eq!([responses("cache@alpha"), responses("cache:promoted")].concat(), expected, "{operations}");
     }
 
-    let parsed = read("", Some("primitive cache redis op stop on-fail=standby"));
+    let parsed = parse_files("", Some("primitive cache redis op stop on-fail=standby"));
     assert!(parsed.diagnostics.iter().any(|diagnostic| diagnostic.title.contains("on-fail of its stop has no effect")));
 }
 
@@ -163,7 +164,7 @@ fn failed_stop_of_an_exclusive_resource_is_never_ignored() {
         for (option, is_refused) in
             [(&*format!("op {action} on-fail=ignore"), true), ("\nop_defaults on-fail=ignore", false)]
         {
-            let parsed = read("", Some(&text.replace("OP", option)));
+            let parsed = parse_files("", Some(&text.replace("OP", option)));
             let diagnostic =
                 parsed.diagnostics.iter().find(|diagnostic| diagnostic.title.contains("cannot be ignored"));
             assert_eq!(

@@ -3,8 +3,8 @@
 
 use core::net::IpAddr;
 use hearth_config::{
-    Config, Environment, FileKind, HeartbeatPath, InterfaceFacts, Parsed, Sources, digest, kept_paths, min_baud_for,
-    parse, reload_refusals, serial_move_time,
+    Config, Environment, FileKind, HeartbeatPath, InterfaceFacts, ParseResult, Sources, config_digests, kept_paths,
+    min_baud_for, parse, reload_refusals, serial_move_time,
 };
 use hearth_types::AgentClass;
 use proptest::prelude::*;
@@ -70,11 +70,11 @@ impl Environment for FakeEnvironment {
     }
 }
 
-fn read(ha_cf: &str, haresources: &str, authkeys: &str) -> Parsed {
-    read_with(ha_cf, haresources, authkeys, None)
+fn parse_files(ha_cf: &str, haresources: &str, authkeys: &str) -> ParseResult {
+    parse_with_crm(ha_cf, haresources, authkeys, None)
 }
 
-fn read_with(ha_cf: &str, haresources: &str, authkeys: &str, crm: Option<&str>) -> Parsed {
+fn parse_with_crm(ha_cf: &str, haresources: &str, authkeys: &str, crm: Option<&str>) -> ParseResult {
     let sources = Sources {
         directory: "etc".into(),
         ha_cf: Some(ha_cf.into()),
@@ -87,12 +87,12 @@ fn read_with(ha_cf: &str, haresources: &str, authkeys: &str, crm: Option<&str>) 
     parse(&sources, &FakeEnvironment)
 }
 
-const BASE: &str = "node alpha beta\nbcast eth0\n";
+const BASE_HA_CF: &str = "node alpha beta\nbcast eth0\n";
 const KEYS: &str = "auth 1\n1 sha256 of-our-own\n";
 
 #[test]
 fn the_samples_parse() {
-    let parsed = read(
+    let parsed = parse_files(
         include_str!("../../../../etc/ha.cf"),
         include_str!("../../../../etc/haresources"),
         include_str!("../../../../etc/authkeys"),
@@ -107,8 +107,11 @@ fn the_samples_parse() {
 /// the deadtime.
 #[test]
 fn keepalive_is_lowered_to_an_eighth_of_deadtime() {
-    let parsed =
-        read(&format!("{BASE}keepalive 2\ndeadtime 10 # old\r\n"), "alpha apache2\\\n 192.0.2.9/24 # x\n", KEYS);
+    let parsed = parse_files(
+        &format!("{BASE_HA_CF}keepalive 2\ndeadtime 10 # old\r\n"),
+        "alpha apache2\\\n 192.0.2.9/24 # x\n",
+        KEYS,
+    );
     let config = parsed.config.unwrap_or_else(|| panic!("{:#?}", parsed.diagnostics));
     assert_eq!(config.cluster.timing.keepalive, Duration::from_millis(1250));
     assert_eq!(config.resources.groups[0].resources.len(), 2);
@@ -173,7 +176,7 @@ fn each_mistake_has_its_diagnostic_code() {
     ];
 
     for (line, haresources, authkeys, code) in faults {
-        let parsed = read(&format!("{BASE}{line}\n"), haresources, authkeys);
+        let parsed = parse_files(&format!("{BASE_HA_CF}{line}\n"), haresources, authkeys);
         assert!(
             parsed.diagnostics.iter().any(|c| c.code == *code),
             "{line:?} {haresources:?}: {:#?}",
@@ -186,7 +189,7 @@ fn each_mistake_has_its_diagnostic_code() {
 #[test]
 fn no_diagnostic_quotes_a_key() {
     for authkeys in ["auth 1\n1 sha1secret\n", "auth 1\n1 secret\n", "auth 1\n1 md5 secret x\n", "auth 1\nsecret\n"] {
-        let output = format!("{:?}", read(BASE, "", authkeys).diagnostics);
+        let output = format!("{:?}", parse_files(BASE_HA_CF, "", authkeys).diagnostics);
         assert!(!output.contains("secret"), "{output}");
     }
 }
@@ -194,7 +197,7 @@ fn no_diagnostic_quotes_a_key() {
 /// As in Heartbeat, -1 selects the system's default hop limit.
 #[test]
 fn mcast6_accepts_a_hop_limit_of_minus_one() {
-    let config = read("node alpha beta\nmcast6 eth0 ff05::694 694 -1 0\n", "", KEYS).config.unwrap();
+    let config = parse_files("node alpha beta\nmcast6 eth0 ff05::694 694 -1 0\n", "", KEYS).config.unwrap();
     assert!(
         matches!(config.cluster.heartbeat_paths[0], HeartbeatPath::Mcast6 { hops: 1, .. }),
         "{:?}",
@@ -206,35 +209,38 @@ const FULL_HA_CF: &str =
     "cluster c\nnode alpha beta\nbcast eth0\nmcast eth0 239.0.0.1 694 1 0\nserial /dev/ttyS0\nping 192.0.2.1\n";
 const GROUPS: &str = "alpha,beta 192.0.2.9/24/eth0 Filesystem::/dev/sdb1::/srv::ext4 apache2::x\n";
 
-fn config(ha_cf: &str, haresources: &str) -> Config {
-    let parsed = read(ha_cf, haresources, KEYS);
+fn valid_config(ha_cf: &str, haresources: &str) -> Config {
+    let parsed = parse_files(ha_cf, haresources, KEYS);
     parsed.config.unwrap_or_else(|| panic!("{:#?}", parsed.diagnostics))
 }
 
 /// R-JOIN-4: nodes of different versions compare these digests, so they must never change.
 #[test]
 fn the_digest_is_pinned() {
-    assert_eq!(digest(&config(FULL_HA_CF, GROUPS)), (7_595_042_511_279_433_780, 9_838_721_453_099_124_558));
+    assert_eq!(
+        config_digests(&valid_config(FULL_HA_CF, GROUPS)),
+        (7_595_042_511_279_433_780, 9_838_721_453_099_124_558)
+    );
 }
 
 #[test]
 fn digest_omits_settings_that_may_differ_between_nodes() {
-    let baseline = digest(&config(FULL_HA_CF, GROUPS));
+    let baseline = config_digests(&valid_config(FULL_HA_CF, GROUPS));
     for line in
         ["keepalive 300ms\ndeadtime 5", "initdead 60", "deadping 9", "debug 1", "logfacility local1", "realtime no"]
     {
-        assert_eq!(digest(&config(&format!("{FULL_HA_CF}{line}\n"), GROUPS)), baseline, "{line}");
+        assert_eq!(config_digests(&valid_config(&format!("{FULL_HA_CF}{line}\n"), GROUPS)), baseline, "{line}");
     }
 
-    let mut on_other_node = config(FULL_HA_CF, GROUPS);
+    let mut on_other_node = valid_config(FULL_HA_CF, GROUPS);
     on_other_node.cluster.local = hearth_types::NodeName::new("beta");
     on_other_node.cluster.ping_targets[0].addresses.clear();
-    assert_eq!(digest(&on_other_node), baseline);
+    assert_eq!(config_digests(&on_other_node), baseline);
 }
 
 #[test]
 fn digest_covers_settings_that_must_match() {
-    let baseline = digest(&config(FULL_HA_CF, GROUPS));
+    let baseline = config_digests(&valid_config(FULL_HA_CF, GROUPS));
     for line in [
         "tiebreaker ping",
         "tiebreaker disk /dev/sdb1",
@@ -243,38 +249,38 @@ fn digest_covers_settings_that_must_match() {
         "ping 192.0.2.3",
         "ucast eth0 192.0.2.2",
     ] {
-        let other = digest(&config(&format!("{FULL_HA_CF}{line}\n"), GROUPS));
+        let other = config_digests(&valid_config(&format!("{FULL_HA_CF}{line}\n"), GROUPS));
         assert!(other.0 != baseline.0 && other.1 == baseline.1, "{line}");
     }
 
     for line in ["auto_failback on", "monitor 20", "monitor off", "timeout stop 9", "wire_check no"] {
-        let other = digest(&config(&format!("{FULL_HA_CF}{line}\n"), GROUPS));
+        let other = config_digests(&valid_config(&format!("{FULL_HA_CF}{line}\n"), GROUPS));
         assert!(other.0 == baseline.0 && other.1 != baseline.1, "{line}");
     }
 
     for groups in ["", "beta 192.0.2.9/24/eth0\n", "alpha 192.0.2.9/24/eth0\n", "alpha 192.0.2.9/24\n"] {
-        let other = digest(&config(FULL_HA_CF, groups));
+        let other = config_digests(&valid_config(FULL_HA_CF, groups));
         assert!(other.0 == baseline.0 && other.1 != baseline.1, "{groups}");
     }
 }
 
 #[test]
 fn reload_refuses_only_changes_that_need_a_restart() {
-    let old = config(FULL_HA_CF, GROUPS);
+    let old = valid_config(FULL_HA_CF, GROUPS);
     assert!(reload_refusals(&old, &old).is_empty());
 
-    let times = config(&format!("{FULL_HA_CF}keepalive 300ms\ndeadtime 5\n"), "");
+    let times = valid_config(&format!("{FULL_HA_CF}keepalive 300ms\ndeadtime 5\n"), "");
     assert!(reload_refusals(&old, &times).is_empty());
 
-    let renamed = config(&FULL_HA_CF.replace("cluster c", "cluster d"), GROUPS);
-    let single_node = config(&FULL_HA_CF.replace("alpha beta", "alpha"), "");
-    let reordered = config(&FULL_HA_CF.replace("alpha beta", "beta alpha"), GROUPS);
+    let renamed = valid_config(&FULL_HA_CF.replace("cluster c", "cluster d"), GROUPS);
+    let single_node = valid_config(&FULL_HA_CF.replace("alpha beta", "alpha"), "");
+    let reordered = valid_config(&FULL_HA_CF.replace("alpha beta", "beta alpha"), GROUPS);
     let mut renamed_node = old.clone();
     renamed_node.cluster.local = hearth_types::NodeName::new("beta");
-    let without_gate = config(&format!("{FULL_HA_CF}gate no\n"), GROUPS);
-    let recorded = config(&format!("{FULL_HA_CF}record off\n"), GROUPS);
+    let without_gate = valid_config(&format!("{FULL_HA_CF}gate no\n"), GROUPS);
+    let recorded = valid_config(&format!("{FULL_HA_CF}record off\n"), GROUPS);
     let reloadable = "debug 1\nlogfile /var/log/other\nrealtime no\nenv a=b\nucast eth0 192.0.2.2\nping 192.0.2.3\n";
-    assert!(reload_refusals(&old, &config(&format!("{FULL_HA_CF}{reloadable}"), GROUPS)).is_empty());
+    assert!(reload_refusals(&old, &valid_config(&format!("{FULL_HA_CF}{reloadable}"), GROUPS)).is_empty());
     assert!(reload_refusals(&without_gate, &old).is_empty());
 
     for (new, expected) in [(without_gate, "gate"), (recorded, "record")] {
@@ -302,9 +308,11 @@ fn reload_refuses_only_changes_that_need_a_restart() {
 fn transition_config_is_compatible_with_both_files() {
     let step = |old: &str, new: &str| {
         let [old, new] = [old, new].map(|lines| format!("node alpha beta\n{lines}"));
-        let transition =
-            hearth_config::transition_config((&old, &config(&old, "").cluster), (&new, &config(&new, "").cluster))?;
-        Some((config(&transition.ha_cf, "").cluster, transition.needs_all_nodes))
+        let transition = hearth_config::transition_config(
+            (&old, &valid_config(&old, "").cluster),
+            (&new, &valid_config(&new, "").cluster),
+        )?;
+        Some((valid_config(&transition.ha_cf, "").cluster, transition.needs_all_nodes))
     };
     assert!(step("bcast eth0\n", "bcast eth0\nucast eth0 192.0.2.2\n").is_none());
     assert!(step("bcast eth0\nkeepalive 1\ndeadtime 5\n", "bcast eth0\nkeepalive 2\ndeadtime 10\n").is_none());
@@ -322,8 +330,8 @@ fn transition_config_is_compatible_with_both_files() {
 
 /// R-LEDGER-4. Harm: several voters leave at once, and the old and new majorities do not overlap.
 #[test]
-fn a_pair_is_reached_only_from_three_nodes_and_never_shrinks() {
-    let config_with = |nodes: &str| config(&format!("node {nodes}\nbcast eth0\n"), "");
+fn only_three_nodes_can_shrink_to_a_pair_and_a_pair_cannot_shrink() {
+    let config_with = |nodes: &str| valid_config(&format!("node {nodes}\nbcast eth0\n"), "");
     for (old, new, expected) in [
         ("alpha b c", "alpha b", None),
         ("alpha b c d", "alpha c", Some("one node at a time")),
@@ -348,35 +356,35 @@ fn a_pair_is_reached_only_from_three_nodes_and_never_shrinks() {
 }
 
 /// Returns the old and new index of each heartbeat path that survives the change.
-fn kept_between(old: &str, new: &str) -> Vec<(usize, usize)> {
-    let paths = |lines: &str| config(&format!("cluster c\nnode alpha beta\n{lines}"), "").cluster.heartbeat_paths;
+fn kept_path_indices(old: &str, new: &str) -> Vec<(usize, usize)> {
+    let paths = |lines: &str| valid_config(&format!("cluster c\nnode alpha beta\n{lines}"), "").cluster.heartbeat_paths;
     kept_paths(&paths(old), &paths(new), &["192.0.2.9".parse().unwrap()]).into_iter().collect()
 }
 
 #[test]
 fn path_is_kept_only_if_all_its_lines_still_work() {
     let pair = "ucast eth0 192.0.2.1\nucast eth0 192.0.2.2\nbcast eth0\n";
-    assert_eq!(kept_between(pair, pair), [(0, 0), (2, 2)]);
-    assert_eq!(kept_between(pair, "bcast eth0\nucast eth0 192.0.2.2\n"), [(2, 0)], "the other line is gone");
+    assert_eq!(kept_path_indices(pair, pair), [(0, 0), (2, 2)]);
+    assert_eq!(kept_path_indices(pair, "bcast eth0\nucast eth0 192.0.2.2\n"), [(2, 0)], "the other line is gone");
     let more = "bcast eth0\nucast eth0 192.0.2.3\nucast eth0 192.0.2.2\nucast eth0 192.0.2.1\n";
-    assert_eq!(kept_between(pair, more), [(0, 1), (2, 0)]);
+    assert_eq!(kept_path_indices(pair, more), [(0, 1), (2, 0)]);
 
     let with_removed_peer = "ucast eth0 192.0.2.1\nucast eth0 192.0.2.9\n";
-    assert_eq!(kept_between(with_removed_peer, "ucast eth0 192.0.2.1\n"), [(0, 0)], "that peer is being removed");
-    assert_eq!(kept_between(with_removed_peer, "bcast eth0\n"), [], "the ucast path was replaced");
+    assert_eq!(kept_path_indices(with_removed_peer, "ucast eth0 192.0.2.1\n"), [(0, 0)], "that peer is being removed");
+    assert_eq!(kept_path_indices(with_removed_peer, "bcast eth0\n"), [], "the ucast path was replaced");
 
-    assert_eq!(kept_between("bcast eth0\n", "udpport 700\nbcast eth0\n"), []);
-    assert_eq!(kept_between("serial /dev/ttyS0\n", "bcast eth0\nserial /dev/ttyS0\n"), [(0, 1)]);
+    assert_eq!(kept_path_indices("bcast eth0\n", "udpport 700\nbcast eth0\n"), []);
+    assert_eq!(kept_path_indices("serial /dev/ttyS0\n", "bcast eth0\nserial /dev/ttyS0\n"), [(0, 1)]);
     assert_eq!(
-        kept_between("baud 9600\nserial /dev/ttyS0\n", "baud 19200\nserial /dev/ttyS0\n"),
+        kept_path_indices("baud 9600\nserial /dev/ttyS0\n", "baud 19200\nserial /dev/ttyS0\n"),
         [],
         "the two ends use different speeds"
     );
 
     let group = |ttl: u8| format!("mcast eth0 239.0.0.1 694 {ttl} 0\n");
-    assert_eq!(kept_between(&group(1), &group(2)), [(0, 0)]);
-    assert_eq!(kept_between(&group(1), &group(0)), [], "no packet leaves the node with a TTL of 0");
-    assert_eq!(kept_between(&group(1), "mcast eth0 239.0.0.2 694 1 0\n"), []);
+    assert_eq!(kept_path_indices(&group(1), &group(2)), [(0, 0)]);
+    assert_eq!(kept_path_indices(&group(1), &group(0)), [], "no packet leaves the node with a TTL of 0");
+    assert_eq!(kept_path_indices(&group(1), "mcast eth0 239.0.0.2 694 1 0\n"), []);
 }
 
 proptest! {
@@ -387,8 +395,8 @@ proptest! {
         c in "((auth|1 sha1|2)?[ ]?\\PC{0,10}\n?){0,6}",
         d in "((primitive|location|fencing_topology|property|node|clone|x stonith:fence_x|-inf:|a=|[\"'\\\\])?[ \n]?\\PC{0,8}\n?){0,12}",
     ) {
-        for ha_cf in [a.clone(), format!("{BASE}{a}")] {
-            for diagnostic in read_with(&ha_cf, &b, &c, Some(&d)).diagnostics {
+        for ha_cf in [a.clone(), format!("{BASE_HA_CF}{a}")] {
+            for diagnostic in parse_with_crm(&ha_cf, &b, &c, Some(&d)).diagnostics {
                 let text = match diagnostic.file {
                     FileKind::HaCf => &ha_cf,
                     FileKind::Haresources => &b,
@@ -408,7 +416,7 @@ proptest! {
 fn move_time_and_minimum_baud_are_estimated_for_serial_lines() {
     let ms = Duration::from_millis;
     let move_time = |paths: &[HeartbeatPath], keepalive| {
-        let timing = config(FULL_HA_CF, GROUPS).cluster.timing;
+        let timing = valid_config(FULL_HA_CF, GROUPS).cluster.timing;
         serial_move_time(paths, &hearth_config::Timing { keepalive, ..timing })
     };
     let line = |baud| HeartbeatPath::Serial { device: "/dev/ttyS0".into(), baud };

@@ -1,6 +1,6 @@
 //! Checks that passwords are masked in every form in which operators write them.
 
-use hearth_config::{FileKind, Secrets, file_contains_secret, masked, redacted};
+use hearth_config::{FileKind, Secrets, file_contains_secret, mask_secrets, redacted_copy};
 
 /// Harm: anyone who sees the output of a check, on a screen or in a ticket, learns the database password.
 #[test]
@@ -23,7 +23,7 @@ fn password_is_masked_however_it_is_written() {
         ("h1 db::url=pg://ops:hid/d=n@db/a", "h1 db::url=pg://ops:*******@db/a"),
         ("h1 db Token: hidden", "h1 db Token: ******"),
     ] {
-        assert_eq!(masked(FileKind::Haresources, text), expected);
+        assert_eq!(mask_secrets(FileKind::Haresources, text), expected);
     }
 }
 
@@ -40,7 +40,7 @@ fn password_in_the_wrong_line_is_masked_too() {
         ),
         ("node token 10", "node token 10"),
     ] {
-        assert_eq!(masked(FileKind::HaCf, text), expected);
+        assert_eq!(mask_secrets(FileKind::HaCf, text), expected);
     }
     assert_eq!(hearth_config::display_parameter("username", "u;password=hid den"), "username=u;password=*******");
 }
@@ -55,7 +55,7 @@ fn harmless_values_are_not_masked() {
         "h1 db::/etc/db.conf::-p::5432",
         "h1 db::-u::1::-p5432",
     ] {
-        assert_eq!(masked(FileKind::Haresources, harmless), harmless);
+        assert_eq!(mask_secrets(FileKind::Haresources, harmless), harmless);
     }
 }
 
@@ -63,7 +63,7 @@ fn harmless_values_are_not_masked() {
 #[test]
 fn score_and_rule_of_a_parameter_set_are_not_masked() {
     let text = "primitive a Dummy params 2: rule x=ab params 1: passwd= rule 3:";
-    assert_eq!(masked(FileKind::Crm, text), "primitive a Dummy params 2: rule x=** params 1: passwd= **** **");
+    assert_eq!(mask_secrets(FileKind::Crm, text), "primitive a Dummy params 2: rule x=** params 1: passwd= **** **");
 }
 
 /// Harm: a check passes its password as its tool expects it, and the status shows it.
@@ -90,7 +90,7 @@ fn the_password_options_of_common_tools_are_known() {
         "probe --api-key hush",
     ] {
         let (word, mut secrets) = (format!("needs::{}", command.replace(' ', "::")), Secrets::default());
-        assert_eq!(masked(FileKind::Haresources, &word), word.replace("hush", "****"));
+        assert_eq!(mask_secrets(FileKind::Haresources, &word), word.replace("hush", "****"));
         let line = format!("script \"{command}\"");
         secrets.add_command(&line);
         assert_eq!(secrets.mask(&line), line.replace("hush", "****"));
@@ -102,7 +102,7 @@ fn the_password_options_of_common_tools_are_known() {
     assert_eq!(secrets.mask(line), line.replace("hush", "****").replace("two words", "*********"));
 
     let hook = "notify::/bin/post::https://chat.example.org/hooks/T0/8fJq2LmZ04xPw7Rt5YbN";
-    assert!(masked(FileKind::Haresources, hook).ends_with("/hooks/T0/********************"));
+    assert!(mask_secrets(FileKind::Haresources, hook).ends_with("/hooks/T0/********************"));
 
     for harmless in [
         "needs::redis-cli::-p::6379::ping",
@@ -111,13 +111,13 @@ fn the_password_options_of_common_tools_are_known() {
         "needs::ping::-a::-c::1::gateway",
         "needs::curl::-H::Host:shop::--key::/etc/a.pem::http://127.0.0.1/health/ready",
     ] {
-        assert_eq!(masked(FileKind::Haresources, harmless), harmless);
+        assert_eq!(mask_secrets(FileKind::Haresources, harmless), harmless);
     }
 }
 
 /// Harm: a password that haresources made part of a name is in the status and the log.
 #[test]
-fn a_name_is_masked_and_can_be_used_in_that_form() {
+fn a_masked_resource_name_can_be_used_in_commands() {
     let mut secrets = Secrets::default();
     for name in ["db::--password=hidden", "dump::-q::--password::hid\"den::/srv", "db::-uroot::-phidden", "x::pw=für\\"]
     {
@@ -155,15 +155,15 @@ fn a_password_that_is_also_a_name_is_masked_only_after_its_label() {
         secrets.mask(r#"{"health":"failed","text":"db::--password=node-1 is on node-1. walnut-7"}"#),
         r#"{"health":"failed","text":"db::--password=****** is on node-1. ********"}"#
     );
-    assert_eq!(secrets.mask_foreign(b"wrong password failed"), "wrong password ***");
+    assert_eq!(secrets.mask_external(b"wrong password failed"), "wrong password ***");
 }
 
 #[test]
 fn the_rest_of_a_secret_is_masked_in_truncated_output() {
     let mut secrets = Secrets::default();
     secrets.add_name("db::--password=walnut-tree");
-    assert!(secrets.mask_foreign(format!("{} walnut-t", "x".repeat(200)).as_bytes()).ends_with("x ***"));
-    assert_eq!(secrets.mask_foreign(b"a walnut"), "a walnut");
+    assert!(secrets.mask_external(format!("{} walnut-t", "x".repeat(200)).as_bytes()).ends_with("x ***"));
+    assert_eq!(secrets.mask_external(b"a walnut"), "a walnut");
 }
 
 #[test]
@@ -197,7 +197,7 @@ fn a_redacted_copy_has_no_comments_and_no_unknown_lines() {
             "rsc_template t Db params password=***\n***\nlocation l db rule 1: #uname eq a # ***\n*** ***\n",
         ),
     ] {
-        assert_eq!(redacted(kind, text), expected);
+        assert_eq!(redacted_copy(kind, text), expected);
     }
 }
 
@@ -219,7 +219,7 @@ fn a_known_secret_is_found_however_a_program_prints_it() {
         b"4711",
         b"0123456789abcd",
     ] {
-        assert_eq!(secrets.mask_foreign(&[b"<", form, b">"].concat()), "<***>", "{}", String::from_utf8_lossy(form));
+        assert_eq!(secrets.mask_external(&[b"<", form, b">"].concat()), "<***>", "{}", String::from_utf8_lossy(form));
     }
     // Base64 of the token after zero, one and two other bytes.
     for form in ["MDEyMzQ1Njc4OWFiY2RlZmdoaWo=", "OjAxMjM0NTY3ODlhYmNkZWZnaGlq", "dTowMTIzNDU2Nzg5YWJjZGVmZ2hpag=="] {
@@ -227,5 +227,5 @@ fn a_known_secret_is_found_however_a_program_prints_it() {
     }
 
     let harmless = "pid 147110 true OCF_RESKEY_ip=192.0.2.1 keyfile=/etc/a.pem systemd:pg@15 http://h:80/a@b";
-    assert_eq!(secrets.mask_foreign(harmless.as_bytes()), harmless);
+    assert_eq!(secrets.mask_external(harmless.as_bytes()), harmless);
 }

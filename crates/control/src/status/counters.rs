@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 /// Inclusive upper bounds of the buckets of an [`OutageHistogram`], in milliseconds.
 pub const OUTAGE_BUCKETS_MS: [u64; 9] = [100, 500, 1_000, 3_000, 10_000, 30_000, 60_000, 300_000, 3_600_000];
 
-/// All totals. A subject whose total is zero is omitted.
+/// The event counters since the daemon started. Groups, resources and nodes whose count is zero are omitted.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Counters {
     /// Completed failovers in the whole cluster.
@@ -25,7 +25,7 @@ pub struct Counters {
 pub struct FailoverCount {
     /// The id of the group.
     pub group: String,
-    /// The total.
+    /// The number of failovers of this group.
     pub count: u64,
 }
 
@@ -36,14 +36,14 @@ pub struct FailureCount {
     pub resource: String,
     /// The operation, such as `start`.
     pub action: String,
-    /// The total.
+    /// The number of failures of this operation.
     pub count: u64,
 }
 
 /// The results of the attempts to fence one node.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct FenceCount {
-    /// The target.
+    /// The node that was to be fenced.
     pub node: String,
     /// Attempts after which the node was confirmed to be off.
     pub succeeded: u64,
@@ -60,13 +60,13 @@ pub struct OutageHistogram {
     pub buckets: [u64; OUTAGE_BUCKETS_MS.len()],
     /// The number of outages.
     pub count: u64,
-    /// Their total duration.
+    /// The total duration of all outages, in milliseconds.
     pub sum_ms: u64,
 }
 
 impl OutageHistogram {
-    /// Adds one outage.
-    pub fn observe(&mut self, took_ms: u64) {
+    /// Adds an outage that lasted `took_ms` milliseconds to the histogram.
+    pub fn record_outage(&mut self, took_ms: u64) {
         for (bucket, bound_ms) in self.buckets.iter_mut().zip(OUTAGE_BUCKETS_MS) {
             *bucket += u64::from(took_ms <= bound_ms);
         }

@@ -19,11 +19,12 @@ impl GroupView {
 
     /// Returns a node loss that the group would not survive. A risk that a fault causes is preferred to one that
     /// follows from the configuration.
-    pub fn risk(&self) -> Option<&LossView> {
+    pub fn unsurvivable_loss(&self) -> Option<&LossView> {
         self.losses.iter().filter(|loss| loss.reason.is_some()).min_by_key(|loss| loss.is_configured)
     }
 
-    /// Returns true if this is the group `old`, possibly after an edit: it has the same id or alias, or one of its resources.
+    /// Returns true if this group is the group `old`, possibly after a configuration change. That is the case if both
+    /// have the same id or alias, or share a resource.
     pub fn is_successor_of(&self, old: &GroupView) -> bool {
         let has_alias = self.name.is_some() && self.name == old.name;
         self.id == old.id || has_alias || self.resources.iter().any(|id| old.resources.contains(id))
@@ -62,10 +63,10 @@ pub struct LossView {
     pub node: String,
     /// The node on which the group would run, once any obstacle in `reason` is overcome.
     pub successor: Option<String>,
-    /// Why the group would be down or impaired; `None` if it would fail over.
+    /// The reason why the group would be down or impaired; `None` if it would fail over.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
-    /// The remedy, as a sentence.
+    /// A sentence that tells the operator how to make the group survive this loss.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub remedy: Option<String>,
     /// True if the reason follows from the configuration alone, and not from a fault or a command.
@@ -75,7 +76,7 @@ pub struct LossView {
 
 impl LossView {
     /// Describes the loss for the group called `label`, in sentences.
-    pub fn describe(&self, label: &str) -> String {
+    pub fn describe_for_group(&self, label: &str) -> String {
         let LossView { node, successor, reason, remedy, .. } = self;
         let remedy = remedy.as_ref().map(|remedy| format!(" {remedy}")).unwrap_or_default();
         match (reason, successor) {

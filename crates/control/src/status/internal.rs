@@ -17,7 +17,7 @@ pub struct InternalStatus {
     pub assigned_since_join: BTreeSet<String>,
     /// True if the resource configuration changed within the last minute.
     pub is_reconfigured: bool,
-    /// True while a merge may still bring back groups that are missing from this status.
+    /// True while the merge of a diverged epoch may still restore groups that are missing from this status.
     pub is_merging: bool,
     /// The failing node checks of each group as (node, check), by group id.
     pub failed_checks: BTreeMap<String, Vec<(String, String)>>,

@@ -11,7 +11,7 @@ macro_rules! state_type {
         #[derive(Clone, PartialEq, Eq)]
         pub enum $name {
             $($(#[$variant_doc])* $variant,)*
-            /// A value that this release does not know, as a newer daemon has sent it.
+            /// An unknown value, which was sent by a newer daemon.
             Other(String),
         }
 
@@ -40,7 +40,7 @@ macro_rules! state_type {
             }
         }
 
-        /// For tests, which check the spelling as well.
+        /// Compares the state with its JSON spelling, so that tests check the spelling too.
         impl PartialEq<&str> for $name {
             fn eq(&self, text: &&str) -> bool {
                 self.as_str() == *text
@@ -100,7 +100,7 @@ state_type! {
         Dead = "dead",
         /// The node's heartbeats arrive, but the node does not receive those of the reporting node.
         OneWay = "one-way",
-        /// No heartbeat has arrived from it.
+        /// No heartbeat has ever arrived from the node.
         NeverSeen = "never-seen",
     }
 }

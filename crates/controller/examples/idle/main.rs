@@ -19,26 +19,26 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
 
 #[global_allocator]
-static COUNTING: sys::CountingAllocator = sys::CountingAllocator;
+static COUNTING_ALLOCATOR: sys::CountingAllocator = sys::CountingAllocator;
 
 /// The time that a packet takes from its sender to the receivers.
-const LATENCY: Duration = Duration::from_micros(100);
+const PACKET_LATENCY: Duration = Duration::from_micros(100);
 /// The virtual time that a cluster gets to found its epoch and to start all resources.
-const SETTLED_AFTER: Duration = Duration::from_secs(30);
+const SETTLE_DURATION: Duration = Duration::from_secs(30);
 
 /// The accumulated cost of one kind of work.
 #[derive(Default)]
-struct Cost {
+struct WorkCost {
     count: u64,
-    spent: Duration,
+    elapsed: Duration,
     allocations: u64,
 }
 
-impl Cost {
+impl WorkCost {
     fn measure<T>(&mut self, count: u64, work: impl FnOnce() -> T) -> T {
         let (allocations, began) = (sys::allocations(), Instant::now());
         let result = work();
-        self.spent += began.elapsed();
+        self.elapsed += began.elapsed();
         self.allocations += sys::allocations() - allocations;
         self.count += count;
         result
@@ -46,7 +46,7 @@ impl Cost {
 
     fn print(&self, label: &str) {
         let count = self.count.max(1);
-        let (ns, allocations) = (self.spent.as_nanos() as u64 / count, self.allocations as f64 / count as f64);
+        let (ns, allocations) = (self.elapsed.as_nanos() as u64 / count, self.allocations as f64 / count as f64);
         println!("{label:>12}: {:>9} x {ns:>6} ns, {allocations:>6.2} allocations", self.count);
     }
 }
@@ -65,9 +65,9 @@ struct Cluster {
     /// The queued inputs, each with the index of its node.
     inputs: VecDeque<(usize, Input)>,
     running: Vec<BTreeMap<ResourceId, ()>>,
-    receptions: Cost,
-    heartbeats: Cost,
-    deadlines: Cost,
+    receptions: WorkCost,
+    heartbeats: WorkCost,
+    deadlines: WorkCost,
 }
 
 impl Cluster {
@@ -79,9 +79,9 @@ impl Cluster {
             packets: Vec::new(),
             inputs: VecDeque::new(),
             running: vec![BTreeMap::new(); count],
-            receptions: Cost::default(),
-            heartbeats: Cost::default(),
-            deadlines: Cost::default(),
+            receptions: WorkCost::default(),
+            heartbeats: WorkCost::default(),
+            deadlines: WorkCost::default(),
         };
 
         for node in 0..count {
@@ -95,8 +95,8 @@ impl Cluster {
                 seed: number,
                 state: None,
                 log: Vec::new(),
-                volatile: None,
-                volatile_lease: None,
+                boot_note_json: None,
+                previous_lease_end: None,
                 adopt: false,
                 written_ago: None,
                 now: cluster.now,
@@ -117,11 +117,11 @@ impl Cluster {
         self.inputs.push_back((node, input));
         while let Some((node, input)) = self.inputs.pop_front() {
             self.nodes[node].handle(self.now, input, &mut self.out);
-            self.carry_out(node);
+            self.execute_outputs(node);
         }
     }
 
-    fn carry_out(&mut self, node: usize) {
+    fn execute_outputs(&mut self, node: usize) {
         for output in std::mem::take(&mut self.out) {
             match output {
                 Output::Send { link, message, .. } => self.packets.push(Packet { from: node, link, message }),
@@ -150,17 +150,17 @@ impl Cluster {
     #[inline(never)]
     fn wake(&mut self, node: usize) {
         let (nodes, out) = (&mut self.nodes, &mut self.out);
-        let mut cost = Cost::default();
+        let mut cost = WorkCost::default();
         cost.measure(1, || nodes[node].handle(self.now, Input::Deadline, out));
 
         let sent_heartbeat =
             out.iter().any(|output| matches!(output, Output::Send { message: Message::Heartbeat(_), .. }));
         let sum = if sent_heartbeat { &mut self.heartbeats } else { &mut self.deadlines };
         sum.count += 1;
-        sum.spent += cost.spent;
+        sum.elapsed += cost.elapsed;
         sum.allocations += cost.allocations;
 
-        self.carry_out(node);
+        self.execute_outputs(node);
         while let Some((node, input)) = self.inputs.pop_front() {
             self.send_input(node, input);
         }
@@ -169,7 +169,7 @@ impl Cluster {
     /// Delivers each packet in transit to all nodes except its sender.
     #[inline(never)]
     fn receive(&mut self) {
-        self.now = self.now + LATENCY;
+        self.now = self.now + PACKET_LATENCY;
         let packets = std::mem::take(&mut self.packets);
         for to in 0..self.nodes.len() {
             let inputs: Vec<Input> = packets
@@ -188,7 +188,7 @@ impl Cluster {
                     node.handle(now, input, out);
                 }
             });
-            self.carry_out(to);
+            self.execute_outputs(to);
         }
         while let Some((node, input)) = self.inputs.pop_front() {
             self.send_input(node, input);
@@ -225,11 +225,11 @@ fn groups(count: usize) -> Vec<GroupSpec> {
         agent: name.clone(),
         args: Vec::new(),
         kind: ResourceKind::Script,
-        owns: [format!("script:{name}")].into(),
+        exclusive_objects: [format!("script:{name}")].into(),
         timeouts: OpTimeouts::default(),
         monitor: Some(Duration::from_secs(10)),
         on_stop_fail: OnStopFail::Block,
-        wire_check: true,
+        probe_before_add: true,
     };
     let group = |(index, (id, ip)): (usize, (ResourceId, [u8; 4]))| {
         let address = ResourceSpec {
@@ -244,19 +244,19 @@ fn groups(count: usize) -> Vec<GroupSpec> {
                 label: None,
                 broadcast: None,
             }),
-            owns: [format!("address:{id}")].into(),
+            exclusive_objects: [format!("address:{id}")].into(),
             ..script(id.to_string())
         };
         GroupSpec {
             id: GroupId::from(id.as_str()),
-            preferred: vec![name(index % count)],
+            preferred_nodes: vec![node_name(index % count)],
             resources: vec![address, script(format!("db{index}")), script(format!("web{index}"))],
         }
     };
     addresses().enumerate().map(group).collect()
 }
 
-fn name(node: usize) -> NodeName {
+fn node_name(node: usize) -> NodeName {
     NodeName::new(&format!("node{}", node + 1))
 }
 
@@ -266,8 +266,8 @@ fn config(local: usize, count: usize) -> Config {
     Config {
         cluster: ClusterConfig {
             name: "bench".into(),
-            local: name(local),
-            nodes: (0..count).map(name).collect(),
+            local: node_name(local),
+            nodes: (0..count).map(node_name).collect(),
             heartbeat_paths: vec![bcast("eth0"), bcast("eth1")],
             ping_targets: Vec::new(),
             timing: Timing {
@@ -275,7 +275,7 @@ fn config(local: usize, count: usize) -> Config {
                 deadtime: ms(2000),
                 warntime: ms(1000),
                 initdead: ms(4000),
-                initdead_is_written: false,
+                is_initdead_explicit: false,
                 deadping: ms(2000),
                 carrier_grace: ms(50),
                 failure_timeout: None,
@@ -311,7 +311,7 @@ fn main() {
     let heartbeats = numbers.next().and_then(Result::ok).unwrap_or(100_000);
 
     let mut cluster = Cluster::new(count);
-    cluster.run(SETTLED_AFTER);
+    cluster.run(SETTLE_DURATION);
     let running: usize = cluster.running.iter().map(BTreeMap::len).sum();
     println!("{count} nodes, {} of 9 resources run", running);
 

@@ -5,7 +5,7 @@
 //! all files agree. A node that dies in between restarts with the list in its own file, and repeating the command
 //! completes the change.
 
-use crate::agreement::message::{ListResult, NodeListRequest, PeerMessage};
+use crate::agreement::message::{NodeListRequest, NodeListResult, PeerMessage};
 use crate::agreement::{Agreement, RETRY_INTERVAL};
 use crate::cluster::Cluster;
 use crate::effects::{Effects, refused};
@@ -30,9 +30,9 @@ const LEAVE_TIMEOUT: Duration = Duration::from_secs(600);
 /// (R-WIRE-6).
 const MIN_PROTOCOL_VERSION: u8 = 4;
 
-/// The progress of a command.
+/// The phase of a `hearth node add` or `hearth node remove` command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-enum Phase {
+enum NodeChangePhase {
     /// The node that is being removed stops its resources.
     Leaving,
     /// Every node checks that it could make the change.
@@ -41,22 +41,23 @@ enum Phase {
     /// Every node makes the change.
     #[serde(rename = "Doing")]
     Committing,
-    /// The cluster state follows the files.
+    /// The files have been changed, and the command waits for the cluster state to adopt the new node list.
     Agreeing,
 }
 
-/// A command that was given on this node.
+/// A `hearth node add` or `hearth node remove` command that an operator gave on this node.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-struct ListCommand {
+struct NodeListCommand {
     token: u64,
     #[serde(rename = "by")]
     requester: String,
-    since: Timestamp,
+    #[serde(rename = "since")]
+    started_at: Timestamp,
     change: NodeListChange,
-    phase: Phase,
+    phase: NodeChangePhase,
     phase_since: Timestamp,
     #[serde(rename = "said")]
-    responses: BTreeMap<NodeName, ListResult>,
+    responses: BTreeMap<NodeName, NodeListResult>,
     #[serde(rename = "asked_at")]
     sent_at: Timestamp,
     /// The incarnation of the node being removed that has shut down.
@@ -66,13 +67,14 @@ struct ListCommand {
 
 /// The state of node list changes on this node, both as coordinator and as participant.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct NodeChanges {
+pub(crate) struct NodeListChanges {
     #[serde(rename = "order")]
-    command: Option<ListCommand>,
-    number: u64,
+    command: Option<NodeListCommand>,
+    #[serde(rename = "number")]
+    command_number: u64,
     /// The newest request for the local files: its sender, the request, the driver's task id, and the result.
     #[serde(rename = "asked")]
-    request: Option<(NodeName, NodeListRequest, u64, Option<ListResult>)>,
+    request: Option<(NodeName, NodeListRequest, u64, Option<NodeListResult>)>,
     #[serde(rename = "tasks")]
     last_task_id: u64,
     /// The tasks to pass to the driver: the id, the change, and whether to commit it.
@@ -80,7 +82,7 @@ pub(crate) struct NodeChanges {
     pending_tasks: Vec<(u64, NodeListChange, bool)>,
 }
 
-impl NodeChanges {
+impl NodeListChanges {
     /// Returns true if no change is in progress.
     pub(crate) fn is_idle(&self) -> bool {
         let answered = self.request.as_ref().is_none_or(|(_, _, _, response)| response.is_some());
@@ -111,10 +113,10 @@ pub(crate) fn reply_if_already_listed(cluster: &Cluster, change: &NodeListChange
 
 /// Evaluates the nodes' responses. Returns a reply if the command has failed, and advances to the next phase when all
 /// nodes have responded.
-fn evaluate_responses(now: Timestamp, command: &mut ListCommand, nodes: &[NodeName]) -> Option<Reply> {
+fn evaluate_responses(now: Timestamp, command: &mut NodeListCommand, nodes: &[NodeName]) -> Option<Reply> {
     let retry_hint = "fix that, then run the same command again: nodes that already have the change are not affected";
     let failed = command.responses.iter().find_map(|(name, response)| Some((name, response.as_ref().err()?)));
-    let commit = command.phase == Phase::Committing;
+    let commit = command.phase == NodeChangePhase::Committing;
     if let Some((name, error)) = failed {
         return Some(match commit {
             false => refused(format!("{name}: {error}"), Some("nothing was changed"), false),
@@ -145,12 +147,12 @@ fn evaluate_responses(now: Timestamp, command: &mut ListCommand, nodes: &[NodeNa
     command.responses.clear();
     command.sent_at = Timestamp::ZERO;
     command.phase_since = now;
-    command.phase = if commit { Phase::Agreeing } else { Phase::Committing };
+    command.phase = if commit { NodeChangePhase::Agreeing } else { NodeChangePhase::Committing };
     None
 }
 
-fn wait_for_cluster_state(cluster: &Cluster, now: Timestamp, command: &ListCommand) -> Option<Reply> {
-    let took_ms = now.since(command.since).as_millis() as u64;
+fn wait_for_cluster_state(cluster: &Cluster, now: Timestamp, command: &NodeListCommand) -> Option<Reply> {
+    let took_ms = now.since(command.started_at).as_millis() as u64;
     let names: Vec<&str> = cluster.config().cluster.nodes.iter().map(NodeName::as_str).collect();
     match &command.change {
         NodeListChange::Add { node, .. } => {
@@ -181,20 +183,22 @@ fn wait_for_leave(
     agreement: &mut Agreement,
     cluster: &Cluster,
     now: Timestamp,
-    command: &mut ListCommand,
+    command: &mut NodeListCommand,
 ) -> Option<Reply> {
     let node = command.change.node().clone();
-    let objection = cluster.cluster_state().and_then(|state| cluster.objection_to_removal(state, &node));
+    let objection = cluster.cluster_state().and_then(|state| cluster.removal_refusal_reason(state, &node));
     if matches!(command.change, NodeListChange::Add { .. }) || objection.is_none() {
-        // Wait until the last node to receive its heartbeats has also found it gone.
+        // Wait for half a deadtime, so that every node has noticed that the removed node is gone.
         let settle = cluster.config().cluster.timing.deadtime / 2;
         if matches!(command.change, NodeListChange::Add { .. }) || now.since(command.phase_since) >= settle {
-            (command.phase, command.phase_since, command.sent_at) = (Phase::Validating, now, Timestamp::ZERO);
+            command.phase = NodeChangePhase::Validating;
+            command.phase_since = now;
+            command.sent_at = Timestamp::ZERO;
         }
         return None;
     }
 
-    if now.since(command.since) >= LEAVE_TIMEOUT {
+    if now.since(command.started_at) >= LEAVE_TIMEOUT {
         let reason = format!("{node} has not stopped within {} s", LEAVE_TIMEOUT.as_secs());
         let help = Some(format!("see `hearth status` there, then run `hearth node remove {node}` again"));
         return Some(Reply::Failed { reason, help });
@@ -228,14 +232,14 @@ fn wait_for_leave(
     (!admitted).then(|| refused(objection.unwrap_or_default(), None, false))
 }
 
-impl NodeChanges {
+impl NodeListChanges {
     /// Records a node's response for the command that is in progress on this node.
-    pub(crate) fn handle_response(&mut self, from: &NodeName, number: u64, commit: bool, response: ListResult) {
-        let current = self.number;
+    pub(crate) fn handle_response(&mut self, from: &NodeName, number: u64, commit: bool, response: NodeListResult) {
+        let current = self.command_number;
         let Some(command) = self.command.as_mut().filter(|_| number == current) else { return };
-        if commit == (command.phase == Phase::Committing)
-            && command.phase <= Phase::Committing
-            && command.phase != Phase::Leaving
+        if commit == (command.phase == NodeChangePhase::Committing)
+            && command.phase <= NodeChangePhase::Committing
+            && command.phase != NodeChangePhase::Leaving
         {
             command.responses.insert(from.clone(), response);
         }
@@ -249,7 +253,7 @@ impl NodeChanges {
     }
 
     /// Begins a command that was given on this node.
-    pub(crate) fn begin(
+    pub(crate) fn begin_command(
         &mut self,
         fx: &mut Effects,
         now: Timestamp,
@@ -265,13 +269,13 @@ impl NodeChanges {
         };
         fx.events.record_cause(now, Severity::Info, "ordered", change.node().clone(), text);
 
-        self.number += 1;
-        self.command = Some(ListCommand {
+        self.command_number += 1;
+        self.command = Some(NodeListCommand {
             token,
             requester: requester.to_owned(),
-            since: now,
+            started_at: now,
             change,
-            phase: Phase::Leaving,
+            phase: NodeChangePhase::Leaving,
             phase_since: now,
             responses: BTreeMap::new(),
             sent_at: Timestamp::ZERO,
@@ -322,7 +326,8 @@ impl NodeChanges {
 
         let is_involved =
             |name: &&NodeName| is_remaining_peer(name) || (*name == change.node() && cluster.members().is_alive(name));
-        let newest_version = |name: &NodeName| Some(cluster.members().peer(name)?.last_heartbeat.as_ref()?.versions.1);
+        let newest_version =
+            |name: &NodeName| Some(cluster.members().peer(name)?.last_heartbeat.as_ref()?.supported_versions.1);
         let outdated = |name: &NodeName| {
             newest_version(name).filter(|newest| *newest < MIN_PROTOCOL_VERSION).map(|newest| (name.clone(), newest))
         };
@@ -353,7 +358,7 @@ impl NodeChanges {
         let previous = self.request.as_ref().filter(|(sender, previous, _, _)| (sender, previous) == (from, &request));
         if let Some(response) = previous.map(|(_, _, _, response)| response.clone()) {
             if let Some(response) = response {
-                self.respond(cluster, agreement, from, request, response);
+                self.send_response(cluster, agreement, from, request, response);
             }
             return;
         }
@@ -361,7 +366,7 @@ impl NodeChanges {
         self.last_task_id += 1;
         let (id, mut change, commit) = (self.last_task_id, request.change.clone(), request.commit);
         if let NodeListChange::Remove { node, addresses } = &mut change {
-            // Keep every line that, as far as this node knows, leads to a remaining node.
+            // Keep the `ucast` lines for addresses that, as far as this node knows, belong to a remaining node.
             let others = cluster.config().cluster.nodes.iter().filter(|name| *name != node);
             let in_use: Vec<IpAddr> = others.flat_map(|name| cluster.addresses_of(name)).collect();
             addresses.retain(|address| !in_use.contains(address));
@@ -377,7 +382,7 @@ impl NodeChanges {
         cluster: &Cluster,
         agreement: &mut Agreement,
         id: u64,
-        result: ListResult,
+        result: NodeListResult,
     ) {
         let Some((from, request, task, response)) = self.request.as_mut() else { return };
         if *task != id {
@@ -385,16 +390,16 @@ impl NodeChanges {
         }
         *response = Some(result.clone());
         let (from, request) = (from.clone(), request.clone());
-        self.respond(cluster, agreement, &from, request, result);
+        self.send_response(cluster, agreement, &from, request, result);
     }
 
-    fn respond(
+    fn send_response(
         &mut self,
         cluster: &Cluster,
         agreement: &mut Agreement,
         from: &NodeName,
         request: NodeListRequest,
-        response: ListResult,
+        response: NodeListResult,
     ) {
         if *from == *cluster.local() {
             return self.handle_response(from, request.number, request.commit, response);
@@ -412,16 +417,22 @@ impl NodeChanges {
     }
 
     /// Advances the command that is in progress on this node.
-    pub(crate) fn advance(&mut self, cluster: &Cluster, agreement: &mut Agreement, fx: &mut Effects, now: Timestamp) {
+    pub(crate) fn advance_command(
+        &mut self,
+        cluster: &Cluster,
+        agreement: &mut Agreement,
+        fx: &mut Effects,
+        now: Timestamp,
+    ) {
         if let Some(mut command) = self.command.take() {
             let reply = loop {
                 let before = command.phase;
                 let reply = match command.phase {
-                    Phase::Leaving => wait_for_leave(agreement, cluster, now, &mut command),
-                    Phase::Validating | Phase::Committing => {
+                    NodeChangePhase::Leaving => wait_for_leave(agreement, cluster, now, &mut command),
+                    NodeChangePhase::Validating | NodeChangePhase::Committing => {
                         self.query_all_nodes(cluster, agreement, now, &mut command)
                     }
-                    Phase::Agreeing => wait_for_cluster_state(cluster, now, &command),
+                    NodeChangePhase::Agreeing => wait_for_cluster_state(cluster, now, &command),
                 };
                 if reply.is_some() || command.phase == before {
                     break reply;
@@ -446,17 +457,17 @@ impl NodeChanges {
         cluster: &Cluster,
         agreement: &mut Agreement,
         now: Timestamp,
-        command: &mut ListCommand,
+        command: &mut NodeListCommand,
     ) -> Option<Reply> {
         let names = command.change.applied_to(&cluster.config().cluster.nodes);
         let agreed = cluster.cluster_state().map(|state| state.node_order.clone()).unwrap_or_default();
         let nodes: Vec<NodeName> = names.into_iter().filter(|name| agreed.contains(name)).collect();
 
-        let commit = command.phase == Phase::Committing;
+        let commit = command.phase == NodeChangePhase::Committing;
         if let Some(reply) = evaluate_responses(now, command, &nodes) {
             return Some(reply);
         }
-        if commit != (command.phase == Phase::Committing) {
+        if commit != (command.phase == NodeChangePhase::Committing) {
             // All nodes have responded, so the next phase begins at once.
             return None;
         }
@@ -467,7 +478,7 @@ impl NodeChanges {
         command.sent_at = now;
         let request = NodeListRequest {
             incarnation: cluster.incarnation(),
-            number: self.number,
+            number: self.command_number,
             change: command.change.clone(),
             commit,
         };
@@ -483,7 +494,7 @@ impl NodeChanges {
 }
 
 /// Parses the arguments of `hearth node add`.
-pub(crate) fn parse_addition(node: &str, ucast: &[(String, String)]) -> Result<NodeListChange, Reply> {
+pub(crate) fn parse_node_addition(node: &str, ucast: &[(String, String)]) -> Result<NodeListChange, Reply> {
     let address = |(interface, address): &(String, String)| {
         let refusal = |_| refused(format!("`{address}` is not an IP address"), None, false);
         let parsed = address.parse::<IpAddr>().map_err(refusal)?;

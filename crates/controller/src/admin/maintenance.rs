@@ -3,9 +3,9 @@
 
 use crate::cluster::Cluster;
 use crate::effects::refused;
-use crate::requests::names::find_group;
+use crate::requests::names::resolve_group;
 use crate::requests::{CommandGoal, CommandProposal, Requests};
-use hearth_cib::{ClusterState, Entry, MAINTENANCE_WIRE_VERSION, Maintenance, MaintenanceSubject};
+use hearth_cib::{ClusterState, Entry, MAINTENANCE_WIRE_VERSION, MaintenanceRequest, MaintenanceSubject};
 use hearth_control::{MaintenanceView, Reply};
 use hearth_types::{GroupId, GroupSpec, NodeName, ResourceId};
 use std::collections::BTreeSet;
@@ -20,28 +20,31 @@ pub(crate) struct MaintenanceCommand {
 }
 
 /// Returns the command that ends the maintenance of `subject`.
-fn end_command(subject: &MaintenanceSubject) -> String {
+fn end_maintenance_command(subject: &MaintenanceSubject) -> String {
     match subject {
         MaintenanceSubject::All => "`hearth maintenance off`".to_owned(),
         named => format!("`hearth maintenance off {named}`"),
     }
 }
 
-fn active_maintenance(state: &ClusterState) -> impl Iterator<Item = (MaintenanceSubject, &Maintenance)> {
+fn active_maintenance(state: &ClusterState) -> impl Iterator<Item = (MaintenanceSubject, &MaintenanceRequest)> {
     let maintenance = &state.maintenance;
-    let all = maintenance.all.iter().map(|window| (MaintenanceSubject::All, window));
+    let all = maintenance.whole_cluster.iter().map(|window| (MaintenanceSubject::All, window));
     let nodes = maintenance.nodes.iter().map(|(node, window)| (MaintenanceSubject::Node(node.clone()), window));
     all.chain(nodes)
         .chain(maintenance.groups.iter().map(|(group, window)| (MaintenanceSubject::Group(group.clone()), window)))
 }
 
-fn maintenance_for<'a>(state: &'a ClusterState, subject: &MaintenanceSubject) -> Option<&'a Maintenance> {
+fn maintenance_for<'a>(state: &'a ClusterState, subject: &MaintenanceSubject) -> Option<&'a MaintenanceRequest> {
     active_maintenance(state).find(|(candidate, _)| candidate == subject).map(|(_, window)| window)
 }
 
-/// Returns the maintenance that covers `group`. That of the cluster comes first, then that of the group, then that of
-/// its node.
-fn covering_maintenance<'a>(state: &'a ClusterState, group: &GroupId) -> Option<(MaintenanceSubject, &'a Maintenance)> {
+/// Returns the maintenance that covers `group`. Maintenance of the whole cluster takes precedence, followed by that of
+/// the group, and then that of the group's node.
+fn covering_maintenance<'a>(
+    state: &'a ClusterState,
+    group: &GroupId,
+) -> Option<(MaintenanceSubject, &'a MaintenanceRequest)> {
     state.maintenance_of(group)?;
     let of_node = state.assignments.get(group).map(|assignment| MaintenanceSubject::Node(assignment.node.clone()));
     let named = [MaintenanceSubject::All, MaintenanceSubject::Group(group.clone())].into_iter().chain(of_node);
@@ -49,7 +52,7 @@ fn covering_maintenance<'a>(state: &'a ClusterState, group: &GroupId) -> Option<
 }
 
 /// Formats the start and the requester as ` since Wed ... (root)`, as far as they are known.
-fn describe_since(window: &Maintenance) -> String {
+fn describe_since(window: &MaintenanceRequest) -> String {
     let since = if window.since.is_empty() { String::new() } else { format!(" since {}", window.since) };
     format!("{since} ({})", window.by)
 }
@@ -57,10 +60,14 @@ fn describe_since(window: &Maintenance) -> String {
 /// Returns the sentence about maintenance that follows the explanation of a group's placement, or an empty string if
 /// the group is managed.
 pub(crate) fn maintenance_explanation(cluster: &Cluster, state: &ClusterState, group: &GroupSpec) -> String {
-    let from_config =
-        || cluster.unmanaged(state, group).map(|unmanaged| format!(" {}", unmanaged.sentence())).unwrap_or_default();
+    let from_config = || {
+        cluster
+            .unmanaged_reason(state, group)
+            .map(|unmanaged| format!(" {}", unmanaged.status_sentence()))
+            .unwrap_or_default()
+    };
     covering_maintenance(state, &group.id).map_or_else(from_config, |(subject, window)| {
-        let (since, end_hint) = (describe_since(window), end_command(&subject));
+        let (since, end_hint) = (describe_since(window), end_maintenance_command(&subject));
         format!(" It is in maintenance{since}: neither monitored nor recovered; {end_hint} ends it.")
     })
 }
@@ -71,7 +78,7 @@ fn resolve_subject(cluster: &Cluster, state: &ClusterState, name: Option<&str>) 
     if state.nodes.contains_key(&node) {
         return Ok(MaintenanceSubject::Node(node));
     }
-    find_group(cluster, state, name).map(|group| MaintenanceSubject::Group(group.id.clone()))
+    resolve_group(cluster, state, name).map(|group| MaintenanceSubject::Group(group.id.clone()))
 }
 
 /// Returns true if this node of a pair could make decisions again by fencing its peer, but maintenance defers the
@@ -85,18 +92,19 @@ pub(crate) fn has_unmonitored_group(cluster: &Cluster) -> bool {
     let in_maintenance =
         |state: &ClusterState| state.model.groups.iter().any(|group| state.maintenance_of(&group.id).is_some());
     cluster.cluster_state().is_some_and(in_maintenance)
-        || cluster.first_unmanaged().is_some_and(|unmanaged| !unmanaged.is_monitored)
+        || cluster.first_unmanaged_reason().is_some_and(|unmanaged| !unmanaged.is_monitored)
 }
 
 /// Returns a refusal, with a remedy, if one of `groups` is in maintenance or unmanaged.
 pub(crate) fn refused_by_maintenance(cluster: &Cluster, groups: &[GroupId]) -> Option<Reply> {
     let state = cluster.cluster_state()?;
-    if let Some(unmanaged) = groups.iter().find_map(|group| cluster.unmanaged(state, state.model.group(group)?)) {
+    if let Some(unmanaged) = groups.iter().find_map(|group| cluster.unmanaged_reason(state, state.model.group(group)?))
+    {
         return Some(refused(unmanaged.cause, Some(&format!("first {}", unmanaged.remedy)), false));
     }
     let (group, subject) = groups.iter().find_map(|group| Some((group, covering_maintenance(state, group)?.0)))?;
     let reason = format!("{group} is in maintenance");
-    Some(refused(reason, Some(&format!("first run {}", end_command(&subject))), false))
+    Some(refused(reason, Some(&format!("first run {}", end_maintenance_command(&subject))), false))
 }
 
 /// Returns the remedy for a group that would not move to any of `others`: to end the standby or maintenance of one of
@@ -111,7 +119,7 @@ pub(crate) fn move_remedy(cluster: &Cluster, others: &BTreeSet<NodeName>) -> Str
     match maintenance
         .find(|node| others.contains(*node) && (**node == *cluster.local() || cluster.members().is_alive(node)))
     {
-        Some(node) => format!("first run {}", end_command(&MaintenanceSubject::Node(node.clone()))),
+        Some(node) => format!("first run {}", end_maintenance_command(&MaintenanceSubject::Node(node.clone()))),
         None => "see `hearth why GROUP`; after a failure, fix the cause, then run `hearth clear`".to_owned(),
     }
 }
@@ -140,14 +148,14 @@ pub(crate) fn shutdown_warnings(cluster: &Cluster) -> Vec<String> {
         format!("failed here before, so no other node starts it: {list}; `hearth clear` on another node ends that")
     });
 
-    let unmanaged = list(&|group| cluster.unmanaged(state, group).is_some() && !group.is_instance());
+    let unmanaged = list(&|group| cluster.unmanaged_reason(state, group).is_some() && !group.is_instance());
     let unmanaged = unmanaged.map(|list| format!("unmanaged, so no other node will start it: {list}"));
     in_maintenance.into_iter().chain(failed).chain(unmanaged).collect()
 }
 
 /// Returns the active maintenance for the status.
 pub(crate) fn maintenance_views(cluster: &Cluster) -> Vec<MaintenanceView> {
-    let view = |(subject, window): (MaintenanceSubject, &Maintenance)| MaintenanceView {
+    let view = |(subject, window): (MaintenanceSubject, &MaintenanceRequest)| MaintenanceView {
         scope: if subject == MaintenanceSubject::All { "all".to_owned() } else { subject.to_string() },
         by: window.by.clone(),
         since_ms: window.since_ms,
@@ -155,11 +163,12 @@ pub(crate) fn maintenance_views(cluster: &Cluster) -> Vec<MaintenanceView> {
     cluster.cluster_state().into_iter().flat_map(active_maintenance).map(view).collect()
 }
 
-/// Returns the sentence about maintenance for line 1 of the status. Nothing else explains why a service that is down stays down.
+/// Returns the sentence about maintenance for the first line of the status. Without it, nothing would explain why a
+/// stopped service is not being restarted.
 pub(crate) fn maintenance_notice(cluster: &Cluster) -> Option<String> {
     let state = cluster.cluster_state()?;
     let Some((subject, window)) = active_maintenance(state).next() else {
-        return cluster.first_unmanaged().map(|unmanaged| unmanaged.sentence());
+        return cluster.first_unmanaged_reason().map(|unmanaged| unmanaged.status_sentence());
     };
 
     let more = active_maintenance(state).count() - 1;
@@ -169,7 +178,7 @@ pub(crate) fn maintenance_notice(cluster: &Cluster) -> Option<String> {
         (named, more) => format!("{named} and {more} more are in maintenance"),
     };
     let (since, command) =
-        (describe_since(window), end_command(if more > 0 { &MaintenanceSubject::All } else { &subject }));
+        (describe_since(window), end_maintenance_command(if more > 0 { &MaintenanceSubject::All } else { &subject }));
     Some(format!("{headline}{since}, without monitoring or recovery. Run {command} to end it."))
 }
 
@@ -207,7 +216,7 @@ fn validate_command(
         }
         let text = format!(
             "Maintenance mode is on for {subject}: monitoring, recovery and moves are suspended. Run {} to end it.",
-            end_command(&subject)
+            end_maintenance_command(&subject)
         );
         return Ok((subject, text));
     }
@@ -218,14 +227,18 @@ fn validate_command(
 
     let wider = match &subject {
         MaintenanceSubject::Group(group) => state.maintenance_of(group).is_some(),
-        _ => state.maintenance.all.is_some(),
+        _ => state.maintenance.whole_cluster.is_some(),
     };
     if wider {
-        let all = state.maintenance.all.as_ref().map(|_| MaintenanceSubject::All);
+        let all = state.maintenance.whole_cluster.as_ref().map(|_| MaintenanceSubject::All);
         let wider =
             all.or_else(|| active_maintenance(state).map(|(subject, _)| subject).next()).unwrap_or(subject.clone());
         let reason = format!("{subject} cannot leave maintenance separately while {wider} is in maintenance");
-        return Err(refused(reason, Some(&format!("{} ends it for all of {wider}", end_command(&wider))), false));
+        return Err(refused(
+            reason,
+            Some(&format!("{} ends it for all of {wider}", end_maintenance_command(&wider))),
+            false,
+        ));
     }
 
     let is_selected = |group: &&GroupSpec| match &subject {
@@ -236,7 +249,7 @@ fn validate_command(
         MaintenanceSubject::Group(id) => group.id == *id,
     };
     if let Some(unmanaged) =
-        state.model.groups.iter().filter(is_selected).find_map(|group| cluster.unmanaged(state, group))
+        state.model.groups.iter().filter(is_selected).find_map(|group| cluster.unmanaged_reason(state, group))
     {
         return Err(refused(
             format!("{}; this command cannot end that", unmanaged.cause),
@@ -263,7 +276,7 @@ pub(crate) fn maintenance_request(
     let description = format!("maintenance {mode} for {subject}");
 
     let request = requests.next_request(cluster);
-    let window = Maintenance { by: requester.to_owned(), since: command.since, since_ms: command.since_ms };
-    let entry = Entry::Maintain { request: request.clone(), subject, begins: command.begins, author: window };
+    let window = MaintenanceRequest { by: requester.to_owned(), since: command.since, since_ms: command.since_ms };
+    let entry = Entry::Maintain { request: request.clone(), subject, is_enabled: command.begins, author: window };
     Ok(CommandProposal::new(request, entry, CommandGoal::Message(text)).with_event("record", description, requester))
 }

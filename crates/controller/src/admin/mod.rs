@@ -15,12 +15,12 @@ pub(crate) mod versions;
 
 use crate::admin::maintenance::{move_remedy, refused_by_maintenance};
 use crate::cluster::Cluster;
-use crate::cluster::adoption::is_pinned;
+use crate::cluster::adoption::is_pinned_by_adoption;
 use crate::dc::Dc;
 use crate::effects::{Effects, refused};
 use crate::epoch::EpochState;
 use crate::lease::Lease;
-use crate::requests::names::{NameTarget, find};
+use crate::requests::names::{NameTarget, resolve_name};
 use crate::requests::{CommandGoal, CommandProposal, Requests};
 use hearth_cib::{ClearSubject, ClusterState, Entry, RequestKind, RequestLabel};
 use hearth_control::{GroupSelector, Reply};
@@ -52,7 +52,7 @@ pub(crate) fn select_groups(
     let named = match selector {
         GroupSelector::Groups(names) => names
             .iter()
-            .map(|name| Ok(find(cluster, state, name)?.group().id.clone()))
+            .map(|name| Ok(resolve_name(cluster, state, name)?.group().id.clone()))
             .collect::<Result<Vec<GroupId>, Reply>>()?,
         _ => Vec::new(),
     };
@@ -61,7 +61,7 @@ pub(crate) fn select_groups(
     for group in &state.model.groups {
         // As in Heartbeat, "local" and "foreign" are relative to the node that gives the group up.
         let owner = state.assignments.get(&group.id).map(|assignment| &assignment.node);
-        let on_preferred_node = owner.is_some() && group.preferred.first() == owner;
+        let on_preferred_node = owner.is_some() && group.preferred_nodes.first() == owner;
         let is_selected = match selector {
             GroupSelector::Groups(_) => named.contains(&group.id),
             _ if group.is_instance() => false,
@@ -73,7 +73,7 @@ pub(crate) fn select_groups(
         if is_selected && group.is_instance() {
             let text = format!(
                 "{} is the clone instance of {}, so it cannot run on another node",
-                group.id, group.preferred[0]
+                group.id, group.preferred_nodes[0]
             );
             let help = "`hearth maintenance on` suspends its management; `hearth configure role` stops all instances";
             return Err(refused(text, Some(help), false));
@@ -96,9 +96,10 @@ pub(crate) fn refused_as_witness(cluster: &Cluster) -> Option<Reply> {
 
 /// Resolves a name, which may be abbreviated, to the subject that events use for it.
 pub(crate) fn event_subject(cluster: &Cluster, fx: &Effects, name: String) -> String {
-    let is_exact =
-        fx.events.latest_of(&name).is_some() || cluster.config().cluster.nodes.iter().any(|node| node.as_str() == name);
-    let found = cluster.cluster_state().filter(|_| !is_exact).and_then(|state| find(cluster, state, &name).ok());
+    let is_exact = fx.events.latest_event_of(&name).is_some()
+        || cluster.config().cluster.nodes.iter().any(|node| node.as_str() == name);
+    let found =
+        cluster.cluster_state().filter(|_| !is_exact).and_then(|state| resolve_name(cluster, state, &name).ok());
     match found {
         Some(NameTarget::Group(group)) => group.id.to_string(),
         Some(NameTarget::Resource(_, resource)) => resource.id.to_string(),
@@ -107,7 +108,7 @@ pub(crate) fn event_subject(cluster: &Cluster, fx: &Effects, name: String) -> St
 }
 
 /// Returns the node of that name, or a refusal that lists the nodes.
-fn known_node(state: &ClusterState, name: &str) -> Result<NodeName, Reply> {
+fn resolve_node_name(state: &ClusterState, name: &str) -> Result<NodeName, Reply> {
     let node = NodeName::new(name);
     if state.node_order.contains(&node) {
         return Ok(node);
@@ -161,7 +162,7 @@ struct MoveRefusal {
 
 /// The change that would let the group move.
 enum MoveRemedy {
-    /// The nodes that cannot run the group.
+    /// The nodes that cannot run the group, and would have to become eligible.
     IneligibleNodes(BTreeSet<NodeName>),
     /// The group whose earlier move prevents this one.
     ClearMove(GroupId),
@@ -177,12 +178,11 @@ impl MoveRefusal {
     }
 }
 
-/// Simulates a move. Returns the groups that would stay but are running nothing, which do not prevent the others from
-/// moving.
+/// Simulates a move. Returns the stopped groups that would not move; they do not prevent the other groups from moving.
 ///
 /// # Errors
-/// Fails if a running group would not move, or if no group would. The operator then learns that before anything is
-/// changed.
+/// Fails if a running group would not move, or if no group would move. The operator then learns the reason before
+/// anything is changed.
 fn check_move(
     dc: &Dc,
     cluster: &Cluster,
@@ -198,13 +198,13 @@ fn check_move(
         });
     }
 
-    let mut alive = dc.alive(cluster);
+    let mut alive = dc.live_view(cluster);
     alive.blocked_ports = cluster.blocked_ports();
     if let CommandGoal::To(node) = goal {
         alive.quarantined.remove(node);
     }
 
-    if let Some((first, (other, requester))) = groups.first().zip(earlier_move(&next, &alive, groups)) {
+    if let Some((first, (other, requester))) = groups.first().zip(conflicting_move(&next, &alive, groups)) {
         let reason = format!("{first} would not move: resources.crm ties it to {other}, which was moved ({requester})");
         return Err(MoveRefusal { reason, help: MoveRemedy::ClearMove(other) });
     }
@@ -226,7 +226,7 @@ fn check_move(
 
     let is_running = |group: &GroupId| {
         let resources = next.model.group(group).map(|group| &group.resources);
-        resources.into_iter().flatten().any(|resource| next.holders(&resource.id).next().is_some())
+        resources.into_iter().flatten().any(|resource| next.nodes_awaiting_stop(&resource.id).next().is_some())
     };
     let running = unmoved.iter().find(|group| is_running(group)).copied();
     let Some(stuck) = running.or_else(|| unmoved.first().copied().filter(|_| unmoved.len() == groups.len())) else {
@@ -238,21 +238,22 @@ fn check_move(
         return Ok(BTreeSet::new());
     };
 
-    let objections: Vec<String> =
-        placement.alternatives.iter().map(|other| format!("{}: {}", other.node, other.objection)).collect();
-    let objections = if objections.is_empty() { placement.reason.clone() } else { objections.join("; ") };
+    let reasons: Vec<String> =
+        placement.alternatives.iter().map(|other| format!("{}: {}", other.node, other.rejection_reason)).collect();
+    let reasons = if reasons.is_empty() { placement.reason.clone() } else { reasons.join("; ") };
     let ineligible = placement.alternatives.iter().filter(|other| !other.could_run).map(|other| other.node.clone());
-    let label = cluster.config().label(stuck);
+    let label = cluster.config().group_label(stuck);
     Err(MoveRefusal {
-        reason: format!("{label} would not move ({objections})"),
+        reason: format!("{label} would not move ({reasons})"),
         help: MoveRemedy::IneligibleNodes(ineligible.collect()),
     })
 }
 
-/// Returns a group outside `groups` that would have to leave the node to which an operator has moved it, and that move's reason.
-fn earlier_move(state: &ClusterState, alive: &LiveView, groups: &[GroupId]) -> Option<(GroupId, String)> {
+/// Returns a group that an operator moved earlier and that this move would displace from its node, with the author of
+/// that earlier move. The groups in `groups` are not considered.
+fn conflicting_move(state: &ClusterState, alive: &LiveView, groups: &[GroupId]) -> Option<(GroupId, String)> {
     let is_in_effect = |(group, request): &(&GroupId, &hearth_cib::RequestedPlacement)| {
-        let is_met = state.assignments.get(*group).is_some_and(|assignment| request.allows(&assignment.node));
+        let is_met = state.assignments.get(*group).is_some_and(|assignment| request.allows_node(&assignment.node));
         is_met && request.kind() == hearth_cib::PlacementKind::Move && !groups.contains(group)
     };
     let others: Vec<_> = state.placements.iter().filter(is_in_effect).collect();
@@ -262,8 +263,8 @@ fn earlier_move(state: &ClusterState, alive: &LiveView, groups: &[GroupId]) -> O
 
     let destinations = hearth_scheduler::destinations(state, alive, |_, _| false);
     let (group, request) = others.into_iter().find(|(group, request)| {
-        let node = state.model.position(group).and_then(|index| destinations[index].node.as_ref());
-        node.is_some_and(|node| !request.allows(node))
+        let node = state.model.group_position(group).and_then(|index| destinations[index].node.as_ref());
+        node.is_some_and(|node| !request.allows_node(node))
     })?;
     Some((group.clone(), request.by.clone()))
 }
@@ -328,19 +329,20 @@ pub(crate) fn failback_request(
     let is_away = |group: &&GroupSpec| {
         let node = state.assignments.get(&group.id).map(|assignment| &assignment.node);
         // A group of `resources.crm` has no preferred node. It runs where its scores are best.
-        node.is_some() && !group.preferred.is_empty() && node != group.preferred.first()
+        node.is_some() && !group.preferred_nodes.is_empty() && node != group.preferred_nodes.first()
     };
     let mut groups: Vec<GroupId> = state.model.groups.iter().filter(is_away).map(|group| group.id.clone()).collect();
 
     // An adopted group of resources.crm has no preferred node: without its pin, its scores decide.
-    let was_moved = |group: &GroupSpec| !group.preferred.is_empty() && state.placements.contains_key(&group.id);
-    let is_unpinned = |group: &&GroupSpec| (is_pinned(state, &group.id) || was_moved(group)) && !is_away(group);
+    let was_moved = |group: &GroupSpec| !group.preferred_nodes.is_empty() && state.placements.contains_key(&group.id);
+    let is_unpinned =
+        |group: &&GroupSpec| (is_pinned_by_adoption(state, &group.id) || was_moved(group)) && !is_away(group);
     let unpinned: Vec<GroupId> = state.model.groups.iter().filter(is_unpinned).map(|group| group.id.clone()).collect();
 
     let label = RequestLabel { kind: RequestKind::Failback, requester };
     if groups.is_empty() && !unpinned.is_empty() {
         let request = requests.next_request(cluster);
-        let text = match unpinned.iter().any(|group| is_pinned(state, group)) {
+        let text = match unpinned.iter().any(|group| is_pinned_by_adoption(state, group)) {
             true => "The adopted groups are no longer pinned, and may move now.",
             false => "Earlier moves have ended. No group is running away from its preferred node.",
         };
@@ -380,7 +382,7 @@ pub(crate) fn clear_request(
     state: &ClusterState,
     subject: Option<&str>,
 ) -> Result<CommandProposal, Reply> {
-    let named = subject.map(|name| find(cluster, state, name)).transpose()?;
+    let named = subject.map(|name| resolve_name(cluster, state, name)).transpose()?;
 
     let as_subject = |part: &NameTarget<'_>| match part {
         NameTarget::Resource(_, resource) => ClearSubject::Resource(resource.id.clone()),

@@ -1,11 +1,11 @@
 //! `hearth node standby` and `online`, and `hearth resource stop`, `start` and `restart`.
 
 use crate::admin::maintenance::refused_by_maintenance;
-use crate::admin::versions::require_wire_version;
+use crate::admin::versions::require_history_version;
 use crate::cluster::Cluster;
 use crate::dc::Dc;
 use crate::effects::refused;
-use crate::requests::names::{NameTarget, find};
+use crate::requests::names::{NameTarget, resolve_name};
 use crate::requests::{CommandGoal, CommandProposal, Requests};
 use hearth_cib::{ClusterState, Entry, Override, STATELESS_WIRE_VERSION};
 use hearth_control::{Reply, ResourceAction};
@@ -19,8 +19,8 @@ pub(crate) struct OverrideCommand {
     groups: Vec<GroupId>,
 }
 
-/// Resources with their groups.
-type Members<'a> = Vec<(&'a GroupSpec, &'a ResourceSpec)>;
+/// A list of resources, each with the group that contains it.
+type GroupMembers<'a> = Vec<(&'a GroupSpec, &'a ResourceSpec)>;
 
 fn nothing_to_do<T>(reason: &str) -> Result<T, Reply> {
     Err(Reply::Done { text: format!("Nothing to do: {reason}."), took_ms: 0, notes: Vec::new() })
@@ -34,7 +34,7 @@ pub(crate) fn standby_command(
     on: bool,
     force: bool,
 ) -> Result<OverrideCommand, Reply> {
-    let node = name.map_or_else(|| Ok(cluster.local().clone()), |name| super::known_node(state, name))?;
+    let node = name.map_or_else(|| Ok(cluster.local().clone()), |name| super::resolve_node_name(state, name))?;
     if state.overrides.standby.contains_key(&node) == on {
         return nothing_to_do(&format!("{node} is {} in standby", if on { "already" } else { "not" }));
     }
@@ -59,7 +59,7 @@ pub(crate) fn standby_command(
         let reason = format!("no other node is available, so the resources of {node} would stop");
         return Err(refused(reason, Some("bring another node online first, or add --force"), false));
     }
-    if let Some(reason) = (!force).then(|| stranded_group(dc, cluster, state, &node)).flatten() {
+    if let Some(reason) = (!force).then(|| describe_stranded_group(dc, cluster, state, &node)).flatten() {
         return Err(refused(reason, Some("fix that first, or add --force"), false));
     }
 
@@ -69,10 +69,10 @@ pub(crate) fn standby_command(
 }
 
 /// Returns why a group that is running on `node` would stop, because a fault keeps every other node from running it.
-fn stranded_group(dc: &Dc, cluster: &Cluster, state: &ClusterState, node: &NodeName) -> Option<String> {
-    let stranded = hearth_forecast::stranded_without(state, &dc.alive(cluster), node);
+fn describe_stranded_group(dc: &Dc, cluster: &Cluster, state: &ClusterState, node: &NodeName) -> Option<String> {
+    let stranded = hearth_forecast::groups_stranded_without(state, &dc.live_view(cluster), node);
     let (group, risk) = stranded.into_iter().find(|(group, _)| state.is_running(group))?;
-    Some(format!("{} would stop: {risk}", cluster.config().label(&group.id)))
+    Some(format!("{} would stop: {risk}", cluster.config().group_label(&group.id)))
 }
 
 /// Validates `hearth resource stop`, `start` or `restart`.
@@ -82,7 +82,7 @@ pub(crate) fn resource_command(
     action: ResourceAction,
     name: &str,
 ) -> Result<OverrideCommand, Reply> {
-    let members = members_named(cluster, state, name, action)?;
+    let members = resolve_members(cluster, state, name, action)?;
     let groups: BTreeSet<&GroupId> = members.iter().map(|(group, _)| &group.id).collect();
     refused_by_maintenance(cluster, &groups.into_iter().cloned().collect::<Vec<_>>()).map_or(Ok(()), Err)?;
 
@@ -127,7 +127,9 @@ pub(crate) fn resource_command(
 /// Refuses a restart that would stop a resource, and then wait for its stop on a lost node.
 fn check_restartable(state: &ClusterState, ids: &[ResourceId]) -> Result<(), Reply> {
     let mut flags = ids.iter().flat_map(|id| state.active_nodes(id).map(move |node| (id, node)));
-    let Some((id, node)) = flags.find(|(id, node)| state.is_abandoned(id, node) && state.awaits_stop(id, node)) else {
+    let Some((id, node)) =
+        flags.find(|(id, node)| state.is_stateless_on_lost_node(id, node) && state.awaits_stop(id, node))
+    else {
         return Ok(());
     };
 
@@ -140,7 +142,12 @@ fn check_restartable(state: &ClusterState, ids: &[ResourceId]) -> Result<(), Rep
 }
 
 /// Refuses to enable resources that would stay stopped for a reason that another command removes.
-fn check_startable(cluster: &Cluster, state: &ClusterState, members: &Members<'_>, name: &str) -> Result<(), Reply> {
+fn check_startable(
+    cluster: &Cluster,
+    state: &ClusterState,
+    members: &GroupMembers<'_>,
+    name: &str,
+) -> Result<(), Reply> {
     let Some((group, first)) = members.first() else { return Ok(()) };
     let unit = group.configured_name();
     if cluster.rules().is_disabled(unit) {
@@ -158,19 +165,19 @@ fn check_startable(cluster: &Cluster, state: &ClusterState, members: &Members<'_
     }
 }
 
-/// Returns the resources that a name stands for. The name of a clone or of its primitive stands for all instances.
-fn members_named<'a>(
+/// Returns the resources that `name` refers to. The name of a clone, or of its primitive, refers to all instances.
+fn resolve_members<'a>(
     cluster: &Cluster,
     state: &'a ClusterState,
     name: &str,
     action: ResourceAction,
-) -> Result<Members<'a>, Reply> {
-    let named = find(cluster, state, name)?;
+) -> Result<GroupMembers<'a>, Reply> {
+    let named = resolve_name(cluster, state, name)?;
     let members_of = |part: &NameTarget<'a>| match *part {
         NameTarget::Resource(group, member) => vec![(group, member)],
         _ => part.group().resources.iter().map(|member| (part.group(), member)).collect(),
     };
-    let members: Members<'a> = named.parts().iter().flat_map(members_of).collect();
+    let members: GroupMembers<'a> = named.parts().iter().flat_map(members_of).collect();
 
     if matches!(named, NameTarget::Clone(_)) {
         return Ok(members.into_iter().filter(|(_, spec)| !spec.is_promoted_role()).collect());
@@ -194,7 +201,7 @@ pub(crate) fn override_request(
     wait: bool,
     requester: &str,
 ) -> Result<CommandProposal, Reply> {
-    require_wire_version(cluster)?;
+    require_history_version(cluster)?;
     let OverrideCommand { change, groups } = command;
     let request = requests.next_request(cluster);
     let description = change.to_string();

@@ -17,8 +17,9 @@ pub(crate) fn release_request(
     node: NodeName,
     requester: &str,
 ) -> Result<CommandProposal, Reply> {
-    // Each node counts losses by itself and forgets them when it restarts. Only the DC's count is in force.
-    if node != *cluster.local() && cluster.is_dc() && flaps.quarantine(now, &node).is_none() {
+    // Each node counts losses separately, and forgets them when it restarts. Only the DC's count decides about a
+    // quarantine, so only the DC refuses the command.
+    if node != *cluster.local() && cluster.is_dc() && flaps.active_quarantine(now, &node).is_none() {
         let reason = format!("{node} is not quarantined");
         return Err(refused(reason, Some("see `hearth status`"), false));
     }

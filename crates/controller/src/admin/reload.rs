@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// Returns the reason why a live peer could be lost if only the `kept` heartbeat paths remained.
-fn objection_to_paths(
+fn path_change_refusal(
     cluster: &Cluster,
     now: Timestamp,
     name: &NodeName,
@@ -19,8 +19,8 @@ fn objection_to_paths(
     let warntime = cluster.config().cluster.timing.warntime;
     let mut working: Vec<LinkId> = peer.links.keys().copied().collect();
 
-    // If the peer is late on all paths, none is better than another. After a local pause, one network may simply have
-    // been read before the other.
+    // Paths on which the peer is late are ignored, unless it is late on all of them. After a local pause, a path that
+    // is up also counts, because its packets may not have been read yet.
     let catching_up = cluster.members().is_catching_up(now);
     let is_fresh = |link: &LinkId| {
         let path = &peer.links[link];
@@ -37,11 +37,12 @@ fn objection_to_paths(
         return Some(format!("this reload would remove the last working heartbeat path to {name}; {remedy}"));
     }
 
-    // If the peer has the same files as this node so far, its count of paths is meaningful. The remaining path must not
-    // be one on which it does not receive this node's heartbeats.
-    let heartbeat = peer.last_heartbeat.as_ref().filter(|heartbeat| heartbeat.digest.0 == cluster.digest().0)?;
+    // The peer reports on how many paths it receives this node's heartbeats. That count is comparable only while the
+    // peer has the same `ha.cf` as this node. At least one of those paths must remain after the reload.
+    let heartbeat =
+        peer.last_heartbeat.as_ref().filter(|heartbeat| heartbeat.config_digests.0 == cluster.digest().0)?;
     let report = heartbeat.peers.iter().find(|report| report.node == *cluster.local())?;
-    let receiving_paths = report.links.count_ones() as usize;
+    let receiving_paths = report.live_link_mask.count_ones() as usize;
     (!removed.is_empty() && receiving_paths <= removed.len()).then(|| {
         format!(
             "{name} receives this node's heartbeats on only {receiving_paths} of its paths, and this reload would remove {} of \
@@ -52,9 +53,9 @@ fn objection_to_paths(
     })
 }
 
-/// Returns the reason why a healthy node would be declared dead between two heartbeats, until the peer has the new
-/// timing too.
-fn objection_to_timing(cluster: &Cluster, config: &Config) -> Option<String> {
+/// Returns a refusal if the new `deadtime` or `keepalive` is incompatible with a peer's current timing. A healthy node
+/// would then be declared dead between two heartbeats, until the peer has reloaded too.
+fn timing_change_refusal(cluster: &Cluster, config: &Config) -> Option<String> {
     let (old, new) = (&cluster.config().cluster.timing, &config.cluster.timing);
     if (old.deadtime, old.keepalive) == (new.deadtime, new.keepalive) {
         return None;
@@ -83,7 +84,7 @@ fn objection_to_timing(cluster: &Cluster, config: &Config) -> Option<String> {
 }
 
 /// Returns why a node could not rejoin with a lower `wire_version`.
-fn objection_to_wire_version(cluster: &Cluster, config: &Config) -> Option<String> {
+fn wire_version_refusal(cluster: &Cluster, config: &Config) -> Option<String> {
     let (used, new) = (cluster.cluster_state()?.wire_version, config.cluster.wire_version);
     (new < used && new < cluster.config().cluster.wire_version).then(|| {
         format!(
@@ -95,21 +96,21 @@ fn objection_to_wire_version(cluster: &Cluster, config: &Config) -> Option<Strin
 
 /// Returns the reasons why loading a valid configuration now would harm the running services. Each is one line, and
 /// includes a remedy.
-pub(crate) fn objections(lease: &Lease, cluster: &Cluster, now: Timestamp, config: &Config) -> Vec<String> {
-    let mut objections = objections_to_list(lease, cluster, &config.cluster.nodes);
-    objections.extend(objection_to_timing(cluster, config));
-    objections.extend(objection_to_wire_version(cluster, config));
-    objections.extend(super::review::objection_to_removal(cluster, config));
+pub(crate) fn reload_refusals(lease: &Lease, cluster: &Cluster, now: Timestamp, config: &Config) -> Vec<String> {
+    let mut refusals = node_list_refusals(lease, cluster, &config.cluster.nodes);
+    refusals.extend(timing_change_refusal(cluster, config));
+    refusals.extend(wire_version_refusal(cluster, config));
+    refusals.extend(super::review::maintenance_removal_refusal(cluster, config));
 
     let (old, new) = (&cluster.config().cluster.heartbeat_paths, &config.cluster.heartbeat_paths);
     if old == new {
-        return objections;
+        return refusals;
     }
 
     let gone = cluster.removed_node_addresses(&config.cluster.nodes);
     let kept: BTreeSet<LinkId> = kept_paths(old, new, &gone).into_keys().map(|index| LinkId(index as u8)).collect();
     if cluster.connectivity().links_have_carrier() && !cluster.connectivity().would_have_carrier(&config.cluster) {
-        objections.push(
+        refusals.push(
             "none of the new heartbeat interfaces has a link, so this node would be cut off and stop its groups; plug \
              them in first"
                 .to_owned(),
@@ -118,15 +119,15 @@ pub(crate) fn objections(lease: &Lease, cluster: &Cluster, now: Timestamp, confi
 
     let stays = |name: &NodeName| config.cluster.nodes.contains(name);
     let alive = cluster.members().peers().filter(|(name, peer)| peer.is_alive() && stays(name));
-    objections.extend(alive.filter_map(|(name, peer)| objection_to_paths(cluster, now, name, peer, &kept)));
-    objections
+    refusals.extend(alive.filter_map(|(name, peer)| path_change_refusal(cluster, now, name, peer, &kept)));
+    refusals
 }
 
 /// Returns the reasons why this node may not switch to another node list now. Each is one line, and includes a remedy.
 ///
 /// A node that is being removed must have released everything, or be proven to run nothing. All other nodes must be
 /// online together, or the two sides of a split could use different lists.
-pub(crate) fn objections_to_list(lease: &Lease, cluster: &Cluster, nodes: &[NodeName]) -> Vec<String> {
+pub(crate) fn node_list_refusals(lease: &Lease, cluster: &Cluster, nodes: &[NodeName]) -> Vec<String> {
     let old = &cluster.config().cluster.nodes;
     if old == nodes {
         return Vec::new();
@@ -135,7 +136,7 @@ pub(crate) fn objections_to_list(lease: &Lease, cluster: &Cluster, nodes: &[Node
     let gone = old.iter().filter(|name| !nodes.contains(name));
     // Returning to the agreed list only removes names that have never been members, so it needs no quorum.
     if let Some(state) = cluster.cluster_state().filter(|state| state.node_order == nodes) {
-        return gone.filter_map(|name| cluster.objection_to_removal(state, name)).collect();
+        return gone.filter_map(|name| cluster.removal_refusal_reason(state, name)).collect();
     }
     if let Some(refusal) = hearth_config::node_list_refusal(old, nodes) {
         return vec![refusal];
@@ -145,15 +146,15 @@ pub(crate) fn objections_to_list(lease: &Lease, cluster: &Cluster, nodes: &[Node
         return vec![format!("{reason}: wait until `hearth status` shows every node online, or restart hearthd")];
     };
 
-    let mut objections: Vec<String> = gone.filter_map(|name| cluster.objection_to_removal(state, name)).collect();
+    let mut refusals: Vec<String> = gone.filter_map(|name| cluster.removal_refusal_reason(state, name)).collect();
     // A node that is in the agreed list but not in the local `ha.cf` is exempt, because its heartbeats are not accepted
     // until it is listed.
     let stays = |name: &&NodeName| nodes.contains(name) && old.contains(name) && **name != *cluster.local();
-    objections.extend(state.node_order.iter().filter(stays).filter(|name| !cluster.is_live_member(state, name)).map(|name| {
+    refusals.extend(state.node_order.iter().filter(stays).filter(|name| !cluster.is_live_member(state, name)).map(|name| {
         format!(
             "{name} is offline, and the list of nodes changes only while all nodes are online: start {name}, or remove it \
              first"
         )
     }));
-    objections
+    refusals
 }

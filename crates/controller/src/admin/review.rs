@@ -10,27 +10,27 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The effects of loading a configuration on the cluster's resources.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Review {
+pub struct ConfigReview {
     /// The differences between the new resources and those that the cluster runs, one line each.
     pub differences: Vec<String>,
-    /// Newer changes that this node's files have missed, and that the configuration would undo.
-    pub undone: Vec<String>,
+    /// The newer changes in the cluster that this node's files lack, and that loading the configuration would undo.
+    pub undone_changes: Vec<String>,
     /// New resources that could not start on this node, and for which a running resource would be stopped.
-    pub missing: Vec<ResourceId>,
-    /// A clause for each running group that its constraints would allow on no online node.
-    pub stranded: Vec<String>,
-    /// The required checks that groups with a running member do not have yet.
+    pub unstartable_resources: Vec<ResourceId>,
+    /// A description of each running group that the new constraints would not allow on any online node.
+    pub stranded_groups: Vec<String>,
+    /// The required node checks that the configuration adds to groups with a running member.
     pub new_checks: Vec<String>,
-    /// True if the cluster runs the resources of this node's running files.
+    /// True if the cluster's resource configuration equals the one that this node has loaded.
     pub is_current: bool,
-    /// True if the new resources are those of this node's running files, and those are outdated. A reload then leaves
-    /// the cluster's resources alone.
+    /// True if the new files define the same resources as the files that this node has loaded, and the cluster has
+    /// since replaced that configuration. A reload then does not change the cluster's resources.
     pub is_stale: bool,
 }
 
 /// The rule for when newly loaded files replace the resources that the cluster runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
-pub enum Precedence {
+pub enum ReloadPrecedence {
     /// The files apply unless they are unchanged and outdated.
     UnlessOutdated,
     /// The files apply only while the cluster runs the resources with this digest.
@@ -41,72 +41,86 @@ pub enum Precedence {
     Never,
 }
 
-impl Precedence {
+impl ReloadPrecedence {
     /// Returns true if the running files should be proposed. `were_edited` is true if this reload has changed their
     /// resources.
-    pub(crate) fn proposes(self, cluster: &Cluster, were_edited: bool) -> bool {
+    pub(crate) fn should_propose_files(self, cluster: &Cluster, were_edited: bool) -> bool {
         let differs = cluster.cluster_state().is_some_and(|state| state.digest != cluster.digest().1);
         match self {
-            Precedence::UnlessOutdated => were_edited || (differs && !is_outdated(cluster)),
-            Precedence::Over(base) => {
+            ReloadPrecedence::UnlessOutdated => were_edited || (differs && !are_local_files_outdated(cluster)),
+            ReloadPrecedence::Over(base) => {
                 differs
-                    && cluster.cluster_state().is_some_and(|state| (state.digest, state.versions.base) == (base, base))
+                    && cluster
+                        .cluster_state()
+                        .is_some_and(|state| (state.digest, state.versions.base_digest) == (base, base))
             }
-            Precedence::Always => were_edited || differs,
-            Precedence::Never => false,
+            ReloadPrecedence::Always => were_edited || differs,
+            ReloadPrecedence::Never => false,
         }
     }
 }
 
 /// Returns true if the cluster once ran the resources of this node's files, and has replaced them.
-pub(crate) fn is_outdated(cluster: &Cluster) -> bool {
-    cluster.cluster_state().is_some_and(|state| state.versions.replaced.contains(&cluster.digest().1))
+pub(crate) fn are_local_files_outdated(cluster: &Cluster) -> bool {
+    cluster.cluster_state().is_some_and(|state| state.versions.replaced_digests.contains(&cluster.digest().1))
 }
 
 /// Reviews `config`. `lacking` lists its resources that could not start on this node.
-pub(crate) fn review(cluster: &Cluster, dc: &Dc, config: &Config, lacking: &BTreeSet<ResourceId>) -> Review {
+pub(crate) fn review_config(
+    cluster: &Cluster,
+    dc: &Dc,
+    config: &Config,
+    lacking: &BTreeSet<ResourceId>,
+) -> ConfigReview {
     let running = cluster.config();
     let state = cluster.cluster_state().filter(|state| !state.node_order.is_empty());
     let Some(state) = state else {
-        return Review { differences: differences(&running.resources, &config.resources), ..Review::default() };
+        return ConfigReview {
+            differences: describe_differences(&running.resources, &config.resources),
+            ..ConfigReview::default()
+        };
     };
 
-    let digest = hearth_config::digest(config).1;
+    let digest = hearth_config::config_digests(config).1;
     let digests = [digest, portable_resource_digest(config, digest)];
     let is_current = state.digest == cluster.digest().1;
     if digests.contains(&state.digest) {
-        return Review { is_current, ..Review::default() };
+        return ConfigReview { is_current, ..ConfigReview::default() };
     }
 
-    let mut differences = differences(&state.model, &config.resources);
+    let mut differences = describe_differences(&state.model, &config.resources);
     if differences.is_empty() {
         differences.push("constraints, checks, options or the order of the groups change".to_owned());
     }
-    Review {
+    ConfigReview {
         differences,
-        undone: if is_outdated(cluster) { undone(cluster, state, config) } else { Vec::new() },
-        missing: missing(state, config, lacking),
-        stranded: hearth_forecast::stranded_by(state, &dc.alive(cluster), config),
+        undone_changes: if are_local_files_outdated(cluster) {
+            undone_changes(cluster, state, config)
+        } else {
+            Vec::new()
+        },
+        unstartable_resources: unstartable_resources(state, config, lacking),
+        stranded_groups: hearth_forecast::groups_stranded_by(state, &dc.live_view(cluster), config),
         new_checks: new_checks(cluster, state, config),
         is_current,
-        is_stale: is_outdated(cluster) && digests.contains(&cluster.digest().1),
+        is_stale: are_local_files_outdated(cluster) && digests.contains(&cluster.digest().1),
     }
 }
 
-fn by_id(model: &ResourceModel) -> BTreeMap<&GroupId, &GroupSpec> {
+fn groups_by_id(model: &ResourceModel) -> BTreeMap<&GroupId, &GroupSpec> {
     model.groups.iter().map(|group| (&group.id, group)).collect()
 }
 
 /// Compares two groups, either of which may not exist. The class of a script depends on where each node finds it.
-fn is_same(left: Option<&&GroupSpec>, right: Option<&&GroupSpec>) -> bool {
+fn is_same_group(left: Option<&&GroupSpec>, right: Option<&&GroupSpec>) -> bool {
     let Some((left, right)) = left.zip(right) else { return left.is_none() && right.is_none() };
     let is_same_member = |(a, b): (&ResourceSpec, &ResourceSpec)| *a == ResourceSpec { class: a.class, ..b.clone() };
-    left.preferred == right.preferred
+    left.preferred_nodes == right.preferred_nodes
         && left.resources.len() == right.resources.len()
         && left.resources.iter().zip(&right.resources).all(is_same_member)
 }
 
-fn describe(id: &GroupId, before: Option<&&GroupSpec>, after: Option<&&GroupSpec>) -> String {
+fn describe_group_change(id: &GroupId, before: Option<&&GroupSpec>, after: Option<&&GroupSpec>) -> String {
     match (before, after) {
         (None, _) => format!("group {id} is new"),
         (_, None) => format!("group {id} is removed"),
@@ -114,15 +128,15 @@ fn describe(id: &GroupId, before: Option<&&GroupSpec>, after: Option<&&GroupSpec
     }
 }
 
-fn differences(before: &ResourceModel, after: &ResourceModel) -> Vec<String> {
-    let (old, new) = (by_id(before), by_id(after));
+fn describe_differences(before: &ResourceModel, after: &ResourceModel) -> Vec<String> {
+    let (old, new) = (groups_by_id(before), groups_by_id(after));
     let ids = after
         .groups
         .iter()
         .chain(before.groups.iter().filter(|group| !new.contains_key(&group.id)))
         .map(|group| &group.id);
-    let changed = ids.filter(|id| !is_same(old.get(id), new.get(id)));
-    let mut lines: Vec<String> = changed.map(|id| describe(id, old.get(id), new.get(id))).collect();
+    let changed = ids.filter(|id| !is_same_group(old.get(id), new.get(id)));
+    let mut lines: Vec<String> = changed.map(|id| describe_group_change(id, old.get(id), new.get(id))).collect();
 
     if before.witnesses != after.witnesses {
         lines.push("ha.cf: witness".to_owned());
@@ -135,13 +149,14 @@ fn differences(before: &ResourceModel, after: &ResourceModel) -> Vec<String> {
     lines
 }
 
-/// Returns what has changed in the cluster since this node's files were current, and is still in its old state in `config`.
-fn undone(cluster: &Cluster, state: &ClusterState, config: &Config) -> Vec<String> {
+/// Returns the changes that the cluster has made since this node's files were current, and that `config` would revert.
+fn undone_changes(cluster: &Cluster, state: &ClusterState, config: &Config) -> Vec<String> {
     let (base, agreed, new) = (&cluster.config().resources, &*state.model, &config.resources);
-    let [base_groups, agreed_groups, new_groups] = [base, agreed, new].map(by_id);
+    let [base_groups, agreed_groups, new_groups] = [base, agreed, new].map(groups_by_id);
     let ids: BTreeSet<&GroupId> = base_groups.keys().chain(agreed_groups.keys()).copied().collect();
     let is_undone = |id: &&GroupId| {
-        !is_same(base_groups.get(id), agreed_groups.get(id)) && is_same(base_groups.get(id), new_groups.get(id))
+        !is_same_group(base_groups.get(id), agreed_groups.get(id))
+            && is_same_group(base_groups.get(id), new_groups.get(id))
     };
     let change = |id: &GroupId| match (base_groups.get(id), agreed_groups.get(id)) {
         (None, _) => format!("the new group {id}"),
@@ -157,7 +172,8 @@ fn undone(cluster: &Cluster, state: &ClusterState, config: &Config) -> Vec<Strin
         lines.push("the change of the witness".to_owned());
     }
 
-    // Constraints are not compared one by one, so any other text may lack the newer ones.
+    // Constraints are not compared individually. If the text of `resources.crm` differs from the cluster's, it is
+    // assumed to lack the latest change.
     let agreed_rules = cluster.rules().digest();
     if lines.is_empty() && ![cluster.config().model.rules.digest(), config.model.rules.digest()].contains(&agreed_rules)
     {
@@ -166,13 +182,16 @@ fn undone(cluster: &Cluster, state: &ClusterState, config: &Config) -> Vec<Strin
     lines
 }
 
-/// Returns the new resources among `lacking` if a running resource is removed, or shares a group with one of them.
-fn missing(state: &ClusterState, config: &Config, lacking: &BTreeSet<ResourceId>) -> Vec<ResourceId> {
-    let is_running = |spec: &ResourceSpec| state.holders(&spec.id).next().is_some();
+/// Returns the new or changed resources in `lacking`, which could not start on this node, if loading them would
+/// interrupt a service. That is the case if `config` removes a running resource, or the new resource shares a group
+/// with a running one.
+fn unstartable_resources(state: &ClusterState, config: &Config, lacking: &BTreeSet<ResourceId>) -> Vec<ResourceId> {
+    let is_running = |spec: &ResourceSpec| state.nodes_awaiting_stop(&spec.id).next().is_some();
     let kept: BTreeSet<&ResourceId> = config.resources.resources().map(|(_, spec)| &spec.id).collect();
     let removes_running = state.model.resources().any(|(_, spec)| !kept.contains(&spec.id) && is_running(spec));
 
-    // In resources.crm the name stays when the agent or a parameter is mistyped.
+    // In `resources.crm`, a resource keeps its name when its agent or a parameter is mistyped, so a changed resource
+    // counts as new.
     let is_changed = |old: &ResourceSpec, new: &ResourceSpec| {
         (&old.agent, &old.kind) != (&new.agent, &new.kind) || (new.is_check() && old.args != new.args)
     };
@@ -186,7 +205,7 @@ fn missing(state: &ClusterState, config: &Config, lacking: &BTreeSet<ResourceId>
 fn new_checks(cluster: &Cluster, state: &ClusterState, config: &Config) -> Vec<String> {
     let mut names = Vec::new();
     for group in &config.resources.groups {
-        let running = group.resources.iter().filter(|spec| state.holders(&spec.id).next().is_some());
+        let running = group.resources.iter().filter(|spec| state.nodes_awaiting_stop(&spec.id).next().is_some());
         let Some((old, _)) = running.filter_map(|spec| state.model.resource(&spec.id)).next() else { continue };
         let is_new = |name: &&String| {
             cluster.graph().checks().get(&old.id).into_iter().flatten().all(|check| check.attribute != **name)
@@ -198,14 +217,16 @@ fn new_checks(cluster: &Cluster, state: &ClusterState, config: &Config) -> Vec<S
     names
 }
 
-/// Returns an objection if `config` lacks a resource that is running in maintenance. A removed resource is always stopped.
-pub(crate) fn objection_to_removal(cluster: &Cluster, config: &Config) -> Option<String> {
-    let state = cluster.cluster_state().filter(|state| !state.maintenance.is_empty() && !is_outdated(cluster))?;
+/// Returns a refusal if `config` removes a resource that is running in maintenance, because a removed resource is
+/// always stopped.
+pub(crate) fn maintenance_removal_refusal(cluster: &Cluster, config: &Config) -> Option<String> {
+    let state =
+        cluster.cluster_state().filter(|state| !state.maintenance.is_empty() && !are_local_files_outdated(cluster))?;
     let kept: BTreeSet<&ResourceId> = config.resources.resources().map(|(_, spec)| &spec.id).collect();
     let was_here: BTreeSet<&ResourceId> = cluster.config().resources.resources().map(|(_, spec)| &spec.id).collect();
     let (_, spec) = state.model.resources().find(|(group, spec)| {
         let is_removed = was_here.contains(&spec.id) && !kept.contains(&spec.id);
-        is_removed && state.maintenance_of(&group.id).is_some() && state.holders(&spec.id).next().is_some()
+        is_removed && state.maintenance_of(&group.id).is_some() && state.nodes_awaiting_stop(&spec.id).next().is_some()
     })?;
     Some(format!(
         "{} is running in maintenance, and removing or renaming it would stop it; run `hearth maintenance off` first",

@@ -7,9 +7,9 @@ use crate::admin::versions::with_verification;
 use crate::agreement::{Agreement, RETRY_INTERVAL};
 use crate::cluster::Cluster;
 use crate::effects::{Effects, refused};
-use crate::requests::is_applied;
+use crate::requests::is_request_applied;
 use crate::{Output, Severity};
-use hearth_cib::{ClusterState, CrmFile, Entry, Fallback, MAX_CRM_FILE_BYTES, REWRITE_WIRE_VERSION, RequestId};
+use hearth_cib::{ClusterState, CrmFile, Entry, MAX_CRM_FILE_BYTES, REWRITE_WIRE_VERSION, RequestId, RevertTarget};
 use hearth_control::Reply;
 use hearth_types::{NodeName, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -18,15 +18,15 @@ use std::time::Duration;
 /// The time allowed for writing and reloading the files. Names in them may have to be resolved over the network.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The time for which the reply waits for nodes that are slower than this one.
-const PEER_GRACE: Duration = Duration::from_secs(5);
+const PEER_RELOAD_GRACE: Duration = Duration::from_secs(5);
 
 /// The command `hearth configure load`.
-pub(crate) struct Rewrite {
-    /// The digest of the text that is replaced.
-    pub before: u64,
+pub(crate) struct RewriteCommand {
+    /// The digest of the `resources.crm` text that the command replaces.
+    pub previous_digest: u64,
     pub text: String,
-    /// The text that is replaced, if the change may be reverted.
-    pub previous: Option<String>,
+    /// The previous text of `resources.crm`, if the change may be reverted automatically.
+    pub previous_text: Option<String>,
     pub requester: String,
 }
 
@@ -35,10 +35,12 @@ pub(crate) struct Rewrite {
 struct PendingRewrite {
     token: u64,
     request: RequestId,
-    since: Timestamp,
+    #[serde(rename = "since")]
+    started_at: Timestamp,
     #[serde(rename = "asked_at")]
     submitted_at: Timestamp,
-    before: u64,
+    #[serde(rename = "before")]
+    previous_digest: u64,
     digest: u64,
     entry: Entry,
     /// The time since which this node has been running the new text.
@@ -47,7 +49,7 @@ struct PendingRewrite {
 
 /// The state of `hearth configure load` on this node: the pending command, and the last write of the local file.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Rewriting {
+pub(crate) struct RewriteState {
     #[serde(rename = "order")]
     pending: Option<PendingRewrite>,
     /// The digest of the last text that was written, the driver's task id, and the error if the write failed.
@@ -57,7 +59,7 @@ pub(crate) struct Rewriting {
     task_count: u64,
 }
 
-impl Rewriting {
+impl RewriteState {
     /// Returns true if no command is waiting for a reply.
     pub(crate) fn is_idle(&self) -> bool {
         self.pending.is_none()
@@ -65,7 +67,7 @@ impl Rewriting {
 }
 
 /// The driver's task ids from this value on belong to `resources.crm`, and lower ones to `ha.cf`.
-const FIRST_TASK_ID: u64 = 1 << 32;
+const FIRST_REWRITE_TASK_ID: u64 = 1 << 32;
 
 /// Returns true if only the DC should propose the new resources. The DC plans from its own file, so it must reload that
 /// first.
@@ -75,49 +77,49 @@ pub(crate) fn leaves_resources_to_dc(cluster: &Cluster) -> bool {
     written.is_some_and(is_loaded) && !cluster.is_dc()
 }
 
-impl Rewriting {
+impl RewriteState {
     /// Returns true while this node is writing a resources.crm that the cluster has agreed on.
     pub(crate) fn is_writing(&self, cluster: &Cluster) -> bool {
         let has_failed = |digest: u64| {
             self.last_write.as_ref().is_some_and(|(last_write, _, error)| *last_write == digest && error.is_some())
         };
-        newer_text(cluster).is_some_and(|written| !has_failed(written.digest))
+        newer_crm_file(cluster).is_some_and(|written| !has_failed(written.digest))
     }
 
-    /// Begins a command that was given on this node, which replaces the text with the digest `before`.
-    pub(crate) fn begin(
+    /// Begins a `hearth configure load` command that was given on this node, and submits the new text to the DC.
+    pub(crate) fn begin_rewrite(
         &mut self,
         cluster: &mut Cluster,
         agreement: &mut Agreement,
         request: RequestId,
         now: Timestamp,
         token: u64,
-        Rewrite { before, text, previous, requester }: Rewrite,
+        RewriteCommand { previous_digest, text, previous_text, requester }: RewriteCommand,
     ) {
         let digest = hearth_config::crm_digest(&text);
-        // Both texts are in one entry, and then in the cluster state.
-        let previous = previous.filter(|previous| previous.len() + text.len() <= MAX_CRM_FILE_BYTES);
-        let fallback = previous.map(|text| Fallback::Text { digest: before, text });
+        // The previous text is kept for a revert only if both texts fit into one log entry, and into the cluster state.
+        let previous = previous_text.filter(|previous| previous.len() + text.len() <= MAX_CRM_FILE_BYTES);
+        let fallback = previous.map(|text| RevertTarget::Text { digest: previous_digest, text });
 
         let entry = with_verification(
             cluster,
-            Entry::Rewrite { request: request.clone(), before, digest, text, by: requester },
+            Entry::Rewrite { request: request.clone(), base_digest: previous_digest, digest, text, by: requester },
             fallback,
         );
-        agreement.submit(cluster, vec![entry.clone()]);
+        agreement.submit_entries(cluster, vec![entry.clone()]);
         self.pending = Some(PendingRewrite {
             token,
             request,
-            since: now,
+            started_at: now,
             submitted_at: now,
-            before,
+            previous_digest,
             digest,
             entry,
             done_at: None,
         });
     }
 
-    pub(crate) fn validate(
+    pub(crate) fn validate_rewrite(
         &self,
         cluster: &Cluster,
         writable: Result<&ClusterState, Reply>,
@@ -150,7 +152,7 @@ impl Rewriting {
     }
 
     /// Updates this node's file to the agreed text, and advances the pending command.
-    pub(crate) fn advance(
+    pub(crate) fn advance_rewrite(
         &mut self,
         cluster: &mut Cluster,
         agreement: &mut Agreement,
@@ -163,22 +165,22 @@ impl Rewriting {
             return fx.reply(pending.token, reply, false);
         }
 
-        if now.since(pending.submitted_at) >= RETRY_INTERVAL && !is_applied(cluster, &pending.request) {
+        if now.since(pending.submitted_at) >= RETRY_INTERVAL && !is_request_applied(cluster, &pending.request) {
             pending.submitted_at = now;
-            agreement.submit(cluster, vec![pending.entry.clone()]);
+            agreement.submit_entries(cluster, vec![pending.entry.clone()]);
         }
         self.pending = Some(pending);
     }
 
     fn write_agreed_text(&mut self, cluster: &Cluster, fx: &mut Effects) {
-        let Some(written) = newer_text(cluster) else { return };
+        let Some(written) = newer_crm_file(cluster) else { return };
         if self.last_write.as_ref().is_some_and(|(digest, ..)| *digest == written.digest) {
             return;
         }
 
         let (digest, text) = (written.digest, written.text.clone());
         self.task_count += 1;
-        let id = FIRST_TASK_ID + self.task_count;
+        let id = FIRST_REWRITE_TASK_ID + self.task_count;
         self.last_write = Some((digest, id, None));
         fx.out.push(Output::WriteResources { id, text });
     }
@@ -201,7 +203,7 @@ impl Rewriting {
 
     /// Returns the reply to the pending command, or `None` while the command is still in progress.
     fn final_reply(&self, cluster: &Cluster, now: Timestamp, pending: &mut PendingRewrite) -> Option<Reply> {
-        let waited = now.since(pending.since);
+        let waited = now.since(pending.started_at);
         let failed = |reason: String, help: &str| Some(Reply::Failed { reason, help: Some(help.to_owned()) });
         let Some(state) = cluster.cluster_state() else {
             return failed(
@@ -212,10 +214,10 @@ impl Rewriting {
 
         let written = state.crm_file.as_ref();
         let includes_change =
-            |written: &CrmFile| written.digest == pending.digest || written.replaced.contains(&pending.digest);
-        if !is_applied(cluster, &pending.request) {
+            |written: &CrmFile| written.digest == pending.digest || written.replaced_digests.contains(&pending.digest);
+        if !is_request_applied(cluster, &pending.request) {
             // Another change came first, so this one is rejected for good.
-            if written.is_some_and(|written| written.digest != pending.before) {
+            if written.is_some_and(|written| written.digest != pending.previous_digest) {
                 return Some(Reply::Conflict);
             }
             let help = "the command may still take effect: see `hearth status`";
@@ -250,10 +252,10 @@ impl Rewriting {
             others.partition(|name| cluster.is_live_member(state, name));
         let has_same_files = |name: &&&NodeName| {
             let heartbeat = cluster.members().peer(name).and_then(|peer| peer.last_heartbeat.as_ref());
-            heartbeat.is_some_and(|heartbeat| heartbeat.digest.1 == cluster.digest().1)
+            heartbeat.is_some_and(|heartbeat| heartbeat.config_digests.1 == cluster.digest().1)
         };
         let late: Vec<&str> = online.iter().filter(|name| !has_same_files(name)).map(|name| name.as_str()).collect();
-        if !late.is_empty() && now.since(done_at) < PEER_GRACE {
+        if !late.is_empty() && now.since(done_at) < PEER_RELOAD_GRACE {
             return None;
         }
 
@@ -277,8 +279,8 @@ impl Rewriting {
 }
 
 /// Returns the agreed text if this node's text is an older one.
-fn newer_text(cluster: &Cluster) -> Option<&CrmFile> {
+fn newer_crm_file(cluster: &Cluster) -> Option<&CrmFile> {
     let written = cluster.cluster_state()?.crm_file.as_ref()?;
     let local_digest = cluster.config().model.rules.digest();
-    (local_digest != written.digest && written.replaced.contains(&local_digest)).then_some(written)
+    (local_digest != written.digest && written.replaced_digests.contains(&local_digest)).then_some(written)
 }

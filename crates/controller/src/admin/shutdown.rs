@@ -18,9 +18,9 @@ use hearth_model::graph::Action;
 use hearth_types::{NodeName, Timestamp};
 use std::time::Duration;
 
-/// The interval between leave requests while this node still has assignments. A new DC has not received the request,
-/// and would repeat the assignment each time that this node rejects it.
-const FAST_REPEAT: Duration = Duration::from_millis(20);
+/// The interval between leave requests while this node still has assignments. It is short because a newly elected DC
+/// has not received the request, and would assign a group again each time that this node rejects it.
+const FAST_LEAVE_RETRY_INTERVAL: Duration = Duration::from_millis(20);
 /// The time, in multiples of `deadtime`, for which a non-member of a cluster of three or more waits to join, so that it
 /// can report that its resources have stopped.
 const JOIN_WAIT_DEADTIMES: u32 = 4;
@@ -47,7 +47,9 @@ fn has_assignments(cluster: &Cluster) -> bool {
 /// Returns true if this node has yet to complete a stop that the DC has ordered.
 fn has_planned_stop(cluster: &Cluster) -> bool {
     let local = cluster.local();
-    let is_stopping = |state: &ClusterState| state.active_on(local).any(|id| state.expects(Action::Stop, id, local));
+    let is_stopping = |state: &ClusterState| {
+        state.resources_active_on(local).any(|id| state.is_action_expected(Action::Stop, id, local))
+    };
     cluster.cluster_state().is_some_and(is_stopping)
 }
 
@@ -106,8 +108,9 @@ pub(crate) fn request_leave(
     let follows_plan =
         has_successor || (can_agree && !cluster.rules().is_empty() && (has_assignments || has_planned_stop(cluster)));
 
-    let repeat = if has_assignments { FAST_REPEAT } else { RETRY_INTERVAL };
-    // While all nodes are stopping, a new DC must still learn of this one, or it renews the assignments without end.
+    let repeat = if has_assignments { FAST_LEAVE_RETRY_INTERVAL } else { RETRY_INTERVAL };
+    // Even while all nodes are stopping, a new DC must learn that this node is leaving. Otherwise it would renew this
+    // node's assignments endlessly.
     let dc_must_know = has_assignments && cluster.is_majority_mode() && cluster.has_quorum() && !cluster.is_dc();
     if (follows_plan || dc_must_know) && now.since(shutdown.requested_at) >= repeat {
         shutdown.requested_at = now;
@@ -140,11 +143,11 @@ pub(crate) fn finish_shutdown(
     leaving: &LeaveStatus,
     shutdown: &mut Shutdown,
 ) {
-    let holds_nothing = !resources.executor().holds_anything();
+    let holds_nothing = !resources.executor().may_have_active_resources();
     let is_needed = shutdown.cluster_wide.as_ref().is_some_and(|together| is_vote_needed(cluster, together));
     let awaits_successor = leaving.is_still_member && leaving.has_successor;
-    if holds_nothing && !shutdown.finished && !is_needed && !awaits_successor {
-        shutdown.finished = true;
+    if holds_nothing && !shutdown.resources_stopped && !is_needed && !awaits_successor {
+        shutdown.resources_stopped = true;
         fx.heartbeat_now = true;
         if cluster.is_sole_voter() && cluster.pair_peer().is_some() {
             cluster.replica_mut().store_note(Note::StoppedCleanly(true));
@@ -153,7 +156,7 @@ pub(crate) fn finish_shutdown(
         shutdown.leave_at = Some(now + cluster.config().cluster.timing.keepalive * 2);
     }
 
-    if !shutdown.finished || shutdown.leave_at.is_none_or(|at| now < at) {
+    if !shutdown.resources_stopped || shutdown.leave_at.is_none_or(|at| now < at) {
         return;
     }
     shutdown.halted = true;

@@ -6,32 +6,33 @@ use crate::effects::{Effects, refused};
 use crate::lease::Lease;
 use crate::requests::{CommandGoal, CommandProposal, Requests};
 use crate::{Output, Severity};
-use hearth_cib::{ClusterState, Entry, Fallback, HISTORY_WIRE_VERSION, VERIFICATION_WIRE_VERSION};
+use hearth_cib::{ClusterState, Entry, HISTORY_WIRE_VERSION, RevertTarget, VERIFICATION_WIRE_VERSION};
 use hearth_control::{History, Reply};
 use hearth_types::{ConfigVersion, NodeName, Timestamp};
 use serde::{Deserialize, Serialize};
 
 /// A tracker that passes each new configuration version to the driver once.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Installer {
+pub(crate) struct VersionInstaller {
     /// The id of the last version that was passed to the driver.
-    seen: Option<u64>,
+    #[serde(rename = "seen")]
+    last_version_id: Option<u64>,
 }
 
-impl Installer {
-    pub(crate) fn install_latest(&mut self, cluster: &Cluster, lease: &Lease, fx: &mut Effects) {
+impl VersionInstaller {
+    pub(crate) fn install_latest_version(&mut self, cluster: &Cluster, lease: &Lease, fx: &mut Effects) {
         // A saved state may name a version that the cluster has long replaced.
         let is_member = |state: &&ClusterState| lease.confirmed() && state.is_admitted(cluster.local());
         let Some(state) = cluster.cluster_state().filter(is_member) else { return };
         let Some(version) = state.version_to_install(cluster.local()) else { return };
-        if self.seen.replace(version.id) != Some(version.id) {
-            fx.out.push(Output::InstallVersion { version: version.clone(), base: state.versions.base });
+        if self.last_version_id.replace(version.id) != Some(version.id) {
+            fx.out.push(Output::InstallVersion { version: version.clone(), base: state.versions.base_digest });
         }
     }
 }
 
 /// Refuses a command that needs protocol version [`HISTORY_WIRE_VERSION`] while an older one is in use.
-pub(crate) fn require_wire_version(cluster: &Cluster) -> Result<(), Reply> {
+pub(crate) fn require_history_version(cluster: &Cluster) -> Result<(), Reply> {
     let version = cluster.version_in_use();
     if version >= HISTORY_WIRE_VERSION {
         return Ok(());
@@ -41,18 +42,18 @@ pub(crate) fn require_wire_version(cluster: &Cluster) -> Result<(), Reply> {
 }
 
 /// Returns the reply to `Request::History`.
-pub(crate) fn history(cluster: &Cluster, state: &ClusterState) -> Reply {
+pub(crate) fn history_reply(cluster: &Cluster, state: &ClusterState) -> Reply {
     let is_online = |name: &&NodeName| *name == cluster.local() || cluster.is_live_member(state, name);
     let (online, offline): (Vec<&NodeName>, Vec<&NodeName>) = state.node_order.iter().partition(is_online);
     let names = |nodes: Vec<&NodeName>| nodes.into_iter().map(ToString::to_string).collect();
     let is_current = state.digest == cluster.digest().1;
     let history = History {
-        versions: state.versions.list.clone(),
+        versions: state.versions.history.clone(),
         local: cluster.local().to_string(),
         online: names(online),
         offline: names(offline),
         is_current,
-        is_settled: is_current && !state.has_removed_running(),
+        is_settled: is_current && !state.has_removed_resource_running(),
         can_revert: state.wire_version >= VERIFICATION_WIRE_VERSION,
         is_verifying: state.versions.verification.is_some(),
         last_revert: state.versions.last_revert.clone().map(|(index, harm)| (index.0, harm)),
@@ -61,16 +62,16 @@ pub(crate) fn history(cluster: &Cluster, state: &ClusterState) -> Reply {
 }
 
 /// Turns a version into a request to the DC. With `may_revert`, the cluster returns to the previous version if this one does harm.
-pub(crate) fn commit_request(
+pub(crate) fn commit_version_request(
     requests: &mut Requests,
     cluster: &Cluster,
     version: ConfigVersion,
     may_revert: bool,
 ) -> Result<CommandProposal, Reply> {
-    require_wire_version(cluster)?;
+    require_history_version(cluster)?;
     let request = requests.next_request(cluster);
     let goal = CommandGoal::Message(format!("Version {} was submitted.", version.number));
-    let fallback = may_revert.then_some(Fallback::BeforeVersion { number: version.number, id: version.id });
+    let fallback = may_revert.then_some(RevertTarget::BeforeVersion { number: version.number, id: version.id });
     Ok(CommandProposal::new(
         request.clone(),
         with_verification(cluster, Entry::Version { request, version }, fallback),
@@ -80,7 +81,7 @@ pub(crate) fn commit_request(
 
 /// Returns the entry that commits `change` and begins its verification, if there is a fallback and the protocol version
 /// supports that.
-pub(crate) fn with_verification(cluster: &Cluster, change: Entry, fallback: Option<Fallback>) -> Entry {
+pub(crate) fn with_verification(cluster: &Cluster, change: Entry, fallback: Option<RevertTarget>) -> Entry {
     match fallback
         .filter(|_| cluster.cluster_state().is_some_and(|state| state.wire_version >= VERIFICATION_WIRE_VERSION))
     {
@@ -89,8 +90,8 @@ pub(crate) fn with_verification(cluster: &Cluster, change: Entry, fallback: Opti
     }
 }
 
-/// Reports that this node keeps running its old files.
-pub(crate) fn report_failure(cluster: &Cluster, fx: &mut Effects, now: Timestamp, number: u64, reason: &str) {
+/// Reports that this node could not install a configuration version, and keeps running with its old files.
+pub(crate) fn report_install_failure(cluster: &Cluster, fx: &mut Effects, now: Timestamp, number: u64, reason: &str) {
     let text = format!("Configuration version {number} is not in effect on {}: {reason}", cluster.local());
     fx.events.record_cause(now, Severity::Error, "file-kept", cluster.local().clone(), text);
 }

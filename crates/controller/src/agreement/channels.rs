@@ -12,19 +12,19 @@ use crate::{Output, Severity};
 use hearth_config::HeartbeatPath;
 use hearth_ledger::LogMessage;
 use hearth_types::{Incarnation, NodeName, Timestamp};
-use hearth_wire::{Channel, Heartbeat, Message, Received, Segment};
+use hearth_wire::{Channel, Heartbeat, Message, ReceiveOutcome, Segment};
 use std::sync::Arc;
 use std::time::Duration;
 
 /// The shortest time between two heartbeats that are sent outside the keepalive schedule. Many simultaneous requests
 /// thus get a single reply.
 pub(crate) const EXTRA_HEARTBEAT_GAP: Duration = Duration::from_millis(2);
-/// The number of nodes for which the shortest gap is sufficient. Twice as many nodes would cause four times as many
-/// packets, so the gap grows quadratically.
+/// The cluster size up to which the shortest gap between extra heartbeats is sufficient. Twice as many nodes cause four
+/// times as many packets, so the gap grows quadratically with multiples of this size.
 const NODES_PER_GAP_STEP: u32 = 8;
 /// The number of outputs for one input after which no further channel is polled. Sending the cluster state to 95 nodes
 /// at once would delay the next heartbeat.
-const OUTPUTS_MAX: usize = 512;
+const MAX_OUTPUTS_PER_INPUT: usize = 512;
 /// The shortest time between two requests for decided entries.
 const CATCH_UP_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -77,7 +77,7 @@ impl Agreement {
         let is_ahead = heartbeat.dc.is_some()
             && heartbeat.epoch.is_some()
             && heartbeat.epoch.as_ref() == cluster.epoch()
-            && heartbeat.decided > cluster.replica().decided();
+            && heartbeat.decided_index > cluster.replica().decided_index();
         let is_voter = || {
             cluster.cluster_state().is_some_and(|state| state.voters.iter().any(|voter| voter.name == heartbeat.from))
         };
@@ -87,7 +87,8 @@ impl Agreement {
             || cluster.has_contact_with_leader()
             || now.since(self.catch_up_requested_at) < CATCH_UP_INTERVAL
             || !is_voter()
-            // An unresponsive voter must not use up the request that a responsive one could answer.
+            // Catch-up requests are rate-limited. Skip an unresponsive voter, so that the next request can go to a
+            // responsive one.
             || self.channels.get(&heartbeat.from).is_some_and(Channel::is_stalled)
         {
             return;
@@ -154,17 +155,21 @@ impl Agreement {
         let Some(channel) = self.channels.get_mut(to) else { return };
         // Serializing a `PeerMessage` cannot fail. A full channel is reset. The peer's next incarnation or its death
         // also ends the channel.
-        if let Ok(bytes) = minicbor_serde::to_vec(message)
-            && !(message.is_retransmitted() && (channel.is_stalled() || channel.is_pending(&bytes)))
-            && channel.send(bytes).is_err()
-        {
+        let Ok(bytes) = minicbor_serde::to_vec(message) else { return };
+        let is_redundant = message.is_retransmitted() && (channel.is_stalled() || channel.is_pending(&bytes));
+        if !is_redundant && channel.send(bytes).is_err() {
             channel.reset();
         }
     }
 
     /// Passes a segment to the sender's channel, and returns the result. Returns `None` unless the segment is addressed
     /// to this incarnation and comes from the incarnation to which the channel is connected.
-    pub(crate) fn receive(&mut self, cluster: &mut Cluster, now: Timestamp, segment: &Segment) -> Option<Received> {
+    pub(crate) fn receive_segment(
+        &mut self,
+        cluster: &mut Cluster,
+        now: Timestamp,
+        segment: &Segment,
+    ) -> Option<ReceiveOutcome> {
         let is_for_local = segment.to == *cluster.local() && segment.to_incarnation == cluster.incarnation();
         let channel = self.channels.get_mut(&segment.from).filter(|_| is_for_local)?;
         if channel.peer_incarnation() != segment.incarnation {
@@ -175,7 +180,7 @@ impl Agreement {
         if let Some(write_counter) = segment.write_counter {
             cluster.note_segment_counter(&segment.from, write_counter);
         }
-        if received.opened {
+        if received.session_opened {
             cluster.replica_mut().reconnected(&segment.from);
         }
         Some(received)
@@ -192,7 +197,7 @@ impl Agreement {
         let write_counter = Some(cluster.rollback().pending_counter());
         let (mut channels, mut segments) = (std::mem::take(&mut self.channels), Vec::new());
         for (node, channel) in &mut channels {
-            if fx.out.len() >= OUTPUTS_MAX {
+            if fx.out.len() >= MAX_OUTPUTS_PER_INPUT {
                 // The remaining channels stay due, so their deadline triggers the next input.
                 break;
             }

@@ -10,7 +10,7 @@ use std::time::Duration;
 impl Agreement {
     /// Proposes entries if this node is the DC, and otherwise sends them to the DC. Returns false if no DC is
     /// reachable.
-    pub(crate) fn submit(&mut self, cluster: &mut Cluster, entries: Vec<Entry>) -> bool {
+    pub(crate) fn submit_entries(&mut self, cluster: &mut Cluster, entries: Vec<Entry>) -> bool {
         match cluster.replica().dc() {
             Some(dc) if dc == *cluster.local() => {
                 for entry in entries {
@@ -50,7 +50,7 @@ impl Agreement {
     ///
     /// A message is forwarded only once, so that it cannot loop. An origin in the cluster state is accepted even if the
     /// local ha.cf does not list it, because it could otherwise neither report nor leave.
-    pub(crate) fn relay(
+    pub(crate) fn relay_to_dc(
         &mut self,
         cluster: &Cluster,
         from: &NodeName,

@@ -49,7 +49,7 @@ impl Agreement {
         };
         let present: Vec<&Voter> =
             state.voters.iter().filter(|voter| voter.name == *cluster.local() || is_present(voter)).collect();
-        let required = if cluster.is_majority_mode() { state.majority() } else { state.voters.len() };
+        let required = if cluster.is_majority_mode() { state.majority_size() } else { state.voters.len() };
         if present.len() < required {
             self.without_dc_since = None;
             return;
@@ -59,15 +59,16 @@ impl Agreement {
         let rank = |name: &NodeName| {
             (has_unlisted_member(cluster, now, name), is_witness(name) || is_deposed(name), name.clone())
         };
-        // Two voters that are leaving would each depose the other at once, again and again.
+        // A voter that is shutting down never campaigns first. Otherwise, two such voters would keep deposing each
+        // other without delay.
         let is_leaving = is_dc_lost && cluster.shutdown().is_some();
         let is_first = !is_leaving && present.iter().all(|voter| rank(cluster.local()) <= rank(&voter.name));
         let delay = match (is_first && !is_stuck, is_dc_lost) {
             // The other voters have just reported the loss too, so there is nothing to wait for.
             (true, true) => Duration::ZERO,
-            // A new campaign aborts the previous one. Without time for the responses, no campaign would ever win over a
-            // slow line.
-            (true, false) | (false, true) => (timing.keepalive * 2).max(round_duration(cluster, &present)),
+            // A new campaign aborts the previous one, so leave time for the responses. Otherwise, no campaign could
+            // ever win over a slow serial line.
+            (true, false) | (false, true) => (timing.keepalive * 2).max(consensus_round_time(cluster, &present)),
             (false, false) => timing.deadtime,
         };
 
@@ -95,8 +96,8 @@ fn is_led_by_worse_candidate(cluster: &Cluster, now: Timestamp) -> bool {
     (is_led_by_witness(cluster) || dc_lacks_member()) && !lacks_member(cluster.local())
 }
 
-/// Returns true if `name` receives heartbeats from a node that is in the agreed list but missing from its ha.cf. The
-/// local node does not count as missing.
+/// Returns true if the voter `name` receives heartbeats from a node that is in the agreed node list but missing from
+/// that voter's ha.cf. The local node does not count as missing.
 ///
 /// Such a voter should be the DC only while no other voter can be, because it would not notice that the missing node is
 /// waiting to be admitted (R-LEDGER-2).
@@ -104,15 +105,15 @@ fn has_unlisted_member(cluster: &Cluster, now: Timestamp, name: &NodeName) -> bo
     let Some(state) = cluster.cluster_state().filter(|_| cluster.is_majority_mode()) else {
         return false;
     };
-    let includes_member = |strangers: &[NodeName]| {
-        strangers.iter().any(|name| *name != *cluster.local() && state.node_order.contains(name))
+    let includes_member = |unlisted: &[NodeName]| {
+        unlisted.iter().any(|name| *name != *cluster.local() && state.node_order.contains(name))
     };
 
     if *name == *cluster.local() {
         return cluster
             .unlisted()
-            .strangers(now, cluster.config().cluster.timing.deadtime)
-            .is_some_and(|strangers| includes_member(&strangers));
+            .unlisted_nodes(now, cluster.config().cluster.timing.deadtime)
+            .is_some_and(|unlisted| includes_member(&unlisted));
     }
     let heartbeat = cluster.members().peer(name).and_then(|peer| peer.last_heartbeat.as_ref());
     heartbeat.and_then(|heartbeat| heartbeat.unlisted_nodes.as_deref()).is_some_and(includes_member)
@@ -120,7 +121,7 @@ fn has_unlisted_member(cluster: &Cluster, now: Timestamp, name: &NodeName) -> bo
 
 /// Returns how long one round of the replicated log may take with these voters: four round trips to the slowest voter
 /// over its fastest link, or the retry interval of a serial line if that is longer.
-pub(crate) fn round_duration(cluster: &Cluster, voters: &[&Voter]) -> Duration {
+pub(crate) fn consensus_round_time(cluster: &Cluster, voters: &[&Voter]) -> Duration {
     let round_with = |voter: &&Voter| {
         let links = cluster.members().peer(&voter.name)?.links.values();
         let rtt = links.filter(|link| link.up && link.rtt_us > 0).map(|link| link.rtt_us).min().unwrap_or(0);

@@ -7,7 +7,7 @@ use hearth_cib::Entry;
 use hearth_config::NodeListChange;
 use hearth_ledger::LogMessage;
 use hearth_types::{Incarnation, Index, NodeName};
-use hearth_wire::is_shallow;
+use hearth_wire::is_within_nesting_limit;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -43,7 +43,7 @@ pub(crate) enum PeerMessage {
         commit: bool,
         /// The digest of the files with the change applied, or an error message.
         #[serde(rename = "said")]
-        result: ListResult,
+        result: NodeListResult,
     },
     /// All private attributes of the sender, which are kept only in memory. Sent after each change, from protocol
     /// version [`hearth_cib::ATTRIBUTES_WIRE_VERSION`] on.
@@ -51,7 +51,8 @@ pub(crate) enum PeerMessage {
     PrivateAttributes(BTreeMap<String, String>),
     /// Notifies the receiver's clone instance of an operation on another instance. It is retransmitted until it is
     /// acknowledged. Sent from protocol version [`hearth_cib::ATTRIBUTES_WIRE_VERSION`] on.
-    Notice(Box<Notice>),
+    #[serde(rename = "Notice")]
+    CloneNotice(Box<CloneNotice>),
     /// Acknowledges that a notification was delivered.
     #[serde(rename = "NoticeHeard")]
     NoticeAck {
@@ -72,15 +73,16 @@ pub(crate) enum PeerMessage {
         /// The message to forward.
         message: Box<PeerMessage>,
     },
-    /// All virtual IPs that the sender has although Hearth did not add them, at each change. A daemon that does not know this
-    /// message drops it, so it needs no wire version.
+    /// All virtual IPs that are present on the sender although Hearth did not add them. Sent on each change. An older
+    /// daemon drops this message, so it needs no minimum protocol version.
     ForeignAddresses(ForeignAddresses),
-    /// Whether the sender is adopting. An older daemon drops this message too.
+    /// True if the sender is adopting resources that it found running. An older daemon drops this message.
     Adopting(bool),
-    /// The longest deadtimes that the sender has stored (R-LEASE-14). The channel is ordered, so they arrive before every
-    /// later message of the replicated log. An older daemon drops this message too.
+    /// The longest deadtime that the sender has stored for each node (R-LEASE-14). The channel is ordered, so these
+    /// values arrive before every later message of the replicated log. An older daemon drops this message.
     LeaseBounds(hearth_ledger::Deadtimes),
-    /// Encrypted bytes for the receiver's driver. From [`hearth_cib::HISTORY_WIRE_VERSION`] on.
+    /// An encrypted frame for the receiver's driver. Sent from protocol version [`hearth_cib::HISTORY_WIRE_VERSION`]
+    /// on.
     Encrypted(Vec<u8>),
     /// Commands the receiver to shut down together with all other nodes. It is retransmitted until the sender has shut
     /// down. Sent from protocol version [`hearth_cib::HISTORY_WIRE_VERSION`] on.
@@ -93,18 +95,19 @@ pub(crate) enum PeerMessage {
     /// An operator has confirmed that a node is off, which overrules the replies to address probes (R-TAKE-18). An older daemon
     /// drops this message.
     ConfirmedOff {
-        /// The node.
+        /// The node that is confirmed to be off.
         node: NodeName,
         /// The user who gave the command.
         by: String,
     },
-    /// When the sender last saw each operator command change (R-LEDGER-10). An older daemon drops this message.
-    Stamps(hearth_ledger::Stamps),
+    /// The times at which the sender last saw each operator override change. They order conflicting commands in a merge
+    /// (R-LEDGER-10). An older daemon drops this message.
+    Stamps(hearth_ledger::ChangeStamps),
 }
 
 /// A notification for all instances of a clone (`notify`).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Notice {
+pub(crate) struct CloneNotice {
     /// The incarnation of the sender.
     #[serde(rename = "run")]
     pub incarnation: Incarnation,
@@ -136,7 +139,7 @@ impl PeerMessage {
     /// Decodes a message, or returns `None` if the bytes are invalid. Deeply nested input is rejected without decoding,
     /// because it would overflow the stack.
     pub(crate) fn decode(bytes: &[u8]) -> Option<PeerMessage> {
-        is_shallow(bytes).then(|| minicbor_serde::from_slice(bytes).ok()).flatten()
+        is_within_nesting_limit(bytes).then(|| minicbor_serde::from_slice(bytes).ok()).flatten()
     }
 
     /// Returns true if the origin retransmits this message until it takes effect. Such a message need not be queued
@@ -150,7 +153,7 @@ impl PeerMessage {
             | PeerMessage::Encrypted(_)
             | PeerMessage::ListRequest(_)
             | PeerMessage::ListResponse { .. }
-            | PeerMessage::Notice(_)
+            | PeerMessage::CloneNotice(_)
             | PeerMessage::NoticeAck { .. } => true,
             PeerMessage::PrivateAttributes(_)
             | PeerMessage::ForeignAddresses(_)
@@ -179,7 +182,7 @@ pub(crate) fn applied_position(cluster: &Cluster) -> Option<LogPosition> {
 }
 
 /// The digest of a node's files with a change to the node list applied, or the reason why the change is not possible.
-pub(crate) type ListResult = Result<u64, String>;
+pub(crate) type NodeListResult = Result<u64, String>;
 
 /// A request, from a peer or from this node, to change the node list in the local ha.cf.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -196,22 +199,24 @@ pub(crate) struct NodeListRequest {
 }
 
 impl Agreement {
-    /// Stores this node's foreign addresses, and reports them to every peer.
+    /// Stores the virtual IPs that are present on this node although Hearth did not add them, and reports them to every
+    /// peer.
     pub(crate) fn publish_foreign_addresses(&mut self, cluster: &mut Cluster, addresses: ForeignAddresses) {
-        cluster.store_foreign_report(&cluster.local().clone(), addresses);
+        cluster.store_foreign_addresses(&cluster.local().clone(), addresses);
         for peer in self.channels.keys().cloned().collect::<Vec<_>>() {
-            self.send_foreign_report(cluster, &peer);
+            self.send_foreign_addresses(cluster, &peer);
         }
     }
 
-    /// Sends this node's foreign addresses to `peer`, unless it has never had any.
-    pub(crate) fn send_foreign_report(&mut self, cluster: &Cluster, peer: &NodeName) {
+    /// Reports to `peer` the virtual IPs that are present on this node although Hearth did not add them. Sends nothing
+    /// if there have never been any.
+    pub(crate) fn send_foreign_addresses(&mut self, cluster: &Cluster, peer: &NodeName) {
         if let Some(addresses) = cluster.connectivity().foreign.report_of(cluster.local()) {
             self.send_to(cluster, peer, &PeerMessage::ForeignAddresses(addresses.clone()));
         }
     }
 
-    /// Sends `peer` the deadtimes that are longer than its own, if there are any.
+    /// Sends `peer` the stored deadtimes that are longer than the peer's own deadtime, if there are any.
     pub(crate) fn send_lease_bounds(&mut self, cluster: &Cluster, peer: &NodeName) {
         let bounds = cluster.lease_bounds_for(peer);
         if !bounds.is_empty() {
@@ -219,22 +224,23 @@ impl Agreement {
         }
     }
 
-    /// Sends every peer the deadtimes that are longer than its own.
-    pub(crate) fn share_lease_bounds(&mut self, cluster: &Cluster) {
+    /// Sends each peer the stored deadtimes that are longer than that peer's own deadtime.
+    pub(crate) fn broadcast_lease_bounds(&mut self, cluster: &Cluster) {
         if !cluster.has_equal_deadtimes() {
             cluster.members().peers().for_each(|(peer, _)| self.send_lease_bounds(cluster, peer));
         }
     }
 
-    /// Sends this node's stamps to `peer`, if there are any.
-    pub(crate) fn send_stamps(&mut self, cluster: &Cluster, peer: &NodeName) {
+    /// Sends `peer` the times at which this node last saw each operator override change, if there are any.
+    pub(crate) fn send_change_stamps(&mut self, cluster: &Cluster, peer: &NodeName) {
         let stamps = cluster.replica().stamps();
         if !stamps.is_empty() {
             self.send_to(cluster, peer, &PeerMessage::Stamps(stamps.clone()));
         }
     }
 
-    /// Tells `peer` whether this node is adopting, unless it has never been.
+    /// Notifies `peer` whether this node is adopting running resources. Sends nothing if this daemon has never been
+    /// adopting.
     pub(crate) fn send_adoption_report(&mut self, cluster: &Cluster, peer: &NodeName) {
         if cluster.adoptions().local.is_some() {
             self.send_to(cluster, peer, &PeerMessage::Adopting(cluster.adoptions().is_in_progress()));

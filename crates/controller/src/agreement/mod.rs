@@ -37,7 +37,6 @@ pub(crate) struct Agreement {
     catch_up_requested_at: Timestamp,
 }
 
-/// Read access for the other parts.
 impl Agreement {
     pub(crate) fn channels(&self) -> &BTreeMap<NodeName, Channel> {
         &self.channels

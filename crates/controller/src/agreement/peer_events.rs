@@ -2,7 +2,7 @@
 
 use crate::Severity;
 use crate::agreement::Agreement;
-use crate::alerts::triggers::note_silent;
+use crate::alerts::triggers::record_silent_peer;
 use crate::cluster::Cluster;
 use crate::effects::Effects;
 use hearth_membership::PeerEvent;
@@ -13,7 +13,7 @@ impl Agreement {
     /// Advances the liveness timers of all peers and links, and handles the resulting changes.
     pub(crate) fn evaluate_membership(&mut self, cluster: &mut Cluster, fx: &mut Effects, now: Timestamp) {
         let mut changes = Vec::new();
-        cluster.members_mut().tick(now, &mut changes);
+        cluster.members_mut().evaluate_timers(now, &mut changes);
         self.handle_membership_changes(cluster, fx, now, changes);
     }
 
@@ -41,10 +41,10 @@ impl Agreement {
                 fx.events.record_cause(now, Severity::Info, "node-appeared", &node, text);
                 cluster.note_peer_contact();
             }
-            PeerEvent::Restarted { node, was_gone, .. } => {
+            PeerEvent::Restarted { node, was_dead_or_leaving, .. } => {
                 let text = format!("hearthd on {node} was restarted.");
                 // The return of a node that was known to be down is expected, so it is not a warning.
-                let severity = if was_gone { Severity::Info } else { Severity::Warning };
+                let severity = if was_dead_or_leaving { Severity::Info } else { Severity::Warning };
                 fx.events.record_cause(now, severity, "node-restarted", &node, text);
                 // The incarnation that wanted to leave has ended, and the new one wants to be a member.
                 cluster.set_leaving(&node, false);
@@ -72,7 +72,7 @@ impl Agreement {
                 }
                 self.close_channel(&node);
                 cluster.set_leaving(&node, false);
-                note_silent(&mut fx.alerts, cluster, now, &node);
+                record_silent_peer(&mut fx.alerts, cluster, now, &node);
                 // The other voters need this node's report of the loss (R-LEASE-2).
                 fx.heartbeat_now |= cluster.is_majority_mode();
             }

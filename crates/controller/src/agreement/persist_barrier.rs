@@ -70,7 +70,7 @@ impl PersistBarrier {
     /// An output is removed if it was cancelled meanwhile, or if `is_valid` rejects it
     /// ([`crate::Controller::is_still_valid`]). Otherwise, a node whose state disk hung for seconds would mount a
     /// shared file system long after contact with its owner had returned.
-    pub fn cancel_obsolete(&mut self, ticket: u64, is_valid: impl Fn(&Output) -> bool) -> Vec<Input> {
+    pub fn cancel_obsolete_outputs(&mut self, ticket: u64, is_valid: impl Fn(&Output) -> bool) -> Vec<Input> {
         let held = self.batches.iter().flat_map(|(_, batch)| batch);
         let cancelled: BTreeSet<OpId> =
             held.filter_map(|output| if let Output::CancelOp(id) = output { Some(*id) } else { None }).collect();
@@ -95,7 +95,7 @@ impl PersistBarrier {
         while self.batches.front().is_some_and(|(front, _)| *front <= ticket) {
             let Some((_, batch)) = self.batches.pop_front() else { break };
             if has_failed {
-                released.extend(batch.into_iter().filter_map(after_failed_write));
+                released.extend(batch.into_iter().filter_map(action_after_failed_write));
             } else {
                 released.extend(batch.into_iter().map(BarrierAction::Execute));
             }
@@ -161,7 +161,7 @@ pub fn bypasses_barrier(output: &Output) -> bool {
 
 /// Returns the input that reports a cancelled start or fence to the controller.
 fn cancellation_result(output: Output) -> Option<Input> {
-    match after_failed_write(output)? {
+    match action_after_failed_write(output)? {
         BarrierAction::Report(Input::OpFinished(result)) => {
             Some(Input::OpFinished(OpResult { outcome: OpOutcome::Cancelled, ..result }))
         }
@@ -176,7 +176,7 @@ fn cancellation_result(output: Output) -> Option<Input> {
 ///
 /// Messages, starts, fences and announcements are never carried out. Stops, probes and events remain valid. Without
 /// them, the disk failure would go unreported and the daemon could not shut down.
-fn after_failed_write(output: Output) -> Option<BarrierAction> {
+fn action_after_failed_write(output: Output) -> Option<BarrierAction> {
     match output {
         // A reply that reports a failure or an unknown outcome promises nothing, so it may be sent.
         Output::Reply { token, reply, .. } if !matches!(*reply, Reply::Failed { .. }) => {
@@ -219,11 +219,11 @@ mod tests {
     use hearth_types::{FenceId, FenceTask, LinkId, OpAction, OpId, OpRequest, Timestamp};
     use std::sync::Arc;
 
-    fn note(text: &str) -> Output {
+    fn boot_note(text: &str) -> Output {
         Output::WriteBootNote { text: text.into() }
     }
 
-    fn texts(outputs: Vec<BarrierAction>) -> Vec<String> {
+    fn output_texts(outputs: Vec<BarrierAction>) -> Vec<String> {
         let text = |output| match output {
             BarrierAction::Execute(Output::WriteBootNote { text }) => text.to_string(),
             other => format!("{other:?}"),
@@ -234,15 +234,15 @@ mod tests {
     #[test]
     fn r_ledger_3_outputs_wait_for_the_preceding_write_but_lease_updates_do_not() {
         let mut barrier = PersistBarrier::default();
-        assert!(barrier.offer(note("before")).is_some());
+        assert!(barrier.offer(boot_note("before")).is_some());
         barrier.begin_write(1);
-        assert!(barrier.offer(note("a")).is_none());
+        assert!(barrier.offer(boot_note("a")).is_none());
         barrier.begin_write(2);
-        assert!(barrier.offer(note("b")).is_none());
+        assert!(barrier.offer(boot_note("b")).is_none());
         assert!(barrier.offer(Output::WriteLeaseEnd { until: Timestamp(1) }).is_some());
-        assert_eq!(texts(barrier.release(1, false)), ["a"]);
-        assert_eq!(texts(barrier.release(2, false)), ["b"]);
-        assert!(barrier.offer(note("after")).is_some());
+        assert_eq!(output_texts(barrier.release(1, false)), ["a"]);
+        assert_eq!(output_texts(barrier.release(2, false)), ["b"]);
+        assert!(barrier.offer(boot_note("after")).is_some());
     }
 
     #[test]
@@ -255,18 +255,18 @@ mod tests {
         assert!(barrier.offer(reply(Reply::Done { text: String::new(), took_ms: 0, notes: Vec::new() })).is_none());
     }
 
-    fn start(id: u64) -> Output {
+    fn start_output(id: u64) -> Output {
         let resource = hearth_types::ResourceSpec {
             id: "db".into(),
             class: hearth_types::AgentClass::Heartbeat,
             agent: "db".into(),
             args: Vec::new(),
             kind: hearth_types::ResourceKind::Script,
-            owns: Default::default(),
+            exclusive_objects: Default::default(),
             timeouts: Default::default(),
             monitor: None,
             on_stop_fail: hearth_types::OnStopFail::Block,
-            wire_check: true,
+            probe_before_add: true,
         };
         Output::StartOp(OpRequest {
             id: OpId(id),
@@ -285,14 +285,14 @@ mod tests {
         let mut barrier = PersistBarrier::default();
         barrier.begin_write(1);
         for id in 1..=3 {
-            assert!(barrier.offer(start(id)).is_none());
+            assert!(barrier.offer(start_output(id)).is_none());
         }
         barrier.begin_write(2);
         assert!(barrier.offer(Output::CancelOp(OpId(1))).is_none());
-        assert!(barrier.offer(start(4)).is_none());
+        assert!(barrier.offer(start_output(4)).is_none());
         let is_valid = |output: &Output| !matches!(output, Output::StartOp(request) if request.id == OpId(2));
 
-        let cancelled = barrier.cancel_obsolete(1, is_valid);
+        let cancelled = barrier.cancel_obsolete_outputs(1, is_valid);
         let cancelled: Vec<u64> = cancelled
             .iter()
             .map(|input| match input {
@@ -304,7 +304,7 @@ mod tests {
         assert!(
             matches!(&barrier.release(1, false)[..], [BarrierAction::Execute(Output::StartOp(request))] if request.id == OpId(3))
         );
-        assert!(barrier.cancel_obsolete(2, |_| true).is_empty());
+        assert!(barrier.cancel_obsolete_outputs(2, |_| true).is_empty());
         assert_eq!(barrier.release(2, false).len(), 2);
     }
 
@@ -335,7 +335,7 @@ mod tests {
     fn r_ledger_3_failed_write_drops_the_outputs_that_depend_on_it() {
         let mut barrier = PersistBarrier::default();
         barrier.begin_write(1);
-        let op = |id, action| match start(id) {
+        let op = |id, action| match start_output(id) {
             Output::StartOp(request) => Output::StartOp(OpRequest { action, ..request }),
             other => other,
         };
@@ -347,7 +347,7 @@ mod tests {
             to_incarnation: hearth_types::Incarnation(2),
             number: 1,
             acknowledged: 0,
-            last: true,
+            ends_message: true,
             bytes: Vec::new(),
             session: 1,
             to_session: None,
@@ -368,7 +368,7 @@ mod tests {
         };
         let (task, timeout) = (FenceTask::Reboot, Duration::from_secs(1));
         let device = Box::new(device);
-        let fence = Output::Fence { id: FenceId(3), device, node: "b".into(), task, timeout, heard_at: None };
+        let fence = Output::Fence { id: FenceId(3), device, node: "b".into(), task, timeout, last_packet_at: None };
 
         for output in [
             Output::Send { link: LinkId(0), version: 1, message: promise },

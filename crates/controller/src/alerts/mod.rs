@@ -9,7 +9,7 @@ pub(crate) mod triggers;
 use crate::alerts::triggers::alert_undecided_losses;
 use crate::cluster::Cluster;
 use crate::effects::alert::{Alert, AlertKind};
-use crate::effects::alert_queue::{AlertTest, Alerts, Delivery, KeptAlert};
+use crate::effects::alert_queue::{AlertDelivery, AlertTest, Alerts, KeptAlert};
 use crate::effects::{Effects, refused};
 use crate::{Output, Severity};
 use hearth_control::Reply;
@@ -17,7 +17,7 @@ use hearth_types::{AlertId, NodeName, OpAction, Timestamp};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-pub(crate) fn has_alerts(cluster: &Cluster) -> bool {
+pub(crate) fn has_alert_scripts(cluster: &Cluster) -> bool {
     !cluster.config().cluster.alerts.scripts.is_empty()
 }
 
@@ -36,8 +36,9 @@ fn new_alert(cluster: &Cluster, now: Timestamp, kind: AlertKind, node: &NodeName
     }
 }
 
-/// Alerts about a node check or a hook that has failed on this node, as about a resource of that name.
-pub(crate) fn alert_program(
+/// Queues an alert about a node check or a hook that has failed on this node. The alert has the form of a resource
+/// failure, with the program's name as the resource.
+pub(crate) fn alert_program_failure(
     fx: &mut Effects,
     cluster: &Cluster,
     now: Timestamp,
@@ -50,7 +51,7 @@ pub(crate) fn alert_program(
 
 /// Logs a failed call of a hook, and alerts about it.
 pub(crate) fn report_hook_failure(fx: &mut Effects, cluster: &Cluster, now: Timestamp, program: &str, text: String) {
-    alert_program(fx, cluster, now, (program, OpAction::Notify), &text);
+    alert_program_failure(fx, cluster, now, (program, OpAction::Notify), &text);
     fx.events.record_cause(now, Severity::Error, "hook-failed", program, text);
 }
 
@@ -63,14 +64,14 @@ pub(crate) fn alert_locally(
     node: &NodeName,
     text: String,
 ) {
-    if has_alerts(cluster) {
+    if has_alert_scripts(cluster) {
         let alert = new_alert(cluster, now, kind, node, text);
-        alerts.offer(now, alert);
+        alerts.enqueue_alert(now, alert);
     }
 }
 
 /// Queues an alert about a decided entry if this node is the DC. Any other node keeps the alert, in case the DC fails.
-pub(crate) fn alert_decided(
+pub(crate) fn alert_decided_entry(
     alerts: &mut Alerts,
     cluster: &Cluster,
     now: Timestamp,
@@ -78,13 +79,13 @@ pub(crate) fn alert_decided(
     node: &NodeName,
     text: String,
 ) {
-    if !has_alerts(cluster) {
+    if !has_alert_scripts(cluster) {
         return;
     }
     let alert = new_alert(cluster, now, kind, node, text);
     let dc = cluster.known_dc();
     if dc.as_ref() == Some(cluster.local()) {
-        return alerts.offer(now, alert);
+        return alerts.enqueue_alert(now, alert);
     }
 
     let with_incarnation = |dc: NodeName| {
@@ -92,11 +93,11 @@ pub(crate) fn alert_decided(
         (dc, incarnation)
     };
     let sender = dc.map(with_incarnation);
-    alerts.keep(alert, sender);
+    alerts.keep_for_dc_failure(alert, sender);
 }
 
-/// On the DC, queues the kept alerts that a previous DC may not have sent before it died. On other nodes, discards the
-/// expired ones.
+/// Handles the alerts that this node has kept in case the DC fails. If this node has become the DC, queues those that
+/// the previous DC may not have sent before it died. Otherwise, discards the expired ones.
 fn take_over_alerts(alerts: &mut Alerts, cluster: &Cluster, now: Timestamp) {
     if alerts.kept.is_empty() {
         return;
@@ -114,7 +115,7 @@ fn take_over_alerts(alerts: &mut Alerts, cluster: &Cluster, now: Timestamp) {
             cluster.members().peer(&dc).is_some_and(|peer| peer.is_alive() && peer.incarnation == incarnation)
         });
         if !is_sender_alive && now.since(alert.at) < kept_for {
-            alerts.offer(now, Alert { may_be_duplicate: true, ..alert });
+            alerts.enqueue_alert(now, Alert { may_be_duplicate: true, ..alert });
         }
     }
 }
@@ -130,7 +131,7 @@ fn send_alert(fx: &mut Effects, cluster: &Cluster, now: Timestamp, alert: Alert)
         fx.alerts.last_invocation += 1;
         let id = AlertId(fx.alerts.last_invocation);
         let receiver = recipient.map_or_else(|| program.to_owned(), |recipient| format!("{program} {recipient}"));
-        fx.alerts.deliveries.insert(id, Delivery { receiver, name: name.to_owned(), subject: subject.clone() });
+        fx.alerts.deliveries.insert(id, AlertDelivery { receiver, name: name.to_owned(), subject: subject.clone() });
         invocations.insert(id);
         let (program, recipient) = (program.to_owned(), recipient.map(str::to_owned));
         fx.out.push(Output::Alert { id, alert: Box::new(alert.clone()), program, recipient, timeout });
@@ -149,10 +150,10 @@ pub(crate) fn handle_alert_result(
     now: Timestamp,
     id: AlertId,
     result: Result<String, String>,
-    took: Duration,
+    duration: Duration,
 ) {
     let Some(delivery) = fx.alerts.deliveries.remove(&id) else { return };
-    let Delivery { receiver, name, subject } = delivery;
+    let AlertDelivery { receiver, name, subject } = delivery;
     let (severity, event, text) = match &result {
         Ok(_) => (Severity::Debug, "alert-done", format!("{receiver} was notified of {name}.")),
         Err(reason) => (Severity::Warning, "alert-failed", format!("{receiver} was NOT notified of {name}: {reason}.")),
@@ -163,10 +164,10 @@ pub(crate) fn handle_alert_result(
         test.pending.remove(&id);
         match &result {
             Ok(output) if output.is_empty() => {
-                test.succeeded.push(format!("{receiver}: exited with status 0 in {took:.0?}"))
+                test.succeeded.push(format!("{receiver}: exited with status 0 in {duration:.0?}"))
             }
             Ok(output) => {
-                test.succeeded.push(format!("{receiver}: exited with status 0 in {took:.0?}; output: {output}"))
+                test.succeeded.push(format!("{receiver}: exited with status 0 in {duration:.0?}; output: {output}"))
             }
             Err(reason) => test.failed.push(format!("{receiver}: {reason}")),
         }
@@ -175,7 +176,7 @@ pub(crate) fn handle_alert_result(
 
 /// Handles `hearth alert test`.
 pub(crate) fn send_test_alert(fx: &mut Effects, cluster: &Cluster, now: Timestamp, token: u64, by: &str) {
-    if !has_alerts(cluster) {
+    if !has_alert_scripts(cluster) {
         let help =
             "add `alert /PATH/OF/A/SCRIPT [RECIPIENT...]` or `alert MailTo ADDRESS` to ha.cf, then run `hearth reload`";
         let reason = "ha.cf of this node has no `alert` line: nobody is notified".to_owned();
@@ -201,20 +202,20 @@ pub(crate) fn announce_drill(fx: &mut Effects, cluster: &Cluster, now: Timestamp
 pub(crate) fn send_alerts(fx: &mut Effects, cluster: &Cluster, now: Timestamp, blocked_reason: Option<&str>) {
     alert_undecided_losses(fx, cluster, now, blocked_reason);
     take_over_alerts(&mut fx.alerts, cluster, now);
-    fx.alerts.release(now);
+    fx.alerts.release_due_alerts(now);
     for alert in std::mem::take(&mut fx.alerts.ready) {
         send_alert(fx, cluster, now, alert);
     }
 
     for test in std::mem::take(&mut fx.alerts.tests) {
         match test.pending.is_empty() {
-            true => fx.reply(test.token, test_reply(now, &test), false),
+            true => fx.reply(test.token, alert_test_reply(now, &test), false),
             false => fx.alerts.tests.push(test),
         }
     }
 }
 
-fn test_reply(now: Timestamp, test: &AlertTest) -> Reply {
+fn alert_test_reply(now: Timestamp, test: &AlertTest) -> Reply {
     let took_ms = now.since(test.since).as_millis() as u64;
     let count = |number: usize| if number == 1 { "one script".to_owned() } else { format!("{number} scripts") };
     if test.failed.is_empty() {

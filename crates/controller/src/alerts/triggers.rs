@@ -1,7 +1,7 @@
 //! Decides which facts deserve an alert: lost and rejoined nodes, takeovers and failures, as the log records them, and
 //! a silent peer whose loss cannot be decided.
 
-use crate::alerts::{alert_decided, alert_locally, has_alerts};
+use crate::alerts::{alert_decided_entry, alert_locally, has_alert_scripts};
 use crate::cluster::Cluster;
 use crate::effects::Effects;
 use crate::effects::alert::AlertKind;
@@ -26,11 +26,11 @@ fn failure_alert(cluster: &Cluster, resource: &ResourceId, action: OpAction, cod
 }
 
 /// Queues the alerts that follow from an applied entry.
-pub(crate) fn alert_applied(alerts: &mut Alerts, cluster: &Cluster, now: Timestamp, entry: &Entry) {
+pub(crate) fn alert_applied_entry(alerts: &mut Alerts, cluster: &Cluster, now: Timestamp, entry: &Entry) {
     match entry {
         Entry::Forced { node, permit, .. } => {
             let permit = cluster.decode_permit(*permit);
-            alert_lost(
+            alert_node_lost(
                 alerts,
                 cluster,
                 now,
@@ -38,31 +38,40 @@ pub(crate) fn alert_applied(alerts: &mut Alerts, cluster: &Cluster, now: Timesta
                 format!("{node} is down; {} is continuing without it (permit: {permit}).", *cluster.local()),
             );
         }
-        Entry::Lost { node, .. } => alert_lost(
+        Entry::Lost { node, .. } => alert_node_lost(
             alerts,
             cluster,
             now,
             node,
             format!("{node} is down: a majority of the nodes is receiving no heartbeats from it."),
         ),
-        Entry::Batch(entries) if matches!(entries.first(), Some(Entry::Clear { .. })) => alerts.history.failed.clear(),
+        Entry::Batch(entries) if matches!(entries.first(), Some(Entry::Clear { .. })) => {
+            alerts.history.failed_resources.clear()
+        }
         // The node is still sending heartbeats, and will be fenced.
         Entry::Batch(entries) => {
             if let [Entry::Lost { node, .. }, Entry::Unclean { reason, .. }] = &entries[..] {
-                alert_lost(alerts, cluster, now, node, format!("{node} is down: {reason}."));
+                alert_node_lost(alerts, cluster, now, node, format!("{node} is down: {reason}."));
             }
         }
         Entry::Admit { node, .. } => {
-            alerts.history.failed.retain(|(_, failed_on)| failed_on != node);
+            alerts.history.failed_resources.retain(|(_, failed_on)| failed_on != node);
             alerts.history.reported_locally.remove(node);
-            if alerts.history.lost.remove(node) {
-                alert_decided(alerts, cluster, now, AlertKind::NodeRejoined, node, format!("{node} has rejoined."));
+            if alerts.history.lost_nodes.remove(node) {
+                alert_decided_entry(
+                    alerts,
+                    cluster,
+                    now,
+                    AlertKind::NodeRejoined,
+                    node,
+                    format!("{node} has rejoined."),
+                );
             }
         }
         Entry::Assign { group, node, reason } | Entry::Migrate { group, node, reason } => {
-            note_assigned(alerts, cluster, group, node, reason)
+            record_assignment(alerts, cluster, group, node, reason)
         }
-        Entry::Clear { .. } => alerts.history.failed.clear(),
+        Entry::Clear { .. } => alerts.history.failed_resources.clear(),
         // A later start of a disabled group is not a takeover, on whichever node it happens.
         Entry::Unassign { group, .. } => {
             let is_disabled = |state: &ClusterState| {
@@ -72,36 +81,36 @@ pub(crate) fn alert_applied(alerts: &mut Alerts, cluster: &Cluster, now: Timesta
                 alerts.history.last_owners.remove(group);
             }
         }
-        Entry::Report(report) => alert_report(alerts, cluster, now, report),
+        Entry::Report(report) => alert_resource_report(alerts, cluster, now, report),
         _ => {}
     }
 }
 
-fn alert_lost(alerts: &mut Alerts, cluster: &Cluster, now: Timestamp, node: &NodeName, text: String) {
-    alerts.history.silent.remove(node);
+fn alert_node_lost(alerts: &mut Alerts, cluster: &Cluster, now: Timestamp, node: &NodeName, text: String) {
+    alerts.history.silent_peers.remove(node);
     alerts.history.reported_locally.remove(node);
-    if alerts.history.lost.insert(node.clone()) {
-        alert_decided(alerts, cluster, now, AlertKind::NodeLost, node, text);
+    if alerts.history.lost_nodes.insert(node.clone()) {
+        alert_decided_entry(alerts, cluster, now, AlertKind::NodeLost, node, text);
     }
 }
 
 /// Records a new assignment of a group. The move counts as a takeover unless an operator requested it, it is a
 /// failback, or the previous owner released the group in an orderly way.
-fn note_assigned(alerts: &mut Alerts, cluster: &Cluster, group: &GroupId, to: &NodeName, reason: &str) {
+fn record_assignment(alerts: &mut Alerts, cluster: &Cluster, group: &GroupId, to: &NodeName, reason: &str) {
     let Some(state) = cluster.cluster_state() else { return };
     let id = state.assignments.get(group).map(|assignment| assignment.id).unwrap_or_default();
     let previous = alerts.history.last_owners.get(group).cloned();
     let requested_at = state.placements.get(group).map(|placement| placement.index.0);
     let was_requested =
         previous.as_ref().is_some_and(|(_, since)| requested_at.is_some_and(|requested_at| requested_at > since.0));
-    let preferred = state.model.group(group).and_then(|spec| spec.preferred.first());
+    let preferred = state.model.group(group).and_then(|spec| spec.preferred_nodes.first());
     let is_failback = state.model.auto_failback == AutoFailback::On && preferred == Some(to);
 
-    let has_source_failed = previous.as_ref().is_some_and(|(from, _)| has_failed(alerts, state, group, from));
+    let has_source_failed = previous.as_ref().is_some_and(|(from, _)| has_group_failed_on(alerts, state, group, from));
     let is_planned = previous.as_ref().is_some_and(|(from, _)| is_releasing_groups(cluster, state, from));
     let is_failover = alerts.history.takeovers.get(group).is_some_and(|takeover| takeover.is_failover)
         || has_source_failed
-        || previous.as_ref().is_some_and(|(from, _)| is_impaired(alerts, state, group, from));
+        || previous.as_ref().is_some_and(|(from, _)| is_node_impaired(alerts, state, group, from));
 
     // A group that was already being taken over keeps its original source node.
     let from = match alerts.history.takeovers.remove(group) {
@@ -117,30 +126,30 @@ fn note_assigned(alerts: &mut Alerts, cluster: &Cluster, group: &GroupId, to: &N
     alerts.history.last_owners.insert(group.clone(), (to.clone(), id));
 }
 
-fn has_failed(alerts: &Alerts, state: &ClusterState, group: &GroupId, node: &NodeName) -> bool {
+fn has_group_failed_on(alerts: &Alerts, state: &ClusterState, group: &GroupId, node: &NodeName) -> bool {
     let history = &alerts.history;
-    let is_failed = |id: &ResourceId| history.failed.contains(&(id.clone(), node.clone()));
-    history.lost.contains(node)
+    let is_failed = |id: &ResourceId| history.failed_resources.contains(&(id.clone(), node.clone()));
+    history.lost_nodes.contains(node)
         || state.model.group(group).is_some_and(|spec| spec.resources.iter().any(|member| is_failed(&member.id)))
 }
 
 /// Returns true if the node has a fault that can drive the group away although the group itself has not failed. A failed
 /// resource of another group counts, because the two may be colocated.
-fn is_impaired(alerts: &Alerts, state: &ClusterState, group: &GroupId, node: &NodeName) -> bool {
+fn is_node_impaired(alerts: &Alerts, state: &ClusterState, group: &GroupId, node: &NodeName) -> bool {
     let is_member = |id: &ResourceId| state.model.resource(id).is_some_and(|(owner, _)| owner.id == *group);
     let has_fault = state.nodes.get(node).is_some_and(|node_state| {
         node_state.unclean.is_some()
-            || node_state.pings.0 < node_state.pings.1
-            || node_state.unservable.iter().any(is_member)
+            || node_state.ping_counts.0 < node_state.ping_counts.1
+            || node_state.unservable_resources.iter().any(is_member)
     });
-    has_fault || alerts.history.failed.iter().any(|(_, failed_on)| failed_on == node)
+    has_fault || alerts.history.failed_resources.iter().any(|(_, failed_on)| failed_on == node)
 }
 
-fn alert_report(alerts: &mut Alerts, cluster: &Cluster, now: Timestamp, report: &Report) {
+fn alert_resource_report(alerts: &mut Alerts, cluster: &Cluster, now: Timestamp, report: &Report) {
     let (resource, node) = (&report.resource, &report.node);
     let (action, code, message) = match &report.kind {
         ReportKind::Started => {
-            alerts.history.failed.remove(&(resource.clone(), node.clone()));
+            alerts.history.failed_resources.remove(&(resource.clone(), node.clone()));
             return alert_if_takeover_complete(alerts, cluster, now, resource);
         }
         ReportKind::Stopped
@@ -165,7 +174,7 @@ fn alert_report(alerts: &mut Alerts, cluster: &Cluster, now: Timestamp, report: 
         }
     };
 
-    alerts.history.failed.insert((resource.clone(), node.clone()));
+    alerts.history.failed_resources.insert((resource.clone(), node.clone()));
     alerts.totals.count_failure(resource, action);
     if *node == *cluster.local() && alerts.history.alerted_failures.remove(&(resource.clone(), action)) {
         return;
@@ -173,7 +182,7 @@ fn alert_report(alerts: &mut Alerts, cluster: &Cluster, now: Timestamp, report: 
 
     let kind = failure_alert(cluster, resource, action, code);
     let text = format!("{resource} on {node}: {action} failed: {}.", message.trim_end_matches('.'));
-    alert_decided(alerts, cluster, now, kind, node, text);
+    alert_decided_entry(alerts, cluster, now, kind, node, text);
 }
 
 /// Alerts about the takeover of the group that contains `resource`, once all enabled members are running.
@@ -194,8 +203,9 @@ fn alert_if_takeover_complete(alerts: &mut Alerts, cluster: &Cluster, now: Times
     if is_failover {
         alerts.totals.count_failover(&group);
     }
-    let text = format!("{} is running on {to}, taken over from {from}: {reason}.", cluster.config().label(&group));
-    alert_decided(alerts, cluster, now, AlertKind::Takeover { group }, &to, text);
+    let text =
+        format!("{} is running on {to}, taken over from {from}: {reason}.", cluster.config().group_label(&group));
+    alert_decided_entry(alerts, cluster, now, AlertKind::Takeover { group }, &to, text);
 }
 
 /// Alerts about a failed local operation while there is no quorum. No DC would learn of the failure then.
@@ -214,19 +224,20 @@ pub(crate) fn alert_local_failure(
         _ => return,
     };
 
-    let Some(resource) = note.resource.clone().filter(|_| has_alerts(cluster) && !cluster.has_quorum()) else {
+    let Some(resource) = note.resource.clone().filter(|_| has_alert_scripts(cluster) && !cluster.has_quorum()) else {
         return;
     };
     alerts.history.alerted_failures.insert((resource.clone(), action));
     let text = format!("{resource} on {}: {}.", *cluster.local(), note.text.trim_end_matches('.'));
+
     let kind = failure_alert(cluster, &resource, action, None);
     alert_locally(alerts, cluster, now, kind, &cluster.local().clone(), text);
 }
 
 /// Records that a peer has fallen silent. If its loss is not decided within `deadtime`, this node may alert about it by
 /// itself.
-pub(crate) fn note_silent(alerts: &mut Alerts, cluster: &Cluster, now: Timestamp, node: &NodeName) {
-    alerts.history.silent.insert(node.clone(), now + cluster.config().cluster.timing.deadtime);
+pub(crate) fn record_silent_peer(alerts: &mut Alerts, cluster: &Cluster, now: Timestamp, node: &NodeName) {
+    alerts.history.silent_peers.insert(node.clone(), now + cluster.config().cluster.timing.deadtime);
 }
 
 /// Alerts about silent peers whose loss cannot be decided for lack of a quorum, and about their return.
@@ -236,25 +247,25 @@ pub(crate) fn alert_undecided_losses(
     now: Timestamp,
     blocked_reason: Option<&str>,
 ) {
-    if fx.alerts.history.silent.is_empty() && fx.alerts.history.reported_locally.is_empty() {
+    if fx.alerts.history.silent_peers.is_empty() && fx.alerts.history.reported_locally.is_empty() {
         return;
     }
 
-    for (node, due_at) in fx.alerts.history.silent.clone() {
+    for (node, due_at) in fx.alerts.history.silent_peers.clone() {
         let member = cluster.cluster_state().map(|state| state.nodes.get(&node).map(|node| node.member));
         let is_decided = matches!(member, Some(None | Some(MemberState::Left | MemberState::NeverJoined)));
-        if is_decided || cluster.members().is_alive(&node) || fx.alerts.history.lost.contains(&node) {
-            fx.alerts.history.silent.remove(&node);
+        if is_decided || cluster.members().is_alive(&node) || fx.alerts.history.lost_nodes.contains(&node) {
+            fx.alerts.history.silent_peers.remove(&node);
         } else if now >= due_at && !cluster.has_quorum() && cluster.shutdown().is_none() {
-            fx.alerts.history.silent.remove(&node);
-            alert_silent(fx, cluster, now, &node, blocked_reason);
+            fx.alerts.history.silent_peers.remove(&node);
+            alert_silent_peer(fx, cluster, now, &node, blocked_reason);
         }
     }
 
     for node in fx.alerts.history.reported_locally.clone() {
         if cluster.members().is_alive(&node) {
             fx.alerts.history.reported_locally.remove(&node);
-            fx.alerts.history.lost.remove(&node);
+            fx.alerts.history.lost_nodes.remove(&node);
             alert_locally(
                 &mut fx.alerts,
                 cluster,
@@ -269,8 +280,14 @@ pub(crate) fn alert_undecided_losses(
 
 /// Alerts about a silent peer while there is no quorum. Among the nodes that are in contact, only the one with the
 /// lowest name sends the alert.
-fn alert_silent(fx: &mut Effects, cluster: &Cluster, now: Timestamp, node: &NodeName, blocked_reason: Option<&str>) {
-    fx.alerts.history.lost.insert(node.clone());
+fn alert_silent_peer(
+    fx: &mut Effects,
+    cluster: &Cluster,
+    now: Timestamp,
+    node: &NodeName,
+    blocked_reason: Option<&str>,
+) {
+    fx.alerts.history.lost_nodes.insert(node.clone());
     if cluster.members().peers().any(|(name, peer)| peer.is_alive() && *name < *cluster.local()) {
         return;
     }

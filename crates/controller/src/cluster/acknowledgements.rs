@@ -66,7 +66,7 @@ impl Cluster {
 
         for (_, peer) in self.members.peers() {
             let Some(heartbeat) = &peer.last_heartbeat else { continue };
-            match self.replica.relation(heartbeat.epoch.as_ref(), &heartbeat.ancestors) {
+            match self.replica.epoch_relation(heartbeat.epoch.as_ref(), &heartbeat.ancestors) {
                 hearth_ledger::EpochRelation::Ahead => {
                     lists.insert(heartbeat.voters.clone());
                 }
@@ -103,7 +103,7 @@ impl Cluster {
 
     /// Records the revocations that this input has caused. Heartbeats report them once all writes so far are durable.
     pub(crate) fn note_revocations(&mut self, now: Timestamp) {
-        for (node, generation) in self.replica.revoked() {
+        for (node, generation) in self.replica.revoked_generations() {
             let is_known = self.revoked.get(node).is_some_and(|revocation| revocation.generation >= generation);
             if !is_known {
                 self.revoked.insert(node.clone(), LocalRevocation { generation, ticket: self.ticket, at: now });
@@ -141,7 +141,7 @@ mod tests {
 
     #[test]
     fn half_of_the_voters_cannot_grant_a_lease() {
-        // R-LEASE-1
+        // A lease needs acknowledgements from more than half of the voters (R-LEASE-1).
         assert_eq!(latest_majority_time(vec![at(9), at(5), None]), at(5));
         assert_eq!(latest_majority_time(vec![at(9), None, None]), None);
         assert_eq!(latest_majority_time(vec![at(9), at(8), None, None]), None);

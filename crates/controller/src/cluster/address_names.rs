@@ -8,28 +8,28 @@ use std::collections::BTreeSet;
 
 /// The most bytes of names in one list. A heartbeat with two such lists and reports on 95 peers still fits into a
 /// packet.
-const LIST_BYTES_MAX: usize = 1000;
-/// The name that stands for every address. No resource can have it. An older daemon treats it as an unknown resource,
-/// and waits longer.
-const WILDCARD: &str = "*";
+const MAX_ADDRESS_LIST_BYTES: usize = 1000;
+/// The wildcard name that matches every virtual IP. No resource can have this name. An older daemon treats it as an
+/// unknown resource, and waits longer.
+const ALL_ADDRESSES_WILDCARD: &str = "*";
 
 /// Returns the names of `resources`, or only the wildcard if they do not fit.
 pub(crate) fn encode_address_list<'a>(resources: impl Iterator<Item = &'a ResourceId> + Clone) -> Vec<ResourceId> {
     let mut length = 0;
     let fits = resources.clone().all(|id| {
         length += id.as_str().len() + 2;
-        length <= LIST_BYTES_MAX
+        length <= MAX_ADDRESS_LIST_BYTES
     });
-    if fits { resources.cloned().collect() } else { vec![WILDCARD.into()] }
+    if fits { resources.cloned().collect() } else { vec![ALL_ADDRESSES_WILDCARD.into()] }
 }
 
-/// Returns true if an encoded list stands for every address.
+/// Returns true if an encoded address list is the wildcard, which matches every virtual IP.
 fn is_wildcard(list: &[ResourceId]) -> bool {
-    list.first().is_some_and(|id| id.as_str() == WILDCARD)
+    list.first().is_some_and(|id| id.as_str() == ALL_ADDRESSES_WILDCARD)
 }
 
 /// Returns true if an encoded list includes the address `id`.
-pub(crate) fn list_contains(list: &[ResourceId], id: &ResourceId) -> bool {
+pub(crate) fn address_list_contains(list: &[ResourceId], id: &ResourceId) -> bool {
     is_wildcard(list) || list.contains(id)
 }
 
@@ -54,12 +54,12 @@ mod tests {
         let (few, many): (BTreeSet<ResourceId>, BTreeSet<ResourceId>) = (ids(50), ids(250));
         assert!(encode_address_list(few.iter()).iter().eq(&few));
         assert!(
-            list_contains(&encode_address_list(few.iter()), &"192.168.100.9".into())
-                && !list_contains(&encode_address_list(few.iter()), &"other".into())
+            address_list_contains(&encode_address_list(few.iter()), &"192.168.100.9".into())
+                && !address_list_contains(&encode_address_list(few.iter()), &"other".into())
         );
         let encoded = encode_address_list(many.iter());
         assert_eq!(encoded.len(), 1);
-        assert!(many.iter().all(|id| list_contains(&encoded, id)));
+        assert!(many.iter().all(|id| address_list_contains(&encoded, id)));
         assert!(encode_address_list([].iter()).is_empty() && !is_wildcard(&[]));
     }
 }

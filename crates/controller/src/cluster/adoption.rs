@@ -1,5 +1,5 @@
-//! Tracks which nodes are adopting, and what the DC must decide before a node owns the groups that it found running
-//! (R-TAKE-14).
+//! Tracks which nodes are adopting resources that they found running at startup. Also determines the steps that the DC
+//! must take before such a node owns those groups (R-TAKE-14).
 
 use crate::cluster::Cluster;
 use crate::effects::Effects;
@@ -14,11 +14,11 @@ use std::collections::BTreeMap;
 /// The progress of this node's adoption.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum AdoptionPhase {
-    /// The node has never had a lease, so no other node counts on it to stop anything.
+    /// The node has never had a lease, so no other node relies on it to stop any resource.
     Joining,
     /// The node has a lease and is waiting for its assignments.
     Deciding,
-    /// The ordinary rules apply.
+    /// The adoption has ended, and resources are managed normally.
     Ended,
 }
 
@@ -29,7 +29,7 @@ pub(crate) struct Adoptions {
     pub local: Option<AdoptionPhase>,
     /// The adopting peers, each with the incarnation that reported it.
     peers: BTreeMap<NodeName, Incarnation>,
-    /// Since when peers have named this node as a voter of an epoch that it does not have.
+    /// The time since which the peers have listed this node as a voter of an epoch that this node has not stored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     named_voter_since: Option<Timestamp>,
     /// True once the peers' heartbeats have shown that this node was a member before.
@@ -42,7 +42,8 @@ impl Adoptions {
         self.local.is_none() && self.peers.is_empty()
     }
 
-    /// Returns true while this node leaves the resources that it found running.
+    /// Returns true while this node is adopting. It leaves the resources that it found running untouched during that
+    /// time.
     pub(crate) fn is_in_progress(&self) -> bool {
         matches!(self.local, Some(AdoptionPhase::Joining | AdoptionPhase::Deciding))
     }
@@ -65,11 +66,11 @@ pub(crate) enum AdoptionStep {
 
 /// Returns true if a node has reported that a resource is running.
 pub(crate) fn is_found_running(state: &ClusterState, member: &ResourceSpec, node: &NodeName) -> bool {
-    state.flag(&member.id, node).is_some() && state.is_started(&member.id, node)
+    state.active_flag(&member.id, node).is_some() && state.is_started(&member.id, node)
 }
 
-/// Returns true if a group is pinned where it was adopted.
-pub(crate) fn is_pinned(state: &ClusterState, group: &GroupId) -> bool {
+/// Returns true if a group is pinned to the node on which it was adopted.
+pub(crate) fn is_pinned_by_adoption(state: &ClusterState, group: &GroupId) -> bool {
     state.placements.get(group).is_some_and(|placement| placement.kind() == PlacementKind::Adoption)
 }
 
@@ -92,20 +93,22 @@ impl Cluster {
 
     /// Returns a node whose resource probes the adoption is waiting for: a node that is alive, or may still start
     /// within `initdead`. A cluster with assignments never waits, because that could delay a failover.
-    pub(crate) fn adoption_waits_for<'a>(&self, state: &'a ClusterState) -> Option<&'a NodeName> {
+    pub(crate) fn node_blocking_adoption<'a>(&self, state: &'a ClusterState) -> Option<&'a NodeName> {
         let is_present =
             |name: &NodeName| self.members.is_alive(name) || self.last_wake_at() < self.members.lost_at(name);
         let is_live = |name: &NodeName| *name == self.local || (is_present(name) && !self.is_incompatible(name));
-        let unprobed = state.nodes.iter().filter(|(_, node)| state.assignments.is_empty() && !node.probed);
+        let unprobed = state.nodes.iter().filter(|(_, node)| state.assignments.is_empty() && !node.has_probed);
         unprobed.map(|(name, _)| name).find(|name| is_live(name) && !self.leaving.contains(*name))
     }
 
-    /// Returns true while an adopting peer is a member but has not reported what it found. Nothing may be started then: its
-    /// admission has ended the network probes for addresses (R-TAKE-6), and the cluster state does not show its addresses yet.
+    /// Returns true while an adopting peer is a member but has not reported which resources it found running.
+    ///
+    /// No resource may be started during that time. The network probes for virtual IPs ended when the peer joined
+    /// (R-TAKE-6), and the cluster state does not show the peer's addresses yet.
     pub(crate) fn awaits_adopting_peer(&self) -> bool {
         let Some(state) = self.cluster_state() else { return false };
         let is_probing =
-            |name: &NodeName| state.is_admitted(name) && state.nodes.get(name).is_some_and(|node| !node.probed);
+            |name: &NodeName| state.is_admitted(name) && state.nodes.get(name).is_some_and(|node| !node.has_probed);
         self.adopting_nodes().any(|name| *name != self.local && is_probing(name))
     }
 
@@ -117,8 +120,8 @@ impl Cluster {
             && group.resources.iter().all(|member| graph.management(member) == Management::Managed)
     }
 
-    /// Returns the next step, or `None` if the group is adopted, was not found on `node`, or may be running elsewhere too.
-    /// The planner adopts the groups that are not managed.
+    /// Returns the next step towards adopting `group` on `node`. Returns `None` if the group is already adopted, was
+    /// not found on `node`, or may also be running elsewhere. Unmanaged groups are adopted by the planner instead.
     pub(crate) fn adoption_step(
         &self,
         state: &ClusterState,
@@ -133,11 +136,12 @@ impl Cluster {
         }
 
         let mut step = AdoptionStep::Assign;
-        for member in group.resources.iter().filter(|member| !member.owns.is_empty()) {
+        for member in group.resources.iter().filter(|member| !member.exclusive_objects.is_empty()) {
             for other in state.active_nodes(&member.id).filter(|other| *other != node) {
                 let resource_state = state.states.get(&(member.id.clone(), other.clone()));
                 let is_reachable = *other == self.local || self.members.is_alive(other);
-                let can_confirm = is_reachable && state.check_node(other).is_ok() && !self.peer_cannot_write(other);
+                let can_confirm =
+                    is_reachable && state.check_node_assignable(other).is_ok() && !self.peer_cannot_write(other);
                 if !can_confirm
                     || resource_state.is_some_and(|resource_state| *resource_state != ResourceState::Stopped)
                 {
@@ -148,24 +152,25 @@ impl Cluster {
         }
 
         match (assigned, step) {
-            (Some(_), _) => found.any(|member| !member.owns.is_empty()).then_some(AdoptionStep::Unassign),
-            (None, AdoptionStep::Assign) => state.check_exclusive(group, node).is_ok().then_some(step),
+            (Some(_), _) => found.any(|member| !member.exclusive_objects.is_empty()).then_some(AdoptionStep::Unassign),
+            (None, AdoptionStep::Assign) => state.check_no_second_owner(group, node).is_ok().then_some(step),
             (None, _) => Some(step),
         }
     }
 
-    /// Returns the sentences for `hearth status`.
+    /// Returns the notes that `hearth status` shows about an adoption in progress and about adopted groups.
     pub(crate) fn adoption_notes(&self) -> Vec<String> {
         let mut notes = Vec::new();
         if self.adoptions.is_in_progress() {
-            let awaited = self.cluster_state().and_then(|state| self.adoption_waits_for(state));
+            let awaited = self.cluster_state().and_then(|state| self.node_blocking_adoption(state));
             let until =
                 awaited.map_or("the cluster has assigned it".into(), |node| format!("{node} has probed its resources"));
             notes.push(format!("This node is adopting running resources: they are left untouched until {until}."));
         }
 
         let Some(state) = self.cluster_state() else { return notes };
-        let pinned: Vec<&GroupId> = state.placements.keys().filter(|group| is_pinned(state, group)).collect();
+        let pinned: Vec<&GroupId> =
+            state.placements.keys().filter(|group| is_pinned_by_adoption(state, group)).collect();
         match pinned[..] {
             [] => {}
             [group] => {
@@ -192,8 +197,9 @@ impl Cluster {
 
     /// Checks the heartbeat of an epoch that this node is asking to join for signs that this node was a member before.
     ///
-    /// A voter that has lost its state is admitted only once it runs nothing, so it must stop adopting. A founder that
-    /// has not received the new epoch yet looks the same, but not for as long as `initdead`.
+    /// A voter that has lost its state is admitted only once it runs no resources, so it must stop adopting. A founding
+    /// node that has not received the new epoch yet is also listed as a voter, but only briefly. This node therefore
+    /// counts as a former member only after `initdead`.
     pub(crate) fn detect_former_membership(&mut self, fx: &mut Effects, now: Timestamp, heartbeat: &Heartbeat) {
         if !(self.adoptions.is_joining() && self.is_majority_mode() && heartbeat.voters.contains(&self.local)) {
             return;

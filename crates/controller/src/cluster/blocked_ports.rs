@@ -11,19 +11,20 @@ use hearth_membership::PeerLink;
 use hearth_types::{AutoFailback, GroupId, GroupSpec, LinkId, NodeName};
 use std::collections::BTreeSet;
 
-/// For how many keepalive intervals a heartbeat proves that its path works. A path counts as up for a whole deadtime, which is
-/// too long for this purpose.
+/// The number of keepalive intervals for which a received heartbeat proves that its path works. The normal link state
+/// stays up for a whole deadtime, which is too long to detect a blocked switch port.
 const FRESH_KEEPALIVES: u32 = 2;
 
 impl Cluster {
-    /// Returns each group with the better-ranked nodes on which the port of its service interface is blocked.
+    /// Returns each pair of a group and a node that the group prefers to its current owner, if the switch port of the
+    /// group's service interface is blocked on that node.
     pub(crate) fn blocked_ports(&self) -> BTreeSet<(GroupId, NodeName)> {
         let mut blocked = BTreeSet::new();
         let Some(state) = self.state_with_pending() else { return blocked };
         let rank = |group: &GroupSpec, node: &NodeName| {
-            group.preferred.iter().take_while(|preferred| *preferred != node).count()
+            group.preferred_nodes.iter().take_while(|preferred| *preferred != node).count()
         };
-        for (interface, addresses) in self.connectivity.shared_interfaces() {
+        for (interface, addresses) in self.connectivity.heartbeat_interface_addresses() {
             let paths = self.config.cluster.heartbeat_paths.iter().enumerate();
             let links: Vec<usize> = paths
                 .filter(|(_, path)| interface_of(path).as_deref() == Some(interface))
@@ -56,7 +57,7 @@ impl Cluster {
     /// Returns true if a live node should exchange heartbeats over the `links` of an interface, and does so with no other node.
     fn is_port_blocked(&self, node: &NodeName, interface: &str, links: &[usize]) -> bool {
         let mut peers = self.members.peers().filter(|(_, peer)| peer.is_alive()).map(|(name, _)| name);
-        let works = |peer: &NodeName| self.exchanges_heartbeats(peer, interface, links);
+        let has_exchange = |peer: &NodeName| self.exchanges_heartbeats(peer, interface, links);
         let has_path = |peer: &NodeName| {
             let paths = paths_to(&self.config.cluster.heartbeat_paths, |address| self.is_address_of(peer, address));
             paths.iter().any(|path| links.contains(path))
@@ -64,17 +65,18 @@ impl Cluster {
 
         if *node == self.local {
             let peers: Vec<&NodeName> = peers.collect();
-            return !peers.iter().copied().any(works) && peers.into_iter().any(has_path);
+            return !peers.iter().copied().any(has_exchange) && peers.into_iter().any(has_path);
         }
 
-        if works(node) || !self.members.is_alive(node) || !has_path(node) {
+        if has_exchange(node) || !self.members.is_alive(node) || !has_path(node) {
             return false;
         }
         // If this node receives no heartbeats there, its own port may be the blocked one. In that case, the peer's
         // report on third nodes decides.
-        let hears_others =
-            self.reported_links(node).any(|(reported, mask)| *reported != self.local && includes(mask, links));
-        !hears_others || peers.any(works)
+        let receives_from_others = self
+            .reported_links(node)
+            .any(|(reported, mask)| *reported != self.local && mask_includes_link(mask, links));
+        !receives_from_others || peers.any(has_exchange)
     }
 
     /// Returns true if a heartbeat of a peer has just arrived over one of `links`, and the peer also receives this
@@ -82,7 +84,8 @@ impl Cluster {
     fn exchanges_heartbeats(&self, node: &NodeName, interface: &str, links: &[usize]) -> bool {
         let Some(peer) = self.members.peer(node) else { return false };
         let limit = self.config.cluster.timing.keepalive * FRESH_KEEPALIVES;
-        // A cable may have been unplugged for less than that limit.
+        // Ignore heartbeats from before the last carrier change, because a cable may have been unplugged for less than
+        // `limit`.
         let disturbed_at = self.connectivity.path_disturbed_at(node, interface);
         let is_fresh = |(link, state): (&LinkId, &PeerLink)| {
             links.contains(&usize::from(link.0))
@@ -92,24 +95,25 @@ impl Cluster {
 
         // The peer may number its paths differently. If it reports as many working paths as this node sees, it receives
         // on all of them.
-        let is_heard = |mask: u64| {
-            includes(mask, links) || mask.count_ones() as usize >= peer.links.values().filter(|link| link.up).count()
+        let is_received = |mask: u64| {
+            mask_includes_link(mask, links)
+                || mask.count_ones() as usize >= peer.links.values().filter(|link| link.up).count()
         };
         peer.links.iter().any(is_fresh)
             && self
                 .reported_links(node)
                 .find(|(reported, _)| **reported == self.local)
-                .is_none_or(|(_, mask)| is_heard(mask))
+                .is_none_or(|(_, mask)| is_received(mask))
     }
 
     /// Returns the nodes whose heartbeats a peer receives, each with a bit for every path on which they arrive.
     fn reported_links(&self, node: &NodeName) -> impl Iterator<Item = (&NodeName, u64)> + use<'_> {
         let heartbeat = self.members.peer(node).and_then(|peer| peer.last_heartbeat.as_ref());
-        heartbeat.into_iter().flat_map(|heartbeat| &heartbeat.peers).map(|report| (&report.node, report.links))
+        heartbeat.into_iter().flat_map(|heartbeat| &heartbeat.peers).map(|report| (&report.node, report.live_link_mask))
     }
 }
 
 /// Returns true if a mask has the bit of one of `links`. A link without a bit counts as included.
-fn includes(mask: u64, links: &[usize]) -> bool {
+fn mask_includes_link(mask: u64, links: &[usize]) -> bool {
     links.iter().any(|link| *link >= u64::BITS as usize || mask & (1 << link) != 0)
 }

@@ -10,7 +10,7 @@ impl Cluster {
     /// This shortcut is not used with fence devices, which would switch off a node that is merely booting slowly. An
     /// `initdead` that is set in ha.cf is never shortened either.
     pub(crate) fn update_initdead(&mut self, now: Timestamp, disk_responds: bool) {
-        if self.config.cluster.fencing.is_configured() || self.config.cluster.timing.initdead_is_written {
+        if self.config.cluster.fencing.is_configured() || self.config.cluster.timing.is_initdead_explicit {
             return self.members.set_network_up(now, false);
         }
 

@@ -2,7 +2,7 @@
 //! files.
 
 use super::Cluster;
-use crate::cluster::unmanaged::Unmanaged;
+use crate::cluster::unmanaged::UnmanagedReason;
 use hearth_cib::{ClusterState, Entry, OVERRIDES_WIRE_VERSION};
 use hearth_codec::AgreedGraph;
 use hearth_model::graph::{Graph, MAINTENANCE_ATTRIBUTE, Management};
@@ -37,7 +37,7 @@ impl Cluster {
     }
 
     fn failure_policy_for(&self, model: &CompiledModel) -> FailurePolicy {
-        self.config.model.failure_policy.with_configured(model.failure_policy.configured())
+        self.config.model.failure_policy.with_crm_settings(model.failure_policy.crm_settings())
     }
 
     /// Returns the model as it will be once the entries that this DC has proposed are decided.
@@ -51,10 +51,11 @@ impl Cluster {
     }
 
     /// Returns a sentence for the status if this node cannot decode all of the model in the cluster state.
-    pub(crate) fn undecoded_notice(&self) -> Option<String> {
+    pub(crate) fn undecoded_model_note(&self) -> Option<String> {
         let agreed = self.cluster_state()?.graph.as_ref()?;
-        // This node has accepted the file of that digest, so it understands everything that matters in the outline.
-        let error = agreed.error().filter(|_| agreed.source().digest != self.config.model.rules.digest())?;
+        // If the stored model comes from the same resources.crm that this node has parsed, the node understands every
+        // relevant part of the model, so a decoding error is harmless.
+        let error = agreed.error().filter(|_| agreed.source().crm_digest != self.config.model.rules.digest())?;
         Some(format!(
             "This node cannot read part of the cluster's resources.crm ({error}), and ignores that part when it places and \
              orders resources. Upgrade Hearth on this node."
@@ -70,8 +71,9 @@ impl Cluster {
 
     /// Returns the entry that stores this node's graph, if the cluster runs this node's resources but has no graph yet
     /// or a graph with other fence devices.
-    pub(crate) fn missing_graph(&self, state: &ClusterState) -> Option<Entry> {
-        let is_current = |agreed: &AgreedGraph| agreed.source().devices == self.config.source.devices;
+    pub(crate) fn missing_graph_entry(&self, state: &ClusterState) -> Option<Entry> {
+        let is_current =
+            |agreed: &AgreedGraph| agreed.source().fence_devices_digest == self.config.source.fence_devices_digest;
         let is_missing = state.digest == self.digest.1 && !state.graph.as_ref().is_some_and(is_current);
         is_missing.then(|| self.graph_entry(state)).flatten()
     }
@@ -82,11 +84,12 @@ impl Cluster {
             && self.cluster_state().is_some_and(|state| state.digest == self.graph_digest())
     }
 
-    /// Returns why a group is not acted on, or `None` if it is managed or only `hearth maintenance` applies.
-    pub(crate) fn unmanaged(&self, state: &ClusterState, group: &GroupSpec) -> Option<Unmanaged> {
+    /// Returns the reason why Hearth does not manage a group. Returns `None` if the group is managed, or if only
+    /// `hearth maintenance` applies.
+    pub(crate) fn unmanaged_reason(&self, state: &ClusterState, group: &GroupSpec) -> Option<UnmanagedReason> {
         let graph = self.graph();
         let unmanaged_by = |cause: String, setting: &str, is_monitored| {
-            Some(Unmanaged { cause, remedy: format!("remove {setting} from resources.crm"), is_monitored })
+            Some(UnmanagedReason { cause, remedy: format!("remove {setting} from resources.crm"), is_monitored })
         };
 
         if graph.is_in_maintenance() {
@@ -97,7 +100,7 @@ impl Cluster {
             && graph.is_node_in_maintenance(node, state.attribute(node, MAINTENANCE_ATTRIBUTE))
         {
             let remedy = format!("remove the attribute `maintenance` of {node}");
-            return Some(Unmanaged { cause: format!("{node} is in maintenance"), remedy, is_monitored: false });
+            return Some(UnmanagedReason { cause: format!("{node} is in maintenance"), remedy, is_monitored: false });
         }
 
         group.resources.iter().find_map(|member| {
@@ -106,7 +109,11 @@ impl Cluster {
                 Management::Managed => {
                     let duplicates = state.overrides.duplicates_of(&member.id, MultipleActive::Block)?;
                     let remedy = format!("run `hearth clear {name}`, which stops the instances that are not assigned");
-                    Some(Unmanaged { cause: format!("{name} {}", duplicates.describe()), remedy, is_monitored: true })
+                    Some(UnmanagedReason {
+                        cause: format!("{name} {}", duplicates.describe_finding()),
+                        remedy,
+                        is_monitored: true,
+                    })
                 }
                 Management::Unmanaged => unmanaged_by(format!("{name} is unmanaged"), "is-managed=false", true),
                 Management::Maintenance => unmanaged_by(format!("{name} is in maintenance"), "maintenance=true", false),
@@ -114,10 +121,10 @@ impl Cluster {
         })
     }
 
-    /// Returns the first group that is not acted on.
-    pub(crate) fn first_unmanaged(&self) -> Option<Unmanaged> {
+    /// Returns the reason why the first unmanaged group is not managed, if there is such a group.
+    pub(crate) fn first_unmanaged_reason(&self) -> Option<UnmanagedReason> {
         let state = self.cluster_state()?;
-        state.model.groups.iter().find_map(|group| self.unmanaged(state, group))
+        state.model.groups.iter().find_map(|group| self.unmanaged_reason(state, group))
     }
 
     /// Returns true if the whole cluster is in maintenance, by command or by `maintenance-mode=true`.

@@ -19,7 +19,7 @@ impl Cluster {
 
     /// Returns true if packets on `link` come from the local network, so that their source address is the sender's and
     /// not a router's.
-    pub(crate) fn is_direct(&self, link: LinkId) -> bool {
+    pub(crate) fn is_direct_link(&self, link: LinkId) -> bool {
         let path = self.config.cluster.heartbeat_paths.get(usize::from(link.0));
         matches!(path, Some(HeartbeatPath::Bcast { .. } | HeartbeatPath::Mcast { .. } | HeartbeatPath::Mcast6 { .. }))
     }
@@ -96,7 +96,7 @@ impl Cluster {
         original: MessageNumber,
         newest: (MessageNumber, u64),
     ) {
-        self.members.skip_to(newest.0, newest.1);
+        self.members.skip_repeated_numbers(newest.0, newest.1);
         if self.rollback.identity_changed_at > original {
             // The repetitions carry this node's previous identity.
             self.rollback.identity_changed_at = self.rollback.identity_changed_at.max(newest.0);
@@ -106,7 +106,7 @@ impl Cluster {
 
     /// Returns the status that this node reports in its heartbeats.
     pub(crate) fn local_status(&self) -> NodeStatus {
-        if self.shutdown.as_ref().is_some_and(|shutdown| shutdown.finished) {
+        if self.shutdown.as_ref().is_some_and(|shutdown| shutdown.resources_stopped) {
             return NodeStatus::Leaving;
         }
         match self.cluster_state() {
@@ -118,7 +118,7 @@ impl Cluster {
 
     /// Returns true if the number of reachable ping nodes differs from the number in this node's newest heartbeat.
     pub(crate) fn has_ping_count_changed(&self, now: Timestamp) -> bool {
-        self.connectivity.pings(now, self.config.cluster.timing.deadping).0 != self.reported_pings
+        self.connectivity.ping_counts(now, self.config.cluster.timing.deadping).0 != self.reported_pings
     }
 
     /// Returns the time of the last packet from `node`, or `None` if this incarnation has received none.
@@ -132,8 +132,8 @@ impl Cluster {
     }
 
     /// Returns how many ping nodes answer and how many there are, for a heartbeat that is being sent.
-    pub(crate) fn publish_pings(&mut self, now: Timestamp) -> (u16, u16) {
-        let pings = self.connectivity.pings(now, self.config.cluster.timing.deadping);
+    pub(crate) fn report_ping_counts(&mut self, now: Timestamp) -> (u16, u16) {
+        let pings = self.connectivity.ping_counts(now, self.config.cluster.timing.deadping);
         self.reported_pings = pings.0;
         pings
     }
@@ -143,25 +143,25 @@ impl Cluster {
 /// not compared, because the membership crate handles those.
 pub(crate) fn has_same_content(a: &Heartbeat, b: &Heartbeat) -> bool {
     a.status == b.status
-        && a.decided == b.decided
+        && a.decided_index == b.decided_index
         && a.epoch == b.epoch
         && a.dc == b.dc
         && a.generation == b.generation
-        && a.digest == b.digest
-        && a.unservable == b.unservable
-        && a.pings == b.pings
+        && a.config_digests == b.config_digests
+        && a.unservable_resources == b.unservable_resources
+        && a.ping_counts == b.ping_counts
         && a.has_carrier == b.has_carrier
-        && a.versions == b.versions
+        && a.supported_versions == b.supported_versions
         && a.wire_version == b.wire_version
-        && a.gated == b.gated
+        && a.gated_addresses == b.gated_addresses
         && a.tiebreaker == b.tiebreaker
         && a.incarnation == b.incarnation
-        && has_same_statement(a, b)
+        && has_same_quorum_report(a, b)
         && has_same_liveness_view(a, b)
 }
 
-/// Returns true if two heartbeats make the same statement to the other voters, ignoring ages.
-fn has_same_statement(a: &Heartbeat, b: &Heartbeat) -> bool {
+/// Returns true if two heartbeats carry the same quorum report for the other voters, ignoring the ages in it.
+fn has_same_quorum_report(a: &Heartbeat, b: &Heartbeat) -> bool {
     match (&a.quorum_report, &b.quorum_report) {
         (None, None) => true,
         (Some(a), Some(b)) => {
@@ -171,7 +171,7 @@ fn has_same_statement(a: &Heartbeat, b: &Heartbeat) -> bool {
     }
 }
 
-/// Returns true if two heartbeats agree on which peers are alive, or if one of them carries no statement.
+/// Returns true if two heartbeats agree on which peers are alive, or if one of them carries no quorum report.
 fn has_same_liveness_view(a: &Heartbeat, b: &Heartbeat) -> bool {
     let has_statement = |heartbeat: &Heartbeat| heartbeat.quorum_report.is_some();
     let same = || a.peers.iter().map(|report| report.alive).eq(b.peers.iter().map(|report| report.alive));

@@ -17,44 +17,48 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The kernel removes an address at most this long after its lifetime (R-LEASE-11).
-const EXPIRES_WITHIN: Duration = Duration::from_secs(1);
+const ADDRESS_EXPIRY_DELAY: Duration = Duration::from_secs(1);
 
 /// The longest deadtime of each node, including the local one, under which it may still hold a lease.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct LeaseBounds {
     longest: Deadtimes,
-    /// The values that are known to be on disk. Only these are granted.
+    /// The deadtime bounds that are known to be on disk. This node grants a peer only a deadtime that is durable.
     durable: Deadtimes,
     /// The nodes that now report a shorter deadtime: that deadtime, and when it was first received.
     lowered: BTreeMap<NodeName, (Duration, Timestamp)>,
 }
 
 impl LeaseBounds {
-    /// Reads the stored bounds. A state without them counts as written under the present deadtime.
+    /// Reads the stored deadtime bounds. If none are stored, the state is assumed to have been written under the
+    /// current deadtime.
     pub(super) fn restore(replica: &mut Replica, local: &NodeName, deadtime: Duration) -> LeaseBounds {
         let longest = replica.longest_deadtimes().unwrap_or_else(|| {
-            let first = [(local.clone(), millis(deadtime))].into();
+            let first = [(local.clone(), deadtime_millis(deadtime))].into();
             replica.defer_longest_deadtimes(&first);
             first
         });
         LeaseBounds { durable: longest.clone(), longest, lowered: BTreeMap::new() }
     }
 
-    /// Records that every change is on disk. Returns true if that raises a grant.
+    /// Records that all deadtime bounds are on disk. Returns true if this node can now grant some node a longer
+    /// deadtime.
     fn mark_durable(&mut self, local: &NodeName) -> bool {
         if self.durable == self.longest {
             return false;
         }
-        let is_raised = self.longest.iter().any(|(node, longest)| *longest > bound(&self.durable, local, node));
+        let is_raised =
+            self.longest.iter().any(|(node, longest)| *longest > deadtime_bound(&self.durable, local, node));
         self.durable.clone_from(&self.longest);
         is_raised
     }
 }
 
 impl Cluster {
-    /// Returns the deadtime by which a takeover from `node` must wait. It is never shorter than the local one.
+    /// Returns the deadtime for which this node must wait before it takes over from `node`. The result is never shorter
+    /// than the local deadtime.
     pub(crate) fn longest_deadtime(&self, node: &NodeName) -> Duration {
-        let stored = bound(&self.lease_bounds.longest, &self.local, node);
+        let stored = deadtime_bound(&self.lease_bounds.longest, &self.local, node);
         self.config.cluster.timing.deadtime.max(from_millis(stored))
     }
 
@@ -64,8 +68,8 @@ impl Cluster {
     }
 
     /// Returns how long an ungated virtual IP may outlast the lease of `node` (R-LEASE-11).
-    pub(crate) fn ungated_outlasts(&self, node: &NodeName) -> Duration {
-        address_lifetime(self.longest_lease(node)) + EXPIRES_WITHIN
+    pub(crate) fn ungated_address_overrun(&self, node: &NodeName) -> Duration {
+        address_lifetime(self.longest_lease(node)) + ADDRESS_EXPIRY_DELAY
     }
 
     /// Returns the length of the local lease: 4/5 of the local deadtime, or less while no majority has granted that much.
@@ -85,19 +89,21 @@ impl Cluster {
     /// Returns the length of the lease that the newest acknowledgement by `voter` supports.
     pub(super) fn lease_granted_by(&self, voter: &NodeName) -> Duration {
         let local_deadtime = self.config.cluster.timing.deadtime;
-        let granted = self.members.peer(voter).and_then(|peer| peer.granted_ms);
+        let granted = self.members.peer(voter).and_then(|peer| peer.granted_deadtime_ms);
         // A deadtime is transmitted in whole milliseconds, and rounding must not count as a difference.
-        lease_of(granted.filter(|granted| *granted < millis(local_deadtime)).map_or(local_deadtime, from_millis))
+        lease_of(
+            granted.filter(|granted| *granted < deadtime_millis(local_deadtime)).map_or(local_deadtime, from_millis),
+        )
     }
 
     /// Adds the granted deadtime to each acknowledgement for which it differs from the local deadtime.
-    pub(crate) fn add_grants(&self, reports: &mut [PeerReport]) {
-        let local_ms = millis(self.config.cluster.timing.deadtime);
+    pub(crate) fn add_granted_deadtimes(&self, reports: &mut [PeerReport]) {
+        let local_ms = deadtime_millis(self.config.cluster.timing.deadtime);
         for report in reports.iter_mut().filter(|report| report.acknowledged.is_some()) {
-            let durable = bound(&self.lease_bounds.durable, &self.local, &report.node);
+            let durable = deadtime_bound(&self.lease_bounds.durable, &self.local, &report.node);
             // Granting more than the peer uses would let it lengthen its lease unnoticed.
             let granted = self.reported_deadtime_ms(&report.node).map(|reported| reported.min(durable));
-            report.granted_ms = granted.filter(|granted| *granted != local_ms);
+            report.granted_deadtime_ms = granted.filter(|granted| *granted != local_ms);
         }
     }
 
@@ -105,47 +111,52 @@ impl Cluster {
     pub(crate) fn longest_grant_ms(&self, node: &NodeName) -> Option<u32> {
         let longest = &self.lease_bounds.longest;
         let granted = longest.get(node).or(longest.get(&self.local)).copied();
-        granted.filter(|granted| *granted != millis(self.config.cluster.timing.deadtime))
+        granted.filter(|granted| *granted != deadtime_millis(self.config.cluster.timing.deadtime))
     }
 
-    /// Follows the deadtime in a peer's newest heartbeat, and the grants to the nodes that it has revoked. Returns true if a
-    /// bound has risen.
+    /// Updates the deadtime bounds from a peer's newest heartbeat. The heartbeat reports the peer's own deadtime, and
+    /// the deadtimes that the peer granted to nodes that it has since revoked. Returns true if a bound has risen.
     pub(crate) fn track_peer_deadtimes(&mut self, now: Timestamp, heartbeat: &Heartbeat) -> bool {
         let revoked = heartbeat.quorum_report.iter().flat_map(|statement| &statement.revoked);
         let grants = revoked
-            .map(|revocation| (revocation.node.clone(), revocation.granted_ms.unwrap_or(heartbeat.deadtime_ms)))
+            .map(|revocation| {
+                (revocation.node.clone(), revocation.granted_deadtime_ms.unwrap_or(heartbeat.deadtime_ms))
+            })
             .collect();
         let has_new_grant = self.merge_lease_bounds(&grants);
-        let heard_since = self.members.peer(&heartbeat.from).map_or(now, |peer| peer.alive_since);
-        self.track_deadtime(now, &heartbeat.from, heartbeat.deadtime_ms, heard_since) || has_new_grant
+        let alive_since = self.members.peer(&heartbeat.from).map_or(now, |peer| peer.alive_since);
+        self.track_deadtime(now, &heartbeat.from, heartbeat.deadtime_ms, alive_since) || has_new_grant
     }
 
-    /// Follows the local deadtime, which a reload or a restart may have changed. Returns true if its bound has risen.
+    /// Updates the bound for the local deadtime, which a reload or a restart may have changed. Returns true if the
+    /// bound has risen.
     pub(crate) fn track_local_deadtime(&mut self, now: Timestamp) -> bool {
         let (local, deadtime) = (self.local.clone(), self.config.cluster.timing.deadtime);
         if self.lease_bounds.longest.is_empty() {
             // The node was resumed from a checkpoint of an older release.
             self.lease_bounds = LeaseBounds::restore(&mut self.replica, &local, deadtime);
         }
-        self.track_deadtime(now, &local, millis(deadtime), Timestamp::ZERO)
+        self.track_deadtime(now, &local, deadtime_millis(deadtime), Timestamp::ZERO)
     }
 
-    /// Raises a bound at once. Lowers it only when the node has reported one shorter deadtime for so long that all its
-    /// earlier leases and address lifetimes have ended. Returns true if the bound has risen.
-    fn track_deadtime(&mut self, now: Timestamp, node: &NodeName, deadtime_ms: u32, heard_since: Timestamp) -> bool {
+    /// Updates the deadtime bound of `node`, and returns true if it has risen.
+    ///
+    /// A longer deadtime raises the bound at once. A shorter one lowers it only after the node has reported that same
+    /// value for so long that all its earlier leases and address lifetimes have ended.
+    fn track_deadtime(&mut self, now: Timestamp, node: &NodeName, deadtime_ms: u32, alive_since: Timestamp) -> bool {
         let bounds = &mut self.lease_bounds;
         let Some(longest) = bounds.longest.get(node).copied().filter(|longest| *longest > deadtime_ms) else {
-            return self.raise_bound(node, deadtime_ms);
+            return self.raise_deadtime_bound(node, deadtime_ms);
         };
 
         let deadtime = from_millis(deadtime_ms);
         let lowered = bounds.lowered.entry(node.clone()).or_insert((deadtime, now));
-        if lowered.0 != deadtime || lowered.1 < heard_since {
+        if lowered.0 != deadtime || lowered.1 < alive_since {
             *lowered = (deadtime, now);
         }
 
         let lifetime = address_lifetime(lease_of(from_millis(longest)));
-        if now.since(lowered.1) >= with_clock_drift(lifetime) + EXPIRES_WITHIN {
+        if now.since(lowered.1) >= with_clock_drift(lifetime) + ADDRESS_EXPIRY_DELAY {
             bounds.lowered.remove(node);
             bounds.longest.insert(node.clone(), deadtime_ms);
             bounds.durable.insert(node.clone(), deadtime_ms);
@@ -155,14 +166,14 @@ impl Cluster {
     }
 
     /// Records that `node` may be using `deadtime_ms` now. Returns true if its bound has changed.
-    fn raise_bound(&mut self, node: &NodeName, deadtime_ms: u32) -> bool {
+    fn raise_deadtime_bound(&mut self, node: &NodeName, deadtime_ms: u32) -> bool {
         let bounds = &mut self.lease_bounds;
         bounds.lowered.remove(node);
         if bounds.longest.get(node).is_some_and(|longest| *longest >= deadtime_ms) {
             return false;
         }
 
-        let is_covered = deadtime_ms <= bound(&bounds.longest, &self.local, node);
+        let is_covered = deadtime_ms <= deadtime_bound(&bounds.longest, &self.local, node);
         bounds.longest.retain(|name, _| self.config.cluster.nodes.contains(name));
         bounds.longest.insert(node.clone(), deadtime_ms);
         if is_covered {
@@ -173,18 +184,20 @@ impl Cluster {
         true
     }
 
-    /// Adopts the bounds that another node has stored. Returns true if one of them was new.
+    /// Merges the deadtime bounds that another node has stored into the local ones. Returns true if a local bound has
+    /// changed.
     pub(crate) fn merge_lease_bounds(&mut self, reported: &Deadtimes) -> bool {
         let mut is_new = false;
         for (node, deadtime_ms) in reported {
             if self.config.cluster.nodes.contains(node) {
-                is_new |= self.raise_bound(node, *deadtime_ms);
+                is_new |= self.raise_deadtime_bound(node, *deadtime_ms);
             }
         }
         is_new
     }
 
-    /// Returns the bounds that `peer` needs: those above its own deadtime, for which it would wait anyway.
+    /// Returns the deadtime bounds that exceed the deadtime of `peer`. The peer does not need the others, because it
+    /// always waits for at least its own deadtime.
     pub(crate) fn lease_bounds_for(&self, peer: &NodeName) -> Deadtimes {
         let peer_deadtime_ms = self.reported_deadtime_ms(peer).unwrap_or(0);
         let longer = self.lease_bounds.longest.iter().filter(|(_, longest)| **longest > peer_deadtime_ms);
@@ -193,11 +206,12 @@ impl Cluster {
 
     /// Returns true if every known deadtime equals the local one, so that no peer needs any bounds.
     pub(crate) fn has_equal_deadtimes(&self) -> bool {
-        let local_ms = millis(self.config.cluster.timing.deadtime);
+        let local_ms = deadtime_millis(self.config.cluster.timing.deadtime);
         self.lease_bounds.lowered.is_empty() && self.lease_bounds.longest.values().all(|longest| *longest == local_ms)
     }
 
-    /// Grants the stored bounds once no write is in progress.
+    /// Marks the deadtime bounds as durable once no write is in progress, so that heartbeats may grant them to the
+    /// peers.
     pub(super) fn grant_durable_bounds(&mut self, fx: &mut Effects) {
         if self.durable_ticket == self.ticket && !self.replica.has_output() && self.disk_error.is_none() {
             fx.heartbeat_now |= self.lease_bounds.mark_durable(&self.local);
@@ -208,7 +222,7 @@ impl Cluster {
     pub(crate) fn deadtime_notes(&self) -> impl Iterator<Item = String> {
         let local_deadtime = self.config.cluster.timing.deadtime;
         self.members.peers().filter(|(_, peer)| peer.is_alive()).filter_map(move |(name, _)| {
-            let peer_deadtime = from_millis(self.reported_deadtime_ms(name).filter(|peer_deadtime| *peer_deadtime != millis(local_deadtime))?);
+            let peer_deadtime = from_millis(self.reported_deadtime_ms(name).filter(|peer_deadtime| *peer_deadtime != deadtime_millis(local_deadtime))?);
             Some(format!(
                 "{name} has deadtime {peer_deadtime:?}, and this node has {local_deadtime:?}. A failover can take as long as the longer \
                  one requires. Set the same deadtime on all nodes."
@@ -221,13 +235,15 @@ impl Cluster {
     }
 }
 
-/// Returns the bound of `node` in milliseconds. The local bound applies to every node: an acknowledgement without an
-/// explicit grant supports the local deadtime, and a pair needs one common value for its fencing turns (R-PAIR-2).
-fn bound(deadtimes: &Deadtimes, local: &NodeName, node: &NodeName) -> u32 {
+/// Returns the deadtime bound of `node` in milliseconds, which is at least the bound of the local node.
+///
+/// There are two reasons for that minimum. An acknowledgement without an explicit grant supports the local deadtime,
+/// and both nodes of a pair must compute their fencing time slots from the same value (R-PAIR-2).
+fn deadtime_bound(deadtimes: &Deadtimes, local: &NodeName, node: &NodeName) -> u32 {
     deadtimes.get(node).max(deadtimes.get(local)).copied().unwrap_or(0)
 }
 
-fn millis(deadtime: Duration) -> u32 {
+fn deadtime_millis(deadtime: Duration) -> u32 {
     u32::try_from(deadtime.as_millis()).unwrap_or(u32::MAX)
 }
 

@@ -47,7 +47,8 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-/// The knowledge of one node: its configuration, its observations of the peers, and its replica of the cluster state.
+/// One node's view of the cluster: its configuration, its observations of the peers, and its replica of the cluster
+/// state.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Cluster {
     config: Config,
@@ -104,7 +105,8 @@ pub(crate) struct Cluster {
     #[serde(default)]
     #[serde(rename = "counted_before")]
     inherited_peer_tiebreaker: Option<hearth_wire::Tiebreaker>,
-    /// The newest [`crate::Input::WallClock`]. It decides only which of two contrary commands a merge keeps.
+    /// The wall time of the boot in milliseconds since 1970, from the newest [`crate::Input::WallClock`]. The only
+    /// decision that depends on it is which of two conflicting commands a merge keeps.
     #[serde(default)]
     boot_wall_ms: Option<u64>,
     /// Wall time of the newest failure of each resource on this node, in milliseconds since 1970.
@@ -114,7 +116,6 @@ pub(crate) struct Cluster {
     adoptions: Adoptions,
 }
 
-/// Read access for the other parts.
 impl Cluster {
     pub(crate) fn generations(&self) -> &BTreeMap<NodeName, (MembershipGeneration, Index)> {
         &self.generations
@@ -217,7 +218,8 @@ pub(crate) struct Shutdown {
     /// The tokens of the requests that are waiting for the shutdown to complete.
     pub tokens: Vec<u64>,
     /// True once all resources are stopped and reported.
-    pub finished: bool,
+    #[serde(rename = "finished")]
+    pub resources_stopped: bool,
     /// Set once the peer has been notified. This node may exit when the peer confirms, or at this time.
     pub leave_at: Option<Timestamp>,
     /// The time of the last request to the DC for permission to leave.
@@ -231,7 +233,7 @@ pub(crate) struct Shutdown {
 }
 
 impl Cluster {
-    /// Creates the knowledge of a node that has not received anything yet.
+    /// Creates the cluster view of a node that has not received any input yet.
     pub(crate) fn new(
         config: Config,
         digest: (u64, u64),
@@ -292,7 +294,7 @@ impl Cluster {
     }
 
     /// Records the time of the input that is being handled.
-    pub(crate) fn wake(&mut self, now: Timestamp) {
+    pub(crate) fn record_input_time(&mut self, now: Timestamp) {
         self.last_wake_at = now;
     }
 

@@ -7,7 +7,7 @@ use crate::Severity;
 use crate::cluster::Cluster;
 use crate::cluster::quorum::ClusterMode;
 use crate::effects::Effects;
-use hearth_cib::{ClusterState, Entry, MemberState, VOTERS_MAX};
+use hearth_cib::{ClusterState, Entry, MAX_VOTERS, MemberState};
 use hearth_config::Config;
 use hearth_ledger::{EpochRelation, Note};
 use hearth_membership::{Liveness, MembershipParams, PeerView};
@@ -18,13 +18,14 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The most unlisted nodes that are remembered at once. Anyone who has the key could invent any number of names.
-const STRANGERS_MAX: usize = 8;
+const MAX_UNLISTED_NODES: usize = 8;
 
-/// The nodes that send heartbeats but are missing from the local ha.cf (*strangers*), and the peers whose ha.cf lacks
-/// this node. Both cause only messages to the operator, because the packets may be replays.
+/// The nodes that send heartbeats but are missing from the local ha.cf, and the peers whose ha.cf lacks this node. Both
+/// cause only messages to the operator, because the packets may be replays.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct UnlistedPeers {
-    strangers: BTreeMap<NodeName, Timestamp>,
+    #[serde(rename = "strangers")]
+    unlisted_nodes: BTreeMap<NodeName, Timestamp>,
     #[serde(rename = "not_named_by")]
     not_listed_by: BTreeMap<NodeName, Timestamp>,
     /// The time at which this incarnation last switched to another node list, or zero if it never has.
@@ -32,15 +33,18 @@ pub(crate) struct UnlistedPeers {
 }
 
 impl UnlistedPeers {
-    /// Returns the strangers that were seen within `deadtime`, for a heartbeat. Returns `None` if there are none.
-    pub(crate) fn strangers(&self, now: Timestamp, deadtime: Duration) -> Option<Vec<NodeName>> {
-        let seen: Vec<NodeName> = recently_seen(&self.strangers, now, deadtime).cloned().collect();
+    /// Returns the nodes that are missing from the local ha.cf and have sent a heartbeat within `deadtime`, or `None`
+    /// if there are none.
+    pub(crate) fn unlisted_nodes(&self, now: Timestamp, deadtime: Duration) -> Option<Vec<NodeName>> {
+        let seen: Vec<NodeName> = recently_seen(&self.unlisted_nodes, now, deadtime).cloned().collect();
         (!seen.is_empty()).then_some(seen)
     }
 
     /// Returns true if no mismatch between node lists was seen within `deadtime`.
     pub(crate) fn is_idle(&self, now: Timestamp, deadtime: Duration) -> bool {
-        [&self.strangers, &self.not_listed_by].iter().all(|seen| recently_seen(seen, now, deadtime).next().is_none())
+        [&self.unlisted_nodes, &self.not_listed_by]
+            .iter()
+            .all(|seen| recently_seen(seen, now, deadtime).next().is_none())
     }
 }
 
@@ -66,9 +70,9 @@ pub(crate) fn member_params(config: &Config, incarnation: Incarnation) -> Member
     }
 }
 
-/// Returns the nodes that found the first epoch, which are the first ones in the list. The others join later.
-pub(crate) fn founders(config: &Config) -> Vec<NodeName> {
-    config.cluster.nodes.iter().take(VOTERS_MAX).cloned().collect()
+/// Returns the nodes that create the first epoch, which are the first ones in the node list. The others join later.
+pub(crate) fn founding_nodes(config: &Config) -> Vec<NodeName> {
+    config.cluster.nodes.iter().take(MAX_VOTERS).cloned().collect()
 }
 
 impl Cluster {
@@ -112,10 +116,10 @@ impl Cluster {
     }
 
     /// Records durably that the peer of a pair uses a different ha.cf. The evidence is a heartbeat from the peer, or
-    /// from a stranger that is in contact with it. The fact must be durable because this node may restart before it has
-    /// to decide whether to continue alone.
+    /// from an unlisted node that is in contact with the peer. The fact must be durable because this node may restart
+    /// before it has to decide whether to continue alone.
     pub(crate) fn note_config_mismatch(&mut self, heartbeat: &Heartbeat) {
-        if heartbeat.digest.0 == self.digest.0 || !self.has_no_epoch() || heartbeat.from == self.local {
+        if heartbeat.config_digests.0 == self.digest.0 || !self.has_no_epoch() || heartbeat.from == self.local {
             return;
         }
 
@@ -138,7 +142,7 @@ impl Cluster {
             let heartbeat =
                 self.members.peer(name).filter(|peer| peer.is_alive()).and_then(|peer| peer.last_heartbeat.as_ref());
             heartbeat.is_some_and(|heartbeat| {
-                let relation = self.replica.relation(heartbeat.epoch.as_ref(), &heartbeat.ancestors);
+                let relation = self.replica.epoch_relation(heartbeat.epoch.as_ref(), &heartbeat.ancestors);
                 matches!(relation, EpochRelation::Same | EpochRelation::Behind) && self.rolled_back_from(name).is_none()
             })
         };
@@ -167,7 +171,7 @@ impl Cluster {
     ///
     /// This node would ignore the heartbeats of a removed node. That node's lease would then end while it is serving,
     /// or its resources would be started a second time.
-    pub(crate) fn objection_to_removal(&self, state: &ClusterState, name: &NodeName) -> Option<String> {
+    pub(crate) fn removal_refusal_reason(&self, state: &ClusterState, name: &NodeName) -> Option<String> {
         let liveness = self.members.peer(name).map(|peer| peer.liveness);
         if matches!(liveness, Some(Liveness::Alive | Liveness::OneWay)) {
             return Some(format!(
@@ -189,18 +193,18 @@ impl Cluster {
             ));
         }
 
-        let held = state.active_on(name).filter(|id| state.awaits_stop(id, name));
-        let held: Vec<&str> = held.map(ResourceId::as_str).collect();
-        (!held.is_empty()).then(|| {
+        let active = state.resources_active_on(name).filter(|id| state.awaits_stop(id, name));
+        let active: Vec<&str> = active.map(ResourceId::as_str).collect();
+        (!active.is_empty()).then(|| {
             format!(
                 "{name} is removed from ha.cf, but {} may still be running there: start the node, run `hearth fence \
                  {name}`, or switch it off and run `hearth node confirm-off {name}`",
-                held.join(", ")
+                active.join(", ")
             )
         })
     }
 
-    fn stranger_remedy(&self, name: &NodeName) -> String {
+    fn unlisted_node_remedy(&self, name: &NodeName) -> String {
         format!("ha.cf on this node does not list it; stop hearthd there, or run `hearth node add {name}` here")
     }
 
@@ -219,11 +223,12 @@ impl Cluster {
         peers.find(|name| !self.members.is_alive(name)).map(|name| self.exclusion_remedy(name))
     }
 
-    /// Returns the status notes about strangers, and about peers that do not list this node.
+    /// Returns the status notes about nodes that the local ha.cf does not list, and about peers that do not list this
+    /// node.
     pub(crate) fn unlisted_notes(&self, now: Timestamp) -> Vec<String> {
         let deadtime = self.config.cluster.timing.deadtime;
-        let strangers = recently_seen(&self.unlisted.strangers, now, deadtime)
-            .map(|name| format!("{name} sends heartbeats but is not a member: {}.", self.stranger_remedy(name)));
+        let strangers = recently_seen(&self.unlisted.unlisted_nodes, now, deadtime)
+            .map(|name| format!("{name} sends heartbeats but is not a member: {}.", self.unlisted_node_remedy(name)));
         let excluded_by = recently_seen(&self.unlisted.not_listed_by, now, deadtime)
             .filter(|name| !self.members.is_alive(name))
             .map(|name| format!("{name} ignores this node: {}.", self.exclusion_remedy(name)));
@@ -232,7 +237,7 @@ impl Cluster {
 
     /// Returns the nodes that only the local ha.cf lists, and the nodes that only the agreed list has. Returns `None`
     /// if both have the same nodes.
-    fn list_difference<'a>(&'a self, state: Option<&'a ClusterState>) -> Option<(Vec<&'a str>, Vec<&'a str>)> {
+    fn node_list_difference<'a>(&'a self, state: Option<&'a ClusterState>) -> Option<(Vec<&'a str>, Vec<&'a str>)> {
         let agreed = &state.filter(|state| !state.node_order.is_empty())?.node_order;
         let local_list = &self.config.cluster.nodes;
         if agreed == local_list {
@@ -248,12 +253,12 @@ impl Cluster {
     /// Returns true if the local ha.cf and `state` list different nodes. The DC passes the state that includes its
     /// proposals, because it would otherwise repeat a proposal until it is decided.
     pub(crate) fn has_different_node_list(&self, state: &ClusterState) -> bool {
-        self.list_difference(Some(state)).is_some()
+        self.node_list_difference(Some(state)).is_some()
     }
 
     /// Describes the difference between the local and the agreed node list for the operator, with a remedy.
-    pub(crate) fn list_note(&self) -> Option<String> {
-        let (added, removed) = self.list_difference(self.cluster_state())?;
+    pub(crate) fn node_list_note(&self) -> Option<String> {
+        let (added, removed) = self.node_list_difference(self.cluster_state())?;
         if removed.is_empty() {
             let is_pair = self.agreed_pair_peer().is_some();
             let risk = if is_pair { " Until it joins, this node will not take over." } else { "" };
@@ -282,11 +287,11 @@ impl Cluster {
 
         let is_used_by_state = self.cluster_state().is_some_and(|state| state.digest == portable_digest);
         let reports_portable_digest = |peer: &PeerView| {
-            peer.last_heartbeat.as_ref().is_some_and(|heartbeat| heartbeat.digest.1 == portable_digest)
+            peer.last_heartbeat.as_ref().is_some_and(|heartbeat| heartbeat.config_digests.1 == portable_digest)
         };
         let is_used_by_peer = self.members.peers().any(|(_, peer)| reports_portable_digest(peer));
 
-        if !self.connectivity.scripts.missing().is_empty() || is_used_by_state || is_used_by_peer {
+        if !self.connectivity.scripts.missing_scripts().is_empty() || is_used_by_state || is_used_by_peer {
             self.connectivity.scripts.uses_portable_digest = true;
             self.digest.1 = portable_digest;
         }
@@ -294,7 +299,13 @@ impl Cluster {
 
     /// Tracks and reports a heartbeat from a node that the local ha.cf does not list, or whose ha.cf does not list this
     /// node. The unlisted node was either removed and restarted with its old files, or never added.
-    pub(crate) fn note_unlisted(&mut self, fx: &mut Effects, now: Timestamp, heartbeat: &Heartbeat, is_listed: bool) {
+    pub(crate) fn track_unlisted_node(
+        &mut self,
+        fx: &mut Effects,
+        now: Timestamp,
+        heartbeat: &Heartbeat,
+        is_listed: bool,
+    ) {
         let (from, deadtime) = (&heartbeat.from, self.config.cluster.timing.deadtime);
         let was_seen =
             |seen: &BTreeMap<NodeName, Timestamp>| recently_seen(seen, now, deadtime).any(|name| name == from);
@@ -303,17 +314,19 @@ impl Cluster {
         }
 
         if !is_listed {
-            let has_capacity =
-                self.unlisted.strangers.contains_key(from) || self.unlisted.strangers.len() < STRANGERS_MAX;
-            if !was_seen(&self.unlisted.strangers) && has_capacity {
-                let text = format!("{from} sends heartbeats but is not a member: {}.", self.stranger_remedy(from));
+            let has_capacity = self.unlisted.unlisted_nodes.contains_key(from)
+                || self.unlisted.unlisted_nodes.len() < MAX_UNLISTED_NODES;
+            if !was_seen(&self.unlisted.unlisted_nodes) && has_capacity {
+                let text = format!("{from} sends heartbeats but is not a member: {}.", self.unlisted_node_remedy(from));
                 fx.events.record_cause(now, Severity::Warning, "node-not-listed", from, text);
                 fx.heartbeat_now = true;
             }
 
-            self.unlisted.strangers.retain(|_, at| now.since(*at) < deadtime);
-            if self.unlisted.strangers.len() < STRANGERS_MAX || self.unlisted.strangers.contains_key(from) {
-                self.unlisted.strangers.insert(from.clone(), now);
+            self.unlisted.unlisted_nodes.retain(|_, at| now.since(*at) < deadtime);
+            if self.unlisted.unlisted_nodes.len() < MAX_UNLISTED_NODES
+                || self.unlisted.unlisted_nodes.contains_key(from)
+            {
+                self.unlisted.unlisted_nodes.insert(from.clone(), now);
             }
             return;
         }
@@ -330,7 +343,7 @@ impl Cluster {
 
     /// Returns the shadow state for a node without an epoch: a cluster state with the resources in the local files and
     /// no assignments.
-    pub(crate) fn empty_shadow(&self) -> Option<ClusterState> {
+    pub(crate) fn empty_shadow_state(&self) -> Option<ClusterState> {
         let name = EpochName { number: 0, founder: self.local.clone(), nonce: 0 };
         let mut state = ClusterState::new(name, Vec::new());
         let index = state.applied.next();

@@ -10,8 +10,8 @@ use hearth_wire::{Channel, Segment};
 use std::net::IpAddr;
 use std::time::Duration;
 
-/// The number of bytes to which a pace refers.
-const KILOBYTE: u128 = 1000;
+/// The number of bytes whose transmission time on a serial line is called its pace.
+const PACE_UNIT_BYTES: u128 = 1000;
 /// The bits on a serial line for 1000 bytes of packets: 1100 bytes with framing, at ten bits each.
 const BITS_PER_KILOBYTE: u128 = 1100 * 10;
 
@@ -71,7 +71,7 @@ impl Cluster {
             .last_heartbeat
             .as_ref()
             .and_then(|heartbeat| heartbeat.peers.iter().find(|report| report.node == self.local));
-        let received_links = report.map_or(0, |report| report.links);
+        let received_links = report.map_or(0, |report| report.live_link_mask);
         let up_links = peer.links.iter().filter(|(_, status)| status.up).map(|(link, _)| *link);
         let networks = up_links.filter(|link| !self.is_serial(usize::from(link.0)));
         let serial_lines = self.config.cluster.heartbeat_paths.iter().filter_map(HeartbeatPath::baud).count();
@@ -106,11 +106,11 @@ impl Cluster {
         let baud = speeds.max()?;
 
         let keepalive = settings.timing.keepalive.as_micros();
-        // Heartbeats never take more than every other frame.
+        // Heartbeats alternate with other frames on a serial line, so they use at most half of its time.
         let heartbeat = hearth_config::serial_heartbeat_time(baud).as_micros().min(keepalive / 2);
         let micros =
             BITS_PER_KILOBYTE * 1_000_000 / u128::from(baud.max(1)) * keepalive / (keepalive - heartbeat).max(1);
-        Some(Duration::from_micros(micros.min(10_000 * KILOBYTE) as u64))
+        Some(Duration::from_micros(micros.min(10_000 * PACE_UNIT_BYTES) as u64))
     }
 
     /// Returns how long to wait before a message to the peer is sent again. The interval is longer than `default` on a
@@ -121,8 +121,8 @@ impl Cluster {
 
     /// Returns the links on which to send a segment to the peer.
     ///
-    /// New data skips the serial lines while a network path works. A line that had to carry everything would be seconds
-    /// behind when it is needed.
+    /// New data skips the serial lines while a network path works. A serial line that carried all traffic would have a
+    /// backlog of several seconds by the time the network fails.
     pub(crate) fn links_for_segment(&self, node: &NodeName, kind: SegmentKind) -> Vec<LinkId> {
         let skips_serial = kind == SegmentKind::First && self.has_network_to(node);
         // A retransmission uses every path, in case the known addresses of the peer are wrong.

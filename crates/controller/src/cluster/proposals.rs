@@ -23,8 +23,8 @@ impl Cluster {
         self.begin_proposals();
         if let Some(pending) = self.pending_state.as_mut() {
             let index = pending.applied.next();
-            // The pending state only saves a round. An entry that it rejects will be rejected again, and reported, when
-            // it is decided.
+            // The pending state only lets the DC plan without waiting for consensus, so the error can be ignored. An
+            // entry that is rejected here will be rejected again, and reported, when it is decided.
             let _ = pending.apply(index, &entry);
         }
         self.replica.propose(entry)

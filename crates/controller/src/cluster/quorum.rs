@@ -89,7 +89,7 @@ impl Cluster {
     }
 
     pub(crate) fn is_majority(&self, count: usize) -> bool {
-        self.cluster_state().is_some_and(|state| count >= state.majority())
+        self.cluster_state().is_some_and(|state| count >= state.majority_size())
     }
 
     /// Returns true if the live node of this name is no longer the member in the cluster state. That is the case if it
@@ -148,7 +148,7 @@ impl Cluster {
     /// Returns true if this voter learns decided entries from other voters, and accepts their DC because a majority
     /// considers it alive. Without this rule, two voters that cannot reach each other would depose each other for ever.
     pub(crate) fn follows_indirect_dc(&self) -> bool {
-        self.replica.has_learned_beyond_log() && self.known_dc().is_some_and(|dc| self.is_alive_for_majority(&dc))
+        self.replica.is_state_ahead_of_log() && self.known_dc().is_some_and(|dc| self.is_alive_for_majority(&dc))
     }
 
     /// Returns true if the leader in the local log is alive and still claims to be the DC. It may have been deposed by

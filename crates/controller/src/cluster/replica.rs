@@ -76,12 +76,12 @@ impl Replica {
 
     /// Tries to become the DC.
     pub(crate) fn campaign(&mut self) {
-        self.log.campaign();
+        self.log.start_election();
     }
 
     /// Resynchronises with a peer to which messages may have been lost.
     pub(crate) fn reconnected(&mut self, peer: &NodeName) {
-        self.log.reconnected(peer);
+        self.log.notify_reconnected(peer);
     }
 
     /// Queues a message for `peer`.
@@ -115,7 +115,7 @@ impl Replica {
 
     /// Invites `node` to become a voter, in place of `replaced` if that is given. Does nothing except on the DC.
     pub(crate) fn invite(&mut self, node: &NodeName, replaced: Option<&NodeName>) {
-        self.log.invite(node, replaced);
+        self.log.invite_voter(node, replaced);
     }
 
     /// Proposes an epoch without the given voters (R-LEDGER-4). Does nothing except on the DC.
@@ -142,7 +142,7 @@ impl Replica {
     pub(crate) fn refuse_epoch(&mut self, wire_version: u8) {
         self.log.store_note(Note::RefusedVersion(Some(wire_version)));
         self.log.abandon_epoch();
-        self.log.discard_retained();
+        self.log.discard_retained_changes();
     }
 
     /// Records an epoch number that a peer has reported, so that new epochs get a higher one.
@@ -175,7 +175,7 @@ impl Replica {
 
     /// Forgets the retained changes without merging them.
     pub(crate) fn discard_retained(&mut self) {
-        self.log.discard_retained();
+        self.log.discard_retained_changes();
     }
 }
 
@@ -199,7 +199,7 @@ impl Replica {
     /// Takes a new identity. The epoch must already have been abandoned.
     pub(super) fn replace_identity(&mut self) {
         // The retained commands are as old as the disk, and may have been withdrawn long ago.
-        self.log.discard_retained();
+        self.log.discard_retained_changes();
         self.log.replace_identity();
     }
 }

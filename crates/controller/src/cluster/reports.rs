@@ -3,7 +3,7 @@
 use crate::cluster::Cluster;
 use hearth_cib::{Entry, Report};
 use hearth_executor::OutgoingReport;
-use hearth_ledger::{Note, SpentAssignments};
+use hearth_ledger::{Note, ReleasedAssignments};
 use hearth_types::Timestamp;
 
 impl Cluster {
@@ -14,7 +14,7 @@ impl Cluster {
             incarnation: self.incarnation,
             number: report.number,
             resource: report.resource.clone(),
-            upto: report.upto,
+            up_to_assignment: report.applied_index,
             kind: report.kind.clone(),
             wall_ms: self.failed_at.get(&report.resource).copied().filter(|_| report.kind.is_failure()),
         })
@@ -28,27 +28,28 @@ impl Cluster {
         self.failed_at.insert(report.resource.clone(), wall_ms);
     }
 
-    /// Stores that `report` uses up an assignment. With three or more nodes, a report can be decided without this
-    /// node's disk, so the node must store the fact itself first (R-TAKE-1).
+    /// Stores that `report` releases an assignment, so that the assignment cannot start the resource again. With three
+    /// or more nodes, a report can be decided without this node's disk, so the node must store the fact itself first
+    /// (R-TAKE-1).
     ///
     /// Returns true if the write must be emitted before the report is submitted. That is not necessary on the DC, which
     /// writes both together.
-    pub(crate) fn persist_spent_assignment(&mut self, report: &OutgoingReport) -> bool {
+    pub(crate) fn persist_released_assignment(&mut self, report: &OutgoingReport) -> bool {
         if !self.is_majority_mode() || !report.releases_assignment() {
             return false;
         }
 
         let Some(state) = self.cluster_state() else { return false };
-        let (epoch, mut spent) = self
+        let (epoch, mut completed) = self
             .replica
-            .spent_assignments()
+            .released_assignments()
             .filter(|(epoch, _)| state.descends_from(epoch))
-            .unwrap_or_else(|| (state.epoch.clone(), SpentAssignments::new()));
+            .unwrap_or_else(|| (state.epoch.clone(), ReleasedAssignments::new()));
 
-        spent.retain(|id, _| state.spec(id).is_some());
-        let newest = spent.entry(report.resource.clone()).or_insert(report.upto);
-        *newest = report.upto.max(*newest);
-        self.replica.store_note(Note::SpentAssignments(&epoch, &spent));
+        completed.retain(|id, _| state.spec(id).is_some());
+        let newest = completed.entry(report.resource.clone()).or_insert(report.applied_index);
+        *newest = report.applied_index.max(*newest);
+        self.replica.store_note(Note::SpentAssignments(&epoch, &completed));
         !self.is_dc()
     }
 }

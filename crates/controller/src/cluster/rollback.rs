@@ -94,10 +94,11 @@ impl Cluster {
         self.rolled_back_counter(self.members.peer(peer)?.last_heartbeat.as_ref()?)
     }
 
-    /// Like [`Cluster::rolled_back_from`], for the sender of `heartbeat`.
+    /// Returns the write counter that the sender of `heartbeat` had reached before its disk was rolled back, or `None`
+    /// if it was not rolled back or could not vote.
     pub(crate) fn rolled_back_counter(&self, heartbeat: &Heartbeat) -> Option<u64> {
         let could_vote = || {
-            let relation = self.replica.relation(heartbeat.epoch.as_ref(), &heartbeat.ancestors);
+            let relation = self.replica.epoch_relation(heartbeat.epoch.as_ref(), &heartbeat.ancestors);
             matches!(relation, EpochRelation::Same | EpochRelation::Behind)
         };
         let highest_seen = self.replica.detect_rollback(
@@ -132,8 +133,9 @@ impl Cluster {
         self.members.peers().all(|(name, peer)| has_seen_local(peer) || is_late(name))
     }
 
-    /// Returns true if this node only listens. That is the case shortly after a restart, and after a slow disk has
-    /// delayed a failover that a sign of life now contradicts.
+    /// Returns true if this node must stay out of the replicated log and only receive heartbeats. That is the case
+    /// shortly after a restart. It is also the case if a slow disk has delayed a failover and the peer has since shown
+    /// a sign of life.
     pub(crate) fn is_listening(&self) -> bool {
         self.rollback.listening || self.is_failover_contradicted()
     }
@@ -145,8 +147,8 @@ impl Cluster {
         })
     }
 
-    /// Has the peers' write counters stored with the next write, unless a write is in progress. Called at each tick of
-    /// the replicated log.
+    /// Schedules the peers' write counters to be stored with the next write, unless a write is in progress. Called at
+    /// each tick of the replicated log.
     pub(crate) fn persist_peer_counters(&mut self) {
         if self.rollback.pending.is_empty() {
             self.replica.journal_write_counters();
@@ -174,7 +176,8 @@ impl Cluster {
         if self.rollback.listening && self.have_peers_checked_counter(now) {
             self.rollback.listening = false;
             let peers: Vec<NodeName> = self.members.peers().map(|(name, _)| name.clone()).collect();
-            // Have the messages that were dropped meanwhile sent again.
+            // Report a reconnection, so that the log retransmits the messages that were dropped while this node was
+            // listening.
             peers.iter().for_each(|peer| self.replica.reconnected(peer));
         }
 
@@ -208,7 +211,7 @@ impl Cluster {
 
         let is_about_local = |report: &&PeerReport| report.node == self.local && report.incarnation == self.incarnation;
         // An identity that this incarnation has created cannot have been rolled back, unless a copied disk has it too.
-        let is_about_current_identity = |report: &&PeerReport| report.received > self.rollback.identity_changed_at;
+        let is_about_current_identity = |report: &&PeerReport| report.last_received > self.rollback.identity_changed_at;
         let highest_seen = heartbeat
             .peers
             .iter()
@@ -242,12 +245,12 @@ impl Cluster {
     /// Takes a new identity, because the disk was restored from an older copy.
     pub(crate) fn replace_identity(&mut self, now: Timestamp) {
         self.replica.replace_identity();
-        self.rollback.identity_changed_at = self.members.next_message(now);
+        self.rollback.identity_changed_at = self.members.next_message_number(now);
         let cause = "its disk was restored from an older copy, so it must rejoin as a new member";
         self.rollback.identity_change_reason = Some(cause.to_owned());
     }
 
-    /// Forgets the reasons why this node had no epoch, because one has begun.
+    /// Clears the reasons why this node had no epoch. Called when a new epoch has begun.
     pub(crate) fn on_epoch_began(&mut self) {
         self.clear_refused_version();
         self.replica.store_note(Note::MismatchedConfig(None));

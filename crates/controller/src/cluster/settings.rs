@@ -8,7 +8,8 @@ use hearth_wire::Tiebreaker;
 use std::time::Duration;
 
 impl Cluster {
-    /// Returns the quiet period of an address probe. See [`hearth_config::Timing::address_silence`].
+    /// Returns how long address probes must stay unanswered before a virtual IP counts as unused. See
+    /// [`hearth_config::Timing::address_silence`].
     pub(crate) fn quiet_period(&self) -> Duration {
         self.config.cluster.timing.address_silence()
     }

@@ -2,7 +2,7 @@
 
 use crate::cluster::{Cluster, Shutdown};
 use crate::effects::Effects;
-use crate::effects::event::{STOPPING, Severity};
+use crate::effects::event::{STOPPING_EVENT, Severity};
 use hearth_types::{Incarnation, NodeName, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,7 +14,8 @@ pub(crate) struct ClusterShutdown {
     #[serde(rename = "runs")]
     pub incarnations: BTreeMap<NodeName, Incarnation>,
     /// The peers that have reported that all their resources are stopped.
-    pub idle: BTreeSet<NodeName>,
+    #[serde(rename = "idle")]
+    pub stopped_peers: BTreeSet<NodeName>,
     /// The time at which the peers were last notified, and whether this node had stopped all its resources then.
     #[serde(rename = "told")]
     pub last_notified: Option<(Timestamp, bool)>,
@@ -28,13 +29,13 @@ impl Cluster {
         }
 
         let text = format!("{} is shutting down ({by}).", self.local);
-        fx.events.record_cause(now, Severity::Info, STOPPING, self.local.clone(), text);
+        fx.events.record_cause(now, Severity::Info, STOPPING_EVENT, self.local.clone(), text);
         self.leaving.insert(self.local.clone());
         self.shutdown = Some(Shutdown {
             by,
             since: now,
             tokens: token.into_iter().collect(),
-            finished: false,
+            resources_stopped: false,
             leave_at: None,
             requested_at: Timestamp::ZERO,
             halted: false,
@@ -50,13 +51,14 @@ impl Cluster {
         let incarnations: BTreeMap<_, _> =
             alive.filter_map(|(name, peer)| Some((name.clone(), peer.incarnation?))).collect();
         self.leaving.extend(incarnations.keys().cloned());
-        shutdown.cluster_wide = Some(ClusterShutdown { incarnations, idle: BTreeSet::new(), last_notified: None });
+        shutdown.cluster_wide =
+            Some(ClusterShutdown { incarnations, stopped_peers: BTreeSet::new(), last_notified: None });
     }
 
     /// Records that `peer`, which stops together with this node, has stopped all its resources.
-    pub(crate) fn on_peer_idle(&mut self, peer: &NodeName) {
-        if let Some(together) = self.shutdown.as_mut().and_then(|shutdown| shutdown.cluster_wide.as_mut()) {
-            together.idle.insert(peer.clone());
+    pub(crate) fn on_peer_resources_stopped(&mut self, peer: &NodeName) {
+        if let Some(cluster_wide) = self.shutdown.as_mut().and_then(|shutdown| shutdown.cluster_wide.as_mut()) {
+            cluster_wide.stopped_peers.insert(peer.clone());
         }
     }
 
@@ -65,9 +67,10 @@ impl Cluster {
         self.shutdown = Some(shutdown);
     }
 
-    /// Lets a shutdown that has stopped everything end now. Returns false if there is none.
+    /// Allows the daemon to exit now if its shutdown has stopped all resources. Returns false if no shutdown has
+    /// reached that point.
     pub(crate) fn allow_exit(&mut self, now: Timestamp) -> bool {
-        let Some(shutdown) = self.shutdown.as_mut().filter(|shutdown| shutdown.finished) else { return false };
+        let Some(shutdown) = self.shutdown.as_mut().filter(|shutdown| shutdown.resources_stopped) else { return false };
         shutdown.leave_at = Some(now);
         true
     }

@@ -34,7 +34,7 @@ impl Cluster {
     /// accepted, do not arrive or count as forged.
     pub(super) fn describe_refused_peer(&self, now: Timestamp, node: &NodeName) -> Option<String> {
         let refused = self.members.rejected_packets(node, now).filter(|refused| !refused.forged)?;
-        let from = refused.from.first().map(|address| format!(" ({address})")).unwrap_or_default();
+        let from = refused.source_addresses.first().map(|address| format!(" ({address})")).unwrap_or_default();
         let reason = match refused.reason {
             PacketErrorKind::BadTag | PacketErrorKind::UnknownKey => {
                 "the keys differ: copy /etc/ha.d/authkeys from one node to the other, then run `hearth reload` there"
@@ -52,7 +52,7 @@ impl Cluster {
         Some(format!("{node}{from} is alive, but {reason}"))
     }
 
-    /// Like [`Cluster::describe_refused_peer`], for the first peer whose packets are refused.
+    /// Returns an explanation with a remedy for the first peer whose packets arrive but are refused.
     pub(crate) fn describe_any_refused_peer(&self, now: Timestamp) -> Option<String> {
         self.members.peers().find_map(|(name, _)| self.describe_refused_peer(now, name))
     }
@@ -79,7 +79,7 @@ impl Cluster {
             return Some(IndirectSignOfLife { text: format!("{reason}; {remedy}"), is_refused: true });
         }
 
-        if !self.members.is_serving(peer, now) {
+        if !self.members.is_silent_but_serving(peer, now) {
             return None;
         }
 
@@ -144,7 +144,7 @@ impl Cluster {
 
         if !could_receive && self.connectivity.links_have_carrier() {
             // Silence while this node could not receive anything is no evidence against a peer.
-            self.members.restart_listening(now);
+            self.members.restart_silence_timers(now);
         }
         fx.heartbeat_now = true;
     }
@@ -197,14 +197,14 @@ impl Cluster {
         let probed_at = self.connectivity.probes.probed_at();
         let quiet_period = self.quiet_period();
         let was_paused = !self.connectivity.probes.is_probing(now, quiet_period) && now.since(probed_at) <= lease;
-        if was_paused && self.members.is_serving(&peer, probed_at) {
+        if was_paused && self.members.is_silent_but_serving(&peer, probed_at) {
             // This node was paused. Extend the sign of life until the replies that arrived meanwhile have been read.
-            self.members.on_service_seen(now, &peer, quiet_period * 2);
+            self.members.on_virtual_ip_answered(now, &peer, quiet_period * 2);
         }
 
         let Some(refused) = self.members.rejected_packets(&peer, now) else { return };
         let was_probed = !self.addresses_of(&peer).is_empty()
-            && now.since(refused.since) >= lease
+            && now.since(refused.first_at) >= lease
             && (refused.forged || probing_since.is_some_and(|since| now.since(since) >= quiet_period));
         let forged =
             is_confirmed_off(self, &peer) || (was_probed && !self.connectivity.probes.has_answered(now, &peer, lease));

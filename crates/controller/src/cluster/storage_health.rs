@@ -23,15 +23,17 @@ pub(crate) struct PendingWrites {
     #[serde(rename = "under_way")]
     in_progress: VecDeque<(u64, Timestamp)>,
     /// True if the oldest write is overdue. This node makes no decisions until it completes.
-    slow: bool,
+    #[serde(rename = "slow")]
+    is_slow: bool,
     /// True if the last completed write was so slow that the outputs that waited for it must be checked again.
     #[serde(default)]
     was_slow: bool,
     /// True if a slow write stored the decision to continue without the peer, and there is now evidence that the peer
     /// may be alive.
     #[serde(default)]
-    contradicted: bool,
-    /// The driver's test of the disk is overdue, so the next write would hang too.
+    #[serde(rename = "contradicted")]
+    failover_contradicted: bool,
+    /// True if the driver's test of the state disk is overdue, so that the next write would hang too.
     #[serde(default)]
     is_hung: bool,
 }
@@ -40,17 +42,17 @@ impl Cluster {
     /// Returns how long a write may take before a leader stops leading. The lower limit exists because every disk
     /// occasionally needs tens of milliseconds.
     fn slow_write_timeout(&self) -> Duration {
-        self.stale_after().max(MIN_SLOW_WRITE_TIMEOUT)
+        self.stale_write_threshold().max(MIN_SLOW_WRITE_TIMEOUT)
     }
 
     /// Returns the duration of a write after which the outputs that waited for it must be checked again.
-    fn stale_after(&self) -> Duration {
+    fn stale_write_threshold(&self) -> Duration {
         self.config.cluster.timing.deadtime / 2
     }
 
     /// Returns when the oldest write in progress will count as slow.
     pub(crate) fn disk_deadline(&self) -> Option<Timestamp> {
-        let oldest = self.writes.in_progress.front().filter(|_| !self.writes.slow && self.disk_error.is_none())?;
+        let oldest = self.writes.in_progress.front().filter(|_| !self.writes.is_slow && self.disk_error.is_none())?;
         Some(oldest.1 + self.slow_write_timeout())
     }
 
@@ -59,20 +61,21 @@ impl Cluster {
         self.writes.was_slow
     }
 
-    /// Returns true if a slow write is blocking this node, or has delayed a failover that is now contradicted.
+    /// Returns true if a slow write is blocking this node, or has delayed a failover until the peer showed a sign of
+    /// life again.
     pub(crate) fn is_blocked_by_disk(&self) -> bool {
-        self.writes.slow || self.writes.contradicted
+        self.writes.is_slow || self.writes.failover_contradicted
     }
 
     /// Returns true if this node must start nothing, because a sign of life contradicts its delayed decision to
     /// continue alone.
     pub(super) fn is_failover_contradicted(&self) -> bool {
-        self.writes.contradicted
+        self.writes.failover_contradicted
     }
 
     /// Returns true if the disk has failed or is slow, so that this node cannot make any durable promise.
     pub(crate) fn cannot_write(&self) -> bool {
-        self.disk_error.is_some() || self.writes.slow
+        self.disk_error.is_some() || self.writes.is_slow
     }
 
     /// Returns the refusal for a command while this node cannot write. No promise could be sent (R-LEDGER-3), and a
@@ -83,7 +86,7 @@ impl Cluster {
                 format!("the state disk of {} is not responding, so this node cannot carry out commands", self.local);
             refused(reason, Some("run the command on another node"), false)
         };
-        self.failed_disk_refusal().or_else(|| self.writes.slow.then(slow_refusal))
+        self.failed_disk_refusal().or_else(|| self.writes.is_slow.then(slow_refusal))
     }
 
     /// Returns the refusal for a command if the disk has failed permanently.
@@ -130,22 +133,22 @@ impl Cluster {
 
     /// Updates whether the disk counts as slow, and logs each change.
     pub(crate) fn evaluate_disk(&mut self, fx: &mut Effects, now: Timestamp, epoch_began_at: Timestamp) {
-        let (timeout, stale) = (self.slow_write_timeout(), self.stale_after());
+        let (timeout, stale) = (self.slow_write_timeout(), self.stale_write_threshold());
         let durable = self.durable_ticket;
         while let Some((_, since)) = self.writes.in_progress.front().copied().filter(|(ticket, _)| *ticket <= durable) {
             self.writes.in_progress.pop_front();
             self.writes.was_slow = now.since(since) >= stale;
-            self.writes.contradicted |= self.writes.was_slow && epoch_began_at >= since;
+            self.writes.failover_contradicted |= self.writes.was_slow && epoch_began_at >= since;
         }
         self.recheck_delayed_failover(fx, now);
 
         let is_overdue = self.writes.in_progress.front().is_some_and(|(_, since)| now.since(*since) >= timeout);
         let is_slow = is_overdue || self.writes.is_hung;
-        if is_slow == self.writes.slow || self.disk_error.is_some() {
+        if is_slow == self.writes.is_slow || self.disk_error.is_some() {
             return;
         }
 
-        self.writes.slow = is_slow;
+        self.writes.is_slow = is_slow;
         // The peers should learn of this at once, so that another node can lead and nothing is assigned to this one.
         fx.heartbeat_now = true;
         let (name, severity, text) = if is_slow {
@@ -169,13 +172,13 @@ impl Cluster {
     /// Nothing has been started under that decision yet, and nothing will be while the peer shows a sign of life
     /// (R-MEM-6).
     fn recheck_delayed_failover(&mut self, fx: &mut Effects, now: Timestamp) {
-        if !self.writes.contradicted {
+        if !self.writes.failover_contradicted {
             return;
         }
 
         let peer = self.any_pair_peer().filter(|_| self.is_sole_voter());
         let sign = peer.and_then(|peer| self.no_open_path_reason().or_else(|| self.describe_refused_peer(now, &peer)));
-        self.writes.contradicted = sign.is_some();
+        self.writes.failover_contradicted = sign.is_some();
         if let Some(reason) = sign {
             let text = format!("A slow state disk delayed the failover, which is now cancelled: {reason}.");
             let local = self.local.to_string();

@@ -20,7 +20,7 @@ use std::time::Duration;
 
 /// How long all nodes must have supported a newer version before an existing cluster switches to it. Until then, the
 /// old package can be reinstalled.
-const UPGRADE_DELAY: Duration = Duration::from_secs(15);
+const VERSION_UPGRADE_DELAY: Duration = Duration::from_secs(15);
 
 /// The protocol versions of the peers, and the state of the related log messages.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -28,7 +28,7 @@ pub(crate) struct WireVersions {
     /// The newest version that each peer supports according to its last packet, and the time of that packet. This
     /// includes incarnations that are not accepted yet.
     #[serde(rename = "heard")]
-    peer_newest: BTreeMap<NodeName, (u8, Timestamp)>,
+    peer_max_version: BTreeMap<NodeName, (u8, Timestamp)>,
     /// The peers whose incompatibility has been logged.
     #[serde(rename = "refused")]
     incompatible_peers: BTreeSet<NodeName>,
@@ -98,7 +98,7 @@ impl WireVersions {
 
     /// Forgets a node that was removed from ha.cf.
     pub(crate) fn forget_peer(&mut self, node: &NodeName) {
-        self.peer_newest.remove(node);
+        self.peer_max_version.remove(node);
         self.incompatible_peers.remove(node);
     }
 }
@@ -118,7 +118,7 @@ impl Cluster {
         self.cluster_state().map_or(OLDEST_VERSION, |state| state.wire_version)
     }
 
-    fn is_expired(&self, now: Timestamp, at: Timestamp) -> bool {
+    fn is_older_than_deadtime(&self, now: Timestamp, at: Timestamp) -> bool {
         now.since(at) >= self.config.cluster.timing.deadtime
     }
 
@@ -126,17 +126,18 @@ impl Cluster {
     pub(crate) fn heartbeat_version(&self, now: Timestamp) -> u8 {
         let peer_versions = self
             .wire_versions
-            .peer_newest
+            .peer_max_version
             .values()
-            .filter(|(_, at)| !self.is_expired(now, *at))
+            .filter(|(_, at)| !self.is_older_than_deadtime(now, *at))
             .map(|(newest, _)| *newest);
         peer_versions.chain([self.version_in_use()]).min().unwrap_or(OLDEST_VERSION).max(OLDEST_VERSION)
     }
 
     /// Returns the protocol version for a segment, which only the node `to` must be able to decode.
     pub(crate) fn segment_version(&self, to: &NodeName) -> u8 {
-        let peer_newest = self.wire_versions.peer_newest.get(to).map_or(OLDEST_VERSION, |(newest, _)| *newest);
-        peer_newest.min(self.version_in_use()).max(OLDEST_VERSION)
+        let peer_max_version =
+            self.wire_versions.peer_max_version.get(to).map_or(OLDEST_VERSION, |(newest, _)| *newest);
+        peer_max_version.min(self.version_in_use()).max(OLDEST_VERSION)
     }
 
     /// Returns true if a peer does not support the protocol version in use. Such a peer cannot be a member, and its
@@ -147,9 +148,9 @@ impl Cluster {
 
     fn is_incompatible_peer(&self, peer: &PeerView) -> bool {
         let version_in_use = self.version_in_use();
-        peer.last_heartbeat
-            .as_ref()
-            .is_some_and(|heartbeat| version_in_use < heartbeat.versions.0 || version_in_use > heartbeat.versions.1)
+        peer.last_heartbeat.as_ref().is_some_and(|heartbeat| {
+            version_in_use < heartbeat.supported_versions.0 || version_in_use > heartbeat.supported_versions.1
+        })
     }
 
     /// Returns the cluster's protocol version if this node has no cluster state, and cannot join because it does not
@@ -160,7 +161,7 @@ impl Cluster {
         }
         let alive = self.members.peers().filter(|(_, peer)| peer.is_alive());
         let reported = alive.filter_map(|(_, peer)| peer.last_heartbeat.as_ref()?.wire_version).max();
-        let version = reported.or_else(|| self.replica.refused_version())?;
+        let version = reported.or_else(|| self.replica.unsupported_wire_version())?;
         (!self.supports_version(version)).then_some(version)
     }
 
@@ -189,7 +190,7 @@ impl Cluster {
         if !self.is_incompatible(node) {
             return None;
         }
-        let (oldest, newest) = self.members.peer(node)?.last_heartbeat.as_ref()?.versions;
+        let (oldest, newest) = self.members.peer(node)?.last_heartbeat.as_ref()?.supported_versions;
         let version_in_use = self.version_in_use();
         let (supported, remedy) = if newest < version_in_use {
             (format!("up to {newest}"), format!("upgrade hearthd on {node}, or remove `wire_version` from its ha.cf"))
@@ -206,14 +207,15 @@ impl Cluster {
 
     /// Returns when the delay before the next version upgrade ends.
     pub(crate) fn version_upgrade_deadline(&self) -> Option<Timestamp> {
-        self.wire_versions.upgradable_since.map(|since| since + UPGRADE_DELAY)
+        self.wire_versions.upgradable_since.map(|since| since + VERSION_UPGRADE_DELAY)
     }
 
     /// Returns the next protocol version and the entry that switches to it, if every node in the cluster state supports
     /// it.
     fn next_version_entry(&self) -> Option<(u8, Entry)> {
         let version = self.state_with_pending()?.wire_version.saturating_add(1);
-        let raise = |version| Some(Entry::RaiseWireVersion { version, support: self.unanimous_support(version)? });
+        let raise =
+            |version| Some(Entry::RaiseWireVersion { version, support: self.unanimous_version_support(version)? });
         // Versions 6 and 7 encode packets alike, so one entry can take both steps.
         match raise(version + 1).filter(|_| version == OVERRIDES_WIRE_VERSION) {
             Some(second) => Some((version + 1, Entry::Batch(vec![raise(version)?, second]))),
@@ -222,20 +224,20 @@ impl Cluster {
     }
 
     /// Returns the newest version of each node in the cluster state, if all of them are members and support `version`.
-    pub(crate) fn unanimous_support(&self, version: u8) -> Option<Vec<VersionSupport>> {
+    pub(crate) fn unanimous_version_support(&self, version: u8) -> Option<Vec<VersionSupport>> {
         let state = self.state_with_pending()?;
         if !self.supports_version(version) {
             return None;
         }
 
-        let mut stated = Vec::new();
+        let mut support = Vec::new();
         for (name, node) in &state.nodes {
             let newest =
                 if *name == self.local { Some(self.supported_versions().1) } else { self.member_newest_version(name) };
-            let newest = newest.filter(|newest| node.member == MemberState::Admitted && *newest >= version)?;
-            stated.push(VersionSupport { node: name.clone(), incarnation: node.incarnation, newest });
+            let newest_version = newest.filter(|newest| node.member == MemberState::Admitted && *newest >= version)?;
+            support.push(VersionSupport { node: name.clone(), incarnation: node.incarnation, newest_version });
         }
-        Some(stated)
+        Some(support)
     }
 
     /// Returns the newest version that a peer supports, if it is alive, is in this epoch, and is running its admitted
@@ -244,7 +246,7 @@ impl Cluster {
         let state = self.state_with_pending()?;
         let peer = self.members.peer(name).filter(|peer| peer.is_alive() && !peer.is_duplicated())?;
         let heartbeat = peer.last_heartbeat.as_ref().filter(|heartbeat| heartbeat.epoch.as_ref() == self.epoch())?;
-        (heartbeat.incarnation == state.nodes.get(name)?.incarnation).then_some(heartbeat.versions.1)
+        (heartbeat.incarnation == state.nodes.get(name)?.incarnation).then_some(heartbeat.supported_versions.1)
     }
 
     /// Returns a status note that explains why the protocol version has not been raised.
@@ -262,12 +264,13 @@ impl Cluster {
         }
 
         let others = self.cluster_state()?.nodes.keys().filter(|name| **name != self.local);
-        let mut missing = others
-            .filter(|name| self.member_newest_version(name).is_none_or(|peer_newest| peer_newest <= version_in_use));
+        let mut missing = others.filter(|name| {
+            self.member_newest_version(name).is_none_or(|peer_max_version| peer_max_version <= version_in_use)
+        });
         let Some(name) = missing.next() else {
             // Versions that every release supports are adopted without a delay.
             let is_delayed = version_in_use >= RELEASED_WIRE_VERSION && self.replica.write_counter_at_start() > 0;
-            let wait = UPGRADE_DELAY.as_secs();
+            let wait = VERSION_UPGRADE_DELAY.as_secs();
             return is_delayed.then(|| {
                 format!("All nodes now support protocol version {newest}; the cluster will switch to it in {wait} s.")
             });
@@ -276,8 +279,8 @@ impl Cluster {
         let last_heartbeat =
             self.members.peer(name).filter(|peer| peer.is_alive()).and_then(|peer| peer.last_heartbeat.as_ref());
         let condition = match last_heartbeat {
-            Some(heartbeat) if heartbeat.versions.1 <= version_in_use => {
-                format!("{name} supports it (it supports {})", heartbeat.versions.1)
+            Some(heartbeat) if heartbeat.supported_versions.1 <= version_in_use => {
+                format!("{name} supports it (it supports {})", heartbeat.supported_versions.1)
             }
             _ => format!("{name} is a member and supports it"),
         };
@@ -292,13 +295,13 @@ impl Cluster {
     /// prove freshness. A replay only makes this node send an older version for one deadtime, which every peer can
     /// decode.
     pub(crate) fn note_peer_versions(&mut self, fx: &mut Effects, now: Timestamp, heartbeat: &Heartbeat) {
-        let newest = heartbeat.versions.1;
-        let previous = match self.wire_versions.peer_newest.get_mut(&heartbeat.from) {
+        let newest = heartbeat.supported_versions.1;
+        let previous = match self.wire_versions.peer_max_version.get_mut(&heartbeat.from) {
             Some(previous) => Some(std::mem::replace(previous, (newest, now))),
-            None => self.wire_versions.peer_newest.insert(heartbeat.from.clone(), (newest, now)),
+            None => self.wire_versions.peer_max_version.insert(heartbeat.from.clone(), (newest, now)),
         };
         if newest < self.version_in_use()
-            && previous.is_none_or(|(version, at)| version != newest || self.is_expired(now, at))
+            && previous.is_none_or(|(version, at)| version != newest || self.is_older_than_deadtime(now, at))
         {
             // The peer could not decode the previous heartbeats.
             fx.heartbeat_now = true;
@@ -307,7 +310,7 @@ impl Cluster {
 
     /// Forgets the version for which this node abandoned an epoch, once it is in an epoch whose version it supports.
     pub(super) fn clear_refused_version(&mut self) {
-        if self.replica.refused_version().is_some() && self.supports_version(self.version_in_use()) {
+        if self.replica.unsupported_wire_version().is_some() && self.supports_version(self.version_in_use()) {
             self.replica.store_note(Note::RefusedVersion(None));
         }
     }
@@ -355,14 +358,14 @@ impl Cluster {
         // using.
         let must_wait = version > RELEASED_WIRE_VERSION.max(self.replica.retained_wire_version().unwrap_or(0))
             && self.replica.write_counter_at_start() > 0;
-        if must_wait && now < since + UPGRADE_DELAY {
+        if must_wait && now < since + VERSION_UPGRADE_DELAY {
             self.wire_versions.upgradable_since = Some(since);
             return;
         }
 
-        // Several steps in a row share one wait.
+        // Keep the start of the delay if a further version is supported, so that consecutive upgrades wait only once.
         self.wire_versions.upgradable_since =
-            (must_wait && self.unanimous_support(version + 1).is_some()).then_some(since);
+            (must_wait && self.unanimous_version_support(version + 1).is_some()).then_some(since);
         self.propose(entry);
     }
 

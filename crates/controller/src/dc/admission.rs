@@ -17,7 +17,7 @@ use std::sync::Arc;
 pub(crate) fn remove_leaving_nodes(cluster: &mut Cluster) {
     for name in cluster.leaving().clone() {
         let Some(state) = cluster.state_with_pending() else { return };
-        let runs_nothing = state.active_on(&name).next().is_none();
+        let runs_nothing = state.resources_active_on(&name).next().is_none();
         let votes = state.voters.iter().any(|voter| voter.name == name);
         let has_other_voters = state.voters.len() > 1;
         let member = state.nodes.get(&name).map(|node| node.member);
@@ -26,7 +26,7 @@ pub(crate) fn remove_leaving_nodes(cluster: &mut Cluster) {
         }
 
         if votes && has_other_voters && !cluster.is_majority_mode() {
-            if !cluster.replica().has_undecided() {
+            if !cluster.replica().has_undecided_entries() {
                 cluster.replica_mut().remove_voters(&[name]);
             }
         } else if (!votes || cluster.is_majority_mode()) && member == Some(MemberState::Admitted) {
@@ -70,11 +70,11 @@ pub(crate) fn propose_admissions(
             .last_heartbeat
             .as_ref()
             .filter(|heartbeat| heartbeat.epoch.as_ref() == cluster.epoch() && heartbeat.identity == identity);
-        // R-JOIN-3: a lost node must first have applied its loss. A node that is dead for the other voters would be
-        // lost again.
+        // A lost node is admitted only after it has applied the log entry of its own loss (R-JOIN-3). A node that is
+        // dead for the other voters is not admitted, because it would be declared lost again.
         let may_admit = |heartbeat: &&Arc<Heartbeat>| {
             is_new(name, identity, heartbeat.incarnation)
-                && state.nodes.get(name).is_none_or(|node| heartbeat.decided >= node.lost)
+                && state.nodes.get(name).is_none_or(|node| heartbeat.decided_index >= node.lost_at_index)
                 && !cluster.is_incompatible(name)
                 && !waits_for_fence(cluster, state, name)
                 && cluster.rolled_back_from(name).is_none()
@@ -89,7 +89,7 @@ pub(crate) fn propose_admissions(
         let current = cluster.members().peer(name).filter(|peer| peer.is_alive()).and_then(|peer| peer.incarnation);
         let is_new = is_new(name, join.identity, join.incarnation);
         if current == Some(join.incarnation) && !cluster.is_incompatible(name) && is_new {
-            candidates.push((name.clone(), join.identity, join.incarnation, join.may_run.clone()));
+            candidates.push((name.clone(), join.identity, join.incarnation, join.possibly_active.clone()));
         }
     }
 
@@ -99,8 +99,8 @@ pub(crate) fn propose_admissions(
     }
 }
 
-/// Returns true if a voter that is not admitted may be. With three or more nodes, it must be alive for a majority and
-/// must not be leaving.
+/// Returns true if the heartbeat's sender may be admitted again. With three or more nodes, it must be alive for a
+/// majority and must not be leaving.
 fn may_readmit(cluster: &Cluster, heartbeat: &Heartbeat) -> bool {
     let is_leaving = heartbeat.status == NodeStatus::Leaving;
     !cluster.is_majority_mode() || (cluster.is_alive_for_majority(&heartbeat.from) && !is_leaving)
@@ -145,8 +145,9 @@ fn propose_admission(
         cluster.propose(resignation);
     }
 
-    // The node's resignation has cleared its old flags, so only this request shows what it is running now. A node that
-    // has never been a member cannot be the loser of a split: its probes decide what is adopted.
+    // The node's resignation has cleared its old flags, so only the join request shows what it is running now. An
+    // adopting node that has never been a member is not marked unclean: it cannot have lost a split-brain, and its
+    // probes decide what is adopted.
     let adopts = is_first_admission && cluster.adopting_nodes().any(|node| *node == name);
     if !adopts && !may_run.is_empty() && !next.is_unclean_with(&name, &may_run) {
         let reason = "it ran resources independently during the split".to_owned();

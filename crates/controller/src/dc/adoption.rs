@@ -11,18 +11,20 @@ use crate::requests::Requests;
 use hearth_cib::{ADOPTION_AUTHOR, Entry};
 use hearth_types::{GroupId, NodeName};
 
-/// Proposes the next entries. Returns true if planning must wait.
+/// Proposes the next log entries that assign running groups to the adopting nodes that found them. Returns true if
+/// planning must wait.
 pub(super) fn propose_adoptions(
     cluster: &mut Cluster,
     requests: &mut Requests,
     fencing: &mut Fencing,
     fx: &mut Effects,
 ) -> bool {
-    // The planner takes every group from a node that is shutting down, so adopting one there would be repeated endlessly.
+    // Nodes that are shutting down are skipped. The planner removes every group from such a node, so the adoption would
+    // be repeated endlessly.
     let nodes: Vec<NodeName> =
         cluster.adopting_nodes().filter(|node| !cluster.leaving().contains(*node)).cloned().collect();
     let Some(state) = cluster.state_with_pending().filter(|_| !nodes.is_empty()) else { return false };
-    if cluster.adoption_waits_for(state).is_some() || fencing.wait_for_unjoined_nodes(cluster, fx) {
+    if cluster.node_blocking_adoption(state).is_some() || fencing.wait_for_unjoined_nodes(cluster, fx) {
         return true;
     }
 
@@ -37,7 +39,7 @@ pub(super) fn propose_adoptions(
 
     for node in nodes.iter().filter(|_| !must_wait) {
         let groups: Vec<GroupId> = adoption_steps(cluster, node).into_iter().map(|(group, _)| group).collect();
-        pin(cluster, requests, &groups, node);
+        pin_groups(cluster, requests, &groups, node);
         for group in groups {
             cluster.propose(Entry::Assign { group, node: node.clone(), reason: "it was found running there".into() });
         }
@@ -53,12 +55,12 @@ pub(super) fn pin_if_adopted(cluster: &mut Cluster, requests: &mut Requests, pla
             && !cluster.is_managed_on(state, spec, node)
     });
     if is_adopted && !state.assignments.contains_key(group) {
-        pin(cluster, requests, std::slice::from_ref(group), node);
+        pin_groups(cluster, requests, std::slice::from_ref(group), node);
     }
 }
 
 fn adoption_steps(cluster: &Cluster, node: &NodeName) -> Vec<(GroupId, AdoptionStep)> {
-    let Some(state) = cluster.state_with_pending().filter(|state| state.check_node(node).is_ok()) else {
+    let Some(state) = cluster.state_with_pending().filter(|state| state.check_node_assignable(node).is_ok()) else {
         return Vec::new();
     };
     let groups = state.model.groups.iter();
@@ -67,9 +69,10 @@ fn adoption_steps(cluster: &Cluster, node: &NodeName) -> Vec<(GroupId, AdoptionS
 
 /// Requests that `groups` stay on `node`. A group that prefers that node needs no pin, and neither does a clone
 /// instance.
-fn pin(cluster: &mut Cluster, requests: &mut Requests, groups: &[GroupId], node: &NodeName) {
+fn pin_groups(cluster: &mut Cluster, requests: &mut Requests, groups: &[GroupId], node: &NodeName) {
     let Some(state) = cluster.state_with_pending() else { return };
-    let is_away = |id: &&GroupId| state.model.group(id).is_some_and(|group| group.preferred.first() != Some(node));
+    let is_away =
+        |id: &&GroupId| state.model.group(id).is_some_and(|group| group.preferred_nodes.first() != Some(node));
     let groups: Vec<GroupId> = groups.iter().filter(is_away).cloned().collect();
     if !groups.is_empty() {
         let request = requests.next_request(cluster);

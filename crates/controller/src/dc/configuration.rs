@@ -18,12 +18,12 @@ impl Dc {
         let is_due = if is_first {
             // The voters had the same ha.cf when they founded the epoch. If one has changed since, this node list may be wrong.
             let has_other_files = |voter| {
-                cluster.voter_heartbeat(voter).is_some_and(|heartbeat| heartbeat.digest.0 != cluster.digest().0)
+                cluster.voter_heartbeat(voter).is_some_and(|heartbeat| heartbeat.config_digests.0 != cluster.digest().0)
             };
             !state.voters.iter().any(has_other_files)
         } else {
             let differs = state.digest != cluster.digest().1 || cluster.has_different_node_list(state);
-            differs && have_all_same_files(cluster, state, changed_at)
+            differs && all_nodes_have_same_files(cluster, state, changed_at)
         };
         if !is_due {
             return;
@@ -43,24 +43,26 @@ impl Dc {
 
     /// Returns the index at which the configured resources last changed, or zero if this DC has seen no change.
     fn track_configuration(&mut self, state: &ClusterState) -> Index {
-        let changed_at = match self.configured {
+        let changed_at = match self.config_change {
             None => Index::default(),
             // The log of a diverged epoch that has won may be shorter.
             Some((digest, index)) if digest == state.digest => index.min(state.applied),
             Some(_) => state.applied,
         };
-        self.configured = Some((state.digest, changed_at));
+        self.config_change = Some((state.digest, changed_at));
         changed_at
     }
 }
 
-/// Returns true if every other node reports the local files. A member must have done so after the entry `since`, because its
-/// reload can overtake its next heartbeat, and the previous heartbeat would make the DC undo that reload.
-fn have_all_same_files(cluster: &Cluster, state: &ClusterState, since: Index) -> bool {
+/// Returns true if every other node reports the same configuration files as this node.
+///
+/// A member's heartbeat counts only if that member has decided the log entry `since`. Its reload can reach the DC
+/// before its next heartbeat does, and the outdated heartbeat would otherwise make the DC undo the reload.
+fn all_nodes_have_same_files(cluster: &Cluster, state: &ClusterState, since: Index) -> bool {
     let peers = cluster.members().peers().filter(|(_, peer)| peer.is_alive());
     let heartbeats: Vec<&Heartbeat> = peers.filter_map(|(_, peer)| peer.last_heartbeat.as_deref()).collect();
     let is_outdated =
-        |heartbeat: &Heartbeat| heartbeat.epoch.as_ref() == Some(&state.epoch) && heartbeat.decided < since;
+        |heartbeat: &Heartbeat| heartbeat.epoch.as_ref() == Some(&state.epoch) && heartbeat.decided_index < since;
     heartbeats.len() + 1 == cluster.config().cluster.nodes.len()
-        && heartbeats.iter().all(|heartbeat| heartbeat.digest == cluster.digest() && !is_outdated(heartbeat))
+        && heartbeats.iter().all(|heartbeat| heartbeat.config_digests == cluster.digest() && !is_outdated(heartbeat))
 }

@@ -14,8 +14,8 @@ impl Dc {
         let timing = cluster.config().cluster.timing;
         let lease = timing.lease();
         let local = (
-            cluster.connectivity().unservable(now, timing.carrier_grace),
-            cluster.connectivity().pings(now, timing.deadping),
+            cluster.connectivity().unservable_resources(now, timing.carrier_grace),
+            cluster.connectivity().ping_counts(now, timing.deadping),
         );
         let alive = cluster.members().peers().filter(|(_, peer)| peer.is_alive());
         let heartbeats = alive.filter_map(|(name, peer)| Some((name, peer.last_heartbeat.as_deref()?)));
@@ -23,7 +23,7 @@ impl Dc {
         // The counts are compared with each other, so they are proposed together, once all have been stable for a lease
         // (R-MEM-9).
         let mut settled = true;
-        let counts = heartbeats.clone().map(|(name, heartbeat)| (name, heartbeat.pings.0));
+        let counts = heartbeats.clone().map(|(name, heartbeat)| (name, heartbeat.ping_counts.0));
         for (name, count) in counts.chain([(cluster.local(), local.1.0)]) {
             match self.ping_counts.get(name) {
                 Some((previous, since)) if *previous == count => settled &= now.since(*since) >= lease,
@@ -38,8 +38,8 @@ impl Dc {
         let mut entries: Vec<Entry> = Vec::new();
         entries.extend(connectivity_entry(state, cluster.local(), local.0.iter(), Some(local.1).filter(|_| settled)));
         for (name, heartbeat) in heartbeats {
-            let pings = Some(heartbeat.pings).filter(|_| settled);
-            let unservable = expand_address_list(state, &heartbeat.unservable);
+            let pings = Some(heartbeat.ping_counts).filter(|_| settled);
+            let unservable = expand_address_list(state, &heartbeat.unservable_resources);
             entries.extend(connectivity_entry(state, name, unservable.iter(), pings));
         }
 
@@ -58,13 +58,13 @@ fn connectivity_entry<'a>(
     pings: Option<(u16, u16)>,
 ) -> Option<Entry> {
     let node = state.nodes.get(name).filter(|node| node.member == MemberState::Admitted)?;
-    let pings = pings.unwrap_or(node.pings);
+    let pings = pings.unwrap_or(node.ping_counts);
     let configured = unservable.filter(|id| state.model.resource(id).is_some());
-    if node.pings == pings && node.unservable.iter().eq(configured.clone()) {
+    if node.ping_counts == pings && node.unservable_resources.iter().eq(configured.clone()) {
         return None;
     }
 
     let unservable: BTreeSet<ResourceId> = configured.cloned().collect();
-    let differs = node.unservable != unservable || node.pings != pings;
+    let differs = node.unservable_resources != unservable || node.ping_counts != pings;
     differs.then(|| Entry::Connectivity { node: name.clone(), unservable, pings })
 }

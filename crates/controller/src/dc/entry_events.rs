@@ -1,7 +1,7 @@
 //! Emits the events and alerts that describe applied log entries to the operator.
 
 use crate::Severity;
-use crate::alerts::triggers::alert_applied;
+use crate::alerts::triggers::alert_applied_entry;
 use crate::cluster::Cluster;
 use crate::dc::Dc;
 use crate::effects::Effects;
@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 
 impl Dc {
     /// Reports an entry that was applied or rejected, and updates the statistics that depend on it.
-    pub(crate) fn report_applied(
+    pub(crate) fn report_applied_entry(
         &mut self,
         cluster: &Cluster,
         fx: &mut Effects,
@@ -34,17 +34,17 @@ impl Dc {
         }
 
         report_entry(cluster, fx, now, entry);
-        self.stop_reasons.record(now, entry);
+        self.stop_reasons.record_entry(now, entry);
         self.count_flaps(cluster, fx, now, entry);
     }
 }
 
 fn report_entry(cluster: &Cluster, fx: &mut Effects, now: Timestamp, entry: &Entry) {
-    alert_applied(&mut fx.alerts, cluster, now, entry);
-    let label = |group| cluster.config().label(group);
+    alert_applied_entry(&mut fx.alerts, cluster, now, entry);
+    let label = |group| cluster.config().group_label(group);
     let (severity, name, subject, text) = match entry {
         Entry::Batch(entries) => match (parse_legacy_fence_batch(entries), &entries[..]) {
-            (Some((node, confirmation)), _) => node_off(node, confirmation),
+            (Some((node, confirmation)), _) => node_off_event(node, confirmation),
             (None, [Entry::Lost { node, .. }, Entry::Unclean { reason, .. }]) => {
                 (Severity::Error, "node-lost", node.to_string(), format!("{node} is down: {reason}."))
             }
@@ -55,22 +55,19 @@ fn report_entry(cluster: &Cluster, fx: &mut Effects, now: Timestamp, entry: &Ent
         }
         Entry::Noop | Entry::Graph { .. } | Entry::Epoch { .. } => return,
         Entry::Attributes { .. } | Entry::Leased { .. } | Entry::Verify { .. } => return,
-        Entry::Configure { model, .. } => groups_configured(model.groups.len()),
+        Entry::Configure { model, .. } => groups_configured_event(model.groups.len()),
         Entry::Admit { node, .. } => {
             // The peers acknowledge a new generation only after a heartbeat has shown it to them.
             fx.heartbeat_now |= *node == *cluster.local() && cluster.is_majority_mode();
             (Severity::Info, "node-admitted", node.to_string(), format!("{node} has joined."))
         }
-        Entry::Probed { node, .. } => {
-            let text = format!("{node} has finished probing its resources.");
-            (Severity::Info, "node-probed", node.to_string(), text)
-        }
+        Entry::Probed { node, .. } => node_probed_event(node),
         Entry::Forced { node, permit, .. } => continued_without(node, cluster.decode_permit(*permit)),
         Entry::Lost { node, .. } => (Severity::Error, "node-lost", node.to_string(), format!("{node} is down.")),
         Entry::Renew { node, .. } => {
             (Severity::Info, "node-renewed", node.to_string(), format!("{node} was not down and remains a member."))
         }
-        Entry::WatchdogStatus { node, timeout_ms, .. } => watchdog_changed(node, *timeout_ms),
+        Entry::WatchdogStatus { node, timeout_ms, .. } => watchdog_event(node, *timeout_ms),
         Entry::WatchdogReset { node, .. } => {
             let text = format!("{node} has been reset by its watchdog, so its groups can fail over.");
             (Severity::Warning, "watchdog-proven", node.to_string(), text)
@@ -80,7 +77,7 @@ fn report_entry(cluster: &Cluster, fx: &mut Effects, now: Timestamp, entry: &Ent
             let text = format!("{node} started without its saved state and is running no resources.");
             (Severity::Warning, "resigned", node.to_string(), text)
         }
-        Entry::Fenced { node, confirmation, .. } => node_off(node, confirmation),
+        Entry::Fenced { node, confirmation, .. } => node_off_event(node, confirmation),
         Entry::Left { node } => {
             (Severity::Info, "node-left", node.to_string(), format!("{node} has shut down cleanly."))
         }
@@ -99,42 +96,50 @@ fn report_entry(cluster: &Cluster, fx: &mut Effects, now: Timestamp, entry: &Ent
         Entry::Unassign { group, reason } => {
             (Severity::Info, "group-unassigned", group.to_string(), format!("Stopping {}: {reason}.", label(group)))
         }
-        Entry::Limit { group, from, reason } => group_limited((group, label(group)), from.as_ref(), reason),
-        Entry::Override { change, by: requester, .. } => override_applied(change, requester),
+        Entry::Limit { group, first_excluded, reason } => {
+            group_limited_event((group, label(group)), first_excluded.as_ref(), reason)
+        }
+        Entry::Override { change, by: requester, .. } => override_event(change, requester),
         Entry::Report(report) => return report_resource_event(cluster, fx, now, report),
         Entry::Move { by: requester, groups, .. } => {
-            move_requested(&groups.iter().map(label).collect::<Vec<_>>(), requester)
+            move_requested_event(&groups.iter().map(label).collect::<Vec<_>>(), requester)
         }
         Entry::EndPlacement { failed_check: None, .. } | Entry::Verified { revert_reason: None, .. } => return,
         Entry::EndPlacement { group, failed_check: Some((node, check)), .. } => {
-            move_ended((group, label(group)), node, check)
+            move_ended_event((group, label(group)), node, check)
         }
         Entry::Failback { by: requester, .. } => {
-            (Severity::Info, "failback-requested", "record".to_owned(), failback_requested(entry, requester))
+            (Severity::Info, "failback-requested", "record".to_owned(), describe_failback_request(entry, requester))
         }
         Entry::FailureExpired { resource, node, action, .. } => {
             let text = format!("The {action} failure of {resource} on {node} has expired; {node} may run it again.");
             (Severity::Info, "failure-aged", resource.to_string(), text)
         }
-        Entry::Maintain { subject, begins, author, .. } => maintenance_changed(subject, *begins, &author.by),
+        Entry::Maintain { subject, is_enabled, author, .. } => maintenance_event(subject, *is_enabled, &author.by),
         Entry::Version { version, .. } => return report_version(cluster, fx, now, version),
-        Entry::Verified { began, revert_reason: Some(harm), .. } => {
-            return report_revert(cluster, fx, now, *began, harm);
+        Entry::Verified { began_at_index, revert_reason: Some(harm), .. } => {
+            return report_revert(cluster, fx, now, *began_at_index, harm);
         }
         Entry::Rewrite { by: requester, .. } => {
             let text = format!("resources.crm was changed by {requester}.");
             (Severity::Info, "resources-changed", "record".to_owned(), text)
         }
         // The next version will be proposed at once, so only the last step is reported.
-        Entry::RaiseWireVersion { version, .. } if cluster.unanimous_support(version.saturating_add(1)).is_some() => {
+        Entry::RaiseWireVersion { version, .. }
+            if cluster.unanimous_version_support(version.saturating_add(1)).is_some() =>
+        {
             return;
         }
-        Entry::RaiseWireVersion { version, .. } => protocol_version_raised(*version),
+        Entry::RaiseWireVersion { version, .. } => version_raised_event(*version),
         Entry::Clear { .. } => {
             (Severity::Info, "failures-cleared", "record".to_owned(), "Failures were cleared.".to_owned())
         }
     };
     fx.events.note(now, severity, name, subject, text);
+}
+
+fn node_probed_event(node: &NodeName) -> (Severity, &'static str, String, String) {
+    (Severity::Info, "node-probed", node.to_string(), format!("{node} has finished probing its resources."))
 }
 
 fn continued_without(node: &NodeName, permit: PermitKind) -> (Severity, &'static str, String, String) {
@@ -148,7 +153,7 @@ fn lease_expired(node: &NodeName, addresses: &BTreeSet<ResourceId>) -> (Severity
     (Severity::Warning, "lease-proven", node.to_string(), text)
 }
 
-fn watchdog_changed(node: &NodeName, timeout_ms: Option<u32>) -> (Severity, &'static str, String, String) {
+fn watchdog_event(node: &NodeName, timeout_ms: Option<u32>) -> (Severity, &'static str, String, String) {
     match timeout_ms.map(decode_reset_time) {
         Some(limit) => (
             Severity::Info,
@@ -162,9 +167,11 @@ fn watchdog_changed(node: &NodeName, timeout_ms: Option<u32>) -> (Severity, &'st
     }
 }
 
-/// Reports a version that the nodes will install, unless it has lost a race.
+/// Reports a configuration version that the nodes will install. Nothing is reported if a concurrent version was
+/// committed in its place.
 fn report_version(cluster: &Cluster, fx: &mut Effects, now: Timestamp, version: &hearth_types::ConfigVersion) {
-    if version.kind.is_installed() && cluster.cluster_state().is_some_and(|state| state.versions.list.contains(version))
+    if version.kind.is_installed()
+        && cluster.cluster_state().is_some_and(|state| state.versions.history.contains(version))
     {
         let hearth_types::ConfigVersion { number, by: requester, node, comment, .. } = version;
         let text = format!("Configuration version {number} was applied by {requester} on {node}: {comment}.");
@@ -172,7 +179,8 @@ fn report_version(cluster: &Cluster, fx: &mut Effects, now: Timestamp, version: 
     }
 }
 
-/// Reports a revert, unless a newer change has overtaken it.
+/// Reports that a configuration change has been reverted. Nothing is reported if a newer change has superseded the
+/// revert.
 fn report_revert(cluster: &Cluster, fx: &mut Effects, now: Timestamp, began: hearth_types::Index, harm: &str) {
     let last_revert = cluster.cluster_state().and_then(|state| state.versions.last_revert.as_ref());
     if last_revert.is_some_and(|(reverted, _)| *reverted == began) {
@@ -242,7 +250,7 @@ fn report_resource_event(cluster: &Cluster, fx: &mut Effects, now: Timestamp, re
     fx.events.note(now, severity, name, resource, text);
 }
 
-fn groups_configured(groups: usize) -> (Severity, &'static str, String, String) {
+fn groups_configured_event(groups: usize) -> (Severity, &'static str, String, String) {
     let text = if groups == 1 { "1 group configured.".to_owned() } else { format!("{groups} groups configured.") };
     (Severity::Info, "configured", "record".to_owned(), text)
 }
@@ -254,21 +262,21 @@ fn report_assignment(
     reason: &str,
     is_live: bool,
 ) {
-    let reason = hearth_scheduler::reason::render(reason, |_| false);
+    let reason = hearth_scheduler::reason::render_reason(reason, |_| false);
     let text = match is_live {
         true => format!("{label} will move to {node} by live migration: {reason}."),
         false => format!("{label} will run on {node}: {reason}."),
     };
     fx.events.note(now, Severity::Info, "group-assigned", group, text);
-    fx.events.attach(EventAssignment { node: node.to_string(), reason });
+    fx.events.attach_assignment(EventAssignment { node: node.to_string(), reason });
 }
 
-fn move_requested(names: &[&str], requester: &str) -> (Severity, &'static str, String, String) {
+fn move_requested_event(names: &[&str], requester: &str) -> (Severity, &'static str, String, String) {
     let text = format!("A move of {} was requested ({requester}).", names.join(", "));
     (Severity::Info, "move-requested", "record".to_owned(), text)
 }
 
-fn move_ended(
+fn move_ended_event(
     (group, label): (&GroupId, &str),
     node: &NodeName,
     check: &str,
@@ -277,7 +285,7 @@ fn move_ended(
     (Severity::Info, "move-ended", group.to_string(), text)
 }
 
-fn failback_requested(entry: &Entry, requester: &str) -> String {
+fn describe_failback_request(entry: &Entry, requester: &str) -> String {
     let user = RequestLabel::decode(requester).map_or(requester, |label| label.requester);
     match entry.released_node() {
         Some(node) => format!("{user} requested the end of the quarantine of {node}."),
@@ -285,7 +293,7 @@ fn failback_requested(entry: &Entry, requester: &str) -> String {
     }
 }
 
-fn group_limited(
+fn group_limited_event(
     (group, label): (&GroupId, &str),
     from: Option<&ResourceId>,
     reason: &str,
@@ -297,7 +305,7 @@ fn group_limited(
     (Severity::Info, "group-limited", group.to_string(), text)
 }
 
-fn override_applied(change: &Override, requester: &str) -> (Severity, &'static str, String, String) {
+fn override_event(change: &Override, requester: &str) -> (Severity, &'static str, String, String) {
     let (name, subject) = match change {
         Override::Standby(node) => ("node-standby", node.as_str()),
         Override::Online(node) => ("node-online", node.as_str()),
@@ -308,7 +316,7 @@ fn override_applied(change: &Override, requester: &str) -> (Severity, &'static s
     (Severity::Info, name, subject.to_owned(), format!("{requester} ran `hearth {change}`."))
 }
 
-fn node_off(node: &NodeName, confirmation: &str) -> (Severity, &'static str, String, String) {
+fn node_off_event(node: &NodeName, confirmation: &str) -> (Severity, &'static str, String, String) {
     let confirmation = FenceConfirmation::decode(confirmation);
     (
         Severity::Warning,
@@ -318,12 +326,12 @@ fn node_off(node: &NodeName, confirmation: &str) -> (Severity, &'static str, Str
     )
 }
 
-fn protocol_version_raised(version: u8) -> (Severity, &'static str, String, String) {
+fn version_raised_event(version: u8) -> (Severity, &'static str, String, String) {
     let text = format!("Protocol version {version} is in use: every node supports it.");
     (Severity::Info, "wire-raised", "record".to_owned(), text)
 }
 
-fn maintenance_changed(
+fn maintenance_event(
     subject: &MaintenanceSubject,
     begins: bool,
     requester: &str,

@@ -9,14 +9,16 @@ use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
 /// The exit code with which an agent reports that its program or device does not exist on the node.
-const NOT_INSTALLED: i32 = 5;
+const EXIT_NOT_INSTALLED: i32 = 5;
 /// The delay before the first retry of a resource that is running nowhere. It doubles with each retry.
 const INITIAL_RETRY_DELAY: Duration = Duration::from_secs(10);
-/// The longest retry delay if something was not installed. A disk may merely be late.
+/// The longest retry delay after an agent has reported "not installed". The limit is short, because the missing device
+/// may be a disk that appears late.
 const MAX_NOT_INSTALLED_DELAY: Duration = Duration::from_secs(60);
 /// The longest retry delay for a resource that has failed and is running nowhere.
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(300);
-/// The delay before another node is tried for a group whose first members are running.
+/// The delay before a partly running group is retried on another node. The delay is long, because the retry interrupts
+/// the members that are running.
 const DISRUPTIVE_RETRY_DELAY: Duration = Duration::from_secs(3600);
 
 /// A failure in the cluster state, and the time at which this node learned of it.
@@ -26,7 +28,8 @@ struct TrackedFailure {
     node: NodeName,
     action: OpAction,
     index: Index,
-    at: Timestamp,
+    #[serde(rename = "at")]
+    first_seen_at: Timestamp,
 }
 
 impl TrackedFailure {
@@ -53,13 +56,14 @@ pub(crate) struct FailureAges {
 
 impl FailureAges {
     /// Updates the list from the cluster state, and keeps the times of unchanged failures.
-    fn sync(&mut self, now: Timestamp, state: Option<&ClusterState>) {
+    fn sync_with_state(&mut self, now: Timestamp, state: Option<&ClusterState>) {
         let Some(state) = state.filter(|state| !state.failures.is_empty()) else {
             self.tracked.clear();
             return;
         };
 
-        let first_seen = |tracked: &TrackedFailure, index: Index| (tracked.index == index).then_some(tracked.at);
+        let first_seen =
+            |tracked: &TrackedFailure, index: Index| (tracked.index == index).then_some(tracked.first_seen_at);
         self.tracked = state
             .failures
             .iter()
@@ -70,7 +74,7 @@ impl FailureAges {
                     node: node.clone(),
                     action: *action,
                     index: failure.index,
-                    at: previous.and_then(|tracked| first_seen(tracked, failure.index)).unwrap_or(now),
+                    first_seen_at: previous.and_then(|tracked| first_seen(tracked, failure.index)).unwrap_or(now),
                 }
             })
             .collect();
@@ -78,7 +82,7 @@ impl FailureAges {
 
     /// Returns the time at which this node learned of a failure, and the time at which the failure expires under
     /// `timeout`, if it does.
-    pub(crate) fn timestamps(
+    pub(crate) fn failure_times(
         &self,
         resource: &ResourceId,
         node: &NodeName,
@@ -87,7 +91,7 @@ impl FailureAges {
     ) -> Option<(Timestamp, Option<Timestamp>)> {
         let tracked = self.tracked.iter().find(|tracked| tracked.matches(resource, node, action))?;
         let timeout = timeout(resource, node).filter(|_| tracked.can_expire());
-        Some((tracked.at, timeout.map(|timeout| tracked.at + timeout)))
+        Some((tracked.first_seen_at, timeout.map(|timeout| tracked.first_seen_at + timeout)))
     }
 }
 
@@ -110,7 +114,7 @@ fn max_retry_delay(cluster: &Cluster, resource: &ResourceId, node: &NodeName) ->
     // A failure that is waiting for an operator is not retried, even while its node is away.
     let awaits_operator = state.blocking_failure(&cluster.failure_policy(), resource, node).is_some();
     let has_node = |assignment: &Assignment| {
-        !has_failed_start(cluster, state, group, &assignment.node) && !state.is_excluded(resource)
+        !has_failed_start(cluster, state, group, &assignment.node) && !state.is_excluded_by_limit(resource)
     };
 
     // A fatal error stops every instance of a clone, so each retry would start and stop the healthy ones.
@@ -125,7 +129,7 @@ fn max_retry_delay(cluster: &Cluster, resource: &ResourceId, node: &NodeName) ->
     }
 
     let failure = state.failures.get(&(resource.clone(), node.clone(), OpAction::Start));
-    let was_missing = failure.is_some_and(|failure| failure.code == Some(NOT_INSTALLED));
+    let was_missing = failure.is_some_and(|failure| failure.code == Some(EXIT_NOT_INSTALLED));
     Some(if was_missing { MAX_NOT_INSTALLED_DELAY } else { MAX_RETRY_DELAY })
 }
 
@@ -149,16 +153,16 @@ fn retry_would_interrupt(cluster: &Cluster, resource: &ResourceId, node: &NodeNa
 
 /// Returns true if a failed start bans a member of a group from a node.
 fn has_failed_start(cluster: &Cluster, state: &ClusterState, group: &GroupSpec, node: &NodeName) -> bool {
-    group.resources.iter().any(|member| state.is_banned_by_start(&cluster.failure_policy(), &member.id, node))
+    group.resources.iter().any(|member| state.is_banned_by_failed_start(&cluster.failure_policy(), &member.id, node))
 }
 
 impl FlapDamping {
     /// Returns the time after which a failure of `resource` on `node` expires.
     ///
     /// While another node is running the resource, the time grows with each repeated failure. A resource that is
-    /// running nowhere is retried automatically, whatever the configuration says. Failures should select between nodes,
-    /// and not keep a resource down for good.
-    pub(crate) fn failure_timeout_of(
+    /// running nowhere is retried automatically, regardless of the configuration, because a failure should make the
+    /// cluster prefer another node and should not keep the resource down permanently.
+    pub(crate) fn effective_failure_timeout(
         &self,
         cluster: &Cluster,
         resource: &ResourceId,
@@ -169,31 +173,32 @@ impl FlapDamping {
                 .or(max_retry_delay(cluster, resource, node).map(|_| DISRUPTIVE_RETRY_DELAY));
         }
         if let Some(max_delay) = max_retry_delay(cluster, resource, node) {
-            let delay = max_delay.min(self.timeout(resource, node, INITIAL_RETRY_DELAY));
+            let delay = max_delay.min(self.timeout_with_backoff(resource, node, INITIAL_RETRY_DELAY));
             return Some(failure_timeout(cluster, resource).map_or(delay, |timeout| timeout.min(delay)));
         }
 
         let timeout = failure_timeout(cluster, resource)?;
         let should_back_off = runs_elsewhere(cluster, resource, node);
-        Some(if should_back_off { self.timeout(resource, node, timeout) } else { timeout })
+        Some(if should_back_off { self.timeout_with_backoff(resource, node, timeout) } else { timeout })
     }
 }
 
 impl Dc {
     pub(crate) fn track_failures(&mut self, cluster: &Cluster, now: Timestamp) {
-        self.failures.sync(now, cluster.cluster_state());
-        self.flaps.forget_old_recurrences(now);
+        self.failure_ages.sync_with_state(now, cluster.cluster_state());
+        self.flap_damping.forget_old_recurrences(now);
     }
 
     /// Proposes the expiry of failures that are old enough. Runs on the DC. The cluster state rejects the entry if the
     /// resource has failed again in the meantime.
     pub(crate) fn propose_expired_failures(&self, cluster: &mut Cluster, now: Timestamp) {
-        let timeout =
-            |tracked: &TrackedFailure| self.flaps.failure_timeout_of(cluster, &tracked.resource, &tracked.node);
-        let is_expired = |tracked: &&TrackedFailure| {
-            tracked.can_expire() && timeout(tracked).is_some_and(|timeout| now.since(tracked.at) >= timeout)
+        let timeout = |tracked: &TrackedFailure| {
+            self.flap_damping.effective_failure_timeout(cluster, &tracked.resource, &tracked.node)
         };
-        let entries: Vec<Entry> = self.failures.tracked.iter().filter(is_expired).map(expiry_entry).collect();
+        let is_expired = |tracked: &&TrackedFailure| {
+            tracked.can_expire() && timeout(tracked).is_some_and(|timeout| now.since(tracked.first_seen_at) >= timeout)
+        };
+        let entries: Vec<Entry> = self.failure_ages.tracked.iter().filter(is_expired).map(expiry_entry).collect();
         for entry in entries {
             if cluster.would_apply(&entry).is_some() {
                 cluster.propose(entry);
@@ -204,9 +209,12 @@ impl Dc {
     /// Returns the time at which the next failure expires, or `None` if none will or this node is not the DC. An expiry
     /// that is due but could not be proposed is retried with every heartbeat.
     pub(crate) fn failure_deadline(&self, cluster: &Cluster) -> Option<Timestamp> {
-        let tracked = self.failures.tracked.iter().filter(|tracked| tracked.can_expire() && cluster.is_dc());
+        let tracked = self.failure_ages.tracked.iter().filter(|tracked| tracked.can_expire() && cluster.is_dc());
         let expiry_times = tracked.filter_map(|tracked| {
-            Some(tracked.at + self.flaps.failure_timeout_of(cluster, &tracked.resource, &tracked.node)?)
+            Some(
+                tracked.first_seen_at
+                    + self.flap_damping.effective_failure_timeout(cluster, &tracked.resource, &tracked.node)?,
+            )
         });
         expiry_times.filter(|at| *at > cluster.last_wake_at()).min()
     }

@@ -5,7 +5,7 @@
 //! at zero. A quarantined node remains a member, votes and reports, but receives no group that another node can run.
 
 use crate::Severity;
-use crate::alerts::alert_decided;
+use crate::alerts::alert_decided_entry;
 use crate::cluster::Cluster;
 use crate::dc::Dc;
 use crate::effects::Effects;
@@ -17,25 +17,26 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// The period over which losses are counted.
-const WINDOW: Duration = Duration::from_secs(3600);
+/// The period over which the losses of a node are counted to detect flapping.
+const FLAP_WINDOW: Duration = Duration::from_secs(3600);
 /// The number of losses within the window at which a node is quarantined.
 const QUARANTINE_THRESHOLD: usize = 3;
 /// The duration of a quarantine from the last loss. It doubles with each further loss.
 const BASE_QUARANTINE: Duration = Duration::from_secs(300);
 /// The upper limit of a quarantine, and of an extended failure timeout.
-const MAX_BACKOFF: Duration = WINDOW;
+const MAX_BACKOFF: Duration = FLAP_WINDOW;
 /// The number of losses that are remembered for a node. More would not lengthen the quarantine.
 const MAX_TRACKED_LOSSES: usize = 8;
 
 /// The number of times that failures of a resource on a node have expired, and the time of the last expiry.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-struct Recurrence {
+struct FailureRecurrence {
     resource: ResourceId,
     node: NodeName,
     #[serde(rename = "times")]
     count: u32,
-    at: Timestamp,
+    #[serde(rename = "at")]
+    last_expired_at: Timestamp,
 }
 
 /// The recent losses of nodes and the recurring failures of resources.
@@ -44,13 +45,13 @@ pub(crate) struct FlapDamping {
     /// The times at which this node learned of each node's losses, oldest first.
     losses: BTreeMap<NodeName, Vec<Timestamp>>,
     #[serde(rename = "forgotten")]
-    recurrences: Vec<Recurrence>,
+    recurrences: Vec<FailureRecurrence>,
 }
 
 impl FlapDamping {
     fn record_loss(&mut self, now: Timestamp, node: &NodeName) {
         let losses = self.losses.entry(node.clone()).or_default();
-        losses.retain(|at| now.since(*at) < WINDOW);
+        losses.retain(|at| now.since(*at) < FLAP_WINDOW);
         if losses.len() == MAX_TRACKED_LOSSES {
             losses.remove(0);
         }
@@ -58,9 +59,9 @@ impl FlapDamping {
     }
 
     /// Returns the number of recent losses of `node` and the end of its quarantine, or `None` if it is not quarantined.
-    pub(crate) fn quarantine(&self, now: Timestamp, node: &NodeName) -> Option<(usize, Timestamp)> {
+    pub(crate) fn active_quarantine(&self, now: Timestamp, node: &NodeName) -> Option<(usize, Timestamp)> {
         let losses = self.losses.get(node)?;
-        let (count, last) = (losses.iter().filter(|at| now.since(**at) < WINDOW).count(), losses.last()?);
+        let (count, last) = (losses.iter().filter(|at| now.since(**at) < FLAP_WINDOW).count(), losses.last()?);
         let doublings = count.checked_sub(QUARANTINE_THRESHOLD)?;
         let until = *last + MAX_BACKOFF.min(BASE_QUARANTINE * (1 << doublings));
         (now < until).then_some((count, until))
@@ -74,26 +75,32 @@ impl FlapDamping {
 
     /// Forgets the expiries that are too old for a new failure to count as a recurrence.
     pub(super) fn forget_old_recurrences(&mut self, now: Timestamp) {
-        self.recurrences.retain(|recurrence| now.since(recurrence.at) < WINDOW * 2);
+        self.recurrences.retain(|recurrence| now.since(recurrence.last_expired_at) < FLAP_WINDOW * 2);
     }
 
-    fn record_expiry(&mut self, now: Timestamp, resource: &ResourceId, node: &NodeName) {
+    fn record_failure_expiry(&mut self, now: Timestamp, resource: &ResourceId, node: &NodeName) {
         self.forget_old_recurrences(now);
         match self
             .recurrences
             .iter_mut()
             .find(|recurrence| recurrence.resource == *resource && recurrence.node == *node)
         {
-            Some(recurrence) => (recurrence.count, recurrence.at) = (recurrence.count.saturating_add(1), now),
-            None => {
-                self.recurrences.push(Recurrence { resource: resource.clone(), node: node.clone(), count: 1, at: now })
+            Some(recurrence) => {
+                recurrence.count = recurrence.count.saturating_add(1);
+                recurrence.last_expired_at = now;
             }
+            None => self.recurrences.push(FailureRecurrence {
+                resource: resource.clone(),
+                node: node.clone(),
+                count: 1,
+                last_expired_at: now,
+            }),
         }
     }
 
     /// Returns the time after which a failure expires: `timeout` for the first failure, and twice as long for each
     /// recurrence.
-    pub(crate) fn timeout(&self, resource: &ResourceId, node: &NodeName, timeout: Duration) -> Duration {
+    pub(crate) fn timeout_with_backoff(&self, resource: &ResourceId, node: &NodeName, timeout: Duration) -> Duration {
         let recurrence =
             self.recurrences.iter().find(|recurrence| recurrence.resource == *resource && recurrence.node == *node);
         let doublings = recurrence.map_or(0, |recurrence| recurrence.count.min(16));
@@ -101,7 +108,7 @@ impl FlapDamping {
     }
 }
 
-fn cleared_by(cluster: &Cluster, subject: &ClearSubject) -> BTreeSet<ResourceId> {
+fn cleared_resources(cluster: &Cluster, subject: &ClearSubject) -> BTreeSet<ResourceId> {
     let model = cluster.cluster_state().map(|state| &state.model);
     match subject {
         ClearSubject::Resource(id) => BTreeSet::from([id.clone()]),
@@ -127,7 +134,7 @@ pub(crate) fn runs_elsewhere(cluster: &Cluster, resource: &ResourceId, node: &No
 impl FlapDamping {
     /// Explains for the status why a node is quarantined, and for how long.
     pub(crate) fn quarantine_reason(&self, cluster: &Cluster, node: &NodeName) -> Option<String> {
-        let (count, until) = self.quarantine(cluster.last_wake_at(), node)?;
+        let (count, until) = self.active_quarantine(cluster.last_wake_at(), node)?;
         let minutes_left = until.since(cluster.last_wake_at()).as_secs() / 60 + 1;
         Some(format!(
             "quarantined for another {minutes_left} min: it went down {count} times within an hour; `hearth release {node}` ends it"
@@ -137,14 +144,14 @@ impl FlapDamping {
     /// Returns status notes about failures that have recurred after they expired.
     pub(crate) fn flap_notes(&self, cluster: &Cluster) -> Vec<String> {
         let Some(state) = cluster.cluster_state() else { return Vec::new() };
-        let is_still_failing = |recurrence: &&Recurrence| {
+        let is_still_failing = |recurrence: &&FailureRecurrence| {
             let mut failures = state.failures.keys();
             let failed =
                 failures.any(|(resource, node, _)| *resource == recurrence.resource && *node == recurrence.node);
             failed && runs_elsewhere(cluster, &recurrence.resource, &recurrence.node)
         };
 
-        let text = |Recurrence { resource, node, count, .. }: &Recurrence| {
+        let text = |FailureRecurrence { resource, node, count, .. }: &FailureRecurrence| {
             let count = if *count == 1 { "once".to_owned() } else { format!("{count} times") };
             format!(
                 "{resource} keeps failing on {node} ({count} after an automatic retry), so the delay before \
@@ -162,42 +169,47 @@ impl Dc {
             Entry::Batch(entries) => entries.iter().for_each(|entry| self.count_flaps(cluster, fx, now, entry)),
             Entry::Forced { permit: PermitKind::Resigned, .. } => {}
             Entry::Lost { node, .. } | Entry::Forced { node, .. } => self.count_loss(cluster, fx, now, &node.clone()),
-            Entry::FailureExpired { resource, node, .. } => self.flaps.record_expiry(now, resource, node),
+            Entry::FailureExpired { resource, node, .. } => {
+                self.flap_damping.record_failure_expiry(now, resource, node)
+            }
             // An operator who moves a group to a node trusts that node again.
-            Entry::Move { to: Some(node), .. } => drop(self.flaps.losses.remove(node)),
-            Entry::Clear { subject: ClearSubject::All, .. } => self.flaps = FlapDamping::default(),
+            Entry::Move { to: Some(node), .. } => drop(self.flap_damping.losses.remove(node)),
+            Entry::Clear { subject: ClearSubject::All, .. } => self.flap_damping = FlapDamping::default(),
             Entry::Clear { subject, .. } => {
-                let cleared = cleared_by(cluster, subject);
-                self.flaps.recurrences.retain(|recurrence| !cleared.contains(&recurrence.resource));
+                let cleared = cleared_resources(cluster, subject);
+                self.flap_damping.recurrences.retain(|recurrence| !cleared.contains(&recurrence.resource));
             }
             _ => {
                 if let Some(node) = entry.released_node() {
-                    self.flaps.losses.remove(&node);
+                    self.flap_damping.losses.remove(&node);
                 }
             }
         }
     }
 
     fn count_loss(&mut self, cluster: &Cluster, fx: &mut Effects, now: Timestamp, node: &NodeName) {
-        self.flaps.record_loss(now, node);
-        if let Some((count, until)) = self.flaps.quarantine(now, node) {
+        self.flap_damping.record_loss(now, node);
+        if let Some((count, until)) = self.flap_damping.active_quarantine(now, node) {
             let text = format!(
                 "{node} is quarantined for {} min: it went down {count} times within an hour. It gets a group only if no other \
                  node can run it. `hearth release {node}` ends the quarantine.",
                 until.since(now).as_secs() / 60
             );
             fx.events.note(now, Severity::Warning, "node-left-out", node, text.clone());
-            alert_decided(&mut fx.alerts, cluster, now, AlertKind::NodeQuarantined, node, text);
+            alert_decided_entry(&mut fx.alerts, cluster, now, AlertKind::NodeQuarantined, node, text);
         }
     }
 
     /// Returns the quarantined nodes, each with a reason that can follow its name in a sentence.
     pub(crate) fn quarantined_nodes(&self, cluster: &Cluster) -> BTreeMap<NodeName, String> {
         let text = |node: &NodeName| {
-            let (count, _) = self.flaps.quarantine(cluster.last_wake_at(), node)?;
-            Some((node.clone(), Condition::Quarantined.with(format_args!("(lost {count} times within an hour)"))))
+            let (count, _) = self.flap_damping.active_quarantine(cluster.last_wake_at(), node)?;
+            Some((
+                node.clone(),
+                Condition::Quarantined.with_detail(format_args!("(lost {count} times within an hour)")),
+            ))
         };
-        self.flaps.losses.keys().filter_map(text).collect()
+        self.flap_damping.losses.keys().filter_map(text).collect()
     }
 }
 
@@ -215,12 +227,12 @@ mod tests {
         let mut durations = Vec::new();
         for loss in 0..9 {
             flaps.record_loss(at(loss), &node);
-            let until = flaps.quarantine(at(loss), &node).map_or(at(loss), |(_, until)| until);
+            let until = flaps.active_quarantine(at(loss), &node).map_or(at(loss), |(_, until)| until);
             durations.push(until.since(at(loss)).as_secs());
-            assert_eq!(flaps.quarantine(until, &node), None, "the quarantine must end");
+            assert_eq!(flaps.active_quarantine(until, &node), None, "the quarantine must end");
         }
         assert_eq!(durations, [0, 0, 300, 600, 1200, 2400, 3600, 3600, 3600]);
-        assert_eq!(flaps.quarantine(at(9 + 3600), &node), None, "the losses must be forgotten after an hour");
+        assert_eq!(flaps.active_quarantine(at(9 + 3600), &node), None, "the losses must be forgotten after an hour");
     }
 
     #[test]
@@ -229,24 +241,28 @@ mod tests {
         let base = Duration::from_secs(60);
         let mut durations = Vec::new();
         for attempt in 0..8 {
-            durations.push(flaps.timeout(&web, &node, base).as_secs());
-            flaps.record_expiry(at(attempt), &web, &node);
+            durations.push(flaps.timeout_with_backoff(&web, &node, base).as_secs());
+            flaps.record_failure_expiry(at(attempt), &web, &node);
         }
         assert_eq!(durations, [60, 120, 240, 480, 960, 1920, 3600, 3600]);
-        assert_eq!(flaps.timeout(&web, &NodeName::new("b"), base), base, "other nodes must keep the base timeout");
+        assert_eq!(
+            flaps.timeout_with_backoff(&web, &NodeName::new("b"), base),
+            base,
+            "other nodes must keep the base timeout"
+        );
         let day = Duration::from_secs(86_400);
-        assert_eq!(flaps.timeout(&web, &node, day), day, "a configured timeout must never be shortened");
+        assert_eq!(flaps.timeout_with_backoff(&web, &node, day), day, "a configured timeout must never be shortened");
     }
 
     #[test]
     fn a_failure_days_later_does_not_get_the_doubled_timeout() {
         let (mut flaps, node, web) = (FlapDamping::default(), NodeName::new("c"), ResourceId::from("web"));
         let base = Duration::from_secs(60);
-        flaps.record_expiry(at(0), &web, &node);
+        flaps.record_failure_expiry(at(0), &web, &node);
 
         flaps.forget_old_recurrences(at(7199));
-        assert_eq!(flaps.timeout(&web, &node, base), base * 2);
+        assert_eq!(flaps.timeout_with_backoff(&web, &node, base), base * 2);
         flaps.forget_old_recurrences(at(2 * 86_400));
-        assert_eq!(flaps.timeout(&web, &node, base), base);
+        assert_eq!(flaps.timeout_with_backoff(&web, &node, base), base);
     }
 }

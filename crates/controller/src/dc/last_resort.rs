@@ -1,5 +1,5 @@
-//! Keeps carrier damping from leaving a service without any node. A carrier that has only just returned is good enough
-//! for a group that no other node can run (R-MEM-7).
+//! Prevents carrier damping from leaving a service without any node. A node normally waits until a restored carrier is
+//! stable before it serves addresses, but not for a group that no other node can run (R-MEM-7).
 
 use crate::cluster::Cluster;
 use crate::dc::Dc;
@@ -13,8 +13,8 @@ impl Dc {
         let Some(state) = cluster.cluster_state() else { return false };
         let group = state.model.resource(address).map(|(group, _)| group);
         let Some(group) = group.filter(|group| !state.assignments.contains_key(&group.id)) else { return false };
-        let view = self.alive(cluster);
-        !cluster.other_nodes().any(|node| hearth_scheduler::can_run(state, &view, group, node))
+        let view = self.live_view(cluster);
+        !cluster.other_nodes().any(|node| hearth_scheduler::can_run_group(state, &view, group, node))
     }
 
     /// Reports at once that this node can serve the addresses that are only waiting for its carrier to settle, if no
@@ -33,11 +33,11 @@ impl Dc {
             return;
         };
 
-        let view = self.alive(cluster);
+        let view = self.live_view(cluster);
         let has_no_other_node = |resource: &&ResourceId| {
             let Some((group, _)) = state.model.resource(resource) else { return false };
             let mut others = state.node_order.iter().filter(|name| **name != *cluster.local());
-            !others.any(|name| hearth_scheduler::can_run(state, &view, group, name))
+            !others.any(|name| hearth_scheduler::can_run_group(state, &view, group, name))
         };
         let waived: Vec<ResourceId> = unsettled.filter(has_no_other_node).cloned().collect();
         if !waived.is_empty() {

@@ -18,7 +18,7 @@ use crate::cluster::Cluster;
 use crate::dc::failure_expiry::FailureAges;
 use crate::dc::flap_damping::FlapDamping;
 use crate::dc::placement_expiry::AcceptedFailures;
-use crate::dc::plans::Plans;
+use crate::dc::plans::PlanningState;
 use crate::dc::stop_reasons::StopReasons;
 use hearth_scheduler::LiveView;
 use hearth_types::{EpochName, Index, NodeName, Timestamp};
@@ -29,13 +29,16 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Dc {
     /// The inputs for which the last plan was made.
-    planned: Option<(Index, LiveView, EpochName)>,
+    #[serde(rename = "planned")]
+    last_plan_inputs: Option<(Index, LiveView, EpochName)>,
     /// The number of ping nodes that each node reaches, and the time since which that number has been stable.
     #[serde(rename = "standings")]
     ping_counts: BTreeMap<NodeName, (u16, Timestamp)>,
-    failures: FailureAges,
+    #[serde(rename = "failures")]
+    failure_ages: FailureAges,
     /// The nodes and resources that are flapping.
-    flaps: FlapDamping,
+    #[serde(rename = "flaps")]
+    flap_damping: FlapDamping,
     /// The number of placements that have been requested from the driver.
     #[serde(default)]
     #[serde(rename = "placements")]
@@ -46,28 +49,30 @@ pub(crate) struct Dc {
     accepted_failures: AcceptedFailures,
     /// The groups that remain to be planned.
     #[serde(default)]
-    plans: Plans,
+    #[serde(rename = "plans")]
+    planning: PlanningState,
     /// The digest of the configured resources, and the index at which this DC saw it change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    configured: Option<(u64, Index)>,
+    #[serde(rename = "configured")]
+    config_change: Option<(u64, Index)>,
 }
 
-/// Read access for the other parts.
+/// Getters for the other modules of the controller.
 impl Dc {
-    pub(crate) fn failures(&self) -> &FailureAges {
-        &self.failures
+    pub(crate) fn failure_ages(&self) -> &FailureAges {
+        &self.failure_ages
     }
 
-    pub(crate) fn flaps(&self) -> &FlapDamping {
-        &self.flaps
+    pub(crate) fn flap_damping(&self) -> &FlapDamping {
+        &self.flap_damping
     }
 
     pub(crate) fn stop_reasons(&self) -> &StopReasons {
         &self.stop_reasons
     }
 
-    pub(crate) fn plans(&self) -> &Plans {
-        &self.plans
+    pub(crate) fn planning(&self) -> &PlanningState {
+        &self.planning
     }
 }
 
@@ -76,10 +81,10 @@ fn read_only_nodes(cluster: &Cluster) -> BTreeSet<NodeName> {
     names.filter(|name| cluster.peer_cannot_write(name)).cloned().collect()
 }
 
-/// Proposes the first graph after the protocol version has been raised, and a new one when the fence devices have
-/// changed.
+/// Proposes the action graph if the cluster state lacks a current one. That happens after the protocol version has been
+/// raised, and when the fence devices have changed.
 pub(crate) fn propose_graph(cluster: &mut Cluster) {
-    if let Some(entry) = cluster.state_with_pending().and_then(|state| cluster.missing_graph(state)) {
+    if let Some(entry) = cluster.state_with_pending().and_then(|state| cluster.missing_graph_entry(state)) {
         cluster.propose(entry);
     }
 }
@@ -95,18 +100,18 @@ impl Dc {
     }
 
     /// Returns the scheduler's view of which nodes are available.
-    pub(crate) fn alive(&self, cluster: &Cluster) -> LiveView {
+    pub(crate) fn live_view(&self, cluster: &Cluster) -> LiveView {
         let mut alive: BTreeSet<NodeName> =
             cluster.other_nodes().filter(|name| cluster.is_reachable(name)).cloned().collect();
         alive.insert(cluster.local().clone());
         let (leaving, read_only_nodes) = (cluster.leaving().clone(), read_only_nodes(cluster));
-        let (quarantined, foreign) = (self.quarantined_nodes(cluster), cluster.foreign_addresses());
+        let (quarantined, foreign_addresses) = (self.quarantined_nodes(cluster), cluster.foreign_addresses());
         LiveView {
             alive,
             leaving,
             without_disk: read_only_nodes,
             quarantined,
-            foreign,
+            foreign_addresses,
             blocked_ports: cluster.blocked_failbacks(),
             model: cluster.planning_model(),
         }
@@ -115,6 +120,6 @@ impl Dc {
     /// Forgets a node that ha.cf no longer names.
     pub(crate) fn forget_node(&mut self, node: &NodeName) {
         self.ping_counts.remove(node);
-        self.flaps.forget_node(node);
+        self.flap_damping.forget_node(node);
     }
 }

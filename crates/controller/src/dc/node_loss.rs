@@ -3,11 +3,11 @@
 
 use crate::Severity;
 use crate::cluster::Cluster;
-use crate::cluster::address_names::list_contains;
+use crate::cluster::address_names::address_list_contains;
 use crate::effects::Effects;
 use crate::epoch::EpochState;
 use crate::epoch::proofs::{clearable_addresses, must_keep_voters, nodes_awaiting_proof};
-use crate::epoch::voters::{gone_voters, has_spare_voter};
+use crate::epoch::voters::{departed_voters, has_eligible_learner};
 use crate::fencing::Fencing;
 use crate::fencing::failed_stop::propose_loss_after_failed_stop;
 use crate::lease::{Lease, MAX_WATCHDOG_PING_DELAY};
@@ -17,7 +17,7 @@ use hearth_types::fence::reset::decode_reset_time;
 use hearth_types::{MembershipGeneration, NodeName, ResourceId, Timestamp, with_clock_drift};
 use std::collections::BTreeSet;
 
-fn is_revoked_somewhere(cluster: &Cluster, node: &NodeName, generation: MembershipGeneration) -> bool {
+fn is_revoked_by_any_voter(cluster: &Cluster, node: &NodeName, generation: MembershipGeneration) -> bool {
     cluster.replica().is_revoked(node, generation)
         || cluster.count_voters(false, |heartbeat| {
             let mut revoked = heartbeat.quorum_report.iter().flat_map(|statement| &statement.revoked);
@@ -40,9 +40,9 @@ pub(crate) fn evaluate_losses(
     }
 
     let Some(state) = cluster.state_with_pending() else { return };
-    let settled = !cluster.replica().has_undecided();
+    let settled = !cluster.replica().has_undecided_entries();
     let due_entry = |(name, node_state): (&NodeName, &NodeState)| {
-        // The voters have not evaluated a generation that is only proposed.
+        // A membership generation that is only proposed is skipped, because the voters' reports do not refer to it yet.
         let applied = cluster.cluster_state().and_then(|state| state.nodes.get(name));
         let is_applied = applied.is_some_and(|applied| applied.generation == node_state.generation);
         let (node, generation) = (name, node_state.generation);
@@ -50,7 +50,7 @@ pub(crate) fn evaluate_losses(
             None
         } else if lease.is_dead_for_majority(cluster, now, node) {
             Some(Entry::Lost { node: node.clone(), generation })
-        } else if settled && is_revoked_somewhere(cluster, node, generation) {
+        } else if settled && is_revoked_by_any_voter(cluster, node, generation) {
             // A `lost` entry was accepted and then overwritten. The voters that accepted it will never acknowledge that
             // generation again.
             Some(match cluster.is_alive_for_majority(node) {
@@ -68,7 +68,7 @@ pub(crate) fn evaluate_losses(
     }
 
     propose_loss_after_failed_stop(cluster, requests, lease, fx, now);
-    propose_proofs(cluster, epoch, fx, now);
+    propose_expiry_proofs(cluster, epoch, fx, now);
     fencing.fence_lost_nodes(cluster, requests, lease, now);
     propose_resignations(cluster, epoch);
 }
@@ -82,14 +82,14 @@ fn propose_resignations(cluster: &mut Cluster, epoch: &EpochState) {
         let generation = node_state.generation;
 
         // One entry is enough, although a daemon that is too old keeps repeating its request.
-        let needs_entry = node_state.identity.is_some() || state.active_on(&node).next().is_some();
+        let needs_entry = node_state.identity.is_some() || state.resources_active_on(&node).next().is_some();
         let gone = matches!(node_state.member, MemberState::Lost | MemberState::Left);
         let has_new_identity = node_state.identity.is_some_and(|identity| identity != join.identity);
         let current = cluster.members().peer(&node).filter(|peer| peer.is_alive()).and_then(|peer| peer.incarnation);
         if gone
             && needs_entry
             && (has_new_identity || cluster.is_incompatible(&node))
-            && join.may_run.is_empty()
+            && join.possibly_active.is_empty()
             && current == Some(join.incarnation)
         {
             cluster.propose(Entry::Resigned { node, generation });
@@ -99,18 +99,18 @@ fn propose_resignations(cluster: &mut Cluster, epoch: &EpochState) {
 
 /// Clears the addresses of lost nodes whose lease has provably expired, and all resources of those that a watchdog must
 /// have reset since (R-LEASE-4, R-TAKE-2).
-fn propose_proofs(cluster: &mut Cluster, epoch: &EpochState, fx: &mut Effects, now: Timestamp) {
+fn propose_expiry_proofs(cluster: &mut Cluster, epoch: &EpochState, fx: &mut Effects, now: Timestamp) {
     for (node, generation) in nodes_awaiting_proof(cluster.state_with_pending()) {
-        let Some(proof_age) = epoch.proof_age(cluster, now, &node, generation) else { continue };
+        let Some(proof_age) = epoch.expiry_proof_age(cluster, now, &node, generation) else { continue };
         let Some(state) = cluster.state_with_pending() else { return };
 
         let gated = cluster
             .members()
             .peer(&node)
             .and_then(|peer| peer.last_heartbeat.as_ref())
-            .map(|heartbeat| &heartbeat.gated);
-        let expired = proof_age >= cluster.ungated_outlasts(&node);
-        let is_free = |id: &&ResourceId| expired || gated.is_some_and(|gated| list_contains(gated, id));
+            .map(|heartbeat| &heartbeat.gated_addresses);
+        let expired = proof_age >= cluster.ungated_address_overrun(&node);
+        let is_free = |id: &&ResourceId| expired || gated.is_some_and(|gated| address_list_contains(gated, id));
         let addresses: BTreeSet<ResourceId> = clearable_addresses(state, &node).filter(is_free).cloned().collect();
         let was_reset =
             state.nodes.get(&node).and_then(|node_state| node_state.watchdog_ms).is_some_and(|millis| {
@@ -129,15 +129,16 @@ fn propose_proofs(cluster: &mut Cluster, epoch: &EpochState, fx: &mut Effects, n
     }
 }
 
-/// Removes voters that are gone if no learner can replace them (R-LEDGER-4). Five voters shrink to three, and three
-/// stay three. The result must be odd, or a voter would be given up for nothing.
+/// Removes lost or departed voters if no learner can replace them (R-LEDGER-4). Five voters shrink to three, and three
+/// stay three. The number of voters must stay odd, because an even number tolerates no more failures than the next
+/// lower odd one.
 pub(crate) fn shrink_voters(cluster: &mut Cluster, lease: &Lease, now: Timestamp) {
     let Some(state) = cluster.cluster_state() else { return };
     let third = removed_third_voter(cluster, state);
-    let mut gone = third.clone().map_or_else(|| gone_voters(lease, cluster, now, state), |voter| vec![voter]);
+    let mut gone = third.clone().map_or_else(|| departed_voters(lease, cluster, now, state), |voter| vec![voter]);
     let voters = state.voters.len();
     if gone.is_empty()
-        || cluster.replica().has_undecided()
+        || cluster.replica().has_undecided_entries()
         || !cluster.replica().pending_voters().is_empty()
         || must_keep_voters(cluster, now)
     {
@@ -155,17 +156,20 @@ pub(crate) fn shrink_voters(cluster: &mut Cluster, lease: &Lease, now: Timestamp
     if (voters - gone.len()).is_multiple_of(2) {
         gone.pop();
     }
-    if !gone.is_empty() && voters - gone.len() >= MIN_VOTERS_FOR_LEASES && !has_spare_voter(cluster) {
+    if !gone.is_empty() && voters - gone.len() >= MIN_VOTERS_FOR_LEASES && !has_eligible_learner(cluster) {
         cluster.replica_mut().remove_voters(&gone);
     }
 }
 
-/// Returns the third voter if the other two are to become a pair (R-LEDGER-4): it runs nothing, and both have removed it from
-/// their ha.cf. Neither gets a permit until the cluster state has dropped its name too, which needs both of them again.
+/// Returns the third voter if the cluster is shrinking to a pair (R-LEDGER-4). That voter must run no resources, and
+/// both remaining nodes must have removed it from their `ha.cf`.
+///
+/// Neither remaining node gets a permit until the cluster state has dropped the third name too, and that change needs
+/// both of them.
 fn removed_third_voter(cluster: &Cluster, state: &ClusterState) -> Option<NodeName> {
     let peer = cluster.pair_peer().filter(|_| state.voters.len() == MIN_VOTERS_FOR_LEASES)?;
     let heartbeat = cluster.voter_heartbeat(state.voters.iter().find(|voter| voter.name == peer)?)?;
     let third = state.voters.iter().map(|voter| &voter.name).find(|name| **name != peer && *name != cluster.local())?;
-    (heartbeat.digest.0 == cluster.digest().0 && cluster.objection_to_removal(state, third).is_none())
+    (heartbeat.config_digests.0 == cluster.digest().0 && cluster.removal_refusal_reason(state, third).is_none())
         .then(|| third.clone())
 }

@@ -8,18 +8,20 @@ use hearth_types::{GroupId, Index, NodeName};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The most entries that may be undecided when more placements are ended, so that a failover never queues behind hundreds.
-const UNDECIDED_MAX: usize = 16;
+/// The number of undecided log entries at which the DC stops ending placements, so that a failover never queues behind
+/// hundreds of entries.
+const MAX_UNDECIDED_ENTRIES: usize = 16;
 
-/// A node and one of its checks.
-type Failure = (NodeName, String);
+/// A node, and the name of a node check that fails there.
+type FailedCheck = (NodeName, String);
 
-/// For each placement of a group with checks, its entry and the checks that have been failing ever since.
+/// The node checks that were already failing when a group's placement was requested, and have not passed since. They
+/// are kept by group, with the log index of the placement.
 ///
-/// An operator who moves a group to a node accepts the checks that already fail there. Every node tracks them, because it
-/// may become the DC.
+/// An operator who moves a group to a node accepts the checks that already fail there. Every node tracks them, because
+/// it may become the DC.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(super) struct AcceptedFailures(BTreeMap<GroupId, (Index, BTreeSet<Failure>)>);
+pub(super) struct AcceptedFailures(BTreeMap<GroupId, (Index, BTreeSet<FailedCheck>)>);
 
 impl AcceptedFailures {
     pub(super) fn is_empty(&self) -> bool {
@@ -27,8 +29,8 @@ impl AcceptedFailures {
     }
 }
 
-fn check_result(state: &ClusterState, (node, check): &Failure) -> Option<bool> {
-    NodeCheck::result(state.attribute(node, check))
+fn check_result(state: &ClusterState, (node, check): &FailedCheck) -> Option<bool> {
+    NodeCheck::parse_result(state.attribute(node, check))
 }
 
 impl Dc {
@@ -45,9 +47,10 @@ impl Dc {
             let Some(checks) = cluster.graph().checks().get(group).filter(|_| !accepted.contains_key(group)) else {
                 continue;
             };
-            let nodes = state.node_order.iter().filter(|node| placement.allows(node));
+            let nodes = state.node_order.iter().filter(|node| placement.allows_node(node));
             let all_checks = nodes.flat_map(|node| checks.iter().map(|check| (node.clone(), check.attribute.clone())));
-            // An adoption precedes the first results. A check that fails on all nodes must not make the group move.
+            // An adoption happens before the checks have reported results, so an unknown result counts as an accepted
+            // failure. Otherwise a check that fails on all nodes would make the group move.
             let is_adoption = placement.kind() == PlacementKind::Adoption;
             let failures =
                 all_checks.filter(|failure| check_result(state, failure).map_or(is_adoption, |passes| !passes));
@@ -63,29 +66,30 @@ impl Dc {
         };
 
         let end_entry = |(group, placement): (&GroupId, &RequestedPlacement)| {
-            let failed_check = self.new_failure(cluster, state, group, placement);
+            let failed_check = self.newly_failed_check(cluster, state, group, placement);
             let entry =
                 |failed_check| Entry::EndPlacement { group: group.clone(), index: placement.index, failed_check };
-            (failed_check.is_some() || has_returned(state, group, placement)).then(|| entry(failed_check))
+            (failed_check.is_some() || is_return_complete(state, group, placement)).then(|| entry(failed_check))
         };
 
-        let limit = UNDECIDED_MAX.saturating_sub(cluster.replica().undecided());
+        let limit = MAX_UNDECIDED_ENTRIES.saturating_sub(cluster.replica().undecided_count());
         for entry in state.placements.iter().filter_map(end_entry).take(limit).collect::<Vec<_>>() {
             cluster.propose(entry);
         }
     }
 
     /// Returns a check that has begun to fail on the node of a placement. In maintenance, checks are expected to fail.
-    fn new_failure(
+    fn newly_failed_check(
         &self,
         cluster: &Cluster,
         state: &ClusterState,
         group: &GroupId,
         placement: &RequestedPlacement,
-    ) -> Option<Failure> {
+    ) -> Option<FailedCheck> {
         let (_, accepted) = self.accepted_failures.0.get(group).filter(|(index, _)| *index == placement.index)?;
-        let owner =
-            || state.assignments.get(group).map(|assignment| &assignment.node).filter(|node| placement.allows(node));
+        let owner = || {
+            state.assignments.get(group).map(|assignment| &assignment.node).filter(|node| placement.allows_node(node))
+        };
         let node = placement.to.as_ref().or_else(owner).filter(|_| state.maintenance_of(group).is_none())?;
         let mut checks =
             cluster.graph().checks().get(group)?.iter().map(|check| (node.clone(), check.attribute.clone()));
@@ -94,10 +98,10 @@ impl Dc {
 }
 
 /// Returns true if a failback or the last move of a drill is complete.
-fn has_returned(state: &ClusterState, group: &GroupId, placement: &RequestedPlacement) -> bool {
+fn is_return_complete(state: &ClusterState, group: &GroupId, placement: &RequestedPlacement) -> bool {
     let has_arrived = || {
         let Some((spec, owner)) = state.model.group(group).zip(state.assignments.get(group)) else { return false };
-        placement.allows(&owner.node)
+        placement.allows_node(&owner.node)
             && state.included_members(spec).iter().all(|member| state.is_started(&member.id, &owner.node))
     };
     matches!(placement.kind(), PlacementKind::Failback | PlacementKind::DrillReturn) && has_arrived()

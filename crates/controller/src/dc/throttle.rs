@@ -11,58 +11,71 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// The entries for one group in one window that are never delayed. A move takes two, or four if only part of the group runs.
-const BUDGET: usize = 24;
+/// The number of log entries that may be proposed for one group in one window without delay. A move takes two entries,
+/// or four if only part of the group runs.
+const ENTRY_BUDGET_PER_GROUP: usize = 24;
 /// The time after which the budgets are renewed, unless [`WINDOW_PER_GROUP`] makes it longer.
-const WINDOW: Duration = Duration::from_secs(10);
-/// Keeps the budgets of a large cluster together below 240 entries a second.
+const MIN_BUDGET_WINDOW: Duration = Duration::from_secs(10);
+/// The length of the budget window for each configured group. It keeps the budgets of all groups of a large cluster
+/// below 240 entries a second in total.
 const WINDOW_PER_GROUP: Duration = Duration::from_millis(100);
 /// The time between two plans for the groups that have no budget left.
-const PAUSE: Duration = Duration::from_secs(1);
+const THROTTLED_PLAN_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The facts that no plan can change: the live and the leaving nodes, the sum of the membership generations, and the sum of the
-/// numbers of the operators' requests.
-type Circumstances = (BTreeSet<NodeName>, BTreeSet<NodeName>, u64, u64);
+/// The conditions that no plan can change: the live nodes, the leaving nodes, the sum of the membership generations,
+/// and the sum of the operators' request numbers. A change in any of them renews all budgets.
+type ExternalConditions = (BTreeSet<NodeName>, BTreeSet<NodeName>, u64, u64);
 
-/// The budgets of all groups.
+/// The rate limit on placement changes, with a budget of log entries for each group.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Throttle {
-    circumstances: Circumstances,
+pub(crate) struct PlanThrottle {
+    #[serde(rename = "circumstances")]
+    conditions: ExternalConditions,
     /// The number of the window, counted from boot.
     window: u64,
     /// The entries that were proposed for each group in this window.
-    spent: BTreeMap<GroupId, usize>,
+    #[serde(rename = "spent")]
+    entry_counts: BTreeMap<GroupId, usize>,
     /// The groups that are waiting for `resumes_at`.
     deferred: BTreeSet<GroupId>,
     resumes_at: Timestamp,
 }
 
-impl Throttle {
+impl PlanThrottle {
     /// Renews the budgets if that is due, and returns the deferred groups that may be planned now.
-    pub(crate) fn release(&mut self, now: Timestamp, state: &ClusterState, view: &LiveView) -> BTreeSet<GroupId> {
+    pub(crate) fn release_due_groups(
+        &mut self,
+        now: Timestamp,
+        state: &ClusterState,
+        view: &LiveView,
+    ) -> BTreeSet<GroupId> {
         let generations = state.nodes.values().map(|node| node.generation.0).sum();
         let requests = state.requests.values().map(|(_, number)| *number).fold(0, u64::wrapping_add);
-        let circumstances = (view.alive.clone(), view.leaving.clone(), generations, requests);
-        let length = WINDOW.max(WINDOW_PER_GROUP * state.model.groups.len() as u32);
+        let conditions = (view.alive.clone(), view.leaving.clone(), generations, requests);
+        let length = MIN_BUDGET_WINDOW.max(WINDOW_PER_GROUP * state.model.groups.len() as u32);
         let window = now.0 / length.as_nanos() as u64;
 
-        if window != self.window || circumstances != self.circumstances {
-            (self.circumstances, self.window, self.resumes_at) = (circumstances, window, Timestamp::ZERO);
-            self.spent.clear();
+        if window != self.window || conditions != self.conditions {
+            self.conditions = conditions;
+            self.window = window;
+            self.resumes_at = Timestamp::ZERO;
+            self.entry_counts.clear();
         }
         if now >= self.resumes_at { std::mem::take(&mut self.deferred) } else { BTreeSet::new() }
     }
 
     /// Removes the groups that must wait from `groups`.
-    pub(crate) fn defer(&mut self, now: Timestamp, groups: &mut Vec<GroupId>) {
-        let must_wait = |id: &mut GroupId| self.spent.get(id).is_some_and(|spent| *spent >= BUDGET);
+    pub(crate) fn defer_throttled_groups(&mut self, now: Timestamp, groups: &mut Vec<GroupId>) {
+        let must_wait = |id: &mut GroupId| {
+            self.entry_counts.get(id).is_some_and(|entry_count| *entry_count >= ENTRY_BUDGET_PER_GROUP)
+        };
         if now < self.resumes_at {
             self.deferred.extend(groups.extract_if(.., must_wait));
         }
     }
 
     /// Counts an entry of a plan. Returns its group if the entry has used up that group's budget.
-    pub(crate) fn count<'a>(&mut self, now: Timestamp, entry: &'a Entry) -> Option<&'a GroupId> {
+    pub(crate) fn count_entry<'a>(&mut self, now: Timestamp, entry: &'a Entry) -> Option<&'a GroupId> {
         let (Entry::Assign { group, .. }
         | Entry::Migrate { group, .. }
         | Entry::Unassign { group, .. }
@@ -70,12 +83,12 @@ impl Throttle {
         else {
             return None;
         };
-        let spent = self.spent.entry(group.clone()).or_default();
-        *spent += 1;
-        if *spent >= BUDGET {
-            self.resumes_at = now + PAUSE;
+        let entry_count = self.entry_counts.entry(group.clone()).or_default();
+        *entry_count += 1;
+        if *entry_count >= ENTRY_BUDGET_PER_GROUP {
+            self.resumes_at = now + THROTTLED_PLAN_INTERVAL;
         }
-        (*spent == BUDGET).then_some(group)
+        (*entry_count == ENTRY_BUDGET_PER_GROUP).then_some(group)
     }
 
     /// Returns when the deferred groups may be planned, or `None` if there are none.

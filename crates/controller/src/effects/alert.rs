@@ -23,7 +23,7 @@ pub struct Alert {
     pub from: NodeName,
     /// A description in one sentence.
     pub text: String,
-    /// The number of similar alerts that the rate limit has suppressed since the last one.
+    /// The number of similar alerts that the rate limit has suppressed since the previous alert of this series.
     #[serde(rename = "left_out")]
     pub suppressed: u32,
     /// True if another node was responsible for this alert and has died, possibly after sending it.
@@ -76,7 +76,7 @@ pub enum AlertKind {
     },
     /// A condition that the status shows has lasted for a while, or has ended.
     Condition {
-        /// The condition.
+        /// The condition that has begun or ended.
         condition: Condition,
         /// False if the condition has ended.
         holds: bool,
@@ -100,7 +100,7 @@ pub enum AlertKind {
 pub enum Condition {
     /// This group should be running and is not.
     GroupDown(GroupId),
-    /// The forecast has a risk that a fault or a command has caused.
+    /// The failover forecast shows a risk that was caused by a fault or by an operator's command.
     AtRisk,
     /// The heartbeat path of this name passes no heartbeats from a node that is online.
     LinkDown(String),
@@ -191,7 +191,7 @@ impl Alert {
             }
             AlertKind::Takeover { group } => resource_variables(group.as_str(), OpAction::Start, 0, None),
             AlertKind::Failed { resource: id, action, code, monitor } => {
-                // A script would take zero for success.
+                // A script would interpret the exit code zero as success, so report 1 instead.
                 let code = code.filter(|code| *code != 0).unwrap_or(1);
                 resource_variables(id.as_str(), *action, code, monitor.filter(|_| *action == OpAction::Monitor))
             }

@@ -2,19 +2,20 @@
 //! history that determines the next alert.
 
 use crate::effects::alert::Alert;
-use crate::effects::totals::Totals;
+use crate::effects::totals::FailureTotals;
 use hearth_cib::{ClusterState, MemberState};
 use hearth_types::{AlertId, AssignmentId, GroupId, Incarnation, NodeName, OpAction, ResourceId, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-/// The most alerts that are kept for another sender. This is more than one fault causes in a cluster of the usual size.
-const KEPT_MAX: usize = 64;
-/// The most alerts of one series that are sent within [`WINDOW`]. Of any further ones, only the newest is sent, when
-/// the window ends.
-const BURST: usize = 3;
-const WINDOW: Duration = Duration::from_secs(600);
+/// The most alerts that this node keeps in case the DC fails to send them. One fault causes fewer alerts than this in a
+/// cluster of the usual size.
+const MAX_KEPT_ALERTS: usize = 64;
+/// The most alerts of one series that are sent within [`RATE_LIMIT_WINDOW`]. Further alerts are suppressed, except for
+/// the newest, which is sent when the window ends.
+const MAX_ALERT_BURST: usize = 3;
+const RATE_LIMIT_WINDOW: Duration = Duration::from_secs(600);
 
 /// An alert that the DC should send. This node keeps it in case the DC dies.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -35,16 +36,16 @@ pub(crate) struct AlertSeries {
 }
 
 impl AlertSeries {
-    fn expire(&mut self, now: Timestamp) {
-        while self.sent.front().is_some_and(|at| now.since(*at) >= WINDOW) {
+    fn expire_send_times(&mut self, now: Timestamp) {
+        while self.sent.front().is_some_and(|at| now.since(*at) >= RATE_LIMIT_WINDOW) {
             self.sent.pop_front();
         }
     }
 
     /// Returns `alert` if it may be sent now. Otherwise it replaces the waiting alert.
-    fn admit(&mut self, now: Timestamp, alert: Alert) -> Option<Alert> {
-        self.expire(now);
-        if self.waiting.is_none() && self.sent.len() < BURST {
+    fn admit_alert(&mut self, now: Timestamp, alert: Alert) -> Option<Alert> {
+        self.expire_send_times(now);
+        if self.waiting.is_none() && self.sent.len() < MAX_ALERT_BURST {
             self.sent.push_back(now);
             return Some(alert);
         }
@@ -55,13 +56,13 @@ impl AlertSeries {
 
     fn due_at(&self) -> Option<Timestamp> {
         self.waiting.as_ref()?;
-        Some(self.sent.front().map_or(Timestamp::ZERO, |at| *at + WINDOW))
+        Some(self.sent.front().map_or(Timestamp::ZERO, |at| *at + RATE_LIMIT_WINDOW))
     }
 
     /// Returns the waiting alert if the rate limit now allows it.
-    fn release(&mut self, now: Timestamp) -> Option<Alert> {
+    fn release_waiting_alert(&mut self, now: Timestamp) -> Option<Alert> {
         self.due_at().filter(|due| *due <= now)?;
-        self.expire(now);
+        self.expire_send_times(now);
         self.sent.push_back(now);
         let suppressed = std::mem::take(&mut self.suppressed);
         self.waiting.take().map(|alert| Alert { suppressed, ..alert })
@@ -70,7 +71,7 @@ impl AlertSeries {
 
 /// An invocation of an alert script that has not finished yet.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Delivery {
+pub(crate) struct AlertDelivery {
     pub receiver: String,
     pub name: String,
     pub subject: String,
@@ -100,14 +101,14 @@ pub(crate) struct Alerts {
     pub kept: VecDeque<KeptAlert>,
     pub series: BTreeMap<String, AlertSeries>,
     #[serde(rename = "told")]
-    pub deliveries: BTreeMap<AlertId, Delivery>,
+    pub deliveries: BTreeMap<AlertId, AlertDelivery>,
     #[serde(rename = "trials")]
     pub tests: Vec<AlertTest>,
     #[serde(rename = "facts")]
     pub history: AlertHistory,
-    /// Counted whether or not an alert is configured.
+    /// The counters of failovers, failures and fence attempts. They are updated even if no alert script is configured.
     #[serde(default)]
-    pub totals: Totals,
+    pub totals: FailureTotals,
 }
 
 impl Alerts {
@@ -118,24 +119,24 @@ impl Alerts {
         alerts
     }
 
-    pub(crate) fn offer(&mut self, now: Timestamp, alert: Alert) {
-        let admitted = self.series.entry(alert.series_key()).or_default().admit(now, alert);
+    pub(crate) fn enqueue_alert(&mut self, now: Timestamp, alert: Alert) {
+        let admitted = self.series.entry(alert.series_key()).or_default().admit_alert(now, alert);
         self.ready.extend(admitted);
     }
 
-    pub(crate) fn keep(&mut self, alert: Alert, sender: Option<(NodeName, Option<Incarnation>)>) {
-        if self.kept.len() == KEPT_MAX {
+    pub(crate) fn keep_for_dc_failure(&mut self, alert: Alert, sender: Option<(NodeName, Option<Incarnation>)>) {
+        if self.kept.len() == MAX_KEPT_ALERTS {
             self.kept.pop_front();
         }
         self.kept.push_back(KeptAlert { alert, sender });
     }
 
     /// Marks the waiting alerts that are due as ready, and drops the series that are no longer needed.
-    pub(crate) fn release(&mut self, now: Timestamp) {
-        let due = self.series.values_mut().filter_map(|series| series.release(now));
+    pub(crate) fn release_due_alerts(&mut self, now: Timestamp) {
+        let due = self.series.values_mut().filter_map(|series| series.release_waiting_alert(now));
         self.ready.extend(due);
         self.series.retain(|_, series| {
-            series.expire(now);
+            series.expire_send_times(now);
             series.waiting.is_some() || !series.sent.is_empty()
         });
     }
@@ -171,19 +172,22 @@ pub(crate) struct PendingTakeover {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct AlertHistory {
     /// The nodes whose loss has been alerted, by this node or another.
-    pub lost: BTreeSet<NodeName>,
+    #[serde(rename = "lost")]
+    pub lost_nodes: BTreeSet<NodeName>,
     /// The lost nodes about which this node has alerted by itself, because there was no quorum.
     #[serde(rename = "alone")]
     pub reported_locally: BTreeSet<NodeName>,
     /// The silent peers, each with the time by which its loss should have been decided.
-    pub silent: BTreeMap<NodeName, Timestamp>,
+    #[serde(rename = "silent")]
+    pub silent_peers: BTreeMap<NodeName, Timestamp>,
     /// The last assignment of each group.
     #[serde(rename = "homes")]
     pub last_owners: BTreeMap<GroupId, (NodeName, AssignmentId)>,
     #[serde(rename = "taking")]
     pub takeovers: BTreeMap<GroupId, PendingTakeover>,
     /// The resources that have failed on a node, and have not been started there since.
-    pub failed: BTreeSet<(ResourceId, NodeName)>,
+    #[serde(rename = "failed")]
+    pub failed_resources: BTreeSet<(ResourceId, NodeName)>,
     /// The local failures about which this node has already alerted by itself.
     #[serde(rename = "told")]
     pub alerted_failures: BTreeSet<(ResourceId, OpAction)>,
@@ -191,11 +195,11 @@ pub(crate) struct AlertHistory {
 
 impl AlertHistory {
     pub(crate) fn next_deadline(&self) -> Option<Timestamp> {
-        self.silent.values().min().copied()
+        self.silent_peers.values().min().copied()
     }
 
     /// Records the owners of the groups in an epoch that this node has joined.
-    pub(crate) fn learn_owners(&mut self, state: &ClusterState) {
+    pub(crate) fn record_owners(&mut self, state: &ClusterState) {
         for (group, assignment) in &state.assignments {
             self.last_owners.entry(group.clone()).or_insert((assignment.node.clone(), assignment.id));
         }
@@ -204,9 +208,9 @@ impl AlertHistory {
     /// Initializes the history at startup. The previous incarnation has already alerted about the nodes that are lost
     /// in `state`.
     pub(crate) fn restore(&mut self, state: &ClusterState) {
-        self.learn_owners(state);
-        let lost = state.nodes.iter().filter(|(_, node)| node.member == MemberState::Lost);
-        self.lost.extend(lost.map(|(name, _)| name.clone()));
+        self.record_owners(state);
+        let lost_nodes = state.nodes.iter().filter(|(_, node)| node.member == MemberState::Lost);
+        self.lost_nodes.extend(lost_nodes.map(|(name, _)| name.clone()));
     }
 }
 
@@ -215,7 +219,7 @@ mod tests {
     use super::*;
     use crate::effects::alert::AlertKind;
 
-    fn alert(text: &str) -> Alert {
+    fn test_alert(text: &str) -> Alert {
         Alert {
             sequence: 0,
             at: Timestamp::ZERO,
@@ -237,7 +241,7 @@ mod tests {
         let mut now = Timestamp::ZERO + second;
         let began = now;
         for number in 0..100 {
-            alerts.offer(now, alert(&format!("{number}")));
+            alerts.enqueue_alert(now, test_alert(&format!("{number}")));
             now = now + second;
         }
 
@@ -246,13 +250,13 @@ mod tests {
         };
         assert_eq!(texts(&mut alerts), [("0".into(), 0), ("1".into(), 0), ("2".into(), 0)]);
 
-        assert_eq!(alerts.next_deadline(now), Some(began + WINDOW));
-        alerts.release(began + WINDOW);
+        assert_eq!(alerts.next_deadline(now), Some(began + RATE_LIMIT_WINDOW));
+        alerts.release_due_alerts(began + RATE_LIMIT_WINDOW);
         assert_eq!(texts(&mut alerts), [("99".into(), 96)]);
 
-        alerts.release(began + WINDOW * 3);
+        alerts.release_due_alerts(began + RATE_LIMIT_WINDOW * 3);
         assert!(alerts.series.is_empty(), "an unused series was not dropped");
-        alerts.offer(began + WINDOW * 3, alert("again"));
+        alerts.enqueue_alert(began + RATE_LIMIT_WINDOW * 3, test_alert("again"));
         assert_eq!(texts(&mut alerts), [("again".into(), 0)]);
     }
 
@@ -260,8 +264,8 @@ mod tests {
     #[test]
     fn kept_alerts_are_bounded() {
         let mut alerts = Alerts::default();
-        (0..1000).for_each(|number| alerts.keep(alert(&format!("{number}")), None));
-        assert_eq!(alerts.kept.len(), KEPT_MAX);
-        assert_eq!(alerts.kept[0].alert.text, (1000 - KEPT_MAX).to_string());
+        (0..1000).for_each(|number| alerts.keep_for_dc_failure(test_alert(&format!("{number}")), None));
+        assert_eq!(alerts.kept.len(), MAX_KEPT_ALERTS);
+        assert_eq!(alerts.kept[0].alert.text, (1000 - MAX_KEPT_ALERTS).to_string());
     }
 }

@@ -30,12 +30,12 @@ pub(crate) const DISK_SLOW: &str = "disk-slow";
 pub(crate) const DISK_RECOVERED: &str = "disk-well";
 
 /// The event for a node that was paused for longer than a lease, and is now listening.
-pub(crate) const PAUSED: &str = "paused";
+pub(crate) const PAUSED_EVENT: &str = "paused";
 /// The event for a node that has resumed after a pause.
-pub(crate) const RESUMED: &str = "resumed";
+pub(crate) const RESUMED_EVENT: &str = "resumed";
 
 /// The event for a node that begins to shut down.
-pub(crate) const STOPPING: &str = "stopping";
+pub(crate) const STOPPING_EVENT: &str = "stopping";
 
 /// An entry of the log and the timeline.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -62,13 +62,13 @@ pub struct Event {
 impl Event {
     /// Returns true if this event reports that `node` begins to shut down.
     pub fn is_shutdown_of(&self, node: &NodeName) -> bool {
-        self.name == STOPPING && self.subject == node.as_str()
+        self.name == STOPPING_EVENT && self.subject == node.as_str()
     }
 
     /// Returns `Some(true)` if this event reports that `node` is listening after a pause, `Some(false)` if it reports
     /// that `node` has resumed, and `None` otherwise.
     pub fn pause_transition(&self, node: &NodeName) -> Option<bool> {
-        let begins = [(PAUSED, true), (RESUMED, false)].into_iter().find(|(name, _)| self.name == *name);
+        let begins = [(PAUSED_EVENT, true), (RESUMED_EVENT, false)].into_iter().find(|(name, _)| self.name == *name);
         begins.filter(|_| self.subject == node.as_str()).map(|(_, begins)| begins)
     }
 
@@ -78,7 +78,7 @@ impl Event {
     }
 }
 
-/// Leaves `run` and `wall_ms` for the caller to fill in.
+/// Converts an event for the timeline. The caller fills in the incarnation and the wall time.
 impl From<&Event> for TimelineEvent {
     fn from(event: &Event) -> TimelineEvent {
         let severity = match event.severity {

@@ -10,7 +10,7 @@ use std::sync::Arc;
 /// The most events that are kept. At the usual 20 events for a takeover, that is about 200 takeovers and at most 1 MB.
 const EVENTS_MAX: usize = 4096;
 /// The most events in a chain of causes that an explanation shows.
-const CHAIN_MAX: usize = 64;
+const MAX_CAUSE_CHAIN_LEN: usize = 64;
 
 /// The prefixes of the events whose default cause is the previous event about the same resource.
 const RESOURCE_EVENT_PREFIXES: [&str; 6] = ["resource-", "address-", "start-", "stop-", "monitor-", "probe-"];
@@ -48,7 +48,8 @@ pub(crate) struct EventLog {
     #[serde(rename = "next")]
     last_id: u64,
     /// The newest event of each subject, which is the default cause of the next one.
-    latest: BTreeMap<String, EventId>,
+    #[serde(rename = "latest")]
+    latest_by_subject: BTreeMap<String, EventId>,
     /// The newest of [`NODE_LOSS_EVENTS`] for each node that has not reappeared since.
     #[serde(default)]
     losses: BTreeMap<String, EventId>,
@@ -90,9 +91,12 @@ impl EventLog {
             // A decision about a group follows from the newest root cause, and an action on a resource follows from the
             // preceding event.
             _ if name.starts_with("group-") => self.root_cause,
-            _ if RESOURCE_EVENT_PREFIXES.iter().any(|prefix| name.starts_with(prefix)) => {
-                self.latest.get(&subject).copied().filter(|id| !self.ends_chain(*id)).or(self.root_cause)
-            }
+            _ if RESOURCE_EVENT_PREFIXES.iter().any(|prefix| name.starts_with(prefix)) => self
+                .latest_by_subject
+                .get(&subject)
+                .copied()
+                .filter(|id| !self.ends_cause_chain(*id))
+                .or(self.root_cause),
             _ => None,
         });
 
@@ -110,10 +114,10 @@ impl EventLog {
         if self.events.len() == EVENTS_MAX {
             self.events.pop_front();
         }
-        if self.latest.len() > EVENTS_MAX {
-            self.latest.clear();
+        if self.latest_by_subject.len() > EVENTS_MAX {
+            self.latest_by_subject.clear();
         }
-        self.latest.insert(subject, id);
+        self.latest_by_subject.insert(subject, id);
         if is_loss || ROOT_CAUSE_EVENTS.contains(&name) {
             self.root_cause = Some(id);
         }
@@ -124,13 +128,13 @@ impl EventLog {
 
     /// Returns true for an event after which its resource is in a steady state, so that the next event begins another
     /// chain of causes.
-    fn ends_chain(&self, id: EventId) -> bool {
+    fn ends_cause_chain(&self, id: EventId) -> bool {
         let event = self.events.get(self.events.partition_point(|event| event.id < id)).filter(|event| event.id == id);
         event.is_none_or(|event| matches!(&*event.name, "resource-started" | "resource-found" | "resource-adopted"))
     }
 
-    /// Attaches an assignment to the event that was just noted.
-    pub(crate) fn attach(&mut self, assignment: EventAssignment) {
+    /// Attaches a group assignment to the event that was just logged.
+    pub(crate) fn attach_assignment(&mut self, assignment: EventAssignment) {
         if let (Some(unemitted), Some(kept)) = (self.unemitted.last_mut(), self.events.back_mut()) {
             unemitted.assignment = Some(Box::new(assignment));
             *kept = Arc::new(unemitted.clone());
@@ -159,12 +163,12 @@ impl EventLog {
     }
 
     /// Returns the newest event about `subject`.
-    pub(crate) fn latest_of(&self, subject: &str) -> Option<EventId> {
-        self.latest.get(subject).copied()
+    pub(crate) fn latest_event_of(&self, subject: &str) -> Option<EventId> {
+        self.latest_by_subject.get(subject).copied()
     }
 
     /// Returns the number of the newest event.
-    pub(crate) fn newest(&self) -> u64 {
+    pub(crate) fn newest_event_id(&self) -> u64 {
         self.last_id
     }
 
@@ -179,7 +183,7 @@ impl EventLog {
     }
 
     /// Returns the newest `last` events about `subject`, oldest first. `None` lifts the respective restriction.
-    pub(crate) fn select(&self, subject: Option<&str>, last: Option<usize>) -> Vec<Event> {
+    pub(crate) fn select_events(&self, subject: Option<&str>, last: Option<usize>) -> Vec<Event> {
         let matching = self.events.iter().filter(|event| subject.is_none_or(|subject| event.subject == subject));
         let all: Vec<&Arc<Event>> = matching.collect();
         let skip = last.map_or(0, |last| all.len().saturating_sub(last));
@@ -187,39 +191,41 @@ impl EventLog {
     }
 
     /// Returns the events after `after_id`, oldest first, optionally only those about `subject`.
-    pub(crate) fn since(&self, subject: Option<&str>, after_id: u64) -> impl Iterator<Item = &Event> {
+    pub(crate) fn events_since(&self, subject: Option<&str>, after_id: u64) -> impl Iterator<Item = &Event> {
         let from = self.events.partition_point(|event| event.id.0 <= after_id);
         let newer = self.events.range(from..).map(|event| &**event);
         newer.filter(move |event| subject.is_none_or(|subject| event.subject == subject))
     }
 
     /// Returns the number of old events that were discarded.
-    pub(crate) fn dropped(&self) -> u64 {
+    pub(crate) fn dropped_count(&self) -> u64 {
         self.last_id - self.events.len() as u64
     }
 
     /// Returns the newest events about `subjects` together with their direct and indirect causes, oldest first.
     pub(crate) fn cause_chain(&self, subjects: &[&str]) -> Vec<Event> {
-        let mut wanted: Vec<EventId> = self
+        let mut chain_ids: Vec<EventId> = self
             .events
             .iter()
             .filter(|event| subjects.contains(&event.subject.as_str()))
             .map(|event| event.id)
             .collect();
-        let excess = wanted.len().saturating_sub(CHAIN_MAX / 4);
-        wanted.drain(..excess);
+        let excess = chain_ids.len().saturating_sub(MAX_CAUSE_CHAIN_LEN / 4);
+        chain_ids.drain(..excess);
 
-        let mut next = wanted.clone();
+        let mut next = chain_ids.clone();
         while let Some(id) = next.pop() {
             let cause = self.find(id).and_then(|event| event.cause);
-            if let Some(cause) = cause.filter(|cause| !wanted.contains(cause) && wanted.len() < CHAIN_MAX) {
-                wanted.push(cause);
+            if let Some(cause) =
+                cause.filter(|cause| !chain_ids.contains(cause) && chain_ids.len() < MAX_CAUSE_CHAIN_LEN)
+            {
+                chain_ids.push(cause);
                 next.push(cause);
             }
         }
 
-        wanted.sort();
-        wanted.iter().filter_map(|id| self.find(*id)).map(|event| Event::clone(event)).collect()
+        chain_ids.sort();
+        chain_ids.iter().filter_map(|id| self.find(*id)).map(|event| Event::clone(event)).collect()
     }
 
     fn find(&self, id: EventId) -> Option<&Arc<Event>> {

@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 /// The most problems that are remembered at once. Beyond that, all are forgotten and may be logged again.
-const PROBLEMS_MAX: usize = 256;
+const MAX_LOGGED_PROBLEMS: usize = 256;
 
 /// The buffer to which every module adds its results. The `node` module acts on them.
 #[derive(Clone, Serialize, Deserialize)]
@@ -24,8 +24,9 @@ pub(crate) struct Effects {
     pub events: EventLog,
     /// The alerts for the operators.
     pub alerts: Alerts,
-    /// The lasting problems that have already been logged.
-    problems: BTreeMap<String, EventId>,
+    /// The persistent problems that have already been logged, so that each is logged only once.
+    #[serde(rename = "problems")]
+    logged_problems: BTreeMap<String, EventId>,
     /// The outputs, in the order in which they must be carried out.
     #[serde(skip)]
     pub out: Vec<Output>,
@@ -48,7 +49,7 @@ impl Effects {
         Effects {
             events: EventLog::default(),
             alerts,
-            problems: BTreeMap::new(),
+            logged_problems: BTreeMap::new(),
             out: Vec::new(),
             heartbeat_now: true,
             announce_burst: false,
@@ -62,7 +63,7 @@ impl Effects {
         self.out.push(Output::Reply { token, reply: Box::new(reply), more });
     }
 
-    /// Logs a lasting problem, unless it has already been logged with the same text.
+    /// Logs a persistent problem, unless it has already been logged with the same text.
     pub(crate) fn report_problem(
         &mut self,
         now: Timestamp,
@@ -72,12 +73,12 @@ impl Effects {
         text: String,
     ) {
         let key = format!("{name} {subject} {text}");
-        if !self.problems.contains_key(&key) {
-            if self.problems.len() > PROBLEMS_MAX {
-                self.problems.clear();
+        if !self.logged_problems.contains_key(&key) {
+            if self.logged_problems.len() > MAX_LOGGED_PROBLEMS {
+                self.logged_problems.clear();
             }
             let id = self.events.note(now, severity, name, subject, text);
-            self.problems.insert(key, id);
+            self.logged_problems.insert(key, id);
         }
     }
 }

@@ -7,14 +7,14 @@ use std::collections::BTreeMap;
 
 /// Totals that only rise: `hearth clear` and `failure_timeout` do not affect them.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Totals {
+pub(crate) struct FailureTotals {
     failovers: BTreeMap<GroupId, u64>,
     failures: BTreeMap<ResourceId, BTreeMap<OpAction, u64>>,
-    /// Successful and failed attempts.
+    /// The numbers of successful and of failed fence attempts against each node.
     fences: BTreeMap<NodeName, (u64, u64)>,
 }
 
-impl Totals {
+impl FailureTotals {
     pub(crate) fn count_failover(&mut self, group: &GroupId) {
         *self.failovers.entry(group.clone()).or_default() += 1;
     }
@@ -29,7 +29,7 @@ impl Totals {
     }
 
     /// Returns the totals for the status. The runtime adds the outages, which need the wall clock.
-    pub(crate) fn view(&self) -> Counters {
+    pub(crate) fn to_counters(&self) -> Counters {
         let failovers = self.failovers.iter().map(|(group, &count)| FailoverCount { group: group.to_string(), count });
         let failures = self.failures.iter().flat_map(|(resource, actions)| {
             actions.iter().map(move |(action, &count)| FailureCount {

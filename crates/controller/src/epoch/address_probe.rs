@@ -1,14 +1,14 @@
 //! Probes the network for virtual IPs that may have to be started without a confirmed stop from their old owner
 //! (R-TAKE-6).
 
-use crate::background::is_large;
+use crate::background::is_large_cluster;
 use crate::cluster::Cluster;
-use crate::cluster::address_names::list_contains;
-use crate::cluster::connectivity::describe_reply;
+use crate::cluster::address_names::address_list_contains;
+use crate::cluster::connectivity::describe_probe_reply;
 use crate::cluster::quorum::ClusterMode;
 use crate::effects::Effects;
 use crate::epoch::EpochState;
-use crate::epoch::blocking::remedy;
+use crate::epoch::blocking::address_conflict_remedy;
 use crate::epoch::proofs::address_holder_is_late;
 use crate::lease::Lease;
 use crate::resources::Resources;
@@ -22,18 +22,23 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// The number of probes that must have been sent before silence counts (R-TAKE-6).
-const MIN_PROBES: u32 = 3;
-/// The age up to which a reply is assumed to be the one that the operator has seen in the status.
+const MIN_ADDRESS_PROBES: u32 = 3;
+/// The maximum age of a probe reply that `hearth node confirm-off` overrules. A reply this recent is assumed to be the
+/// one that the operator has seen in the status.
 const MAX_REPLY_AGE: Duration = Duration::from_secs(1);
-/// The most hardware addresses that are remembered for one address. The driver tests no more at a time.
-const RESPONDERS_MAX: usize = 8;
+/// The maximum number of hardware addresses that are remembered as responders for one virtual IP. The driver tests no
+/// more at a time.
+const MAX_RESPONDERS: usize = 8;
 
 /// The state of the probe for one virtual IP.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct AddressProbe {
-    count: u32,
-    first_at: Timestamp,
-    last_at: Timestamp,
+    #[serde(rename = "count")]
+    probes_sent: u32,
+    #[serde(rename = "first_at")]
+    first_probe_at: Timestamp,
+    #[serde(rename = "last_at")]
+    last_probe_at: Timestamp,
     /// The time from which the latest reply counts, and the description of the replies since the last silence.
     #[serde(rename = "answered")]
     last_reply: Option<(Timestamp, String)>,
@@ -55,13 +60,13 @@ impl AddressProbe {
     }
 
     /// Returns the description of the replies, unless the latest is too old to count.
-    pub(super) fn evidence(&self, now: Timestamp, quiet_period: Duration) -> Option<&str> {
+    pub(super) fn reply_description(&self, now: Timestamp, quiet_period: Duration) -> Option<&str> {
         self.last_reply.as_ref().filter(|(at, _)| now.since(*at) < quiet_period).map(|(_, evidence)| evidence.as_str())
     }
 
     /// Forgets the replies, and returns their senders.
     pub(super) fn take_responders(&mut self) -> BTreeSet<String> {
-        let is_current = self.last_reply.take().is_some_and(|(at, _)| self.last_at.since(at) < MAX_REPLY_AGE);
+        let is_current = self.last_reply.take().is_some_and(|(at, _)| self.last_probe_at.since(at) < MAX_REPLY_AGE);
         Some(std::mem::take(&mut self.responders)).filter(|_| is_current).unwrap_or_default()
     }
 }
@@ -71,7 +76,9 @@ fn peer_is_late(cluster: &Cluster, now: Timestamp) -> bool {
     match cluster.mode() {
         // Dozens of nodes that probe hundreds of addresses would flood the network. In a large cluster, a node probes
         // an address only when it is assigned that address.
-        ClusterMode::Majority => !cluster.cluster_state().is_some_and(is_large) && address_holder_is_late(cluster, now),
+        ClusterMode::Majority => {
+            !cluster.cluster_state().is_some_and(is_large_cluster) && address_holder_is_late(cluster, now)
+        }
         ClusterMode::Pair(peer) => {
             let silent = now.since(cluster.members().silent_since(peer)) >= cluster.config().cluster.timing.warntime;
             silent || !cluster.members().is_alive(peer)
@@ -82,17 +89,18 @@ fn peer_is_late(cluster: &Cluster, now: Timestamp) -> bool {
 
 /// Returns the peer on which the address may be active, and whether that peer still counts as its owner. A reply from
 /// an owner is expected.
-fn holder_of<'a>(cluster: &'a Cluster, now: Timestamp, resource: &'a ResourceId) -> Option<(&'a NodeName, bool)> {
+fn address_holder<'a>(cluster: &'a Cluster, now: Timestamp, resource: &'a ResourceId) -> Option<(&'a NodeName, bool)> {
     let state = cluster.cluster_state()?;
     let holder = state.active_nodes(resource).find(|node| **node != *cluster.local())?;
     let lost = state.nodes.get(holder).is_none_or(|node| node.member == MemberState::Lost);
     Some((holder, !lost && (cluster.is_majority_mode() || !cluster.members().is_dead(holder, now))))
 }
 
-/// Returns true if a resource may be active on a lost peer. The peer is probed until then, because only its silence can
-/// clear that resource.
-fn waits_for_silence(cluster: &Cluster, peer: &NodeName) -> bool {
-    let may_be_active = || cluster.cluster_state().is_some_and(|state| state.active_on(peer).next().is_some());
+/// Returns true if the peer is not alive and a resource may still be active on it. The peer's host is probed during
+/// that time, because the resource is released only if the host does not answer.
+fn needs_host_probe(cluster: &Cluster, peer: &NodeName) -> bool {
+    let may_be_active =
+        || cluster.cluster_state().is_some_and(|state| state.resources_active_on(peer).next().is_some());
     !cluster.members().is_alive(peer) && may_be_active()
 }
 
@@ -106,7 +114,7 @@ impl EpochState {
         fx: &mut Effects,
         now: Timestamp,
     ) {
-        self.overruled.retain(|node, _| !cluster.members().is_alive(node));
+        self.ignored_responders.retain(|node, _| !cluster.members().is_alive(node));
 
         // A decision that is waiting for a slow write is re-evaluated when the write completes, so probing continues.
         let has_taken_over = cluster.is_sole_voter() && lease.confirmed() && !cluster.is_blocked_by_disk();
@@ -127,7 +135,7 @@ impl EpochState {
             fx.out.push(Output::ProbeAddresses { resources: self.probed_addresses.iter().cloned().collect() });
         }
 
-        let silent = cluster.pair_peer().filter(|peer| late || waits_for_silence(cluster, peer));
+        let silent = cluster.pair_peer().filter(|peer| late || needs_host_probe(cluster, peer));
         // Rejected packets count only while their source address answers probes (R-MEM-6).
         let is_refused = |peer: &NodeName| cluster.members().rejected_packets(peer, now).is_some();
         let peers: BTreeSet<NodeName> =
@@ -151,21 +159,25 @@ impl EpochState {
         (hardware, is_echo): (String, bool),
     ) {
         let reports_gated = |peer: &PeerView| {
-            peer.last_heartbeat.as_ref().is_some_and(|heartbeat| list_contains(&heartbeat.gated, &resource))
+            peer.last_heartbeat
+                .as_ref()
+                .is_some_and(|heartbeat| address_list_contains(&heartbeat.gated_addresses, &resource))
         };
         let gated = cluster.members().peers().any(|(_, peer)| reports_gated(peer));
-        // Without a gate, only the probe shows that a frozen node's kernel still has the address. Three packets in a
-        // row can be lost by chance but nine cannot, so three quiet periods are required.
+        // If the old owner has no address gate, only the probe can show that its frozen kernel still has the address.
+        // Three packets in a row can be lost by chance, but nine are not, so the silence must last for three quiet
+        // periods.
         let counts_from = if gated { now } else { now + cluster.quiet_period() * 2 };
 
         if let Some(probe) = self.address_probes.get_mut(&resource) {
             // The first description stays, so that the status does not alternate between two kinds of reply.
-            let evidence = probe.evidence(now, cluster.quiet_period()).map(str::to_owned).unwrap_or_else(|| {
-                probe.responders.clear();
-                describe_reply(Some(&hardware), is_echo)
-            });
+            let evidence =
+                probe.reply_description(now, cluster.quiet_period()).map(str::to_owned).unwrap_or_else(|| {
+                    probe.responders.clear();
+                    describe_probe_reply(Some(&hardware), is_echo)
+                });
             probe.last_reply = Some((counts_from, evidence));
-            if probe.responders.len() < RESPONDERS_MAX {
+            if probe.responders.len() < MAX_RESPONDERS {
                 probe.responders.insert(hardware.clone());
             }
         }
@@ -184,7 +196,7 @@ impl EpochState {
         resource: &ResourceId,
         hardware: &str,
     ) {
-        let subject = match holder_of(cluster, now, resource) {
+        let subject = match address_holder(cluster, now, resource) {
             Some((_, true)) => return,
             Some((holder, false)) => format!("{holder}, or another machine ({hardware}), still"),
             None => format!("Another machine ({hardware})"),
@@ -217,16 +229,16 @@ impl EpochState {
             // The notification is late, and the address is no longer being probed.
             return;
         }
-        let first_probe = AddressProbe { first_at: now, last_at: now, ..AddressProbe::default() };
+        let first_probe = AddressProbe { first_probe_at: now, last_probe_at: now, ..AddressProbe::default() };
         let probe = self.address_probes.entry(resource.clone()).or_insert(first_probe);
-        probe.count = probe.count.saturating_add(1);
-        probe.last_at = now;
+        probe.probes_sent = probe.probes_sent.saturating_add(1);
+        probe.last_probe_at = now;
         probe.error = None;
     }
 
     pub(crate) fn record_probe_error(&mut self, resource: &ResourceId, error: String) {
         if let Some(probe) = self.address_probes.get_mut(resource) {
-            probe.count = 0;
+            probe.probes_sent = 0;
             probe.error = Some(error);
         }
     }
@@ -243,8 +255,9 @@ impl EpochState {
         quiet_period: Duration,
     ) -> (bool, Option<String>) {
         let Some(probe) = self.address_probes.get(resource) else { return (false, None) };
-        let evidence = probe.evidence(now, quiet_period);
-        let long_enough = probe.count >= MIN_PROBES && probe.last_at.since(probe.first_at) >= quiet_period * 2 / 3;
+        let evidence = probe.reply_description(now, quiet_period);
+        let long_enough = probe.probes_sent >= MIN_ADDRESS_PROBES
+            && probe.last_probe_at.since(probe.first_probe_at) >= quiet_period * 2 / 3;
         (evidence.is_none() && long_enough, evidence.map(str::to_owned).or_else(|| probe.error.clone()))
     }
 
@@ -276,18 +289,19 @@ impl EpochState {
         let has_reply = self
             .address_probes
             .get(resource)
-            .is_some_and(|probe| probe.evidence(now, cluster.quiet_period()).is_some());
-        let answered_by = answered_by.map(|text| if has_reply { format!("{text}; {}", remedy(cluster)) } else { text });
+            .is_some_and(|probe| probe.reply_description(now, cluster.quiet_period()).is_some());
+        let answered_by = answered_by
+            .map(|text| if has_reply { format!("{text}; {}", address_conflict_remedy(cluster)) } else { text });
         let clear = silent
             && suspected_takeover.is_none()
             && cluster.connectivity().probes.is_probing(now, cluster.quiet_period());
         let mut result = (clear, answered_by.or_else(|| suspected_takeover.cloned()));
 
-        // The linear search runs only for a changed result, or with hundreds of addresses every input would take
-        // quadratic time.
+        // The linear search of the gated addresses runs only if the result has changed. Otherwise every input would
+        // take quadratic time with hundreds of addresses.
         let is_unchanged = |result: &(bool, Option<String>)| resources.probe_results().get(resource) == Some(result);
         if !is_unchanged(&result)
-            && resources.gated_addresses().iter().any(|spec| spec.id == *resource && !spec.wire_check)
+            && resources.gated_addresses().iter().any(|spec| spec.id == *resource && !spec.probe_before_add)
         {
             result = (true, None);
         }

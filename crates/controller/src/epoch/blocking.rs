@@ -18,7 +18,7 @@ fn serving_peer<'a>(cluster: &'a Cluster, resource: &'a ResourceId) -> Option<&'
 }
 
 /// Returns what an operator can do if the reply for a virtual IP does not come from a host that is serving it.
-pub(super) fn remedy(cluster: &Cluster) -> String {
+pub(super) fn address_conflict_remedy(cluster: &Cluster) -> String {
     let mut offline = cluster.members().peers().filter(|(_, peer)| !peer.is_alive()).map(|(name, _)| name);
     let is_witness = |name: &NodeName| cluster.config().resources.is_witness(name);
     match offline.clone().find(|name| !is_witness(name)).or_else(|| offline.next()) {
@@ -31,7 +31,8 @@ pub(super) fn remedy(cluster: &Cluster) -> String {
 }
 
 impl EpochState {
-    /// Ignores the hosts that are answering for unserved virtual IPs, until `node` is back. Returns those addresses.
+    /// Ignores the hosts that answer probes for virtual IPs that no member is serving, until `node` is alive again.
+    /// Returns the affected virtual IPs.
     pub(crate) fn overrule_replies(
         &mut self,
         cluster: &Cluster,
@@ -57,7 +58,7 @@ impl EpochState {
                 "Ignoring the replies of {names} for {resource}: {requester} has confirmed that {node} is off."
             );
             fx.events.record_cause(now, Severity::Warning, "wire-overruled", resource, text);
-            let overruled = self.overruled.entry(node.clone()).or_default();
+            let overruled = self.ignored_responders.entry(node.clone()).or_default();
             overruled.entry(resource.clone()).or_default().extend(responders);
             resources.push(resource.clone());
         }
@@ -67,17 +68,18 @@ impl EpochState {
 
     /// Returns true if an operator has overruled the replies of `hardware` for an address.
     pub(crate) fn is_overruled(&self, resource: &ResourceId, hardware: &str) -> bool {
-        self.overruled
+        self.ignored_responders
             .values()
             .any(|overruled| overruled.get(resource).is_some_and(|responders| responders.contains(hardware)))
     }
 
     /// Returns a sentence about the reply that keeps a group from starting, as far as this node's own probes show it.
-    pub(crate) fn blocking_reply(&self, cluster: &Cluster, group: &GroupSpec) -> Option<String> {
+    pub(crate) fn describe_blocking_reply(&self, cluster: &Cluster, group: &GroupSpec) -> Option<String> {
         let (state, now) = (cluster.cluster_state()?, cluster.last_wake_at());
         let mut members = group.resources.iter();
         let held_by_peer = cluster.pair_peer().filter(|peer| {
-            !cluster.members().is_alive(peer) && members.clone().any(|member| state.flag(&member.id, peer).is_some())
+            !cluster.members().is_alive(peer)
+                && members.clone().any(|member| state.active_flag(&member.id, peer).is_some())
         });
         if let Some(peer) = held_by_peer {
             let lease = cluster.config().cluster.timing.lease();
@@ -86,9 +88,10 @@ impl EpochState {
         }
 
         members.find_map(|member| {
-            let evidence = self.address_probes.get(&member.id)?.evidence(now, cluster.quiet_period())?;
-            (member.wire_check && serving_peer(cluster, &member.id).is_none())
-                .then(|| format!("Another machine uses {}: {evidence}; {}", member.id, remedy(cluster)))
+            let evidence = self.address_probes.get(&member.id)?.reply_description(now, cluster.quiet_period())?;
+            (member.probe_before_add && serving_peer(cluster, &member.id).is_none()).then(|| {
+                format!("Another machine uses {}: {evidence}; {}", member.id, address_conflict_remedy(cluster))
+            })
         })
     }
 }

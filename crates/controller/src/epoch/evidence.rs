@@ -1,52 +1,56 @@
-//! Collects the inputs of `hearth_fencer::decide` from the other parts. Nothing here decides or changes anything.
+//! Collects the inputs of `hearth_fencer::decide_takeover` from the other modules of the controller. Nothing here decides or
+//! changes anything.
 
 use crate::cluster::Cluster;
 use crate::epoch::EpochState;
 use crate::fencing::Fencing;
 use crate::lease::Lease;
 use crate::lease::participation::may_resume_alone;
-use crate::lease::peer_reset::{lock_wait, peer_reset_proven_at, peer_reset_time, unseen_peer_reset_wait};
+use crate::lease::peer_reset::{
+    peer_reset_proven_at, peer_reset_time, takeover_delay_after_lock, unseen_peer_reset_delay,
+};
 use hearth_fencer::{
-    ClusterSize, DiskLock, HostProbe, LocalFault, OtherRules, PeerEvidence, Pings, SignOfLife, Situation,
-    TakeoverPolicy,
+    ClusterSize, DiskLock, HostProbe, LocalFault, PeerEvidence, PingResult, PolicyMismatch, SignOfLife, TakeoverPolicy,
+    TakeoverSituation,
 };
 use hearth_membership::Liveness;
 use hearth_types::{NodeName, PermitKind, Timestamp};
 use std::time::Duration;
 
 /// Returns the protection that ha.cf configures.
-pub(crate) fn policy(cluster: &Cluster) -> TakeoverPolicy {
-    hearth_forecast::policy(&cluster.config().cluster)
+pub(crate) fn takeover_policy(cluster: &Cluster) -> TakeoverPolicy {
+    hearth_forecast::takeover_policy(&cluster.config().cluster)
 }
 
 impl EpochState {
     /// Returns why this node needs a takeover decision. `None` if it is working with its peer, is running alone with
     /// nothing left to take over, or is not one of a pair.
-    pub(super) fn situation(&self, cluster: &Cluster, lease: &Lease) -> Option<Situation> {
+    pub(super) fn takeover_situation(&self, cluster: &Cluster, lease: &Lease) -> Option<TakeoverSituation> {
         if may_resume_alone(cluster) && !lease.confirmed() {
-            return Some(Situation::Reboot);
+            return Some(TakeoverSituation::Reboot);
         }
 
         let peer = cluster.any_pair_peer()?;
-        let Some(state) = cluster.cluster_state() else { return Some(Situation::FirstStart) };
+        let Some(state) = cluster.cluster_state() else { return Some(TakeoverSituation::FirstStart) };
         if !lease.confirmed() {
-            Some(Situation::Survivor)
+            Some(TakeoverSituation::Survivor)
         } else if cluster.members().is_alive(&peer) && !self.has_resigned(cluster) {
             None
         } else if cluster.is_sole_voter() {
-            state.active_on(&peer).next().map(|_| Situation::LostAgain)
+            state.resources_active_on(&peer).next().map(|_| TakeoverSituation::LostAgain)
         } else {
-            Some(Situation::Survivor)
+            Some(TakeoverSituation::Survivor)
         }
     }
 
-    /// Returns what this node knows about its peer. After a reboot there may be no single peer.
-    pub(super) fn evidence(
+    /// Returns the evidence about the peer on which the takeover decision is based. After a reboot, the cluster may not
+    /// have exactly one peer.
+    pub(super) fn peer_evidence(
         &self,
         cluster: &Cluster,
         lease: &Lease,
         fencing: &Fencing,
-        situation: Situation,
+        situation: TakeoverSituation,
         now: Timestamp,
     ) -> PeerEvidence {
         let (members, timing) = (cluster.members(), &cluster.config().cluster.timing);
@@ -56,14 +60,14 @@ impl EpochState {
         let lost_at = match (situation, peer) {
             // A peer that has taken over would already be sending heartbeats, so there is no need to wait for
             // `initdead`.
-            (Situation::Reboot, Some(peer)) => members.silent_since(peer) + timing.deadtime,
+            (TakeoverSituation::Reboot, Some(peer)) => members.silent_since(peer) + timing.deadtime,
             (_, Some(peer)) => members.lost_at(peer),
             (_, None) => members.started_at() + timing.deadtime,
         };
 
-        let fenced = peer.is_some_and(|peer| fencing.fencing_confirmation(cluster, peer).is_some());
+        let is_fenced = peer.is_some_and(|peer| fencing.fencing_confirmation(cluster, peer).is_some());
         // A frozen peer answers until its own lease ends, and its deadtime may be longer than the local one (R-LEASE-14).
-        let lost_at = match peer.filter(|_| !fenced) {
+        let lost_at = match peer.filter(|_| !is_fenced) {
             Some(peer) => lost_at.max(members.silent_since(peer) + cluster.longest_deadtime(peer)),
             None => lost_at,
         };
@@ -76,15 +80,15 @@ impl EpochState {
 
         PeerEvidence {
             local_fault: local_fault(cluster, lease),
-            size: cluster_size(cluster),
-            released: self.has_resigned(cluster),
+            cluster_size: cluster_size(cluster),
+            has_resigned: self.has_resigned(cluster),
             sign_of_life,
             lost_at,
-            fenced,
-            other_rules: peer.and_then(|peer| other_rules(cluster, fencing, situation, peer)),
-            pings: pings(cluster, now),
-            host: peer.map_or(HostProbe::NoAddress, |peer| self.host_probe(cluster, peer, now)),
-            lock: peer.and_then(|peer| disk_lock(cluster, lease, peer, now)),
+            is_fenced,
+            policy_mismatch: peer.and_then(|peer| peer_rule_mismatch(cluster, fencing, situation, peer)),
+            pings: ping_evidence(cluster, now),
+            host_probe: peer.map_or(HostProbe::NoAddress, |peer| self.host_probe(cluster, peer, now)),
+            disk_lock: peer.and_then(|peer| disk_lock_evidence(cluster, lease, peer, now)),
         }
     }
 
@@ -100,7 +104,7 @@ impl EpochState {
 
     /// Returns true if the other voter has reported that it no longer votes in this epoch.
     pub(crate) fn has_resigned(&self, cluster: &Cluster) -> bool {
-        self.resigned.as_ref().is_some_and(|epoch| Some(epoch) == cluster.epoch())
+        self.peer_resigned_epoch.as_ref().is_some_and(|epoch| Some(epoch) == cluster.epoch())
     }
 }
 
@@ -127,48 +131,53 @@ fn cluster_size(cluster: &Cluster) -> ClusterSize {
 }
 
 /// Returns the first reason why the peer may be following other takeover rules than this node.
-fn other_rules(cluster: &Cluster, fencing: &Fencing, situation: Situation, peer: &NodeName) -> Option<OtherRules> {
-    let policy = policy(cluster);
+fn peer_rule_mismatch(
+    cluster: &Cluster,
+    fencing: &Fencing,
+    situation: TakeoverSituation,
+    peer: &NodeName,
+) -> Option<PolicyMismatch> {
+    let policy = takeover_policy(cluster);
     let rules = match situation {
-        Situation::Survivor | Situation::LostAgain => return None,
-        Situation::FirstStart => {
+        TakeoverSituation::Survivor | TakeoverSituation::LostAgain => return None,
+        TakeoverSituation::FirstStart => {
             let heartbeat = cluster.members().peer(peer).and_then(|view| view.last_heartbeat.as_ref());
             let was_in_epoch = heartbeat.is_some_and(|heartbeat| heartbeat.epoch.is_some());
             vec![
-                (!cluster.unlisted_voters(peer).is_empty(), OtherRules::OtherVoters),
-                (cluster.peer_had_other_config(), OtherRules::OtherConfiguration),
-                (policy.tiebreaker_disk && was_in_epoch, OtherRules::NeedsNoLock),
+                (!cluster.unlisted_voters(peer).is_empty(), PolicyMismatch::OtherVoters),
+                (cluster.peer_had_other_config(), PolicyMismatch::OtherConfiguration),
+                (policy.tiebreaker_disk && was_in_epoch, PolicyMismatch::NeedsNoLock),
             ]
         }
-        Situation::Reboot => {
+        TakeoverSituation::Reboot => {
             let permit = cluster.cluster_state().and_then(|state| state.permit);
             let by_tiebreaker = matches!(permit, Some(PermitKind::Tiebreaker | PermitKind::Watchdog));
-            let is_manual = !(cluster.has_tiebreaker() || policy.unfenced || policy.fencing);
+            let is_manual = !(cluster.has_tiebreaker() || policy.allows_unfenced || policy.has_fencing);
             vec![
-                (by_tiebreaker && is_manual, OtherRules::TiebreakerRemoved),
-                (fencing.may_have_started_alone(cluster, peer), OtherRules::StartsAlone),
+                (by_tiebreaker && is_manual, PolicyMismatch::TiebreakerRemoved),
+                (fencing.may_have_started_alone(cluster, peer), PolicyMismatch::StartsAlone),
             ]
         }
     };
     rules.into_iter().find_map(|(applies, rules)| applies.then_some(rules))
 }
 
-fn pings(cluster: &Cluster, now: Timestamp) -> Pings {
+fn ping_evidence(cluster: &Cluster, now: Timestamp) -> PingResult {
     let lease = cluster.config().cluster.timing.lease();
-    match cluster.connectivity().pings(now, lease) {
-        (reached, total) if reached * 2 <= total => Pings::Minority,
-        _ => Pings::Majority {
+    match cluster.connectivity().ping_counts(now, lease) {
+        (reached, total) if reached * 2 <= total => PingResult::Minority,
+        _ => PingResult::Majority {
             stable_at: now + lease.saturating_sub(cluster.connectivity().ping_majority_duration(now, lease)),
         },
     }
 }
 
-fn disk_lock(cluster: &Cluster, lease: &Lease, peer: &NodeName, now: Timestamp) -> Option<DiskLock> {
+fn disk_lock_evidence(cluster: &Cluster, lease: &Lease, peer: &NodeName, now: Timestamp) -> Option<DiskLock> {
     cluster.config().cluster.tiebreaker_disk.as_ref()?;
     let since = lease.disk_lock_held_since(cluster, now)?;
-    let reset = if lease.confirmed() { Duration::ZERO } else { unseen_peer_reset_wait(cluster, peer) };
+    let reset = if lease.confirmed() { Duration::ZERO } else { unseen_peer_reset_delay(cluster, peer) };
     Some(DiskLock {
-        lease_expires_at: since + lock_wait(cluster, peer).max(reset),
+        lease_expires_at: since + takeover_delay_after_lock(cluster, peer).max(reset),
         reset_at: peer_reset_time(cluster, peer).map(|timeout| peer_reset_proven_at(cluster, peer, timeout, since)),
     })
 }

@@ -9,9 +9,9 @@ use crate::cluster::Cluster;
 use crate::cluster::replica::Transfer;
 use crate::effects::Effects;
 use crate::effects::alert::AlertKind;
-use crate::epoch::split_brain::{MAX_STOP_WAIT, OtherSide};
-use crate::epoch::voters::{alive_learners, may_found};
-use crate::epoch::{EpochState, Waiting};
+use crate::epoch::split_brain::{ContinuingPeer, MAX_STOP_WAIT};
+use crate::epoch::voters::{alive_learners, may_found_epoch};
+use crate::epoch::{EpochState, WaitCondition};
 use crate::lease::Lease;
 use crate::resources::Resources;
 use hearth_cib::ClusterState;
@@ -21,8 +21,9 @@ use hearth_wire::{Heartbeat, NodeStatus};
 use std::time::Duration;
 
 impl EpochState {
-    /// Founds or rejoins an epoch if this node needs one. Returns false if it is in no condition to act.
-    pub(crate) fn seek_epoch(
+    /// Founds or rejoins an epoch if this node needs one. Returns false if this node is shutting down, is suspended,
+    /// cannot write its state, or has an incompatible protocol version.
+    pub(crate) fn found_or_rejoin_epoch(
         &mut self,
         cluster: &mut Cluster,
         resources: &mut Resources,
@@ -30,8 +31,8 @@ impl EpochState {
         fx: &mut Effects,
         now: Timestamp,
     ) -> bool {
-        self.waiting = None;
-        let is_stopping = cluster.shutdown().is_some() && self.resigned.is_none();
+        self.wait_condition = None;
+        let is_stopping = cluster.shutdown().is_some() && self.peer_resigned_epoch.is_none();
         if is_stopping || cluster.disk_error().is_some() || lease.is_suspended() {
             return false;
         }
@@ -39,7 +40,7 @@ impl EpochState {
         self.rejoin_if_excluded(cluster, resources, lease, fx, now);
         self.abandon_empty_epoch(cluster, resources, lease, fx, now);
         if let Some(refusal) = cluster.local_incompatibility() {
-            self.waiting = Some(Waiting::new(refusal));
+            self.wait_condition = Some(WaitCondition::new(refusal));
             return false;
         }
 
@@ -56,10 +57,12 @@ impl EpochState {
         let reachable: Vec<NodeName> = cluster
             .members()
             .peers()
-            .filter(|(name, peer)| peer.is_alive() && !peer.is_duplicated() && may_found(cluster, name))
+            .filter(|(name, peer)| peer.is_alive() && !peer.is_duplicated() && may_found_epoch(cluster, name))
             .filter(|(_, peer)| {
                 let heartbeat = peer.last_heartbeat.as_ref();
-                heartbeat.is_some_and(|heartbeat| heartbeat.epoch.is_none() && heartbeat.digest.0 == cluster.digest().0)
+                heartbeat.is_some_and(|heartbeat| {
+                    heartbeat.epoch.is_none() && heartbeat.config_digests.0 == cluster.digest().0
+                })
             })
             .map(|(name, _)| name.clone())
             .collect();
@@ -68,11 +71,11 @@ impl EpochState {
         self.record_reported_epochs(cluster);
         let epoch_exists = !self.lost_epochs.reported_epochs.is_empty();
         if epoch_exists {
-            self.waiting = self.join_wait_reason(cluster).map(Waiting::new);
+            self.wait_condition = self.join_wait_reason(cluster).map(WaitCondition::new);
         }
 
         if cluster.config().cluster.nodes.len() == 1
-            || (!reachable.is_empty() && !epoch_exists && may_found(cluster, cluster.local()))
+            || (!reachable.is_empty() && !epoch_exists && may_found_epoch(cluster, cluster.local()))
         {
             let initdead_over = now >= cluster.members().boot_deadline() || cluster.members().are_unseen_peers_off();
             cluster.replica_mut().poll_founding(now, &reachable, initdead_over);
@@ -102,7 +105,7 @@ impl EpochState {
 
         let text = format!("{peer} continued without this node. This node is now rejoining.");
         fx.events.record_cause(now, Severity::Warning, "left-out", cluster.local().clone(), text);
-        let other = OtherSide { peer: &peer, since: now, has_diverged: false };
+        let other = ContinuingPeer { peer: &peer, alone_since: now, has_diverged: false };
         self.abandon_epoch(cluster, resources, lease, fx, now, other);
         // Both nodes agreed on the change, so there was no split.
         self.lost_split = None;
@@ -126,14 +129,14 @@ impl EpochState {
             return;
         }
 
-        // The request reports the split's overlap, which is known once everything has stopped. A stop that hangs is not
-        // waited for.
+        // The join request reports for how long the split-brain may have had two owners, which is known only once all
+        // local resources have stopped. The request is sent anyway if a stop hangs.
         if let Some(split) = self.lost_split.clone() {
             if now.since(split.lost_at) < MAX_STOP_WAIT {
                 return;
             }
             if !split.overlap_reported {
-                let overlap = now.since(split.since);
+                let overlap = now.since(split.overlap_began_at);
                 self.report_overlap(cluster, fx, now, &split.peer, overlap);
             }
         }
@@ -146,12 +149,12 @@ impl EpochState {
             return;
         }
 
-        let may_run: Vec<ResourceId> = resources.held();
+        let possibly_active: Vec<ResourceId> = resources.held_resources();
         let join = JoinRequest {
             identity: cluster.replica().identity(),
             incarnation: cluster.incarnation(),
-            may_run,
-            number_seen: cluster.replica().number_seen(),
+            possibly_active,
+            highest_epoch_number: cluster.replica().highest_epoch_number(),
             overlap_ms: self.overlap_to_report.map(|overlap| overlap.as_millis() as u64),
             abandoned_epochs: cluster.replica().abandoned_epochs().to_vec(),
         };
@@ -174,8 +177,9 @@ impl EpochState {
         from: &NodeName,
         join: JoinRequest,
     ) {
-        cluster.replica_mut().observe_epoch_number(join.number_seen);
-        // If this node was waiting for that report, the next heartbeat confirms it.
+        cluster.replica_mut().observe_epoch_number(join.highest_epoch_number);
+        // An unconfirmed node may have been waiting for this request. An immediate heartbeat lets the peer's response
+        // confirm it.
         fx.heartbeat_now |= !lease.confirmed();
 
         let heartbeat = cluster.members().peer(from).and_then(|peer| peer.last_heartbeat.as_ref());
@@ -186,12 +190,13 @@ impl EpochState {
             // new one.
             return;
         }
-        if join.may_run.is_empty() {
+        if join.possibly_active.is_empty() {
             self.idle_nodes.insert(from.clone(), join.incarnation);
         }
 
         let Some(state) = cluster.cluster_state() else { return };
-        // A stop may never end, and nothing can be decided while the peer has a vote.
+        // The peer's stop may hang, and nothing can be decided while the peer has a vote, so the waiting time is
+        // limited.
         let is_stuck = |(since, _): &(Timestamp, _)| now.since(*since) >= MAX_STOP_WAIT;
         let has_waited = join.overlap_ms.is_some() || self.peer_still_running.as_ref().is_some_and(is_stuck);
 
@@ -204,20 +209,23 @@ impl EpochState {
             Some(_) if cluster.is_majority_mode() && cluster.agreed_pair_peer().as_ref() != Some(from) => {
                 _ = self.join_requests.insert(from.clone(), join)
             }
-            Some(_) if !join.may_run.is_empty() && !has_waited => {
-                self.peer_still_running.get_or_insert((now, join.may_run));
+            Some(_) if !join.possibly_active.is_empty() && !has_waited => {
+                self.peer_still_running.get_or_insert((now, join.possibly_active));
             }
             Some(_) => {
                 // The voter has lost its state, or its daemon had to abandon the state (R-WIRE-6). The request is its
                 // statement that it will not vote (protocol section 5).
-                if self.resigned.is_none() {
-                    let condition =
-                        if join.may_run.is_empty() { "is running no resources" } else { "has not stopped everything" };
+                if self.peer_resigned_epoch.is_none() {
+                    let condition = if join.possibly_active.is_empty() {
+                        "is running no resources"
+                    } else {
+                        "has not stopped everything"
+                    };
                     let text = format!("{from} started without the cluster state and {condition}.");
                     fx.events.record_cause(now, Severity::Warning, "resigned", from, text);
                 }
-                self.resigned = Some(state.epoch.clone());
-                self.peer_still_running.get_or_insert((now, Vec::new())).1 = join.may_run;
+                self.peer_resigned_epoch = Some(state.epoch.clone());
+                self.peer_still_running.get_or_insert((now, Vec::new())).1 = join.possibly_active;
             }
             None => {
                 if let Some(ms) = join.overlap_ms.filter(|_| !self.join_requests.contains_key(from)) {
@@ -232,8 +240,9 @@ impl EpochState {
         }
     }
 
-    /// Returns a peer that is alive again after it was excluded by a permit that does not prove that it was off. Its
-    /// resources are unknown until it asks to join (R-MEM-8).
+    /// Returns a peer that is alive again but has not reported its running resources. This applies only if the peer was
+    /// excluded under a permit that does not prove that it was off. Its resources are unknown until it asks to join
+    /// (R-MEM-8).
     pub(crate) fn unreported_peer(&self, cluster: &Cluster) -> Option<NodeName> {
         let peer_may_be_alive =
             |state: &&ClusterState| state.permit.is_some_and(|permit| permit <= PermitKind::Tiebreaker);
@@ -261,14 +270,14 @@ impl EpochState {
     /// the snapshot to every such member.
     pub(crate) fn awaits_snapshot(&mut self, cluster: &Cluster, now: Timestamp) -> bool {
         let has_leases = cluster.is_majority_mode() && cluster.has_majority_leases();
-        let since = *self.ahead_since.get_or_insert(now);
+        let since = *self.newer_epoch_seen_since.get_or_insert(now);
         has_leases && now.since(since) < cluster.config().cluster.timing.deadtime
     }
 
     /// Sends the snapshot of a new epoch to every member without a vote, if this node was the previous DC.
     pub(crate) fn send_snapshots(&mut self, cluster: &mut Cluster, resources: &Resources, now: Timestamp) {
         self.snapshots_sent.clear();
-        self.ahead_since = None;
+        self.newer_epoch_seen_since = None;
         let Some(state) = cluster.cluster_state().filter(|_| resources.last_dc() == Some(cluster.local())) else {
             return;
         };

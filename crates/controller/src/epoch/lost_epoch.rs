@@ -1,8 +1,8 @@
 //! Handles epochs whose voters have lost their state, or run a version that cannot read it, in a cluster of three or
 //! more.
 //!
-//! No new epoch is founded while any node still has the old one. If one was founded anyway, because no founder could
-//! know, the epoch that can never again have a majority loses (R-LEDGER-3, R-LEDGER-6).
+//! No new epoch is founded while any node still has the old one. The founders may not know about such a node, however.
+//! If two epochs then meet, the one that can never have a majority again is abandoned (R-LEDGER-3, R-LEDGER-6).
 
 use crate::Severity;
 use crate::alerts::alert_locally;
@@ -10,7 +10,7 @@ use crate::cluster::Cluster;
 use crate::effects::Effects;
 use crate::effects::alert::AlertKind;
 use crate::epoch::EpochState;
-use crate::epoch::split_brain::OtherSide;
+use crate::epoch::split_brain::ContinuingPeer;
 use crate::lease::Lease;
 use crate::resources::Resources;
 use hearth_cib::{ClusterState, Entry, Voter};
@@ -54,19 +54,20 @@ impl EpochState {
         }
     }
 
-    /// Records the epoch of a listed node with a different `ha.cf` that does not receive this node's heartbeats. That
-    /// node may be running without the would-be founders. The heartbeat could be a replay, so its only effect is to
-    /// make them wait.
+    /// Records the epoch of a listed node that has a different `ha.cf` and does not receive this node's heartbeats. The
+    /// sender may be running resources, so no new epoch may be founded. The heartbeat could be a replay, so it has no
+    /// other effect.
     pub(crate) fn record_one_way_epoch(&mut self, cluster: &Cluster, heartbeat: &Heartbeat) {
         let may_found = cluster.has_no_epoch() && cluster.is_majority_mode();
-        if let Some(epoch) = heartbeat.epoch.as_ref().filter(|_| may_found && heartbeat.digest.0 != cluster.digest().0)
+        if let Some(epoch) =
+            heartbeat.epoch.as_ref().filter(|_| may_found && heartbeat.config_digests.0 != cluster.digest().0)
         {
             self.lost_epochs.reported_epochs.entry(heartbeat.from.clone()).or_insert_with(|| epoch.clone());
         }
     }
 
     /// Returns true if this node may consent to founding an epoch, because no peer has reported an existing one.
-    pub(crate) fn may_consent(&mut self, cluster: &Cluster) -> bool {
+    pub(crate) fn may_consent_to_founding(&mut self, cluster: &Cluster) -> bool {
         self.record_reported_epochs(cluster);
         self.lost_epochs.reported_epochs.is_empty()
     }
@@ -105,7 +106,7 @@ impl EpochState {
         (!majority).then(text)
     }
 
-    /// Returns the voters that are alive without a memory of this epoch, if the remaining voters are no longer a
+    /// Returns the live voters that have lost their state of this epoch, if the remaining voters are no longer a
     /// majority. The epoch can then decide nothing (R-LEDGER-3), and the operator is notified.
     pub(crate) fn voters_without_state(&self, cluster: &Cluster) -> Option<Vec<String>> {
         let state = cluster.cluster_state().filter(|state| cluster.is_majority_mode() || state.node_order.len() > 2)?;
@@ -118,7 +119,7 @@ impl EpochState {
                 cluster.members().peer(&voter.name).filter(|peer| peer.is_alive())?.last_heartbeat.as_ref()?;
             let abandoned =
                 self.join_requests.get(&voter.name).is_some_and(|join| join.abandoned_epochs.contains(&state.epoch));
-            let relation = cluster.replica().relation(heartbeat.epoch.as_ref(), &heartbeat.ancestors);
+            let relation = cluster.replica().epoch_relation(heartbeat.epoch.as_ref(), &heartbeat.ancestors);
             let has_diverged = matches!(relation, EpochRelation::Diverged);
             // A voter whose state was rolled back will also take a new identity, but may not have reported it yet.
             let is_rejoining =
@@ -155,9 +156,9 @@ impl EpochState {
     /// Handles a diverged epoch that involves more than two nodes, which can arise only if voters have lost their
     /// state.
     ///
-    /// The epoch that can never again have a majority loses. No offers are compared, because the winner needs nothing
-    /// from the loser's voters. A sole voter also loses to an epoch with several voters, whose node list has a
-    /// majority.
+    /// The epoch that can never have a majority again is abandoned. The nodes exchange no offers, because the surviving
+    /// epoch needs nothing from the other's voters. A sole voter also abandons its epoch for one with several voters,
+    /// because those voters are a majority of their node list.
     pub(super) fn handle_diverged_multi_node(
         &mut self,
         cluster: &mut Cluster,
@@ -181,7 +182,8 @@ impl EpochState {
         }
 
         self.lost_epochs.diverged_nodes.insert(peer.clone());
-        // This also applies to a pair whose other node has found a third. Both sides would otherwise wait for ever.
+        // The local epoch is also abandoned in a pair whose other node has formed a cluster with a third node. Both
+        // sides would otherwise wait for ever.
         let state = cluster.cluster_state();
         let cause = match state.and_then(|state| self.lost_voter_majority(cluster, state)) {
             Some(gone) => {
@@ -198,8 +200,15 @@ impl EpochState {
              (epoch {peer_epoch})."
         );
         fx.events.record_cause(now, Severity::Error, "split-lost", cluster.local().clone(), text);
-        let since = lease.last_contact_at().unwrap_or(self.epoch_began_at);
-        self.abandon_epoch(cluster, resources, lease, fx, now, OtherSide { peer, since, has_diverged: true });
+        let alone_since = lease.last_contact_at().unwrap_or(self.epoch_began_at);
+        self.abandon_epoch(
+            cluster,
+            resources,
+            lease,
+            fx,
+            now,
+            ContinuingPeer { peer, alone_since, has_diverged: true },
+        );
     }
 
     /// Marks the nodes that come from a diverged epoch as unclean. They may be running any resource until they report
@@ -207,12 +216,12 @@ impl EpochState {
     pub(crate) fn propose_diverged_nodes_unclean(&mut self, cluster: &mut Cluster, fx: &mut Effects, now: Timestamp) {
         if let Some(state) = cluster.cluster_state() {
             // The local epoch may have been founded just as a node with another epoch was coming into contact.
-            let is_foreign = |epoch: &EpochName| {
+            let is_diverged = |epoch: &EpochName| {
                 epoch.number <= state.epoch.number && *epoch != state.epoch && !state.ancestors.contains(epoch)
             };
             let reported_epochs = std::mem::take(&mut self.lost_epochs.reported_epochs);
             let diverged_nodes =
-                reported_epochs.into_iter().filter(|(_, epoch)| is_foreign(epoch)).map(|(name, _)| name);
+                reported_epochs.into_iter().filter(|(_, epoch)| is_diverged(epoch)).map(|(name, _)| name);
             self.lost_epochs.diverged_nodes.extend(diverged_nodes);
         }
 

@@ -28,7 +28,7 @@ use crate::agreement::retries::RetryTimers;
 use crate::epoch::address_probe::AddressProbe;
 use crate::epoch::lost_epoch::LostEpochs;
 use crate::epoch::split_brain::{EpochComparison, LostSplit, SplitReport};
-use crate::epoch::waiting::Waiting;
+use crate::epoch::waiting::WaitCondition;
 use hearth_cib::Entry;
 use hearth_ledger::JoinRequest;
 use hearth_types::{EpochName, Incarnation, NodeName, ResourceId, Timestamp};
@@ -41,21 +41,23 @@ use std::time::Duration;
 pub(crate) struct EpochState {
     #[serde(rename = "asks")]
     address_probes: BTreeMap<ResourceId, AddressProbe>,
-    /// The time since which the peer's own addresses have been probed.
+    /// The time since which the peer's host addresses have been probed.
     #[serde(rename = "peer_asked_since")]
     peer_probed_since: Option<Timestamp>,
     #[serde(rename = "peer_answered")]
     peer_replied_at: BTreeMap<NodeName, Timestamp>,
     /// The epoch in which the peer has given up its vote.
-    resigned: Option<EpochName>,
-    /// The time since which the other of two voters has reported that it is not in this epoch, and the resources that
-    /// may still be running there.
+    #[serde(rename = "resigned")]
+    peer_resigned_epoch: Option<EpochName>,
+    /// The time since which the peer voter has reported that it has left this epoch, and the resources that may still
+    /// be running on that peer.
     #[serde(default)]
     #[serde(rename = "still_runs")]
     peer_still_running: Option<(Timestamp, Vec<ResourceId>)>,
     /// The condition that this node is waiting for before it continues.
     #[serde(default)]
-    waiting: Option<Waiting>,
+    #[serde(rename = "waiting")]
+    wait_condition: Option<WaitCondition>,
     /// The retransmission timers of this node's join requests.
     #[serde(default)]
     #[serde(rename = "asked_to_join")]
@@ -69,7 +71,8 @@ pub(crate) struct EpochState {
     #[serde(rename = "handed")]
     snapshots_sent: BTreeMap<NodeName, Timestamp>,
     /// The time since which a peer has reported a successor of the local epoch, in which this node has no vote.
-    ahead_since: Option<Timestamp>,
+    #[serde(rename = "ahead_since")]
+    newer_epoch_seen_since: Option<Timestamp>,
     /// The nodes that have asked to join.
     #[serde(rename = "joins")]
     join_requests: BTreeMap<NodeName, JoinRequest>,
@@ -77,34 +80,37 @@ pub(crate) struct EpochState {
     #[serde(default)]
     #[serde(rename = "idle")]
     idle_nodes: BTreeMap<NodeName, Incarnation>,
-    /// The peer's incarnation that this node of a pair, which cannot write, has notified that it runs nothing.
+    /// The incarnation of the peer that has been notified that this node runs no resources. Used by a node of a pair
+    /// that cannot write its state.
     #[serde(default)]
     #[serde(rename = "idle_told")]
     idle_reported_to: Option<Incarnation>,
     /// The comparison with a diverged epoch that is in progress.
     #[serde(rename = "rival")]
-    comparison: Option<EpochComparison>,
+    epoch_comparison: Option<EpochComparison>,
     #[serde(rename = "met")]
     split_report: Option<SplitReport>,
-    /// The split that this node has lost, until its resources have stopped.
+    /// The split-brain in which this node's epoch was abandoned. It is kept until the local resources have stopped.
     #[serde(rename = "split")]
     lost_split: Option<LostSplit>,
-    /// The entry that lists the resources of a split's loser, and when it was sent to the DC. Nothing starts until the
-    /// cluster state shows the entry.
+    /// The log entry that lists the resources on the losing side of a split-brain, and when it was sent to the DC. No
+    /// resource starts until the cluster state shows the entry.
     #[serde(default)]
     #[serde(rename = "untold")]
     unrecorded_split: Option<(Entry, Timestamp)>,
     /// The epochs whose voters have lost their state, in a cluster of three or more.
     #[serde(rename = "forgotten")]
     lost_epochs: LostEpochs,
-    /// The time for which there may have been two owners in the last split that this node lost. Shown in the status.
-    overlap: Option<Duration>,
+    /// The overlap of the last split-brain that this node lost: the time for which resources may have run on both
+    /// sides. The status shows it.
+    #[serde(rename = "overlap")]
+    split_overlap: Option<Duration>,
     /// The time at which `overlap` was reported.
     #[serde(default)]
     #[serde(rename = "overlap_at")]
     overlap_reported_at: Timestamp,
-    /// The overlap to report to the winner, which requests it when it admits this node. It is cleared afterwards, so
-    /// that no split is reported twice.
+    /// The split-brain overlap (the time with two possible owners) that this node sends to the winning side in its join
+    /// request. It is cleared once this node is admitted, so that no split is reported twice.
     #[serde(rename = "overlap_to_tell")]
     overlap_to_report: Option<Duration>,
     /// The time at which the current epoch began on this node.
@@ -116,10 +122,11 @@ pub(crate) struct EpochState {
     probed_peers: BTreeSet<NodeName>,
     /// For each node that an operator has confirmed as off, the hardware addresses whose replies for a virtual IP are ignored.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    overruled: BTreeMap<NodeName, BTreeMap<ResourceId, BTreeSet<String>>>,
+    #[serde(rename = "overruled")]
+    ignored_responders: BTreeMap<NodeName, BTreeMap<ResourceId, BTreeSet<String>>>,
 }
 
-/// Read access for the other parts.
+/// Getters for the other modules of the controller.
 impl EpochState {
     pub(crate) fn probed_addresses(&self) -> &BTreeSet<ResourceId> {
         &self.probed_addresses
@@ -133,8 +140,8 @@ impl EpochState {
         &self.join_requests
     }
 
-    pub(crate) fn overlap(&self) -> Option<Duration> {
-        self.overlap
+    pub(crate) fn split_overlap(&self) -> Option<Duration> {
+        self.split_overlap
     }
 
     pub(crate) fn overlap_reported_at(&self) -> Timestamp {
@@ -149,22 +156,22 @@ impl EpochState {
         &self.probed_peers
     }
 
-    pub(crate) fn waiting(&self) -> Option<&Waiting> {
-        self.waiting.as_ref()
+    pub(crate) fn wait_condition(&self) -> Option<&WaitCondition> {
+        self.wait_condition.as_ref()
     }
 }
 
 impl EpochState {
     /// Returns a description of what this node is waiting for.
     pub(crate) fn wait_reason(&self) -> Option<&str> {
-        self.waiting.as_ref().map(|waiting| waiting.reason.as_str())
+        self.wait_condition.as_ref().map(|waiting| waiting.reason.as_str())
     }
 
     /// Forgets a node that has been removed from `ha.cf`.
     pub(crate) fn forget_peer(&mut self, node: &NodeName) {
         self.handle_peer_restart(node);
         self.peer_replied_at.remove(node);
-        self.overruled.remove(node);
+        self.ignored_responders.remove(node);
         self.snapshots_sent.remove(node);
         self.lost_epochs.reported_epochs.remove(node);
         self.lost_epochs.diverged_nodes.remove(node);
@@ -172,35 +179,35 @@ impl EpochState {
 
     /// Returns true if this incarnation of `node` has reported that it runs nothing. It starts nothing until it is
     /// admitted.
-    pub(crate) fn is_idle(&self, node: &NodeName, incarnation: Option<Incarnation>) -> bool {
+    pub(crate) fn has_reported_idle(&self, node: &NodeName, incarnation: Option<Incarnation>) -> bool {
         incarnation.is_some() && self.idle_nodes.get(node).copied() == incarnation
     }
 
     pub(crate) fn handle_peer_restart(&mut self, node: &NodeName) {
         self.idle_nodes.remove(node);
         self.join_requests.remove(node);
-        self.resigned = None;
+        self.peer_resigned_epoch = None;
         self.peer_still_running = None;
-        self.comparison = None;
+        self.epoch_comparison = None;
     }
 
     /// Returns true if no join, takeover, split or address probe is in progress.
     pub(crate) fn is_settled(&self) -> bool {
-        self.resigned.is_none()
-            && self.waiting.is_none()
+        self.peer_resigned_epoch.is_none()
+            && self.wait_condition.is_none()
             && self.join_requests.is_empty()
-            && self.comparison.is_none()
+            && self.epoch_comparison.is_none()
             && self.lost_split.is_none()
             && self.unrecorded_split.is_none()
-            && self.ahead_since.is_none()
+            && self.newer_epoch_seen_since.is_none()
             && self.address_probes.is_empty()
     }
 
     pub(crate) fn next_deadline(&self, now: Timestamp, quiet_period: Duration) -> Option<Timestamp> {
         let probes = self.address_probes.values().filter_map(|probe| probe.reply_expires_at(quiet_period));
-        let comparison = self.comparison.as_ref().and_then(EpochComparison::resend_at);
+        let comparison = self.epoch_comparison.as_ref().and_then(EpochComparison::resend_at);
         probes
-            .chain(self.waiting.as_ref().and_then(|waiting| waiting.until))
+            .chain(self.wait_condition.as_ref().and_then(|waiting| waiting.until))
             .chain(comparison)
             .filter(|at| *at > now)
             .min()

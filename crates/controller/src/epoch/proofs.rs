@@ -7,22 +7,23 @@ use hearth_cib::{ClusterState, MemberState, NodeState};
 use hearth_types::{MembershipGeneration, NodeName, ResourceId, Timestamp, with_clock_drift};
 use std::time::Duration;
 
-/// Returns the lost nodes on which a proof of expiry could still clear a resource.
+/// Returns the lost nodes that still have resources which a proof of lease expiry would release.
 pub(crate) fn nodes_awaiting_proof(state: Option<&ClusterState>) -> Vec<(NodeName, MembershipGeneration)> {
     let Some(state) = state.filter(|state| state.has_leases()) else { return Vec::new() };
     let awaits_proof = |(name, node): &(&NodeName, &NodeState)| {
         node.member == MemberState::Lost
-            && node.leased
+            && node.uses_lease
             && flagged_before_loss(state, name).any(|id| node.watchdog_ms.is_some() || is_address(state, id))
     };
     state.nodes.iter().filter(awaits_proof).map(|(name, node)| (name.clone(), node.generation)).collect()
 }
 
-/// Returns true if a new epoch could delay the failover of an address, because a proof of expiry waits until its epoch is
-/// older than a lease (R-LEASE-12). That is the case while a proof is in progress, and while an owner is missing heartbeats.
+/// Returns true if the voters must not be changed now, because the new epoch could delay the failover of a virtual IP.
+/// A proof of lease expiry counts only once its epoch is older than a lease (R-LEASE-12). The voters are therefore kept
+/// while a proof is in progress, and while an owner's heartbeats are overdue.
 ///
-/// A proof that relies on a watchdog takes too long to delay the replacement of voters. It instead waits until an epoch
-/// that begins in the meantime is old enough.
+/// A proof that relies on a watchdog takes too long to justify keeping the voters. If a new epoch begins during such a
+/// proof, the proof waits until that epoch is old enough.
 pub(crate) fn must_keep_voters(cluster: &Cluster, now: Timestamp) -> bool {
     let Some(state) = cluster.cluster_state().filter(|state| state.has_leases()) else { return false };
     let is_proving =
@@ -60,7 +61,7 @@ impl EpochState {
     ///
     /// The proof needs a majority of the voters to have reported the revocation. 1.05 L must have passed since the most
     /// recent of their last acknowledgements, and the epoch must be at least that old (R-LEASE-4, R-LEASE-12).
-    pub(crate) fn proof_age(
+    pub(crate) fn expiry_proof_age(
         &self,
         cluster: &Cluster,
         now: Timestamp,
@@ -97,7 +98,7 @@ impl EpochState {
         }
 
         ages.sort_unstable_by(|a, b| b.cmp(a));
-        let youngest = ages.get(state.majority() - 1)?;
+        let youngest = ages.get(state.majority_size() - 1)?;
         let margin = with_clock_drift(cluster.longest_lease(node));
         youngest.min(&epoch_age).checked_sub(margin)
     }
@@ -109,14 +110,14 @@ fn is_address(state: &ClusterState, id: &ResourceId) -> bool {
 
 /// Returns the virtual IPs that may be active on `node`.
 fn addresses_on<'a>(state: &'a ClusterState, node: &'a NodeName) -> impl Iterator<Item = &'a ResourceId> {
-    state.active_on(node).filter(|id| is_address(state, id))
+    state.resources_active_on(node).filter(|id| is_address(state, id))
 }
 
 /// Returns the resources that were flagged on a lost node before its loss. The expired lease does not cover anything
 /// that the node has reported as running since.
 fn flagged_before_loss<'a>(state: &'a ClusterState, node: &'a NodeName) -> impl Iterator<Item = &'a ResourceId> {
-    let lost_index = state.nodes.get(node).map(|node| node.lost.0);
-    state.active_on(node).filter(move |id| state.flag(id, node).map(|flag| flag.0) <= lost_index)
+    let lost_index = state.nodes.get(node).map(|node| node.lost_at_index.0);
+    state.resources_active_on(node).filter(move |id| state.active_flag(id, node).map(|flag| flag.0) <= lost_index)
 }
 
 /// Returns the addresses on a lost node that the expiry of its lease clears.

@@ -1,9 +1,9 @@
 //! Lets a node of a pair resign when its state disk fails. The pair can decide nothing while that node has a vote, so
 //! neither node could start a stopped resource (R-LEDGER-3).
 //!
-//! The node reports that it runs nothing and that this incarnation will not vote again, which gives the peer the permit
-//! `resigned`. It keeps its resources for as long as all other resources are running too. When the disk accepts writes
-//! again, the daemon restarts from the stored state.
+//! The node reports that it runs no resources and that this incarnation will not vote again, which gives the peer the
+//! permit `resigned`. The node postpones this, and keeps its resources, as long as no group is waiting to be started.
+//! When the disk accepts writes again, the daemon restarts from the stored state.
 
 use crate::Severity;
 use crate::agreement::Agreement;
@@ -37,8 +37,8 @@ pub(crate) fn send_resignation(
     let join = JoinRequest {
         identity: cluster.replica().identity(),
         incarnation: cluster.incarnation(),
-        may_run: Vec::new(),
-        number_seen: cluster.replica().number_seen(),
+        possibly_active: Vec::new(),
+        highest_epoch_number: cluster.replica().highest_epoch_number(),
         overlap_ms: None,
         abandoned_epochs: abandoned_epoch.into_iter().collect(),
     };
@@ -63,7 +63,7 @@ impl EpochState {
             .and_then(|heartbeat| heartbeat.epoch.clone());
         let incarnation = view.incarnation;
         let is_confirmed_idle =
-            (resources.shadow_probed() || resources.probes_done()) && !resources.executor().holds_anything();
+            (resources.shadow_probed() || resources.probes_done()) && !resources.executor().may_have_active_resources();
         if peer_epoch.is_none()
             || peer_epoch.as_ref() == cluster.epoch()
             || !is_confirmed_idle
@@ -77,8 +77,9 @@ impl EpochState {
     }
 }
 
-/// Returns true if this node should stop all its resources, because a group is waiting for a decision. Starts and stops
-/// that are in progress may finish first.
+/// Returns true if this node, whose state disk has failed, should stop all its resources so that the peer can take
+/// over. That is necessary when a group cannot start without a new decision. Starts and stops that are in progress may
+/// finish first.
 pub(crate) fn should_stop_for_peer(
     resources: &Resources,
     cluster: &Cluster,
@@ -87,7 +88,7 @@ pub(crate) fn should_stop_for_peer(
     peer: &NodeName,
 ) -> bool {
     let Some(state) = cluster.cluster_state() else { return false };
-    if !state.model.groups.iter().any(|group| waits_for_disk(resources, cluster, state, group)) {
+    if !state.model.groups.iter().any(|group| is_blocked_by_failed_disk(resources, cluster, state, group)) {
         return false;
     }
 
@@ -107,7 +108,12 @@ pub(crate) fn should_stop_for_peer(
 
 /// Returns true if `group` is not running, but would be if this node could write. The peer starts its own assignments
 /// by itself, and a failed group is waiting for an operator.
-fn waits_for_disk(resources: &Resources, cluster: &Cluster, state: &ClusterState, group: &GroupSpec) -> bool {
+fn is_blocked_by_failed_disk(
+    resources: &Resources,
+    cluster: &Cluster,
+    state: &ClusterState,
+    group: &GroupSpec,
+) -> bool {
     let is_started = |id| resources.executor().local_state(id) == LocalState::Started;
     let has_failure = || state.failures.keys().any(|(id, ..)| group.resources.iter().any(|member| member.id == *id));
     let members = state.overrides.enabled_members(group);

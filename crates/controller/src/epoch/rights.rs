@@ -40,34 +40,35 @@ impl EpochState {
                 && is_outside_epoch
                 && !is_admitted
                 && !self.refused_peer_has_reported(cluster, name)
-                && !self.is_idle(name, peer.incarnation)
+                && !self.has_reported_idle(name, peer.incarnation)
                 && now.since(peer.alive_since) < MAX_PROBE_TIME
         })
     }
 
     /// Returns what the executor may currently do: keep its resources, and start new ones.
-    pub(crate) fn rights(&self, cluster: &Cluster, lease: &Lease, now: Timestamp) -> Permissions {
+    pub(crate) fn executor_permissions(&self, cluster: &Cluster, lease: &Lease, now: Timestamp) -> Permissions {
         let keep = lease.term().is_valid_at(now);
         let admitted = cluster.cluster_state().is_some_and(|state| state.is_admitted(cluster.local()));
 
-        // R-LEASE-5: after a silence of one lease, the node must first catch up with the decided entries.
-        let current = !cluster.has_majority_leases() || lease.is_current(now, cluster.lease());
+        // A node that has had no confirmation for one lease must catch up with the decided log entries before it starts
+        // anything (R-LEASE-5).
+        let current = !cluster.has_majority_leases() || lease.is_state_current(now, cluster.lease());
         let settled = lease.participation() == Participation::Full
             && !self.awaits_peer_report(cluster, now)
             && !cluster.is_listening();
         let no_other_owner_suspected = lease.suspected_takeover(cluster, now).is_none()
             && self.unrecorded_split.is_none()
             && !cluster.awaits_adopting_peer();
-        let start =
+        let may_start =
             keep && settled && admitted && current && no_other_owner_suspected && cluster.disk_error().is_none();
 
         let not_after = match lease.term() {
-            LeaseTerm::Until(end) if start => Some(end),
+            LeaseTerm::Until(end) if may_start => Some(end),
             _ => None,
         };
         Permissions {
-            keep: keep || lease.awaits_confirmation(cluster, now) || cluster.adoptions().is_joining(),
-            start,
+            may_keep: keep || lease.awaits_confirmation(cluster, now) || cluster.adoptions().is_joining(),
+            may_start,
             restart_only: cluster.may_peer_run_unnoticed(now),
             not_after,
         }

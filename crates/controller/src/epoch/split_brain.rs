@@ -1,7 +1,11 @@
 //! Handles a peer's epoch, which may be the local epoch, a successor, an ancestor, or a diverged epoch.
 //!
-//! The loser stops its resources according to its own cluster state, and reports for how long there may have been two
-//! owners (R-LEDGER-6).
+//! When two diverged epochs meet, the nodes exchange offers that decide which epoch wins. The losing node stops its
+//! resources according to its own cluster state. It then reports the overlap: the time for which resources may have had
+//! two owners (R-LEDGER-6).
+//!
+//! In one file: the handlers for each kind of epoch and the recovery from a split-brain share the state of the
+//! comparison, and the code that abandons an epoch.
 
 use crate::Severity;
 use crate::agreement::message::PeerMessage;
@@ -15,7 +19,7 @@ use crate::effects::alert::AlertKind;
 use crate::epoch::EpochState;
 use crate::epoch::voters::involves_only_two_nodes;
 use crate::lease::Lease;
-use crate::requests::requests_of_this_epoch;
+use crate::requests::unmergeable_commands;
 use crate::resources::Resources;
 use hearth_cib::{ClusterState, Entry};
 use hearth_ledger::{DivergenceOffer, LogMessage};
@@ -37,21 +41,23 @@ pub(super) struct EpochComparison {
     #[serde(rename = "theirs")]
     peer_offer: Option<DivergenceOffer>,
     /// True once the peer has echoed the local offer.
-    echoed: bool,
+    #[serde(rename = "echoed")]
+    local_offer_echoed: bool,
     #[serde(rename = "said_at")]
     sent_at: Timestamp,
-    won: bool,
+    #[serde(rename = "won")]
+    local_epoch_won: bool,
 }
 
 impl EpochComparison {
     /// Returns the time at which the offer is resent, or `None` if this node has already won.
     pub(super) fn resend_at(&self) -> Option<Timestamp> {
-        (!self.won).then(|| self.sent_at + RETRY_INTERVAL)
+        (!self.local_epoch_won).then(|| self.sent_at + RETRY_INTERVAL)
     }
 }
 
-/// The events that have been emitted about two diverged epochs. A comparison that is repeated, because a daemon
-/// restarted or a channel was reopened, is reported only once.
+/// The events that have been emitted about a split-brain between two epochs. The comparison of the epochs is repeated
+/// if a daemon restarts or a channel is reopened, and this state prevents duplicate events.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct SplitReport {
     #[serde(rename = "own")]
@@ -67,28 +73,31 @@ pub(super) struct SplitReport {
     reported: bool,
 }
 
-/// A split that this node has lost. There may be two owners until everything has stopped.
+/// A split-brain in which this node's epoch lost. Resources may have two owners until all of them have stopped on this
+/// node.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct LostSplit {
-    pub since: Timestamp,
+    #[serde(rename = "since")]
+    pub overlap_began_at: Timestamp,
     pub lost_at: Timestamp,
     pub peer: NodeName,
-    /// True if the overlap was reported before everything had stopped.
+    /// True if the time with two possible owners was reported before all local resources had stopped.
     #[serde(rename = "told")]
     pub overlap_reported: bool,
 }
 
 /// The peer that has continued without this node.
-pub(crate) struct OtherSide<'a> {
+pub(crate) struct ContinuingPeer<'a> {
     pub peer: &'a NodeName,
-    /// The earliest time at which the peer may have begun to do so.
-    pub since: Timestamp,
+    /// The earliest time at which the peer may have begun to run without this node.
+    pub alone_since: Timestamp,
     /// True if both nodes ran alone.
     pub has_diverged: bool,
 }
 
 impl EpochState {
-    /// Reports the split once. Called when both offers have shown that the nodes may have served at the same time.
+    /// Emits the split-brain event, unless it has already been emitted. Called when the two offers have shown that both
+    /// nodes may have served at the same time.
     fn report_split(&mut self, fx: &mut Effects, now: Timestamp, peer: &NodeName) {
         let Some(report) = self.split_report.as_mut().filter(|report| !report.reported) else { return };
         report.reported = true;
@@ -101,24 +110,29 @@ impl EpochState {
     }
 
     /// Handles the peer's offer, and its echo of the local offer.
-    pub(crate) fn handle_offer(&mut self, from: &NodeName, offer: DivergenceOffer, echo: Option<DivergenceOffer>) {
-        let Some(comparison) = self.comparison.as_mut().filter(|_| offer.node == *from) else { return };
+    pub(crate) fn handle_divergence_offer(
+        &mut self,
+        from: &NodeName,
+        offer: DivergenceOffer,
+        echo: Option<DivergenceOffer>,
+    ) {
+        let Some(comparison) = self.epoch_comparison.as_mut().filter(|_| offer.node == *from) else { return };
         let echoed = echo.as_ref().is_some_and(|echo| echo.is_echo_of(&comparison.local_offer));
         let is_new = comparison.peer_offer.as_ref() != Some(&offer);
-        if is_new || (echoed && !comparison.echoed) {
-            // Only new information is answered at once. If every offer were, two nodes that reach no result would flood
-            // the network.
+        if is_new || (echoed && !comparison.local_offer_echoed) {
+            // Respond at once only to new information. If every offer got an immediate response, two nodes that reach
+            // no result would flood the network.
             comparison.sent_at = Timestamp::ZERO;
         }
 
         // A peer that sends a new offer has not acted on the previous comparison, so this node compares again too.
         // Otherwise, after a channel was reopened, each node could continue on the result of a different comparison.
-        comparison.won &= !is_new;
+        comparison.local_epoch_won &= !is_new;
         comparison.peer_offer = Some(offer);
-        comparison.echoed |= echoed;
+        comparison.local_offer_echoed |= echoed;
     }
 
-    /// Reports that there may have been two owners for `overlap`.
+    /// Reports that resources may have run on both this node and `peer` for the duration `overlap`.
     pub(super) fn report_overlap(
         &mut self,
         cluster: &Cluster,
@@ -127,7 +141,8 @@ impl EpochState {
         peer: &NodeName,
         overlap: Duration,
     ) {
-        (self.overlap, self.overlap_reported_at) = (Some(overlap), now);
+        self.split_overlap = Some(overlap);
+        self.overlap_reported_at = now;
         self.overlap_to_report = Some(overlap);
         let outcome = match self.lost_split.as_mut() {
             Some(split) => {
@@ -144,9 +159,11 @@ impl EpochState {
         fx.events.record_cause(now, Severity::Error, "two-owners-possible", cluster.local().clone(), text);
     }
 
-    /// Advances the comparison with a diverged epoch, and the end of a lost split. A node that may start nothing (R-MEM-5),
-    /// cannot write or is stopping does so too: it would otherwise wait for ever for a successor that is in another epoch.
-    pub(crate) fn advance_splits(
+    /// Advances the recovery from a split-brain: the comparison with the diverged epoch, and the cleanup after it.
+    ///
+    /// This also runs on a node that is suspended (R-MEM-5), cannot write its state or is shutting down. Such a node
+    /// would otherwise wait for ever to hand over to a peer that is in another epoch.
+    pub(crate) fn advance_split_recovery(
         &mut self,
         cluster: &mut Cluster,
         agreement: &mut Agreement,
@@ -176,7 +193,7 @@ impl EpochState {
         }
 
         if let Some(comparison) =
-            self.comparison.take().filter(|comparison| heartbeat.epoch.is_none() && !comparison.won)
+            self.epoch_comparison.take().filter(|comparison| heartbeat.epoch.is_none() && !comparison.local_epoch_won)
         {
             // The peer abandoned its epoch before its last message of the comparison arrived. Its resources may still
             // be running.
@@ -189,9 +206,9 @@ impl EpochState {
             self.continue_as_winner(cluster, fx, now, heartbeat.from.clone(), running, no_overlap);
         }
 
-        // A node that is shutting down needs no epoch. However, the peer may be waiting for its report, and a failing
-        // stop may never end.
-        let is_stuck = |shutdown: &Shutdown| !shutdown.finished && now.since(shutdown.since) >= MAX_STOP_WAIT;
+        // A node that is shutting down normally does not join an epoch. If its stop hangs, it asks to join anyway,
+        // because the peer may be waiting for its report of running resources.
+        let is_stuck = |shutdown: &Shutdown| !shutdown.resources_stopped && now.since(shutdown.since) >= MAX_STOP_WAIT;
         let is_staying = cluster.shutdown().is_none_or(is_stuck);
         if heartbeat.epoch.is_some() && cluster.has_no_epoch() && is_staying {
             self.request_join(cluster, agreement, resources, fx, now, heartbeat);
@@ -221,7 +238,7 @@ impl EpochState {
         }
 
         let epoch = heartbeat.epoch.as_ref().map(ToString::to_string).unwrap_or_default();
-        let (severity, consequence) = match resources.executor().runs_anything() {
+        let (severity, consequence) = match resources.executor().has_active_resources() {
             true => (Severity::Error, ": stopping all resources on this node"),
             // This is normal for a node that has just booted.
             false => (Severity::Info, ". This node is now rejoining"),
@@ -229,14 +246,14 @@ impl EpochState {
         let text = format!("{} continued without this node (epoch {epoch}){consequence}.", heartbeat.from);
         fx.events.record_cause(now, severity, "superseded", cluster.local().clone(), text);
 
-        let silent_since = self.epoch_began_at.max(now.before(lease.max_split_duration(cluster, now)));
+        let silent_since = self.epoch_began_at.max(now.saturating_sub(lease.max_split_duration(cluster, now)));
         self.abandon_epoch(
             cluster,
             resources,
             lease,
             fx,
             now,
-            OtherSide { peer: &heartbeat.from, since: silent_since, has_diverged: false },
+            ContinuingPeer { peer: &heartbeat.from, alone_since: silent_since, has_diverged: false },
         );
     }
 
@@ -265,7 +282,8 @@ impl EpochState {
             return self.handle_diverged_multi_node(cluster, resources, lease, fx, now, heartbeat);
         }
 
-        let is_comparing = self.comparison.as_ref().is_some_and(|comparison| comparison.local_offer.epoch == epoch);
+        let is_comparing =
+            self.epoch_comparison.as_ref().is_some_and(|comparison| comparison.local_offer.epoch == epoch);
         if is_comparing {
             return;
         }
@@ -280,36 +298,38 @@ impl EpochState {
                 Some(SplitReport { local_epoch: epoch.clone(), peer_epoch, loser_resources: None, reported: false });
         }
 
-        let weight = cluster.replica().fork_weight();
-        let running = cluster.cluster_state().map(|state| state.active_on(cluster.local()).cloned().collect());
-        // A node that is shutting down offers nothing. If it won, both sides would stop.
+        let weight = cluster.replica().resources_at_split();
+        let running =
+            cluster.cluster_state().map(|state| state.resources_active_on(cluster.local()).cloned().collect());
+        // A node that is shutting down makes the weakest possible offer. If its epoch won, both sides would stop their
+        // resources.
         let is_staying = cluster.shutdown().is_none();
         // A node that has not resumed its epoch since it started runs nothing that a win would preserve.
         let is_serving = is_staying && lease.confirmed();
         let reach = cluster.connectivity().carrier_count()
-            + u32::from(cluster.connectivity().pings(now, cluster.config().cluster.timing.lease()).0);
+            + u32::from(cluster.connectivity().ping_counts(now, cluster.config().cluster.timing.lease()).0);
 
         let local_offer = DivergenceOffer {
             epoch,
             node: cluster.local().clone(),
             permit: cluster.cluster_state().and_then(|state| state.permit).filter(|_| is_serving),
-            reach: if is_staying { reach } else { 0 },
-            weight: if is_staying { weight } else { 0 },
+            connectivity: if is_staying { reach } else { 0 },
+            owned_resource_count: if is_staying { weight } else { 0 },
             running: running.unwrap_or_default(),
             age_ms: now.since(self.epoch_began_at).as_millis() as u64,
             idle_ms: lease
-                .idle_before()
+                .idle_time_before_start()
                 .map(|idle| (idle + now.since(cluster.members().started_at())).as_millis() as u64),
         };
 
         let peer = heartbeat.from.clone();
-        self.comparison = Some(EpochComparison {
+        self.epoch_comparison = Some(EpochComparison {
             peer,
             local_offer,
             peer_offer: None,
-            echoed: false,
+            local_offer_echoed: false,
             sent_at: Timestamp::ZERO,
-            won: false,
+            local_epoch_won: false,
         });
     }
 
@@ -323,7 +343,7 @@ impl EpochState {
         fx: &mut Effects,
         now: Timestamp,
     ) {
-        let Some(comparison) = self.comparison.as_mut() else { return };
+        let Some(comparison) = self.epoch_comparison.as_mut() else { return };
         let peer = comparison.peer.clone();
         if now.since(comparison.sent_at) >= RETRY_INTERVAL || comparison.sent_at == Timestamp::ZERO {
             comparison.sent_at = now;
@@ -331,15 +351,17 @@ impl EpochState {
             agreement.send_to(cluster, &peer, &PeerMessage::Log(Box::new(LogMessage::Diverged { offer, echo })));
         }
 
-        let Some(comparison) = self.comparison.as_mut() else { return };
+        let Some(comparison) = self.epoch_comparison.as_mut() else { return };
         // Neither node stops until it has both offers and knows that the other has them too (R-LEDGER-6).
-        let (Some(peer_offer), true, false) = (comparison.peer_offer.clone(), comparison.echoed, comparison.won) else {
+        let (Some(peer_offer), true, false) =
+            (comparison.peer_offer.clone(), comparison.local_offer_echoed, comparison.local_epoch_won)
+        else {
             return;
         };
 
         let no_overlap = comparison.local_offer.had_no_overlap(&peer_offer);
-        if comparison.local_offer.beats(&peer_offer) {
-            comparison.won = true;
+        if comparison.local_offer.wins_against(&peer_offer) {
+            comparison.local_epoch_won = true;
             // Clients may have learnt the other side's hardware address.
             fx.announce_burst = true;
             self.continue_as_winner(cluster, fx, now, peer, peer_offer.running, no_overlap);
@@ -349,11 +371,12 @@ impl EpochState {
             self.stop_and_leave_epoch(cluster, resources, lease, fx, now);
         } else {
             self.report_split(fx, now, &peer);
-            // Offers do not change, and may be in transit for a long time. The overlap counts from the earlier start of
-            // the two epochs, as far as this node can know it, or from the last contact if that is earlier.
-            let peer_began = now.before(Duration::from_millis(peer_offer.age_ms));
+            // The age in the peer's offer may be outdated, because offers never change and may be in transit for a long
+            // time. The overlap therefore counts from the earliest of three times: the start of either epoch, as far as
+            // this node knows it, and the last contact.
+            let peer_began = now.saturating_sub(Duration::from_millis(peer_offer.age_ms));
             let began = self.epoch_began_at.min(peer_began);
-            let since = lease.last_contact_at().map_or(began, |contact| contact.min(began));
+            let alone_since = lease.last_contact_at().map_or(began, |contact| contact.min(began));
             let text =
                 format!("To end the split-brain, this node is stopping its groups; {peer} keeps its groups running.");
             fx.events.record_cause(now, Severity::Error, "split-lost", cluster.local().clone(), text);
@@ -363,7 +386,7 @@ impl EpochState {
                 lease,
                 fx,
                 now,
-                OtherSide { peer: &peer, since, has_diverged: true },
+                ContinuingPeer { peer: &peer, alone_since, has_diverged: true },
             );
         }
     }
@@ -427,8 +450,9 @@ impl EpochState {
         }
     }
 
-    /// Proposes the loser's resources until the cluster state shows them. While the loser is a voter, nothing can be
-    /// decided without it.
+    /// Resubmits the log entry that lists the resources on the losing side of a split-brain, until the cluster state
+    /// shows them. Nothing can be decided without the losing node while it is still a voter, so the entry may need
+    /// several attempts.
     pub(super) fn propose_loser_resources(&mut self, cluster: &mut Cluster, agreement: &mut Agreement, now: Timestamp) {
         let Some((entry, sent_at)) = self.unrecorded_split.as_mut() else { return };
         let is_recorded = |state: &ClusterState| match &*entry {
@@ -437,7 +461,7 @@ impl EpochState {
         };
 
         let is_due = now.since(*sent_at) >= RETRY_INTERVAL && !cluster.cluster_state().is_none_or(is_recorded);
-        if is_due && agreement.submit(cluster, vec![entry.clone()]) {
+        if is_due && agreement.submit_entries(cluster, vec![entry.clone()]) {
             *sent_at = now;
         }
 
@@ -456,28 +480,33 @@ impl EpochState {
         lease: &mut Lease,
         fx: &mut Effects,
         now: Timestamp,
-        other: OtherSide<'_>,
+        other: ContinuingPeer<'_>,
     ) {
-        let OtherSide { peer, since, has_diverged } = other;
+        let ContinuingPeer { peer, alone_since, has_diverged } = other;
         let holds_resources =
-            !resources.executor().running_addresses().is_empty() || resources.executor().holds_anything();
+            !resources.executor().running_addresses().is_empty() || resources.executor().may_have_active_resources();
         // Serving without any peer counts as divergence even without a new epoch. A tiebreaker that both nodes reach
         // can allow that, for example if the local `ha.cf` lists more nodes.
-        let has_diverged = has_diverged || lease.served_without_peers_until() > since;
+        let has_diverged = has_diverged || lease.served_without_peers_until() > alone_since;
 
         if cluster.has_majority_leases() {
             // This node's lease ended before any of its resources could be taken over.
         } else if holds_resources && (has_diverged || lease.term().is_valid_at(now) && !lease.is_suspended()) {
             // If both nodes ran alone, this applies even without a lease, because the started resources may still be
             // running.
-            self.lost_split = Some(LostSplit { since, lost_at: now, peer: peer.clone(), overlap_reported: false });
-        } else if has_diverged && lease.held_until() > since {
+            self.lost_split = Some(LostSplit {
+                overlap_began_at: alone_since,
+                lost_at: now,
+                peer: peer.clone(),
+                overlap_reported: false,
+            });
+        } else if has_diverged && lease.last_held_resources_at() > alone_since {
             // This node lost its lease and stopped before it learned of the other epoch. Until then, both nodes served.
-            let overlap = lease.held_until().min(now).since(since);
+            let overlap = lease.last_held_resources_at().min(now).since(alone_since);
             self.report_overlap(cluster, fx, now, peer, overlap);
-        } else if lease.last_contact_at().is_none() && lease.served_until() > since {
+        } else if lease.last_contact_at().is_none() && lease.gate_open_until() > alone_since {
             // This node served under the previous daemon's lease, while the peer may already have been running alone.
-            let overlap = lease.served_until().min(now).since(since);
+            let overlap = lease.gate_open_until().min(now).since(alone_since);
             self.report_overlap(cluster, fx, now, peer, overlap);
         }
 
@@ -493,10 +522,10 @@ impl EpochState {
         fx: &mut Effects,
         now: Timestamp,
     ) {
-        lease.watchdog_mut().mark_lost(resources.executor().held_resources());
+        lease.watchdog_mut().mark_resources_lost(resources.executor().possibly_active_resources());
         fx.boot_note_dirty = true;
 
-        let lost_requests = requests_of_this_epoch(cluster);
+        let lost_requests = unmergeable_commands(cluster);
         if !lost_requests.is_empty() {
             let text = format!("Commands given on this side of the split are lost: {}.", lost_requests.join("; "));
             fx.events.note(now, Severity::Error, "requests-lost", cluster.local().clone(), text);
@@ -510,17 +539,18 @@ impl EpochState {
         }
 
         cluster.replica_mut().abandon_epoch();
-        resources.set_shadow_state(shadow.or_else(|| cluster.empty_shadow()));
+        resources.set_shadow_state(shadow.or_else(|| cluster.empty_shadow_state()));
         lease.revoke_confirmation(now);
         cluster.forget_proposals();
-        self.comparison = None;
-        self.ahead_since = None;
+        self.epoch_comparison = None;
+        self.newer_epoch_seen_since = None;
         self.join_retries = RetryTimers::default();
         resources.set_shadow_probed(false);
         fx.state_changed = true;
     }
 
-    /// Reports the overlap of a lost split once every local resource has stopped.
+    /// Completes a split-brain that this node has lost. Once every local resource has stopped, reports for how long the
+    /// resources may have had two owners.
     pub(super) fn finish_lost_split(
         &mut self,
         cluster: &Cluster,
@@ -529,12 +559,12 @@ impl EpochState {
         now: Timestamp,
     ) {
         let Some(split) = self.lost_split.clone() else { return };
-        if resources.executor().holds_anything() {
+        if resources.executor().may_have_active_resources() {
             return;
         }
 
         self.lost_split = None;
-        let overlap = now.since(split.since);
+        let overlap = now.since(split.overlap_began_at);
         self.report_overlap(cluster, fx, now, &split.peer, overlap);
     }
 }

@@ -1,25 +1,25 @@
 //! Carries out the takeover decision of a pair (protocol section 5). `evidence.rs` collects the inputs and
-//! `hearth_fencer::decide` decides; no condition here can grant or withhold a permit.
+//! `hearth_fencer::decide_takeover` decides; no condition here can grant or withhold a permit.
 
 use crate::Severity;
 use crate::cluster::Cluster;
 use crate::effects::Effects;
 use crate::epoch::EpochState;
-use crate::epoch::evidence::policy;
-use crate::epoch::waiting::{Waiting, permit_reason};
+use crate::epoch::evidence::takeover_policy;
+use crate::epoch::waiting::{WaitCondition, permit_reason};
 use crate::fencing::Fencing;
 use crate::lease::Lease;
 use crate::requests::Requests;
 use hearth_cib::Entry;
-use hearth_fencer::{Situation, TakeoverDecision, decide};
+use hearth_fencer::{TakeoverDecision, TakeoverSituation, decide_takeover};
 use hearth_types::{NodeName, PermitKind, ResourceId, Timestamp};
 
 /// A permit to continue without the peer.
-struct Permit<'a> {
+struct TakeoverPermit<'a> {
     peer: &'a NodeName,
     kind: PermitKind,
-    /// True if the permit also clears file systems.
-    clears_all: bool,
+    /// True if the permit releases all resources of the peer, including file systems.
+    releases_all_resources: bool,
     reason: String,
 }
 
@@ -34,35 +34,39 @@ impl EpochState {
         fx: &mut Effects,
         now: Timestamp,
     ) -> bool {
-        let Some(situation) = self.situation(cluster, lease) else { return false };
-        let evidence = self.evidence(cluster, lease, fencing, situation, now);
-        let decision = decide(policy(cluster), situation, &evidence, now);
+        let Some(situation) = self.takeover_situation(cluster, lease) else { return false };
+        let evidence = self.peer_evidence(cluster, lease, fencing, situation, now);
+        let decision = decide_takeover(takeover_policy(cluster), situation, &evidence, now);
 
         match (decision, cluster.any_pair_peer()) {
             (TakeoverDecision::Wait { reason, until }, peer) => {
-                let waiting = match peer.filter(|_| situation != Situation::Reboot) {
-                    Some(peer) => Waiting::for_reason(cluster, lease, now, &peer, reason),
-                    None => Waiting::after_reboot(cluster, lease, now, reason),
+                let waiting = match peer.filter(|_| situation != TakeoverSituation::Reboot) {
+                    Some(peer) => WaitCondition::for_reason(cluster, lease, now, &peer, reason),
+                    None => WaitCondition::after_reboot(cluster, lease, now, reason),
                 };
-                self.waiting = waiting.map(|waiting| Waiting { until, ..waiting }).or(self.waiting.take());
+                self.wait_condition =
+                    waiting.map(|waiting| WaitCondition { until, ..waiting }).or(self.wait_condition.take());
             }
             (TakeoverDecision::Fence, Some(peer)) => {
                 let is_deferred = fencing.is_deferred_by_maintenance(cluster, requests, &peer);
                 let reason = fencing.start_fencing(cluster, requests, lease, now, &peer);
-                self.waiting = Some(Waiting { includes_remedy: !is_deferred, ..Waiting::new(reason) });
+                self.wait_condition =
+                    Some(WaitCondition { includes_remedy: !is_deferred, ..WaitCondition::new(reason) });
             }
             (TakeoverDecision::Fence, None) => {}
-            (TakeoverDecision::Permit { evidence, kind, uncleared }, Some(peer)) => {
+            (TakeoverDecision::Permit { evidence, kind, blocked_resources }, Some(peer)) => {
                 let reason = permit_reason(cluster, fencing, now, &peer, (evidence, kind));
-                if situation == Situation::Reboot {
+                if situation == TakeoverSituation::Reboot {
                     resume_alone(cluster, lease, fx, now, Some(reason).filter(|_| kind != PermitKind::Unfenced));
                     return false;
                 }
-                self.waiting =
-                    uncleared.and_then(|uncleared| Waiting::for_uncleared(&peer, uncleared)).or(self.waiting.take());
-                let permit = Permit { peer: &peer, kind, clears_all: uncleared.is_none(), reason };
-                if situation == Situation::LostAgain {
-                    return clear_lost_peer(cluster, fx, now, &permit);
+                self.wait_condition = blocked_resources
+                    .and_then(|uncleared| WaitCondition::for_unreleased_resources(&peer, uncleared))
+                    .or(self.wait_condition.take());
+                let permit =
+                    TakeoverPermit { peer: &peer, kind, releases_all_resources: blocked_resources.is_none(), reason };
+                if situation == TakeoverSituation::LostAgain {
+                    return release_lost_peer_resources(cluster, fx, now, &permit);
                 }
                 self.continue_alone(cluster, lease, fencing, fx, now, &permit);
                 return true;
@@ -82,16 +86,17 @@ impl EpochState {
         fencing: &Fencing,
         fx: &mut Effects,
         now: Timestamp,
-        permit: &Permit<'_>,
+        permit: &TakeoverPermit<'_>,
     ) {
-        let Permit { peer, kind, reason, .. } = permit;
+        let TakeoverPermit { peer, kind, reason, .. } = permit;
         if cluster.replica().retained_wire_version().is_some_and(|version| !cluster.supports_version(version)) {
             // The new epoch would inherit a version that this daemon does not support.
             cluster.replica_mut().discard_retained();
         }
 
-        let (stored_kind, forced) = (cluster.encode_permit(*kind), forced_entry(cluster, permit));
-        let weight = cluster.cluster_state().map_or(0, |state| state.active_on(cluster.local()).count() as u32);
+        let (stored_kind, forced) = (cluster.encode_permit(*kind), permit_entry(cluster, permit));
+        let weight =
+            cluster.cluster_state().map_or(0, |state| state.resources_active_on(cluster.local()).count() as u32);
         let text = format!("Continuing without {peer} (permit: {kind}): {reason}.");
         fx.events.record_cause(now, Severity::Warning, "permit", *peer, text);
 
@@ -99,7 +104,7 @@ impl EpochState {
         let mut entries = vec![forced.clone()];
         if cluster.cluster_state().is_none() {
             entries.insert(0, cluster.configuration_with_agreed_nodes());
-            let uncleared = not_cleared_by(cluster, &forced, peer);
+            let uncleared = resources_not_released(cluster, &forced, peer);
             if !uncleared.is_empty() {
                 let reason = format!("this node has no saved state and cannot tell what {peer} has mounted");
                 entries.push(unclean(reason, uncleared, None));
@@ -118,23 +123,26 @@ impl EpochState {
         if let Some(confirmation) = confirmation.filter(|_| stored_kind == PermitKind::Fenced) {
             let peer_state = cluster.cluster_state().and_then(|state| state.nodes.get(*peer));
             let generation = peer_state.map(|node| node.generation).unwrap_or_default();
-            let upto = fencing.applied_at_command(peer);
-            entries.push(Entry::Fenced { node: (*peer).clone(), generation, confirmation, upto, request: None });
+            let up_to_index = fencing.applied_at_command(peer);
+            entries.push(Entry::Fenced { node: (*peer).clone(), generation, confirmation, up_to_index, request: None });
         }
 
         cluster.replica_mut().force_epoch(stored_kind, weight, entries);
         lease.set_confirmed();
-        self.resigned = None;
+        self.peer_resigned_epoch = None;
     }
 
-    /// Replaces the explanation of a wait if this node cannot receive, or the peer shows that it is alive.
-    pub(crate) fn explain_waiting(&mut self, cluster: &Cluster, now: Timestamp) {
-        let Some(waiting) = self.waiting.as_mut() else { return };
+    /// Replaces the explanation of why this node is waiting with a more specific one, if no heartbeat path is open or
+    /// the peer shows a sign of life.
+    pub(crate) fn refine_wait_reason(&mut self, cluster: &Cluster, now: Timestamp) {
+        let Some(waiting) = self.wait_condition.as_mut() else { return };
         let sign = || cluster.pair_peer().and_then(|peer| cluster.sign_of_life(now, &peer));
-        if let Some(replacement) =
-            cluster.no_open_path_reason().map(Waiting::new).or_else(|| sign().map(Waiting::for_sign))
+        if let Some(replacement) = cluster
+            .no_open_path_reason()
+            .map(WaitCondition::new)
+            .or_else(|| sign().map(WaitCondition::for_sign_of_life))
         {
-            *waiting = Waiting { until: waiting.until, ..replacement };
+            *waiting = WaitCondition { until: waiting.until, ..replacement };
         }
     }
 }
@@ -151,12 +159,19 @@ fn resume_alone(cluster: &Cluster, lease: &mut Lease, fx: &mut Effects, now: Tim
     fx.events.record_cause(now, Severity::Info, "resumed-alone", cluster.local().clone(), text);
 }
 
-/// Proposes the permit within the current epoch if it clears anything. Returns true if it does.
-fn clear_lost_peer(cluster: &mut Cluster, fx: &mut Effects, now: Timestamp, permit: &Permit<'_>) -> bool {
-    let Permit { peer, reason, .. } = permit;
+/// Proposes the permit within the current epoch, if that releases any resource of the lost peer for failover. Returns
+/// true if the permit was proposed.
+fn release_lost_peer_resources(
+    cluster: &mut Cluster,
+    fx: &mut Effects,
+    now: Timestamp,
+    permit: &TakeoverPermit<'_>,
+) -> bool {
+    let TakeoverPermit { peer, reason, .. } = permit;
     let Some(state) = cluster.cluster_state() else { return false };
-    let (mut next, entry) = (state.clone(), forced_entry(cluster, permit));
-    if next.apply(next.applied.next(), &entry).is_err() || next.active_on(peer).count() >= state.active_on(peer).count()
+    let (mut next, entry) = (state.clone(), permit_entry(cluster, permit));
+    if next.apply(next.applied.next(), &entry).is_err()
+        || next.resources_active_on(peer).count() >= state.resources_active_on(peer).count()
     {
         return false;
     }
@@ -172,14 +187,15 @@ fn clear_lost_peer(cluster: &mut Cluster, fx: &mut Effects, now: Timestamp, perm
     true
 }
 
-fn forced_entry(cluster: &Cluster, permit: &Permit<'_>) -> Entry {
+fn permit_entry(cluster: &Cluster, permit: &TakeoverPermit<'_>) -> Entry {
     let kind = cluster.encode_permit(permit.kind);
-    Entry::Forced { node: permit.peer.clone(), permit: kind, node_silent: permit.clears_all }
+    Entry::Forced { node: permit.peer.clone(), permit: kind, node_silent: permit.releases_all_resources }
 }
 
-/// Returns what may still be running on a peer after `permit`, if it may have been running everything before.
-fn not_cleared_by(cluster: &Cluster, permit: &Entry, peer: &NodeName) -> Vec<ResourceId> {
-    let Some(mut state) = cluster.empty_shadow() else { return Vec::new() };
+/// Returns the resources that `permit` would not release for failover, assuming that the peer may have been running
+/// every resource.
+fn resources_not_released(cluster: &Cluster, permit: &Entry, peer: &NodeName) -> Vec<ResourceId> {
+    let Some(mut state) = cluster.empty_shadow_state() else { return Vec::new() };
     let running = state.model.resources().map(|(_, spec)| spec.id.clone()).collect();
     let everything = Entry::Unclean { node: peer.clone(), reason: String::new(), running, identity: None };
 
@@ -188,5 +204,5 @@ fn not_cleared_by(cluster: &Cluster, permit: &Entry, peer: &NodeName) -> Vec<Res
             return Vec::new();
         }
     }
-    state.active_on(peer).cloned().collect()
+    state.resources_active_on(peer).cloned().collect()
 }

@@ -9,15 +9,15 @@ use crate::cluster::replica::Transfer;
 use crate::epoch::EpochState;
 use crate::epoch::proofs::must_keep_voters;
 use crate::lease::Lease;
-use hearth_cib::{ClusterState, MemberState, VOTERS_MAX, Voter};
+use hearth_cib::{ClusterState, MAX_VOTERS, MemberState, Voter};
 use hearth_ledger::{JoinRequest, is_learner_of};
 use hearth_membership::PeerView;
 use hearth_types::{Index, NodeIdentity, NodeName, Timestamp};
 use hearth_wire::{Heartbeat, NodeStatus};
 
 /// Returns true if `name` is among the first nodes of the list, which found an epoch and are its first voters.
-pub(crate) fn may_found(cluster: &Cluster, name: &NodeName) -> bool {
-    cluster.config().cluster.nodes.iter().take(VOTERS_MAX).any(|listed| listed == name)
+pub(crate) fn may_found_epoch(cluster: &Cluster, name: &NodeName) -> bool {
+    cluster.config().cluster.nodes.iter().take(MAX_VOTERS).any(|listed| listed == name)
 }
 
 /// Returns true if the incarnation that sent `join` has been admitted and is alive.
@@ -28,13 +28,14 @@ fn is_joiner_admitted(cluster: &Cluster, state: &ClusterState, node: &NodeName, 
         && cluster.members().is_alive(node)
 }
 
-/// Returns true if the remaining voters sustain every owner's lease without the new voter, which acknowledges no node
-/// before it votes. Otherwise an owner would lose its majority, and stop, as soon as it accepts the new list
-/// (R-LEASE-12).
+/// Returns true if every resource owner would keep its lease while `new` becomes a voter (R-LEASE-12).
+///
+/// The new voter acknowledges no heartbeats until it votes, so the remaining voters alone must form a majority.
+/// Otherwise an owner would lose its lease, and stop its resources, as soon as it accepts the new list of voters.
 fn would_sustain_leases(cluster: &Cluster, state: &ClusterState, new: &NodeName, gone: Option<&NodeName>) -> bool {
     let stays = |voter: &&Voter| voter.name != *new && Some(&voter.name) != gone;
     let remaining: Vec<&Voter> = state.voters.iter().filter(stays).collect();
-    let is_owner = |node: &&NodeName| state.is_admitted(node) && state.active_on(node).next().is_some();
+    let is_owner = |node: &&NodeName| state.is_admitted(node) && state.resources_active_on(node).next().is_some();
     let is_majority = |count: usize| count * 2 > remaining.len() + 1;
 
     let is_local = |voter: &Voter| voter.name == *cluster.local();
@@ -48,11 +49,12 @@ fn would_sustain_leases(cluster: &Cluster, state: &ClusterState, new: &NodeName,
     };
 
     let keeps_lease = |owner: &NodeName| is_majority(present().filter(|voter| acknowledges(voter, owner)).count());
-    let mut owners = state.nodes.keys().filter(is_owner).filter(|node| *node != new && is_present(cluster, node));
+    let mut owners =
+        state.nodes.keys().filter(is_owner).filter(|node| *node != new && is_local_or_alive(cluster, node));
     !state.has_leases() || (is_majority(present().count()) && owners.all(keeps_lease))
 }
 
-fn is_present(cluster: &Cluster, node: &NodeName) -> bool {
+fn is_local_or_alive(cluster: &Cluster, node: &NodeName) -> bool {
     node == cluster.local() || cluster.members().is_alive(node)
 }
 
@@ -77,7 +79,7 @@ pub(crate) fn learners<'a>(
 }
 
 /// Returns the learners that could become voters, in the order of the node list.
-fn spare_voters(cluster: &Cluster, state: &ClusterState) -> Vec<NodeName> {
+fn eligible_learners(cluster: &Cluster, state: &ClusterState) -> Vec<NodeName> {
     let is_eligible = |name: &NodeName, heartbeat: &Heartbeat| {
         heartbeat.epoch.as_ref() == Some(&state.epoch)
             && heartbeat.status == NodeStatus::Active
@@ -97,8 +99,8 @@ fn spare_voters(cluster: &Cluster, state: &ClusterState) -> Vec<NodeName> {
 
 /// Returns true if a learner could replace a voter that is gone. The number of voters then does not shrink
 /// (R-LEDGER-4).
-pub(crate) fn has_spare_voter(cluster: &Cluster) -> bool {
-    cluster.cluster_state().is_some_and(|state| !spare_voters(cluster, state).is_empty())
+pub(crate) fn has_eligible_learner(cluster: &Cluster) -> bool {
+    cluster.cluster_state().is_some_and(|state| !eligible_learners(cluster, state).is_empty())
 }
 
 /// Sends the entries decided since `from` to the learners, so that they need not wait for a heartbeat. Only the DC does
@@ -114,9 +116,9 @@ pub(crate) fn send_decided_to_learners(cluster: &mut Cluster, from: Index) {
     names.iter().for_each(|name| cluster.replica_mut().send(name, Transfer::DecidedFrom(from)));
 }
 
-/// Returns the voters whose votes may be reassigned or dropped (R-LEDGER-4): those that are lost or have left, and send
-/// no heartbeats as voters.
-pub(crate) fn gone_voters(lease: &Lease, cluster: &Cluster, now: Timestamp, state: &ClusterState) -> Vec<NodeName> {
+/// Returns the voters whose votes may be reassigned or dropped (R-LEDGER-4). These voters are lost or have left, and no
+/// longer send heartbeats as voters.
+pub(crate) fn departed_voters(lease: &Lease, cluster: &Cluster, now: Timestamp, state: &ClusterState) -> Vec<NodeName> {
     let is_gone = |voter: &&Voter| {
         let gone = match state.nodes.get(&voter.name).map(|node| node.member) {
             Some(MemberState::Lost | MemberState::Left) => true,
@@ -130,7 +132,8 @@ pub(crate) fn gone_voters(lease: &Lease, cluster: &Cluster, now: Timestamp, stat
     state.voters.iter().filter(|_| cluster.is_majority_mode()).filter(is_gone).map(|voter| voter.name.clone()).collect()
 }
 
-/// Returns true if the diverged epochs are compared by offers, because no third node votes in either.
+/// Returns true if only this node and the heartbeat's sender vote in the two diverged epochs. The two nodes then decide
+/// which epoch continues by exchanging offers.
 ///
 /// The test uses the voters and not `ha.cf`. Otherwise two nodes that each run alone while the node list is changing
 /// would never compare their epochs.
@@ -148,7 +151,8 @@ impl EpochState {
         if now.since(self.invited_at) < RETRY_INTERVAL || !(cluster.is_sole_voter() || cluster.is_majority_mode()) {
             return;
         }
-        // A second voter would end the wait for a returning node's report of its running resources (R-MEM-8).
+        // No voter is added until a returning node has reported its running resources. A second voter would end that
+        // waiting period too early (R-MEM-8).
         if self.awaits_peer_report(cluster, now) {
             return;
         }
@@ -156,9 +160,10 @@ impl EpochState {
             return;
         }
 
-        // The voters change one at a time, and a proof that is in progress finishes first (R-LEDGER-2, R-LEASE-12).
+        // Voters change one at a time, and a proof of lease expiry that is in progress must finish first (R-LEDGER-2,
+        // R-LEASE-12).
         let changing = || {
-            cluster.replica().has_undecided()
+            cluster.replica().has_undecided_entries()
                 || !cluster.replica().pending_voters().is_empty()
                 || must_keep_voters(cluster, now)
         };
@@ -185,12 +190,12 @@ impl EpochState {
         let state = cluster.cluster_state()?;
         let joins = self.join_requests.iter().filter(|(node, join)| is_joiner_admitted(cluster, state, node, join));
         let joins = joins.map(|(node, _)| node.clone());
-        let gone = gone_voters(lease, cluster, now, state).into_iter().next();
-        let mut candidates = joins.chain(spare_voters(cluster, state));
+        let gone = departed_voters(lease, cluster, now, state).into_iter().next();
+        let mut candidates = joins.chain(eligible_learners(cluster, state));
         candidates.find_map(|node| {
             let replaces_itself = state.voters.iter().any(|voter| voter.name == node);
             let gone = gone.clone().filter(|_| !replaces_itself);
-            let has_seat = replaces_itself || gone.is_some() || state.voters.len() < VOTERS_MAX;
+            let has_seat = replaces_itself || gone.is_some() || state.voters.len() < MAX_VOTERS;
             (has_seat && would_sustain_leases(cluster, state, &node, gone.as_ref())).then_some((node, gone))
         })
     }

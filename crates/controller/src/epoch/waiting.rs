@@ -5,17 +5,17 @@ use crate::cluster::signs_of_life::IndirectSignOfLife;
 use crate::epoch::EpochState;
 use crate::fencing::Fencing;
 use crate::lease::Lease;
-use hearth_fencer::{Evidence, LocalFault, OtherRules, SignOfLife, Uncleared, WaitReason};
+use hearth_fencer::{BlockedResources, LocalFault, PermitEvidence, PolicyMismatch, SignOfLife, WaitReason};
 use hearth_types::{NodeName, PermitKind, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
 /// The condition that a node is waiting for before it continues.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Waiting {
+pub(crate) struct WaitCondition {
     /// The explanation for operators.
     pub reason: String,
-    /// The time at which the wait may end without any other event.
+    /// The time at which this node may stop waiting without any other event.
     pub until: Option<Timestamp>,
     /// True if the explanation says what to do if the peer is off.
     #[serde(rename = "says_way_out")]
@@ -25,18 +25,18 @@ pub(crate) struct Waiting {
     pub packets_rejected: bool,
 }
 
-impl Waiting {
-    pub(super) fn new(reason: String) -> Waiting {
-        Waiting { reason, until: None, includes_remedy: false, packets_rejected: false }
+impl WaitCondition {
+    pub(super) fn new(reason: String) -> WaitCondition {
+        WaitCondition { reason, until: None, includes_remedy: false, packets_rejected: false }
     }
 
-    /// Creates a wait whose explanation includes the remedy.
-    fn with_remedy(reason: String) -> Waiting {
-        Waiting { includes_remedy: true, ..Waiting::new(reason) }
+    /// Creates a wait condition whose explanation already tells the operator what to do.
+    fn with_remedy(reason: String) -> WaitCondition {
+        WaitCondition { includes_remedy: true, ..WaitCondition::new(reason) }
     }
 
-    pub(super) fn for_sign(sign: IndirectSignOfLife) -> Waiting {
-        Waiting { packets_rejected: sign.is_refused, ..Waiting::with_remedy(sign.text) }
+    pub(super) fn for_sign_of_life(sign: IndirectSignOfLife) -> WaitCondition {
+        WaitCondition { packets_rejected: sign.is_refused, ..WaitCondition::with_remedy(sign.text) }
     }
 
     /// Explains why this node does not take over from `peer`. `None` where the status reports the cause elsewhere.
@@ -46,7 +46,7 @@ impl Waiting {
         now: Timestamp,
         peer: &NodeName,
         reason: WaitReason,
-    ) -> Option<Waiting> {
+    ) -> Option<WaitCondition> {
         let text = match reason {
             WaitReason::Local(LocalFault::CannotWrite | LocalFault::Listening | LocalFault::ShuttingDown) => {
                 return None;
@@ -62,11 +62,13 @@ impl Waiting {
             WaitReason::Alive(SignOfLife::OneWayHeartbeat) => {
                 format!("{peer} is alive but does not receive this node's heartbeats, so this node will not take over")
             }
-            WaitReason::Alive(SignOfLife::Indirect) => return cluster.any_sign_of_life(now).map(Waiting::for_sign),
+            WaitReason::Alive(SignOfLife::Indirect) => {
+                return cluster.any_sign_of_life(now).map(WaitCondition::for_sign_of_life);
+            }
             WaitReason::NotLostYet => format!("still waiting for a heartbeat from {peer}"),
-            WaitReason::OtherRules(rules) => return Some(Waiting::for_other_rules(cluster, peer, rules)),
+            WaitReason::OtherRules(rules) => return Some(WaitCondition::for_rule_mismatch(cluster, peer, rules)),
             WaitReason::TooFewPings => {
-                let (reached, total) = cluster.connectivity().pings(now, cluster.config().cluster.timing.lease());
+                let (reached, total) = cluster.connectivity().ping_counts(now, cluster.config().cluster.timing.lease());
                 format!("{peer} is unreachable, and only {reached} of {total} ping nodes answer this node")
             }
             WaitReason::PingsUnstable => {
@@ -75,7 +77,7 @@ impl Waiting {
             WaitReason::HostAnswers => {
                 let lease = cluster.config().cluster.timing.lease();
                 let evidence = cluster.connectivity().probes.host_evidence(now, peer, lease);
-                return Some(Waiting::with_remedy(format!(
+                return Some(WaitCondition::with_remedy(format!(
                     "{peer} is not sending heartbeats, but one of its addresses still answers{}: start hearthd there, or \
                      switch that machine off; if it is off, run `hearth node confirm-off {peer}`",
                     evidence.map(|evidence| format!(" ({evidence})")).unwrap_or_default()
@@ -89,36 +91,36 @@ impl Waiting {
                 format!("{peer} is unreachable and this node holds the disk lock, but {peer} may not have stopped yet")
             }
             WaitReason::Manual => {
-                return Some(Waiting::with_remedy(format!(
+                return Some(WaitCondition::with_remedy(format!(
                     "{peer} is unreachable, and `unfenced_takeover no` leaves the decision to you; if it is off, run `hearth \
                      node confirm-off {peer}`; otherwise start hearthd there"
                 )));
             }
         };
-        Some(Waiting::new(text))
+        Some(WaitCondition::new(text))
     }
 
-    fn for_other_rules(cluster: &Cluster, peer: &NodeName, rules: OtherRules) -> Waiting {
+    fn for_rule_mismatch(cluster: &Cluster, peer: &NodeName, rules: PolicyMismatch) -> WaitCondition {
         let confirm = format!("`hearth node confirm-off {peer}`");
-        Waiting::with_remedy(match rules {
-            OtherRules::OtherVoters => format!(
+        WaitCondition::with_remedy(match rules {
+            PolicyMismatch::OtherVoters => format!(
                 "{peer} is in a cluster with {}, which ha.cf on this node does not list; make ha.cf the same on every \
                  node, then restart hearthd here",
                 cluster.unlisted_voters(peer).join(", ")
             ),
-            OtherRules::OtherConfiguration => format!(
+            PolicyMismatch::OtherConfiguration => format!(
                 "{peer} last reported a different ha.cf, and may be running with other nodes; make ha.cf the same on \
                  every node and start hearthd there; if it is off, run {confirm}"
             ),
-            OtherRules::NeedsNoLock => format!(
+            PolicyMismatch::NeedsNoLock => format!(
                 "this node has no saved state, and {peer} has sent heartbeats since this node started, so it may be \
                  running alone; if {peer} is off, run {confirm}; otherwise start hearthd there"
             ),
-            OtherRules::TiebreakerRemoved => format!(
+            PolicyMismatch::TiebreakerRemoved => format!(
                 "ha.cf no longer names the tiebreaker, which {peer} may have used since; start {peer}, restart hearthd \
                  here with the previous ha.cf, or if {peer} is off, run {confirm}"
             ),
-            OtherRules::StartsAlone => format!(
+            PolicyMismatch::StartsAlone => format!(
                 "{peer} may have run alone since then, and no fence device reports it as off; start {peer}, or \
                  if it is off, run {confirm}"
             ),
@@ -131,33 +133,35 @@ impl Waiting {
         lease: &Lease,
         now: Timestamp,
         reason: WaitReason,
-    ) -> Option<Waiting> {
+    ) -> Option<WaitCondition> {
         let peer = cluster.any_pair_peer().unwrap_or_else(|| NodeName::new("another node"));
-        let waiting = Waiting::for_reason(cluster, lease, now, &peer, reason)?;
+        let waiting = WaitCondition::for_reason(cluster, lease, now, &peer, reason)?;
         Some(match reason {
             WaitReason::Local(LocalFault::VersionRefused) | WaitReason::Alive(SignOfLife::Indirect) => waiting,
-            WaitReason::Local(LocalFault::Isolated) | WaitReason::NotLostYet => Waiting::new(
+            WaitReason::Local(LocalFault::Isolated) | WaitReason::NotLostYet => WaitCondition::new(
                 "this node ran alone before its restart, and the peer may have taken over since".to_owned(),
             ),
-            _ => {
-                Waiting { reason: format!("this node ran alone before its restart, but {}", waiting.reason), ..waiting }
-            }
+            _ => WaitCondition {
+                reason: format!("this node ran alone before its restart, but {}", waiting.reason),
+                ..waiting
+            },
         })
     }
 
-    /// Explains what a permit has not cleared. `None` where the group's own status says so.
-    pub(super) fn for_uncleared(peer: &NodeName, uncleared: Uncleared) -> Option<Waiting> {
+    /// Explains which resources of the peer cannot fail over despite the permit. Returns `None` if the status of the
+    /// affected group already explains that.
+    pub(super) fn for_unreleased_resources(peer: &NodeName, uncleared: BlockedResources) -> Option<WaitCondition> {
         match uncleared {
-            Uncleared::UntilHostIsSilent => None,
-            Uncleared::UntilConfirmed => Some(Waiting::with_remedy(format!(
+            BlockedResources::UntilHostIsSilent => None,
+            BlockedResources::UntilConfirmed => Some(WaitCondition::with_remedy(format!(
                 "file systems that {peer} may have mounted will not be taken over until {peer} is back, or until you \
                  run `hearth node confirm-off {peer}`"
             ))),
-            Uncleared::UntilReset(at) => {
+            BlockedResources::UntilReset(at) => {
                 let text = format!(
                     "the resources of {peer} other than addresses will move once its watchdog timeout has passed"
                 );
-                Some(Waiting { until: Some(at), ..Waiting::new(text) })
+                Some(WaitCondition { until: Some(at), ..WaitCondition::new(text) })
             }
         }
     }
@@ -169,30 +173,30 @@ pub(super) fn permit_reason(
     fencing: &Fencing,
     now: Timestamp,
     peer: &NodeName,
-    (evidence, kind): (Evidence, PermitKind),
+    (evidence, kind): (PermitEvidence, PermitKind),
 ) -> String {
     match (evidence, kind) {
-        (Evidence::Released, _) => format!("{peer} started without saved state and is running no resources"),
-        (Evidence::Fenced, _) => {
+        (PermitEvidence::Released, _) => format!("{peer} started without saved state and is running no resources"),
+        (PermitEvidence::Fenced, _) => {
             let confirmation = fencing.fencing_confirmation(cluster, peer).map(|confirmation| confirmation.to_string());
             format!("{peer} is off: {}", confirmation.unwrap_or_default())
         }
-        (Evidence::Expired, _) => format!("{peer} is unreachable, and this node holds the disk lock"),
-        (Evidence::Assumed, PermitKind::Tiebreaker) => {
-            let (reached, total) = cluster.connectivity().pings(now, cluster.config().cluster.timing.lease());
+        (PermitEvidence::Expired, _) => format!("{peer} is unreachable, and this node holds the disk lock"),
+        (PermitEvidence::Assumed, PermitKind::Tiebreaker) => {
+            let (reached, total) = cluster.connectivity().ping_counts(now, cluster.config().cluster.timing.lease());
             format!("{peer} answers on none of its addresses, and this node reaches {reached} of {total} ping nodes")
         }
-        (Evidence::Assumed, _) => {
+        (PermitEvidence::Assumed, _) => {
             format!("no heartbeat from {peer} within deadtime, and neither fencing nor a tiebreaker is configured")
         }
     }
 }
 
 impl EpochState {
-    /// Returns a suffix that states the remaining wait and how to shorten it, or an empty string if the duration is
-    /// unknown.
+    /// Returns a message suffix that states how much longer this node will wait, and how to shorten that time. Returns
+    /// an empty string if the duration is unknown.
     pub(crate) fn describe_time_left(&self, now: Timestamp) -> String {
-        let until = self.waiting.as_ref().and_then(|waiting| waiting.until);
+        let until = self.wait_condition.as_ref().and_then(|waiting| waiting.until);
         let remaining = until.map_or(Duration::ZERO, |until| until.since(now));
         if remaining.is_zero() {
             String::new()

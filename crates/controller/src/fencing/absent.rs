@@ -1,8 +1,8 @@
 //! Queries the power status of nodes that have not been seen since startup.
 //!
-//! A node that is off is not booting, so the cluster need not wait `initdead` for it (R-MEM-8). The response only ends
-//! that wait, and the node is then lost like any other. With `wait_for_all no`, the response also lets a node of a pair
-//! fence its peer (R-PAIR-6).
+//! A node that is off is not booting, so the cluster need not wait `initdead` for it (R-MEM-8). A response of "off"
+//! only ends the waiting period, and the node is then handled like any other lost node. With `wait_for_all no`, the
+//! response also lets a node of a pair fence its peer (R-PAIR-6).
 
 use crate::cluster::Cluster;
 use crate::effects::Effects;
@@ -25,7 +25,7 @@ const REQUERY_INTERVAL: Duration = Duration::from_secs(5);
 pub(super) struct StatusQuery {
     /// The unfinished commands, with the index of each device.
     #[serde(rename = "open")]
-    pending: Vec<(FenceId, usize)>,
+    pending_commands: Vec<(FenceId, usize)>,
     /// The time of the next query. `None` if a device has reported anything other than "off", so that the cluster keeps
     /// waiting for the node.
     #[serde(rename = "again_at")]
@@ -47,13 +47,13 @@ impl Fencing {
         out: &mut Vec<Output>,
     ) {
         let (members, deadtime) = (cluster.members(), cluster.config().cluster.timing.deadtime);
-        if cluster.config().cluster.timing.initdead_is_written && now < members.boot_deadline() {
+        if cluster.config().cluster.timing.is_initdead_explicit && now < members.boot_deadline() {
             // After a power failure, a node that is still off may be about to switch on.
             return;
         }
 
-        // A node that needs the response in order to start keeps querying, because the device may boot later than this
-        // node.
+        // A node that has booted alone cannot start until the peer is reported off. It keeps querying, because the
+        // fence device may boot later than this node.
         let is_issued = |target: &FenceTarget| target.fence.is_running() || target.fence.confirmed().is_some();
         let needs_response = self.is_waiting_to_start_alone(cluster, lease) && !self.fences.values().any(is_issued);
         let may_end_initdead = now < members.boot_deadline() && self.fences.is_empty();
@@ -78,38 +78,40 @@ impl Fencing {
                 continue;
             }
 
-            let mut pending = Vec::new();
+            let mut pending_commands = Vec::new();
             for (index, device) in devices {
                 let (id, task) = (self.next_id(), FenceTask::Status);
                 let timeout = cluster.config().cluster.fencing.timeout_for(device, task);
                 let device = Box::new(device.clone());
-                out.push(Output::Fence { id, device, node: node.clone(), task, timeout, heard_at: None });
-                pending.push((id, index));
+                out.push(Output::Fence { id, device, node: node.clone(), task, timeout, last_packet_at: None });
+                pending_commands.push((id, index));
             }
 
-            let retry_at = (!pending.is_empty()).then_some(now + REQUERY_INTERVAL);
-            self.status_queries.insert(node.clone(), StatusQuery { pending, retry_at, last_response_at: now });
+            let retry_at = (!pending_commands.is_empty()).then_some(now + REQUERY_INTERVAL);
+            self.status_queries.insert(node.clone(), StatusQuery { pending_commands, retry_at, last_response_at: now });
         }
     }
 
     /// Returns true if this node has booted alone, and will continue as soon as the peer is reported off.
     pub(super) fn is_waiting_to_start_alone(&self, cluster: &Cluster, lease: &Lease) -> bool {
         let is_alone = || cluster.members().peers().all(|(_, peer)| peer.liveness == Liveness::NeverSeen);
-        cluster.may_start_alone() && !lease.confirmed() && self.right == FencingRight::Missing && is_alone()
+        cluster.may_start_alone() && !lease.confirmed() && self.fencing_right == FencingRight::Missing && is_alone()
     }
 
-    /// Returns true if `node` may be running alone, because its devices may have reported this node as off (R-PAIR-6).
-    /// A node with the right to fence has been on ever since it had contact with the peer or fenced it.
+    /// Returns true if `node` may have started alone because its fence devices reported this node as off (R-PAIR-6).
+    /// That is impossible while this node has the right to fence. The right shows that this node has not been off since
+    /// its last contact with the peer, or since fencing the peer.
     pub(crate) fn may_have_started_alone(&self, cluster: &Cluster, node: &NodeName) -> bool {
         let is_off = self.is_peer_reported_off(cluster, node) || self.fencing_confirmation(cluster, node).is_some();
-        cluster.may_start_alone() && self.right == FencingRight::Missing && !is_off
+        cluster.may_start_alone() && self.fencing_right == FencingRight::Missing && !is_off
     }
 
-    /// Returns true if this node of a pair may fence `node` because the devices report it as off (R-PAIR-6). This node
-    /// was on when it received that response, so the peer cannot receive the same response about this node.
+    /// Returns true if the fence devices report `node` as off, which allows this node of a pair to fence it (R-PAIR-6).
+    /// The nodes cannot fence each other this way: this node was on when it received the response, so the peer cannot
+    /// receive "off" for this node.
     pub(super) fn is_peer_reported_off(&self, cluster: &Cluster, node: &NodeName) -> bool {
         let is_off = |peer: &PeerView| peer.is_reported_off && peer.liveness == Liveness::NeverSeen;
-        let is_complete = self.status_queries.get(node).is_some_and(|query| query.pending.is_empty());
+        let is_complete = self.status_queries.get(node).is_some_and(|query| query.pending_commands.is_empty());
         cluster.may_start_alone() && is_complete && cluster.members().peer(node).is_some_and(is_off)
     }
 
@@ -122,9 +124,13 @@ impl Fencing {
 
     /// Returns true if no check or query is using the device. Many devices accept only one session at a time.
     fn is_device_free(&self, device: usize) -> bool {
-        let is_being_checked = self.checks.get(&device).is_none_or(|check| check.running.is_some());
+        let is_being_checked = self.device_checks.get(&device).is_none_or(|check| check.running_command.is_some());
         !is_being_checked
-            && !self.status_queries.values().flat_map(|query| &query.pending).any(|(_, index)| *index == device)
+            && !self
+                .status_queries
+                .values()
+                .flat_map(|query| &query.pending_commands)
+                .any(|(_, index)| *index == device)
     }
 
     /// Handles the result of a device command. Returns true if the command was a power status query.
@@ -136,20 +142,22 @@ impl Fencing {
         id: FenceId,
         is_off: bool,
     ) -> bool {
-        let found =
-            self.status_queries.iter_mut().find(|(_, query)| query.pending.iter().any(|(command, _)| *command == id));
+        let found = self
+            .status_queries
+            .iter_mut()
+            .find(|(_, query)| query.pending_commands.iter().any(|(command, _)| *command == id));
         let Some((node, query)) = found else { return false };
-        query.pending.retain(|(command, _)| *command != id);
+        query.pending_commands.retain(|(command, _)| *command != id);
 
-        // The interval counts from the response. A slow device would otherwise be queried constantly, and never be free
-        // for the fence.
-        (query.retry_at, query.last_response_at) =
-            (query.retry_at.filter(|_| is_off).map(|_| now + REQUERY_INTERVAL), now);
+        // The retry interval counts from the response. Otherwise a slow device would be queried constantly, and would
+        // never be free for a fence command.
+        query.retry_at = query.retry_at.filter(|_| is_off).map(|_| now + REQUERY_INTERVAL);
+        query.last_response_at = now;
         let is_off = query.retry_at.is_some();
 
         let is_reported_off = |cluster: &Cluster| cluster.members().peer(node).is_some_and(|peer| peer.is_reported_off);
         let was_reported_off = is_reported_off(cluster);
-        if query.pending.is_empty() || !is_off {
+        if query.pending_commands.is_empty() || !is_off {
             cluster.members_mut().set_reported_off(node, is_off);
         }
 

@@ -15,20 +15,22 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// The interval between two checks of a working device, as in Heartbeat.
-const CHECK_INTERVAL: Duration = Duration::from_secs(3600);
+const DEVICE_CHECK_INTERVAL: Duration = Duration::from_secs(3600);
 /// The interval between two checks of a failing device.
 const FAILED_CHECK_INTERVAL: Duration = Duration::from_secs(300);
 /// The interval between two checks of a shared disk, which is read continuously anyway.
 const DISK_CHECK_INTERVAL: Duration = Duration::from_secs(60);
 /// The time after which a device without a successful check counts as stale (R-PAIR-4).
-const STALE_AFTER: Duration = Duration::from_secs(86_400);
+const DEVICE_STALE_AFTER: Duration = Duration::from_secs(86_400);
 
 /// The schedule and the results of the checks of one fence device.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct DeviceCheck {
-    pub running: Option<FenceId>,
+    #[serde(rename = "running")]
+    pub running_command: Option<FenceId>,
     pub due_at: Timestamp,
-    pub last: Option<(Timestamp, Result<String, String>)>,
+    #[serde(rename = "last")]
+    pub last_result: Option<(Timestamp, Result<String, String>)>,
     #[serde(rename = "good_at")]
     pub last_success_at: Option<Timestamp>,
     /// The time of the last success before the current run of failures, or of the first failure if there was none.
@@ -50,7 +52,7 @@ impl DeviceCheck {
             }
             Err(_) => {
                 let since = *self.failing_since.get_or_insert(self.last_success_at.unwrap_or(now));
-                let state = if now.since(since) < STALE_AFTER { DeviceState::Fails } else { DeviceState::Stale };
+                let state = if now.since(since) < DEVICE_STALE_AFTER { DeviceState::Fails } else { DeviceState::Stale };
                 (self.reported_state.replace(state) != Some(state)).then_some(state)
             }
         }
@@ -59,21 +61,22 @@ impl DeviceCheck {
 
 impl Fencing {
     /// Schedules an immediate check of the devices with these indexes.
-    pub(crate) fn check_now(&mut self, now: Timestamp, devices: &BTreeSet<usize>) {
+    pub(crate) fn check_devices_now(&mut self, now: Timestamp, devices: &BTreeSet<usize>) {
         for device in devices {
-            self.checks.entry(*device).or_default().due_at = now;
+            self.device_checks.entry(*device).or_default().due_at = now;
         }
     }
 
     /// Returns the result of the device's last check.
     pub(crate) fn last_check(&self, device: usize) -> Option<&Result<String, String>> {
-        self.checks.get(&device)?.last.as_ref().map(|(_, result)| result)
+        self.device_checks.get(&device)?.last_result.as_ref().map(|(_, result)| result)
     }
 
-    /// Returns the value of [`hearth_forecast::CANNOT_FENCE`], if a device has failed its check on every level for some node.
+    /// Returns the value of the forecast's [`hearth_forecast::CANNOT_FENCE_ATTRIBUTE`] finding, or `None` if every node
+    /// can be fenced. A node cannot be fenced if each of its fencing levels has a device that failed its last check.
     pub(crate) fn unfenceable_nodes(&self, cluster: &Cluster) -> Option<String> {
         let fails = |device: &usize| self.last_check(*device).is_some_and(Result::is_err);
-        let first = self.checks.keys().find(|device| fails(device))?;
+        let first = self.device_checks.keys().find(|device| fails(device))?;
         let is_unfenceable = |node: &&NodeName| {
             let levels = cluster.fence_levels(node);
             !levels.is_empty() && levels.iter().all(|level| level.iter().any(fails))
@@ -94,41 +97,44 @@ impl Fencing {
                 continue;
             };
 
-            let check =
-                self.checks.entry(index).or_insert_with(|| DeviceCheck { due_at: now, ..DeviceCheck::default() });
-            if check.running.is_some() || now < check.due_at {
+            let check = self
+                .device_checks
+                .entry(index)
+                .or_insert_with(|| DeviceCheck { due_at: now, ..DeviceCheck::default() });
+            if check.running_command.is_some() || now < check.due_at {
                 continue;
             }
 
             let id = self.next_id();
-            if let Some(check) = self.checks.get_mut(&index) {
-                check.running = Some(id);
+            if let Some(check) = self.device_checks.get_mut(&index) {
+                check.running_command = Some(id);
             }
             let timeout = cluster.config().cluster.fencing.timeout_for(&device, FenceTask::Check);
-            let heard_at = cluster.last_heard_at(&target);
+            let last_packet_at = cluster.last_heard_at(&target);
             out.push(Output::Fence {
                 id,
                 device: Box::new(device),
                 node: target,
                 task: FenceTask::Check,
                 timeout,
-                heard_at,
+                last_packet_at,
             });
         }
     }
 
-    /// Describes the broken devices, in a sentence that follows the one about unprotected faults (R-PAIR-4).
+    /// Returns a warning that lists the broken fence devices (R-PAIR-4). The text begins with "But", because the status
+    /// appends it to the sentence about unprotected faults.
     pub(crate) fn device_warning(&self, cluster: &Cluster, now: Timestamp) -> Option<String> {
         let mut problems = Vec::new();
-        for (index, check) in &self.checks {
+        for (index, check) in &self.device_checks {
             let Some(device) = cluster.fence_devices().get(*index) else { continue };
             let hours = |at: Timestamp| now.since(at).as_secs() / 3600;
-            let recent_success = check.last_success_at.filter(|at| now.since(*at) < STALE_AFTER);
+            let recent_success = check.last_success_at.filter(|at| now.since(*at) < DEVICE_STALE_AFTER);
             let since = match check.last_success_at {
                 Some(at) => format!("it last worked {} h ago", hours(at)),
                 None => "it has not worked since hearthd started".to_owned(),
             };
-            match &check.last {
+            match &check.last_result {
                 Some((_, Err(error))) => problems.push(format!("{} does not work ({error}; {since})", device.name)),
                 Some(_) if recent_success.is_none() => problems.push(format!("{}: {since}", device.name)),
                 _ => {}
@@ -151,7 +157,7 @@ impl Fencing {
         id: FenceId,
         result: &Result<String, String>,
     ) -> bool {
-        let checked = self.checks.iter().find(|(_, check)| check.running == Some(id));
+        let checked = self.device_checks.iter().find(|(_, check)| check.running_command == Some(id));
         let Some(index) = checked.map(|(index, _)| *index) else { return false };
         self.record_check(cluster, fx, now, index, result.clone());
         true
@@ -167,20 +173,20 @@ impl Fencing {
     ) {
         let Some(device) = cluster.fence_devices().get(index) else { return };
         let (name, is_disk) = (device.name.clone(), device.kind == FenceKind::Disk);
-        let Some(check) = self.checks.get_mut(&index) else { return };
+        let Some(check) = self.device_checks.get_mut(&index) else { return };
 
-        let worked = check.last.as_ref().map(|(_, last)| last.is_ok());
-        check.running = None;
+        let worked = check.last_result.as_ref().map(|(_, last)| last.is_ok());
+        check.running_command = None;
         check.due_at = now
             + match (is_disk, &result) {
                 (true, _) => DISK_CHECK_INTERVAL,
-                (false, Ok(_)) => CHECK_INTERVAL,
+                (false, Ok(_)) => DEVICE_CHECK_INTERVAL,
                 (false, Err(_)) => FAILED_CHECK_INTERVAL,
             };
         if result.is_ok() {
             check.last_success_at = Some(now);
         }
-        check.last = Some((now, result.clone()));
+        check.last_result = Some((now, result.clone()));
 
         let alert_state = check.update_alert_state(now, &result);
         if let Some(state) = alert_state {
@@ -199,8 +205,8 @@ impl Fencing {
             }
         }
 
-        for rehearsal in &mut self.device_tests {
-            rehearsal.pending_devices.remove(&index);
+        for test in &mut self.device_tests {
+            test.pending_devices.remove(&index);
         }
     }
 }

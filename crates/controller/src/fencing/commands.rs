@@ -36,7 +36,7 @@ fn lost_generation(cluster: &Cluster, node: &NodeName) -> Option<MembershipGener
     (node_state.member == MemberState::Lost || node_state.is_unclean_before_joining()).then_some(node_state.generation)
 }
 
-fn is_unclean_outside(cluster: &Cluster, node: &NodeName) -> bool {
+fn is_unclean_non_member(cluster: &Cluster, node: &NodeName) -> bool {
     cluster.cluster_state().and_then(|state| state.nodes.get(node)).is_some_and(NodeState::is_unclean_before_joining)
 }
 
@@ -75,10 +75,11 @@ impl Fencing {
         Ok(())
     }
 
-    /// Returns true if `node` may be fenced in a drill although it is alive: it is a member, and runs no resources.
+    /// Returns true if `node` is the target of a fencing drill, is a member, and runs no resources. Such a node may be
+    /// fenced although it is alive.
     pub(crate) fn is_idle_drill(&self, cluster: &Cluster, node: &NodeName) -> bool {
-        let idle = |state: &ClusterState| state.is_admitted(node) && state.active_on(node).next().is_none();
-        self.drills.contains(node) && self.fences.contains_key(node) && cluster.cluster_state().is_some_and(idle)
+        let idle = |state: &ClusterState| state.is_admitted(node) && state.resources_active_on(node).next().is_none();
+        self.drill_targets.contains(node) && self.fences.contains_key(node) && cluster.cluster_state().is_some_and(idle)
     }
 
     /// Handles `hearth drill --fence NODE` (R-PAIR-5).
@@ -100,13 +101,13 @@ impl Fencing {
                 false,
             ));
         }
-        if let Some(resource) = state.active_on(&node).next() {
+        if let Some(resource) = state.resources_active_on(&node).next() {
             let help = format!("`hearth move --from {node}` moves all groups off that node");
             return Err(refused(format!("{node} is running {resource}"), Some(&help), false));
         }
 
         self.request_manual_fence(cluster, fx, now, token, node.clone(), &format!("{requester} as a drill"))?;
-        self.drills.insert(node);
+        self.drill_targets.insert(node);
         Ok(())
     }
 
@@ -116,28 +117,28 @@ impl Fencing {
         cluster: &Cluster,
         fx: &mut Effects,
         now: Timestamp,
-        token: u64,
+        request_token: u64,
         name: &str,
     ) {
         let node = match resolve_peer(cluster, name) {
             Ok(node) => node,
-            Err(reply) => return fx.reply(token, reply, false),
+            Err(reply) => return fx.reply(request_token, reply, false),
         };
 
         let pending_devices = cluster.fence_levels(&node).into_iter().flatten().collect();
         if cluster.fence_levels(&node).is_empty() {
             let help = format!("add a line to ha.cf: stonith_host * TYPE ... pcmk_host_list={node}");
             let reason = format!("this node has no fence device for {node}");
-            return fx.reply(token, refused(reason, Some(&help), false), false);
+            return fx.reply(request_token, refused(reason, Some(&help), false), false);
         }
 
-        self.check_now(now, &pending_devices);
-        self.device_tests.push(DeviceTest { token, node, since: now, pending_devices });
+        self.check_devices_now(now, &pending_devices);
+        self.device_tests.push(DeviceTest { request_token, node, requested_at: now, pending_devices });
     }
 
-    /// Accepts a confirmation that a node that has never joined is off. Only the DC accepts it, because the DC's first
-    /// plan is waiting for that node.
-    fn confirm_unseen(
+    /// Accepts an operator's confirmation that `node`, which has never joined, is off. Only the DC accepts the
+    /// confirmation, because it is the DC's first plan that waits for the node.
+    fn confirm_unjoined_node_off(
         &mut self,
         cluster: &Cluster,
         fx: &mut Effects,
@@ -185,7 +186,7 @@ impl Fencing {
         let node = &test.node;
         if failing.is_empty() {
             let text = format!("Every fence device of {node} works: {}.", working.join("; "));
-            return Reply::Done { text, took_ms: now.since(test.since).as_millis() as u64, notes: Vec::new() };
+            return Reply::Done { text, took_ms: now.since(test.requested_at).as_millis() as u64, notes: Vec::new() };
         }
         let reason = format!("fencing {node} might fail: {}", failing.join("; "));
         Reply::Failed { reason, help: Some("run the device's program by hand with the same parameters".to_owned()) }
@@ -235,11 +236,11 @@ impl Fencing {
     ) {
         let elapsed_ms = |since: Timestamp| now.since(since).as_millis() as u64;
         for (node, result) in std::mem::take(&mut self.finished_requests) {
-            self.drills.remove(&node);
+            self.drill_targets.remove(&node);
             let confirmation = "its fence device confirmed a manual fence command".to_owned();
             if result.is_ok() && cluster.is_majority_mode() && lost_generation(cluster, &node).is_some() {
                 let entry = self.fenced_entry(cluster, &node, confirmation, None);
-                agreement.submit(cluster, entry.into_iter().collect());
+                agreement.submit_entries(cluster, entry.into_iter().collect());
             }
             for (token, since) in self.manual_requests.remove(&node).unwrap_or_default() {
                 let reply = match &result {
@@ -258,7 +259,8 @@ impl Fencing {
 
         for request in std::mem::take(&mut self.confirmation_requests) {
             let (node, token, since) = &request;
-            let may_be_active = cluster.cluster_state().is_some_and(|state| state.active_on(node).next().is_some());
+            let may_be_active =
+                cluster.cluster_state().is_some_and(|state| state.resources_active_on(node).next().is_some());
             if cluster.is_sole_voter() && lease.confirmed() && !may_be_active {
                 let text = format!("{node} is confirmed off; this node continues without it.");
                 let reply = Reply::Done { text, took_ms: elapsed_ms(*since), notes: Vec::new() };
@@ -274,7 +276,7 @@ impl Fencing {
         for test in std::mem::take(&mut self.device_tests) {
             if test.pending_devices.is_empty() {
                 let reply = self.device_test_reply(cluster, now, &test);
-                fx.reply(test.token, reply, false);
+                fx.reply(test.request_token, reply, false);
             } else {
                 self.device_tests.push(test);
             }
@@ -298,10 +300,11 @@ impl Fencing {
         if self.is_fenceable_unjoined(cluster, node)
             || self.unjoined_with_signs_of_life(cluster).any(|(name, _)| name == *node)
         {
-            return Some(Err(self.confirm_unseen(cluster, fx, now, node.clone(), requester)));
+            return Some(Err(self.confirm_unjoined_node_off(cluster, fx, now, node.clone(), requester)));
         }
 
-        let may_be_active = cluster.cluster_state().is_some_and(|state| state.active_on(node).next().is_some());
+        let may_be_active =
+            cluster.cluster_state().is_some_and(|state| state.resources_active_on(node).next().is_some());
         let can_decide = cluster.is_majority_mode() || (cluster.is_sole_voter() && lease.confirmed());
         if !may_be_active && can_decide {
             let addresses = Vec::from_iter(overruled.iter().map(ResourceId::as_str)).join(", ");
@@ -339,7 +342,8 @@ impl Fencing {
 
         let (request, confirmation) = (requests.next_request(cluster), format!("confirmed by {requester}"));
         let version = cluster.cluster_state().map_or(0, |state| state.wire_version);
-        let needed = if is_unclean_outside(cluster, &node) { CLEAN_WHEN_OFF_WIRE_VERSION } else { FENCED_WIRE_VERSION };
+        let needed =
+            if is_unclean_non_member(cluster, &node) { CLEAN_WHEN_OFF_WIRE_VERSION } else { FENCED_WIRE_VERSION };
         let entry = self.fenced_entry(cluster, &node, confirmation.clone(), Some(request.clone()));
         let Some(entry) = entry.filter(|_| needed == FENCED_WIRE_VERSION || version >= needed) else {
             let reason = format!("protocol version {version} is in use, and this command needs {needed}");

@@ -8,21 +8,21 @@ use hearth_config::FenceKind;
 use hearth_fencer::Fence;
 use hearth_types::{Index, NodeName, ResourceId, Timestamp};
 
-/// Returns true if the confirmation comes from a shared disk.
+/// Returns true if the fence was confirmed by a poison pill on a shared disk.
 ///
-/// A node that could not read its pill is not reset while its peers acknowledge it. Only silence for the whole duration
-/// of the proof shows that it was reset.
+/// A node that could not read its pill is not reset while its peers acknowledge its heartbeats. The node must therefore
+/// have been silent for the whole fencing timeout before it counts as reset.
 fn is_confirmed_by_disk(cluster: &Cluster, target: &FenceTarget) -> bool {
     let is_disk =
         |index: &usize| cluster.fence_devices().get(*index).is_some_and(|device| device.kind == FenceKind::Disk);
-    target.fence.confirmed().is_some() && target.fence.level().iter().any(is_disk)
+    target.fence.confirmed().is_some() && target.fence.current_level_devices().iter().any(is_disk)
 }
 
-/// Returns true if the devices' confirmation counts.
+/// Returns true if the fence devices' confirmation proves that the node was off.
 ///
-/// No packet may have arrived from the node since the command. If the node was alive at the time of the command, that
-/// incarnation must instead have been silent since the confirmation, and for long enough to be late. A node that is
-/// still sending was not switched off.
+/// Normally no packet may have arrived from the node since the fence command. If the node was alive at the time of the
+/// command, that incarnation must instead have been silent since the confirmation, and for at least `warntime`. A node
+/// that is still sending was not switched off.
 fn is_confirmation_valid(cluster: &Cluster, peer: &NodeName, target: &FenceTarget) -> bool {
     let view = cluster.members().peer(peer);
     let heard_at = view.map_or(Timestamp::ZERO, |view| view.last_received_at);
@@ -43,7 +43,7 @@ fn is_confirmation_valid(cluster: &Cluster, peer: &NodeName, target: &FenceTarge
     // With a disk, a new incarnation proves nothing, because the host may not have been reset.
     let restarted = !by_disk && !is_same_incarnation(cluster, peer, target);
     let observed = target.incarnation.is_none() || silent_long_enough || restarted;
-    observed && is_uncontradicted(cluster, peer, target)
+    observed && is_confirmation_uncontradicted(cluster, peer, target)
 }
 
 /// Returns true if the peer's newest known incarnation is the one that the fence was aimed at.
@@ -52,12 +52,12 @@ pub(super) fn is_same_incarnation(cluster: &Cluster, peer: &NodeName, target: &F
 }
 
 /// Returns true if the devices have confirmed the fence, and no packet from the node contradicts that.
-pub(super) fn is_uncontradicted(cluster: &Cluster, peer: &NodeName, target: &FenceTarget) -> bool {
+pub(super) fn is_confirmation_uncontradicted(cluster: &Cluster, peer: &NodeName, target: &FenceTarget) -> bool {
     let view = cluster.members().peer(peer);
     let heard_at = view.map_or(Timestamp::ZERO, |view| view.last_received_at);
 
-    // In a pair, a new incarnation may have received assignments since. With three or more nodes it receives none until
-    // it is admitted again, and a loss after that is a separate loss.
+    // In a pair, a restarted node invalidates the confirmation, because it may have received new assignments. With
+    // three or more nodes it receives none until it is admitted again, and a later loss needs a new fence.
     let same_incarnation = is_same_incarnation(cluster, peer, target);
     let incarnation_ended = |confirmed_at: Timestamp| {
         target.incarnation.is_some()
@@ -81,7 +81,7 @@ impl Fencing {
 
         let target = self.fences.get(peer).filter(|target| is_confirmation_valid(cluster, peer, target))?;
         let name = |index: &usize| Some(cluster.fence_devices().get(*index)?.name.clone());
-        let names: Vec<String> = target.fence.level().iter().map(name).collect::<Option<_>>()?;
+        let names: Vec<String> = target.fence.current_level_devices().iter().map(name).collect::<Option<_>>()?;
         (!names.is_empty()).then_some(FenceConfirmation::Devices(names))
     }
 
@@ -98,10 +98,13 @@ impl Fencing {
 
     /// Returns true if the devices have confirmed the fence, but a resource was flagged as active on `node` after the
     /// command was issued.
-    pub(super) fn has_flags_after_command(&self, state: &ClusterState, node: &NodeName) -> bool {
+    pub(super) fn has_activity_after_command(&self, state: &ClusterState, node: &NodeName) -> bool {
         let Some(target) = self.fences.get(node) else { return false };
-        let is_newer = |id: &ResourceId| state.flag(id, node).is_some_and(|flag| flag.0 > target.applied_at_command.0);
-        target.fence.confirmed().is_some() && !target.fence.is_running() && state.active_on(node).any(is_newer)
+        let is_newer =
+            |id: &ResourceId| state.active_flag(id, node).is_some_and(|flag| flag.0 > target.applied_at_command.0);
+        target.fence.confirmed().is_some()
+            && !target.fence.is_running()
+            && state.resources_active_on(node).any(is_newer)
     }
 
     /// Returns the applied log index at the time of the last command to switch `node` off.

@@ -32,9 +32,11 @@ pub(crate) struct KeyRegistration {
     #[serde(rename = "stay")]
     generation: Option<MembershipGeneration>,
     /// The running commands, with the index of each device.
-    running: BTreeMap<FenceId, usize>,
-    /// The error of each device that has refused.
-    refused: BTreeMap<usize, String>,
+    #[serde(rename = "running")]
+    running_commands: BTreeMap<FenceId, usize>,
+    /// The error of each fence device that has refused to register this node's key, by device index.
+    #[serde(rename = "refused")]
+    device_errors: BTreeMap<usize, String>,
     #[serde(rename = "again_at")]
     retry_at: Timestamp,
     #[serde(rename = "number")]
@@ -43,12 +45,12 @@ pub(crate) struct KeyRegistration {
 
 impl KeyRegistration {
     pub(super) fn next_deadline(&self) -> Option<Timestamp> {
-        (!self.refused.is_empty() && self.running.is_empty()).then_some(self.retry_at)
+        (!self.device_errors.is_empty() && self.running_commands.is_empty()).then_some(self.retry_at)
     }
 
     /// Returns the index and the error of each device that has refused to register this node.
     pub(super) fn refusals(&self) -> impl Iterator<Item = (usize, &str)> {
-        self.refused.iter().map(|(index, error)| (*index, &**error))
+        self.device_errors.iter().map(|(index, error)| (*index, &**error))
     }
 }
 
@@ -62,18 +64,18 @@ impl Fencing {
         id: FenceId,
         result: &Result<String, String>,
     ) -> bool {
-        let Some(index) = self.disk_keys.running.remove(&id) else { return false };
+        let Some(index) = self.disk_keys.running_commands.remove(&id) else { return false };
         let (name, local) = (device_name(cluster, index), cluster.local().clone());
         match result {
             Ok(_) => {
-                if self.disk_keys.refused.remove(&index).is_some() {
+                if self.disk_keys.device_errors.remove(&index).is_some() {
                     let text = format!("The fence device {name} has registered this node with the shared disks.");
                     fx.events.note(now, Severity::Info, "registered", local, text);
                 }
             }
             Err(error) => {
                 self.disk_keys.retry_at = now + RETRY_INTERVAL;
-                if self.disk_keys.refused.insert(index, error.clone()).as_ref() != Some(error) {
+                if self.disk_keys.device_errors.insert(index, error.clone()).as_ref() != Some(error) {
                     let text = format!(
                         "The fence device {name} could not register this node with the shared disks: {error}. The \
                          disks may refuse this node, and no other node can fence it. Hearth retries \
@@ -98,7 +100,7 @@ impl Fencing {
         fx: &mut Effects,
         now: Timestamp,
     ) {
-        if !cluster.config().cluster.fencing.is_configured() || !self.disk_keys.running.is_empty() {
+        if !cluster.config().cluster.fencing.is_configured() || !self.disk_keys.running_commands.is_empty() {
             return;
         }
 
@@ -106,29 +108,30 @@ impl Fencing {
         let generation = node.filter(|node| node.member == MemberState::Admitted).map(|node| node.generation);
         let keys = &self.disk_keys;
         let is_new = !keys.attempted || (generation.is_some() && generation != keys.generation);
-        let retry_due = !keys.refused.is_empty() && now >= keys.retry_at;
-        if !(is_new || retry_due) || lease.may_write(resources) {
+        let retry_due = !keys.device_errors.is_empty() && now >= keys.retry_at;
+        if !(is_new || retry_due) || lease.may_run_disk_writers(resources) {
             return;
         }
 
-        (self.disk_keys.attempted, self.disk_keys.generation) = (true, generation);
+        self.disk_keys.attempted = true;
+        self.disk_keys.generation = generation;
         for index in 0..cluster.fence_devices().len() {
             let Some(device) = cluster.fence_devices().get(index).cloned() else { return };
-            let refused = self.disk_keys.refused.contains_key(&index);
+            let refused = self.disk_keys.device_errors.contains_key(&index);
             if device.kind != FenceKind::Agent || !device.targets.contains_key(cluster.local()) || !(is_new || refused)
             {
                 continue;
             }
 
             let keys = &mut self.disk_keys;
-            // These ids count down from the top, so that the ids of other commands keep their meaning in older
-            // recordings.
+            // The ids of registration commands count down from `u64::MAX`, so that other fence commands keep the ids
+            // that they have in older recordings.
             let id = FenceId(u64::MAX - keys.command_count);
             keys.command_count += 1;
-            keys.running.insert(id, index);
+            keys.running_commands.insert(id, index);
             let (node, task) = (cluster.local().clone(), FenceTask::On);
             let timeout = cluster.config().cluster.fencing.timeout_for(&device, task);
-            fx.out.push(Output::Fence { id, device: Box::new(device), node, task, timeout, heard_at: None });
+            fx.out.push(Output::Fence { id, device: Box::new(device), node, task, timeout, last_packet_at: None });
         }
     }
 }

@@ -1,27 +1,28 @@
-//! Issues commands to the fence devices, subject to turns and the rate limit (R-PAIR-2, R-PAIR-3).
+//! Issues commands to the fence devices, subject to the rate limit and to the alternating fencing time slots of a pair
+//! (R-PAIR-2, R-PAIR-3).
 
 use crate::cluster::Cluster;
 use crate::effects::Effects;
 use crate::fencing::Fencing;
-use crate::fencing::confirmation::{is_same_incarnation, is_uncontradicted};
+use crate::fencing::confirmation::{is_confirmation_uncontradicted, is_same_incarnation};
 use crate::fencing::results::{FenceAttempt, FenceCommand, device_name, warn_if_left_off};
 use crate::fencing::right::FencingRight;
 use crate::lease::Lease;
 use crate::resources::Resources;
 use crate::{Output, Severity};
-use hearth_fencer::{TurnInputs, Turns};
+use hearth_fencer::{FenceTimeSlots, TimeSlotInputs};
 use hearth_types::{FenceTask, Index, NodeName, Timestamp};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The limit that prevents fence loops (R-PAIR-3). After this many fences of one node within [`FENCE_LIMIT_WINDOW`],
-/// another one needs an operator's command or a resource that is waiting for it.
+/// the node is fenced again only on an operator's command, or if it blocks the failover of a resource.
 const MAX_FENCES_PER_WINDOW: usize = 3;
 const FENCE_LIMIT_WINDOW: Duration = Duration::from_secs(600);
 
 /// Returns true if a resource may be active on `node`. That resource stays down until the node is off.
 fn blocks_failover(cluster: &Cluster, node: &NodeName) -> bool {
-    cluster.cluster_state().is_some_and(|state| state.active_on(node).next().is_some())
+    cluster.cluster_state().is_some_and(|state| state.resources_active_on(node).next().is_some())
 }
 
 impl Fencing {
@@ -33,8 +34,8 @@ impl Fencing {
         recent.get(nth).map(|at| *at + FENCE_LIMIT_WINDOW)
     }
 
-    /// Issues the device commands that are due. Runs last for each input, so that the commands wait for that input's
-    /// writes (R-LEDGER-3).
+    /// Issues the fence device commands that are due. Runs last for each input, so that the commands are held back
+    /// until the input's state changes are durable (R-LEDGER-3).
     pub(crate) fn issue_fence_commands(
         &mut self,
         cluster: &Cluster,
@@ -44,7 +45,7 @@ impl Fencing {
         now: Timestamp,
     ) {
         self.query_unseen_nodes(cluster, lease, now, &mut fx.out);
-        let no_targets = self.manual_requests.is_empty() && self.required.is_empty() && self.fences.is_empty();
+        let no_targets = self.manual_requests.is_empty() && self.nodes_to_fence.is_empty() && self.fences.is_empty();
         if no_targets && self.operator_confirmations.is_empty() {
             return self.start_due_checks(cluster, now, &mut fx.out);
         }
@@ -54,17 +55,21 @@ impl Fencing {
             if cluster.members().is_alive(&node) && !running && !self.is_idle_drill(cluster, &node) {
                 self.finished_requests.push((node, Err("a heartbeat from it has arrived".to_owned())));
             } else {
-                self.required.insert(node);
+                self.nodes_to_fence.insert(node);
             }
         }
 
-        let required = std::mem::take(&mut self.required);
+        let required = std::mem::take(&mut self.nodes_to_fence);
         self.operator_confirmations.retain(|node, _| !cluster.members().is_alive(node));
         let (previous, fences) = (std::mem::take(&mut self.fences), &mut BTreeMap::new());
         for (node, target) in previous {
             let is_pending = required.contains(&node) && target.fence.confirmed().is_none();
             let switches_on = !required.contains(&node) && target.fence.due_power_on().is_some();
-            if target.fence.is_running() || is_pending || switches_on || is_uncontradicted(cluster, &node, &target) {
+            if target.fence.is_running()
+                || is_pending
+                || switches_on
+                || is_confirmation_uncontradicted(cluster, &node, &target)
+            {
                 fences.insert(node, target);
                 continue;
             }
@@ -85,8 +90,8 @@ impl Fencing {
         for node in &required {
             self.issue_fence_command(cluster, resources, lease, fx, now, node);
         }
-        self.required = required;
-        self.switch_on_again(cluster, fx, now);
+        self.nodes_to_fence = required;
+        self.issue_power_on_commands(cluster, fx, now);
         self.start_due_checks(cluster, now, &mut fx.out);
     }
 
@@ -108,11 +113,11 @@ impl Fencing {
         let is_needed = is_manual || blocks_failover(cluster, node);
         let limited = self.rate_limited_until(now, node).filter(|_| !is_needed);
         if let (Some(until), Some(target)) = (limited, self.fences.get_mut(node)) {
-            target.fence.postpone(until);
+            target.fence.postpone_until(until);
         }
 
         let Some(target) = self.fences.get(node) else { return };
-        let Some(due) = target.fence.due(now) else { return };
+        let Some(due) = target.fence.due_device(now) else { return };
         if let Some(reply) = cluster.failed_disk_refusal() {
             for (token, _) in self.manual_requests.remove(node).unwrap_or_default() {
                 fx.reply(token, reply.clone(), false);
@@ -120,12 +125,13 @@ impl Fencing {
             return;
         }
 
-        let level: Vec<String> = target.fence.level().iter().map(|index| device_name(cluster, *index)).collect();
+        let level: Vec<String> =
+            target.fence.current_level_devices().iter().map(|index| device_name(cluster, *index)).collect();
         let Some(device) = cluster.config().cluster.fencing.devices.get(due.device).cloned() else { return };
         let id = self.next_id();
         let applied = cluster.cluster_state().map_or(Index(0), |state| state.applied);
         let incarnation = cluster.members().peer(node).filter(|view| view.is_alive()).and_then(|view| view.incarnation);
-        let heard_at = cluster.last_heard_at(node);
+        let last_packet_at = cluster.last_heard_at(node);
 
         // With several devices, `reboot` would switch one power supply on again before the next one is off.
         let task = if device.stays_off || !due.is_whole_level { FenceTask::Off } else { FenceTask::Reboot };
@@ -133,48 +139,56 @@ impl Fencing {
             if due.is_whole_level { String::new() } else { format!("; {} must each succeed", level.join(" and ")) };
         let text = format!("Fencing {node} with the fence device {} (action: {task}{requirement}).", device.name);
         if let Some(target) = self.fences.get_mut(node) {
-            // A node that was alive at the first command of a level is silent by the last, so the earlier incarnation
-            // is kept.
+            // A node that was alive when the first device of a fencing level was used is silent by the time of the last
+            // device. The incarnation that was recorded for the first command is therefore kept.
             let continues_level = target.fence.is_partly_confirmed();
             target.fence.on_command_issued(now, id);
-            (target.applied_at_command, target.incarnation) =
-                (applied, incarnation.or(target.incarnation.filter(|_| continues_level)));
+            target.applied_at_command = applied;
+            target.incarnation = incarnation.or(target.incarnation.filter(|_| continues_level));
             target.last_command = Some(FenceCommand { task, device: device.name.clone(), level });
         }
 
         if !cluster.has_majority_leases() {
-            // Record the use of the right for the next daemon of this boot before the command runs.
-            self.right = FencingRight::UsedOn(node.clone());
+            // Record in the boot note that the right to fence has been used, before the fence command runs.
+            self.fencing_right = FencingRight::UsedOn(node.clone());
             fx.boot_note_dirty = true;
-            lease.write_boot_note(cluster, resources, fx, self.right.to_boot_note());
+            lease.write_boot_note(cluster, resources, fx, self.fencing_right.to_boot_note());
         }
 
         fx.events.record_cause(now, Severity::Warning, "fence-ordered", node, text);
         let timeout = cluster.config().cluster.fencing.timeout_for(&device, task);
-        fx.out.push(Output::Fence { id, device: Box::new(device), node: node.clone(), task, timeout, heard_at });
+        fx.out.push(Output::Fence { id, device: Box::new(device), node: node.clone(), task, timeout, last_packet_at });
     }
 }
 
-/// Returns this node's turns for fencing the other node of a pair (R-PAIR-2). `None` if the peer has no device for this node.
-pub(super) fn fencing_turns(cluster: &Cluster, lease: &Lease, now: Timestamp, peer: &NodeName) -> Option<Turns> {
+/// Returns the time slots in which this node may fence its peer. The slots of the two nodes alternate, so that they
+/// cannot switch each other off (R-PAIR-2). Returns `None` if the peer has no fence device for this node.
+pub(super) fn fencing_time_slots(
+    cluster: &Cluster,
+    lease: &Lease,
+    now: Timestamp,
+    peer: &NodeName,
+) -> Option<FenceTimeSlots> {
     let (settings, local) = (&cluster.config().cluster, cluster.local());
     let (timing, pill_delay) = (&settings.timing, lease.watchdog().pill_proof_delay(cluster));
     let peer_fence_time = Some(settings.fencing.head_start(peer, local, pill_delay)).filter(|time| !time.is_zero())?;
 
-    // The peer computes nearly the same time, however late either node notices the loss.
+    // The slots count from the last two-way contact. Both nodes compute nearly the same time for it, however late they
+    // notice the loss.
     let contact = cluster.members().peer(peer).map(|view| view.last_received_at.min(view.received_by_peer_at));
-    let (reached, total) = cluster.connectivity().pings(now, timing.lease());
-    let weight = |node: &NodeName| cluster.cluster_state().map_or(0, |state| state.active_on(node).count());
+    let (reached, total) = cluster.connectivity().ping_counts(now, timing.lease());
+    let weight = |node: &NodeName| cluster.cluster_state().map_or(0, |state| state.resources_active_on(node).count());
     let (local_weight, peer_weight) = (weight(local), weight(peer));
 
-    // With their own deadtimes, the nodes would compute different turns, and could switch each other off.
+    // Both nodes use the longer deadtime. If each used its own, their time slots could overlap and they could switch
+    // each other off.
     let deadtime = cluster.longest_deadtime(peer);
-    Some(Turns::new(TurnInputs {
+    Some(FenceTimeSlots::new(TimeSlotInputs {
         origin: contact.filter(|at| *at > Timestamp::ZERO).map_or(now, |at| at + deadtime),
-        local_turn: settings.fencing.head_start(local, peer, pill_delay) + deadtime,
-        peer_turn: peer_fence_time + deadtime,
-        is_first: local_weight > peer_weight || (local_weight == peer_weight && local < peer),
+        local_slot_length: settings.fencing.head_start(local, peer, pill_delay) + deadtime,
+        peer_slot_length: peer_fence_time + deadtime,
+        has_first_slot: local_weight > peer_weight || (local_weight == peer_weight && local < peer),
         is_connected: cluster.connectivity().all_links_have_carrier() && (total == 0 || reached * 2 > total),
-        tolerance: cluster.longest_lease(peer),
+        start_window: cluster.longest_lease(peer),
     }))
 }

@@ -10,11 +10,11 @@ use crate::requests::Requests;
 use hearth_cib::{ClusterState, Entry, FENCED_WIRE_VERSION, MemberState, ResourceState};
 use hearth_types::{GroupSpec, MembershipGeneration, NodeName, OnFail, OpAction, PermitKind, ResourceId, Timestamp};
 
-/// Returns the first resource that has a failed stop or a fatal failure on `node`, and that the expiry of a lease
-/// cannot clear.
+/// Returns the first resource on `node` that has a failed stop or a fatal failure, and cannot be released by lease
+/// expiry.
 ///
-/// The node must be a member, or have been declared lost for that failure. A stop counts if all its stages failed in
-/// the admitted incarnation, and the failure has not been cleared since.
+/// The node must be a member, or have been declared lost because of that failure. A failed stop counts if all its
+/// stages failed in the node's admitted incarnation, and the failure has not been cleared since.
 pub(crate) fn blocking_resource<'a>(
     cluster: &Cluster,
     state: &'a ClusterState,
@@ -25,7 +25,8 @@ pub(crate) fn blocking_resource<'a>(
         true => Some(cluster.incarnation()),
         false => cluster.members().peer(node).filter(|peer| peer.is_alive()).and_then(|peer| peer.incarnation),
     };
-    // A silent node will be lost anyway, and a restarted daemon reports for itself what is running.
+    // Only a live node in its admitted incarnation is considered. A silent node will be declared lost anyway, and a
+    // restarted daemon reports its running resources itself.
     if incarnation != Some(node_state.incarnation)
         || !matches!(node_state.member, MemberState::Admitted | MemberState::Lost)
     {
@@ -36,26 +37,30 @@ pub(crate) fn blocking_resource<'a>(
         let blocked = state.states.get(&(id.clone(), node.clone())) == Some(&ResourceState::Blocked);
         let cleared_by_expiry =
             cluster.is_majority_mode() && state.spec(id).is_some_and(|spec| spec.address().is_some());
-        let policy_is_fence = cluster.failure_policy().response(id, OpAction::Stop) == OnFail::Fence;
+        let policy_is_fence = cluster.failure_policy().failure_response(id, OpAction::Stop) == OnFail::Fence;
         blocked && !cleared_by_expiry && policy_is_fence && state.failure_count(id, node, OpAction::Stop) > 0
     };
 
     // Few stops fail, so with hundreds of resources the list of failures is the shorter one to search.
     let failed = state.failures.keys().filter(|(id, failed_node, action)| {
         failed_node == node
-            && if *action == OpAction::Stop { stop_needs_fence(id) } else { is_fatal(cluster, state, id, node) }
+            && if *action == OpAction::Stop {
+                stop_needs_fence(id)
+            } else {
+                has_fatal_failure(cluster, state, id, node)
+            }
     });
-    let failed = failed.map(|(id, ..)| id).filter(|id| state.flag(id, node).is_some());
-    failed.filter_map(|id| Some((state.model.location(id)?, id))).min().map(|(_, id)| id)
+    let failed = failed.map(|(id, ..)| id).filter(|id| state.active_flag(id, node).is_some());
+    failed.filter_map(|id| Some((state.model.resource_position(id)?, id))).min().map(|(_, id)| id)
 }
 
-fn is_fatal(cluster: &Cluster, state: &ClusterState, id: &ResourceId, node: &NodeName) -> bool {
+fn has_fatal_failure(cluster: &Cluster, state: &ClusterState, id: &ResourceId, node: &NodeName) -> bool {
     state.has_fatal_failure(&cluster.failure_policy(), id, node)
 }
 
-/// Describes the failure, in words that follow the resource's name.
+/// Returns "failed" or "did not stop", to follow the resource's name in a message.
 fn describe_failure(cluster: &Cluster, state: &ClusterState, id: &ResourceId, node: &NodeName) -> &'static str {
-    if is_fatal(cluster, state, id, node) { "failed" } else { "did not stop" }
+    if has_fatal_failure(cluster, state, id, node) { "failed" } else { "did not stop" }
 }
 
 /// Returns the resource for which `node` must be fenced, if a device can switch the node off and another node could
@@ -67,14 +72,14 @@ pub(crate) fn resource_requiring_fence<'a>(
 ) -> Option<&'a ResourceId> {
     let targets_node = |device: &hearth_config::FenceDevice| device.targets.contains_key(node);
     let resource = blocking_resource(cluster, state, node)?;
-    // An older daemon would remain the DC, and admit the node again.
+    // With an older protocol version, the node with the failed stop could remain the DC and admit itself again.
     let version_supports_fence = !cluster.is_majority_mode() || state.wire_version >= FENCED_WIRE_VERSION;
 
     let node_state = state.nodes.get(node)?;
     let lost = node_state.member == MemberState::Lost;
     let can_take_over = |other: &&NodeName| {
         let is_online = **other == *cluster.local() || cluster.members().is_alive(other);
-        let is_eligible = state.check_node(other).is_ok() && !state.model.is_witness(other);
+        let is_eligible = state.check_node_assignable(other).is_ok() && !state.model.is_witness(other);
         let accepts_groups = !cluster.leaving().contains(*other) && !state.overrides.standby.contains_key(*other);
         *other != node
             && is_online
@@ -93,7 +98,7 @@ pub(crate) fn resource_requiring_fence<'a>(
 pub(crate) fn describe_stop_fence(cluster: &Cluster, state: &ClusterState, node: &NodeName) -> Option<String> {
     let resource = resource_requiring_fence(cluster, state, node)?;
     let group = |id: &ResourceId| state.model.resource(id).map(|(group, _)| &group.id);
-    let others = state.active_on(node).filter(|id| group(id) != group(resource));
+    let others = state.resources_active_on(node).filter(|id| group(id) != group(resource));
     let others: Vec<&str> = others.map(ResourceId::as_str).collect();
     let side_effects = match others.is_empty() {
         true => String::new(),

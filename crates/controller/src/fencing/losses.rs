@@ -52,25 +52,25 @@ impl Fencing {
                 .and_then(|confirmation| self.fenced_entry(cluster, &node, confirmation.encode(), None));
             let Some((entry, pending)) = entry.zip(cluster.state_with_pending()) else { continue };
 
-            let active_count = |state: &ClusterState| state.active_on(&node).count();
+            let active_count = |state: &ClusterState| state.resources_active_on(&node).count();
             if cluster.would_apply(&entry).is_some_and(|next| active_count(&next) < active_count(pending)) {
                 cluster.propose(entry);
-            } else if self.has_flags_after_command(pending, &node) {
-                // The confirmation does not cover flags that were set after its command, however often it is proposed.
-                // Drop the fence so that a new command is issued, unless a command to switch the node on is still
-                // running.
+            } else if self.has_activity_after_command(pending, &node) {
+                // The confirmation does not cover resources that were flagged as active after the fence command, so
+                // proposing it again would not help. Drop the fence, so that a new command is issued. This waits until
+                // any command to switch the node on has ended.
                 self.fences.remove(&node);
             }
         }
     }
 
-    /// Returns the entry that records a lost node as off in a cluster of three or more, or `None` if the protocol
+    /// Returns the log entry that records a lost node as off in a cluster of three or more, or `None` if the protocol
     /// version in use cannot express that.
     ///
-    /// Versions without `Fenced` use a batch of two older statements: the proof of expiry for addresses, which makes
-    /// the new owner probe them (R-TAKE-6), and the resignation of a node without state. Together they clear the same
-    /// flags and no more, because a node that was off has lost everything that it was running. An empty `Failback`
-    /// carries the operator's request.
+    /// Protocol versions without the `Fenced` entry use a batch of two older statements instead. The first is the proof
+    /// of lease expiry for addresses, which makes the new owner probe them (R-TAKE-6). The second is the resignation of
+    /// a node without state. Together they clear exactly the flags that `Fenced` would, because a node that was off has
+    /// lost everything that it was running. An empty `Failback` entry carries the id of the operator's request.
     pub(crate) fn fenced_entry(
         &self,
         cluster: &Cluster,
@@ -82,15 +82,17 @@ impl Fencing {
         let node_state = state.nodes.get(node)?;
         let (node, generation) = (node.clone(), node_state.generation);
         if cluster.supports_fenced_permit() {
-            // An operator's confirmation applies to the present, and a device's to the time of its command.
-            let upto = if request.is_some() { state.applied } else { self.applied_at_command(&node) };
-            return Some(Entry::Fenced { node, generation, confirmation, upto, request });
+            // An operator's confirmation covers the log up to now. A device's confirmation covers it only up to the
+            // fence command.
+            let up_to_index = if request.is_some() { state.applied } else { self.applied_at_command(&node) };
+            return Some(Entry::Fenced { node, generation, confirmation, up_to_index, request });
         }
 
         let is_address = |id: &&ResourceId| state.spec(id).is_some_and(|spec| spec.address().is_some());
-        let addresses: BTreeSet<ResourceId> = state.active_on(&node).filter(is_address).cloned().collect();
-        let flagged_since_loss = |id: &ResourceId| state.flag(id, &node).is_some_and(|flag| flag.0 > node_state.lost.0);
-        if !state.has_leases() || state.active_on(&node).any(flagged_since_loss) {
+        let addresses: BTreeSet<ResourceId> = state.resources_active_on(&node).filter(is_address).cloned().collect();
+        let flagged_since_loss =
+            |id: &ResourceId| state.active_flag(id, &node).is_some_and(|flag| flag.0 > node_state.lost_at_index.0);
+        if !state.has_leases() || state.resources_active_on(&node).any(flagged_since_loss) {
             return None;
         }
 
@@ -144,6 +146,6 @@ pub(crate) fn parse_legacy_fence_batch(entries: &[Entry]) -> Option<(&NodeName, 
 
 /// Returns true if a lost node may be running a resource that the expiry of its lease cannot clear (R-TAKE-2).
 fn needs_fence(state: &ClusterState, name: &NodeName) -> bool {
-    let leased = state.nodes.get(name).is_some_and(|node| node.leased);
-    state.active_on(name).any(|id| !leased || state.spec(id).is_none_or(|spec| spec.address().is_none()))
+    let leased = state.nodes.get(name).is_some_and(|node| node.uses_lease);
+    state.resources_active_on(name).any(|id| !leased || state.spec(id).is_none_or(|spec| spec.address().is_none()))
 }

@@ -15,7 +15,7 @@ pub(crate) mod right;
 
 use crate::cluster::Cluster;
 use crate::fencing::checks::DeviceCheck;
-use crate::fencing::dispatch::fencing_turns;
+use crate::fencing::dispatch::fencing_time_slots;
 use crate::fencing::results::{FenceAttempt, FenceCommand};
 use crate::fencing::right::FencingRight;
 use crate::lease::Lease;
@@ -32,19 +32,19 @@ use std::time::Duration;
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct FenceTarget {
     pub fence: Fence,
-    /// The generation in which the cluster state marks the node as lost. `None` in a pair, which cannot record the loss
-    /// before the fence.
+    /// The membership generation in which the cluster state marks the node as lost. `None` in a pair, which cannot
+    /// record the loss until the peer has been fenced.
     #[serde(rename = "admission")]
     generation: Option<MembershipGeneration>,
-    /// The applied log index at the time of the newest command. The device's confirmation does not cover later
-    /// assignments (R-TAKE-1).
+    /// The applied log index at the time of the newest fence command. The device's confirmation does not cover
+    /// resources that were assigned to the node after that index (R-TAKE-1).
     #[serde(rename = "known")]
     applied_at_command: Index,
     /// The node's incarnation, if it was alive at the time of the newest command. That is the case when it is fenced
     /// after a failed stop (R-TAKE-8).
     #[serde(rename = "run")]
     pub incarnation: Option<Incarnation>,
-    /// The newest command to a device.
+    /// The newest command that was sent to a fence device for this node.
     #[serde(rename = "told")]
     pub last_command: Option<FenceCommand>,
 }
@@ -52,9 +52,11 @@ pub(crate) struct FenceTarget {
 /// A `hearth fence test` request that is waiting for device checks.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct DeviceTest {
-    pub token: u64,
+    #[serde(rename = "token")]
+    pub request_token: u64,
     pub node: NodeName,
-    pub since: Timestamp,
+    #[serde(rename = "since")]
+    pub requested_at: Timestamp,
     #[serde(rename = "waits")]
     pub pending_devices: BTreeSet<usize>,
 }
@@ -67,19 +69,23 @@ pub(crate) struct Fencing {
     fences: BTreeMap<NodeName, FenceTarget>,
     /// The nodes that must be fenced according to the evaluation of the current input.
     #[serde(rename = "wanted")]
-    required: BTreeSet<NodeName>,
+    nodes_to_fence: BTreeSet<NodeName>,
     #[serde(default)]
-    right: FencingRight,
+    #[serde(rename = "right")]
+    fencing_right: FencingRight,
     /// The nodes that an operator has confirmed as off, with a description of each confirmation.
     #[serde(rename = "words")]
     operator_confirmations: BTreeMap<NodeName, String>,
     /// The nodes that an operator has asked to fence, with the token and start time of each waiting request.
     #[serde(rename = "ordered")]
     manual_requests: BTreeMap<NodeName, Vec<(u64, Timestamp)>>,
-    /// The nodes among those that are healthy and idle, and are fenced only to test their devices (R-PAIR-5).
+    /// The nodes with a manual fence request that are healthy and idle, and are fenced only to test their devices
+    /// (R-PAIR-5).
     #[serde(default)]
-    drills: BTreeSet<NodeName>,
-    checks: BTreeMap<usize, DeviceCheck>,
+    #[serde(rename = "drills")]
+    drill_targets: BTreeSet<NodeName>,
+    #[serde(rename = "checks")]
+    device_checks: BTreeMap<usize, DeviceCheck>,
     #[serde(rename = "rehearsals")]
     device_tests: Vec<DeviceTest>,
     #[serde(rename = "past")]
@@ -99,7 +105,7 @@ pub(crate) struct Fencing {
     status_queries: BTreeMap<NodeName, absent::StatusQuery>,
 }
 
-/// Read access for the other parts.
+/// Getters for the other modules of the controller.
 impl Fencing {
     pub(crate) fn fences(&self) -> &BTreeMap<NodeName, FenceTarget> {
         &self.fences
@@ -109,20 +115,20 @@ impl Fencing {
         &self.manual_requests
     }
 
-    pub(crate) fn right(&self) -> &FencingRight {
-        &self.right
+    pub(crate) fn fencing_right(&self) -> &FencingRight {
+        &self.fencing_right
     }
 }
 
 impl Fencing {
     /// Creates the state with the right to fence that the previous daemon of this boot left.
-    pub(crate) fn inherited(right: FencingRight) -> Fencing {
-        Fencing { right, ..Fencing::default() }
+    pub(crate) fn with_inherited_right(fencing_right: FencingRight) -> Fencing {
+        Fencing { fencing_right, ..Fencing::default() }
     }
 
     /// Clears the set of nodes that must be fenced. It is rebuilt for every input.
-    pub(crate) fn clear_required(&mut self) {
-        self.required.clear();
+    pub(crate) fn clear_nodes_to_fence(&mut self) {
+        self.nodes_to_fence.clear();
     }
 
     /// Drops the state that refers to devices by index, because the configured devices have changed from `before`.
@@ -135,7 +141,7 @@ impl Fencing {
             cluster.fence_devices().iter().position(|device| device.name == old.name && device.kind == old.kind)
         };
         self.fences.retain(|_, target| target.fence.renumber_devices(new_index));
-        self.checks.clear();
+        self.device_checks.clear();
         self.clear_status_queries(cluster);
         self.device_tests.clear();
         self.disk_keys = disk_keys::KeyRegistration::default();
@@ -143,14 +149,15 @@ impl Fencing {
 
     pub(crate) fn next_deadline(&self, now: Timestamp) -> Option<Timestamp> {
         let fences = self.fences.values().filter_map(|target| target.fence.next_deadline(now));
-        let checks = self.checks.values().filter(|check| check.running.is_none()).map(|check| check.due_at);
+        let checks =
+            self.device_checks.values().filter(|check| check.running_command.is_none()).map(|check| check.due_at);
         fences.chain(checks).chain(self.disk_keys.next_deadline()).filter(|at| *at > now).min()
     }
 
     /// Returns true if no node has to be fenced, and no request is pending.
     pub(crate) fn is_idle(&self) -> bool {
         self.fences.is_empty()
-            && self.required.is_empty()
+            && self.nodes_to_fence.is_empty()
             && self.manual_requests.is_empty()
             && self.operator_confirmations.is_empty()
             && self.device_tests.is_empty()
@@ -168,7 +175,7 @@ impl Fencing {
     pub(crate) fn describe_progress(&self, cluster: &Cluster, now: Timestamp, node: &NodeName) -> String {
         let name =
             |device: usize| cluster.fence_devices().get(device).map_or("a device", |device| device.name.as_str());
-        self.fences.get(node).map(|target| target.fence.describe(now, name)).unwrap_or_default()
+        self.fences.get(node).map(|target| target.fence.describe_progress(now, name)).unwrap_or_default()
     }
 
     /// Marks `node` as needing a fence, which starts no earlier than after `delay`. Returns true if this creates a new
@@ -181,15 +188,15 @@ impl Fencing {
         delay: Duration,
         generation: Option<MembershipGeneration>,
     ) -> bool {
-        self.required.insert(node.clone());
+        self.nodes_to_fence.insert(node.clone());
         let existing = self.fences.get(node);
         // A confirmation for an earlier loss of the node proves nothing about this one.
         let is_new = existing.is_none_or(|existing| existing.generation != generation && !existing.fence.is_running());
 
         if is_new {
-            let left_off = existing.map(|existing| existing.fence.left_off().clone());
+            let left_off = existing.map(|existing| existing.fence.devices_left_off().clone());
             let mut fence = Fence::new(now, node.clone(), cluster.fence_levels(node), delay);
-            fence.inherit_left_off(left_off.unwrap_or_default());
+            fence.inherit_devices_left_off(left_off.unwrap_or_default());
             let target =
                 FenceTarget { fence, generation, applied_at_command: Index(0), incarnation: None, last_command: None };
             self.fences.insert(node.clone(), target);
@@ -197,7 +204,7 @@ impl Fencing {
         is_new
     }
 
-    /// Fences `node` on an operator's command, without waiting for a turn or a retry delay.
+    /// Fences `node` on an operator's command, without waiting for this node's fencing time slot or for a retry delay.
     pub(crate) fn fence_immediately(
         &mut self,
         cluster: &Cluster,
@@ -208,7 +215,7 @@ impl Fencing {
         self.require_fence(cluster, now, node, Duration::ZERO, generation);
         let levels = cluster.fence_levels(node);
         if let Some(target) = self.fences.get_mut(node) {
-            target.fence.expedite(now, levels);
+            target.fence.make_due_now(now, levels);
         }
     }
 
@@ -218,19 +225,19 @@ impl Fencing {
             waiting.retain(|(waiting_token, _)| *waiting_token != token);
         }
         self.confirmation_requests.retain(|(_, waiting_token, _)| *waiting_token != token);
-        self.device_tests.retain(|test| test.token != token);
+        self.device_tests.retain(|test| test.request_token != token);
     }
 
     /// Returns the fencing section of the status, or `None` if no device is configured.
-    pub(crate) fn view(&self, cluster: &Cluster, now: Timestamp) -> Option<FencingView> {
+    pub(crate) fn status_view(&self, cluster: &Cluster, now: Timestamp) -> Option<FencingView> {
         if !cluster.config().cluster.fencing.is_configured() {
             return None;
         }
 
         let age = |at: Timestamp| now.since(at).as_millis() as u64;
         let device = |(index, device): (usize, &FenceDevice)| {
-            let check = self.checks.get(&index);
-            let last = check.and_then(|check| check.last.as_ref());
+            let check = self.device_checks.get(&index);
+            let last = check.and_then(|check| check.last_result.as_ref());
             FenceDeviceView {
                 name: device.name.clone(),
                 nodes: device.targets.keys().map(ToString::to_string).collect(),
@@ -245,9 +252,9 @@ impl Fencing {
         let in_progress = self.fences.keys().map(|node| self.describe_progress(cluster, now, node)).collect();
         Some(FencingView {
             devices: cluster.fence_devices().iter().enumerate().map(device).collect(),
-            may_fence: cluster.has_majority_leases() || self.right == FencingRight::Held,
+            may_fence: cluster.has_majority_leases() || self.fencing_right == FencingRight::Held,
             in_progress,
-            history: self.history.iter().rev().map(|attempt| attempt.view(now)).collect(),
+            history: self.history.iter().rev().map(|attempt| attempt.status_view(now)).collect(),
         })
     }
 
@@ -277,12 +284,13 @@ impl Fencing {
         }
 
         self.require_fence(cluster, now, peer, Duration::ZERO, None);
-        // An operator's command does not wait for a turn. Nor does a node that fences the peer only if it is already
-        // off.
+        // The nodes of a pair normally fence in alternating time slots, so that they cannot switch each other off. No
+        // slot is needed for an operator's command, or if this node has booted alone and fences only a peer that is
+        // already off.
         let takes_turns = !self.manual_requests.contains_key(peer) && !self.is_waiting_to_start_alone(cluster, lease);
-        let turns = fencing_turns(cluster, lease, now, peer).filter(|_| takes_turns);
+        let turns = fencing_time_slots(cluster, lease, now, peer).filter(|_| takes_turns);
         if let Some((turns, target)) = turns.zip(self.fences.get_mut(peer)) {
-            target.fence.set_turns(turns);
+            target.fence.set_time_slots(turns);
         }
 
         let hint = format!("if it is off, run `hearth node confirm-off {peer}`");

@@ -1,7 +1,8 @@
 //! Handles nodes that have never joined the first epoch.
 //!
-//! The epoch's voters may have lost their state, and such a node may still be running resources from an earlier epoch.
-//! If a device can switch the node off, that happens before anything starts (R-JOIN-1, R-TAKE-3).
+//! The voters may have founded that epoch after losing their state, so a node that has never joined may still be
+//! running resources from an earlier epoch. If a fence device can switch the node off, the node is fenced before any
+//! resource starts (R-JOIN-1, R-TAKE-3).
 
 use crate::Severity;
 use crate::cluster::Cluster;
@@ -15,7 +16,7 @@ use std::time::Duration;
 impl Fencing {
     /// Returns the nodes that may still be running resources from an earlier epoch: they have not joined this first
     /// epoch, and nothing has been assigned in it yet.
-    fn never_joined<'a>(&'a self, cluster: &'a Cluster) -> impl Iterator<Item = &'a NodeName> {
+    fn never_joined_nodes<'a>(&'a self, cluster: &'a Cluster) -> impl Iterator<Item = &'a NodeName> {
         let is_first_epoch = |state: &&ClusterState| cluster.is_majority_mode() && is_fresh_first_epoch(state);
         let state = cluster.state_with_pending().filter(is_first_epoch);
         let waited_for = move |(name, node): &(&NodeName, &NodeState)| {
@@ -27,8 +28,8 @@ impl Fencing {
     }
 
     /// Returns the nodes that have never joined and that a device can switch off.
-    fn fenceable_unjoined(&self, cluster: &Cluster) -> Vec<NodeName> {
-        self.never_joined(cluster).filter(|name| !cluster.fence_levels(name).is_empty()).cloned().collect()
+    fn fenceable_unjoined_nodes(&self, cluster: &Cluster) -> Vec<NodeName> {
+        self.never_joined_nodes(cluster).filter(|name| !cluster.fence_levels(name).is_empty()).cloned().collect()
     }
 
     /// Returns the nodes that have never joined but show a sign of life other than a valid heartbeat, with a
@@ -38,12 +39,12 @@ impl Fencing {
         cluster: &'a Cluster,
     ) -> impl Iterator<Item = (NodeName, String)> + 'a {
         let sign = |name: &NodeName| Some((name.clone(), cluster.sign_of_life(cluster.last_wake_at(), name)?.text));
-        self.never_joined(cluster).filter_map(sign)
+        self.never_joined_nodes(cluster).filter_map(sign)
     }
 
     /// Returns true if the first plan is waiting for `node` to join or be fenced.
     pub(crate) fn is_fenceable_unjoined(&self, cluster: &Cluster, node: &NodeName) -> bool {
-        self.fenceable_unjoined(cluster).contains(node)
+        self.fenceable_unjoined_nodes(cluster).contains(node)
     }
 
     /// Returns true while the first plan must wait for nodes that have not joined, and fences those that have been
@@ -53,7 +54,7 @@ impl Fencing {
     /// device is waited for only while it shows a sign of life.
     pub(crate) fn wait_for_unjoined_nodes(&mut self, cluster: &Cluster, fx: &mut Effects) -> bool {
         let showing_life: BTreeMap<NodeName, String> = self.unjoined_with_signs_of_life(cluster).collect();
-        let mut unseen = self.fenceable_unjoined(cluster);
+        let mut unseen = self.fenceable_unjoined_nodes(cluster);
         unseen.retain(|name| !showing_life.contains_key(name));
 
         let (now, initdead) = (cluster.last_wake_at(), cluster.config().cluster.timing.initdead);
@@ -66,15 +67,13 @@ impl Fencing {
             );
             fx.report_problem(now, Severity::Warning, "unseen", name.as_str(), text);
 
-            // Only a decided node list may select a node to fence, because a different list may have been proposed
-            // earlier.
+            // Fence a node only if the decided node list contains it. A list that is merely proposed may lose against a
+            // different one that was proposed earlier.
             let decided = cluster.cluster_state().is_some_and(|state| state.nodes.contains_key(name));
             let is_off = cluster.members().peer(name).is_some_and(|peer| peer.is_reported_off);
-            if decided
-                && (is_off || !within_initdead)
-                && !cluster.members().is_alive(name)
-                && !cluster.is_alive_for_majority(name)
-            {
+            let is_overdue = is_off || !within_initdead;
+            let is_silent = || !cluster.members().is_alive(name) && !cluster.is_alive_for_majority(name);
+            if decided && is_overdue && is_silent() {
                 self.require_fence(cluster, now, name, Duration::ZERO, None);
             }
         }

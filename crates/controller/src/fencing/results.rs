@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
 /// The number of finished commands that are remembered.
-const HISTORY_MAX: usize = 64;
+const MAX_FENCE_HISTORY: usize = 64;
 
 /// A command to a fence device. It names its devices, because their indexes can change if the configuration is reloaded
 /// while it runs.
@@ -27,15 +27,17 @@ pub(crate) struct FenceCommand {
     pub level: Vec<String>,
 }
 
-/// A finished command.
+/// A finished command to a fence device, as the fencing history keeps it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct FenceAttempt {
     pub node: NodeName,
     #[serde(rename = "told")]
     command: FenceCommand,
-    at: Timestamp,
+    #[serde(rename = "at")]
+    finished_at: Timestamp,
     result: Result<String, String>,
-    took: Duration,
+    #[serde(rename = "took")]
+    duration: Duration,
     /// True if this result completed the confirmation that the node was off.
     #[serde(rename = "is_fence")]
     confirmed_off: bool,
@@ -44,11 +46,11 @@ pub(crate) struct FenceAttempt {
 impl FenceAttempt {
     /// Returns the time of the result, if it confirmed that the node was off.
     pub(crate) fn fenced_at(&self) -> Option<Timestamp> {
-        Some(self.at).filter(|_| self.confirmed_off)
+        Some(self.finished_at).filter(|_| self.confirmed_off)
     }
 
     /// Returns the attempt as the status shows it.
-    pub(crate) fn view(&self, now: Timestamp) -> FenceAttemptView {
+    pub(crate) fn status_view(&self, now: Timestamp) -> FenceAttemptView {
         FenceAttemptView {
             node: self.node.to_string(),
             device: self.command.device.clone(),
@@ -57,8 +59,8 @@ impl FenceAttempt {
             fenced: self.confirmed_off,
             done: self.result.is_ok(),
             response: self.result.clone().unwrap_or_else(|error| error),
-            ago_ms: now.since(self.at).as_millis() as u64,
-            took_ms: self.took.as_millis() as u64,
+            ago_ms: now.since(self.finished_at).as_millis() as u64,
+            took_ms: self.duration.as_millis() as u64,
         }
     }
 }
@@ -68,10 +70,11 @@ pub(crate) fn device_name(cluster: &Cluster, index: usize) -> String {
 }
 
 fn left_off_device_names(cluster: &Cluster, fence: &Fence) -> String {
-    fence.left_off().iter().map(|index| device_name(cluster, *index)).collect::<Vec<_>>().join(" and ")
+    fence.devices_left_off().iter().map(|index| device_name(cluster, *index)).collect::<Vec<_>>().join(" and ")
 }
 
-/// Warns if a fence that is no longer needed has left a power supply off, because its level failed part of the way.
+/// Warns if an abandoned fence has left a power supply switched off. That happens when only some devices of a fencing
+/// level succeeded.
 pub(crate) fn warn_if_left_off(cluster: &Cluster, fx: &mut Effects, now: Timestamp, node: &NodeName, fence: &Fence) {
     let names = left_off_device_names(cluster, fence);
     if !names.is_empty() {
@@ -131,24 +134,24 @@ impl Fencing {
 
     /// Schedules the commands that switch `node` on again, after every device of the level has confirmed that it was
     /// off. Devices that are configured to stay off are skipped, and so are disks, which cannot switch anything on.
-    fn schedule_switch_on(&mut self, cluster: &Cluster, node: &NodeName) {
+    fn schedule_power_on_commands(&mut self, cluster: &Cluster, node: &NodeName) {
         let can_switch_on = |index: &usize| {
             let device = cluster.config().cluster.fencing.devices.get(*index);
             device.is_some_and(|device| !device.stays_off && device.kind != FenceKind::Disk)
         };
         if let Some(target) = self.fences.get_mut(node) {
-            let devices = target.fence.level().iter().copied().filter(can_switch_on).collect();
+            let devices = target.fence.current_level_devices().iter().copied().filter(can_switch_on).collect();
             target.fence.schedule_power_on(devices);
         }
     }
 
     /// Issues the due commands that switch a fenced node on again. They neither use up the right to fence nor prove
     /// anything, because a node that was off may safely boot.
-    pub(crate) fn switch_on_again(&mut self, cluster: &Cluster, fx: &mut Effects, now: Timestamp) {
+    pub(crate) fn issue_power_on_commands(&mut self, cluster: &Cluster, fx: &mut Effects, now: Timestamp) {
         for node in self.fences.keys().cloned().collect::<Vec<_>>() {
             let Some(target) = self.fences.get(&node) else { continue };
             let Some(index) = target.fence.due_power_on() else { continue };
-            let level = target.fence.level().iter().map(|index| device_name(cluster, *index)).collect();
+            let level = target.fence.current_level_devices().iter().map(|index| device_name(cluster, *index)).collect();
             let Some(device) = cluster.fence_devices().get(index).cloned() else { continue };
 
             let (id, task) = (self.next_id(), FenceTask::On);
@@ -159,9 +162,9 @@ impl Fencing {
 
             let text = format!("The fence device {} is switching {node} on again.", device.name);
             fx.events.note(now, Severity::Info, "switch-on-ordered", &node, text);
-            let (timeout, heard_at) =
+            let (timeout, last_packet_at) =
                 (cluster.config().cluster.fencing.timeout_for(&device, task), cluster.last_heard_at(&node));
-            fx.out.push(Output::Fence { id, device: Box::new(device), node, task, timeout, heard_at });
+            fx.out.push(Output::Fence { id, device: Box::new(device), node, task, timeout, last_packet_at });
         }
     }
 
@@ -173,7 +176,7 @@ impl Fencing {
         now: Timestamp,
         id: FenceId,
         result: Result<String, String>,
-        took: Duration,
+        duration: Duration,
     ) {
         if self.handle_registration_result(cluster, fx, now, id, &result)
             || self.handle_check_result(cluster, fx, now, id, &result)
@@ -183,7 +186,7 @@ impl Fencing {
 
         let mut found = None;
         for (node, target) in &mut self.fences {
-            if let Some((_, ended)) = target.fence.on_finished(now, id, &result) {
+            if let Some((_, ended)) = target.fence.on_command_finished(now, id, &result) {
                 found = target.last_command.clone().map(|command| (node.clone(), command, ended));
             }
         }
@@ -204,19 +207,19 @@ impl Fencing {
             fx.alerts.totals.count_fence(&node, ended == FenceProgress::Off);
         }
         if ended == FenceProgress::Off && command.level.len() > 1 {
-            self.schedule_switch_on(cluster, &node);
+            self.schedule_power_on_commands(cluster, &node);
         }
 
-        if self.history.len() == HISTORY_MAX {
+        if self.history.len() == MAX_FENCE_HISTORY {
             self.history.pop_front();
         }
         let confirmed_off = ended == FenceProgress::Off;
         self.history.push_back(FenceAttempt {
             node: node.clone(),
             command,
-            at: now,
+            finished_at: now,
             result: result.clone(),
-            took,
+            duration,
             confirmed_off,
         });
 

@@ -1,4 +1,5 @@
-//! The right to fence. A node of a pair has it only if it cannot be the node that was fenced or left behind (R-PAIR-3).
+//! The right to fence. A node of a pair may fence its peer only if it is certain that the peer has not fenced it or
+//! continued without it (R-PAIR-3).
 
 use crate::cluster::Cluster;
 use crate::effects::Effects;
@@ -10,12 +11,13 @@ use serde::{Deserialize, Serialize};
 /// The right of a node of a pair to fence its peer.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum FencingRight {
-    /// This node may itself have been fenced.
+    /// This node may not fence, because it may itself have been fenced.
     #[default]
     Missing,
     /// This node has had two-way contact with the peer in this boot, as a member, and has fenced no node since.
     Held,
-    /// The right was used on this node. The command may be repeated until the node is confirmed off.
+    /// The right to fence was used against the named node. The fence command may be repeated until that node is
+    /// confirmed off.
     UsedOn(NodeName),
 }
 
@@ -39,8 +41,8 @@ impl FencingRight {
     }
 }
 
-/// Returns true if this node is a member of its epoch, and has not accepted a change of voters that excludes it. Such a
-/// change may be decided, with only the peer knowing that.
+/// Returns true if this node is a member of its epoch, and has not accepted a change of voters that excludes it. An
+/// accepted change may already be decided without this node knowing.
 fn is_staying_member(cluster: &Cluster) -> bool {
     let next_voters = cluster.replica().pending_voters();
     cluster.replica().is_member() && (next_voters.is_empty() || next_voters.contains(cluster.local()))
@@ -51,13 +53,14 @@ impl Fencing {
     /// (R-PAIR-3).
     pub(crate) fn fence_refusal(&self, cluster: &Cluster, node: &NodeName) -> Option<&'static str> {
         // In a pair, only a node that cannot have been fenced itself may fence.
-        let entitled = match &self.right {
+        let entitled = match &self.fencing_right {
             FencingRight::Missing => false,
             FencingRight::Held => true,
             FencingRight::UsedOn(used_on) => used_on == node,
         };
 
-        // A majority of the listed nodes founded the first epoch, so a node outside it cannot have fenced them.
+        // A node that has never joined may be fenced without the right. A majority of the listed nodes founded the
+        // first epoch, so that node cannot have fenced them.
         if cluster.has_majority_leases()
             || entitled
             || self.is_fenceable_unjoined(cluster, node)
@@ -78,8 +81,8 @@ impl Fencing {
     /// Grants or revokes the right to fence (R-PAIR-3).
     ///
     /// The right needs two-way contact with the peer, while both nodes are in the same epoch or this node is a
-    /// confirmed sole voter. Only then can this node not be the one that was fenced or left behind. A node that is no
-    /// longer a member has agreed that the peer continues without it.
+    /// confirmed sole voter. That contact proves that the peer has neither fenced this node nor continued without it. A
+    /// node that is no longer a member loses the right, because it has agreed that the peer continues without it.
     pub(crate) fn update_fencing_right(&mut self, cluster: &Cluster, lease: &Lease, fx: &mut Effects) {
         if !cluster.config().cluster.fencing.is_configured() || cluster.has_majority_leases() {
             return;
@@ -94,16 +97,16 @@ impl Fencing {
         let same_epoch = peer_epoch.is_some() && peer_epoch == cluster.epoch();
         let runs_alone = cluster.is_sole_voter() && lease.confirmed();
 
-        if (same_epoch || runs_alone) && self.right != FencingRight::Held {
-            self.right = FencingRight::Held;
+        if (same_epoch || runs_alone) && self.fencing_right != FencingRight::Held {
+            self.fencing_right = FencingRight::Held;
             fx.boot_note_dirty = true;
         }
     }
 
     /// Revokes the right to fence, because this node is no longer a member.
     pub(crate) fn revoke_right(&mut self, fx: &mut Effects) {
-        if self.right != FencingRight::Missing {
-            self.right = FencingRight::Missing;
+        if self.fencing_right != FencingRight::Missing {
+            self.fencing_right = FencingRight::Missing;
             fx.boot_note_dirty = true;
         }
     }

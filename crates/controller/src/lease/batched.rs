@@ -5,34 +5,38 @@
 
 use crate::cluster::Cluster;
 use crate::lease::Lease;
-use crate::lease::gate::renew_period;
+use crate::lease::gate::lifetime_renewal_period;
 use hearth_types::{LinkId, MessageNumber, Timestamp};
 use hearth_wire::{Heartbeat, Message};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Shortest interval between two ticks of the address gate during a batch.
-const MIN_TICK_PERIOD: Duration = Duration::from_millis(50);
+/// The shortest interval between two renewals of the address gate during a batch of heartbeats.
+const MIN_GATE_TICK_PERIOD: Duration = Duration::from_millis(50);
 
 /// A batch of heartbeats, and the state of the timers after it.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub struct Pulsed {
+pub struct HeartbeatBatch {
     /// The heartbeats, oldest first.
-    pub steps: Vec<PulseStep>,
-    /// Time of the last tick of the address gate, if there was one.
-    pub ticked_at: Option<Timestamp>,
+    #[serde(rename = "steps")]
+    pub heartbeats: Vec<BatchedHeartbeat>,
+    /// The time at which the address gate was last renewed during the batch, if it was.
+    #[serde(rename = "ticked_at")]
+    pub gate_ticked_at: Option<Timestamp>,
     /// Time of the last renewal of address lifetimes, if there was one.
-    pub renewed_at: Option<Timestamp>,
+    #[serde(rename = "renewed_at")]
+    pub lifetimes_renewed_at: Option<Timestamp>,
     /// Time of the daemon's last wake-up.
     pub woke_at: Timestamp,
     /// Time at which the next heartbeat is due.
-    pub next_beat_at: Timestamp,
+    #[serde(rename = "next_beat_at")]
+    pub next_heartbeat_at: Timestamp,
 }
 
 /// One heartbeat of a batch.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub enum PulseStep {
+pub enum BatchedHeartbeat {
     /// A heartbeat that this node sent.
     #[serde(rename = "s")]
     Sent(Timestamp),
@@ -43,27 +47,28 @@ pub enum PulseStep {
 }
 
 impl Lease {
-    /// Accounts for a sent heartbeat, or rebuilds and returns a received one, which the caller handles like any packet.
-    pub(crate) fn replay_step(
+    /// Replays one heartbeat of a batch. A sent heartbeat only advances the counters. A received heartbeat is rebuilt
+    /// and returned, and the caller handles it like any other packet.
+    pub(crate) fn replay_batched_heartbeat(
         &mut self,
         cluster: &mut Cluster,
-        step: PulseStep,
+        step: BatchedHeartbeat,
     ) -> Option<(Timestamp, LinkId, Message)> {
         match step {
-            PulseStep::Sent(at) => {
+            BatchedHeartbeat::Sent(at) => {
                 self.last_heartbeat_at = at;
-                cluster.members_mut().next_message(at);
+                cluster.members_mut().next_message_number(at);
                 cluster.members_mut().next_sequence();
                 // Records when this node last acknowledged the peer.
-                cluster.members_mut().reports(at, |_| true);
+                cluster.members_mut().build_peer_reports(at, |_| true);
                 None
             }
-            PulseStep::Received(at, link, (sequence, number, acknowledged, age_us)) => {
+            BatchedHeartbeat::Received(at, link, (sequence, number, acknowledged, age_us)) => {
                 let last = cluster.members().peers().find_map(|(_, peer)| peer.last_heartbeat.as_deref())?;
                 let mut heartbeat = Heartbeat { sequence, number: MessageNumber(number), ..last.clone() };
                 for report in &mut heartbeat.peers {
-                    report.received = MessageNumber(acknowledged);
-                    report.acknowledged = Some(report.received);
+                    report.last_received = MessageNumber(acknowledged);
+                    report.acknowledged = Some(report.last_received);
                     report.age_us = age_us;
                 }
                 Some((at, link, Message::Heartbeat(Arc::new(heartbeat))))
@@ -72,16 +77,16 @@ impl Lease {
     }
 
     /// Sets the timers to their state at the end of a batch.
-    pub(crate) fn replay_timers(&mut self, cluster: &mut Cluster, batch: &Pulsed) {
-        cluster.wake(batch.woke_at);
-        cluster.schedule_keepalive(batch.next_beat_at);
+    pub(crate) fn replay_timers(&mut self, cluster: &mut Cluster, batch: &HeartbeatBatch) {
+        cluster.record_input_time(batch.woke_at);
+        cluster.schedule_keepalive(batch.next_heartbeat_at);
         let timing = cluster.config().cluster.timing;
-        if let Some(at) = batch.ticked_at {
-            self.served_until = at + timing.lease();
-            self.next_tick_at = at + timing.keepalive.max(MIN_TICK_PERIOD).min(timing.lease() / 8);
+        if let Some(at) = batch.gate_ticked_at {
+            self.gate_open_until = at + timing.lease();
+            self.next_gate_tick_at = at + timing.keepalive.max(MIN_GATE_TICK_PERIOD).min(timing.lease() / 8);
         }
-        if let Some(at) = batch.renewed_at {
-            self.next_renew_at = at + renew_period(cluster);
+        if let Some(at) = batch.lifetimes_renewed_at {
+            self.next_lifetime_renewal_at = at + lifetime_renewal_period(cluster);
         }
     }
 }

@@ -19,15 +19,18 @@ use std::time::Duration;
 /// A command to the driver of the tiebreaker disk.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TiebreakerCommand {
-    /// A number that rises whenever the node begins or ceases to request the lock. Responses to an earlier number are
-    /// ignored.
-    pub number: u64,
+    /// The request number, which increases whenever the node starts or stops requesting the disk lock. Responses that
+    /// carry an earlier number are ignored.
+    #[serde(rename = "number")]
+    pub request_number: u64,
     /// Path of the disk.
     pub device: String,
     /// The peer's name.
-    pub other: NodeName,
+    #[serde(rename = "other")]
+    pub peer: NodeName,
     /// The desired state of the lock.
-    pub want: DiskLockRequest,
+    #[serde(rename = "want")]
+    pub desired_state: DiskLockRequest,
     /// The interval between two accesses to the disk.
     #[serde(rename = "every")]
     pub interval: Duration,
@@ -36,10 +39,12 @@ pub struct TiebreakerCommand {
 /// A response from the tiebreaker disk.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TiebreakerResponse {
-    /// The number of the command under which the attempt began.
-    pub number: u64,
-    /// The time at which the attempt's last read began.
-    pub began_at: Timestamp,
+    /// The request number of the [`TiebreakerCommand`] that was in effect when this disk access began.
+    #[serde(rename = "number")]
+    pub request_number: u64,
+    /// The time at which the last read of this disk access began.
+    #[serde(rename = "began_at")]
+    pub read_began_at: Timestamp,
     /// The holder of the lock, as far as it is known.
     pub holder: DiskLockHolder,
 }
@@ -47,10 +52,11 @@ pub struct TiebreakerResponse {
 /// This node's view of the disk lock.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct DiskLock {
-    /// The last command to the driver.
+    /// The last command that was sent to the driver of the tiebreaker disk.
     #[serde(rename = "told")]
     command: Option<TiebreakerCommand>,
-    /// The newest response to that command: the time at which its read began, and the holder that it showed.
+    /// The newest response to the current command: the time at which the disk read began, and the lock holder that it
+    /// showed.
     #[serde(rename = "answer")]
     response: Option<(Timestamp, DiskLockHolder)>,
     /// The time since which every response has shown that this node holds the lock.
@@ -80,13 +86,14 @@ impl DiskLock {
 
     /// Returns the end of the lease that the disk lock gives this node, or `None` if the node does not request and hold
     /// the lock.
-    fn favoured_until(&self, lease: Duration) -> Option<Timestamp> {
-        let requested = matches!(self.command.as_ref()?.want, DiskLockRequest::Hold { .. });
+    fn lock_lease_end(&self, lease: Duration) -> Option<Timestamp> {
+        let requested = matches!(self.command.as_ref()?.desired_state, DiskLockRequest::Hold { .. });
         let (began_at, holder) = self.response?;
         (requested && holder == DiskLockHolder::Local).then(|| began_at + lease)
     }
 
-    /// Returns a warning for the operator, or `None` if nothing is wrong.
+    /// Returns a warning for the operator if the tiebreaker disk is failing, or the peer holds the lock that this node
+    /// requests.
     pub(crate) fn warning(&self) -> Option<String> {
         let command = self.command.as_ref()?;
         let device = &command.device;
@@ -94,12 +101,12 @@ impl DiskLock {
             return Some(format!(
                 "The tiebreaker {device} cannot be used: {error}. If this node loses {}, it will stop its groups, \
                  unless it is already running alone.",
-                command.other
+                command.peer
             ));
         }
-        let requested = matches!(command.want, DiskLockRequest::Hold { .. });
+        let requested = matches!(command.desired_state, DiskLockRequest::Hold { .. });
         let held_by_peer = requested && self.holder() == Some(DiskLockHolder::Peer);
-        held_by_peer.then(|| format!("{} holds the disk lock on {device}.", command.other))
+        held_by_peer.then(|| format!("{} holds the disk lock on {device}.", command.peer))
     }
 }
 
@@ -123,7 +130,7 @@ pub(crate) fn peer_tiebreaker_warning(cluster: &Cluster) -> Option<String> {
 impl DiskLock {
     /// Returns true if this node continued without its peer under the disk lock, but the peer now holds that lock. This
     /// happens when an operator has confirmed to the peer that this node is off.
-    pub(crate) fn is_superseded(&self, cluster: &Cluster) -> bool {
+    pub(crate) fn is_taken_over_by_peer(&self, cluster: &Cluster) -> bool {
         let relies_on_lock = matches!(
             cluster.cluster_state().and_then(|state| state.permit),
             Some(PermitKind::Tiebreaker | PermitKind::Watchdog)
@@ -173,22 +180,22 @@ impl DiskLock {
             fx.events.note(now, Severity::Info, "tiebreaker-works", cluster.local().clone(), text);
         }
 
-        if result.number != command.number {
+        if result.request_number != command.request_number {
             return;
         }
 
         let before = self.holder();
-        self.response = Some((result.began_at, result.holder));
+        self.response = Some((result.read_began_at, result.holder));
         let held_locally = result.holder == DiskLockHolder::Local;
         self.held_since = self.held_since.filter(|_| held_locally).or(held_locally.then_some(now));
-        if before == Some(result.holder) || !matches!(command.want, DiskLockRequest::Hold { .. }) {
+        if before == Some(result.holder) || !matches!(command.desired_state, DiskLockRequest::Hold { .. }) {
             return;
         }
 
         let (name, text) = match result.holder {
             DiskLockHolder::Local => ("claimed", format!("This node holds the disk lock on {}.", command.device)),
             DiskLockHolder::Peer => {
-                ("claimed-by-other", format!("{} holds the disk lock on {}.", command.other, command.device))
+                ("claimed-by-other", format!("{} holds the disk lock on {}.", command.peer, command.device))
             }
             DiskLockHolder::Nobody => return,
         };
@@ -213,9 +220,9 @@ impl Lease {
         let one_way = view.is_some_and(|view| view.liveness == hearth_membership::Liveness::OneWay);
         let lost = !alive && !one_way && now >= cluster.members().lost_at(peer);
 
-        let epoch = match self.disk_lock.command.as_ref().map(|command| &command.want) {
+        let epoch = match self.disk_lock.command.as_ref().map(|command| &command.desired_state) {
             Some(DiskLockRequest::Hold { epoch, .. }) => *epoch,
-            _ => cluster.replica().number_seen().saturating_add(1),
+            _ => cluster.replica().highest_epoch_number().saturating_add(1),
         };
         let hold = DiskLockRequest::Hold { epoch, peer_is_off };
 
@@ -236,33 +243,36 @@ impl Lease {
             return DiskLockRequest::Idle;
         }
         if cluster.is_sole_voter() {
-            // Whichever permit this node used, the lock keeps the peer from also continuing alone if the peer boots
-            // without contact.
+            // A sole voter holds the lock whichever permit it used. Otherwise a peer that boots without contact to this
+            // node could take the lock and also continue alone.
             return hold;
         }
 
         let acknowledged = cluster.members().acked_heartbeat_sent_at(peer).is_some_and(|at| now.since(at) < lease / 2);
         let same_epoch = view.and_then(|view| view.last_heartbeat.as_ref()?.epoch.as_ref()) == Some(&state.epoch);
-        let holding = resources.executor().holds_anything();
+        let holding = resources.executor().may_have_active_resources();
         if (alive && same_epoch && acknowledged) || (!holding && (one_way || cut_off)) {
             return DiskLockRequest::Release;
         }
 
-        // An owner does not wait until the peer is lost, because its lease would have ended by then. A node without
-        // resources lets the owner go first. An unconfirmed node knows neither what it is running nor the state of the
-        // cluster.
+        // A node with resources requests the lock before the peer is declared lost, because its lease would have ended
+        // by then. A node without resources waits until the peer is lost, so that the owner gets the lock first. An
+        // unconfirmed node waits too, because it knows neither what it is running nor the state of the cluster.
         let needs_lock = holding && !acknowledged && self.confirmed;
         // A pending request stays in place, so a response that arrives just after the lease has ended still counts.
-        let already_requested =
-            matches!(self.disk_lock.command.as_ref().map(|command| &command.want), Some(DiskLockRequest::Hold { .. }));
+        let already_requested = matches!(
+            self.disk_lock.command.as_ref().map(|command| &command.desired_state),
+            Some(DiskLockRequest::Hold { .. })
+        );
         if (needs_lock || lost || already_requested) && !cut_off { hold } else { DiskLockRequest::Idle }
     }
 
-    /// Returns the time until which the tiebreaker favours this node (protocol section 3), or `None` if it does not.
-    pub(crate) fn favoured_until(&self, cluster: &Cluster) -> Option<Timestamp> {
+    /// Returns the end of the lease that the tiebreaker (disk lock or ping nodes) grants this node, or `None` if it
+    /// grants none (protocol section 3).
+    pub(crate) fn tiebreaker_lease_end(&self, cluster: &Cluster) -> Option<Timestamp> {
         let lease = cluster.lease();
         match (&cluster.config().cluster.tiebreaker_disk, cluster.peer_only_tiebreaker()) {
-            (Some(_), _) => self.disk_lock.favoured_until(lease),
+            (Some(_), _) => self.disk_lock.lock_lease_end(lease),
             (None, Some(Tiebreaker::Disk)) => None,
             (None, _) => cluster.connectivity().ping_majority_until(lease),
         }
@@ -271,7 +281,7 @@ impl Lease {
     /// Returns the time since which this node has held the disk lock, or `None` if it does not hold it.
     pub(crate) fn disk_lock_held_since(&self, cluster: &Cluster, now: Timestamp) -> Option<Timestamp> {
         let is_usable = self.disk_lock.command.is_some() && version_without_lock(cluster).is_none();
-        let is_favoured = self.favoured_until(cluster).is_some_and(|until| now < until);
+        let is_favoured = self.tiebreaker_lease_end(cluster).is_some_and(|until| now < until);
         self.disk_lock.held_since.filter(|_| is_usable && is_favoured)
     }
 
@@ -281,7 +291,7 @@ impl Lease {
             return None;
         }
         let lock = &self.disk_lock;
-        let Some(TiebreakerCommand { device, other, .. }) = &lock.command else {
+        let Some(TiebreakerCommand { device, peer, .. }) = &lock.command else {
             return Some("there is no tiebreaker".to_owned());
         };
 
@@ -291,9 +301,9 @@ impl Lease {
         } else if let Some(error) = &lock.error {
             format!("the tiebreaker {device} cannot be used: {error}")
         } else if lock.holder() == Some(DiskLockHolder::Peer) {
-            format!("{other} holds the disk lock on {device}")
+            format!("{peer} holds the disk lock on {device}")
         } else if cluster.has_no_epoch() && !cluster.replica().abandoned_epochs().is_empty() {
-            format!("{other} continues, and this node must rejoin it")
+            format!("{peer} continues, and this node must rejoin it")
         } else {
             format!("this node is requesting the disk lock on {device}")
         })
@@ -309,17 +319,18 @@ impl Lease {
         peer_is_off: bool,
     ) {
         let new_command = match (cluster.config().cluster.tiebreaker_disk.clone(), cluster.pair_peer()) {
-            (Some(device), Some(other)) => {
-                let want = self.desired_lock_state(cluster, resources, now, &other, peer_is_off);
+            (Some(device), Some(peer)) => {
+                let desired_state = self.desired_lock_state(cluster, resources, now, &peer, peer_is_off);
                 let is_hold = |want: &DiskLockRequest| matches!(want, DiskLockRequest::Hold { .. });
                 let command = self.disk_lock.command.as_ref();
-                let number =
-                    command.map_or(1, |command| command.number + u64::from(is_hold(&command.want) != is_hold(&want)));
-                let unchanged = command.is_some_and(|command| command.want == want);
+                let request_number = command.map_or(1, |command| {
+                    command.request_number + u64::from(is_hold(&command.desired_state) != is_hold(&desired_state))
+                });
+                let unchanged = command.is_some_and(|command| command.desired_state == desired_state);
 
                 // The driver retries sooner while the lock's state is unknown, or the lock is being requested or
                 // released.
-                let settled = match want {
+                let settled = match desired_state {
                     DiskLockRequest::Idle => true,
                     DiskLockRequest::Release => unchanged && self.disk_lock.holder() == Some(DiskLockHolder::Nobody),
                     DiskLockRequest::Hold { .. } => false,
@@ -329,7 +340,7 @@ impl Lease {
                 } else {
                     hearth_config::disk_lock_read_interval(cluster.lease())
                 };
-                Some(TiebreakerCommand { number, device, other, want, interval })
+                Some(TiebreakerCommand { request_number, device, peer, desired_state, interval })
             }
             _ => None,
         };
@@ -339,8 +350,8 @@ impl Lease {
             return;
         }
 
-        let before = self.disk_lock.command.as_ref().map(|command| (command.number, command.device.clone()));
-        if before != new_command.as_ref().map(|new_command| (new_command.number, new_command.device.clone())) {
+        let before = self.disk_lock.command.as_ref().map(|command| (command.request_number, command.device.clone()));
+        if before != new_command.as_ref().map(|new_command| (new_command.request_number, new_command.device.clone())) {
             (self.disk_lock.response, self.disk_lock.held_since) = (None, None);
         }
         self.disk_lock.last_response_at = now;

@@ -1,10 +1,11 @@
 //! This node's slot on a shared disk (`stonith disk`). The lease depends on successful reads of the slot, and a poison
 //! pill in the slot ends it.
 //!
-//! A node that writes a pill waits until this node must either have read it, or have been reset by its watchdog because
-//! it could not. This node may therefore keep its resources, and ping its watchdog, for at most `timeout` after the
-//! start of a successful read. Nodes that acknowledge its heartbeats do not write a pill, so an acknowledgement counts
-//! as a read and the disk may then fail without harm.
+//! A node that fences this one writes a poison pill to the slot. It then waits until this node has either read the
+//! pill, or been reset by its watchdog because it could not read the slot. This node may therefore keep its resources,
+//! and ping its watchdog, for at most `timeout` after the start of a successful read. A peer that acknowledges this
+//! node's heartbeats writes no pill. An acknowledgement therefore counts as a read, and a disk failure is harmless
+//! while acknowledgements arrive.
 
 use crate::cluster::Cluster;
 use crate::effects::Effects;
@@ -32,26 +33,29 @@ pub struct SlotCommand {
 /// A successful read of this node's disk slot.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SlotRead {
-    /// When the read began: a pill that was written later may not have been seen.
+    /// The time at which the read began. The read may have missed a poison pill that was written later.
     pub began_at: Timestamp,
-    /// The timeout that the slot has published since before that read.
+    /// The read timeout that this node had already published in the slot when the read began.
     #[serde(rename = "patience")]
     pub timeout: Duration,
-    /// The node that has written a poison pill, unless this boot has recognised the pill as an old one.
-    pub pill: Option<String>,
+    /// The node that has written a poison pill to the slot. `None` if there is no pill, or it is left over from an
+    /// earlier boot.
+    #[serde(rename = "pill")]
+    pub pill_sender: Option<String>,
 }
 
 /// This node's view of its disk slot.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct FenceSlot {
-    /// The last command to the driver.
+    /// The last command that was sent to the driver of the disk slot.
     #[serde(rename = "told")]
     command: Option<SlotCommand>,
     /// The start of the newest successful read, and the time for which it is valid.
     #[serde(rename = "seen")]
     last_read: Option<(Timestamp, Duration)>,
     /// The node that has sent this node a poison pill. Only a reboot clears it.
-    pill: Option<String>,
+    #[serde(rename = "pill")]
+    pill_sender: Option<String>,
     #[serde(rename = "trouble")]
     error: Option<String>,
 }
@@ -60,12 +64,12 @@ impl FenceSlot {
     /// Returns true if this node has received a poison pill. Its watchdog is then no longer pinged, whatever is
     /// running.
     pub(crate) fn is_poisoned(&self) -> bool {
-        self.pill.is_some()
+        self.pill_sender.is_some()
     }
 
-    /// Returns a warning for the operator, or `None` if nothing is wrong.
+    /// Returns a warning for the operator if this node has received a poison pill or cannot use its disk slot.
     pub(crate) fn warning(&self) -> Option<String> {
-        if let Some(sender) = &self.pill {
+        if let Some(sender) = &self.pill_sender {
             return Some(format!(
                 "{sender} has fenced this node through the shared disk: this node will run no resources until it has \
                  rebooted."
@@ -77,10 +81,14 @@ impl FenceSlot {
     }
 }
 
-/// Returns the time until which the node may keep its resources: the timeout after the last moment at which the slot
-/// cannot have held a pill.
-fn slot_until(seen: Option<(Timestamp, Duration)>, poisoned: bool, acknowledged_at: Option<Timestamp>) -> Timestamp {
-    let Some((read_at, timeout)) = seen.filter(|_| !poisoned) else { return Timestamp::ZERO };
+/// Returns the time until which the disk slot lets this node keep its resources. That is the read timeout after the
+/// last successful read or acknowledgement, either of which shows that the slot held no poison pill.
+fn slot_lease_end(
+    last_read: Option<(Timestamp, Duration)>,
+    poisoned: bool,
+    acknowledged_at: Option<Timestamp>,
+) -> Timestamp {
+    let Some((read_at, timeout)) = last_read.filter(|_| !poisoned) else { return Timestamp::ZERO };
     acknowledged_at.map_or(read_at, |at| at.max(read_at)) + timeout
 }
 
@@ -102,13 +110,13 @@ impl FenceSlot {
                 }
                 self.last_read = Some((read.began_at, read.timeout));
 
-                if let Some(sender) = read.pill.filter(|_| self.pill.is_none()) {
+                if let Some(sender) = read.pill_sender.filter(|_| self.pill_sender.is_none()) {
                     let text = format!(
                         "{sender} has fenced this node through the shared disk (poison pill): this node is stopping \
                          everything, and its watchdog will reset it."
                     );
                     fx.events.record_cause(now, Severity::Error, "poisoned", cluster.local().clone(), text);
-                    self.pill = Some(sender);
+                    self.pill_sender = Some(sender);
                 }
             }
             Err(error) => {
@@ -132,15 +140,15 @@ impl Watchdog {
         let settings = &cluster.config().cluster;
         let device = settings.fencing.disk()?.program.clone();
         let timeout = hearth_config::slot_read_timeout(settings)?;
-        let watchdog = self.reported().map(|armed| {
+        let watchdog = self.heartbeat_report().map(|armed| {
             let reset_time = Duration::from_millis(u64::from(armed.timeout_ms));
             (reset_time, self.hardware_reset_ms().is_some())
         });
         (!cluster.config().resources.is_witness(cluster.local())).then_some(SlotCommand { device, timeout, watchdog })
     }
 
-    /// Returns the longest time that a peer may need until a pill proves that this node is off (R-PAIR-2), given the
-    /// values in its slot.
+    /// Returns the longest time that a peer must wait after writing a poison pill before it may assume that this node
+    /// is off (R-PAIR-2). The time follows from the timeouts that this node publishes in its slot.
     pub(crate) fn pill_proof_delay(&self, cluster: &Cluster) -> Duration {
         let Some(command) = self.slot_command(cluster) else { return Duration::ZERO };
         let from_watchdog = command.watchdog.map(|(timeout, _)| {
@@ -154,15 +162,17 @@ impl Watchdog {
 
 impl Lease {
     /// Returns the time until which the slot lets this node keep its resources, or `None` if the node has no slot.
-    pub(crate) fn slot_until(&self, cluster: &Cluster, now: Timestamp) -> Option<Timestamp> {
+    pub(crate) fn slot_lease_end(&self, cluster: &Cluster, now: Timestamp) -> Option<Timestamp> {
         self.watchdog.slot_command(cluster)?;
         // A peer that acknowledges this node is receiving its heartbeats, and will not fence it. With three or more
         // nodes, a majority never acknowledges a node that it has accepted as lost (R-LEASE-3).
         let acknowledged_at = match cluster.pair_peer() {
             Some(peer) => cluster.members().acked_heartbeat_sent_at(&peer),
-            None => cluster.majority_lease_end(now).map(|until| until.before(cluster.config().cluster.timing.lease())),
+            None => cluster
+                .majority_lease_end(now)
+                .map(|until| until.saturating_sub(cluster.config().cluster.timing.lease())),
         };
-        Some(slot_until(self.fence_slot.last_read, self.fence_slot.is_poisoned(), acknowledged_at))
+        Some(slot_lease_end(self.fence_slot.last_read, self.fence_slot.is_poisoned(), acknowledged_at))
     }
 
     /// Sends a new command to the slot's driver if the values to publish have changed.
@@ -203,18 +213,18 @@ mod tests {
 
     #[test]
     fn lease_needs_a_slot_read_and_ends_after_the_timeout() {
-        assert_eq!(slot_until(None, false, Some(at(100))), Timestamp::ZERO);
-        assert_eq!(slot_until(Some((at(10), TIMEOUT)), false, None), at(16));
+        assert_eq!(slot_lease_end(None, false, Some(at(100))), Timestamp::ZERO);
+        assert_eq!(slot_lease_end(Some((at(10), TIMEOUT)), false, None), at(16));
     }
 
     #[test]
     fn disk_failure_does_not_end_the_lease_of_an_acknowledged_node() {
-        assert_eq!(slot_until(Some((at(10), TIMEOUT)), false, Some(at(100))), at(106));
-        assert_eq!(slot_until(Some((at(10), TIMEOUT)), false, Some(at(3))), at(16));
+        assert_eq!(slot_lease_end(Some((at(10), TIMEOUT)), false, Some(at(100))), at(106));
+        assert_eq!(slot_lease_end(Some((at(10), TIMEOUT)), false, Some(at(3))), at(16));
     }
 
     #[test]
     fn poison_pill_ends_the_lease_despite_acknowledgements() {
-        assert_eq!(slot_until(Some((at(10), TIMEOUT)), true, Some(at(100))), Timestamp::ZERO);
+        assert_eq!(slot_lease_end(Some((at(10), TIMEOUT)), true, Some(at(100))), Timestamp::ZERO);
     }
 }

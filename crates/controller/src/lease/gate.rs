@@ -1,5 +1,5 @@
-//! Limits how long addresses answer, through gate ticks and kernel lifetimes (R-LEASE-8, R-LEASE-11), and announces or
-//! withdraws addresses.
+//! Limits how long virtual IPs answer, and announces or withdraws them. Two timers impose the limit: the address gate,
+//! whose periodic renewal is called a tick, and the kernel lifetime of each address (R-LEASE-8, R-LEASE-11).
 
 use crate::cluster::Cluster;
 use crate::effects::Effects;
@@ -16,13 +16,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The longest interval between two renewals of the kernel lifetime of addresses.
-const MAX_RENEW_PERIOD: Duration = Duration::from_millis(250);
+const MAX_LIFETIME_RENEWAL_PERIOD: Duration = Duration::from_millis(250);
 
-pub(super) fn renew_period(cluster: &Cluster) -> Duration {
-    (cluster.config().cluster.timing.keepalive * 2).min(MAX_RENEW_PERIOD)
+pub(super) fn lifetime_renewal_period(cluster: &Cluster) -> Duration {
+    (cluster.config().cluster.timing.keepalive * 2).min(MAX_LIFETIME_RENEWAL_PERIOD)
 }
 
-fn tick_period(cluster: &Cluster) -> Duration {
+fn gate_tick_period(cluster: &Cluster) -> Duration {
     cluster.config().cluster.timing.keepalive.min(cluster.lease() / 8)
 }
 
@@ -46,18 +46,19 @@ impl Lease {
         out: &mut Vec<Output>,
     ) {
         let hold = term.gate_duration(now, lease);
-        if hold.is_zero() || (serving.is_empty() && !self.holding) {
+        if hold.is_zero() || (serving.is_empty() && !self.holds_resources) {
             return;
         }
 
         if !serving.is_empty() {
-            self.served_until = now + hold;
+            self.gate_open_until = now + hold;
             out.push(Output::GateTick { resources: serving, decided_at: now, hold });
         }
-        // A node without addresses needs the note too, or its next daemon would restart its services (R-TAKE-4).
+        // The lease end is stored even if this node has no addresses. Otherwise the next daemon would restart the
+        // services (R-TAKE-4).
         if self.confirmed {
-            // The peer counts `deadtime` from a packet that left no earlier than now, so a lease that counts from now
-            // ends first.
+            // The peer counts `deadtime` from the next heartbeat, which is sent no earlier than now. A lease that
+            // counts from now therefore ends before the peer takes over.
             let until = match term {
                 LeaseTerm::Until(end) => end.min(now + lease),
                 _ => now + lease,
@@ -66,23 +67,24 @@ impl Lease {
         }
     }
 
-    /// Lets addresses that were just started answer at once, without waiting for the next tick.
-    pub(crate) fn tick_now(&mut self) {
-        self.next_tick_at = Timestamp::ZERO;
+    /// Makes the renewal of the address gate due immediately, so that virtual IPs that were just started answer at
+    /// once.
+    pub(crate) fn schedule_gate_tick_now(&mut self) {
+        self.next_gate_tick_at = Timestamp::ZERO;
     }
 
     /// Returns true if this node may announce its addresses to the network.
-    pub(crate) fn may_announce(&self, now: Timestamp) -> bool {
+    pub(crate) fn may_announce_addresses(&self, now: Timestamp) -> bool {
         self.participation() == Participation::Full && self.term.is_valid_at(now)
     }
 
     /// Announces the running addresses again after a split has healed or a link has come up (R-TAKE-7). The executor
     /// sends all other announcements.
-    pub(crate) fn announce(&self, resources: &Resources, fx: &mut Effects, now: Timestamp) {
+    pub(crate) fn announce_addresses(&self, resources: &Resources, fx: &mut Effects, now: Timestamp) {
         if !std::mem::take(&mut fx.announce_burst) {
             return;
         }
-        if !self.may_announce(now) {
+        if !self.may_announce_addresses(now) {
             return;
         }
         let resources: Vec<ResourceId> = resources.executor().running_addresses().iter().cloned().collect();
@@ -97,10 +99,10 @@ impl Lease {
     /// another node may have them. They are started again only after an address probe (R-TAKE-6). A node without a
     /// cluster state may keep none of them, and reports to its peers that it runs nothing (R-LEASE-8).
     fn expired_inherited_addresses(&self, cluster: &Cluster, resources: &Resources) -> Vec<ResourceId> {
-        let is_first_guard = resources.gated_addresses().is_empty();
-        let leased = self.inherited_until.is_some_and(|end| cluster.last_wake_at() < end);
+        let is_first_configuration = resources.gated_addresses().is_empty();
+        let leased = self.inherited_lease_end.is_some_and(|end| cluster.last_wake_at() < end);
         let has_no_state = cluster.has_no_epoch();
-        if !is_first_guard || !(has_no_state || (!leased && may_resume_alone(cluster))) {
+        if !is_first_configuration || !(has_no_state || (!leased && may_resume_alone(cluster))) {
             return Vec::new();
         }
         let inherited = self.inherited_specs().filter(|spec| spec.address().is_some());
@@ -109,21 +111,21 @@ impl Lease {
 
     /// Updates the list of addresses and virtual MACs that the address gate filters, and whose kernel events are
     /// watched (R-LEASE-8).
-    pub(crate) fn update_guarded_addresses(&mut self, cluster: &Cluster, resources: &mut Resources, fx: &mut Effects) {
+    pub(crate) fn update_gated_addresses(&mut self, cluster: &Cluster, resources: &mut Resources, fx: &mut Effects) {
         if !resources.take_gate_change() {
             return;
         }
 
         let Some(state) = cluster.cluster_state().or(resources.shadow_state()) else { return };
         let is_unchanged = |(model, orphans): &(IndexedModel, Table<ResourceId, ResourceSpec>)| {
-            model.ptr_eq(&state.model) && orphans.ptr_eq(&state.orphans)
+            model.ptr_eq(&state.model) && orphans.ptr_eq(&state.orphaned_resources)
         };
-        if self.guard_source.as_ref().is_some_and(is_unchanged) {
+        if self.gate_list_source.as_ref().is_some_and(is_unchanged) {
             return;
         }
-        self.guard_source = Some((state.model.clone(), state.orphans.clone()));
+        self.gate_list_source = Some((state.model.clone(), state.orphaned_resources.clone()));
 
-        let orphans = state.orphans.values();
+        let orphans = state.orphaned_resources.values();
         let specs = state
             .model
             .resources()
@@ -136,7 +138,7 @@ impl Lease {
         let (addresses, virtual_macs): (Vec<ResourceSpec>, Vec<ResourceSpec>) =
             specs.filter(|spec| seen_ids.insert(spec.id.clone())).cloned().partition(|spec| spec.address().is_some());
 
-        if addresses != *resources.gated_addresses() || virtual_macs != self.guarded_virtual_macs {
+        if addresses != *resources.gated_addresses() || virtual_macs != self.gated_virtual_macs {
             let expired = self.expired_inherited_addresses(cluster, resources);
             let before: BTreeSet<&ResourceId> = resources.gated_addresses().iter().map(|spec| &spec.id).collect();
             let added = addresses.iter().filter(|spec| !before.contains(&spec.id));
@@ -145,7 +147,7 @@ impl Lease {
 
             resources.set_gated_addresses(addresses.clone());
             fx.out.insert(0, Output::ConfigureGate { resources: [addresses, virtual_macs.clone()].concat() });
-            self.guarded_virtual_macs = virtual_macs;
+            self.gated_virtual_macs = virtual_macs;
             if !expired.is_empty() {
                 fx.out.insert(1, Output::CloseGate { resources: expired });
             }
@@ -157,7 +159,7 @@ impl Lease {
 
     /// Withdraws the addresses whose interface has had no carrier for the duration of a lease (R-MEM-7), and returns
     /// them.
-    pub(super) fn withdraw_carrierless(
+    pub(super) fn withdraw_carrierless_addresses(
         &mut self,
         cluster: &Cluster,
         fx: &mut Effects,
@@ -185,11 +187,12 @@ impl Lease {
         withdrawn
     }
 
-    /// Withdraws and returns the addresses that have been silent on this node and may have moved to another.
+    /// Withdraws and returns the virtual IPs for which the address gate has been closed, and which may have moved to
+    /// another node in the meantime.
     ///
-    /// They must not answer again until the other node is known to have stopped them (R-LEASE-11, R-TAKE-3). If the
-    /// cluster state cannot show that, an address probe decides (R-TAKE-6).
-    pub(crate) fn withdraw_contested(
+    /// These addresses must not answer again until the other node is known to have stopped them (R-LEASE-11, R-TAKE-3).
+    /// If the cluster state cannot show that, an address probe decides (R-TAKE-6).
+    pub(crate) fn withdraw_contested_addresses(
         &mut self,
         cluster: &Cluster,
         fx: &mut Effects,
@@ -197,7 +200,7 @@ impl Lease {
         held: &mut Arc<BTreeSet<ResourceId>>,
     ) -> Vec<ResourceId> {
         let restored_alone = std::mem::take(&mut self.restored_without_peer);
-        let Some(state) = cluster.cluster_state().filter(|_| now > self.served_until) else {
+        let Some(state) = cluster.cluster_state().filter(|_| now > self.gate_open_until) else {
             return Vec::new();
         };
 
@@ -217,8 +220,8 @@ impl Lease {
         contested
     }
 
-    /// Keeps the held addresses answering for as long as `term` allows, by ticking the gate and renewing their kernel
-    /// lifetimes.
+    /// Keeps this node's virtual IPs answering for as long as `term` allows, by renewing the address gate and their
+    /// kernel lifetimes.
     pub(crate) fn renew_addresses(
         &mut self,
         cluster: &Cluster,
@@ -230,19 +233,19 @@ impl Lease {
         let timing = cluster.config().cluster.timing;
         let lease = cluster.lease();
 
-        // Tick with every heartbeat, and on any wake-up within a quarter period of the next tick. This halves the
-        // wake-ups, and never delays a tick.
+        // Renew the address gate with every heartbeat, and on any wake-up within a quarter period before the renewal is
+        // due. This halves the number of wake-ups, and never delays a renewal.
         let heartbeat_due = now >= cluster.next_keepalive_at();
-        if heartbeat_due || now + tick_period(cluster) / 4 >= self.next_tick_at {
-            self.next_tick_at = now + tick_period(cluster);
+        if heartbeat_due || now + gate_tick_period(cluster) / 4 >= self.next_gate_tick_at {
+            self.next_gate_tick_at = now + gate_tick_period(cluster);
             self.tick_gate(now, term, self.servable_addresses(held), lease, &mut fx.out);
             if cluster.members().peers().all(|(_, peer)| !peer.is_alive()) {
-                self.served_without_peers_until = self.served_until;
+                self.served_without_peers_until = self.gate_open_until;
             }
         }
 
-        if now + timing.keepalive / 4 >= self.next_renew_at {
-            self.next_renew_at = now + renew_period(cluster);
+        if now + timing.keepalive / 4 >= self.next_lifetime_renewal_at {
+            self.next_lifetime_renewal_at = now + lifetime_renewal_period(cluster);
             let resources = self.servable_addresses(held);
             if !resources.is_empty() && self.confirmed {
                 let lifetime = cluster.address_lifetime();
@@ -280,13 +283,13 @@ impl Lease {
         }
     }
 
-    /// Requests a gate tick at the end of this input, because an address is being started.
-    pub(crate) fn request_tick(&mut self) {
-        self.tick_requested = true;
+    /// Requests a renewal of the address gate at the end of the current input, because a virtual IP is being started.
+    pub(crate) fn request_gate_tick(&mut self) {
+        self.gate_tick_requested = true;
     }
 
-    /// Returns true once after [`Lease::request_tick`].
-    pub(crate) fn take_tick_request(&mut self) -> bool {
-        std::mem::take(&mut self.tick_requested)
+    /// Returns true if a renewal of the address gate has been requested, and clears the request.
+    pub(crate) fn take_gate_tick_request(&mut self) -> bool {
+        std::mem::take(&mut self.gate_tick_requested)
     }
 }

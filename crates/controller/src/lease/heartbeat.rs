@@ -26,8 +26,8 @@ impl Lease {
         epoch_age: Duration,
     ) {
         let timing = cluster.config().cluster.timing;
-        // A lost or restored ping node is reported at once, because the DC counts a lease from when it learns of the
-        // change (R-MEM-9).
+        // A change in the number of reachable ping nodes is reported at once, because the DC waits for one lease from
+        // the time it learns of the change (R-MEM-9).
         fx.heartbeat_now |= cluster.has_ping_count_changed(now);
 
         if now >= cluster.next_keepalive_at() {
@@ -41,7 +41,7 @@ impl Lease {
         fx.heartbeat_now = false;
         self.last_heartbeat_at = now;
         let (version, heartbeat) =
-            (cluster.heartbeat_version(now), Arc::new(self.make_heartbeat(cluster, resources, now, epoch_age)));
+            (cluster.heartbeat_version(now), Arc::new(self.build_heartbeat(cluster, resources, now, epoch_age)));
         for index in 0..cluster.config().cluster.heartbeat_paths.len() {
             let link = LinkId(index as u8);
             let message = Message::Heartbeat(heartbeat.clone());
@@ -49,7 +49,7 @@ impl Lease {
         }
     }
 
-    fn make_heartbeat(
+    fn build_heartbeat(
         &self,
         cluster: &mut Cluster,
         resources: &Resources,
@@ -59,7 +59,7 @@ impl Lease {
         cluster.harmonize_resource_digest();
         let timing = cluster.config().cluster.timing;
         let name_is_duplicated = cluster.members().is_local_name_duplicated();
-        let number = cluster.members_mut().next_message(now);
+        let number = cluster.members_mut().next_message_number(now);
         let stall = cluster.members_mut().take_stall();
         let held = self.held_addresses(resources);
         let gated = cluster.config().is_gated() && self.gate_error.is_none();
@@ -69,14 +69,14 @@ impl Lease {
             if cluster.is_majority_mode() { cluster.replica().is_voter() } else { cluster.cluster_state().is_some() };
         let mut peers = cluster
             .members_mut()
-            .reports(now, |name| !name_is_duplicated && may_acknowledge && !refused.contains(name));
+            .build_peer_reports(now, |name| !name_is_duplicated && may_acknowledge && !refused.contains(name));
         self.add_liveness_to_reports(cluster, now, &mut peers);
         cluster.add_rollback_reports(&mut peers);
-        cluster.add_grants(&mut peers);
+        cluster.add_granted_deadtimes(&mut peers);
 
-        let quorum_report = self.make_statement(cluster, now, epoch_age);
+        let quorum_report = self.build_quorum_report(cluster, now, epoch_age);
         let sequence = cluster.members_mut().next_sequence();
-        let pings = cluster.publish_pings(now);
+        let ping_counts = cluster.report_ping_counts(now);
         let state = cluster.cluster_state();
         Heartbeat {
             from: cluster.local().clone(),
@@ -87,16 +87,18 @@ impl Lease {
             epoch: state.map(|state| state.epoch.clone()),
             ancestors: state.map(|state| state.ancestors.clone()).unwrap_or_default(),
             generation: state.and_then(|state| state.nodes.get(cluster.local())).map(|node| node.generation),
-            applied: cluster.replica().decided(),
-            decided: cluster.replica().decided(),
+            applied_index: cluster.replica().decided_index(),
+            decided_index: cluster.replica().decided_index(),
             status: cluster.local_status(),
             deadtime_ms: timing.deadtime.as_millis() as u32,
-            versions: cluster.supported_versions(),
-            digest: cluster.digest(),
+            supported_versions: cluster.supported_versions(),
+            config_digests: cluster.digest(),
             stall_us: stall.as_micros().min(u128::from(u32::MAX)) as u32,
-            gated: if gated { encode_address_list(held.iter()) } else { Vec::new() },
-            unservable: encode_address_list(cluster.connectivity().unservable(now, timing.carrier_grace).iter()),
-            pings,
+            gated_addresses: if gated { encode_address_list(held.iter()) } else { Vec::new() },
+            unservable_resources: encode_address_list(
+                cluster.connectivity().unservable_resources(now, timing.carrier_grace).iter(),
+            ),
+            ping_counts,
             wants_response: self.needs_immediate_response(cluster, now),
             has_carrier: cluster.connectivity().has_carrier(&held),
             dc: cluster.replica().dc(),
@@ -107,8 +109,8 @@ impl Lease {
             peers,
             quorum_report,
             write_counter: Some(cluster.local_write_counter()),
-            watchdog: self.watchdog.reported(),
-            unlisted_nodes: cluster.unlisted().strangers(now, timing.deadtime),
+            watchdog: self.watchdog.heartbeat_report(),
+            unlisted_nodes: cluster.unlisted().unlisted_nodes(now, timing.deadtime),
             tiebreaker: cluster.local_tiebreaker(),
         }
     }
@@ -131,7 +133,7 @@ impl Lease {
 
         if !had_carrier && cluster.connectivity().links_have_carrier() {
             // Silence while no path had a carrier is no evidence against a peer, so the timers restart.
-            cluster.members_mut().restart_listening(now);
+            cluster.members_mut().restart_silence_timers(now);
         }
         if carrier == Carrier::Up {
             let local_resources = self.assigned_or_held_resources(cluster, resources);
@@ -150,8 +152,8 @@ impl Lease {
         fx.events.record_cause(now, severity, name, interface, text);
     }
 
-    /// Returns the time at which a rate-limited extra heartbeat may be sent, or `None` if none is waiting. This applies
-    /// to serial lines, and to changes of the ping results.
+    /// Returns the time at which a pending extra heartbeat may be sent, or `None` if none is pending. The rate limit
+    /// delays extra heartbeats on serial lines, and those that report changed ping results.
     pub(crate) fn next_extra_heartbeat_at(
         &self,
         cluster: &Cluster,

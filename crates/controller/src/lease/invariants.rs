@@ -11,7 +11,7 @@ impl Lease {
     /// Checks the lease, and the outputs of the latest input that depend on it.
     pub(crate) fn check_invariants(&self, cluster: &Cluster, outputs: &[Output]) -> Result<(), Violation> {
         let now = cluster.last_wake_at();
-        // The other nodes may take over after this time (R-LEASE-14).
+        // The other nodes may take over once the longest lease that this node can have has passed (R-LEASE-14).
         let latest_end = || now + cluster.longest_lease(cluster.local());
 
         invariant!(!self.isolated || self.term == LeaseTerm::No, "an isolated node has a lease");

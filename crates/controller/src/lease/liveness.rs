@@ -1,5 +1,5 @@
-//! Decides which nodes count as dead in a cluster of three or more, and builds the statement about them in heartbeats
-//! (R-LEASE-2).
+//! Decides which nodes count as dead in a cluster of three or more, and builds the quorum report that heartbeats carry
+//! about them (R-LEASE-2).
 
 use crate::cluster::Cluster;
 use crate::cluster::acknowledgements::LocalRevocation;
@@ -20,7 +20,8 @@ impl Lease {
         gone && !self.is_suspended() && cluster.connectivity().links_have_carrier()
     }
 
-    /// Marks each peer in `reports` as alive, or as not alive for `deadtime`. A peer that is neither stays unmarked.
+    /// Marks each peer in `reports` as alive, or as dead if it has been silent for `deadtime`. A peer that is neither
+    /// stays unmarked.
     pub(crate) fn add_liveness_to_reports(&self, cluster: &Cluster, now: Timestamp, reports: &mut [PeerReport]) {
         for report in reports.iter_mut().filter(|_| cluster.is_majority_mode()) {
             let dead = self.is_dead_locally(cluster, now, &report.node);
@@ -31,14 +32,15 @@ impl Lease {
 
     /// Returns true if a majority of the voters report that `node` has not been alive for `deadtime` (R-LEASE-2).
     pub(crate) fn is_dead_for_majority(&self, cluster: &Cluster, now: Timestamp, node: &NodeName) -> bool {
-        // A voter that has not applied the node's admission is reporting on its previous generation. If that counted,
-        // the node would be lost again as soon as it joined.
+        // A voter that has not yet applied the node's admission is reporting on the node's previous membership
+        // generation. That report is ignored, or the node would be declared lost again as soon as it joined.
         let admitted_index = || cluster.generations().get(node).map_or(Index(0), |(_, admitted_index)| *admitted_index);
         let reports_dead = |heartbeat: &Heartbeat| {
-            heartbeat.from != *node && heartbeat.reports_dead(node) && heartbeat.applied >= admitted_index()
+            heartbeat.from != *node && heartbeat.reports_dead(node) && heartbeat.applied_index >= admitted_index()
         };
         let others = cluster.count_voters(false, reports_dead);
-        // The local vote adds at most one. That is usually too few, so it is evaluated only if it can matter.
+        // This node's own vote adds at most one to the count, so it is evaluated only if one more vote would make a
+        // majority.
         cluster.is_majority(others + 1)
             && cluster.is_majority(others + cluster.count_local_vote(self.is_dead_locally(cluster, now, node)))
     }
@@ -54,8 +56,8 @@ impl Lease {
         is_leaving || cluster.peer_cannot_write(&leader) || self.is_dead_for_majority(cluster, now, &leader)
     }
 
-    /// Builds the statement for this node's heartbeats. Returns `None` unless the cluster has three or more nodes.
-    pub(crate) fn make_statement(
+    /// Builds the quorum report for this node's heartbeats. Returns `None` unless the cluster has three or more nodes.
+    pub(crate) fn build_quorum_report(
         &self,
         cluster: &Cluster,
         now: Timestamp,
@@ -82,7 +84,7 @@ impl Lease {
                 node: node.clone(),
                 generation: revoked.generation,
                 age_us: micros(now.since(cluster.last_acknowledged_at(node, revoked))),
-                granted_ms: cluster.longest_grant_ms(node),
+                granted_deadtime_ms: cluster.longest_grant_ms(node),
             })
         };
 

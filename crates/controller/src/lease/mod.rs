@@ -31,7 +31,7 @@ use crate::lease::watchdog::Watchdog;
 use crate::resources::Resources;
 use hearth_cib::{ClusterState, IndexedModel, MemberState};
 use hearth_config::WatchdogDevice;
-use hearth_executor::{OpenFailure, StartedList, StartedResource};
+use hearth_executor::{StartedResource, StartedResourceList, UnclearedFailure};
 use hearth_types::{ResourceId, ResourceSpec, Table, Timestamp};
 use participation::Suspension;
 use rules::{LeaseInputs, LeaseTerm};
@@ -40,7 +40,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The maximum delay until a watchdog ping that was issued under the lease reaches the device (R-TAKE-2).
+/// The maximum time from issuing a watchdog ping under a valid lease until the ping reaches the device (R-TAKE-2).
 pub(crate) const MAX_WATCHDOG_PING_DELAY: Duration = Duration::from_secs(1);
 
 /// This node's lease, and the mechanisms that enforce it.
@@ -50,41 +50,51 @@ pub(crate) struct Lease {
     confirmed: bool,
     suspended: Option<Suspension>,
     /// The last time that this daemon lost its lease or its confirmation, or saw a change among the peers. For
-    /// `deadtime` afterwards, a peer's response may change the situation.
+    /// `deadtime` after that time, heartbeats may request an immediate response, because a response may restore the
+    /// lease.
     #[serde(default)]
     #[serde(rename = "news_at")]
     last_change_at: Timestamp,
     /// The resources that the previous daemon left running.
-    inherited: Vec<StartedResource>,
-    /// The end of the previous daemon's lease, until which the address gate may be kept open for those resources.
-    inherited_until: Option<Timestamp>,
+    #[serde(rename = "inherited")]
+    inherited_resources: Vec<StartedResource>,
+    /// The end of the previous daemon's lease. Until then, the address gate may stay open for the resources that it
+    /// left running.
+    #[serde(rename = "inherited_until")]
+    inherited_lease_end: Option<Timestamp>,
     term: LeaseTerm,
     isolated: bool,
     /// The addresses whose interface has had no carrier for the duration of a lease.
     #[serde(rename = "dark")]
     carrierless_addresses: BTreeSet<ResourceId>,
-    next_tick_at: Timestamp,
-    /// True if addresses are being started. One gate tick at the end of the current input covers all of them.
+    #[serde(rename = "next_tick_at")]
+    next_gate_tick_at: Timestamp,
+    /// True if virtual IPs are being started. The address gate is then renewed once for all of them, at the end of the
+    /// current input.
     #[serde(skip)]
-    tick_requested: bool,
-    next_renew_at: Timestamp,
+    gate_tick_requested: bool,
+    #[serde(rename = "next_renew_at")]
+    next_lifetime_renewal_at: Timestamp,
     #[serde(rename = "beat_at")]
     last_heartbeat_at: Timestamp,
     /// The time of the last two-way contact with a peer in this node's epoch.
     #[serde(rename = "last_together")]
     last_contact_at: Option<Timestamp>,
     /// The latest time until which the address gate has been opened.
-    served_until: Timestamp,
+    #[serde(rename = "served_until")]
+    gate_open_until: Timestamp,
     /// The latest time until which the address gate has been opened while no peer was alive.
     #[serde(default)]
     #[serde(rename = "served_unheard_until")]
     served_without_peers_until: Timestamp,
     /// The last time at which any local resource was not confirmed stopped.
-    held_until: Timestamp,
+    #[serde(rename = "held_until")]
+    last_held_resources_at: Timestamp,
     /// The time for which nothing had run on this node when this daemon started, if the previous daemon stopped
     /// everything. `None` once this daemon is confirmed.
     #[serde(default)]
-    idle_before: Option<Duration>,
+    #[serde(rename = "idle_before")]
+    idle_time_before_start: Option<Duration>,
     /// True if a peer whose packets are being rejected may have taken over while this node was paused.
     #[serde(default)]
     #[serde(rename = "doubts")]
@@ -95,27 +105,32 @@ pub(crate) struct Lease {
     restored_without_peer: bool,
     /// True if the lease has ended and has not been restored since.
     #[serde(default)]
-    ended: bool,
+    #[serde(rename = "ended")]
+    has_expired: bool,
     /// True if any local resource was not confirmed stopped at the last evaluation.
-    holding: bool,
-    /// The last time that a voter reported no decided entries beyond those that this node has applied.
-    current_at: Timestamp,
+    #[serde(rename = "holding")]
+    holds_resources: bool,
+    /// The last time that a voter confirmed that this node had applied every decided log entry.
+    #[serde(rename = "current_at")]
+    state_confirmed_at: Timestamp,
     /// The resources that the executor reports as running, recorded for the next daemon.
     #[serde(default)]
-    started: StartedList,
+    #[serde(rename = "started")]
+    started_resources: StartedResourceList,
     /// The failures that need an operator, recorded for the next daemon.
     #[serde(default)]
-    failures: BTreeMap<ResourceId, OpenFailure>,
+    failures: BTreeMap<ResourceId, UnclearedFailure>,
     /// The boot note that was last written for the next daemon.
     #[serde(default)]
     #[serde(rename = "noted")]
     last_boot_note: Option<BootNote>,
     /// The model and orphaned resources from which the address gate's current list was computed.
     #[serde(skip)]
-    guard_source: Option<(IndexedModel, Table<ResourceId, ResourceSpec>)>,
+    gate_list_source: Option<(IndexedModel, Table<ResourceId, ResourceSpec>)>,
     /// The virtual MACs that were last passed to the address gate.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    guarded_virtual_macs: Vec<ResourceSpec>,
+    #[serde(rename = "guarded_virtual_macs")]
+    gated_virtual_macs: Vec<ResourceSpec>,
     watchdog: Watchdog,
     self_reset: SelfReset,
     fence_slot: FenceSlot,
@@ -125,7 +140,7 @@ pub(crate) struct Lease {
     gate_error: Option<String>,
 }
 
-/// Read access for the other parts.
+/// Getters for the other modules of the controller.
 impl Lease {
     pub(crate) fn confirmed(&self) -> bool {
         self.confirmed
@@ -135,7 +150,7 @@ impl Lease {
         &self.disk_lock
     }
 
-    pub(crate) fn failures(&self) -> &BTreeMap<ResourceId, OpenFailure> {
+    pub(crate) fn failures(&self) -> &BTreeMap<ResourceId, UnclearedFailure> {
         &self.failures
     }
 
@@ -147,16 +162,16 @@ impl Lease {
         self.gate_error.as_deref()
     }
 
-    pub(crate) fn held_until(&self) -> Timestamp {
-        self.held_until
+    pub(crate) fn last_held_resources_at(&self) -> Timestamp {
+        self.last_held_resources_at
     }
 
-    pub(crate) fn idle_before(&self) -> Option<Duration> {
-        self.idle_before
+    pub(crate) fn idle_time_before_start(&self) -> Option<Duration> {
+        self.idle_time_before_start
     }
 
-    pub(crate) fn inherited(&self) -> &[StartedResource] {
-        &self.inherited
+    pub(crate) fn inherited_resources(&self) -> &[StartedResource] {
+        &self.inherited_resources
     }
 
     pub(crate) fn last_contact_at(&self) -> Option<Timestamp> {
@@ -171,8 +186,8 @@ impl Lease {
         self.served_without_peers_until
     }
 
-    pub(crate) fn served_until(&self) -> Timestamp {
-        self.served_until
+    pub(crate) fn gate_open_until(&self) -> Timestamp {
+        self.gate_open_until
     }
 
     pub(crate) fn term(&self) -> LeaseTerm {
@@ -190,39 +205,44 @@ impl Lease {
         now: Timestamp,
         boot_note: BootNote,
         device: Option<WatchdogDevice>,
-        inherited_until: Option<Timestamp>,
+        inherited_lease_end: Option<Timestamp>,
         confirmed: bool,
     ) -> Lease {
-        let inherited = boot_note.started.iter().cloned().collect();
+        let inherited_resources = boot_note.started_resources.iter().cloned().collect();
         Lease {
             confirmed,
             suspended: None,
             last_change_at: now,
-            inherited,
-            inherited_until,
+            inherited_resources,
+            inherited_lease_end,
             term: LeaseTerm::No,
             isolated: false,
             carrierless_addresses: BTreeSet::new(),
-            next_tick_at: Timestamp::ZERO,
-            tick_requested: false,
-            next_renew_at: Timestamp::ZERO,
+            next_gate_tick_at: Timestamp::ZERO,
+            gate_tick_requested: false,
+            next_lifetime_renewal_at: Timestamp::ZERO,
             last_heartbeat_at: Timestamp::ZERO,
             last_contact_at: None,
-            served_until: Timestamp::ZERO,
+            gate_open_until: Timestamp::ZERO,
             served_without_peers_until: Timestamp::ZERO,
-            held_until: Timestamp::ZERO,
-            idle_before: None,
+            last_held_resources_at: Timestamp::ZERO,
+            idle_time_before_start: None,
             suspects_takeover: false,
             restored_without_peer: false,
-            ended: false,
-            holding: false,
-            current_at: Timestamp::ZERO,
-            started: StartedList::default(),
+            has_expired: false,
+            holds_resources: false,
+            state_confirmed_at: Timestamp::ZERO,
+            started_resources: StartedResourceList::default(),
             failures: boot_note.failures,
             last_boot_note: None,
-            guard_source: None,
-            guarded_virtual_macs: Vec::new(),
-            watchdog: Watchdog::new(device, boot_note.watchdog, boot_note.armed, boot_note.lost),
+            gate_list_source: None,
+            gated_virtual_macs: Vec::new(),
+            watchdog: Watchdog::new(
+                device,
+                boot_note.watchdog,
+                boot_note.watchdog_properties,
+                boot_note.lost_resources,
+            ),
             self_reset: SelfReset::new(boot_note.self_fence, now),
             fence_slot: FenceSlot::default(),
             disk_lock: DiskLock::default(),
@@ -237,7 +257,7 @@ impl Lease {
     }
 
     fn inherited_specs(&self) -> impl Iterator<Item = &ResourceSpec> {
-        self.inherited.iter().map(|resource| &resource.spec)
+        self.inherited_resources.iter().map(|resource| &resource.spec)
     }
 
     /// Returns true if `resource` is an address that the previous daemon had started.
@@ -249,9 +269,10 @@ impl Lease {
         self.isolated
     }
 
-    /// Returns the end of the lease or the next tick of the gate. A suspended node does not tick, so its tick is in the past.
+    /// Returns the time at which the lease ends or the address gate must be renewed, whichever is earlier. Past times
+    /// are ignored, because a suspended node does not renew the gate.
     pub(crate) fn next_deadline(&self, now: Timestamp) -> Option<Timestamp> {
-        self.expires_at().into_iter().chain([self.next_tick_at]).filter(|at| *at > now).min()
+        self.expires_at().into_iter().chain([self.next_gate_tick_at]).filter(|at| *at > now).min()
     }
 
     /// Returns the time at which the lease ends unless it is renewed, or `None` if there is no lease or no time limit.
@@ -262,8 +283,8 @@ impl Lease {
         }
     }
 
-    /// Returns true if this node is confirmed, is neither listening nor isolated, and has a carrier for all its
-    /// addresses.
+    /// Returns true if this node can serve normally: its cluster state is confirmed, it is neither suspended after a
+    /// pause nor isolated, and the interfaces of all its virtual IPs have a carrier.
     pub(crate) fn is_fully_serving(&self) -> bool {
         self.participation() == Participation::Full && !self.isolated && self.carrierless_addresses.is_empty()
     }
@@ -272,15 +293,15 @@ impl Lease {
     /// these include the addresses that the previous daemon left.
     pub(crate) fn held_addresses(&self, resources: &Resources) -> Arc<BTreeSet<ResourceId>> {
         let running = resources.executor().running_addresses();
-        if resources.probes_done() || self.confirmed || self.inherited.is_empty() {
+        if resources.probes_done() || self.confirmed || self.inherited_resources.is_empty() {
             return running.clone();
         }
         let inherited = self.inherited_specs().filter(|spec| spec.address().is_some());
         Arc::new(running.iter().chain(inherited.map(|spec| &spec.id)).cloned().collect())
     }
 
-    /// Stops tracking the addresses that were on this node when its carrier returned and have since moved away. They
-    /// are not expected back immediately.
+    /// Updates the list of virtual IPs that were on this node when its carrier returned. Addresses that have since
+    /// moved to another node are removed from the list, because they are not expected back immediately.
     pub(crate) fn forget_moved_addresses(&self, cluster: &mut Cluster, resources: &Resources, now: Timestamp) {
         if cluster.connectivity().has_kept_addresses() {
             let local_resources = self.assigned_or_held_resources(cluster, resources);
@@ -308,29 +329,33 @@ impl Lease {
         local_resources
     }
 
-    /// Returns the lease that the stored cluster state gives a restarted daemon that is not confirmed yet.
+    /// Returns the lease that a restarted daemon has according to its stored cluster state, before a peer has confirmed
+    /// that state.
     ///
-    /// There is no such lease if another node could have received the resources since, through lease expiry or a
-    /// tiebreaker.
+    /// The daemon has no such lease if another node could have taken over its resources in the meantime, through lease
+    /// expiry or a tiebreaker.
     pub(crate) fn provisional_term(&self, cluster: &Cluster, now: Timestamp) -> LeaseTerm {
         let relies_on_tiebreaker = cluster.has_tiebreaker() || cluster.peer_only_tiebreaker().is_some();
         let state = cluster.cluster_state().filter(|state| !state.has_leases());
-        match state.filter(|_| self.awaits_confirmation(cluster, now) && !relies_on_tiebreaker) {
+        let is_provisional = self.awaits_confirmation(cluster, now) && !relies_on_tiebreaker;
+        match state.filter(|_| is_provisional) {
             Some(state) => rules::lease_term(&self.lease_inputs(cluster, now, false, Some(state))),
             None => LeaseTerm::No,
         }
     }
 
-    /// Returns true if this sole voter would lose its lease, and stop its resources, by admitting a second voter now.
+    /// Returns true if this node is the sole voter and would lose its lease, and stop its resources, by admitting a
+    /// second voter now.
     ///
-    /// After a pause or a restart the tiebreaker has not answered yet. Waiting for it ends after `deadtime`.
+    /// In a pair the lease can depend on the tiebreaker, which has not answered yet just after a pause or a restart.
+    /// The admission is delayed for at most `deadtime`.
     pub(crate) fn would_expire_in_pair(&self, cluster: &Cluster, now: Timestamp) -> bool {
         let timing = cluster.config().cluster.timing;
         let term = || {
             let inputs = self.lease_inputs(cluster, now, false, cluster.cluster_state());
             rules::lease_term(&LeaseInputs { voters: Some(2), ..inputs })
         };
-        self.holding
+        self.holds_resources
             && now.since(self.last_change_at) < timing.deadtime
             && !term().is_valid_at(now + timing.lease() / 4)
     }
@@ -348,27 +373,27 @@ impl Lease {
         LeaseInputs {
             now,
             voters: state.map(|state| state.voters.len()),
-            participates: cluster.replica().is_member(),
+            is_member: cluster.replica().is_member(),
             isolated,
-            tiebreaker: cluster.has_tiebreaker() || cluster.peer_only_tiebreaker().is_some(),
-            disk: cluster.config().cluster.tiebreaker_disk.is_some(),
-            superseded: self.disk_lock.is_superseded(cluster),
+            has_tiebreaker: cluster.has_tiebreaker() || cluster.peer_only_tiebreaker().is_some(),
+            has_disk_tiebreaker: cluster.config().cluster.tiebreaker_disk.is_some(),
+            peer_took_disk_lock: self.disk_lock.is_taken_over_by_peer(cluster),
             acknowledged_at: peer.as_ref().and_then(|peer| cluster.members().acked_heartbeat_sent_at(peer)),
-            favoured_until: self.favoured_until(cluster),
-            // The previous daemon's lease bridges the time until the first acknowledgement of this one's heartbeats.
-            inherited_until: self.inherited_until.filter(|_| !self.confirmed || !cluster.is_sole_voter()),
-            leased_until: if has_leases { cluster.majority_lease_end(now) } else { None },
-            lost: state
+            tiebreaker_lease_end: self.tiebreaker_lease_end(cluster),
+            // The previous daemon's lease covers the time until a peer first acknowledges a heartbeat of this daemon.
+            inherited_lease_end: self.inherited_lease_end.filter(|_| !self.confirmed || !cluster.is_sole_voter()),
+            majority_lease_end: if has_leases { cluster.majority_lease_end(now) } else { None },
+            is_declared_lost: state
                 .and_then(|state| state.nodes.get(cluster.local()))
                 .is_some_and(|node| node.member == MemberState::Lost),
-            slot_until: self.slot_until(cluster, now),
-            lease: cluster.lease(),
+            slot_lease_end: self.slot_lease_end(cluster, now),
+            lease_duration: cluster.lease(),
         }
     }
 
     /// Evaluates the lease. Returns the addresses that this node holds, and those of them that were just withdrawn
     /// because their interface has no carrier.
-    pub(crate) fn evaluate(
+    pub(crate) fn evaluate_lease(
         &mut self,
         cluster: &mut Cluster,
         resources: &Resources,
@@ -387,22 +412,23 @@ impl Lease {
             self.suspects_takeover = cluster.describe_any_refused_peer(now).is_some();
             // The peer may have raised its deadtime meanwhile, so the addresses are probed before they answer again.
             self.restored_without_peer |= cluster.any_pair_peer().is_some();
-            self.resume(cluster, fx, now, "no heartbeat arrived from another node within deadtime");
+            self.end_suspension(cluster, fx, now, "no heartbeat arrived from another node within deadtime");
         }
         self.suspects_takeover = self.suspects_takeover && cluster.describe_any_refused_peer(now).is_some();
 
-        let holding = resources.executor().holds_anything();
-        if holding || self.holding {
-            self.held_until = now;
+        let holding = resources.executor().may_have_active_resources();
+        if holding || self.holds_resources {
+            self.last_held_resources_at = now;
         }
-        self.holding = holding;
+        self.holds_resources = holding;
         if self.confirmed {
-            self.idle_before = None;
+            self.idle_time_before_start = None;
         }
 
         let held = self.held_addresses(resources);
-        // Heartbeats over a serial line or a disk continue without a carrier. Being alive is not enough here, because a
-        // peer counts as alive for longer than the lease after which everything must stop.
+        // Heartbeats over a serial line or a disk continue without a carrier, so recent contact means that this node is
+        // not isolated. The contact must be within one lease: a peer still counts as alive after the lease has ended,
+        // when everything must already stop.
         let has_recent_contact =
             cluster.members().peers().any(|(_, peer)| peer.is_alive() && now.since(peer.last_received_at) < lease);
         let isolated = !has_recent_contact && cluster.connectivity().is_isolated(now, &held, lease);
@@ -415,7 +441,7 @@ impl Lease {
                 let text = "An interface of this node has a link again.".to_owned();
                 fx.events.record_cause(now, Severity::Info, "isolated-ended", cluster.local().clone(), text);
                 // This node has stopped its resources, so another node may be running them by now (R-LEASE-5).
-                self.suspend(cluster, fx, now);
+                self.begin_suspension(cluster, fx, now);
             }
         }
 
@@ -425,28 +451,30 @@ impl Lease {
         self.term = rules::lease_term(&inputs);
         if had_lease && self.term == LeaseTerm::No {
             self.last_change_at = now;
-            self.ended = true;
-        } else if self.term != LeaseTerm::No && std::mem::take(&mut self.ended) && rules::depends_on_ping_nodes(&inputs)
+            self.has_expired = true;
+        } else if self.term != LeaseTerm::No
+            && std::mem::take(&mut self.has_expired)
+            && rules::depends_on_ping_nodes(&inputs)
         {
-            // The peer may have taken over in the meantime on the strength of the same ping nodes (R-LEASE-5).
-            self.suspend(cluster, fx, now);
+            // The same ping nodes may have allowed the peer to take over while this node had no lease (R-LEASE-5).
+            self.begin_suspension(cluster, fx, now);
         }
 
         if !had_lease && self.term != LeaseTerm::No {
             let no_peer_alive = cluster.members().peers().all(|(_, peer)| !peer.is_alive());
-            let had_expired = !held.is_empty() && self.inherited_until.is_none_or(|end| end <= now);
+            let had_expired = !held.is_empty() && self.inherited_lease_end.is_none_or(|end| end <= now);
             self.restored_without_peer = had_expired && no_peer_alive && cluster.is_sole_voter();
         }
 
-        let withdrawn = self.withdraw_carrierless(cluster, fx, now, &held);
+        let withdrawn = self.withdraw_carrierless_addresses(cluster, fx, now, &held);
         (held, withdrawn)
     }
 
     /// Returns true if a resource that could write to a disk is running on this node, or may be according to the
     /// previous daemon's boot note.
-    pub(crate) fn may_write(&self, resources: &Resources) -> bool {
-        let inherited = self.inherited.iter().filter(|_| !resources.probes_done());
-        self.started.iter().chain(inherited).any(|started| started.spec.address().is_none())
+    pub(crate) fn may_run_disk_writers(&self, resources: &Resources) -> bool {
+        let inherited = self.inherited_resources.iter().filter(|_| !resources.probes_done());
+        self.started_resources.iter().chain(inherited).any(|started| started.spec.address().is_none())
     }
 
     pub(crate) fn watchdog_mut(&mut self) -> &mut Watchdog {

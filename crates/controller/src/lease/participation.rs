@@ -4,7 +4,7 @@
 use crate::Severity;
 use crate::cluster::Cluster;
 use crate::effects::Effects;
-use crate::effects::event::{PAUSED, RESUMED};
+use crate::effects::event::{PAUSED_EVENT, RESUMED_EVENT};
 use crate::lease::Lease;
 use crate::lease::rules::LeaseTerm;
 use hearth_cib::ClusterState;
@@ -26,13 +26,14 @@ pub(crate) enum Participation {
     Full,
 }
 
-/// A period of listening after a local pause (R-MEM-5).
+/// A period after a local pause in which this node only listens to its peers, and starts nothing (R-MEM-5).
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) struct Suspension {
     pub since: Timestamp,
-    /// A packet ends the suspension only if its sender has received a message with a higher number, which was created
-    /// after the pause.
-    number: MessageNumber,
+    /// The number of this node's last message before the suspension. A heartbeat ends the suspension only if it
+    /// acknowledges a higher number, which proves that it was sent after the pause.
+    #[serde(rename = "number")]
+    last_message_number: MessageNumber,
 }
 
 /// Returns true if a reachable peer is in a newer or diverged epoch, or its current incarnation has not reported an
@@ -41,7 +42,7 @@ pub(super) fn sees_unresolved_epoch(cluster: &Cluster) -> bool {
     let mut reachable = cluster.members().peers().map(|(_, peer)| peer).filter(|peer| peer.is_receiving());
     reachable.any(|peer| {
         let heartbeat = peer.last_heartbeat.as_ref().filter(|last| Some(last.incarnation) == peer.incarnation);
-        let relation = heartbeat.map(|last| cluster.replica().relation(last.epoch.as_ref(), &last.ancestors));
+        let relation = heartbeat.map(|last| cluster.replica().epoch_relation(last.epoch.as_ref(), &last.ancestors));
         matches!(relation, None | Some(EpochRelation::Ahead | EpochRelation::Diverged))
     })
 }
@@ -49,22 +50,23 @@ pub(super) fn sees_unresolved_epoch(cluster: &Cluster) -> bool {
 /// Returns true if this node is a sole voter whose stored state shows no contact with the peer since it began to run
 /// alone (R-MEM-8).
 pub(crate) fn may_resume_alone(cluster: &Cluster) -> bool {
-    cluster.is_sole_voter() && !cluster.replica().has_heard_peer()
+    cluster.is_sole_voter() && !cluster.replica().has_seen_peer()
 }
 
 impl Lease {
-    /// Returns true if heartbeats should request an immediate response (R-MEM-1): half of the lease has passed, there
-    /// is no lease, or the node is unconfirmed or listening.
+    /// Returns true if heartbeats should request an immediate response (R-MEM-1). That is the case if half of the lease
+    /// has passed, if there is no lease, or if this node is unconfirmed or suspended.
     ///
-    /// All but the first condition apply only for `deadtime`, or two nodes would query each other for ever at the speed
-    /// of the network.
+    /// A missing lease, a missing confirmation and a suspension count only for `deadtime`. Otherwise two nodes in that
+    /// condition would query each other for ever, at the speed of the network.
     pub(super) fn needs_immediate_response(&self, cluster: &Cluster, now: Timestamp) -> bool {
         let (timing, state) = (&cluster.config().cluster.timing, cluster.cluster_state());
         let past_half = matches!(self.term, LeaseTerm::Until(end) if end.since(now) < cluster.lease() / 2);
         let lacks_lease = state.is_some_and(ClusterState::has_leases) && !self.term.is_valid_at(now);
         let since = self.suspended.map_or(self.last_change_at, |suspension| suspension.since.max(self.last_change_at));
-        past_half
-            || (now.since(since) < timing.deadtime && (lacks_lease || self.participation() != Participation::Full))
+        let changed_recently = now.since(since) < timing.deadtime;
+        let awaits_peers = lacks_lease || self.participation() != Participation::Full;
+        past_half || (changed_recently && awaits_peers)
     }
 
     /// Returns the extent to which this node may act on its cluster state.
@@ -77,31 +79,31 @@ impl Lease {
     }
 
     /// Returns true if a voter has confirmed within `max_age` that this node's cluster state is current (R-LEASE-5).
-    pub(crate) fn is_current(&self, now: Timestamp, max_age: Duration) -> bool {
-        now.since(self.current_at) <= max_age
+    pub(crate) fn is_state_current(&self, now: Timestamp, max_age: Duration) -> bool {
+        now.since(self.state_confirmed_at) <= max_age
     }
 
     pub(crate) fn is_suspended(&self) -> bool {
         self.suspended.is_some()
     }
 
-    pub(super) fn resume(&mut self, cluster: &Cluster, fx: &mut Effects, now: Timestamp, reason: &str) {
+    pub(super) fn end_suspension(&mut self, cluster: &Cluster, fx: &mut Effects, now: Timestamp, reason: &str) {
         if self.suspended.take().is_some() {
             fx.events.note(
                 now,
                 Severity::Info,
-                RESUMED,
+                RESUMED_EVENT,
                 cluster.local().clone(),
                 format!("This node is resuming normal operation: {reason}."),
             );
-            self.next_tick_at = now;
+            self.next_gate_tick_at = now;
             fx.announce_burst = true;
         }
     }
 
     /// Confirms this node, and ends its suspension, if `heartbeat` shows that the local cluster state is current
     /// (R-LEASE-5, R-MEM-5).
-    pub(crate) fn confirm(
+    pub(crate) fn confirm_from_heartbeat(
         &mut self,
         cluster: &Cluster,
         fx: &mut Effects,
@@ -117,13 +119,15 @@ impl Lease {
         }
 
         let is_up_to_date = match relation {
-            EpochRelation::Same if heartbeat.epoch.as_ref() == Some(&state.epoch) => heartbeat.decided <= state.applied,
+            EpochRelation::Same if heartbeat.epoch.as_ref() == Some(&state.epoch) => {
+                heartbeat.decided_index <= state.applied
+            }
             // The peer reports that it knows no epoch newer than the local one.
             EpochRelation::Same | EpochRelation::Behind => cluster.is_sole_voter(),
             EpochRelation::Ahead | EpochRelation::Diverged => false,
         };
-        // Only a voter knows what is decided. A sole voter instead needs contact with every node that could have
-        // continued without it.
+        // Only a voter knows which log entries are decided. If this node is the sole voter, it instead needs contact
+        // with every node that could have continued without it.
         let is_authoritative = !cluster.is_majority_mode()
             || state.voters.iter().any(|voter| voter.name == heartbeat.from)
             || (cluster.is_sole_voter() && cluster.are_all_peers_reachable_and_behind(state));
@@ -131,7 +135,7 @@ impl Lease {
             return;
         }
 
-        self.current_at = now;
+        self.state_confirmed_at = now;
         self.suspects_takeover = false;
         if !self.confirmed {
             self.set_confirmed();
@@ -141,9 +145,12 @@ impl Lease {
         }
 
         let received =
-            heartbeat.peers.iter().find(|report| report.node == *cluster.local()).map(|report| report.received);
-        if self.suspended.is_some_and(|suspension| received.is_some_and(|received| received > suspension.number)) {
-            self.resume(cluster, fx, now, &format!("{} has the same cluster state", heartbeat.from));
+            heartbeat.peers.iter().find(|report| report.node == *cluster.local()).map(|report| report.last_received);
+        if self
+            .suspended
+            .is_some_and(|suspension| received.is_some_and(|received| received > suspension.last_message_number))
+        {
+            self.end_suspension(cluster, fx, now, &format!("{} has the same cluster state", heartbeat.from));
         }
     }
 
@@ -153,16 +160,16 @@ impl Lease {
             "This node was frozen for {} ms: it will start nothing until it has contact with the cluster again.",
             gap.as_millis()
         );
-        fx.events.record_cause(now, Severity::Warning, PAUSED, cluster.local().clone(), text);
-        self.suspend(cluster, fx, now);
+        fx.events.record_cause(now, Severity::Warning, PAUSED_EVENT, cluster.local().clone(), text);
+        self.begin_suspension(cluster, fx, now);
         cluster.schedule_keepalive(now);
     }
 
     /// Suspends all starts, repairs and announcements until a heartbeat of the current epoch arrives, or `deadtime` has
     /// passed.
-    pub(super) fn suspend(&mut self, cluster: &mut Cluster, fx: &mut Effects, now: Timestamp) {
-        let number = cluster.members_mut().next_message(now);
-        self.suspended = Some(Suspension { since: now, number });
+    pub(super) fn begin_suspension(&mut self, cluster: &mut Cluster, fx: &mut Effects, now: Timestamp) {
+        let last_message_number = cluster.members_mut().next_message_number(now);
+        self.suspended = Some(Suspension { since: now, last_message_number });
         fx.heartbeat_now = true;
     }
 
@@ -172,14 +179,15 @@ impl Lease {
         now.since(self.last_contact_at.unwrap_or(cluster.members().started_at()))
     }
 
-    /// Records that this node's cluster state is current. No other function sets that flag after startup.
+    /// Marks this node's cluster state as confirmed. After startup, no other function sets the `confirmed` flag.
     pub(crate) fn set_confirmed(&mut self) {
         self.confirmed = true;
     }
 
-    /// Records that this node has abandoned its epoch.
+    /// Marks this node's cluster state as unconfirmed, because the node has abandoned its epoch.
     pub(crate) fn revoke_confirmation(&mut self, now: Timestamp) {
-        (self.confirmed, self.last_change_at) = (false, now);
+        self.confirmed = false;
+        self.last_change_at = now;
     }
 
     /// Records a change among the peers, after which heartbeats request an immediate response.

@@ -1,7 +1,7 @@
 //! Keeps heartbeats flowing during a slow decision: the driver resends the last one under the next number (R-MEM-10).
 //!
-//! To a peer, a repetition looks like a heartbeat that was created together with the last one and was delayed. No other
-//! rule needs to account for it.
+//! To a peer, a repeated heartbeat looks like one that was created together with the original and was delayed on the
+//! network. The protocol tolerates delays, so no other rule needs to account for repetitions.
 
 use crate::Input;
 use hearth_config::Timing;
@@ -15,7 +15,7 @@ use std::time::Duration;
 pub struct Repeater {
     last: Option<LastHeartbeat>,
     /// True if the controller has not been notified of a repetition yet.
-    has_unreported: bool,
+    has_unreported_repetition: bool,
 }
 
 /// The controller's most recently sent heartbeat.
@@ -25,15 +25,15 @@ struct LastHeartbeat {
     heartbeat: Arc<Heartbeat>,
     repetitions: u64,
     keepalive: Duration,
-    due: Timestamp,
+    next_repeat_at: Timestamp,
     /// The time at which repetitions stop. A node that no longer makes decisions must fall silent, or no peer would
     /// take over.
     stop_at: Timestamp,
 }
 
 impl Repeater {
-    /// Returns true if the controller's heartbeat may be sent. It may not if a repetition used its numbers while it was
-    /// being created.
+    /// Returns true if the controller's heartbeat may be sent. Returns false if a repetition has used the same sequence
+    /// number while the controller was building the heartbeat.
     pub fn admit_heartbeat(
         &mut self,
         now: Timestamp,
@@ -51,39 +51,47 @@ impl Repeater {
         }
 
         let keepalive = timing.keepalive;
-        let (due, stop_at) = (now + keepalive + keepalive / 4, now + timing.lease());
-        self.last =
-            Some(LastHeartbeat { version, heartbeat: heartbeat.clone(), repetitions: 0, keepalive, due, stop_at });
+        let (next_repeat_at, stop_at) = (now + keepalive + keepalive / 4, now + timing.lease());
+        self.last = Some(LastHeartbeat {
+            version,
+            heartbeat: heartbeat.clone(),
+            repetitions: 0,
+            keepalive,
+            next_repeat_at,
+            stop_at,
+        });
         true
     }
 
-    /// Returns the time at which [`Repeater::repeat`] should be called, unless the controller sends a heartbeat first.
-    pub fn due(&self) -> Option<Timestamp> {
-        self.last.as_ref().filter(|last| last.due < last.stop_at).map(|last| last.due)
+    /// Returns the time at which [`Repeater::repeat_heartbeat`] should be called, unless the controller sends a heartbeat first.
+    pub fn next_repeat_at(&self) -> Option<Timestamp> {
+        self.last.as_ref().filter(|last| last.next_repeat_at < last.stop_at).map(|last| last.next_repeat_at)
     }
 
     /// Returns the protocol version and the heartbeat to send on every path, if a repetition is due.
-    pub fn repeat(&mut self, now: Timestamp) -> Option<(u8, Arc<Heartbeat>)> {
-        let last = self.last.as_mut().filter(|last| now >= last.due)?;
-        if now >= last.stop_at || now.since(last.due) > last.keepalive / 4 {
-            // The caller was paused, and so was the controller, which is about to send its own heartbeat.
-            last.due = now + last.keepalive / 4;
+    pub fn repeat_heartbeat(&mut self, now: Timestamp) -> Option<(u8, Arc<Heartbeat>)> {
+        let last = self.last.as_mut().filter(|last| now >= last.next_repeat_at)?;
+        if now >= last.stop_at || now.since(last.next_repeat_at) > last.keepalive / 4 {
+            // The repetition is overdue, so the whole process was paused. The controller is about to send its own
+            // heartbeat.
+            last.next_repeat_at = now + last.keepalive / 4;
             return None;
         }
 
-        last.due = last.due + last.keepalive;
+        last.next_repeat_at = last.next_repeat_at + last.keepalive;
         last.repetitions += 1;
-        self.has_unreported = true;
+        self.has_unreported_repetition = true;
         let (number, sequence) = last.newest_numbers();
         Some((last.version, Arc::new(Heartbeat { number, sequence, stall_us: 0, ..(*last.heartbeat).clone() })))
     }
 
-    /// Returns the notification of repetitions that the controller must receive before any other input.
+    /// Returns the input that notifies the controller of repeated heartbeats. The controller must receive it before any
+    /// other input.
     ///
-    /// Call this after reading the clock for that input. The lease counts from that reading, so the reading must not be
-    /// later than a repetition that the controller does not know about.
-    pub fn take_unreported(&mut self) -> Option<Input> {
-        let last = self.last.as_ref().filter(|_| std::mem::take(&mut self.has_unreported))?;
+    /// Call this after reading the clock for that other input. The lease counts from the clock reading, so the
+    /// controller must know about every repetition that was sent before the reading.
+    pub fn take_repetition_notice(&mut self) -> Option<Input> {
+        let last = self.last.as_ref().filter(|_| std::mem::take(&mut self.has_unreported_repetition))?;
         let (number, sequence) = last.newest_numbers();
         Some(Input::HeartbeatRepeated { original: last.heartbeat.number, number, sequence })
     }

@@ -12,12 +12,12 @@ use std::time::Duration;
 const RESEND_INTERVAL: Duration = Duration::from_millis(500);
 
 impl Lease {
-    /// Returns the entry that reports that this node keeps resources only under a lease, if the cluster state does not
-    /// show that yet for this epoch and incarnation (R-LEASE-4).
+    /// Returns the `Leased` log entry, by which this node declares that it keeps resources only while it has a lease.
+    /// Returns `None` if the cluster state already shows that for this epoch and incarnation (R-LEASE-4).
     pub(crate) fn leased_entry(&self, cluster: &Cluster) -> Option<Entry> {
         let state = cluster.cluster_state().filter(|state| state.has_leases() && self.confirmed)?;
         let node = state.nodes.get(cluster.local())?;
-        let due = !node.leased && node.incarnation == cluster.incarnation() && node.member == MemberState::Admitted;
+        let due = !node.uses_lease && node.incarnation == cluster.incarnation() && node.member == MemberState::Admitted;
         (due && !cluster.adoptions().is_joining()).then(|| Entry::Leased {
             node: cluster.local().clone(),
             incarnation: cluster.incarnation(),
@@ -25,8 +25,8 @@ impl Lease {
         })
     }
 
-    /// Returns the entry that reports this node's hardware watchdog, or that it no longer has one, if the cluster state
-    /// differs (R-LEASE-7, R-TAKE-2).
+    /// Returns the log entry that reports the timeout or the loss of this node's hardware watchdog. Returns `None` if
+    /// the cluster state is already up to date (R-LEASE-7, R-TAKE-2).
     pub(crate) fn watchdog_entry(&self, cluster: &Cluster) -> Option<Entry> {
         let state = cluster.cluster_state().filter(|state| state.wire_version >= WATCHDOG_WIRE_VERSION)?;
         let node = state.nodes.get(cluster.local())?;
@@ -44,9 +44,9 @@ impl Lease {
         })
     }
 
-    /// Returns true while an unconfirmed node neither stops nor renews the resources that it found running, and leaves
-    /// them to the address gate. With majority leases this lasts at most `deadtime`, the time needed to reach the
-    /// peers.
+    /// Returns true while this node is waiting for a peer to confirm its cluster state. Meanwhile it neither stops nor
+    /// renews the resources that it found running, and only the address gate limits them. With majority leases this
+    /// lasts at most `deadtime`, the time needed to reach the peers.
     pub(crate) fn awaits_confirmation(&self, cluster: &Cluster, now: Timestamp) -> bool {
         let has_leases = cluster.has_majority_leases();
         let is_listening =
@@ -54,10 +54,11 @@ impl Lease {
         !self.confirmed && !cluster.has_no_epoch() && !self.is_isolated() && is_listening
     }
 
-    /// Reports a change of the watchdog immediately, because a node that takes over must know about it by then
-    /// (R-TAKE-2). Returns true if a report was submitted.
+    /// Reports a change of the watchdog to the DC immediately, because a node that takes over relies on the recorded
+    /// timeout (R-TAKE-2). Returns true if a report was submitted.
     ///
-    /// The report is repeated with the other reports, and not on every change of the cluster state.
+    /// An unconfirmed report is resent periodically with the other reports, and not on every change of the cluster
+    /// state.
     fn report_watchdog(&self, cluster: &mut Cluster, agreement: &mut Agreement, resources: &mut Resources) -> bool {
         let Some(entry) = self.watchdog_entry(cluster) else { return false };
         let Entry::WatchdogStatus { timeout_ms, .. } = &entry else { return false };
@@ -67,15 +68,16 @@ impl Lease {
         let reported = state.map(|state| state.epoch.clone()).zip(generation);
         let reported = reported.map(|(epoch, generation)| (epoch, generation, *timeout_ms));
 
-        let submitted = resources.watchdog_report() != reported.as_ref() && agreement.submit(cluster, vec![entry]);
+        let submitted =
+            resources.watchdog_report() != reported.as_ref() && agreement.submit_entries(cluster, vec![entry]);
         if submitted {
             resources.note_watchdog_report(reported);
         }
         submitted
     }
 
-    /// Repeats the reports that the cluster state does not show. `Probed` is withheld while the node `is_merging`
-    /// (R-LEDGER-10).
+    /// Resends the reports that the cluster state does not show yet. The `Probed` entry is withheld while `is_merging`
+    /// is true (R-LEDGER-10).
     pub(crate) fn send_reports(
         &self,
         cluster: &mut Cluster,
@@ -85,10 +87,10 @@ impl Lease {
         is_merging: bool,
     ) {
         let dc = if cluster.replica().is_learner() { cluster.known_dc() } else { cluster.replica().dc() };
-        resources.follow_dc(now, dc);
+        resources.update_last_dc(now, dc);
 
         if let Some(entry) = self.leased_entry(cluster).filter(|_| resources.lease_reported_for() != cluster.epoch())
-            && agreement.submit(cluster, vec![entry])
+            && agreement.submit_entries(cluster, vec![entry])
         {
             resources.note_lease_report(cluster.epoch().cloned());
         }
@@ -103,15 +105,15 @@ impl Lease {
             resources.executor().unconfirmed_reports().map(|report| cluster.report_entry(report)).collect();
         // An entry that this node has already proposed as the DC needs no duplicate.
         let node = cluster.state_with_pending().and_then(|state| state.nodes.get(cluster.local()));
-        let probed = node.is_some_and(|node| node.probed);
-        if resources.executor().probes_reported() && !probed && !is_merging {
+        let probed = node.is_some_and(|node| node.has_probed);
+        if resources.executor().are_probes_reported() && !probed && !is_merging {
             entries.push(Entry::Probed { node: cluster.local().clone(), incarnation: cluster.incarnation() });
         }
 
         entries.extend(self.leased_entry(cluster));
         entries.extend(self.watchdog_entry(cluster).filter(|_| !just_reported));
         if !entries.is_empty() {
-            agreement.submit(cluster, entries);
+            agreement.submit_entries(cluster, entries);
         }
     }
 }

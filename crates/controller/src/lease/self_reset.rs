@@ -17,11 +17,12 @@ use std::time::Duration;
 /// The state of the countdown, which the next daemon of this boot inherits.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ResetCountdown {
-    /// True if this node has been active, and entitled to all its resources, at some time since it booted. Other nodes
-    /// are never reset, because a node with faulty scripts would otherwise reboot in a loop.
+    /// True if this node has been active, with a lease for all its resources, at some time since it booted. A node
+    /// resets itself only if this is set, because a node with faulty scripts would otherwise reboot in a loop.
     pub armed: bool,
     /// The time at which this node began to stop its resources.
-    pub since: Option<Timestamp>,
+    #[serde(rename = "since")]
+    pub stop_began_at: Option<Timestamp>,
 }
 
 /// The state of `self_fence` on this node.
@@ -44,8 +45,9 @@ pub(crate) struct SelfReset {
 #[derive(Clone, Copy, Debug)]
 struct ResetInputs {
     /// True if this node holds a resource that it may no longer run. The same condition stops the pings to a watchdog.
-    overdue: bool,
-    /// True if this node is stopping that resource. A daemon that has just started first determines the owner.
+    has_overdue_resource: bool,
+    /// True if this node is stopping a resource that it may no longer run. A daemon that has just started stops nothing
+    /// until it has determined the owner.
     stopping: bool,
     /// True if this daemon has probed every resource that may be running on this node.
     all_probed: bool,
@@ -81,16 +83,16 @@ impl SelfReset {
     }
 
     fn step(&mut self, now: Timestamp, inputs: ResetInputs, budget: Duration) -> ResetStep {
-        let Some(since) = self.countdown.since else {
-            if !(self.can_reset() && self.countdown.armed && inputs.overdue && inputs.stopping) {
+        let Some(since) = self.countdown.stop_began_at else {
+            if !(self.can_reset() && self.countdown.armed && inputs.has_overdue_resource && inputs.stopping) {
                 return ResetStep::Idle;
             }
-            self.countdown.since = Some(now);
+            self.countdown.stop_began_at = Some(now);
             return ResetStep::Begin;
         };
 
-        if !inputs.overdue {
-            self.countdown.since = None;
+        if !inputs.has_overdue_resource {
+            self.countdown.stop_began_at = None;
             self.reset_issued = false;
             return ResetStep::End { since };
         }
@@ -104,14 +106,14 @@ impl SelfReset {
     }
 
     /// Returns the next time at which the reset may become due without any other input.
-    fn deadline(&self, now: Timestamp, budget: Duration) -> Option<Timestamp> {
-        let since = self.countdown.since.filter(|_| self.can_reset() && !self.reset_issued)?;
+    fn next_reset_deadline(&self, now: Timestamp, budget: Duration) -> Option<Timestamp> {
+        let since = self.countdown.stop_began_at.filter(|_| self.can_reset() && !self.reset_issued)?;
         [since + budget, self.started_at + budget].into_iter().find(|at| *at > now)
     }
 
     pub(crate) fn self_fence_deadline(&self, cluster: &Cluster) -> Option<Timestamp> {
         let budget = hearth_config::self_fence_budget(cluster.config())?;
-        self.deadline(cluster.last_wake_at(), budget)
+        self.next_reset_deadline(cluster.last_wake_at(), budget)
     }
 
     /// Handles the driver's report that it can reset this node, or that it cannot or has failed to.
@@ -164,15 +166,15 @@ impl Lease {
 
         let before = self.self_reset.countdown;
         let active = self.confirmed && cluster.local_status() == NodeStatus::Active;
-        let overdue = self.ping_deadline(cluster, resources, fx, now).is_none();
+        let has_overdue_resource = self.ping_deadline(cluster, resources, fx, now).is_none();
         // A node that has just joined has no lease yet, and may not have probed all its resources.
-        self.self_reset.countdown.armed |= active && !overdue && self.self_reset.can_reset();
+        self.self_reset.countdown.armed |= active && !has_overdue_resource && self.self_reset.can_reset();
 
         let inputs = ResetInputs {
-            overdue,
-            stopping: !self.watchdog.lost().is_empty()
-                || resources.executor_permissions().is_some_and(|rights| !rights.keep),
-            all_probed: self.self_reset.countdown.since.is_some() && resources.are_held_states_known(),
+            has_overdue_resource,
+            stopping: !self.watchdog.lost_resources().is_empty()
+                || resources.executor_permissions().is_some_and(|rights| !rights.may_keep),
+            all_probed: self.self_reset.countdown.stop_began_at.is_some() && resources.are_held_states_known(),
         };
         let step = self.self_reset.step(now, inputs, budget);
         fx.boot_note_dirty |= before != self.self_reset.countdown;
@@ -210,11 +212,12 @@ impl Lease {
 
     /// Returns the resources that this node holds but may no longer run.
     fn overdue_resources(&self, resources: &Resources, now: Timestamp) -> BTreeSet<ResourceId> {
-        let lost = self.watchdog.lost();
-        if self.term.is_valid_at(now) { lost.clone() } else { &resources.executor().held_resources() | lost }
+        let lost = self.watchdog.lost_resources();
+        if self.term.is_valid_at(now) { lost.clone() } else { &resources.executor().possibly_active_resources() | lost }
     }
 
-    /// Returns a warning for the operator, or `None` if there is nothing to report.
+    /// Returns a warning for the operator if `self_fence` cannot reset this node, or the countdown to a reset is
+    /// running.
     pub(crate) fn self_fence_warning(
         &self,
         cluster: &Cluster,
@@ -226,7 +229,7 @@ impl Lease {
             return Some(format!("`self_fence` cannot reset this node: {reason}."));
         }
 
-        let since = self.self_reset.countdown.since?;
+        let since = self.self_reset.countdown.stop_began_at?;
         let names: Vec<String> = self.overdue_resources(resources, now).iter().map(ToString::to_string).collect();
         let seconds_left = (since + budget).since(now).as_secs_f64().ceil();
         let unless = match &names[..] {
@@ -242,7 +245,7 @@ mod tests {
     use super::*;
     use crate::table::{compare, decisions, flag, input};
 
-    const BUDGET: Duration = Duration::from_secs(3);
+    const STOP_BUDGET: Duration = Duration::from_secs(3);
 
     fn at(ms: u64) -> Timestamp {
         Timestamp(ms * 1_000_000)
@@ -250,7 +253,7 @@ mod tests {
 
     #[test]
     fn self_reset_table_covers_every_state() {
-        // R-LEASE-6
+        // The table lists when a node without a watchdog resets itself (R-LEASE-6).
         let columns = [
             input("the kernel can", &["no", "not said yet", "yes"]),
             flag("active since it booted"),
@@ -269,19 +272,23 @@ mod tests {
                 unreachable!("seven inputs")
             };
             let capability = [Some(Err("told to".to_owned())), None, Some(Ok(()))][capability].clone();
-            let since = [None, Some(at(7001)), Some(at(7000)), Some(at(7000))][counts];
-            let countdown = ResetCountdown { armed: armed == 1, since };
+            let stop_began_at = [None, Some(at(7001)), Some(at(7000)), Some(at(7000))][counts];
+            let countdown = ResetCountdown { armed: armed == 1, stop_began_at };
             let started_at = [at(7001), at(7000)][runs];
             let mut state =
                 SelfReset { countdown, capability: capability.clone(), started_at, reset_issued: counts == 3 };
-            let inputs = ResetInputs { overdue: overdue == 1, stopping: stopping == 1, all_probed: all_probed == 1 };
+            let inputs = ResetInputs {
+                has_overdue_resource: overdue == 1,
+                stopping: stopping == 1,
+                all_probed: all_probed == 1,
+            };
 
-            let step = state.step(at(10_000), inputs, BUDGET);
-            let may_reset = capability == Some(Ok(())) && inputs.overdue && counts == 2;
+            let step = state.step(at(10_000), inputs, STOP_BUDGET);
+            let may_reset = capability == Some(Ok(())) && inputs.has_overdue_resource && counts == 2;
             assert!(step != ResetStep::Reset || may_reset, "{chosen:?}");
             assert_eq!(
-                state.countdown.since.is_some(),
-                step == ResetStep::Begin || (since.is_some() && inputs.overdue)
+                state.countdown.stop_began_at.is_some(),
+                step == ResetStep::Begin || (stop_began_at.is_some() && inputs.has_overdue_resource)
             );
             match step {
                 ResetStep::Idle => "nothing".into(),
@@ -301,14 +308,14 @@ mod tests {
     fn reset_is_triggered_by_a_deadline_alone() {
         let capability = Some(Ok(()));
         let counting = |since, started_at| {
-            let countdown = ResetCountdown { armed: true, since: Some(at(since)) };
+            let countdown = ResetCountdown { armed: true, stop_began_at: Some(at(since)) };
             SelfReset { countdown, capability: capability.clone(), started_at: at(started_at), reset_issued: false }
         };
-        assert_eq!(counting(7000, 100).deadline(at(7500), BUDGET), Some(at(10_000)));
+        assert_eq!(counting(7000, 100).next_reset_deadline(at(7500), STOP_BUDGET), Some(at(10_000)));
         // The previous daemon began the countdown, and this daemon is still probing.
-        assert_eq!(counting(7000, 9000).deadline(at(9500), BUDGET), Some(at(10_000)));
-        assert_eq!(counting(7000, 9000).deadline(at(10_000), BUDGET), Some(at(12_000)));
-        assert_eq!(counting(7000, 100).deadline(at(10_000), BUDGET), None);
-        assert_eq!(SelfReset::default().deadline(at(0), BUDGET), None);
+        assert_eq!(counting(7000, 9000).next_reset_deadline(at(9500), STOP_BUDGET), Some(at(10_000)));
+        assert_eq!(counting(7000, 9000).next_reset_deadline(at(10_000), STOP_BUDGET), Some(at(12_000)));
+        assert_eq!(counting(7000, 100).next_reset_deadline(at(10_000), STOP_BUDGET), None);
+        assert_eq!(SelfReset::default().next_reset_deadline(at(0), STOP_BUDGET), None);
     }
 }

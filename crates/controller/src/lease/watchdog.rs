@@ -21,19 +21,20 @@ use std::time::Duration;
 /// The state of this node's watchdog.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Watchdog {
-    /// The device. If the previous daemon armed one, that device is used for the rest of this boot whatever the
-    /// configuration says, because nothing else would keep it from firing.
+    /// The watchdog device. If the previous daemon armed a device, that device is used for the rest of this boot
+    /// regardless of the configuration, because it would fire unless it is pinged.
     pub device: Option<WatchdogDevice>,
     /// True if a ping has been issued in this boot, which arms the device.
     #[serde(rename = "ordered")]
     ping_issued: bool,
-    /// The write that the first ping waits for, as the boot note does. The next daemon pings only a device that the
-    /// note names.
+    /// The ticket of the durable write that must complete before the boot note is written and the first ping is issued.
+    /// The order matters, because the next daemon pings only a device that the boot note names.
     #[serde(default)]
     #[serde(rename = "noted_by")]
     boot_note_ticket: u64,
     /// The device's properties, as its driver reported them.
-    armed: Option<Armed>,
+    #[serde(rename = "armed")]
+    armed_properties: Option<Armed>,
     #[serde(rename = "trouble")]
     error: Option<String>,
     #[serde(rename = "next_at")]
@@ -44,7 +45,8 @@ pub(crate) struct Watchdog {
     /// The resources that this node was running when it abandoned its epoch, and has not stopped since. Other nodes may
     /// be running them, even if this daemon or the next one of this boot regains a lease.
     #[serde(default)]
-    lost: BTreeSet<ResourceId>,
+    #[serde(rename = "lost")]
+    lost_resources: BTreeSet<ResourceId>,
 }
 
 impl Watchdog {
@@ -57,44 +59,44 @@ impl Watchdog {
         configured: Option<WatchdogDevice>,
         inherited: Option<WatchdogDevice>,
         armed: Option<Armed>,
-        lost: BTreeSet<ResourceId>,
+        lost_resources: BTreeSet<ResourceId>,
     ) -> Watchdog {
-        let armed = armed.filter(|_| inherited.is_some());
+        let armed_properties = armed.filter(|_| inherited.is_some());
         Watchdog {
             ping_issued: inherited.is_some(),
             device: inherited.or(configured),
-            armed,
-            lost,
+            armed_properties,
+            lost_resources,
             ..Watchdog::default()
         }
     }
 
     /// Records that this node may no longer run the `held` resources.
-    pub(crate) fn mark_lost(&mut self, held: impl IntoIterator<Item = ResourceId>) {
-        self.lost.extend(held);
+    pub(crate) fn mark_resources_lost(&mut self, held: impl IntoIterator<Item = ResourceId>) {
+        self.lost_resources.extend(held);
     }
 
     /// Returns the resources marked as lost that are not known to have stopped.
-    pub(crate) fn lost(&self) -> &BTreeSet<ResourceId> {
-        &self.lost
+    pub(crate) fn lost_resources(&self) -> &BTreeSet<ResourceId> {
+        &self.lost_resources
     }
 
     /// Returns the device's properties, as its driver reported them.
-    pub(crate) fn armed(&self) -> Option<&Armed> {
-        self.armed.as_ref()
+    pub(crate) fn armed_properties(&self) -> Option<&Armed> {
+        self.armed_properties.as_ref()
     }
 
     /// Returns the watchdog as heartbeats report it (R-MEM-1), with the time within which it resets this node even if
     /// the daemon dies (R-TAKE-2).
-    pub(crate) fn reported(&self) -> Option<Armed> {
-        let armed = self.armed.as_ref()?;
+    pub(crate) fn heartbeat_report(&self) -> Option<Armed> {
+        let armed = self.armed_properties.as_ref()?;
         Some(Armed { timeout_ms: encode_reset_time(&armed.driver, armed.timeout_ms), ..armed.clone() })
     }
 
     /// Returns the milliseconds within which the watchdog resets this node even if the kernel has crashed. Returns
     /// `None` for `softdog`, which cannot (R-LEASE-7).
     pub(crate) fn hardware_reset_ms(&self) -> Option<u32> {
-        self.reported().filter(|armed| !is_software(armed)).map(|armed| armed.timeout_ms)
+        self.heartbeat_report().filter(|armed| !is_software_watchdog(armed)).map(|armed| armed.timeout_ms)
     }
 
     /// Returns the device if it has been armed, for the next daemon of this boot.
@@ -104,12 +106,12 @@ impl Watchdog {
 
     fn timeout(&self) -> Duration {
         let configured = self.device.as_ref().map_or(Duration::ZERO, |device| device.timeout);
-        self.armed.as_ref().map_or(configured, |armed| Duration::from_millis(u64::from(armed.timeout_ms)))
+        self.armed_properties.as_ref().map_or(configured, |armed| Duration::from_millis(u64::from(armed.timeout_ms)))
     }
 
     /// Describes the armed watchdog for the operator. Returns `None` if none is armed.
-    pub(crate) fn describe(&self) -> Option<String> {
-        self.armed.as_ref().map(describe)
+    pub(crate) fn describe_watchdog(&self) -> Option<String> {
+        self.armed_properties.as_ref().map(describe_properties)
     }
 
     pub(crate) fn warning(&self) -> Option<String> {
@@ -123,11 +125,11 @@ impl Watchdog {
     }
 }
 
-pub(crate) fn is_software(watchdog: &Armed) -> bool {
+pub(crate) fn is_software_watchdog(watchdog: &Armed) -> bool {
     watchdog.driver.starts_with("Software")
 }
 
-pub(crate) fn describe(watchdog: &Armed) -> String {
+pub(crate) fn describe_properties(watchdog: &Armed) -> String {
     let suffix = if watchdog.nowayout { ", never closed" } else { "" };
     format!("{}, {:?}{suffix}", watchdog.driver, decode_timeout(&watchdog.driver, watchdog.timeout_ms))
 }
@@ -189,13 +191,14 @@ impl Lease {
         fx: &mut Effects,
         now: Timestamp,
     ) -> Option<Timestamp> {
-        self.prune_lost(resources, fx);
-        // A restored lease covers only new assignments, and not the resources of the abandoned epoch, which the peer is
-        // running. Otherwise both nodes could write to one disk until the agent's stop times out.
-        let has_lost_resources = !self.watchdog.lost.is_empty();
-        // No other node can be waiting for the reset of an adopting node that has never had a lease.
-        let holding =
-            has_lost_resources || (resources.executor().holds_anything() && !cluster.adoptions().is_joining());
+        self.prune_lost_resources(resources, fx);
+        // A restored lease covers only new assignments. It does not cover the resources of the abandoned epoch, which
+        // the peer is running by now. If the pings resumed, both nodes could write to one disk until the agent's stop
+        // times out.
+        let has_lost_resources = !self.watchdog.lost_resources.is_empty();
+        // A node that is still adopting running resources has never had a lease, so no other node relies on its reset.
+        let holding = has_lost_resources
+            || (resources.executor().may_have_active_resources() && !cluster.adoptions().is_joining());
         let term = if has_lost_resources { LeaseTerm::No } else { self.term };
         ping_deadline(now, term, holding, cluster.lease())
     }
@@ -203,7 +206,8 @@ impl Lease {
     /// Returns the ping deadline of a restarted daemon that does not know yet whether it still owns its resources. If
     /// no peer relies on the reset, a reset would only interrupt the services that this node rightly runs.
     fn unconfirmed_ping_deadline(&self, cluster: &Cluster, now: Timestamp) -> Option<Timestamp> {
-        let term = if self.watchdog.lost.is_empty() { self.provisional_term(cluster, now) } else { LeaseTerm::No };
+        let term =
+            if self.watchdog.lost_resources.is_empty() { self.provisional_term(cluster, now) } else { LeaseTerm::No };
         ping_deadline(now, term, true, cluster.lease())
     }
 
@@ -211,22 +215,22 @@ impl Lease {
     ///
     /// A restarted daemon does not know what its predecessor left running until it has probed. Single probe results
     /// count too, because a node that is never admitted never reports that all its probes are complete.
-    fn prune_lost(&mut self, resources: &Resources, fx: &mut Effects) {
-        if self.watchdog.lost.is_empty() {
+    fn prune_lost_resources(&mut self, resources: &Resources, fx: &mut Effects) {
+        if self.watchdog.lost_resources.is_empty() {
             return;
         }
 
-        let (held, before) = (resources.executor().held_resources(), self.watchdog.lost.len());
+        let (held, before) = (resources.executor().possibly_active_resources(), self.watchdog.lost_resources.len());
         let stopped =
             |id: &ResourceId| resources.probes_done() || resources.executor().local_state(id) == LocalState::Stopped;
-        self.watchdog.lost.retain(|id| held.contains(id) || !stopped(id));
-        fx.boot_note_dirty |= self.watchdog.lost.len() != before;
+        self.watchdog.lost_resources.retain(|id| held.contains(id) || !stopped(id));
+        fx.boot_note_dirty |= self.watchdog.lost_resources.len() != before;
     }
 
     /// Closes the watchdog at the end of a clean shutdown. If a resource could not be stopped, the watchdog stays armed
     /// and resets the node.
     pub(crate) fn close_watchdog(&mut self, resources: &Resources, fx: &mut Effects) {
-        if self.watchdog.ping_issued && !resources.executor().holds_anything() {
+        if self.watchdog.ping_issued && !resources.executor().may_have_active_resources() {
             self.watchdog.ping_issued = false;
             fx.boot_note_dirty = true;
             fx.out.push(Output::CloseWatchdog);
@@ -257,7 +261,7 @@ impl Lease {
             }
             None => {
                 self.watchdog.unpinged_since = Some(now);
-                let held = &resources.executor().held_resources() | &self.watchdog.lost;
+                let held = &resources.executor().possibly_active_resources() | &self.watchdog.lost_resources;
                 let held: Vec<String> = held.iter().map(ToString::to_string).collect();
                 let text = if self.fence_slot.is_poisoned() {
                     format!("hearthd has stopped pinging the watchdog, which will reset this node within {timeout:?}.")
@@ -282,24 +286,24 @@ impl Lease {
         now: Timestamp,
         result: Result<Armed, String>,
     ) {
-        let changed = self.watchdog.armed.as_ref() != result.as_ref().ok();
+        let changed = self.watchdog.armed_properties.as_ref() != result.as_ref().ok();
         fx.boot_note_dirty |= changed;
         // The peer of a pair relies on the watchdog in the last heartbeat.
         fx.heartbeat_now |= changed;
 
         match result {
             Ok(armed) => {
-                let mut text = format!("The watchdog is armed: {}.", describe(&armed));
-                if is_software(&armed) {
-                    // R-LEASE-7
+                let mut text = format!("The watchdog is armed: {}.", describe_properties(&armed));
+                if is_software_watchdog(&armed) {
+                    // A software watchdog depends on a working kernel (R-LEASE-7).
                     text.push_str(" It does not help if the kernel itself crashes.");
                 }
                 fx.events.note(now, Severity::Info, "watchdog-armed", cluster.local().clone(), text);
                 self.watchdog.error = None;
-                self.watchdog.armed = Some(armed);
+                self.watchdog.armed_properties = Some(armed);
             }
             Err(error) => {
-                self.watchdog.armed = None;
+                self.watchdog.armed_properties = None;
                 if self.watchdog.error.as_ref() != Some(&error) {
                     let text = format!("The watchdog is not armed: {error}. Nothing will reset this node if it hangs.");
                     fx.events.note(now, Severity::Error, "watchdog-failed", cluster.local().clone(), text);
@@ -314,7 +318,7 @@ impl Lease {
 mod tests {
     use super::*;
 
-    const LEASE: Duration = Duration::from_millis(400);
+    const LEASE_DURATION: Duration = Duration::from_millis(400);
 
     fn at(ms: u64) -> Timestamp {
         Timestamp(ms * 1_000_000)
@@ -322,14 +326,14 @@ mod tests {
 
     #[test]
     fn watchdog_is_not_pinged_after_the_lease_ends_until_everything_has_stopped() {
-        // R-LEASE-6
+        // A node that holds a resource without a lease must let its watchdog fire (R-LEASE-6).
         for holding in [false, true] {
-            assert_eq!(ping_deadline(at(1000), LeaseTerm::Until(at(1100)), holding, LEASE), Some(at(1100)));
-            assert_eq!(ping_deadline(at(1000), LeaseTerm::Unbound, holding, LEASE), Some(at(1400)));
+            assert_eq!(ping_deadline(at(1000), LeaseTerm::Until(at(1100)), holding, LEASE_DURATION), Some(at(1100)));
+            assert_eq!(ping_deadline(at(1000), LeaseTerm::Unbound, holding, LEASE_DURATION), Some(at(1400)));
         }
         for term in [LeaseTerm::No, LeaseTerm::Until(at(1000)), LeaseTerm::Until(at(900))] {
-            assert_eq!(ping_deadline(at(1000), term, true, LEASE), None);
-            assert_eq!(ping_deadline(at(1000), term, false, LEASE), Some(at(1400)));
+            assert_eq!(ping_deadline(at(1000), term, true, LEASE_DURATION), None);
+            assert_eq!(ping_deadline(at(1000), term, false, LEASE_DURATION), Some(at(1400)));
         }
     }
 

@@ -2,14 +2,14 @@
 //! replies.
 
 use crate::Severity;
-use crate::admin::change_nodes::{parse_addition, reply_if_already_listed};
+use crate::admin::change_nodes::{parse_node_addition, reply_if_already_listed};
 use crate::admin::maintenance::maintenance_request;
 use crate::admin::move_groups::resolve_move;
 use crate::admin::overrides::{override_request, resource_command, standby_command};
 use crate::admin::release::release_request;
-use crate::admin::review::Precedence;
-use crate::admin::rewrite::{Rewrite, leaves_resources_to_dc};
-use crate::admin::versions::{commit_request, history, require_wire_version};
+use crate::admin::review::ReloadPrecedence;
+use crate::admin::rewrite::{RewriteCommand, leaves_resources_to_dc};
+use crate::admin::versions::{commit_version_request, history_reply, require_history_version};
 use crate::admin::{
     MoveSpec, PROPAGATION_TIME, clear_request, event_subject, failback_request, maintenance, move_request,
     refused_as_witness, select_groups, writable_state,
@@ -35,7 +35,7 @@ impl Node {
             Request::State => self.fx.out.extend(self.view().reply_with_state(token)),
             Request::Watch => {
                 self.fx.out.extend(self.view().reply_with_status(now, &[token], true));
-                self.requests.watch(token);
+                self.requests.add_status_watcher(token);
             }
             Request::Standby { which, wait } => self.command_handover(now, token, (which, false, wait), &requester),
             Request::Takeover { which, wait } => self.command_handover(now, token, (which, true, wait), &requester),
@@ -47,7 +47,7 @@ impl Node {
             }
             Request::Timeline { last, subject, follow } => self.answer_timeline(token, subject, last, follow),
             Request::Why { resource } => self.fx.out.extend(self.view().reply_with_explanation(token, resource)),
-            Request::Attribute { of, name, value, delay_ms } => {
+            Request::Attribute { of: scope, name, value, delay_ms } => {
                 let delay = Duration::from_millis(delay_ms);
                 self.resources.attributes_mut().handle_request(
                     &self.cluster,
@@ -55,7 +55,7 @@ impl Node {
                     &mut self.fx,
                     now,
                     token,
-                    node_attributes::AttributeRequest { of, name, value, delay },
+                    node_attributes::AttributeRequest { scope, name, value, delay },
                 );
             }
             Request::Clear { resource } => self.command_clear(now, token, resource.as_deref(), &requester),
@@ -78,7 +78,7 @@ impl Node {
                 }
             }
             Request::NodeAdd { node, ucast } => {
-                self.command_change_node_list(now, token, parse_addition(&node, &ucast), &requester)
+                self.command_change_node_list(now, token, parse_node_addition(&node, &ucast), &requester)
             }
             Request::NodeRemove { node } => {
                 let change = NodeListChange::Remove { node: NodeName::new(&node), addresses: Vec::new() };
@@ -106,8 +106,8 @@ impl Node {
                     .and_then(|command| override_request(&mut self.requests, &self.cluster, command, wait, &requester));
                 self.submit_command(now, token, proposal);
             }
-            Request::Rewrite { before, text, previous } => {
-                self.command_rewrite(now, token, Rewrite { before, text, previous, requester })
+            Request::Rewrite { before: previous_digest, text, previous: previous_text } => {
+                self.command_rewrite(now, token, RewriteCommand { previous_digest, text, previous_text, requester })
             }
             Request::Move { name, from, to, wait } => {
                 self.command_move(now, token, (name, from, to, wait), &requester);
@@ -117,10 +117,10 @@ impl Node {
             Request::History { for_change } => self.answer_history(token, for_change),
             Request::CommitVersion { version, may_revert } => {
                 let proposal = writable_state(&self.cluster, &self.lease, &self.epoch)
-                    .and_then(|_| commit_request(&mut self.requests, &self.cluster, version, may_revert));
+                    .and_then(|_| commit_version_request(&mut self.requests, &self.cluster, version, may_revert));
                 self.submit_command(now, token, proposal);
             }
-            Request::StopAll => self.stop_all(now, token, &requester),
+            Request::StopAll => self.command_stop_all(now, token, &requester),
             Request::Stop => {
                 self.cluster.begin_shutdown(&mut self.fx, now, format!("hearth stop by {requester}"), Some(token))
             }
@@ -129,12 +129,12 @@ impl Node {
 
     fn answer_timeline(&mut self, token: u64, subject: Option<String>, last: Option<usize>, follow: bool) {
         let subject = subject.map(|name| event_subject(&self.cluster, &self.fx, name));
-        let events = self.fx.events.select(subject.as_deref(), last);
+        let events = self.fx.events.select_events(subject.as_deref(), last);
         let events = events.iter().map(Into::into).collect();
-        let dropped = self.fx.events.dropped();
+        let dropped = self.fx.events.dropped_count();
         self.fx.reply(token, Reply::Timeline { events, dropped }, follow);
         if follow {
-            self.requests.follow(token, subject, self.fx.events.newest());
+            self.requests.add_timeline_follower(token, subject, self.fx.events.newest_event_id());
         }
     }
 
@@ -142,16 +142,16 @@ impl Node {
         let state = match self.cluster.cluster_state().filter(|_| !for_change) {
             Some(state) => Ok(state),
             None => writable_state(&self.cluster, &self.lease, &self.epoch)
-                .and_then(|state| require_wire_version(&self.cluster).map(|()| state)),
+                .and_then(|state| require_history_version(&self.cluster).map(|()| state)),
         };
-        let reply = state.map_or_else(|refusal| refusal, |state| history(&self.cluster, state));
+        let reply = state.map_or_else(|refusal| refusal, |state| history_reply(&self.cluster, state));
         self.fx.reply(token, reply, false);
     }
 
     /// Handles `hearth stop --all`.
-    fn stop_all(&mut self, now: Timestamp, token: u64, by: &str) {
+    fn command_stop_all(&mut self, now: Timestamp, token: u64, by: &str) {
         let has_peers = self.cluster.members().peers().any(|(_, peer)| peer.is_alive());
-        if let Some(refusal) = require_wire_version(&self.cluster).err().filter(|_| has_peers) {
+        if let Some(refusal) = require_history_version(&self.cluster).err().filter(|_| has_peers) {
             return self.fx.reply(token, refusal, false);
         }
         let by = format!("hearth stop --all by {by} on {}", self.cluster.local());
@@ -162,7 +162,14 @@ impl Node {
     fn submit_command(&mut self, now: Timestamp, token: u64, proposal: Result<CommandProposal, Reply>) {
         match proposal {
             Ok(proposal) => {
-                self.requests.submit(&mut self.cluster, &mut self.agreement, &mut self.fx, now, token, proposal);
+                self.requests.submit_command(
+                    &mut self.cluster,
+                    &mut self.agreement,
+                    &mut self.fx,
+                    now,
+                    token,
+                    proposal,
+                );
             }
             Err(refusal) => self.fx.reply(token, refusal, false),
         }
@@ -184,8 +191,8 @@ impl Node {
         };
 
         if takeover && !groups.is_empty() && refused_as_witness(&self.cluster).is_some() {
-            let deferred = DeferredTakeover { token, which, wait, by: by.to_owned(), until: now + PROPAGATION_TIME };
-            return self.requests.defer(deferred);
+            let deferred = DeferredTakeover { token, which, wait, by: by.to_owned(), deadline: now + PROPAGATION_TIME };
+            return self.requests.defer_takeover(deferred);
         }
 
         let local = Some(self.cluster.local().clone());
@@ -232,7 +239,7 @@ impl Node {
             return self.command_clear(now, token, Some(name), by);
         }
         let proposal = writable_state(&self.cluster, &self.lease, &self.epoch)
-            .and_then(|_| release_request(&mut self.requests, &self.cluster, self.dc.flaps(), now, node, by));
+            .and_then(|_| release_request(&mut self.requests, &self.cluster, self.dc.flap_damping(), now, node, by));
         self.submit_command(now, token, proposal);
     }
 
@@ -282,20 +289,22 @@ impl Node {
         }
         let state = writable_state(&self.cluster, &self.lease, &self.epoch);
         match change.and_then(|change| self.node_changes.validate_change(&self.cluster, state, change)) {
-            Ok(change) => self.node_changes.begin(&mut self.fx, now, token, change, by),
+            Ok(change) => self.node_changes.begin_command(&mut self.fx, now, token, change, by),
             Err(refusal) => self.fx.reply(token, refusal, false),
         }
     }
 
-    /// Handles `hearth configure load`, which replaces the resources.crm with the digest `command.before` by a new
-    /// text.
-    fn command_rewrite(&mut self, now: Timestamp, token: u64, command: Rewrite) {
+    /// Handles `hearth configure load`, which replaces resources.crm by a new text. The current file must have the
+    /// digest `command.previous_digest`.
+    fn command_rewrite(&mut self, now: Timestamp, token: u64, command: RewriteCommand) {
         let state = writable_state(&self.cluster, &self.lease, &self.epoch);
-        if let Err(refusal) = self.rewriting.validate(&self.cluster, state, command.before, &command.text) {
+        if let Err(refusal) =
+            self.rewriting.validate_rewrite(&self.cluster, state, command.previous_digest, &command.text)
+        {
             return self.fx.reply(token, refusal, false);
         }
         let request = self.requests.next_request(&self.cluster);
-        self.rewriting.begin(&mut self.cluster, &mut self.agreement, request, now, token, command);
+        self.rewriting.begin_rewrite(&mut self.cluster, &mut self.agreement, request, now, token, command);
     }
 
     /// Replies to the commands that have completed, and updates the clients that follow the timeline or the status.
@@ -303,13 +312,13 @@ impl Node {
         for deferred in self.requests.take_deferred() {
             match refused_as_witness(&self.cluster) {
                 None => self.command_handover(now, deferred.token, (deferred.which, true, deferred.wait), &deferred.by),
-                Some(refusal) if now >= deferred.until => self.fx.reply(deferred.token, refusal, false),
-                Some(_) => self.requests.defer(deferred),
+                Some(refusal) if now >= deferred.deadline => self.fx.reply(deferred.token, refusal, false),
+                Some(_) => self.requests.defer_takeover(deferred),
             }
         }
 
         self.requests.answer_completed(&mut self.cluster, &mut self.agreement, &mut self.fx, now, |cluster| {
-            self.dc.alive(cluster)
+            self.dc.live_view(cluster)
         });
         let watchers = self.requests.update_followers(&mut self.fx, now);
         self.fx.out.extend(self.view().reply_with_status(now, &watchers, true));
@@ -317,9 +326,9 @@ impl Node {
 
     /// Applies a reloaded, valid configuration. Changes to the resources are proposed to the cluster, and local
     /// settings take effect at once.
-    pub(super) fn reconfigure(&mut self, now: Timestamp, config: Config, precedence: Precedence) {
-        let (resources_before, removed_addresses) =
-            (self.cluster.digest().1, self.cluster.removed_node_addresses(&config.cluster.nodes));
+    pub(super) fn reconfigure(&mut self, now: Timestamp, config: Config, precedence: ReloadPrecedence) {
+        let resources_before = self.cluster.digest().1;
+        let removed_addresses = self.cluster.removed_node_addresses(&config.cluster.nodes);
         let before = self.cluster.replace_config(now, config);
         let resources_differ = self.cluster.digest().1 != resources_before;
         self.fx.boot_note_dirty = true;
@@ -344,9 +353,12 @@ impl Node {
 
         // The first configuration also sets the node list, so only the DC proposes it.
         let is_first = self.cluster.cluster_state().is_some_and(|state| state.node_order.is_empty());
-        if precedence.proposes(&self.cluster, resources_differ) && !is_first && !leaves_resources_to_dc(&self.cluster) {
+        if precedence.should_propose_files(&self.cluster, resources_differ)
+            && !is_first
+            && !leaves_resources_to_dc(&self.cluster)
+        {
             let entry = self.cluster.configuration_with_agreed_nodes();
-            if !self.agreement.submit(&mut self.cluster, vec![entry]) {
+            if !self.agreement.submit_entries(&mut self.cluster, vec![entry]) {
                 let text =
                     "The cluster has no quorum, so the new resources will be applied when quorum returns.".to_owned();
                 self.fx.events.note(now, Severity::Warning, "files-wait", "record", text);
@@ -354,7 +366,7 @@ impl Node {
         }
 
         if self.cluster.has_no_epoch() {
-            self.resources.set_shadow_state(self.cluster.empty_shadow());
+            self.resources.set_shadow_state(self.cluster.empty_shadow_state());
             self.fx.state_changed = true;
         }
     }
@@ -362,7 +374,7 @@ impl Node {
     /// Handles a change of the node list, and discards all state about the removed nodes.
     fn on_node_list_changed(&mut self, now: Timestamp, before: &[NodeName]) {
         let after = self.cluster.config().cluster.nodes.clone();
-        self.cluster.on_list_changed(now, before);
+        self.cluster.on_node_list_changed(now, before);
         for name in before.iter().filter(|name| !after.contains(name)) {
             self.agreement.close_channel(name);
             self.epoch.forget_peer(name);

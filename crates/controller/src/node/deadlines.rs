@@ -38,7 +38,7 @@ impl Node {
         earliest.add_evaluation(self.fx.alerts.next_deadline(self.cluster.last_wake_at()), TimerKind::Operation);
         earliest.add_evaluation(self.node_changes.next_deadline(&self.cluster), TimerKind::Operation);
         earliest.add_evaluation(self.rewriting.next_deadline(&self.cluster), TimerKind::Operation);
-        earliest.add_evaluation(self.verifier.map(|verifier| verifier.due), TimerKind::Operation);
+        earliest.add_evaluation(self.verifier.map(|verifier| verifier.next_check_at), TimerKind::Operation);
         earliest.add_evaluation(self.merger.next_deadline(), TimerKind::Operation);
         earliest.add_evaluation(shutdown_deadline(&self.cluster), TimerKind::Operation);
         earliest.add_evaluation(self.lease.self_reset().self_fence_deadline(&self.cluster), TimerKind::Operation);
@@ -53,7 +53,7 @@ impl Node {
         // heartbeats.
         let without_dc = !self.cluster.replica().has_dc() && !self.cluster.replica().is_learner();
         let is_electing = self.cluster.is_majority_mode() && self.agreement.without_dc_since().is_some();
-        let is_log_busy = self.cluster.replica().has_undecided() || without_dc || is_electing;
+        let is_log_busy = self.cluster.replica().has_undecided_entries() || without_dc || is_electing;
         earliest.add_evaluation(Some(self.agreement.next_tick_at()).filter(|_| is_log_busy), TimerKind::Log);
         for channel in self.agreement.channels().values() {
             earliest.add_evaluation(channel.next_deadline(), TimerKind::Log);

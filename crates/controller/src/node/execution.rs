@@ -4,10 +4,10 @@ use crate::admin::shutdown::{finish_shutdown, notify_peer_of_leave, request_leav
 use crate::admin::stop_all::broadcast_stop;
 use crate::epoch::resign::{peer_can_continue_alone, send_resignation, should_stop_for_peer};
 use crate::node::Node;
-use crate::report::addressing::{LOCAL_SETTINGS, local_settings};
+use crate::report::addressing::{LOCAL_SETTINGS_ATTRIBUTE, local_settings};
 use crate::resources::adoption::advance_adoption;
-use crate::resources::{executor_policy, log_executor_note};
-use crate::verifier::RELOADING;
+use crate::resources::{executor_policy, log_executor_event};
+use crate::verifier::RELOADING_ATTRIBUTE;
 use crate::{Output, Severity};
 use hearth_cib::{Entry, ReportKind};
 use hearth_config::HeartbeatPath;
@@ -35,13 +35,13 @@ impl Node {
     /// Gives the executor its policies and the resources that the previous daemon had started. Called once, before the
     /// first cluster state.
     pub(crate) fn initialize_executor(&mut self, now: Timestamp) {
-        let adoptable = self.lease.inherited().to_vec();
+        let adoptable = self.lease.inherited_resources().to_vec();
         let policy = executor_policy(&self.cluster);
         self.send_to_executor(now, ExecutorInput::Policy(policy));
         self.send_to_executor(now, ExecutorInput::FailurePolicy(self.cluster.failure_policy()));
         self.send_to_executor(now, ExecutorInput::Started { adoptable });
         self.send_to_executor(now, ExecutorInput::OpenFailures(self.lease.failures().clone()));
-        if let Some(graph) = self.resources.new_graph(&self.cluster) {
+        if let Some(graph) = self.resources.changed_graph_input(&self.cluster) {
             self.send_to_executor(now, graph);
         }
     }
@@ -54,8 +54,8 @@ impl Node {
         if !self.resources.follow_node_checks(&self.cluster, &mut self.fx, now) {
             return;
         }
-        self.resources.attributes_mut().submit_pending(&mut self.cluster, &mut self.agreement, now);
-        if let Some(unmet) = self.resources.new_unmet_checks(&self.cluster) {
+        self.resources.attributes_mut().submit_pending_changes(&mut self.cluster, &mut self.agreement, now);
+        if let Some(unmet) = self.resources.changed_unmet_checks_input(&self.cluster) {
             self.send_to_executor(now, unmet);
         }
     }
@@ -75,7 +75,8 @@ impl Node {
 
         self.resources.publish_blocked_starts(cluster, state, now);
         let cannot_lock = self.lease.disk_lock().has_error().then(|| "yes".to_owned());
-        // With only network paths the peer could not learn of it, and the write would only delay this node's stops.
+        // Publish the loss of carrier only if a serial line or a disk can still reach the peer. With only network
+        // paths, the peer could not learn of it, and the write would only delay the stops on this node.
         let is_non_network =
             |path: &HeartbeatPath| matches!(path, HeartbeatPath::Serial { .. } | HeartbeatPath::Disk { .. });
         let has_non_network_path = || cluster.config().cluster.heartbeat_paths.iter().any(is_non_network);
@@ -83,11 +84,16 @@ impl Node {
         let is_reloading = state.versions.verification.is_some() && self.resources.executor().is_reloading();
 
         let attributes = self.resources.attributes_mut();
-        attributes.set_local(cluster, now, RELOADING, is_reloading.then(|| "yes".to_owned()));
-        attributes.set_local(cluster, now, hearth_forecast::NO_CARRIER, no_carrier);
-        attributes.set_local(cluster, now, hearth_forecast::CANNOT_FENCE, self.fencing.unfenceable_nodes(cluster));
-        attributes.set_local(cluster, now, hearth_forecast::CANNOT_LOCK, cannot_lock);
-        attributes.set_local(cluster, now, LOCAL_SETTINGS, local_settings(cluster, state));
+        attributes.set_local_attribute(cluster, now, RELOADING_ATTRIBUTE, is_reloading.then(|| "yes".to_owned()));
+        attributes.set_local_attribute(cluster, now, hearth_forecast::NO_CARRIER_ATTRIBUTE, no_carrier);
+        attributes.set_local_attribute(
+            cluster,
+            now,
+            hearth_forecast::CANNOT_FENCE_ATTRIBUTE,
+            self.fencing.unfenceable_nodes(cluster),
+        );
+        attributes.set_local_attribute(cluster, now, hearth_forecast::CANNOT_LOCK_ATTRIBUTE, cannot_lock);
+        attributes.set_local_attribute(cluster, now, LOCAL_SETTINGS_ATTRIBUTE, local_settings(cluster, state));
     }
 
     /// Passes all changes since the last call to the executor, and runs the operations that are due.
@@ -96,27 +102,28 @@ impl Node {
         if *self.resources.executor().failure_policy() != policy {
             self.send_to_executor(now, ExecutorInput::FailurePolicy(policy));
         }
-        if let Some(graph) = self.resources.new_graph(&self.cluster) {
+        if let Some(graph) = self.resources.changed_graph_input(&self.cluster) {
             self.send_to_executor(now, graph);
         }
-        if let Some(peers) = self.resources.new_peers(&self.cluster, now) {
+        if let Some(peers) = self.resources.changed_peers_input(&self.cluster, now) {
             self.send_to_executor(now, peers);
         }
 
-        // A wait for the files begins before the executor sees a new cluster state, and ends after that.
+        // The executor must start waiting for rewritten files before it sees a new cluster state, and may stop waiting
+        // only after it has seen that state.
         let awaits_files = self.rewriting.is_writing(&self.cluster);
         let was_waiting = self.resources.executor().context().awaits_files;
-        if let Some(context) = self.resources.new_context(&self.cluster, awaits_files || was_waiting) {
+        if let Some(context) = self.resources.changed_context_input(&self.cluster, awaits_files || was_waiting) {
             self.send_to_executor(now, context);
         }
 
-        let permissions = self.epoch.rights(&self.cluster, &self.lease, now);
+        let permissions = self.epoch.executor_permissions(&self.cluster, &self.lease, now);
         let permissions_changed = self.resources.executor_permissions() != Some(permissions);
-        let is_state_due = self.is_state_due(now);
+        let is_state_due = self.must_send_cluster_state(now);
         if permissions_changed && is_state_due {
             // Nothing may start under an old cluster state with new permissions, or under a new cluster state with old
             // permissions.
-            self.send_to_executor(now, ExecutorInput::Permissions(Permissions { start: false, ..permissions }));
+            self.send_to_executor(now, ExecutorInput::Permissions(Permissions { may_start: false, ..permissions }));
         }
         if std::mem::take(&mut self.fx.state_changed) {
             self.resources.invalidate_gate();
@@ -136,26 +143,30 @@ impl Node {
         if !self.fx.state_changed {
             advance_adoption(&mut self.agreement, &mut self.cluster, &mut self.fx, self.lease.term().is_valid_at(now));
         }
-        if let Some(context) = self.resources.new_context(&self.cluster, awaits_files) {
+        if let Some(context) = self.resources.changed_context_input(&self.cluster, awaits_files) {
             self.send_to_executor(now, context);
         }
 
         // Silence from before a peer's packets began to be refused must not allow a start. In that case, the executor
         // gets the probe results before the permissions.
-        let doubt = self.lease.suspected_takeover(&self.cluster, now);
+        let suspected_takeover = self.lease.suspected_takeover(&self.cluster, now);
         self.resources.note_permissions(permissions);
-        if permissions_changed && doubt.is_none() {
+        if permissions_changed && suspected_takeover.is_none() {
             self.send_to_executor(now, ExecutorInput::Permissions(permissions));
         }
         self.resources.end_finished_probes(&mut self.cluster, now);
         for resource in self.resources.addresses_to_probe().clone() {
-            if let Some((clear, answered_by)) =
-                self.epoch.changed_probe_result(&self.cluster, &mut self.resources, now, &resource, doubt.as_ref())
-            {
-                self.send_to_executor(now, ExecutorInput::AddressProbed { resource, clear, answered_by });
+            if let Some((is_unused, answered_by)) = self.epoch.changed_probe_result(
+                &self.cluster,
+                &mut self.resources,
+                now,
+                &resource,
+                suspected_takeover.as_ref(),
+            ) {
+                self.send_to_executor(now, ExecutorInput::AddressProbed { resource, is_unused, answered_by });
             }
         }
-        if permissions_changed && doubt.is_some() {
+        if permissions_changed && suspected_takeover.is_some() {
             self.send_to_executor(now, ExecutorInput::Permissions(permissions));
         }
 
@@ -174,7 +185,7 @@ impl Node {
     ///
     /// A node without a vote keeps no log, so its saved state can be much older than its assignments. After a restart it waits for
     /// the current state, for at most `deadtime`. Otherwise it would stop resources that are still assigned to it.
-    fn is_state_due(&self, now: Timestamp) -> bool {
+    fn must_send_cluster_state(&self, now: Timestamp) -> bool {
         if self.resources.executor().has_cluster_state() || self.cluster.cluster_state().is_none() {
             return self.fx.state_changed;
         }
@@ -187,8 +198,9 @@ impl Node {
             ExecutorOutput::StartOp(request) => {
                 if request.action == OpAction::Start && request.resource.address().is_some() {
                     // Open the gate together with the address, and not up to an eighth of a lease later.
-                    self.lease.request_tick();
-                    if request.resource.wire_check && self.resources.addresses_to_probe().contains(&request.resource.id)
+                    self.lease.request_gate_tick();
+                    if request.resource.probe_before_add
+                        && self.resources.addresses_to_probe().contains(&request.resource.id)
                     {
                         self.cluster.connectivity_mut().probes.on_address_started(now, &request.resource.id);
                     }
@@ -199,17 +211,17 @@ impl Node {
                 let is_gone =
                     matches!(report.kind, ReportKind::NotRunning) && self.lease.has_inherited_address(&report.resource);
                 if is_gone || self.resources.is_unexpected_address_loss(&report) {
-                    // The check may have been wrong. The address would then keep answering here after another node has
-                    // taken it over (R-MEM-7).
+                    // The address is reported as gone, but that check may have been wrong. Close the gate, or the
+                    // address could keep answering here after another node has taken it over (R-MEM-7).
                     self.fx.out.push(Output::CloseGate { resources: vec![report.resource.clone()] });
                 }
 
-                if self.cluster.persist_spent_assignment(&report) {
+                if self.cluster.persist_released_assignment(&report) {
                     self.drain_log(now);
                 }
                 self.cluster.note_failure_time(now, &report);
                 let entry = self.cluster.report_entry(&report);
-                self.agreement.submit(&mut self.cluster, vec![entry]);
+                self.agreement.submit_entries(&mut self.cluster, vec![entry]);
             }
             ExecutorOutput::ProbesDone => {
                 self.resources.finish_probes();
@@ -217,17 +229,17 @@ impl Node {
                 let entry =
                     Entry::Probed { node: self.cluster.local().clone(), incarnation: self.cluster.incarnation() };
                 if !self.merger.is_merging() {
-                    self.agreement.submit(&mut self.cluster, vec![entry]);
+                    self.agreement.submit_entries(&mut self.cluster, vec![entry]);
                 }
             }
             // An announcement that became due while this node was paused would lead the clients back to it (R-MEM-5).
             ExecutorOutput::Announce { resource, burst } => {
-                if self.lease.may_announce(now) {
+                if self.lease.may_announce_addresses(now) {
                     self.fx.out.push(Output::Announce { resources: vec![resource], burst });
                 }
             }
             ExecutorOutput::Started(started) => {
-                self.lease.set_started(started);
+                self.lease.set_started_resources(started);
                 self.fx.boot_note_dirty = true;
             }
             ExecutorOutput::OpenFailures(failures) => {
@@ -244,7 +256,7 @@ impl Node {
                 self.resources.set_start_blocked(&resource, blocks_start, now);
                 self.resources.set_wait_reason(resource, reason);
             }
-            ExecutorOutput::Event(note) => log_executor_note(&mut self.fx, &self.cluster, now, note),
+            ExecutorOutput::Event(note) => log_executor_event(&mut self.fx, &self.cluster, now, note),
             ExecutorOutput::CancelOp(id) => self.fx.out.push(Output::CancelOp(id)),
             ExecutorOutput::WithdrawAddresses(resources) => self.fx.out.push(Output::CloseGate { resources }),
         }
@@ -253,7 +265,8 @@ impl Node {
     /// Evaluates the lease, withdraws the virtual IPs that this node may no longer serve, and renews the gate for the
     /// others.
     pub(super) fn renew_lease(&mut self, now: Timestamp) {
-        let (mut held, without_carrier) = self.lease.evaluate(&mut self.cluster, &self.resources, &mut self.fx, now);
+        let (mut held, without_carrier) =
+            self.lease.evaluate_lease(&mut self.cluster, &self.resources, &mut self.fx, now);
         let term = self.lease.term();
         self.expire_addresses(now, without_carrier);
 
@@ -261,7 +274,7 @@ impl Node {
             return;
         }
 
-        let contested = self.lease.withdraw_contested(&self.cluster, &mut self.fx, now, &mut held);
+        let contested = self.lease.withdraw_contested_addresses(&self.cluster, &mut self.fx, now, &mut held);
         self.expire_addresses(now, contested);
         self.lease.renew_addresses(&self.cluster, &mut self.fx, now, term, &held);
     }
@@ -276,7 +289,7 @@ impl Node {
     /// Advances a clean shutdown.
     pub(super) fn advance_shutdown(&mut self, now: Timestamp) {
         let Some(mut shutdown) = self.cluster.shutdown().cloned().filter(|shutdown| !shutdown.halted) else { return };
-        let is_idle = !self.resources.executor().holds_anything();
+        let is_idle = !self.resources.executor().may_have_active_resources();
         broadcast_stop(&mut self.agreement, &self.cluster, now, &mut shutdown, is_idle);
         let leaving = request_leave(&mut self.agreement, &self.cluster, now, &mut shutdown);
         if !leaving.follows_plan {
@@ -301,7 +314,7 @@ impl Node {
             return self.epoch.report_idle(&self.cluster, &mut self.agreement, &self.resources, &peer);
         }
 
-        if self.resources.executor().holds_anything() {
+        if self.resources.executor().may_have_active_resources() {
             if should_stop_for_peer(&self.resources, &self.cluster, &mut self.fx, now, &peer) {
                 self.send_to_executor(now, ExecutorInput::StopEverything);
             }
@@ -316,7 +329,12 @@ impl Node {
         // The right to fence must be given up, and noted in /run, before the peer learns of the resignation (R-PAIR-3).
         self.fencing.revoke_right(&mut self.fx);
         self.fx.boot_note_dirty = true;
-        self.lease.write_boot_note(&self.cluster, &self.resources, &mut self.fx, self.fencing.right().to_boot_note());
+        self.lease.write_boot_note(
+            &self.cluster,
+            &self.resources,
+            &mut self.fx,
+            self.fencing.fencing_right().to_boot_note(),
+        );
         send_resignation(&mut self.agreement, &self.cluster, &peer, self.cluster.epoch().cloned());
     }
 }

@@ -8,25 +8,25 @@ mod execution;
 mod receiving;
 mod replication;
 
-use crate::admin::change_nodes::NodeChanges;
-use crate::admin::merge::Merger;
-use crate::admin::review::Precedence;
-use crate::admin::rewrite::Rewriting;
-use crate::admin::versions::{Installer, report_failure};
+use crate::admin::change_nodes::NodeListChanges;
+use crate::admin::merge::MergeState;
+use crate::admin::review::ReloadPrecedence;
+use crate::admin::rewrite::RewriteState;
+use crate::admin::versions::{VersionInstaller, report_install_failure};
 use crate::agreement::Agreement;
 use crate::agreement::message::PeerMessage;
-use crate::alerts::{alert_locally, alert_program, handle_alert_result, report_hook_failure, send_alerts};
+use crate::alerts::{alert_locally, alert_program_failure, handle_alert_result, report_hook_failure, send_alerts};
 use crate::cluster::Cluster;
 use crate::dc::Dc;
 use crate::effects::Effects;
 use crate::epoch::EpochState;
 use crate::fencing::Fencing;
-use crate::idle::{Idle, has_unchanged_permissions, is_node_idle};
+use crate::idle::{IdleState, has_unchanged_permissions, is_node_idle};
 use crate::lease::Lease;
-use crate::report::view::View;
+use crate::report::view::ReportContext;
 use crate::requests::Requests;
 use crate::resources::Resources;
-use crate::verifier::Verifier;
+use crate::verifier::ChangeVerifier;
 use crate::{AlertKind, Input, Output, TimerKind};
 use hearth_executor::{ExecutorInput, Permissions};
 use hearth_types::{OpAction, Timestamp};
@@ -35,7 +35,7 @@ use serde::{Deserialize, Serialize};
 
 /// The most rounds of deciding, applying and planning for one input. Any remaining work waits for the next input. A
 /// takeover of any size needs four rounds; the limit only keeps a looping planner from blocking the heartbeats.
-const ROUNDS_MAX: usize = 32;
+const MAX_DECISION_ROUNDS: usize = 32;
 
 /// The complete state of one node.
 #[derive(Clone, Serialize, Deserialize)]
@@ -50,28 +50,28 @@ pub(crate) struct Node {
     pub dc: Dc,
     pub requests: Requests,
     /// The changes to the node list that are in progress.
-    pub node_changes: NodeChanges,
+    pub node_changes: NodeListChanges,
     #[serde(default)]
-    pub rewriting: Rewriting,
+    pub rewriting: RewriteState,
     #[serde(default)]
-    pub installer: Installer,
+    pub installer: VersionInstaller,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub verifier: Option<Verifier>,
+    pub verifier: Option<ChangeVerifier>,
     #[serde(default)]
-    pub merger: Merger,
+    pub merger: MergeState,
     pub fx: Effects,
     /// The next deadline, as computed after the last input.
     #[serde(rename = "due")]
     pub next_deadline: (Timestamp, TimerKind),
     /// The idle state, in which a keepalive tick skips the full evaluation.
     #[serde(skip)]
-    pub idle: Idle,
+    pub idle: IdleState,
 }
 
 impl Node {
     /// Returns a read-only view of all components.
-    pub(crate) fn view(&self) -> View<'_> {
-        View {
+    pub(crate) fn view(&self) -> ReportContext<'_> {
+        ReportContext {
             cluster: &self.cluster,
             agreement: &self.agreement,
             requests: &self.requests,
@@ -89,20 +89,22 @@ impl Node {
     /// Handles one input: checks for a pause, applies the input, evaluates the consequences, and updates the deadlines.
     pub(crate) fn handle(&mut self, now: Timestamp, mut input: Input) {
         if let Input::IdleBatch(batch) = &input {
-            // This only restores bookkeeping. Anything that is due is evaluated with the next input.
+            // A batch of heartbeats only restores bookkeeping. Anything that is due is evaluated with the next input.
             let mut clock = self.cluster.last_wake_at();
-            for step in &batch.steps {
-                let Some((at, link, message)) = self.lease.replay_step(&mut self.cluster, *step) else { continue };
+            for step in &batch.heartbeats {
+                let Some((at, link, message)) = self.lease.replay_batched_heartbeat(&mut self.cluster, *step) else {
+                    continue;
+                };
                 clock = clock.max(at);
                 if self.handle_packet(clock, link, message, at) {
-                    self.idle.end();
+                    self.idle.end_idle();
                 }
             }
             self.lease.replay_timers(&mut self.cluster, batch);
             return self.update_deadlines();
         }
 
-        self.wake(now);
+        self.detect_pause(now);
         if let Input::AddressProbeSent { resource } = &input {
             input = Input::AddressProbesSent { resources: vec![resource.clone()] };
         }
@@ -116,23 +118,23 @@ impl Node {
         let is_redundant = match input {
             Input::Packet { link, message, received_at, .. } => !self.handle_packet(now, link, message, received_at),
             Input::Watched { resource } => {
-                // This matters only for the result of the operation, which is the next input.
+                // This input affects only the operation's result, which is the next input, so it needs no evaluation.
                 self.send_to_executor(now, ExecutorInput::MonitorDelegated { resource });
                 true
             }
             Input::AddressProbesSent { resources } => {
                 // An idle node needs no probes. The next full evaluation discards a report that has arrived late.
-                self.idle.end();
+                self.idle.end_idle();
                 !(self.epoch.handle_probes_sent(&mut self.cluster, now, &resources) || self.fx.heartbeat_now)
             }
             input => {
-                self.dispatch(now, input);
+                self.dispatch_input(now, input);
                 false
             }
         };
 
         if !is_redundant || now >= self.next_deadline.0 {
-            self.advance(now, (is_redundant || is_routine) && self.idle.is_idle_at(now));
+            self.advance_state(now, (is_redundant || is_routine) && self.idle.is_idle_at(now));
             self.fx.events.set_cause(None);
         } else if is_probe_report || (is_heartbeat && self.next_deadline.1 != TimerKind::Silence) {
             // The deadlines are still valid: a heartbeat only postpones the liveness timers, and no deadline depends on
@@ -143,13 +145,13 @@ impl Node {
     }
 
     /// Checks whether this node was paused since the last input. This must precede all other handling (R-MEM-5).
-    fn wake(&mut self, now: Timestamp) {
+    fn detect_pause(&mut self, now: Timestamp) {
         let gap = now.since(self.cluster.last_wake_at());
         let expected = self.cluster.next_keepalive_at();
         if self.cluster.last_wake_at() > Timestamp::ZERO {
             let lateness = now.since(expected);
             if lateness > self.cluster.config().cluster.timing.keepalive / 2 {
-                self.idle.end();
+                self.idle.end_idle();
                 self.cluster.members_mut().on_local_stall(now, gap);
             }
             if gap > self.cluster.lease() {
@@ -157,24 +159,24 @@ impl Node {
                 self.withdraw_start_permission(now);
             }
         }
-        self.cluster.wake(now);
+        self.cluster.record_input_time(now);
     }
 
     /// Withdraws the permission to start resources before the executor handles the first input after a pause, because
     /// the peer may have taken over.
     fn withdraw_start_permission(&mut self, now: Timestamp) {
-        let Some(previous) = self.resources.executor_permissions().filter(|permissions| permissions.start) else {
+        let Some(previous) = self.resources.executor_permissions().filter(|permissions| permissions.may_start) else {
             return;
         };
-        if !self.epoch.rights(&self.cluster, &self.lease, now).start {
-            let permissions = Permissions { start: false, not_after: None, ..previous };
+        if !self.epoch.executor_permissions(&self.cluster, &self.lease, now).may_start {
+            let permissions = Permissions { may_start: false, not_after: None, ..previous };
             self.resources.note_permissions(permissions);
             self.send_to_executor(now, ExecutorInput::Permissions(permissions));
         }
     }
 
     /// Passes an input to the component that is responsible for it.
-    fn dispatch(&mut self, now: Timestamp, input: Input) {
+    fn dispatch_input(&mut self, now: Timestamp, input: Input) {
         let Node { cluster, lease, fx, .. } = self;
         match input {
             // `handle` has dealt with these inputs, because it needs to know whether they require an evaluation.
@@ -196,7 +198,7 @@ impl Node {
                 }
             }
             Input::ForeignAddresses(addresses) => self.agreement.publish_foreign_addresses(cluster, addresses),
-            Input::ProcessEnded { resource } => self.send_to_executor(now, ExecutorInput::ProcessEnded { resource }),
+            Input::ProcessExited { resource } => self.send_to_executor(now, ExecutorInput::ProcessExited { resource }),
             Input::PingAnswered { target, sent_at, from } => {
                 let lease = cluster.config().cluster.timing.lease();
                 cluster.connectivity_mut().on_ping_reply(now, (&target, from), sent_at, lease);
@@ -238,10 +240,10 @@ impl Node {
                 self.handle_request(now, token, request, by);
             }
             Input::PeerAddress { node, address } => cluster.handle_peer_address(node, address),
-            Input::RequestEnded { token } => self.forget_request(token),
-            Input::Reconfigured(config) => self.reconfigure(now, *config, Precedence::UnlessOutdated),
+            Input::ClientDisconnected { token } => self.forget_request(token),
+            Input::Reconfigured(config) => self.reconfigure(now, *config, ReloadPrecedence::UnlessOutdated),
             Input::Installed { config, precedence } => self.reconfigure(now, *config, precedence),
-            Input::NotInstalled { number, reason } => report_failure(cluster, fx, now, number, &reason),
+            Input::InstallFailed { number, reason } => report_install_failure(cluster, fx, now, number, &reason),
             Input::ToPeer { node, payload } => {
                 self.agreement.send_to(cluster, &node, &PeerMessage::Encrypted(payload));
             }
@@ -268,14 +270,14 @@ impl Node {
     }
 
     fn forget_request(&mut self, token: u64) {
-        self.requests.forget(token);
+        self.requests.forget_client(token);
         self.fencing.forget_fence_request(token);
         self.fx.alerts.forget_request(token);
     }
 
     fn handle_check_result(&mut self, now: Timestamp, name: &str, result: Result<(), String>) {
         if let Some(text) = self.resources.on_check_result(&mut self.fx, now, name, result) {
-            alert_program(&mut self.fx, &self.cluster, now, (name, OpAction::Monitor), &text);
+            alert_program_failure(&mut self.fx, &self.cluster, now, (name, OpAction::Monitor), &text);
         }
     }
 
@@ -293,7 +295,7 @@ impl Node {
 
     /// Evaluates the state at `now`, makes decisions and emits the outputs. An idle node does only the work that its
     /// timers require.
-    fn advance(&mut self, now: Timestamp, is_idle: bool) {
+    fn advance_state(&mut self, now: Timestamp, is_idle: bool) {
         if !is_idle {
             self.evaluate(now);
         }
@@ -326,7 +328,7 @@ impl Node {
 
         let needs_evaluation = has_applied
             || self.cluster.replica().has_output()
-            || self.cluster.replica().has_undecided()
+            || self.cluster.replica().has_undecided_entries()
             || leadership != (self.cluster.replica().leader(), self.cluster.replica().dc())
             || !has_unchanged_permissions(&self.view(), now)
             || self.fx.state_changed
@@ -358,7 +360,7 @@ impl Node {
 
         self.lease.forget_moved_addresses(&mut self.cluster, &self.resources, now);
         self.renew_lease(now);
-        self.fencing.clear_required();
+        self.fencing.clear_nodes_to_fence();
         self.fencing.update_fencing_right(&self.cluster, &self.lease, &mut self.fx);
 
         let was_confirmed = self.lease.confirmed();
@@ -367,8 +369,8 @@ impl Node {
         });
 
         let Node { cluster, agreement, requests, resources, lease, fencing, epoch, fx, .. } = self;
-        epoch.advance_splits(cluster, agreement, resources, lease, fx, now);
-        if epoch.seek_epoch(cluster, resources, lease, fx, now)
+        epoch.advance_split_recovery(cluster, agreement, resources, lease, fx, now);
+        if epoch.found_or_rejoin_epoch(cluster, resources, lease, fx, now)
             && let Some(peer) = cluster.pair_peer()
         {
             fencing.fence_peer_after_failed_stop(cluster, requests, lease, fx, now, &peer);
@@ -377,7 +379,7 @@ impl Node {
             self.drain_log(now);
         }
 
-        self.epoch.explain_waiting(&self.cluster, now);
+        self.epoch.refine_wait_reason(&self.cluster, now);
         if self.lease.confirmed() && !was_confirmed {
             // Resources that were found running must be evaluated under the lease that this node has now that it is
             // confirmed.
@@ -396,7 +398,7 @@ impl Node {
 
     /// Applies decided entries, runs the executor and makes proposals, until nothing changes any more.
     fn decide(&mut self, now: Timestamp) {
-        for _ in 0..ROUNDS_MAX {
+        for _ in 0..MAX_DECISION_ROUNDS {
             let has_applied = self.drain_log(now);
             self.advance_merge(now);
             self.dc.track_failures(&self.cluster, now);
@@ -410,9 +412,9 @@ impl Node {
             self.run_executor(now);
             self.send_reports(now);
 
-            self.resources.follow_address_reports(&self.cluster, &mut self.fx, now);
+            self.resources.publish_address_reports(&self.cluster, &mut self.fx, now);
             self.publish_local_faults(now);
-            self.resources.attributes_mut().submit_pending(&mut self.cluster, &mut self.agreement, now);
+            self.resources.attributes_mut().submit_pending_changes(&mut self.cluster, &mut self.agreement, now);
             self.propose_due_entries(now);
             self.answer_pending_commands(now);
             self.fencing.reply_to_operators(&mut self.cluster, &mut self.agreement, &self.lease, &mut self.fx, now);
@@ -422,21 +424,21 @@ impl Node {
             }
         }
 
-        self.node_changes.advance(&self.cluster, &mut self.agreement, &mut self.fx, now);
+        self.node_changes.advance_command(&self.cluster, &mut self.agreement, &mut self.fx, now);
         self.install_agreed_files(now);
-        self.resources.follow_hooks(&self.cluster, &mut self.fx, now);
+        self.resources.notify_hooks(&self.cluster, &mut self.fx, now);
         self.advance_shutdown(now);
     }
 
     /// Emits the messages to the peers and the commands for the local host.
     fn emit_outputs(&mut self, now: Timestamp, is_idle: bool) {
-        if self.lease.take_tick_request() {
-            self.lease.tick_now();
+        if self.lease.take_gate_tick_request() {
+            self.lease.schedule_gate_tick_now();
             self.renew_lease(now);
         }
 
         if self.cluster.track_local_deadtime(now) {
-            self.agreement.share_lease_bounds(&self.cluster);
+            self.agreement.broadcast_lease_bounds(&self.cluster);
         }
         self.flush_log(now);
         if !is_idle {
@@ -455,17 +457,22 @@ impl Node {
         self.lease.send_heartbeats(&mut self.cluster, &self.agreement, &self.resources, &mut self.fx, now, epoch_age);
         // An event from the disk or the watchdog ends the idle mode.
         if self.fx.events.has_unemitted() || self.fx.heartbeat_now {
-            self.idle.end();
+            self.idle.end_idle();
         }
 
         if !is_idle || !self.idle.is_idle() {
-            self.lease.update_guarded_addresses(&self.cluster, &mut self.resources, &mut self.fx);
+            self.lease.update_gated_addresses(&self.cluster, &mut self.resources, &mut self.fx);
             self.epoch.update_probes(&self.cluster, &self.resources, &self.lease, &mut self.fx, now);
-            self.lease.announce(&self.resources, &mut self.fx, now);
+            self.lease.announce_addresses(&self.resources, &mut self.fx, now);
         }
 
         self.agreement.poll_channels(&self.cluster, &mut self.fx, now);
-        self.lease.write_boot_note(&self.cluster, &self.resources, &mut self.fx, self.fencing.right().to_boot_note());
+        self.lease.write_boot_note(
+            &self.cluster,
+            &self.resources,
+            &mut self.fx,
+            self.fencing.fencing_right().to_boot_note(),
+        );
         if !is_idle || !self.idle.is_idle() {
             self.fencing.issue_fence_commands(&self.cluster, &self.resources, &mut self.lease, &mut self.fx, now);
             send_alerts(&mut self.fx, &self.cluster, now, self.epoch.wait_reason());

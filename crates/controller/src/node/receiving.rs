@@ -2,7 +2,7 @@
 
 use crate::agreement::channels::must_drop_message;
 use crate::agreement::message::PeerMessage;
-use crate::cluster::connectivity::describe_reply;
+use crate::cluster::connectivity::describe_probe_reply;
 use crate::cluster::heartbeat::has_same_content;
 use crate::lease::Participation;
 use crate::lease::peer_reset::store_peer_watchdog;
@@ -40,17 +40,17 @@ impl Node {
         let Some(link) = self.cluster.canonical_link(link) else { return false };
         let peer = self.cluster.members().peer(&heartbeat.from);
         let (is_listed, known_incarnation) = (peer.is_some(), peer.and_then(|peer| peer.incarnation));
-        let newest = peer.map(|peer| peer.newest);
+        let newest = peer.map(|peer| peer.newest_message);
         let is_first_copy = newest.is_some_and(|newest| heartbeat.number > newest);
         let previous = peer.filter(|_| is_first_copy).and_then(|peer| peer.last_heartbeat.clone());
 
         if is_listed {
             self.cluster.note_peer_versions(&mut self.fx, now, heartbeat);
         }
-        self.cluster.note_unlisted(&mut self.fx, now, heartbeat, is_listed);
+        self.cluster.track_unlisted_node(&mut self.fx, now, heartbeat, is_listed);
         self.cluster.note_config_mismatch(heartbeat);
         if !is_listed {
-            self.idle.end();
+            self.idle.end_idle();
         }
 
         let mut changes = Vec::new();
@@ -70,16 +70,16 @@ impl Node {
             return has_changed || self.fx.heartbeat_now;
         }
 
-        if let Some(address) = source.filter(|_| self.cluster.is_direct(link)) {
+        if let Some(address) = source.filter(|_| self.cluster.is_direct_link(link)) {
             self.cluster.note_node_address(now, &heartbeat.from, address);
         }
         if known_incarnation != Some(heartbeat.incarnation) || !self.agreement.channels().contains_key(&heartbeat.from)
         {
             self.agreement.open_channel(&self.cluster, &heartbeat.from, heartbeat.incarnation);
-            self.agreement.send_foreign_report(&self.cluster, &heartbeat.from);
+            self.agreement.send_foreign_addresses(&self.cluster, &heartbeat.from);
             self.agreement.send_adoption_report(&self.cluster, &heartbeat.from);
             self.agreement.send_lease_bounds(&self.cluster, &heartbeat.from);
-            self.agreement.send_stamps(&self.cluster, &heartbeat.from);
+            self.agreement.send_change_stamps(&self.cluster, &heartbeat.from);
             self.epoch.handle_peer_restart(&heartbeat.from);
             self.merger.forget_peer(&heartbeat.from);
             self.fx.heartbeat_now = true;
@@ -95,14 +95,14 @@ impl Node {
 
         let has_risen = self.cluster.track_peer_deadtimes(now, heartbeat);
         if has_risen || previous.as_ref().is_none_or(|previous| previous.deadtime_ms != heartbeat.deadtime_ms) {
-            self.agreement.share_lease_bounds(&self.cluster);
+            self.agreement.broadcast_lease_bounds(&self.cluster);
             has_changed = true;
         }
         if previous.as_ref().is_none_or(|previous| previous.watchdog != heartbeat.watchdog) {
             store_peer_watchdog(&mut self.cluster, heartbeat);
         }
-        if previous.as_ref().is_some_and(|previous| previous.unservable != heartbeat.unservable)
-            && !heartbeat.unservable.is_empty()
+        if previous.as_ref().is_some_and(|previous| previous.unservable_resources != heartbeat.unservable_resources)
+            && !heartbeat.unservable_resources.is_empty()
         {
             self.cluster.connectivity_mut().note_peer_fault(&heartbeat.from, received_at.min(now));
         }
@@ -114,7 +114,7 @@ impl Node {
             self.cluster.replica_mut().observe_epoch_number(epoch.number);
         }
 
-        let relation = self.cluster.replica().relation(heartbeat.epoch.as_ref(), &heartbeat.ancestors);
+        let relation = self.cluster.replica().epoch_relation(heartbeat.epoch.as_ref(), &heartbeat.ancestors);
         self.handle_peer_epoch(now, heartbeat, relation);
         if let Some(description) = self.cluster.check_write_counters(heartbeat) {
             self.rejoin_with_new_identity(now, &description);
@@ -123,7 +123,7 @@ impl Node {
         if self.lease.participation() != Participation::Unconfirmed
             || self.epoch.unreported_peer(&self.cluster).is_none()
         {
-            self.lease.confirm(&self.cluster, &mut self.fx, now, heartbeat, relation);
+            self.lease.confirm_from_heartbeat(&self.cluster, &mut self.fx, now, heartbeat, relation);
         }
 
         // An unchanged heartbeat needs no evaluation now. The next tick is early enough for anything that follows from
@@ -148,17 +148,17 @@ impl Node {
     /// Handles a segment. Returns true if the node must re-evaluate its state. That is not needed for a pure
     /// acknowledgement, a duplicate from another link, or ballot messages that leave the leader unchanged.
     fn handle_segment(&mut self, now: Timestamp, segment: &Segment) -> bool {
-        let Some(received) = self.agreement.receive(&mut self.cluster, now, segment) else { return false };
-        let (mut has_changed, from) = (received.opened || received.broken.is_some(), &segment.from);
-        if received.opened {
+        let Some(received) = self.agreement.receive_segment(&mut self.cluster, now, segment) else { return false };
+        let (mut has_changed, from) = (received.session_opened || received.session_break.is_some(), &segment.from);
+        if received.session_opened {
             if self.resources.last_dc() == Some(from) {
                 self.resources.schedule_resend(now);
             }
-            self.resources.attributes().share_private(&self.cluster, &mut self.agreement, from);
-            self.agreement.send_foreign_report(&self.cluster, from);
+            self.resources.attributes().send_private_attributes(&self.cluster, &mut self.agreement, from);
+            self.agreement.send_foreign_addresses(&self.cluster, from);
             self.agreement.send_adoption_report(&self.cluster, from);
             self.agreement.send_lease_bounds(&self.cluster, from);
-            self.agreement.send_stamps(&self.cluster, from);
+            self.agreement.send_change_stamps(&self.cluster, from);
         }
 
         for bytes in received.messages {
@@ -192,11 +192,12 @@ impl Node {
         match message {
             PeerMessage::Log(message) => match *message {
                 LogMessage::Join(join) => {
-                    self.agreement.send_stamps(&self.cluster, from);
+                    self.agreement.send_change_stamps(&self.cluster, from);
                     self.epoch.handle_join_request(&mut self.cluster, &self.lease, &mut self.fx, now, from, join);
                 }
-                LogMessage::Diverged { offer, echo } => self.epoch.handle_offer(from, offer, echo),
-                LogMessage::Founding(_) if self.cluster.has_no_epoch() && !self.epoch.may_consent(&self.cluster) => {}
+                LogMessage::Diverged { offer, echo } => self.epoch.handle_divergence_offer(from, offer, echo),
+                LogMessage::Founding(_)
+                    if self.cluster.has_no_epoch() && !self.epoch.may_consent_to_founding(&self.cluster) => {}
                 message => {
                     if matches!(&message, LogMessage::Offer { state } if self.cluster.is_superseded_by(state)) {
                         self.rejoin_with_new_identity(now, "older than this node's latest admission to the cluster");
@@ -214,25 +215,25 @@ impl Node {
                 }
             }
             PeerMessage::PrivateAttributes(attributes) => {
-                self.resources.attributes_mut().store_private(from, attributes)
+                self.resources.attributes_mut().store_private_attributes(from, attributes)
             }
-            PeerMessage::ForeignAddresses(addresses) => self.cluster.store_foreign_report(from, addresses),
+            PeerMessage::ForeignAddresses(addresses) => self.cluster.store_foreign_addresses(from, addresses),
             PeerMessage::Adopting(is_adopting) => self.cluster.store_adoption_report(from, is_adopting),
             PeerMessage::LeaseBounds(bounds) => {
                 if self.cluster.merge_lease_bounds(&bounds) {
-                    self.agreement.share_lease_bounds(&self.cluster);
+                    self.agreement.broadcast_lease_bounds(&self.cluster);
                 }
             }
-            PeerMessage::Stamps(stamps) => self.merger.store_stamps(from, stamps),
+            PeerMessage::Stamps(stamps) => self.merger.store_peer_stamps(from, stamps),
             PeerMessage::ConfirmedOff { node, by } => {
                 self.epoch.overrule_replies(&self.cluster, &mut self.fx, now, &node, &by);
             }
-            PeerMessage::Notice(notice) => self.resources.notices_mut().handle_notice(now, from, *notice),
-            PeerMessage::NoticeAck { incarnation, number, position: known_incarnation } => {
-                self.resources.notices_mut().handle_ack(&self.cluster, from, (incarnation, number), known_incarnation);
+            PeerMessage::CloneNotice(notice) => self.resources.notices_mut().handle_notice(now, from, *notice),
+            PeerMessage::NoticeAck { incarnation, number, position } => {
+                self.resources.notices_mut().handle_ack(&self.cluster, from, (incarnation, number), position);
             }
             PeerMessage::Relay { origin, message } => {
-                if let Some(message) = self.agreement.relay(&self.cluster, from, &origin, *message) {
+                if let Some(message) = self.agreement.relay_to_dc(&self.cluster, from, &origin, *message) {
                     self.handle_message(now, &origin, message);
                 }
             }
@@ -243,7 +244,7 @@ impl Node {
             PeerMessage::StopAll { by, is_idle } => {
                 self.cluster.begin_cluster_shutdown(&mut self.fx, now, by, None);
                 if is_idle {
-                    self.cluster.on_peer_idle(from);
+                    self.cluster.on_peer_resources_stopped(from);
                 }
             }
             PeerMessage::Encrypted(payload) => self.fx.out.push(Output::FromPeer { node: from.clone(), payload }),
@@ -258,8 +259,10 @@ impl Node {
             PeerMessage::ListResponse { .. } => {}
             PeerMessage::WantsToLeave => {
                 if self.cluster.set_leaving(from, true) {
-                    let has_resources =
-                        self.cluster.cluster_state().is_some_and(|state| state.active_on(from).next().is_some());
+                    let has_resources = self
+                        .cluster
+                        .cluster_state()
+                        .is_some_and(|state| state.resources_active_on(from).next().is_some());
                     let detail = if has_resources { ": its groups will move away first" } else { "" };
                     let text = format!("{from} is shutting down{detail}.");
                     self.fx.events.record_cause(now, Severity::Info, "node-leaving", from, text);
@@ -319,16 +322,18 @@ impl Node {
         let Some(peer) = self.cluster.pair_peer() else { return };
         // Unless its cluster state is known to be current, this node cannot tell which addresses the peer holds, or on which
         // interface.
-        let is_flagged = || self.cluster.cluster_state().is_some_and(|state| state.flag(resource, &peer).is_some());
+        let is_flagged =
+            || self.cluster.cluster_state().is_some_and(|state| state.active_flag(resource, &peer).is_some());
         let may_be_peer = !self.lease.confirmed()
             || (self.cluster.connectivity().probes.is_hardware_of(&peer, hardware) && is_flagged());
         if may_be_peer && self.fencing.fencing_confirmation(&self.cluster, &peer).is_none() {
-            if !self.cluster.members().is_serving(&peer, now) {
-                self.cluster.connectivity_mut().probes.serving_evidence = Some(describe_reply(Some(hardware), is_echo));
+            if !self.cluster.members().is_silent_but_serving(&peer, now) {
+                self.cluster.connectivity_mut().probes.serving_evidence =
+                    Some(describe_probe_reply(Some(hardware), is_echo));
             }
             // The peer's address gate closes at the end of its lease, so only a running daemon can keep replying.
             let quiet_period = self.cluster.quiet_period();
-            self.cluster.members_mut().on_service_seen(now, &peer, quiet_period);
+            self.cluster.members_mut().on_virtual_ip_answered(now, &peer, quiet_period);
         }
     }
 }

@@ -8,7 +8,7 @@ use crate::epoch::refused::propose_refused_peer_reports;
 use crate::epoch::voters::send_decided_to_learners;
 use crate::fencing::failed_stop::dc_needs_fencing;
 use crate::node::Node;
-use crate::verifier::Verifier;
+use crate::verifier::ChangeVerifier;
 use crate::{Output, Severity};
 use hearth_cib::ClusterState;
 use hearth_ledger::{LogOutput, Note};
@@ -44,8 +44,8 @@ impl Node {
                 LogOutput::Applied { index, entry, rejection } => {
                     changed = true;
                     first_applied = first_applied.or(Some(index));
-                    // Only some entries count as a change for the operator. The others keep the description of the last
-                    // change, and so its time.
+                    // Only some entries count as a change that is shown to the operator. Other entries leave the
+                    // description and the time of the last change as they are.
                     let newest =
                         self.cluster.cluster_state().and_then(|cluster_state| cluster_state.last_change.as_ref());
                     if newest.is_some_and(|change| change.index == index) {
@@ -59,7 +59,7 @@ impl Node {
                     if rejection.is_none() {
                         self.merger.on_applied(&entry);
                     }
-                    self.dc.report_applied(&self.cluster, &mut self.fx, now, &entry, rejection);
+                    self.dc.report_applied_entry(&self.cluster, &mut self.fx, now, &entry, rejection);
                 }
                 LogOutput::EpochBegan { epoch, voters } => {
                     changed = true;
@@ -75,13 +75,13 @@ impl Node {
         if changed {
             self.fx.state_changed = true;
             self.cluster.update_generations();
-            if !self.cluster.replica().has_undecided() {
+            if !self.cluster.replica().has_undecided_entries() {
                 self.cluster.forget_proposals();
             }
 
             let wall_ms = self.cluster.wall_ms(now).unwrap_or(0);
             if self.cluster.replica_mut().stamp_changes(wall_ms) {
-                // The stamp of a command must be durable before its success is reported.
+                // The record of when a command took effect must be durable before the command's success is reported.
                 self.drain_log(now);
             }
         }
@@ -100,7 +100,7 @@ impl Node {
             self.requests.note_state_change(now, index);
         }
         if let Some(state) = self.cluster.cluster_state() {
-            self.fx.alerts.history.learn_owners(state);
+            self.fx.alerts.history.record_owners(state);
         }
 
         self.cluster.forget_proposals();
@@ -126,9 +126,10 @@ impl Node {
         );
     }
 
-    /// Advances the merge of an abandoned epoch, and then releases the report that it has held back.
+    /// Advances the merge of an abandoned epoch. Once the merge is complete, schedules the report to the DC that was
+    /// held back during the merge.
     pub(super) fn advance_merge(&mut self, now: Timestamp) {
-        if self.merger.advance(&mut self.cluster, &mut self.agreement, &mut self.requests, &mut self.fx, now) {
+        if self.merger.advance_merge(&mut self.cluster, &mut self.agreement, &mut self.requests, &mut self.fx, now) {
             self.resources.schedule_resend(now);
         }
     }
@@ -137,10 +138,10 @@ impl Node {
     pub(super) fn install_agreed_files(&mut self, now: Timestamp) {
         // This node's files may hold the change that the merge is about to restore.
         if !self.merger.is_merging() {
-            self.rewriting.advance(&mut self.cluster, &mut self.agreement, &mut self.fx, now);
+            self.rewriting.advance_rewrite(&mut self.cluster, &mut self.agreement, &mut self.fx, now);
         }
-        if !self.cluster.replica().has_unmerged() {
-            self.installer.install_latest(&self.cluster, &self.lease, &mut self.fx);
+        if !self.cluster.replica().has_unmerged_changes() {
+            self.installer.install_latest_version(&self.cluster, &self.lease, &mut self.fx);
         }
     }
 
@@ -192,7 +193,7 @@ impl Node {
         self.dc.propose_placement_ends(&mut self.cluster);
         self.dc.propose_plan(&mut self.cluster, &mut self.requests, &mut self.fencing, &mut self.fx);
 
-        let (verifier, verdict) = Verifier::advance(verifier, &self.view(), now);
+        let (verifier, verdict) = ChangeVerifier::advance_verification(verifier, &self.view(), now);
         self.verifier = verifier;
         if let Some(entry) = verdict {
             self.cluster.propose(entry);

@@ -3,18 +3,18 @@
 use crate::admin::maintenance;
 use crate::cluster::Cluster;
 use crate::fencing::Fencing;
-use crate::report::health::assess_health;
+use crate::report::health::assess_group_health;
 use crate::report::is_silent;
 use crate::report::latest_event::latest_event;
-use crate::report::view::View;
-use crate::requests::names::find;
+use crate::report::view::ReportContext;
+use crate::requests::names::resolve_name;
 use crate::resources::Resources;
-use crate::resources::blocked::start_blocker;
+use crate::resources::blocked_starts::start_blocker;
 use hearth_cib::{Assignment, ClusterState, MemberState, ResourceState};
 use hearth_control::{Explanation, GroupView, PlacementCandidate, Reply, ResourceView, RunState};
 use hearth_executor::LocalState;
 use hearth_scheduler::{Demand, GroupPlacement, Plan};
-use hearth_types::output::brief_failure;
+use hearth_types::output::summarize_failure;
 use hearth_types::{GroupId, GroupSpec, NodeName, OpAction, ResourceId, ResourceSpec};
 
 /// The reason why a group is not running.
@@ -107,10 +107,10 @@ fn resource_state(
     let group = cluster_state.model.resource(&spec.id).map(|(group, _)| &group.id);
     let assigned =
         group.and_then(|group| cluster_state.assignments.get(group)).map(|assignment| assignment.node.clone());
-    let active: Vec<&NodeName> = cluster_state.holders(&spec.id).collect();
+    let active: Vec<&NodeName> = cluster_state.nodes_awaiting_stop(&spec.id).collect();
     let has_failed =
         |node: &NodeName| active.is_empty() && cluster_state.failure_count(&spec.id, node, OpAction::Start) > 0;
-    let wanted = assigned.filter(|node| !cluster_state.is_excluded(&spec.id) || has_failed(node));
+    let wanted = assigned.filter(|node| !cluster_state.is_excluded_by_limit(&spec.id) || has_failed(node));
     let node = wanted.clone().or_else(|| active.first().map(|node| (*node).clone()));
     let Some(node) = node else { return (RunState::Stopped, None) };
 
@@ -118,7 +118,7 @@ fn resource_state(
     // After a failed start has been cleaned up, the node does not start the resource again until the failure is cleared
     // (R-TAKE-8).
     let failures = cluster_state.failure_count(&spec.id, &node, OpAction::Start);
-    let start_abandoned = failures > 0 && cluster_state.flag(&spec.id, &node).is_none();
+    let start_abandoned = failures > 0 && cluster_state.active_flag(&spec.id, &node).is_none();
     let will_start = wanted.is_some() && cluster.graph().management(spec) == hearth_model::graph::Management::Managed;
 
     if node == *cluster.local() && !cluster.has_no_epoch() {
@@ -152,12 +152,15 @@ fn resource_state(
     (state, Some(node))
 }
 
-impl View<'_> {
+impl ReportContext<'_> {
     pub(super) fn resource_views(&self, cluster_state: Option<&ClusterState>, plan: &Plan) -> Vec<ResourceView> {
         let Some(cluster_state) = cluster_state else { return Vec::new() };
         let held = self.lease.held_addresses(self.resources);
         let model = cluster_state.model.resources().map(|(group, spec)| (group.id.to_string(), spec));
-        let orphans = cluster_state.orphans.values().filter(|spec| cluster_state.holders(&spec.id).next().is_some());
+        let orphans = cluster_state
+            .orphaned_resources
+            .values()
+            .filter(|spec| cluster_state.nodes_awaiting_stop(&spec.id).next().is_some());
         let orphans = orphans.map(|spec| ("(removed)".to_owned(), spec));
 
         let view = |(group, spec): (String, &ResourceSpec)| {
@@ -177,7 +180,7 @@ impl View<'_> {
                 may_be_active: cluster_state.active_nodes(&spec.id).map(ToString::to_string).collect(),
                 group,
                 gate: gate.map(str::to_owned),
-                disabled: !cluster_state.model.location(&spec.id).is_none_or(is_wanted),
+                disabled: !cluster_state.model.resource_position(&spec.id).is_none_or(is_wanted),
             }
         };
         model.chain(orphans).map(view).collect()
@@ -189,16 +192,17 @@ impl View<'_> {
             let (assignment, placement) = (cluster_state.assignments.get(&group.id), Some(placement));
             let state = group_state(self.resources, self.cluster, cluster_state, group, placement);
             let waiting_for = self.wait_reason(cluster_state, group);
-            let reason = match (&state, planner_block(placement)) {
-                (RunState::Started, _) => current_reason(assignment, placement),
+            let reason = match (&state, planner_stop_reason(placement)) {
+                (RunState::Started, _) => placement_reason(assignment, placement),
                 (_, planner_block) => {
                     let reason = planner_block.or(waiting_for.map(StopReason::without_remedy));
                     let reason = reason
                         .unwrap_or_else(|| fallback_stop_reason(self.cluster, cluster_state, group, &state, placement));
                     let reason = describe_with_remedy(self.fencing, self.cluster, cluster_state, group, &state, reason);
-                    // The executor or the takeover decision names the reply where this node itself is waiting for it.
+                    // If this node is itself waiting for the address to become free, the executor's or the takeover's
+                    // reason already mentions the probe reply.
                     let is_named = waiting_for.is_some() || !self.cluster.has_quorum();
-                    match self.epoch.blocking_reply(self.cluster, group).filter(|_| !is_named) {
+                    match self.epoch.describe_blocking_reply(self.cluster, group).filter(|_| !is_named) {
                         Some(reply) => format!("{}. {reply}", reason.trim_end_matches('.')),
                         None => reason,
                     }
@@ -209,7 +213,7 @@ impl View<'_> {
                 id: group.id.to_string(),
                 state,
                 node: assignment.map(|assignment| assignment.node.to_string()),
-                preferred: group.preferred.iter().map(ToString::to_string).collect(),
+                preferred: group.preferred_nodes.iter().map(ToString::to_string).collect(),
                 resources: group.resources.iter().map(|member| member.id.to_string()).collect(),
                 reason,
                 requested_nodes: requested_nodes(cluster_state, &group.id),
@@ -221,13 +225,13 @@ impl View<'_> {
         };
 
         let mut views: Vec<GroupView> = cluster_state.model.groups.iter().zip(&plan.placements).map(view).collect();
-        assess_health(self.cluster, cluster_state, plan, &mut views);
+        assess_group_health(self.cluster, cluster_state, plan, &mut views);
         views
     }
 
     /// Returns what the start or stop of a group is waiting for, on this node or on its owner.
     fn wait_reason<'a>(&'a self, cluster_state: &'a ClusterState, group: &GroupSpec) -> Option<&'a str> {
-        let local = group.resources.iter().find_map(|member| self.resources.waiting().get(&member.id));
+        let local = group.resources.iter().find_map(|member| self.resources.wait_reasons().get(&member.id));
         local.map(String::as_str).or_else(|| start_blocker(cluster_state, group))
     }
 
@@ -240,13 +244,13 @@ impl View<'_> {
             let cause = self.epoch.wait_reason().unwrap_or("this node has not joined yet");
             return Reply::Refused { reason: format!("this node is not ready: {cause}"), help: None, quorum: true };
         };
-        match find(self.cluster, cluster_state, name) {
+        match resolve_name(self.cluster, cluster_state, name) {
             Ok(named) => Reply::Why { why: self.explain_named(cluster_state, &named, name) },
             Err(refusal) => refusal,
         }
     }
 
-    pub(super) fn explain(
+    pub(super) fn explain_group(
         &self,
         cluster_state: &ClusterState,
         plan: &Plan,
@@ -256,19 +260,20 @@ impl View<'_> {
         let placement = plan.placements.iter().find(|placement| placement.group == group.id);
         let assignment = cluster_state.assignments.get(&group.id);
         let state = group_state(self.resources, self.cluster, cluster_state, group, placement);
-        let reason = current_reason(assignment, placement);
+        let reason = placement_reason(assignment, placement);
         let waiting_for = self.wait_reason(cluster_state, group).map(StopReason::without_remedy);
         let stop_reason = || {
-            planner_block(placement)
+            planner_stop_reason(placement)
                 .unwrap_or_else(|| fallback_stop_reason(self.cluster, cluster_state, group, &state, placement))
         };
 
         let state_text = if state == RunState::Failed { "has failed".to_owned() } else { format!("is {state}") };
-        let label = self.cluster.config().label(&group.id);
+        let label = self.cluster.config().group_label(&group.id);
         let answer = match (self.describe_unreachable_owner(cluster_state, group, label), assignment, &state) {
             (Some(text), _, _) => text,
             (None, Some(assignment), RunState::Started) => {
-                let limited = planner_block(placement).filter(|_| cluster_state.limits.contains_key(&group.id));
+                let limited =
+                    planner_stop_reason(placement).filter(|_| cluster_state.group_limits.contains_key(&group.id));
                 let limited =
                     limited.map(|block| format!(" Part of it is stopped: {}.", block.text)).unwrap_or_default();
                 format!("{label} is running on {}: {reason}.{limited}", assignment.node)
@@ -285,12 +290,12 @@ impl View<'_> {
             }
         };
         let answer = answer
-            + &forced_stops(cluster_state, group)
+            + &describe_forced_stops(cluster_state, group)
             + &maintenance::maintenance_explanation(self.cluster, cluster_state, group);
 
         let mut nodes = Vec::new();
         if let Some(assignment) = assignment {
-            let reason = current_reason(Some(assignment), placement);
+            let reason = placement_reason(Some(assignment), placement);
             nodes.push(PlacementCandidate { node: assignment.node.to_string(), chosen: true, reason, score: None });
         }
         for other in placement.into_iter().flat_map(|placement| &placement.alternatives) {
@@ -298,7 +303,7 @@ impl View<'_> {
                 nodes.push(PlacementCandidate {
                     node: other.node.to_string(),
                     chosen: false,
-                    reason: other.objection.clone(),
+                    reason: other.rejection_reason.clone(),
                     score: None,
                 });
             }
@@ -309,7 +314,8 @@ impl View<'_> {
         let history = self.fx.events.cause_chain(&subjects);
         let mut holders = group.resources.iter().flat_map(|member| cluster_state.active_nodes(&member.id));
         let silent = holders.find(|node| state == RunState::Blocked && is_silent(self.cluster, node));
-        let node_events = silent.map(|node| self.fx.events.select(Some(node.as_str()), None)).unwrap_or_default();
+        let node_events =
+            silent.map(|node| self.fx.events.select_events(Some(node.as_str()), None)).unwrap_or_default();
         let death = node_events.iter().rfind(|event| event.name == "node-died");
         let latest = latest_event(&history, &subjects, death).map(Into::into);
 
@@ -324,13 +330,13 @@ impl View<'_> {
 }
 
 /// Returns the reason why the planner cannot place a group, if there is one.
-fn planner_block(placement: Option<&GroupPlacement>) -> Option<StopReason> {
+fn planner_stop_reason(placement: Option<&GroupPlacement>) -> Option<StopReason> {
     let placement = placement?;
     Some(StopReason { text: placement.blocked.clone()?, includes_remedy: placement.includes_remedy })
 }
 
-/// Returns why a group is not running although its plan is waiting for nothing. The silence of its node or a failure there
-/// explains that better than the reason for its placement.
+/// Returns why a group is not running although the planner reports no blocker. A silent owner or a failure on the owner
+/// is preferred to the reason for the group's placement, because it explains more.
 fn fallback_stop_reason(
     cluster: &Cluster,
     cluster_state: &ClusterState,
@@ -348,23 +354,23 @@ fn fallback_stop_reason(
             format!("this node is receiving no heartbeats from {node}; run `hearth status` there")
         }
         (RunState::Failed | RunState::Blocked, _, Some(((id, node, action), failure))) => {
-            format!("the {action} of {id} failed on {node} ({})", brief_failure(&failure.message))
+            format!("the {action} of {id} failed on {node} ({})", summarize_failure(&failure.message))
         }
         (RunState::Failed, Some(assignment), None) => format!("a resource has just failed on {}", assignment.node),
-        _ => current_reason(assignment, placement),
+        _ => placement_reason(assignment, placement),
     };
     StopReason { text, includes_remedy: placement.is_some_and(|placement| placement.includes_remedy) }
 }
 
 /// Returns why a group is on its current node, or on none. While the group is about to move, the plan describes the
 /// next node, so the assignment's reason is used.
-fn current_reason(assignment: Option<&Assignment>, placement: Option<&GroupPlacement>) -> String {
+fn placement_reason(assignment: Option<&Assignment>, placement: Option<&GroupPlacement>) -> String {
     let is_current = |placement: &&GroupPlacement| {
         assignment.is_none_or(|assignment| placement.node.as_ref() == Some(&assignment.node))
     };
     let planned = placement.filter(is_current).map(|placement| placement.reason.clone());
     planned
-        .or_else(|| assignment.map(|assignment| hearth_scheduler::reason::render(&assignment.reason, |_| false)))
+        .or_else(|| assignment.map(|assignment| hearth_scheduler::reason::render_reason(&assignment.reason, |_| false)))
         .unwrap_or_default()
 }
 
@@ -379,7 +385,7 @@ fn add_manual_remedy(
     let StopReason { text, includes_remedy } = stop_reason;
     for id in group.resources.iter().map(|member| &member.id) {
         if let Some(duplicates) = cluster_state.overrides.duplicates_of(id, hearth_types::MultipleActive::StopOnly) {
-            return format!("{id} {}; check its data, then run `hearth clear {id}`", duplicates.describe());
+            return format!("{id} {}; check its data, then run `hearth clear {id}`", duplicates.describe_finding());
         }
     }
 
@@ -427,7 +433,7 @@ fn add_manual_remedy(
 
 /// Returns sentences about the stops in a group that needed SIGTERM or SIGKILL (R-TAKE-8). Each begins with a space, so
 /// that it can be appended.
-fn forced_stops(cluster_state: &ClusterState, group: &GroupSpec) -> String {
+fn describe_forced_stops(cluster_state: &ClusterState, group: &GroupSpec) -> String {
     let is_member = |id: &ResourceId| group.resources.iter().any(|member| &member.id == id);
     let forced = cluster_state.failures.iter().filter(|((id, node, action), _)| {
         *action == OpAction::Stop && is_member(id) && !cluster_state.is_blocked(id, node)
@@ -438,5 +444,5 @@ fn forced_stops(cluster_state: &ClusterState, group: &GroupSpec) -> String {
 /// Returns the nodes that a requested placement allows for `group`.
 fn requested_nodes(cluster_state: &ClusterState, group: &GroupId) -> Vec<String> {
     let Some(placement) = cluster_state.placements.get(group) else { return Vec::new() };
-    cluster_state.node_order.iter().filter(|node| placement.allows(node)).map(ToString::to_string).collect()
+    cluster_state.node_order.iter().filter(|node| placement.allows_node(node)).map(ToString::to_string).collect()
 }

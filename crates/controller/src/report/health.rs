@@ -1,4 +1,5 @@
-//! Compares the state of each group with what is wanted. Status, `/health` and the metrics all use the result.
+//! Compares the actual state of each group with its desired state. The status, `/health` and the metrics all use the
+//! result.
 
 use crate::cluster::Cluster;
 use hearth_cib::ClusterState;
@@ -8,7 +9,7 @@ use hearth_types::GroupSpec;
 use std::collections::BTreeSet;
 
 /// Fills in the health of all groups. `views` and the plan's placements are in the order of the cluster state.
-pub(super) fn assess_health(cluster: &Cluster, state: &ClusterState, plan: &Plan, views: &mut [GroupView]) {
+pub(super) fn assess_group_health(cluster: &Cluster, state: &ClusterState, plan: &Plan, views: &mut [GroupView]) {
     let groups = || state.model.groups.iter().zip(&*views);
     let individual: Vec<GroupHealth> = groups()
         .zip(&plan.placements)
@@ -21,7 +22,7 @@ pub(super) fn assess_health(cluster: &Cluster, state: &ClusterState, plan: &Plan
 
     for (index, (group, view)) in state.model.groups.iter().zip(views).enumerate() {
         view.health = Some(match individual[index] {
-            GroupHealth::Failed if individual[root_cause(state, plan, index)] == GroupHealth::Changing => {
+            GroupHealth::Failed if individual[root_cause_group(state, plan, index)] == GroupHealth::Changing => {
                 GroupHealth::Changing
             }
             GroupHealth::Failed if group.clone_role().is_some_and(|role| running.contains(&role)) => {
@@ -55,7 +56,7 @@ fn individual_health(
     view: &GroupView,
     demand: Demand,
 ) -> GroupHealth {
-    let is_unmanaged = || state.maintenance_of(&group.id).is_some() || cluster.unmanaged(state, group).is_some();
+    let is_unmanaged = || state.maintenance_of(&group.id).is_some() || cluster.unmanaged_reason(state, group).is_some();
     let is_restarting = || group.resources.iter().any(|member| state.overrides.restarting.contains(&member.id));
     match (&view.state, demand) {
         (RunState::Started, _) if is_unmanaged() => GroupHealth::Unmanaged,
@@ -69,8 +70,8 @@ fn individual_health(
 }
 
 /// Follows the predecessors that the group at `index` is waiting for, and returns the index of the last one.
-pub(crate) fn root_cause(state: &ClusterState, plan: &Plan, index: usize) -> usize {
-    let awaited = |index: &usize| state.model.position(plan.placements.get(*index)?.waits_for.as_ref()?);
+pub(crate) fn root_cause_group(state: &ClusterState, plan: &Plan, index: usize) -> usize {
+    let awaited = |index: &usize| state.model.group_position(plan.placements.get(*index)?.waits_for.as_ref()?);
     // The search is bounded, because order constraints may form a cycle.
     std::iter::successors(Some(index), awaited).take(plan.placements.len()).last().unwrap_or(index)
 }

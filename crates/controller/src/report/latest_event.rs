@@ -1,17 +1,18 @@
 //! Chooses the event with which `hearth why` begins.
 
 use crate::Event;
-use crate::effects::event::STOPPING;
+use crate::effects::event::STOPPING_EVENT;
 use crate::effects::event_log::NODE_LOSS_EVENTS;
 use std::time::Duration;
 
 /// Events that report a fault of a resource.
-const FAULTS: [&str; 6] =
+const FAULT_EVENTS: [&str; 6] =
     ["start-failed", "stop-failed", "monitor-failed", "probe-failed", "migration-failed", "wire-answered"];
 /// Events that report a decision about a group.
-const DECISIONS: [&str; 3] = ["group-assigned", "group-unassigned", "group-limited"];
+const DECISION_EVENTS: [&str; 3] = ["group-assigned", "group-unassigned", "group-limited"];
 /// Events that report a command or a shutdown. The reason of the placement that follows does not mention them.
-const COMMANDS: [&str; 5] = ["restart-requested", "resource-enabled", "node-standby", "node-leaving", STOPPING];
+const COMMAND_EVENTS: [&str; 5] =
+    ["restart-requested", "resource-enabled", "node-standby", "node-leaving", STOPPING_EVENT];
 /// The longest delay between a fault and a decision that it explains.
 const MAX_REACTION_TIME: Duration = Duration::from_secs(60);
 
@@ -34,10 +35,10 @@ pub(super) fn latest_event<'a>(
         event.name == "group-assigned" && placements.take(1).any(|previous| previous.text == event.text)
     };
 
-    let latest =
-        group_events().find(|event| is_one_of(event, &FAULTS) || (is_one_of(event, &DECISIONS) && !is_repeated(event)));
+    let latest = group_events()
+        .find(|event| is_one_of(event, &FAULT_EVENTS) || (is_one_of(event, &DECISION_EVENTS) && !is_repeated(event)));
     let Some(latest) = node_death.or(latest) else { return group_events().next() };
-    if !is_one_of(latest, &DECISIONS) {
+    if !is_one_of(latest, &DECISION_EVENTS) {
         return Some(latest);
     }
 
@@ -46,15 +47,16 @@ pub(super) fn latest_event<'a>(
         return Some(latest);
     };
 
-    // The log names the newest fault as the cause of any decision. If the group has been placed since, that fault is dealt with.
+    // The event log names the newest fault as the cause of any decision. If the group was assigned between that fault
+    // and this decision, the fault has already been handled and does not explain the decision.
     let is_handled =
         group_events().any(|event| event.name == "group-assigned" && direct.id < event.id && event.id < latest.id);
     if is_handled {
         Some(latest)
     } else if is_one_of(direct, &NODE_LOSS_EVENTS) {
         std::iter::successors(Some(direct), cause).take_while(|event| is_one_of(event, &NODE_LOSS_EVENTS)).last()
-    } else if is_one_of(direct, &COMMANDS)
-        || (is_one_of(direct, &FAULTS) && subjects.contains(&direct.subject.as_str()))
+    } else if is_one_of(direct, &COMMAND_EVENTS)
+        || (is_one_of(direct, &FAULT_EVENTS) && subjects.contains(&direct.subject.as_str()))
     {
         Some(direct)
     } else {

@@ -17,7 +17,7 @@ use crate::admin::maintenance::maintenance_views;
 use crate::cluster::Cluster;
 use crate::lease::disk_lock::peer_tiebreaker_warning;
 use crate::report::summary::Headline;
-use crate::report::view::View;
+use crate::report::view::ReportContext;
 use hearth_cib::{ClusterState, Failure};
 use hearth_control::{EpochStatus, FailureView, InternalStatus, LastChange, PingView, Status};
 use hearth_forecast::Forecast;
@@ -27,7 +27,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// The version of the layout of [`Status`]. It rises only when a field changes its meaning.
-const SCHEMA: u32 = 1;
+const STATUS_SCHEMA_VERSION: u32 = 1;
 
 /// Returns true if `node` is a peer that is not alive, so that its last reports may be outdated.
 pub(super) fn is_silent(cluster: &Cluster, node: &NodeName) -> bool {
@@ -41,16 +41,16 @@ fn ping_views(cluster: &Cluster, now: Timestamp) -> Vec<PingView> {
         reached,
         heard_ms: age.map(|age| age.as_millis() as u64),
     };
-    cluster.connectivity().targets(now, deadping).into_iter().map(view).collect()
+    cluster.connectivity().ping_target_states(now, deadping).into_iter().map(view).collect()
 }
 
-/// Returns the value of [`InternalStatus::failed_checks`].
+/// Returns the failing node checks of each group as pairs of node and check, for [`InternalStatus::failed_checks`].
 fn failed_checks(cluster: &Cluster) -> BTreeMap<String, Vec<(String, String)>> {
     let mut failed: BTreeMap<String, Vec<(String, String)>> = BTreeMap::new();
     let Some(state) = cluster.cluster_state() else { return failed };
     for (group, checks) in cluster.graph().checks() {
         for NodeCheck { attribute, .. } in checks {
-            let fails = |node: &&NodeName| NodeCheck::result(state.attribute(node, attribute)) == Some(false);
+            let fails = |node: &&NodeName| NodeCheck::parse_result(state.attribute(node, attribute)) == Some(false);
             for node in state.node_order.iter().filter(fails) {
                 failed.entry(group.to_string()).or_default().push((node.to_string(), attribute.clone()));
             }
@@ -59,7 +59,7 @@ fn failed_checks(cluster: &Cluster) -> BTreeMap<String, Vec<(String, String)>> {
     failed
 }
 
-/// Returns the value of [`InternalStatus::assigned_since_join`].
+/// Returns the groups that have been assigned since this node joined, for [`InternalStatus::assigned_since_join`].
 fn assigned_since_join(cluster: &Cluster) -> BTreeSet<String> {
     let Some((state, (_, joined))) = cluster.cluster_state().zip(cluster.generations().get(cluster.local())) else {
         return BTreeSet::new();
@@ -68,10 +68,10 @@ fn assigned_since_join(cluster: &Cluster) -> BTreeSet<String> {
     newer.map(|(group, _)| group.to_string()).collect()
 }
 
-impl View<'_> {
+impl ReportContext<'_> {
     /// Returns line 2 of the status, followed by the errors of this node's fence devices or tiebreaker (R-PAIR-4).
-    fn protection(&self, now: Timestamp, forecast: Option<(&ClusterState, &Forecast)>) -> String {
-        let sentence = hearth_forecast::protection(self.cluster.config(), forecast);
+    fn describe_protection(&self, now: Timestamp, forecast: Option<(&ClusterState, &Forecast)>) -> String {
+        let sentence = hearth_forecast::protection_summary(self.cluster.config(), forecast);
         let error = self.fencing.device_warning(self.cluster, now).or_else(|| self.lease.disk_lock().warning());
         error.map_or(sentence.clone(), |error| format!("{sentence} {error}"))
     }
@@ -80,17 +80,17 @@ impl View<'_> {
     /// them.
     pub(crate) fn status(&self, now: Timestamp) -> Status {
         let state = self.cluster.cluster_state();
-        let alive = self.dc.alive(self.cluster);
+        let alive = self.dc.live_view(self.cluster);
         let plan = state.map(|state| hearth_scheduler::plan(state, &alive)).unwrap_or_default();
         let forecast = state.and_then(|state| self.forecast(state, &alive));
         let mut groups = self.group_views(state, &plan);
         if let Some((state, forecast)) = state.zip(forecast.as_ref()) {
-            forecast::add_losses(state, &plan, forecast, &mut groups);
+            forecast::add_loss_forecasts(state, &plan, forecast, &mut groups);
         }
 
         let mut status = Status {
-            schema: SCHEMA,
-            protection: self.protection(now, state.zip(forecast.as_ref())),
+            schema: STATUS_SCHEMA_VERSION,
+            protection: self.describe_protection(now, state.zip(forecast.as_ref())),
             local: self.cluster.local().to_string(),
             cluster: self.cluster.config().cluster.name.clone(),
             version: self.cluster.version().to_owned(),
@@ -101,46 +101,46 @@ impl View<'_> {
                 voters: state.voters.iter().map(|voter| voter.name.to_string()).collect(),
                 permit: state.permit.map(|permit| self.cluster.decode_permit(permit).to_string()),
             }),
-            applied: self.cluster.replica().decided().0,
+            applied: self.cluster.replica().decided_index().0,
             protocol_version: state.map(|state| state.wire_version),
             last_change: state.and_then(|state| state.last_change.as_ref()).map(|change| LastChange {
                 wall_ms: self.requests.changed_at(change.index).map_or(0, |at| at.0 / 1_000_000),
-                text: change.describe(),
+                text: change.display_text(),
             }),
             nodes: self.cluster.config().cluster.nodes.iter().map(|name| self.node_view(now, name)).collect(),
             resources: self.resource_views(state, &plan),
             pings: ping_views(self.cluster, now),
             failures: self.failure_views(now, state),
-            notes: self.notes(now),
-            waiting: self.resources.wait_views(),
+            notes: self.status_notes(now),
+            waiting: self.resources.waiting_address_views(),
             attributes: self.resources.attributes().attributes(self.cluster),
-            fencing: self.fencing.view(self.cluster, now),
+            fencing: self.fencing.status_view(self.cluster, now),
             maintenance: maintenance_views(self.cluster),
-            counters: Some(self.fx.alerts.totals.view()),
+            counters: Some(self.fx.alerts.totals.to_counters()),
             groups,
             ..Status::default()
         };
 
-        let findings = addressing::review(self.cluster, &mut status);
-        let Headline { health, service, details, .. } =
-            addressing::add_findings(self.summary(now, &status, &plan, &forecast.unwrap_or_default()), findings);
+        let findings = addressing::review_addresses(self.cluster, &mut status);
+        let Headline { health, service_sentence, details, .. } =
+            addressing::add_findings(self.build_headline(now, &status, &plan, &forecast.unwrap_or_default()), findings);
         status.health = health;
-        status.summary = details.iter().fold(service.clone(), |text, sentence| format!("{text} {sentence}"));
+        status.summary = details.iter().fold(service_sentence.clone(), |text, sentence| format!("{text} {sentence}"));
         status.internal = InternalStatus {
-            service,
+            service: service_sentence,
             details,
-            stop_reasons: self.dc.stop_reasons().recent(now),
+            stop_reasons: self.dc.stop_reasons().recent_reasons(now),
             assigned_since_join: assigned_since_join(self.cluster),
             is_reconfigured: self.dc.stop_reasons().is_reconfigured(now),
-            is_merging: self.cluster.replica().has_unmerged(),
+            is_merging: self.cluster.replica().has_unmerged_changes(),
             failed_checks: failed_checks(self.cluster),
         };
         status
     }
 
-    fn notes(&self, now: Timestamp) -> Vec<String> {
-        let mut notes = self.dc.flaps().flap_notes(self.cluster);
-        if let Some(overlap) = self.epoch.overlap() {
+    fn status_notes(&self, now: Timestamp) -> Vec<String> {
+        let mut notes = self.dc.flap_damping().flap_notes(self.cluster);
+        if let Some(overlap) = self.epoch.split_overlap() {
             let ago = match now.since(self.epoch.overlap_reported_at()).as_secs() / 3600 {
                 0 => "within the last hour".to_owned(),
                 hours => format!("{hours} h ago"),
@@ -174,21 +174,21 @@ impl View<'_> {
 
         for (name, peer) in self.cluster.members().peers().filter(|(_, peer)| peer.is_alive()) {
             let Some(heartbeat) = &peer.last_heartbeat else { continue };
-            if heartbeat.digest.0 != self.cluster.digest().0 {
+            if heartbeat.config_digests.0 != self.cluster.digest().0 {
                 let is_new = self.cluster.cluster_state().is_some_and(|state| state.node_order.is_empty());
                 let consequence = if is_new { ", so this new cluster will not start anything" } else { "" };
                 notes.push(format!(
                     "ha.cf on {name} differs from ha.cf here{consequence}: make them the same, then run `hearth reload` on both."
                 ));
             }
-            if heartbeat.digest.1 != self.cluster.digest().1 {
+            if heartbeat.config_digests.1 != self.cluster.digest().1 {
                 notes.push(format!(
                     "haresources on {name} differs from haresources here: run `hearth apply` on the node that has the right one."
                 ));
             }
         }
 
-        if crate::admin::review::is_outdated(self.cluster) {
+        if crate::admin::review::are_local_files_outdated(self.cluster) {
             let remedy = "run `hearth apply` on a node that has the current one";
             notes.push(format!(
                 "haresources on this node differs from the running configuration, and is older: {remedy}."
@@ -205,7 +205,7 @@ impl View<'_> {
             last_revert.map(|(_, harm)| format!("The last configuration change was reverted, because {harm}.")),
         );
         notes.extend(self.cluster.cluster_state().and_then(crate::admin::merge::conflict_note));
-        notes.extend(self.cluster.list_note());
+        notes.extend(self.cluster.node_list_note());
         notes.extend(self.cluster.unlisted_notes(now));
         notes.extend(self.fencing.unrecorded_fence_warnings(self.cluster));
         notes.extend(self.cluster.wire_version_note());
@@ -223,10 +223,11 @@ impl View<'_> {
         let mut failures: Vec<_> = state.failures.iter().collect();
         failures.sort_by_key(|(_, failure)| std::cmp::Reverse(failure.index));
 
-        let timeout =
-            |resource: &ResourceId, node: &NodeName| self.dc.flaps().failure_timeout_of(self.cluster, resource, node);
+        let timeout = |resource: &ResourceId, node: &NodeName| {
+            self.dc.flap_damping().effective_failure_timeout(self.cluster, resource, node)
+        };
         let view = |((resource, node, action), failure): (&(ResourceId, NodeName, OpAction), &Failure)| {
-            let times = self.dc.failures().timestamps(resource, node, *action, timeout);
+            let times = self.dc.failure_ages().failure_times(resource, node, *action, timeout);
             let ends_at = times.and_then(|(_, ends_at)| ends_at);
             FailureView {
                 resource: resource.to_string(),

@@ -2,7 +2,7 @@
 
 use crate::cluster::Cluster;
 use crate::report::is_silent;
-use crate::report::view::View;
+use crate::report::view::ReportContext;
 use hearth_cib::{ClusterState, MemberState};
 use hearth_config::HeartbeatPath;
 use hearth_control::{LinkState, LinkView, NodeState, NodeView};
@@ -30,7 +30,7 @@ fn local_path_views(cluster: &Cluster) -> Vec<LinkView> {
     cluster.config().cluster.heartbeat_paths.iter().enumerate().map(view).collect()
 }
 
-fn peer_links(cluster: &Cluster, name: &NodeName) -> Vec<LinkView> {
+fn peer_link_views(cluster: &Cluster, name: &NodeName) -> Vec<LinkView> {
     let Some(peer) = cluster.members().peer(name) else { return Vec::new() };
     let mut views = Vec::new();
     for index in 0..cluster.config().cluster.heartbeat_paths.len() {
@@ -52,7 +52,7 @@ fn peer_links(cluster: &Cluster, name: &NodeName) -> Vec<LinkView> {
     views
 }
 
-impl View<'_> {
+impl ReportContext<'_> {
     pub(super) fn node_view(&self, now: Timestamp, name: &NodeName) -> NodeView {
         let cluster_state = self.cluster.cluster_state();
         let member = cluster_state.and_then(|cluster_state| cluster_state.nodes.get(name));
@@ -61,7 +61,7 @@ impl View<'_> {
         let reason = member.and_then(|node| node.unclean.as_ref()).map(|unclean| unclean.reason.clone());
         let local = *name == *self.cluster.local();
         let standby = cluster_state.is_some_and(|cluster_state| cluster_state.overrides.standby.contains_key(name));
-        let quarantined = self.dc.flaps().quarantine_reason(self.cluster, name).is_some();
+        let quarantined = self.dc.flap_damping().quarantine_reason(self.cluster, name).is_some();
         let witness = self.cluster.config().resources.is_witness(name);
 
         // The last report of a silent node may be outdated.
@@ -91,13 +91,13 @@ impl View<'_> {
                 local,
                 heard_ms: None,
                 links: local_path_views(self.cluster),
-                pings: Some(self.cluster.connectivity().pings(now, timing.deadping)).filter(|pings| pings.1 > 0),
+                pings: Some(self.cluster.connectivity().ping_counts(now, timing.deadping)).filter(|pings| pings.1 > 0),
                 unservable,
                 missing_agents: missing,
-                watchdog: self.lease.watchdog().describe(),
+                watchdog: self.lease.watchdog().describe_watchdog(),
                 reason: reason
                     .or_else(|| self.epoch.wait_reason().filter(|_| !self.lease.confirmed()).map(str::to_owned))
-                    .or_else(|| self.dc.flaps().quarantine_reason(self.cluster, name))
+                    .or_else(|| self.dc.flap_damping().quarantine_reason(self.cluster, name))
                     .or_else(|| role_note(self.cluster, name)),
             };
         }
@@ -135,19 +135,19 @@ impl View<'_> {
             cannot_write: self.cluster.peer_cannot_write(name),
             local,
             heard_ms: was_seen.then(|| now.since(peer.last_received_at).as_millis() as u64),
-            links: peer_links(self.cluster, name),
-            pings: heartbeat.map(|heartbeat| heartbeat.pings).filter(|pings| pings.1 > 0),
+            links: peer_link_views(self.cluster, name),
+            pings: heartbeat.map(|heartbeat| heartbeat.ping_counts).filter(|pings| pings.1 > 0),
             unservable,
             missing_agents: missing,
             watchdog: heartbeat
                 .filter(|_| peer.is_alive())
                 .and_then(|heartbeat| heartbeat.watchdog.as_ref())
-                .map(crate::lease::watchdog::describe),
+                .map(crate::lease::watchdog::describe_properties),
             reason: reason
                 .or(problem)
                 .or_else(|| self.cluster.peer_incompatibility(name))
                 .or_else(|| self.cluster.rolled_back_reason(name))
-                .or_else(|| self.dc.flaps().quarantine_reason(self.cluster, name))
+                .or_else(|| self.dc.flap_damping().quarantine_reason(self.cluster, name))
                 .or_else(|| role_note(self.cluster, name)),
         }
     }
@@ -155,7 +155,7 @@ impl View<'_> {
 
 /// Returns the addresses that a node cannot serve, and the scripts that it lacks.
 fn unservable_resources(cluster_state: &ClusterState, name: &NodeName) -> (Vec<String>, Vec<String>) {
-    let unservable = cluster_state.nodes.get(name).into_iter().flat_map(|node| &node.unservable);
+    let unservable = cluster_state.nodes.get(name).into_iter().flat_map(|node| &node.unservable_resources);
     let specs = unservable.filter_map(|id| cluster_state.model.resource(id)).map(|(_, spec)| spec);
     let (addresses, scripts): (Vec<_>, Vec<_>) = specs.partition(|spec| spec.address().is_some());
     let mut missing: Vec<String> = scripts.into_iter().map(|spec| spec.agent.clone()).collect();

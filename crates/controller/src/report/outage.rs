@@ -1,15 +1,15 @@
 //! Builds the headline of a cluster in which a group that should be running is down.
 
-use crate::report::health::root_cause;
-use crate::report::summary::{Headline, clause_about, recent_refusal};
-use crate::report::view::View;
+use crate::report::health::root_cause_group;
+use crate::report::summary::{Headline, clause_about, describe_refused_packets};
+use crate::report::view::ReportContext;
 use hearth_cib::ClusterState;
 use hearth_control::{GroupHealth, GroupView, Health, ResourceView, RunState, Status};
 use hearth_scheduler::Plan;
 use hearth_types::{GroupSpec, Timestamp};
 
 /// Returns the state of a group that is not started, naming the members that are missing if others are running.
-fn describe(group: &GroupView, status: &Status) -> String {
+fn describe_group_outage(group: &GroupView, status: &Status) -> String {
     let is_wanted = |member: &&ResourceView| member.group == group.id && !member.disabled;
     let (up, down): (Vec<_>, Vec<_>) =
         status.resources.iter().filter(is_wanted).partition(|member| member.state == RunState::Started);
@@ -26,24 +26,24 @@ fn describe(group: &GroupView, status: &Status) -> String {
     }
 }
 
-/// Returns a sentence that counts the running groups, or `None` if only one group is wanted.
-fn count_running(status: &Status) -> Option<String> {
+/// Returns a sentence that counts the running groups, or `None` if at most one group should be running.
+fn describe_running_count(status: &Status) -> Option<String> {
     let wanted = status.groups.iter().filter(|group| group.is_wanted()).count();
     let running = wanted - status.groups.iter().filter(|group| group.is_down()).count();
     let verb = if running == 1 { "is" } else { "are" };
     (wanted > 1).then(|| format!("{running} of {wanted} groups {verb} running."))
 }
 
-impl View<'_> {
-    /// Returns the headline if a wanted group is down or may be.
-    pub(super) fn outage(&self, now: Timestamp, status: &Status, plan: &Plan) -> Option<Headline> {
+impl ReportContext<'_> {
+    /// Returns the headline if a group that should be running is down, or may be down.
+    pub(super) fn outage_headline(&self, now: Timestamp, status: &Status, plan: &Plan) -> Option<Headline> {
         let cluster = self.cluster;
         let cluster_state = cluster.cluster_state()?;
         let mut groups = cluster_state.model.groups.iter().zip(&status.groups);
         if let Some(text) =
             groups.find_map(|(group, view)| self.describe_unreachable_owner(cluster_state, group, view.label()))
         {
-            return Some(Headline::waiting(text).and(recent_refusal(cluster, now)));
+            return Some(Headline::for_waiting_node(text).with_detail(describe_refused_packets(cluster, now)));
         }
 
         let down: Vec<&GroupView> = status.groups.iter().filter(|group| group.is_down()).collect();
@@ -51,39 +51,43 @@ impl View<'_> {
         if cluster.is_majority_mode() && !cluster.has_quorum() {
             let text = format!("{} is down, and the cluster has no quorum to start it", first.label());
             let headline = Headline::new(Health::Failed, format!("{text}: {}.", cluster.describe_missing_peers()));
-            return Some(headline.and(recent_refusal(cluster, now)));
+            return Some(headline.with_detail(describe_refused_packets(cluster, now)));
         }
 
         let position = |health| status.groups.iter().position(|group| group.health == Some(health));
         let Some(worst) = position(GroupHealth::Failed).or_else(|| position(GroupHealth::Degraded)) else {
             let first = down.iter().find(|group| group.state != RunState::Stopped).unwrap_or(first);
-            let headline = Headline::new(Health::Degraded, format!("{}.", describe(first, status)));
+            let headline = Headline::new(Health::Degraded, format!("{}.", describe_group_outage(first, status)));
             let mut groups = cluster_state.model.groups.iter().zip(&status.groups).filter(|(_, view)| view.is_down());
-            let reply = groups.find_map(|(group, _)| self.epoch.blocking_reply(cluster, group));
-            let headline = headline.and(reply.map(|reply| format!("{reply}.")));
-            return Some(headline.and(count_running(status)).and(cluster.foreign_address_notes().pop()));
+            let reply = groups.find_map(|(group, _)| self.epoch.describe_blocking_reply(cluster, group));
+            let headline = headline.with_detail(reply.map(|reply| format!("{reply}.")));
+            return Some(
+                headline.with_detail(describe_running_count(status)).with_detail(cluster.foreign_address_notes().pop()),
+            );
         };
 
         let health =
             if status.groups[worst].health == Some(GroupHealth::Failed) { Health::Failed } else { Health::Degraded };
         let is_dead = |group: &&GroupView| matches!(group.health, Some(GroupHealth::Failed | GroupHealth::Degraded));
         // Name the group that the others wait for: only its reason says what to do.
-        let worst = Some(root_cause(cluster_state, plan, worst))
+        let worst = Some(root_cause_group(cluster_state, plan, worst))
             .filter(|index| is_dead(&&status.groups[*index]))
             .unwrap_or(worst);
         let (spec, worst) = (&cluster_state.model.groups[worst], &status.groups[worst]);
         let others = status.groups.iter().filter(is_dead).filter(|group| group.id != worst.id);
         let others: Vec<&str> = others.map(GroupView::label).collect();
 
-        // The notice about maintenance follows, and is the whole reason.
+        // A group that is stopped in maintenance needs no reason here, because the notice about maintenance follows.
         let service = match cluster_state.maintenance_of(&spec.id).is_some() && worst.state == RunState::Stopped {
-            true => format!("{}.", describe(worst, status)),
-            false => format!("{}: {}.", describe(worst, status), worst.reason.trim_end_matches('.')),
+            true => format!("{}.", describe_group_outage(worst, status)),
+            false => format!("{}: {}.", describe_group_outage(worst, status), worst.reason.trim_end_matches('.')),
         };
         let others = clause_about(&others, "also down").map(|clause| format!("{clause}."));
         let is_any_running = status.groups.iter().any(|group| group.state == RunState::Started);
-        let headline = Headline::new(health, service).and(others).and(count_running(status).filter(|_| is_any_running));
-        Some(headline.and(super::risk::unwritable_nodes(status)))
+        let headline = Headline::new(health, service)
+            .with_detail(others)
+            .with_detail(describe_running_count(status).filter(|_| is_any_running));
+        Some(headline.with_detail(super::risk::describe_unwritable_nodes(status)))
     }
 
     /// Returns the explanation for a group whose node is silent while no other node may take over. `label` names the group.
@@ -100,7 +104,7 @@ impl View<'_> {
         }
 
         let reason = epoch.wait_reason().unwrap_or("a failover needs a majority of the nodes");
-        let has_remedy = epoch.waiting().is_some_and(|waiting| waiting.includes_remedy);
+        let has_remedy = epoch.wait_condition().is_some_and(|waiting| waiting.includes_remedy);
         // If this node's own cables are at fault, advice about the other node would mislead.
         let remedy = if has_remedy || self.lease.is_isolated() {
             String::new()

@@ -1,13 +1,13 @@
-//! Builds the headline of a cluster in which every wanted group is running. It names whatever would turn the next fault
-//! into an outage.
+//! Builds the headline of a cluster in which every enabled group is running. The headline names any condition that
+//! would turn the next fault into an outage.
 
 use crate::admin::maintenance::has_unmonitored_group;
-use crate::report::forecast::first_risk;
-use crate::report::summary::{Headline, clause_about, join_names, recent_refusal};
-use crate::report::view::View;
+use crate::report::forecast::describe_first_risk;
+use crate::report::summary::{Headline, clause_about, describe_refused_packets, join_names};
+use crate::report::view::ReportContext;
 use hearth_control::{FailureView, GroupHealth, GroupView, Health, LinkState, NodeView, Status};
 use hearth_forecast::{Forecast, Risk};
-use hearth_types::output::brief_failure;
+use hearth_types::output::summarize_failure;
 use hearth_types::{NodeName, PermitKind, Timestamp};
 
 fn node_names(status: &Status, is_wanted: impl Fn(&NodeView) -> bool) -> Vec<&str> {
@@ -15,7 +15,7 @@ fn node_names(status: &Status, is_wanted: impl Fn(&NodeView) -> bool) -> Vec<&st
 }
 
 /// Returns sentences about the nodes that cannot write their state.
-pub(super) fn unwritable_nodes(status: &Status) -> Option<String> {
+pub(super) fn describe_unwritable_nodes(status: &Status) -> Option<String> {
     let node = &status.nodes.iter().find(|node| node.cannot_write)?.name;
     Some(format!(
         "{node} cannot write its state because its disk is full or failing, so it will not take anything over. Free or \
@@ -23,13 +23,13 @@ pub(super) fn unwritable_nodes(status: &Status) -> Option<String> {
     ))
 }
 
-impl View<'_> {
+impl ReportContext<'_> {
     /// Returns the headline of a cluster without an outage.
-    pub(super) fn risk(&self, now: Timestamp, status: &Status, forecast: &Forecast) -> Headline {
-        let running = self.running(status);
-        let problem = unclean_nodes(status)
-            .or_else(|| unwritable_nodes(status))
-            .or_else(|| self.offline_nodes(now, status, forecast))
+    pub(super) fn risk_headline(&self, now: Timestamp, status: &Status, forecast: &Forecast) -> Headline {
+        let running = self.describe_running_groups(status);
+        let problem = describe_unclean_nodes(status)
+            .or_else(|| describe_unwritable_nodes(status))
+            .or_else(|| self.describe_offline_nodes(now, status, forecast))
             .or_else(|| {
                 let text = "Nothing can fail over at the moment: the nodes are electing a coordinator (DC).";
                 (!status.quorum).then(|| text.to_owned())
@@ -38,23 +38,23 @@ impl View<'_> {
                 let (node, reason) = self.dc.quarantined_nodes(self.cluster).pop_first()?;
                 Some(format!("{node} {reason}. Run `hearth release {node}` to end the quarantine."))
             })
-            .or_else(|| first_risk(self.cluster.cluster_state()?, status, forecast))
-            .or_else(|| dead_links(status))
-            .or_else(|| past_failures(&status.failures));
+            .or_else(|| describe_first_risk(self.cluster.cluster_state()?, status, forecast))
+            .or_else(|| describe_dead_links(status))
+            .or_else(|| describe_past_failures(&status.failures));
 
         match problem {
-            Some(problem) => Headline::new(Health::Degraded, format!("{running}.")).and(problem),
+            Some(problem) => Headline::new(Health::Degraded, format!("{running}.")).with_detail(problem),
             None => {
                 let standby = clause_about(&node_names(status, |node| node.standby), "in standby");
                 Headline::new(Health::Ok, format!("{running} and every node is online."))
-                    .and(unprotected_groups(status, forecast))
-                    .and(standby.map(|clause| clause + "."))
+                    .with_detail(describe_unprotected_groups(status, forecast))
+                    .with_detail(standby.map(|clause| clause + "."))
             }
         }
     }
 
-    /// Returns the clause that says that the wanted groups are running.
-    pub(super) fn running(&self, status: &Status) -> String {
+    /// Returns the clause of the headline that reports that the enabled groups are running.
+    pub(super) fn describe_running_groups(&self, status: &Status) -> String {
         let wanted: Vec<&GroupView> = status.groups.iter().filter(|group| group.is_wanted()).collect();
         let has_disabled = status.groups.iter().any(|group| group.health == Some(GroupHealth::Disabled));
         let enabled = if has_disabled { " enabled" } else { "" };
@@ -75,7 +75,7 @@ impl View<'_> {
     }
 
     /// Returns sentences about the nodes that are not online: their state, the consequence and the remedy.
-    fn offline_nodes(&self, now: Timestamp, status: &Status, forecast: &Forecast) -> Option<String> {
+    fn describe_offline_nodes(&self, now: Timestamp, status: &Status, forecast: &Forecast) -> Option<String> {
         let offline: Vec<&NodeView> = status.nodes.iter().filter(|node| !node.online).collect();
         let names = node_names(status, |node| !node.online);
         let (cluster_state, list) = (self.cluster.cluster_state()?, join_names(&names));
@@ -86,7 +86,7 @@ impl View<'_> {
         let (state, remedy) = if self.cluster.describe_any_refused_peer(now).is_some() {
             // The sentence about the refusal precedes this one, and has the remedy.
             ("not a member", String::new())
-        } else if let Some(refused) = recent_refusal(self.cluster, now) {
+        } else if let Some(refused) = describe_refused_packets(self.cluster, now) {
             ("offline", refused)
         } else if offline.iter().all(is_alive) {
             ("not a member yet", format!("If this lasts, run `hearth status` on {list}."))
@@ -114,24 +114,24 @@ impl View<'_> {
 }
 
 /// Returns a sentence that names the groups for which the configuration rules out an automatic failover.
-fn unprotected_groups(status: &Status, forecast: &Forecast) -> Option<String> {
+fn describe_unprotected_groups(status: &Status, forecast: &Forecast) -> Option<String> {
     let chosen = forecast
         .risks()
-        .filter(|(.., risk)| risk.is_configured() && !matches!(risk, Risk::SingleNode | Risk::AgentElects));
+        .filter(|(.., risk)| risk.is_due_to_config() && !matches!(risk, Risk::SingleNode | Risk::AgentElects));
     let mut labels: Vec<&str> = chosen.map(|(index, ..)| status.groups[index].label()).collect();
     labels.dedup();
     (!labels.is_empty()).then(|| format!("Automatic failover is not configured for {}.", join_names(&labels)))
 }
 
-fn unclean_nodes(status: &Status) -> Option<String> {
+fn describe_unclean_nodes(status: &Status) -> Option<String> {
     let clause = clause_about(&node_names(status, |node| node.unclean), "unclean")?;
     Some(format!("{clause} and will not take anything over until everything has stopped there."))
 }
 
 /// Returns sentences about the newest failure that has not been cleared.
-fn past_failures(failures: &[FailureView]) -> Option<String> {
+fn describe_past_failures(failures: &[FailureView]) -> Option<String> {
     let FailureView { resource, action, node, message, .. } = failures.first()?;
-    let reason = Some(brief_failure(message)).filter(|text| !text.is_empty()).map(|text| format!(" ({text})"));
+    let reason = Some(summarize_failure(message)).filter(|text| !text.is_empty()).map(|text| format!(" ({text})"));
     let more = if failures.len() > 1 { format!(", one of {} failures", failures.len()) } else { String::new() };
     Some(format!(
         "The {action} of {resource} failed on {node}{}{more}. Fix the cause, then run `hearth clear {resource}`.",
@@ -140,7 +140,7 @@ fn past_failures(failures: &[FailureView]) -> Option<String> {
 }
 
 /// Returns sentences about links that are down while both of their nodes are online.
-fn dead_links(status: &Status) -> Option<String> {
+fn describe_dead_links(status: &Status) -> Option<String> {
     let peer_links = |state: LinkState| {
         let links = status.nodes.iter().filter(|node| !node.local);
         links

@@ -1,6 +1,6 @@
 //! Completes the answer of `hearth why` and `hearth why-not` for resources.crm: clones as a whole, and the scores.
 
-use crate::report::view::View;
+use crate::report::view::ReportContext;
 use crate::requests::names::NameTarget;
 use hearth_cib::ClusterState;
 use hearth_control::{Explanation, NodeScore, PlacementCandidate, ScorePart};
@@ -8,16 +8,16 @@ use hearth_scheduler::score::ScoreComponent;
 use hearth_scheduler::{Demand, Plan};
 use hearth_types::GroupSpec;
 
-impl View<'_> {
+impl ReportContext<'_> {
     /// Explains the placement of a group, a resource or a clone.
     pub(super) fn explain_named(&self, state: &ClusterState, named: &NameTarget<'_>, name: &str) -> Explanation {
-        let alive = self.dc.alive(self.cluster);
+        let alive = self.dc.live_view(self.cluster);
         let plan = hearth_scheduler::plan(state, &alive);
         let mut explanation = match named {
             NameTarget::Clone(parts) if named.group().is_instance() => {
                 self.explain_instances(state, &plan, parts, name)
             }
-            _ => self.explain(state, &plan, named.group(), name),
+            _ => self.explain_group(state, &plan, named.group(), name),
         };
 
         let group = named.group();
@@ -44,20 +44,21 @@ impl View<'_> {
         parts: &[NameTarget<'_>],
         name: &str,
     ) -> Explanation {
-        let placement = |group: &GroupSpec| state.model.position(&group.id).map(|index| &plan.placements[index]);
+        let placement = |group: &GroupSpec| state.model.group_position(&group.id).map(|index| &plan.placements[index]);
         let instances = || parts.iter().filter_map(|part| Some((part.group(), placement(part.group())?)));
         let urgent =
             instances().min_by_key(|(_, placement)| (placement.demand == Demand::Spare, placement.node.is_some()));
-        let explanation = self.explain(state, plan, urgent.map_or(parts[0].group(), |(group, _)| group), name);
+        let explanation = self.explain_group(state, plan, urgent.map_or(parts[0].group(), |(group, _)| group), name);
 
         let candidate = |node: &hearth_types::NodeName| {
             let running = instances().find(|(_, placement)| placement.node.as_ref() == Some(node));
-            let preferred =
-                || instances().find(|(group, _)| group.preferred.first().is_none_or(|preferred| preferred == node));
+            let preferred = || {
+                instances().find(|(group, _)| group.preferred_nodes.first().is_none_or(|preferred| preferred == node))
+            };
             let (_, placement) = running.or_else(preferred)?;
-            let objection =
-                placement.alternatives.iter().find(|other| other.node == *node).map(|other| &other.objection);
-            let reason = objection.unwrap_or(&placement.reason).clone();
+            let rejection =
+                placement.alternatives.iter().find(|other| other.node == *node).map(|other| &other.rejection_reason);
+            let reason = rejection.unwrap_or(&placement.reason).clone();
             Some(PlacementCandidate { node: node.to_string(), chosen: running.is_some(), reason, score: None })
         };
         Explanation { nodes: state.node_order.iter().filter_map(candidate).collect(), ..explanation }

@@ -2,7 +2,7 @@
 
 use crate::admin::maintenance::maintenance_notice;
 use crate::cluster::Cluster;
-use crate::report::view::View;
+use crate::report::view::ReportContext;
 use hearth_control::{GroupHealth, GroupView, Health, RunState, Status};
 use hearth_forecast::Forecast;
 use hearth_scheduler::Plan;
@@ -12,12 +12,12 @@ use std::time::Duration;
 /// The age after which refused packets no longer indicate a present problem.
 const RECENT_REFUSAL_AGE: Duration = Duration::from_secs(30);
 
-/// The first line, in parts.
+/// The first line of `hearth status`, split into its sentences.
 pub(super) struct Headline {
-    /// `ok`, `degraded` or `failed`.
+    /// The health of the cluster: `ok`, `degraded` or `failed`.
     pub health: Health,
     /// The opening sentence, which says whether clients are served.
-    pub service: String,
+    pub service_sentence: String,
     /// The sentences that say what happened and what to do.
     pub details: Vec<String>,
     /// True if the text includes [`crate::epoch::EpochState::wait_reason`].
@@ -25,24 +25,24 @@ pub(super) struct Headline {
 }
 
 impl Headline {
-    pub(super) fn new(health: Health, service: String) -> Headline {
-        Headline { health, service, details: Vec::new(), explains_wait: false }
+    pub(super) fn new(health: Health, service_sentence: String) -> Headline {
+        Headline { health, service_sentence, details: Vec::new(), explains_wait: false }
     }
 
-    /// Creates the headline of a node that can do nothing until a wait ends.
-    pub(super) fn waiting(service: String) -> Headline {
+    /// Creates the headline of a node that is waiting for a condition, and can start nothing until then.
+    pub(super) fn for_waiting_node(service: String) -> Headline {
         Headline { explains_wait: true, ..Headline::new(Health::Failed, service) }
     }
 
     /// Appends a sentence, if there is one.
-    pub(super) fn and(mut self, sentence: impl Into<Option<String>>) -> Headline {
+    pub(super) fn with_detail(mut self, sentence: impl Into<Option<String>>) -> Headline {
         self.details.extend(sentence.into());
         self
     }
 }
 
 /// Returns a sentence about packets that were refused recently, most often because the keys differ.
-pub(super) fn recent_refusal(cluster: &Cluster, now: Timestamp) -> Option<String> {
+pub(super) fn describe_refused_packets(cluster: &Cluster, now: Timestamp) -> Option<String> {
     let last = cluster.wire_versions().last_refused.as_ref().filter(|last| now.since(last.at) < RECENT_REFUSAL_AGE)?;
     Some(format!("Packets from {} are being refused: {}.", last.source, last.reason))
 }
@@ -65,7 +65,7 @@ pub(super) fn clause_about(names: &[&str], state: &str) -> Option<String> {
 
 /// Returns what is running on this node. A node without a current cluster state cannot know what the others are
 /// running.
-fn local_service(status: &Status) -> String {
+fn describe_local_groups(status: &Status) -> String {
     let is_local = |group: &&GroupView| group.state == RunState::Started && group.node.as_ref() == Some(&status.local);
     let local: Vec<&str> = status.groups.iter().filter(is_local).map(GroupView::label).collect();
     match clause_about(&local, "running on this node") {
@@ -75,41 +75,43 @@ fn local_service(status: &Status) -> String {
     }
 }
 
-impl View<'_> {
+impl ReportContext<'_> {
     /// Builds the headline from the most serious problem.
-    pub(super) fn summary(&self, now: Timestamp, status: &Status, plan: &Plan, forecast: &Forecast) -> Headline {
-        let mut headline = self.local_problem(now, status).unwrap_or_else(|| {
-            let outage = self.outage(now, status, plan);
-            match (outage, self.cannot_decide()) {
+    pub(super) fn build_headline(&self, now: Timestamp, status: &Status, plan: &Plan, forecast: &Forecast) -> Headline {
+        let mut headline = self.local_problem_headline(now, status).unwrap_or_else(|| {
+            let outage = self.outage_headline(now, status, plan);
+            match (outage, self.decision_blocker()) {
                 (Some(outage), None) => outage,
-                (None, None) => self.risk(now, status, forecast).and(self.disabled_notice(status)),
+                (None, None) => self.risk_headline(now, status, forecast).with_detail(self.disabled_notice(status)),
                 (outage, Some((health, problem))) => {
-                    let service = outage.unwrap_or_else(|| Headline::new(health.clone(), self.running(status) + "."));
+                    let service = outage
+                        .unwrap_or_else(|| Headline::new(health.clone(), self.describe_running_groups(status) + "."));
                     let health = if service.health == Health::Failed { Health::Failed } else { health };
-                    Headline::new(health, service.service).and(problem)
+                    Headline::new(health, service.service_sentence).with_detail(problem)
                 }
             }
         });
 
         // A node whose packets are refused counts as offline, so the refusal comes before any advice about that node.
         let is_explained =
-            headline.explains_wait && self.epoch.waiting().is_some_and(|waiting| waiting.packets_rejected);
+            headline.explains_wait && self.epoch.wait_condition().is_some_and(|waiting| waiting.packets_rejected);
         if let Some(refusal) = self.cluster.describe_any_refused_peer(now).filter(|_| !is_explained) {
             headline.details.insert(0, format!("{refusal}."));
         }
 
-        for notice in [maintenance_notice(self.cluster), self.cluster.undecoded_notice()].into_iter().flatten() {
+        for notice in [maintenance_notice(self.cluster), self.cluster.undecoded_model_note()].into_iter().flatten() {
             if headline.health == Health::Ok {
                 headline.health = Health::Degraded;
             }
-            headline = headline.and(notice);
+            headline = headline.with_detail(notice);
         }
         headline
     }
 
     /// Returns the headline of a node that is not a working member of the cluster.
-    fn local_problem(&self, now: Timestamp, status: &Status) -> Option<Headline> {
-        let failed = |problem: String| Some(Headline::new(Health::Failed, local_service(status)).and(problem));
+    fn local_problem_headline(&self, now: Timestamp, status: &Status) -> Option<Headline> {
+        let failed =
+            |problem: String| Some(Headline::new(Health::Failed, describe_local_groups(status)).with_detail(problem));
         if let Some(error) = self.cluster.disk_error() {
             return failed(format!(
                 "This node cannot write its state ({error}), so it will not take anything over. Free or repair its state \
@@ -132,30 +134,35 @@ impl View<'_> {
             return failed(format!("This node is not a member: {remedy}."));
         }
 
-        let refused = recent_refusal(self.cluster, now);
+        let refused = describe_refused_packets(self.cluster, now);
         if self.cluster.has_no_epoch() {
             if let Some(reason) = &self.cluster.rollback().identity_change_reason {
                 return Some(
                     Headline::new(Health::Failed, format!("Nothing is started on this node yet: {reason}."))
-                        .and(refused),
+                        .with_detail(refused),
                 );
             }
             let wait_reason =
                 self.epoch.wait_reason().map(|reason| format!("{reason}{}", self.epoch.describe_time_left(now)));
             let reason = wait_reason.unwrap_or_else(|| self.cluster.describe_missing_peers());
-            return Some(Headline::waiting(format!("Nothing is started on this node yet: {reason}.")).and(refused));
+            return Some(
+                Headline::for_waiting_node(format!("Nothing is started on this node yet: {reason}."))
+                    .with_detail(refused),
+            );
         }
 
-        if !self.lease.confirmed() && self.lost_state().is_none() {
+        if !self.lease.confirmed() && self.describe_lost_state().is_none() {
             let reason = self.epoch.wait_reason().map_or_else(|| self.cluster.describe_missing_peers(), str::to_owned);
             let wait = format!("Waiting for {}: {reason}.", self.cluster.describe_peers());
-            return Some(Headline::waiting(local_service(status)).and(wait).and(refused));
+            return Some(
+                Headline::for_waiting_node(describe_local_groups(status)).with_detail(wait).with_detail(refused),
+            );
         }
         None
     }
 
     /// Returns the problem and its remedy if most voters have lost the cluster state.
-    fn lost_state(&self) -> Option<String> {
+    fn describe_lost_state(&self) -> Option<String> {
         let gone =
             self.epoch.voters_without_state(self.cluster).filter(|_| self.cluster.agreed_pair_peer().is_none())?;
         Some(format!(
@@ -166,8 +173,8 @@ impl View<'_> {
     }
 
     /// Returns the health and the problem of a cluster that cannot make any decision.
-    fn cannot_decide(&self) -> Option<(Health, String)> {
-        if let Some(problem) = self.lost_state() {
+    fn decision_blocker(&self) -> Option<(Health, String)> {
+        if let Some(problem) = self.describe_lost_state() {
             return Some((Health::Failed, problem));
         }
         let node = self.lease.blocking_read_only_node(self.cluster)?;

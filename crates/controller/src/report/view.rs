@@ -1,7 +1,7 @@
-//! A read-only view of all parts of a node, from which reports are built.
+//! A read-only view of all components of a node's controller, from which reports are built.
 
-use crate::admin::change_nodes::NodeChanges;
-use crate::admin::rewrite::Rewriting;
+use crate::admin::change_nodes::NodeListChanges;
+use crate::admin::rewrite::RewriteState;
 use crate::agreement::Agreement;
 use crate::cluster::Cluster;
 use crate::dc::Dc;
@@ -12,9 +12,9 @@ use crate::lease::Lease;
 use crate::requests::Requests;
 use crate::resources::Resources;
 
-/// Shared references to every part of a node, so that building a report cannot change anything.
+/// Shared references to every component of a node's controller, so that building a report cannot change anything.
 #[derive(Clone, Copy)]
-pub(crate) struct View<'a> {
+pub(crate) struct ReportContext<'a> {
     pub cluster: &'a Cluster,
     pub agreement: &'a Agreement,
     pub requests: &'a Requests,
@@ -23,14 +23,14 @@ pub(crate) struct View<'a> {
     pub fencing: &'a Fencing,
     pub epoch: &'a EpochState,
     pub dc: &'a Dc,
-    pub node_changes: &'a NodeChanges,
-    pub rewriting: &'a Rewriting,
+    pub node_changes: &'a NodeListChanges,
+    pub rewriting: &'a RewriteState,
     pub fx: &'a Effects,
 }
 
-impl View<'_> {
-    /// Clones every part, and returns a closure that runs `read` on the copy on another thread.
-    pub(crate) fn clone_for_thread<T, F: FnOnce(View<'_>) -> T + Send>(
+impl ReportContext<'_> {
+    /// Clones every component, and returns a closure that runs `read` on the copy on another thread.
+    pub(crate) fn clone_for_thread<T, F: FnOnce(ReportContext<'_>) -> T + Send>(
         &self,
         read: F,
     ) -> impl FnOnce() -> T + Send + use<T, F> {
@@ -39,7 +39,7 @@ impl View<'_> {
         let (epoch, dc, node_changes) = (self.epoch.clone(), self.dc.clone(), self.node_changes.clone());
         let (rewriting, fx) = (self.rewriting.clone(), self.fx.clone());
         move || {
-            read(View {
+            read(ReportContext {
                 cluster: &cluster,
                 agreement: &agreement,
                 requests: &requests,

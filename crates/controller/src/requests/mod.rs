@@ -20,7 +20,7 @@ use std::time::Duration;
 
 /// The most commands that may be pending at once. Further ones are refused. Each usually has an operator waiting at a
 /// terminal.
-const WAITING_MAX: usize = 64;
+const MAX_PENDING_COMMANDS: usize = 64;
 /// The shortest time between two status updates for a watcher.
 const WATCH_PERIOD: Duration = Duration::from_millis(100);
 
@@ -43,7 +43,7 @@ pub(crate) struct PendingCommand {
 
 impl PendingCommand {
     fn ends_maintenance(&self) -> bool {
-        matches!(self.entry, Entry::Maintain { begins: false, .. })
+        matches!(self.entry, Entry::Maintain { is_enabled: false, .. })
     }
 }
 
@@ -73,7 +73,8 @@ pub(crate) enum CommandGoal {
 /// The pending commands, and the clients that follow the status or the timeline.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Requests {
-    number: u64,
+    #[serde(rename = "number")]
+    last_request_number: u64,
     pending: Vec<PendingCommand>,
     watchers: Vec<u64>,
     watched_at: Timestamp,
@@ -83,7 +84,8 @@ pub(crate) struct Requests {
     #[serde(rename = "seen")]
     last_seen_event: u64,
     /// The index of the newest change to the cluster state that this incarnation has applied.
-    changed: Option<Index>,
+    #[serde(rename = "changed")]
+    last_change_index: Option<Index>,
     last_change_at: Option<Timestamp>,
     /// The takeover commands that this node has recently received while it was a witness.
     #[serde(default)]
@@ -101,7 +103,8 @@ pub(crate) struct DeferredTakeover {
     pub which: GroupSelector,
     pub wait: bool,
     pub by: String,
-    pub until: Timestamp,
+    #[serde(rename = "until")]
+    pub deadline: Timestamp,
 }
 
 /// A client that receives every new event, optionally only about one subject.
@@ -118,7 +121,7 @@ impl Requests {
     pub(crate) fn next_deadline(&self) -> Option<Timestamp> {
         let watch = (self.watch_due && !self.watchers.is_empty()).then(|| self.watched_at + WATCH_PERIOD);
         let retry = self.pending.iter().map(|pending| pending.retry_at).min();
-        let deferred = self.deferred.iter().map(|deferred| deferred.until).min();
+        let deferred = self.deferred.iter().map(|deferred| deferred.deadline).min();
         watch.into_iter().chain(retry).chain(deferred).min()
     }
 
@@ -168,20 +171,24 @@ impl CommandProposal {
 
 impl Requests {
     pub(crate) fn next_request(&mut self, cluster: &Cluster) -> RequestId {
-        self.number += 1;
-        RequestId { origin: cluster.local().clone(), incarnation: cluster.incarnation(), number: self.number }
+        self.last_request_number += 1;
+        RequestId {
+            origin: cluster.local().clone(),
+            incarnation: cluster.incarnation(),
+            number: self.last_request_number,
+        }
     }
 
     /// Records that an entry was applied that counts as a change for the operator.
     pub(crate) fn note_state_change(&mut self, now: Timestamp, index: Index) {
-        self.changed = Some(index);
+        self.last_change_index = Some(index);
         self.last_change_at = Some(now);
     }
 
     /// Returns when the change at `index` was applied, or `None` unless it is the newest change that this incarnation
     /// has seen.
     pub(crate) fn changed_at(&self, index: Index) -> Option<Timestamp> {
-        self.last_change_at.filter(|_| self.changed == Some(index))
+        self.last_change_at.filter(|_| self.last_change_index == Some(index))
     }
 
     /// Returns true if nodes are fenced only on an operator's command, because the whole cluster is in maintenance. As
@@ -192,7 +199,7 @@ impl Requests {
     }
 
     /// Submits the entry of a command to the DC, and tracks the command until it can be answered.
-    pub(crate) fn submit(
+    pub(crate) fn submit_command(
         &mut self,
         cluster: &mut Cluster,
         agreement: &mut Agreement,
@@ -204,11 +211,11 @@ impl Requests {
         if let Some((severity, name, subject, text)) = proposal.event {
             fx.events.record_cause(now, severity, name, subject, text);
         }
-        if self.pending.len() >= WAITING_MAX {
+        if self.pending.len() >= MAX_PENDING_COMMANDS {
             return fx.reply(token, refused("too many commands are waiting already".to_owned(), None, false), false);
         }
 
-        agreement.submit(cluster, vec![proposal.entry.clone()]);
+        agreement.submit_entries(cluster, vec![proposal.entry.clone()]);
         self.pending.push(PendingCommand {
             token,
             since: now,
@@ -238,12 +245,12 @@ impl Requests {
             }
             if now >= command.retry_at {
                 command.retry_at = now + agreement.dc_retry_interval(cluster, RETRY_INTERVAL);
-                if !is_applied(cluster, &command.request) {
+                if !is_request_applied(cluster, &command.request) {
                     if let Some(reply) = refuse_if_obsolete(cluster, &command.entry) {
                         fx.reply(command.token, reply, false);
                         continue;
                     }
-                    agreement.submit(cluster, vec![command.entry.clone()]);
+                    agreement.submit_entries(cluster, vec![command.entry.clone()]);
                 }
             }
             self.pending.push(command);
@@ -251,19 +258,19 @@ impl Requests {
     }
 
     /// Registers a client that receives the status after every event.
-    pub(crate) fn watch(&mut self, token: u64) {
+    pub(crate) fn add_status_watcher(&mut self, token: u64) {
         self.watchers.push(token);
     }
 
     /// Registers a client that receives every event after `last_event`, optionally only about `subject`.
-    pub(crate) fn follow(&mut self, token: u64, subject: Option<String>, last_event: u64) {
+    pub(crate) fn add_timeline_follower(&mut self, token: u64, subject: Option<String>, last_event: u64) {
         self.followers.push(TimelineFollower { token, subject, last_event });
     }
 
     /// Sends new events to the clients that follow the timeline. Returns the tokens of the watchers that are due for a
     /// status update.
     pub(crate) fn update_followers(&mut self, fx: &mut Effects, now: Timestamp) -> Vec<u64> {
-        let newest = fx.events.newest();
+        let newest = fx.events.newest_event_id();
         if newest != self.last_seen_event {
             self.watch_due = true;
             self.last_seen_event = newest;
@@ -272,9 +279,9 @@ impl Requests {
         for follower in self.followers.iter_mut().filter(|follower| follower.last_event != newest) {
             let last_event = std::mem::replace(&mut follower.last_event, newest);
             let events: Vec<TimelineEvent> =
-                fx.events.since(follower.subject.as_deref(), last_event).map(Into::into).collect();
+                fx.events.events_since(follower.subject.as_deref(), last_event).map(Into::into).collect();
             if !events.is_empty() {
-                let dropped = fx.events.dropped();
+                let dropped = fx.events.dropped_count();
                 fx.reply(follower.token, Reply::Timeline { events, dropped }, true);
             }
         }
@@ -288,7 +295,7 @@ impl Requests {
     }
 
     /// Forgets a client that has disconnected. A command that it has submitted is not withdrawn.
-    pub(crate) fn forget(&mut self, token: u64) {
+    pub(crate) fn forget_client(&mut self, token: u64) {
         self.watchers.retain(|watcher| *watcher != token);
         self.followers.retain(|follower| follower.token != token);
         // A command that ends a maintenance is still resubmitted, because it may have to wait for a fence.
@@ -296,8 +303,9 @@ impl Requests {
         self.deferred.retain(|deferred| deferred.token != token);
     }
 
-    /// Keeps a command that came too early, to be tried again with the next input.
-    pub(crate) fn defer(&mut self, command: DeferredTakeover) {
+    /// Stores a takeover command that arrived while this node was still a witness, so that it is retried with the next
+    /// input.
+    pub(crate) fn defer_takeover(&mut self, command: DeferredTakeover) {
         self.deferred.push(command);
     }
 
@@ -307,7 +315,8 @@ impl Requests {
     }
 }
 
-/// Returns the refusal of a command that names something which was removed meanwhile. The DC would never accept its entry.
+/// Returns the refusal for a command whose group, resource or node has since been removed from the configuration. The
+/// DC would never accept the command's entry.
 fn refuse_if_obsolete(cluster: &Cluster, entry: &Entry) -> Option<Reply> {
     let mut state = cluster.cluster_state()?.clone();
     let name = match state.apply(state.applied.next(), entry).err()? {
@@ -320,13 +329,13 @@ fn refuse_if_obsolete(cluster: &Cluster, entry: &Entry) -> Option<Reply> {
     Some(refused(reason, Some("check `hearth status`, then run the command again"), false))
 }
 
-pub(crate) fn is_applied(cluster: &Cluster, request: &RequestId) -> bool {
+pub(crate) fn is_request_applied(cluster: &Cluster, request: &RequestId) -> bool {
     let applied = cluster.cluster_state().and_then(|state| state.requests.get(&request.origin));
     applied.is_some_and(|(incarnation, number)| *incarnation == request.incarnation && *number >= request.number)
 }
 
 /// Returns the commands of this epoch that a merge does not restore (R-LEDGER-6).
-pub(crate) fn requests_of_this_epoch(cluster: &Cluster) -> Vec<String> {
+pub(crate) fn unmergeable_commands(cluster: &Cluster) -> Vec<String> {
     let is_forced = cluster.cluster_state().is_some_and(|state| state.permit.is_some());
     if !is_forced {
         return Vec::new();
@@ -342,7 +351,7 @@ pub(crate) fn requests_of_this_epoch(cluster: &Cluster) -> Vec<String> {
         Entry::Clear { request, .. } => Some(format!("clear {request}")),
         _ => None,
     };
-    cluster.replica().entries().flat_map(Entry::parts).filter_map(describe).collect()
+    cluster.replica().entries().flat_map(Entry::flatten_batch).filter_map(describe).collect()
 }
 
 impl CommandGoal {
@@ -350,7 +359,7 @@ impl CommandGoal {
         match self {
             CommandGoal::To(to) => node == to,
             CommandGoal::AwayFrom(from) => node != from,
-            CommandGoal::Preferred => group.is_some_and(|group| group.preferred.first() == Some(node)),
+            CommandGoal::Preferred => group.is_some_and(|group| group.preferred_nodes.first() == Some(node)),
             CommandGoal::Applied
             | CommandGoal::Off(_)
             | CommandGoal::Released(_)

@@ -4,7 +4,7 @@ use crate::cluster::Cluster;
 use crate::effects::refused;
 use hearth_cib::ClusterState;
 use hearth_control::Reply;
-use hearth_types::lookup::{Match, closest};
+use hearth_types::lookup::{NameMatch, closest_matches};
 use hearth_types::{GroupSpec, NodeName, ResourceSpec};
 
 /// The object that a name in a command refers to.
@@ -29,7 +29,7 @@ impl<'a> NameTarget<'a> {
         }
     }
 
-    /// Returns the parts of a clone, or else itself.
+    /// Returns the instances and promoted roles of a clone. For a group or a resource, returns only that target.
     pub(crate) fn parts(&self) -> &[NameTarget<'a>] {
         match self {
             NameTarget::Clone(parts) => parts,
@@ -38,15 +38,19 @@ impl<'a> NameTarget<'a> {
     }
 }
 
-/// Returns what `name` stands for.
+/// Returns the group, resource or clone that `name` refers to.
 ///
 /// # Errors
-/// Nothing matches, or several things match equally well. The refusal lists the choices.
-pub(crate) fn find<'a>(cluster: &Cluster, state: &'a ClusterState, name: &str) -> Result<NameTarget<'a>, Reply> {
+/// Fails if nothing matches, or if several objects match equally well. The refusal lists the choices.
+pub(crate) fn resolve_name<'a>(
+    cluster: &Cluster,
+    state: &'a ClusterState,
+    name: &str,
+) -> Result<NameTarget<'a>, Reply> {
     let (config, groups) = (cluster.config(), &state.model.groups);
     let in_group = |group: &'a GroupSpec| {
-        let group_match = Match::of_group(group.id.as_str(), config.names.get(&group.id).map(String::as_str), name);
-        match closest(group.resources.iter().map(|member| (member, Match::of(member.id.as_str(), name)))) {
+        let group_match = NameMatch::of_group(group.id.as_str(), config.names.get(&group.id).map(String::as_str), name);
+        match closest_matches(group.resources.iter().map(|member| (member, NameMatch::of(member.id.as_str(), name)))) {
             Some((found, members)) if group_match.is_none_or(|group_match| found < group_match) => match members[..] {
                 [member] => (NameTarget::Resource(group, member), Some(found)),
                 _ => (NameTarget::Group(group), Some(found)),
@@ -55,13 +59,13 @@ pub(crate) fn find<'a>(cluster: &Cluster, state: &'a ClusterState, name: &str) -
         }
     };
 
-    match closest(groups.iter().map(in_group)) {
-        Some((Match::Instance, parts)) if parts.iter().all(|part| part.group().clone_role().is_some()) => {
+    match closest_matches(groups.iter().map(in_group)) {
+        Some((NameMatch::Instance, parts)) if parts.iter().all(|part| part.group().clone_role().is_some()) => {
             Ok(NameTarget::Clone(parts))
         }
         Some((_, mut matches)) if matches.len() == 1 => Ok(matches.remove(0)),
         Some((_, several)) => {
-            let several: Vec<&str> = several.iter().map(|target| config.label(&target.group().id)).collect();
+            let several: Vec<&str> = several.iter().map(|target| config.group_label(&target.group().id)).collect();
             let reason = format!("`{name}` can mean more than one group: {}", several.join(", "));
             Err(refused(reason, Some("give more of its name"), false))
         }
@@ -70,19 +74,23 @@ pub(crate) fn find<'a>(cluster: &Cluster, state: &'a ClusterState, name: &str) -
             Err(refused(format!("`{name}` is a node, not a group or resource"), Some(&help), false))
         }
         None => {
-            let labels: Vec<&str> = groups.iter().map(|group| config.label(&group.id)).collect();
+            let labels: Vec<&str> = groups.iter().map(|group| config.group_label(&group.id)).collect();
             let labels = if labels.is_empty() { "none".to_owned() } else { labels.join(", ") };
             Err(refused(format!("unknown group or resource `{name}`"), Some(&format!("groups: {labels}")), false))
         }
     }
 }
 
-/// Returns the one group that `name` stands for.
+/// Returns the single group that `name` refers to.
 ///
 /// # Errors
-/// As for [`find`], or the name is that of a clone.
-pub(crate) fn find_group<'a>(cluster: &Cluster, state: &'a ClusterState, name: &str) -> Result<&'a GroupSpec, Reply> {
-    let named = find(cluster, state, name)?;
+/// Fails if the name is unknown or ambiguous, or if it refers to a clone.
+pub(crate) fn resolve_group<'a>(
+    cluster: &Cluster,
+    state: &'a ClusterState,
+    name: &str,
+) -> Result<&'a GroupSpec, Reply> {
+    let named = resolve_name(cluster, state, name)?;
     if named.parts().len() == 1 {
         return Ok(named.group());
     }

@@ -3,7 +3,7 @@
 
 use crate::cluster::Cluster;
 use crate::requests::overrides::override_outcome;
-use crate::requests::{CommandGoal, PendingCommand, is_applied};
+use crate::requests::{CommandGoal, PendingCommand, is_request_applied};
 use hearth_cib::{ClusterState, Failure, RequestId, ResourceState};
 use hearth_control::Reply;
 use hearth_scheduler::LiveView;
@@ -33,21 +33,26 @@ pub(crate) struct GroupOutcomes {
 }
 
 /// How long the cluster state must be unchanged before a move is examined with the planner.
-const STALL_AFTER: Duration = Duration::from_secs(1);
+const STALL_CHECK_DELAY: Duration = Duration::from_secs(1);
 
 impl GroupOutcomes {
     /// Calls `evaluate` for the groups that have changed since the last update, or for all groups if the changes are
     /// unknown.
-    fn update(&mut self, state: &ClusterState, groups: &[GroupId], evaluate: impl Fn(&GroupId) -> GroupOutcome) {
-        let concerned =
+    fn update_outcomes(
+        &mut self,
+        state: &ClusterState,
+        groups: &[GroupId],
+        evaluate: impl Fn(&GroupId) -> GroupOutcome,
+    ) {
+        let affected =
             self.evaluated_state.take().and_then(|evaluated_state| state.groups_affected_since(&evaluated_state));
         self.evaluated_state = Some(state.clone());
-        let Some(concerned) = concerned else {
+        let Some(affected) = affected else {
             self.groups = groups.iter().map(|group| (group.clone(), GroupOutcome::Moving)).collect();
             self.indices = groups.iter().enumerate().map(|(index, group)| (group.clone(), index)).collect();
             return (0..groups.len()).for_each(|index| self.update_group(index, &evaluate));
         };
-        let indices: Vec<usize> = concerned.iter().filter_map(|group| self.indices.get(group).copied()).collect();
+        let indices: Vec<usize> = affected.iter().filter_map(|group| self.indices.get(group).copied()).collect();
         indices.into_iter().for_each(|index| self.update_group(index, &evaluate));
     }
 
@@ -73,27 +78,37 @@ impl GroupOutcomes {
         }
     }
 
-    /// Returns true once for each cluster state that has lasted for [`STALL_AFTER`].
+    /// Returns true if the cluster state has been unchanged for [`STALL_CHECK_DELAY`], so that the move must be checked
+    /// for a stall. Returns true only once for each cluster state.
     fn is_stall_check_due(&mut self, state: &ClusterState, now: Timestamp) -> bool {
         let current = self.stall_check.filter(|(index, _)| *index == state.applied);
-        let due_at = current.map_or(Some(now + STALL_AFTER), |(_, at)| at);
+        let due_at = current.map_or(Some(now + STALL_CHECK_DELAY), |(_, at)| at);
         let is_due = due_at.is_some_and(|at| now >= at);
         self.stall_check = Some((state.applied, due_at.filter(|_| !is_due)));
         is_due
     }
 
     /// Returns the failure of a move that no node can carry out, for example because its target was lost meanwhile.
-    fn stalled(&self, cluster: &Cluster, state: &ClusterState, goal: &CommandGoal, alive: &LiveView) -> Option<Reply> {
+    fn stalled_move_reply(
+        &self,
+        cluster: &Cluster,
+        state: &ClusterState,
+        goal: &CommandGoal,
+        alive: &LiveView,
+    ) -> Option<Reply> {
         let plan = Some(hearth_scheduler::plan(state, alive)).filter(|plan| plan.actions.is_empty())?;
         self.moving.iter().find_map(|index| {
             let (group, _) = self.groups.get(*index)?;
-            let (placement, spec) = (plan.placements.get(state.model.position(group)?)?, state.model.group(group));
+            let (placement, spec) =
+                (plan.placements.get(state.model.group_position(group)?)?, state.model.group(group));
             let node = placement.node.as_ref().filter(|node| !goal.is_met_by(node, spec))?;
             let mut targets =
                 placement.alternatives.iter().filter(|alternative| goal.is_met_by(&alternative.node, spec));
-            let obstacles: Vec<String> =
-                targets.clone().map(|alternative| format!("{} {}", alternative.node, alternative.objection)).collect();
-            let group = cluster.config().label(group);
+            let obstacles: Vec<String> = targets
+                .clone()
+                .map(|alternative| format!("{} {}", alternative.node, alternative.rejection_reason))
+                .collect();
+            let group = cluster.config().group_label(group);
             (!targets.any(|alternative| alternative.could_run)).then(|| Reply::Failed {
                 reason: format!("{group} was not moved and stays on {node}: {}", obstacles.join("; ")),
                 help: Some(format!("it will move when a node can run it; `hearth clear {group}` cancels the move")),
@@ -102,7 +117,7 @@ impl GroupOutcomes {
     }
 
     /// Returns the node of each group, or `None` unless all groups have reached the goal.
-    fn all_met(&self) -> Option<impl Iterator<Item = (&GroupId, &NodeName)>> {
+    fn final_locations(&self) -> Option<impl Iterator<Item = (&GroupId, &NodeName)>> {
         let met = self.groups.iter().filter_map(|(group, outcome)| match outcome {
             GroupOutcome::Met(node) => Some((group, node)),
             _ => None,
@@ -132,7 +147,7 @@ pub(crate) fn command_outcome(
         let reason = "this node lost contact with the cluster before the command was complete".to_owned();
         return Some(Reply::Failed { reason, help: Some("see `hearth timeline`".to_owned()) });
     };
-    if !is_applied(cluster, &command.request) {
+    if !is_request_applied(cluster, &command.request) {
         return None;
     }
 
@@ -159,25 +174,27 @@ pub(crate) fn command_outcome(
     }
 
     if !command.wait {
-        let names: Vec<&str> = command.groups.iter().map(|group| cluster.config().label(group)).collect();
+        let names: Vec<&str> = command.groups.iter().map(|group| cluster.config().group_label(group)).collect();
         let text = format!("In progress: {}.", names.join(", "));
         return Some(Reply::Done { text, took_ms, notes: Vec::new() });
     }
 
     let PendingCommand { groups, request, goal, outcomes, .. } = command;
-    outcomes.update(state, groups, |group| group_outcome(state, group, request, goal));
+    outcomes.update_outcomes(state, groups, |group| group_outcome(state, group, request, goal));
     if let Some((group, reason)) = outcomes.first_failure() {
-        let group = cluster.config().label(group);
+        let group = cluster.config().group_label(group);
         let text = format!("{group} was not moved: {reason}");
         return Some(Reply::Failed { reason: text, help: Some(format!("see `hearth why {group}`")) });
     }
 
     if !outcomes.moving.is_empty() && outcomes.is_stall_check_due(state, now) {
-        return outcomes.stalled(cluster, state, goal, &alive());
+        return outcomes.stalled_move_reply(cluster, state, goal, &alive());
     }
     let text = format!(
         "{}.",
-        describe_locations(outcomes.all_met()?.map(|(group, node)| (cluster.config().label(group), node)))
+        describe_locations(
+            outcomes.final_locations()?.map(|(group, node)| (cluster.config().group_label(group), node))
+        )
     );
     Some(Reply::Done { text, took_ms, notes: Vec::new() })
 }
@@ -204,7 +221,7 @@ fn group_outcome(state: &ClusterState, group: &GroupId, request: &RequestId, goa
 
     let blocked = spec.resources.iter().find(|member| {
         state
-            .holders(&member.id)
+            .nodes_awaiting_stop(&member.id)
             .any(|node| state.states.get(&(member.id.clone(), node.clone())) == Some(&ResourceState::Blocked))
     });
     if let Some(resource) = blocked {
@@ -236,9 +253,9 @@ fn group_outcome(state: &ClusterState, group: &GroupId, request: &RequestId, goa
                 // The group is on another node, and the request is no longer active. It could not be met, or another
                 // request has replaced it.
                 (false, _) if !is_request_active => {
-                    let start_failure = failed_start(state, spec, goal);
+                    let start_failure = describe_failed_start(state, spec, goal);
                     let reason = start_failure
-                        .unwrap_or_else(|| hearth_scheduler::reason::render(&assignment.reason, |_| false));
+                        .unwrap_or_else(|| hearth_scheduler::reason::render_reason(&assignment.reason, |_| false));
                     GroupOutcome::Failed(format!("it is assigned to {} ({reason})", assignment.node))
                 }
                 _ => GroupOutcome::Moving,
@@ -249,11 +266,11 @@ fn group_outcome(state: &ClusterState, group: &GroupId, request: &RequestId, goa
 
 /// Describes the newest failed start of the group on a node that meets the goal, which explains why the group is not
 /// there.
-fn failed_start(state: &ClusterState, group: &GroupSpec, goal: &CommandGoal) -> Option<String> {
+fn describe_failed_start(state: &ClusterState, group: &GroupSpec, goal: &CommandGoal) -> Option<String> {
     let describe_failure = |((resource, node, action), failure): (&(ResourceId, NodeName, OpAction), &Failure)| {
         let is_on_target = *action == OpAction::Start && goal.is_met_by(node, Some(group));
         let is_member = group.resources.iter().any(|member| member.id == *resource);
-        let reason = hearth_types::output::brief_failure(&failure.message);
+        let reason = hearth_types::output::summarize_failure(&failure.message);
         let detail = if reason.is_empty() { reason } else { format!(": {reason}") };
         (is_on_target && is_member).then(|| (failure.index, format!("{resource} could not start on {node}{detail}")))
     };

@@ -4,19 +4,19 @@ use crate::cluster::Cluster;
 use hearth_cib::{ClusterState, Override};
 use hearth_control::Reply;
 use hearth_scheduler::{LiveView, Plan};
-use hearth_types::output::brief_failure;
+use hearth_types::output::summarize_failure;
 use hearth_types::{GroupId, GroupSpec, NodeName, OpAction, ResourceId, ResourceSpec};
 
 /// The most groups that a reply names as not running.
-const LISTED_MAX: usize = 10;
+const MAX_LISTED_GROUPS: usize = 10;
 
 /// Returns the resources that a change names.
-fn subjects<'a>(
+fn affected_resources<'a>(
     state: &'a ClusterState,
     change: &'a Override,
 ) -> impl Iterator<Item = (&'a GroupSpec, &'a ResourceSpec)> {
     state.model.resources().filter(move |(_, spec)| match change {
-        Override::Standby(node) | Override::Online(node) => state.flag(&spec.id, node).is_some(),
+        Override::Standby(node) | Override::Online(node) => state.active_flag(&spec.id, node).is_some(),
         Override::Disable(names) | Override::Enable(names) => names.iter().any(|name| name == spec.primitive()),
         Override::Restart(ids) => ids.contains(&spec.id),
     })
@@ -25,16 +25,17 @@ fn subjects<'a>(
 /// Returns a group in which the change itself has not taken effect yet.
 fn unfinished_group<'a>(state: &'a ClusterState, change: &'a Override) -> Option<&'a GroupSpec> {
     let has_instance = |name: &str| {
-        subjects(state, change).any(|(_, spec)| spec.primitive() == name && state.node_running(&spec.id).is_some())
+        affected_resources(state, change)
+            .any(|(_, spec)| spec.primitive() == name && state.running_node(&spec.id).is_some())
     };
     let is_unfinished = |spec: &ResourceSpec| match change {
         Override::Standby(node) => state.is_admitted(node),
         Override::Online(_) => false,
-        Override::Disable(_) => state.holders(&spec.id).next().is_some(),
+        Override::Disable(_) => state.nodes_awaiting_stop(&spec.id).next().is_some(),
         Override::Enable(_) => spec.is_cloned() && !has_instance(spec.primitive()),
         Override::Restart(_) => state.overrides.restarting.contains(&spec.id),
     };
-    subjects(state, change).find(|(_, spec)| is_unfinished(spec)).map(|(group, _)| group)
+    affected_resources(state, change).find(|(_, spec)| is_unfinished(spec)).map(|(group, _)| group)
 }
 
 /// Returns true if the opposite command has undone a change.
@@ -50,18 +51,21 @@ fn is_superseded(state: &ClusterState, change: &Override) -> bool {
 }
 
 /// Describes the failed starts of resources that the operator has started or restarted, and that now run on another node.
-fn failed_starts(state: &ClusterState, change: &Override) -> Vec<String> {
+fn describe_failed_starts(state: &ClusterState, change: &Override) -> Vec<String> {
     let starts = matches!(change, Override::Enable(_) | Override::Restart(_));
-    let is_subject = |id: &ResourceId| starts && subjects(state, change).any(|(_, spec)| spec.id == *id);
+    let is_subject = |id: &ResourceId| starts && affected_resources(state, change).any(|(_, spec)| spec.id == *id);
     let failures = state.failures.iter().filter(|((id, _, action), _)| *action == OpAction::Start && is_subject(id));
-    let notes = failures
-        .map(|((id, node, _), failure)| format!("{id} failed to start on {node}: {}", brief_failure(&failure.message)));
-    notes.take(LISTED_MAX).collect()
+    let notes = failures.map(|((id, node, _), failure)| {
+        format!("{id} failed to start on {node}: {}", summarize_failure(&failure.message))
+    });
+    notes.take(MAX_LISTED_GROUPS).collect()
 }
 
 fn success_message(state: &ClusterState, change: &Override) -> String {
-    let mut nodes: Vec<&str> =
-        subjects(state, change).filter_map(|(_, spec)| state.node_running(&spec.id)).map(NodeName::as_str).collect();
+    let mut nodes: Vec<&str> = affected_resources(state, change)
+        .filter_map(|(_, spec)| state.running_node(&spec.id))
+        .map(NodeName::as_str)
+        .collect();
     nodes.sort_unstable();
     nodes.dedup();
     let nodes = nodes.join(", ");
@@ -76,7 +80,8 @@ fn success_message(state: &ClusterState, change: &Override) -> String {
     }
 }
 
-/// Returns the reply to a command that is complete, or that can get no further. `groups` should be running by then.
+/// Returns the reply to an override command that has completed or cannot make further progress, and `None` while it is
+/// in progress. `groups` lists the groups that should be running afterwards.
 pub(super) fn override_outcome(
     cluster: &Cluster,
     state: &ClusterState,
@@ -97,21 +102,22 @@ pub(super) fn override_outcome(
         return Some(Reply::Done {
             text: success_message(state, change),
             took_ms,
-            notes: failed_starts(state, change),
+            notes: describe_failed_starts(state, change),
         });
     }
 
-    if state.may_be_active.keys().any(|(id, node)| is_changing(cluster, state, id, node)) {
+    if state.may_be_active.keys().any(|(id, node)| is_resource_changing(cluster, state, id, node)) {
         return None;
     }
     let plan = Some(hearth_scheduler::plan(state, &alive())).filter(|plan| plan.actions.is_empty())?;
-    let explain = |group: &GroupSpec| format!("{} is not running: {}", group.id, explain_state(state, &plan, group));
+    let explain =
+        |group: &GroupSpec| format!("{} is not running: {}", group.id, explain_group_state(state, &plan, group));
     let (group, reason) = match unfinished {
         Some(group) if !matches!(change, Override::Enable(_)) => {
-            (group, format!("{} has not stopped: {}", group.id, explain_state(state, &plan, group)))
+            (group, format!("{} has not stopped: {}", group.id, explain_group_state(state, &plan, group)))
         }
         None if matches!(change, Override::Standby(_)) => {
-            let notes = down().take(LISTED_MAX).map(explain).collect();
+            let notes = down().take(MAX_LISTED_GROUPS).map(explain).collect();
             return Some(Reply::Done { text: success_message(state, change), took_ms, notes });
         }
         _ => unfinished.or_else(|| down().next()).map(|group| (group, explain(group)))?,
@@ -120,13 +126,13 @@ pub(super) fn override_outcome(
 }
 
 /// Returns true if a node is still working on a resource.
-fn is_changing(cluster: &Cluster, state: &ClusterState, id: &ResourceId, node: &NodeName) -> bool {
+fn is_resource_changing(cluster: &Cluster, state: &ClusterState, id: &ResourceId, node: &NodeName) -> bool {
     let Some((group, _)) = state.model.resource(id).filter(|_| state.is_admitted(node)) else { return false };
     let is_wanted = state.assignment_for(id, node).is_some();
     let is_stuck = |member: &ResourceSpec| {
         let policy = &cluster.failure_policy();
         state.is_blocked(&member.id, node)
-            || (is_wanted && state.is_banned_by_start(policy, &member.id, node))
+            || (is_wanted && state.is_banned_by_failed_start(policy, &member.id, node))
             || state.blocking_failure(policy, &member.id, node).is_some()
     };
 
@@ -134,11 +140,11 @@ fn is_changing(cluster: &Cluster, state: &ClusterState, id: &ResourceId, node: &
     !is_settled
         && !group.resources.iter().any(is_stuck)
         && state.maintenance_of(&group.id).is_none()
-        && cluster.unmanaged(state, group).is_none()
+        && cluster.unmanaged_reason(state, group).is_none()
 }
 
 /// Returns why a group is in its present state.
-fn explain_state(state: &ClusterState, plan: &Plan, group: &GroupSpec) -> String {
+fn explain_group_state(state: &ClusterState, plan: &Plan, group: &GroupSpec) -> String {
     let failed_stop = group.resources.iter().find_map(|member| {
         let node = state.active_nodes(&member.id).find(|node| state.is_blocked(&member.id, node))?;
         Some(format!("the stop of {} failed on {node}", member.id))
@@ -148,7 +154,7 @@ fn explain_state(state: &ClusterState, plan: &Plan, group: &GroupSpec) -> String
         Some(format!("it may still be active on {node}, which is offline"))
     };
     let planned = || {
-        let placement = plan.placements.get(state.model.position(&group.id)?)?;
+        let placement = plan.placements.get(state.model.group_position(&group.id)?)?;
         Some(placement.blocked.clone().unwrap_or_else(|| placement.reason.clone()))
     };
     failed_stop.or_else(lost).or_else(planned).unwrap_or_default()

@@ -1,7 +1,7 @@
 //! Conditions for adding a virtual IP: its interface exists, and no node has the address already.
 
 use crate::cluster::Cluster;
-use crate::cluster::connectivity::Predecessors;
+use crate::cluster::connectivity::PredecessorState;
 use crate::effects::Effects;
 use crate::resources::Resources;
 use crate::{ForeignAddress, Severity};
@@ -24,10 +24,10 @@ impl Resources {
 
         if existed
             && !exists
-            && let Some(predecessors) = self.predecessors(cluster, &resource)
+            && let Some(predecessors) = self.predecessor_state(cluster, &resource)
         {
             let is_served = self.executor.running_addresses().contains(&resource);
-            cluster.connectivity_mut().awaited.on_lost(&resource, predecessors, is_served);
+            cluster.connectivity_mut().awaited.on_interface_lost(&resource, predecessors, is_served);
         }
 
         let present = exists && !cluster.connectivity().awaited.is_expected(&resource);
@@ -35,25 +35,27 @@ impl Resources {
     }
 
     /// Returns the state of the scripts that precede an address in its group, or `None` if there are none.
-    fn predecessors(&self, cluster: &Cluster, address: &ResourceId) -> Option<Predecessors> {
+    fn predecessor_state(&self, cluster: &Cluster, address: &ResourceId) -> Option<PredecessorState> {
         let (group, _) = cluster.cluster_state().or(self.shadow_state.as_ref())?.model.resource(address)?;
         let before = group.resources.iter().take_while(|member| member.id != *address);
-        // The interface that counts for a virtual MAC is its parent, which it does not create.
+        // A virtual MAC resource is excluded, because the relevant interface is its parent, which the resource does not
+        // create.
         let scripts = before.filter(|member| {
             member.kind == ResourceKind::Script && !member.is_check() && member.virtual_mac().is_none()
         });
 
         let state_of = |id| match self.executor.local_state(id) {
-            LocalState::Stopped => Predecessors::Stopped,
-            LocalState::Started => Predecessors::Started,
-            _ => Predecessors::Changing,
+            LocalState::Stopped => PredecessorState::Stopped,
+            LocalState::Started => PredecessorState::Started,
+            _ => PredecessorState::Changing,
         };
         scripts
             .map(|member| state_of(&member.id))
-            .reduce(|combined, state| if combined == state { combined } else { Predecessors::Changing })
+            .reduce(|combined, state| if combined == state { combined } else { PredecessorState::Changing })
     }
 
-    /// Follows the interfaces that groups are expected to create. Returns the inputs for the executor.
+    /// Updates the state of the interfaces that groups are expected to create, and returns the resulting inputs for the
+    /// executor.
     pub(crate) fn update_awaited_interfaces(
         &self,
         cluster: &mut Cluster,
@@ -62,10 +64,10 @@ impl Resources {
     ) -> Vec<ExecutorInput<'static>> {
         let mut inputs = Vec::new();
         for resource in cluster.connectivity().addresses_without_interface() {
-            let predecessors = self.predecessors(cluster, &resource);
+            let predecessors = self.predecessor_state(cluster, &resource);
             let is_last = predecessors.is_some() && is_last_resort(cluster, &resource);
             let connectivity = cluster.connectivity_mut();
-            connectivity.update_awaited(now, &resource, predecessors, is_last);
+            connectivity.update_awaited_interface(now, &resource, predecessors, is_last);
             let present =
                 connectivity.address_interface(&resource).is_some() && !connectivity.awaited.is_expected(&resource);
             // The executor assumes an interface for each address that enters the cluster state.
@@ -85,11 +87,11 @@ impl Resources {
     ) -> Option<ExecutorInput<'static>> {
         let reason = |(id, holders): (ResourceId, BTreeMap<NodeName, ForeignAddress>)| {
             let (node, address) = holders.first_key_value()?;
-            Some((id, format!("{node} {}", address.describe(node))))
+            Some((id, format!("{node} {}", address.describe_conflict(node))))
         };
         let reasons: BTreeMap<_, _> = cluster.foreign_addresses().into_iter().filter_map(reason).collect();
 
-        let current = self.executor.foreign_addresses();
+        let current = self.executor.conflicting_addresses();
         for (id, reason) in reasons.iter().filter(|(id, reason)| current.get(*id) != Some(reason)) {
             fx.events.note(now, Severity::Warning, "address-conflict", id, format!("{reason}."));
         }
@@ -97,6 +99,6 @@ impl Resources {
             let text = format!("No online node has a conflicting copy of {id} any more.");
             fx.events.note(now, Severity::Info, "address-conflict-ended", id, text);
         }
-        (*current != reasons).then_some(ExecutorInput::ForeignAddresses(reasons))
+        (*current != reasons).then_some(ExecutorInput::ConflictingAddresses(reasons))
     }
 }

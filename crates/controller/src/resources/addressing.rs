@@ -5,21 +5,21 @@
 //! providers.
 
 use super::Resources;
-use crate::alerts::alert_program;
+use crate::alerts::alert_program_failure;
 use crate::cluster::Cluster;
 use crate::effects::Effects;
 use crate::{Output, Severity};
 use hearth_cib::{ClearSubject, ClusterState, MemberState, ResourceState};
 use hearth_executor::LocalState;
-use hearth_scheduler::{ProviderStatus, is_overdue, provider_attribute};
-use hearth_types::output::one_line;
+use hearth_scheduler::{ProviderStatus, is_provider_overdue, provider_attribute};
+use hearth_types::output::to_single_line;
 use hearth_types::{GroupId, GroupSpec, OpAction, ResourceId, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 /// The most characters of a reason that enter the cluster state.
-const REASON_MAX: usize = 200;
+const MAX_REASON_CHARS: usize = 200;
 
 /// This node's relation to a virtual IP.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,7 +36,7 @@ pub enum AddressRole {
 
 impl AddressRole {
     /// Returns true if this node owns the address and has it.
-    pub fn is_here(self) -> bool {
+    pub fn is_local_owner(self) -> bool {
         matches!(self, AddressRole::Held | AddressRole::Serving)
     }
 }
@@ -47,14 +47,15 @@ pub struct AddressDuties {
     /// All virtual IPs of the cluster state.
     pub addresses: BTreeMap<ResourceId, (IpAddr, AddressRole)>,
     /// The groups with a probe port that are running here completely.
-    pub probed: BTreeSet<GroupId>,
+    pub probe_port_groups: BTreeSet<GroupId>,
     /// The virtual IPs with a provider whose group is in maintenance.
     pub in_maintenance: BTreeSet<ResourceId>,
     /// The virtual IPs whose provider a standby must query now, because the address has not reached its owner.
-    pub overdue: BTreeSet<ResourceId>,
+    pub overdue_addresses: BTreeSet<ResourceId>,
     /// The virtual IPs with a provider that this node has although Hearth did not add them.
-    pub foreign: BTreeSet<ResourceId>,
-    /// Whether this node is the second of two and continues without an unfenced peer, so it must not fight for an address.
+    pub foreign_addresses: BTreeSet<ResourceId>,
+    /// True if this node is the second node of a pair and is continuing without a peer that was not fenced. It must
+    /// then yield an address that the peer takes back at the provider.
     pub must_yield: bool,
     /// The number of peers that are alive.
     pub live_peers: usize,
@@ -63,7 +64,8 @@ pub struct AddressDuties {
 }
 
 impl AddressDuties {
-    /// Returns true for the outputs that accompany every change of the duties. An idle node produces none of them.
+    /// Returns true for the kinds of output that accompany every change of the address duties. An idle node produces
+    /// none of them.
     pub fn may_change_with(output: &Output) -> bool {
         matches!(
             output,
@@ -79,19 +81,20 @@ pub enum ProviderState {
     Standby(Option<String>),
     /// This node owns the address, but the provider has not confirmed that. Holds the error of the latest call.
     Waiting(Option<String>),
-    /// The address points here.
+    /// The provider routes the address to this node.
     Here,
-    /// The address pointed here, and the latest query has failed with this error.
+    /// The provider routed the address to this node, but the latest query has failed with this error.
     Unknown(String),
     /// The unreachable peer keeps taking the address back, so this node has stopped requesting it.
     Yielded,
-    /// As `Waiting`, but for so long that another node should try.
+    /// This node has waited so long for the provider to assign the address that another node should try. Holds the
+    /// error of the latest call.
     Overdue(Option<String>),
-    /// This node is a standby, and its query has succeeded while the owner is overdue.
+    /// This node is a standby, and it can reach the provider while the owner's assignment is overdue.
     Ready,
 }
 
-/// A report of the driver.
+/// A result of the driver's work on virtual IPs, probe ports and anycast addresses.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AddressReport {
     /// The clients of a previous owner were sent segments that lead to a reset.
@@ -111,23 +114,23 @@ pub enum AddressReport {
         /// The new state.
         state: ProviderState,
     },
-    /// A probe port has failed, or is in order again.
+    /// A probe port could not be opened, or has been opened again.
     Probe {
-        /// The port.
+        /// The number of the probe port.
         port: u16,
-        /// Why it cannot be opened.
+        /// The reason why the port cannot be opened, or `None` if it is open.
         error: Option<String>,
     },
     /// An anycast address was added or withdrawn.
     Anycast {
-        /// The address.
+        /// The anycast address.
         ip: IpAddr,
-        /// Why it is withdrawn.
+        /// The reason why the address was withdrawn, or `None` if it was added.
         reason: Option<String>,
         /// Whether the reason is a failure, not a standby or a shutdown.
         is_failure: bool,
     },
-    /// The provider sends the packets for a foreign address to this node.
+    /// The provider routes a virtual IP to this node, which already has the address although Hearth did not add it.
     ForeignConfirmed {
         /// The virtual IP.
         resource: ResourceId,
@@ -135,7 +138,7 @@ pub enum AddressReport {
 }
 
 /// Returns the name of the node attribute that holds the error of a probe port.
-pub(crate) fn probe_attribute(port: u16) -> String {
+pub(crate) fn probe_port_attribute(port: u16) -> String {
     format!("probe::{port}")
 }
 
@@ -174,20 +177,20 @@ pub(crate) fn anycast_attribute(ip: IpAddr) -> String {
     format!("anycast::{ip}")
 }
 
-fn brief(reason: &str) -> String {
-    one_line(reason).trim_end_matches('.').chars().take(REASON_MAX).collect()
+fn shorten_reason(reason: &str) -> String {
+    to_single_line(reason).trim_end_matches('.').chars().take(MAX_REASON_CHARS).collect()
 }
 
 /// An attribute's new value, and the event that announces a change to it.
-struct Change {
+struct AttributeUpdate {
     value: Option<String>,
     event: Option<(Severity, &'static str, String)>,
 }
 
-fn provider_change(ip: IpAddr, state: &ProviderState, previous: Option<&str>) -> Change {
+fn provider_change(ip: IpAddr, state: &ProviderState, previous: Option<&str>) -> AttributeUpdate {
     let failed = |status: ProviderStatus, error: &str, effect: &str| {
-        let text = format!("The provider of {ip} does not answer: {}. {effect}", brief(error));
-        (Some(status.encode(Some(&brief(error)))), Some((Severity::Warning, "provider-unknown", text)))
+        let text = format!("The provider of {ip} does not answer: {}. {effect}", shorten_reason(error));
+        (Some(status.encode(Some(&shorten_reason(error)))), Some((Severity::Warning, "provider-unknown", text)))
     };
     let plain =
         |status: ProviderStatus, severity, name, text| (Some(status.encode(None)), Some((severity, name, text)));
@@ -195,13 +198,14 @@ fn provider_change(ip: IpAddr, state: &ProviderState, previous: Option<&str>) ->
         .and_then(ProviderStatus::decode)
         .filter(|(status, _)| matches!(status, ProviderStatus::Overdue | ProviderStatus::Missed));
     let (value, event) = match state {
-        // A query does not show that a request would work now: the token may be read-only.
+        // Keep the record of the missed assignment. A successful query does not prove that an assignment would work
+        // now, because the API token may be read-only.
         ProviderState::Standby(None) | ProviderState::Ready if missed.is_some() => {
             (missed.map(|(_, error)| ProviderStatus::Missed.encode(error)), None)
         }
         ProviderState::Ready => (Some(ProviderStatus::Ready.encode(None)), None),
         ProviderState::Overdue(error) => {
-            let error = error.as_deref().map(brief);
+            let error = error.as_deref().map(shorten_reason);
             let detail = error.as_ref().map(|error| format!(": {error}")).unwrap_or_default();
             let text = format!(
                 "The provider has not assigned {ip} to this node{detail}. The group will move if another node reaches the \
@@ -233,13 +237,13 @@ fn provider_change(ip: IpAddr, state: &ProviderState, previous: Option<&str>) ->
             plain(ProviderStatus::Yielded, Severity::Error, "provider-yielded", text)
         }
     };
-    Change { value, event }
+    AttributeUpdate { value, event }
 }
 
-fn anycast_change(ip: IpAddr, reason: Option<String>, is_failure: bool) -> Change {
-    let Some(reason) = reason.as_deref().map(brief) else {
+fn anycast_change(ip: IpAddr, reason: Option<String>, is_failure: bool) -> AttributeUpdate {
+    let Some(reason) = reason.as_deref().map(shorten_reason) else {
         let event = (Severity::Info, "anycast-added", format!("This node serves the anycast address {ip}."));
-        return Change { value: Some(AnycastStatus::Serving.encode()), event: Some(event) };
+        return AttributeUpdate { value: Some(AnycastStatus::Serving.encode()), event: Some(event) };
     };
     let (severity, status) = if is_failure {
         (Severity::Warning, AnycastStatus::Failed(&reason))
@@ -247,18 +251,19 @@ fn anycast_change(ip: IpAddr, reason: Option<String>, is_failure: bool) -> Chang
         (Severity::Info, AnycastStatus::Drained)
     };
     let text = format!("This node does not serve the anycast address {ip}: {reason}.");
-    Change { value: Some(status.encode()), event: Some((severity, "anycast-withdrawn", text)) }
+    AttributeUpdate { value: Some(status.encode()), event: Some((severity, "anycast-withdrawn", text)) }
 }
 
 impl Resources {
-    /// Returns the current duties. Takes time in proportion to the number of resources.
+    /// Returns the state that the driver needs for its work on addresses. The cost grows with the number of resources.
     pub(crate) fn address_duties(&self, cluster: &Cluster) -> AddressDuties {
         let (config, local) = (cluster.config(), cluster.local());
         let mut duties = AddressDuties { is_draining: cluster.shutdown().is_some(), ..AddressDuties::default() };
         let foreign =
             cluster.connectivity().foreign.report_of(local).into_iter().flat_map(|addresses| addresses.keys());
-        duties.foreign = foreign.filter(|id| config.addressing.providers.contains_key(*id)).cloned().collect();
-        duties.overdue.clone_from(&self.overdue_addresses);
+        duties.foreign_addresses =
+            foreign.filter(|id| config.addressing.providers.contains_key(*id)).cloned().collect();
+        duties.overdue_addresses.clone_from(&self.overdue_addresses);
 
         let Some(state) = cluster.cluster_state() else {
             let addresses = self.gated_addresses.iter().filter_map(|spec| Some((spec.id.clone(), spec.address()?.ip)));
@@ -276,10 +281,10 @@ impl Resources {
         for group in &state.model.groups {
             let role = self.group_role(cluster, state, group);
             if role == AddressRole::Serving && config.addressing.probes.values().any(|id| *id == group.id) {
-                duties.probed.insert(group.id.clone());
+                duties.probe_port_groups.insert(group.id.clone());
             }
             for (id, address) in group.resources.iter().filter_map(|spec| Some((&spec.id, spec.address()?))) {
-                let expected = if role.is_here() { LocalState::Started } else { LocalState::Stopped };
+                let expected = if role.is_local_owner() { LocalState::Started } else { LocalState::Stopped };
                 let role = if self.executor.local_state(id) == expected { role } else { AddressRole::Absent };
                 duties.addresses.insert(id.clone(), (address.ip, role));
                 if config.addressing.providers.contains_key(id) && state.maintenance_of(&group.id).is_some() {
@@ -345,23 +350,24 @@ impl Resources {
                 (name, change)
             }
             AddressReport::Probe { port, error } => {
-                let value = error.as_deref().map(brief);
+                let value = error.as_deref().map(shorten_reason);
                 let text = |error| format!("The probe port {port} cannot be opened: {error}. Retrying.");
                 let event = value.as_ref().map(|error| (Severity::Error, "probe-port-failed", text(error)));
-                (probe_attribute(port), Change { value, event })
+                (probe_port_attribute(port), AttributeUpdate { value, event })
             }
             AddressReport::Anycast { ip, reason, is_failure } => {
                 (anycast_attribute(ip), anycast_change(ip, reason, is_failure))
             }
         };
 
-        // Errors often contain a request id, so only another kind of value is worth an event.
+        // Error texts often contain a request id and so differ each time. Log an event only if the part of the value
+        // before the colon has changed.
         let kind = |value: Option<&String>| value.map(|value| value.split_inclusive(':').next().map(str::to_owned));
         let is_new_kind =
             kind(self.address_attributes.get(&name).and_then(Option::as_ref)) != kind(change.value.as_ref());
         if let Some((severity, event, text)) = change.event.filter(|_| is_new_kind) {
             if matches!(severity, Severity::Warning | Severity::Error) {
-                alert_program(fx, cluster, now, (&name, OpAction::Monitor), &text);
+                alert_program_failure(fx, cluster, now, (&name, OpAction::Monitor), &text);
             }
             fx.events.note(now, severity, event, &name, text);
         }
@@ -386,13 +392,14 @@ impl Resources {
         }
     }
 
-    /// Notes the addresses that have not reached their owner on another node. The event also renews the driver's duties.
-    fn follow_overdue_addresses(&mut self, cluster: &Cluster, fx: &mut Effects, now: Timestamp) {
+    /// Updates the set of virtual IPs that the provider has not assigned in time to their owner on another node. Each
+    /// change logs an event, which also makes the driver fetch its address duties again.
+    fn update_overdue_addresses(&mut self, cluster: &Cluster, fx: &mut Effects, now: Timestamp) {
         let Some(state) = cluster.cluster_state() else { return };
         let peers = || cluster.members().peers().filter(|(_, peer)| peer.is_alive());
         let providers = cluster.config().addressing.providers.iter();
-        let overdue =
-            providers.filter(|(_, provider)| peers().any(|(node, _)| is_overdue(state, node, provider.address.ip)));
+        let overdue = providers
+            .filter(|(_, provider)| peers().any(|(node, _)| is_provider_overdue(state, node, provider.address.ip)));
         let overdue: BTreeSet<ResourceId> = overdue.map(|(id, _)| id.clone()).collect();
         for id in overdue.symmetric_difference(&self.overdue_addresses) {
             let text = match overdue.contains(id) {
@@ -404,23 +411,25 @@ impl Resources {
         self.overdue_addresses = overdue;
     }
 
-    /// Keeps this node's attributes equal to the reports, and removes those that the configuration no longer has.
-    pub(crate) fn follow_address_reports(&mut self, cluster: &Cluster, fx: &mut Effects, now: Timestamp) {
+    /// Publishes the driver's address reports as attributes of this node, and removes the attributes of addresses and
+    /// ports that are no longer configured.
+    pub(crate) fn publish_address_reports(&mut self, cluster: &Cluster, fx: &mut Effects, now: Timestamp) {
         if self.address_attributes.is_empty()
             || !cluster.cluster_state().is_some_and(|state| state.is_admitted(cluster.local()))
         {
             return;
         }
-        self.follow_overdue_addresses(cluster, fx, now);
+        self.update_overdue_addresses(cluster, fx, now);
 
         let addressing = &cluster.config().addressing;
         let providers = addressing.providers.values().map(|provider| provider_attribute(provider.address.ip));
-        let others = addressing.probes.keys().map(|port| probe_attribute(*port));
+        let others = addressing.probes.keys().map(|port| probe_port_attribute(*port));
         let names: BTreeSet<String> =
             providers.chain(others).chain(addressing.anycast_addresses().map(anycast_attribute)).collect();
-        // An entry stays, because a report may arrive before the reloaded configuration that it belongs to.
+        // Keep the stored report even if it is not configured, because a report may arrive before the reloaded
+        // configuration that it belongs to.
         for (name, value) in &self.address_attributes {
-            self.attributes.set_local(cluster, now, name, value.clone().filter(|_| names.contains(name)));
+            self.attributes.set_local_attribute(cluster, now, name, value.clone().filter(|_| names.contains(name)));
         }
     }
 }

@@ -13,8 +13,8 @@ use hearth_types::ResourceSpec;
 /// Returns true if the DC has nothing more to assign to this node.
 fn is_adoption_decided(cluster: &Cluster, state: &ClusterState) -> bool {
     let local_node = state.nodes.get(cluster.local());
-    local_node.is_some_and(|node| node.probed && node.incarnation == cluster.incarnation())
-        && cluster.adoption_waits_for(state).is_none()
+    local_node.is_some_and(|node| node.has_probed && node.incarnation == cluster.incarnation())
+        && cluster.node_blocking_adoption(state).is_none()
         && state.model.groups.iter().all(|group| cluster.adoption_step(state, group, cluster.local()).is_none())
 }
 

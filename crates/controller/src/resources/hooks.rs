@@ -9,8 +9,8 @@ use hearth_types::{GroupId, GroupSpec, ResourceId, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
-/// The priority of a group's first node. Each later node has one less.
-const FIRST_PRIORITY: usize = 100;
+/// The keepalived-style priority of a group's most preferred node. Each later node has a priority that is one lower.
+const HIGHEST_HOOK_PRIORITY: usize = 100;
 
 /// The states that keepalived reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -40,8 +40,8 @@ impl HookState {
 /// A change that must be reported to the hooks of a group, unless an earlier daemon has reported the same state since
 /// the boot.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Notification {
-    /// The group.
+pub struct HookNotification {
+    /// The group whose state has changed.
     pub group: GroupId,
     /// The alias of the group, or else its id.
     pub name: String,
@@ -62,13 +62,14 @@ impl Resources {
     }
 
     /// Notifies the driver of each group whose state has changed.
-    pub(crate) fn follow_hooks(&mut self, cluster: &Cluster, fx: &mut Effects, now: Timestamp) {
+    pub(crate) fn notify_hooks(&mut self, cluster: &Cluster, fx: &mut Effects, now: Timestamp) {
         let config = cluster.config();
         let stopped: Vec<_> =
-            self.watched_members.iter().filter(|members| self.are_stopped(members)).cloned().collect();
+            self.watched_members.iter().filter(|members| self.are_members_stopped(members)).cloned().collect();
         for members in stopped {
             self.watched_members.remove(&members);
-            // A group that has inherited these members is reported again, because the former hook's last call may undo its state.
+            // Another group may now contain these members. Report its state again, because the last call of the removed
+            // hook may undo the effect of that state.
             let successors = config.resources.resources().filter(|(_, member)| members.contains(&member.id));
             successors.for_each(|(group, _)| _ = self.hook_states.remove(&group.id));
             fx.out.push(Output::MembersStopped(members));
@@ -81,8 +82,8 @@ impl Resources {
                 .and_then(|cluster_state| cluster_state.model.group(id))
                 .or_else(|| config.resources.group(id));
             let Some(group) = group else { continue };
-            let state = match is_removed(cluster, group) {
-                true => self.last_hook_state(group),
+            let state = match is_group_removed(cluster, group) {
+                true => self.removed_group_hook_state(group),
                 false => self.hook_state(cluster, group, now),
             };
             let Some(state) = state else { continue };
@@ -92,32 +93,36 @@ impl Resources {
                 continue;
             }
 
-            let rank = group.preferred.iter().position(|node| node == cluster.local()).unwrap_or(group.preferred.len());
-            fx.out.push(Output::Notify(Box::new(Notification {
+            let rank = group
+                .preferred_nodes
+                .iter()
+                .position(|node| node == cluster.local())
+                .unwrap_or(group.preferred_nodes.len());
+            fx.out.push(Output::Notify(Box::new(HookNotification {
                 group: id.clone(),
                 name: config.names.get(id).cloned().unwrap_or_else(|| id.to_string()),
                 hooks: hooks.clone(),
                 state,
-                priority: FIRST_PRIORITY.saturating_sub(rank),
+                priority: HIGHEST_HOOK_PRIORITY.saturating_sub(rank),
                 is_adopted: previous.is_none() && cluster.adoptions().local.is_some(),
             })));
         }
     }
 
     /// Returns true if none of these resources can be running here. The executor forgets a removed resource once it has stopped.
-    fn are_stopped(&self, members: &BTreeSet<ResourceId>) -> bool {
+    fn are_members_stopped(&self, members: &BTreeSet<ResourceId>) -> bool {
         let is_stopped = |id| match self.executor.local_state(id) {
             LocalState::Stopped => true,
             LocalState::Unknown => self.probes_done,
             _ => false,
         };
-        members.iter().all(is_stopped) && self.executor.held_resources().is_disjoint(members)
+        members.iter().all(is_stopped) && self.executor.possibly_active_resources().is_disjoint(members)
     }
 
     /// Returns `STOP` once a removed group has stopped, unless no state has ever been reported to its hooks.
-    fn last_hook_state(&self, group: &GroupSpec) -> Option<HookState> {
+    fn removed_group_hook_state(&self, group: &GroupSpec) -> Option<HookState> {
         let members = group.resources.iter().map(|member| member.id.clone()).collect();
-        (self.hook_states.contains_key(&group.id) && self.are_stopped(&members)).then_some(HookState::Stop)
+        (self.hook_states.contains_key(&group.id) && self.are_members_stopped(&members)).then_some(HookState::Stop)
     }
 
     /// Returns the state to report for a group, or `None` while the group is partly running or its state is not known
@@ -140,9 +145,10 @@ impl Resources {
             return Some(HookState::Stop);
         }
 
-        let unservable = cluster.connectivity().unservable(now, cluster.config().cluster.timing.carrier_grace);
+        let unservable =
+            cluster.connectivity().unservable_resources(now, cluster.config().cluster.timing.carrier_grace);
         let has_link = group.resources.iter().all(|member| !unservable.contains(&member.id));
-        Some(if has_link && self.node_checks.is_fit(cluster, &group.id)? {
+        Some(if has_link && self.node_checks.passes_required_checks(cluster, &group.id)? {
             HookState::Backup
         } else {
             HookState::Fault
@@ -150,8 +156,9 @@ impl Resources {
     }
 }
 
-/// Returns true if the cluster has no member of a group that the local files name, because another node's files have changed first.
-fn is_removed(cluster: &Cluster, group: &GroupSpec) -> bool {
+/// Returns true if the local files define a group, but the cluster state has none of its members. This happens when
+/// another node's files have changed first.
+fn is_group_removed(cluster: &Cluster, group: &GroupSpec) -> bool {
     let configured = cluster.cluster_state().filter(|cluster_state| !cluster_state.node_order.is_empty());
     configured.is_some_and(|cluster_state| {
         group.resources.iter().all(|member| cluster_state.model.resource(&member.id).is_none())

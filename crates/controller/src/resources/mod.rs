@@ -3,9 +3,9 @@
 mod addresses;
 pub(crate) mod addressing;
 pub(crate) mod adoption;
-pub(crate) mod blocked;
+pub(crate) mod blocked_starts;
 pub(crate) mod hooks;
-mod merged;
+mod merged_notices;
 pub(crate) mod node_attributes;
 mod node_checks;
 pub(crate) mod notifications;
@@ -17,7 +17,7 @@ use crate::alerts::triggers::alert_local_failure;
 use crate::cluster::Cluster;
 use crate::effects::Effects;
 use crate::resources::node_attributes::PendingAttributes;
-use crate::resources::notifications::Notices;
+use crate::resources::notifications::CloneNotices;
 use hearth_cib::{ClusterState, ReportKind};
 use hearth_control::WaitingAddressView;
 use hearth_executor::{
@@ -34,13 +34,15 @@ pub(crate) struct Resources {
     executor: Executor,
     #[serde(rename = "told_rights")]
     executor_permissions: Option<Permissions>,
-    /// The last probe result that the executor was given for each virtual IP: whether it is free, and who replied.
+    /// The last probe result that the executor was given for each virtual IP: whether the address is unused, and which
+    /// host replied.
     #[serde(rename = "told_wire")]
     probe_results: BTreeMap<ResourceId, (bool, Option<String>)>,
     #[serde(rename = "needs_wire")]
     addresses_to_probe: BTreeSet<ResourceId>,
     /// The reason why each resource is waiting.
-    waiting: BTreeMap<ResourceId, String>,
+    #[serde(rename = "waiting")]
+    wait_reasons: BTreeMap<ResourceId, String>,
     /// True once this incarnation has probed all its resources.
     probes_done: bool,
     resend_at: Timestamp,
@@ -68,7 +70,7 @@ pub(crate) struct Resources {
     attributes: PendingAttributes,
     /// The notifications between clone instances that are in progress.
     #[serde(default)]
-    notices: Notices,
+    notices: CloneNotices,
     /// The time since which this node has had no quorum. Only kept for a cluster with resources.crm.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     without_quorum_since: Option<Timestamp>,
@@ -80,7 +82,8 @@ pub(crate) struct Resources {
     /// The state that was last reported to the hooks of each group.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     hook_states: BTreeMap<hearth_types::GroupId, hooks::HookState>,
-    /// The members of each group whose former hooks are waiting for it to stop.
+    /// The members of each group whose hooks were removed from the configuration. Those hooks get their last call once
+    /// the members have stopped.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     watched_members: BTreeSet<BTreeSet<ResourceId>>,
     /// The node attributes that follow from the driver's reports on addresses.
@@ -89,12 +92,11 @@ pub(crate) struct Resources {
     /// The virtual IPs whose provider has not assigned them in time to their owner, which is another node.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     overdue_addresses: BTreeSet<ResourceId>,
-    /// Since when the start of each resource has been held up by a lasting cause.
+    /// The time since which a persistent cause has blocked the start of each resource.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     blocked_since: BTreeMap<ResourceId, Timestamp>,
 }
 
-/// Read access for the other parts.
 impl Resources {
     pub(crate) fn attributes(&self) -> &PendingAttributes {
         &self.attributes
@@ -124,7 +126,7 @@ impl Resources {
         &self.addresses_to_probe
     }
 
-    pub(crate) fn notices(&self) -> &Notices {
+    pub(crate) fn notices(&self) -> &CloneNotices {
         &self.notices
     }
 
@@ -152,8 +154,8 @@ impl Resources {
         &self.probe_results
     }
 
-    pub(crate) fn waiting(&self) -> &BTreeMap<ResourceId, String> {
-        &self.waiting
+    pub(crate) fn wait_reasons(&self) -> &BTreeMap<ResourceId, String> {
+        &self.wait_reasons
     }
 
     pub(crate) fn watchdog_report(&self) -> Option<&(EpochName, MembershipGeneration, Option<u32>)> {
@@ -172,7 +174,7 @@ impl Resources {
             executor_permissions: None,
             probe_results: BTreeMap::new(),
             addresses_to_probe: BTreeSet::new(),
-            waiting: BTreeMap::new(),
+            wait_reasons: BTreeMap::new(),
             probes_done: false,
             resend_at: now,
             last_dc: None,
@@ -183,7 +185,7 @@ impl Resources {
             gated_addresses: Vec::new(),
             gate_dirty: true,
             attributes: PendingAttributes::default(),
-            notices: Notices::default(),
+            notices: CloneNotices::default(),
             without_quorum_since: None,
             without_quorum_at: None,
             node_checks: Default::default(),
@@ -197,25 +199,30 @@ impl Resources {
 }
 
 pub(crate) fn executor_policy(cluster: &Cluster) -> ExecutorPolicy {
-    ExecutorPolicy { stop_all_on_loss: true, lifetime: Some(cluster.address_lifetime()) }
+    ExecutorPolicy { stop_all_on_lease_loss: true, address_lifetime: Some(cluster.address_lifetime()) }
 }
 
 /// Returns the newest event about the group of `resource`, which is the cause of the resource's operations.
-pub(crate) fn cause_of(cluster: &Cluster, fx: &Effects, resource: Option<&ResourceId>) -> Option<crate::EventId> {
+pub(crate) fn group_cause_event(
+    cluster: &Cluster,
+    fx: &Effects,
+    resource: Option<&ResourceId>,
+) -> Option<crate::EventId> {
     let state = cluster.cluster_state()?;
     let (group, _) = state.model.resource(resource?)?;
-    fx.events.latest_of(group.id.as_str())
+    fx.events.latest_event_of(group.id.as_str())
 }
 
-/// Logs a note of the executor as an event, and alerts about a failure if there is no quorum.
-pub(crate) fn log_executor_note(
+/// Logs a resource event of the executor, and alerts about a failure if there is no quorum.
+pub(crate) fn log_executor_event(
     fx: &mut Effects,
     cluster: &Cluster,
     now: Timestamp,
     mut note: hearth_executor::ResourceEvent,
 ) {
     if note.kind == ResourceEventKind::FoundRunning && cluster.adoptions().is_in_progress() {
-        (note.kind, note.text) = (ResourceEventKind::Adopted, "found running; it is left running for adoption".into());
+        note.kind = ResourceEventKind::Adopted;
+        note.text = "found running; it is left running for adoption".into();
     }
     alert_local_failure(&mut fx.alerts, cluster, now, &note);
 
@@ -244,7 +251,7 @@ pub(crate) fn log_executor_note(
 
     let subject = note.resource.as_ref().map_or_else(|| cluster.local().to_string(), ToString::to_string);
     let mut text = match &note.resource {
-        // The cause of the event names the node that continues instead.
+        // This text need not name the node that continues instead, because the event's cause already does.
         None if note.kind == ResourceEventKind::RightsEnded && cluster.has_no_epoch() => {
             format!(
                 "{} must not run resources until it has rejoined the cluster: removing its addresses immediately",
@@ -259,10 +266,10 @@ pub(crate) fn log_executor_note(
     }
 
     let previous_cause = fx.events.set_cause(None);
-    let cause = previous_cause.or_else(|| cause_of(cluster, fx, note.resource.as_ref()));
+    let cause = previous_cause.or_else(|| group_cause_event(cluster, fx, note.resource.as_ref()));
     // An action that was decided before this incarnation began is attributed to the newest event about this node
     // (section 8 of docs/protocol.md).
-    let cause = cause.or_else(|| fx.events.latest_of(cluster.local().as_str()));
+    let cause = cause.or_else(|| fx.events.latest_event_of(cluster.local().as_str()));
     fx.events.set_cause(cause);
     fx.events.note(now, severity, name, subject, text);
     fx.events.set_cause(previous_cause);
@@ -281,30 +288,36 @@ impl Resources {
             return;
         }
         for (resource, (is_clear, _)) in self.probe_results.iter_mut().filter(|(_, (clear, _))| *clear) {
-            if self.gated_addresses.iter().any(|spec| spec.id == *resource && spec.wire_check) {
+            if self.gated_addresses.iter().any(|spec| spec.id == *resource && spec.probe_before_add) {
                 *is_clear = false;
                 let input =
-                    ExecutorInput::AddressProbed { resource: resource.clone(), clear: false, answered_by: None };
+                    ExecutorInput::AddressProbed { resource: resource.clone(), is_unused: false, answered_by: None };
                 self.executor.handle(now, input, outputs);
             }
         }
     }
 
-    /// Returns the graph in force as an input, unless the executor has it.
-    pub(crate) fn new_graph(&self, cluster: &Cluster) -> Option<ExecutorInput<'static>> {
+    /// Returns the executor input with the current resource graph, or `None` if the executor already has that graph.
+    pub(crate) fn changed_graph_input(&self, cluster: &Cluster) -> Option<ExecutorInput<'static>> {
         let (graph, digest) = (cluster.graph(), cluster.graph_digest());
         (!self.executor.has_graph(graph, digest)).then(|| ExecutorInput::Graph { graph: graph.clone(), digest })
     }
 
-    /// Returns this node's circumstances as an input, unless the executor has them.
-    pub(crate) fn new_context(&self, cluster: &Cluster, awaits_files: bool) -> Option<ExecutorInput<'static>> {
+    /// Returns the executor input that states whether this node is releasing resources, waiting for files or adopting.
+    /// Returns `None` if that is unchanged.
+    pub(crate) fn changed_context_input(
+        &self,
+        cluster: &Cluster,
+        awaits_files: bool,
+    ) -> Option<ExecutorInput<'static>> {
         let is_releasing = cluster.shutdown().is_some() || cluster.cluster_state().is_none();
         let context = NodeContext { is_releasing, awaits_files, is_adopting: cluster.adoptions().is_in_progress() };
         (context != self.executor.context()).then_some(ExecutorInput::Context(context))
     }
 
-    /// Returns the peers that a restart waits for as an input, unless the executor has them or needs none.
-    pub(crate) fn new_peers(&mut self, cluster: &Cluster, now: Timestamp) -> Option<ExecutorInput<'static>> {
+    /// Returns the executor input that lists the peers for which a resource restart must wait. Returns `None` if those
+    /// peers have not changed, or if the resource graph is empty.
+    pub(crate) fn changed_peers_input(&mut self, cluster: &Cluster, now: Timestamp) -> Option<ExecutorInput<'static>> {
         if cluster.graph().is_empty() {
             return None;
         }
@@ -335,12 +348,12 @@ impl Resources {
     }
 
     pub(crate) fn is_shadow_fully_probed(&self) -> bool {
-        self.shadow_state.is_some() && !self.executor.has_unknown()
+        self.shadow_state.is_some() && !self.executor.has_unprobed_resources()
     }
 
     /// Returns the resources that are not confirmed stopped on this node.
-    pub(crate) fn held(&self) -> Vec<ResourceId> {
-        self.executor.held_resources().into_iter().collect()
+    pub(crate) fn held_resources(&self) -> Vec<ResourceId> {
+        self.executor.possibly_active_resources().into_iter().collect()
     }
 
     /// Returns true if `report` states that a monitor has found a virtual IP missing, although Hearth did not remove
@@ -353,20 +366,20 @@ impl Resources {
     pub(crate) fn set_required_probes(&mut self, cluster: &mut Cluster, resources: BTreeSet<ResourceId>) {
         self.probe_results.retain(|resource, _| resources.contains(resource));
         cluster.connectivity_mut().probes.on_start_pending(&resources);
-        self.addresses_to_probe = &resources | &cluster.connectivity().probes.just_started();
+        self.addresses_to_probe = &resources | &cluster.connectivity().probes.recently_started_addresses();
     }
 
     /// Records why a resource is waiting. `None` means that it no longer is.
     pub(crate) fn set_wait_reason(&mut self, resource: ResourceId, reason: Option<String>) {
         match reason {
-            Some(reason) => self.waiting.insert(resource, reason),
-            None => self.waiting.remove(&resource),
+            Some(reason) => self.wait_reasons.insert(resource, reason),
+            None => self.wait_reasons.remove(&resource),
         };
     }
 
     /// Stops probing the virtual IPs that were started long enough ago without another host replying.
     pub(crate) fn end_finished_probes(&mut self, cluster: &mut Cluster, now: Timestamp) {
-        for resource in cluster.connectivity_mut().probes.take_expired(now) {
+        for resource in cluster.connectivity_mut().probes.take_expired_addresses(now) {
             if !self.probe_results.contains_key(&resource) {
                 self.addresses_to_probe.remove(&resource);
             }
@@ -379,11 +392,11 @@ impl Resources {
     }
 
     pub(crate) fn are_held_states_known(&self) -> bool {
-        self.executor.held_resources().iter().all(|id| self.executor.local_state(id) != LocalState::Unknown)
+        self.executor.possibly_active_resources().iter().all(|id| self.executor.local_state(id) != LocalState::Unknown)
     }
 
-    pub(crate) fn wait_views(&self) -> Vec<WaitingAddressView> {
-        let waiting = self.waiting.iter();
+    pub(crate) fn waiting_address_views(&self) -> Vec<WaitingAddressView> {
+        let waiting = self.wait_reasons.iter();
         waiting.map(|(id, reason)| WaitingAddressView { resource: id.to_string(), reason: reason.clone() }).collect()
     }
 
@@ -395,7 +408,7 @@ impl Resources {
         &mut self.attributes
     }
 
-    pub(crate) fn notices_mut(&mut self) -> &mut Notices {
+    pub(crate) fn notices_mut(&mut self) -> &mut CloneNotices {
         &mut self.notices
     }
 }

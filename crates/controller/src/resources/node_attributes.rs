@@ -15,13 +15,13 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The most changes that may be pending at once. An agent makes only a handful.
-const WAITING_MAX: usize = 1024;
+const MAX_PENDING_ATTRIBUTES: usize = 1024;
 /// The interval between retransmissions to the DC.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// How long the cluster state must show a value before earlier updates can be assumed lost, and no longer in transit.
-const SETTLE_TIME: Duration = Duration::from_secs(2);
+const ATTRIBUTE_SETTLE_TIME: Duration = Duration::from_secs(2);
 /// The longest time for which a change may be delayed to be batched with later ones.
-const DELAY_MAX: Duration = Duration::from_secs(3600);
+const MAX_BATCH_DELAY: Duration = Duration::from_secs(3600);
 
 /// The attribute changes that the cluster state does not show yet, and the private attributes, which it never stores.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -29,9 +29,9 @@ pub(crate) struct PendingAttributes {
     /// The pending changes. This is a list because its keys are not strings, as a serialized map would require.
     waiting: Vec<PendingChange>,
     private: BTreeMap<NodeName, BTreeMap<String, String>>,
-    /// The number of this incarnation's newest entry. The next two fields hold its changes and the time at which it was
-    /// submitted.
-    number: u64,
+    /// The number of the newest attribute entry that this incarnation has submitted.
+    #[serde(rename = "number")]
+    last_entry_number: u64,
     #[serde(rename = "said")]
     submitted: Vec<AttributeChange>,
     #[serde(rename = "said_at")]
@@ -44,7 +44,8 @@ struct PendingChange {
     /// The time until which the change is delayed to be batched with later ones.
     due_at: Timestamp,
     /// The time since which the cluster state has had this value.
-    shown_since: Option<Timestamp>,
+    #[serde(rename = "shown_since")]
+    committed_since: Option<Timestamp>,
     /// The number of the first entry that included this change.
     #[serde(default)]
     #[serde(rename = "said_in")]
@@ -53,7 +54,7 @@ struct PendingChange {
 
 /// An agent's request to set or delete an attribute.
 pub(crate) struct AttributeRequest {
-    pub of: AttributeScope,
+    pub scope: AttributeScope,
     pub name: String,
     pub value: Option<String>,
     /// How long the change is delayed to be batched with later ones.
@@ -74,7 +75,7 @@ enum AttributeError {
 }
 
 impl PendingAttributes {
-    fn enqueue(&mut self, change: AttributeChange, due_at: Timestamp) {
+    fn enqueue_change(&mut self, change: AttributeChange, due_at: Timestamp) {
         let existing = self
             .waiting
             .iter_mut()
@@ -83,15 +84,17 @@ impl PendingAttributes {
             Some(existing) if existing.change == change => {}
             Some(existing) => {
                 // A later change to the same attribute does not extend the delay of the first one.
-                let due_at = if existing.shown_since.is_some() { due_at } else { existing.due_at.min(due_at) };
-                *existing = PendingChange { change, due_at, shown_since: None, first_submitted_in: None };
+                let due_at = if existing.committed_since.is_some() { due_at } else { existing.due_at.min(due_at) };
+                *existing = PendingChange { change, due_at, committed_since: None, first_submitted_in: None };
             }
-            None => self.waiting.push(PendingChange { change, due_at, shown_since: None, first_submitted_in: None }),
+            None => {
+                self.waiting.push(PendingChange { change, due_at, committed_since: None, first_submitted_in: None })
+            }
         }
     }
 }
 
-fn holder(of: &AttributeScope) -> Option<AttributeOwner> {
+fn attribute_owner(of: &AttributeScope) -> Option<AttributeOwner> {
     Some(match of {
         AttributeScope::Run { node } => AttributeOwner::Transient(NodeName::new(node)),
         AttributeScope::Node { node } => AttributeOwner::Node(NodeName::new(node)),
@@ -101,7 +104,7 @@ fn holder(of: &AttributeScope) -> Option<AttributeOwner> {
     })
 }
 
-fn to_attribute_of(holder: &AttributeOwner) -> AttributeScope {
+fn attribute_scope(holder: &AttributeOwner) -> AttributeScope {
     match holder {
         AttributeOwner::Transient(node) => AttributeScope::Run { node: node.to_string() },
         AttributeOwner::Node(node) => AttributeScope::Node { node: node.to_string() },
@@ -111,8 +114,8 @@ fn to_attribute_of(holder: &AttributeOwner) -> AttributeScope {
 }
 
 impl PendingAttributes {
-    pub(crate) fn store_private(&mut self, from: &NodeName, attributes: BTreeMap<String, String>) {
-        if attributes.len() <= WAITING_MAX {
+    pub(crate) fn store_private_attributes(&mut self, from: &NodeName, attributes: BTreeMap<String, String>) {
+        if attributes.len() <= MAX_PENDING_ATTRIBUTES {
             self.private.insert(from.clone(), attributes);
         }
     }
@@ -126,9 +129,9 @@ impl PendingAttributes {
     /// waits for that state to change.
     pub(crate) fn next_deadline(&self, cluster: &Cluster) -> Option<Timestamp> {
         let state = self.state_if_pending(cluster)?;
-        let due = self.waiting.iter().filter_map(|pending| match pending.shown_since {
-            Some(since) => Some(since + SETTLE_TIME),
-            None if !state.changes_attribute(&pending.change) => None,
+        let due = self.waiting.iter().filter_map(|pending| match pending.committed_since {
+            Some(since) => Some(since + ATTRIBUTE_SETTLE_TIME),
+            None if !state.is_effective_attribute_change(&pending.change) => None,
             None if self.submitted.contains(&pending.change) => {
                 Some(pending.due_at.max(self.submitted_at + RETRY_INTERVAL))
             }
@@ -138,9 +141,11 @@ impl PendingAttributes {
     }
 
     /// Returns true if the cluster state has all local changes, except those that are deliberately delayed.
-    pub(crate) fn are_agreed(&self, cluster: &Cluster, now: Timestamp) -> bool {
+    pub(crate) fn are_changes_committed(&self, cluster: &Cluster, now: Timestamp) -> bool {
         let lacks_change = |state: &ClusterState| {
-            self.waiting.iter().any(|pending| pending.due_at <= now && state.changes_attribute(&pending.change))
+            self.waiting
+                .iter()
+                .any(|pending| pending.due_at <= now && state.is_effective_attribute_change(&pending.change))
         };
         !self.state_if_pending(cluster).is_some_and(lacks_change)
     }
@@ -157,11 +162,11 @@ impl PendingAttributes {
     pub(crate) fn attributes(&self, cluster: &Cluster) -> Vec<AttributeView> {
         let agreed = cluster.cluster_state().into_iter().flat_map(|state| state.attributes.iter());
         let mut attributes: BTreeMap<(AttributeScope, String), (String, bool)> = agreed
-            .map(|(of, name, value)| ((to_attribute_of(of), name.to_owned()), (value.to_owned(), false)))
+            .map(|(of, name, value)| ((attribute_scope(of), name.to_owned()), (value.to_owned(), false)))
             .collect();
 
         for PendingChange { change, .. } in &self.waiting {
-            let key = (to_attribute_of(&change.owner), change.name.clone());
+            let key = (attribute_scope(&change.owner), change.name.clone());
             match &change.value {
                 Some(value) if attributes.get(&key).is_some_and(|(agreed, _)| agreed == value) => {}
                 Some(value) => drop(attributes.insert(key, (value.clone(), true))),
@@ -204,14 +209,14 @@ impl PendingAttributes {
         now: Timestamp,
         request: AttributeRequest,
     ) -> Result<(), AttributeError> {
-        let AttributeRequest { of, name, value, delay } = request;
+        let AttributeRequest { scope, name, value, delay } = request;
         if name.is_empty() || name.len().max(value.as_ref().map_or(0, String::len)) > MAX_ATTRIBUTE_BYTES {
             return Err(AttributeError::InvalidLength);
         }
 
         let nodes = cluster.config().cluster.nodes.iter();
-        let holder = holder(&of);
-        let node = match (&of, &holder) {
+        let holder = attribute_owner(&scope);
+        let node = match (&scope, &holder) {
             (AttributeScope::Private { node }, _) => Some(NodeName::new(node)),
             (_, holder) => holder.as_ref().and_then(AttributeOwner::node).cloned(),
         };
@@ -223,12 +228,12 @@ impl PendingAttributes {
             let node = node.unwrap_or_else(|| cluster.local().clone());
             let private = self.private.entry(node).or_default();
             match value {
-                Some(value) if private.len() < WAITING_MAX => drop(private.insert(name, value)),
+                Some(value) if private.len() < MAX_PENDING_ATTRIBUTES => drop(private.insert(name, value)),
                 Some(_) => return Err(AttributeError::TooManyPrivate),
                 None => drop(private.remove(&name)),
             }
             for peer in cluster.config().cluster.nodes.clone() {
-                self.share_private(cluster, agreement, &peer);
+                self.send_private_attributes(cluster, agreement, &peer);
             }
             return Ok(());
         };
@@ -239,27 +244,27 @@ impl PendingAttributes {
         if !is_pending && state.is_some_and(|state| state.attributes.get(&owner, &name) == value.as_deref()) {
             return Ok(());
         }
-        if !is_pending && self.waiting.len() >= WAITING_MAX {
+        if !is_pending && self.waiting.len() >= MAX_PENDING_ATTRIBUTES {
             return Err(AttributeError::TooManyPending);
         }
-        self.enqueue(AttributeChange { owner, name, value }, now + delay.min(DELAY_MAX));
+        self.enqueue_change(AttributeChange { owner, name, value }, now + delay.min(MAX_BATCH_DELAY));
         Ok(())
     }
 
     /// Sets or removes an attribute of this node that lasts until it leaves.
-    pub(crate) fn set_local(&mut self, cluster: &Cluster, now: Timestamp, name: &str, value: Option<String>) {
+    pub(crate) fn set_local_attribute(&mut self, cluster: &Cluster, now: Timestamp, name: &str, value: Option<String>) {
         let owner = AttributeOwner::Transient(cluster.local().clone());
         let is_pending =
             self.waiting.iter().any(|pending| pending.change.owner == owner && pending.change.name == name);
         if is_pending
             || cluster.cluster_state().is_some_and(|state| state.attributes.get(&owner, name) != value.as_deref())
         {
-            self.enqueue(AttributeChange { owner, name: name.to_owned(), value }, now);
+            self.enqueue_change(AttributeChange { owner, name: name.to_owned(), value }, now);
         }
     }
 
     /// Sends this node's private attributes to `peer`.
-    pub(crate) fn share_private(&self, cluster: &Cluster, agreement: &mut Agreement, peer: &NodeName) {
+    pub(crate) fn send_private_attributes(&self, cluster: &Cluster, agreement: &mut Agreement, peer: &NodeName) {
         let is_supported = cluster.cluster_state().is_some_and(|state| state.wire_version >= ATTRIBUTES_WIRE_VERSION);
         if let Some(private) =
             self.private.get(cluster.local()).filter(|_| is_supported && *peer != *cluster.local()).cloned()
@@ -270,7 +275,7 @@ impl PendingAttributes {
 
     /// Submits the changes that the cluster state does not show yet to the DC, as one entry. Each entry includes all
     /// changes of earlier entries that are still pending.
-    pub(crate) fn submit_pending(&mut self, cluster: &mut Cluster, agreement: &mut Agreement, now: Timestamp) {
+    pub(crate) fn submit_pending_changes(&mut self, cluster: &mut Cluster, agreement: &mut Agreement, now: Timestamp) {
         let Some(state) = self.state_if_pending(cluster).cloned() else { return };
         let local = cluster.local();
         let applied = state.attributes.last_update_number(local, cluster.incarnation());
@@ -278,7 +283,7 @@ impl PendingAttributes {
         self.waiting.retain_mut(|pending| {
             let AttributeChange { owner, name, value } = &pending.change;
             let is_shown = state.attributes.get(owner, name) == value.as_deref();
-            pending.shown_since = is_shown.then(|| pending.shown_since.unwrap_or(now));
+            pending.committed_since = is_shown.then(|| pending.committed_since.unwrap_or(now));
             // A change for another node's ended incarnation must not be applied to its next one.
             let has_holder_left =
                 matches!(owner, AttributeOwner::Transient(node) if node != local && !state.is_admitted(node));
@@ -288,24 +293,29 @@ impl PendingAttributes {
                 *owner == AttributeOwner::Transient(local.clone()) && state.attributes.get(owner, name).is_none();
             let is_overruled =
                 !is_shown && !is_forgotten_local && pending.first_submitted_in.is_some_and(|number| number <= applied);
-            !has_holder_left && !is_overruled && pending.shown_since.is_none_or(|since| now < since + SETTLE_TIME)
+            !has_holder_left
+                && !is_overruled
+                && pending.committed_since.is_none_or(|since| now < since + ATTRIBUTE_SETTLE_TIME)
         });
 
-        let due = self.waiting.iter().filter(|pending| pending.shown_since.is_none() && pending.due_at <= now);
-        let changes: Vec<AttributeChange> =
-            due.map(|pending| &pending.change).filter(|pending| state.changes_attribute(pending)).cloned().collect();
+        let due = self.waiting.iter().filter(|pending| pending.committed_since.is_none() && pending.due_at <= now);
+        let changes: Vec<AttributeChange> = due
+            .map(|pending| &pending.change)
+            .filter(|pending| state.is_effective_attribute_change(pending))
+            .cloned()
+            .collect();
         if changes.is_empty() || (changes == self.submitted && now < self.submitted_at + RETRY_INTERVAL) {
             return;
         }
 
-        self.number += 1;
+        self.last_entry_number += 1;
         for pending in &mut self.waiting {
             if changes.contains(&pending.change) {
-                pending.first_submitted_in = pending.first_submitted_in.or(Some(self.number));
+                pending.first_submitted_in = pending.first_submitted_in.or(Some(self.last_entry_number));
             }
         }
         (self.submitted, self.submitted_at) = (changes.clone(), now);
-        let (node, incarnation, number) = (cluster.local().clone(), cluster.incarnation(), self.number);
-        agreement.submit(cluster, vec![Entry::Attributes { node, incarnation, number, changes }]);
+        let (node, incarnation, number) = (cluster.local().clone(), cluster.incarnation(), self.last_entry_number);
+        agreement.submit_entries(cluster, vec![Entry::Attributes { node, incarnation, number, changes }]);
     }
 }

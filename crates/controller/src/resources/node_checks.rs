@@ -6,24 +6,25 @@ use crate::effects::Effects;
 use crate::{Output, Severity};
 use hearth_executor::{ExecutorInput, UnmetCheck};
 use hearth_model::graph::{FAILBACK_ATTRIBUTE, NodeCheck};
-use hearth_types::output::one_line;
-use hearth_types::resource::check::Schedule;
+use hearth_types::output::to_single_line;
+use hearth_types::resource::check::CheckSchedule;
 use hearth_types::{GroupId, MembershipGeneration, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// The most characters of a reason that enter the cluster state.
-const REASON_MAX: usize = 200;
-/// How long after the timeout of its first run a check without a result is overdue. This allows a second run by default.
+const MAX_REASON_CHARS: usize = 200;
+/// The time after the timeout of a check's first run at which the missing result counts as overdue. With the default
+/// schedule, this allows for a second run.
 const FIRST_RESULT_MARGIN: Duration = Duration::from_secs(1);
 /// The longest time for which a healthy node may wait for the first result of a node that the group prefers.
-const FIRST_RESULT_MAX: Duration = Duration::from_secs(5);
+const MAX_FIRST_RESULT_WAIT: Duration = Duration::from_secs(5);
 
 /// The checks that the driver is running, and their results.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct NodeChecks {
-    running: BTreeMap<String, Schedule>,
+    running: BTreeMap<String, CheckSchedule>,
     results: BTreeMap<String, Result<(), String>>,
     /// When each check that has no result yet began to run.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -45,38 +46,40 @@ impl NodeChecks {
         // The planner waits for the results of every node that the cluster state does not list as a witness.
         let is_witness = cluster.cluster_state().map(|state| state.model.is_witness(cluster.local()));
         let runs_checks = !is_witness.unwrap_or_else(|| cluster.config().resources.is_witness(cluster.local()));
-        let wanted = cluster.graph().checks().values().flatten().filter(|_| runs_checks);
-        let wanted: BTreeMap<String, Schedule> =
-            wanted.map(|check| (check.attribute.clone(), check.schedule)).collect();
-        if wanted == self.running {
+        let required = cluster.graph().checks().values().flatten().filter(|_| runs_checks);
+        let required: BTreeMap<String, CheckSchedule> =
+            required.map(|check| (check.attribute.clone(), check.schedule)).collect();
+        if required == self.running {
             return;
         }
 
-        self.results.retain(|name, _| wanted.contains_key(name));
-        self.pending.retain(|name, _| wanted.contains_key(name));
-        self.overdue.retain(|name| wanted.contains_key(name));
+        self.results.retain(|name, _| required.contains_key(name));
+        self.pending.retain(|name, _| required.contains_key(name));
+        self.overdue.retain(|name| required.contains_key(name));
         self.pending
-            .extend(wanted.keys().filter(|name| !self.running.contains_key(*name)).map(|name| (name.clone(), now)));
-        self.running.clone_from(&wanted);
-        fx.out.push(Output::RunChecks { checks: wanted });
+            .extend(required.keys().filter(|name| !self.running.contains_key(*name)).map(|name| (name.clone(), now)));
+        self.running.clone_from(&required);
+        fx.out.push(Output::RunChecks { checks: required });
     }
 
     /// Returns the pending checks that are not overdue yet, each with the time at which it will be.
     fn first_result_deadlines(&self) -> impl Iterator<Item = (&String, Timestamp)> {
         self.pending.iter().filter(|(name, _)| !self.overdue.contains(*name)).filter_map(|(name, began_at)| {
-            let wait = (self.running.get(name)?.timeout + FIRST_RESULT_MARGIN).min(FIRST_RESULT_MAX);
+            let wait = (self.running.get(name)?.timeout + FIRST_RESULT_MARGIN).min(MAX_FIRST_RESULT_WAIT);
             Some((name, *began_at + wait))
         })
     }
 
     /// Returns the value that the attribute of a check should have.
-    fn value(&self, name: &str) -> Option<String> {
+    fn attribute_value(&self, name: &str) -> Option<String> {
         let result = self.results.get(name).map(|result| result.as_ref().copied().map_err(String::as_str));
-        result.or_else(|| self.overdue.contains(name).then_some(Err("it has not passed yet"))).map(NodeCheck::value)
+        result
+            .or_else(|| self.overdue.contains(name).then_some(Err("it has not passed yet")))
+            .map(NodeCheck::attribute_value)
     }
 
     /// Returns a required check of a group that fails here, or else one that has no result.
-    fn unmet(&self, cluster: &Cluster, group: &GroupId) -> Option<UnmetCheck> {
+    fn first_unmet_check(&self, cluster: &Cluster, group: &GroupId) -> Option<UnmetCheck> {
         let checks = cluster.graph().checks().get(group).into_iter().flatten().filter(|check| check.is_required);
         let find = |result: Option<bool>| {
             let has_result = |check: &&NodeCheck| self.results.get(&check.attribute).map(Result::is_ok) == result;
@@ -86,8 +89,8 @@ impl NodeChecks {
     }
 
     /// Returns whether all required checks of a group pass here, or `None` while that is not known.
-    pub(super) fn is_fit(&self, cluster: &Cluster, group: &GroupId) -> Option<bool> {
-        match self.unmet(cluster, group) {
+    pub(super) fn passes_required_checks(&self, cluster: &Cluster, group: &GroupId) -> Option<bool> {
+        match self.first_unmet_check(cluster, group) {
             None => Some(true),
             Some(UnmetCheck::Failed(_)) => Some(false),
             Some(UnmetCheck::Pending(_)) => None,
@@ -113,7 +116,7 @@ impl Resources {
             checks.ready_since = None;
         }
 
-        let result = result.map_err(|reason| one_line(&reason).chars().take(REASON_MAX).collect());
+        let result = result.map_err(|reason| to_single_line(&reason).chars().take(MAX_REASON_CHARS).collect());
         let was_failing =
             checks.results.insert(name.to_owned(), result.clone()).is_some_and(|previous| previous.is_err());
         match result {
@@ -137,17 +140,17 @@ impl Resources {
         }
     }
 
-    /// Has the driver run the checks of the graph in force, and keeps this node's attributes equal to their results. Returns false
-    /// if there is nothing to follow.
+    /// Makes the driver run the node checks of the current resource graph, and publishes their results as attributes of
+    /// this node. Returns false if no checks and no failback delay are in use.
     pub(crate) fn follow_node_checks(&mut self, cluster: &Cluster, fx: &mut Effects, now: Timestamp) -> bool {
         let graph = cluster.graph();
         let is_unused = graph.checks().is_empty() && graph.failback_delay().is_none() && self.node_checks.is_empty();
-        if is_unused && stored_checks(cluster).next().is_none() {
+        if is_unused && stored_check_names(cluster).next().is_none() {
             return false;
         }
 
         self.node_checks.sync_with_graph(cluster, fx, now);
-        self.note_overdue_checks(cluster, now);
+        self.mark_overdue_checks(cluster, now);
 
         // The cluster state accepts attributes only from the incarnation that it has admitted.
         let member = cluster.cluster_state().filter(|state| state.is_admitted(cluster.local()));
@@ -160,23 +163,24 @@ impl Resources {
 
         let checks = &mut self.node_checks;
         // Attributes outlast a restart of the daemon, and a reboot that the other nodes have not noticed.
-        let obsolete = stored_checks(cluster).filter(|name| !checks.running.contains_key(*name));
+        let obsolete = stored_check_names(cluster).filter(|name| !checks.running.contains_key(*name));
         for name in checks.running.keys().map(String::as_str).chain(obsolete) {
-            self.attributes.set_local(cluster, now, name, checks.value(name));
+            self.attributes.set_local_attribute(cluster, now, name, checks.attribute_value(name));
         }
 
         let since = checks.ready_since.filter(|(_, previous)| *previous == generation).map_or(now, |(since, _)| since);
         checks.ready_since = graph.failback_delay().map(|_| (since, generation));
         let is_ready = graph.failback_delay().map(|delay| if now >= since + delay { "yes" } else { "no" });
-        self.attributes.set_local(cluster, now, FAILBACK_ATTRIBUTE, is_ready.map(str::to_owned));
+        self.attributes.set_local_attribute(cluster, now, FAILBACK_ATTRIBUTE, is_ready.map(str::to_owned));
         true
     }
 
-    /// Marks the checks that have not passed in time after their start, so that no other node waits for `fall` failures.
+    /// Marks the checks that have not passed in time after their start as overdue, so that other nodes need not wait
+    /// for `fall` consecutive failures.
     ///
-    /// A check keeps its full count if one of its groups was already running here. Otherwise a single failure after a restart of
-    /// the daemon, or after a reload, would move that group.
-    fn note_overdue_checks(&mut self, cluster: &Cluster, now: Timestamp) {
+    /// A check is exempt if one of its groups was already running here. Otherwise, a single failure after a reload or a
+    /// restart of the daemon would move that group.
+    fn mark_overdue_checks(&mut self, cluster: &Cluster, now: Timestamp) {
         let (checks, Some(state)) = (&mut self.node_checks, cluster.cluster_state()) else { return };
         let is_protected = |name: &str, began_at: Timestamp| {
             let users = cluster
@@ -193,9 +197,9 @@ impl Resources {
         checks.overdue.extend(overdue);
     }
 
-    /// Returns the unmet checks as an input, unless the executor has them.
-    pub(crate) fn new_unmet_checks(&self, cluster: &Cluster) -> Option<ExecutorInput<'static>> {
-        let unmet = |group: &GroupId| Some((group.clone(), self.node_checks.unmet(cluster, group)?));
+    /// Returns the executor input that lists each group's unmet node check, or `None` if that list is unchanged.
+    pub(crate) fn changed_unmet_checks_input(&self, cluster: &Cluster) -> Option<ExecutorInput<'static>> {
+        let unmet = |group: &GroupId| Some((group.clone(), self.node_checks.first_unmet_check(cluster, group)?));
         let unmet: BTreeMap<GroupId, UnmetCheck> = cluster.graph().checks().keys().filter_map(unmet).collect();
         (unmet != *self.executor.unmet_checks()).then_some(ExecutorInput::UnmetChecks(unmet))
     }
@@ -215,7 +219,7 @@ impl Resources {
 }
 
 /// Returns the names of the checks for which the cluster state holds a result of this node.
-fn stored_checks(cluster: &Cluster) -> impl Iterator<Item = &str> {
+fn stored_check_names(cluster: &Cluster) -> impl Iterator<Item = &str> {
     let attributes =
         cluster.cluster_state().into_iter().flat_map(|state| state.attributes.transient_names(cluster.local()));
     attributes.filter(|name| NodeCheck::is_attribute(name))

@@ -10,12 +10,12 @@
 //! are notified of the promotion.
 
 use crate::agreement::Agreement;
-use crate::agreement::message::{LogPosition, Notice, PeerMessage, applied_position};
+use crate::agreement::message::{CloneNotice, LogPosition, PeerMessage, applied_position};
 use crate::cluster::Cluster;
 use crate::effects::Effects;
 use crate::resources::Resources;
-use crate::resources::merged::{can_merge, merged_variables};
-use crate::resources::notify_variables::{Transition, implied_stops, instances, operation};
+use crate::resources::merged_notices::{can_merge_notices, merged_variables};
+use crate::resources::notify_variables::{InstanceTransition, clone_instances, implied_stops, ocf_operation_name};
 use crate::{Output, Severity};
 use hearth_cib::{ATTRIBUTES_WIRE_VERSION, ClusterState};
 use hearth_executor::LocalState;
@@ -31,18 +31,18 @@ use std::time::Duration;
 /// The first id for notify operations. The executor counts the ids of its operations from 1, so they cannot collide.
 const FIRST_NOTIFY_OP_ID: u64 = 1 << 62;
 /// The interval between retransmissions to a node that has not acknowledged a notification.
-const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+const NOTICE_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// The longest wait for an acknowledgement. An agent's own timeout expires earlier.
 const ACK_TIMEOUT: Duration = Duration::from_secs(600);
 /// The longest wait for attributes to be decided. A node without a quorum must still be able to stop its instance.
 const ATTRIBUTE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The most acknowledgements that are remembered, so that a retransmitted notification is not delivered twice.
-const ACKED_MAX: usize = 256;
+const MAX_REMEMBERED_ACKS: usize = 256;
 
 /// A notification that this node is sending to the instances of a clone.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct OutgoingNotice {
-    notice: Notice,
+    notice: CloneNotice,
     /// The operation that the executor holds back until all instances are notified.
     #[serde(rename = "waits")]
     blocked_operation: Option<(ResourceId, OpAction)>,
@@ -62,7 +62,7 @@ struct OutgoingNotice {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct HeldNotice {
     from: NodeName,
-    notice: Notice,
+    notice: CloneNotice,
     /// True if the agent has been notified and the acknowledgement is waiting. Otherwise the delivery is waiting.
     #[serde(rename = "is_told")]
     is_delivered: bool,
@@ -71,13 +71,14 @@ struct HeldNotice {
 
 /// The outgoing and incoming notifications that are in progress.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Notices {
-    number: u64,
+pub(crate) struct CloneNotices {
+    #[serde(rename = "number")]
+    last_number: u64,
     #[serde(rename = "asked")]
     outgoing: Vec<OutgoingNotice>,
     /// The notify operations that are running on this node, each with the sender that is waiting for it.
     #[serde(rename = "here")]
-    running: Vec<(OpId, NodeName, Notice)>,
+    running: Vec<(OpId, NodeName, CloneNotice)>,
     #[serde(default)]
     held: Vec<HeldNotice>,
     #[serde(rename = "answered")]
@@ -87,7 +88,7 @@ pub(crate) struct Notices {
     demoted: BTreeMap<String, NodeName>,
 }
 
-impl Notices {
+impl CloneNotices {
     /// Returns true if no notification is in progress.
     pub(crate) fn is_idle(&self) -> bool {
         self.outgoing.is_empty() && self.running.is_empty() && self.held.is_empty()
@@ -111,7 +112,7 @@ impl Notices {
     }
 
     /// Queues a notification for the local instance, unless it is already queued or being delivered.
-    pub(crate) fn handle_notice(&mut self, now: Timestamp, from: &NodeName, notice: Notice) {
+    pub(crate) fn handle_notice(&mut self, now: Timestamp, from: &NodeName, notice: CloneNotice) {
         let running = self.running.iter().map(|(_, sender, other)| (sender, other));
         let mut all = running.chain(self.held.iter().map(|held| (&held.from, &held.notice)));
         if !all.any(|(sender, other)| {
@@ -133,12 +134,13 @@ impl Resources {
         action: OpAction,
         is_done: bool,
     ) {
-        let (primitive, operation) = (Instance::split(resource.as_str()).0.to_owned(), operation(&resource, action));
+        let (primitive, operation) =
+            (Instance::split(resource.as_str()).0.to_owned(), ocf_operation_name(&resource, action));
         let variables = self.notify_variables(cluster, &resource, action);
         let notices = &mut self.notices;
-        notices.number += 1;
-        let (incarnation, number, node) = (cluster.incarnation(), notices.number, cluster.local().clone());
-        let notice = Notice {
+        notices.last_number += 1;
+        let (incarnation, number, node) = (cluster.incarnation(), notices.last_number, cluster.local().clone());
+        let notice = CloneNotice {
             incarnation,
             number,
             primitive,
@@ -171,39 +173,39 @@ impl Resources {
         let Some(state) = cluster.cluster_state() else { return Vec::new() };
         let (primitive, local) = (Instance::split(resource.as_str()).0, cluster.local());
         let instance = Instance::OnNode(local.as_str()).id(primitive);
-        let transition = Transition {
+        let transition = InstanceTransition {
             node: local,
-            operation: operation(resource, action),
-            is_wanted: cluster.shutdown().is_none() && state.assignment_for(&instance, local).is_some(),
+            operation: ocf_operation_name(resource, action),
+            should_run: cluster.shutdown().is_none() && state.assignment_for(&instance, local).is_some(),
             has_failed: self.executor.local_state(&instance) == LocalState::Failed,
             keeps_role: state.assignment_for(resource, local).is_some() && !self.executor.has_failed_start(resource),
             demoted: self.notices.demoted.get(primitive),
         };
-        transition.variables(primitive, &instances(cluster, state, primitive))
+        transition.variables(primitive, &clone_instances(cluster, state, primitive))
     }
 
-    /// Notifies the local instances of the stops that fencing implies, which no agent has performed. `record` is the cluster state
-    /// that the executor is about to receive.
+    /// Notifies the local clone instances of the stops that fencing implies, which no agent has performed. `state` is
+    /// the cluster state that the executor is about to receive.
     pub(crate) fn notify_implied_stops(&mut self, cluster: &Cluster, state: &ClusterState, now: Timestamp) {
         let Some(previous) = self.executor.cluster_state() else { return };
         for (node, primitive) in implied_stops(previous, state).filter(|(node, _)| *node != cluster.local()) {
-            let transition = Transition {
+            let transition = InstanceTransition {
                 node,
                 operation: "stop",
-                is_wanted: false,
+                should_run: false,
                 has_failed: false,
                 keeps_role: false,
                 demoted: None,
             };
-            self.notices.number += 1;
-            let notice = Notice {
+            self.notices.last_number += 1;
+            let notice = CloneNotice {
                 incarnation: cluster.incarnation(),
-                number: self.notices.number,
+                number: self.notices.last_number,
                 primitive: primitive.to_owned(),
                 operation: transition.operation.to_owned(),
                 node: node.clone(),
                 is_done: true,
-                variables: transition.variables(primitive, &instances(cluster, state, primitive)),
+                variables: transition.variables(primitive, &clone_instances(cluster, state, primitive)),
                 position: None,
             };
             self.notices.handle_notice(now, cluster.local(), notice);
@@ -230,25 +232,25 @@ impl Resources {
         fx: &mut Effects,
         now: Timestamp,
     ) -> Option<(ResourceId, OpAction)> {
-        if self.executor_permissions.is_some_and(|permissions| !permissions.keep) {
+        if self.executor_permissions.is_some_and(|permissions| !permissions.may_keep) {
             // The lease has ended. The local resources must stop at once, and no notification may delay that
             // (R-LEASE-5).
             fx.out.extend(self.notices.running.iter().map(|(id, ..)| Output::CancelOp(*id)));
             self.notices.outgoing.clear();
             for HeldNotice { from, notice, .. } in std::mem::take(&mut self.notices.held) {
-                self.notices.acknowledge(cluster, agreement, &from, &notice);
+                self.notices.acknowledge_notice(cluster, agreement, &from, &notice);
             }
             return None;
         }
 
-        self.advance_held(cluster, agreement, fx, now);
+        self.advance_held_notices(cluster, agreement, fx, now);
         let mut index = 0;
         while let Some(outgoing) = self.notices.outgoing.get(index) {
             // The notifications for one clone are sent one at a time, so that each sees the effects of the previous
             // one.
             let is_first =
                 !self.notices.outgoing[..index].iter().any(|other| other.notice.primitive == outgoing.notice.primitive);
-            if is_first && self.advance_outgoing(cluster, agreement, fx, now, index) {
+            if is_first && self.advance_outgoing_notice(cluster, agreement, fx, now, index) {
                 let blocked_operation = self.notices.outgoing.remove(index).blocked_operation;
                 if blocked_operation.is_some() {
                     return blocked_operation;
@@ -261,38 +263,39 @@ impl Resources {
     }
 
     /// Delivers or acknowledges the held notifications that no longer need to wait for attributes.
-    fn advance_held(&mut self, cluster: &Cluster, agreement: &mut Agreement, fx: &mut Effects, now: Timestamp) {
+    fn advance_held_notices(&mut self, cluster: &Cluster, agreement: &mut Agreement, fx: &mut Effects, now: Timestamp) {
         let mut due: VecDeque<HeldNotice> = VecDeque::new();
         for held in std::mem::take(&mut self.notices.held) {
             let must_wait = match held.is_delivered {
-                true => !self.attributes.are_agreed(cluster, now),
+                true => !self.attributes.are_changes_committed(cluster, now),
                 false => applied_position(cluster) < held.notice.position,
             };
             if must_wait && now < held.since + ATTRIBUTE_TIMEOUT {
                 self.notices.held.push(held);
             } else if held.is_delivered {
-                self.notices.acknowledge(cluster, agreement, &held.from, &held.notice);
+                self.notices.acknowledge_notice(cluster, agreement, &held.from, &held.notice);
             } else {
                 due.push_back(held);
             }
         }
 
         while let Some(first) = due.pop_front() {
-            // While the agent is busy, further notifications gather here.
+            // While the agent is handling an earlier notification, hold this one so that it can be merged with later
+            // ones.
             if self.notices.running.iter().any(|(.., current)| current.primitive == first.notice.primitive) {
                 self.notices.held.push(first);
                 continue;
             }
-            let (merged, remaining) = due.into_iter().partition(|held| can_merge(&held.notice, &first.notice));
+            let (merged, remaining) = due.into_iter().partition(|held| can_merge_notices(&held.notice, &first.notice));
             due = remaining;
             let batch = [first].into_iter().chain::<VecDeque<HeldNotice>>(merged).map(|held| (held.from, held.notice));
-            self.deliver(cluster, agreement, fx, batch.collect());
+            self.deliver_notices(cluster, agreement, fx, batch.collect());
         }
     }
 
     /// Sends the outgoing notification at `index` to the nodes that have not acknowledged it. Returns true once it is
     /// complete.
-    fn advance_outgoing(
+    fn advance_outgoing_notice(
         &mut self,
         cluster: &Cluster,
         agreement: &mut Agreement,
@@ -310,7 +313,7 @@ impl Resources {
 
         let is_new = outgoing.unacknowledged.is_none();
         if is_new {
-            if !self.attributes.are_agreed(cluster, now) && now < outgoing.since + ATTRIBUTE_TIMEOUT {
+            if !self.attributes.are_changes_committed(cluster, now) && now < outgoing.since + ATTRIBUTE_TIMEOUT {
                 return false;
             }
             outgoing.notice.position = applied_position(cluster);
@@ -318,7 +321,7 @@ impl Resources {
 
         let mut unacknowledged = outgoing.unacknowledged.take().unwrap_or_else(|| {
             let all_instances =
-                cluster.cluster_state().map(|state| instances(cluster, state, &outgoing.notice.primitive));
+                cluster.cluster_state().map(|state| clone_instances(cluster, state, &outgoing.notice.primitive));
             let active = all_instances
                 .into_iter()
                 .flatten()
@@ -329,10 +332,10 @@ impl Resources {
             incarnation_of(node) == Some(*incarnation) && now < outgoing.since + ACK_TIMEOUT
         });
 
-        if is_new || outgoing.sent_at + RETRY_INTERVAL <= now {
+        if is_new || outgoing.sent_at + NOTICE_RETRY_INTERVAL <= now {
             outgoing.sent_at = now;
             for node in unacknowledged.keys().filter(|node| **node != *cluster.local()) {
-                agreement.send_to(cluster, node, &PeerMessage::Notice(Box::new(outgoing.notice.clone())));
+                agreement.send_to(cluster, node, &PeerMessage::CloneNotice(Box::new(outgoing.notice.clone())));
             }
         }
 
@@ -342,7 +345,7 @@ impl Resources {
         self.notices.outgoing[index] = outgoing;
         if notifies_local {
             self.notices.handle_notice(now, cluster.local(), notice);
-            self.advance_held(cluster, agreement, fx, now);
+            self.advance_held_notices(cluster, agreement, fx, now);
         }
 
         let OutgoingNotice { unacknowledged, ack_progress: (position, last_at), .. } = &self.notices.outgoing[index];
@@ -351,12 +354,12 @@ impl Resources {
     }
 
     /// Delivers notifications that can be merged to the local instance, if it is running. Each comes with its sender.
-    fn deliver(
+    fn deliver_notices(
         &mut self,
         cluster: &Cluster,
         agreement: &mut Agreement,
         fx: &mut Effects,
-        batch: Vec<(NodeName, Notice)>,
+        batch: Vec<(NodeName, CloneNotice)>,
     ) {
         let Some((_, notice)) = batch.first().cloned() else { return };
         batch.iter().for_each(|(_, notice)| self.notices.track_switchover(notice));
@@ -364,11 +367,11 @@ impl Resources {
         let is_running = matches!(self.executor.local_state(&id), LocalState::Started | LocalState::Failed);
         let spec = cluster.cluster_state().and_then(|state| state.spec(&id)).filter(|_| is_running);
 
-        let is_new = |(from, notice): &(NodeName, Notice)| {
+        let is_new = |(from, notice): &(NodeName, CloneNotice)| {
             spec.is_some() && !self.notices.acknowledged.contains(&(from.clone(), notice.incarnation, notice.number))
         };
         let (batch, done): (Vec<_>, Vec<_>) = batch.into_iter().partition(is_new);
-        done.iter().for_each(|(from, notice)| self.notices.acknowledge(cluster, agreement, from, notice));
+        done.iter().for_each(|(from, notice)| self.notices.acknowledge_notice(cluster, agreement, from, notice));
         let Some(spec) = spec.filter(|_| !batch.is_empty()) else { return };
 
         let lists = merged_variables(&batch.iter().map(|(_, notice)| notice).collect::<Vec<_>>());
@@ -378,8 +381,8 @@ impl Resources {
         let variables = operations.map(|operations| operations.variables(settings)).unwrap_or_default();
         let timeout = resource.timeouts.notify.or(settings.and_then(|settings| settings.timeout));
 
-        self.notices.number += 1;
-        let op = OpId(FIRST_NOTIFY_OP_ID + self.notices.number);
+        self.notices.last_number += 1;
+        let op = OpId(FIRST_NOTIFY_OP_ID + self.notices.last_number);
         fx.out.push(Output::StartOp(OpRequest {
             id: op,
             action: OpAction::Notify,
@@ -426,10 +429,10 @@ impl Resources {
     }
 }
 
-impl Notices {
+impl CloneNotices {
     /// Remembers a demotion until the promotion that follows it, unless the demoted instance stops. After a stop the promotion is a
     /// failover: PAF would otherwise wait for a shutdown checkpoint that never comes, and refuse every promotion.
-    fn track_switchover(&mut self, notice: &Notice) {
+    fn track_switchover(&mut self, notice: &CloneNotice) {
         let will_stop = NotifyList::decode("stop", &notice.variables)
             .instances
             .iter()
@@ -450,7 +453,13 @@ impl Notices {
         }
     }
 
-    fn acknowledge(&mut self, cluster: &Cluster, agreement: &mut Agreement, to: &NodeName, notice: &Notice) {
+    fn acknowledge_notice(
+        &mut self,
+        cluster: &Cluster,
+        agreement: &mut Agreement,
+        to: &NodeName,
+        notice: &CloneNotice,
+    ) {
         let (incarnation, number, position) = (notice.incarnation, notice.number, applied_position(cluster));
         if *to == *cluster.local() {
             return self.handle_ack(cluster, to, (incarnation, number), position);
@@ -459,7 +468,7 @@ impl Notices {
         let key = (to.clone(), incarnation, number);
         if !self.acknowledged.contains(&key) {
             self.acknowledged.push_back(key);
-            self.acknowledged.drain(..self.acknowledged.len().saturating_sub(ACKED_MAX));
+            self.acknowledged.drain(..self.acknowledged.len().saturating_sub(MAX_REMEMBERED_ACKS));
         }
         agreement.send_to(cluster, to, &PeerMessage::NoticeAck { incarnation, number, position });
     }

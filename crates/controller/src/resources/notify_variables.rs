@@ -12,23 +12,23 @@ pub(super) struct NodeInstance<'a> {
 }
 
 /// An operation on one instance, with the facts that tell which operations will follow it.
-pub(super) struct Transition<'a> {
+pub(super) struct InstanceTransition<'a> {
     /// The node of the instance.
     pub(super) node: &'a NodeName,
     /// `start`, `stop`, `promote` or `demote`.
     pub(super) operation: &'static str,
-    /// The instance should be running when the transition is complete.
-    pub(super) is_wanted: bool,
-    /// The instance has failed, so it will stop.
+    /// True if the instance should be running when the transition is complete.
+    pub(super) should_run: bool,
+    /// True if the instance has failed, and will therefore be stopped.
     pub(super) has_failed: bool,
-    /// The instance will be promoted again after its recovery.
+    /// True if the instance will be promoted again after its recovery.
     pub(super) keeps_role: bool,
     /// The node whose demotion began a switchover.
     pub(super) demoted: Option<&'a NodeName>,
 }
 
 /// Returns the OCF name of an operation on an instance or a promoted role.
-pub(super) fn operation(resource: &ResourceId, action: OpAction) -> &'static str {
+pub(super) fn ocf_operation_name(resource: &ResourceId, action: OpAction) -> &'static str {
     match (Instance::split(resource.as_str()).1.is_promoted(), action) {
         (true, OpAction::Start) => "promote",
         (true, _) => "demote",
@@ -39,12 +39,16 @@ pub(super) fn operation(resource: &ResourceId, action: OpAction) -> &'static str
 
 fn is_active(state: &ClusterState, id: &ResourceId, node: &NodeName) -> bool {
     use ResourceState::{Blocked, Failed, Stale, Started};
-    state.flag(id, node).is_some()
+    state.active_flag(id, node).is_some()
         && matches!(state.states.get(&(id.clone(), node.clone())), Some(Started | Stale | Failed | Blocked))
 }
 
 /// Returns the instances of a primitive, in the order of the nodes. An instance on a silent node counts as inactive.
-pub(super) fn instances<'a>(cluster: &Cluster, state: &'a ClusterState, primitive: &str) -> Vec<NodeInstance<'a>> {
+pub(super) fn clone_instances<'a>(
+    cluster: &Cluster,
+    state: &'a ClusterState,
+    primitive: &str,
+) -> Vec<NodeInstance<'a>> {
     let roles = (0..).map(|number| Instance::Promoted(number).id(primitive));
     let roles: Vec<ResourceId> = roles.take_while(|id| state.model.resource(id).is_some()).collect();
     let instance = |node: &'a NodeName| {
@@ -64,20 +68,20 @@ pub(super) fn implied_stops<'a>(
 ) -> impl Iterator<Item = (&'a NodeName, &'a str)> {
     let was_lost = |node: &&NodeName| !previous.is_admitted(node) || !current.is_admitted(node);
     previous.node_order.iter().filter(was_lost).flat_map(move |node| {
-        let stopped = previous.active_on(node).filter(move |id| current.flag(id, node).is_none());
+        let stopped = previous.resources_active_on(node).filter(move |id| current.active_flag(id, node).is_none());
         let specs = stopped.filter(move |id| is_active(previous, id, node)).filter_map(|id| previous.spec(id));
         specs.filter(|spec| spec.is_notified() && !spec.is_promoted_role()).map(move |spec| (node, spec.primitive()))
     })
 }
 
-impl Transition<'_> {
+impl InstanceTransition<'_> {
     /// Returns true if `operation` on the acting node belongs to this transition. Databases recognise a recovery by these lists.
-    fn includes(&self, operation: &str) -> bool {
+    fn includes_operation(&self, operation: &str) -> bool {
         match (self.operation, operation) {
-            ("stop", "start") => self.is_wanted,
-            ("demote", "stop") => self.has_failed || !self.is_wanted,
-            ("demote", "start") => self.has_failed && self.is_wanted,
-            ("demote", "promote") => self.has_failed && self.is_wanted && self.keeps_role,
+            ("stop", "start") => self.should_run,
+            ("demote", "stop") => self.has_failed || !self.should_run,
+            ("demote", "start") => self.has_failed && self.should_run,
+            ("demote", "promote") => self.has_failed && self.should_run && self.keeps_role,
             (current, other) => current == other,
         }
     }
@@ -104,7 +108,7 @@ impl Transition<'_> {
         };
         for operation in ["start", "stop", "promote", "demote"] {
             add_list(operation, &|instance| {
-                (instance.node == self.node && self.includes(operation))
+                (instance.node == self.node && self.includes_operation(operation))
                     || (operation == "demote" && demoted == Some(instance.node))
             });
         }

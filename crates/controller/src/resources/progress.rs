@@ -37,7 +37,7 @@ impl Resources {
         self.gate_dirty = true;
     }
 
-    /// Returns true once after [`Resources::invalidate_gate`].
+    /// Returns true if the set of gated addresses may have changed since the last call, and clears that flag.
     pub(crate) fn take_gate_change(&mut self) -> bool {
         std::mem::take(&mut self.gate_dirty)
     }
@@ -52,8 +52,8 @@ impl Resources {
         self.resend_at = at;
     }
 
-    /// Records the current DC. A new one is sent all open reports at once.
-    pub(crate) fn follow_dc(&mut self, now: Timestamp, dc: Option<NodeName>) {
+    /// Records the current DC. If the DC has changed, all unconfirmed reports are sent again at once.
+    pub(crate) fn update_last_dc(&mut self, now: Timestamp, dc: Option<NodeName>) {
         if dc != self.last_dc {
             (self.resend_at, self.last_dc) = (now, dc);
         }

@@ -1,24 +1,25 @@
-//! Stored samples of messages and notes.
+//! Checks that stored samples of peer messages and boot notes can still be decoded.
 
 use hearth_controller::Controller;
 
-/// Harm: a later release does not understand a node that is adopting, and stops what that node has found.
+/// Harm: a later release cannot decode the message of a node that is adopting, and stops the resources that the node
+/// found running.
 #[test]
-fn the_stored_message_of_an_adopting_node_is_understood() {
+fn stored_adopting_message_still_decodes() {
     assert!(Controller::is_valid_peer_message(b"\xa1\x68Adopting\xf5"));
 }
 
 /// Harm: after an upgrade the daemon forgets a failed start, and retries what `on-fail=block` forbids.
 #[test]
-fn the_stored_note_of_a_failed_start_is_read() {
+fn stored_start_failure_still_decodes() {
     let stored = r#"{"is_start":true,"code":1,"message":"no such volume"}"#;
-    let failure = hearth_executor::OpenFailure { is_start: true, code: Some(1), message: "no such volume".into() };
-    assert_eq!(serde_json::from_str::<hearth_executor::OpenFailure>(stored).unwrap(), failure);
+    let failure = hearth_executor::UnclearedFailure { is_start: true, code: Some(1), message: "no such volume".into() };
+    assert_eq!(serde_json::from_str::<hearth_executor::UnclearedFailure>(stored).unwrap(), failure);
 }
 
 /// Harm: a later release does not learn that its peer has withdrawn a command, and restores it in a merge.
 #[test]
-fn the_stored_stamps_of_a_peer_are_understood() {
+fn stored_change_stamps_message_still_decodes() {
     let stamps =
         b"\xa1\x66Stamps\xa2\x68commands\x81\x82\xa1\x64stop\x62db\xa3\x66author\xf6\x65epoch\x03\x67wall_ms\x05\
         \x6dconfigured_in\x00";

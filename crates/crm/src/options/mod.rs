@@ -9,11 +9,11 @@ use crate::duration::parse_duration;
 use alloc::string::String;
 use alloc::vec::Vec;
 use hearth_model::Score;
-use hearth_model::{Meta, Model, Operation, parse_boolean};
+use hearth_model::{MetaAttributes, Model, Operation, parse_boolean};
 
 /// The kind of definition or section in which an option appears.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Context {
+pub enum OptionContext {
     /// A meta attribute of any resource.
     Resource,
     /// A meta attribute of a group.
@@ -46,12 +46,12 @@ pub enum Context {
     FenceMeta,
 }
 
-impl Context {
+impl OptionContext {
     /// Returns the context whose options also apply in this one.
-    fn parent(self) -> Option<Context> {
+    fn parent(self) -> Option<OptionContext> {
         match self {
-            Context::Group | Context::Clone => Some(Context::Resource),
-            Context::OperationDefaults => Some(Context::Operation),
+            OptionContext::Group | OptionContext::Clone => Some(OptionContext::Resource),
+            OptionContext::OperationDefaults => Some(OptionContext::Operation),
             _ => None,
         }
     }
@@ -63,23 +63,23 @@ impl Context {
     }
 
     /// Finds the row for `name=value`. The case of letters is ignored, and the first matching row wins.
-    pub fn lookup(self, name: &str, value: &str) -> Lookup {
+    pub fn lookup(self, name: &str, value: &str) -> OptionLookup {
         let mut candidates = self.rows().filter(|row| row.has_name(name));
         if let Some(row) = candidates.clone().find(|row| row.values.contains(value)) {
-            return Lookup::Found(row);
+            return OptionLookup::Found(row);
         }
 
         let mut expected: Vec<&str> = candidates.clone().flat_map(|row| row.values.descriptions()).collect();
-        let Some(last) = expected.pop() else { return Lookup::UnknownName };
+        let Some(last) = expected.pop() else { return OptionLookup::UnknownName };
         let expected = if expected.is_empty() { last.into() } else { [&expected.join(", "), last].join(" or ") };
-        Lookup::InvalidValue { expected, is_fatal: candidates.any(|row| row.is_strict) }
+        OptionLookup::InvalidValue { expected, is_fatal: candidates.any(|row| row.is_strict) }
     }
 }
 
 /// The result of looking up an option.
 #[derive(Clone, Debug)]
-pub enum Lookup {
-    /// The row for this name and value.
+pub enum OptionLookup {
+    /// The row of the option table that matches the name and the value.
     Found(&'static OptionRow),
     /// The name is known, but no row has this value.
     InvalidValue {
@@ -92,58 +92,58 @@ pub enum Lookup {
     UnknownName,
 }
 
-/// The values that a row applies to.
+/// The option values that a row of the option table matches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Values {
-    /// Any text.
+pub enum OptionValues {
+    /// Matches any value.
     Any,
-    /// Any spelling of true or false.
+    /// Matches any spelling of true or false.
     Boolean,
-    /// Any spelling of this boolean.
+    /// Matches any spelling of the given boolean value.
     Is(bool),
     /// A non-negative integer.
     Count,
     /// An integer or infinity, with an optional sign.
     Number,
-    /// A duration.
+    /// Matches a duration, such as `30s`.
     Time,
     /// Zero, with or without a unit of time.
     Zero,
-    /// One of these synonyms.
+    /// Matches any of the listed keywords, which are synonyms.
     Keywords(&'static [&'static str]),
 }
 
-impl Values {
+impl OptionValues {
     fn contains(self, value: &str) -> bool {
         match self {
-            Values::Any => true,
-            Values::Boolean => parse_boolean(value).is_some(),
-            Values::Is(expected) => parse_boolean(value) == Some(expected),
-            Values::Count => value.parse::<u32>().is_ok(),
-            Values::Number => Score::parse(value).is_some(),
-            Values::Time => parse_duration(value).is_some(),
-            Values::Zero => parse_duration(value).is_some_and(|time| time.is_zero()),
-            Values::Keywords(keywords) => keywords.iter().any(|keyword| keyword.eq_ignore_ascii_case(value)),
+            OptionValues::Any => true,
+            OptionValues::Boolean => parse_boolean(value).is_some(),
+            OptionValues::Is(expected) => parse_boolean(value) == Some(expected),
+            OptionValues::Count => value.parse::<u32>().is_ok(),
+            OptionValues::Number => Score::parse(value).is_some(),
+            OptionValues::Time => parse_duration(value).is_some(),
+            OptionValues::Zero => parse_duration(value).is_some_and(|time| time.is_zero()),
+            OptionValues::Keywords(keywords) => keywords.iter().any(|keyword| keyword.eq_ignore_ascii_case(value)),
         }
     }
 
     fn descriptions(self) -> Vec<&'static str> {
         match self {
-            Values::Any => ["any text"].into(),
-            Values::Boolean => ["true", "false"].into(),
-            Values::Is(value) => [if value { "true" } else { "false" }].into(),
-            Values::Count => ["a whole number"].into(),
-            Values::Number => ["a number", "INFINITY"].into(),
-            Values::Time => ["a duration such as 30s"].into(),
-            Values::Zero => ["0"].into(),
-            Values::Keywords(keywords) => [keywords[0]].into(),
+            OptionValues::Any => ["any text"].into(),
+            OptionValues::Boolean => ["true", "false"].into(),
+            OptionValues::Is(value) => [if value { "true" } else { "false" }].into(),
+            OptionValues::Count => ["a whole number"].into(),
+            OptionValues::Number => ["a number", "INFINITY"].into(),
+            OptionValues::Time => ["a duration such as 30s"].into(),
+            OptionValues::Zero => ["0"].into(),
+            OptionValues::Keywords(keywords) => [keywords[0]].into(),
         }
     }
 }
 
 /// The level of support that Hearth has for an option.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Support {
+pub enum OptionSupport {
     /// The option takes effect.
     Obeyed {
         /// A description of the effect, for the manual.
@@ -159,7 +159,8 @@ pub enum Support {
         /// A description of how Hearth behaves instead.
         note: &'static str,
     },
-    /// Ignoring the option could do what the operator has forbidden.
+    /// Hearth refuses the option, because ignoring it could make the cluster do something that the operator has
+    /// forbidden.
     Refused {
         /// Advice on what the operator can write instead.
         remedy: &'static str,
@@ -168,26 +169,26 @@ pub enum Support {
 
 /// The function that stores a valid value in the model.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Setter {
-    /// Nothing is stored, or the reader of that context interprets the value.
+pub(crate) enum OptionSetter {
+    /// The table stores nothing. If the value matters, the parser for the option's context interprets it.
     None,
-    Meta(fn(&mut Meta, &str)),
+    Meta(fn(&mut MetaAttributes, &str)),
     Operation(fn(&mut Operation, &str)),
     Property(fn(&mut Model, &str)),
 }
 
-/// One option, or one value of an enumerated option.
+/// A row of the option table. It describes one option, or one value of an enumerated option.
 #[derive(Clone, Copy, Debug)]
 pub struct OptionRow {
     /// The name, followed by other names that are treated alike. A final `*` matches any suffix.
     pub names: &'static [&'static str],
     /// The context in which the option appears.
-    pub context: Context,
+    pub context: OptionContext,
     /// The values that this row applies to.
-    pub values: Values,
+    pub values: OptionValues,
     /// The level of support for this option and these values.
-    pub support: Support,
-    pub(crate) setter: Setter,
+    pub support: OptionSupport,
+    pub(crate) setter: OptionSetter,
     /// True if an invalid value prevents the daemon from starting. Otherwise, such a value only blocks configuration
     /// changes.
     is_strict: bool,
@@ -201,16 +202,16 @@ impl OptionRow {
         })
     }
 
-    const fn meta(self, set: fn(&mut Meta, &str)) -> OptionRow {
-        OptionRow { setter: Setter::Meta(set), ..self }
+    const fn sets_meta(self, set: fn(&mut MetaAttributes, &str)) -> OptionRow {
+        OptionRow { setter: OptionSetter::Meta(set), ..self }
     }
 
-    const fn operation(self, set: fn(&mut Operation, &str)) -> OptionRow {
-        OptionRow { setter: Setter::Operation(set), ..self }
+    const fn sets_operation(self, set: fn(&mut Operation, &str)) -> OptionRow {
+        OptionRow { setter: OptionSetter::Operation(set), ..self }
     }
 
-    const fn property(self, set: fn(&mut Model, &str)) -> OptionRow {
-        OptionRow { setter: Setter::Property(set), ..self }
+    const fn sets_property(self, set: fn(&mut Model, &str)) -> OptionRow {
+        OptionRow { setter: OptionSetter::Property(set), ..self }
     }
 
     const fn strict(self) -> OptionRow {
@@ -218,40 +219,65 @@ impl OptionRow {
     }
 }
 
-type Names = &'static [&'static str];
+type OptionNames = &'static [&'static str];
 
-const fn row(context: Context, names: Names, values: Values, support: Support) -> OptionRow {
-    OptionRow { names, context, values, support, setter: Setter::None, is_strict: false }
+const fn option_row(
+    context: OptionContext,
+    names: OptionNames,
+    values: OptionValues,
+    support: OptionSupport,
+) -> OptionRow {
+    OptionRow { names, context, values, support, setter: OptionSetter::None, is_strict: false }
 }
 
-const fn obeyed(context: Context, names: Names, values: Values, effect: &'static str) -> OptionRow {
-    row(context, names, values, Support::Obeyed { effect })
+const fn obeyed_row(
+    context: OptionContext,
+    names: OptionNames,
+    values: OptionValues,
+    effect: &'static str,
+) -> OptionRow {
+    option_row(context, names, values, OptionSupport::Obeyed { effect })
 }
 
-const fn harmless(context: Context, names: Names, values: Values, note: &'static str) -> OptionRow {
-    row(context, names, values, Support::Harmless { note })
+const fn harmless_row(
+    context: OptionContext,
+    names: OptionNames,
+    values: OptionValues,
+    note: &'static str,
+) -> OptionRow {
+    option_row(context, names, values, OptionSupport::Harmless { note })
 }
 
-const fn ignored(context: Context, names: Names, values: Values, note: &'static str) -> OptionRow {
-    row(context, names, values, Support::Ignored { note })
+const fn ignored_row(
+    context: OptionContext,
+    names: OptionNames,
+    values: OptionValues,
+    note: &'static str,
+) -> OptionRow {
+    option_row(context, names, values, OptionSupport::Ignored { note })
 }
 
-const fn refused(context: Context, names: Names, values: Values, remedy: &'static str) -> OptionRow {
-    row(context, names, values, Support::Refused { remedy })
+const fn refused_row(
+    context: OptionContext,
+    names: OptionNames,
+    values: OptionValues,
+    remedy: &'static str,
+) -> OptionRow {
+    option_row(context, names, values, OptionSupport::Refused { remedy })
 }
 
 /// The note for the default value of an option that Hearth cannot vary.
-const DEFAULT: &str = "this is the default, and Hearth always behaves this way";
+const DEFAULT_NOTE: &str = "this is the default, and Hearth always behaves this way";
 
-/// Returns every row of the table.
+/// Returns every row of the option table.
 pub fn option_rows() -> impl Iterator<Item = &'static OptionRow> + Clone {
     let tables = [
-        resources::META,
-        resources::OPERATIONS,
-        cluster::PROPERTIES,
-        cluster::NODES,
-        cluster::CONSTRAINTS,
-        cluster::FENCING,
+        resources::META_ATTRIBUTE_ROWS,
+        resources::OPERATION_ROWS,
+        cluster::PROPERTY_ROWS,
+        cluster::NODE_ATTRIBUTE_ROWS,
+        cluster::CONSTRAINT_ROWS,
+        cluster::FENCE_DEVICE_ROWS,
     ];
     tables.into_iter().flatten()
 }

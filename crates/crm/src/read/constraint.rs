@@ -1,17 +1,17 @@
 //! Parses the constraints of crm syntax: `location`, `colocation`, `order` and `rsc_ticket`.
 
-use super::draft::{Draft, parse_score};
+use super::draft::{DraftModel, parse_score};
 use super::rule::parse_rule;
 use super::statements::parse_id;
 use super::values::{Setting, parse_role};
-use crate::options::{Context, Lookup};
-use crate::report::UNSUPPORTED_OPTION;
+use crate::options::{OptionContext, OptionLookup};
+use crate::report::UNSUPPORTED_OPTION_CODE;
 use alloc::format;
 use alloc::string::ToString;
 use alloc::vec::Vec;
 use hearth_model::Score;
 use hearth_model::{
-    Action, Colocation, Constraint, ConstraintMembers, Location, Name, OrderConstraint, OrderKind, Preference,
+    Action, Colocation, Constraint, ConstraintMembers, Location, LocationPreference, Name, OrderConstraint, OrderKind,
     ResourceSet, Role, parse_boolean,
 };
 
@@ -25,7 +25,7 @@ fn parse_option(token: &Name) -> Option<Setting<'_>> {
     Some(Setting { name: name.trim_start_matches('$'), value, range: token.range.clone() })
 }
 
-/// The options of a location.
+/// The options of a location constraint.
 #[derive(Default)]
 struct LocationOptions {
     role: Option<Role>,
@@ -35,9 +35,9 @@ struct LocationOptions {
 
 impl LocationOptions {
     /// Reads the leading NAME=VALUE tokens, and returns the remaining tokens.
-    fn read<'w>(&mut self, draft: &mut Draft<'_>, mut tokens: &'w [Name]) -> &'w [Name] {
+    fn read_options<'w>(&mut self, draft: &mut DraftModel<'_>, mut tokens: &'w [Name]) -> &'w [Name] {
         while let Some(option) = tokens.first().and_then(parse_option) {
-            if option.name != "id" && option.is_obeyed(Context::Location, &mut draft.report) {
+            if option.name != "id" && option.is_obeyed(OptionContext::Location, &mut draft.report) {
                 match option.name.eq_ignore_ascii_case("role") {
                     true => self.role = parse_role(option.value),
                     false if option.value.eq_ignore_ascii_case("never") => self.never_probes = true,
@@ -50,14 +50,14 @@ impl LocationOptions {
     }
 
     /// Reads the tokens of `{ RESOURCE[:ROLE] ... }`, and returns the resources.
-    fn read_set(&mut self, draft: &mut Draft<'_>, tokens: &[Name]) -> Vec<Name> {
+    fn read_set(&mut self, draft: &mut DraftModel<'_>, tokens: &[Name]) -> Vec<Name> {
         let (mut members, mut roles) = (Vec::new(), Vec::new());
         for token in tokens {
             let bare = Name { text: token.text.trim_matches(['{', '}']).to_string(), range: token.range.clone() };
             if let Some(option) = parse_option(&bare) {
                 match option.name {
-                    "role" => _ = self.read(draft, core::slice::from_ref(&bare)),
-                    _ => _ = option.is_obeyed(Context::Set, &mut draft.report),
+                    "role" => _ = self.read_options(draft, core::slice::from_ref(&bare)),
+                    _ => _ = option.is_obeyed(OptionContext::Set, &mut draft.report),
                 }
             } else if !bare.text.is_empty() {
                 let (name, suffix) = bare.text.split_once(':').unwrap_or((&bare.text, "Started"));
@@ -70,7 +70,7 @@ impl LocationOptions {
             Some(index) => {
                 let title = "the resources of a location must all have the same, valid role";
                 let help = "write one location for each role";
-                draft.report.unsupported(UNSUPPORTED_OPTION, &members[index].range, title, help);
+                draft.report.unsupported(UNSUPPORTED_OPTION_CODE, &members[index].range, title, help);
             }
             None if roles.first() == Some(&Some(true)) => self.role = Some(Role::Promoted),
             None => {}
@@ -81,10 +81,10 @@ impl LocationOptions {
 
 /// Reads `location ID RESOURCES [role=ROLE] SCORE: NODE`, or the form with rules. RESOURCES is a name, a `/pattern/` or
 /// a `{ set }`.
-pub(super) fn read_location(draft: &mut Draft<'_>, keyword: &Name, args: &[Name]) {
+pub(super) fn read_location(draft: &mut DraftModel<'_>, keyword: &Name, args: &[Name]) {
     let Some(id) = parse_id(draft, keyword, args, LOCATION_USAGE) else { return };
     let incomplete =
-        |draft: &mut Draft<'_>, title: &str| draft.report.error("incomplete", &id.range, title, LOCATION_USAGE);
+        |draft: &mut DraftModel<'_>, title: &str| draft.report.error("incomplete", &id.range, title, LOCATION_USAGE);
 
     let (mut resources, mut pattern, mut tokens) = (Vec::new(), None, &args[1..]);
     let mut options = LocationOptions::default();
@@ -109,13 +109,13 @@ pub(super) fn read_location(draft: &mut Draft<'_>, keyword: &Name, args: &[Name]
         tokens = &tokens[1..];
     }
 
-    tokens = options.read(draft, tokens);
+    tokens = options.read_options(draft, tokens);
     let Some(next) = tokens.first() else { return incomplete(draft, "this location has neither a score nor a rule") };
     let mut preferences = Vec::new();
     if next.text.eq_ignore_ascii_case("rule") {
         while tokens.len() > 1 {
             let Some((rule, remaining)) = parse_rule(draft, tokens, false) else { return };
-            preferences.push(Preference::Rule(rule));
+            preferences.push(LocationPreference::Rule(rule));
             tokens = remaining;
         }
     } else {
@@ -133,14 +133,14 @@ pub(super) fn read_location(draft: &mut Draft<'_>, keyword: &Name, args: &[Name]
             .map(|text| Name { text: text.to_string(), range: next.range.clone() })
             .or(tokens.get(1).cloned());
         let Some(node) = node else { return incomplete(draft, "this location names no node") };
-        tokens = options.read(draft, &tokens[if inline_node.is_some() { 1 } else { 2 }..]);
-        preferences.push(Preference::Node(score, node));
+        tokens = options.read_options(draft, &tokens[if inline_node.is_some() { 1 } else { 2 }..]);
+        preferences.push(LocationPreference::Node(score, node));
     }
 
     if let Some(extra) = tokens.first() {
         let title = "the location ends before this word, so the rest of the line has no effect";
         let help = "write one location for each node; if another definition begins here, put it on a new line";
-        draft.report.unsupported(UNSUPPORTED_OPTION, &extra.range, title, help);
+        draft.report.unsupported(UNSUPPORTED_OPTION_CODE, &extra.range, title, help);
     }
 
     if id.text.starts_with("cli-") {
@@ -164,7 +164,7 @@ fn split_score(token: &Name) -> Option<(&str, Option<&str>)> {
     Some((text, (!inline_node.is_empty()).then_some(inline_node)))
 }
 
-pub(super) fn parse_role_or_report(draft: &mut Draft<'_>, text: &str, token: &Name) -> Option<Role> {
+pub(super) fn parse_role_or_report(draft: &mut DraftModel<'_>, text: &str, token: &Name) -> Option<Role> {
     let parsed = parse_role(text);
     if parsed.is_none() {
         let title = format!("`{text}` is not a valid role");
@@ -174,7 +174,7 @@ pub(super) fn parse_role_or_report(draft: &mut Draft<'_>, text: &str, token: &Na
 }
 
 /// Reads `colocation ID SCORE: DEPENDENT PRIMARY`, or the form with resource sets.
-pub(super) fn read_colocation(draft: &mut Draft<'_>, keyword: &Name, args: &[Name]) {
+pub(super) fn read_colocation(draft: &mut DraftModel<'_>, keyword: &Name, args: &[Name]) {
     let Some(id) = parse_id(draft, keyword, args, COLOCATION_USAGE) else { return };
     let Some((text, args)) = split_leading_label(&args[1..]) else {
         let culprit = args.get(1).unwrap_or(id);
@@ -182,23 +182,24 @@ pub(super) fn read_colocation(draft: &mut Draft<'_>, keyword: &Name, args: &[Nam
     };
     let Some(score) = parse_score(&text.text, &text.range, &mut draft.report) else { return };
 
-    let (options, args) = split_options(args, Context::Colocation);
-    options.iter().for_each(|option| _ = option.check(Context::Colocation, &mut draft.report));
+    let (options, args) = split_options(args, OptionContext::Colocation);
+    options.iter().for_each(|option| _ = option.check_support(OptionContext::Colocation, &mut draft.report));
     if let Some(parts) = parse_members(draft, id, &args, COLOCATION_USAGE, parse_role) {
         draft.add_constraint(id, Constraint::Colocation(Colocation { id: id.clone(), score, parts }), None);
     }
 }
 
 /// Separates the options of a constraint from its resources and the options of their sets.
-fn split_options(tokens: &[Name], context: Context) -> (Vec<Setting<'_>>, Vec<Name>) {
+fn split_options(tokens: &[Name], context: OptionContext) -> (Vec<Setting<'_>>, Vec<Name>) {
     let (mut options, mut members, mut is_in_set) = (Vec::new(), Vec::new(), false);
     for token in tokens {
         is_in_set |= token.text.starts_with(['(', '[']);
-        let is_known_in = |context: Context, setting: &Setting<'_>| {
-            !matches!(context.lookup(setting.name, setting.value), Lookup::UnknownName)
+        let is_known_in = |context: OptionContext, setting: &Setting<'_>| {
+            !matches!(context.lookup(setting.name, setting.value), OptionLookup::UnknownName)
         };
-        let is_constraint_option =
-            |setting: &Setting<'_>| is_known_in(context, setting) && !(is_in_set && is_known_in(Context::Set, setting));
+        let is_constraint_option = |setting: &Setting<'_>| {
+            is_known_in(context, setting) && !(is_in_set && is_known_in(OptionContext::Set, setting))
+        };
         match parse_option(token).filter(is_constraint_option) {
             Some(option) => options.push(option),
             None => members.push(token.clone()),
@@ -217,7 +218,7 @@ fn split_leading_label(tokens: &[Name]) -> Option<(Name, &[Name])> {
 }
 
 /// Parses the kind of an order constraint from a keyword or a score, and reports an invalid one.
-fn parse_order_kind(draft: &mut Draft<'_>, text: &str, token: &Name) -> Option<OrderKind> {
+fn parse_order_kind(draft: &mut DraftModel<'_>, text: &str, token: &Name) -> Option<OrderKind> {
     let kind = match text.to_ascii_lowercase().as_str() {
         "mandatory" => Some(OrderKind::Mandatory),
         "optional" | "advisory" => Some(OrderKind::Optional),
@@ -233,7 +234,7 @@ fn parse_order_kind(draft: &mut Draft<'_>, text: &str, token: &Name) -> Option<O
 }
 
 /// Reads `order ID [KIND:] FIRST THEN ... [symmetrical=BOOL]`.
-pub(super) fn read_order(draft: &mut Draft<'_>, keyword: &Name, args: &[Name]) {
+pub(super) fn read_order(draft: &mut DraftModel<'_>, keyword: &Name, args: &[Name]) {
     let Some(id) = parse_id(draft, keyword, args, ORDER_USAGE) else { return };
     let (mut kind, mut symmetrical, mut tokens) = (OrderKind::Mandatory, true, &args[1..]);
     if let Some((text, remaining)) = split_leading_label(tokens) {
@@ -241,9 +242,9 @@ pub(super) fn read_order(draft: &mut Draft<'_>, keyword: &Name, args: &[Name]) {
         (kind, tokens) = (parsed_kind, remaining);
     }
 
-    let (options, mut members) = split_options(tokens, Context::Order);
+    let (options, mut members) = split_options(tokens, OptionContext::Order);
     for option in options {
-        if !option.is_obeyed(Context::Order, &mut draft.report) {
+        if !option.is_obeyed(OptionContext::Order, &mut draft.report) {
             continue;
         }
         if option.name.eq_ignore_ascii_case("symmetrical") {
@@ -254,7 +255,8 @@ pub(super) fn read_order(draft: &mut Draft<'_>, keyword: &Name, args: &[Name]) {
         }
     }
 
-    // After a pair, `require-all=false` means that one instance of the first resource is enough.
+    // When `require-all=false` follows a pair of resources, one running instance of the first resource satisfies the
+    // order. Rewrite the pair as sets to express that.
     let is_relaxed = |token: &mut Name| {
         parse_option(token)
             .is_some_and(|setting| (setting.name, parse_boolean(setting.value)) == ("require-all", Some(false)))
@@ -285,7 +287,7 @@ fn parse_action(text: &str) -> Option<Action> {
 
 /// Reads `rsc_ticket ID TICKET: RESOURCE ...`, and reports it as unsupported. No ticket is granted initially, so none
 /// of these resources runs.
-pub(super) fn read_ticket(draft: &mut Draft<'_>, keyword: &Name, args: &[Name]) {
+pub(super) fn read_ticket(draft: &mut DraftModel<'_>, keyword: &Name, args: &[Name]) {
     let usage = "write: rsc_ticket ID TICKET: RESOURCE";
     let Some(id) = parse_id(draft, keyword, args, usage) else { return };
     let Some((_, args)) = split_leading_label(&args[1..]) else {
@@ -316,13 +318,13 @@ pub(super) fn read_ticket(draft: &mut Draft<'_>, keyword: &Name, args: &[Name]) 
 /// Parentheses enclose an unordered set, and square brackets a set of which one member is enough. A new set also begins
 /// where the role or action changes.
 fn parse_members<Q: Copy + PartialEq>(
-    draft: &mut Draft<'_>,
+    draft: &mut DraftModel<'_>,
     id: &Name,
     tokens: &[Name],
     usage: &str,
     parse_qualifier: fn(&str) -> Option<Q>,
 ) -> Option<ConstraintMembers<Q>> {
-    let parse_member = |draft: &mut Draft<'_>, token: &Name, text: &str| {
+    let parse_member = |draft: &mut DraftModel<'_>, token: &Name, text: &str| {
         let Some((name, suffix)) = text.split_once(':') else {
             return Some((Name { text: text.to_string(), range: token.range.clone() }, None));
         };
@@ -361,7 +363,7 @@ fn parse_members<Q: Copy + PartialEq>(
         let closing = text.chars().next_back().filter(|last| matches!(last, ')' | ']'));
         text = text.trim_end_matches([')', ']']);
         if let Some((name, value)) = text.split_once('=') {
-            if (Setting { name, value, range: token.range.clone() }).is_obeyed(Context::Set, &mut draft.report) {
+            if (Setting { name, value, range: token.range.clone() }).is_obeyed(OptionContext::Set, &mut draft.report) {
                 let flag = if name.eq_ignore_ascii_case("sequential") { &mut sequential } else { &mut require_all };
                 *flag = parse_boolean(value) != Some(false);
             }

@@ -1,6 +1,6 @@
 //! Detects cycles of order constraints and of mandatory colocations, which can never be satisfied.
 
-use crate::report::Report;
+use crate::report::DiagnosticCollector;
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::vec;
@@ -8,11 +8,12 @@ use alloc::vec::Vec;
 use hearth_model::Score;
 use hearth_model::{Action, Constraint, Model, Name};
 
-/// For each vertex, its successors with the index of the constraint; `None` links the members of a group.
-type Edges = Vec<Vec<(usize, Option<usize>)>>;
+/// A directed graph. For each vertex, it lists the successors with the index of the constraint that creates the edge.
+/// The index is `None` for an edge between members of a group.
+type AdjacencyList = Vec<Vec<(usize, Option<usize>)>>;
 
-/// Reports the first cycle of orders and the first of colocations.
-pub(super) fn report_cycles(model: &Model, report: &mut Report) {
+/// Reports the first cycle among the order constraints, and the first cycle among the mandatory colocations.
+pub(super) fn report_cycles(model: &Model, report: &mut DiagnosticCollector) {
     let kinds = [("orders", "wait for each other"), ("colocations", "follow each other")];
     let (by_member, by_unit) = (build_graphs(model, true), build_graphs(model, false));
     for (((kind, verb), by_member), by_unit) in kinds.into_iter().zip(by_member).zip(by_unit) {
@@ -39,10 +40,11 @@ pub(super) fn report_cycles(model: &Model, report: &mut Report) {
     }
 }
 
-/// Returns the edges of orders and of colocations. A vertex is a primitive if `by_member` is true, and otherwise a unit.
-fn build_graphs(model: &Model, by_member: bool) -> [Edges; 2] {
-    // For each name: its unit, its first vertex and its last vertex.
-    let (mut vertices, mut orders) = (BTreeMap::new(), Edges::new());
+/// Builds the graph of order constraints and the graph of colocations. A vertex is a primitive if `by_member` is true,
+/// and otherwise a whole placement unit (standalone primitive, group or clone).
+fn build_graphs(model: &Model, by_member: bool) -> [AdjacencyList; 2] {
+    // `vertices` maps each resource name to the index of its placement unit, its first vertex and its last vertex.
+    let (mut vertices, mut orders) = (BTreeMap::new(), AdjacencyList::new());
     for (unit_index, unit) in model.units.iter().enumerate() {
         let first = orders.len();
         let last = if by_member { first + unit.members.len() - 1 } else { first };
@@ -59,7 +61,7 @@ fn build_graphs(model: &Model, by_member: bool) -> [Edges; 2] {
     }
 
     let mut colocations = orders.clone();
-    let link = |graph: &mut Edges, from: &Name, to: &Name, constraint: usize| {
+    let link = |graph: &mut AdjacencyList, from: &Name, to: &Name, constraint: usize| {
         if let (Some((from_unit, _, from)), Some((to_unit, to, _))) =
             (vertices.get(&*from.text), vertices.get(&*to.text))
             && from_unit != to_unit
@@ -89,7 +91,7 @@ fn build_graphs(model: &Model, by_member: bool) -> [Edges; 2] {
 }
 
 /// Finds a cycle by depth-first search, and returns the indexes of its constraints in the order of the cycle.
-fn find_cycle(graph: &Edges) -> Option<Vec<usize>> {
+fn find_cycle(graph: &AdjacencyList) -> Option<Vec<usize>> {
     #[derive(Clone, Copy, PartialEq)]
     enum VisitState {
         Unvisited,

@@ -1,31 +1,31 @@
 //! The intermediate result of parsing, in which names are not resolved yet. Both crm syntax and CIB XML produce it.
 
-use super::pattern::Pattern;
+use super::pattern::ResourcePattern;
 use super::tags::{self, Tags};
-use crate::report::{Report, UNSUPPORTED_OPTION, closest_match};
+use crate::report::{DiagnosticCollector, UNSUPPORTED_OPTION_CODE, closest_match};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use hearth_model::Score;
-use hearth_model::{Collective, Constraint, Meta, Model, Name, Primitive, Unit};
+use hearth_model::{CollectiveResource, Constraint, MetaAttributes, Model, Name, PlacementUnit, Primitive};
 
 /// The maximum number of pairs that the resource sets of a file may expand to. The limit bounds the processing time.
-const MAX_PAIRS: usize = 1_000_000;
+const MAX_CONSTRAINT_PAIRS: usize = 1_000_000;
 
 /// A resource definition whose members are still unresolved names.
-pub(super) enum Element {
+pub(super) enum UnresolvedResource {
     Primitive(Primitive),
-    Group(Collective, Vec<Name>),
+    Group(CollectiveResource, Vec<Name>),
     /// A clone with the name of the cloned resource. The flag is true if it was defined with `ms`.
-    Clone(Collective, Name, bool),
+    Clone(CollectiveResource, Name, bool),
 }
 
-impl Element {
+impl UnresolvedResource {
     fn id(&self) -> &Name {
         match self {
-            Element::Primitive(primitive) => &primitive.id,
-            Element::Group(collective, _) | Element::Clone(collective, ..) => &collective.id,
+            UnresolvedResource::Primitive(primitive) => &primitive.id,
+            UnresolvedResource::Group(collective, _) | UnresolvedResource::Clone(collective, ..) => &collective.id,
         }
     }
 }
@@ -38,11 +38,11 @@ pub(super) struct UnresolvedConstraint {
 }
 
 /// All definitions and diagnostics that have been read from a file so far.
-pub(super) struct Draft<'a> {
+pub(super) struct DraftModel<'a> {
     pub(super) text: &'a str,
-    pub(super) report: Report,
+    pub(super) report: DiagnosticCollector,
     pub(super) model: Model,
-    pub(super) elements: Vec<Element>,
+    pub(super) elements: Vec<UnresolvedResource>,
     pub(super) constraints: Vec<UnresolvedConstraint>,
     /// True if resources keep their order in the text. Otherwise, they are sorted as crmsh sorts a file that it loads:
     /// primitives, groups, `ms`, clones.
@@ -53,16 +53,16 @@ pub(super) struct Draft<'a> {
     pub(super) settings_sets: BTreeSet<String>,
     /// The resources that exist only inside a refused definition. A constraint that names one is omitted without a
     /// further diagnostic.
-    pub(super) refused: BTreeSet<String>,
+    pub(super) refused_resources: BTreeSet<String>,
     /// The byte offset at which each id was first defined.
-    ids: BTreeMap<String, usize>,
+    id_offsets: BTreeMap<String, usize>,
 }
 
-impl<'a> Draft<'a> {
+impl<'a> DraftModel<'a> {
     pub(super) fn new(text: &'a str) -> Self {
-        Draft {
+        DraftModel {
             text,
-            report: Report::default(),
+            report: DiagnosticCollector::default(),
             model: Model::default(),
             elements: Vec::new(),
             constraints: Vec::new(),
@@ -70,14 +70,14 @@ impl<'a> Draft<'a> {
             node_names: BTreeSet::new(),
             tags: Tags::new(),
             settings_sets: BTreeSet::new(),
-            refused: BTreeSet::new(),
-            ids: BTreeMap::new(),
+            refused_resources: BTreeSet::new(),
+            id_offsets: BTreeMap::new(),
         }
     }
 
     /// Registers an id, and returns true if it is new. Reports a duplicate.
-    pub(super) fn claim_id(&mut self, id: &Name) -> bool {
-        if let Some(first) = self.ids.get(&id.text) {
+    pub(super) fn register_id(&mut self, id: &Name) -> bool {
+        if let Some(first) = self.id_offsets.get(&id.text) {
             if !self.report.count_if_suppressed("duplicate-id") {
                 let line = self.text[..*first].matches('\n').count() + 1;
                 let title = format!("`{}` is already defined on line {line}", id.text);
@@ -85,24 +85,24 @@ impl<'a> Draft<'a> {
             }
             return false;
         }
-        self.ids.insert(id.text.clone(), id.range.start);
+        self.id_offsets.insert(id.text.clone(), id.range.start);
         true
     }
 
-    /// Records that the primitive `id` uses a template. In a constraint, a template stands for all its users, as a tag
-    /// does.
+    /// Records that the primitive `id` uses a template. A constraint that names the template applies to all primitives
+    /// that use it, as if the template were a tag.
     pub(super) fn add_template_user(&mut self, template: &str, id: &Name) {
         self.tags.entry(template.into()).or_default().push(id.clone());
     }
 
-    pub(super) fn add_element(&mut self, element: Element) {
-        if self.claim_id(element.id()) {
+    pub(super) fn add_element(&mut self, element: UnresolvedResource) {
+        if self.register_id(element.id()) {
             self.elements.push(element);
         }
     }
 
     pub(super) fn add_constraint(&mut self, id: &Name, constraint: Constraint, pattern: Option<Name>) {
-        if self.claim_id(id) {
+        if self.register_id(id) {
             self.constraints.push(UnresolvedConstraint { constraint, pattern });
         }
     }
@@ -118,13 +118,13 @@ impl<'a> Draft<'a> {
     }
 
     /// Assembles groups and clones, resolves all names, and returns the model with its diagnostics.
-    pub(super) fn finish(mut self) -> (Model, Vec<crate::CrmDiagnostic>) {
+    pub(super) fn into_model(mut self) -> (Model, Vec<crate::CrmDiagnostic>) {
         if !self.keeps_order {
             self.elements.sort_by_key(|element| match element {
-                Element::Primitive(_) => 0,
-                Element::Group(..) => 1,
-                Element::Clone(_, _, true) => 2,
-                Element::Clone(..) => 3,
+                UnresolvedResource::Primitive(_) => 0,
+                UnresolvedResource::Group(..) => 1,
+                UnresolvedResource::Clone(_, _, true) => 2,
+                UnresolvedResource::Clone(..) => 3,
             });
         }
 
@@ -142,23 +142,24 @@ impl<'a> Draft<'a> {
         operations.timeout = operations.timeout.or(properties.action_timeout);
 
         super::cycles::report_cycles(&self.model, &mut self.report);
-        (self.model, self.report.finish())
+        (self.model, self.report.into_diagnostics())
     }
 
-    /// Moves the primitives into their groups and clones, and stores the resulting units in the model.
+    /// Moves the primitives into their groups and clones, and stores the resulting placement units in the model.
     fn build_units(&mut self, element_index: &BTreeMap<String, usize>) {
-        let mut elements: Vec<Option<Element>> = core::mem::take(&mut self.elements).into_iter().map(Some).collect();
+        let mut elements: Vec<Option<UnresolvedResource>> =
+            core::mem::take(&mut self.elements).into_iter().map(Some).collect();
         // Groups take their members out of `elements` first, in file order. Clones follow, because a clone may contain
         // a group.
-        let mut groups: BTreeMap<usize, (Collective, Vec<Primitive>)> = BTreeMap::new();
+        let mut groups: BTreeMap<usize, (CollectiveResource, Vec<Primitive>)> = BTreeMap::new();
         for index in 0..elements.len() {
-            let Some(Element::Group(..)) = &elements[index] else { continue };
-            let Some(Element::Group(collective, names)) = elements[index].take() else { continue };
+            let Some(UnresolvedResource::Group(..)) = &elements[index] else { continue };
+            let Some(UnresolvedResource::Group(collective, names)) = elements[index].take() else { continue };
             let mut members = Vec::new();
             for name in &names {
                 let position = element_index.get(&name.text).copied();
                 match position.map(|position| elements[position].take()) {
-                    Some(Some(Element::Primitive(primitive))) => members.push(primitive),
+                    Some(Some(UnresolvedResource::Primitive(primitive))) => members.push(primitive),
                     Some(Some(other)) => {
                         elements[position.unwrap_or_default()] = Some(other);
                         let title = format!("`{}` is not a primitive", name.text);
@@ -169,34 +170,37 @@ impl<'a> Draft<'a> {
                 }
             }
 
-            // A member that is missing has its own diagnostic.
+            // Report only a group that lists no members. Each unknown member has already been reported above.
             if names.is_empty() {
                 let title = format!("the group `{}` has no members", collective.id.text);
                 self.report.error("empty-group", &collective.id.range, title, "write: group ID PRIMITIVE PRIMITIVE");
             } else if members.is_empty() {
-                self.refused.insert(collective.id.text);
+                self.refused_resources.insert(collective.id.text);
             } else {
                 groups.insert(index, (collective, members));
             }
         }
 
-        let mut clones: BTreeMap<usize, Unit> = BTreeMap::new();
+        let mut clones: BTreeMap<usize, PlacementUnit> = BTreeMap::new();
         for index in 0..elements.len() {
-            let Some(Element::Clone(..)) = &elements[index] else { continue };
-            let Some(Element::Clone(collective, name, _)) = elements[index].take() else { continue };
+            let Some(UnresolvedResource::Clone(..)) = &elements[index] else { continue };
+            let Some(UnresolvedResource::Clone(collective, name, _)) = elements[index].take() else { continue };
             let Some(position) = element_index.get(&name.text).copied() else {
                 self.report_unknown_resource(&name, element_index);
                 continue;
             };
             if let Some((group, members)) = groups.remove(&position) {
-                clones.insert(index, Unit { clone: Some(collective), group: Some(group), members });
+                clones.insert(index, PlacementUnit { clone: Some(collective), group: Some(group), members });
                 continue;
             }
             match elements[position].take() {
-                Some(Element::Primitive(primitive)) => {
-                    clones.insert(index, Unit { clone: Some(collective), group: None, members: [primitive].into() });
+                Some(UnresolvedResource::Primitive(primitive)) => {
+                    clones.insert(
+                        index,
+                        PlacementUnit { clone: Some(collective), group: None, members: [primitive].into() },
+                    );
                 }
-                None if self.refused.contains(&name.text) => {}
+                None if self.refused_resources.contains(&name.text) => {}
                 other => {
                     elements[position] = other;
                     self.report_already_contained(&name);
@@ -205,20 +209,20 @@ impl<'a> Draft<'a> {
         }
 
         for (index, element) in elements.into_iter().enumerate() {
-            let standalone = |primitive| Unit { clone: None, group: None, members: [primitive].into() };
-            let group = groups.remove(&index).map(|(collective, members)| Unit {
+            let standalone = |primitive| PlacementUnit { clone: None, group: None, members: [primitive].into() };
+            let group = groups.remove(&index).map(|(collective, members)| PlacementUnit {
                 clone: None,
                 group: Some(collective),
                 members,
             });
             let primitive = match element {
-                Some(Element::Primitive(primitive)) => Some(standalone(primitive)),
+                Some(UnresolvedResource::Primitive(primitive)) => Some(standalone(primitive)),
                 _ => None,
             };
             self.model.units.extend(clones.remove(&index).or(group).or(primitive));
         }
 
-        self.model.units.retain(|unit| !self.refused.contains(&unit.id().text));
+        self.model.units.retain(|unit| !self.refused_resources.contains(&unit.id().text));
     }
 
     fn report_already_contained(&mut self, name: &Name) {
@@ -230,13 +234,14 @@ impl<'a> Draft<'a> {
     /// resource.
     fn resolve_constraints(&mut self, element_index: &BTreeMap<String, usize>) {
         let existing: BTreeSet<String> =
-            self.model.units.iter().flat_map(Unit::names).map(|name| name.text.clone()).collect();
+            self.model.units.iter().flat_map(PlacementUnit::names).map(|name| name.text.clone()).collect();
         let mut pair_count = 0;
         for mut unresolved in core::mem::take(&mut self.constraints) {
             if let (Some(pattern), Constraint::Location(location)) = (&unresolved.pattern, &mut unresolved.constraint) {
-                match Pattern::new(&pattern.text) {
+                match ResourcePattern::new(&pattern.text) {
                     Some(mut matcher) => {
-                        let units = self.model.units.iter().map(Unit::id).filter(|id| matcher.matches(&id.text));
+                        let units =
+                            self.model.units.iter().map(PlacementUnit::id).filter(|id| matcher.matches(&id.text));
                         location.resources =
                             units.map(|id| Name { text: id.text.clone(), range: pattern.range.clone() }).collect();
                     }
@@ -250,9 +255,9 @@ impl<'a> Draft<'a> {
             if tags::colocates_two_tags(&unresolved.constraint, &self.tags) {
                 let title = "a colocation of two tags or templates is invalid, and Pacemaker ignores it";
                 let help = "to keep all their members together, write both as sets: ( A ) ( B )";
-                self.report.unsupported(UNSUPPORTED_OPTION, &unresolved.constraint.id().range, title, help);
+                self.report.unsupported(UNSUPPORTED_OPTION_CODE, &unresolved.constraint.id().range, title, help);
             }
-            tags::expand(&mut unresolved.constraint, &self.tags);
+            tags::expand_tags(&mut unresolved.constraint, &self.tags);
 
             let missing: Vec<Name> = unresolved
                 .constraint
@@ -263,7 +268,7 @@ impl<'a> Draft<'a> {
                 .collect();
             for name in &missing {
                 // A resource that is defined but was omitted already has a diagnostic.
-                if !element_index.contains_key(&name.text) && !self.refused.contains(&name.text) {
+                if !element_index.contains_key(&name.text) && !self.refused_resources.contains(&name.text) {
                     self.report_unknown_resource(name, element_index);
                 }
             }
@@ -273,7 +278,7 @@ impl<'a> Draft<'a> {
                 Constraint::Order(order) => order.pair_count(),
                 _ => 0,
             };
-            if pair_count > MAX_PAIRS {
+            if pair_count > MAX_CONSTRAINT_PAIRS {
                 let title = "the resource sets in this file expand to more than a million pairs";
                 self.report.error(
                     "too-many-pairs",
@@ -292,13 +297,17 @@ impl<'a> Draft<'a> {
 }
 
 /// Marks the meta attributes of a clone that was defined with `ms` or `master` as promotable.
-pub(super) fn as_promotable(mut meta: Meta) -> Meta {
+pub(super) fn as_promotable(mut meta: MetaAttributes) -> MetaAttributes {
     meta.promotable = Some(true);
     meta
 }
 
 /// Parses a score, and reports an invalid one.
-pub(super) fn parse_score(text: &str, range: &core::ops::Range<usize>, report: &mut Report) -> Option<Score> {
+pub(super) fn parse_score(
+    text: &str,
+    range: &core::ops::Range<usize>,
+    report: &mut DiagnosticCollector,
+) -> Option<Score> {
     let score = match text.to_ascii_lowercase().as_str() {
         "mandatory" => Some(Score::MUST),
         "advisory" => Some(Score::default()),

@@ -4,14 +4,14 @@
 //! backslash, blank lines and comments inside a definition, and a stray backslash before the next definition.
 
 use super::pasted;
-use crate::report::Report;
+use crate::report::DiagnosticCollector;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::ops::Range;
 use hearth_model::Name;
 
 /// The keywords that begin a definition.
-pub(super) const KEYWORDS: [&str; 24] = [
+pub(super) const DEFINITION_KEYWORDS: [&str; 24] = [
     "node",
     "primitive",
     "group",
@@ -42,7 +42,7 @@ pub const SHELL_COMMANDS: [&str; 9] = ["commit", "quit", "exit", "end", "bye", "
 
 /// Returns true if a definition can begin with this token. The comparison ignores case.
 pub fn is_keyword(token: &str) -> bool {
-    KEYWORDS.iter().any(|keyword| keyword.eq_ignore_ascii_case(token))
+    DEFINITION_KEYWORDS.iter().any(|keyword| keyword.eq_ignore_ascii_case(token))
 }
 
 /// One definition of crm syntax.
@@ -72,16 +72,23 @@ impl Definition {
 }
 
 /// Returns every definition of the text, and reports unclosed quotes and characters that pasting has altered.
-pub(super) fn definitions(text: &str, report: &mut Report) -> Vec<Definition> {
-    let mut lexer =
-        Lexer { text, report, definitions: Vec::new(), indent: 0, continues: false, has_gap: false, open: None };
+pub(super) fn lex_definitions(text: &str, report: &mut DiagnosticCollector) -> Vec<Definition> {
+    let mut lexer = Lexer {
+        text,
+        report,
+        definitions: Vec::new(),
+        indent: 0,
+        is_continued: false,
+        follows_blank_or_comment: false,
+        open_token: None,
+    };
     let mut start = 0;
     for line in text.split_inclusive('\n') {
         lexer.read_line(start..start + line.len());
         start += line.len();
     }
 
-    if let Some((quote_char, token)) = lexer.open.take() {
+    if let Some((quote_char, token)) = lexer.open_token.take() {
         lexer.push_unclosed(quote_char, token);
     }
     lexer.definitions.retain(|definition| !definition.tokens.is_empty());
@@ -91,21 +98,21 @@ pub(super) fn definitions(text: &str, report: &mut Report) -> Vec<Definition> {
 /// Splits one line into tokens without their quotes. `#` and a final backslash have no special meaning here.
 pub fn split_tokens(line: &str) -> Vec<String> {
     let scanned = scan_line(line, 0, None, false);
-    scanned.tokens.into_iter().chain(scanned.open.map(|(_, token)| token)).map(|token| token.text).collect()
+    scanned.tokens.into_iter().chain(scanned.open_token.map(|(_, token)| token)).map(|token| token.text).collect()
 }
 
 struct Lexer<'a> {
     text: &'a str,
-    report: &'a mut Report,
+    report: &'a mut DiagnosticCollector,
     definitions: Vec<Definition>,
     /// The indentation of the current definition's first line, in bytes.
     indent: usize,
     /// True if the last line with tokens ended with a backslash.
-    continues: bool,
+    is_continued: bool,
     /// True if a blank line or a comment has followed the last line with tokens.
-    has_gap: bool,
+    follows_blank_or_comment: bool,
     /// A token whose quotes are still open after a backslash, with the quote character.
-    open: Option<(char, Name)>,
+    open_token: Option<(char, Name)>,
 }
 
 impl Lexer<'_> {
@@ -114,20 +121,20 @@ impl Lexer<'_> {
         let end = line_range.start + line.len();
         let mut remaining = line;
 
-        if self.open.is_none() {
+        if self.open_token.is_none() {
             remaining = line.trim_start_matches('\u{feff}').trim_start();
-            if self.continues {
+            if self.is_continued {
                 // The continuation prompt of crmsh and of the shell.
                 remaining = remaining.strip_prefix("> ").map_or(remaining, str::trim_start);
             }
             if remaining.is_empty() || remaining.starts_with('#') {
                 pasted::check_comment(remaining, end - remaining.len(), self.report);
-                self.has_gap = true;
+                self.follows_blank_or_comment = true;
                 return;
             }
 
-            let (indent, command) = (line.len() - remaining.len(), pasted::without_prompt(remaining));
-            if !self.continues || self.begins_definition(command, indent) {
+            let (indent, command) = (line.len() - remaining.len(), pasted::strip_prompt(remaining));
+            if !self.is_continued || self.begins_definition(command, indent) {
                 let prompt = end - remaining.len()..end - command.len();
                 let (tokens, ranges) = (Vec::new(), Vec::new());
                 self.definitions.push(Definition {
@@ -141,26 +148,28 @@ impl Lexer<'_> {
             }
         }
 
-        let scanned = scan_line(remaining, end - remaining.len(), self.open.take(), true);
-        (self.continues, self.has_gap) = (scanned.continues, false);
+        let scanned = scan_line(remaining, end - remaining.len(), self.open_token.take(), true);
+        (self.is_continued, self.follows_blank_or_comment) = (scanned.is_continued, false);
         if let Some(definition) = self.definitions.last_mut() {
             definition.lines.end = line_range.end;
         }
 
-        // A lone backslash remains where a web page has joined the lines, or doubled the backslash.
+        // Drop tokens that are a lone backslash. They remain when a web page has joined continued lines or doubled the
+        // backslash.
         let text = self.text;
         for token in scanned.tokens.into_iter().filter(|token| &text[token.range.clone()] != "\\") {
             self.push(token);
         }
-        match scanned.open {
-            Some((quote_char, token)) if !self.continues => self.push_unclosed(quote_char, token),
-            open => self.open = open,
+        match scanned.open_token {
+            Some((quote_char, token)) if !self.is_continued => self.push_unclosed(quote_char, token),
+            open => self.open_token = open,
         }
     }
 
     /// Returns true if a line begins a new definition although a backslash precedes it.
     ///
-    /// A resource may be called `master` or `user`, so a keyword alone does not decide it.
+    /// A keyword alone is not conclusive, because a resource may be named `master` or `user`. The indentation is
+    /// therefore checked too.
     fn begins_definition(&self, line: &str, indent: usize) -> bool {
         let mut tokens = line.split_whitespace();
         let first = tokens.next().unwrap_or("commit");
@@ -170,9 +179,10 @@ impl Lexer<'_> {
             return indent <= self.indent || current.is_none_or(|keyword| keyword != "bundle");
         }
 
-        let is_command =
-            KEYWORDS.contains(&first) || SHELL_COMMANDS.contains(&first) || matches!(first, "delete" | "rename");
-        is_command && (indent <= self.indent || (self.has_gap && has_more))
+        let is_command = DEFINITION_KEYWORDS.contains(&first)
+            || SHELL_COMMANDS.contains(&first)
+            || matches!(first, "delete" | "rename");
+        is_command && (indent <= self.indent || (self.follows_blank_or_comment && has_more))
     }
 
     fn push(&mut self, token: Name) {
@@ -197,15 +207,15 @@ impl Lexer<'_> {
 struct ScannedLine {
     tokens: Vec<Name>,
     /// The last token if its quotes are open, with the quote character.
-    open: Option<(char, Name)>,
+    open_token: Option<(char, Name)>,
     /// True if the line ends with a backslash.
-    continues: bool,
+    is_continued: bool,
 }
 
 /// Splits a line that begins at offset `start`, continuing the token `open`. Comments and a final backslash are
 /// recognized only if `is_syntax` is true.
 fn scan_line(line: &str, start: usize, open: Option<(char, Name)>, is_syntax: bool) -> ScannedLine {
-    let (mut tokens, mut continues) = (Vec::new(), false);
+    let (mut tokens, mut is_continued) = (Vec::new(), false);
     let (mut quote, mut token) = open.unzip();
     let mut chars = line.char_indices().peekable();
     while let Some((offset, ch)) = chars.next() {
@@ -216,7 +226,7 @@ fn scan_line(line: &str, start: usize, open: Option<(char, Name)>, is_syntax: bo
         }
 
         if is_syntax && ch == '\\' && is_line_end(after) && (quote.is_none() || after.trim().is_empty()) {
-            continues = true;
+            is_continued = true;
             break;
         }
         let is_comment = ch == '#' && (after.is_empty() || after.starts_with(char::is_whitespace));
@@ -243,7 +253,7 @@ fn scan_line(line: &str, start: usize, open: Option<(char, Name)>, is_syntax: bo
     if quote.is_none() {
         tokens.extend(token.take());
     }
-    ScannedLine { tokens, open: quote.zip(token), continues }
+    ScannedLine { tokens, open_token: quote.zip(token), is_continued }
 }
 
 /// Returns true if the text after a backslash is only whitespace or a comment.

@@ -15,33 +15,33 @@ mod values;
 mod xml;
 
 use crate::CrmDiagnostic;
-use crate::report::Report;
-use draft::Draft;
+use crate::report::DiagnosticCollector;
+use draft::DraftModel;
 use hearth_model::Model;
 pub use lexer::{Definition, SHELL_COMMANDS, is_keyword, split_tokens};
-pub use outline::outline;
-pub use xml::{Translation, is_xml, translate};
+pub use outline::placement_outline;
+pub use xml::{XmlTranslation, is_xml, translate_xml};
 
 /// Parses a file, and returns its model and diagnostics. Invalid definitions are reported and omitted, and the model
 /// contains all others.
 pub fn read(text: &str) -> (Model, alloc::vec::Vec<CrmDiagnostic>) {
-    let mut draft = Draft::new(text);
+    let mut draft = DraftModel::new(text);
     if !is_xml(text) {
-        let definitions = lexer::definitions(text, &mut draft.report);
-        statements::read(&mut draft, definitions.iter().map(Definition::located_tokens).collect());
-        return draft.finish();
+        let definitions = lexer::lex_definitions(text, &mut draft.report);
+        statements::read_definitions(&mut draft, definitions.iter().map(Definition::located_tokens).collect());
+        return draft.into_model();
     }
 
     // XML is parsed by translating it to crm syntax. The positions are then mapped back to the XML.
-    let translation = translate(text);
-    let mut translated = definitions(&translation.text);
+    let translation = translate_xml(text);
+    let mut translated = split_definitions(&translation.text);
     for range in translated.iter_mut().flat_map(|definition| &mut definition.ranges) {
-        *range = translation.origin(range.start);
+        *range = translation.source_range(range.start);
     }
-    statements::read(&mut draft, translated.iter().map(Definition::located_tokens).collect());
-    let (model, mut diagnostics) = draft.finish();
+    statements::read_definitions(&mut draft, translated.iter().map(Definition::located_tokens).collect());
+    let (model, mut diagnostics) = draft.into_model();
 
-    // The translation's own `commit` is not in the XML.
+    // The translation may add a `commit` line, which is not in the XML. Drop the note about that shell command.
     diagnostics.retain(|diagnostic| diagnostic.code != "shell");
     diagnostics.extend(translation.diagnostics);
     diagnostics.sort_by_key(|diagnostic| diagnostic.range.start);
@@ -50,6 +50,6 @@ pub fn read(text: &str) -> (Model, alloc::vec::Vec<CrmDiagnostic>) {
 
 /// Returns the definitions of a text in crm syntax, in file order. Comments between definitions are not part of any
 /// definition.
-pub fn definitions(text: &str) -> alloc::vec::Vec<Definition> {
-    lexer::definitions(text, &mut Report::default())
+pub fn split_definitions(text: &str) -> alloc::vec::Vec<Definition> {
+    lexer::lex_definitions(text, &mut DiagnosticCollector::default())
 }

@@ -1,27 +1,29 @@
-//! Text that was pasted from a terminal or a web page: prompts, altered characters, and the output of other tools.
+//! Handles text that was pasted from a terminal or a web page: shell prompts, altered characters, and the output of
+//! other tools.
 //!
 //! Altered characters are reported and never replaced, because a value such as a password may really contain them.
 
-use super::lexer::{KEYWORDS, is_keyword};
-use super::statements::SECTIONS;
-use crate::report::{PASTED_CHARACTER, Report, closest_match};
+use super::lexer::{DEFINITION_KEYWORDS, is_keyword};
+use super::statements::SECTION_KEYWORDS;
+use crate::report::{DiagnosticCollector, PASTED_CHARACTER_CODE, closest_match};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::ops::Range;
 use hearth_model::Name;
 
-/// The number of unrecognized lines above which they are reported together.
+/// The maximum number of unrecognized lines that are reported individually. More lines than this get one combined
+/// error.
 const MAX_SEPARATE_REPORTS: usize = 20;
 
 /// Commands of the crm shell that do not define anything.
-const COMMANDS: [&str; 14] = [
+const NON_DEFINING_COMMANDS: [&str; 14] = [
     "delete", "rename", "erase", "edit", "load", "save", "set", "monitor", "xml", "cib", "resource", "cluster",
     "status", "ra",
 ];
 
 /// Lines that identify the output of `crm_mon`, `crm status` and `pcs status`.
-const STATUS_LINES: [&str; 8] = [
+const STATUS_OUTPUT_MARKERS: [&str; 8] = [
     "cluster summary:",
     "last updated:",
     "current dc:",
@@ -33,7 +35,7 @@ const STATUS_LINES: [&str; 8] = [
 ];
 
 /// Lines that identify the output of `pcs config` and of its subcommands.
-const PCS_LINES: [&str; 9] = [
+const PCS_OUTPUT_MARKERS: [&str; 9] = [
     "cluster name:",
     "corosync nodes:",
     "resources:",
@@ -45,7 +47,7 @@ const PCS_LINES: [&str; 9] = [
     "cluster properties:",
 ];
 
-const FROM_PCS: &str = "export the configuration with `pcs cluster cib > cib.xml`, then translate it with `hearth configure to-crm cib.xml`";
+const PCS_EXPORT_REMEDY: &str = "export the configuration with `pcs cluster cib > cib.xml`, then translate it with `hearth configure to-crm cib.xml`";
 
 /// Returns the first token of a text and the text after it, without leading whitespace.
 fn split_first_token(text: &str) -> (&str, &str) {
@@ -54,7 +56,7 @@ fn split_first_token(text: &str) -> (&str, &str) {
 }
 
 /// Returns a line without a leading shell prompt, `sudo` and `crm configure`. The line must not be indented.
-pub(super) fn without_prompt(line: &str) -> &str {
+pub(super) fn strip_prompt(line: &str) -> &str {
     let (first, after_first) = split_first_token(line);
     let (second, after_second) = split_first_token(after_first);
     let is_prompt = |token: &str| token.ends_with(['#', '$', '%', '>']) && !token.contains(['=', '<']);
@@ -86,9 +88,9 @@ pub(super) fn without_prompt(line: &str) -> &str {
 }
 
 /// Reports a comment that is probably a command after root's prompt `#`. The comment begins at offset `start`.
-pub(super) fn check_comment(comment: &str, start: usize, report: &mut Report) {
+pub(super) fn check_comment(comment: &str, start: usize, report: &mut DiagnosticCollector) {
     let Some(command) = comment.strip_prefix("# ").map(str::trim_start) else { return };
-    let definition = without_prompt(command);
+    let definition = strip_prompt(command);
     let prefix = &command[..command.len() - definition.len()];
     if prefix.contains("crm") && is_keyword(split_first_token(definition).0) {
         let title = "this `crm configure` command is ignored, because `#` begins a comment";
@@ -100,7 +102,7 @@ pub(super) fn check_comment(comment: &str, start: usize, report: &mut Report) {
 /// quotes.
 ///
 /// Inside double quotes this is only a note, and inside single quotes nothing is reported.
-pub(super) fn check_token(raw: &str, range: &Range<usize>, report: &mut Report) {
+pub(super) fn check_token(raw: &str, range: &Range<usize>, report: &mut DiagnosticCollector) {
     let (mut quote, mut previous, mut quoted_finding) = (None, ' ', None);
     for (offset, ch) in raw.char_indices() {
         let remaining = &raw[offset + ch.len_utf8()..];
@@ -108,13 +110,20 @@ pub(super) fn check_token(raw: &str, range: &Range<usize>, report: &mut Report) 
             (None, '"' | '\'') => quote = Some(ch),
             (Some(quote_char), _) if quote_char == ch && (quote_char == '\'' || previous != '\\') => quote = None,
             (None, _) => {
-                if let Some((description, original)) = describe_altered(previous, ch, remaining) {
+                if let Some((description, original)) = describe_altered_character(previous, ch, remaining) {
                     let help =
                         format!("write {original} instead; if it is intended, put the value in plain single quotes");
-                    return report.error(PASTED_CHARACTER, range, format!("this word contains {description}"), &help);
+                    return report.error(
+                        PASTED_CHARACTER_CODE,
+                        range,
+                        format!("this word contains {description}"),
+                        &help,
+                    );
                 }
             }
-            (Some('"'), _) => quoted_finding = quoted_finding.or_else(|| describe_altered(previous, ch, remaining)),
+            (Some('"'), _) => {
+                quoted_finding = quoted_finding.or_else(|| describe_altered_character(previous, ch, remaining))
+            }
             _ => {}
         }
         previous = ch;
@@ -128,7 +137,7 @@ pub(super) fn check_token(raw: &str, range: &Range<usize>, report: &mut Report) 
 
 /// Returns a description of `ch` and its likely original if pasting has probably altered it. `previous` and `remaining`
 /// are the text around `ch`.
-fn describe_altered(previous: char, ch: char, remaining: &str) -> Option<(String, String)> {
+fn describe_altered_character(previous: char, ch: char, remaining: &str) -> Option<(String, String)> {
     let (description, original) = match ch {
         '’' if previous.is_alphabetic() && remaining.starts_with(char::is_alphabetic) => return None,
         '“' | '”' | '„' | '‟' | '″' | '«' | '»' => ("a typographic quote", '"'),
@@ -163,7 +172,7 @@ fn describe_altered(previous: char, ch: char, remaining: &str) -> Option<(String
 }
 
 /// Reports the definitions that begin with no keyword. The output of another tool gets one error for all of its lines.
-pub(super) fn report_unknown(unknown: &[Vec<Name>], report: &mut Report) {
+pub(super) fn report_unknown_lines(unknown: &[Vec<Name>], report: &mut DiagnosticCollector) {
     let find_marker = |markers: &[&str]| {
         unknown.iter().find(|tokens| {
             let tokens = tokens.iter().filter(|token| token.text != "*").take(4);
@@ -172,35 +181,35 @@ pub(super) fn report_unknown(unknown: &[Vec<Name>], report: &mut Report) {
         })
     };
 
-    if let Some(tokens) = find_marker(&STATUS_LINES) {
+    if let Some(tokens) = find_marker(&STATUS_OUTPUT_MARKERS) {
         let title = "this is the status output of `crm_mon` or `pcs status`, not a configuration";
         let help = "export the configuration with `crm configure show` or `pcs cluster cib`";
         report.error("another-file", &tokens[0].range, title, help);
-    } else if let Some(tokens) = find_marker(&PCS_LINES) {
-        report.error("pcs", &tokens[0].range, "this is the output of `pcs config`, not crm syntax", FROM_PCS);
+    } else if let Some(tokens) = find_marker(&PCS_OUTPUT_MARKERS) {
+        report.error("pcs", &tokens[0].range, "this is the output of `pcs config`, not crm syntax", PCS_EXPORT_REMEDY);
     } else if let Some(tokens) = find_marker(&["pcs "]) {
-        report.error("pcs", &tokens[0].range, "this is a pcs command, not crm syntax", FROM_PCS);
+        report.error("pcs", &tokens[0].range, "this is a pcs command, not crm syntax", PCS_EXPORT_REMEDY);
     } else if unknown.len() > MAX_SEPARATE_REPORTS {
         let title = format!("{} lines from here on begin with no crm keyword", unknown.len());
         let help = "remove them if a log or another file was written into this one";
         report.error("another-file", &unknown[0][0].range, title, help);
     } else {
-        unknown.iter().for_each(|tokens| report_line(tokens, report));
+        unknown.iter().for_each(|tokens| report_unknown_line(tokens, report));
     }
 }
 
 /// Reports one line that begins with no keyword. An arbitrary token is not quoted in the message, because it may be
 /// part of a password.
-fn report_line(tokens: &[Name], report: &mut Report) {
+fn report_unknown_line(tokens: &[Name], report: &mut DiagnosticCollector) {
     let (first, token) = (&tokens[0], tokens[0].text.to_ascii_lowercase());
     let unknown = || String::from("this line does not begin with a crm keyword");
     let continuation = "to continue a definition, end the previous line with \\";
     let precedes_keyword = tokens.get(1).is_some_and(|second| is_keyword(&second.text));
 
-    let (title, help) = if COMMANDS.contains(&token.as_str()) {
+    let (title, help) = if NON_DEFINING_COMMANDS.contains(&token.as_str()) {
         let title = format!("`{token}` is a command of the crm shell, not a definition");
         (title, "remove the line: the file holds only what `crm configure show` prints")
-    } else if SECTIONS.contains(&token.as_str()) || token == "rule" || token.contains('=') {
+    } else if SECTION_KEYWORDS.contains(&token.as_str()) || token == "rule" || token.contains('=') {
         ("this line is not part of a definition".into(), continuation)
     } else if token.starts_with("```") || token.starts_with("~~~") {
         (unknown(), "remove the Markdown code fence")
@@ -215,7 +224,7 @@ fn report_line(tokens: &[Name], report: &mut Report) {
         (unknown(), "remove the line number or list marker before the keyword")
     } else if token.starts_with("crm_") || matches!(token.as_str(), "cibadmin" | "stonith_admin" | "attrd_updater") {
         ("this is a Pacemaker command, not crm syntax".into(), "export the configuration with `crm configure show`")
-    } else if let Some(suggestion) = closest_match(&token, KEYWORDS.into_iter()) {
+    } else if let Some(suggestion) = closest_match(&token, DEFINITION_KEYWORDS.into_iter()) {
         (format!("unknown crm keyword `{}`; did you mean `{suggestion}`?", first.text), "correct the keyword")
     } else {
         (unknown(), continuation)

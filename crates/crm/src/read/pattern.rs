@@ -9,21 +9,21 @@ use regex_automata::nfa::thompson::pikevm::{Cache, PikeVM};
 use regex_automata::util::syntax;
 
 /// The maximum length of a pattern, in bytes.
-const LENGTH_MAX: usize = 1000;
+const MAX_PATTERN_BYTES: usize = 1000;
 /// The memory limit for a compiled pattern, in bytes. Nested repetitions such as `(a{99}){99}` multiply its size.
-const COMPILED_MAX: usize = 256 << 10;
+const MAX_COMPILED_BYTES: usize = 256 << 10;
 
 /// A compiled pattern. Matching takes time linear in the length of the text.
-pub(super) struct Pattern {
+pub(super) struct ResourcePattern {
     engine: PikeVM,
     cache: Cache,
     is_negated: bool,
 }
 
-impl Pattern {
+impl ResourcePattern {
     /// Compiles a pattern; a leading `!` negates it. Returns `None` if it is invalid or too large.
-    pub(super) fn new(text: &str) -> Option<Pattern> {
-        if text.len() > LENGTH_MAX {
+    pub(super) fn new(text: &str) -> Option<ResourcePattern> {
+        if text.len() > MAX_PATTERN_BYTES {
             return None;
         }
 
@@ -34,11 +34,11 @@ impl Pattern {
                 thompson::Config::new()
                     .utf8(false)
                     .which_captures(thompson::WhichCaptures::Implicit)
-                    .nfa_size_limit(Some(COMPILED_MAX)),
+                    .nfa_size_limit(Some(MAX_COMPILED_BYTES)),
             )
-            .build(&translate(text)?)
+            .build(&translate_posix_pattern(text)?)
             .ok()?;
-        Some(Pattern { cache: engine.create_cache(), engine, is_negated })
+        Some(ResourcePattern { cache: engine.create_cache(), engine, is_negated })
     }
 
     /// Returns true if the pattern matches any part of the text.
@@ -47,8 +47,9 @@ impl Pattern {
     }
 }
 
-/// Rewrites the escapes that glibc and the library read differently. In glibc, `\d` is the letter d.
-fn translate(pattern: &str) -> Option<String> {
+/// Translates a POSIX pattern into the syntax of `regex-automata`, rewriting the escapes that glibc interprets
+/// differently. In glibc, for example, `\d` matches the letter d.
+fn translate_posix_pattern(pattern: &str) -> Option<String> {
     let (mut translated, mut chars) = (String::new(), pattern.chars().peekable());
     while let Some(character) = chars.next() {
         match character {

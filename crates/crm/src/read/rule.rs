@@ -1,10 +1,10 @@
 //! Parses the rules of crm syntax, which appear in location constraints and in defaults.
 
 use super::constraint::parse_role_or_report;
-use super::draft::Draft;
+use super::draft::DraftModel;
 use super::values::Setting;
-use crate::options::Context;
-use crate::report::UNSUPPORTED_OPTION;
+use crate::options::OptionContext;
+use crate::report::UNSUPPORTED_OPTION_CODE;
 use alloc::format;
 use alloc::string::ToString;
 use alloc::vec::Vec;
@@ -12,17 +12,17 @@ use core::ops::Range;
 use hearth_model::NumberFormat;
 use hearth_model::Score;
 use hearth_model::{Comparison, Name, Rule, RuleExpression, RuleScore};
-use hearth_model::{DateField, parse_date_test};
+use hearth_model::{DateField, parse_date_condition};
 
 /// The maximum nesting depth of parentheses.
-pub(super) const DEPTH_MAX: usize = 16;
+pub(super) const MAX_RULE_DEPTH: usize = 16;
 
 /// Parses `rule [$id=X] [role=ROLE] [SCORE:] EXPRESSION { and|or EXPRESSION }`, and returns the rule and the remaining
 /// tokens.
 ///
 /// The rule ends before the next `rule` and, if `has_options` is true, before the first NAME=VALUE.
 pub(super) fn parse_rule<'w>(
-    draft: &mut Draft<'_>,
+    draft: &mut DraftModel<'_>,
     tokens: &'w [Name],
     has_options: bool,
 ) -> Option<(Rule, &'w [Name])> {
@@ -33,14 +33,19 @@ pub(super) fn parse_rule<'w>(
             role = parse_role_or_report(draft, value, &tokens[0]);
         } else if name != "$id" {
             let title = format!("`{name}` is not supported in a rule");
-            draft.report.unsupported(UNSUPPORTED_OPTION, &tokens[0].range, title, "write: rule SCORE: NAME eq VALUE");
+            draft.report.unsupported(
+                UNSUPPORTED_OPTION_CODE,
+                &tokens[0].range,
+                title,
+                "write: rule SCORE: NAME eq VALUE",
+            );
         }
         tokens = &tokens[1..];
     }
 
     if let Some(text) = tokens.first().and_then(|token| token.text.strip_suffix(':')) {
         score = Score::parse(text).map_or_else(|| RuleScore::Attribute(text.to_string()), RuleScore::Score);
-        check_attribute(draft, text, &tokens[0].range);
+        check_rule_attribute(draft, text, &tokens[0].range);
         tokens = &tokens[1..];
     }
 
@@ -51,7 +56,7 @@ pub(super) fn parse_rule<'w>(
 
 /// Parses expressions up to the token for which `is_end` returns true. `opener` is the `rule` or `(` before them.
 fn parse_expressions<'w>(
-    draft: &mut Draft<'_>,
+    draft: &mut DraftModel<'_>,
     mut tokens: &'w [Name],
     opener: &Name,
     depth: usize,
@@ -60,7 +65,7 @@ fn parse_expressions<'w>(
     let (mut tests, mut connective) = (Vec::new(), None::<&Name>);
     loop {
         let (expression, token_count) = match tokens.first().filter(|token| token.text == "(") {
-            Some(_) => parse_nested(draft, tokens, depth + 1)?,
+            Some(_) => parse_nested_rule(draft, tokens, depth + 1)?,
             None => parse_expression(draft, tokens, opener)?,
         };
         tests.push(expression);
@@ -84,9 +89,9 @@ fn parse_expressions<'w>(
 }
 
 /// Parses `( EXPRESSIONS )`, and returns the result with the number of tokens consumed.
-fn parse_nested(draft: &mut Draft<'_>, tokens: &[Name], depth: usize) -> Option<(RuleExpression, usize)> {
+fn parse_nested_rule(draft: &mut DraftModel<'_>, tokens: &[Name], depth: usize) -> Option<(RuleExpression, usize)> {
     let open = &tokens[0];
-    if depth > DEPTH_MAX {
+    if depth > MAX_RULE_DEPTH {
         draft.report.error("bad-rule", &open.range, "rules are nested too deeply", "write it as several locations");
         return None;
     }
@@ -100,8 +105,8 @@ fn parse_nested(draft: &mut Draft<'_>, tokens: &[Name], depth: usize) -> Option<
 }
 
 /// Parses one expression, and returns it with the number of tokens consumed.
-fn parse_expression(draft: &mut Draft<'_>, tokens: &[Name], opener: &Name) -> Option<(RuleExpression, usize)> {
-    let report_bad_rule = |draft: &mut Draft<'_>, culprit: &Name, title: &str| {
+fn parse_expression(draft: &mut DraftModel<'_>, tokens: &[Name], opener: &Name) -> Option<(RuleExpression, usize)> {
+    let report_bad_rule = |draft: &mut DraftModel<'_>, culprit: &Name, title: &str| {
         draft.report.error("bad-rule", &culprit.range, title, "write: defined NAME, or NAME eq VALUE");
         None
     };
@@ -110,7 +115,7 @@ fn parse_expression(draft: &mut Draft<'_>, tokens: &[Name], opener: &Name) -> Op
         [] => report_bad_rule(draft, opener, "this rule has no test, or ends too early"),
         [date, operator, ..] if is_keyword(date, "date") => parse_date_expression(draft, tokens, operator),
         [operator, name, ..] if is_keyword(operator, "defined") || is_keyword(operator, "not_defined") => {
-            check_attribute(draft, &name.text, &name.range);
+            check_rule_attribute(draft, &name.text, &name.range);
             Some((RuleExpression::Defined(name.text.clone(), is_keyword(operator, "defined")), 2))
         }
         [name, operator, value, ..] => {
@@ -123,8 +128,8 @@ fn parse_expression(draft: &mut Draft<'_>, tokens: &[Name], opener: &Name) -> Op
                 );
             };
 
-            check_attribute(draft, &name.text, &name.range);
-            check_value(draft, value);
+            check_rule_attribute(draft, &name.text, &name.range);
+            check_rule_value(draft, value);
 
             let is_equality = matches!(parsed, Comparison::Equal | Comparison::NotEqual);
             let as_text = value_type.eq_ignore_ascii_case("string") || (value_type.is_empty() && is_equality);
@@ -137,16 +142,16 @@ fn parse_expression(draft: &mut Draft<'_>, tokens: &[Name], opener: &Name) -> Op
 }
 
 /// Refuses the attribute names whose value Pacemaker computes and Hearth does not.
-fn check_attribute(draft: &mut Draft<'_>, name: &str, range: &Range<usize>) {
-    Setting { name, value: "", range: range.clone() }.check(Context::Rule, &mut draft.report);
+fn check_rule_attribute(draft: &mut DraftModel<'_>, name: &str, range: &Range<usize>) {
+    Setting { name, value: "", range: range.clone() }.check_support(OptionContext::Rule, &mut draft.report);
     if name.split('%').skip(1).any(|remaining| remaining.starts_with(|first: char| first.is_ascii_digit())) {
         let title = format!("`{name}`: submatches of a resource pattern are not supported");
-        draft.report.unsupported(UNSUPPORTED_OPTION, range, title, "write one location for each resource");
+        draft.report.unsupported(UNSUPPORTED_OPTION_CODE, range, title, "write one location for each resource");
     }
 }
 
 /// Interprets the type before a comparison, as in `version:lt`.
-fn parse_number_format(draft: &mut Draft<'_>, value_type: &str, operator: &Name) -> NumberFormat {
+fn parse_number_format(draft: &mut DraftModel<'_>, value_type: &str, operator: &Name) -> NumberFormat {
     match &*value_type.to_ascii_lowercase() {
         "integer" => NumberFormat::Integer,
         "number" => NumberFormat::Decimal,
@@ -155,24 +160,29 @@ fn parse_number_format(draft: &mut Draft<'_>, value_type: &str, operator: &Name)
         _ => {
             let (title, help) =
                 (format!("`{value_type}` is not a type of comparison"), "write string, number, integer or version");
-            draft.report.unsupported(UNSUPPORTED_OPTION, &operator.range, title, help);
+            draft.report.unsupported(UNSUPPORTED_OPTION_CODE, &operator.range, title, help);
             NumberFormat::Inferred
         }
     }
 }
 
-/// Refuses a value that Pacemaker takes from the resource.
-fn check_value(draft: &mut Draft<'_>, value: &Name) {
+/// Reports a comparison value of the form `param{...}` or `meta{...}` as unsupported. Pacemaker reads such a value from
+/// the resource's own attributes.
+fn check_rule_value(draft: &mut DraftModel<'_>, value: &Name) {
     let source = value.text.strip_suffix('}').and_then(|text| text.split_once('{'));
     if matches!(source, Some(("param" | "meta", _))) {
         let title = format!("`{}`: values from a resource's own attributes are not supported in rules", value.text);
-        draft.report.unsupported(UNSUPPORTED_OPTION, &value.range, title, "write the value itself");
+        draft.report.unsupported(UNSUPPORTED_OPTION_CODE, &value.range, title, "write the value itself");
     }
 }
 
 /// Parses `date lt 2030-01-31`, `date in_range start=... end=...` or `date date_spec hours=9-16 weekdays=1-5`, and
 /// reports the expression as unsupported.
-fn parse_date_expression(draft: &mut Draft<'_>, tokens: &[Name], operator: &Name) -> Option<(RuleExpression, usize)> {
+fn parse_date_expression(
+    draft: &mut DraftModel<'_>,
+    tokens: &[Name],
+    operator: &Name,
+) -> Option<(RuleExpression, usize)> {
     refuse_date_rule(draft, &tokens[0].range);
     let is_date_field = |name: &str| matches!(name, "start" | "end" | "days") || DateField::from_name(name).is_some();
     let pairs =
@@ -185,7 +195,7 @@ fn parse_date_expression(draft: &mut Draft<'_>, tokens: &[Name], operator: &Name
         bare.map(|token| (if operator.text.eq_ignore_ascii_case("gt") { "start" } else { "end" }, &*token.text));
     let token_count = 2 + pairs.len() + usize::from(bare.is_some());
 
-    let Some(date_test) = parse_date_test(&operator.text, pairs.into_iter().chain(named)) else {
+    let Some(date_test) = parse_date_condition(&operator.text, pairs.into_iter().chain(named)) else {
         let help = "write: date gt 2030-01-31, date in_range start=... end=..., or date date_spec hours=9-16";
         draft.report.error("bad-rule", &operator.range, "this is not a valid date or date range", help);
         return None;
@@ -194,7 +204,7 @@ fn parse_date_expression(draft: &mut Draft<'_>, tokens: &[Name], operator: &Name
 }
 
 /// Refuses a date rule, because placement never depends on a clock.
-fn refuse_date_rule(draft: &mut Draft<'_>, range: &Range<usize>) {
+fn refuse_date_rule(draft: &mut DraftModel<'_>, range: &Range<usize>) {
     let help = "let cron run `hearth standby` or `hearth takeover`";
     draft.report.unsupported("date", range, "date and time rules are not supported", help);
 }

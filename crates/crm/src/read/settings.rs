@@ -1,17 +1,17 @@
 //! Parses cluster properties and defaults, and registers nodes.
 
-use super::draft::Draft;
+use super::draft::DraftModel;
 use super::rule::parse_rule;
 use super::statements::parse_options;
 use super::values::Setting;
-use crate::options::Context;
-use crate::report::{Report, UNSUPPORTED_OPTION};
+use crate::options::OptionContext;
+use crate::report::{DiagnosticCollector, UNSUPPORTED_OPTION_CODE};
 use alloc::format;
 use hearth_model::DefaultsSet;
-use hearth_model::{Meta, Name, Node, Operation, Rule, RuleExpression};
+use hearth_model::{MetaAttributes, Name, Node, Operation, Rule, RuleExpression};
 
 /// Reads `property`, `rsc_defaults` or `op_defaults`, with or without the name of the set.
-pub(super) fn read(draft: &mut Draft<'_>, keyword: &Name, args: &[Name]) {
+pub(super) fn read_settings(draft: &mut DraftModel<'_>, keyword: &Name, args: &[Name]) {
     let is_set_id = |token: &Name| !token.text.contains('=') || token.text.starts_with("$id");
     // If the same set appears twice, the text was typed into crmsh, so resources keep their order.
     let set = args.first().filter(|token| is_set_id(token)).map_or("", |token| token.text.trim_start_matches("$id="));
@@ -25,10 +25,10 @@ pub(super) fn read(draft: &mut Draft<'_>, keyword: &Name, args: &[Name]) {
     if args.len() > 1 && is_rule(&args[0]) && kind != "property" {
         let Some((rule, args)) = parse_rule(draft, args, true) else { return };
         let options = parse_options(draft, args);
-        // A date rule has its own diagnostic.
+        // Do not report a date rule here, because the rule parser has already reported it.
         if !rule.tests.iter().any(|test| matches!(test, RuleExpression::Date(_))) {
             let (title, help) = ("defaults that depend on a rule are not supported", "set the values on each resource");
-            draft.report.unsupported(UNSUPPORTED_OPTION, &keyword.range, title, help);
+            draft.report.unsupported(UNSUPPORTED_OPTION_CODE, &keyword.range, title, help);
         }
         return record_defaults_set(draft, &kind, Some(rule), &options);
     }
@@ -38,35 +38,36 @@ pub(super) fn read(draft: &mut Draft<'_>, keyword: &Name, args: &[Name]) {
     record_defaults_set(draft, &kind, None, &options);
 }
 
-/// Stores a set of defaults separately, because it may depend on a rule or follow a set that does.
-fn record_defaults_set(draft: &mut Draft<'_>, kind: &str, rule: Option<Rule>, options: &[Setting<'_>]) {
-    let (mut meta, mut operation) = (Meta::default(), Operation::default());
-    // The problems of a set without a rule have already been reported.
-    let mut discarded = Report::default();
+/// Records a set of `rsc_defaults` or `op_defaults` as its own entry in the model. Sets are kept apart because a set
+/// may depend on a rule, or be the fallback for a set that does.
+fn record_defaults_set(draft: &mut DraftModel<'_>, kind: &str, rule: Option<Rule>, options: &[Setting<'_>]) {
+    let (mut meta, mut operation) = (MetaAttributes::default(), Operation::default());
+    // Discard the diagnostics of a set without a rule, because the caller has already reported them.
+    let mut discarded = DiagnosticCollector::default();
     let report = if rule.is_some() { &mut draft.report } else { &mut discarded };
     match kind {
-        "rsc_defaults" => options.iter().for_each(|option| option.store_meta(Context::Clone, &mut meta, report)),
+        "rsc_defaults" => options.iter().for_each(|option| option.store_meta(OptionContext::Clone, &mut meta, report)),
         "op_defaults" => options
             .iter()
-            .for_each(|option| option.store_in_operation(Context::OperationDefaults, &mut operation, report)),
+            .for_each(|option| option.store_in_operation(OptionContext::OperationDefaults, &mut operation, report)),
         _ => return,
     }
     draft.model.sets.push(DefaultsSet { rule, meta, operation });
 }
 
 /// Stores one option of `property`, `rsc_defaults` or `op_defaults` in the model.
-fn apply_option(draft: &mut Draft<'_>, kind: &str, option: &Setting<'_>) {
+fn apply_option(draft: &mut DraftModel<'_>, kind: &str, option: &Setting<'_>) {
     match kind {
-        "rsc_defaults" => option.store_meta(Context::Clone, &mut draft.model.defaults, &mut draft.report),
+        "rsc_defaults" => option.store_meta(OptionContext::Clone, &mut draft.model.defaults, &mut draft.report),
         "op_defaults" => {
-            option.store_in_operation(Context::OperationDefaults, &mut draft.model.operations, &mut draft.report)
+            option.store_in_operation(OptionContext::OperationDefaults, &mut draft.model.operations, &mut draft.report)
         }
         _ => option.store_property(&mut draft.model, &mut draft.report),
     }
 }
 
 /// Adds a node to the model, or reports that its name is already defined.
-pub(super) fn add_node(draft: &mut Draft<'_>, node: Node) {
+pub(super) fn add_node(draft: &mut DraftModel<'_>, node: Node) {
     if draft.node_names.insert(node.name.text.clone()) {
         draft.model.nodes.push(node);
     } else if !draft.report.count_if_suppressed("duplicate-node") {

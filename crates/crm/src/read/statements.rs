@@ -1,23 +1,23 @@
 //! Dispatches the definitions of crm syntax by keyword, and parses nodes, resources and tags.
 
-use super::draft::{Draft, Element, as_promotable};
+use super::draft::{DraftModel, UnresolvedResource, as_promotable};
 use super::lexer::{SHELL_COMMANDS, is_unreadable};
 use super::values::{Setting, parse_agent};
 use super::{constraint, pasted, settings};
-use crate::options::{Context, Lookup, Support};
-use crate::report::UNSUPPORTED_OPTION;
+use crate::options::{OptionContext, OptionLookup, OptionSupport};
+use crate::report::UNSUPPORTED_OPTION_CODE;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
-use hearth_model::{Collective, Meta, Name, NameValuePairs, Node, Operation, Primitive};
+use hearth_model::{CollectiveResource, MetaAttributes, Name, NameValuePairs, Node, Operation, Primitive};
 
 /// The keywords that begin a section of a definition.
-pub(super) const SECTIONS: [&str; 8] =
+pub(super) const SECTION_KEYWORDS: [&str; 8] =
     ["params", "meta", "utilization", "operations", "op", "attributes", "op_params", "op_meta"];
 
 /// Fills the draft from the definitions of a text. Each definition must have at least one token.
-pub(super) fn read(draft: &mut Draft<'_>, definitions: Vec<Vec<Name>>) {
+pub(super) fn read_definitions(draft: &mut DraftModel<'_>, definitions: Vec<Vec<Name>>) {
     // Templates are read first, because a primitive may use a template that is defined after it.
     let mut templates: BTreeMap<String, Primitive> = BTreeMap::new();
     let mut deferred = Vec::new();
@@ -43,7 +43,7 @@ pub(super) fn read(draft: &mut Draft<'_>, definitions: Vec<Vec<Name>>) {
                     if let Some(template) = tokens[2].text.strip_prefix('@') {
                         draft.add_template_user(template, &primitive.id);
                     }
-                    draft.add_element(Element::Primitive(primitive));
+                    draft.add_element(UnresolvedResource::Primitive(primitive));
                 }
             }
             "group" => read_group(draft, name, args),
@@ -53,7 +53,7 @@ pub(super) fn read(draft: &mut Draft<'_>, definitions: Vec<Vec<Name>>) {
             "colocation" | "collocation" => constraint::read_colocation(draft, name, args),
             "order" => constraint::read_order(draft, name, args),
             "rsc_ticket" => constraint::read_ticket(draft, name, args),
-            "property" | "rsc_defaults" | "op_defaults" => settings::read(draft, name, args),
+            "property" | "rsc_defaults" | "op_defaults" => settings::read_settings(draft, name, args),
             "modgroup" => {
                 draft.keeps_order = true;
                 group_changes.push(tokens);
@@ -69,7 +69,7 @@ pub(super) fn read(draft: &mut Draft<'_>, definitions: Vec<Vec<Name>>) {
                 draft.report.unsupported("not-here", &name.range, format!("`{kind}` is not supported"), help);
                 if kind == "bundle" {
                     let inner = args.windows(2).filter(|pair| pair[0].text == "primitive").map(|pair| &pair[1]);
-                    draft.refused.extend(args.first().into_iter().chain(inner).map(|name| name.text.clone()));
+                    draft.refused_resources.extend(args.first().into_iter().chain(inner).map(|name| name.text.clone()));
                 }
             }
             // A shell command shows that the text was typed into crmsh, and not loaded as a file.
@@ -81,7 +81,7 @@ pub(super) fn read(draft: &mut Draft<'_>, definitions: Vec<Vec<Name>>) {
         }
     }
 
-    pasted::report_unknown(&unknown, &mut draft.report);
+    pasted::report_unknown_lines(&unknown, &mut draft.report);
     for tokens in &group_changes {
         read_modgroup(draft, &tokens[0], &tokens[1..]);
     }
@@ -92,7 +92,7 @@ pub(super) fn read(draft: &mut Draft<'_>, definitions: Vec<Vec<Name>>) {
 }
 
 /// Returns true, and reports an error, if a token contains an invisible character or invalid UTF-8.
-fn has_unreadable_token(draft: &mut Draft<'_>, tokens: &[Name]) -> bool {
+fn has_unreadable_token(draft: &mut DraftModel<'_>, tokens: &[Name]) -> bool {
     let Some(token) = tokens.iter().find(|token| token.text.chars().any(is_unreadable)) else { return false };
     if !draft.report.count_if_suppressed("unreadable") {
         let is_text = !token.text.contains(char::REPLACEMENT_CHARACTER);
@@ -103,7 +103,12 @@ fn has_unreadable_token(draft: &mut Draft<'_>, tokens: &[Name]) -> bool {
 }
 
 /// Returns the id of a definition, or reports that the id is missing.
-pub(super) fn parse_id<'w>(draft: &mut Draft<'_>, keyword: &Name, args: &'w [Name], usage: &str) -> Option<&'w Name> {
+pub(super) fn parse_id<'w>(
+    draft: &mut DraftModel<'_>,
+    keyword: &Name,
+    args: &'w [Name],
+    usage: &str,
+) -> Option<&'w Name> {
     let id = args.first().filter(|id| !id.text.is_empty() && !id.text.contains('='));
     if id.is_none() {
         let title = format!("`{}` needs a name", keyword.text);
@@ -115,7 +120,8 @@ pub(super) fn parse_id<'w>(draft: &mut Draft<'_>, keyword: &Name, args: &'w [Nam
 /// Splits tokens at the section keywords, and returns each keyword with its tokens. Tokens before the first keyword
 /// belong to `default_section`.
 fn split_sections<'w>(tokens: &'w [Name], default_section: &'static str) -> Vec<(&'static str, &'w [Name])> {
-    let section_of = |token: &Name| SECTIONS.into_iter().find(|section| section.eq_ignore_ascii_case(&token.text));
+    let section_of =
+        |token: &Name| SECTION_KEYWORDS.into_iter().find(|section| section.eq_ignore_ascii_case(&token.text));
     let (mut sections, mut section, mut start) = (Vec::new(), default_section, 0);
     for (index, token) in tokens.iter().enumerate() {
         if let Some(next) = section_of(token) {
@@ -128,7 +134,7 @@ fn split_sections<'w>(tokens: &'w [Name], default_section: &'static str) -> Vec<
 }
 
 /// Returns the NAME=VALUE settings of a section, and reports all other tokens.
-pub(super) fn parse_options<'w>(draft: &mut Draft<'_>, tokens: &'w [Name]) -> Vec<Setting<'w>> {
+pub(super) fn parse_options<'w>(draft: &mut DraftModel<'_>, tokens: &'w [Name]) -> Vec<Setting<'w>> {
     let mut settings = Vec::new();
     let mut tokens = tokens.iter();
     while let Some(token) = tokens.next() {
@@ -136,15 +142,16 @@ pub(super) fn parse_options<'w>(draft: &mut Draft<'_>, tokens: &'w [Name]) -> Ve
             Some(("$id", _)) => {}
             Some(("$id-ref", _)) => {
                 let help = "write the referenced options here, or share them through an rsc_template";
-                draft.report.unsupported(UNSUPPORTED_OPTION, &token.range, "`$id-ref` is not supported", help);
+                draft.report.unsupported(UNSUPPORTED_OPTION_CODE, &token.range, "`$id-ref` is not supported", help);
             }
             Some((name @ "description", value)) => {
-                Setting { name, value, range: token.range.clone() }.check(Context::Resource, &mut draft.report);
+                Setting { name, value, range: token.range.clone() }
+                    .check_support(OptionContext::Resource, &mut draft.report);
             }
             Some((name, value)) if !name.is_empty() => {
                 settings.push(Setting { name, value, range: token.range.clone() })
             }
-            // The score that ranks this set among the others.
+            // Skip the score that ranks this attribute set among the other sets. The `rule` after it is reported next.
             _ if token.text.ends_with(':') && tokens.as_slice().first().is_some_and(|next| next.text == "rule") => {}
             _ if token.text == "rule" => {
                 let title = "rules inside a resource are not supported";
@@ -179,7 +186,7 @@ fn to_pairs(options: Vec<Setting<'_>>) -> NameValuePairs {
 }
 
 /// Parses the utilization of a resource or the capacity of a node.
-pub(super) fn parse_utilization(draft: &mut Draft<'_>, options: Vec<Setting<'_>>) -> Vec<(String, i64)> {
+pub(super) fn parse_utilization(draft: &mut DraftModel<'_>, options: Vec<Setting<'_>>) -> Vec<(String, i64)> {
     let mut amounts = Vec::new();
     for option in options {
         match option.value.parse::<i32>() {
@@ -195,7 +202,7 @@ pub(super) fn parse_utilization(draft: &mut Draft<'_>, options: Vec<Setting<'_>>
 
 /// Parses `primitive ID AGENT ...`, or an `rsc_template`, which has the same form.
 fn parse_primitive(
-    draft: &mut Draft<'_>,
+    draft: &mut DraftModel<'_>,
     tokens: &[Name],
     templates: &BTreeMap<String, Primitive>,
 ) -> Option<Primitive> {
@@ -233,7 +240,7 @@ fn parse_primitive(
 
     if (&*primitive.agent.provider, &*primitive.agent.name) == ("pacemaker", "remote") {
         let help = "run hearthd on that host, and list it in ha.cf";
-        draft.report.unsupported(UNSUPPORTED_OPTION, &agent_token.range, "remote nodes are not supported", help);
+        draft.report.unsupported(UNSUPPORTED_OPTION_CODE, &agent_token.range, "remote nodes are not supported", help);
     }
 
     // The daemon discards the notes about a fence device, so they must not suppress the same note about a resource.
@@ -244,7 +251,7 @@ fn parse_primitive(
             "op_params" | "op_meta" => extend_operation(draft, primitive.operations.last_mut(), tokens),
             "meta" => {
                 for option in parse_options(draft, tokens) {
-                    option.store_meta(Context::Resource, &mut primitive.meta, &mut draft.report);
+                    option.store_meta(OptionContext::Resource, &mut primitive.meta, &mut draft.report);
                 }
             }
             "utilization" => {
@@ -262,7 +269,7 @@ fn parse_primitive(
                 primitive.params.retain(|(name, _)| !names.contains(name.as_str()));
                 primitive.params.extend(settings);
             }
-            _ => refuse_all(draft, tokens, "write it after `params`, `meta` or `op ACTION`"),
+            _ => refuse_section_options(draft, tokens, "write it after `params`, `meta` or `op ACTION`"),
         }
     }
     if let Some(noted_options) = noted_options {
@@ -274,14 +281,16 @@ fn parse_primitive(
 }
 
 /// Reports parameters that the agent does not receive, or that were meant as meta attributes.
-fn check_parameters(draft: &mut Draft<'_>, primitive: &Primitive, parameters: &[Setting<'_>]) {
+fn check_parameters(draft: &mut DraftModel<'_>, primitive: &Primitive, parameters: &[Setting<'_>]) {
     let class = primitive.agent.class.as_str();
     for parameter in parameters {
         let name = parameter.name;
         // Agents' own parameters have underscores, not dashes.
-        if name.contains('-') && !matches!(Context::Clone.lookup(name, parameter.value), Lookup::UnknownName) {
+        if name.contains('-')
+            && !matches!(OptionContext::Clone.lookup(name, parameter.value), OptionLookup::UnknownName)
+        {
             let title = format!("`{name}` is a meta attribute, and has no effect as a parameter");
-            draft.report.unsupported(UNSUPPORTED_OPTION, &parameter.range, title, "write `meta` before it");
+            draft.report.unsupported(UNSUPPORTED_OPTION_CODE, &parameter.range, title, "write `meta` before it");
         } else if matches!(class, "lsb" | "service") {
             let title = format!("`{name}` has no effect: {class} resources take no parameters");
             draft.report.note("unused-parameter", &parameter.range, title, "");
@@ -290,15 +299,15 @@ fn check_parameters(draft: &mut Draft<'_>, primitive: &Primitive, parameters: &[
 }
 
 /// Refuses every option of a section that has no meaning in this definition.
-fn refuse_all(draft: &mut Draft<'_>, tokens: &[Name], help: &str) {
+fn refuse_section_options(draft: &mut DraftModel<'_>, tokens: &[Name], help: &str) {
     for option in parse_options(draft, tokens) {
         let title = format!("`{}` is not supported here", option.name);
-        draft.report.unsupported(UNSUPPORTED_OPTION, &option.range, title, help);
+        draft.report.unsupported(UNSUPPORTED_OPTION_CODE, &option.range, title, help);
     }
 }
 
 /// Parses the tokens after `op`: `ACTION NAME=VALUE ...`.
-fn parse_operation(draft: &mut Draft<'_>, tokens: &[Name]) -> Option<Operation> {
+fn parse_operation(draft: &mut DraftModel<'_>, tokens: &[Name]) -> Option<Operation> {
     let (action, tokens) = tokens.split_first()?;
     if action.text.contains('=') {
         let title = format!("`op` needs an action before `{}`", action.text);
@@ -308,14 +317,14 @@ fn parse_operation(draft: &mut Draft<'_>, tokens: &[Name]) -> Option<Operation> 
 
     let mut operation = Operation { action: action.text.clone(), ..Operation::default() };
     let setting = Setting { name: &action.text, value: "", range: action.range.clone() };
-    let is_obeyed = setting.is_obeyed(Context::Action, &mut draft.report);
+    let is_obeyed = setting.is_obeyed(OptionContext::Action, &mut draft.report);
     for option in parse_options(draft, tokens) {
-        option.store_in_operation(Context::Operation, &mut operation, &mut draft.report);
+        option.store_in_operation(OptionContext::Operation, &mut operation, &mut draft.report);
     }
 
     if is_obeyed && action.text.contains(char::is_uppercase) {
         let title = format!("`op {}` is ignored, because actions are case-sensitive", action.text);
-        draft.report.unsupported(UNSUPPORTED_OPTION, &action.range, title, "write it in lower case");
+        draft.report.unsupported(UNSUPPORTED_OPTION_CODE, &action.range, title, "write it in lower case");
     } else if is_obeyed && (action.text != "monitor" || operation.interval.is_zero()) {
         let unused = [
             ("interval", !operation.interval.is_zero()),
@@ -331,27 +340,40 @@ fn parse_operation(draft: &mut Draft<'_>, tokens: &[Name]) -> Option<Operation> 
 }
 
 /// Adds the options after `op_params` or `op_meta` to the preceding operation.
-fn extend_operation(draft: &mut Draft<'_>, operation: Option<&mut Operation>, tokens: &[Name]) {
-    let Some(operation) = operation else { return refuse_all(draft, tokens, "write `op ACTION` before it") };
+fn extend_operation(draft: &mut DraftModel<'_>, operation: Option<&mut Operation>, tokens: &[Name]) {
+    let Some(operation) = operation else {
+        return refuse_section_options(draft, tokens, "write `op ACTION` before it");
+    };
     for option in parse_options(draft, tokens) {
-        // These three are part of the resource's definition, on which all nodes must agree whatever their version.
+        // The interval, timeout and role are part of the resource definition, on which nodes of all versions must
+        // agree. They therefore cannot be set in this section.
         let shared_fields = (operation.interval, operation.timeout, operation.role);
-        option.store_in_operation(Context::Operation, operation, &mut draft.report);
+        option.store_in_operation(OptionContext::Operation, operation, &mut draft.report);
         if shared_fields != (operation.interval, operation.timeout, operation.role) {
             (operation.interval, operation.timeout, operation.role) = shared_fields;
             let title = format!("`{}` is not supported here", option.name);
-            draft.report.unsupported(UNSUPPORTED_OPTION, &option.range, title, "write it directly after `op ACTION`");
+            draft.report.unsupported(
+                UNSUPPORTED_OPTION_CODE,
+                &option.range,
+                title,
+                "write it directly after `op ACTION`",
+            );
         }
     }
 }
 
 /// Reads the meta attributes of a group or clone. Old configurations write those of a clone under `params`.
-fn parse_collective(draft: &mut Draft<'_>, id: &Name, tokens: &[Name], context: Context) -> Collective {
-    let mut meta = Meta::default();
+fn parse_group_or_clone(
+    draft: &mut DraftModel<'_>,
+    id: &Name,
+    tokens: &[Name],
+    context: OptionContext,
+) -> CollectiveResource {
+    let mut meta = MetaAttributes::default();
     for (section, tokens) in split_sections(tokens, "params") {
         for option in parse_options(draft, tokens) {
-            let is_meta = !matches!(context.lookup(option.name, option.value), Lookup::UnknownName);
-            if section == "meta" || (is_meta && context == Context::Clone) {
+            let is_meta = !matches!(context.lookup(option.name, option.value), OptionLookup::UnknownName);
+            if section == "meta" || (is_meta && context == OptionContext::Clone) {
                 option.store_meta(context, &mut meta, &mut draft.report);
                 if section != "meta" {
                     let title =
@@ -361,26 +383,26 @@ fn parse_collective(draft: &mut Draft<'_>, id: &Name, tokens: &[Name], context: 
             } else {
                 let title = format!("`{}` is not supported here: members do not inherit parameters", option.name);
                 let help = "write a meta attribute after `meta`, and a parameter on each primitive";
-                draft.report.unsupported(UNSUPPORTED_OPTION, &option.range, title, help);
+                draft.report.unsupported(UNSUPPORTED_OPTION_CODE, &option.range, title, help);
             }
         }
     }
-    Collective { id: id.clone(), meta }
+    CollectiveResource { id: id.clone(), meta }
 }
 
 /// Reads `group ID PRIMITIVE PRIMITIVE ... [meta ...]`.
-fn read_group(draft: &mut Draft<'_>, keyword: &Name, args: &[Name]) {
+fn read_group(draft: &mut DraftModel<'_>, keyword: &Name, args: &[Name]) {
     let Some(id) = parse_id(draft, keyword, args, "write: group ID PRIMITIVE PRIMITIVE") else { return };
     let is_member = |token: &&Name| {
-        !token.text.contains('=') && !SECTIONS.iter().any(|section| section.eq_ignore_ascii_case(&token.text))
+        !token.text.contains('=') && !SECTION_KEYWORDS.iter().any(|section| section.eq_ignore_ascii_case(&token.text))
     };
     let members: Vec<Name> = args[1..].iter().take_while(is_member).cloned().collect();
-    let collective = parse_collective(draft, id, &args[1 + members.len()..], Context::Group);
-    draft.add_element(Element::Group(collective, members));
+    let collective = parse_group_or_clone(draft, id, &args[1 + members.len()..], OptionContext::Group);
+    draft.add_element(UnresolvedResource::Group(collective, members));
 }
 
 /// Reads `clone ID RESOURCE [meta ...]`, or `ms`, which defines a promotable clone.
-fn read_clone(draft: &mut Draft<'_>, promotable: bool, keyword: &Name, args: &[Name]) {
+fn read_clone(draft: &mut DraftModel<'_>, promotable: bool, keyword: &Name, args: &[Name]) {
     let usage = "write: clone ID RESOURCE meta interleave=true";
     let Some(id) = parse_id(draft, keyword, args, usage) else { return };
     let Some(resource) = args.get(1).filter(|resource| !resource.text.contains('=')) else {
@@ -388,15 +410,15 @@ fn read_clone(draft: &mut Draft<'_>, promotable: bool, keyword: &Name, args: &[N
         return;
     };
 
-    let mut collective = parse_collective(draft, id, &args[2..], Context::Clone);
+    let mut collective = parse_group_or_clone(draft, id, &args[2..], OptionContext::Clone);
     if promotable {
         collective.meta = as_promotable(collective.meta);
     }
-    draft.add_element(Element::Clone(collective, resource.clone(), promotable));
+    draft.add_element(UnresolvedResource::Clone(collective, resource.clone(), promotable));
 }
 
 /// Reads `node [N:] NAME [attributes ...] [utilization ...]`.
-fn read_node(draft: &mut Draft<'_>, keyword: &Name, args: &[Name]) {
+fn read_node(draft: &mut DraftModel<'_>, keyword: &Name, args: &[Name]) {
     let is_node_id = |token: &Name| {
         token.text.to_ascii_lowercase().starts_with("$id=") || (token.text.len() > 1 && token.text.ends_with(':'))
     };
@@ -422,10 +444,13 @@ fn read_node(draft: &mut Draft<'_>, keyword: &Name, args: &[Name]) {
     settings::add_node(draft, node);
 }
 
-/// Returns the name and value of a node attribute, and reports it if it is a special one that Hearth does not obey.
-fn node_attribute(draft: &mut Draft<'_>, option: &Setting<'_>) -> (String, String) {
-    let name = match option.check(Context::Node, &mut draft.report) {
-        Lookup::Found(row) if matches!(row.support, Support::Obeyed { .. }) && !row.names[0].ends_with('*') => {
+/// Returns the name and value of a node attribute. Reports a diagnostic if the attribute has a special meaning in
+/// Pacemaker that Hearth does not implement.
+fn node_attribute(draft: &mut DraftModel<'_>, option: &Setting<'_>) -> (String, String) {
+    let name = match option.check_support(OptionContext::Node, &mut draft.report) {
+        OptionLookup::Found(row)
+            if matches!(row.support, OptionSupport::Obeyed { .. }) && !row.names[0].ends_with('*') =>
+        {
             row.names[0]
         }
         _ => option.name,
@@ -434,23 +459,23 @@ fn node_attribute(draft: &mut Draft<'_>, option: &Setting<'_>) -> (String, Strin
 }
 
 /// Reads `tag ID: RESOURCE ...`.
-fn read_tag(draft: &mut Draft<'_>, keyword: &Name, args: &[Name]) {
+fn read_tag(draft: &mut DraftModel<'_>, keyword: &Name, args: &[Name]) {
     let Some(id) = parse_id(draft, keyword, args, "write: tag ID: RESOURCE RESOURCE") else { return };
     let id = Name { text: id.text.trim_end_matches(':').to_string(), range: id.range.clone() };
-    if draft.claim_id(&id) {
+    if draft.register_id(&id) {
         draft.tags.insert(id.text, args[1..].to_vec());
     }
 }
 
 /// Applies `modgroup GROUP add PRIMITIVE [before|after PRIMITIVE]` or `modgroup GROUP remove PRIMITIVE`.
-fn read_modgroup(draft: &mut Draft<'_>, keyword: &Name, args: &[Name]) {
+fn read_modgroup(draft: &mut DraftModel<'_>, keyword: &Name, args: &[Name]) {
     let [group, verb, member, placement @ ..] = args else {
         let help = "write: modgroup GROUP add PRIMITIVE, or remove PRIMITIVE";
         return draft.report.error("incomplete", &keyword.range, "`modgroup` needs a group and a primitive", help);
     };
 
     let group_members = draft.elements.iter_mut().find_map(|element| match element {
-        Element::Group(collective, members) if collective.id.text == group.text => Some(members),
+        UnresolvedResource::Group(collective, members) if collective.id.text == group.text => Some(members),
         _ => None,
     });
     let Some(members) = group_members else {
@@ -463,7 +488,7 @@ fn read_modgroup(draft: &mut Draft<'_>, keyword: &Name, args: &[Name]) {
     let absent = placement.get(1).or(removed).filter(|name| position(name).is_none());
     if let Some(name) = absent {
         let title = format!("`{}` is not a member of the group `{}`", name.text, group.text);
-        draft.report.unsupported(UNSUPPORTED_OPTION, &name.range, title, "correct the name");
+        draft.report.unsupported(UNSUPPORTED_OPTION_CODE, &name.range, title, "correct the name");
     }
 
     match &*verb.text {

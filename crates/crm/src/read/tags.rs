@@ -1,15 +1,15 @@
-//! Expands tags, which stand for several resources in a constraint.
+//! Expands tags. A tag is a name that refers to several resources in a constraint.
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
 use hearth_model::{Colocation, Constraint, ConstraintMembers, Name, ResourceSet};
 
-/// The members of each tag.
+/// The member resources of each tag, by the name of the tag.
 pub(super) type Tags = BTreeMap<String, Vec<Name>>;
 
 /// Replaces the tags in a constraint with their members.
-pub(super) fn expand(constraint: &mut Constraint, tags: &Tags) {
+pub(super) fn expand_tags(constraint: &mut Constraint, tags: &Tags) {
     match constraint {
         Constraint::Location(location) => expand_names(&mut location.resources, tags),
         Constraint::Ticket(_, tagged) => expand_names(tagged, tags),
@@ -53,7 +53,7 @@ fn expand_members<Q: Copy>(members: &mut ConstraintMembers<Q>, tags: &Tags) {
         ConstraintMembers::Pair(..) => {}
     }
 
-    // A tag may have no members.
+    // Remove the resource sets that are empty because their tag has no members.
     if let ConstraintMembers::Sets(sets) = members {
         sets.retain(|set| !set.members.is_empty());
     }

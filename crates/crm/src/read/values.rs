@@ -1,11 +1,11 @@
 //! Option values, and how one option is checked against the option table and stored.
 
-use crate::options::{Context, Lookup, OptionRow, Setter, Support, Values};
-use crate::report::{Report, UNSUPPORTED_OPTION, closest_match};
+use crate::options::{OptionContext, OptionLookup, OptionRow, OptionSetter, OptionSupport, OptionValues};
+use crate::report::{DiagnosticCollector, UNSUPPORTED_OPTION_CODE, closest_match};
 use alloc::format;
 use alloc::string::ToString;
 use core::ops::Range;
-use hearth_model::{Meta, Model, NameValuePairs, Operation, Role};
+use hearth_model::{MetaAttributes, Model, NameValuePairs, Operation, Role};
 
 /// Parses a role by its current or its legacy name.
 pub(super) fn parse_role(text: &str) -> Option<Role> {
@@ -25,87 +25,95 @@ pub(super) struct Setting<'a> {
 }
 
 impl Setting<'_> {
-    /// Looks the option up, and reports it if it is harmless, refused or has an invalid value.
-    pub(super) fn check(&self, context: Context, report: &mut Report) -> Lookup {
+    /// Looks the option up in the option table. Reports a diagnostic if the option has no effect, is refused or has an
+    /// invalid value.
+    pub(super) fn check_support(&self, context: OptionContext, report: &mut DiagnosticCollector) -> OptionLookup {
         let lookup = context.lookup(self.name, self.value);
         match &lookup {
-            Lookup::Found(row) => self.report_support(row, report),
-            Lookup::InvalidValue { expected, is_fatal } => {
+            OptionLookup::Found(row) => self.report_support(row, report),
+            OptionLookup::InvalidValue { expected, is_fatal } => {
                 let title = format!("`{}={}` is invalid: expected {expected}", self.name, self.value);
-                let code = if *is_fatal { "bad-value" } else { UNSUPPORTED_OPTION };
+                let code = if *is_fatal { "bad-value" } else { UNSUPPORTED_OPTION_CODE };
                 report.error(code, &self.range, title, "correct the value, or remove the option to use its default");
             }
-            Lookup::UnknownName => {}
+            OptionLookup::UnknownName => {}
         }
         lookup
     }
 
-    fn report_support(&self, row: &OptionRow, report: &mut Report) {
+    fn report_support(&self, row: &OptionRow, report: &mut DiagnosticCollector) {
         let option = || match row.values {
-            Values::Any => self.name.to_string(),
+            OptionValues::Any => self.name.to_string(),
             _ => format!("{}={}", self.name, self.value),
         };
         match row.support {
-            Support::Obeyed { .. } => {}
-            Support::Harmless { note } | Support::Ignored { note } => {
-                let level = if row.support == (Support::Harmless { note }) {
-                    crate::Level::Note
+            OptionSupport::Obeyed { .. } => {}
+            OptionSupport::Harmless { note } | OptionSupport::Ignored { note } => {
+                let level = if row.support == (OptionSupport::Harmless { note }) {
+                    crate::CrmLevel::Note
                 } else {
-                    crate::Level::Warning
+                    crate::CrmLevel::Warning
                 };
-                report.no_effect(
+                report.report_no_effect(
                     level,
                     (row.names[0], note),
                     &self.range,
                     format!("`{}` has no effect: {note}", option()),
                 );
             }
-            Support::Refused { remedy } => {
-                report.unsupported(UNSUPPORTED_OPTION, &self.range, format!("`{}` is not supported", option()), remedy);
+            OptionSupport::Refused { remedy } => {
+                report.unsupported(
+                    UNSUPPORTED_OPTION_CODE,
+                    &self.range,
+                    format!("`{}` is not supported", option()),
+                    remedy,
+                );
             }
         }
     }
 
-    /// Returns true if the caller should act on this option. Reports every other option, including unknown ones.
-    pub(super) fn is_obeyed(&self, context: Context, report: &mut Report) -> bool {
-        match self.check(context, report) {
-            Lookup::Found(row) => matches!(row.support, Support::Obeyed { .. }),
-            Lookup::InvalidValue { .. } => false,
-            Lookup::UnknownName => {
+    /// Returns true if Hearth implements this option, so that the caller should apply it. Otherwise reports a
+    /// diagnostic, even for an unknown option.
+    pub(super) fn is_obeyed(&self, context: OptionContext, report: &mut DiagnosticCollector) -> bool {
+        match self.check_support(context, report) {
+            OptionLookup::Found(row) => matches!(row.support, OptionSupport::Obeyed { .. }),
+            OptionLookup::InvalidValue { .. } => false,
+            OptionLookup::UnknownName => {
                 let suggestion =
                     self.closest_option(context).map(|suggestion| format!("; did you mean `{suggestion}`?"));
                 let title = format!("`{}` is not supported here{}", self.name, suggestion.unwrap_or_default());
-                report.unsupported(UNSUPPORTED_OPTION, &self.range, title, "correct it, or remove it");
+                report.unsupported(UNSUPPORTED_OPTION_CODE, &self.range, title, "correct it, or remove it");
                 false
             }
         }
     }
 
-    fn closest_option(&self, context: Context) -> Option<&'static str> {
+    fn closest_option(&self, context: OptionContext) -> Option<&'static str> {
         closest_match(self.name, context.rows().flat_map(|row| row.names).copied())
     }
 
     /// Reports a known option name that is spelled with underscores instead of dashes, as in Heartbeat 2. Returns true
     /// if it reported one.
-    fn report_underscores(&self, context: Context, report: &mut Report) -> bool {
+    fn report_underscores(&self, context: OptionContext, report: &mut DiagnosticCollector) -> bool {
         let dashed = self.name.replace('_', "-");
-        let is_known = !matches!(context.lookup(&dashed, self.value), Lookup::UnknownName);
+        let is_known = !matches!(context.lookup(&dashed, self.value), OptionLookup::UnknownName);
         if is_known {
             let title = format!("`{}` is an obsolete spelling, which Pacemaker ignores too", self.name);
-            report.unsupported(UNSUPPORTED_OPTION, &self.range, title, &format!("write `{dashed}`, or remove it"));
+            report.unsupported(UNSUPPORTED_OPTION_CODE, &self.range, title, &format!("write `{dashed}`, or remove it"));
         }
         is_known
     }
 
     /// Stores an unknown option for the agent, unless it is probably a misspelling of a known one.
-    fn pass_to_agent(&self, context: Context, pairs: &mut NameValuePairs, report: &mut Report) {
+    fn pass_to_agent(&self, context: OptionContext, pairs: &mut NameValuePairs, report: &mut DiagnosticCollector) {
         if self.report_underscores(context, report) {
             return;
         }
         if let Some(suggestion) = self.closest_option(context) {
-            let is_obeyed =
-                |row: &OptionRow| row.names.contains(&suggestion) && matches!(row.support, Support::Obeyed { .. });
-            let code = if context.rows().any(is_obeyed) { "unknown-option" } else { UNSUPPORTED_OPTION };
+            let is_obeyed = |row: &OptionRow| {
+                row.names.contains(&suggestion) && matches!(row.support, OptionSupport::Obeyed { .. })
+            };
+            let code = if context.rows().any(is_obeyed) { "unknown-option" } else { UNSUPPORTED_OPTION_CODE };
             let title = format!("unknown option `{}`; did you mean `{suggestion}`?", self.name);
             return report.unsupported(
                 code,
@@ -121,16 +129,22 @@ impl Setting<'_> {
     }
 
     /// Stores a meta attribute of a primitive, group or clone.
-    pub(super) fn store_meta(&self, context: Context, meta: &mut Meta, report: &mut Report) {
+    pub(super) fn store_meta(
+        &self,
+        context: OptionContext,
+        meta: &mut MetaAttributes,
+        report: &mut DiagnosticCollector,
+    ) {
         // Pacemaker treats this value as unset.
         if self.value == "#default" {
             return;
         }
-        match self.check(context, report) {
-            Lookup::Found(OptionRow { setter: Setter::Meta(set), .. }) => set(meta, self.value),
-            Lookup::UnknownName => {
-                let kinds = [(Context::Clone, "clone"), (Context::Group, "group")];
-                let is_known = |other: Context| !matches!(other.lookup(self.name, self.value), Lookup::UnknownName);
+        match self.check_support(context, report) {
+            OptionLookup::Found(OptionRow { setter: OptionSetter::Meta(set), .. }) => set(meta, self.value),
+            OptionLookup::UnknownName => {
+                let kinds = [(OptionContext::Clone, "clone"), (OptionContext::Group, "group")];
+                let is_known =
+                    |other: OptionContext| !matches!(other.lookup(self.name, self.value), OptionLookup::UnknownName);
                 match kinds.into_iter().find(|(other, _)| is_known(*other)) {
                     Some((_, kind)) => {
                         let title = format!("`{}` has no effect here: it is an option of a {kind}", self.name);
@@ -144,26 +158,31 @@ impl Setting<'_> {
     }
 
     /// Stores an attribute of an operation, or of `op_defaults`.
-    pub(super) fn store_in_operation(&self, context: Context, operation: &mut Operation, report: &mut Report) {
-        match self.check(context, report) {
-            Lookup::Found(OptionRow { setter: Setter::Operation(set), .. }) => set(operation, self.value),
-            Lookup::UnknownName => self.pass_to_agent(context, &mut operation.params, report),
+    pub(super) fn store_in_operation(
+        &self,
+        context: OptionContext,
+        operation: &mut Operation,
+        report: &mut DiagnosticCollector,
+    ) {
+        match self.check_support(context, report) {
+            OptionLookup::Found(OptionRow { setter: OptionSetter::Operation(set), .. }) => set(operation, self.value),
+            OptionLookup::UnknownName => self.pass_to_agent(context, &mut operation.params, report),
             _ => {}
         }
     }
 
     /// Stores a cluster property.
-    pub(super) fn store_property(&self, model: &mut Model, report: &mut Report) {
-        let context = Context::Property;
-        match self.check(context, report) {
-            Lookup::Found(OptionRow { setter: Setter::Property(set), .. }) => set(model, self.value),
-            Lookup::UnknownName if self.report_underscores(context, report) => {}
+    pub(super) fn store_property(&self, model: &mut Model, report: &mut DiagnosticCollector) {
+        let context = OptionContext::Property;
+        match self.check_support(context, report) {
+            OptionLookup::Found(OptionRow { setter: OptionSetter::Property(set), .. }) => set(model, self.value),
+            OptionLookup::UnknownName if self.report_underscores(context, report) => {}
             // Agents keep their state in properties, such as `redis_REPL_INFO`.
-            Lookup::UnknownName if self.name.contains('_') => {
+            OptionLookup::UnknownName if self.name.contains('_') => {
                 let title = format!("`{}` has no effect: it is not a Pacemaker property", self.name);
                 report.note("agent-property", &self.range, title, "an agent that needs it sets it again");
             }
-            Lookup::UnknownName if !report.count_if_suppressed("unknown-property") => {
+            OptionLookup::UnknownName if !report.count_if_suppressed("unknown-property") => {
                 let suggestion =
                     self.closest_option(context).map(|suggestion| format!("; did you mean `{suggestion}`?"));
                 let title = format!("there is no property `{}`{}", self.name, suggestion.unwrap_or_default());

@@ -1,6 +1,6 @@
 //! Tests how dates, times and durations in rules are parsed.
 
-use hearth_model::{DateExpression, DateTime, parse_date_test};
+use hearth_model::{DateExpression, DateTime, parse_date_condition};
 
 /// 2030-05-15 at 08:00, in seconds since 1970.
 const MORNING: i64 = 1_905_062_400;
@@ -16,7 +16,7 @@ fn a_date_that_does_not_exist_is_rejected() {
 
 #[test]
 fn a_month_after_the_end_of_january_is_still_in_february() {
-    let range = parse_date_test("in_range", [("start", "2030-01-31"), ("months", "1")].into_iter());
+    let range = parse_date_condition("in_range", [("start", "2030-01-31"), ("months", "1")].into_iter());
     assert_eq!(range, Some(DateExpression::Between(DateTime::parse("2030-01-31"), DateTime::parse("2030-02-28"))));
 }
 

@@ -1,15 +1,15 @@
 //! Tests the parser on typed, exported and pasted configurations: what it accepts, and how and where it reports errors.
 
-use hearth_crm::{Level, LineIndex, fill_in_assumptions, read};
+use hearth_crm::{CrmLevel, LineIndex, fill_in_assumptions, read};
 use hearth_dryrun::Simulation;
 use hearth_model::{Constraint, ConstraintMembers, Role};
 use hearth_scheduler::score::ScoringEngine;
 
 /// Returns every diagnostic that is more severe than a note, as `LINE:COLUMN title`.
-fn refusals(text: &str) -> Vec<String> {
+fn serious_diagnostics(text: &str) -> Vec<String> {
     let line_index = LineIndex::new(text);
     let (_, diagnostics) = read(text);
-    let serious = diagnostics.into_iter().filter(|diagnostic| diagnostic.level != Level::Note);
+    let serious = diagnostics.into_iter().filter(|diagnostic| diagnostic.level != CrmLevel::Note);
     serious
         .map(|diagnostic| {
             let (line, column) = line_index.line_and_column(diagnostic.range.start);
@@ -30,7 +30,7 @@ fn placement_text(text: &str) -> String {
     lines.collect::<Vec<_>>().join("\n")
 }
 
-const SHOP: &str = r#"node 1: alpha attributes standby=off
+const SHOP_CRM: &str = r#"node 1: alpha attributes standby=off
 node $id="2" beta
 primitive db ocf:linbit:drbd params drbd_resource=db \
     op monitor interval=15 role=Master op monitor interval=30 role=Slave
@@ -65,12 +65,15 @@ const SHOP_XML: &str = r#"<cib><configuration>
 #[test]
 fn crm_syntax_and_xml_give_the_same_placement() {
     let expected = "db: alpha Unpromoted, beta Promoted\nfs: beta Started\nshop: beta Started\nvip: beta Started";
-    assert_eq!(placement_text(SHOP), expected);
+    assert_eq!(placement_text(SHOP_CRM), expected);
     assert_eq!(placement_text(SHOP_XML), expected);
-    assert_eq!(refusals(SHOP), [""; 0]);
+    assert_eq!(serious_diagnostics(SHOP_CRM), [""; 0]);
 
-    let fs =
-        read(SHOP).0.primitives().find(|(_, member)| member.id.text == "fs").map(|(_, member)| member.params.clone());
+    let fs = read(SHOP_CRM)
+        .0
+        .primitives()
+        .find(|(_, member)| member.id.text == "fs")
+        .map(|(_, member)| member.params.clone());
     assert_eq!(fs.expect("the primitive fs exists")[1], ("directory".to_owned(), "/srv/a b".to_owned()));
 }
 
@@ -82,7 +85,7 @@ fn pasted_text_is_accepted() {
         primitive ip IPaddr2 \\  # the service address\n    params ip=192.0.2.1 \\\n\n    nic=eth0 \\\n\
         primitive web apache \\\nproperty stonith-enabled=false\nproperty no-quorum-policy=ignore\ncommit\nexit\n\
         crm configure primitive mail postfix\ncrm(live)configure# group all ip web mail\n";
-    assert_eq!(refusals(text), [""; 0]);
+    assert_eq!(serious_diagnostics(text), [""; 0]);
 
     let (model, _) = read(text);
     let units: Vec<&str> = model.units.iter().map(|unit| &*unit.id().text).collect();
@@ -105,11 +108,11 @@ fn modgroup_commands_apply_in_order() {
 fn a_set_ends_at_a_role_change_or_a_bracket() {
     let text = "primitive a Dummy\nprimitive b Dummy\nprimitive c Dummy\nprimitive d Dummy\nms m d\n\
         colocation one inf: a b m:Master\ncolocation two inf: ( a b ) [ c m sequential=true ]\n";
-    assert_eq!(refusals(text), [""; 0]);
+    assert_eq!(serious_diagnostics(text), [""; 0]);
 
     let (model, _) = read(text);
-    type Shape = (usize, Option<Role>, bool, bool);
-    let shapes: Vec<Vec<Shape>> = model
+    type ResourceSetShape = (usize, Option<Role>, bool, bool);
+    let shapes: Vec<Vec<ResourceSetShape>> = model
         .constraints
         .iter()
         .map(|constraint| match constraint {
@@ -128,10 +131,10 @@ fn a_set_ends_at_a_role_change_or_a_bracket() {
 }
 
 #[test]
-fn a_tag_stands_for_its_resources() {
+fn a_tag_expands_to_its_resources() {
     let text = "node n1\nnode n2\nprimitive a Dummy\nprimitive b Dummy\nprimitive c Dummy\ntag both: a b\n\
         location l both 100: n2\ncolocation k inf: c both\n";
-    assert_eq!(refusals(text), [""; 0]);
+    assert_eq!(serious_diagnostics(text), [""; 0]);
     assert_eq!(placement_text(text), "a: n2 Started\nb: n2 Started\nc: n2 Started");
 }
 
@@ -198,12 +201,12 @@ fn all_errors_are_reported_with_their_positions() {
         "14:19 this ( is not closed",
         "15:10 there is no property `stonith-enabld`; did you mean `stonith-enabled`?",
     ];
-    assert_eq!(refusals(text), expected);
+    assert_eq!(serious_diagnostics(text), expected);
 
     let xml = "<cib><configuration><resources><primitive id=\"a\" class=\"ocf\" provider=\"heartbeat\" type=\"Dummy\"/>\
         </resources><constraints><rsc_location id=\"l\" rsc=\"a\"><rule id=\"r\" score=\"5\">\n<date_expression id=\"d\" \
         operation=\"gt\" start=\"2026-01-01\"/></rule></rsc_location></constraints></configuration></cib>";
-    assert_eq!(refusals(xml), ["2:1 date and time rules are not supported"]);
+    assert_eq!(serious_diagnostics(xml), ["2:1 date and time rules are not supported"]);
 }
 
 #[test]
@@ -212,14 +215,14 @@ fn a_cycle_is_reported_with_its_constraints() {
         order two Mandatory: b c\norder three Mandatory: c a\ncolocation x inf: a b\ncolocation y inf: b a\n";
     let expected =
         ["6:7 these orders wait for each other: one, two, three", "8:12 these colocations follow each other: y, x"];
-    assert_eq!(refusals(text), expected);
+    assert_eq!(serious_diagnostics(text), expected);
 }
 
 /// A file may end anywhere and contain any character. The parser must still return, and every range must lie on
 /// character boundaries.
 #[test]
 fn truncated_and_corrupted_files_do_not_panic() {
-    for source in [SHOP, SHOP_XML] {
+    for source in [SHOP_CRM, SHOP_XML] {
         for end in 0..source.len() {
             for text in [source[..end].to_owned(), format!("{}\u{fffd}\u{e9}\0{}", &source[..end], &source[end..])] {
                 let (model, diagnostics) = read(&text);
@@ -256,14 +259,17 @@ fn a_bundle_is_refused_and_the_rest_is_checked() {
     let crm = "primitive web apache\nprimitive ip IPaddr2 params ip=192.0.2.9\nbundle box docker image=web:1 \\\n\
         \x20   network port-mapping id=p port=80 primitive web\ncolocation c inf: ip box\norder o box ip\nlocation l web 5: n1\n\
         location m ipp 5: n1\n";
-    assert_eq!(refusals(crm), ["3:1 `bundle` is not supported", "8:12 unknown resource `ipp`; did you mean `ip`?"]);
+    assert_eq!(
+        serious_diagnostics(crm),
+        ["3:1 `bundle` is not supported", "8:12 unknown resource `ipp`; did you mean `ip`?"]
+    );
     assert_eq!(placement_text(crm), "ip: node1 Started");
 
     let xml = "<cib><configuration><resources>\n<bundle id='box'><docker image='web:1'/><primitive id='web' class='ocf' \
         provider='heartbeat' type='apache'/></bundle><primitive id='ip' class='ocf' provider='heartbeat' type='IPaddr2'/>\
         </resources><constraints><rsc_colocation id='c' score='INFINITY' rsc='ip' with-rsc='box'/></constraints>\
         </configuration></cib>";
-    assert_eq!(refusals(xml), ["2:1 `bundle` is not supported"]);
+    assert_eq!(serious_diagnostics(xml), ["2:1 `bundle` is not supported"]);
     assert_eq!(placement_text(xml), "ip: node1 Started");
 }
 
@@ -275,7 +281,7 @@ fn date_rules_are_evaluated_for_a_given_time() {
         let text =
             format!("node n1\nnode n2\nprimitive a Dummy\nlocation l a rule -inf: #uname eq n1 and date {rule}\n");
         let (mut model, diagnostics) = read(&text);
-        assert!(diagnostics.iter().all(|diagnostic| diagnostic.level != Level::Error), "{rule}: {diagnostics:?}");
+        assert!(diagnostics.iter().all(|diagnostic| diagnostic.level != CrmLevel::Error), "{rule}: {diagnostics:?}");
         model.resolve_date_rules(now, utc_offset);
         let simulation = Simulation::start(&model, &["n1".to_owned(), "n2".to_owned()], None);
         simulation.placement()["a"].contains_key("n2")
@@ -341,13 +347,13 @@ fn a_huge_file_is_read_and_placed() {
     assert!(placement_text(&text).starts_with("r0: node1 Started"));
 
     text += &(0..count).map(|number| format!("location l{number} q{number} 1: n1\n")).collect::<String>();
-    assert_eq!(refusals(&text).len(), 21);
+    assert_eq!(serious_diagnostics(&text).len(), 21);
 
     let names = (0..count).map(|number| format!(" r{number}")).collect::<String>();
     text += &format!("colocation apart -inf:{names}\n");
     let expected = "the resource sets in this file expand to more than a million pairs";
-    assert!(refusals(&text).iter().any(|refusal| refusal.ends_with(expected)));
+    assert!(serious_diagnostics(&text).iter().any(|refusal| refusal.ends_with(expected)));
 
     let nested = "<cib><configuration>".to_owned() + &"<a>".repeat(100_000);
-    assert_eq!(refusals(&nested).len(), 1);
+    assert_eq!(serious_diagnostics(&nested).len(), 1);
 }

@@ -5,7 +5,7 @@
 
 mod table;
 
-pub use table::{Change, Destination, Destinations, ServiceSettings};
+pub use table::{Destination, Destinations, ServiceSettings, TableChange};
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -115,7 +115,7 @@ impl fmt::Display for ForwardingMethod {
 /// A virtual server: one service whose connections are distributed among real servers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VirtualServer {
-    /// The packets that it handles.
+    /// The packets that the virtual server handles.
     pub service: Service,
     /// The name of the kernel's scheduler.
     pub scheduler: String,
@@ -127,7 +127,7 @@ pub struct VirtualServer {
     pub persistence: Option<u32>,
     /// The prefix length of the addresses that count as one client for persistence.
     pub client_prefix: u8,
-    /// The real servers.
+    /// The real servers among which the connections are distributed.
     pub servers: Vec<RealServer>,
     /// The server that is used while no real server is usable.
     pub fallback: Option<RealServer>,
@@ -142,7 +142,7 @@ pub struct VirtualServer {
 pub struct RealServer {
     /// The destination address and port. Port 0 keeps the original port.
     pub address: SocketAddr,
-    /// The forwarding method.
+    /// The way in which packets are forwarded to this server.
     pub method: ForwardingMethod,
     /// The configured weight, which determines the server's share of the connections.
     pub weight: u16,
@@ -150,8 +150,8 @@ pub struct RealServer {
     pub upper_threshold: u32,
     /// The number of connections below which an overloaded server receives new ones again.
     pub lower_threshold: u32,
-    /// The health check.
-    pub check: Check,
+    /// The health check that decides whether this server receives connections.
+    pub check: ServerCheck,
     /// The source of load reports that adjust the weight, if any.
     pub agent: Option<LoadAgent>,
 }
@@ -168,20 +168,20 @@ pub enum LoadAgent {
 
 /// A report from a load agent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Load {
+pub enum ReportedLoad {
     /// A percentage of the configured weight.
     Percent(u16),
     /// An absolute weight.
     Weight(u16),
 }
 
-impl Load {
+impl ReportedLoad {
     /// Returns the effective weight for a configured weight. A percentage above zero results in a weight of at least 1.
     pub fn weight(self, configured: u16) -> u16 {
         match self {
-            Load::Weight(weight) => weight,
-            Load::Percent(0) => 0,
-            Load::Percent(percent) => {
+            ReportedLoad::Weight(weight) => weight,
+            ReportedLoad::Percent(0) => 0,
+            ReportedLoad::Percent(percent) => {
                 (u32::from(configured) * u32::from(percent) / 100).clamp(1, u32::from(u16::MAX)) as u16
             }
         }
@@ -190,7 +190,7 @@ impl Load {
 
 /// A health check of one address. Virtual servers with equal checks share a single one.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Check {
+pub struct ServerCheck {
     /// The address of the real server.
     pub ip: IpAddr,
     /// The port to check.
@@ -208,7 +208,7 @@ pub struct CheckTiming {
     pub interval: Duration,
     /// The maximum time to establish a connection.
     pub connect_timeout: Duration,
-    /// The maximum time for the response after that.
+    /// The maximum time for the response once the connection is established.
     pub response_timeout: Duration,
     /// The number of consecutive failures that takes a server out of service.
     pub fall: u32,
@@ -239,7 +239,7 @@ pub enum CheckKind {
         over_tcp: bool,
     },
     /// The server must send the greeting of this protocol.
-    Greeting(Protocol),
+    Greeting(GreetingProtocol),
     /// The server must respond to an arbitrary text.
     Text {
         /// The text to send.
@@ -289,14 +289,14 @@ pub fn split_url(url: &str) -> Option<(&str, &str, &str)> {
 
 /// The protocols whose servers are checked by their first message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Protocol {
+pub enum GreetingProtocol {
     /// SMTP mail transfer.
     Smtp,
     /// FTP file transfer.
     Ftp,
-    /// POP3.
+    /// POP3 mail retrieval.
     Pop,
-    /// IMAP4.
+    /// IMAP4 mail access.
     Imap,
     /// NNTP (Usenet).
     Nntp,
@@ -304,27 +304,27 @@ pub enum Protocol {
     Ssh,
     /// MySQL and MariaDB.
     Mysql,
-    /// PostgreSQL.
+    /// The PostgreSQL database protocol.
     Postgres,
-    /// Redis.
+    /// The Redis protocol.
     Redis,
     /// LDAP, checked with an anonymous bind.
     Ldap,
 }
 
-impl fmt::Display for Protocol {
+impl fmt::Display for GreetingProtocol {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(match self {
-            Protocol::Smtp => "SMTP",
-            Protocol::Ftp => "FTP",
-            Protocol::Pop => "POP3",
-            Protocol::Imap => "IMAP",
-            Protocol::Nntp => "NNTP",
-            Protocol::Ssh => "SSH",
-            Protocol::Mysql => "MySQL",
-            Protocol::Postgres => "PostgreSQL",
-            Protocol::Redis => "Redis",
-            Protocol::Ldap => "LDAP",
+            GreetingProtocol::Smtp => "SMTP",
+            GreetingProtocol::Ftp => "FTP",
+            GreetingProtocol::Pop => "POP3",
+            GreetingProtocol::Imap => "IMAP",
+            GreetingProtocol::Nntp => "NNTP",
+            GreetingProtocol::Ssh => "SSH",
+            GreetingProtocol::Mysql => "MySQL",
+            GreetingProtocol::Postgres => "PostgreSQL",
+            GreetingProtocol::Redis => "Redis",
+            GreetingProtocol::Ldap => "LDAP",
         })
     }
 }

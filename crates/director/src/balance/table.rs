@@ -6,7 +6,7 @@ use alloc::string::String;
 use core::net::SocketAddr;
 
 /// The kernel flag that schedules each UDP packet separately.
-const ONE_PACKET: u32 = 0x04;
+const ONE_PACKET_FLAG: u32 = 0x04;
 
 /// The real servers of one virtual server, by address.
 pub type Destinations = BTreeMap<SocketAddr, Destination>;
@@ -28,7 +28,7 @@ impl From<&VirtualServer> for ServiceSettings {
     fn from(server: &VirtualServer) -> ServiceSettings {
         ServiceSettings {
             scheduler: server.scheduler.clone(),
-            flags: server.scheduler_flags | if server.one_packet { ONE_PACKET } else { 0 },
+            flags: server.scheduler_flags | if server.one_packet { ONE_PACKET_FLAG } else { 0 },
             persistence: server.persistence,
             client_prefix: server.client_prefix,
         }
@@ -38,9 +38,9 @@ impl From<&VirtualServer> for ServiceSettings {
 /// The settings of a real server in the kernel's table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Destination {
-    /// The forwarding method.
+    /// The way in which packets are forwarded to the real server.
     pub method: ForwardingMethod,
-    /// The weight. With weight 0, the server receives no new connections.
+    /// The weight of the real server. With weight 0, the server receives no new connections.
     pub weight: u32,
     /// The number of connections above which the server receives no new ones; 0 for no limit.
     pub upper_threshold: u32,
@@ -50,7 +50,7 @@ pub struct Destination {
 
 /// A change to the kernel's table.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Change {
+pub enum TableChange {
     /// Adds a virtual server.
     Add(Service, ServiceSettings),
     /// Changes the settings of a virtual server.
@@ -65,14 +65,14 @@ pub enum Change {
     RemoveServer(Service, SocketAddr),
 }
 
-impl Change {
+impl TableChange {
     /// Returns the virtual server that the change applies to.
     pub fn service(&self) -> Service {
         match self {
-            Change::Add(service, _) | Change::Edit(service, _) | Change::Remove(service) => *service,
-            Change::AddServer(service, ..) | Change::EditServer(service, ..) | Change::RemoveServer(service, _) => {
-                *service
-            }
+            TableChange::Add(service, _) | TableChange::Edit(service, _) | TableChange::Remove(service) => *service,
+            TableChange::AddServer(service, ..)
+            | TableChange::EditServer(service, ..)
+            | TableChange::RemoveServer(service, _) => *service,
         }
     }
 }

@@ -1,14 +1,14 @@
 //! Translates `checktype` and `service` into the health check of a real server.
 
-use super::Entry;
+use super::Directive;
 use crate::address::AddressParser;
-use crate::balance::{CheckKind, HttpCheck, Protocol, Service, split_url};
+use crate::balance::{CheckKind, GreetingProtocol, HttpCheck, Service, split_url};
 use crate::diagnostic::BalancerDiagnostic;
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
-/// Stands for a service whose protocol is unknown. Its check only opens a connection.
+/// The placeholder name of a service whose protocol is unknown. Its check only opens a connection.
 const UNKNOWN_SERVICE: &str = "";
 const PERL: &str = "/usr/bin/perl";
 const CHECK_TYPES: &[&str] = &["connect", "negotiate", "external", "external-perl", "ping", "on", "off"];
@@ -41,14 +41,14 @@ const SERVICES: &[(&str, u16)] = &[
 /// The directives of a section that describe its checks.
 #[derive(Default)]
 pub(super) struct CheckDirectives<'a> {
-    pub(super) kind: Option<Entry<'a>>,
-    pub(super) service: Option<Entry<'a>>,
-    pub(super) command: Option<Entry<'a>>,
+    pub(super) kind: Option<Directive<'a>>,
+    pub(super) service: Option<Directive<'a>>,
+    pub(super) command: Option<Directive<'a>>,
     pub(super) request: Option<&'a str>,
     pub(super) receive: Option<&'a str>,
     pub(super) host: Option<&'a str>,
     pub(super) is_head: bool,
-    pub(super) login: Option<Entry<'a>>,
+    pub(super) login: Option<Directive<'a>>,
 }
 
 /// The validated check settings of a section, from which the check of each real server is built.
@@ -75,7 +75,7 @@ impl<'a> CheckDirectives<'a> {
             _ => Vec::new(),
         };
         if kind == "negotiate" {
-            self.note_differences(service, parser);
+            self.note_ldirectord_differences(service, parser);
         }
         CheckTemplate { kind, service, command, directives: self }
     }
@@ -93,9 +93,9 @@ impl<'a> CheckDirectives<'a> {
         if found.is_none() {
             let names: Vec<&str> = SERVICES.iter().map(|(name, _)| *name).collect();
             let title = format!("`{text}` is not a service that can be checked");
-            parser
-                .diagnostics
-                .push(BalancerDiagnostic::error("unknown-service", entry.value.span(), title).suggest(text, &names));
+            parser.diagnostics.push(
+                BalancerDiagnostic::error("unknown-service", entry.value.span(), title).suggest_name(text, &names),
+            );
         }
         found.map_or("none", |(name, _)| name)
     }
@@ -146,7 +146,7 @@ impl<'a> CheckDirectives<'a> {
     }
 
     /// Adds a note if ldirectord checks this service more thoroughly.
-    fn note_differences(&self, service: &str, parser: &mut AddressParser<'_>) {
+    fn note_ldirectord_differences(&self, service: &str, parser: &mut AddressParser<'_>) {
         let difference = match service {
             "mysql" | "pgsql" | "ldap" | "ftp" | "imap" | "pop" if self.login.is_some() => {
                 "it tests the server's greeting, but does not log in"
@@ -171,7 +171,7 @@ impl<'a> CheckDirectives<'a> {
     }
 }
 
-fn parse_check_type(entry: &Entry<'_>, parser: &mut AddressParser<'_>) -> &'static str {
+fn parse_check_type(entry: &Directive<'_>, parser: &mut AddressParser<'_>) -> &'static str {
     let text = entry.first_word(&mut parser.diagnostics);
     if text.starts_with(|first: char| first.is_ascii_digit()) {
         let diagnostic = BalancerDiagnostic::note(
@@ -188,14 +188,14 @@ fn parse_check_type(entry: &Entry<'_>, parser: &mut AddressParser<'_>) -> &'stat
         None => {
             let diagnostic =
                 BalancerDiagnostic::error("unknown-check", entry.value.span(), format!("unknown check type `{text}`"));
-            parser.diagnostics.push(diagnostic.suggest(text, CHECK_TYPES));
+            parser.diagnostics.push(diagnostic.suggest_name(text, CHECK_TYPES));
             "negotiate"
         }
     }
 }
 
 /// The addresses that an external check program receives as arguments.
-pub(super) struct Endpoints {
+pub(super) struct CheckEndpoints {
     /// The address or firewall mark of the virtual server, and its port.
     pub(super) virtual_server: (String, u16),
     /// The address and port of the real server.
@@ -209,7 +209,7 @@ impl CheckTemplate<'_> {
         &self,
         service: Service,
         request_override: Option<(&str, &str)>,
-        endpoints: Endpoints,
+        endpoints: CheckEndpoints,
     ) -> CheckKind {
         let is_udp = matches!(service, Service::Udp(_));
         match self.kind {
@@ -229,30 +229,30 @@ impl CheckTemplate<'_> {
             }
             "connect" if is_udp => CheckKind::Datagram,
             "connect" => CheckKind::Connect,
-            _ => self.negotiate(service, request_override),
+            _ => self.negotiate_check(service, request_override),
         }
     }
 
     /// Returns true if the check talks to the service, so that `negotiatetimeout` covers its connection too.
-    pub(super) fn negotiates(&self) -> bool {
+    pub(super) fn is_negotiating(&self) -> bool {
         self.kind == "negotiate" && self.service != UNKNOWN_SERVICE
     }
 
-    fn negotiate(&self, service: Service, request_override: Option<(&str, &str)>) -> CheckKind {
+    fn negotiate_check(&self, service: Service, request_override: Option<(&str, &str)>) -> CheckKind {
         let is_udp = matches!(service, Service::Udp(_));
         let request = request_override.map(|(request, _)| request).or(self.directives.request).unwrap_or("");
         let expect =
             request_override.map(|(_, receive)| receive).or(self.directives.receive).filter(|text| !text.is_empty());
         let expect = expect.map(str::to_string);
         let greeting = match self.service {
-            "ftp" => Protocol::Ftp,
-            "imap" => Protocol::Imap,
-            "ldap" => Protocol::Ldap,
-            "mysql" => Protocol::Mysql,
-            "nntp" => Protocol::Nntp,
-            "pgsql" => Protocol::Postgres,
-            "pop" => Protocol::Pop,
-            "smtp" | "submission" => Protocol::Smtp,
+            "ftp" => GreetingProtocol::Ftp,
+            "imap" => GreetingProtocol::Imap,
+            "ldap" => GreetingProtocol::Ldap,
+            "mysql" => GreetingProtocol::Mysql,
+            "nntp" => GreetingProtocol::Nntp,
+            "pgsql" => GreetingProtocol::Postgres,
+            "pop" => GreetingProtocol::Pop,
+            "smtp" | "submission" => GreetingProtocol::Smtp,
             "dns" => {
                 let name = request.trim_matches('/').to_string();
                 return CheckKind::Dns { name, expect, over_tcp: matches!(service, Service::Tcp(_)) };

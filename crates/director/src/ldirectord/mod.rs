@@ -9,7 +9,7 @@ mod section;
 
 use crate::address::{AddressParser, QUOTES, Token};
 use crate::diagnostic::{BalancerDiagnostic, Diagnostics};
-use crate::{BalancerConfig, Parsed};
+use crate::{BalancerConfig, ParsedBalancer};
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::{String, ToString};
@@ -83,13 +83,13 @@ const RENAMED_DIRECTIVES: &[(&str, &str)] = &[("connecttimeout", "negotiatetimeo
 
 /// One `name = value` line.
 #[derive(Clone, Debug)]
-struct Entry<'a> {
+struct Directive<'a> {
     name: String,
     value: Token<'a>,
     span: Range<usize>,
 }
 
-impl<'a> Entry<'a> {
+impl<'a> Directive<'a> {
     /// Returns the value without surrounding quotes.
     fn text(&self) -> &'a str {
         let text = self.value.text;
@@ -121,32 +121,32 @@ fn warn_ignored(rest: &str, value: &Token<'_>, diagnostics: &mut Diagnostics) {
 }
 
 /// The lines of one virtual server.
-struct Section<'a> {
-    head: Entry<'a>,
-    lines: Vec<Entry<'a>>,
+struct VirtualSection<'a> {
+    head: Directive<'a>,
+    lines: Vec<Directive<'a>>,
 }
 
 /// The settings that can be given globally, and overridden in a section.
 #[derive(Clone, Default)]
-struct Settings<'a> {
+struct CommonSettings<'a> {
     connect_timeout: Option<Duration>,
     response_timeout: Option<Duration>,
     interval: Option<Duration>,
-    failures: Option<u32>,
-    fallback: Option<Entry<'a>>,
-    fallback6: Option<Entry<'a>>,
+    failure_count: Option<u32>,
+    fallback: Option<Directive<'a>>,
+    fallback6: Option<Directive<'a>>,
     fallback_command: Option<String>,
     is_quiescent: Option<bool>,
 }
 
 /// Parses the text of an ldirectord.cf file.
-pub fn parse(text: &str, environment: &dyn Environment) -> Parsed {
+pub fn parse(text: &str, environment: &dyn Environment) -> ParsedBalancer {
     let mut parser = AddressParser { environment, diagnostics: Diagnostics::default() };
     let (globals, sections) = split_sections(text, &mut parser.diagnostics);
 
-    let (mut settings, mut balancer) = (Settings::default(), BalancerConfig::default());
+    let (mut settings, mut balancer) = (CommonSettings::default(), BalancerConfig::default());
     for entry in &globals {
-        if !settings.apply(entry, &mut parser.diagnostics) {
+        if !settings.apply_directive(entry, &mut parser.diagnostics) {
             apply_global(entry, &mut balancer, &mut parser.diagnostics);
         }
     }
@@ -154,7 +154,7 @@ pub fn parse(text: &str, environment: &dyn Environment) -> Parsed {
     let mut seen = BTreeMap::new();
     for section in &sections {
         let Some(server) = section::parse(section, &settings, &mut parser) else { continue };
-        if let Some(line) = seen.insert(server.service, line_of(text, section.head.span.start)) {
+        if let Some(line) = seen.insert(server.service, line_number_at(text, section.head.span.start)) {
             let title = format!("the virtual server {} is defined twice", server.service);
             let diagnostic = BalancerDiagnostic::error("virtual-twice", section.head.value.span(), title);
             let help = "write all of its real servers into one section; UDP and TCP may have one each";
@@ -171,13 +171,13 @@ pub fn parse(text: &str, environment: &dyn Environment) -> Parsed {
     }
 
     let balancer = (!parser.diagnostics.has_errors()).then_some(balancer);
-    Parsed { balancer, diagnostics: parser.diagnostics.finish() }
+    ParsedBalancer { balancer, diagnostics: parser.diagnostics.into_sorted() }
 }
 
 /// Returns the text with an asterisk in place of each byte of a password.
 pub fn mask_passwords(text: &str) -> String {
     let mut masked_text = text.to_string();
-    for (start, line) in lines(text) {
+    for (start, line) in lines_with_offsets(text) {
         let lowercase = line.to_ascii_lowercase();
         let end_of_keyword = |name: &str| lowercase.find(name).map(|at| at + name.len());
         let Some(keyword_end) = ["passwd", "password", "secret"].into_iter().filter_map(end_of_keyword).min() else {
@@ -193,12 +193,12 @@ pub fn mask_passwords(text: &str) -> String {
     masked_text
 }
 
-fn line_of(text: &str, at: usize) -> usize {
+fn line_number_at(text: &str, at: usize) -> usize {
     text[..at].matches('\n').count() + 1
 }
 
 /// Returns every line with its byte offset, and without its line ending.
-fn lines(text: &str) -> impl Iterator<Item = (usize, &str)> {
+fn lines_with_offsets(text: &str) -> impl Iterator<Item = (usize, &str)> {
     let mut start = 0;
     text.split_inclusive('\n').map(move |line| {
         let at = start;
@@ -220,9 +220,9 @@ fn strip_comment(line: &str) -> &str {
     if is_quoted { line.split('#').next().unwrap_or("") } else { line }
 }
 
-fn split_sections<'a>(text: &'a str, diagnostics: &mut Diagnostics) -> (Vec<Entry<'a>>, Vec<Section<'a>>) {
-    let (mut globals, mut sections) = (Vec::new(), Vec::<Section<'a>>::new());
-    for (start, line) in lines(text) {
+fn split_sections<'a>(text: &'a str, diagnostics: &mut Diagnostics) -> (Vec<Directive<'a>>, Vec<VirtualSection<'a>>) {
+    let (mut globals, mut sections) = (Vec::new(), Vec::<VirtualSection<'a>>::new());
+    for (start, line) in lines_with_offsets(text) {
         let line = Token { text: strip_comment(line), offset: start };
         let is_indented = line.text.starts_with(|first: char| first.is_whitespace());
         let line = line.trimmed();
@@ -233,7 +233,7 @@ fn split_sections<'a>(text: &'a str, diagnostics: &mut Diagnostics) -> (Vec<Entr
         let at = line.text.find('=');
         let name = line.slice(0..at.unwrap_or(line.text.len())).trimmed();
         let value = line.slice(at.map_or(line.text.len(), |at| at + 1)..line.text.len()).trimmed();
-        let entry = Entry { name: name.text.to_lowercase(), value, span: line.span() };
+        let entry = Directive { name: name.text.to_lowercase(), value, span: line.span() };
 
         let is_one_of = |names: &[&str]| names.contains(&entry.name.as_str());
         if at.is_none() && entry.name != "supervised" {
@@ -244,9 +244,9 @@ fn split_sections<'a>(text: &'a str, diagnostics: &mut Diagnostics) -> (Vec<Entr
             );
             diagnostics.push(diagnostic.label("there is no `=`").help("lines are written as: name = value"));
         } else if is_one_of(&["virtual", "virtual6"]) {
-            sections.push(Section { head: entry, lines: Vec::new() });
+            sections.push(VirtualSection { head: entry, lines: Vec::new() });
         } else if !is_one_of(GLOBAL_DIRECTIVES) && !is_one_of(COMMON_DIRECTIVES) && !is_one_of(SECTION_DIRECTIVES) {
-            report_unknown(&name, &entry.name, diagnostics);
+            report_unknown_directive(&name, &entry.name, diagnostics);
         } else if let Some(section) = sections
             .last_mut()
             .filter(|_| is_one_of(SECTION_DIRECTIVES) || (is_indented && !is_one_of(GLOBAL_DIRECTIVES)))
@@ -264,7 +264,7 @@ fn split_sections<'a>(text: &'a str, diagnostics: &mut Diagnostics) -> (Vec<Entr
     (globals, sections)
 }
 
-fn report_unknown(name: &Token<'_>, lowercase: &str, diagnostics: &mut Diagnostics) {
+fn report_unknown_directive(name: &Token<'_>, lowercase: &str, diagnostics: &mut Diagnostics) {
     let mut names: Vec<&str> =
         [GLOBAL_DIRECTIVES, COMMON_DIRECTIVES, SECTION_DIRECTIVES, &["virtual", "virtual6"]].concat();
     names.sort_unstable();
@@ -272,12 +272,12 @@ fn report_unknown(name: &Token<'_>, lowercase: &str, diagnostics: &mut Diagnosti
         BalancerDiagnostic::error("unknown-directive", name.span(), format!("unknown directive `{}`", name.text));
     diagnostics.push(match RENAMED_DIRECTIVES.iter().find(|(old, _)| *old == lowercase) {
         Some((_, new)) => diagnostic.help(format!("it is called `{new}` now")).fix(new),
-        None => diagnostic.suggest(lowercase, &names),
+        None => diagnostic.suggest_name(lowercase, &names),
     });
 }
 
 /// Applies a directive that concerns the whole file.
-fn apply_global(entry: &Entry<'_>, balancer: &mut BalancerConfig, diagnostics: &mut Diagnostics) {
+fn apply_global(entry: &Directive<'_>, balancer: &mut BalancerConfig, diagnostics: &mut Diagnostics) {
     let span = entry.span.clone();
     match entry.name.as_str() {
         "maintenancedir" => balancer.maintenance_dir = Some(entry.text().into()),
@@ -299,15 +299,15 @@ fn apply_global(entry: &Entry<'_>, balancer: &mut BalancerConfig, diagnostics: &
     }
 }
 
-impl<'a> Settings<'a> {
+impl<'a> CommonSettings<'a> {
     /// Applies one of the `COMMON_DIRECTIVES`. Returns false for any other directive.
-    fn apply(&mut self, entry: &Entry<'a>, diagnostics: &mut Diagnostics) -> bool {
+    fn apply_directive(&mut self, entry: &Directive<'a>, diagnostics: &mut Diagnostics) -> bool {
         match entry.name.as_str() {
             "checktimeout" => self.connect_timeout = parse_timeout(entry, diagnostics).or(self.connect_timeout),
             "negotiatetimeout" => self.response_timeout = parse_timeout(entry, diagnostics).or(self.response_timeout),
             "checkinterval" => self.interval = parse_timeout(entry, diagnostics).or(self.interval),
             "failurecount" | "checkcount" => {
-                self.failures = parse_number(entry, diagnostics, 1..=1000).or(self.failures)
+                self.failure_count = parse_number(entry, diagnostics, 1..=1000).or(self.failure_count)
             }
             "fallback" => self.fallback = Some(entry.clone()),
             "fallback6" => self.fallback6 = Some(entry.clone()),
@@ -343,7 +343,7 @@ impl<'a> Settings<'a> {
     }
 }
 
-fn parse_timeout(entry: &Entry<'_>, diagnostics: &mut Diagnostics) -> Option<Duration> {
+fn parse_timeout(entry: &Directive<'_>, diagnostics: &mut Diagnostics) -> Option<Duration> {
     let found = parse_duration(entry.text())
         .or_else(|| parse_duration(entry.first_word(diagnostics)))
         .map(|(duration, _)| duration);
@@ -359,7 +359,7 @@ fn parse_timeout(entry: &Entry<'_>, diagnostics: &mut Diagnostics) -> Option<Dur
 }
 
 /// Parses the value of `persistent`, which must be a whole number of seconds.
-fn parse_persistence(entry: &Entry<'_>, diagnostics: &mut Diagnostics) -> Option<u32> {
+fn parse_persistence(entry: &Directive<'_>, diagnostics: &mut Diagnostics) -> Option<u32> {
     let found = parse_duration(entry.text())
         .or_else(|| parse_duration(entry.first_word(diagnostics)))
         .map(|(duration, _)| duration);
@@ -374,7 +374,7 @@ fn parse_persistence(entry: &Entry<'_>, diagnostics: &mut Diagnostics) -> Option
 }
 
 fn parse_number(
-    entry: &Entry<'_>,
+    entry: &Directive<'_>,
     diagnostics: &mut Diagnostics,
     range: core::ops::RangeInclusive<u32>,
 ) -> Option<u32> {
@@ -387,7 +387,7 @@ fn parse_number(
     found
 }
 
-fn parse_yes_no(entry: &Entry<'_>, diagnostics: &mut Diagnostics) -> Option<bool> {
+fn parse_yes_no(entry: &Directive<'_>, diagnostics: &mut Diagnostics) -> Option<bool> {
     let found = parse_boolean(entry.text());
     if found.is_none() {
         let title = format!("`{}` is neither yes nor no", entry.value.text);

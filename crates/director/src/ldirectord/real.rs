@@ -1,6 +1,6 @@
 //! Parses the directives `real` and `fallback`.
 
-use super::Entry;
+use super::Directive;
 use crate::address::{AddressParser, QUOTES, Token};
 use crate::balance::{ForwardingMethod, Service};
 use crate::diagnostic::BalancerDiagnostic;
@@ -8,7 +8,7 @@ use alloc::format;
 use alloc::vec::Vec;
 use core::net::{IpAddr, SocketAddr};
 
-const METHODS: &[(&str, ForwardingMethod)] =
+const FORWARDING_METHODS: &[(&str, ForwardingMethod)] =
     &[("gate", ForwardingMethod::Direct), ("masq", ForwardingMethod::Nat), ("ipip", ForwardingMethod::Tunnel)];
 
 /// A parsed `real` line, which defines one real server for each of its addresses.
@@ -52,7 +52,7 @@ fn tokenize<'a>(value: &Token<'a>) -> Vec<(Token<'a>, bool)> {
 
 /// Parses a `real` line of the virtual server `service`. Returns `None` if the line is invalid.
 pub(super) fn parse_line<'a>(
-    entry: &Entry<'a>,
+    entry: &Directive<'a>,
     service: Service,
     parser: &mut AddressParser<'_>,
 ) -> Option<RealLine<'a>> {
@@ -149,15 +149,16 @@ fn parse_weight(token: &Token<'_>, parser: &mut AddressParser<'_>) -> Option<u16
 }
 
 fn parse_method(token: &Token<'_>, parser: &mut AddressParser<'_>) -> Option<ForwardingMethod> {
-    let found = METHODS.iter().find(|(name, _)| name.eq_ignore_ascii_case(token.text)).map(|(_, method)| *method);
+    let found =
+        FORWARDING_METHODS.iter().find(|(name, _)| name.eq_ignore_ascii_case(token.text)).map(|(_, method)| *method);
     if found.is_none() {
-        let names: Vec<&str> = METHODS.iter().map(|(name, _)| *name).collect();
+        let names: Vec<&str> = FORWARDING_METHODS.iter().map(|(name, _)| *name).collect();
         let diagnostic = BalancerDiagnostic::error(
             "bad-method",
             token.span(),
             format!("`{}` is not a forwarding method", token.text),
         );
-        parser.diagnostics.push(diagnostic.suggest(token.text, &names));
+        parser.diagnostics.push(diagnostic.suggest_name(token.text, &names));
     }
     found
 }
@@ -214,7 +215,7 @@ fn destination_port(
 
 /// Parses `fallback` into an address and a forwarding method.
 pub(super) fn parse_fallback(
-    entry: &Entry<'_>,
+    entry: &Directive<'_>,
     service: Service,
     parser: &mut AddressParser<'_>,
 ) -> Option<(SocketAddr, ForwardingMethod)> {

@@ -1,11 +1,11 @@
 //! Translates one `virtual` section into a virtual server.
 
-use super::check::{CheckDirectives, CheckTemplate, Endpoints, default_port};
+use super::check::{CheckDirectives, CheckEndpoints, CheckTemplate, default_port};
 use super::real::{self, RealLine};
-use super::{Entry, Section, Settings, parse_number, parse_persistence, parse_yes_no, warn_ignored};
+use super::{CommonSettings, Directive, VirtualSection, parse_number, parse_persistence, parse_yes_no, warn_ignored};
 use crate::SCHEDULERS;
 use crate::address::AddressParser;
-use crate::balance::{Check, CheckKind, CheckTiming, ForwardingMethod, RealServer, Service, VirtualServer};
+use crate::balance::{CheckKind, CheckTiming, ForwardingMethod, RealServer, ServerCheck, Service, VirtualServer};
 use crate::diagnostic::BalancerDiagnostic;
 use alloc::collections::BTreeSet;
 use alloc::format;
@@ -22,7 +22,8 @@ const DEFAULT_PROGRAM_INTERVAL: Duration = Duration::from_secs(10);
 const DEFAULT_CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// The response timeout if the file sets none.
 const DEFAULT_RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
-/// A connection that times out after this long has lost more than one packet, so a single failure is conclusive.
+/// The connect timeout from which a single failed check is conclusive. A connection that takes this long has lost more
+/// than one packet.
 const CONCLUSIVE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The names of scheduler options, with their kernel flags.
@@ -40,20 +41,20 @@ const SCHEDULER_FLAGS: &[(&str, u32)] = &[
 #[derive(Default)]
 struct SectionDirectives<'a> {
     check: CheckDirectives<'a>,
-    reals: Vec<Entry<'a>>,
+    reals: Vec<Directive<'a>>,
     check_port: Option<u16>,
-    scheduler: Option<Entry<'a>>,
+    scheduler: Option<Directive<'a>>,
     flags: u32,
     persistence: Option<u32>,
-    netmask: Option<Entry<'a>>,
+    netmask: Option<Directive<'a>>,
     one_packet: bool,
-    settings: Settings<'a>,
+    settings: CommonSettings<'a>,
 }
 
 /// Parses a section. Returns `None`, with a diagnostic, if its address is invalid.
 pub(super) fn parse(
-    section: &Section<'_>,
-    globals: &Settings<'_>,
+    section: &VirtualSection<'_>,
+    globals: &CommonSettings<'_>,
     parser: &mut AddressParser<'_>,
 ) -> Option<VirtualServer> {
     let service = parse_service(section, parser);
@@ -104,12 +105,12 @@ pub(super) fn parse(
     };
     server.fallback = fallback.and_then(|entry| real::parse_fallback(entry, service, parser)).map(fallback_server);
 
-    validate(section, &server, parser);
+    validate_section(section, &server, parser);
     Some(server)
 }
 
 /// Reports the problems that involve more than one line of a section.
-fn validate(section: &Section<'_>, server: &VirtualServer, parser: &mut AddressParser<'_>) {
+fn validate_section(section: &VirtualSection<'_>, server: &VirtualServer, parser: &mut AddressParser<'_>) {
     let is_address = server.service.address().is_some();
     if is_address && server.service.port() == 0 && server.persistence.is_none() {
         let title = "port 0 means all ports, and needs `persistent`";
@@ -141,7 +142,7 @@ fn validate(section: &Section<'_>, server: &VirtualServer, parser: &mut AddressP
     }
 }
 
-fn parse_service(section: &Section<'_>, parser: &mut AddressParser<'_>) -> Option<Service> {
+fn parse_service(section: &VirtualSection<'_>, parser: &mut AddressParser<'_>) -> Option<Service> {
     let value = &section.head.value;
     let end = value.text.find(char::is_whitespace).unwrap_or(value.text.len());
     if end < value.text.len() {
@@ -203,17 +204,17 @@ fn parse_service(section: &Section<'_>, parser: &mut AddressParser<'_>) -> Optio
                 span,
                 format!("`{other}` is not a valid protocol for a virtual server"),
             );
-            parser.diagnostics.push(diagnostic.suggest(other, &["tcp", "udp"]));
+            parser.diagnostics.push(diagnostic.suggest_name(other, &["tcp", "udp"]));
             None
         }
     }
 }
 
-fn collect_directives<'a>(section: &Section<'a>, parser: &mut AddressParser<'_>) -> SectionDirectives<'a> {
+fn collect_directives<'a>(section: &VirtualSection<'a>, parser: &mut AddressParser<'_>) -> SectionDirectives<'a> {
     let mut directives = SectionDirectives::default();
     for entry in &section.lines {
         let diagnostics = &mut parser.diagnostics;
-        if directives.settings.apply(entry, diagnostics) {
+        if directives.settings.apply_directive(entry, diagnostics) {
             continue;
         }
         match entry.name.as_str() {
@@ -250,7 +251,7 @@ fn collect_directives<'a>(section: &Section<'a>, parser: &mut AddressParser<'_>)
     directives
 }
 
-fn parse_scheduler(entry: Option<&Entry<'_>>, parser: &mut AddressParser<'_>) -> String {
+fn parse_scheduler(entry: Option<&Directive<'_>>, parser: &mut AddressParser<'_>) -> String {
     let Some(entry) = entry else { return "wrr".into() };
     let name = entry.first_word(&mut parser.diagnostics).to_lowercase();
     if !SCHEDULERS.contains(&name.as_str()) {
@@ -269,13 +270,13 @@ fn parse_scheduler(entry: Option<&Entry<'_>>, parser: &mut AddressParser<'_>) ->
         };
         parser.diagnostics.push(match suggestion {
             Some(suggestion) => diagnostic.help(format!("write: {suggestion}")).fix(suggestion),
-            None => diagnostic.suggest(&name, SCHEDULERS),
+            None => diagnostic.suggest_name(&name, SCHEDULERS),
         });
     }
     name
 }
 
-fn parse_flags(entry: &Entry<'_>, parser: &mut AddressParser<'_>) -> u32 {
+fn parse_flags(entry: &Directive<'_>, parser: &mut AddressParser<'_>) -> u32 {
     let mut flags = 0;
     for word in entry.text().split([',', ' ']).filter(|word| !word.is_empty()) {
         match SCHEDULER_FLAGS.iter().find(|(name, _)| *name == word) {
@@ -287,14 +288,14 @@ fn parse_flags(entry: &Entry<'_>, parser: &mut AddressParser<'_>) -> u32 {
                     entry.value.span(),
                     format!("unknown scheduler flag `{word}`"),
                 );
-                parser.diagnostics.push(diagnostic.suggest(word, &names));
+                parser.diagnostics.push(diagnostic.suggest_name(word, &names));
             }
         }
     }
     flags
 }
 
-fn parse_netmask(entry: Option<&Entry<'_>>, service: Service, parser: &mut AddressParser<'_>) -> u8 {
+fn parse_netmask(entry: Option<&Directive<'_>>, service: Service, parser: &mut AddressParser<'_>) -> u8 {
     let max_length = if service.is_ipv6() { 128 } else { 32 };
     let Some(entry) = entry else { return max_length };
     let text = entry.text();
@@ -314,20 +315,22 @@ fn parse_netmask(entry: Option<&Entry<'_>>, service: Service, parser: &mut Addre
 /// Returns the timing of a check. Configured values have the same meaning and precedence as in ldirectord.
 fn check_timing(
     directives: &SectionDirectives<'_>,
-    globals: &Settings<'_>,
+    globals: &CommonSettings<'_>,
     template: &CheckTemplate<'_>,
     kind: &CheckKind,
 ) -> CheckTiming {
     let settings = &directives.settings;
     let connect =
         settings.connect_timeout.or(settings.response_timeout).or(globals.connect_timeout).or(globals.response_timeout);
-    let answer =
+    let response =
         settings.response_timeout.or(settings.connect_timeout).or(globals.response_timeout).or(globals.connect_timeout);
     let interval = if matches!(kind, CheckKind::Command { .. }) { DEFAULT_PROGRAM_INTERVAL } else { DEFAULT_INTERVAL };
     let connect = connect.unwrap_or(DEFAULT_CONNECT_TIMEOUT);
-    let fall = settings.failures.or(globals.failures).unwrap_or(if connect >= CONCLUSIVE_TIMEOUT { 1 } else { 2 });
-    let connect_timeout = answer.filter(|_| template.negotiates()).map_or(connect, |answer| answer.max(connect));
-    let response_timeout = answer.unwrap_or(DEFAULT_RESPONSE_TIMEOUT);
+    let fall =
+        settings.failure_count.or(globals.failure_count).unwrap_or(if connect >= CONCLUSIVE_TIMEOUT { 1 } else { 2 });
+    let connect_timeout =
+        response.filter(|_| template.is_negotiating()).map_or(connect, |response| response.max(connect));
+    let response_timeout = response.unwrap_or(DEFAULT_RESPONSE_TIMEOUT);
     CheckTiming {
         interval: settings.interval.or(globals.interval).unwrap_or(interval),
         connect_timeout,
@@ -341,12 +344,12 @@ fn real_servers(
     real: &RealLine<'_>,
     template: &CheckTemplate<'_>,
     directives: &SectionDirectives<'_>,
-    globals: &Settings<'_>,
+    globals: &CommonSettings<'_>,
     service: Service,
 ) -> Vec<RealServer> {
     let from = match service {
         Service::Mark { mark, .. } => (mark.to_string(), 0),
-        Service::Tcp(address) | Service::Udp(address) => (bracketed(address.ip()), address.port()),
+        Service::Tcp(address) | Service::Udp(address) => (format_check_argument(address.ip()), address.port()),
     };
 
     // Check the port that receives the packets, unless the file names another one.
@@ -361,7 +364,7 @@ fn real_servers(
         let kind = template.check_kind(
             service,
             real.request_override,
-            Endpoints { virtual_server: from.clone(), real_server: (bracketed(ip), target_port) },
+            CheckEndpoints { virtual_server: from.clone(), real_server: (format_check_argument(ip), target_port) },
         );
         let timing = check_timing(directives, globals, template, &kind);
         RealServer {
@@ -370,7 +373,7 @@ fn real_servers(
             weight: real.weight,
             upper_threshold: real.upper_threshold,
             lower_threshold: real.lower_threshold,
-            check: Check { ip, port, kind, timing },
+            check: ServerCheck { ip, port, kind, timing },
             agent: None,
         }
     };
@@ -378,7 +381,7 @@ fn real_servers(
 }
 
 /// Formats an address as an argument for `checkcommand`.
-fn bracketed(ip: IpAddr) -> String {
+fn format_check_argument(ip: IpAddr) -> String {
     if ip.is_ipv6() { format!("[{ip}]") } else { ip.to_string() }
 }
 
@@ -391,6 +394,6 @@ fn fallback_server((address, method): (SocketAddr, ForwardingMethod)) -> RealSer
         fall: 1,
         rise: 1,
     };
-    let check = Check { ip: address.ip(), port: address.port(), kind: CheckKind::AlwaysUp, timing };
+    let check = ServerCheck { ip: address.ip(), port: address.port(), kind: CheckKind::AlwaysUp, timing };
     RealServer { address, method, weight: 1, upper_threshold: 0, lower_threshold: 0, check, agent: None }
 }

@@ -1,10 +1,10 @@
 //! Tests which real servers receive connections through failures, reloads and operator commands.
 
 use crate::environment::FakeEnvironment;
-use hearth_director::balance::{Change, Check, Load, LoadAgent, Service};
+use hearth_director::balance::{LoadAgent, ReportedLoad, ServerCheck, Service, TableChange};
 use hearth_director::{
-    Director, HealthState, HostMonitor, Input, MAX_CONCURRENT_CHECKS, Output, PROBE_INTERVAL, Role, Table, Target,
-    WeightOverrides, ldirectord, short, table,
+    Director, DirectorRole, HealthState, HostMonitor, Input, MAX_CONCURRENT_CHECKS, Output, PROBE_INTERVAL,
+    RealServerSelector, Table, WeightOverrides, ldirectord, short, table,
 };
 use hearth_types::Timestamp;
 use proptest::prelude::*;
@@ -14,7 +14,7 @@ use std::time::Duration;
 
 /// Two virtual servers with the same three real servers. The first removes failed servers, and the second gives them
 /// weight 0.
-const FILE: &str = "\
+const SAMPLE_CONFIG: &str = "\
 virtual=192.0.2.50:80
  real=192.0.2.11->192.0.2.13:80 gate 5
  fallback=127.0.0.1:80
@@ -26,7 +26,7 @@ virtual=192.0.2.50:81
 ";
 
 /// A director with a simulated kernel table and simulated real servers.
-struct Harness {
+struct TestDirector {
     now: Timestamp,
     director: Director,
     kernel: Table,
@@ -35,31 +35,31 @@ struct Harness {
     silent: BTreeSet<IpAddr>,
     hosts: HostMonitor,
     events: Vec<&'static str>,
-    checks: usize,
+    started_checks: usize,
 }
 
 fn ip(last: u8) -> IpAddr {
     IpAddr::from([192, 0, 2, last])
 }
 
-fn servers(text: &str) -> Vec<hearth_director::balance::VirtualServer> {
+fn parse_servers(text: &str) -> Vec<hearth_director::balance::VirtualServer> {
     ldirectord::parse(text, &FakeEnvironment).balancer.expect("a valid file").servers
 }
 
-impl Harness {
-    fn new(text: &str) -> Harness {
+impl TestDirector {
+    fn new(text: &str) -> TestDirector {
         let now = Timestamp(1_000_000_000_000);
-        let director = Director::new(now, servers(text));
+        let director = Director::new(now, parse_servers(text));
         let (kernel, down) = (Table::new(), BTreeSet::new());
         let (silent, mut hosts) = (BTreeSet::new(), HostMonitor::default());
-        hosts.set((11..=13).map(|last| (ip(last), "eth0".into())));
-        Harness { now, director, kernel, down, silent, hosts, events: Vec::new(), checks: 0 }
+        hosts.set_hosts((11..=13).map(|last| (ip(last), "eth0".into())));
+        TestDirector { now, director, kernel, down, silent, hosts, events: Vec::new(), started_checks: 0 }
     }
 
-    fn active() -> Harness {
-        let mut harness = Harness::new(FILE);
+    fn active() -> TestDirector {
+        let mut harness = TestDirector::new(SAMPLE_CONFIG);
         harness.handle(Input::TableRead(Table::new()));
-        harness.handle(Input::Role(Role::Active));
+        harness.handle(Input::Role(DirectorRole::Active));
         harness
     }
 
@@ -69,8 +69,8 @@ impl Harness {
         let mut results = Vec::new();
         for output in out {
             match output {
-                Output::StartCheck(id, Check { ip, .. }) => {
-                    self.checks += 1;
+                Output::StartCheck(id, ServerCheck { ip, .. }) => {
+                    self.started_checks += 1;
                     if self.silent.contains(&ip) {
                         continue;
                     }
@@ -88,13 +88,13 @@ impl Harness {
 
     /// Applies changes one by one, and asserts that a virtual server with a usable server before and after them has one
     /// at every step.
-    fn apply_changes(&mut self, changes: &[Change]) {
+    fn apply_changes(&mut self, changes: &[TableChange]) {
         let has_server = |table: &Table, service: &Service| {
             table
                 .get(service)
                 .is_some_and(|(_, destinations)| destinations.values().any(|destination| destination.weight > 0))
         };
-        let final_table = table::apply(&self.kernel, changes);
+        let final_table = table::apply_changes(&self.kernel, changes);
         let served: Vec<Service> = self
             .kernel
             .keys()
@@ -102,7 +102,7 @@ impl Harness {
             .copied()
             .collect();
         for change in changes {
-            self.kernel = table::apply(&self.kernel, std::slice::from_ref(change));
+            self.kernel = table::apply_changes(&self.kernel, std::slice::from_ref(change));
             for service in &served {
                 assert!(has_server(&self.kernel, service), "{service} has no server after {change:?} of {changes:?}");
             }
@@ -141,7 +141,7 @@ impl Harness {
 
 #[test]
 fn failed_server_is_removed_within_1500_ms_and_returns() {
-    let mut harness = Harness::active();
+    let mut harness = TestDirector::active();
     assert_eq!(harness.weights(80), [(11, 5), (12, 5), (13, 5)]);
     harness.advance(Duration::from_secs(5));
     harness.down.insert(ip(12));
@@ -156,18 +156,18 @@ fn failed_server_is_removed_within_1500_ms_and_returns() {
 
 #[test]
 fn silent_host_is_removed_within_a_second_and_returns_after_its_checks_pass() {
-    let mut harness = Harness::active();
+    let mut harness = TestDirector::active();
     harness.run_probe_rounds(5, &[11, 12, 13]);
     harness.silent.insert(ip(12));
     harness.run_probe_rounds(3, &[11, 13]);
     assert_eq!(harness.weights(80), [(11, 5), (12, 5), (13, 5)], "two missed probes are not conclusive");
     harness.run_probe_rounds(1, &[11, 13]);
     assert_eq!((harness.weights(80), harness.weights(81)), (vec![(11, 5), (13, 5)], vec![(11, 1), (12, 0), (13, 1)]));
-    let (_, _, reason) = harness.director.state(harness.now, &harness.director.servers()[0].servers[1]);
+    let (_, _, reason) = harness.director.server_state(harness.now, &harness.director.servers()[0].servers[1]);
     assert_eq!(reason, "its host does not answer (ARP)");
     harness.silent.clear();
     // A reload with a changed check also abandons the checks that are hanging.
-    harness.handle(Input::Reconfigured(servers(&FILE.replace("connect", "connect\n checktimeout=4"))));
+    harness.handle(Input::Reconfigured(parse_servers(&SAMPLE_CONFIG.replace("connect", "connect\n checktimeout=4"))));
     harness.run_probe_rounds(10, &[11, 12, 13]);
     assert_eq!(harness.weights(80), [(11, 5), (12, 5), (13, 5)]);
     assert_eq!(harness.events, ["real-server-down", "real-server-up"]);
@@ -178,7 +178,7 @@ fn silent_host_is_removed_within_a_second_and_returns_after_its_checks_pass() {
 fn probes_lost_by_the_director_do_not_remove_a_server() {
     let all = [(11, 5), (12, 5), (13, 5)];
     let prepare = |responding: &[u8]| {
-        let mut harness = Harness::active();
+        let mut harness = TestDirector::active();
         harness.run_probe_rounds(5, responding);
         harness.silent.insert(ip(12));
         harness
@@ -216,16 +216,16 @@ fn probes_lost_by_the_director_do_not_remove_a_server() {
 
 #[test]
 fn virtual_servers_share_checks() {
-    let mut harness = Harness::active();
-    let before = harness.checks;
+    let mut harness = TestDirector::active();
+    let before = harness.started_checks;
     assert_eq!(before, 3);
     harness.advance(Duration::from_secs(10));
-    assert_eq!(harness.checks - before, 30, "each real server is checked once per second");
+    assert_eq!(harness.started_checks - before, 30, "each real server is checked once per second");
 }
 
 #[test]
 fn fallback_is_used_only_while_no_real_server_is_usable() {
-    let mut harness = Harness::active();
+    let mut harness = TestDirector::active();
     harness.down.extend([ip(11), ip(12), ip(13)]);
     harness.advance(Duration::from_secs(2));
     assert_eq!(harness.weights(80), [(1, 1)]);
@@ -239,7 +239,7 @@ fn fallback_is_used_only_while_no_real_server_is_usable() {
 
 #[test]
 fn flapping_server_is_held_down_longer_each_time_unless_it_is_the_last() {
-    let mut harness = Harness::active();
+    let mut harness = TestDirector::active();
     let mut longest = Duration::ZERO;
     for _ in 0..8 {
         harness.down.insert(ip(11));
@@ -262,35 +262,35 @@ fn flapping_server_is_held_down_longer_each_time_unless_it_is_the_last() {
 
 #[test]
 fn standby_changes_nothing_and_has_check_results_at_takeover() {
-    let mut harness = Harness::new(FILE);
+    let mut harness = TestDirector::new(SAMPLE_CONFIG);
     harness.down.insert(ip(12));
     harness.handle(Input::TableRead(Table::new()));
     harness.advance(Duration::from_secs(3));
     assert!(harness.kernel.is_empty() && harness.director.has_checked_all());
-    harness.handle(Input::Role(Role::Active));
+    harness.handle(Input::Role(DirectorRole::Active));
     assert_eq!(harness.weights(80), [(11, 5), (13, 5)]);
-    harness.handle(Input::Role(Role::Standby));
+    harness.handle(Input::Role(DirectorRole::Standby));
     assert!(harness.kernel.is_empty());
 }
 
 /// Harm: each restart or reload returns a server to service that is known to be failing.
 #[test]
 fn failed_server_stays_out_across_a_restart_and_a_reload() {
-    let mut harness = Harness::active();
+    let mut harness = TestDirector::active();
     harness.down.insert(ip(12));
     harness.advance(Duration::from_secs(2));
     let (kernel_table, down) = (harness.kernel.clone(), harness.down.clone());
-    harness.handle(Input::Reconfigured(servers(&FILE.replace("gate 5", "gate 7\n checktimeout=4"))));
+    harness.handle(Input::Reconfigured(parse_servers(&SAMPLE_CONFIG.replace("gate 5", "gate 7\n checktimeout=4"))));
     assert_eq!(harness.weights(80), [(11, 7), (13, 7)]);
 
-    let mut restarted = Harness::new(FILE);
+    let mut restarted = TestDirector::new(SAMPLE_CONFIG);
     (restarted.kernel, restarted.now) = (kernel_table.clone(), harness.now);
     let mut out = Vec::new();
     restarted.director.handle(restarted.now, Input::TableRead(kernel_table.clone()), &mut out);
-    restarted.director.handle(restarted.now, Input::Role(Role::Active), &mut out);
+    restarted.director.handle(restarted.now, Input::Role(DirectorRole::Active), &mut out);
     assert!(!out.iter().any(|output| matches!(output, Output::Change(_))), "{out:?}");
     assert_eq!(
-        restarted.director.state(restarted.now, &restarted.director.servers()[0].servers[1]).0,
+        restarted.director.server_state(restarted.now, &restarted.director.servers()[0].servers[1]).0,
         HealthState::PresumedDown
     );
 
@@ -308,8 +308,10 @@ fn failed_server_stays_out_across_a_restart_and_a_reload() {
 /// Harm: a healthy server stays out of service while the checks of other servers are timing out.
 #[test]
 fn hold_down_expires_while_no_further_check_can_start() {
-    let mut harness = Harness::active();
-    let state = |harness: &Harness| harness.director.state(harness.now, &harness.director.servers()[0].servers[0]).0;
+    let mut harness = TestDirector::active();
+    let state = |harness: &TestDirector| {
+        harness.director.server_state(harness.now, &harness.director.servers()[0].servers[0]).0
+    };
     for _ in 0..8 {
         harness.down.insert(ip(11));
         harness.advance(Duration::from_secs(2));
@@ -324,17 +326,21 @@ fn hold_down_expires_while_no_further_check_can_start() {
     };
     let hanging: String = (0..MAX_CONCURRENT_CHECKS).map(hanging_server).collect();
     harness.silent.insert(ip(99));
-    harness.handle(Input::Reconfigured(servers(&format!("{FILE}{hanging}"))));
+    harness.handle(Input::Reconfigured(parse_servers(&format!("{SAMPLE_CONFIG}{hanging}"))));
     harness.advance(Duration::from_secs(400));
     assert_eq!(state(&harness), HealthState::Up);
 }
 
 #[test]
 fn drained_server_keeps_its_connections() {
-    let mut harness = Harness::active();
-    harness.handle(Input::OverridesChanged(WeightOverrides::from([(Target { ip: ip(11), port: None }, 0)])));
+    let mut harness = TestDirector::active();
+    harness
+        .handle(Input::OverridesChanged(WeightOverrides::from([(RealServerSelector { ip: ip(11), port: None }, 0)])));
     assert_eq!(harness.weights(80), [(11, 0), (12, 5), (13, 5)]);
-    harness.handle(Input::OverridesChanged(WeightOverrides::from([(Target { ip: ip(11), port: Some(80) }, 9)])));
+    harness.handle(Input::OverridesChanged(WeightOverrides::from([(
+        RealServerSelector { ip: ip(11), port: Some(80) },
+        9,
+    )])));
     assert_eq!(harness.weights(80), [(11, 9), (12, 5), (13, 5)]);
     harness.handle(Input::OverridesChanged(WeightOverrides::new()));
     assert_eq!(harness.weights(80), [(11, 5), (12, 5), (13, 5)]);
@@ -345,17 +351,18 @@ fn drained_server_keeps_its_connections() {
 #[test]
 fn weight_follows_the_load_report() {
     let text = "serve 192.0.2.50:80 fullnat 192.0.2.11 192.0.2.12*2 check connect agent 8081";
-    let mut harness = Harness::new(FILE);
+    let mut harness = TestDirector::new(SAMPLE_CONFIG);
     harness.handle(Input::TableRead(Table::new()));
     harness.handle(Input::Reconfigured(short::parse(text, &FakeEnvironment).balancer.expect("a valid file").servers));
-    harness.handle(Input::Role(Role::Active));
+    harness.handle(Input::Role(DirectorRole::Active));
     assert_eq!(harness.weights(80), [(11, 100), (12, 200)]);
     let agent = LoadAgent::Port(8081);
     let address = |last| (ip(last), 80).into();
-    harness.handle(Input::LoadReported(address(12), agent.clone(), Some(Load::Percent(25))));
-    harness.handle(Input::LoadReported(address(11), agent.clone(), Some(Load::Percent(0))));
+    harness.handle(Input::LoadReported(address(12), agent.clone(), Some(ReportedLoad::Percent(25))));
+    harness.handle(Input::LoadReported(address(11), agent.clone(), Some(ReportedLoad::Percent(0))));
     assert_eq!(harness.weights(80), [(11, 0), (12, 50)]);
-    harness.handle(Input::OverridesChanged(WeightOverrides::from([(Target { ip: ip(12), port: None }, 7)])));
+    harness
+        .handle(Input::OverridesChanged(WeightOverrides::from([(RealServerSelector { ip: ip(12), port: None }, 7)])));
     assert_eq!(harness.weights(80), [(11, 0), (12, 7)], "an operator's override takes precedence");
     harness.handle(Input::OverridesChanged(WeightOverrides::new()));
     harness.handle(Input::LoadReported(address(11), agent.clone(), None));
@@ -364,21 +371,21 @@ fn weight_follows_the_load_report() {
     let kernel = harness.kernel.clone();
     harness.events.clear();
     harness.handle(Input::TableRead(kernel));
-    assert!(harness.events.is_empty(), "full NAT stored as NAT is not a foreign change");
+    assert!(harness.events.is_empty(), "full NAT stored as NAT is not reported as a change by another program");
 }
 
 #[test]
 fn reload_removes_only_deleted_virtual_servers() {
-    let mut harness = Harness::active();
-    let first = FILE.split("virtual=192.0.2.50:81").next().expect("a part").to_owned();
-    harness.handle(Input::Reconfigured(servers(&first)));
+    let mut harness = TestDirector::active();
+    let first = SAMPLE_CONFIG.split("virtual=192.0.2.50:81").next().expect("a part").to_owned();
+    harness.handle(Input::Reconfigured(parse_servers(&first)));
     assert_eq!(harness.kernel.keys().map(Service::port).collect::<Vec<_>>(), [80]);
 }
 
 #[derive(Clone, Debug)]
-enum Step {
+enum ScenarioStep {
     Fails(u8),
-    Works(u8),
+    Recovers(u8),
     TimePasses(u64),
     Role(bool),
     Drains(u8),
@@ -386,45 +393,46 @@ enum Step {
     /// Another program empties the kernel's table.
     Flushed,
     /// Another program adds an entry to the kernel's table.
-    Foreign,
+    OtherProgramAdds,
 }
 
-fn step() -> impl Strategy<Value = Step> {
+fn step() -> impl Strategy<Value = ScenarioStep> {
     prop_oneof![
-        (11..=13u8).prop_map(Step::Fails),
-        (11..=13u8).prop_map(Step::Works),
-        (10..20_000u64).prop_map(Step::TimePasses),
-        any::<bool>().prop_map(Step::Role),
-        (11..=13u8).prop_map(Step::Drains),
-        Just(Step::ClearOverrides),
-        Just(Step::Flushed),
-        Just(Step::Foreign),
+        (11..=13u8).prop_map(ScenarioStep::Fails),
+        (11..=13u8).prop_map(ScenarioStep::Recovers),
+        (10..20_000u64).prop_map(ScenarioStep::TimePasses),
+        any::<bool>().prop_map(ScenarioStep::Role),
+        (11..=13u8).prop_map(ScenarioStep::Drains),
+        Just(ScenarioStep::ClearOverrides),
+        Just(ScenarioStep::Flushed),
+        Just(ScenarioStep::OtherProgramAdds),
     ]
 }
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(24))]
 
-    /// After any sequence of steps, exactly the healthy servers end up in service, and foreign entries are preserved.
+    /// After any sequence of steps, exactly the healthy servers end up in service, and the entries of other programs
+    /// are preserved.
     #[test]
     fn table_converges_to_the_healthy_servers(steps in prop::collection::vec(step(), 1..24)) {
-        let mut harness = Harness::active();
-        let foreign = servers("virtual=198.51.100.1:80\n real=198.51.100.2:80 gate");
+        let mut harness = TestDirector::active();
+        let unrelated = parse_servers("virtual=198.51.100.1:80\n real=198.51.100.2:80 gate");
         let mut others = Table::new();
         for step in steps {
             match step {
-                Step::Fails(last) => { harness.down.insert(ip(last)); }
-                Step::Works(last) => { harness.down.remove(&ip(last)); }
-                Step::TimePasses(ms) => harness.advance(Duration::from_millis(ms)),
-                Step::Role(owns) => harness.handle(Input::Role(if owns { Role::Active } else { Role::Standby })),
-                Step::Drains(last) => {
-                    let drained = WeightOverrides::from([(Target { ip: ip(last), port: None }, 0)]);
+                ScenarioStep::Fails(last) => { harness.down.insert(ip(last)); }
+                ScenarioStep::Recovers(last) => { harness.down.remove(&ip(last)); }
+                ScenarioStep::TimePasses(ms) => harness.advance(Duration::from_millis(ms)),
+                ScenarioStep::Role(owns) => harness.handle(Input::Role(if owns { DirectorRole::Active } else { DirectorRole::Standby })),
+                ScenarioStep::Drains(last) => {
+                    let drained = WeightOverrides::from([(RealServerSelector { ip: ip(last), port: None }, 0)]);
                     harness.handle(Input::OverridesChanged(drained));
                 }
-                Step::ClearOverrides => harness.handle(Input::OverridesChanged(WeightOverrides::new())),
-                Step::Flushed => { harness.kernel.clear(); others.clear(); }
-                Step::Foreign => {
-                    let entry = (foreign[0].service, ((&foreign[0]).into(), Default::default()));
+                ScenarioStep::ClearOverrides => harness.handle(Input::OverridesChanged(WeightOverrides::new())),
+                ScenarioStep::Flushed => { harness.kernel.clear(); others.clear(); }
+                ScenarioStep::OtherProgramAdds => {
+                    let entry = (unrelated[0].service, ((&unrelated[0]).into(), Default::default()));
                     others.extend([entry.clone()]);
                     harness.kernel.extend([entry]);
                 }
@@ -433,7 +441,7 @@ proptest! {
             harness.handle(Input::TableRead(seen));
         }
         harness.handle(Input::OverridesChanged(WeightOverrides::new()));
-        harness.handle(Input::Role(Role::Active));
+        harness.handle(Input::Role(DirectorRole::Active));
         harness.advance(Duration::from_secs(700));
         let expected: Vec<(u8, u32)> = (11..=13).filter(|last| !harness.down.contains(&ip(*last))).map(|last| (last, 5)).collect();
         let expected = if expected.is_empty() { vec![(1, 1)] } else { expected };

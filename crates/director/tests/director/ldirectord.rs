@@ -3,24 +3,24 @@
 use crate::environment::FakeEnvironment;
 use hearth_config::Level;
 use hearth_director::balance::{CheckKind, ForwardingMethod, Service, VirtualServer};
-use hearth_director::{Parsed, ldirectord};
+use hearth_director::{ParsedBalancer, ldirectord};
 use proptest::prelude::*;
 use std::fmt::Write;
 
-fn parse(text: &str) -> Parsed {
+fn parse(text: &str) -> ParsedBalancer {
     ldirectord::parse(text, &FakeEnvironment)
 }
 
 /// Returns the virtual servers of a file that must be valid.
-fn servers(text: &str) -> Vec<VirtualServer> {
+fn parse_servers(text: &str) -> Vec<VirtualServer> {
     let parsed = parse(text);
     parsed.balancer.unwrap_or_else(|| panic!("refused: {:#?}", parsed.diagnostics)).servers
 }
 
 /// Describes the virtual and real servers of a file, one per line.
-fn describe(text: &str) -> String {
+fn describe_servers(text: &str) -> String {
     let mut out = String::new();
-    for server in servers(text) {
+    for server in parse_servers(text) {
         writeln!(out, "{} {}", server.service, server.scheduler).expect("a string");
         for real in &server.servers {
             let timing = real.check.timing;
@@ -78,8 +78,8 @@ virtual=192.0.2.50:domain
   198.51.100.7:53 nat 1: resolves example.org to 192.0.2.1 at 53, 2s x3
   else 192.0.2.99:53 nat
 ";
-    assert_eq!(describe(text), expected);
-    let all = servers(text);
+    assert_eq!(describe_servers(text), expected);
+    let all = parse_servers(text);
     assert!(all.iter().all(|server| server.is_quiescent));
     assert_eq!((all[0].persistence, all[0].client_prefix), (Some(600), 24));
 }
@@ -99,7 +99,7 @@ fn unambiguous_mistakes_are_accepted() {
         "virtual=192.000.002.001:80\n  real=192.0.02.2:80 gate\n  request='/'\n",
         "virtual=192.0.2.1:80\n  real=192.0.2.2:80 gate\n  request=\u{fffd}/\u{fffd}\n",
     ] {
-        assert_eq!(describe(text), plain, "{text}");
+        assert_eq!(describe_servers(text), plain, "{text}");
     }
 }
 
@@ -108,7 +108,7 @@ fn unambiguous_mistakes_are_accepted() {
 fn a_check_uses_the_protocol_path_and_timeout_of_ldirectord() {
     let check = |service: &str, lines: &str| {
         let text = format!("checktimeout=1\nnegotiatetimeout=9\nvirtual={service}\n real=192.0.2.2 masq\n{lines}");
-        servers(&text).remove(0).servers.remove(0).check
+        parse_servers(&text).remove(0).servers.remove(0).check
     };
     let simple = check("192.0.2.1:99", " service=simpletcp\n protocol=udp");
     assert!(matches!(simple.kind, CheckKind::Text { over_tcp: false, .. }), "{simple:?}");
@@ -195,7 +195,7 @@ fn input_that_ldirectord_accepts_causes_only_warnings() {
 
 #[test]
 fn firewall_marks_thresholds_and_programs_are_parsed() {
-    let all = servers(
+    let all = parse_servers(
         "virtual6=1\n real6=[2001:db8::2] gate\n persistent=60\n netmask=64\nvirtual=2\n real=192.0.2.2:22 masq l:80 u:100\n \
          checktype=external\n checkcommand=\"/usr/local/bin/look --short\"\nvirtual=192.0.2.1:git\n real=192.0.2.3:zabbix \
          masq 0\n scheduler=sh\n schedflags=sh-port,sh-fallback\n",
@@ -214,14 +214,14 @@ fn firewall_marks_thresholds_and_programs_are_parsed() {
 #[test]
 fn only_the_first_word_of_a_value_is_read() {
     let start = "virtual=192.0.2.1:80 # tcp\n real=192.0.2.2:80 gate\n ";
-    let plain = servers(&format!("{start}persistent=600\n failurecount=3\n checktype=connect\n checkport=81"));
+    let plain = parse_servers(&format!("{start}persistent=600\n failurecount=3\n checktype=connect\n checkport=81"));
     for lines in [
         "persistent=600s\n failurecount=3 times\n checktype=connect only\n checkport=81/tcp",
         "persistent=10 min\n checkcount=3;\n scheduler=wrr, or rr\n service=http,https\n checktype=connect\n checkport=81",
         "persistent=600 for each\n failurecount=3\n protocol=tcp udp\n checktype=connect\n checkport=81",
     ] {
         let text = format!("{start}{lines}");
-        assert_eq!(servers(&text), plain, "{text}");
+        assert_eq!(parse_servers(&text), plain, "{text}");
         assert!(parse(&text).diagnostics.iter().any(|diagnostic| diagnostic.code == "more-words"), "{text}");
     }
 }
@@ -229,7 +229,7 @@ fn only_the_first_word_of_a_value_is_read() {
 /// Harm: a check uses another port or other arguments than in ldirectord.
 #[test]
 fn checks_use_the_same_ports_and_arguments_as_ldirectord() {
-    let all = servers(
+    let all = parse_servers(
         "virtual=192.0.2.1:80\n real=192.0.2.2:8080 gate\nvirtual=192.0.2.1:9312\n real=192.0.2.2 gate\n\
          virtual=3\n real=192.0.2.2:8080 masq\n service=http\n\
          virtual6=[2001:db8::1]:80\n real6=[2001:db8::2]:80 gate\n checktype=external\n checkcommand=/opt/our checks/look\n\
@@ -257,7 +257,7 @@ fn passwords_are_masked() {
     let masked_text =
         ldirectord::mask_passwords("virtual=192.0.2.1:80\n\tpasswd = \"geheim\"\n#\tsecret=x\n\tlogin=me\n");
     assert_eq!(masked_text, "virtual=192.0.2.1:80\n\tpasswd = ********\n#\tsecret=*\n\tlogin=me\n");
-    // Passwords are masked with any separator, and in foreign text that was pasted into the file.
+    // Passwords are masked with any separator, and in unrelated text that was pasted into the file.
     for line in ["passwd: geheim", "Password=geheim", "passwd geheim", "Dec 18 15:00 alpha x: password=geheim"] {
         let diagnostics = ldirectord::parse(line, &FakeEnvironment).diagnostics;
         let output = diagnostics.iter().map(|diagnostic| format!("{diagnostic:?}")).collect::<String>()

@@ -10,7 +10,7 @@ const DAY_MS: u64 = 86_400_000;
 
 /// A period, ending now, for which availability is measured.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Window {
+pub enum AvailabilityWindow {
     /// The last 24 hours.
     Day,
     /// The last 30 days.
@@ -19,24 +19,24 @@ pub enum Window {
     Year,
 }
 
-impl Window {
-    const ALL: [Window; 3] = [Window::Day, Window::Month, Window::Year];
+impl AvailabilityWindow {
+    const ALL: [AvailabilityWindow; 3] = [AvailabilityWindow::Day, AvailabilityWindow::Month, AvailabilityWindow::Year];
 
     /// Returns true if the group has been observed for the whole window. Otherwise, its ratio covers a shorter period.
     pub fn is_fully_observed(self, availability: &AvailabilityView, now_ms: u64) -> bool {
         let days = match self {
-            Window::Day => 1,
-            Window::Month => 30,
-            Window::Year => 365,
+            AvailabilityWindow::Day => 1,
+            AvailabilityWindow::Month => 30,
+            AvailabilityWindow::Year => 365,
         };
         availability.since_ms.saturating_add(days * DAY_MS) <= now_ms
     }
 
     fn ratio(self, availability: &AvailabilityView) -> f64 {
         match self {
-            Window::Day => availability.day,
-            Window::Month => availability.month,
-            Window::Year => availability.year,
+            AvailabilityWindow::Day => availability.day,
+            AvailabilityWindow::Month => availability.month,
+            AvailabilityWindow::Year => availability.year,
         }
     }
 }
@@ -47,7 +47,7 @@ pub(super) fn write_section(page: &mut Page, status: &Status, style: &OutputStyl
         return;
     }
 
-    page.heading("Availability (day, 30 days, year):");
+    page.push_heading("Availability (day, 30 days, year):");
     let (mut with_outages, without_outages): (Vec<&AvailabilityView>, Vec<&AvailabilityView>) =
         status.availability.iter().partition(|availability| availability.year < 1.0);
     with_outages.sort_by(|a, b| a.year.total_cmp(&b.year));
@@ -73,7 +73,8 @@ pub(super) fn write_section(page: &mut Page, status: &Status, style: &OutputStyl
         page.push(&format!("  * {unlisted} more: {} or better", format_percent(worst_unlisted.year))).end_line();
     } else if let Some(youngest) = without_outages.iter().max_by_key(|availability| availability.since_ms) {
         let subject = if with_outages.is_empty() && never_run.is_empty() { "all groups" } else { "all others" };
-        page.push(&format!("  * {subject}: 100 %{}", since_suffix(Window::Year, youngest, status, style))).end_line();
+        page.push(&format!("  * {subject}: 100 %{}", since_suffix(AvailabilityWindow::Year, youngest, status, style)))
+            .end_line();
     }
 }
 
@@ -81,7 +82,7 @@ pub(super) fn write_section(page: &mut Page, status: &Status, style: &OutputStyl
 /// that is longer than the measurement.
 fn format_ratios(availability: &AvailabilityView, status: &Status, style: &OutputStyle) -> String {
     let mut text = String::new();
-    for window in Window::ALL {
+    for window in AvailabilityWindow::ALL {
         text += if text.is_empty() { "" } else { ", " };
         text += &format_percent(window.ratio(availability));
         let suffix = since_suffix(window, availability, status, style);
@@ -93,7 +94,12 @@ fn format_ratios(availability: &AvailabilityView, status: &Status, style: &Outpu
 }
 
 /// Returns ` since DATE` if the measurement began within the window, and otherwise an empty string.
-fn since_suffix(window: Window, availability: &AvailabilityView, status: &Status, style: &OutputStyle) -> String {
+fn since_suffix(
+    window: AvailabilityWindow,
+    availability: &AvailabilityView,
+    status: &Status,
+    style: &OutputStyle,
+) -> String {
     if window.is_fully_observed(availability, status.wall_ms) {
         return String::new();
     }

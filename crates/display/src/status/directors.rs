@@ -13,8 +13,8 @@ pub fn run_dir(socket: &Path) -> &Path {
     socket.parent().unwrap_or(Path::new("/run/hearth"))
 }
 
-/// Adds the state of the local directors to `status`. Their worst fault goes into the summary, unless the cluster's
-/// health is already as bad or worse.
+/// Adds the state of the local directors (load balancers) to `status`. Their worst fault is added to the summary,
+/// unless the cluster already has a problem that is at least as severe.
 pub fn add_to_status(status: &mut Status, directors: Vec<BalanceView>) {
     status.directors = directors.into_iter().filter(|director| director.is_owner).collect();
     // The directors' events are shown in the timeline instead.
@@ -26,8 +26,9 @@ pub fn add_to_status(status: &mut Status, directors: Vec<BalanceView>) {
     let Some((is_down, text)) = faults.into_iter().next() else { return };
 
     let health = if is_down { Health::Failed } else { Health::Degraded };
-    if status.health == Health::Ok || (is_down && status.health == Health::Degraded) {
-        // While clients are still being served, the summary continues to report that first.
+    let is_worse = status.health == Health::Ok || (is_down && status.health == Health::Degraded);
+    if is_worse {
+        // If clients are still being served, keep the existing summary first and append the fault.
         status.summary = if is_down { text } else { format!("{} {text}", status.summary) };
         status.health = health;
     }
@@ -74,7 +75,7 @@ pub(super) fn write_section(page: &mut Page, status: &Status, filter: StatusFilt
         return;
     }
 
-    page.heading("Virtual Servers:");
+    page.push_heading("Virtual Servers:");
     for server in shown {
         let count = server.real_servers.iter().filter(|real_server| is_in_service(real_server)).count();
         let tone = match find_fault(server) {
@@ -93,7 +94,7 @@ pub(super) fn write_section(page: &mut Page, status: &Status, filter: StatusFilt
     }
 
     for (file, error) in errors {
-        page.line(Tone::Bad, &format!("  * {file}: {error}"));
+        page.push_line(Tone::Bad, &format!("  * {file}: {error}"));
     }
 }
 

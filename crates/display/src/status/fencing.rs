@@ -6,17 +6,17 @@ use crate::page::{Page, Tone};
 use hearth_control::{FenceDeviceView, Status};
 
 /// The number of fencing operations that are shown. `hearth status --json` lists all of them.
-const HISTORY_MAX: usize = 5;
+const MAX_FENCE_HISTORY_SHOWN: usize = 5;
 
-/// Writes the result of each device's last check, the fencing operations in progress, and the results of the latest
-/// ones.
+/// Writes the fencing sections of the status: the result of each device's last check, the operations in progress, and
+/// the results of recent operations.
 pub(super) fn write_section(page: &mut Page, status: &Status, filter: StatusFilter) {
     let Some(fencing) = &status.fencing else { return };
     let is_shown =
         |device: &&FenceDeviceView| device.usable && (filter == StatusFilter::All || device.works == Some(false));
     let devices: Vec<&FenceDeviceView> = fencing.devices.iter().filter(is_shown).collect();
     if !devices.is_empty() {
-        page.heading(&format!("Fence Devices (from {}):", status.local));
+        page.push_heading(&format!("Fence Devices (from {}):", status.local));
     }
     for device in devices {
         page.push(&format!("  * {} ({}): ", device.name, device.nodes.join(", ")));
@@ -24,29 +24,33 @@ pub(super) fn write_section(page: &mut Page, status: &Status, filter: StatusFilt
             device.checked_ms.map(|ms| format!(", checked {} ago", clock::format_duration_ms(ms))).unwrap_or_default();
         let response = device.last_response.as_deref().unwrap_or("");
         match device.works {
-            Some(true) => page.line(Tone::Good, &format!("works{ago}")),
+            Some(true) => page.push_line(Tone::Good, &format!("works{ago}")),
             Some(false) => {
                 let last_worked =
                     device.good_ms.map(|ms| format!("; it last worked {} ago", clock::format_duration_ms(ms)));
-                page.line(Tone::Bad, &format!("DOES NOT WORK{ago}: {response}{}", last_worked.unwrap_or_default()));
+                page.push_line(
+                    Tone::Bad,
+                    &format!("DOES NOT WORK{ago}: {response}{}", last_worked.unwrap_or_default()),
+                );
             }
-            None => page.line(Tone::Warn, "not checked yet"),
+            None => page.push_line(Tone::Warn, "not checked yet"),
         }
     }
 
     for text in &fencing.in_progress {
-        page.line(Tone::Warn, &format!("  * {text}"));
+        page.push_line(Tone::Warn, &format!("  * {text}"));
     }
 
     if fencing.history.is_empty() || filter == StatusFilter::Failed {
         return;
     }
-    page.heading("Fence History:");
-    for operation in fencing.history.iter().take(HISTORY_MAX) {
+    page.push_heading("Fence History:");
+    for operation in fencing.history.iter().take(MAX_FENCE_HISTORY_SHOWN) {
         let is_power_on = operation.task == "on";
         let (tone, outcome) = match operation.done {
             true if is_power_on => (Tone::Good, "switched on again"),
-            // This device is one of several in its level and not the last, so the node may still be running.
+            // The fencing level has several devices, and not all of them have acted yet, so the node may still be
+            // running.
             true if !operation.fenced && operation.level.len() > 1 => {
                 (Tone::Warn, "one of several power supplies switched off")
             }
@@ -59,7 +63,7 @@ pub(super) fn write_section(page: &mut Page, status: &Status, filter: StatusFilt
         let level =
             if operation.level.len() > 1 { format!(" (one of {})", operation.level.join(", ")) } else { String::new() };
         let (node, device, response) = (&operation.node, &operation.device, &operation.response);
-        page.line(
+        page.push_line(
             tone,
             &format!("  * {node}: {outcome}, {ago} ago; device {device}{level} took {took}; result: {response}"),
         );

@@ -7,12 +7,12 @@ mod nodes;
 mod problems;
 mod resources;
 
-pub use availability::{Window, format_percent};
+pub use availability::{AvailabilityWindow, format_percent};
 
 use crate::clock;
 use crate::page::{OutputStyle, Page, Tone};
 use hearth_control::{GroupView, Health, Status};
-use hearth_types::lookup::{Match, closest};
+use hearth_types::lookup::{NameMatch, closest_matches};
 use std::net::IpAddr;
 
 /// A filter that selects the parts of the status to show.
@@ -32,8 +32,8 @@ pub fn status_text(status: &Status, filter: StatusFilter, style: &OutputStyle) -
         Health::Degraded => Tone::Warn,
         _ => Tone::Bad,
     };
-    page.line(tone, &status.summary);
-    page.line(Tone::Dim, &status.protection);
+    page.push_line(tone, &status.summary);
+    page.push_line(Tone::Dim, &status.protection);
 
     if filter == StatusFilter::All {
         write_summary(&mut page, status, style);
@@ -54,7 +54,7 @@ pub fn status_text(status: &Status, filter: StatusFilter, style: &OutputStyle) -
 }
 
 fn write_summary(page: &mut Page, status: &Status, style: &OutputStyle) {
-    page.heading("Cluster Summary:");
+    page.push_heading("Cluster Summary:");
     let commit = status.commit.as_ref().map(|commit| format!(", commit {commit}")).unwrap_or_default();
     page.push(&format!("  * Cluster: {} (hearth {}{commit})", status.cluster, status.version)).end_line();
 
@@ -63,7 +63,7 @@ fn write_summary(page: &mut Page, status: &Status, style: &OutputStyle) {
     if status.quorum {
         page.push("partition with quorum").end_line();
     } else {
-        page.line(Tone::Bad, "partition WITHOUT quorum");
+        page.push_line(Tone::Bad, "partition WITHOUT quorum");
     }
 
     if let Some(epoch) = &status.epoch {
@@ -94,14 +94,14 @@ fn write_summary(page: &mut Page, status: &Status, style: &OutputStyle) {
 /// could be a substring of another address.
 pub fn find_groups<'a>(status: &'a Status, name: &str) -> Vec<&'a GroupView> {
     let best_match = |group: &'a GroupView| {
-        let members = group.resources.iter().filter_map(|id| Match::of(id, name));
-        (group, members.chain(Match::of_group(&group.id, group.name.as_deref(), name)).min())
+        let members = group.resources.iter().filter_map(|id| NameMatch::of(id, name));
+        (group, members.chain(NameMatch::of_group(&group.id, group.name.as_deref(), name)).min())
     };
 
     let is_address = name.parse::<IpAddr>().is_ok();
     let contains_name =
         |group: &&GroupView| !is_address && group.resources.iter().chain([&group.id]).any(|id| id.contains(name));
-    closest(status.groups.iter().map(best_match))
+    closest_matches(status.groups.iter().map(best_match))
         .map_or_else(|| status.groups.iter().filter(contains_name).collect(), |best| best.1)
 }
 

@@ -19,9 +19,9 @@ pub(super) fn write_section(page: &mut Page, status: &Status, filter: StatusFilt
         return;
     }
 
-    page.heading("Node List:");
+    page.push_heading("Node List:");
     for (node, (tone, label)) in special {
-        page.push(&format!("  * Node {}: ", node.name)).line(tone, &label);
+        page.push(&format!("  * Node {}: ", node.name)).push_line(tone, &label);
     }
     if !online.is_empty() && filter == StatusFilter::All {
         page.push("  * Online: [ ").push_styled(Tone::Good, &online.join(" ")).push(" ]").end_line();
@@ -30,7 +30,7 @@ pub(super) fn write_section(page: &mut Page, status: &Status, filter: StatusFilt
         page.push("  * OFFLINE: [ ").push_styled(Tone::Bad, &offline.join(" ")).push(" ]").end_line();
     }
     for line in problems {
-        page.line(Tone::Warn, &format!("    * {line}"));
+        page.push_line(Tone::Warn, &format!("    * {line}"));
     }
 }
 
@@ -101,14 +101,14 @@ pub(super) fn write_ping_nodes(page: &mut Page, status: &Status, filter: StatusF
         return;
     }
 
-    page.heading(&format!("Ping Nodes (from {}):", status.local));
+    page.push_heading(&format!("Ping Nodes (from {}):", status.local));
     for ping in shown {
         page.push(&format!("  * {}: ", ping.name));
         if ping.reached {
-            page.line(Tone::Good, "reached");
+            page.push_line(Tone::Good, "reached");
         } else {
             let last_reply = ping.heard_ms.map(|ms| format!(", last answered {} ago", clock::format_duration_ms(ms)));
-            page.line(Tone::Bad, &format!("DEAD{}", last_reply.unwrap_or_default()));
+            page.push_line(Tone::Bad, &format!("DEAD{}", last_reply.unwrap_or_default()));
         }
     }
 }

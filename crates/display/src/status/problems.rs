@@ -9,9 +9,9 @@ pub(super) fn write_waiting_addresses(page: &mut Page, status: &Status) {
     if status.waiting.is_empty() {
         return;
     }
-    page.heading("Waiting Addresses:");
+    page.push_heading("Waiting Addresses:");
     for wait in &status.waiting {
-        page.line(Tone::Bad, &format!("  * {}: {}", wait.resource, wait.reason));
+        page.push_line(Tone::Bad, &format!("  * {}: {}", wait.resource, wait.reason));
     }
 }
 
@@ -21,7 +21,7 @@ pub(super) fn write_failures(page: &mut Page, status: &Status, style: &OutputSty
         return;
     }
 
-    page.heading("Failed Resource Actions:");
+    page.push_heading("Failed Resource Actions:");
     for failure in &status.failures {
         let code = failure.code.map_or_else(|| "failed".to_owned(), |code| format!("returned {code}"));
         let at = clock::format_date(failure.wall_ms, &style.zone);
@@ -29,12 +29,12 @@ pub(super) fn write_failures(page: &mut Page, status: &Status, style: &OutputSty
         let expiry =
             failure.expires_in_ms.map_or_else(String::new, |ms| format!(", expires in {} s", ms.div_ceil(1000)));
         let (resource, action, node) = (&failure.resource, &failure.action, &failure.node);
-        page.line(Tone::Bad, &format!("  * {resource} {action} on {node} {code} at {at}{count}{expiry}"));
+        page.push_line(Tone::Bad, &format!("  * {resource} {action} on {node} {code} at {at}{count}{expiry}"));
         for line in failure.message.lines().filter(|line| !line.trim().is_empty()) {
             page.push(&format!("      {line}")).end_line();
         }
     }
-    page.line(Tone::Dim, "  Once the cause is fixed: hearth clear [RESOURCE]");
+    page.push_line(Tone::Dim, "  Once the cause is fixed: hearth clear [RESOURCE]");
 }
 
 /// Writes the notes for the operator.
@@ -42,8 +42,8 @@ pub(super) fn write_notes(page: &mut Page, status: &Status) {
     if status.notes.is_empty() {
         return;
     }
-    page.heading("Notes:");
+    page.push_heading("Notes:");
     for note in &status.notes {
-        page.line(Tone::Warn, &format!("  * {note}"));
+        page.push_line(Tone::Warn, &format!("  * {note}"));
     }
 }

@@ -10,7 +10,7 @@ pub(super) fn write_section(page: &mut Page, status: &Status, filter: StatusFilt
     let shown: Vec<(&GroupView, Vec<&ResourceView>)> = status
         .groups
         .iter()
-        .map(|group| (group, members(status, group).filter(|resource| is_shown(resource)).collect()))
+        .map(|group| (group, group_resources(status, group).filter(|resource| is_shown(resource)).collect()))
         .filter(|(_, members): &(_, Vec<_>)| filter == StatusFilter::All || !members.is_empty())
         .collect();
 
@@ -22,7 +22,7 @@ pub(super) fn write_section(page: &mut Page, status: &Status, filter: StatusFilt
         return;
     }
 
-    page.heading(if filter == StatusFilter::All { "Full List of Resources:" } else { "Resources with Problems:" });
+    page.push_heading(if filter == StatusFilter::All { "Full List of Resources:" } else { "Resources with Problems:" });
     if shown.is_empty() && orphans.is_empty() {
         page.push("  * No resources").end_line();
     }
@@ -44,7 +44,7 @@ pub(super) fn write_section(page: &mut Page, status: &Status, filter: StatusFilt
     }
 }
 
-fn members<'a>(status: &'a Status, group: &'a GroupView) -> impl Iterator<Item = &'a ResourceView> {
+fn group_resources<'a>(status: &'a Status, group: &'a GroupView) -> impl Iterator<Item = &'a ResourceView> {
     group.resources.iter().filter_map(|id| status.resources.iter().find(|resource| resource.id == *id))
 }
 

@@ -17,7 +17,7 @@ const PROTOCOL_EVENTS: [&str; 9] = [
 ];
 /// Pairs of a fault event and the event that ends the fault. The second event is also logged at every start, where it
 /// is routine.
-const RECOVERIES: [(&str, &str); 2] = [("link-died", "link-up"), ("carrier-lost", "carrier-up")];
+const FAULT_RECOVERY_EVENTS: [(&str, &str); 2] = [("link-died", "link-up"), ("carrier-lost", "carrier-up")];
 
 /// A filter that hides protocol detail among the events of one incarnation of the daemon.
 #[derive(Debug, Default)]
@@ -27,8 +27,8 @@ pub struct DetailFilter {
 }
 
 impl DetailFilter {
-    /// Removes protocol detail from `events`, which follow those of the previous call.
-    pub fn apply(&mut self, events: &mut Vec<TimelineEvent>) {
+    /// Removes the protocol detail from `events`. Successive calls must pass the events in chronological order.
+    pub fn remove_detail(&mut self, events: &mut Vec<TimelineEvent>) {
         let mut hidden = BTreeMap::new();
         events.retain_mut(|event| {
             // If an event's cause is hidden, attach the event to its nearest visible cause.
@@ -43,7 +43,8 @@ impl DetailFilter {
 
     fn is_shown(&mut self, event: &TimelineEvent) -> bool {
         let name = event.name.as_str();
-        if let Some((fault, _)) = RECOVERIES.into_iter().find(|(fault, end)| [*fault, *end].contains(&name)) {
+        if let Some((fault, _)) = FAULT_RECOVERY_EVENTS.into_iter().find(|(fault, end)| [*fault, *end].contains(&name))
+        {
             let open = self.open_faults.entry((fault, event.subject.clone())).or_default();
             let is_shown = name == fault || *open > 0;
             *open = if name == fault { *open + 1 } else { open.saturating_sub(1) };

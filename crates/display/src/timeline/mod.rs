@@ -36,7 +36,7 @@ impl TimelineRenderer {
     pub fn render(&mut self, events: &[TimelineEvent], dropped: u64, style: &OutputStyle) -> String {
         let mut page = Page::new(style);
         if dropped > 0 {
-            page.line(Tone::Dim, &format!("({dropped} older events were not kept)"));
+            page.push_line(Tone::Dim, &format!("({dropped} older events were not kept)"));
         }
         for event in events {
             self.render_event(&mut page, event, style);
@@ -59,7 +59,7 @@ impl TimelineRenderer {
         let at = clock::local_time(event.wall_ms, &style.zone);
         if self.day != Some(at.date()) {
             self.day = Some(at.date());
-            page.line(Tone::Heading, &at.strftime("%a %b %e %Y (%Z)").to_string());
+            page.push_line(Tone::Heading, &at.strftime("%a %b %e %Y (%Z)").to_string());
         }
 
         // Use the node's monotonic clock, so that a step of the wall clock does not appear as elapsed time. That clock

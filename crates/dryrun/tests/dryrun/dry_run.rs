@@ -2,17 +2,17 @@
 
 use crate::host;
 use hearth_config::Config;
-use hearth_dryrun::{DryRunEvent, InitialState, Trace, dry_run};
+use hearth_dryrun::{DryRunEvent, DryRunTrace, InitialState, dry_run};
 use hearth_types::NodeName;
 use std::time::Duration;
 
-fn config(crm: &str) -> Config {
-    let parsed = host::parse(crm);
+fn parse_config(crm: &str) -> Config {
+    let parsed = host::parse_crm(crm);
     parsed.config.unwrap_or_else(|| panic!("{:?}", parsed.diagnostics))
 }
 
 /// Runs the events. Only the parameter `level` is reloadable.
-fn run(events: &[DryRunEvent<'_>]) -> Trace {
+fn run_events(events: &[DryRunEvent<'_>]) -> DryRunTrace {
     let state = InitialState::empty(&[NodeName::new("a"), NodeName::new("b")]);
     let trace = dry_run(&state, events, &|_, changed| changed == ["level"]).expect("a valid configuration");
     assert!(trace.is_settled);
@@ -20,55 +20,64 @@ fn run(events: &[DryRunEvent<'_>]) -> Trace {
 }
 
 /// Returns the actions that follow the event with that index.
-fn steps(trace: &Trace, event: usize) -> String {
+fn actions_after_event(trace: &DryRunTrace, event: usize) -> String {
     let calls = trace.actions().filter(|call| call.event == event);
     calls.map(|call| format!("{} {} {}", call.action(), call.resource(), call.node)).collect::<Vec<_>>().join(", ")
 }
 
-fn change(old: &str, new: &str) -> String {
-    steps(&run(&[DryRunEvent::Configure(&config(old)), DryRunEvent::Configure(&config(new))]), 1)
+fn actions_after_change(old: &str, new: &str) -> String {
+    actions_after_event(
+        &run_events(&[DryRunEvent::Configure(&parse_config(old)), DryRunEvent::Configure(&parse_config(new))]),
+        1,
+    )
 }
 
 #[test]
 fn a_first_start_promotes_and_then_starts_what_depends_on_the_role() {
-    let config = config(
+    let config = parse_config(
         "primitive db ocf:site:db\nms dbs db meta notify=true\nlocation l dbs role=Promoted 100: b\n\
          primitive ip IPaddr2 params ip=10.0.0.50 cidr_netmask=24 nic=eth0\n\
          colocation c inf: ip dbs:Promoted\norder o Mandatory: dbs:promote ip:start\n",
     );
-    let trace = run(&[DryRunEvent::Configure(&config)]);
-    assert_eq!(steps(&trace, 0), "start db a, start db b, promote db b, start ip b");
+    let trace = run_events(&[DryRunEvent::Configure(&config)]);
+    assert_eq!(actions_after_event(&trace, 0), "start db a, start db b, promote db b, start ip b");
     let placement = trace.placement.iter().flat_map(|(id, nodes)| nodes.iter().map(move |node| format!("{id}={node}")));
     assert_eq!(placement.collect::<Vec<_>>(), ["db:promoted=b", "db@a=a", "db@b=b", "ip=b"]);
     assert!(trace.assumed_scores.contains("db"));
 }
 
 #[test]
-fn a_change_reloads_restarts_or_removes_only_what_it_must() {
+fn config_change_affects_only_the_changed_resources() {
     let web = "primitive web ocf:site:web params port=80 level=1\nlocation l web 100: a\n";
-    assert_eq!(change(web, &web.replace("level=1", "level=2")), "reload web a");
-    assert_eq!(change(web, &web.replace("port=80", "port=81")), "stop web a, start web a");
-    assert_eq!(change(web, &web.replace("100: a", "100: b")), "stop web a, start web b");
-    assert_eq!(change(web, &web.replace("port=80 level=1", "level=1 port=80")), "");
-    assert_eq!(change(&format!("{web}primitive old ocf:site:web\n"), web), "stop old b");
+    assert_eq!(actions_after_change(web, &web.replace("level=1", "level=2")), "reload web a");
+    assert_eq!(actions_after_change(web, &web.replace("port=80", "port=81")), "stop web a, start web a");
+    assert_eq!(actions_after_change(web, &web.replace("100: a", "100: b")), "stop web a, start web b");
+    assert_eq!(actions_after_change(web, &web.replace("port=80 level=1", "level=1 port=80")), "");
+    assert_eq!(actions_after_change(&format!("{web}primitive old ocf:site:web\n"), web), "stop old b");
 }
 
 #[test]
 fn a_move_of_a_migratable_resource_is_a_migration() {
     let vm = "primitive vm ocf:site:vm meta allow-migrate=true\nlocation l vm 100: a\n";
-    assert_eq!(change(vm, &vm.replace("100: a", "100: b")), "migrate_to vm a, migrate_from vm b, stop vm a");
+    assert_eq!(
+        actions_after_change(vm, &vm.replace("100: a", "100: b")),
+        "migrate_to vm a, migrate_from vm b, stop vm a"
+    );
 }
 
 #[test]
 fn a_crash_is_repaired_when_the_monitor_finds_it() {
-    let config = config("primitive web ocf:site:web op monitor interval=60s\nlocation l web 100: a\n");
+    let config = parse_config("primitive web ocf:site:web op monitor interval=60s\nlocation l web 100: a\n");
     let node = NodeName::new("a");
-    let trace = run(&[
+    let trace = run_events(&[
         DryRunEvent::Configure(&config),
         DryRunEvent::Crash("web", &node),
         DryRunEvent::Wait(Duration::from_secs(90)),
     ]);
-    assert_eq!((steps(&trace, 1), steps(&trace, 2)), (String::new(), "stop web a, start web a".to_owned()));
+    assert_eq!(
+        (actions_after_event(&trace, 1), actions_after_event(&trace, 2)),
+        (String::new(), "stop web a, start web a".to_owned())
+    );
 }
 
 /// Harm: the stop of the old resource ends the service that the new one has adopted, and nothing starts it again.
@@ -76,28 +85,28 @@ fn a_crash_is_repaired_when_the_monitor_finds_it() {
 fn a_group_that_is_cloned_or_no_longer_cloned_is_running_afterwards() {
     let group =
         "primitive disk ocf:site:disk\nprimitive web ocf:site:web\ngroup site disk web\nlocation l site 100: a\n";
-    let (plain, cloned) = (config(group), config(&format!("{group}clone sites site\n")));
+    let (plain, cloned) = (parse_config(group), parse_config(&format!("{group}clone sites site\n")));
     for (old, new) in [(&plain, &cloned), (&cloned, &plain)] {
-        let trace = run(&[DryRunEvent::Configure(old), DryRunEvent::Configure(new)]);
-        assert_eq!(trace.placement.len(), new.resources.resources().count(), "{}", steps(&trace, 1));
+        let trace = run_events(&[DryRunEvent::Configure(old), DryRunEvent::Configure(new)]);
+        assert_eq!(trace.placement.len(), new.resources.resources().count(), "{}", actions_after_event(&trace, 1));
         assert!(trace.placement.values().all(|nodes| nodes.len() == 1), "{:?}", trace.placement);
         let on_a = trace.actions().filter(|call| call.event == 1 && call.node.as_str() == "a");
         let on_a: Vec<String> = on_a.map(|call| format!("{} {}", call.action(), call.resource())).collect();
-        assert_eq!(on_a, ["stop web", "stop disk", "start disk", "start web"], "{}", steps(&trace, 1));
+        assert_eq!(on_a, ["stop web", "stop disk", "start disk", "start web"], "{}", actions_after_event(&trace, 1));
     }
 }
 
 /// Harm: the plan for the end of a maintenance promises that nothing stops, and a change made during it restarts a database.
 #[test]
-fn the_end_of_a_maintenance_is_flagged() {
+fn trace_reports_when_management_resumes() {
     let web = "primitive web ocf:site:web\nlocation l web 100: a\n";
-    let managed = config(web);
+    let managed = parse_config(web);
     for setting in
         ["property maintenance-mode=true", "rsc_defaults is-managed=false", "node a attributes maintenance=on"]
     {
-        let unmanaged = config(&format!("{web}{setting}\n"));
+        let unmanaged = parse_config(&format!("{web}{setting}\n"));
         let events =
             [DryRunEvent::Configure(&managed), DryRunEvent::Configure(&unmanaged), DryRunEvent::Configure(&managed)];
-        assert!(!run(&events[..2]).resumes_management && run(&events).resumes_management, "{setting}");
+        assert!(!run_events(&events[..2]).resumes_management && run_events(&events).resumes_management, "{setting}");
     }
 }

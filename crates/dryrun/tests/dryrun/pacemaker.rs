@@ -4,17 +4,17 @@
 //! The cases are more tangled than real configurations. Those that differ have colocations with clones, or chains of
 //! colocations through resources that are not running.
 
-use hearth_crm::{Level, read};
+use hearth_crm::{CrmLevel, read};
 use hearth_dryrun::Simulation;
 use serde_json::Value;
 
 /// The number of the 300 cases that must match Pacemaker. Raise it whenever more of them do.
 const MIN_MATCHES_AT_START: usize = 295;
-/// The same limit after the loss. In case "3 158", Hearth could reach Pacemaker's result only by demoting the instance
-/// that it has just promoted.
+/// The number of the 300 cases that must match Pacemaker after the loss of a node. In case "3 158", Hearth could reach
+/// Pacemaker's result only by demoting the instance that it has just promoted.
 const MIN_MATCHES_AFTER_LOSS: usize = 295;
 
-fn is_placed(simulation: &Simulation, expected: &Value) -> bool {
+fn matches_placement(simulation: &Simulation, expected: &Value) -> bool {
     let placement = simulation.placement();
     let expected = expected.as_object().expect("a placement");
     placement.len() == expected.len()
@@ -32,16 +32,16 @@ fn places_random_configurations_as_pacemaker_does() {
         let case: Value = serde_json::from_str(line).expect("JSON");
         // With `commit`, the text is read as a typed crm session, so that resources keep the order of the text.
         let (model, diagnostics) = read(&format!("{}commit\n", case["crm"].as_str().expect("text")));
-        assert!(diagnostics.iter().all(|diagnostic| diagnostic.level != Level::Error), "{diagnostics:?}");
+        assert!(diagnostics.iter().all(|diagnostic| diagnostic.level != CrmLevel::Error), "{diagnostics:?}");
 
         let nodes =
             case["nodes"].as_array().expect("nodes").iter().map(|node| node.as_str().expect("a name").to_owned());
         let mut simulation = Simulation::start(&model, &nodes.collect::<Vec<_>>(), None);
-        differ_at_start.extend((!is_placed(&simulation, &case["first"])).then(|| case["case"].to_string()));
+        differ_at_start.extend((!matches_placement(&simulation, &case["first"])).then(|| case["case"].to_string()));
 
-        simulation.lose(case["lost"].as_str().expect("a node")).expect("the node exists");
+        simulation.lose_node(case["lost"].as_str().expect("a node")).expect("the node exists");
         simulation.settle();
-        differ_after_loss.extend((!is_placed(&simulation, &case["after"])).then(|| case["case"].to_string()));
+        differ_after_loss.extend((!matches_placement(&simulation, &case["after"])).then(|| case["case"].to_string()));
     }
 
     let agrees =

@@ -2,7 +2,7 @@
 
 use crate::host;
 use hearth_dryrun::{DryRunEvent, InitialState, dry_run};
-use hearth_forecast::Preview;
+use hearth_forecast::HealthyPreview;
 use hearth_types::NodeName;
 use std::collections::BTreeMap;
 
@@ -16,7 +16,7 @@ fn a_single_instance_converges_although_a_resource_avoids_its_promoted_role() {
                colocation c1 -inf: y g\ncolocation c2 -inf: g dbs:Promoted\ncolocation c3 -inf: z ws\n\
                order o1 dbs:promote g:start\norder o2 ws z\norder o3 Mandatory: ( ws dbs ) y\n\
                rsc_defaults resource-stickiness=100\n";
-    let config = host::parse_for("a b c", crm).config.expect("the configuration is valid");
+    let config = host::parse_crm_for_nodes("a b c", crm).config.expect("the configuration is valid");
     let empty = InitialState::empty(&["a", "b", "c"].map(NodeName::new));
     let trace = dry_run(&empty, &[DryRunEvent::Configure(&config)], &|_, _| true).expect("the configuration is valid");
     assert!(trace.is_settled);
@@ -29,7 +29,7 @@ fn the_preview_follows_a_chain_of_promotions_to_its_end() {
     let clone = |number| format!("primitive p{number} Dummy\nms c{number} p{number}\n");
     let order = |number| format!("order o{number} Mandatory: c{}:promote c{number}:start\n", number - 1);
     let crm: String = (0..5).map(clone).chain((1..5).map(order)).collect();
-    let config = host::parse(&crm).config.expect("the configuration is valid");
-    let preview = Preview::offline(&config, BTreeMap::new()).with(&config.cluster.nodes).settled();
+    let config = host::parse_crm(&crm).config.expect("the configuration is valid");
+    let preview = HealthyPreview::offline(&config, BTreeMap::new()).with_nodes(&config.cluster.nodes).settled();
     assert!(preview.node_of(&"c4:promoted".into()).is_some());
 }

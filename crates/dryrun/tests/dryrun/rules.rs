@@ -1,6 +1,6 @@
 //! Tests the placement rules with one small configuration each. rules.txt holds Pacemaker's result for each.
 
-use hearth_crm::{Level, read};
+use hearth_crm::{CrmLevel, read};
 use hearth_dryrun::{Instance, Simulation};
 use hearth_model::Role;
 
@@ -16,7 +16,7 @@ fn format_placement(simulation: &Simulation) -> String {
     entries.collect::<Vec<_>>().join("  ")
 }
 
-fn sorted(line: &str, separator: &str) -> Vec<String> {
+fn sorted_parts(line: &str, separator: &str) -> Vec<String> {
     let mut parts: Vec<String> = line.split(separator).map(|part| part.trim().to_owned()).collect();
     parts.sort();
     parts
@@ -26,7 +26,7 @@ fn sorted(line: &str, separator: &str) -> Vec<String> {
 /// matter.
 fn split_stops_and_starts(steps: &str) -> (Vec<String>, Vec<String>) {
     let starts = steps.find("start").unwrap_or(steps.len());
-    (sorted(&steps[..starts], ","), sorted(&steps[starts..], ","))
+    (sorted_parts(&steps[..starts], ","), sorted_parts(&steps[starts..], ","))
 }
 
 /// Runs one case, and returns a message for each mismatch.
@@ -47,7 +47,7 @@ fn run_case(case: &str) -> Vec<String> {
     let mut mismatches: Vec<String> = diagnostics
         .iter()
         // One case deliberately has a cycle.
-        .filter(|diagnostic| diagnostic.level != Level::Note && diagnostic.code != "circle")
+        .filter(|diagnostic| diagnostic.level != CrmLevel::Note && diagnostic.code != "circle")
         .map(|diagnostic| format!("{title}: {}", diagnostic.title))
         .collect();
 
@@ -58,23 +58,23 @@ fn run_case(case: &str) -> Vec<String> {
         match tokens[..] {
             [">", "start", ..] => {
                 for node in nodes.iter().filter(|node| tokens.len() > 2 && !tokens.contains(&node.as_str())) {
-                    simulation.lose(node).expect("a node");
+                    simulation.lose_node(node).expect("a node");
                 }
                 simulation.settle();
                 has_started = true;
             }
             [">", "join", node] => {
-                simulation.join(node).expect("a node");
+                simulation.join_node(node).expect("a node");
                 simulation.settle();
             }
             [">", "lose", node] => {
-                simulation.lose(node).expect("a node");
+                simulation.lose_node(node).expect("a node");
                 simulation.settle();
             }
             [">", "fail", name, ..] => {
                 let code = tokens.get(3).map_or(7, |code| code.parse().expect("a code"));
                 assert!(
-                    simulation.fail(name, code).expect("a resource").is_some(),
+                    simulation.fail_monitor(name, code).expect("a resource").is_some(),
                     "{title}: the resource is not running"
                 );
             }
@@ -89,7 +89,7 @@ fn run_case(case: &str) -> Vec<String> {
             [">", "rest"] => {}
             ["=", ..] => {
                 let actual = format_placement(&simulation);
-                if sorted(&actual, "  ") != sorted(&event[2..], "  ") {
+                if sorted_parts(&actual, "  ") != sorted_parts(&event[2..], "  ") {
                     mismatches.push(format!("{title}: {actual}, expected {}", &event[2..]));
                 }
             }

@@ -1,14 +1,14 @@
 //! Keeps a provider's address pointed at its owner, and tests the credentials of standby nodes.
 //!
-//! No call here stops a service. The planner moves a group only if its address has not arrived, and a standby reaches the
-//! provider (R-TAKE-19).
+//! No provider call stops a service. The planner moves a group only if the provider has not assigned its address to the
+//! owner, and a standby can reach the provider (R-TAKE-19).
 
 mod owner;
 mod standby;
 
-use hearth_config::{Config, Provider};
+use hearth_config::{Config, ProviderConfig};
 use hearth_controller::{AddressDuties, AddressReport, ProviderState};
-use hearth_types::address::Location;
+use hearth_types::address::AddressLocation;
 use hearth_types::{OpAction, OpRequest, ResourceId, Timestamp};
 use owner::{FIRST_PAUSE, OwnerConditions, OwnerState};
 use standby::{QueryTriggers, StandbyState};
@@ -27,22 +27,22 @@ pub enum ProviderCall {
 #[derive(Clone, Debug, PartialEq)]
 pub struct ProviderSettings {
     /// The program and its timers.
-    pub provider: Provider,
+    pub provider: ProviderConfig,
     /// The number of addresses that share the provider's rate limit, including this one.
-    sharers: u32,
+    sharing_addresses: u32,
     is_owner: bool,
 }
 
 /// Returns the settings of every client that this node must run.
-pub fn wanted_clients(config: &Config, duties: &AddressDuties) -> BTreeMap<ResourceId, ProviderSettings> {
+pub fn required_clients(config: &Config, duties: &AddressDuties) -> BTreeMap<ResourceId, ProviderSettings> {
     let addressing = &config.addressing;
-    let settings = |(id, provider): (&ResourceId, &Provider)| {
-        let is_owner = duties.addresses.get(id).is_some_and(|(_, role)| role.is_here());
+    let settings = |(id, provider): (&ResourceId, &ProviderConfig)| {
+        let is_owner = duties.addresses.get(id).is_some_and(|(_, role)| role.is_local_owner());
         (
             id.clone(),
             ProviderSettings {
                 provider: provider.clone(),
-                sharers: addressing.count_sharing_program(provider),
+                sharing_addresses: addressing.count_sharing_program(provider),
                 is_owner,
             },
         )
@@ -50,15 +50,16 @@ pub fn wanted_clients(config: &Config, duties: &AddressDuties) -> BTreeMap<Resou
     addressing.providers.iter().filter(|(id, _)| may_run_here(config, id)).map(settings).collect()
 }
 
-/// Returns false on a witness, and on a node that the line of the resource excludes with `nobody`.
+/// Returns false on a witness, and on a node that the resource's haresources line excludes with `nobody`.
 fn may_run_here(config: &Config, resource: &ResourceId) -> bool {
     let local = &config.cluster.local;
     let Some((group, _)) = config.resources.resource(resource) else { return false };
-    let is_closed = group.preferred.iter().any(|name| name.is_nobody() && !config.cluster.nodes.contains(name));
-    !config.resources.is_witness(local) && (!is_closed || group.preferred.contains(local))
+    let is_closed = group.preferred_nodes.iter().any(|name| name.is_nobody() && !config.cluster.nodes.contains(name));
+    !config.resources.is_witness(local) && (!is_closed || group.preferred_nodes.contains(local))
 }
 
-/// The addresses that this daemon is adding. Only for those can it assume that the provider points elsewhere.
+/// The addresses that this daemon has begun to add. Only for these can the daemon assume that the provider still routes
+/// them to another node.
 #[derive(Clone, Debug, Default)]
 pub struct NewAddresses(BTreeSet<ResourceId>);
 
@@ -70,14 +71,15 @@ impl NewAddresses {
         }
     }
 
-    /// Forgets the addresses that have arrived. Must be called after their clients have been created.
+    /// Forgets the addresses that this node now owns or no longer has duties for. Must be called after their clients
+    /// have been created.
     pub fn on_duties(&mut self, duties: &AddressDuties) {
-        self.0.retain(|id| duties.addresses.get(id).is_some_and(|(_, role)| !role.is_here()));
+        self.0.retain(|id| duties.addresses.get(id).is_some_and(|(_, role)| !role.is_local_owner()));
     }
 }
 
 #[derive(Clone, Debug)]
-enum Role {
+enum ClientRole {
     Owner(OwnerState),
     Standby(StandbyState),
 }
@@ -87,14 +89,14 @@ enum Role {
 pub struct ProviderClient {
     id: ResourceId,
     settings: ProviderSettings,
-    role: Role,
-    next: (ProviderCall, Timestamp),
-    reported: Option<ProviderState>,
+    role: ClientRole,
+    next_scheduled_call: (ProviderCall, Timestamp),
+    reported_state: Option<ProviderState>,
     has_reported_confirmation: bool,
 }
 
 impl ProviderClient {
-    /// Returns the client for one entry of [`wanted_clients`].
+    /// Returns the client for one entry of [`required_clients`].
     pub fn new(
         id: ResourceId,
         settings: ProviderSettings,
@@ -102,34 +104,43 @@ impl ProviderClient {
         duties: &AddressDuties,
         now: Timestamp,
     ) -> ProviderClient {
-        let (role, next) = if settings.is_owner {
+        let (role, next_scheduled_call) = if settings.is_owner {
             let is_new = new.0.contains(&id);
-            let mut assignment = OwnerState::new(settings.provider.clone(), settings.sharers, is_new);
+            let mut assignment = OwnerState::new(settings.provider.clone(), settings.sharing_addresses, is_new);
             assignment.set_conditions(OwnerConditions::from_duties(duties, &id));
-            (Role::Owner(assignment), (if is_new { ProviderCall::Take } else { ProviderCall::Where }, now))
+            (ClientRole::Owner(assignment), (if is_new { ProviderCall::Take } else { ProviderCall::Where }, now))
         } else {
             let standby = StandbyState::new(settings.provider.clone());
             let first = (ProviderCall::Where, now + standby.first_pause());
-            (Role::Standby(standby), first)
+            (ClientRole::Standby(standby), first)
         };
-        ProviderClient { id, settings, role, next, reported: None, has_reported_confirmation: false }
+        ProviderClient {
+            id,
+            settings,
+            role,
+            next_scheduled_call,
+            reported_state: None,
+            has_reported_confirmation: false,
+        }
     }
 
     /// Returns the call that is due, if any. `has_lease` is false once the address gate may have closed.
     pub fn next_call(&mut self, duties: &AddressDuties, has_lease: bool, now: Timestamp) -> Option<ProviderCall> {
         if self.is_affected_by(duties) {
             match &mut self.role {
-                Role::Owner(assignment) => assignment.set_conditions(OwnerConditions::from_duties(duties, &self.id)),
-                Role::Standby(standby) => standby.triggers = QueryTriggers::from_duties(duties, &self.id),
+                ClientRole::Owner(assignment) => {
+                    assignment.set_conditions(OwnerConditions::from_duties(duties, &self.id))
+                }
+                ClientRole::Standby(standby) => standby.triggers = QueryTriggers::from_duties(duties, &self.id),
             }
-            self.next = (ProviderCall::Where, now);
+            self.next_scheduled_call = (ProviderCall::Where, now);
         }
 
-        match self.next {
+        match self.next_scheduled_call {
             (_, due_at) if now < due_at => None,
             // A thawed daemon must not take the address from its successor.
             (ProviderCall::Take, _) if !has_lease => {
-                self.next.1 = now + FIRST_PAUSE / 5;
+                self.next_scheduled_call.1 = now + FIRST_PAUSE / 5;
                 None
             }
             (call, _) => Some(call),
@@ -137,34 +148,34 @@ impl ProviderClient {
     }
 
     /// Handles the result of [`ProviderCall::Where`].
-    pub fn on_where(&mut self, result: Result<Location, String>, now: Timestamp) {
+    pub fn on_query_result(&mut self, result: Result<AddressLocation, String>, now: Timestamp) {
         let (call, pause) = match &mut self.role {
-            Role::Owner(assignment) => assignment.on_where(result, now),
-            Role::Standby(standby) => (ProviderCall::Where, standby.on_where(result)),
+            ClientRole::Owner(assignment) => assignment.on_query_result(result, now),
+            ClientRole::Standby(standby) => (ProviderCall::Where, standby.on_query_result(result)),
         };
-        self.next = (call, now + pause);
+        self.next_scheduled_call = (call, now + pause);
     }
 
     /// Handles the result of [`ProviderCall::Take`].
-    pub fn on_take(&mut self, result: Result<(), String>, now: Timestamp) {
-        if let Role::Owner(assignment) = &mut self.role {
-            let (call, pause) = assignment.on_take(result, now);
-            self.next = (call, now + pause);
+    pub fn on_request_result(&mut self, result: Result<(), String>, now: Timestamp) {
+        if let ClientRole::Owner(assignment) = &mut self.role {
+            let (call, pause) = assignment.on_request_result(result, now);
+            self.next_scheduled_call = (call, now + pause);
         }
     }
 
     /// Returns the changes that have not been reported to the controller yet.
     pub fn take_reports(&mut self, now: Timestamp) -> Vec<AddressReport> {
         let (state, is_confirmed) = match &mut self.role {
-            Role::Owner(assignment) => (assignment.report(now), false),
-            Role::Standby(standby) => (standby.state.clone(), standby.is_confirmed),
+            ClientRole::Owner(assignment) => (assignment.state_to_report(now), false),
+            ClientRole::Standby(standby) => (standby.state.clone(), standby.is_confirmed),
         };
 
         let mut reports = Vec::new();
         if !std::mem::replace(&mut self.has_reported_confirmation, is_confirmed) && is_confirmed {
             reports.push(AddressReport::ForeignConfirmed { resource: self.id.clone() });
         }
-        if self.reported.replace(state.clone()).as_ref() != Some(&state) {
+        if self.reported_state.replace(state.clone()).as_ref() != Some(&state) {
             reports.push(AddressReport::Provider { ip: self.settings.provider.address.ip, state });
         }
         reports
@@ -173,14 +184,14 @@ impl ProviderClient {
     /// Returns true if these duties make a query due at once.
     pub fn is_affected_by(&self, duties: &AddressDuties) -> bool {
         match &self.role {
-            Role::Owner(assignment) => assignment.conditions() != OwnerConditions::from_duties(duties, &self.id),
-            Role::Standby(standby) => standby.triggers != QueryTriggers::from_duties(duties, &self.id),
+            ClientRole::Owner(assignment) => assignment.conditions() != OwnerConditions::from_duties(duties, &self.id),
+            ClientRole::Standby(standby) => standby.triggers != QueryTriggers::from_duties(duties, &self.id),
         }
     }
 
     /// Returns when the next call is due, unless the duties change.
     pub fn due_at(&self) -> Timestamp {
-        self.next.1
+        self.next_scheduled_call.1
     }
 
     /// Returns the settings that the client was created with.

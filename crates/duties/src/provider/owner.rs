@@ -1,9 +1,9 @@
 //! The calls of the node that owns an address.
 
 use super::ProviderCall;
-use hearth_config::Provider;
+use hearth_config::ProviderConfig;
 use hearth_controller::{AddressDuties, ProviderState};
-use hearth_types::address::Location;
+use hearth_types::address::AddressLocation;
 use hearth_types::{ResourceId, Timestamp};
 use std::time::Duration;
 
@@ -16,9 +16,11 @@ const WAITING_PAUSE_MAX: Duration = Duration::from_secs(5);
 const ERROR_PAUSE_MAX: Duration = Duration::from_secs(15);
 /// An address is overdue after this many failed calls in a row, which take about 15 s, even if a request may take longer.
 const ERRORS_UNTIL_OVERDUE: u32 = 6;
-/// The requests of a node that must yield: one to take the address, and one to correct a request that landed late.
-const CONTESTED_MAX: u32 = 2;
-/// Earlier requests are forgotten when the address has stayed here for this many intervals.
+/// The maximum number of requests by a node that must yield to its unreachable peer. The first takes the address, and
+/// the second corrects a request of the peer that took effect late.
+const CONTESTED_REQUESTS_MAX: u32 = 2;
+/// The number of query intervals for which the address must stay assigned to this node before earlier requests are
+/// forgotten.
 const QUIET_INTERVALS: u32 = 10;
 
 /// The parts of [`AddressDuties`] that concern one provider. A change of any of them causes a query.
@@ -40,21 +42,21 @@ impl OwnerConditions {
 /// The owner's state, from which its next call and the pause before it are decided.
 #[derive(Clone, Debug)]
 pub(super) struct OwnerState {
-    provider: Provider,
+    provider: ProviderConfig,
     /// The number of addresses that share the provider's rate limit, including this one.
-    sharers: u32,
+    sharing_addresses: u32,
     conditions: OwnerConditions,
     state: ProviderState,
     pause: Duration,
     /// The number of consecutive failed calls.
-    errors: u32,
+    consecutive_errors: u32,
     /// The time at which the provider accepted a request that has not taken effect yet.
     requested_at: Option<Timestamp>,
     /// The number of recently accepted requests.
-    requests: u32,
+    accepted_requests: u32,
     /// The number of times that this node has claimed the address against an unreachable peer.
-    contested: u32,
-    here_since: Option<Timestamp>,
+    contested_requests: u32,
+    assigned_here_since: Option<Timestamp>,
     /// The time since which the address has been requested without success, not counting maintenance.
     waiting_since: Option<Timestamp>,
 }
@@ -62,18 +64,18 @@ pub(super) struct OwnerState {
 impl OwnerState {
     /// Creates the state of an owner. `is_new` is false for an address that an earlier daemon has added, and that
     /// presumably points to this node.
-    pub(super) fn new(provider: Provider, sharers: u32, is_new: bool) -> OwnerState {
+    pub(super) fn new(provider: ProviderConfig, sharing_addresses: u32, is_new: bool) -> OwnerState {
         OwnerState {
             provider,
-            sharers,
+            sharing_addresses,
             conditions: OwnerConditions::default(),
             state: if is_new { ProviderState::Waiting(None) } else { ProviderState::Here },
             pause: FIRST_PAUSE,
-            errors: 0,
+            consecutive_errors: 0,
             requested_at: None,
-            requests: 0,
-            contested: u32::from(!is_new),
-            here_since: None,
+            accepted_requests: 0,
+            contested_requests: u32::from(!is_new),
+            assigned_here_since: None,
             waiting_since: None,
         }
     }
@@ -86,111 +88,121 @@ impl OwnerState {
         (self.conditions, self.pause) = (conditions, FIRST_PAUSE);
     }
 
-    /// Returns the state to report, in which a long wait is overdue.
-    pub(super) fn report(&mut self, now: Timestamp) -> ProviderState {
+    /// Returns the state to report to the controller. An address that has been waiting too long is reported as overdue.
+    pub(super) fn state_to_report(&mut self, now: Timestamp) -> ProviderState {
         let (ProviderState::Waiting(error), false) = (&self.state, self.conditions.in_maintenance) else {
             self.waiting_since = None;
             return self.state.clone();
         };
         let waited = now.since(*self.waiting_since.get_or_insert(now));
-        match waited >= self.provider.take_timeout || self.errors >= ERRORS_UNTIL_OVERDUE {
+        match waited >= self.provider.take_timeout || self.consecutive_errors >= ERRORS_UNTIL_OVERDUE {
             true => ProviderState::Overdue(error.clone()),
             false => self.state.clone(),
         }
     }
 
-    pub(super) fn on_take(&mut self, result: Result<(), String>, now: Timestamp) -> (ProviderCall, Duration) {
+    pub(super) fn on_request_result(&mut self, result: Result<(), String>, now: Timestamp) -> (ProviderCall, Duration) {
         if let Err(error) = result {
             self.state = ProviderState::Waiting(Some(error));
-            return (ProviderCall::Where, self.back_off(ERROR_PAUSE_MAX * self.sharers));
+            return (ProviderCall::Where, self.back_off(ERROR_PAUSE_MAX * self.sharing_addresses));
         }
 
-        (self.requested_at, self.requests, self.pause) = (Some(now), self.requests + 1, FIRST_PAUSE);
-        self.contested = if self.conditions.must_yield { self.contested + 1 } else { 1 };
-        (self.state, self.errors) = (ProviderState::Waiting(None), 0);
+        self.requested_at = Some(now);
+        self.accepted_requests += 1;
+        self.pause = FIRST_PAUSE;
+        self.contested_requests = if self.conditions.must_yield { self.contested_requests + 1 } else { 1 };
+        (self.state, self.consecutive_errors) = (ProviderState::Waiting(None), 0);
         (ProviderCall::Where, Duration::ZERO)
     }
 
-    pub(super) fn on_where(&mut self, result: Result<Location, String>, now: Timestamp) -> (ProviderCall, Duration) {
+    pub(super) fn on_query_result(
+        &mut self,
+        result: Result<AddressLocation, String>,
+        now: Timestamp,
+    ) -> (ProviderCall, Duration) {
         match result {
-            Ok(Location::Here) => self.on_here(now),
-            Ok(location) => self.on_absent(location, now),
-            Err(error) => self.on_unknown(error, now),
+            Ok(AddressLocation::Here) => self.on_assigned_here(now),
+            Ok(location) => self.on_assigned_elsewhere(location, now),
+            Err(error) => self.on_query_error(error, now),
         }
     }
 
-    fn on_here(&mut self, now: Timestamp) -> (ProviderCall, Duration) {
-        if self.here_since.is_none() {
+    fn on_assigned_here(&mut self, now: Timestamp) -> (ProviderCall, Duration) {
+        if self.assigned_here_since.is_none() {
             self.pause = FIRST_PAUSE;
         }
-        let is_quiet = now.since(*self.here_since.get_or_insert(now)) >= self.provider.interval * QUIET_INTERVALS;
-        self.requests = if is_quiet { 0 } else { self.requests };
-        self.contested = if is_quiet || !self.conditions.must_yield { 1 } else { self.contested };
-        (self.state, self.errors, self.requested_at) = (ProviderState::Here, 0, None);
+        let is_quiet =
+            now.since(*self.assigned_here_since.get_or_insert(now)) >= self.provider.interval * QUIET_INTERVALS;
+        self.accepted_requests = if is_quiet { 0 } else { self.accepted_requests };
+        self.contested_requests = if is_quiet || !self.conditions.must_yield { 1 } else { self.contested_requests };
+        (self.state, self.consecutive_errors, self.requested_at) = (ProviderState::Here, 0, None);
         (ProviderCall::Where, self.next_pause(self.provider.interval))
     }
 
-    fn on_absent(&mut self, location: Location, now: Timestamp) -> (ProviderCall, Duration) {
-        let has_moved_away = self.here_since.take().is_some();
+    fn on_assigned_elsewhere(&mut self, location: AddressLocation, now: Timestamp) -> (ProviderCall, Duration) {
+        let has_moved_away = self.assigned_here_since.take().is_some();
         if !matches!(self.state, ProviderState::Waiting(_)) || self.requested_at.is_some() {
-            (self.state, self.errors) = (ProviderState::Waiting(None), 0);
+            (self.state, self.consecutive_errors) = (ProviderState::Waiting(None), 0);
         }
 
         if self.conditions.in_maintenance {
             return (ProviderCall::Where, self.next_pause(self.provider.interval));
         }
-        if self.is_pending(now) {
-            return (ProviderCall::Where, self.next_pause(WAITING_PAUSE_MAX * self.sharers));
+        if self.is_request_pending(now) {
+            return (ProviderCall::Where, self.next_pause(WAITING_PAUSE_MAX * self.sharing_addresses));
         }
-        if self.has_exhausted_requests() && location == Location::Elsewhere {
+        if self.has_exhausted_requests() && location == AddressLocation::Elsewhere {
             self.state = ProviderState::Yielded;
             return (ProviderCall::Where, self.next_pause(self.provider.interval));
         }
 
         // Whatever keeps moving the address away, the corrections must not use up the provider's rate limit.
-        let damping = FIRST_PAUSE * ((1 << self.requests.min(9)) / 4);
+        let damping = FIRST_PAUSE * ((1 << self.accepted_requests.min(9)) / 4);
         (ProviderCall::Take, if has_moved_away { damping.min(self.provider.interval) } else { Duration::ZERO })
     }
 
-    fn on_unknown(&mut self, error: String, now: Timestamp) -> (ProviderCall, Duration) {
+    fn on_query_error(&mut self, error: String, now: Timestamp) -> (ProviderCall, Duration) {
         match self.state {
             ProviderState::Waiting(_) => {
                 self.state = ProviderState::Waiting(Some(error));
                 let may_take =
-                    !self.is_pending(now) && !self.has_exhausted_requests() && !self.conditions.in_maintenance;
+                    !self.is_request_pending(now) && !self.has_exhausted_requests() && !self.conditions.in_maintenance;
                 return (
                     if may_take { ProviderCall::Take } else { ProviderCall::Where },
-                    self.back_off(ERROR_PAUSE_MAX * self.sharers),
+                    self.back_off(ERROR_PAUSE_MAX * self.sharing_addresses),
                 );
             }
             // A single error is not worth an alert.
-            ProviderState::Here if self.errors > 0 => self.state = ProviderState::Unknown(error),
+            ProviderState::Here if self.consecutive_errors > 0 => self.state = ProviderState::Unknown(error),
             _ => {}
         }
         (ProviderCall::Where, self.back_off(self.provider.interval))
     }
 
     fn has_exhausted_requests(&self) -> bool {
-        self.conditions.must_yield && self.contested >= CONTESTED_MAX
+        self.conditions.must_yield && self.contested_requests >= CONTESTED_REQUESTS_MAX
     }
 
-    /// Returns true while an accepted request may still take effect. It is repeated early, because an older request may have
-    /// overwritten it between two queries, unless this node has few requests to spend.
-    fn is_pending(&self, now: Timestamp) -> bool {
+    /// Returns true while an accepted request may still take effect.
+    ///
+    /// Normally the request is repeated before its timeout, because an older request may have overwritten it between
+    /// two queries. A node that must yield has only a few requests, so it waits for the full timeout.
+    fn is_request_pending(&self, now: Timestamp) -> bool {
         let timeout = self.provider.take_timeout;
-        let early = (timeout / 24 * (1 << self.requests.min(5))).min(timeout);
-        self.requested_at.is_some_and(|at| now.since(at) < if self.conditions.must_yield { timeout } else { early })
+        let early = (timeout / 24 * (1 << self.accepted_requests.min(5))).min(timeout);
+        let repeat_after = if self.conditions.must_yield { timeout } else { early };
+        self.requested_at.is_some_and(|at| now.since(at) < repeat_after)
     }
 
     fn next_pause(&mut self, max_pause: Duration) -> Duration {
         let pause = self.pause.min(max_pause).min(self.provider.interval);
-        self.pause = pause * (2 + self.sharers / 8);
+        self.pause = pause * (2 + self.sharing_addresses / 8);
         pause
     }
 
     fn back_off(&mut self, max_pause: Duration) -> Duration {
-        self.errors += 1;
-        (FIRST_PAUSE * (1 << self.errors.min(12))).min(max_pause).min(self.provider.interval)
+        self.consecutive_errors += 1;
+        (FIRST_PAUSE * (1 << self.consecutive_errors.min(12))).min(max_pause).min(self.provider.interval)
     }
 }
 
@@ -201,19 +213,19 @@ mod tests {
 
     const SECOND: Duration = Duration::from_secs(1);
 
-    fn provider() -> Provider {
+    fn provider() -> ProviderConfig {
         let address =
             AddressSpec { ip: [192, 0, 2, 1].into(), prefix: None, interface: None, label: None, broadcast: None };
         let (word, program, args) = Default::default();
         let (interval, where_timeout, take_timeout) = (SECOND * 60, SECOND * 20, SECOND * 60);
-        Provider { word, address, program, args, interval, where_timeout, take_timeout }
+        ProviderConfig { word, address, program, args, interval, where_timeout, take_timeout }
     }
 
     /// Runs nodes for an hour of virtual time, and returns their final states. Each node is given as (has just added
     /// the address, must yield). `respond` gets the time, the node and the call.
     fn simulate(
         nodes: &[(bool, bool)],
-        mut respond: impl FnMut(Duration, usize, ProviderCall) -> Result<Location, String>,
+        mut respond: impl FnMut(Duration, usize, ProviderCall) -> Result<AddressLocation, String>,
     ) -> Vec<ProviderState> {
         let (provider, start) = (provider(), Timestamp::ZERO);
         let node = |&(is_new, must_yield): &(bool, bool)| {
@@ -227,8 +239,8 @@ mod tests {
         {
             let (result, now) = (respond(*at, index, *call), start + *at);
             let (next, pause) = match call {
-                ProviderCall::Where => owner.on_where(result, now),
-                ProviderCall::Take => owner.on_take(result.map(drop), now),
+                ProviderCall::Where => owner.on_query_result(result, now),
+                ProviderCall::Take => owner.on_request_result(result.map(drop), now),
             };
             (*at, *call) = (*at + pause + SECOND / 10, next);
         }
@@ -244,7 +256,7 @@ mod tests {
                 if call == ProviderCall::Take && std::mem::replace(&mut holder, node) != node {
                     changes += 1;
                 }
-                Ok(if holder == node { Location::Here } else { Location::Elsewhere })
+                Ok(if holder == node { AddressLocation::Here } else { AddressLocation::Elsewhere })
             });
             assert_eq!(states, [ProviderState::Here, ProviderState::Yielded]);
             assert!(changes <= 4, "{changes}");
@@ -254,52 +266,55 @@ mod tests {
     /// Harm: the survivor of a pair mistakes a slow provider, or one late request of the dead node, for a live peer.
     #[test]
     fn a_slow_provider_and_a_late_request_are_no_reason_to_yield() {
-        let mut arrivals = vec![(SECOND * 70, Location::Elsewhere)];
+        let mut arrivals = vec![(SECOND * 70, AddressLocation::Elsewhere)];
         let states = simulate(&[(true, true)], |at, _, call| {
-            arrivals.extend((call == ProviderCall::Take).then_some((at + SECOND * 50, Location::Here)));
+            arrivals.extend((call == ProviderCall::Take).then_some((at + SECOND * 50, AddressLocation::Here)));
             let arrived = arrivals.iter().filter(|(due, _)| *due <= at).max_by_key(|(due, _)| *due);
-            Ok(arrived.map_or(Location::Elsewhere, |(_, location)| *location))
+            Ok(arrived.map_or(AddressLocation::Elsewhere, |(_, location)| *location))
         });
         assert_eq!((states, arrivals.len()), (vec![ProviderState::Here], 3));
     }
 
-    /// Calls the provider for one of `sharers` addresses during an hour. Returns the number of calls, and when it was overdue.
-    fn run_shared(sharers: u32, respond: impl Fn(ProviderCall) -> Result<Location, String>) -> (u32, Option<Duration>) {
-        let provider = Provider { interval: SECOND * 60 * sharers.div_ceil(5), ..provider() };
-        let (mut owner, start) = (OwnerState::new(provider.clone(), sharers, true), Timestamp::ZERO);
+    /// Calls the provider for one of `sharing_addresses` addresses during an hour. Returns the number of calls, and when it was overdue.
+    fn run_shared(
+        sharing_addresses: u32,
+        respond: impl Fn(ProviderCall) -> Result<AddressLocation, String>,
+    ) -> (u32, Option<Duration>) {
+        let provider = ProviderConfig { interval: SECOND * 60 * sharing_addresses.div_ceil(5), ..provider() };
+        let (mut owner, start) = (OwnerState::new(provider.clone(), sharing_addresses, true), Timestamp::ZERO);
         let (mut at, mut call, mut calls, mut overdue_at) = (Duration::ZERO, ProviderCall::Take, 0, None);
         while at < SECOND * 3600 {
-            if matches!(owner.report(start + at), ProviderState::Overdue(_)) {
+            if matches!(owner.state_to_report(start + at), ProviderState::Overdue(_)) {
                 overdue_at.get_or_insert(at);
             }
             let (next, pause) = match call {
-                ProviderCall::Where => owner.on_where(respond(call), start + at),
-                ProviderCall::Take => owner.on_take(respond(call).map(drop), start + at),
+                ProviderCall::Where => owner.on_query_result(respond(call), start + at),
+                ProviderCall::Take => owner.on_request_result(respond(call).map(drop), start + at),
             };
             (at, call, calls) = (at + pause + SECOND / 10, next, calls + 1);
         }
         (calls, overdue_at)
     }
 
-    fn read_only(call: ProviderCall) -> Result<Location, String> {
-        if call == ProviderCall::Take { Err("403".into()) } else { Ok(Location::Elsewhere) }
+    fn read_only(call: ProviderCall) -> Result<AddressLocation, String> {
+        if call == ProviderCall::Take { Err("403".into()) } else { Ok(AddressLocation::Elsewhere) }
     }
 
     /// Harm: a group stays forever on a node that its clients cannot reach.
     #[test]
     fn an_address_that_does_not_arrive_becomes_overdue() {
         let overdue_after = |respond: fn(ProviderCall) -> _| run_shared(1, respond).1.map(|at| at.as_secs());
-        assert_eq!(overdue_after(|_| Ok(Location::Here)), None);
-        assert!(matches!(overdue_after(|_| Ok(Location::Elsewhere)), Some(60..70)));
+        assert_eq!(overdue_after(|_| Ok(AddressLocation::Here)), None);
+        assert!(matches!(overdue_after(|_| Ok(AddressLocation::Elsewhere)), Some(60..70)));
         assert!(matches!(overdue_after(read_only), Some(15..35)));
     }
 
     /// Harm: routine queries for many addresses use up the rate limit that a failover needs. A query costs three requests.
     #[test]
     fn many_addresses_stay_within_a_shared_rate_limit() {
-        for sharers in [1, 5, 20, 64] {
-            let requests = run_shared(sharers, |_| Ok(Location::Here)).0 * sharers * 3;
-            assert!(requests < 2400, "{sharers}: {requests}");
+        for sharing_addresses in [1, 5, 20, 64] {
+            let requests = run_shared(sharing_addresses, |_| Ok(AddressLocation::Here)).0 * sharing_addresses * 3;
+            assert!(requests < 2400, "{sharing_addresses}: {requests}");
         }
     }
 

@@ -1,84 +1,87 @@
 //! Tests of changed definitions of running resources, management modes and `op` options.
 
-use crate::world;
-use crate::world::{NO_PERMISSIONS, World, graph, model};
+use crate::fixture;
+use crate::fixture::{ExecutorFixture, NO_PERMISSIONS, compile_graph, resource_model};
 use hearth_cib::Entry;
 use hearth_executor::{ExecutorInput, LocalState, NodeContext};
 use hearth_types::*;
 use std::time::Duration;
 
-const SHORT: Duration = Duration::from_secs(3);
-const LONG: Duration = Duration::from_secs(200);
-const ORDER: &str = "order o Mandatory: one two";
-const NONE: [&str; 0] = [];
+const SETTLE_TIME: Duration = Duration::from_secs(3);
+const SEVERAL_MONITOR_PERIODS: Duration = Duration::from_secs(200);
+const ORDER_CONSTRAINT: &str = "order o Mandatory: one two";
+const NO_ACTIONS: [&str; 0] = [];
 
 /// Returns two groups, of which `one` has an OCF agent with these arguments.
-fn with_args(args: &str) -> ResourceModel {
-    let mut model = model(&["one", "two"]);
+fn model_with_args(args: &str) -> ResourceModel {
+    let mut model = resource_model(&["one", "two"]);
     let spec = &mut model.groups[0].resources[0];
     spec.agent = "ocf:test:Service".into();
     spec.args = args.split_whitespace().map(String::from).collect();
     model
 }
 
-fn running(text: &str) -> World {
-    let mut world = World::ready(&["one", "two"]);
-    world.configure_as(with_args("port=1 level=1"));
-    world.stop_all_on_loss();
-    ["one", "two"].into_iter().for_each(|group| world.assign(group));
-    world.run();
-    world.graph(text);
-    world.actions(Duration::ZERO);
-    world
+fn running_with_graph(text: &str) -> ExecutorFixture {
+    let mut fixture = ExecutorFixture::probed(&["one", "two"]);
+    fixture.configure_model(model_with_args("port=1 level=1"));
+    fixture.enable_stop_all_on_lease_loss();
+    ["one", "two"].into_iter().for_each(|group| fixture.assign(group));
+    fixture.run_until_idle();
+    fixture.load_graph(text);
+    fixture.run_and_take_actions(Duration::ZERO);
+    fixture
 }
 
-fn unsupported() -> Option<OpOutcome> {
+fn reload_unsupported() -> Option<OpOutcome> {
     Some(OpOutcome::Failed { code: Some(3), message: "not reloadable".into() })
 }
 
 #[test]
 fn meta_attributes_and_the_order_of_parameters_restart_nothing() {
-    let mut world = running(ORDER);
-    world.configure_as(with_args("level=1 port=1"));
-    assert_eq!(world.actions(SHORT), NONE);
+    let mut fixture = running_with_graph(ORDER_CONSTRAINT);
+    fixture.configure_model(model_with_args("level=1 port=1"));
+    assert_eq!(fixture.run_and_take_actions(SETTLE_TIME), NO_ACTIONS);
 
-    let mut world = World::running(&["disk@a"]);
-    let mut changed = model(&["disk@a"]);
+    let mut fixture = ExecutorFixture::with_running_groups(&["disk@a"]);
+    let mut changed = resource_model(&["disk@a"]);
     changed.groups[0].resources[0].args.push("CRM_meta_interleave=true".into());
-    world.configure_as(changed);
-    assert_eq!(world.actions(SHORT), NONE);
+    fixture.configure_model(changed);
+    assert_eq!(fixture.run_and_take_actions(SETTLE_TIME), NO_ACTIONS);
 }
 
 #[test]
 fn a_reload_leaves_dependents_alone() {
-    let mut world = running(ORDER);
-    world.configure_as(with_args("port=1 level=2 new=1"));
-    assert_eq!(world.ops[0].options.changed, ["level", "new"]);
-    assert_eq!(world.actions(LONG), ["reload one"]);
-    assert_eq!(world.started[0].spec.args, ["port=1", "level=2", "new=1"]);
+    let mut fixture = running_with_graph(ORDER_CONSTRAINT);
+    fixture.configure_model(model_with_args("port=1 level=2 new=1"));
+    assert_eq!(fixture.running_ops[0].options.changed_parameters, ["level", "new"]);
+    assert_eq!(fixture.run_and_take_actions(SEVERAL_MONITOR_PERIODS), ["reload one"]);
+    assert_eq!(fixture.saved_started_resources[0].spec.args, ["port=1", "level=2", "new=1"]);
 }
 
 #[test]
 fn a_resource_that_cannot_be_reloaded_is_restarted_with_its_dependents() {
-    let mut world = running(ORDER);
-    world.configure_as(with_args("port=2 level=1"));
-    world.finish("reload one", unsupported());
-    world.finish("stop two", None);
-    assert_eq!(world.ops[0].resource.args, ["port=1", "level=1"]);
-    assert_eq!(world.actions(LONG), ["reload one", "stop two", "stop one", "start one", "start two"]);
+    let mut fixture = running_with_graph(ORDER_CONSTRAINT);
+    fixture.configure_model(model_with_args("port=2 level=1"));
+    fixture.finish_op("reload one", reload_unsupported());
+    fixture.finish_op("stop two", None);
+    assert_eq!(fixture.running_ops[0].resource.args, ["port=1", "level=1"]);
+    assert_eq!(
+        fixture.run_and_take_actions(SEVERAL_MONITOR_PERIODS),
+        ["reload one", "stop two", "stop one", "start one", "start two"]
+    );
 }
 
 /// Harm: the cluster state arrives before the file that makes the changed resource unmanaged.
 #[test]
-fn a_change_waits_for_the_files_that_come_with_it() {
-    let mut world = running(ORDER);
-    world.handle(ExecutorInput::Context(NodeContext { awaits_files: true, ..NodeContext::default() }));
-    world.configure_as(with_args("port=2"));
-    world.graph("primitive one Dummy meta is-managed=false");
-    world.handle(ExecutorInput::Context(NodeContext::default()));
-    assert_eq!(world.actions(LONG), NONE);
-    world.graph("");
-    assert_eq!(world.actions(LONG), ["reload one"]);
+fn a_changed_definition_waits_for_its_configuration_files() {
+    let mut fixture = running_with_graph(ORDER_CONSTRAINT);
+    fixture.handle(ExecutorInput::Context(NodeContext { awaits_files: true, ..NodeContext::default() }));
+    fixture.configure_model(model_with_args("port=2"));
+    fixture.load_graph("primitive one Dummy meta is-managed=false");
+    fixture.handle(ExecutorInput::Context(NodeContext::default()));
+    assert_eq!(fixture.run_and_take_actions(SEVERAL_MONITOR_PERIODS), NO_ACTIONS);
+    fixture.load_graph("");
+    assert_eq!(fixture.run_and_take_actions(SEVERAL_MONITOR_PERIODS), ["reload one"]);
 }
 
 /// Harm: a database that an administrator has stopped for a repair is started again.
@@ -93,106 +96,116 @@ fn a_resource_stopped_by_an_operator_stays_stopped_until_management_resumes() {
         "node a attributes maintenance=on",
     ];
     for text in spellings {
-        let mut world = running(text);
-        world.active.remove(&ResourceId::from("one"));
-        assert_eq!(world.actions(LONG), NONE, "{text}");
+        let mut fixture = running_with_graph(text);
+        fixture.running_resources.remove(&ResourceId::from("one"));
+        assert_eq!(fixture.run_and_take_actions(SEVERAL_MONITOR_PERIODS), NO_ACTIONS, "{text}");
 
-        world.restart();
-        world.graph(text);
-        world.admit();
-        world.set_permissions(world::ALL_PERMISSIONS);
-        assert_eq!(world.actions(LONG), NONE, "{text}, after a restart of the daemon");
-        let state = world.cluster_state.states.get(&("one".into(), world::LOCAL.into()));
+        fixture.restart_daemon();
+        fixture.load_graph(text);
+        fixture.admit_local_node();
+        fixture.set_permissions(fixture::ALL_PERMISSIONS);
+        assert_eq!(
+            fixture.run_and_take_actions(SEVERAL_MONITOR_PERIODS),
+            NO_ACTIONS,
+            "{text}, after a restart of the daemon"
+        );
+        let state = fixture.cluster_state.states.get(&("one".into(), fixture::LOCAL_NODE.into()));
         assert_ne!(state, Some(&hearth_cib::ResourceState::Started), "{text}");
 
-        // As the planner does for a member whose stop was reported.
-        world.assign("one");
-        assert_eq!(world.actions(LONG), NONE, "{text}, under a new assignment");
-        world.graph("");
-        assert_eq!(world.actions(SHORT), ["start one"], "{text}");
+        // Assign the group again, as the planner does after a member's stop has been reported.
+        fixture.assign("one");
+        assert_eq!(fixture.run_and_take_actions(SEVERAL_MONITOR_PERIODS), NO_ACTIONS, "{text}, under a new assignment");
+        fixture.load_graph("");
+        assert_eq!(fixture.run_and_take_actions(SETTLE_TIME), ["start one"], "{text}");
     }
 }
 
 #[test]
-fn unmanaged_is_monitored_and_maintenance_is_not() {
-    let mut world = running("primitive one Dummy meta is-managed=false");
-    let stopped = world.active.remove_entry(&ResourceId::from("one"));
-    world.actions(LONG);
-    assert_eq!(world.executor.displayed_state(&"one".into()), LocalState::Failed);
-    world.active.extend(stopped);
-    assert_eq!(world.actions(LONG), NONE);
-    assert_eq!(world.executor.displayed_state(&"one".into()), LocalState::Started);
+fn unmanaged_resources_are_monitored_but_those_in_maintenance_are_not() {
+    let mut fixture = running_with_graph("primitive one Dummy meta is-managed=false");
+    let stopped = fixture.running_resources.remove_entry(&ResourceId::from("one"));
+    fixture.run_and_take_actions(SEVERAL_MONITOR_PERIODS);
+    assert_eq!(fixture.executor.displayed_state(&"one".into()), LocalState::Failed);
+    fixture.running_resources.extend(stopped);
+    assert_eq!(fixture.run_and_take_actions(SEVERAL_MONITOR_PERIODS), NO_ACTIONS);
+    assert_eq!(fixture.executor.displayed_state(&"one".into()), LocalState::Started);
 
-    let mut world = running("property maintenance-mode=true");
-    world.advance(LONG);
-    assert_eq!(world.history, NONE);
+    let mut fixture = running_with_graph("property maintenance-mode=true");
+    fixture.advance_time(SEVERAL_MONITOR_PERIODS);
+    assert_eq!(fixture.op_history, NO_ACTIONS);
 }
 
 #[test]
 fn an_unmanaged_dependent_keeps_its_predecessor_up() {
-    let mut world = running(&format!("primitive two Dummy meta is-managed=false\n{ORDER}"));
-    world.fail_monitor("one");
-    assert_eq!(world.actions(LONG), NONE);
-    assert_eq!(world.wait_reason("one").as_deref(), Some("it cannot stop while two is active"));
-    world.graph(ORDER);
-    assert_eq!(world.actions(SHORT), ["stop two", "stop one", "start one", "start two"]);
+    let mut fixture = running_with_graph(&format!("primitive two Dummy meta is-managed=false\n{ORDER_CONSTRAINT}"));
+    fixture.fail_monitor("one");
+    assert_eq!(fixture.run_and_take_actions(SEVERAL_MONITOR_PERIODS), NO_ACTIONS);
+    assert_eq!(fixture.wait_reason("one").as_deref(), Some("it cannot stop while two is active"));
+    fixture.load_graph(ORDER_CONSTRAINT);
+    assert_eq!(fixture.run_and_take_actions(SETTLE_TIME), ["stop two", "stop one", "start one", "start two"]);
 }
 
 /// Harm: an instance that died during maintenance is promoted before its own monitor has answered.
 #[test]
-fn nothing_starts_on_a_predecessor_that_was_not_monitored_since_maintenance() {
-    let mut world = World::running(&["disk@a", "disk:promoted"]);
-    world.graph("clone disks disk meta promotable=true maintenance=true");
-    world.active.clear();
-    world.graph("clone disks disk meta promotable=true");
-    world.finish("monitor disk:promoted", None);
-    assert_eq!(world.pending_ops(), ["monitor disk@a"]);
-    assert_eq!(world.actions(SHORT), ["start disk@a", "start disk:promoted"]);
+fn a_dependent_waits_for_the_first_monitor_of_its_predecessor_after_maintenance() {
+    let mut fixture = ExecutorFixture::with_running_groups(&["disk@a", "disk:promoted"]);
+    fixture.load_graph("clone disks disk meta promotable=true maintenance=true");
+    fixture.running_resources.clear();
+    fixture.load_graph("clone disks disk meta promotable=true");
+    fixture.finish_op("monitor disk:promoted", None);
+    assert_eq!(fixture.pending_ops(), ["monitor disk@a"]);
+    assert_eq!(fixture.run_and_take_actions(SETTLE_TIME), ["start disk@a", "start disk:promoted"]);
 }
 
 #[test]
 fn a_removal_waits_for_the_end_of_maintenance() {
-    let mut world = running("property maintenance-mode=true");
-    world.configure_as(model(&["two"]));
-    assert_eq!(world.actions(LONG), NONE);
-    world.graph("");
-    assert_eq!(world.actions(SHORT), ["stop one"]);
+    let mut fixture = running_with_graph("property maintenance-mode=true");
+    fixture.configure_model(resource_model(&["two"]));
+    assert_eq!(fixture.run_and_take_actions(SEVERAL_MONITOR_PERIODS), NO_ACTIONS);
+    fixture.load_graph("");
+    assert_eq!(fixture.run_and_take_actions(SETTLE_TIME), ["stop one"]);
 }
 
-/// Harm: maintenance lets a node that has lost its lease keep what another node will start.
+/// Harm: because of maintenance, a node that has lost its lease keeps running resources that another node will start.
 #[test]
 fn a_lost_lease_and_a_shutdown_stop_unmanaged_resources() {
-    let text = format!("property maintenance-mode=true\n{ORDER}");
-    let mut world = running(&text);
-    world.set_permissions(NO_PERMISSIONS);
-    assert_eq!(world.actions(SHORT), ["stop two", "stop one"]);
+    let text = format!("property maintenance-mode=true\n{ORDER_CONSTRAINT}");
+    let mut fixture = running_with_graph(&text);
+    fixture.set_permissions(NO_PERMISSIONS);
+    assert_eq!(fixture.run_and_take_actions(SETTLE_TIME), ["stop two", "stop one"]);
 
-    let mut world = running(&text);
-    world.handle(ExecutorInput::Context(NodeContext { is_releasing: true, ..NodeContext::default() }));
-    ["one", "two"].into_iter().for_each(|group| world.unassign(group));
-    assert_eq!(world.actions(SHORT), ["stop two", "stop one"]);
+    let mut fixture = running_with_graph(&text);
+    fixture.handle(ExecutorInput::Context(NodeContext { is_releasing: true, ..NodeContext::default() }));
+    ["one", "two"].into_iter().for_each(|group| fixture.unassign(group));
+    assert_eq!(fixture.run_and_take_actions(SETTLE_TIME), ["stop two", "stop one"]);
 }
 
-/// Returns the second, check level and timeout of each monitor of `one` within a minute of its start.
-fn monitors(operations: &str) -> Vec<(u64, Option<String>, u64)> {
-    let mut world = World::ready(&["one"]);
-    world.handle(ExecutorInput::Graph { graph: graph(&format!("primitive one Dummy {operations}")), digest: 1 });
-    world.assign("one");
-    world.run();
-    let (began, mut seen) = (world.now, Vec::new());
-    while world.advance_to_deadline() && world.now.since(began) <= Duration::from_secs(60) {
-        for op in &world.ops {
+/// Returns the monitors of resource `one` during the first minute after its start. Each has its start time in seconds,
+/// its check level and its timeout.
+fn observe_monitors(operations: &str) -> Vec<(u64, Option<String>, u64)> {
+    let mut fixture = ExecutorFixture::probed(&["one"]);
+    fixture
+        .handle(ExecutorInput::Graph { graph: compile_graph(&format!("primitive one Dummy {operations}")), digest: 1 });
+    fixture.assign("one");
+    fixture.run_until_idle();
+    let (began, mut seen) = (fixture.now, Vec::new());
+    while fixture.advance_to_deadline() && fixture.now.since(began) <= Duration::from_secs(60) {
+        for op in &fixture.running_ops {
             let level = op.options.variables.iter().find(|(name, _)| name == "OCF_CHECK_LEVEL");
-            seen.push((world.now.since(began).as_secs(), level.map(|(_, level)| level.clone()), op.timeout.as_secs()));
+            seen.push((
+                fixture.now.since(began).as_secs(),
+                level.map(|(_, level)| level.clone()),
+                op.timeout.as_secs(),
+            ));
         }
-        world.run();
+        fixture.run_until_idle();
     }
     seen
 }
 
 #[test]
 fn each_monitor_has_its_own_interval_level_and_timeout() {
-    let seen = monitors("op monitor interval=20 timeout=7 op monitor interval=30 timeout=9 OCF_CHECK_LEVEL=10");
+    let seen = observe_monitors("op monitor interval=20 timeout=7 op monitor interval=30 timeout=9 OCF_CHECK_LEVEL=10");
     let count = |level: Option<&str>, timeout| {
         seen.iter().filter(|monitor| (monitor.1.as_deref(), monitor.2) == (level, timeout)).count()
     };
@@ -201,22 +214,24 @@ fn each_monitor_has_its_own_interval_level_and_timeout() {
 
 #[test]
 fn a_monitor_can_be_delayed_or_disabled() {
-    let seconds: Vec<u64> = monitors("op monitor interval=5 start-delay=50").iter().map(|monitor| monitor.0).collect();
+    let seconds: Vec<u64> =
+        observe_monitors("op monitor interval=5 start-delay=50").iter().map(|monitor| monitor.0).collect();
     assert_eq!(seconds, [50, 55, 60]);
-    assert_eq!(monitors("op monitor interval=5 enabled=false"), []);
+    assert_eq!(observe_monitors("op monitor interval=5 enabled=false"), []);
 }
 
-/// Harm: the probe of a removed stateless service finds the process of its successor, which is then stopped again and again.
+/// Harm: the probe of a removed stateless service finds the process of the service that replaced it. That process is
+/// then stopped again and again.
 #[test]
 fn a_removed_stateless_resource_on_a_lost_node_is_not_probed_here() {
-    let mut world = World::ready(&["mail"]);
-    world.decide(Entry::Assign { group: "mail".into(), node: world::PEER.into(), reason: "test".into() });
-    world.decide(Entry::Lost { node: world::PEER.into(), generation: MembershipGeneration(1) });
-    world.assign("mail");
-    assert_eq!(world.actions(SHORT), ["start mail"]);
-    world.configure(&["mail2"]);
-    assert_eq!(world.actions(SHORT), ["stop mail"]);
-    assert!(world.cluster_state.orphans.contains_key(&"mail".into()));
-    world.advance(LONG);
-    assert!(!world.history.iter().any(|action| action == "probe mail"), "{:?}", world.history);
+    let mut fixture = ExecutorFixture::probed(&["mail"]);
+    fixture.apply_entry(Entry::Assign { group: "mail".into(), node: fixture::PEER_NODE.into(), reason: "test".into() });
+    fixture.apply_entry(Entry::Lost { node: fixture::PEER_NODE.into(), generation: MembershipGeneration(1) });
+    fixture.assign("mail");
+    assert_eq!(fixture.run_and_take_actions(SETTLE_TIME), ["start mail"]);
+    fixture.configure_groups(&["mail2"]);
+    assert_eq!(fixture.run_and_take_actions(SETTLE_TIME), ["stop mail"]);
+    assert!(fixture.cluster_state.orphaned_resources.contains_key(&"mail".into()));
+    fixture.advance_time(SEVERAL_MONITOR_PERIODS);
+    assert!(!fixture.op_history.iter().any(|action| action == "probe mail"), "{:?}", fixture.op_history);
 }

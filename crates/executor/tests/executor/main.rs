@@ -1,6 +1,6 @@
 //! The integration tests of `hearth-executor`.
 
-mod world;
+mod fixture;
 
 mod addresses;
 mod cancel;

@@ -1,20 +1,20 @@
 //! Random scenarios, which check the invariants at every step and that the node converges to the cluster state.
 //!
-//! At every step, [`world::World`] checks that no two operations run on one resource, and that nothing starts without
-//! permission, an assignment or a required conflict probe, or before the earlier members of its group.
+//! At every step, the fixture checks that no two operations run on one resource. It also checks that nothing starts
+//! without permission, an assignment or a required conflict probe, or before the earlier members of its group.
 
-use crate::world::{ALL_PERMISSIONS, LOCAL, NO_PERMISSIONS, World, model};
+use crate::fixture::{ALL_PERMISSIONS, ExecutorFixture, LOCAL_NODE, NO_PERMISSIONS, resource_model};
 use hearth_cib::Entry;
 use hearth_executor::{AddressChange, ExecutorInput, Permissions};
 use hearth_types::*;
 use proptest::prelude::*;
 use std::time::Duration;
 
-const GROUPS: [&str; 3] = ["10.0.0.1 /srv web", "10.0.0.2 db", "mail"];
-const ADDRESSES: [&str; 2] = ["10.0.0.1", "10.0.0.2"];
+const TEST_GROUPS: [&str; 3] = ["10.0.0.1 /srv web", "10.0.0.2 db", "mail"];
+const TEST_ADDRESSES: [&str; 2] = ["10.0.0.1", "10.0.0.2"];
 
 #[derive(Clone, Debug)]
-enum Step {
+enum ScenarioStep {
     Assign(usize),
     Unassign(usize),
     Finish(usize),
@@ -22,8 +22,8 @@ enum Step {
     SetPermissions(u8),
     ChangeAddress(usize, u8),
     ConflictProbe(usize, bool),
-    Die(usize),
-    Deliver,
+    ServiceDies(usize),
+    DeliverReports,
     SyncState,
     Advance(u16),
     Configure(u8),
@@ -32,34 +32,34 @@ enum Step {
     StopAllOnLoss,
 }
 
-fn step() -> impl Strategy<Value = Step> {
+fn arbitrary_step() -> impl Strategy<Value = ScenarioStep> {
     prop_oneof![
-        4 => (0..3usize).prop_map(Step::Assign),
-        2 => (0..3usize).prop_map(Step::Unassign),
-        12 => any::<usize>().prop_map(Step::Finish),
-        4 => (any::<usize>(), 0..3u8).prop_map(|(index, kind)| Step::Fail(index, kind)),
-        2 => (0..5u8).prop_map(Step::SetPermissions),
-        2 => (0..2usize, 0..4u8).prop_map(|(index, change)| Step::ChangeAddress(index, change)),
-        2 => (0..2usize, any::<bool>()).prop_map(|(index, clear)| Step::ConflictProbe(index, clear)),
-        2 => any::<usize>().prop_map(Step::Die),
-        4 => Just(Step::Deliver),
-        4 => Just(Step::SyncState),
-        3 => (0..15_000u16).prop_map(Step::Advance),
-        1 => (0..6u8).prop_map(Step::Configure),
-        1 => Just(Step::Restart),
-        2 => Just(Step::Admit),
-        1 => Just(Step::StopAllOnLoss),
+        4 => (0..3usize).prop_map(ScenarioStep::Assign),
+        2 => (0..3usize).prop_map(ScenarioStep::Unassign),
+        12 => any::<usize>().prop_map(ScenarioStep::Finish),
+        4 => (any::<usize>(), 0..3u8).prop_map(|(index, kind)| ScenarioStep::Fail(index, kind)),
+        2 => (0..5u8).prop_map(ScenarioStep::SetPermissions),
+        2 => (0..2usize, 0..4u8).prop_map(|(index, change)| ScenarioStep::ChangeAddress(index, change)),
+        2 => (0..2usize, any::<bool>()).prop_map(|(index, clear)| ScenarioStep::ConflictProbe(index, clear)),
+        2 => any::<usize>().prop_map(ScenarioStep::ServiceDies),
+        4 => Just(ScenarioStep::DeliverReports),
+        4 => Just(ScenarioStep::SyncState),
+        3 => (0..15_000u16).prop_map(ScenarioStep::Advance),
+        1 => (0..6u8).prop_map(ScenarioStep::Configure),
+        1 => Just(ScenarioStep::Restart),
+        2 => Just(ScenarioStep::Admit),
+        1 => Just(ScenarioStep::StopAllOnLoss),
     ]
 }
 
 /// Returns an edited configuration, with members added, removed or moved, or with other parameters.
 fn changed_model(variant: u8) -> ResourceModel {
     let mut model = match variant {
-        0 => model(&["10.0.0.1 web", "10.0.0.2 db", "mail"]),
-        1 => model(&["/srv 10.0.0.1 web", "10.0.0.2 db", "mail"]),
-        2 => model(&["10.0.0.1 /srv", "10.0.0.2 web db", "mail"]),
-        3 => model(&["10.0.0.1 /srv web", "mail"]),
-        _ => model(&GROUPS),
+        0 => resource_model(&["10.0.0.1 web", "10.0.0.2 db", "mail"]),
+        1 => resource_model(&["/srv 10.0.0.1 web", "10.0.0.2 db", "mail"]),
+        2 => resource_model(&["10.0.0.1 /srv", "10.0.0.2 web db", "mail"]),
+        3 => resource_model(&["10.0.0.1 /srv web", "mail"]),
+        _ => resource_model(&TEST_GROUPS),
     };
     if variant == 5 {
         model.groups[0].resources[2].args = vec!["-x".into()];
@@ -67,111 +67,113 @@ fn changed_model(variant: u8) -> ResourceModel {
     model
 }
 
-fn apply_step(world: &mut World, step: &Step) {
+fn apply_step(fixture: &mut ExecutorFixture, step: &ScenarioStep) {
     match step {
-        Step::Assign(index) => {
-            let group = world.cluster_state.model.groups.get(*index).map(|group| group.id.clone());
+        ScenarioStep::Assign(index) => {
+            let group = fixture.cluster_state.model.groups.get(*index).map(|group| group.id.clone());
             if let Some(group) = group {
-                world.try_decide(Entry::Assign { group, node: LOCAL.into(), reason: String::new() });
+                fixture.try_apply_entry(Entry::Assign { group, node: LOCAL_NODE.into(), reason: String::new() });
             }
         }
-        Step::Unassign(index) => {
-            let group = world.cluster_state.model.groups.get(*index).map(|group| group.id.clone());
+        ScenarioStep::Unassign(index) => {
+            let group = fixture.cluster_state.model.groups.get(*index).map(|group| group.id.clone());
             if let Some(group) = group {
-                world.try_decide(Entry::Unassign { group, reason: String::new() });
+                fixture.try_apply_entry(Entry::Unassign { group, reason: String::new() });
             }
         }
-        Step::Finish(index) if !world.ops.is_empty() => {
-            world.finish_at(index % world.ops.len(), None);
+        ScenarioStep::Finish(index) if !fixture.running_ops.is_empty() => {
+            fixture.finish_op_at(index % fixture.running_ops.len(), None);
         }
-        Step::Fail(index, kind) if !world.ops.is_empty() => {
+        ScenarioStep::Fail(index, kind) if !fixture.running_ops.is_empty() => {
             let outcome = match kind {
                 0 => OpOutcome::Failed { code: Some(1), message: "no".into() },
                 1 => OpOutcome::TimedOut { message: String::new() },
                 _ => OpOutcome::NotRunning,
             };
-            let index = index % world.ops.len();
-            let op = &world.ops[index];
+            let index = index % fixture.running_ops.len();
+            let op = &fixture.running_ops[index];
             let is_check = matches!(op.action, OpAction::Probe | OpAction::Monitor);
             // An agent may fail to determine the state, but never reports a running resource as stopped.
-            let would_lie = is_check && *kind == 2 && world.active.contains_key(&op.resource.id);
-            world.finish_at(index, (!would_lie).then_some(outcome));
+            let would_lie = is_check && *kind == 2 && fixture.running_resources.contains_key(&op.resource.id);
+            fixture.finish_op_at(index, (!would_lie).then_some(outcome));
         }
-        Step::SetPermissions(variant) => world.set_permissions(match variant {
+        ScenarioStep::SetPermissions(variant) => fixture.set_permissions(match variant {
             0 => NO_PERMISSIONS,
-            1 => Permissions { keep: true, start: false, restart_only: false, not_after: None },
+            1 => Permissions { may_keep: true, may_start: false, restart_only: false, not_after: None },
             2 => Permissions {
-                keep: true,
-                start: true,
+                may_keep: true,
+                may_start: true,
                 restart_only: false,
-                not_after: Some(world.now + Duration::from_secs(2)),
+                not_after: Some(fixture.now + Duration::from_secs(2)),
             },
             _ => ALL_PERMISSIONS,
         }),
-        Step::ChangeAddress(index, change) => {
+        ScenarioStep::ChangeAddress(index, change) => {
             let changes = [
                 AddressChange::Removed,
                 AddressChange::Expired,
                 AddressChange::LifetimeChanged,
                 AddressChange::InterfaceGone,
             ];
-            world.change_address(ADDRESSES[*index], changes[usize::from(*change)]);
+            fixture.change_address(TEST_ADDRESSES[*index], changes[usize::from(*change)]);
         }
-        Step::ConflictProbe(index, clear) => {
-            world.answer_conflict_probe(ADDRESSES[*index], (!clear).then_some("aa:bb"))
+        ScenarioStep::ConflictProbe(index, clear) => {
+            fixture.answer_conflict_probe(TEST_ADDRESSES[*index], (!clear).then_some("aa:bb"))
         }
-        Step::Die(index) => {
+        ScenarioStep::ServiceDies(index) => {
             let scripts = ["web", "db", "mail", "/srv"];
-            world.active.remove(&ResourceId::from(scripts[index % scripts.len()]));
+            fixture.running_resources.remove(&ResourceId::from(scripts[index % scripts.len()]));
         }
-        Step::Deliver => world.deliver_reports(),
-        Step::SyncState => world.sync_state(),
-        Step::Advance(ms) => world.advance(Duration::from_millis(u64::from(*ms))),
-        Step::Configure(variant) => {
+        ScenarioStep::DeliverReports => fixture.deliver_reports(),
+        ScenarioStep::SyncState => fixture.sync_state(),
+        ScenarioStep::Advance(ms) => fixture.advance_time(Duration::from_millis(u64::from(*ms))),
+        ScenarioStep::Configure(variant) => {
             let model = changed_model(*variant);
-            let nodes = world.cluster_state.node_order.clone();
-            world.try_decide(Entry::Configure { model, digest: u64::from(*variant), nodes });
+            let nodes = fixture.cluster_state.node_order.clone();
+            fixture.try_apply_entry(Entry::Configure { model, digest: u64::from(*variant), nodes });
         }
-        Step::Restart => world.restart(),
-        Step::Admit if world.cluster_state.nodes[&NodeName::from(LOCAL)].incarnation != world.incarnation => {
-            world.admit()
+        ScenarioStep::Restart => fixture.restart_daemon(),
+        ScenarioStep::Admit
+            if fixture.cluster_state.nodes[&NodeName::from(LOCAL_NODE)].incarnation != fixture.incarnation =>
+        {
+            fixture.admit_local_node()
         }
-        Step::StopAllOnLoss => world.stop_all_on_loss(),
+        ScenarioStep::StopAllOnLoss => fixture.enable_stop_all_on_lease_loss(),
         _ => {}
     }
 }
 
 /// Ends all faults, and lets the node recover.
-fn heal(world: &mut World) {
-    world.set_permissions(ALL_PERMISSIONS);
-    if world.cluster_state.nodes[&NodeName::from(LOCAL)].incarnation != world.incarnation {
-        world.admit();
+fn recover_from_faults(fixture: &mut ExecutorFixture) {
+    fixture.set_permissions(ALL_PERMISSIONS);
+    if fixture.cluster_state.nodes[&NodeName::from(LOCAL_NODE)].incarnation != fixture.incarnation {
+        fixture.admit_local_node();
     }
-    for address in ADDRESSES {
-        world.handle(ExecutorInput::InterfaceChanged { resource: address.into(), present: true });
+    for address in TEST_ADDRESSES {
+        fixture.handle(ExecutorInput::InterfaceChanged { resource: address.into(), present: true });
     }
     for _ in 0..60 {
-        world.run();
-        for address in ADDRESSES {
-            if world.conflict_probes.contains(&ResourceId::from(address)) {
-                world.answer_conflict_probe(address, None);
+        fixture.run_until_idle();
+        for address in TEST_ADDRESSES {
+            if fixture.conflict_probes.contains(&ResourceId::from(address)) {
+                fixture.answer_conflict_probe(address, None);
             }
         }
-        world.run();
-        world.advance(Duration::from_secs(6));
+        fixture.run_until_idle();
+        fixture.advance_time(Duration::from_secs(6));
     }
-    world.run();
+    fixture.run_until_idle();
 }
 
 /// Checks that exactly the assigned resources are running, with the configured parameters (protocol section 8, 8).
-fn check_converged(world: &World) {
-    let local = NodeName::from(LOCAL);
-    for (_, spec) in world.cluster_state.model.resources() {
-        let wanted = world.cluster_state.assignment_for(&spec.id, &local).is_some();
-        let group = world.cluster_state.model.resource(&spec.id).map(|(group, _)| group).expect("in the model");
+fn check_converged(fixture: &ExecutorFixture) {
+    let local = NodeName::from(LOCAL_NODE);
+    for (_, spec) in fixture.cluster_state.model.resources() {
+        let wanted = fixture.cluster_state.assignment_for(&spec.id, &local).is_some();
+        let group = fixture.cluster_state.model.resource(&spec.id).map(|(group, _)| group).expect("in the model");
         let mut before = group.resources.iter().take_while(|member| member.id != spec.id);
-        let startable = before.all(|member| world.cluster_state.assignment_for(&member.id, &local).is_some());
-        match world.active.get(&spec.id) {
+        let startable = before.all(|member| fixture.cluster_state.assignment_for(&member.id, &local).is_some());
+        match fixture.running_resources.get(&spec.id) {
             Some(running) => {
                 assert!(wanted, "{} runs and is not wanted", spec.id);
                 assert_eq!(running.args, spec.args, "{} runs with other parameters", spec.id);
@@ -180,23 +182,27 @@ fn check_converged(world: &World) {
                 !wanted || !startable,
                 "{} is wanted and does not run: {:?}",
                 spec.id,
-                world.wait_reason(spec.id.as_str())
+                fixture.wait_reason(spec.id.as_str())
             ),
         }
         assert_eq!(
             wanted,
-            world.cluster_state.flag(&spec.id, &local).is_some(),
+            fixture.cluster_state.active_flag(&spec.id, &local).is_some(),
             "{} has a flag that does not match its assignment",
             spec.id
         );
     }
-    assert!(world.cluster_state.orphans.is_empty(), "an orphan stays: {:?}", world.cluster_state.orphans);
-    assert_eq!(world.executor.unconfirmed_reports().count(), 0);
-    let is_configured = |id: &&ResourceId| world.cluster_state.model.resource(id).is_some();
     assert!(
-        world.active.keys().all(|id| is_configured(&id)),
+        fixture.cluster_state.orphaned_resources.is_empty(),
+        "an orphan stays: {:?}",
+        fixture.cluster_state.orphaned_resources
+    );
+    assert_eq!(fixture.executor.unconfirmed_reports().count(), 0);
+    let is_configured = |id: &&ResourceId| fixture.cluster_state.model.resource(id).is_some();
+    assert!(
+        fixture.running_resources.keys().all(|id| is_configured(&id)),
         "an unconfigured resource is running: {:?}",
-        world.active.keys()
+        fixture.running_resources.keys()
     );
 }
 
@@ -204,12 +210,12 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 400, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn the_node_converges_to_the_cluster_state(steps in proptest::collection::vec(step(), 1..80)) {
-        let mut world = World::ready(&GROUPS);
+    fn the_node_converges_to_the_cluster_state(steps in proptest::collection::vec(arbitrary_step(), 1..80)) {
+        let mut fixture = ExecutorFixture::probed(&TEST_GROUPS);
         for step in &steps {
-            apply_step(&mut world, step);
+            apply_step(&mut fixture, step);
         }
-        heal(&mut world);
-        check_converged(&world);
+        recover_from_faults(&mut fixture);
+        check_converged(&fixture);
     }
 }

@@ -1,98 +1,107 @@
-//! A restart on this node that is ordered with a resource on the peer.
+//! Tests of a local restart of a resource that has an order constraint with a resource on the peer.
 
-use crate::world::{LOCAL, PEER, World, model};
-use hearth_cib::{Entry, Outlook, Report, ReportKind, ResourceState};
+use crate::fixture::{ExecutorFixture, LOCAL_NODE, PEER_NODE, resource_model};
+use hearth_cib::{ActionForecast, Entry, Report, ReportKind, ResourceState};
 use hearth_executor::ExecutorInput;
 use hearth_types::*;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 const SETTLE_TIME: Duration = Duration::from_secs(3);
-const ORDER: &str = "order o Mandatory: disk app";
-const RESTART: [&str; 2] = ["stop disk", "start disk"];
+const ORDER_CONSTRAINT: &str = "order o Mandatory: disk app";
+const RESTART_ACTIONS: [&str; 2] = ["stop disk", "start disk"];
 
-fn peer_reports(world: &mut World, id: &str, kind: ReportKind) {
-    let (node, upto) = (NodeName::from(PEER), AssignmentId(world.cluster_state.applied.0));
-    let (number, incarnation) = (world.cluster_state.nodes[&node].reported + 1, Incarnation(22));
-    world.decide(Entry::Report(Report { node, incarnation, number, resource: id.into(), upto, kind, wall_ms: None }));
+fn apply_peer_report(fixture: &mut ExecutorFixture, id: &str, kind: ReportKind) {
+    let (node, up_to_assignment) = (NodeName::from(PEER_NODE), AssignmentId(fixture.cluster_state.applied.0));
+    let (number, incarnation) = (fixture.cluster_state.nodes[&node].last_report_number + 1, Incarnation(22));
+    fixture.apply_entry(Entry::Report(Report {
+        node,
+        incarnation,
+        number,
+        resource: id.into(),
+        up_to_assignment,
+        kind,
+        wall_ms: None,
+    }));
 }
 
 /// Returns a node on which `local` is running, while the peer runs `remote`.
-fn split(local: &str, remote: &str, wire_version: u8) -> World {
-    let mut world = World::ready(&["disk", "app"]);
-    world.cluster_state.wire_version = wire_version;
-    world.decide(Entry::Assign { group: remote.into(), node: PEER.into(), reason: "test".into() });
-    peer_reports(&mut world, remote, ReportKind::Started);
-    world.graph(ORDER);
-    world.assign(local);
-    assert_eq!(world.actions(SETTLE_TIME), [format!("start {local}")]);
-    world
+fn running_on_two_nodes(local: &str, remote: &str, wire_version: u8) -> ExecutorFixture {
+    let mut fixture = ExecutorFixture::probed(&["disk", "app"]);
+    fixture.cluster_state.wire_version = wire_version;
+    fixture.apply_entry(Entry::Assign { group: remote.into(), node: PEER_NODE.into(), reason: "test".into() });
+    apply_peer_report(&mut fixture, remote, ReportKind::Started);
+    fixture.load_graph(ORDER_CONSTRAINT);
+    fixture.assign(local);
+    assert_eq!(fixture.run_and_take_actions(SETTLE_TIME), [format!("start {local}")]);
+    fixture
 }
 
-fn disk_state(world: &World) -> ResourceState {
-    *world.cluster_state.states.get(&("disk".into(), LOCAL.into())).unwrap()
+fn disk_state(fixture: &ExecutorFixture) -> ResourceState {
+    *fixture.cluster_state.states.get(&("disk".into(), LOCAL_NODE.into())).unwrap()
 }
 
 /// Harm: a file server is restarted under the application that has it mounted on another node.
 #[test]
 fn a_failed_resource_is_restarted_after_its_remote_dependent_has_stopped() {
-    let mut world = split("disk", "app", NEWEST_WIRE_VERSION);
-    world.fail_monitor("disk");
-    assert_eq!(world.actions(SETTLE_TIME), [""; 0]);
-    assert_eq!(world.wait_reason("disk"), Some(format!("it is waiting for app to stop on {PEER}")));
-    peer_reports(&mut world, "app", ReportKind::Stopped);
-    assert_eq!(world.actions(SETTLE_TIME), RESTART);
-    assert_eq!(disk_state(&world), ResourceState::Started);
+    let mut fixture = running_on_two_nodes("disk", "app", NEWEST_WIRE_VERSION);
+    fixture.fail_monitor("disk");
+    assert_eq!(fixture.run_and_take_actions(SETTLE_TIME), [""; 0]);
+    assert_eq!(fixture.wait_reason("disk"), Some(format!("it is waiting for app to stop on {PEER_NODE}")));
+    apply_peer_report(&mut fixture, "app", ReportKind::Stopped);
+    assert_eq!(fixture.run_and_take_actions(SETTLE_TIME), RESTART_ACTIONS);
+    assert_eq!(disk_state(&fixture), ResourceState::Started);
 }
 
 #[test]
 fn a_changed_resource_is_reported_as_stale_and_not_as_failed() {
-    let mut world = split("disk", "app", NEWEST_WIRE_VERSION);
-    let mut changed = model(&["disk", "app"]);
+    let mut fixture = running_on_two_nodes("disk", "app", NEWEST_WIRE_VERSION);
+    let mut changed = resource_model(&["disk", "app"]);
     changed.groups[0].resources[0].agent = "another".into();
-    world.configure_as(changed);
-    assert_eq!(world.actions(SETTLE_TIME), [""; 0]);
-    assert_eq!((disk_state(&world), world.cluster_state.failures.len()), (ResourceState::Stale, 0));
-    peer_reports(&mut world, "app", ReportKind::Stopped);
-    assert_eq!(world.actions(SETTLE_TIME), RESTART);
+    fixture.configure_model(changed);
+    assert_eq!(fixture.run_and_take_actions(SETTLE_TIME), [""; 0]);
+    assert_eq!((disk_state(&fixture), fixture.cluster_state.failures.len()), (ResourceState::Stale, 0));
+    apply_peer_report(&mut fixture, "app", ReportKind::Stopped);
+    assert_eq!(fixture.run_and_take_actions(SETTLE_TIME), RESTART_ACTIONS);
 }
 
-/// Harm: a silent peer keeps a failed resource down, or its application survives the restart unnoticed.
+/// Harm: a failed resource stays stopped because the peer does not respond. Or the peer's application keeps running
+/// although the resource that it depends on was restarted.
 #[test]
 fn a_silent_peer_is_not_waited_for_and_its_dependent_is_restarted_later() {
-    let mut world = split("disk", "app", NEWEST_WIRE_VERSION);
-    world.handle(ExecutorInput::Peers(BTreeMap::new()));
-    world.fail_monitor("disk");
-    assert_eq!(world.actions(SETTLE_TIME), RESTART);
-    assert_eq!(disk_state(&world), ResourceState::Failed);
-    peer_reports(&mut world, "app", ReportKind::Stopped);
-    assert_eq!(world.actions(SETTLE_TIME), [""; 0]);
-    assert_eq!(disk_state(&world), ResourceState::Started);
+    let mut fixture = running_on_two_nodes("disk", "app", NEWEST_WIRE_VERSION);
+    fixture.handle(ExecutorInput::Peers(BTreeMap::new()));
+    fixture.fail_monitor("disk");
+    assert_eq!(fixture.run_and_take_actions(SETTLE_TIME), RESTART_ACTIONS);
+    assert_eq!(disk_state(&fixture), ResourceState::Failed);
+    apply_peer_report(&mut fixture, "app", ReportKind::Stopped);
+    assert_eq!(fixture.run_and_take_actions(SETTLE_TIME), [""; 0]);
+    assert_eq!(disk_state(&fixture), ResourceState::Started);
 }
 
 /// Harm: an older DC does not stop the dependent, and the restart waits for ever.
 #[test]
 fn before_wire_version_6_a_restart_waits_for_no_other_node() {
-    let mut world = split("disk", "app", 5);
-    world.fail_monitor("disk");
-    assert_eq!(world.actions(SETTLE_TIME), RESTART);
+    let mut fixture = running_on_two_nodes("disk", "app", 5);
+    fixture.fail_monitor("disk");
+    assert_eq!(fixture.run_and_take_actions(SETTLE_TIME), RESTART_ACTIONS);
 }
 
 /// Harm: after a power failure an application starts because the cluster state still shows its disk as started.
 #[test]
-fn the_states_of_a_peer_that_has_rebooted_do_not_count() {
-    let mut world = split("app", "disk", NEWEST_WIRE_VERSION);
-    let peers = |incarnation| ExecutorInput::Peers([(PEER.into(), Incarnation(incarnation))].into());
-    world.handle(peers(23));
-    world.fail_monitor("app");
-    assert_eq!(world.actions(SETTLE_TIME), ["stop app"]);
-    world.handle(peers(22));
-    assert_eq!(world.actions(SETTLE_TIME), ["start app"]);
+fn resource_states_from_before_a_peer_rebooted_are_ignored() {
+    let mut fixture = running_on_two_nodes("app", "disk", NEWEST_WIRE_VERSION);
+    let peers = |incarnation| ExecutorInput::Peers([(PEER_NODE.into(), Incarnation(incarnation))].into());
+    fixture.handle(peers(23));
+    fixture.fail_monitor("app");
+    assert_eq!(fixture.run_and_take_actions(SETTLE_TIME), ["stop app"]);
+    fixture.handle(peers(22));
+    assert_eq!(fixture.run_and_take_actions(SETTLE_TIME), ["start app"]);
 }
 
 /// Stores a graph in the cluster state, as a change of the configuration does, and gives `id` another agent.
-fn change(world: &mut World, constraint: &str, id: &str) {
-    let mut changed = model(&["disk", "app"]);
+fn change_definition(fixture: &mut ExecutorFixture, constraint: &str, id: &str) {
+    let mut changed = resource_model(&["disk", "app"]);
     changed
         .groups
         .iter_mut()
@@ -100,9 +109,9 @@ fn change(world: &mut World, constraint: &str, id: &str) {
         .for_each(|group| group.resources[0].agent = "another".into());
     let text = format!("primitive disk Dummy\nprimitive app Dummy\n{constraint}").into();
     let source = hearth_codec::GraphSource { text, ..Default::default() };
-    world.graph(constraint);
-    let (digest, nodes) = (world.cluster_state.digest, world.cluster_state.node_order.clone());
-    world.decide(Entry::Batch(vec![
+    fixture.load_graph(constraint);
+    let (digest, nodes) = (fixture.cluster_state.digest, fixture.cluster_state.node_order.clone());
+    fixture.apply_entry(Entry::Batch(vec![
         Entry::Configure { model: changed, digest, nodes },
         Entry::Graph { digest, source },
     ]));
@@ -110,35 +119,39 @@ fn change(world: &mut World, constraint: &str, id: &str) {
 
 /// Harm: one change restarts two resources, and the faster node ignores their optional order.
 #[test]
-fn a_restart_waits_until_the_peer_knows_whether_it_restarts_too() {
-    let mut world = split("disk", "app", NEWEST_WIRE_VERSION);
-    change(&mut world, "order o Optional: disk app", "disk");
-    assert_eq!(world.actions(SETTLE_TIME), [""; 0]);
-    assert_eq!(world.wait_reason("disk"), Some(format!("it is waiting for app to stop on {PEER}")));
-    peer_reports(&mut world, "app", ReportKind::Outlook(None));
-    assert_eq!(world.actions(SETTLE_TIME), RESTART);
-    assert_eq!(world.cluster_state.outlook(&"disk".into(), &LOCAL.into()), None);
+fn a_restart_waits_for_the_peer_to_report_whether_its_dependent_restarts() {
+    let mut fixture = running_on_two_nodes("disk", "app", NEWEST_WIRE_VERSION);
+    change_definition(&mut fixture, "order o Optional: disk app", "disk");
+    assert_eq!(fixture.run_and_take_actions(SETTLE_TIME), [""; 0]);
+    assert_eq!(fixture.wait_reason("disk"), Some(format!("it is waiting for app to stop on {PEER_NODE}")));
+    apply_peer_report(&mut fixture, "app", ReportKind::Outlook(None));
+    assert_eq!(fixture.run_and_take_actions(SETTLE_TIME), RESTART_ACTIONS);
+    assert_eq!(fixture.cluster_state.action_forecast(&"disk".into(), &LOCAL_NODE.into()), None);
 }
 
 #[test]
 fn a_restart_keeps_an_optional_order_after_a_restart_on_the_peer() {
-    for report in [ReportKind::Started, ReportKind::Outlook(Some(Outlook::Stalled))] {
-        let mut world = split("app", "disk", NEWEST_WIRE_VERSION);
-        world.graph("order o Optional: disk app");
-        peer_reports(&mut world, "disk", ReportKind::Stale);
-        world.fail_monitor("app");
-        assert_eq!(world.actions(SETTLE_TIME), ["stop app"]);
-        peer_reports(&mut world, "disk", report);
-        assert_eq!(world.actions(SETTLE_TIME), ["start app"]);
+    for report in [ReportKind::Started, ReportKind::Outlook(Some(ActionForecast::Stalled))] {
+        let mut fixture = running_on_two_nodes("app", "disk", NEWEST_WIRE_VERSION);
+        fixture.load_graph("order o Optional: disk app");
+        apply_peer_report(&mut fixture, "disk", ReportKind::Stale);
+        fixture.fail_monitor("app");
+        assert_eq!(fixture.run_and_take_actions(SETTLE_TIME), ["stop app"]);
+        apply_peer_report(&mut fixture, "disk", report);
+        assert_eq!(fixture.run_and_take_actions(SETTLE_TIME), ["start app"]);
     }
 }
 
 /// Harm: two nodes wait for each other, and neither applies the change.
 #[test]
-fn a_restart_waits_for_a_start_on_the_peer_unless_that_start_waits_for_it() {
-    for (symmetrical, expected) in [(false, &[][..]), (true, &RESTART[..])] {
-        let mut world = split("disk", "app", NEWEST_WIRE_VERSION);
-        change(&mut world, &format!("order o Mandatory: app:start disk:stop symmetrical={symmetrical}"), "disk");
-        assert_eq!(world.actions(SETTLE_TIME), expected);
+fn a_restart_waits_for_a_remote_start_unless_that_would_deadlock() {
+    for (symmetrical, expected) in [(false, &[][..]), (true, &RESTART_ACTIONS[..])] {
+        let mut fixture = running_on_two_nodes("disk", "app", NEWEST_WIRE_VERSION);
+        change_definition(
+            &mut fixture,
+            &format!("order o Mandatory: app:start disk:stop symmetrical={symmetrical}"),
+            "disk",
+        );
+        assert_eq!(fixture.run_and_take_actions(SETTLE_TIME), expected);
     }
 }

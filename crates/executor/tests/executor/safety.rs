@@ -1,655 +1,673 @@
-//! Tests of the executor's safety rules for each state and event. In one file: the tests form a list, and each is
-//! independent.
+//! Tests of the executor's safety rules for each state and event.
+//!
+//! In one file: the tests form a list, and each is independent.
 
-use crate::world::{ALL_PERMISSIONS, LOCAL, NO_PERMISSIONS, PEER, World, group, model, resource};
+use crate::fixture::{
+    ALL_PERMISSIONS, ExecutorFixture, LOCAL_NODE, NO_PERMISSIONS, PEER_NODE, group_spec, resource_model, resource_spec,
+};
 use hearth_cib::{Entry, FAILURE_EXPIRY_WIRE_VERSION, ReportKind, ResourceState};
 use hearth_executor::{ExecutorInput, ExecutorOutput, LocalState, Permissions, ResourceEventKind};
 use hearth_types::*;
 use std::time::Duration;
 
-fn timed_out() -> Option<OpOutcome> {
+fn timeout_outcome() -> Option<OpOutcome> {
     Some(OpOutcome::TimedOut { message: String::new() })
 }
 
-/// R-TAKE-4
+/// A new daemon must probe every resource before it starts any (R-TAKE-4).
 #[test]
 fn nothing_starts_before_everything_is_probed() {
-    let mut world = World::new(&["10.0.0.1 web", "db"]);
-    world.set_permissions(ALL_PERMISSIONS);
-    world.sync_state();
-    assert_eq!(world.pending_ops(), ["probe 10.0.0.1", "probe db", "probe web"]);
-    world.finish("probe db", None);
-    assert_eq!(world.pending_ops(), ["probe 10.0.0.1", "probe web"], "nothing else before all is probed");
-    world.run();
-    assert!(world.cluster_state.nodes[&NodeName::from(LOCAL)].probed);
-    assert_eq!(world.running_ids(), Vec::<String>::new());
+    let mut node = ExecutorFixture::new(&["10.0.0.1 web", "db"]);
+    node.set_permissions(ALL_PERMISSIONS);
+    node.sync_state();
+    assert_eq!(node.pending_ops(), ["probe 10.0.0.1", "probe db", "probe web"]);
+    node.finish_op("probe db", None);
+    assert_eq!(node.pending_ops(), ["probe 10.0.0.1", "probe web"], "nothing else before all is probed");
+    node.run_until_idle();
+    assert!(node.cluster_state.nodes[&NodeName::from(LOCAL_NODE)].has_probed);
+    assert_eq!(node.running_ids(), Vec::<String>::new());
 }
 
-/// R-TAKE-1: the DC may act on the probes only when it has their reports.
+/// The DC may act on a node's probes only after it has received their reports (R-TAKE-1).
 #[test]
 fn probes_are_done_only_when_the_cluster_state_shows_their_reports() {
-    let mut world = World::new(&["web"]);
-    world.active.insert("web".into(), resource("web").into());
-    world.set_permissions(ALL_PERMISSIONS);
-    world.sync_state();
-    world.finish("probe web", None);
-    assert_eq!(world.reports(), ["web Running"]);
-    let done = |world: &World| world.out.contains(&ExecutorOutput::ProbesDone);
-    assert!(!done(&world));
-    world.deliver_reports();
-    assert!(done(&world));
+    let mut node = ExecutorFixture::new(&["web"]);
+    node.running_resources.insert("web".into(), resource_spec("web").into());
+    node.set_permissions(ALL_PERMISSIONS);
+    node.sync_state();
+    node.finish_op("probe web", None);
+    assert_eq!(node.describe_reports(), ["web Running"]);
+    let done = |node: &ExecutorFixture| node.out.contains(&ExecutorOutput::ProbesDone);
+    assert!(!done(&node));
+    node.deliver_reports();
+    assert!(done(&node));
 }
 
-/// Protocol section 8, 6.
+/// The members of a group start in their configured order, and stop in reverse (protocol section 8, 6).
 #[test]
 fn a_group_starts_in_order_and_stops_in_reverse_order() {
-    let mut world = World::ready(&["10.0.0.1 /srv web"]);
-    world.assign("10.0.0.1");
-    assert_eq!(world.pending_ops(), ["start 10.0.0.1"]);
-    world.finish("start 10.0.0.1", None);
-    assert_eq!(world.pending_ops(), ["start /srv"]);
-    world.run();
+    let mut node = ExecutorFixture::probed(&["10.0.0.1 /srv web"]);
+    node.assign("10.0.0.1");
+    assert_eq!(node.pending_ops(), ["start 10.0.0.1"]);
+    node.finish_op("start 10.0.0.1", None);
+    assert_eq!(node.pending_ops(), ["start /srv"]);
+    node.run_until_idle();
 
-    world.history.clear();
-    world.unassign("10.0.0.1");
-    world.run();
-    assert_eq!(world.history, ["stop web", "stop /srv", "stop 10.0.0.1"]);
-    assert_eq!(world.running_ids(), Vec::<String>::new());
-    assert!(world.cluster_state.may_be_active.is_empty());
-    assert!(!world.executor.holds_anything());
+    node.op_history.clear();
+    node.unassign("10.0.0.1");
+    node.run_until_idle();
+    assert_eq!(node.op_history, ["stop web", "stop /srv", "stop 10.0.0.1"]);
+    assert_eq!(node.running_ids(), Vec::<String>::new());
+    assert!(node.cluster_state.may_be_active.is_empty());
+    assert!(!node.executor.may_have_active_resources());
 }
 
-/// R-TAKE-4: a node that has not finished probing gets no assignment, and would finish probing first if it did.
+/// A new daemon must probe every resource before it stops any, even one that is not assigned to it (R-TAKE-4).
 #[test]
 fn nothing_stops_before_everything_is_probed() {
-    let mut world = World::new(&["web", "db"]);
-    world.active.insert("web".into(), resource("web").into());
-    world.set_permissions(ALL_PERMISSIONS);
-    world.sync_state();
-    world.finish("probe web", None);
-    assert_eq!(world.pending_ops(), ["probe db"]);
-    world.finish("probe db", None);
-    assert_eq!(world.pending_ops(), ["stop web"]);
+    let mut node = ExecutorFixture::new(&["web", "db"]);
+    node.running_resources.insert("web".into(), resource_spec("web").into());
+    node.set_permissions(ALL_PERMISSIONS);
+    node.sync_state();
+    node.finish_op("probe web", None);
+    assert_eq!(node.pending_ops(), ["probe db"]);
+    node.finish_op("probe db", None);
+    assert_eq!(node.pending_ops(), ["stop web"]);
 }
 
 #[test]
 fn a_slow_group_does_not_delay_another() {
-    let mut world = World::ready(&["10.0.0.1 web", "10.0.0.2 db"]);
-    world.assign("10.0.0.1");
-    world.assign("10.0.0.2");
-    world.finish("start 10.0.0.2", None);
-    world.finish("start db", None);
-    assert_eq!(world.pending_ops(), ["start 10.0.0.1"]);
-    assert_eq!(world.executor.local_state(&"db".into()), LocalState::Started);
+    let mut node = ExecutorFixture::probed(&["10.0.0.1 web", "10.0.0.2 db"]);
+    node.assign("10.0.0.1");
+    node.assign("10.0.0.2");
+    node.finish_op("start 10.0.0.2", None);
+    node.finish_op("start db", None);
+    assert_eq!(node.pending_ops(), ["start 10.0.0.1"]);
+    assert_eq!(node.executor.local_state(&"db".into()), LocalState::Started);
 }
 
-/// R-LEASE-5
+/// When the lease expires, all virtual IPs are withdrawn at once, regardless of the group order (R-LEASE-5).
 #[test]
 fn addresses_are_removed_when_the_lease_ends() {
-    let mut world = World::running(&["10.0.0.1 web 10.0.0.2"]);
-    world.set_permissions(NO_PERMISSIONS);
-    let withdrawn = world.out.iter().find_map(|output| match output {
+    let mut node = ExecutorFixture::with_running_groups(&["10.0.0.1 web 10.0.0.2"]);
+    node.set_permissions(NO_PERMISSIONS);
+    let withdrawn = node.out.iter().find_map(|output| match output {
         ExecutorOutput::WithdrawAddresses(resources) => Some(resources.len()),
         _ => None,
     });
     assert_eq!(withdrawn, Some(2));
     assert_eq!(
-        world.pending_ops(),
+        node.pending_ops(),
         ["stop 10.0.0.1", "stop 10.0.0.2"],
         "the addresses stop in parallel, and the service keeps running"
     );
-    assert!(world.executor.running_addresses().is_empty());
-    world.run();
-    assert_eq!(world.running_ids(), ["web"]);
-    assert_eq!(world.cluster_state.may_be_active.len(), 3, "an involuntary stop releases no assignment");
+    assert!(node.executor.running_addresses().is_empty());
+    node.run_until_idle();
+    assert_eq!(node.running_ids(), ["web"]);
+    assert_eq!(node.cluster_state.may_be_active.len(), 3, "an involuntary stop releases no assignment");
 }
 
 #[test]
 fn services_stop_in_order_when_the_lease_ends() {
-    let mut world = World::running(&["10.0.0.1 /srv web"]);
-    world.stop_all_on_loss();
-    world.set_permissions(NO_PERMISSIONS);
+    let mut node = ExecutorFixture::with_running_groups(&["10.0.0.1 /srv web"]);
+    node.enable_stop_all_on_lease_loss();
+    node.set_permissions(NO_PERMISSIONS);
     assert_eq!(
-        world.pending_ops(),
+        node.pending_ops(),
         ["stop 10.0.0.1", "stop web"],
         "addresses stop in parallel with the ordered services"
     );
-    world.finish("stop web", None);
-    assert_eq!(world.pending_ops(), ["stop 10.0.0.1", "stop /srv"]);
-    world.run();
-    assert_eq!(world.running_ids(), Vec::<String>::new());
+    node.finish_op("stop web", None);
+    assert_eq!(node.pending_ops(), ["stop 10.0.0.1", "stop /srv"]);
+    node.run_until_idle();
+    assert_eq!(node.running_ids(), Vec::<String>::new());
 }
 
-/// R-MEM-7, R-TAKE-6
+/// Another node may have taken over the address while this node had no lease (R-MEM-7, R-TAKE-6).
 #[test]
 fn an_address_needs_a_conflict_probe_after_a_lost_lease() {
-    let mut world = World::running(&["10.0.0.1 web"]);
-    world.set_permissions(NO_PERMISSIONS);
-    world.run();
-    world.set_permissions(ALL_PERMISSIONS);
-    assert_eq!(world.pending_ops(), Vec::<String>::new());
-    assert!(world.conflict_probes.contains(&"10.0.0.1".into()));
+    let mut node = ExecutorFixture::with_running_groups(&["10.0.0.1 web"]);
+    node.set_permissions(NO_PERMISSIONS);
+    node.run_until_idle();
+    node.set_permissions(ALL_PERMISSIONS);
+    assert_eq!(node.pending_ops(), Vec::<String>::new());
+    assert!(node.conflict_probes.contains(&"10.0.0.1".into()));
 
-    world.answer_conflict_probe("10.0.0.1", Some("aa:bb"));
-    assert_eq!(world.pending_ops(), Vec::<String>::new());
-    assert!(world.wait_reason("10.0.0.1").unwrap().contains("aa:bb"));
+    node.answer_conflict_probe("10.0.0.1", Some("aa:bb"));
+    assert_eq!(node.pending_ops(), Vec::<String>::new());
+    assert!(node.wait_reason("10.0.0.1").unwrap().contains("aa:bb"));
 
-    world.answer_conflict_probe("10.0.0.1", None);
-    assert_eq!(world.pending_ops(), ["start 10.0.0.1"]);
-    assert!(world.conflict_probes.is_empty());
-    world.run();
-    assert_eq!(world.running_ids(), ["10.0.0.1", "web"]);
-    assert_eq!(world.wait_reason("10.0.0.1"), None);
+    node.answer_conflict_probe("10.0.0.1", None);
+    assert_eq!(node.pending_ops(), ["start 10.0.0.1"]);
+    assert!(node.conflict_probes.is_empty());
+    node.run_until_idle();
+    assert_eq!(node.running_ids(), ["10.0.0.1", "web"]);
+    assert_eq!(node.wait_reason("10.0.0.1"), None);
 }
 
-/// R-TAKE-6
+/// A sole voter gets no reports from its peer, so only a conflict probe shows that an address is unused (R-TAKE-6).
 #[test]
 fn a_sole_voter_probes_for_conflicts_before_adding_an_address() {
-    let mut world = World::ready(&["10.0.0.1"]);
-    world.cluster_state.voters.truncate(1);
-    world.sync_state();
-    world.assign("10.0.0.1");
-    assert_eq!(world.pending_ops(), Vec::<String>::new());
-    world.answer_conflict_probe("10.0.0.1", Some("aa:bb"));
-    assert_eq!(world.pending_ops(), Vec::<String>::new());
-    world.answer_conflict_probe("10.0.0.1", None);
-    assert_eq!(world.pending_ops(), ["start 10.0.0.1"]);
+    let mut node = ExecutorFixture::probed(&["10.0.0.1"]);
+    node.cluster_state.voters.truncate(1);
+    node.sync_state();
+    node.assign("10.0.0.1");
+    assert_eq!(node.pending_ops(), Vec::<String>::new());
+    node.answer_conflict_probe("10.0.0.1", Some("aa:bb"));
+    assert_eq!(node.pending_ops(), Vec::<String>::new());
+    node.answer_conflict_probe("10.0.0.1", None);
+    assert_eq!(node.pending_ops(), ["start 10.0.0.1"]);
 }
 
-/// R-TAKE-8
+/// An address whose removal failed may still be configured, so its stop must be retried (R-TAKE-8).
 #[test]
 fn a_failed_address_stop_is_not_forgotten_when_the_lease_returns() {
-    let mut world = World::running(&["10.0.0.1", "mail"]);
-    world.removal_fails = true;
-    world.set_permissions(NO_PERMISSIONS);
-    world.fail("stop 10.0.0.1");
-    world.set_permissions(ALL_PERMISSIONS);
-    world.configure(&["mail"]);
-    assert_eq!(world.running_ids(), ["10.0.0.1", "mail"]);
+    let mut node = ExecutorFixture::with_running_groups(&["10.0.0.1", "mail"]);
+    node.removal_fails = true;
+    node.set_permissions(NO_PERMISSIONS);
+    node.fail_op("stop 10.0.0.1");
+    node.set_permissions(ALL_PERMISSIONS);
+    node.configure_groups(&["mail"]);
+    assert_eq!(node.running_ids(), ["10.0.0.1", "mail"]);
     assert!(
-        world.cluster_state.active_nodes(&"10.0.0.1".into()).next().is_some(),
+        node.cluster_state.active_nodes(&"10.0.0.1".into()).next().is_some(),
         "the cluster state must not show the address as stopped"
     );
-    world.advance(Duration::from_secs(6));
-    world.run();
-    assert_eq!(world.running_ids(), ["mail"]);
-    assert!(world.cluster_state.orphans.is_empty());
+    node.advance_time(Duration::from_secs(6));
+    node.run_until_idle();
+    assert_eq!(node.running_ids(), ["mail"]);
+    assert!(node.cluster_state.orphaned_resources.is_empty());
 }
 
 #[test]
 fn a_running_start_is_cancelled_when_the_lease_ends() {
-    let mut world = World::ready(&["10.0.0.1"]);
-    world.assign("10.0.0.1");
-    world.set_permissions(NO_PERMISSIONS);
-    assert_eq!(world.cancelled.len(), 1);
-    world.finish("start 10.0.0.1", None);
-    assert_eq!(world.pending_ops(), ["stop 10.0.0.1"], "its effect is unknown");
-    world.run();
-    assert_eq!(world.running_ids(), Vec::<String>::new());
+    let mut node = ExecutorFixture::probed(&["10.0.0.1"]);
+    node.assign("10.0.0.1");
+    node.set_permissions(NO_PERMISSIONS);
+    assert_eq!(node.cancelled_ops.len(), 1);
+    node.finish_op("start 10.0.0.1", None);
+    assert_eq!(node.pending_ops(), ["stop 10.0.0.1"], "its effect is unknown");
+    node.run_until_idle();
+    assert_eq!(node.running_ids(), Vec::<String>::new());
 }
 
-/// R-TAKE-7
+/// An announcement would attract clients to an address that is about to be removed (R-TAKE-7).
 #[test]
 fn an_address_that_is_being_given_up_is_not_announced() {
-    let announced = |world: &World| world.out.iter().any(|output| matches!(output, ExecutorOutput::Announce { .. }));
-    let mut world = World::ready(&["10.0.0.1"]);
-    world.assign("10.0.0.1");
-    world.unassign("10.0.0.1");
-    world.finish("start 10.0.0.1", None);
-    world.run();
-    assert!(!announced(&world), "announced after an unwanted start succeeded");
+    let announced =
+        |node: &ExecutorFixture| node.out.iter().any(|output| matches!(output, ExecutorOutput::Announce { .. }));
+    let mut node = ExecutorFixture::probed(&["10.0.0.1"]);
+    node.assign("10.0.0.1");
+    node.unassign("10.0.0.1");
+    node.finish_op("start 10.0.0.1", None);
+    node.run_until_idle();
+    assert!(!announced(&node), "announced after an unwanted start succeeded");
 
-    let mut world = World::running(&["10.0.0.1"]);
-    world.advance(Duration::from_secs(12));
-    assert!(announced(&world));
-    world.out.clear();
-    world.unassign("10.0.0.1");
-    world.advance(Duration::from_secs(3));
-    assert!(!announced(&world), "while it was being stopped");
+    let mut node = ExecutorFixture::with_running_groups(&["10.0.0.1"]);
+    node.advance_time(Duration::from_secs(12));
+    assert!(announced(&node));
+    node.out.clear();
+    node.unassign("10.0.0.1");
+    node.advance_time(Duration::from_secs(3));
+    assert!(!announced(&node), "while it was being stopped");
 }
 
 #[test]
 fn nothing_starts_without_permission() {
-    let mut world = World::ready(&["web"]);
-    world.set_permissions(Permissions { keep: true, start: false, restart_only: false, not_after: None });
-    world.assign("web");
-    assert_eq!(world.pending_ops(), Vec::<String>::new());
-    assert!(world.wait_reason("web").is_some());
-    let past = Permissions { keep: true, start: true, restart_only: false, not_after: Some(world.now) };
-    world.set_permissions(past);
-    assert_eq!(world.pending_ops(), Vec::<String>::new());
-    let soon = world.now + Duration::from_millis(300);
-    world.set_permissions(Permissions { keep: true, start: true, restart_only: false, not_after: Some(soon) });
-    assert_eq!(world.ops[0].not_after, Some(soon), "the agent receives the expiry time");
+    let mut node = ExecutorFixture::probed(&["web"]);
+    node.set_permissions(Permissions { may_keep: true, may_start: false, restart_only: false, not_after: None });
+    node.assign("web");
+    assert_eq!(node.pending_ops(), Vec::<String>::new());
+    assert!(node.wait_reason("web").is_some());
+    let past = Permissions { may_keep: true, may_start: true, restart_only: false, not_after: Some(node.now) };
+    node.set_permissions(past);
+    assert_eq!(node.pending_ops(), Vec::<String>::new());
+    let soon = node.now + Duration::from_millis(300);
+    node.set_permissions(Permissions { may_keep: true, may_start: true, restart_only: false, not_after: Some(soon) });
+    assert_eq!(node.running_ops[0].not_after, Some(soon), "the agent receives the expiry time");
 }
 
-/// R-MEM-6
+/// A resource that has not run here may be running on a node whose heartbeats are not getting through (R-MEM-6).
 #[test]
 fn restart_only_permits_only_resources_that_have_run_here() {
-    let mut world = World::ready(&["db", "web"]);
-    world.assign("db");
-    world.run();
-    world.set_permissions(Permissions { restart_only: true, ..ALL_PERMISSIONS });
-    world.assign("web");
-    assert_eq!(world.pending_ops(), Vec::<String>::new());
-    assert!(world.wait_reason("web").is_some_and(|reason| reason.contains("may be running on a node whose")));
+    let mut node = ExecutorFixture::probed(&["db", "web"]);
+    node.assign("db");
+    node.run_until_idle();
+    node.set_permissions(Permissions { restart_only: true, ..ALL_PERMISSIONS });
+    node.assign("web");
+    assert_eq!(node.pending_ops(), Vec::<String>::new());
+    assert!(node.wait_reason("web").is_some_and(|reason| reason.contains("may be running on a node whose")));
 
-    let mut changed = model(&["db", "web"]);
+    let mut changed = resource_model(&["db", "web"]);
     changed.groups[0].resources[0].args = vec!["-x".into()];
-    world.configure_as(changed);
-    world.run();
-    assert_eq!(world.history, ["probe db", "probe web", "start db", "stop db", "start db"]);
-    world.set_permissions(ALL_PERMISSIONS);
-    assert_eq!(world.pending_ops(), ["start web"]);
+    node.configure_model(changed);
+    node.run_until_idle();
+    assert_eq!(node.op_history, ["probe db", "probe web", "start db", "stop db", "start db"]);
+    node.set_permissions(ALL_PERMISSIONS);
+    assert_eq!(node.pending_ops(), ["start web"]);
 }
 
 #[test]
 fn a_start_that_began_after_the_lease_expired_is_not_a_failure() {
-    let mut world = World::ready(&["web"]);
-    let soon = world.now + Duration::from_millis(300);
-    world.set_permissions(Permissions { keep: true, start: true, restart_only: false, not_after: Some(soon) });
-    world.assign("web");
-    world.now = soon + Duration::from_millis(10);
-    world.fail("start web");
-    world.run();
-    assert!(world.cluster_state.failures.is_empty());
+    let mut node = ExecutorFixture::probed(&["web"]);
+    let soon = node.now + Duration::from_millis(300);
+    node.set_permissions(Permissions { may_keep: true, may_start: true, restart_only: false, not_after: Some(soon) });
+    node.assign("web");
+    node.now = soon + Duration::from_millis(10);
+    node.fail_op("start web");
+    node.run_until_idle();
+    assert!(node.cluster_state.failures.is_empty());
 }
 
 #[test]
 fn a_start_that_began_within_the_lease_and_fails_later_is_a_failure() {
-    let mut world = World::ready(&["web"]);
-    let soon = world.now + Duration::from_millis(300);
-    world.set_permissions(Permissions { keep: true, start: true, restart_only: false, not_after: Some(soon) });
-    world.assign("web");
-    world.now = soon + Duration::from_millis(1);
-    world.set_permissions(ALL_PERMISSIONS);
-    world.fail("start web");
-    world.finish("stop web", None);
-    assert!(world.reports().iter().any(|report| report.contains("StartFailed")));
+    let mut node = ExecutorFixture::probed(&["web"]);
+    let soon = node.now + Duration::from_millis(300);
+    node.set_permissions(Permissions { may_keep: true, may_start: true, restart_only: false, not_after: Some(soon) });
+    node.assign("web");
+    node.now = soon + Duration::from_millis(1);
+    node.set_permissions(ALL_PERMISSIONS);
+    node.fail_op("start web");
+    node.finish_op("stop web", None);
+    assert!(node.describe_reports().iter().any(|report| report.contains("StartFailed")));
 }
 
 #[test]
 fn a_failed_start_is_cleaned_up_before_it_is_reported() {
-    let mut world = World::ready(&["10.0.0.1 web"]);
-    world.assign("10.0.0.1");
-    world.finish("start 10.0.0.1", None);
-    world.fail("start web");
-    assert!(world.reports().iter().all(|report| !report.contains("StartFailed")), "not before the stop is confirmed");
-    world.finish("stop web", None);
-    world.deliver_reports();
-    let failures = world.cluster_state.failure_count(&"web".into(), &LOCAL.into(), OpAction::Start);
+    let mut node = ExecutorFixture::probed(&["10.0.0.1 web"]);
+    node.assign("10.0.0.1");
+    node.finish_op("start 10.0.0.1", None);
+    node.fail_op("start web");
+    assert!(
+        node.describe_reports().iter().all(|report| !report.contains("StartFailed")),
+        "not before the stop is confirmed"
+    );
+    node.finish_op("stop web", None);
+    node.deliver_reports();
+    let failures = node.cluster_state.failure_count(&"web".into(), &LOCAL_NODE.into(), OpAction::Start);
     assert_eq!(failures, 1);
-    assert_eq!(world.cluster_state.flag(&"web".into(), &LOCAL.into()), None);
-    world.run();
-    world.advance(Duration::from_secs(30));
-    assert_eq!(world.history.iter().filter(|action| *action == "start web").count(), 1, "not tried again by itself");
+    assert_eq!(node.cluster_state.active_flag(&"web".into(), &LOCAL_NODE.into()), None);
+    node.run_until_idle();
+    node.advance_time(Duration::from_secs(30));
+    assert_eq!(node.op_history.iter().filter(|action| *action == "start web").count(), 1, "not tried again by itself");
 }
 
-/// R-TAKE-1: an assignment is released when the report is made, not when it arrives.
+/// An assignment is released as soon as the report is made, and not only when the report reaches the DC (R-TAKE-1).
 #[test]
 fn nothing_starts_under_a_released_assignment() {
-    let mut world = World::ready(&["web"]);
-    world.assign("web");
-    world.fail("start web");
-    world.finish("stop web", None);
-    world.advance(Duration::from_secs(60));
-    world.sync_state();
-    assert_eq!(world.pending_ops(), ["probe web"], "only a probe may run");
-    assert_eq!(world.reports().last().unwrap().split_whitespace().nth(1), Some("StartFailed"));
+    let mut node = ExecutorFixture::probed(&["web"]);
+    node.assign("web");
+    node.fail_op("start web");
+    node.finish_op("stop web", None);
+    node.advance_time(Duration::from_secs(60));
+    node.sync_state();
+    assert_eq!(node.pending_ops(), ["probe web"], "only a probe may run");
+    assert_eq!(node.describe_reports().last().unwrap().split_whitespace().nth(1), Some("StartFailed"));
 }
 
-/// R-TAKE-1: the report was lost or is not decided yet, and the daemon has restarted. Its cluster state still shows the
-/// assignment, although the previous daemon's report may already have moved the resource to another node.
+/// The daemon restarts while its stop report is lost or undecided. Its cluster state still shows the assignment, but
+/// the report may already have moved the resource to another node (R-TAKE-1).
 #[test]
 fn the_next_daemon_starts_nothing_under_a_released_assignment() {
-    let mut world = World::ready(&["web"]);
-    world.assign("web");
-    world.fail("start web");
-    world.finish("stop web", None);
-    world.restart();
-    world.admit();
-    world.set_permissions(ALL_PERMISSIONS);
-    world.run();
-    world.advance(Duration::from_secs(60));
-    assert_eq!(world.history.iter().filter(|action| *action == "start web").count(), 1, "{:?}", world.history);
+    let mut node = ExecutorFixture::probed(&["web"]);
+    node.assign("web");
+    node.fail_op("start web");
+    node.finish_op("stop web", None);
+    node.restart_daemon();
+    node.admit_local_node();
+    node.set_permissions(ALL_PERMISSIONS);
+    node.run_until_idle();
+    node.advance_time(Duration::from_secs(60));
+    assert_eq!(node.op_history.iter().filter(|action| *action == "start web").count(), 1, "{:?}", node.op_history);
 
     // A newer assignment allows a start again.
-    world.unassign("web");
-    world.run();
-    world.assign("web");
-    world.run();
-    assert_eq!(world.history.iter().filter(|action| *action == "start web").count(), 2, "{:?}", world.history);
+    node.unassign("web");
+    node.run_until_idle();
+    node.assign("web");
+    node.run_until_idle();
+    assert_eq!(node.op_history.iter().filter(|action| *action == "start web").count(), 2, "{:?}", node.op_history);
 }
 
 #[test]
 fn a_failed_stop_blocks_the_resource_and_is_retried() {
-    let mut world = World::running(&["10.0.0.1 web"]);
-    world.unassign("10.0.0.1");
-    world.fail("stop web");
-    assert_eq!(world.pending_ops(), Vec::<String>::new(), "the address stays while the service may run");
-    assert_eq!(world.executor.local_state(&"web".into()), LocalState::Blocked);
-    world.deliver_reports();
-    assert!(world.cluster_state.flag(&"web".into(), &LOCAL.into()).is_some());
-    assert_eq!(world.cluster_state.states[&("web".into(), LOCAL.into())], ResourceState::Blocked);
+    let mut node = ExecutorFixture::with_running_groups(&["10.0.0.1 web"]);
+    node.unassign("10.0.0.1");
+    node.fail_op("stop web");
+    assert_eq!(node.pending_ops(), Vec::<String>::new(), "the address stays while the service may run");
+    assert_eq!(node.executor.local_state(&"web".into()), LocalState::Blocked);
+    node.deliver_reports();
+    assert!(node.cluster_state.active_flag(&"web".into(), &LOCAL_NODE.into()).is_some());
+    assert_eq!(node.cluster_state.states[&("web".into(), LOCAL_NODE.into())], ResourceState::Blocked);
 
-    world.advance(Duration::from_secs(4));
-    assert_eq!(world.pending_ops(), Vec::<String>::new());
-    world.advance(Duration::from_secs(2));
-    assert_eq!(world.pending_ops(), ["stop web"], "tried again, at a bounded rate");
-    world.finish("stop web", timed_out());
-    let failed = |world: &World| world.reports().iter().filter(|report| report.contains("StopFailed")).count();
-    assert_eq!(failed(&world), 1, "reported once");
+    node.advance_time(Duration::from_secs(4));
+    assert_eq!(node.pending_ops(), Vec::<String>::new());
+    node.advance_time(Duration::from_secs(2));
+    assert_eq!(node.pending_ops(), ["stop web"], "tried again, at a bounded rate");
+    node.finish_op("stop web", timeout_outcome());
+    let failed =
+        |node: &ExecutorFixture| node.describe_reports().iter().filter(|report| report.contains("StopFailed")).count();
+    assert_eq!(failed(&node), 1, "reported once");
 
-    world.advance(Duration::from_secs(6));
-    world.run();
-    assert!(world.cluster_state.may_be_active.is_empty());
+    node.advance_time(Duration::from_secs(6));
+    node.run_until_idle();
+    assert!(node.cluster_state.may_be_active.is_empty());
 }
 
 #[test]
 fn a_forced_stop_counts_as_stopped_and_is_logged() {
-    let mut world = World::running(&["10.0.0.1 web"]);
-    world.unassign("10.0.0.1");
-    world.remark = Some("it did not end within 20 s; SIGKILL sent to web: they ended".into());
-    world.finish("stop web", None);
+    let mut node = ExecutorFixture::with_running_groups(&["10.0.0.1 web"]);
+    node.unassign("10.0.0.1");
+    node.remark = Some("it did not end within 20 s; SIGKILL sent to web: they ended".into());
+    node.finish_op("stop web", None);
 
-    // R-TAKE-8: the resource counts as stopped, and the timeline shows that force was needed.
-    let text = world.out.iter().find_map(|output| match output {
+    // The resource counts as stopped, and the timeline shows that force was needed (R-TAKE-8).
+    let text = node.out.iter().find_map(|output| match output {
         ExecutorOutput::Event(event) if event.kind == ResourceEventKind::StopForced => Some(event.text.clone()),
         _ => None,
     });
     let text = text.unwrap_or_default();
     assert!(text.contains("stopped by force") && text.contains("it did not end within 20 s"), "{text}");
-    // R-WIRE-6: at a wire version that every daemon supports, the forced stop is not reported. The next test covers the
-    // newer version.
-    assert!(!world.reports().iter().any(|report| report.contains("StopForced")), "{:?}", world.reports());
-    world.deliver_reports();
-    assert!(world.cluster_state.flag(&"web".into(), &LOCAL.into()).is_none());
+    // The oldest wire version has no report for a forced stop, so none is sent (R-WIRE-6).
+    assert!(
+        !node.describe_reports().iter().any(|report| report.contains("StopForced")),
+        "{:?}",
+        node.describe_reports()
+    );
+    node.deliver_reports();
+    assert!(node.cluster_state.active_flag(&"web".into(), &LOCAL_NODE.into()).is_none());
 }
 
-/// R-TAKE-8: the other nodes learn of a forced stop even in a restart in place, which reports no stop.
+/// The other nodes must learn of a forced stop even during a restart in place, which normally reports no stop
+/// (R-TAKE-8).
 #[test]
 fn a_forced_stop_during_a_restart_is_reported() {
-    let mut world = World::running(&["10.0.0.1 web"]);
-    world.cluster_state.wire_version = FAILURE_EXPIRY_WIRE_VERSION;
-    world.sync_state();
-    world.active.remove(&"web".into());
-    world.advance(Duration::from_secs(10));
-    world.finish("monitor web", None);
-    world.remark = Some("SIGKILL sent to web".into());
-    world.finish("stop web", None);
-    world.remark = None;
+    let mut node = ExecutorFixture::with_running_groups(&["10.0.0.1 web"]);
+    node.cluster_state.wire_version = FAILURE_EXPIRY_WIRE_VERSION;
+    node.sync_state();
+    node.running_resources.remove(&"web".into());
+    node.advance_time(Duration::from_secs(10));
+    node.finish_op("monitor web", None);
+    node.remark = Some("SIGKILL sent to web".into());
+    node.finish_op("stop web", None);
+    node.remark = None;
 
-    world.deliver_reports();
-    assert_eq!(world.cluster_state.failure_count(&"web".into(), &LOCAL.into(), OpAction::Stop), 1);
-    assert!(world.cluster_state.flag(&"web".into(), &LOCAL.into()).is_some(), "a restart in place reports no stop");
-    world.run();
-    assert_eq!(world.running_ids(), ["10.0.0.1", "web"]);
-    assert_eq!(world.cluster_state.states[&("web".into(), LOCAL.into())], ResourceState::Started);
+    node.deliver_reports();
+    assert_eq!(node.cluster_state.failure_count(&"web".into(), &LOCAL_NODE.into(), OpAction::Stop), 1);
+    assert!(
+        node.cluster_state.active_flag(&"web".into(), &LOCAL_NODE.into()).is_some(),
+        "a restart in place reports no stop"
+    );
+    node.run_until_idle();
+    assert_eq!(node.running_ids(), ["10.0.0.1", "web"]);
+    assert_eq!(node.cluster_state.states[&("web".into(), LOCAL_NODE.into())], ResourceState::Started);
 
-    world.unassign("10.0.0.1");
-    world.run();
-    assert!(world.cluster_state.may_be_active.is_empty());
+    node.unassign("10.0.0.1");
+    node.run_until_idle();
+    assert!(node.cluster_state.may_be_active.is_empty());
 }
 
 #[test]
 fn an_ignorable_stop_failure_does_not_block_the_group() {
-    let mut groups = model(&["10.0.0.1 mail"]);
+    let mut groups = resource_model(&["10.0.0.1 mail"]);
     groups.groups[0].resources[1].on_stop_fail = OnStopFail::Ignore;
-    let mut world = World::ready(&[]);
-    world.configure_as(groups);
-    world.run();
-    world.assign("10.0.0.1");
+    let mut node = ExecutorFixture::probed(&[]);
+    node.configure_model(groups);
+    node.run_until_idle();
+    node.assign("10.0.0.1");
     // An address that a change adds is probed on the network before its first start.
-    world.answer_conflict_probe("10.0.0.1", None);
-    world.run();
-    world.unassign("10.0.0.1");
-    world.fail("stop mail");
-    assert_eq!(world.pending_ops(), ["stop 10.0.0.1"]);
-    world.run();
-    assert!(world.cluster_state.may_be_active.is_empty());
+    node.answer_conflict_probe("10.0.0.1", None);
+    node.run_until_idle();
+    node.unassign("10.0.0.1");
+    node.fail_op("stop mail");
+    assert_eq!(node.pending_ops(), ["stop 10.0.0.1"]);
+    node.run_until_idle();
+    assert!(node.cluster_state.may_be_active.is_empty());
 }
 
 #[test]
 fn a_dead_service_is_restarted() {
-    let mut world = World::running(&["10.0.0.1 web"]);
-    world.active.remove(&"web".into());
-    world.advance(Duration::from_secs(10));
-    world.finish("monitor web", None);
-    assert_eq!(world.pending_ops().last().unwrap(), "stop web");
-    assert!(world.reports().iter().any(|report| report.contains("MonitorFailed")));
-    world.run();
-    assert_eq!(world.running_ids(), ["10.0.0.1", "web"]);
-    let count = world.cluster_state.failure_count(&"web".into(), &LOCAL.into(), OpAction::Monitor);
+    let mut node = ExecutorFixture::with_running_groups(&["10.0.0.1 web"]);
+    node.running_resources.remove(&"web".into());
+    node.advance_time(Duration::from_secs(10));
+    node.finish_op("monitor web", None);
+    assert_eq!(node.pending_ops().last().unwrap(), "stop web");
+    assert!(node.describe_reports().iter().any(|report| report.contains("MonitorFailed")));
+    node.run_until_idle();
+    assert_eq!(node.running_ids(), ["10.0.0.1", "web"]);
+    let count = node.cluster_state.failure_count(&"web".into(), &LOCAL_NODE.into(), OpAction::Monitor);
     assert_eq!(count, 1);
-    assert_eq!(world.cluster_state.states[&("web".into(), LOCAL.into())], ResourceState::Started);
-    assert!(world.reports().iter().all(|report| !report.contains("Stopped")), "a restart in place reports no stop");
+    assert_eq!(node.cluster_state.states[&("web".into(), LOCAL_NODE.into())], ResourceState::Started);
+    assert!(
+        node.describe_reports().iter().all(|report| !report.contains("Stopped")),
+        "a restart in place reports no stop"
+    );
 }
 
 #[test]
 fn a_service_is_restarted_with_its_failed_file_system() {
-    let mut world = World::running(&["10.0.0.1 /srv web"]);
-    world.active.remove(&"/srv".into());
-    world.advance(Duration::from_secs(10));
-    world.history.clear();
-    world.finish("monitor /srv", None);
-    for op in world.pending_ops() {
+    let mut node = ExecutorFixture::with_running_groups(&["10.0.0.1 /srv web"]);
+    node.running_resources.remove(&"/srv".into());
+    node.advance_time(Duration::from_secs(10));
+    node.op_history.clear();
+    node.finish_op("monitor /srv", None);
+    for op in node.pending_ops() {
         if op.starts_with("monitor") {
-            world.finish(&op, None);
+            node.finish_op(&op, None);
         }
     }
-    world.run();
-    let changes: Vec<&String> = world.history.iter().filter(|action| !action.starts_with("monitor")).collect();
+    node.run_until_idle();
+    let changes: Vec<&String> = node.op_history.iter().filter(|action| !action.starts_with("monitor")).collect();
     assert_eq!(changes, ["stop web", "stop /srv", "start /srv", "start web"]);
 }
 
 #[test]
 fn restarts_of_a_crashing_service_are_rate_limited() {
-    let mut world = World::running(&["web"]);
-    let began = world.now;
+    let mut node = ExecutorFixture::with_running_groups(&["web"]);
+    let began = node.now;
     let mut starts = 0;
-    while world.now.since(began) < Duration::from_secs(120) {
-        world.active.clear();
-        if world.ops.is_empty() {
-            assert!(world.advance_to_deadline(), "nothing to wait for");
+    while node.now.since(began) < Duration::from_secs(120) {
+        node.running_resources.clear();
+        if node.running_ops.is_empty() {
+            assert!(node.advance_to_deadline(), "nothing to wait for");
             continue;
         }
-        let op = world.pending_ops()[0].clone();
+        let op = node.pending_ops()[0].clone();
         starts += usize::from(op == "start web");
-        world.finish(&op, if op.starts_with("monitor") { Some(OpOutcome::NotRunning) } else { None });
+        node.finish_op(&op, if op.starts_with("monitor") { Some(OpOutcome::NotRunning) } else { None });
     }
     assert!((5..=30).contains(&starts), "{starts} starts in two minutes");
 }
 
-/// R-LEAVE-2, R-TAKE-4
+/// Restarting the daemon must not interrupt the services (R-LEAVE-2, R-TAKE-4).
 #[test]
 fn a_daemon_restart_adopts_the_running_services() {
-    let mut world = World::running(&["10.0.0.1 web", "db"]);
-    world.restart();
+    let mut node = ExecutorFixture::with_running_groups(&["10.0.0.1 web", "db"]);
+    node.restart_daemon();
     assert_eq!(
-        **world.executor.running_addresses(),
+        **node.executor.running_addresses(),
         ["10.0.0.1".into()].into(),
         "the gate stays open during the probes"
     );
-    world.set_permissions(ALL_PERMISSIONS);
-    world.admit();
-    world.run();
-    assert_eq!(world.history, ["probe 10.0.0.1", "probe db", "probe web"]);
-    assert_eq!(world.count_events(ResourceEventKind::Adopted), 3);
-    assert_eq!(world.running_ids(), ["10.0.0.1", "db", "web"]);
-    assert!(world.cluster_state.nodes[&NodeName::from(LOCAL)].probed);
+    node.set_permissions(ALL_PERMISSIONS);
+    node.admit_local_node();
+    node.run_until_idle();
+    assert_eq!(node.op_history, ["probe 10.0.0.1", "probe db", "probe web"]);
+    assert_eq!(node.count_events(ResourceEventKind::Adopted), 3);
+    assert_eq!(node.running_ids(), ["10.0.0.1", "db", "web"]);
+    assert!(node.cluster_state.nodes[&NodeName::from(LOCAL_NODE)].has_probed);
 }
 
-/// R-TAKE-4, R-TAKE-9: the stop order (protocol section 8, 6) also applies to resources that were removed from the
-/// files.
+/// The stop order of a group also applies after the group was removed from the configuration (R-TAKE-4, R-TAKE-9;
+/// protocol section 8, 6).
 #[test]
 fn a_new_daemon_stops_a_removed_group_in_order() {
-    let mut world = World::running(&["/srv nfs 10.0.0.1", "db"]);
-    world.configure(&["db"]);
-    world.restart();
-    world.history.clear();
-    world.set_permissions(ALL_PERMISSIONS);
-    world.admit();
-    world.run();
-    let stops: Vec<&String> = world.history.iter().filter(|action| action.starts_with("stop")).collect();
+    let mut node = ExecutorFixture::with_running_groups(&["/srv nfs 10.0.0.1", "db"]);
+    node.configure_groups(&["db"]);
+    node.restart_daemon();
+    node.op_history.clear();
+    node.set_permissions(ALL_PERMISSIONS);
+    node.admit_local_node();
+    node.run_until_idle();
+    let stops: Vec<&String> = node.op_history.iter().filter(|action| action.starts_with("stop")).collect();
     assert_eq!(stops, ["stop 10.0.0.1", "stop nfs", "stop /srv"]);
-    assert_eq!(world.running_ids(), ["db"]);
+    assert_eq!(node.running_ids(), ["db"]);
 }
 
 #[test]
 fn a_service_that_died_with_the_daemon_is_started_again() {
-    let mut world = World::running(&["10.0.0.1 web"]);
-    world.active.clear();
-    world.restart();
-    world.set_permissions(ALL_PERMISSIONS);
-    world.finish("probe 10.0.0.1", None);
-    world.finish("probe web", None);
-    assert_eq!(world.pending_ops(), Vec::<String>::new(), "not before this incarnation has joined");
-    world.admit();
-    world.run();
+    let mut node = ExecutorFixture::with_running_groups(&["10.0.0.1 web"]);
+    node.running_resources.clear();
+    node.restart_daemon();
+    node.set_permissions(ALL_PERMISSIONS);
+    node.finish_op("probe 10.0.0.1", None);
+    node.finish_op("probe web", None);
+    assert_eq!(node.pending_ops(), Vec::<String>::new(), "not before this incarnation has joined");
+    node.admit_local_node();
+    node.run_until_idle();
     assert!(
-        world.conflict_probes.contains(&"10.0.0.1".into()),
+        node.conflict_probes.contains(&"10.0.0.1".into()),
         "the address may have expired, and another node may have it"
     );
-    world.answer_conflict_probe("10.0.0.1", None);
-    world.run();
-    assert_eq!(world.running_ids(), ["10.0.0.1", "web"]);
+    node.answer_conflict_probe("10.0.0.1", None);
+    node.run_until_idle();
+    assert_eq!(node.running_ids(), ["10.0.0.1", "web"]);
 }
 
 #[test]
 fn a_change_made_while_the_daemon_was_down_is_applied() {
-    let mut world = World::running(&["db", "web"]);
-    let mut changed = model(&["db", "web"]);
+    let mut node = ExecutorFixture::with_running_groups(&["db", "web"]);
+    let mut changed = resource_model(&["db", "web"]);
     changed.groups[1].resources[0].args = vec!["-x".into()];
-    world.decide(Entry::Configure { model: changed, digest: 3, nodes: vec![LOCAL.into(), PEER.into()] });
-    world.restart();
-    world.set_permissions(ALL_PERMISSIONS);
-    world.admit();
-    world.run();
-    assert_eq!(world.history, ["probe db", "probe web", "stop web", "start web"]);
-    assert_eq!(world.active[&ResourceId::from("web")].args, ["-x"]);
+    node.apply_entry(Entry::Configure { model: changed, digest: 3, nodes: vec![LOCAL_NODE.into(), PEER_NODE.into()] });
+    node.restart_daemon();
+    node.set_permissions(ALL_PERMISSIONS);
+    node.admit_local_node();
+    node.run_until_idle();
+    assert_eq!(node.op_history, ["probe db", "probe web", "stop web", "start web"]);
+    assert_eq!(node.running_resources[&ResourceId::from("web")].args, ["-x"]);
 }
 
 #[test]
 fn a_resource_found_running_without_an_assignment_is_stopped() {
-    let mut world = World::new(&["10.0.0.1 web"]);
-    world.active.insert("web".into(), resource("web").into());
-    world.set_permissions(ALL_PERMISSIONS);
-    world.sync_state();
-    world.run();
-    assert_eq!(world.running_ids(), Vec::<String>::new());
-    assert!(world.cluster_state.may_be_active.is_empty());
-    assert_eq!(world.reports(), ["web Running", "web NotRunning"]);
+    let mut node = ExecutorFixture::new(&["10.0.0.1 web"]);
+    node.running_resources.insert("web".into(), resource_spec("web").into());
+    node.set_permissions(ALL_PERMISSIONS);
+    node.sync_state();
+    node.run_until_idle();
+    assert_eq!(node.running_ids(), Vec::<String>::new());
+    assert!(node.cluster_state.may_be_active.is_empty());
+    assert_eq!(node.describe_reports(), ["web Running", "web NotRunning"]);
 }
 
-/// R-TAKE-1: after a probe error, the resource may be active.
+/// A resource whose probe has failed may be active, so it must be stopped before another node starts it (R-TAKE-1).
 #[test]
 fn a_probe_without_a_result_counts_as_possibly_active() {
-    let mut world = World::new(&["web"]);
-    world.set_permissions(ALL_PERMISSIONS);
-    world.sync_state();
-    world.finish("probe web", timed_out());
-    world.deliver_reports();
-    assert!(world.cluster_state.flag(&"web".into(), &LOCAL.into()).is_some());
-    world.run();
-    assert_eq!(world.history, ["probe web", "stop web"]);
-    assert!(world.cluster_state.may_be_active.is_empty());
+    let mut node = ExecutorFixture::new(&["web"]);
+    node.set_permissions(ALL_PERMISSIONS);
+    node.sync_state();
+    node.finish_op("probe web", timeout_outcome());
+    node.deliver_reports();
+    assert!(node.cluster_state.active_flag(&"web".into(), &LOCAL_NODE.into()).is_some());
+    node.run_until_idle();
+    assert_eq!(node.op_history, ["probe web", "stop web"]);
+    assert!(node.cluster_state.may_be_active.is_empty());
 }
 
 #[test]
 fn a_script_that_is_not_installed_counts_as_stopped() {
-    let mut world = World::new(&["web"]);
-    world.set_permissions(ALL_PERMISSIONS);
-    world.sync_state();
-    world.finish("probe web", Some(OpOutcome::Failed { code: Some(5), message: "not installed".into() }));
-    world.run();
-    assert_eq!(world.history, ["probe web"]);
-    assert!(world.cluster_state.may_be_active.is_empty());
+    let mut node = ExecutorFixture::new(&["web"]);
+    node.set_permissions(ALL_PERMISSIONS);
+    node.sync_state();
+    node.finish_op("probe web", Some(OpOutcome::Failed { code: Some(5), message: "not installed".into() }));
+    node.run_until_idle();
+    assert_eq!(node.op_history, ["probe web"]);
+    assert!(node.cluster_state.may_be_active.is_empty());
 }
 
 #[test]
 fn a_reload_leaves_unchanged_resources_alone() {
-    let mut world = World::running(&["10.0.0.1 web", "db"]);
-    let mut changed = model(&["10.0.0.1 web", "db", "10.0.0.9"]);
+    let mut node = ExecutorFixture::with_running_groups(&["10.0.0.1 web", "db"]);
+    let mut changed = resource_model(&["10.0.0.1 web", "db", "10.0.0.9"]);
     changed.groups[0].resources[1].timeouts.stop = Duration::from_secs(5);
     changed.groups[1].resources[0].args = vec!["-x".into()];
-    world.configure_as(changed);
-    world.run();
-    assert_eq!(world.history, ["stop db", "probe 10.0.0.9", "start db"]);
-    assert_eq!(world.active[&ResourceId::from("db")].args, ["-x"]);
+    node.configure_model(changed);
+    node.run_until_idle();
+    assert_eq!(node.op_history, ["stop db", "probe 10.0.0.9", "start db"]);
+    assert_eq!(node.running_resources[&ResourceId::from("db")].args, ["-x"]);
 }
 
 #[test]
 fn a_stop_uses_the_parameters_of_the_start() {
-    let mut world = World::running(&["db"]);
-    let mut changed = model(&["db"]);
+    let mut node = ExecutorFixture::with_running_groups(&["db"]);
+    let mut changed = resource_model(&["db"]);
     changed.groups[0].resources[0].args = vec!["-x".into()];
-    world.configure_as(changed);
-    assert!(world.ops[0].resource.args.is_empty(), "stopped as it was started");
-    world.finish("stop db", None);
-    assert_eq!(world.ops[0].resource.args, ["-x"]);
+    node.configure_model(changed);
+    assert!(node.running_ops[0].resource.args.is_empty(), "stopped as it was started");
+    node.finish_op("stop db", None);
+    assert_eq!(node.running_ops[0].resource.args, ["-x"]);
 }
 
 #[test]
-fn a_reverted_change_ends_the_restart() {
-    let mut world = World::running(&["10.0.0.1 /srv web"]);
-    let mut changed = model(&["10.0.0.1 /srv web"]);
+fn reverting_a_change_cancels_the_rest_of_the_restart() {
+    let mut node = ExecutorFixture::with_running_groups(&["10.0.0.1 /srv web"]);
+    let mut changed = resource_model(&["10.0.0.1 /srv web"]);
     changed.groups[0].resources[1].args = vec!["-x".into()];
-    world.configure_as(changed);
-    assert_eq!(world.pending_ops(), ["stop web"]);
-    world.configure(&["10.0.0.1 /srv web"]);
-    world.run();
-    assert_eq!(world.history, ["stop web", "start web"]);
+    node.configure_model(changed);
+    assert_eq!(node.pending_ops(), ["stop web"]);
+    node.configure_groups(&["10.0.0.1 /srv web"]);
+    node.run_until_idle();
+    assert_eq!(node.op_history, ["stop web", "start web"]);
 }
 
 #[test]
 fn a_restart_for_a_change_waits_for_the_permission_to_start() {
-    let mut world = World::running(&["db"]);
-    world.set_permissions(Permissions { keep: true, start: false, restart_only: false, not_after: None });
-    let mut changed = model(&["db"]);
+    let mut node = ExecutorFixture::with_running_groups(&["db"]);
+    node.set_permissions(Permissions { may_keep: true, may_start: false, restart_only: false, not_after: None });
+    let mut changed = resource_model(&["db"]);
     changed.groups[0].resources[0].args = vec!["-x".into()];
-    world.configure_as(changed);
-    assert_eq!(world.pending_ops(), Vec::<String>::new());
-    world.set_permissions(ALL_PERMISSIONS);
-    assert_eq!(world.pending_ops(), ["stop db"]);
+    node.configure_model(changed);
+    assert_eq!(node.pending_ops(), Vec::<String>::new());
+    node.set_permissions(ALL_PERMISSIONS);
+    assert_eq!(node.pending_ops(), ["stop db"]);
 }
 
-/// R-TAKE-9
+/// A resource that is removed from the configuration stays an orphan until its stop is confirmed (R-TAKE-9).
 #[test]
 fn a_removed_resource_is_stopped() {
-    let mut world = World::running(&["10.0.0.1 web", "db"]);
-    world.configure(&["10.0.0.1", "db"]);
-    assert!(world.cluster_state.orphans.contains_key(&"web".into()));
-    world.run();
-    assert_eq!(world.history, ["stop web"]);
-    assert!(world.cluster_state.orphans.is_empty());
-    assert_eq!(world.running_ids(), ["10.0.0.1", "db"]);
+    let mut node = ExecutorFixture::with_running_groups(&["10.0.0.1 web", "db"]);
+    node.configure_groups(&["10.0.0.1", "db"]);
+    assert!(node.cluster_state.orphaned_resources.contains_key(&"web".into()));
+    node.run_until_idle();
+    assert_eq!(node.op_history, ["stop web"]);
+    assert!(node.cluster_state.orphaned_resources.is_empty());
+    assert_eq!(node.running_ids(), ["10.0.0.1", "db"]);
 }
 
 #[test]
 fn a_new_first_member_does_not_restart_the_group() {
-    let mut world = World::running(&["10.0.0.1 web"]);
-    world.configure(&["/srv 10.0.0.1 web"]);
-    world.run();
-    assert_eq!(world.history, ["probe /srv"]);
-    world.assign("/srv");
-    world.run();
-    assert_eq!(world.history, ["probe /srv", "start /srv"]);
+    let mut node = ExecutorFixture::with_running_groups(&["10.0.0.1 web"]);
+    node.configure_groups(&["/srv 10.0.0.1 web"]);
+    node.run_until_idle();
+    assert_eq!(node.op_history, ["probe /srv"]);
+    node.assign("/srv");
+    node.run_until_idle();
+    assert_eq!(node.op_history, ["probe /srv", "start /srv"]);
 }
 
-/// R-LEDGER-6
+/// A node whose epoch loses against a diverged one must stop the resources that the winner is running (R-LEDGER-6).
 #[test]
 fn the_loser_of_a_split_stops_its_resources() {
-    let mut world = World::running(&["10.0.0.1 web"]);
-    let mut winner = world.cluster_state.clone();
-    let epoch = EpochName { number: 2, founder: PEER.into(), nonce: 7 };
-    let voters = vec![hearth_cib::Voter { name: PEER.into(), identity: NodeIdentity(2) }];
+    let mut node = ExecutorFixture::with_running_groups(&["10.0.0.1 web"]);
+    let mut winner = node.cluster_state.clone();
+    let epoch = EpochName { number: 2, founder: PEER_NODE.into(), nonce: 7 };
+    let voters = vec![hearth_cib::Voter { name: PEER_NODE.into(), identity: NodeIdentity(2) }];
     let permit = Some(PermitKind::Unfenced);
     for entry in [
         Entry::Epoch { name: epoch, voters, permit },
-        Entry::Forced { node: LOCAL.into(), permit: PermitKind::Unfenced, node_silent: true },
-        Entry::Assign { group: "10.0.0.1".into(), node: PEER.into(), reason: "a is lost".into() },
+        Entry::Forced { node: LOCAL_NODE.into(), permit: PermitKind::Unfenced, node_silent: true },
+        Entry::Assign { group: "10.0.0.1".into(), node: PEER_NODE.into(), reason: "a is lost".into() },
         Entry::Unclean {
-            node: LOCAL.into(),
+            node: LOCAL_NODE.into(),
             reason: "split".into(),
             running: vec!["10.0.0.1".into(), "web".into()],
             identity: None,
@@ -660,157 +678,165 @@ fn the_loser_of_a_split_stops_its_resources() {
 
     // Meanwhile the loser's own log has grown longer than the winner's.
     for number in 0..20 {
-        world.decide(Entry::Connectivity { node: LOCAL.into(), unservable: Default::default(), pings: (number, 20) });
+        node.apply_entry(Entry::Connectivity {
+            node: LOCAL_NODE.into(),
+            unservable: Default::default(),
+            pings: (number, 20),
+        });
     }
-    world.sync_state();
+    node.sync_state();
 
-    world.cluster_state = winner;
-    world.sync_state();
-    assert!(world.out.iter().any(|output| matches!(output, ExecutorOutput::WithdrawAddresses(_))));
-    assert_eq!(world.pending_ops(), ["stop 10.0.0.1", "stop web"]);
-    world.admit();
-    world.run();
-    assert_eq!(world.running_ids(), Vec::<String>::new());
-    assert_eq!(world.cluster_state.active_on(&LOCAL.into()).count(), 0);
-    assert!(world.try_decide(Entry::ConfirmedClean { node: LOCAL.into() }));
+    node.cluster_state = winner;
+    node.sync_state();
+    assert!(node.out.iter().any(|output| matches!(output, ExecutorOutput::WithdrawAddresses(_))));
+    assert_eq!(node.pending_ops(), ["stop 10.0.0.1", "stop web"]);
+    node.admit_local_node();
+    node.run_until_idle();
+    assert_eq!(node.running_ids(), Vec::<String>::new());
+    assert_eq!(node.cluster_state.resources_active_on(&LOCAL_NODE.into()).count(), 0);
+    assert!(node.try_apply_entry(Entry::ConfirmedClean { node: LOCAL_NODE.into() }));
 
     // The node can start resources again later, although the winner's indices are below those of its abandoned epoch.
-    world.decide(Entry::Unassign { group: "10.0.0.1".into(), reason: "back".into() });
-    world.cluster_state.may_be_active.clear();
-    world.assign("10.0.0.1");
-    world.answer_conflict_probe("10.0.0.1", None);
-    world.run();
-    assert_eq!(world.running_ids(), ["10.0.0.1", "web"]);
+    node.apply_entry(Entry::Unassign { group: "10.0.0.1".into(), reason: "back".into() });
+    node.cluster_state.may_be_active.clear();
+    node.assign("10.0.0.1");
+    node.answer_conflict_probe("10.0.0.1", None);
+    node.run_until_idle();
+    assert_eq!(node.running_ids(), ["10.0.0.1", "web"]);
 }
 
-/// R-TAKE-1, R-TAKE-4. Harm: two nodes lose their state, and a resource that one could not stop is started on the
-/// other.
+/// Harm: two nodes lose their state, and a resource that one of them could not stop is started on the other (R-TAKE-1,
+/// R-TAKE-4).
 #[test]
 fn a_possibly_active_resource_is_reported_to_a_new_cluster_state() {
-    let mut world = World::new(&["web"]);
-    world.set_permissions(ALL_PERMISSIONS);
-    world.sync_state();
-    let founded = world.cluster_state.clone();
-    world.finish("probe web", timed_out());
-    world.deliver_reports();
-    world.fail("stop web");
+    let mut node = ExecutorFixture::new(&["web"]);
+    node.set_permissions(ALL_PERMISSIONS);
+    node.sync_state();
+    let founded = node.cluster_state.clone();
+    node.finish_op("probe web", timeout_outcome());
+    node.deliver_reports();
+    node.fail_op("stop web");
 
     // The cluster is founded again, and the new state has none of the earlier reports.
-    world.cluster_state = founded;
-    let voters = vec![hearth_cib::Voter { name: LOCAL.into(), identity: NodeIdentity(1) }];
-    world.cluster_state.epoch = EpochName { number: 1, founder: PEER.into(), nonce: 9 };
-    world.cluster_state.voters = voters;
-    world.out.clear();
-    world.sync_state();
-    assert!(world.out.iter().all(|output| *output != ExecutorOutput::ProbesDone), "{:?}", world.out);
-    let reports = world.reports();
+    node.cluster_state = founded;
+    let voters = vec![hearth_cib::Voter { name: LOCAL_NODE.into(), identity: NodeIdentity(1) }];
+    node.cluster_state.epoch = EpochName { number: 1, founder: PEER_NODE.into(), nonce: 9 };
+    node.cluster_state.voters = voters;
+    node.out.clear();
+    node.sync_state();
+    assert!(node.out.iter().all(|output| *output != ExecutorOutput::ProbesDone), "{:?}", node.out);
+    let reports = node.describe_reports();
     assert!(
         reports.last().is_some_and(|report| report.contains("it may still be running here from before")),
         "{reports:?}"
     );
-    world.deliver_reports();
-    assert!(world.cluster_state.flag(&"web".into(), &LOCAL.into()).is_some());
+    node.deliver_reports();
+    assert!(node.cluster_state.active_flag(&"web".into(), &LOCAL_NODE.into()).is_some());
 }
 
-/// R-LEAVE-1
+/// A node that is shutting down stops all its resources and reports the stops (R-LEAVE-1).
 #[test]
 fn a_leaving_node_stops_all_resources() {
-    let mut world = World::running(&["10.0.0.1 web"]);
-    world.handle(ExecutorInput::StopEverything);
-    assert!(world.executor.holds_anything());
-    world.run();
-    assert_eq!(world.running_ids(), Vec::<String>::new());
-    assert!(!world.executor.holds_anything());
-    assert!(world.cluster_state.may_be_active.is_empty(), "the stops are reported");
-    world.sync_state();
-    assert_eq!(world.pending_ops(), Vec::<String>::new());
+    let mut node = ExecutorFixture::with_running_groups(&["10.0.0.1 web"]);
+    node.handle(ExecutorInput::StopEverything);
+    assert!(node.executor.may_have_active_resources());
+    node.run_until_idle();
+    assert_eq!(node.running_ids(), Vec::<String>::new());
+    assert!(!node.executor.may_have_active_resources());
+    assert!(node.cluster_state.may_be_active.is_empty(), "the stops are reported");
+    node.sync_state();
+    assert_eq!(node.pending_ops(), Vec::<String>::new());
 }
 
 #[test]
 fn a_report_stays_pending_until_the_cluster_state_shows_it() {
-    let mut world = World::ready(&["web"]);
-    world.assign("web");
-    world.finish("start web", None);
-    let waiting: Vec<u64> = world.executor.unconfirmed_reports().map(|report| report.number).collect();
+    let mut node = ExecutorFixture::probed(&["web"]);
+    node.assign("web");
+    node.finish_op("start web", None);
+    let waiting: Vec<u64> = node.executor.unconfirmed_reports().map(|report| report.number).collect();
     assert_eq!(waiting, [1]);
-    world.sync_state();
+    node.sync_state();
     assert_eq!(
-        world.executor.unconfirmed_reports().count(),
+        node.executor.unconfirmed_reports().count(),
         1,
         "the report is pending until the cluster state shows it"
     );
-    world.deliver_reports();
-    assert_eq!(world.executor.unconfirmed_reports().count(), 0);
+    node.deliver_reports();
+    assert_eq!(node.executor.unconfirmed_reports().count(), 0);
 }
 
-/// R-TAKE-7
+/// A new address is announced several times in quick succession, and then once a minute (R-TAKE-7).
 #[test]
 fn an_address_is_announced_repeatedly() {
-    let mut world = World::running(&["10.0.0.1"]);
-    world.advance(Duration::from_secs(5));
-    let announcements = |world: &World| {
+    let mut node = ExecutorFixture::with_running_groups(&["10.0.0.1"]);
+    node.advance_time(Duration::from_secs(5));
+    let announcements = |node: &ExecutorFixture| {
         let announced = |output: &&ExecutorOutput| matches!(output, ExecutorOutput::Announce { .. });
-        world.out.iter().filter(announced).count()
+        node.out.iter().filter(announced).count()
     };
-    let early = announcements(&world);
+    let early = announcements(&node);
     assert!(early >= 3, "{early}");
-    world.ops.clear();
-    world.advance(Duration::from_secs(180));
-    assert!((early + 2..=early + 4).contains(&announcements(&world)));
+    node.running_ops.clear();
+    node.advance_time(Duration::from_secs(180));
+    assert!((early + 2..=early + 4).contains(&announcements(&node)));
 }
 
 #[test]
 fn the_number_of_pending_reports_is_bounded() {
-    let mut world = World::running(&["web"]);
+    let mut node = ExecutorFixture::with_running_groups(&["web"]);
     for _ in 0..3000 {
-        world.active.clear();
-        while world.ops.is_empty() {
-            assert!(world.advance_to_deadline());
+        node.running_resources.clear();
+        while node.running_ops.is_empty() {
+            assert!(node.advance_to_deadline());
         }
-        let op = world.pending_ops()[0].clone();
-        world.finish(&op, if op.starts_with("monitor") { Some(OpOutcome::NotRunning) } else { None });
+        let op = node.pending_ops()[0].clone();
+        node.finish_op(&op, if op.starts_with("monitor") { Some(OpOutcome::NotRunning) } else { None });
     }
-    assert!(world.executor.unconfirmed_reports().count() <= 1024);
+    assert!(node.executor.unconfirmed_reports().count() <= 1024);
 }
 
 #[test]
 fn a_resource_reassigned_during_its_stop_starts_again() {
-    let mut world = World::running(&["web"]);
-    world.unassign("web");
-    assert_eq!(world.pending_ops(), ["stop web"]);
-    world.assign("web");
-    world.finish("stop web", None);
-    assert_eq!(world.pending_ops(), ["start web"]);
-    world.run();
-    assert_eq!(world.running_ids(), ["web"]);
-    assert!(world.cluster_state.flag(&"web".into(), &LOCAL.into()).is_some());
+    let mut node = ExecutorFixture::with_running_groups(&["web"]);
+    node.unassign("web");
+    assert_eq!(node.pending_ops(), ["stop web"]);
+    node.assign("web");
+    node.finish_op("stop web", None);
+    assert_eq!(node.pending_ops(), ["start web"]);
+    node.run_until_idle();
+    assert_eq!(node.running_ids(), ["web"]);
+    assert!(node.cluster_state.active_flag(&"web".into(), &LOCAL_NODE.into()).is_some());
 }
 
 #[test]
 fn a_stop_report_does_not_clear_a_later_assignment() {
-    let mut world = World::running(&["web"]);
-    world.unassign("web");
-    world.finish("stop web", None);
-    let stopped = world.sent.last().cloned().unwrap();
+    let mut node = ExecutorFixture::with_running_groups(&["web"]);
+    node.unassign("web");
+    node.finish_op("stop web", None);
+    let stopped = node.sent_reports.last().cloned().unwrap();
     assert_eq!(stopped.kind, ReportKind::Stopped);
-    world.assign("web");
-    assert_eq!(world.pending_ops(), ["start web"]);
-    world.deliver_reports();
-    assert!(world.cluster_state.flag(&"web".into(), &LOCAL.into()).is_some_and(|flag| flag > stopped.upto));
-    assert_eq!(group("web").resources.len(), 1);
+    node.assign("web");
+    assert_eq!(node.pending_ops(), ["start web"]);
+    node.deliver_reports();
+    assert!(
+        node.cluster_state
+            .active_flag(&"web".into(), &LOCAL_NODE.into())
+            .is_some_and(|flag| flag > stopped.applied_index)
+    );
+    assert_eq!(group_spec("web").resources.len(), 1);
 }
 
-/// R-TAKE-3: after a split has healed, the cluster state shows what the loser is still running, even if it is assigned
-/// here.
+/// After a split has healed, the losing node may still be running a resource that is assigned here. The start must wait
+/// until it has stopped there (R-TAKE-3).
 #[test]
-fn nothing_starts_while_the_loser_of_a_split_still_runs_it() {
-    let mut world = World::ready(&["web"]);
-    world.decide(Entry::Assign { group: "web".into(), node: LOCAL.into(), reason: "test".into() });
+fn a_resource_does_not_start_while_the_loser_of_a_split_is_running_it() {
+    let mut node = ExecutorFixture::probed(&["web"]);
+    node.apply_entry(Entry::Assign { group: "web".into(), node: LOCAL_NODE.into(), reason: "test".into() });
     let running = vec!["web".into()];
-    world.decide(Entry::Unclean { node: PEER.into(), reason: "split".into(), running, identity: None });
-    world.sync_state();
-    assert_eq!(world.pending_ops(), Vec::<String>::new());
-    world.cluster_state.may_be_active.remove(&("web".into(), PEER.into()));
-    world.sync_state();
-    assert_eq!(world.pending_ops(), ["start web"]);
+    node.apply_entry(Entry::Unclean { node: PEER_NODE.into(), reason: "split".into(), running, identity: None });
+    node.sync_state();
+    assert_eq!(node.pending_ops(), Vec::<String>::new());
+    node.cluster_state.may_be_active.remove(&("web".into(), PEER_NODE.into()));
+    node.sync_state();
+    assert_eq!(node.pending_ops(), ["start web"]);
 }

@@ -6,4 +6,4 @@ mod table;
 mod reload;
 mod tables;
 mod takeover;
-mod turns;
+mod time_slots;

@@ -10,7 +10,7 @@ fn fence_after(result: Result<String, String>) -> Fence {
     let mut fence = Fence::new(now, "b".into(), vec![vec![0], vec![1]], Duration::ZERO);
     for (id, result) in [(FenceId(1), Err("no power".into())), (FenceId(2), result)] {
         fence.on_command_issued(now, id);
-        assert!(fence.on_finished(now, id, &result).is_some());
+        assert!(fence.on_command_finished(now, id, &result).is_some());
     }
     fence
 }
@@ -22,7 +22,7 @@ fn a_confirmation_is_not_credited_to_the_device_that_takes_its_index() {
     let confirmed_at = fence.confirmed().map(|confirmation| confirmation.confirmed_at);
 
     assert!(fence.renumber_devices(|index| Some(index + 1)));
-    assert_eq!(fence.level(), [2]);
+    assert_eq!(fence.current_level_devices(), [2]);
     assert_eq!(fence.confirmed().map(|confirmation| confirmation.confirmed_at), confirmed_at);
 }
 

@@ -1,34 +1,34 @@
-//! Reads the instances and sync groups of one node.
+//! Reads the VRRP instances and sync groups of one node.
 
-use super::Node;
-use super::resources::{self, Resources, is_plain};
-use super::scripts::{self, Track};
-use crate::Verdict;
+use super::KeepalivedNode;
+use super::resources::{self, InstanceResources, is_plain_argument};
+use super::scripts::{self, TrackedCheck};
+use crate::ImportVerdict;
 use crate::blocks::Statement;
 use std::net::IpAddr;
 
-/// The priority of an address owner, which always preempts and ignores weights.
+/// The VRRP priority of an address owner. An instance with this priority always preempts, and ignores weights.
 const OWNER_PRIORITY: u8 = 255;
 
-/// A unit of failover: a sync group, or an instance that is in none.
-pub(super) struct Group<'a> {
+/// A set of VRRP instances that fail over together: a sync group, or a single instance that is not in a sync group.
+pub(super) struct VrrpGroup<'a> {
     pub(super) statement: &'a Statement,
     /// The virtual router ids, each with `true` for IPv6. They identify the same group on the other nodes.
-    pub(super) key: Vec<(u8, bool)>,
+    pub(super) router_ids: Vec<(u8, bool)>,
     pub(super) priority: u8,
     pub(super) preempts: bool,
     /// The `preempt_delay`, in seconds.
     pub(super) preempt_delay: f64,
-    pub(super) resources: Resources,
-    pub(super) tracks: Vec<Track<'a>>,
+    pub(super) resources: InstanceResources,
+    pub(super) tracked_checks: Vec<TrackedCheck<'a>>,
     /// The shell lines that the group's notify hook runs.
-    pub(super) notifications: String,
-    pub(super) instances: Vec<Instance<'a>>,
+    pub(super) notify_script: String,
+    pub(super) instances: Vec<VrrpInstance<'a>>,
     pub(super) sends_mail: bool,
 }
 
 /// The protocol settings of a `vrrp_instance`.
-pub(super) struct Instance<'a> {
+pub(super) struct VrrpInstance<'a> {
     pub(super) statement: &'a Statement,
     pub(super) interface: String,
     /// The `advert_int`, in seconds.
@@ -37,19 +37,24 @@ pub(super) struct Instance<'a> {
     pub(super) peers: Vec<IpAddr>,
 }
 
-pub(super) fn read(node: &Node) -> Vec<Group<'_>> {
-    let mut ungrouped: Vec<Group<'_>> =
-        node.root.find("vrrp_instance").filter_map(|statement| read_instance(node, statement.consume())).collect();
+pub(super) fn read_groups(node: &KeepalivedNode) -> Vec<VrrpGroup<'_>> {
+    let mut ungrouped: Vec<VrrpGroup<'_>> = node
+        .root
+        .children_named("vrrp_instance")
+        .filter_map(|statement| read_instance(node, statement.consume()))
+        .collect();
 
     let mut groups = Vec::new();
-    for statement in node.root.find("vrrp_sync_group").map(Statement::consume) {
+    for statement in node.root.children_named("vrrp_sync_group").map(Statement::consume) {
         let mut members = Vec::new();
         for (entry, name) in
             statement.consume_entries("group").flat_map(|entry| entry.tokens.iter().map(move |name| (entry, name)))
         {
             match ungrouped.iter().position(|group| group.statement.token(1) == name) {
                 Some(index) => members.push(ungrouped.remove(index)),
-                None => entry.mark(Verdict::Warning, "there is no such instance, or it is in another group"),
+                None => {
+                    entry.add_finding(ImportVerdict::Warning, "there is no such instance, or it is in another group")
+                }
             }
         }
         groups.extend(merge_sync_group(node, statement, members));
@@ -59,36 +64,41 @@ pub(super) fn read(node: &Node) -> Vec<Group<'_>> {
     groups
 }
 
-fn merge_sync_group<'a>(node: &'a Node, statement: &'a Statement, members: Vec<Group<'a>>) -> Option<Group<'a>> {
+fn merge_sync_group<'a>(
+    node: &'a KeepalivedNode,
+    statement: &'a Statement,
+    members: Vec<VrrpGroup<'a>>,
+) -> Option<VrrpGroup<'a>> {
     let has_weights = statement
         .consume_last("sync_group_tracking_weight")
         .or_else(|| statement.consume_last("global_tracking"))
         .is_some();
     let mut members = members.into_iter();
-    let mut group = Group { statement, ..members.next()? };
+    let mut group = VrrpGroup { statement, ..members.next()? };
 
     for mut member in members {
-        group.key.append(&mut member.key);
+        group.router_ids.append(&mut member.router_ids);
         group.preempts &= member.preempts;
         group.preempt_delay = group.preempt_delay.max(member.preempt_delay);
         group.resources.tokens.append(&mut member.resources.tokens);
         group.resources.addresses.append(&mut member.resources.addresses);
-        group.tracks.append(&mut member.tracks);
-        group.notifications.push_str(&member.notifications);
+        group.tracked_checks.append(&mut member.tracked_checks);
+        group.notify_script.push_str(&member.notify_script);
         group.instances.append(&mut member.instances);
         group.sends_mail |= member.sends_mail;
     }
 
-    group.key.sort_unstable();
-    for track in group.tracks.extract_if(.., |track| track.weight != 0 && !has_weights) {
-        track
-            .statement
-            .mark(Verdict::Warning, "keepalived ignores a weight in an instance of a sync group, so it is left out");
+    group.router_ids.sort_unstable();
+    for track in group.tracked_checks.extract_if(.., |track| track.weight != 0 && !has_weights) {
+        track.statement.add_finding(
+            ImportVerdict::Warning,
+            "keepalived ignores a weight in an instance of a sync group, so it is left out",
+        );
     }
 
     let watched: Vec<&str> = group.resources.addresses.iter().map(|(_, device)| device.as_str()).collect();
-    group.tracks.extend(scripts::read_tracks(node, statement, &watched));
-    group.notifications.push_str(&scripts::notify_lines(node, statement, "GROUP"));
+    group.tracked_checks.extend(scripts::read_tracked_checks(node, statement, &watched));
+    group.notify_script.push_str(&scripts::notify_lines(node, statement, "GROUP"));
     group.sends_mail |= sends_mail(statement);
     Some(group)
 }
@@ -97,12 +107,12 @@ pub(super) fn sends_mail(block: &Statement) -> bool {
     block.consume_last("smtp_alert").is_some_and(|statement| !["false", "off", "no"].contains(&statement.token(1)))
 }
 
-fn read_instance<'a>(node: &'a Node, statement: &'a Statement) -> Option<Group<'a>> {
+fn read_instance<'a>(node: &'a KeepalivedNode, statement: &'a Statement) -> Option<VrrpGroup<'a>> {
     let device = statement.consume_last("interface");
     let (Some(device), Some(router_id)) =
-        (device.filter(|setting| is_plain(setting.token(1))), statement.consume_value("virtual_router_id"))
+        (device.filter(|setting| is_plain_argument(setting.token(1))), statement.consume_value("virtual_router_id"))
     else {
-        statement.mark(Verdict::Refused, "it needs an interface and a virtual_router_id");
+        statement.add_finding(ImportVerdict::Refused, "it needs an interface and a virtual_router_id");
         return None;
     };
 
@@ -115,7 +125,7 @@ fn read_instance<'a>(node: &'a Node, statement: &'a Statement) -> Option<Group<'
     // keepalived clears both settings for an instance that starts as master.
     let unless_master = |setting: &&Statement| {
         if is_master {
-            setting.mark(Verdict::Warning, "keepalived ignores it with `state MASTER`, so it is left out");
+            setting.add_finding(ImportVerdict::Warning, "keepalived ignores it with `state MASTER`, so it is left out");
         }
         !is_master
     };
@@ -125,23 +135,23 @@ fn read_instance<'a>(node: &'a Node, statement: &'a Statement) -> Option<Group<'
         .filter(unless_master)
         .and_then(|_| statement.consume_value("preempt_delay"));
 
-    let resources = resources::translate(statement, &interface, router_id);
+    let resources = resources::translate_resources(statement, &interface, router_id);
     let mut watched: Vec<&str> = resources.addresses.iter().map(|(_, device)| device.as_str()).collect();
-    let is_watched = watched.contains(&interface.as_str()) || statement.find("use_vmac").next().is_some();
+    let is_watched = watched.contains(&interface.as_str()) || statement.children_named("use_vmac").next().is_some();
     watched.push(&interface);
-    let mut tracks = scripts::read_tracks(node, statement, &watched);
+    let mut tracked_checks = scripts::read_tracked_checks(node, statement, &watched);
 
     match statement.consume_last("dont_track_primary") {
         Some(setting) if is_watched => {
-            setting.mark(Verdict::Warning, "ignored: the group moves if its interface loses its link")
+            setting.add_finding(ImportVerdict::Warning, "ignored: the group moves if its interface loses its link")
         }
-        None if !is_watched => tracks.push(scripts::carrier_track(device, &interface, 0)),
+        None if !is_watched => tracked_checks.push(scripts::carrier_check(device, &interface, 0)),
         _ => {}
     }
 
-    for track in tracks.extract_if(.., |track| track.weight != 0 && priority == OWNER_PRIORITY) {
-        track.statement.mark(
-            Verdict::Warning,
+    for track in tracked_checks.extract_if(.., |track| track.weight != 0 && priority == OWNER_PRIORITY) {
+        track.statement.add_finding(
+            ImportVerdict::Warning,
             "keepalived ignores a weight at priority 255, so it is left out. To use it, add needs::",
         );
     }
@@ -149,27 +159,27 @@ fn read_instance<'a>(node: &'a Node, statement: &'a Statement) -> Option<Group<'
     let peer = |entry: &Statement| {
         let address = entry.keyword().parse().ok();
         if address.is_none() {
-            entry.mark(Verdict::Refused, "this is not an IP address");
+            entry.add_finding(ImportVerdict::Refused, "this is not an IP address");
         }
         address
     };
 
-    let vrrp = Instance {
+    let vrrp = VrrpInstance {
         statement,
         interface,
         advert_interval: statement.consume_value("advert_int").filter(|seconds| *seconds > 0.0).unwrap_or(1.0),
         source: statement.consume_value("unicast_src_ip"),
         peers: statement.consume_entries("unicast_peer").filter_map(peer).collect(),
     };
-    Some(Group {
+    Some(VrrpGroup {
         statement,
-        key: vec![(router_id, resources.addresses.first().is_some_and(|(ip, _)| ip.is_ipv6()))],
+        router_ids: vec![(router_id, resources.addresses.first().is_some_and(|(ip, _)| ip.is_ipv6()))],
         priority,
         preempts,
         preempt_delay: preempt_delay.unwrap_or(0.0),
         resources,
-        tracks,
-        notifications: scripts::notify_lines(node, statement, "INSTANCE"),
+        tracked_checks,
+        notify_script: scripts::notify_lines(node, statement, "INSTANCE"),
         instances: vec![vrrp],
         sends_mail: sends_mail(statement),
     })

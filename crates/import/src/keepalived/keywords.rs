@@ -1,10 +1,10 @@
-//! Explains the statements that the translation has not used.
+//! Supplies the verdict and the explanation for each keepalived statement that the translation has not used.
 
-use crate::Verdict::{self, Dropped, Refused, Warning};
+use crate::ImportVerdict::{self, Dropped, Refused, Warning};
 use crate::blocks::Statement;
 
 /// Keywords with their verdict and its reason. A final `*` matches any suffix, and the first match wins.
-const UNUSED_KEYWORDS: &[(&str, Verdict, &str)] = &[
+const UNUSED_KEYWORDS: &[(&str, ImportVerdict, &str)] = &[
     ("authentication", Dropped, "Hearth authenticates heartbeats with a new key"),
     ("garp_* vrrp_garp_* vrrp_gna_* gna_*", Dropped, "Hearth announces an address when it moves, and every minute"),
     ("vrrp_script vrrp_track_process", Warning, "nothing tracks it, so it has no effect and is left out"),
@@ -51,7 +51,7 @@ const UNUSED_KEYWORDS: &[(&str, Verdict, &str)] = &[
     ),
 ];
 
-pub(super) fn explain_unused(statement: &Statement) -> (Verdict, String) {
+pub(super) fn explain_unused(statement: &Statement) -> (ImportVerdict, String) {
     let keyword = statement.keyword();
     let is_match =
         |pattern: &str| pattern.strip_suffix('*').map_or(pattern == keyword, |prefix| keyword.starts_with(prefix));

@@ -10,60 +10,66 @@ mod virtual_servers;
 mod weights;
 
 use super::blocks::Statement;
-use super::{FileSource, OutputFile, Translation, Verdict};
-use groups::Group;
+use super::{FileSource, ImportResult, ImportVerdict, OutputFile};
+use groups::VrrpGroup;
 use lines::{GeneratedExtras, NodeGroup};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::net::IpAddr;
 use std::path::Path;
 
-/// A node and its configuration.
-pub struct Node {
+/// A node, with its parsed keepalived.conf.
+pub struct KeepalivedNode {
     name: String,
     /// The top-level statements of the node's keepalived.conf.
     pub root: Statement,
-    /// True if the node has no file of its own.
+    /// True if no keepalived.conf was given for the node, so that it is assumed to have the first node's file with a
+    /// lower priority.
     is_assumed: bool,
     /// The check scripts that could be read, by path.
     script_texts: BTreeMap<String, String>,
 }
 
-impl Node {
+impl KeepalivedNode {
     /// Reads the configuration of a node.
-    pub fn read(name: &str, path: &Path, files: &mut dyn FileSource) -> anyhow::Result<Node> {
+    pub fn read(name: &str, path: &Path, files: &mut dyn FileSource) -> anyhow::Result<KeepalivedNode> {
         let root = source::read(name, path, files)?;
         hearth_runtime::secrets::collect(|secrets| root.collect_secrets(secrets));
 
-        let commands = root.find("vrrp_script").flat_map(|script| script.find("script"));
+        let commands = root.children_named("vrrp_script").flat_map(|script| script.children_named("script"));
         let paths = commands
             .filter_map(|statement| statement.token(1).split_whitespace().next())
             .filter(|path| path.starts_with('/'));
         let texts = paths.filter_map(|path| Some((path.to_owned(), files.read(Path::new(path)).ok()?)));
         let script_texts = texts.filter(|(_, text)| text.starts_with("#!")).collect();
-        Ok(Node { name: name.to_owned(), root, is_assumed: false, script_texts })
+        Ok(KeepalivedNode { name: name.to_owned(), root, is_assumed: false, script_texts })
     }
 
     /// Returns a node that is assumed to have the first node's file with a lower priority.
-    pub fn assumed(name: &str) -> Node {
-        Node { name: name.to_owned(), root: Statement::default(), is_assumed: true, script_texts: BTreeMap::new() }
+    pub fn with_assumed_config(name: &str) -> KeepalivedNode {
+        KeepalivedNode {
+            name: name.to_owned(),
+            root: Statement::default(),
+            is_assumed: true,
+            script_texts: BTreeMap::new(),
+        }
     }
 
-    /// Returns the addresses of each instance, by its name.
+    /// Returns the virtual IPs of each VRRP instance, by the name of the instance.
     pub fn addresses(&self) -> BTreeMap<&str, Vec<IpAddr>> {
         let addresses = |instance: &Statement| {
-            let entries = instance.find("virtual_ipaddress").flat_map(|list| &list.children);
+            let entries = instance.children_named("virtual_ipaddress").flat_map(|list| &list.children);
             entries.filter_map(|entry| entry.keyword().split('/').next()?.parse().ok()).collect()
         };
-        self.root.find("vrrp_instance").map(|instance| (instance.token(1), addresses(instance))).collect()
+        self.root.children_named("vrrp_instance").map(|instance| (instance.token(1), addresses(instance))).collect()
     }
 
-    fn globals(&self) -> impl Iterator<Item = &Statement> {
-        self.root.find("global_defs").map(Statement::consume)
+    fn global_defs(&self) -> impl Iterator<Item = &Statement> {
+        self.root.children_named("global_defs").map(Statement::consume)
     }
 
     fn script_user(&self) -> Option<&str> {
-        self.globals()
+        self.global_defs()
             .filter_map(|globals| globals.consume_last("script_user"))
             .last()
             .map(|statement| statement.token(1))
@@ -76,7 +82,7 @@ impl Node {
 pub struct InvalidNodeList;
 
 /// Translates the configurations of all nodes into one set of Hearth's files.
-pub fn translate(nodes: &[Node]) -> Result<Translation, InvalidNodeList> {
+pub fn translate(nodes: &[KeepalivedNode]) -> Result<ImportResult, InvalidNodeList> {
     let names: BTreeSet<String> = nodes.iter().map(|node| node.name.to_lowercase()).collect();
     let is_name =
         |name: &String| !name.is_empty() && name.chars().all(|ch| ch.is_ascii_alphanumeric() || "-_.".contains(ch));
@@ -86,22 +92,24 @@ pub fn translate(nodes: &[Node]) -> Result<Translation, InvalidNodeList> {
         return Err(InvalidNodeList);
     }
 
-    let mut translation = Translation::default();
-    let groups_by_node: Vec<Vec<Group<'_>>> = nodes.iter().map(groups::read).collect();
-    // Each entry is one group, as each node that has the group defines it.
+    let mut translation = ImportResult::default();
+    let groups_by_node: Vec<Vec<VrrpGroup<'_>>> = nodes.iter().map(groups::read_groups).collect();
+    // Each entry holds the definitions of one group, one from every node that has the group.
     let mut merged_groups: Vec<Vec<NodeGroup<'_>>> = Vec::new();
     for (node, local_groups) in nodes.iter().zip(&groups_by_node) {
         if node.is_assumed {
             let text = format!("{} is assumed to have the file of {}, with a lower priority", node.name, nodes[0].name);
-            translation.add(Verdict::Warning, text);
+            translation.add_finding(ImportVerdict::Warning, text);
         } else if local_groups.is_empty() {
-            translation
-                .add(Verdict::Refused, format!("{} has no vrrp_instance, so it is not part of a cluster", node.name));
+            translation.add_finding(
+                ImportVerdict::Refused,
+                format!("{} has no vrrp_instance, so it is not part of a cluster", node.name),
+            );
         }
         for group in if node.is_assumed { &groups_by_node[0] } else { local_groups } {
             let member = NodeGroup { node: &node.name, group, is_assumed: node.is_assumed };
             let is_same = |members: &&mut Vec<NodeGroup<'_>>| {
-                members[0].group.key == group.key && members.iter().all(|member| member.node != node.name)
+                members[0].group.router_ids == group.router_ids && members.iter().all(|member| member.node != node.name)
             };
             match merged_groups.iter_mut().find(is_same) {
                 Some(members) => members.push(member),
@@ -123,8 +131,8 @@ pub fn translate(nodes: &[Node]) -> Result<Translation, InvalidNodeList> {
     translation.protect_secrets();
 
     for node in nodes {
-        // Calling `globals` marks the `global_defs` blocks as translated.
-        node.globals().for_each(drop);
+        // Iterating over the `global_defs` blocks marks them as translated.
+        node.global_defs().for_each(drop);
         node.root.collect_findings(&keywords::explain_unused, &mut translation.findings);
     }
     Ok(translation)
@@ -132,20 +140,22 @@ pub fn translate(nodes: &[Node]) -> Result<Translation, InvalidNodeList> {
 
 /// Returns the text of haresources, and the ldirectord files of the virtual servers.
 fn build_haresources(
-    nodes: &[Node],
+    nodes: &[KeepalivedNode],
     merged_groups: &[Vec<NodeGroup<'_>>],
     extras: &mut GeneratedExtras,
 ) -> (String, Vec<OutputFile>) {
-    let servers: Vec<Vec<virtual_servers::VirtualServer<'_>>> = nodes.iter().map(virtual_servers::read).collect();
+    let servers: Vec<Vec<virtual_servers::VirtualServer<'_>>> =
+        nodes.iter().map(virtual_servers::read_virtual_servers).collect();
     let reference_servers = servers.iter().find(|node_servers| !node_servers.is_empty()).map_or(&[][..], Vec::as_slice);
     for server in servers
         .iter()
         .flatten()
         .filter(|server| reference_servers.iter().all(|reference| reference.text != server.text))
     {
-        server
-            .statement
-            .mark(Verdict::Refused, "it differs from the virtual servers of the first node; make them the same");
+        server.statement.add_finding(
+            ImportVerdict::Refused,
+            "it differs from the virtual servers of the first node; make them the same",
+        );
     }
 
     let owner = |server: &virtual_servers::VirtualServer<'_>| {
@@ -153,7 +163,9 @@ fn build_haresources(
             members[0].group.resources.addresses.iter().any(|(ip, _)| Some(*ip) == server.address)
         };
         merged_groups.iter().position(has_address).unwrap_or_else(|| {
-            server.statement.mark(Verdict::Warning, "no instance has its address, so it runs with the first group");
+            server
+                .statement
+                .add_finding(ImportVerdict::Warning, "no instance has its address, so it runs with the first group");
             0
         })
     };
@@ -166,13 +178,13 @@ fn build_haresources(
 
     for (index, members) in merged_groups.iter().enumerate() {
         let group = members[0].group;
-        let resource_set = |group: &Group<'_>| group.resources.tokens.iter().cloned().collect::<BTreeSet<String>>();
+        let resource_set = |group: &VrrpGroup<'_>| group.resources.tokens.iter().cloned().collect::<BTreeSet<String>>();
         for other in members.iter().filter(|other| resource_set(other.group) != resource_set(group)) {
             let reason = format!(
                 "its addresses, interfaces or routes differ from those on {}; make them the same",
                 members[0].node
             );
-            other.group.statement.mark(Verdict::Refused, reason);
+            other.group.statement.add_finding(ImportVerdict::Refused, reason);
         }
 
         if let Some((ip, _)) = group
@@ -181,8 +193,8 @@ fn build_haresources(
             .iter()
             .find(|(ip, device)| !addresses.insert(resources::scoped_address(*ip, device)))
         {
-            group.statement.mark(
-                Verdict::Refused,
+            group.statement.add_finding(
+                ImportVerdict::Refused,
                 format!("{ip} also belongs to an instance with another virtual_router_id or sync group"),
             );
         }
@@ -209,7 +221,10 @@ fn build_haresources(
         tokens.extend(lines::check_and_hook_tokens(members, extras));
         if !has_resources && !tokens.iter().any(|token| token.starts_with("notify::")) {
             members.iter().for_each(|member| {
-                member.group.statement.mark(Verdict::Warning, "it has no address and no notify script, and is left out")
+                member
+                    .group
+                    .statement
+                    .add_finding(ImportVerdict::Warning, "it has no address and no notify script, and is left out")
             });
             continue;
         }
@@ -224,10 +239,10 @@ fn build_haresources(
 }
 
 fn build_ha_cf(
-    nodes: &[Node],
+    nodes: &[KeepalivedNode],
     merged_groups: &[Vec<NodeGroup<'_>>],
     extras: &GeneratedExtras,
-    translation: &mut Translation,
+    translation: &mut ImportResult,
 ) -> String {
     let names: Vec<&str> = nodes.iter().map(|node| node.name.as_str()).collect();
     let mut text = format!("node {}\n{}", names.join(" "), heartbeat_paths(&names, merged_groups, translation));
@@ -245,12 +260,16 @@ fn build_ha_cf(
         text.push_str("auto_failback off\n");
         let reason =
             "auto_failback is one setting for all groups. It is off, so this group returns only with `hearth failback`";
-        failback_groups.iter().for_each(|members| members[0].group.statement.mark(Verdict::Warning, reason));
+        failback_groups
+            .iter()
+            .for_each(|members| members[0].group.statement.add_finding(ImportVerdict::Warning, reason));
     } else {
         let _ = writeln!(text, "auto_failback on{}", if delay > 0.0 { format!(" {delay}") } else { String::new() });
         for group in failback_groups.iter().map(|members| members[0].group).filter(|group| group.preempt_delay < delay)
         {
-            group.statement.mark(Verdict::Warning, format!("all groups share the longest preempt_delay, {delay} s"));
+            group
+                .statement
+                .add_finding(ImportVerdict::Warning, format!("all groups share the longest preempt_delay, {delay} s"));
         }
     }
 
@@ -258,11 +277,12 @@ fn build_ha_cf(
         text.extend(settings.iter().map(|setting| format!("{setting} {check}\n")));
     }
 
-    let globals = || nodes.iter().flat_map(Node::globals);
+    let globals = || nodes.iter().flat_map(KeepalivedNode::global_defs);
     if globals().filter(|block| groups::sends_mail(block)).count() > 0 || groups().any(|group| group.sends_mail) {
         let recipients: BTreeSet<&str> =
             globals().flat_map(|block| block.consume_entries("notification_email")).map(Statement::keyword).collect();
-        let recipients: Vec<&str> = recipients.into_iter().filter(|recipient| resources::is_plain(recipient)).collect();
+        let recipients: Vec<&str> =
+            recipients.into_iter().filter(|recipient| resources::is_plain_argument(recipient)).collect();
         text.extend((!recipients.is_empty()).then(|| format!("alert MailTo {}\n", recipients.join(" "))));
     }
 
@@ -272,13 +292,13 @@ fn build_ha_cf(
             nodes.len().min(7) / 2 + 1,
             nodes.len()
         );
-        translation.add(Verdict::Warning, reason);
+        translation.add_finding(ImportVerdict::Warning, reason);
     }
     text
 }
 
 /// Returns the lines of ha.cf that define the heartbeat paths: one path for each interface that VRRP uses.
-fn heartbeat_paths(names: &[&str], merged_groups: &[Vec<NodeGroup<'_>>], translation: &mut Translation) -> String {
+fn heartbeat_paths(names: &[&str], merged_groups: &[Vec<NodeGroup<'_>>], translation: &mut ImportResult) -> String {
     let mut interfaces: BTreeMap<&str, (BTreeSet<IpAddr>, &Statement)> = BTreeMap::new();
     for instance in merged_groups.iter().flatten().flat_map(|member| &member.group.instances) {
         let (addresses, _) = interfaces.entry(&instance.interface).or_insert((BTreeSet::new(), instance.statement));
@@ -297,7 +317,7 @@ fn heartbeat_paths(names: &[&str], merged_groups: &[Vec<NodeGroup<'_>>], transla
                 addresses.len(),
                 names.len()
             );
-            statement.mark(Verdict::Refused, reason);
+            statement.add_finding(ImportVerdict::Refused, reason);
         }
 
         let keyword = if addresses.first().is_some_and(IpAddr::is_ipv6) { "ucast6" } else { "ucast" };
@@ -310,7 +330,7 @@ fn heartbeat_paths(names: &[&str], merged_groups: &[Vec<NodeGroup<'_>>], transla
                 "the address of {0} on {interface} is in no file, so the name {0} must resolve to it",
                 names[0]
             );
-            translation.add(Verdict::Warning, reason);
+            translation.add_finding(ImportVerdict::Warning, reason);
         }
     }
     text

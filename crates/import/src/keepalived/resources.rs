@@ -1,6 +1,6 @@
 //! Translates the addresses, routes, rules and virtual MAC of a VRRP instance into haresources tokens.
 
-use crate::Verdict;
+use crate::ImportVerdict;
 use crate::blocks::Statement;
 use anyhow::{Context, anyhow, bail};
 use std::net::IpAddr;
@@ -9,37 +9,38 @@ use std::net::IpAddr;
 const TRACKING_OPTIONS: [&str; 3] = ["no_track", "track_group", "use_vmac"];
 
 /// Returns true if a text can be used as one argument of a haresources token.
-pub(super) fn is_plain(text: &str) -> bool {
+pub(super) fn is_plain_argument(text: &str) -> bool {
     !text.is_empty()
         && !text.contains("::")
         && text.chars().all(|ch| ch.is_ascii_alphanumeric() || "/._-=:,+@%".contains(ch))
 }
 
-/// Returns the identity of an address: a link-local address is a different one on each interface.
+/// Returns a key that identifies an address. The key of a link-local IPv6 address includes the interface, because such
+/// an address is distinct on each interface.
 pub(super) fn scoped_address(ip: IpAddr, device: &str) -> (IpAddr, Option<&str>) {
     (ip, matches!(ip, IpAddr::V6(ip) if ip.is_unicast_link_local()).then_some(device))
 }
 
-/// The resources of one instance, in start order.
+/// The resources of one VRRP instance, in start order.
 #[derive(Default)]
-pub(super) struct Resources {
+pub(super) struct InstanceResources {
     pub(super) tokens: Vec<String>,
     /// The virtual IPs, each with its interface.
     pub(super) addresses: Vec<(IpAddr, String)>,
 }
 
-pub(super) fn translate(instance: &Statement, interface: &str, router_id: u8) -> Resources {
+pub(super) fn translate_resources(instance: &Statement, interface: &str, router_id: u8) -> InstanceResources {
     let entries =
         || instance.consume_entries("virtual_ipaddress").chain(instance.consume_entries("virtual_ipaddress_excluded"));
-    let mut resources = Resources::default();
+    let mut resources = InstanceResources::default();
     let vmac = instance.consume_last("use_vmac").map(|statement| {
         let name =
             if statement.token(1).is_empty() { format!("vrrp.{router_id}") } else { statement.token(1).to_owned() };
         let family = if entries().next().is_some_and(|first| first.keyword().contains(':')) { 2 } else { 1 };
         let mac = Some(statement.token(2)).filter(|mac| mac.matches(':').count() == 5).map(str::to_owned);
         let mac = mac.unwrap_or_else(|| format!("00:00:5e:00:{family:02x}:{router_id:02x}"));
-        if !is_plain(&name) || !is_plain(&mac) {
-            statement.mark(Verdict::Refused, "this is not a valid interface name or MAC address");
+        if !is_plain_argument(&name) || !is_plain_argument(&mac) {
+            statement.add_finding(ImportVerdict::Refused, "this is not a valid interface name or MAC address");
         }
         resources.tokens.push(format!("VirtualMAC::{name}::{interface}::{mac}"));
         name
@@ -52,13 +53,13 @@ pub(super) fn translate(instance: &Statement, interface: &str, router_id: u8) ->
                     scoped_address(*existing, existing_device) == scoped_address(ip, &device)
                 }) =>
             {
-                entry.mark(Verdict::Dropped, "this address is listed twice");
+                entry.add_finding(ImportVerdict::Dropped, "this address is listed twice");
             }
             Ok((ip, device, token)) => {
                 resources.addresses.push((ip, device));
                 resources.tokens.push(token);
             }
-            Err(error) => entry.mark(Verdict::Refused, format!("{error:#}")),
+            Err(error) => entry.add_finding(ImportVerdict::Refused, format!("{error:#}")),
         }
     }
 
@@ -88,29 +89,34 @@ fn parse_address(entry: &Statement, default_device: &str) -> anyhow::Result<(IpA
             "brd" | "broadcast" => broadcast = tokens.next().filter(|text| text.parse::<IpAddr>().is_ok()),
             "scope" | "preferred_lft" => {
                 tokens.next();
-                entry.mark(Verdict::Warning, format!("`{option}` is left out"));
+                entry.add_finding(ImportVerdict::Warning, format!("`{option}` is left out"));
             }
-            "no_track" => {
-                entry.mark(Verdict::Warning, "`no_track` is left out: the group moves if this interface loses its link")
-            }
+            "no_track" => entry.add_finding(
+                ImportVerdict::Warning,
+                "`no_track` is left out: the group moves if this interface loses its link",
+            ),
             "nodad" | "-nodad" | "home" | "noprefixroute" | "mngtmpaddr" | "track_group" => {
-                entry.mark(Verdict::Warning, format!("`{option}` is left out"));
+                entry.add_finding(ImportVerdict::Warning, format!("`{option}` is left out"));
             }
             _ => bail!("`{option}` is not supported"),
         }
     }
 
-    if !is_plain(device) || device.contains(['/', ':']) {
+    if !is_plain_argument(device) || device.contains(['/', ':']) {
         bail!("`{device}` is not a valid interface name");
     }
     if ip.is_ipv6() {
         return Ok((ip, device.to_owned(), format!("IPv6addr::{ip}/{prefix}/{device}")));
     }
 
-    let suffix =
-        label.and_then(|label| label.strip_prefix(device)).filter(|suffix| suffix.starts_with(':') && is_plain(suffix));
+    let suffix = label
+        .and_then(|label| label.strip_prefix(device))
+        .filter(|suffix| suffix.starts_with(':') && is_plain_argument(suffix));
     if suffix.is_none() && label.is_some_and(|label| label != device) {
-        entry.mark(Verdict::Warning, format!("its label is left out, because it does not begin with `{device}:`"));
+        entry.add_finding(
+            ImportVerdict::Warning,
+            format!("its label is left out, because it does not begin with `{device}:`"),
+        );
     }
     let broadcast = broadcast.map(|address| format!("/{address}")).unwrap_or_default();
     Ok((ip, device.to_owned(), format!("{ip}/{prefix}/{device}{}{broadcast}", suffix.unwrap_or(""))))
@@ -131,9 +137,9 @@ fn translate_route_or_rule(entry: &Statement, script: &str) -> Option<String> {
 
     let is_ipv6 = |token: &str| token.split('/').next().is_some_and(|ip| ip.parse::<std::net::Ipv6Addr>().is_ok());
     let is_unsupported =
-        |token: &str| !(is_plain(token) || is_ipv6(token)) || ["or", "proto", "protocol"].contains(&token);
+        |token: &str| !(is_plain_argument(token) || is_ipv6(token)) || ["or", "proto", "protocol"].contains(&token);
     if let Some(token) = tokens.iter().find(|token| is_unsupported(token)) {
-        entry.mark(Verdict::Refused, format!("`{token}` is not supported"));
+        entry.add_finding(ImportVerdict::Refused, format!("`{token}` is not supported"));
         return None;
     }
 

@@ -1,14 +1,14 @@
 //! Translates the tracked checks and the notify scripts of a VRRP instance. Each program runs as the same user as under
 //! keepalived.
 
-use super::Node;
-use super::resources::is_plain;
-use crate::Verdict;
+use super::KeepalivedNode;
+use super::resources::is_plain_argument;
+use crate::ImportVerdict;
 use crate::blocks::Statement;
 use std::fmt::Write as _;
 
 /// The shell function `run USER COMMAND`. If USER is empty, it chooses the user as keepalived does.
-const RUN_FUNCTION: &str = r#"run() {
+const RUN_AS_USER_FUNCTION: &str = r#"run() {
 	user=$1
 	[ -n "$user" ] || { id keepalived_script >/dev/null 2>&1 && user=keepalived_script; } || user=root
 	[ "$user" != root ] || { sh -c "$2"; return; }
@@ -16,16 +16,16 @@ const RUN_FUNCTION: &str = r#"run() {
 }
 "#;
 
-/// A tracked script, process or interface of one node.
+/// A script, process or interface that a VRRP instance tracks on one node.
 #[derive(Clone)]
-pub(super) struct Track<'a> {
+pub(super) struct TrackedCheck<'a> {
     /// The entry of a `track_*` list that refers to the check.
     pub(super) statement: &'a Statement,
     pub(super) name: String,
     /// The equivalent built-in check for haresources, if no script is needed.
-    pub(super) native: Option<String>,
+    pub(super) builtin_check: Option<String>,
     /// The shell line that runs the check.
-    pub(super) shell: String,
+    pub(super) shell_line: String,
     pub(super) weight: i32,
     /// The check's lines for ha.cf, without the name of the check.
     pub(super) settings: Vec<String>,
@@ -43,7 +43,7 @@ pub(super) fn safe_file_name(name: &str) -> String {
 /// Returns a shell script that runs the body for the node on which it is executed. `bodies` pairs each node with its
 /// body.
 pub(super) fn render_script(comment: &str, bodies: &[(&str, String)]) -> String {
-    let mut text = format!("#!/bin/sh\n# {}\n{RUN_FUNCTION}", hearth_display::sanitize(comment));
+    let mut text = format!("#!/bin/sh\n# {}\n{RUN_AS_USER_FUNCTION}", hearth_display::sanitize(comment));
     if let Some((_, body)) = bodies.first().filter(|(_, first)| bodies.iter().all(|(_, body)| body == first)) {
         return text + body;
     }
@@ -56,7 +56,7 @@ pub(super) fn render_script(comment: &str, bodies: &[(&str, String)]) -> String 
 }
 
 /// Returns the line that runs a command as `user`, or else as the node's `script_user`.
-pub(super) fn run_line(node: &Node, user: Option<&str>, command: &str) -> String {
+pub(super) fn run_as_user_line(node: &KeepalivedNode, user: Option<&str>, command: &str) -> String {
     format!("run {} {}", shell_quote(user.or_else(|| node.script_user()).unwrap_or("")), shell_quote(command))
 }
 
@@ -67,18 +67,27 @@ fn script_command(statement: &Statement) -> String {
 
 /// Returns the checks that a block tracks. `watched` lists the interfaces of its addresses, which Hearth always
 /// monitors.
-pub(super) fn read_tracks<'a>(node: &'a Node, block: &'a Statement, watched: &[&str]) -> Vec<Track<'a>> {
+pub(super) fn read_tracked_checks<'a>(
+    node: &'a KeepalivedNode,
+    block: &'a Statement,
+    watched: &[&str],
+) -> Vec<TrackedCheck<'a>> {
     let mut tracks = Vec::new();
     for (list, kind) in [("track_script", "vrrp_script"), ("track_process", "vrrp_track_process")] {
         for entry in block.consume_entries(list) {
-            let Some(definition) = node.root.find(kind).find(|candidate| candidate.token(1) == entry.keyword()) else {
-                entry.mark(Verdict::Warning, format!("there is no {kind} of this name, so keepalived ignores it too"));
+            let Some(definition) =
+                node.root.children_named(kind).find(|candidate| candidate.token(1) == entry.keyword())
+            else {
+                entry.add_finding(
+                    ImportVerdict::Warning,
+                    format!("there is no {kind} of this name, so keepalived ignores it too"),
+                );
                 continue;
             };
             let track = if list == "track_script" {
-                script_track(node, entry, definition)
+                script_check(node, entry, definition)
             } else {
-                process_track(entry, definition)
+                process_check(entry, definition)
             };
 
             let defined_weight = definition.consume().consume_last("weight");
@@ -86,10 +95,10 @@ pub(super) fn read_tracks<'a>(node: &'a Node, block: &'a Statement, watched: &[&
             let is_reversed = |statement: &Statement| statement.tokens.iter().any(|token| token == "reverse");
             match (track, weight.parse()) {
                 _ if is_reversed(entry) || defined_weight.is_some_and(is_reversed) => {
-                    entry.mark(Verdict::Refused, "`reverse` is not supported; negate the script instead");
+                    entry.add_finding(ImportVerdict::Refused, "`reverse` is not supported; negate the script instead");
                 }
-                (Some(track), Ok(weight)) => tracks.push(Track { weight, ..track }),
-                (_, Err(_)) => entry.mark(Verdict::Refused, format!("`{weight}` is not a valid weight")),
+                (Some(track), Ok(weight)) => tracks.push(TrackedCheck { weight, ..track }),
+                (_, Err(_)) => entry.add_finding(ImportVerdict::Refused, format!("`{weight}` is not a valid weight")),
                 (None, _) => {}
             }
         }
@@ -97,61 +106,78 @@ pub(super) fn read_tracks<'a>(node: &'a Node, block: &'a Statement, watched: &[&
 
     for entry in block.consume_entries("track_interface") {
         if watched.contains(&entry.keyword()) {
-            entry.mark(Verdict::Dropped, "Hearth watches the interface of every virtual IP");
-        } else if is_plain(entry.keyword()) {
-            tracks.push(carrier_track(
+            entry.add_finding(ImportVerdict::Dropped, "Hearth watches the interface of every virtual IP");
+        } else if is_plain_argument(entry.keyword()) {
+            tracks.push(carrier_check(
                 entry,
                 entry.keyword(),
                 entry.token_after("weight").and_then(|text| text.parse().ok()).unwrap_or(0),
             ));
         } else {
-            entry.mark(Verdict::Refused, "this is not a valid interface name");
+            entry.add_finding(ImportVerdict::Refused, "this is not a valid interface name");
         }
     }
     tracks
 }
 
-/// Returns the check of an interface's link.
-pub(super) fn carrier_track<'a>(statement: &'a Statement, interface: &str, weight: i32) -> Track<'a> {
+/// Returns a check that tests whether an interface has a carrier.
+pub(super) fn carrier_check<'a>(statement: &'a Statement, interface: &str, weight: i32) -> TrackedCheck<'a> {
     let settings = ["monitor 100ms", "fall 1", "rise 1"].map(str::to_owned).into();
-    let shell = format!("[ \"$(cat {})\" = 1 ]", shell_quote(&format!("/sys/class/net/{interface}/carrier")));
-    Track {
+    let shell_line = format!("[ \"$(cat {})\" = 1 ]", shell_quote(&format!("/sys/class/net/{interface}/carrier")));
+    TrackedCheck {
         statement,
         name: format!("link-{interface}"),
-        native: Some(format!("carrier:{interface}")),
-        shell,
+        builtin_check: Some(format!("carrier:{interface}")),
+        shell_line,
         weight,
         settings,
     }
 }
 
-fn process_track<'a>(entry: &'a Statement, definition: &'a Statement) -> Option<Track<'a>> {
-    let Some(name) =
-        definition.consume_last("process").filter(|setting| setting.tokens.len() == 2 && is_plain(setting.token(1)))
+fn process_check<'a>(entry: &'a Statement, definition: &'a Statement) -> Option<TrackedCheck<'a>> {
+    let Some(name) = definition
+        .consume_last("process")
+        .filter(|setting| setting.tokens.len() == 2 && is_plain_argument(setting.token(1)))
     else {
-        definition
-            .mark(Verdict::Refused, "only one process name without arguments is supported; use a script with pgrep");
+        definition.add_finding(
+            ImportVerdict::Refused,
+            "only one process name without arguments is supported; use a script with pgrep",
+        );
         return None;
     };
 
     if let Some(quorum) = definition.consume_last("quorum").filter(|setting| setting.token(1) != "1") {
-        quorum
-            .mark(Verdict::Refused, "Hearth only checks that one such process is running; use a script with pgrep -c");
+        quorum.add_finding(
+            ImportVerdict::Refused,
+            "Hearth only checks that one such process is running; use a script with pgrep -c",
+        );
     }
     for delay in
         ["delay", "terminate_delay", "fork_delay"].into_iter().filter_map(|keyword| definition.consume_last(keyword))
     {
-        delay.mark(Verdict::Warning, "ignored: the exit of the last process counts at once");
+        delay.add_finding(ImportVerdict::Warning, "ignored: the exit of the last process counts at once");
     }
 
     let (name, settings) = (name.token(1), vec!["fall 1".to_owned(), "rise 1".to_owned()]);
-    let (native, shell) = (Some(format!("process:{name}")), format!("pgrep -x {} >/dev/null", shell_quote(name)));
-    Some(Track { statement: entry, name: entry.keyword().to_owned(), native, shell, weight: 0, settings })
+    let (builtin_check, shell_line) =
+        (Some(format!("process:{name}")), format!("pgrep -x {} >/dev/null", shell_quote(name)));
+    Some(TrackedCheck {
+        statement: entry,
+        name: entry.keyword().to_owned(),
+        builtin_check,
+        shell_line,
+        weight: 0,
+        settings,
+    })
 }
 
-fn script_track<'a>(node: &Node, entry: &'a Statement, definition: &'a Statement) -> Option<Track<'a>> {
+fn script_check<'a>(
+    node: &KeepalivedNode,
+    entry: &'a Statement,
+    definition: &'a Statement,
+) -> Option<TrackedCheck<'a>> {
     let Some(statement) = definition.consume_last("script").filter(|statement| !statement.token(1).is_empty()) else {
-        definition.mark(Verdict::Warning, "it has no script, so keepalived ignores it too");
+        definition.add_finding(ImportVerdict::Warning, "it has no script, so keepalived ignores it too");
         return None;
     };
 
@@ -162,12 +188,12 @@ fn script_track<'a>(node: &Node, entry: &'a Statement, definition: &'a Statement
     let tokens: Vec<&str> = command.split_whitespace().collect();
     let program = tokens.first().and_then(|path| path.rsplit('/').next());
     let arguments = tokens.get(1..).unwrap_or_default();
-    let native = match (program, arguments) {
-        (Some("killall"), ["-0", name]) | (Some("pidof"), [name]) if is_plain(name) && !name.contains('/') => {
+    let builtin_check = match (program, arguments) {
+        (Some("killall"), ["-0", name]) | (Some("pidof"), [name]) if is_plain_argument(name) && !name.contains('/') => {
             Some(format!("process:{name}"))
         }
         _ if user.or_else(|| node.script_user()) != Some("root") => None,
-        _ => (command.starts_with('/') && tokens.iter().all(|token| is_plain(token) && !token.contains(':')))
+        _ => (command.starts_with('/') && tokens.iter().all(|token| is_plain_argument(token) && !token.contains(':')))
             .then(|| tokens.join("::")),
     };
 
@@ -184,20 +210,20 @@ fn script_track<'a>(node: &Node, entry: &'a Statement, definition: &'a Statement
             .map(|seconds| format!("timeout monitor {seconds}")),
     );
 
-    Some(Track {
+    Some(TrackedCheck {
         statement: entry,
         name: entry.keyword().to_owned(),
-        native,
-        shell: run_line(node, user, &command),
+        builtin_check,
+        shell_line: run_as_user_line(node, user, &command),
         weight: 0,
         settings,
     })
 }
 
-fn warn_about_command(node: &Node, statement: &Statement, command: &str) {
+fn warn_about_command(node: &KeepalivedNode, statement: &Statement, command: &str) {
     if command.contains(['|', '&', '>', '<', ';']) {
-        statement.mark(
-            Verdict::Warning,
+        statement.add_finding(
+            ImportVerdict::Warning,
             "Hearth runs it with sh. keepalived 2 may have passed `|` and `>` as plain arguments",
         );
     }
@@ -208,26 +234,29 @@ fn warn_about_command(node: &Node, statement: &Statement, command: &str) {
         |line: &str| line.contains("keepalived") && ["stop", "kill"].iter().any(|token| line.contains(token));
     let arguments = command.split_once(' ').map(|(_, args)| args);
     if text.lines().chain(arguments).any(stops_keepalived) {
-        statement
-            .mark(Verdict::Warning, "it seems to stop keepalived to force a move. Change it to exit with 1 instead");
+        statement.add_finding(
+            ImportVerdict::Warning,
+            "it seems to stop keepalived to force a move. Change it to exit with 1 instead",
+        );
     }
 }
 
 /// Returns the lines of a hook that call the notify scripts of a block. `kind` is `INSTANCE` or `GROUP`.
-pub(super) fn notify_lines(node: &Node, block: &Statement, kind: &str) -> String {
+pub(super) fn notify_lines(node: &KeepalivedNode, block: &Statement, kind: &str) -> String {
     let mut body = String::new();
     let states =
         [("notify_master", "MASTER"), ("notify_backup", "BACKUP"), ("notify_fault", "FAULT"), ("notify_stop", "STOP")];
     let line = |statement: &Statement| {
-        // A second token is the user, unless the operator has omitted the quotes around a command with arguments.
+        // keepalived reads a second token as the user name. Warn about it, because the operator may instead have
+        // forgotten to quote a command with arguments.
         let user = Some(statement.token(2)).filter(|user| !user.is_empty());
         if let Some(user) = user {
-            statement.mark(
-                Verdict::Warning,
+            statement.add_finding(
+                ImportVerdict::Warning,
                 format!("`{user}` is read as a user, as keepalived does; quote a command with arguments"),
             );
         }
-        run_line(node, user, statement.token(1))
+        run_as_user_line(node, user, statement.token(1))
     };
 
     for (statement, state) in

@@ -1,24 +1,24 @@
 //! Reads keepalived.conf with its includes, `$NAME=` variables and `@host` conditions.
 
-use crate::blocks::{self, Line, Statement};
-use crate::{FileSource, Verdict};
+use crate::blocks::{self, SourceLine, Statement};
+use crate::{FileSource, ImportVerdict};
 use anyhow::bail;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::rc::Rc;
 
 /// Limits on the expanded configuration. They also stop includes and variables that refer to themselves.
-const FILES_MAX: usize = 1000;
-const BYTES_MAX: usize = 8 << 20;
-const EXPANSIONS_MAX: usize = 256;
+const MAX_INCLUDED_FILES: usize = 1000;
+const MAX_EXPANDED_BYTES: usize = 8 << 20;
+const MAX_EXPANSIONS_PER_LINE: usize = 256;
 
-struct Reader<'a> {
+struct ConfReader<'a> {
     host: &'a str,
     files: &'a mut dyn FileSource,
     variables: BTreeMap<String, String>,
-    lines: Vec<Line>,
+    lines: Vec<SourceLine>,
     /// The includes, variables and conditions that this reader has handled, kept for the report.
-    handled: Vec<Statement>,
+    handled_directives: Vec<Statement>,
     file_count: usize,
     bytes: usize,
 }
@@ -27,10 +27,18 @@ struct Reader<'a> {
 pub(super) fn read(node: &str, path: &Path, files: &mut dyn FileSource) -> anyhow::Result<Statement> {
     let host = node.split('.').next().unwrap_or(node);
     let variables = BTreeMap::from([("_INSTANCE".to_owned(), host.to_owned())]);
-    let mut reader = Reader { host, files, variables, lines: Vec::new(), handled: Vec::new(), file_count: 0, bytes: 0 };
+    let mut reader = ConfReader {
+        host,
+        files,
+        variables,
+        lines: Vec::new(),
+        handled_directives: Vec::new(),
+        file_count: 0,
+        bytes: 0,
+    };
     reader.read_file(path, 0)?;
     let mut root = blocks::parse(&reader.lines, &['#', '!'])?;
-    root.children.append(&mut reader.handled);
+    root.children.append(&mut reader.handled_directives);
     Ok(root)
 }
 
@@ -59,23 +67,23 @@ fn matches_glob(pattern: &[char], name: &[char]) -> bool {
     pattern[pattern_pos..].iter().all(|ch| *ch == '*')
 }
 
-impl Reader<'_> {
+impl ConfReader<'_> {
     fn read_file(&mut self, path: &Path, depth: usize) -> anyhow::Result<()> {
         self.file_count += 1;
-        if self.file_count > FILES_MAX || depth > 16 {
+        if self.file_count > MAX_INCLUDED_FILES || depth > 16 {
             bail!("{}: too many files are included; does one include itself?", path.display());
         }
 
         let (text, file): (String, Rc<str>) = (self.files.read(path)?, path.display().to_string().into());
         let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
         for (index, text) in text.trim_start_matches('\u{feff}').lines().enumerate() {
-            let line = Line { file: file.clone(), number: index + 1, text: text.trim().to_owned() };
+            let line = SourceLine { file: file.clone(), number: index + 1, text: text.trim().to_owned() };
             self.read_line(line, directory, depth)?;
         }
         Ok(())
     }
 
-    fn read_line(&mut self, mut line: Line, directory: &Path, depth: usize) -> anyhow::Result<()> {
+    fn read_line(&mut self, mut line: SourceLine, directory: &Path, depth: usize) -> anyhow::Result<()> {
         if line.text.is_empty() || line.text.starts_with(['#', '!']) {
             return Ok(());
         }
@@ -84,10 +92,10 @@ impl Reader<'_> {
             let (host, tail) = condition.split_once(char::is_whitespace).unwrap_or((condition, ""));
             let is_for_other_node = host.strip_prefix('^').map_or(host != self.host, |other| other == self.host);
             if is_for_other_node {
-                self.handled.push(Statement::with_finding(
+                self.handled_directives.push(Statement::with_finding(
                     &line,
                     &format!("@{host}"),
-                    Verdict::Dropped,
+                    ImportVerdict::Dropped,
                     "it is for another node",
                 ));
                 return Ok(());
@@ -99,10 +107,10 @@ impl Reader<'_> {
         let definition = line.text.strip_prefix('$').and_then(|tail| tail.split_once('='));
         if let Some((name, value)) = definition.filter(|(name, _)| is_name(name.trim_end())) {
             let (verdict, reason) = match value.ends_with('\\') {
-                true => (Verdict::Refused, "variables of several lines are not supported"),
-                false => (Verdict::Translated, ""),
+                true => (ImportVerdict::Refused, "variables of several lines are not supported"),
+                false => (ImportVerdict::Translated, ""),
             };
-            self.handled.push(Statement::with_finding(&line, &format!("${name}"), verdict, reason));
+            self.handled_directives.push(Statement::with_finding(&line, &format!("${name}"), verdict, reason));
             self.variables.insert(name.trim_end().to_owned(), value.trim().to_owned());
             return Ok(());
         }
@@ -110,16 +118,16 @@ impl Reader<'_> {
         self.variables.insert("_PWD".to_owned(), directory.display().to_string());
         line.text = self.expand(&line)?;
         self.bytes += line.text.len();
-        if self.bytes > BYTES_MAX {
-            bail!("{}: the configuration is larger than {} MiB", line.file, BYTES_MAX >> 20);
+        if self.bytes > MAX_EXPANDED_BYTES {
+            bail!("{}: the configuration is larger than {} MiB", line.file, MAX_EXPANDED_BYTES >> 20);
         }
 
         let (keyword, tail) = line.text.split_once(char::is_whitespace).unwrap_or((&line.text, ""));
         if keyword.starts_with('~') {
-            self.handled.push(Statement::with_finding(
+            self.handled_directives.push(Statement::with_finding(
                 &line,
                 keyword,
-                Verdict::Refused,
+                ImportVerdict::Refused,
                 "write out the lines that it generates",
             ));
         } else if keyword.strip_prefix("include").is_some_and(|kind| ["", "r", "m", "w", "b", "a"].contains(&kind)) {
@@ -130,7 +138,7 @@ impl Reader<'_> {
         Ok(())
     }
 
-    fn include(&mut self, line: &Line, pattern: &Path, depth: usize) -> anyhow::Result<()> {
+    fn include(&mut self, line: &SourceLine, pattern: &Path, depth: usize) -> anyhow::Result<()> {
         let directory = pattern.parent().unwrap_or(Path::new("/"));
         let name_pattern: Vec<char> = pattern.file_name().unwrap_or_default().to_string_lossy().chars().collect();
         let mut names = self.files.list(directory).unwrap_or_default();
@@ -139,17 +147,17 @@ impl Reader<'_> {
 
         let is_pattern = name_pattern.contains(&'*') && !pattern.to_string_lossy().contains(['[', '{']);
         let (verdict, reason) = match (names.is_empty(), is_pattern) {
-            (false, _) => (Verdict::Translated, String::new()),
-            (true, true) => (Verdict::Warning, format!("no file matches {}", pattern.display())),
-            (true, false) => (Verdict::Refused, format!("{} was not found", pattern.display())),
+            (false, _) => (ImportVerdict::Translated, String::new()),
+            (true, true) => (ImportVerdict::Warning, format!("no file matches {}", pattern.display())),
+            (true, false) => (ImportVerdict::Refused, format!("{} was not found", pattern.display())),
         };
-        self.handled.push(Statement::with_finding(line, "include", verdict, &reason));
+        self.handled_directives.push(Statement::with_finding(line, "include", verdict, &reason));
         names.iter().try_for_each(|name| self.read_file(&directory.join(name), depth + 1))
     }
 
     /// Replaces `$NAME` and `${NAME}`, also within the substituted values. An unknown name is kept, since it may be
     /// meant for a shell.
-    fn expand(&self, line: &Line) -> anyhow::Result<String> {
+    fn expand(&self, line: &SourceLine) -> anyhow::Result<String> {
         let (mut text, mut search_from) = (line.text.clone(), 0);
         let mut expansions = 0;
         while let Some(dollar) = text[search_from..].find('$').map(|dollar| search_from + dollar) {
@@ -168,7 +176,7 @@ impl Reader<'_> {
             };
 
             expansions += 1;
-            if expansions > EXPANSIONS_MAX || text.len() > BYTES_MAX {
+            if expansions > MAX_EXPANSIONS_PER_LINE || text.len() > MAX_EXPANDED_BYTES {
                 bail!("{}:{}: ${name} refers to itself, or is too long", line.file, line.number);
             }
             text.replace_range(dollar..=dollar + length, value);

@@ -1,13 +1,15 @@
-//! Translates `virtual_server` blocks into the format of ldirectord.cf, which keeps their times and check ports.
+//! Translates `virtual_server` blocks into the format of ldirectord.cf, which can express their check timing and check
+//! ports.
 
-use super::Node;
-use super::resources::is_plain;
-use crate::Verdict;
+use super::KeepalivedNode;
+use super::resources::is_plain_argument;
+use crate::ImportVerdict;
 use crate::blocks::Statement;
 use std::fmt::Write as _;
 use std::net::{IpAddr, SocketAddr};
 
-const CHECKS: [&str; 7] = ["TCP_CHECK", "HTTP_GET", "SSL_GET", "SMTP_CHECK", "DNS_CHECK", "PING_CHECK", "UDP_CHECK"];
+const CHECK_KEYWORDS: [&str; 7] =
+    ["TCP_CHECK", "HTTP_GET", "SSL_GET", "SMTP_CHECK", "DNS_CHECK", "PING_CHECK", "UDP_CHECK"];
 
 /// One `virtual=` section of an ldirectord file.
 pub(super) struct VirtualServer<'a> {
@@ -25,25 +27,28 @@ fn parse_endpoint(statement: &Statement, index: usize) -> Option<SocketAddr> {
     };
     let endpoint = statement.token(index).parse().ok().zip(port).map(|(ip, port)| SocketAddr::new(ip, port));
     if endpoint.is_none() {
-        statement.mark(Verdict::Refused, "expected one IP address and a port");
+        statement.add_finding(ImportVerdict::Refused, "expected one IP address and a port");
     }
     endpoint
 }
 
-pub(super) fn read(node: &Node) -> Vec<VirtualServer<'_>> {
+pub(super) fn read_virtual_servers(node: &KeepalivedNode) -> Vec<VirtualServer<'_>> {
     let mut servers = Vec::new();
-    for statement in node.root.find("virtual_server").map(Statement::consume) {
+    for statement in node.root.children_named("virtual_server").map(Statement::consume) {
         let services: Vec<(&Statement, usize)> = match statement.token(1) {
             "group" => {
-                let groups =
-                    node.root.find("virtual_server_group").filter(|group| group.token(1) == statement.token(2));
+                let groups = node
+                    .root
+                    .children_named("virtual_server_group")
+                    .filter(|group| group.token(1) == statement.token(2));
                 groups.flat_map(|group| &group.consume().children).map(|entry| (entry.consume(), 0)).collect()
             }
             _ => vec![(statement, 1)],
         };
 
         if services.is_empty() {
-            statement.mark(Verdict::Warning, "its group is missing or empty, so keepalived ignores it too");
+            statement
+                .add_finding(ImportVerdict::Warning, "its group is missing or empty, so keepalived ignores it too");
         }
 
         let body = section_body(statement);
@@ -62,7 +67,7 @@ pub(super) fn read(node: &Node) -> Vec<VirtualServer<'_>> {
                 };
 
             if !["tcp", "udp", "fwm"].contains(&protocol.as_str()) {
-                statement.mark(Verdict::Refused, format!("the protocol `{protocol}` is not supported"));
+                statement.add_finding(ImportVerdict::Refused, format!("the protocol `{protocol}` is not supported"));
             }
             servers.push(VirtualServer {
                 statement,
@@ -79,21 +84,21 @@ fn forwarding_method(block: &Statement) -> Option<&'static str> {
     let method =
         [("NAT", "masq"), ("DR", "gate"), ("TUN", "ipip")].into_iter().find(|(name, _)| *name == statement.token(1));
     if method.is_none() || statement.tokens.len() > 2 {
-        statement.mark(Verdict::Refused, "only NAT, DR and plain TUN are translated");
+        statement.add_finding(ImportVerdict::Refused, "only NAT, DR and plain TUN are translated");
     }
     method.map(|(_, ldirectord_name)| ldirectord_name)
 }
 
-/// Returns the lines of a section that do not depend on its address.
+/// Returns the lines of an ldirectord `virtual=` section that do not depend on the virtual server's address.
 fn section_body(statement: &Statement) -> String {
     let (mut text, default_method) = (String::new(), forwarding_method(statement).unwrap_or("masq"));
     let mut checks = Vec::new();
-    for real_server in statement.find("real_server").map(Statement::consume) {
+    for real_server in statement.children_named("real_server").map(Statement::consume) {
         let Some(endpoint) = parse_endpoint(real_server, 1) else { continue };
         let weight = real_server.consume_value::<u16>("weight").unwrap_or(1);
         let _ =
             writeln!(text, "\treal={endpoint} {} {weight}", forwarding_method(real_server).unwrap_or(default_method));
-        checks.push((real_server, check_lines(real_server, endpoint.port())));
+        checks.push((real_server, health_check_lines(real_server, endpoint.port())));
     }
 
     if let Some(endpoint) = statement.consume_last("sorry_server").and_then(|setting| parse_endpoint(setting, 1)) {
@@ -115,20 +120,22 @@ fn section_body(statement: &Statement) -> String {
     text.extend(
         statement
             .consume_last("virtualhost")
-            .filter(|setting| is_plain(setting.token(1)))
+            .filter(|setting| is_plain_argument(setting.token(1)))
             .map(|setting| format!("\tvirtualhost={}\n", setting.token(1))),
     );
     text.extend(statement.consume_last("ops").map(|_| "\tops=yes\n"));
 
-    let blocks = || std::iter::once(statement).chain(statement.find("real_server"));
+    let blocks = || std::iter::once(statement).chain(statement.children_named("real_server"));
     let is_quiescent = blocks().filter_map(|block| block.consume_last("inhibit_on_failure")).count() > 0;
     let interval = statement.consume_value::<f64>("delay_loop").unwrap_or(60.0).ceil().max(1.0);
     let _ = writeln!(text, "\tquiescent={}\n\tcheckinterval={interval}", if is_quiescent { "yes" } else { "no" });
 
     if let Some((_, first)) = checks.first() {
         for (real_server, _) in checks.iter().filter(|(_, check)| check != first) {
-            real_server
-                .mark(Verdict::Warning, "its check differs from that of the first real server, which is used for all");
+            real_server.add_finding(
+                ImportVerdict::Warning,
+                "its check differs from that of the first real server, which is used for all",
+            );
         }
         text.push_str(first);
     }
@@ -136,17 +143,18 @@ fn section_body(statement: &Statement) -> String {
 }
 
 /// Returns the lines for the check of a real server.
-fn check_lines(real_server: &Statement, port: u16) -> String {
-    let mut checks = real_server.children.iter().filter(|child| CHECKS.contains(&child.keyword()));
+fn health_check_lines(real_server: &Statement, port: u16) -> String {
+    let mut checks = real_server.children.iter().filter(|child| CHECK_KEYWORDS.contains(&child.keyword()));
     let Some(statement) = checks.next().map(Statement::consume) else { return "\tchecktype=on\n".to_owned() };
-    checks.for_each(|other| other.mark(Verdict::Warning, "only the first check of a real server is used"));
+    checks.for_each(|other| other.add_finding(ImportVerdict::Warning, "only the first check of a real server is used"));
 
     let mut text = match statement.keyword() {
         "TCP_CHECK" | "UDP_CHECK" => "\tchecktype=connect\n".to_owned(),
         "PING_CHECK" => "\tchecktype=ping\n".to_owned(),
         "SMTP_CHECK" => "\tchecktype=negotiate\n\tservice=smtp\n".to_owned(),
         "DNS_CHECK" => {
-            let name = statement.consume_last("name").map(|setting| setting.token(1)).filter(|name| is_plain(name));
+            let name =
+                statement.consume_last("name").map(|setting| setting.token(1)).filter(|name| is_plain_argument(name));
             format!(
                 "\tchecktype=negotiate\n\tservice=dns\n{}",
                 name.map(|name| format!("\trequest=\"{name}\"\n")).unwrap_or_default()
@@ -177,21 +185,21 @@ fn check_lines(real_server: &Statement, port: u16) -> String {
 }
 
 fn url_lines(check: &Statement) -> String {
-    let mut urls = check.find("url");
+    let mut urls = check.children_named("url");
     let Some(url) = urls.next().map(Statement::consume) else { return String::new() };
-    urls.for_each(|other| other.mark(Verdict::Warning, "only the first URL is checked"));
+    urls.for_each(|other| other.add_finding(ImportVerdict::Warning, "only the first URL is checked"));
 
     if let Some(code) = url.consume_last("status_code") {
         match code.token(1).starts_with(['2', '3']) {
-            true => code.mark(Verdict::Dropped, "every status from 200 to 399 passes"),
-            false => code.mark(Verdict::Refused, "only a status from 200 to 399 can pass"),
+            true => code.add_finding(ImportVerdict::Dropped, "every status from 200 to 399 passes"),
+            false => code.add_finding(ImportVerdict::Refused, "only a status from 200 to 399 can pass"),
         }
     }
 
     let setting = |keyword: &str, name: &str| {
         let statement = url.consume_last(keyword)?;
         if statement.token(1).contains(['"', '#']) {
-            statement.mark(Verdict::Refused, "`\"` and `#` are not supported here");
+            statement.add_finding(ImportVerdict::Refused, "`\"` and `#` are not supported here");
         }
         Some(format!("\t{name}=\"{}\"\n", statement.token(1)))
     };

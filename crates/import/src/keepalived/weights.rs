@@ -1,16 +1,19 @@
-//! Compares keepalived's sums of weights with Hearth's count of `prefers::`, for the two nodes with the highest priorities.
+//! Finds the cases in which keepalived and Hearth would choose different nodes. keepalived adds the weights of the
+//! checks to a node's priority, whereas Hearth counts failing `prefers::` checks. Only the two nodes with the highest
+//! priorities are compared.
 
 /// The maximum number of weighted checks whose failure combinations are compared.
-const COMPARED_MAX: usize = 8;
+const MAX_COMPARED_CHECKS: usize = 8;
 
 /// The priorities of the first and the second node, and the weights of the checks.
-pub(super) struct Weights<'a> {
+pub(super) struct WeightComparison<'a> {
     pub(super) priorities: [i32; 2],
     pub(super) weights: &'a [i32],
 }
 
-impl Weights<'_> {
-    /// Returns true if the failure of this check alone makes keepalived move the group. Equal priorities move nothing.
+impl WeightComparison<'_> {
+    /// Returns true if the failure of a single check with this weight makes keepalived move the group. The weight must
+    /// exceed the difference of the priorities, because a tie does not cause a move.
     pub(super) fn causes_failover(&self, weight: i32) -> bool {
         weight.abs() > self.priorities[0] - self.priorities[1]
     }
@@ -26,7 +29,8 @@ impl Weights<'_> {
         if priority(1 - owner) > priority(owner) { 1 - owner } else { owner }
     }
 
-    /// Returns the node that Hearth chooses, with the same masks as for keepalived's choice.
+    /// Returns the node that Hearth chooses. Bit `n` of a node's mask in `failing` is set if check `n` fails on that
+    /// node.
     fn hearth_choice(&self, failing: [usize; 2], owner: usize) -> usize {
         let failures = |node: usize| {
             let checks = self.weights.iter().enumerate();
@@ -41,8 +45,8 @@ impl Weights<'_> {
 
     /// Returns the smallest set of failures for which keepalived and Hearth choose different nodes, and keepalived's
     /// choice.
-    pub(super) fn disagreement(&self) -> Option<([usize; 2], usize)> {
-        let masks = 0..1_usize << self.weights.len().min(COMPARED_MAX);
+    pub(super) fn find_disagreement(&self) -> Option<([usize; 2], usize)> {
+        let masks = 0..1_usize << self.weights.len().min(MAX_COMPARED_CHECKS);
         let cases = masks.clone().flat_map(|first| masks.clone().map(move |second| [first, second]));
         let differs = |failing: [usize; 2]| {
             // The first node is the owner until a check fails.
@@ -61,16 +65,16 @@ mod tests {
     fn a_single_weight_always_agrees_and_unequal_weights_are_detected() {
         for (first, weight) in [(101, 2), (101, -2), (101, -1), (150, 20), (150, -60), (100, 1)] {
             assert_eq!(
-                Weights { priorities: [first, 100], weights: &[weight] }.disagreement(),
+                WeightComparison { priorities: [first, 100], weights: &[weight] }.find_disagreement(),
                 None,
                 "{first} {weight}"
             );
         }
 
-        assert_eq!(Weights { priorities: [101, 100], weights: &[2, 2] }.disagreement(), None);
-        let together = Weights { priorities: [110, 100], weights: &[-6, -6] };
-        assert_eq!(together.disagreement(), Some(([0b11, 0], 1)));
-        let unequal = Weights { priorities: [101, 100], weights: &[20, 5] };
-        assert_eq!(unequal.disagreement(), Some(([0b01, 0b10], 1)));
+        assert_eq!(WeightComparison { priorities: [101, 100], weights: &[2, 2] }.find_disagreement(), None);
+        let together = WeightComparison { priorities: [110, 100], weights: &[-6, -6] };
+        assert_eq!(together.find_disagreement(), Some(([0b11, 0], 1)));
+        let unequal = WeightComparison { priorities: [101, 100], weights: &[20, 5] };
+        assert_eq!(unequal.find_disagreement(), Some(([0b01, 0b10], 1)));
     }
 }

@@ -1,4 +1,5 @@
-//! Founds the first epoch: persists, sends and enters what `founding` agrees on.
+//! Connects the founding protocol to the log: persists its state, sends its messages, and enters the first epoch once
+//! it is agreed.
 
 use super::ReplicatedLog;
 use crate::founding::{FoundingMessage, FoundingOutput};
@@ -13,9 +14,10 @@ impl ReplicatedLog {
             return;
         }
 
-        // A reload has no effect while an accepted proposal blocks it, and that proposal may have been abandoned since.
+        // Apply the current node list again. A reload is ignored while a proposal for the old list is accepted, but
+        // that proposal may have been abandoned since.
         self.founding.reconfigure(self.params.nodes.clone(), self.params.digest);
-        let (nonce, mut outputs) = (self.next_nonce().0, Vec::new());
+        let (nonce, mut outputs) = (self.peek_nonce().0, Vec::new());
         self.founding.poll(now, reachable, has_waited, nonce, &mut outputs);
         self.process_founding_outputs(nonce, outputs);
     }
@@ -24,13 +26,13 @@ impl ReplicatedLog {
         if self.durable.epoch.is_some() {
             return self.offer_epoch(from);
         }
-        let (nonce, mut outputs) = (self.next_nonce().0, Vec::new());
+        let (nonce, mut outputs) = (self.peek_nonce().0, Vec::new());
         self.founding.handle(from, message, nonce, &mut outputs);
         self.process_founding_outputs(nonce, outputs);
     }
 
-    /// Executes the outputs, and consumes the nonce only if it named an epoch. Epoch names therefore do not depend on
-    /// how often the founding was polled.
+    /// Executes the outputs of the founding protocol. The nonce is consumed only if it was used in an epoch name, so
+    /// that epoch names do not depend on how often the protocol was polled.
     fn process_founding_outputs(&mut self, nonce: u64, outputs: Vec<FoundingOutput>) {
         let uses_nonce = |output: &FoundingOutput| match output {
             FoundingOutput::Send(_, FoundingMessage::Accept { proposal, .. }) | FoundingOutput::Founded(proposal) => {
@@ -40,7 +42,7 @@ impl ReplicatedLog {
         };
 
         if outputs.iter().any(uses_nonce) {
-            self.nonce();
+            self.take_nonce();
         }
         self.execute_founding_outputs(outputs);
     }
@@ -49,7 +51,7 @@ impl ReplicatedLog {
         for output in outputs {
             match output {
                 FoundingOutput::Persist => {
-                    self.durable.consent = self.founding.consent.clone();
+                    self.durable.acceptor_state = self.founding.acceptor_state.clone();
                     self.needs_rewrite = true;
                     self.flush();
                 }
@@ -59,7 +61,7 @@ impl ReplicatedLog {
                     for node in self.peers() {
                         self.offer_epoch(&node);
                     }
-                    self.campaign();
+                    self.start_election();
                 }
             }
         }

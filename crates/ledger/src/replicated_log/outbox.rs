@@ -8,13 +8,14 @@ use hearth_types::NodeName;
 use omnipaxos::messages::Message;
 use omnipaxos::messages::sequence_paxos::{PaxosMessage, PaxosMsg};
 
-/// The state file is rewritten when the journal has this many lines, or one for each group if that is more. A rewrite takes as
-/// long as the state is large, so a fixed number would make a move of many groups quadratic.
+/// The number of journal lines after which the state file is rewritten. If the cluster has more groups than this, the
+/// number of groups is the limit. The cost of a rewrite grows with the size of the state, so with a fixed limit, moving
+/// many groups would take quadratic time.
 const MAX_JOURNAL_LINES: usize = 256;
 
 impl ReplicatedLog {
     pub(crate) fn send(&mut self, to: &NodeName, message: LogMessage) {
-        self.out.push(LogOutput::Send { to: to.clone(), message: Box::new(message) });
+        self.outputs.push(LogOutput::Send { to: to.clone(), message: Box::new(message) });
     }
 
     /// Moves journal lines and messages to the output, the lines first.
@@ -23,31 +24,31 @@ impl ReplicatedLog {
         self.flush_messages();
     }
 
-    fn flush_lines(&mut self, is_due: bool) {
-        if is_due {
+    fn flush_lines(&mut self, should_write: bool) {
+        if should_write {
             self.journal_write_counters();
             self.write_deferred_notes();
             let mut lines = self.journal.take();
             self.revoke_by_lines(&mut lines);
-            self.mirror_into_durable(&lines);
+            self.apply_to_durable_log(&lines);
 
             let counted_lines = lines.iter().filter(|line| line.increments_write_counter()).count() as u64;
             self.durable.write_counter =
                 self.durable.write_counter.saturating_add(counted_lines + u64::from(self.needs_rewrite));
             let write_counter = self.durable.write_counter;
 
-            self.journal_lines += lines.len();
+            self.journal_line_count += lines.len();
             let groups = self.cluster_state().map_or(0, |state| state.model.groups.len());
-            if self.needs_rewrite || self.journal_lines > MAX_JOURNAL_LINES.max(groups) {
+            if self.needs_rewrite || self.journal_line_count > MAX_JOURNAL_LINES.max(groups) {
                 self.needs_rewrite = false;
-                self.journal_lines = 0;
+                self.journal_line_count = 0;
                 let durable = self.durable.clone();
-                // A value of our own types always serialises.
+                // Serialising the durable state cannot fail.
                 let state_file = LazyText::new(move || serde_json::to_string(&durable).unwrap_or_default());
-                self.out.push(LogOutput::Persist { state: Some(state_file), lines: Vec::new(), write_counter });
+                self.outputs.push(LogOutput::Persist { state: Some(state_file), lines: Vec::new(), write_counter });
             } else {
                 let lines = lines.iter().map(|line| serde_json::to_string(line).unwrap_or_default()).collect();
-                self.out.push(LogOutput::Persist { state: None, lines, write_counter });
+                self.outputs.push(LogOutput::Persist { state: None, lines, write_counter });
             }
         }
     }
@@ -74,7 +75,7 @@ impl ReplicatedLog {
     }
 
     /// Applies the lines to the durable copy of the log, so that the next state file matches what omnipaxos holds.
-    fn mirror_into_durable(&mut self, lines: &[JournalLine]) {
+    fn apply_to_durable_log(&mut self, lines: &[JournalLine]) {
         if self.paxos.is_none() {
             return;
         }
@@ -87,11 +88,11 @@ impl ReplicatedLog {
 
     /// Returns true if [`Self::drain`] would return any output.
     pub fn has_output(&self) -> bool {
-        !self.stopped && (!self.out.is_empty() || self.needs_rewrite || self.journal.must_be_durable())
+        !self.stopped && (!self.outputs.is_empty() || self.needs_rewrite || self.journal.must_be_durable())
     }
 
-    /// Like [`Self::drain`], but also writes the lines that nothing waits for, so that a restarted daemon knows
-    /// everything that this one did.
+    /// Removes and returns all pending outputs, like [`Self::drain`]. Also writes the journal lines that are normally
+    /// deferred, so that a restarted daemon recovers the complete state.
     pub fn drain_all(&mut self) -> Vec<LogOutput> {
         self.flush();
         self.flush_lines(!self.journal.is_empty());
@@ -106,9 +107,9 @@ impl ReplicatedLog {
 
     fn take_outputs(&mut self) -> Vec<LogOutput> {
         if self.stopped {
-            self.out.clear();
+            self.outputs.clear();
         }
-        std::mem::take(&mut self.out)
+        std::mem::take(&mut self.outputs)
     }
 }
 

@@ -35,8 +35,8 @@ impl ReplicatedLog {
     }
 
     /// Returns the highest epoch number that this node has ever seen.
-    pub fn number_seen(&self) -> u64 {
-        self.durable.number_seen
+    pub fn highest_epoch_number(&self) -> u64 {
+        self.durable.highest_epoch_number
     }
 
     /// Returns true if this node is the only voter.
@@ -66,21 +66,24 @@ impl ReplicatedLog {
         if self.is_sole_voter() {
             return Some(&self.params.local);
         }
-        if self.has_learned_beyond_log() {
+        if self.is_state_ahead_of_log() {
             return None;
         }
         let (pid, accepting) = self.paxos.as_ref()?.current_leader()?;
         accepting.then(|| self.voters().get(pid as usize - 1).map(|voter| &voter.name)).flatten()
     }
 
-    /// Returns true if other voters have sent this one more decided entries than its own log has decided (R-LEDGER-2).
-    /// The leader according to that log, which may be this node, has then either been deposed by an unreachable node or
-    /// is unreachable itself (R-LEDGER-8).
-    pub fn has_learned_beyond_log(&self) -> bool {
-        self.paxos.as_ref().is_some_and(|paxos| self.applied > paxos.decided())
+    /// Returns true if this node's cluster state is ahead of its own log, because other voters have sent it decided
+    /// entries (R-LEDGER-2).
+    ///
+    /// The leader that the local log names is then of no use, even if it is this node. Either an unreachable node has
+    /// replaced it as leader, or it is unreachable itself (R-LEDGER-8).
+    pub fn is_state_ahead_of_log(&self) -> bool {
+        self.paxos.as_ref().is_some_and(|paxos| self.applied_count > paxos.decided_count())
     }
 
-    /// Returns the node whose round this voter has promised, even if that node is not in its accept phase yet.
+    /// Returns the Paxos leader to which this voter has made its promise, even if that leader has not reached the
+    /// accept phase yet.
     pub fn leader(&self) -> Option<NodeName> {
         if self.is_sole_voter() {
             return Some(self.params.local.clone());
@@ -95,29 +98,29 @@ impl ReplicatedLog {
     }
 
     /// Returns the index of the last entry that is known to be decided.
-    pub fn decided(&self) -> Index {
+    pub fn decided_index(&self) -> Index {
         self.cluster_state.as_ref().map_or(Index(0), |state| state.applied)
     }
 
     /// Returns true if an accepted entry is not decided yet.
-    pub fn has_undecided(&self) -> bool {
-        self.accepted_count() > self.applied
+    pub fn has_undecided_entries(&self) -> bool {
+        self.accepted_count() > self.applied_count
     }
 
     /// Returns the number of accepted entries that are not decided yet.
-    pub fn undecided(&self) -> usize {
-        self.accepted_count().saturating_sub(self.applied)
+    pub fn undecided_count(&self) -> usize {
+        self.accepted_count().saturating_sub(self.applied_count)
     }
 
     fn accepted_count(&self) -> usize {
         self.paxos.as_ref().map_or(0, Paxos::accepted_idx)
     }
 
-    /// Returns true if so many entries are undecided, or for so long, that either a voter is absent or a new round is
-    /// needed. The caller starts that round with [`Self::campaign`] once all voters are reachable. This check bounds
-    /// the log during a long absence.
+    /// Returns true if too many entries are undecided, or if no entry has been decided for too long. Either a voter is
+    /// absent, or a new election is needed. The caller should start that election once all voters are reachable. This
+    /// check bounds the size of the log while a voter is absent for a long time.
     pub fn is_stuck(&self) -> bool {
-        self.stalled_ticks > MAX_UNDECIDED || self.accepted_count() > self.applied + MAX_UNDECIDED
+        self.stalled_ticks > MAX_UNDECIDED || self.accepted_count() > self.applied_count + MAX_UNDECIDED
     }
 
     /// Returns the durable note stored under `key`.
@@ -128,13 +131,13 @@ impl ReplicatedLog {
     /// Returns the decided entries of the current epoch, oldest first.
     pub fn entries(&self) -> impl Iterator<Item = &Entry> {
         let log = self.durable.epoch.as_ref().map_or(&[][..], |stored_epoch| stored_epoch.log.entries());
-        log.iter().take(self.applied).map(|item| &*item.0)
+        log.iter().take(self.applied_count).map(|item| &*item.0)
     }
 
     /// Returns the accepted entries that are not known to be decided, oldest first and with batches flattened. A node
     /// that continues alone starts by applying them (R-LEDGER-5).
-    pub fn undecided_parts(&self) -> impl Iterator<Item = &Entry> {
+    pub fn undecided_entries(&self) -> impl Iterator<Item = &Entry> {
         let log = self.durable.epoch.as_ref().map_or(&[][..], |stored_epoch| stored_epoch.log.entries());
-        log.iter().skip(self.applied).flat_map(|item| item.0.parts())
+        log.iter().skip(self.applied_count).flat_map(|item| item.0.flatten_batch())
     }
 }

@@ -1,5 +1,6 @@
-//! Tests with two log replicas: epochs begin, follow each other, diverge and survive restarts. In one file: the tests
-//! form a list, and each is independent.
+//! Tests with two log replicas, in which epochs begin, follow each other, diverge and survive restarts.
+//!
+//! In one file: the tests form a list, and each is independent.
 
 use hearth_cib::Entry;
 use hearth_ledger::{DivergenceOffer, EpochRelation, LogMessage, LogOutput, LogParams, ReplicatedLog};
@@ -10,23 +11,23 @@ use omnipaxos::messages::sequence_paxos::{Decide, PaxosMessage, PaxosMsg};
 use std::collections::VecDeque;
 use std::time::Duration;
 
-const NAMES: [&str; 2] = ["a", "b"];
+const NODE_NAMES: [&str; 2] = ["a", "b"];
 
-fn name(node: usize) -> NodeName {
-    NodeName::new(NAMES[node])
+fn node_name(node: usize) -> NodeName {
+    NodeName::new(NODE_NAMES[node])
 }
 
-fn at(ms: u64) -> Timestamp {
+fn timestamp_ms(ms: u64) -> Timestamp {
     Timestamp(ms * 1_000_000)
 }
 
-fn params(node: usize, digest: u64) -> LogParams {
+fn log_params(node: usize, digest: u64) -> LogParams {
     LogParams {
-        local: name(node),
+        local: node_name(node),
         fresh_identity: NodeIdentity(100 + node as u64),
-        nodes: vec![name(0), name(1)],
+        nodes: vec![node_name(0), node_name(1)],
         digest,
-        retry: Duration::from_millis(500),
+        retry_interval: Duration::from_millis(500),
         seed: node as u64 + 7,
     }
 }
@@ -36,7 +37,7 @@ struct TestCluster {
     logs: [ReplicatedLog; 2],
     disks: [(Option<String>, Vec<String>); 2],
     in_flight: VecDeque<(usize, usize, LogMessage)>,
-    entered: [Vec<EpochName>; 2],
+    entered_epochs: [Vec<EpochName>; 2],
 }
 
 impl TestCluster {
@@ -45,22 +46,22 @@ impl TestCluster {
     }
 
     fn with_digests(digests: [u64; 2]) -> TestCluster {
-        let log = |node: usize| ReplicatedLog::restore(params(node, digests[node]), None, &[]).expect("no state");
+        let log = |node: usize| ReplicatedLog::restore(log_params(node, digests[node]), None, &[]).expect("no state");
         TestCluster {
             logs: [log(0), log(1)],
             disks: [(None, Vec::new()), (None, Vec::new())],
             in_flight: VecDeque::new(),
-            entered: [Vec::new(), Vec::new()],
+            entered_epochs: [Vec::new(), Vec::new()],
         }
     }
 
     fn drain(&mut self, node: usize) {
         for output in self.logs[node].drain() {
-            self.execute(node, output);
+            self.execute_output(node, output);
         }
     }
 
-    fn execute(&mut self, node: usize, output: LogOutput) {
+    fn execute_output(&mut self, node: usize, output: LogOutput) {
         match output {
             LogOutput::Persist { state, lines, .. } => {
                 let disk = &mut self.disks[node];
@@ -70,45 +71,45 @@ impl TestCluster {
                 disk.1.extend(lines);
             }
             LogOutput::Send { message, .. } => self.in_flight.push_back((node, 1 - node, *message)),
-            LogOutput::EpochBegan { epoch, .. } => self.entered[node].push(epoch),
+            LogOutput::EpochBegan { epoch, .. } => self.entered_epochs[node].push(epoch),
             LogOutput::Applied { .. } => {}
         }
     }
 
     /// Delivers one message. Returns false if none is in flight.
-    fn step(&mut self) -> bool {
+    fn deliver_message(&mut self) -> bool {
         self.drain(0);
         self.drain(1);
         let Some((from, to, message)) = self.in_flight.pop_front() else { return false };
-        self.logs[to].handle(&name(from), message);
+        self.logs[to].handle(&node_name(from), message);
         true
     }
 
-    fn run(&mut self) {
+    fn run_until_idle(&mut self) {
         for _ in 0..30 {
-            while self.step() {}
+            while self.deliver_message() {}
             self.logs.iter_mut().for_each(ReplicatedLog::tick);
         }
-        while self.step() {}
+        while self.deliver_message() {}
     }
 
     fn restart(&mut self, node: usize) {
         let (state, lines) = self.disks[node].clone();
         self.logs[node] =
-            ReplicatedLog::restore(params(node, 1), state.as_deref(), &lines).expect("the stored state is valid");
+            ReplicatedLog::restore(log_params(node, 1), state.as_deref(), &lines).expect("the stored state is valid");
         self.in_flight.clear();
     }
 
     fn poll_founding(&mut self, now: u64) {
         for node in [0, 1] {
-            self.logs[node].poll_founding(at(now), &[name(1 - node)], false);
+            self.logs[node].poll_founding(timestamp_ms(now), &[node_name(1 - node)], false);
         }
     }
 
-    fn founded(digests: [u64; 2]) -> TestCluster {
+    fn with_founded_epoch(digests: [u64; 2]) -> TestCluster {
         let mut cluster = TestCluster::with_digests(digests);
         cluster.poll_founding(1000);
-        cluster.run();
+        cluster.run_until_idle();
         cluster
     }
 
@@ -126,8 +127,8 @@ impl TestCluster {
     }
 }
 
-fn configure(nodes: &[usize]) -> Entry {
-    let nodes = nodes.iter().map(|node| name(*node)).collect();
+fn configure_entry(nodes: &[usize]) -> Entry {
+    let nodes = nodes.iter().map(|node| node_name(*node)).collect();
     Entry::Configure { model: hearth_types::ResourceModel::default(), digest: 5, nodes }
 }
 
@@ -139,17 +140,17 @@ fn two_nodes_that_propose_at_once_found_one_epoch() {
         cluster.poll_founding(now);
         cluster.drain(0);
         cluster.drain(1);
-        cluster.step();
+        cluster.deliver_message();
     }
-    cluster.run();
+    cluster.run_until_idle();
     cluster.poll_founding(9000);
-    cluster.run();
+    cluster.run_until_idle();
 
     let [a, b] = cluster.epochs();
     assert!(a.is_some());
     assert_eq!(a, b);
-    assert_eq!(cluster.entered[0].len(), 1);
-    assert_eq!(cluster.entered[1].len(), 1);
+    assert_eq!(cluster.entered_epochs[0].len(), 1);
+    assert_eq!(cluster.entered_epochs[1].len(), 1);
     cluster.assert_same_state();
 }
 
@@ -157,13 +158,13 @@ fn two_nodes_that_propose_at_once_found_one_epoch() {
 fn an_accepted_proposal_survives_a_restart() {
     // R-JOIN-1: forgetting an accepted proposal would allow two epochs to be founded.
     let mut cluster = TestCluster::new();
-    cluster.logs[0].poll_founding(at(1000), &[name(1)], false);
+    cluster.logs[0].poll_founding(timestamp_ms(1000), &[node_name(1)], false);
     cluster.drain(0);
-    cluster.step(); // B promises
+    cluster.deliver_message(); // B promises
     cluster.drain(1);
-    cluster.step(); // A proposes
+    cluster.deliver_message(); // A proposes
     cluster.drain(0);
-    cluster.step(); // B accepts
+    cluster.deliver_message(); // B accepts
     cluster.drain(1);
     let accepted = cluster.in_flight.iter().any(|(from, ..)| *from == 1);
     assert!(accepted);
@@ -172,9 +173,9 @@ fn an_accepted_proposal_survives_a_restart() {
 
     // A dies before it receives the response. B then proposes, and must carry forward the proposal that it accepted.
     cluster.restart(0);
-    cluster.logs[1].poll_founding(at(3000), &[name(0)], false);
-    cluster.logs[1].poll_founding(at(9000), &[name(0)], false);
-    cluster.run();
+    cluster.logs[1].poll_founding(timestamp_ms(3000), &[node_name(0)], false);
+    cluster.logs[1].poll_founding(timestamp_ms(9000), &[node_name(0)], false);
+    cluster.run_until_idle();
     let epoch = cluster.epochs()[1].clone().expect("founded");
     assert!(proposed.contains(&epoch.nonce.to_string()), "{epoch} is not the accepted proposal");
     assert_eq!(cluster.epochs()[0], cluster.epochs()[1]);
@@ -184,18 +185,18 @@ fn an_accepted_proposal_survives_a_restart() {
 fn an_abandoned_epoch_is_not_founded_again_under_its_old_name() {
     // R-JOIN-1: A abandoned its epoch in favour of B's, and B lost its state. If the old epoch were founded again, it
     // would start with an empty cluster state and a voter that no longer exists.
-    let mut cluster = TestCluster::founded([1, 1]);
+    let mut cluster = TestCluster::with_founded_epoch([1, 1]);
     let old = cluster.epochs()[0].clone();
     cluster.logs[0].abandon_epoch();
     cluster.drain(0);
     cluster.in_flight.clear();
 
-    let fresh = LogParams { fresh_identity: NodeIdentity(201), seed: 99, ..params(1, 1) };
+    let fresh = LogParams { fresh_identity: NodeIdentity(201), seed: 99, ..log_params(1, 1) };
     cluster.logs[1] = ReplicatedLog::restore(fresh, None, &[]).expect("no state");
     cluster.poll_founding(20_000);
-    cluster.run();
+    cluster.run_until_idle();
     cluster.poll_founding(29_000);
-    cluster.run();
+    cluster.run_until_idle();
 
     assert_ne!(cluster.epochs()[0], old);
     assert!(cluster.logs.iter().all(ReplicatedLog::is_voter));
@@ -204,48 +205,48 @@ fn an_abandoned_epoch_is_not_founded_again_under_its_old_name() {
 
 #[test]
 fn nodes_with_different_node_lists_found_no_epoch() {
-    // R-JOIN-1
-    let cluster = TestCluster::founded([1, 2]);
+    // A node makes a promise only to a proposer with the same node list (R-JOIN-1).
+    let cluster = TestCluster::with_founded_epoch([1, 2]);
     assert_eq!(cluster.epochs(), [None, None]);
 }
 
 #[test]
 fn both_voters_apply_the_entries_that_the_dc_proposes() {
-    // R-LEDGER-1
-    let mut cluster = TestCluster::founded([1, 1]);
+    // Only the DC proposes entries, and both voters reach the same cluster state (R-LEDGER-1).
+    let mut cluster = TestCluster::with_founded_epoch([1, 1]);
     let dc = cluster.dc();
-    assert!(cluster.logs[dc].propose(configure(&[0, 1])));
+    assert!(cluster.logs[dc].propose(configure_entry(&[0, 1])));
     assert!(!cluster.logs[1 - dc].propose(Entry::Noop), "only the DC proposes");
-    cluster.run();
+    cluster.run_until_idle();
     cluster.assert_same_state();
     assert_eq!(cluster.logs[0].cluster_state().map(|state| state.digest), Some(5));
 }
 
 #[test]
 fn one_lost_acknowledgement_does_not_freeze_a_pair() {
-    // R-LEDGER-8
-    let mut cluster = TestCluster::founded([1, 1]);
+    // omnipaxos does not resend a lost `Accepted` message, so the DC must provoke a new one (R-LEDGER-8).
+    let mut cluster = TestCluster::with_founded_epoch([1, 1]);
     let dc = cluster.dc();
-    cluster.logs[dc].propose(configure(&[0, 1]));
+    cluster.logs[dc].propose(configure_entry(&[0, 1]));
     cluster.drain(dc);
     while let Some((from, to, message)) = cluster.in_flight.pop_front() {
         if to != dc {
-            cluster.logs[to].handle(&name(from), message);
+            cluster.logs[to].handle(&node_name(from), message);
         }
     }
 
     cluster.drain(1 - dc);
     cluster.in_flight.clear(); // the response is lost
-    assert!(cluster.logs[dc].has_undecided());
-    cluster.run();
-    assert!(!cluster.logs[dc].has_undecided());
+    assert!(cluster.logs[dc].has_undecided_entries());
+    cluster.run_until_idle();
+    assert!(!cluster.logs[dc].has_undecided_entries());
     cluster.assert_same_state();
 }
 
 #[test]
 fn a_ballot_of_an_unknown_voter_causes_no_panic() {
     for pid in [0, 3, u64::MAX] {
-        let mut cluster = TestCluster::founded([1, 1]);
+        let mut cluster = TestCluster::with_founded_epoch([1, 1]);
         let (dc, epoch) = (cluster.dc(), cluster.logs[0].epoch().unwrap().clone());
         // An outdated ballot is rejected with a message to the voter that it names.
         let decide = Decide { n: Ballot { pid, ..Ballot::default() }, seq_num: Default::default(), decided_idx: 0 };
@@ -253,49 +254,49 @@ fn a_ballot_of_an_unknown_voter_causes_no_panic() {
         let message = Message::SequencePaxos(PaxosMessage { from, to, msg: PaxosMsg::Decide(decide) });
 
         let follower = &mut cluster.logs[1 - dc];
-        follower.handle(&name(dc), LogMessage::Paxos { epoch, message });
+        follower.handle(&node_name(dc), LogMessage::Paxos { epoch, message });
         assert!(!follower.drain().iter().any(|out| matches!(out, LogOutput::Send { .. })));
     }
 }
 
 #[test]
 fn a_message_with_the_wrong_epoch_or_sender_is_ignored() {
-    // R-LEDGER-7
-    let mut cluster = TestCluster::founded([1, 1]);
+    // A message must be validated before it reaches omnipaxos (R-LEDGER-7).
+    let mut cluster = TestCluster::with_founded_epoch([1, 1]);
     let dc = cluster.dc();
-    cluster.logs[dc].propose(configure(&[0, 1]));
+    cluster.logs[dc].propose(configure_entry(&[0, 1]));
     cluster.drain(dc);
 
-    let before = cluster.logs[1 - dc].decided();
+    let before = cluster.logs[1 - dc].decided_index();
     for (_, to, message) in std::mem::take(&mut cluster.in_flight) {
         // First with the receiver as the sender, which omnipaxos would not notice, and then with the wrong epoch.
         let LogMessage::Paxos { epoch, message } = message else { continue };
         let wrong = EpochName { nonce: epoch.nonce + 1, ..epoch.clone() };
-        cluster.logs[to].handle(&name(to), LogMessage::Paxos { epoch, message: message.clone() });
-        cluster.logs[to].handle(&name(dc), LogMessage::Paxos { epoch: wrong, message });
+        cluster.logs[to].handle(&node_name(to), LogMessage::Paxos { epoch, message: message.clone() });
+        cluster.logs[to].handle(&node_name(dc), LogMessage::Paxos { epoch: wrong, message });
     }
 
     cluster.drain(1 - dc);
-    assert_eq!(cluster.logs[1 - dc].decided(), before);
-    assert!(!cluster.logs[1 - dc].has_undecided());
+    assert_eq!(cluster.logs[1 - dc].decided_index(), before);
+    assert!(!cluster.logs[1 - dc].has_undecided_entries());
 }
 
 #[test]
 fn a_forced_epoch_includes_the_survivors_accepted_entries() {
     // R-LEDGER-5: the peer may have decided an accepted entry and already confirmed it to a client.
-    let mut cluster = TestCluster::founded([1, 1]);
+    let mut cluster = TestCluster::with_founded_epoch([1, 1]);
     let dc = cluster.dc();
     let survivor = 1 - dc;
-    cluster.logs[dc].propose(configure(&[0, 1]));
+    cluster.logs[dc].propose(configure_entry(&[0, 1]));
     cluster.drain(dc);
     while let Some((from, to, message)) = cluster.in_flight.pop_front() {
-        cluster.logs[to].handle(&name(from), message);
+        cluster.logs[to].handle(&node_name(from), message);
     }
 
     // The survivor's acceptance lets the DC decide the entry. The DC then dies before it announces the decision.
     cluster.drain(survivor);
     for (from, to, message) in std::mem::take(&mut cluster.in_flight) {
-        cluster.logs[to].handle(&name(from), message);
+        cluster.logs[to].handle(&node_name(from), message);
     }
     assert_eq!(cluster.logs[dc].cluster_state().map(|state| state.digest), Some(5));
     assert_ne!(cluster.logs[survivor].cluster_state().map(|state| state.digest), Some(5));
@@ -313,20 +314,21 @@ fn a_forced_epoch_includes_the_survivors_accepted_entries() {
 
 #[test]
 fn a_forced_epoch_is_durable_before_it_is_announced() {
-    // R-LEDGER-3, R-LEDGER-5
-    let mut cluster = TestCluster::founded([1, 1]);
+    // A node that crashes after announcing an epoch must still be in that epoch when it restarts (R-LEDGER-3,
+    // R-LEDGER-5).
+    let mut cluster = TestCluster::with_founded_epoch([1, 1]);
     cluster.logs[0].force_epoch(PermitKind::Unfenced, vec![Entry::Noop]);
-    cluster.logs[0].offer_epoch(&name(1));
+    cluster.logs[0].offer_epoch(&node_name(1));
     let outputs = cluster.logs[0].drain();
     let persisted = outputs.iter().position(|output| matches!(output, LogOutput::Persist { state: Some(_), .. }));
-    let entered = outputs.iter().position(|output| matches!(output, LogOutput::EpochBegan { .. }));
+    let entered_epochs = outputs.iter().position(|output| matches!(output, LogOutput::EpochBegan { .. }));
     let offered = outputs.iter().position(
         |output| matches!(output, LogOutput::Send { message, .. } if matches!(**message, LogMessage::Offer { .. })),
     );
-    assert!(persisted < entered && persisted < offered, "{outputs:?}");
+    assert!(persisted < entered_epochs && persisted < offered, "{outputs:?}");
 
     for output in outputs {
-        cluster.execute(0, output);
+        cluster.execute_output(0, output);
     }
     let epoch = cluster.epochs()[0].clone();
     cluster.restart(0);
@@ -338,22 +340,22 @@ fn a_forced_epoch_is_durable_before_it_is_announced() {
 fn a_node_that_was_left_behind_rejoins_and_votes() {
     // R-LEDGER-2, R-JOIN-3: the node first stores the state, which grants no vote. The DC then decides the epoch and
     // offers it.
-    let mut cluster = TestCluster::founded([1, 1]);
+    let mut cluster = TestCluster::with_founded_epoch([1, 1]);
     cluster.in_flight.clear();
-    cluster.logs[0].force_epoch(PermitKind::Unfenced, vec![configure(&[0, 1])]);
+    cluster.logs[0].force_epoch(PermitKind::Unfenced, vec![configure_entry(&[0, 1])]);
     let identity = cluster.logs[1].identity();
     cluster.logs[1].abandon_epoch();
     let incarnation = hearth_types::Incarnation(9);
-    cluster.logs[0].propose(Entry::Admit { node: name(1), identity, incarnation });
+    cluster.logs[0].propose(Entry::Admit { node: node_name(1), identity, incarnation });
 
-    cluster.logs[0].invite(&name(1), None);
+    cluster.logs[0].invite_voter(&node_name(1), None);
     cluster.drain(0);
     let stored = cluster.in_flight.pop_back().expect("a Store message");
     cluster.in_flight.clear();
-    cluster.logs[1].handle(&name(0), stored.2);
+    cluster.logs[1].handle(&node_name(0), stored.2);
     assert!(cluster.logs[1].has_no_epoch() && !cluster.logs[1].is_voter(), "a stored state grants no vote");
 
-    cluster.run();
+    cluster.run_until_idle();
     assert_eq!(cluster.logs[0].cluster_state().map(|state| state.voters.len()), Some(2));
     cluster.assert_same_state();
     assert!(cluster.logs[1].is_voter());
@@ -364,17 +366,17 @@ fn an_epoch_abandoned_by_both_nodes_never_gets_a_second_history() {
     // R-JOIN-1: the accepted proposal is durable and outlives its epoch (see also R-WIRE-6). Either both nodes abandon
     // the epoch and restart, or one of them also loses its disk.
     for loses_disk in [None, Some(0), Some(1)] {
-        let mut cluster = TestCluster::founded([1, 1]);
+        let mut cluster = TestCluster::with_founded_epoch([1, 1]);
         let dc = cluster.dc();
-        cluster.logs[dc].propose(configure(&[0, 1]));
-        cluster.run();
+        cluster.logs[dc].propose(configure_entry(&[0, 1]));
+        cluster.run_until_idle();
         let old = cluster.epochs()[0].clone().expect("an epoch");
         for node in [0, 1] {
             cluster.logs[node].abandon_epoch();
             cluster.drain(node);
             if loses_disk == Some(node) {
                 cluster.disks[node] = (None, Vec::new());
-                let fresh = LogParams { fresh_identity: NodeIdentity(200), ..params(node, 1) };
+                let fresh = LogParams { fresh_identity: NodeIdentity(200), ..log_params(node, 1) };
                 cluster.logs[node] = ReplicatedLog::restore(fresh, None, &[]).expect("no state");
             } else {
                 cluster.restart(node);
@@ -383,7 +385,7 @@ fn an_epoch_abandoned_by_both_nodes_never_gets_a_second_history() {
 
         for now in (2000..8000).step_by(100) {
             cluster.poll_founding(now);
-            cluster.run();
+            cluster.run_until_idle();
         }
 
         cluster.assert_same_state();
@@ -391,82 +393,86 @@ fn an_epoch_abandoned_by_both_nodes_never_gets_a_second_history() {
         assert!(new != old && new.number > old.number, "{loses_disk:?}: {new} after {old}");
         let voters = cluster.logs[0].cluster_state().map(|state| state.voters.clone()).unwrap_or_default();
         for (node, voter) in voters.iter().enumerate() {
-            assert_eq!((&voter.name, voter.identity), (&name(node), cluster.logs[node].identity()), "{loses_disk:?}");
+            assert_eq!(
+                (&voter.name, voter.identity),
+                (&node_name(node), cluster.logs[node].identity()),
+                "{loses_disk:?}"
+            );
         }
     }
 }
 
 #[test]
 fn an_offer_that_arrives_after_a_forced_epoch_is_ignored() {
-    // R-LEDGER-6: neither epoch descends from the other any more.
-    let mut cluster = TestCluster::founded([1, 1]);
+    // Both nodes have forced an epoch, so neither epoch descends from the other (R-LEDGER-6).
+    let mut cluster = TestCluster::with_founded_epoch([1, 1]);
     let old = cluster.epochs()[0].clone().expect("an epoch");
     cluster.logs[0].force_epoch(PermitKind::Unfenced, Vec::new());
-    cluster.logs[0].offer_epoch(&name(1));
+    cluster.logs[0].offer_epoch(&node_name(1));
     cluster.drain(0);
     cluster.logs[1].force_epoch(PermitKind::Unfenced, Vec::new());
     let local_epoch = cluster.logs[1].epoch().cloned();
     for (from, to, message) in std::mem::take(&mut cluster.in_flight) {
-        cluster.logs[to].handle(&name(from), message);
+        cluster.logs[to].handle(&node_name(from), message);
     }
     assert_eq!(cluster.logs[1].epoch().cloned(), local_epoch);
     let peer_state = cluster.logs[0].cluster_state().expect("a cluster state");
-    assert_eq!(cluster.logs[1].relation(Some(&peer_state.epoch), &peer_state.ancestors), EpochRelation::Diverged);
-    assert_eq!(cluster.logs[0].relation(Some(&old), &[]), EpochRelation::Behind);
+    assert_eq!(cluster.logs[1].epoch_relation(Some(&peer_state.epoch), &peer_state.ancestors), EpochRelation::Diverged);
+    assert_eq!(cluster.logs[0].epoch_relation(Some(&old), &[]), EpochRelation::Behind);
 }
 
 #[test]
 fn a_node_that_lost_its_state_does_not_vote_as_its_former_identity() {
     // R-LEDGER-3, R-JOIN-5: a voter is a name with its persisted identity.
-    let mut cluster = TestCluster::founded([1, 1]);
+    let mut cluster = TestCluster::with_founded_epoch([1, 1]);
     cluster.disks[1] = (None, Vec::new());
-    let fresh = LogParams { fresh_identity: NodeIdentity(999), ..params(1, 1) };
+    let fresh = LogParams { fresh_identity: NodeIdentity(999), ..log_params(1, 1) };
     cluster.logs[1] = ReplicatedLog::restore(fresh, None, &[]).expect("no state");
-    cluster.logs[0].offer_epoch(&name(1));
-    cluster.run();
+    cluster.logs[0].offer_epoch(&node_name(1));
+    cluster.run_until_idle();
     assert!(cluster.logs[1].has_no_epoch());
     assert!(!cluster.logs[0].has_no_epoch());
 }
 
 #[test]
 fn both_daemons_restart_at_once_and_agree_again() {
-    // R-JOIN-2
-    let mut cluster = TestCluster::founded([1, 1]);
+    // Both nodes resume the stored epoch and elect a DC again (R-JOIN-2).
+    let mut cluster = TestCluster::with_founded_epoch([1, 1]);
     let dc = cluster.dc();
-    cluster.logs[dc].propose(configure(&[0, 1]));
-    cluster.run();
+    cluster.logs[dc].propose(configure_entry(&[0, 1]));
+    cluster.run_until_idle();
 
     cluster.restart(0);
     cluster.restart(1);
-    cluster.logs[0].campaign();
-    cluster.run();
+    cluster.logs[0].start_election();
+    cluster.run_until_idle();
 
     let dc = cluster.dc();
     assert!(cluster.logs[dc].propose(Entry::Noop));
-    cluster.run();
+    cluster.run_until_idle();
     cluster.assert_same_state();
-    assert!(!cluster.logs[dc].has_undecided());
+    assert!(!cluster.logs[dc].has_undecided_entries());
 }
 
 #[test]
 fn a_stop_sign_accepted_by_one_voter_is_decided_after_both_restart() {
     // R-LEDGER-5, R-LEDGER-8: omnipaxos tells a follower to continue one position past the end of the log.
     for remover in [0, 1] {
-        let mut cluster = TestCluster::founded([1, 1]);
-        cluster.logs[cluster.dc()].propose(configure(&[0, 1]));
-        cluster.run();
+        let mut cluster = TestCluster::with_founded_epoch([1, 1]);
+        cluster.logs[cluster.dc()].propose(configure_entry(&[0, 1]));
+        cluster.run_until_idle();
         while cluster.dc() != remover {
-            cluster.logs[remover].campaign();
-            cluster.run();
+            cluster.logs[remover].start_election();
+            cluster.run_until_idle();
         }
 
-        assert!(cluster.logs[remover].remove_voters(&[name(1 - remover)]));
+        assert!(cluster.logs[remover].remove_voters(&[node_name(1 - remover)]));
         cluster.drain(remover);
         cluster.restart(remover);
         cluster.restart(1 - remover);
         // The voter that has not seen the stop-sign becomes the leader.
-        cluster.logs[1 - remover].campaign();
-        cluster.run();
+        cluster.logs[1 - remover].start_election();
+        cluster.run_until_idle();
         let voters = cluster.logs[remover].cluster_state().map(|state| state.voters.len());
         assert_eq!(voters, Some(1), "by {remover}");
         assert!(cluster.logs[remover].is_sole_voter());
@@ -476,44 +482,47 @@ fn a_stop_sign_accepted_by_one_voter_is_decided_after_both_restart() {
 #[test]
 fn a_truncated_journal_restores_a_prefix_of_the_log() {
     // R-LEDGER-3: the complete lines before a torn write are valid, and the node continues from there.
-    let mut cluster = TestCluster::founded([1, 1]);
+    let mut cluster = TestCluster::with_founded_epoch([1, 1]);
     let dc = cluster.dc();
     for _ in 0..3 {
         cluster.logs[dc].propose(Entry::Noop);
-        cluster.run();
+        cluster.run_until_idle();
     }
 
     let lines = cluster.disks[dc].1.clone();
     assert!(lines.len() > 3);
     for keep in 0..lines.len() {
         let (state, _) = cluster.disks[dc].clone();
-        let restored = ReplicatedLog::restore(params(dc, 1), state.as_deref(), &lines[..keep]);
+        let restored = ReplicatedLog::restore(log_params(dc, 1), state.as_deref(), &lines[..keep]);
         let log = restored.unwrap_or_else(|error| panic!("{keep} lines: {error}"));
-        assert!(log.decided() <= cluster.logs[dc].decided());
+        assert!(log.decided_index() <= cluster.logs[dc].decided_index());
     }
 
     let broken = ["{\"entries\": 7".to_owned()];
-    assert!(ReplicatedLog::restore(params(dc, 1), cluster.disks[dc].0.as_deref(), &broken).is_err());
-    assert!(ReplicatedLog::restore(params(1 - dc, 1), cluster.disks[dc].0.as_deref(), &[]).is_err(), "a copied disk");
+    assert!(ReplicatedLog::restore(log_params(dc, 1), cluster.disks[dc].0.as_deref(), &broken).is_err());
+    assert!(
+        ReplicatedLog::restore(log_params(1 - dc, 1), cluster.disks[dc].0.as_deref(), &[]).is_err(),
+        "a copied disk"
+    );
 }
 
 #[test]
 fn an_epoch_ends_before_its_log_grows_without_bound() {
     // R-LEDGER-2: each epoch begins with a snapshot of the cluster state.
-    let mut cluster = TestCluster::founded([1, 1]);
+    let mut cluster = TestCluster::with_founded_epoch([1, 1]);
     let first = cluster.epochs()[0].clone().expect("an epoch");
     let mut longest = 0;
     for round in 0..1100 {
         let dc = cluster.dc();
         cluster.logs[dc].propose(Entry::Noop);
-        while cluster.step() {}
+        while cluster.deliver_message() {}
         if round % 50 == 0 {
-            cluster.run();
+            cluster.run_until_idle();
         }
         longest = longest.max(cluster.disks[0].1.len());
     }
 
-    cluster.run();
+    cluster.run_until_idle();
     let second = cluster.epochs()[0].clone().expect("an epoch");
     assert!(second.number > first.number, "still in {second}");
     assert_eq!(cluster.epochs()[0], cluster.epochs()[1]);
@@ -523,34 +532,35 @@ fn an_epoch_ends_before_its_log_grows_without_bound() {
 }
 
 #[test]
-fn a_daemon_whose_disk_failed_promises_nothing() {
-    // R-LEDGER-3
-    let mut cluster = TestCluster::founded([1, 1]);
+fn a_replica_stops_voting_after_a_failed_disk_write() {
+    // A node that cannot store its vote must not acknowledge entries (R-LEDGER-3).
+    let mut cluster = TestCluster::with_founded_epoch([1, 1]);
     let dc = cluster.dc();
     cluster.logs[1 - dc].stop();
-    cluster.logs[dc].propose(configure(&[0, 1]));
-    cluster.run();
-    assert!(cluster.logs[dc].has_undecided(), "one of two voters must not decide");
+    cluster.logs[dc].propose(configure_entry(&[0, 1]));
+    cluster.run_until_idle();
+    assert!(cluster.logs[dc].has_undecided_entries(), "one of two voters must not decide");
     assert_eq!(cluster.logs[1 - dc].dc(), None);
 
     cluster.restart(1 - dc);
-    cluster.logs[dc].reconnected(&name(1 - dc));
-    cluster.run();
-    cluster.logs[dc].campaign();
-    cluster.run();
+    cluster.logs[dc].notify_reconnected(&node_name(1 - dc));
+    cluster.run_until_idle();
+    cluster.logs[dc].start_election();
+    cluster.run_until_idle();
     cluster.assert_same_state();
     assert_eq!(cluster.logs[dc].cluster_state().map(|state| state.digest), Some(5));
 }
 
 #[test]
 fn exactly_one_of_two_diverged_epochs_wins() {
-    // R-LEDGER-6: permit, then reach, then weight, then name.
-    let offer = |node: usize, permit, reach, weight| DivergenceOffer {
-        epoch: EpochName { number: 3, founder: name(node), nonce: node as u64 },
-        node: name(node),
+    // Epochs are ranked by permit, then by connectivity, then by owned resources, and finally by node name
+    // (R-LEDGER-6).
+    let offer = |node: usize, permit, connectivity, owned_resource_count| DivergenceOffer {
+        epoch: EpochName { number: 3, founder: node_name(node), nonce: node as u64 },
+        node: node_name(node),
         permit,
-        reach,
-        weight,
+        connectivity,
+        owned_resource_count,
         running: Vec::new(),
         age_ms: 0,
         idle_ms: None,
@@ -563,23 +573,24 @@ fn exactly_one_of_two_diverged_epochs_wins() {
                 for weight in [(0, 0), (1, 2), (2, 1)] {
                     let a = offer(0, left, reach.0, weight.0);
                     let b = offer(1, right, reach.1, weight.1);
-                    assert_ne!(a.beats(&b), b.beats(&a), "{a:?} {b:?}");
+                    assert_ne!(a.wins_against(&b), b.wins_against(&a), "{a:?} {b:?}");
                 }
             }
         }
     }
 
     let strong = offer(1, Some(PermitKind::Resigned), 0, 0);
-    assert!(strong.beats(&offer(0, Some(PermitKind::Unfenced), 9, 9)));
-    assert!(offer(0, None, 1, 1).beats(&offer(1, None, 1, 1)));
+    assert!(strong.wins_against(&offer(0, Some(PermitKind::Unfenced), 9, 9)));
+    assert!(offer(0, None, 1, 1).wins_against(&offer(1, None, 1, 1)));
 }
 
 #[test]
 fn noop_retries_back_off_on_a_slow_link() {
-    // R-LEDGER-8: on a slow line a decision takes many ticks, and a no-op on every tick would saturate the line.
-    let mut cluster = TestCluster::founded([1, 1]);
+    // On a slow serial line, a decision takes many timer ticks. A no-op on every tick would saturate the line
+    // (R-LEDGER-8).
+    let mut cluster = TestCluster::with_founded_epoch([1, 1]);
     let dc = cluster.dc();
-    cluster.logs[dc].propose(configure(&[0, 1]));
+    cluster.logs[dc].propose(configure_entry(&[0, 1]));
     cluster.drain(dc);
     let sent = cluster.in_flight.len();
     for _ in 0..16 {
@@ -595,24 +606,25 @@ fn noop_retries_back_off_on_a_slow_link() {
 
 #[test]
 fn the_first_leader_of_an_epoch_is_not_deposed() {
-    // The built-in election starts with the same ballot as a first campaign. If that ballot were used, the voter with
-    // the higher pid would depose the leader after one round, and on a slow line nothing would be decided for seconds.
-    let mut cluster = TestCluster::founded([1, 1]);
+    // The periodic election of omnipaxos starts with the same ballot as the first explicit election. If the leader used
+    // that ballot, the voter with the higher id would replace it after one round. On a slow serial line, nothing would
+    // then be decided for seconds.
+    let mut cluster = TestCluster::with_founded_epoch([1, 1]);
     let dc = cluster.dc();
     for _ in 0..100 {
         cluster.logs.iter_mut().for_each(ReplicatedLog::tick);
-        while cluster.step() {}
-        assert_eq!(cluster.logs[dc].dc(), Some(name(dc)));
+        while cluster.deliver_message() {}
+        assert_eq!(cluster.logs[dc].dc(), Some(node_name(dc)));
     }
-    assert_eq!(cluster.logs[1 - dc].dc(), Some(name(dc)));
+    assert_eq!(cluster.logs[1 - dc].dc(), Some(node_name(dc)));
 }
 
 #[test]
 fn the_log_does_not_grow_while_the_other_voter_is_away_for_days() {
     // R-LEDGER-8, R-PAIR-1: without a permit nothing is decided, and the no-op retries must not pile up.
-    let mut cluster = TestCluster::founded([1, 1]);
+    let mut cluster = TestCluster::with_founded_epoch([1, 1]);
     let dc = cluster.dc();
-    cluster.logs[dc].propose(configure(&[0, 1]));
+    cluster.logs[dc].propose(configure_entry(&[0, 1]));
     for _ in 0..3000 {
         cluster.logs[dc].tick();
         cluster.drain(dc);
@@ -626,8 +638,8 @@ fn the_log_does_not_grow_while_the_other_voter_is_away_for_days() {
 
     // The voter returns, and a new round decides the entry.
     cluster.restart(1 - dc);
-    cluster.logs[dc].campaign();
-    cluster.run();
+    cluster.logs[dc].start_election();
+    cluster.run_until_idle();
     cluster.assert_same_state();
     assert_eq!(cluster.logs[dc].cluster_state().map(|state| state.digest), Some(5));
     assert!(!cluster.logs[dc].is_stuck());
@@ -636,27 +648,27 @@ fn the_log_does_not_grow_while_the_other_voter_is_away_for_days() {
 #[test]
 fn a_stop_sign_with_an_outdated_identity_does_not_hang_the_daemons() {
     // Node c joins under one identity, and rejoins under another while its invitation to vote is pending.
-    let mut cluster = TestCluster::founded([1, 1]);
+    let mut cluster = TestCluster::with_founded_epoch([1, 1]);
     let (dc, c) = (cluster.dc(), NodeName::new("c"));
     let admit = |identity: u64| Entry::Admit {
         node: c.clone(),
         identity: NodeIdentity(identity),
         incarnation: hearth_types::Incarnation(identity),
     };
-    let nodes = vec![name(0), name(1), c.clone()];
+    let nodes = vec![node_name(0), node_name(1), c.clone()];
     let configure = Entry::Configure { model: hearth_types::ResourceModel::default(), digest: 5, nodes };
     for entry in [configure, admit(998)] {
         cluster.logs[dc].propose(entry);
     }
-    cluster.run();
+    cluster.run_until_idle();
 
-    cluster.logs[dc].invite(&c, None);
+    cluster.logs[dc].invite_voter(&c, None);
     for entry in [Entry::Left { node: c.clone() }, admit(999)] {
         cluster.logs[dc].propose(entry);
     }
     let epoch = cluster.logs[dc].epoch().cloned().expect("an epoch");
     cluster.logs[dc].handle(&c, LogMessage::Stored { epoch });
-    cluster.run();
+    cluster.run_until_idle();
 
     cluster.assert_same_state();
     let state = cluster.logs[dc].cluster_state().expect("a cluster state");

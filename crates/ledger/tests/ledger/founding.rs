@@ -1,26 +1,26 @@
 //! Explores every interleaving of the founding of the first epoch (R-JOIN-1) among three nodes, with concurrent
 //! proposers, restarts that lose volatile state, and failed links. At most one epoch may be founded.
 
-use hearth_ledger::founding::{AcceptorState, Founding, FoundingMessage, FoundingOutput, Proposal};
+use hearth_ledger::founding::{AcceptorState, Founding, FoundingMessage, FoundingOutput, FoundingProposal};
 use hearth_types::{EpochName, NodeIdentity, NodeName, Timestamp};
 use std::collections::{BTreeMap, HashSet, VecDeque};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
 
-const NAMES: [&str; 3] = ["a", "b", "c"];
-const DIGEST: u64 = 1;
+const NODE_NAMES: [&str; 3] = ["a", "b", "c"];
+const NODE_LIST_DIGEST: u64 = 1;
 
-fn names() -> Vec<NodeName> {
-    NAMES.map(NodeName::new).into()
+fn node_names() -> Vec<NodeName> {
+    NODE_NAMES.map(NodeName::new).into()
 }
 
-fn node_of(name: &NodeName) -> usize {
-    names().iter().position(|candidate| candidate == name).expect("one of the three")
+fn node_index(name: &NodeName) -> usize {
+    node_names().iter().position(|candidate| candidate == name).expect("one of the three")
 }
 
-fn founding(node: usize, acceptor: AcceptorState) -> Founding {
+fn new_founding(node: usize, acceptor: AcceptorState) -> Founding {
     let (identity, retry) = (NodeIdentity(node as u64), Duration::from_millis(500));
-    Founding::new(names()[node].clone(), identity, names(), DIGEST, acceptor, Vec::new(), retry)
+    Founding::new(node_names()[node].clone(), identity, node_names(), NODE_LIST_DIGEST, acceptor, Vec::new(), retry)
 }
 
 /// Three nodes, the ordered messages in flight between them, and the events that may still occur.
@@ -28,23 +28,23 @@ fn founding(node: usize, acceptor: AcceptorState) -> Founding {
 struct FoundingModel {
     nodes: Vec<Founding>,
     links: BTreeMap<(usize, usize), VecDeque<FoundingMessage>>,
-    founded: Vec<Option<Proposal>>,
-    /// How many more times each node may propose. `kills` is the same for restarts.
-    proposals: [usize; 3],
-    kills: [usize; 3],
+    founded: Vec<Option<FoundingProposal>>,
+    /// For each node, how many more times it may propose.
+    proposals_left: [usize; 3],
+    restarts_left: [usize; 3],
     /// The peers that each node can reach. A message is delivered only if both ends list each other.
     reachable: [Vec<usize>; 3],
     trace: Vec<String>,
 }
 
 impl FoundingModel {
-    fn new(proposals: [usize; 3], kills: [usize; 3], reachable: [Vec<usize>; 3]) -> FoundingModel {
+    fn new(proposals_left: [usize; 3], restarts_left: [usize; 3], reachable: [Vec<usize>; 3]) -> FoundingModel {
         FoundingModel {
-            nodes: (0..3).map(|node| founding(node, AcceptorState::default())).collect(),
+            nodes: (0..3).map(|node| new_founding(node, AcceptorState::default())).collect(),
             links: BTreeMap::new(),
             founded: vec![None; 3],
-            proposals,
-            kills,
+            proposals_left,
+            restarts_left,
             reachable,
             trace: Vec::new(),
         }
@@ -56,7 +56,7 @@ impl FoundingModel {
         let nodes = serde_json::to_string(&self.nodes).expect("nodes serialise");
         let links: Vec<_> = self.links.iter().filter(|(_, queue)| !queue.is_empty()).collect();
         let links = serde_json::to_string(&links).expect("messages serialise");
-        (nodes, links, self.proposals, self.kills).hash(&mut hasher);
+        (nodes, links, self.proposals_left, self.restarts_left).hash(&mut hasher);
         self.founded
             .iter()
             .map(|proposal| proposal.as_ref().map(|proposal| proposal.epoch.nonce))
@@ -70,13 +70,17 @@ impl FoundingModel {
             match output {
                 FoundingOutput::Persist => {}
                 FoundingOutput::Send(to, message) => {
-                    let to = node_of(&to);
+                    let to = node_index(&to);
                     if self.reachable[node].contains(&to) && self.reachable[to].contains(&node) {
                         self.links.entry((node, to)).or_default().push_back(message);
                     }
                 }
                 FoundingOutput::Founded(proposal) => {
-                    self.trace.push(format!("{} founds {}", NAMES[node], NAMES[node_of(&proposal.epoch.founder)]));
+                    self.trace.push(format!(
+                        "{} founds {}",
+                        NODE_NAMES[node],
+                        NODE_NAMES[node_index(&proposal.epoch.founder)]
+                    ));
                     self.founded[node] = Some(proposal);
                 }
             }
@@ -90,23 +94,24 @@ impl FoundingModel {
             let mut next = self.clone();
             let message =
                 next.links.get_mut(&(*from, *to)).and_then(VecDeque::pop_front).expect("the queue is not empty");
-            next.trace.push(format!("{} receives from {} {message:?}", NAMES[*to], NAMES[*from]));
+            next.trace.push(format!("{} receives from {} {message:?}", NODE_NAMES[*to], NODE_NAMES[*from]));
             // A node that is in an epoch offers that epoch, and no longer handles founding messages.
             if next.founded[*to].is_none() {
                 let mut outputs = Vec::new();
-                next.nodes[*to].handle(&names()[*from], message, *to as u64 + 100, &mut outputs);
+                next.nodes[*to].handle(&node_names()[*from], message, *to as u64 + 100, &mut outputs);
                 next.execute_outputs(*to, outputs);
             }
             successors.push(next);
         }
 
-        for (node, name) in NAMES.into_iter().enumerate() {
-            if self.proposals[node] > 0 && self.founded[node].is_none() {
+        for (node, name) in NODE_NAMES.into_iter().enumerate() {
+            if self.proposals_left[node] > 0 && self.founded[node].is_none() {
                 let mut next = self.clone();
-                next.proposals[node] -= 1;
+                next.proposals_left[node] -= 1;
                 next.trace.push(format!("{name} proposes"));
-                let peers: Vec<NodeName> = next.reachable[node].iter().map(|peers| names()[*peers].clone()).collect();
-                let (mut outputs, tries) = (Vec::new(), next.proposals[node] as u64);
+                let peers: Vec<NodeName> =
+                    next.reachable[node].iter().map(|peers| node_names()[*peers].clone()).collect();
+                let (mut outputs, tries) = (Vec::new(), next.proposals_left[node] as u64);
                 let now = Timestamp(1_000_000_000_000 * (10 - tries));
                 // The first poll starts the retry timer, and the second one proposes.
                 next.nodes[node].poll(now, &peers, true, node as u64, &mut outputs);
@@ -115,11 +120,11 @@ impl FoundingModel {
                 successors.push(next);
             }
 
-            if self.kills[node] > 0 && self.founded[node].is_none() {
+            if self.restarts_left[node] > 0 && self.founded[node].is_none() {
                 let mut next = self.clone();
-                next.kills[node] -= 1;
+                next.restarts_left[node] -= 1;
                 next.trace.push(format!("{name} is killed and started"));
-                next.nodes[node] = founding(node, next.nodes[node].consent.clone());
+                next.nodes[node] = new_founding(node, next.nodes[node].acceptor_state.clone());
                 next.links.retain(|(from, to), _| *from != node && *to != node);
                 successors.push(next);
             }
@@ -135,7 +140,7 @@ impl FoundingModel {
 }
 
 /// Checks every reachable state. Returns the number of states, and the number in which an epoch was founded.
-fn explore(first: FoundingModel) -> (usize, usize) {
+fn explore_all_states(first: FoundingModel) -> (usize, usize) {
     let (mut seen, mut pending, mut founded) = (HashSet::from([first.digest()]), vec![first], 0);
     while let Some(model) = pending.pop() {
         assert!(model.epochs().len() <= 1, "two first epochs:\n  {}", model.trace.join("\n  "));
@@ -153,22 +158,23 @@ fn fully_connected() -> [Vec<usize>; 3] {
 /// majority. The result is two clusters, and two owners of every resource (R-JOIN-1).
 #[test]
 fn a_proposer_is_bound_by_its_own_promise() {
-    let (states, founded) = explore(FoundingModel::new([1, 1, 0], [0; 3], [vec![1, 2], vec![0], vec![0]]));
+    let (states, founded) = explore_all_states(FoundingModel::new([1, 1, 0], [0; 3], [vec![1, 2], vec![0], vec![0]]));
     assert!(founded > 0, "none of {states} states founds an epoch");
 }
 
-/// R-JOIN-1
+/// At most one first epoch is founded, however the proposals and restarts interleave (R-JOIN-1).
 #[test]
 fn concurrent_proposers_among_three_nodes_found_the_same_epoch() {
-    for (proposals, kills) in [
+    for (proposals_left, restarts_left) in [
         ([1, 1, 0], [0, 0, 0]),
         ([1, 0, 1], [1, 0, 0]),
         ([0, 1, 1], [0, 0, 1]),
         ([1, 1, 0], [1, 1, 1]),
         ([2, 1, 0], [0, 0, 0]),
     ] {
-        let (states, founded) = explore(FoundingModel::new(proposals, kills, fully_connected()));
-        println!("{proposals:?} {kills:?}: {states} states, an epoch in {founded}");
+        let (states, founded) =
+            explore_all_states(FoundingModel::new(proposals_left, restarts_left, fully_connected()));
+        println!("{proposals_left:?} {restarts_left:?}: {states} states, an epoch in {founded}");
         assert!(founded > 0);
     }
 }
@@ -176,11 +182,12 @@ fn concurrent_proposers_among_three_nodes_found_the_same_epoch() {
 /// Only one epoch is decided even if not all nodes can reach each other (R-JOIN-1).
 #[test]
 fn one_epoch_is_founded_when_two_of_three_nodes_cannot_reach_each_other() {
-    for (proposals, kills) in
+    for (proposals_left, restarts_left) in
         [([1, 1, 1], [0, 0, 0]), ([0, 2, 1], [0, 0, 0]), ([0, 1, 1], [1, 0, 0]), ([0, 2, 2], [1, 1, 1])]
     {
-        let (states, founded) = explore(FoundingModel::new(proposals, kills, [vec![1, 2], vec![0], vec![0]]));
-        println!("{proposals:?} {kills:?}: {states} states, an epoch in {founded}");
+        let (states, founded) =
+            explore_all_states(FoundingModel::new(proposals_left, restarts_left, [vec![1, 2], vec![0], vec![0]]));
+        println!("{proposals_left:?} {restarts_left:?}: {states} states, an epoch in {founded}");
         assert!(founded > 0);
     }
 }

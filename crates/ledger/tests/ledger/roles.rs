@@ -2,44 +2,44 @@
 
 use crate::table::{Cells, compare};
 use hearth_cib::{ClusterState, Entry, Voter};
-use hearth_ledger::founding::{FoundingMessage, Proposal};
+use hearth_ledger::founding::{FoundingMessage, FoundingProposal};
 use hearth_ledger::{DivergenceOffer, JoinRequest, LogMessage, LogOutput, LogParams, ReplicatedLog};
 use hearth_types::{EpochName, Incarnation, Index, NodeIdentity, NodeName, PermitKind, ResourceModel, Timestamp};
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
-const NAMES: [&str; 2] = ["a", "b"];
+const NODE_NAMES: [&str; 2] = ["a", "b"];
 
-fn name(node: usize) -> NodeName {
-    NodeName::new(NAMES[node])
+fn node_name(node: usize) -> NodeName {
+    NodeName::new(NODE_NAMES[node])
 }
 
-fn at(ms: u64) -> Timestamp {
+fn timestamp_ms(ms: u64) -> Timestamp {
     Timestamp(ms * 1_000_000)
 }
 
 fn voter(node: usize) -> Voter {
-    Voter { name: name(node), identity: NodeIdentity(100 + node as u64) }
+    Voter { name: node_name(node), identity: NodeIdentity(100 + node as u64) }
 }
 
-fn params(node: usize) -> LogParams {
+fn log_params(node: usize) -> LogParams {
     LogParams {
-        local: name(node),
+        local: node_name(node),
         fresh_identity: NodeIdentity(100 + node as u64),
-        nodes: vec![name(0), name(1)],
+        nodes: vec![node_name(0), node_name(1)],
         digest: 1,
-        retry: Duration::from_millis(500),
+        retry_interval: Duration::from_millis(500),
         seed: node as u64 + 7,
     }
 }
 
 /// The role of a node in the replicated log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Role {
+enum ReplicaRole {
     NoEpoch,
     Abandoned,
-    LeftOut,
-    Sole,
+    NonVoter,
+    SoleVoter,
     Dc,
     Follower,
     Leaderless,
@@ -49,35 +49,36 @@ enum Role {
 const ROLE_COUNT: usize = 8;
 
 /// Returns the role's description in the table.
-fn role_name(role: Role) -> &'static str {
+fn role_name(role: ReplicaRole) -> &'static str {
     match role {
-        Role::NoEpoch => "no epoch",
-        Role::Abandoned => "no epoch, gave one up",
-        Role::LeftOut => "in an epoch that it does not vote in",
-        Role::Sole => "sole voter",
-        Role::Dc => "voter, DC",
-        Role::Follower => "voter, follows the DC",
-        Role::Leaderless => "voter, knows no DC",
-        Role::Stopped => "stopped: a write failed",
+        ReplicaRole::NoEpoch => "no epoch",
+        ReplicaRole::Abandoned => "no epoch, gave one up",
+        ReplicaRole::NonVoter => "in an epoch that it does not vote in",
+        ReplicaRole::SoleVoter => "sole voter",
+        ReplicaRole::Dc => "voter, DC",
+        ReplicaRole::Follower => "voter, follows the DC",
+        ReplicaRole::Leaderless => "voter, knows no DC",
+        ReplicaRole::Stopped => "stopped: a write failed",
     }
 }
 
-/// Two log replicas with their disks and the messages in flight. The table describes the node `subject`.
+/// Two log replicas with their disks and the messages in flight. The table records the behaviour of one of the two
+/// nodes.
 struct RoleFixture {
     replicas: [ReplicatedLog; 2],
     disks: [(Option<String>, Vec<String>); 2],
     messages: VecDeque<(usize, LogMessage)>,
-    subject: usize,
+    node_under_test: usize,
     stopped: bool,
     epochs: Vec<EpochName>,
 }
 
 impl RoleFixture {
     fn new() -> RoleFixture {
-        let log = |node: usize| ReplicatedLog::restore(params(node), None, &[]).expect("no state");
+        let log = |node: usize| ReplicatedLog::restore(log_params(node), None, &[]).expect("no state");
         let disks = [(None, Vec::new()), (None, Vec::new())];
         let (messages, epochs) = (VecDeque::new(), Vec::new());
-        RoleFixture { replicas: [log(0), log(1)], disks, messages, subject: 0, stopped: false, epochs }
+        RoleFixture { replicas: [log(0), log(1)], disks, messages, node_under_test: 0, stopped: false, epochs }
     }
 
     /// Executes a node's outputs, and returns their descriptions.
@@ -104,13 +105,13 @@ impl RoleFixture {
         descriptions
     }
 
-    fn run(&mut self) {
+    fn run_until_idle(&mut self) {
         for _ in 0..30 {
             loop {
                 self.drain(0);
                 self.drain(1);
                 let Some((from, message)) = self.messages.pop_front() else { break };
-                self.replicas[1 - from].handle(&name(from), message);
+                self.replicas[1 - from].handle(&node_name(from), message);
             }
             self.replicas.iter_mut().for_each(ReplicatedLog::tick);
         }
@@ -119,43 +120,44 @@ impl RoleFixture {
     fn with_two_voters() -> RoleFixture {
         let mut cluster = RoleFixture::new();
         for node in [0, 1] {
-            cluster.replicas[node].poll_founding(at(1000), &[name(1 - node)], false);
+            cluster.replicas[node].poll_founding(timestamp_ms(1000), &[node_name(1 - node)], false);
         }
-        cluster.run();
+        cluster.run_until_idle();
 
         let dc = (0..2).find(|node| cluster.replicas[*node].is_dc()).expect("a DC");
-        let nodes = vec![name(0), name(1)];
+        let nodes = vec![node_name(0), node_name(1)];
         let model = ResourceModel::default();
         assert!(cluster.replicas[dc].propose(Entry::Configure { model, digest: 5, nodes }));
         for node in [0, 1] {
             let (identity, incarnation) = (voter(node).identity, Incarnation(node as u64));
-            assert!(cluster.replicas[dc].propose(Entry::Admit { node: name(node), identity, incarnation }));
+            assert!(cluster.replicas[dc].propose(Entry::Admit { node: node_name(node), identity, incarnation }));
         }
-        cluster.run();
-        cluster.subject = dc;
+        cluster.run_until_idle();
+        cluster.node_under_test = dc;
         cluster
     }
 
     /// Returns a cluster whose subject node has the given role.
-    fn in_role(role: Role) -> RoleFixture {
-        let mut cluster = if role == Role::NoEpoch { RoleFixture::new() } else { RoleFixture::with_two_voters() };
-        let (dc, other) = (cluster.subject, 1 - cluster.subject);
+    fn in_role(role: ReplicaRole) -> RoleFixture {
+        let mut cluster =
+            if role == ReplicaRole::NoEpoch { RoleFixture::new() } else { RoleFixture::with_two_voters() };
+        let (dc, other) = (cluster.node_under_test, 1 - cluster.node_under_test);
         match role {
-            Role::NoEpoch | Role::Dc => {}
-            Role::Abandoned => cluster.replicas[dc].abandon_epoch(),
-            Role::LeftOut => {
-                assert!(cluster.replicas[dc].remove_voters(&[name(other)]));
-                cluster.run();
-                cluster.subject = other;
+            ReplicaRole::NoEpoch | ReplicaRole::Dc => {}
+            ReplicaRole::Abandoned => cluster.replicas[dc].abandon_epoch(),
+            ReplicaRole::NonVoter => {
+                assert!(cluster.replicas[dc].remove_voters(&[node_name(other)]));
+                cluster.run_until_idle();
+                cluster.node_under_test = other;
             }
-            Role::Sole => cluster.replicas[dc].force_epoch(PermitKind::Unfenced, Vec::new()),
-            Role::Follower => cluster.subject = other,
-            Role::Leaderless => {
+            ReplicaRole::SoleVoter => cluster.replicas[dc].force_epoch(PermitKind::Unfenced, Vec::new()),
+            ReplicaRole::Follower => cluster.node_under_test = other,
+            ReplicaRole::Leaderless => {
                 let (state, lines) = cluster.disks[dc].clone();
-                cluster.replicas[dc] =
-                    ReplicatedLog::restore(params(dc), state.as_deref(), &lines).expect("the stored state is valid");
+                cluster.replicas[dc] = ReplicatedLog::restore(log_params(dc), state.as_deref(), &lines)
+                    .expect("the stored state is valid");
             }
-            Role::Stopped => {
+            ReplicaRole::Stopped => {
                 cluster.replicas[dc].stop();
                 cluster.stopped = true;
             }
@@ -168,23 +170,23 @@ impl RoleFixture {
         cluster
     }
 
-    fn role(&self) -> Role {
-        let log = &self.replicas[self.subject];
+    fn role(&self) -> ReplicaRole {
+        let log = &self.replicas[self.node_under_test];
         let dc = log.dc();
         match () {
-            () if self.stopped => Role::Stopped,
-            () if log.has_no_epoch() && !log.abandoned_epochs().is_empty() => Role::Abandoned,
-            () if log.has_no_epoch() => Role::NoEpoch,
-            () if !log.is_voter() => Role::LeftOut,
-            () if log.is_sole_voter() => Role::Sole,
-            () if log.is_dc() => Role::Dc,
-            () if dc.is_some() => Role::Follower,
-            () => Role::Leaderless,
+            () if self.stopped => ReplicaRole::Stopped,
+            () if log.has_no_epoch() && !log.abandoned_epochs().is_empty() => ReplicaRole::Abandoned,
+            () if log.has_no_epoch() => ReplicaRole::NoEpoch,
+            () if !log.is_voter() => ReplicaRole::NonVoter,
+            () if log.is_sole_voter() => ReplicaRole::SoleVoter,
+            () if log.is_dc() => ReplicaRole::Dc,
+            () if dc.is_some() => ReplicaRole::Follower,
+            () => ReplicaRole::Leaderless,
         }
     }
 
     fn epoch(&self) -> EpochName {
-        let current = self.replicas[self.subject].epoch().cloned();
+        let current = self.replicas[self.node_under_test].epoch().cloned();
         current.or_else(|| self.epochs.last().cloned()).unwrap_or(epoch(1))
     }
 
@@ -196,7 +198,7 @@ impl RoleFixture {
     }
 
     fn receive(&mut self, message: LogMessage) {
-        self.replicas[self.subject].handle(&name(1 - self.subject), message);
+        self.replicas[self.node_under_test].handle(&node_name(1 - self.node_under_test), message);
     }
 }
 
@@ -237,14 +239,14 @@ fn message_name(message: &LogMessage) -> &'static str {
 const MESSAGE_KINDS: usize = 13;
 
 /// Returns the messages that the peer may send, including at least one of every kind.
-fn messages(cluster: &RoleFixture) -> Vec<(&'static str, LogMessage)> {
-    let (local_epoch, from) = (cluster.epoch(), name(1 - cluster.subject));
+fn peer_messages(cluster: &RoleFixture) -> Vec<(&'static str, LogMessage)> {
+    let (local_epoch, from) = (cluster.epoch(), node_name(1 - cluster.node_under_test));
     let round = (9, from.clone());
-    let proposal = |epoch| Proposal { epoch, voters: vec![voter(0), voter(1)], digest: 1 };
+    let proposal = |epoch| FoundingProposal { epoch, voters: vec![voter(0), voter(1)], digest: 1 };
     let paxos = |epoch: &EpochName| {
         let mut other = RoleFixture::with_two_voters();
-        let node = 1 - cluster.subject;
-        other.replicas[node].campaign();
+        let node = 1 - cluster.node_under_test;
+        other.replicas[node].start_election();
         other.drain(node);
         let found = other.messages.into_iter().find_map(|(_, message)| match message {
             LogMessage::Paxos { message, .. } => Some(LogMessage::Paxos { epoch: epoch.clone(), message }),
@@ -256,8 +258,8 @@ fn messages(cluster: &RoleFixture) -> Vec<(&'static str, LogMessage)> {
         epoch: epoch(40),
         node: from.clone(),
         permit: None,
-        reach: 1,
-        weight: 1,
+        connectivity: 1,
+        owned_resource_count: 1,
         running: Vec::new(),
         age_ms: 0,
         idle_ms: None,
@@ -265,13 +267,13 @@ fn messages(cluster: &RoleFixture) -> Vec<(&'static str, LogMessage)> {
     let join = JoinRequest {
         identity: NodeIdentity(77),
         incarnation: Incarnation(77),
-        may_run: Vec::new(),
-        number_seen: 0,
+        possibly_active: Vec::new(),
+        highest_epoch_number: 0,
         overlap_ms: None,
         abandoned_epochs: Vec::new(),
     };
-    let stored = Box::new(ClusterState::new(epoch(60), vec![voter(1 - cluster.subject)]));
-    let base = cluster.replicas[cluster.subject].decided();
+    let stored = Box::new(ClusterState::new(epoch(60), vec![voter(1 - cluster.node_under_test)]));
+    let base = cluster.replicas[cluster.node_under_test].decided_index();
 
     vec![
         ("paxos of our epoch", paxos(&local_epoch)),
@@ -302,7 +304,7 @@ fn messages(cluster: &RoleFixture) -> Vec<(&'static str, LogMessage)> {
         ),
         ("found: accepted that nobody asked for", LogMessage::Founding(FoundingMessage::Accepted { round })),
         ("offer of an epoch that follows, with us", cluster.offer_message(true, &[0, 1])),
-        ("offer of an epoch that follows, without us", cluster.offer_message(true, &[1 - cluster.subject])),
+        ("offer of an epoch that follows, without us", cluster.offer_message(true, &[1 - cluster.node_under_test])),
         ("offer of a rival epoch with us", cluster.offer_message(false, &[0, 1])),
         (
             "offer of the epoch that we know",
@@ -330,61 +332,61 @@ fn messages(cluster: &RoleFixture) -> Vec<(&'static str, LogMessage)> {
     ]
 }
 
-type Action = fn(&mut RoleFixture) -> bool;
+type LocalAction = fn(&mut RoleFixture) -> bool;
 
 /// The local actions. Each returns true if the log reports that it was carried out.
-const ACTIONS: [(&str, Action); 10] = [
+const LOCAL_ACTIONS: [(&str, LocalAction); 10] = [
     ("(tick)", |cluster| {
-        cluster.replicas[cluster.subject].tick();
+        cluster.replicas[cluster.node_under_test].tick();
         false
     }),
-    ("(propose)", |cluster| cluster.replicas[cluster.subject].propose(Entry::Noop)),
+    ("(propose)", |cluster| cluster.replicas[cluster.node_under_test].propose(Entry::Noop)),
     ("(campaign)", |cluster| {
-        cluster.replicas[cluster.subject].campaign();
+        cluster.replicas[cluster.node_under_test].start_election();
         false
     }),
     ("(force, with a permit)", |cluster| {
-        cluster.replicas[cluster.subject].force_epoch(PermitKind::Unfenced, Vec::new());
+        cluster.replicas[cluster.node_under_test].force_epoch(PermitKind::Unfenced, Vec::new());
         false
     }),
     ("(give the epoch up)", |cluster| {
-        cluster.replicas[cluster.subject].abandon_epoch();
+        cluster.replicas[cluster.node_under_test].abandon_epoch();
         false
     }),
     ("(remove the other voter)", |cluster| {
-        let other = name(1 - cluster.subject);
-        cluster.replicas[cluster.subject].remove_voters(&[other])
+        let other = node_name(1 - cluster.node_under_test);
+        cluster.replicas[cluster.node_under_test].remove_voters(&[other])
     }),
     ("(invite the other)", |cluster| {
-        let other = name(1 - cluster.subject);
-        cluster.replicas[cluster.subject].invite(&other, None);
+        let other = node_name(1 - cluster.node_under_test);
+        cluster.replicas[cluster.node_under_test].invite_voter(&other, None);
         false
     }),
     ("(invite the other, and it has stored)", |cluster| {
-        let (other, epoch) = (name(1 - cluster.subject), cluster.epoch());
-        cluster.replicas[cluster.subject].invite(&other, None);
+        let (other, epoch) = (node_name(1 - cluster.node_under_test), cluster.epoch());
+        cluster.replicas[cluster.node_under_test].invite_voter(&other, None);
         cluster.receive(LogMessage::Stored { epoch });
         false
     }),
     ("(found the first epoch)", |cluster| {
-        let other = name(1 - cluster.subject);
-        cluster.replicas[cluster.subject].poll_founding(at(9000), std::slice::from_ref(&other), true);
-        cluster.replicas[cluster.subject].poll_founding(at(19_000), &[other], true);
+        let other = node_name(1 - cluster.node_under_test);
+        cluster.replicas[cluster.node_under_test].poll_founding(timestamp_ms(9000), std::slice::from_ref(&other), true);
+        cluster.replicas[cluster.node_under_test].poll_founding(timestamp_ms(19_000), &[other], true);
         false
     }),
     ("(a write fails)", |cluster| {
-        cluster.replicas[cluster.subject].stop();
+        cluster.replicas[cluster.node_under_test].stop();
         cluster.stopped = true;
         false
     }),
 ];
 
-fn outcome(mut after: RoleFixture, before: Role, done: bool) -> String {
-    let subject = after.subject;
+fn describe_outcome(mut after: RoleFixture, before: ReplicaRole, done: bool) -> String {
+    let subject = after.node_under_test;
     let descriptions = after.drain(subject);
     let role = after.role();
     assert!(
-        role != Role::Stopped || descriptions.is_empty() || before == Role::Stopped,
+        role != ReplicaRole::Stopped || descriptions.is_empty() || before == ReplicaRole::Stopped,
         "output after a write failed: {descriptions:?}"
     );
 
@@ -401,34 +403,34 @@ fn outcome(mut after: RoleFixture, before: Role, done: bool) -> String {
     if parts.is_empty() { "-".into() } else { parts.join("  ") }
 }
 
-/// R-LEDGER-2, 3, 5, 7, R-JOIN-1
+/// Checks the effect of every input in every replica role against the stored table (R-LEDGER-2, 3, 5, 7, R-JOIN-1).
 #[test]
 fn every_role_and_input_matches_the_table() {
     let roles = [
-        Role::NoEpoch,
-        Role::Abandoned,
-        Role::LeftOut,
-        Role::Sole,
-        Role::Dc,
-        Role::Follower,
-        Role::Leaderless,
-        Role::Stopped,
+        ReplicaRole::NoEpoch,
+        ReplicaRole::Abandoned,
+        ReplicaRole::NonVoter,
+        ReplicaRole::SoleVoter,
+        ReplicaRole::Dc,
+        ReplicaRole::Follower,
+        ReplicaRole::Leaderless,
+        ReplicaRole::Stopped,
     ];
     assert_eq!(BTreeSet::from(roles).len(), ROLE_COUNT);
     let (mut cells, mut message_kinds) = (Cells::default(), BTreeSet::new());
     for role in roles {
-        for (action, perform) in ACTIONS {
+        for (action, perform) in LOCAL_ACTIONS {
             let mut cluster = RoleFixture::in_role(role);
             let done = perform(&mut cluster);
-            cells.note(role_name(role), action, outcome(cluster, role, done));
+            cells.note(role_name(role), action, describe_outcome(cluster, role, done));
         }
 
         for number in 0.. {
             let mut cluster = RoleFixture::in_role(role);
-            let Some((event, message)) = messages(&cluster).into_iter().nth(number) else { break };
+            let Some((event, message)) = peer_messages(&cluster).into_iter().nth(number) else { break };
             message_kinds.insert(message_name(&message));
             cluster.receive(message);
-            cells.note(role_name(role), event, outcome(cluster, role, false));
+            cells.note(role_name(role), event, describe_outcome(cluster, role, false));
         }
     }
 

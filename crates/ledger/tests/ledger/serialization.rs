@@ -7,10 +7,10 @@ use hearth_types::{NodeIdentity, NodeName, Timestamp};
 use std::collections::VecDeque;
 use std::time::Duration;
 
-const NAMES: [&str; 2] = ["a", "b"];
+const NODE_NAMES: [&str; 2] = ["a", "b"];
 
-fn name(node: usize) -> NodeName {
-    NodeName::new(NAMES[node])
+fn node_name(node: usize) -> NodeName {
+    NodeName::new(NODE_NAMES[node])
 }
 
 /// A log and a copy of it, which is occasionally replaced by a clone or a deserialised instance.
@@ -23,11 +23,11 @@ impl ReplicaPair {
     fn new(node: usize) -> ReplicaPair {
         let new_log = || {
             let params = LogParams {
-                local: name(node),
+                local: node_name(node),
                 fresh_identity: NodeIdentity(100 + node as u64),
-                nodes: vec![name(0), name(1)],
+                nodes: vec![node_name(0), node_name(1)],
                 digest: 1,
-                retry: Duration::from_millis(500),
+                retry_interval: Duration::from_millis(500),
                 seed: node as u64 + 7,
             };
             ReplicatedLog::restore(params, None, &[]).expect("no state")
@@ -35,7 +35,7 @@ impl ReplicaPair {
         ReplicaPair { original: new_log(), copy: new_log() }
     }
 
-    fn both(&mut self, action: impl Fn(&mut ReplicatedLog)) {
+    fn apply_to_both(&mut self, action: impl Fn(&mut ReplicatedLog)) {
         action(&mut self.original);
         action(&mut self.copy);
     }
@@ -70,7 +70,7 @@ impl ReplicaPair {
 struct Rng(u64);
 
 impl Rng {
-    fn below(&mut self, bound: u64) -> u64 {
+    fn next_below(&mut self, bound: u64) -> u64 {
         self.0 = self.0.wrapping_mul(0x5851_f42d_4c95_7f2d).wrapping_add(0x1405_7b7e_f767_814f);
         (self.0 >> 33) % bound
     }
@@ -93,30 +93,30 @@ fn a_log_restored_mid_epoch_behaves_like_the_original() {
         let mut pairs = [ReplicaPair::new(0), ReplicaPair::new(1)];
         let mut in_flight: [VecDeque<LogMessage>; 2] = Default::default();
         for node in [0, 1] {
-            pairs[node].both(|log| log.poll_founding(Timestamp(1_000_000_000), &[name(1 - node)], false));
+            pairs[node].apply_to_both(|log| log.poll_founding(Timestamp(1_000_000_000), &[node_name(1 - node)], false));
         }
 
         let mut quiet_steps = 0;
         for _ in 0..600 {
             collect_messages(&mut pairs, &mut in_flight);
-            let node = rng.below(2) as usize;
-            quiet_steps = if quiet_steps == 0 && rng.below(40) == 0 { 80 } else { quiet_steps.max(1) - 1 };
-            match rng.below(if quiet_steps > 0 { 24 } else { 40 }) {
+            let node = rng.next_below(2) as usize;
+            quiet_steps = if quiet_steps == 0 && rng.next_below(40) == 0 { 80 } else { quiet_steps.max(1) - 1 };
+            match rng.next_below(if quiet_steps > 0 { 24 } else { 40 }) {
                 0..16 => {
                     if let Some(message) = in_flight[node].pop_front() {
-                        pairs[node].both(|log| log.handle(&name(1 - node), message.clone()));
+                        pairs[node].apply_to_both(|log| log.handle(&node_name(1 - node), message.clone()));
                     }
                 }
-                16..24 => pairs[node].both(ReplicatedLog::tick),
-                24..35 => pairs[node].both(|log| _ = log.propose(Entry::Noop)),
-                35 => pairs[node].both(ReplicatedLog::campaign),
+                16..24 => pairs[node].apply_to_both(ReplicatedLog::tick),
+                24..35 => pairs[node].apply_to_both(|log| _ = log.propose(Entry::Noop)),
+                35 => pairs[node].apply_to_both(ReplicatedLog::start_election),
                 36 => {
                     in_flight.iter_mut().for_each(VecDeque::clear);
                     for node in [0, 1] {
-                        pairs[node].both(|log| log.reconnected(&name(1 - node)));
+                        pairs[node].apply_to_both(|log| log.notify_reconnected(&node_name(1 - node)));
                     }
                 }
-                37 => pairs[node].both(|log| _ = log.remove_voters(&[name(1 - node)])),
+                37 => pairs[node].apply_to_both(|log| _ = log.remove_voters(&[node_name(1 - node)])),
                 38 => pairs[node].replace_copy_with_clone(),
                 _ => pairs[node].round_trip(),
             }
@@ -130,16 +130,16 @@ fn the_serialized_size_of_an_idle_epoch_does_not_grow() {
     let mut pairs = [ReplicaPair::new(0), ReplicaPair::new(1)];
     let mut in_flight: [VecDeque<LogMessage>; 2] = Default::default();
     for node in [0, 1] {
-        pairs[node].both(|log| log.poll_founding(Timestamp(1_000_000_000), &[name(1 - node)], false));
+        pairs[node].apply_to_both(|log| log.poll_founding(Timestamp(1_000_000_000), &[node_name(1 - node)], false));
     }
 
     let mut sizes = Vec::new();
     for round in 0..4000 {
         for node in [0, 1] {
             while let Some(message) = in_flight[node].pop_front() {
-                pairs[node].both(|log| log.handle(&name(1 - node), message.clone()));
+                pairs[node].apply_to_both(|log| log.handle(&node_name(1 - node), message.clone()));
             }
-            pairs[node].both(ReplicatedLog::tick);
+            pairs[node].apply_to_both(ReplicatedLog::tick);
         }
         collect_messages(&mut pairs, &mut in_flight);
         if round % 1000 == 999 {

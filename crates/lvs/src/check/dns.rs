@@ -1,7 +1,7 @@
 //! The DNS check: builds the query and evaluates the response.
 
 use super::describe_error;
-use super::pattern::Pattern;
+use super::pattern::ResponsePattern;
 use anyhow::{Result, anyhow, bail};
 use simple_dns::rdata::RData;
 use simple_dns::{CLASS, Name, Packet, PacketFlag, Question, RCODE, TYPE, header_buffer};
@@ -14,7 +14,7 @@ use tokio::net::TcpStream;
 const QUERY_ID: u16 = 0x4861;
 
 /// Runs the check on an open TCP connection.
-pub(super) async fn over_tcp(mut stream: TcpStream, name: &str, expect: Option<&str>) -> Result<()> {
+pub(super) async fn query_over_tcp(mut stream: TcpStream, name: &str, expect: Option<&str>) -> Result<()> {
     let query = build_query(name, expect)?;
     let exchange = async {
         stream.write_all(&[&(query.len() as u16).to_be_bytes()[..], &query].concat()).await?;
@@ -22,7 +22,7 @@ pub(super) async fn over_tcp(mut stream: TcpStream, name: &str, expect: Option<&
         stream.read_exact(&mut response).await?;
         io::Result::Ok(response)
     };
-    evaluate(&exchange.await.map_err(describe_error)?, name, expect)
+    evaluate_response(&exchange.await.map_err(describe_error)?, name, expect)
 }
 
 /// Builds a PTR query for an address, an A or AAAA query for a name, and an NS query for the root if `name` is empty.
@@ -58,8 +58,8 @@ fn expects_ipv6(pattern: &str) -> bool {
 
 /// Accepts a message whose header marks it as the response to our query.
 pub(super) fn check_header(message: &[u8]) -> Result<()> {
-    let is_ours = header_buffer::id(message).is_ok_and(|id| id == QUERY_ID);
-    match is_ours && has_flag(message, PacketFlag::RESPONSE) {
+    let has_query_id = header_buffer::id(message).is_ok_and(|id| id == QUERY_ID);
+    match has_query_id && has_flag(message, PacketFlag::RESPONSE) {
         true => Ok(()),
         false => bail!("the response is not valid DNS"),
     }
@@ -75,7 +75,7 @@ fn has_flag(message: &[u8], flag: PacketFlag) -> bool {
 }
 
 /// Checks the response code and compares the answer records with `expect`.
-pub(super) fn evaluate(response: &[u8], name: &str, expect: Option<&str>) -> Result<()> {
+pub(super) fn evaluate_response(response: &[u8], name: &str, expect: Option<&str>) -> Result<()> {
     check_header(response)?;
 
     let invalid = |error| anyhow!("the response is not valid DNS ({error})");
@@ -92,7 +92,7 @@ pub(super) fn evaluate(response: &[u8], name: &str, expect: Option<&str>) -> Res
     let Some(expect) = expect else { return Ok(()) };
     let packet = Packet::parse(response).map_err(invalid)?;
     let found: Vec<String> = packet.answers.iter().filter_map(|record| record_text(&record.rdata)).collect();
-    let pattern = Pattern::new(expect)?;
+    let pattern = ResponsePattern::new(expect)?;
     // A complete address must match exactly; anything else is a name or a pattern.
     let is_expected = |text: &String| match expect.parse::<IpAddr>() {
         Ok(address) => text.parse() == Ok(address),
@@ -130,13 +130,13 @@ mod tests {
 
     #[test]
     fn answer_records_are_compared_with_the_expected_value() {
-        evaluate(&response(0), "example.org", Some("192.0.2.1")).unwrap();
-        evaluate(&response(0), "example.org", None).unwrap();
-        evaluate(&response(0), "example.org", Some(r"^192\.0\.2\.")).unwrap();
-        assert!(evaluate(&response(0), "example.org", Some("192.0.2.10")).is_err());
-        let mismatch = evaluate(&response(0), "example.org", Some("192.0.2.9"));
+        evaluate_response(&response(0), "example.org", Some("192.0.2.1")).unwrap();
+        evaluate_response(&response(0), "example.org", None).unwrap();
+        evaluate_response(&response(0), "example.org", Some(r"^192\.0\.2\.")).unwrap();
+        assert!(evaluate_response(&response(0), "example.org", Some("192.0.2.10")).is_err());
+        let mismatch = evaluate_response(&response(0), "example.org", Some("192.0.2.9"));
         assert_eq!(format!("{:#}", mismatch.unwrap_err()), "the server resolves example.org to 192.0.2.1");
-        assert!(evaluate(&response(2), "example.org", None).is_err());
+        assert!(evaluate_response(&response(2), "example.org", None).is_err());
     }
 
     /// Harm: one hostile datagram crashes the director.
@@ -144,11 +144,11 @@ mod tests {
     fn truncated_and_self_referencing_responses_are_rejected() {
         let complete = response(0);
         for length in 0..complete.len() {
-            assert!(evaluate(&complete[..length], "example.org", Some("192.0.2.1")).is_err(), "{length}");
+            assert!(evaluate_response(&complete[..length], "example.org", Some("192.0.2.1")).is_err(), "{length}");
         }
         let mut cyclic = complete;
         cyclic[12..14].copy_from_slice(&[192, 12]);
-        assert!(evaluate(&cyclic, "example.org", Some("192.0.2.1")).is_err());
+        assert!(evaluate_response(&cyclic, "example.org", Some("192.0.2.1")).is_err());
     }
 
     #[test]

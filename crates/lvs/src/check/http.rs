@@ -1,7 +1,7 @@
 //! The HTTP and HTTPS check: status code, redirects and page content.
 
 use super::describe_error;
-use super::pattern::Pattern;
+use super::pattern::ResponsePattern;
 use anyhow::{Result, bail};
 use hearth_agents::http::{self, Request, Response, split_port};
 use hearth_director::balance::{HttpCheck, split_url};
@@ -11,14 +11,14 @@ use tokio::net::TcpStream;
 /// Bytes of a page that are held in memory while searching for a pattern.
 const SEARCH_WINDOW: usize = 8 << 20;
 /// Bytes of a page that must arrive when no pattern is configured.
-const MAX_UNSEARCHED: usize = 64 << 10;
+const MAX_UNSEARCHED_BYTES: usize = 64 << 10;
 
 /// The request that a redirect leads to, and its port on the same real server.
 pub(super) type Redirect = (HttpCheck, u16);
 
 /// Requests the page on an open connection. A redirect counts as success unless a pattern is configured; in that case it
 /// is returned for the caller to follow.
-pub(super) async fn fetch(stream: TcpStream, page: &HttpCheck, to: SocketAddr) -> Result<Option<Redirect>> {
+pub(super) async fn fetch_page(stream: TcpStream, page: &HttpCheck, to: SocketAddr) -> Result<Option<Redirect>> {
     let host = page.host.clone().unwrap_or_else(|| default_host(page, to));
     let request = Request { tls: page.over_tls, is_head: page.is_head, host: &host, target: &page.path };
     let response = http::send(stream, request).await.map_err(describe_error)?;
@@ -59,17 +59,17 @@ async fn check_body(mut response: Response, pattern: Option<&str>) -> Result<()>
     let Some(pattern) = pattern else {
         // Reading the body detects a server that hangs after its headers, and avoids resetting the connection.
         let mut length = 0;
-        while length < MAX_UNSEARCHED
-            && let Ok(Some(chunk)) = response.chunk().await
+        while length < MAX_UNSEARCHED_BYTES
+            && let Ok(Some(chunk)) = response.next_chunk().await
         {
             length += chunk.len();
         }
         return Ok(());
     };
-    let compiled = Pattern::new(pattern)?;
-    match response.search(SEARCH_WINDOW, move |excerpt| compiled.matches_excerpt(excerpt)).await {
+    let compiled = ResponsePattern::new(pattern)?;
+    match response.search_body(SEARCH_WINDOW, move |excerpt| compiled.matches_excerpt(excerpt)).await {
         true => Ok(()),
-        false => Err(Pattern::mismatch(pattern)),
+        false => Err(ResponsePattern::mismatch_message(pattern)),
     }
 }
 

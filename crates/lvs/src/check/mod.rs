@@ -7,17 +7,17 @@ mod http;
 mod mysql;
 mod pattern;
 mod ping;
-mod text;
+mod simple_tcp;
 mod udp;
 
 use anyhow::{Result, anyhow, bail};
 use hearth_agents::cancel::Cancel;
 use hearth_agents::http::tls;
-use hearth_agents::process::{self, Ending, Invocation};
+use hearth_agents::process::{self, Invocation, Termination};
 use hearth_agents::runner::format_duration;
-use hearth_director::balance::{Check, CheckKind, HttpCheck};
+use hearth_director::balance::{CheckKind, HttpCheck, ServerCheck};
 use nix::ifaddrs::getifaddrs;
-use pattern::Pattern;
+use pattern::ResponsePattern;
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::time::Duration;
@@ -30,10 +30,10 @@ pub use pattern::pattern_error;
 /// The maximum number of bytes of a response that are read.
 const MAX_RESPONSE_LEN: usize = 64 * 1024;
 /// The time that a check program is given to exit after it has been signalled.
-const GRACE: Duration = Duration::from_secs(1);
+const KILL_GRACE_PERIOD: Duration = Duration::from_secs(1);
 /// The maximum number of redirects, which is the same as in ldirectord.
 const REDIRECTS_MAX: usize = 7;
-const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+const PROGRAM_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
 /// A runner of health checks. Any number of checks may run concurrently. Needs a tokio runtime with timers and I/O.
 #[derive(Default)]
@@ -50,7 +50,7 @@ impl HealthChecker {
     }
 
     /// Runs one check, which ends within the check's connect and response timeouts.
-    pub async fn run(&self, check: &Check) -> Result<()> {
+    pub async fn run(&self, check: &ServerCheck) -> Result<()> {
         let timing = check.timing;
         match &check.kind {
             CheckKind::AlwaysUp => Ok(()),
@@ -59,37 +59,50 @@ impl HealthChecker {
             CheckKind::Datagram => self.check_udp_port(check).await,
             CheckKind::Dns { name, expect, over_tcp: false } => self.dns_over_udp(check, name, expect.as_deref()).await,
             CheckKind::Text { send, pattern, over_tcp: false } => {
-                let pattern = Pattern::new(pattern.as_deref().unwrap_or_default())?;
-                let accept = |datagram: &[u8]| text::check_datagram(datagram, &pattern);
-                udp::exchange(&self.connect_udp(check).await?, send.as_bytes(), timing.response_timeout, accept)
-                    .await
-                    .map(drop)
+                let pattern = ResponsePattern::new(pattern.as_deref().unwrap_or_default())?;
+                let accept = |datagram: &[u8]| simple_tcp::check_datagram(datagram, &pattern);
+                udp::request_with_retries(
+                    &self.connect_udp(check).await?,
+                    send.as_bytes(),
+                    timing.response_timeout,
+                    accept,
+                )
+                .await
+                .map(drop)
             }
             CheckKind::Command { program, arguments } => {
                 run_check_program(program, arguments, timing.connect_timeout.max(timing.response_timeout)).await
             }
             CheckKind::Http(page) => self.check_http(check, page).await,
-            _ => within(timing.response_timeout, converse(self.connect(check, check.port).await?, check)).await,
+            _ => {
+                with_timeout(timing.response_timeout, run_tcp_exchange(self.connect(check, check.port).await?, check))
+                    .await
+            }
         }
     }
 
     /// Queries a name server over UDP, and again over TCP if the expected record may have been cut off.
-    async fn dns_over_udp(&self, check: &Check, name: &str, expect: Option<&str>) -> Result<()> {
+    async fn dns_over_udp(&self, check: &ServerCheck, name: &str, expect: Option<&str>) -> Result<()> {
         let (socket, query) = (self.connect_udp(check).await?, dns::build_query(name, expect)?);
-        let response = udp::exchange(&socket, &query, check.timing.response_timeout, dns::check_header).await?;
-        let result = dns::evaluate(&response, name, expect);
+        let response =
+            udp::request_with_retries(&socket, &query, check.timing.response_timeout, dns::check_header).await?;
+        let result = dns::evaluate_response(&response, name, expect);
         if result.is_ok() || !dns::is_truncated(&response) {
             return result;
         }
-        within(check.timing.response_timeout, dns::over_tcp(self.connect(check, check.port).await?, name, expect)).await
+        with_timeout(
+            check.timing.response_timeout,
+            dns::query_over_tcp(self.connect(check, check.port).await?, name, expect),
+        )
+        .await
     }
 
     /// Fetches and checks a page, following redirects if necessary.
-    async fn check_http(&self, check: &Check, first_page: &HttpCheck) -> Result<()> {
+    async fn check_http(&self, check: &ServerCheck, first_page: &HttpCheck) -> Result<()> {
         let (mut page, mut port) = (first_page.clone(), check.port);
         for _ in 0..=REDIRECTS_MAX {
             let (stream, to) = (self.connect(check, port).await?, SocketAddr::new(check.ip, port));
-            match within(check.timing.response_timeout, http::fetch(stream, &page, to)).await? {
+            match with_timeout(check.timing.response_timeout, http::fetch_page(stream, &page, to)).await? {
                 None => return Ok(()),
                 Some(next) => (page, port) = next,
             }
@@ -97,7 +110,7 @@ impl HealthChecker {
         bail!("more than {REDIRECTS_MAX} redirects")
     }
 
-    async fn connect(&self, check: &Check, port: u16) -> Result<TcpStream> {
+    async fn connect(&self, check: &ServerCheck, port: u16) -> Result<TcpStream> {
         let to = SocketAddr::new(check.ip, port);
         let open = || -> io::Result<TcpSocket> {
             let socket = if to.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
@@ -108,7 +121,7 @@ impl HealthChecker {
         };
 
         let socket = open().map_err(describe_error)?;
-        within(check.timing.connect_timeout, async { socket.connect(to).await.map_err(describe_error) }).await
+        with_timeout(check.timing.connect_timeout, async { socket.connect(to).await.map_err(describe_error) }).await
     }
 
     /// Returns a source address for reaching `to` if the kernel would choose a virtual IP. `None` leaves the choice to
@@ -137,7 +150,7 @@ impl HealthChecker {
         addresses.iter().find(|(name, ip)| name == interface && is_permanent(ip)).map(|(_, ip)| *ip)
     }
 
-    async fn connect_udp(&self, check: &Check) -> Result<tokio::net::UdpSocket> {
+    async fn connect_udp(&self, check: &ServerCheck) -> Result<tokio::net::UdpSocket> {
         let source =
             self.source_address(check.ip).map_or_else(|| wildcard_address(check.ip), |ip| SocketAddr::new(ip, 0));
         let socket = tokio::net::UdpSocket::bind(source).await.map_err(describe_error)?;
@@ -147,7 +160,7 @@ impl HealthChecker {
 
     /// Checks a UDP port. UDP has no connections, so a host that answers a ping and does not refuse the port counts as
     /// healthy.
-    async fn check_udp_port(&self, check: &Check) -> Result<()> {
+    async fn check_udp_port(&self, check: &ServerCheck) -> Result<()> {
         let socket = self.connect_udp(check).await?;
         socket.send(&[]).await.map_err(describe_error)?;
         ping::ping(check.ip, check.timing.connect_timeout).await?;
@@ -160,7 +173,7 @@ impl HealthChecker {
 }
 
 /// Fails if `exchange` takes longer than `limit`.
-async fn within<T>(limit: Duration, exchange: impl Future<Output = Result<T>>) -> Result<T> {
+async fn with_timeout<T>(limit: Duration, exchange: impl Future<Output = Result<T>>) -> Result<T> {
     timeout(limit, exchange).await.map_err(|_| no_response(limit))?
 }
 
@@ -179,12 +192,12 @@ fn interface_ip(entry: &nix::ifaddrs::InterfaceAddress) -> Option<IpAddr> {
     v4.or_else(|| address.as_sockaddr_in6().map(|v6| IpAddr::V6(v6.ip())))
 }
 
-async fn converse(stream: TcpStream, check: &Check) -> Result<()> {
+async fn run_tcp_exchange(stream: TcpStream, check: &ServerCheck) -> Result<()> {
     match &check.kind {
         CheckKind::Tls => tls::probe(stream).await.map_err(describe_error),
-        CheckKind::Dns { name, expect, .. } => dns::over_tcp(stream, name, expect.as_deref()).await,
+        CheckKind::Dns { name, expect, .. } => dns::query_over_tcp(stream, name, expect.as_deref()).await,
         CheckKind::Greeting(protocol) => greeting::check_greeting(stream, *protocol).await,
-        CheckKind::Text { send, pattern, .. } => text::over_tcp(stream, send, pattern.as_deref()).await,
+        CheckKind::Text { send, pattern, .. } => simple_tcp::check_over_tcp(stream, send, pattern.as_deref()).await,
         _ => Ok(()),
     }
 }
@@ -194,19 +207,19 @@ pub async fn run_check_program(program: &str, arguments: &[String], limit: Durat
     let invocation = Invocation {
         program: program.into(),
         args: arguments.iter().map(Into::into).collect(),
-        env: vec![("PATH".into(), PATH.into())],
+        env: vec![("PATH".into(), PROGRAM_PATH.into())],
         stdin: None,
         timeout: limit,
-        grace: GRACE,
+        grace: KILL_GRACE_PERIOD,
     };
 
     let finished = process::run(&invocation, Cancel::never()).await?;
     let last_line = finished.output.lines().last().map(|line| format!(": {line}")).unwrap_or_default();
-    match finished.ending {
-        Ending::Exited(0) => Ok(()),
-        Ending::Exited(code) => bail!("the check program exited with {code}{last_line}"),
-        Ending::Signalled(signal) => bail!("the check program was killed by signal {signal}"),
-        Ending::TimedOut { .. } | Ending::Cancelled => {
+    match finished.termination {
+        Termination::Exited(0) => Ok(()),
+        Termination::Exited(code) => bail!("the check program exited with {code}{last_line}"),
+        Termination::Signalled(signal) => bail!("the check program was killed by signal {signal}"),
+        Termination::TimedOut { .. } | Termination::Cancelled => {
             bail!("the check program took longer than {}", format_duration(limit))
         }
     }
@@ -259,7 +272,7 @@ mod tests {
             (IpAddr::from([127, 0, 0, 1]), socket.local_addr().unwrap().port(), Duration::from_secs(60));
         let timing =
             CheckTiming { interval: timeout, connect_timeout: timeout, response_timeout: timeout, fall: 1, rise: 1 };
-        let check = Check { ip, port, kind: CheckKind::Datagram, timing };
+        let check = ServerCheck { ip, port, kind: CheckKind::Datagram, timing };
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         let run_check = || runtime.block_on(HealthChecker::default().run(&check)).map_err(|error| format!("{error:#}"));
         assert_eq!(run_check(), Ok(()));

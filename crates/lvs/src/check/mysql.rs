@@ -7,19 +7,19 @@ use std::io;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 /// The user that logs in, without a password. A refusal of this user also shows that the server works.
-const USER: &[u8] = b"hearth";
+const LOGIN_USER: &[u8] = b"hearth";
 /// The client's capability flags: long passwords, protocol 4.1, and authentication in the style of 4.1.
 const CLIENT_CAPABILITIES: u32 = 0x1 | 0x200 | 0x8000;
 /// The character set latin1, which every server supports.
 const CHARACTER_SET: u8 = 8;
 const PACKET_MAX: usize = 64 * 1024;
-/// More round trips than any authentication method needs.
-const STEPS_MAX: usize = 4;
+/// The maximum number of round trips in a login. No authentication method needs this many.
+const AUTH_STEPS_MAX: usize = 4;
 /// The highest plausible sequence number. Packets are numbered from 0, so a higher one is the greeting of another
 /// protocol.
-const SEQUENCE_MAX: u8 = 2 * STEPS_MAX as u8;
-const ERROR: u8 = 0xff;
-const QUIT: &[u8] = &[1, 0, 0, 0, 1];
+const SEQUENCE_MAX: u8 = 2 * AUTH_STEPS_MAX as u8;
+const ERROR_PACKET: u8 = 0xff;
+const QUIT_PACKET: &[u8] = &[1, 0, 0, 0, 1];
 
 /// The errors of a working server that rejects only this host: it is blocked after too many errors, or is not allowed
 /// to connect.
@@ -31,8 +31,8 @@ const TOO_MANY_CONNECTIONS_ERRORS: [u16; 2] = [1040, 1203];
 pub(super) async fn log_in(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> Result<()> {
     let (greeting, mut sequence) = read_packet(&mut stream).await?;
     match greeting[..] {
-        [ERROR, ..] if HOST_REJECTED_ERRORS.contains(&error_code(&greeting)) => return Ok(()),
-        [ERROR, ..] => bail!(error_message(&greeting)),
+        [ERROR_PACKET, ..] if HOST_REJECTED_ERRORS.contains(&error_code(&greeting)) => return Ok(()),
+        [ERROR_PACKET, ..] => bail!(error_message(&greeting)),
         [9, ..] => return Ok(()),
         [10, ..] => {}
         _ => bail!("the server did not send the MySQL greeting"),
@@ -41,8 +41,8 @@ pub(super) async fn log_in(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> R
     let mut request =
         [&CLIENT_CAPABILITIES.to_le_bytes()[..], &(PACKET_MAX as u32).to_le_bytes(), &[CHARACTER_SET], &[0; 23]]
             .concat();
-    request.extend([USER, &[0, 0]].concat());
-    for _ in 0..STEPS_MAX {
+    request.extend([LOGIN_USER, &[0, 0]].concat());
+    for _ in 0..AUTH_STEPS_MAX {
         let header = [&(request.len() as u32).to_le_bytes()[..3], &[sequence.wrapping_add(1)]].concat();
         stream.write_all(&[header, request].concat()).await.map_err(describe_error)?;
 
@@ -51,13 +51,13 @@ pub(super) async fn log_in(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> R
         match response.first() {
             Some(0) => {
                 // The login counts even if the server has closed the connection since.
-                let _ = stream.write_all(QUIT).await;
+                let _ = stream.write_all(QUIT_PACKET).await;
                 return Ok(());
             }
-            Some(&ERROR) if TOO_MANY_CONNECTIONS_ERRORS.contains(&error_code(&response)) => {
+            Some(&ERROR_PACKET) if TOO_MANY_CONNECTIONS_ERRORS.contains(&error_code(&response)) => {
                 bail!(error_message(&response));
             }
-            Some(&ERROR) => return Ok(()),
+            Some(&ERROR_PACKET) => return Ok(()),
             // The server requests another authentication method. The password is empty in all of them.
             _ => request = Vec::new(),
         }

@@ -2,7 +2,7 @@
 //! written in Perl.
 
 use anyhow::{Result, anyhow};
-use hearth_agents::http::Excerpt;
+use hearth_agents::http::BodyExcerpt;
 use regex_lite::{Error, Regex};
 
 /// The equivalent of Perl's `$`: the end of the text, or a newline just before it.
@@ -14,27 +14,27 @@ pub fn pattern_error(pattern: &str) -> Option<String> {
 }
 
 /// A compiled pattern.
-pub(super) struct Pattern {
+pub(super) struct ResponsePattern {
     source: String,
     /// `None` for plain text, which a substring search finds much faster.
     regex: Option<Regex>,
 }
 
-impl Pattern {
-    pub(super) fn new(source: &str) -> Result<Pattern> {
+impl ResponsePattern {
+    pub(super) fn new(source: &str) -> Result<ResponsePattern> {
         let is_plain = !source.contains(|character| r"\.+*?()|[]{}^$".contains(character));
         let regex = (!is_plain).then(|| compile_perl_regex(source)).transpose()?;
-        Ok(Pattern { source: source.to_owned(), regex })
+        Ok(ResponsePattern { source: source.to_owned(), regex })
     }
 
     /// Returns the reason that is reported when a response does not match `source`.
-    pub(super) fn mismatch(source: &str) -> anyhow::Error {
+    pub(super) fn mismatch_message(source: &str) -> anyhow::Error {
         anyhow!("the response does not match `{source}`")
     }
 
     /// Fails unless the complete response matches.
-    pub(super) fn check(&self, response: &[u8]) -> Result<()> {
-        if self.matches_response(response) { Ok(()) } else { Err(Pattern::mismatch(&self.source)) }
+    pub(super) fn require_match(&self, response: &[u8]) -> Result<()> {
+        if self.matches_response(response) { Ok(()) } else { Err(ResponsePattern::mismatch_message(&self.source)) }
     }
 
     /// Returns true if the complete response matches.
@@ -43,7 +43,7 @@ impl Pattern {
     }
 
     /// Returns true if part of a response matches. `^` and `$` do not match where the response was merely cut.
-    pub(super) fn matches_excerpt(&self, excerpt: &Excerpt) -> bool {
+    pub(super) fn matches_excerpt(&self, excerpt: &BodyExcerpt) -> bool {
         let text = String::from_utf8_lossy(&excerpt.bytes);
         let start = if excerpt.is_start { 0 } else { text.chars().next().map_or(0, char::len_utf8) };
         self.is_match_at(&text, start) && (excerpt.is_end || self.is_match_at(&format!("{text}_"), start))
@@ -121,13 +121,17 @@ mod tests {
     use super::*;
 
     fn matches(response: &[u8], pattern: &str) -> Result<()> {
-        Pattern::new(pattern)?.check(response)
+        ResponsePattern::new(pattern)?.require_match(response)
     }
 
     #[test]
     fn anchors_do_not_match_where_a_page_was_cut() {
         let is_in = |pattern, is_start, is_end| {
-            Pattern::new(pattern).unwrap().matches_excerpt(&Excerpt { bytes: b"up or down".into(), is_start, is_end })
+            ResponsePattern::new(pattern).unwrap().matches_excerpt(&BodyExcerpt {
+                bytes: b"up or down".into(),
+                is_start,
+                is_end,
+            })
         };
         assert!(is_in("^up", true, false) && !is_in("^up", false, true));
         assert!(is_in("down$", false, true) && !is_in("down$", true, false));

@@ -12,7 +12,7 @@ use tokio::net::UdpSocket;
 use tokio::time::timeout;
 
 /// The number of requests that are sent within the timeout, because one may be lost.
-const ATTEMPTS: u32 = 3;
+const PING_ATTEMPTS: u32 = 3;
 
 /// A counter that distinguishes the checks of this process. The process id distinguishes them from those of other
 /// processes.
@@ -22,11 +22,11 @@ static NEXT_SERIAL: AtomicU64 = AtomicU64::new(1);
 pub(super) async fn ping(ip: IpAddr, limit: Duration) -> Result<()> {
     let socket = open_socket(ip).map_err(describe_error)?;
     let payload = (u64::from(std::process::id()) << 32 | NEXT_SERIAL.fetch_add(1, Ordering::Relaxed)).to_be_bytes();
-    for _ in 0..ATTEMPTS {
+    for _ in 0..PING_ATTEMPTS {
         if let Err(error) = socket.send(&build_echo_request(ip, payload)).await {
             return Err(describe_error(error));
         }
-        match timeout(limit / ATTEMPTS, wait_for_reply(&socket, payload)).await {
+        match timeout(limit / PING_ATTEMPTS, wait_for_reply(&socket, payload)).await {
             Ok(Ok(())) => return Ok(()),
             Ok(Err(error)) => return Err(describe_error(error)),
             Err(_) => {}

@@ -9,19 +9,19 @@ use tokio::time::{interval, timeout};
 
 /// The request is sent at least this many times before the timeout, and at least once a second.
 const MIN_ATTEMPTS: u32 = 3;
-const MAX_INTERVAL: Duration = Duration::from_secs(1);
+const MAX_RESEND_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_DATAGRAM: usize = 65_535;
 
 /// Sends `request` on a connected socket and returns the first datagram that `accept` approves. After `limit`, the error
 /// is the reason for the last rejection, if there was one.
-pub(super) async fn exchange(
+pub(super) async fn request_with_retries(
     socket: &UdpSocket,
     request: &[u8],
     limit: Duration,
     accept: impl Fn(&[u8]) -> Result<()>,
 ) -> Result<Vec<u8>> {
     let mut reason = no_response(limit);
-    let mut resend = interval((limit / MIN_ATTEMPTS).clamp(Duration::from_millis(1), MAX_INTERVAL));
+    let mut resend = interval((limit / MIN_ATTEMPTS).clamp(Duration::from_millis(1), MAX_RESEND_INTERVAL));
     let receive = async {
         let mut buffer = vec![0; MAX_DATAGRAM];
         loop {

@@ -12,8 +12,8 @@ fn only_arp_settings_that_hide_the_virtual_ip_are_accepted() {
         for (ignore, announce, problem_count) in
             [("0", "2", 1), ("1", "2", 0), ("2", "2", 0), ("3", "2", 1), ("7", "2", 1), ("8", "2", 0), ("1", "3", 1)]
         {
-            settings::set("net/ipv4/conf/all/arp_ignore", ignore).unwrap();
-            settings::set("net/ipv4/conf/all/arp_announce", announce).unwrap();
+            settings::set_sysctl("net/ipv4/conf/all/arp_ignore", ignore).unwrap();
+            settings::set_sysctl("net/ipv4/conf/all/arp_announce", announce).unwrap();
             let problems = real_server::find_problems(&[], false).unwrap();
             assert_eq!(problems.len(), problem_count, "{ignore} and {announce}: {problems:?}");
         }

@@ -8,7 +8,7 @@ use std::net::{TcpListener, TcpStream, UdpSocket};
 use std::sync::Arc;
 
 /// Starts a TCP server and returns its port.
-pub fn tcp(handle: impl Fn(TcpStream) -> io::Result<()> + Send + 'static) -> u16 {
+pub fn start_tcp(handle: impl Fn(TcpStream) -> io::Result<()> + Send + 'static) -> u16 {
     serve(TcpListener::bind("127.0.0.1:0").unwrap(), handle)
 }
 
@@ -19,7 +19,7 @@ pub fn serve(listener: TcpListener, handle: impl Fn(TcpStream) -> io::Result<()>
 }
 
 /// Starts a UDP server that sends the datagrams that `respond` returns.
-pub fn udp(socket: UdpSocket, mut respond: impl FnMut(&[u8]) -> Vec<Vec<u8>> + Send + 'static) -> u16 {
+pub fn start_udp(socket: UdpSocket, mut respond: impl FnMut(&[u8]) -> Vec<Vec<u8>> + Send + 'static) -> u16 {
     let port = socket.local_addr().unwrap().port();
     std::thread::spawn(move || {
         let mut request = [0; 1500];
@@ -42,8 +42,8 @@ pub fn read_request(stream: &mut impl Read) -> io::Result<String> {
 }
 
 /// Starts a web server that computes each response from the request and then closes the connection.
-pub fn http(respond: impl Fn(&str) -> String + Send + 'static) -> u16 {
-    tcp(move |mut stream| {
+pub fn start_http(respond: impl Fn(&str) -> String + Send + 'static) -> u16 {
+    start_tcp(move |mut stream| {
         let request = read_request(&mut stream)?;
         stream.write_all(respond(&request).as_bytes())
     })
@@ -51,7 +51,7 @@ pub fn http(respond: impl Fn(&str) -> String + Send + 'static) -> u16 {
 
 /// Starts an HTTPS server whose page is the requested server name. Its certificate cannot be parsed, and it closes
 /// connections without `close_notify`.
-pub fn https(version: &'static SupportedProtocolVersion) -> u16 {
+pub fn start_https(version: &'static SupportedProtocolVersion) -> u16 {
     // The PKCS #8 header of an Ed25519 key (RFC 8410, section 7).
     let header = [0x30, 0x2e, 2, 1, 0, 0x30, 5, 6, 3, 0x2b, 0x65, 0x70, 4, 0x22, 4, 0x20];
     let key = PrivatePkcs8KeyDer::from([&header[..], &[7; 32]].concat());
@@ -64,7 +64,7 @@ pub fn https(version: &'static SupportedProtocolVersion) -> u16 {
     let config = config.with_no_client_auth();
     let config = Arc::new(config.with_cert_resolver(Arc::new(certificate)));
 
-    tcp(move |stream| {
+    start_tcp(move |stream| {
         let mut stream = StreamOwned::new(ServerConnection::new(config.clone()).unwrap(), stream);
         read_request(&mut stream)?;
         let name = stream.conn.server_name().unwrap_or("anonymous").to_owned();

@@ -7,8 +7,8 @@ use core::time::Duration;
 use hearth_types::{Incarnation, MessageNumber, NodeName, Timestamp};
 use hearth_wire::Heartbeat;
 
-/// The number of packets with rising numbers after which a second incarnation counts as live, and not as delayed
-/// packets.
+/// The number of packets with rising message numbers that a second incarnation of a node must send before it counts as
+/// a live duplicate. Fewer packets may merely have been delayed.
 const PACKETS_UNTIL_DUPLICATE: u8 = 3;
 
 /// The times on which an evaluation of liveness depends.
@@ -64,7 +64,8 @@ pub(super) fn update_liveness(
     } else if now.has_elapsed(silent_since, deadtime) {
         Liveness::Dead
     } else if peer.received_by_peer_at == Timestamp::ZERO || silent_since.has_elapsed(unconfirmed_since, deadtime) {
-        // Only the peer's own reports make it one-way (R-MEM-3). Silence does not show what it receives.
+        // A peer becomes one-way only if its own reports show that it is not receiving this node (R-MEM-3). Silence
+        // does not show what the peer receives.
         Liveness::OneWay
     } else {
         Liveness::Alive
@@ -86,18 +87,18 @@ pub(super) fn update_liveness(
         (_, Liveness::Dead) => {
             out.push(PeerEvent::Died { node, silence: now.since(peer.last_received_at) });
             peer.last_received_before_death = peer.last_received_at;
-            peer.late = false;
-            peer.one_way = None;
+            peer.is_reported_late = false;
+            peer.one_way_since = None;
         }
         (Liveness::Alive, Liveness::OneWay) => {
-            peer.one_way = Some((now, true));
+            peer.one_way_since = Some((now, true));
             out.push(PeerEvent::OneWay { node });
         }
-        // A peer that has only just appeared may not have received a heartbeat yet, so this is reported only if it
-        // lasts.
-        (_, Liveness::OneWay) => peer.one_way = Some((now, false)),
+        // A peer that has only just appeared may not have received a heartbeat yet. One-way contact is therefore
+        // reported only after it has lasted for `deadtime`.
+        (_, Liveness::OneWay) => peer.one_way_since = Some((now, false)),
         (_, Liveness::Alive) => {
-            let reported = peer.one_way.take().is_some_and(|(_, reported)| reported);
+            let reported = peer.one_way_since.take().is_some_and(|(_, reported)| reported);
             let silence =
                 (peer.last_received_before_death > Timestamp::ZERO).then(|| now.since(peer.last_received_before_death));
             peer.alive_since = now;
@@ -147,8 +148,9 @@ pub(super) fn clear_duplicate(peer: &mut PeerView, name: &NodeName, out: &mut Ve
     }
 }
 
-/// Reports the end of a late heartbeat with its most likely cause, if the peer had been reported as late.
-pub(super) fn end_lateness(
+/// Reports that a late peer's heartbeat has arrived, with the most likely cause of the delay. Does nothing unless the
+/// peer had been reported as late.
+pub(super) fn report_late_ended(
     peer: &mut PeerView,
     heartbeat: &Heartbeat,
     silence: Duration,
@@ -156,12 +158,13 @@ pub(super) fn end_lateness(
     stalled_at: Option<Timestamp>,
     out: &mut Vec<PeerEvent>,
 ) {
-    if !core::mem::take(&mut peer.late) {
+    if !core::mem::take(&mut peer.is_reported_late) {
         return;
     }
 
     let stall = Duration::from_micros(heartbeat.stall_us.into());
-    let cause = if stalled_at.is_some_and(|at| at + silence >= peer.last_received_at) && stall < silence / 2 {
+    let was_receiver_stalled = stalled_at.is_some_and(|at| at + silence >= peer.last_received_at);
+    let cause = if was_receiver_stalled && stall < silence / 2 {
         LateCause::ReceiverStalled
     } else if stall >= silence / 2 || skipped == 0 {
         LateCause::SenderStalled

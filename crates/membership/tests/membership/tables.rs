@@ -9,16 +9,16 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-const K: u64 = 50;
-const D: u64 = 500;
+const KEEPALIVE_MS: u64 = 50;
+const DEADTIME_MS: u64 = 500;
 const LOCAL_INCARNATION: Incarnation = Incarnation(1);
 const PEER_INCARNATION: Incarnation = Incarnation(2);
 const NEXT_INCARNATION: Incarnation = Incarnation(3);
 const OLD_INCARNATION: Incarnation = Incarnation(9);
-const LINK: LinkId = LinkId(0);
+const TEST_LINK: LinkId = LinkId(0);
 const OTHER_LINK: LinkId = LinkId(1);
 
-fn b() -> NodeName {
+fn node_b() -> NodeName {
     NodeName::new("b")
 }
 
@@ -55,83 +55,83 @@ fn event_name(event: &PeerEvent) -> &'static str {
 
 /// The local node, its clock, and the number of the last heartbeat of node b.
 #[derive(Clone)]
-struct World {
+struct TestNode {
     members: Membership,
     now: u64,
-    number: u64,
+    peer_message_number: u64,
     events: Vec<PeerEvent>,
 }
 
-impl World {
-    fn new() -> World {
+impl TestNode {
+    fn new() -> TestNode {
         let ms = Duration::from_millis;
         let params = MembershipParams {
             local: NodeName::new("a"),
             incarnation: LOCAL_INCARNATION,
-            peers: vec![b()],
-            keepalive: ms(K),
-            deadtime: ms(D),
-            warntime: ms(D / 2),
-            initdead: ms(4 * D),
+            peers: vec![node_b()],
+            keepalive: ms(KEEPALIVE_MS),
+            deadtime: ms(DEADTIME_MS),
+            warntime: ms(DEADTIME_MS / 2),
+            initdead: ms(4 * DEADTIME_MS),
         };
-        World { members: Membership::new(params, at(0)), now: 0, number: 0, events: Vec::new() }
+        TestNode { members: Membership::new(params, at_ms(0)), now: 0, peer_message_number: 0, events: Vec::new() }
     }
 
-    fn advance(&mut self, millis: u64) {
+    fn advance_clock(&mut self, millis: u64) {
         self.now += millis;
-        self.members.tick(at(self.now), &mut self.events);
+        self.members.evaluate_timers(at_ms(self.now), &mut self.events);
     }
 
     /// Receives a heartbeat of node b. If it names the local incarnation, `report_age_ms` is the time since b last
     /// received a heartbeat.
-    fn receive(&mut self, link: LinkId, incarnation: Incarnation, number: u64, report_age_ms: Option<u64>) {
-        let received = self.members.next_message(at(self.now));
+    fn receive_heartbeat(&mut self, link: LinkId, incarnation: Incarnation, number: u64, report_age_ms: Option<u64>) {
+        let last_received = self.members.next_message_number(at_ms(self.now));
         let report = report_age_ms.map(|age| PeerReport {
             node: NodeName::new("a"),
             incarnation: LOCAL_INCARNATION,
-            received,
+            last_received,
             age_us: age as u32 * 1000,
-            links: 1,
-            acknowledged: Some(received),
+            live_link_mask: 1,
+            acknowledged: Some(last_received),
             alive: None,
             rolled_back_from: None,
-            granted_ms: None,
+            granted_deadtime_ms: None,
         });
         let heartbeat = Arc::new(samples::heartbeat_of_b(incarnation, number, report));
-        self.members.on_heartbeat(at(self.now), at(self.now), link, &heartbeat, &mut self.events);
+        self.members.on_heartbeat(at_ms(self.now), at_ms(self.now), link, &heartbeat, &mut self.events);
     }
 
     fn receive_next(&mut self, report_age_ms: Option<u64>) {
-        self.number += 1;
-        self.receive(LINK, PEER_INCARNATION, self.number, report_age_ms);
+        self.peer_message_number += 1;
+        self.receive_heartbeat(TEST_LINK, PEER_INCARNATION, self.peer_message_number, report_age_ms);
     }
 
-    fn after_heartbeats(mut self, count: u64) -> World {
+    fn after_heartbeats(mut self, count: u64) -> TestNode {
         for _ in 0..count {
-            self.advance(K);
+            self.advance_clock(KEEPALIVE_MS);
             self.receive_next(Some(0));
         }
         self
     }
 
-    fn after_silence(mut self, millis: u64) -> World {
-        self.advance(millis);
+    fn after_silence(mut self, millis: u64) -> TestNode {
+        self.advance_clock(millis);
         self
     }
 
     /// Node b keeps sending for `millis`, but reports an ever longer time since it last received a heartbeat.
-    fn after_one_way_contact(mut self, millis: u64) -> World {
-        for age in (K..=millis).step_by(K as usize) {
-            self.advance(K);
+    fn after_one_way_contact(mut self, millis: u64) -> TestNode {
+        for age in (KEEPALIVE_MS..=millis).step_by(KEEPALIVE_MS as usize) {
+            self.advance_clock(KEEPALIVE_MS);
             self.receive_next(Some(age));
         }
         self
     }
 
-    fn with_duplicate(mut self) -> World {
+    fn with_duplicate(mut self) -> TestNode {
         self.restart_peer();
         for number in 1..=4 {
-            self.receive(LINK, PEER_INCARNATION, self.number + number, Some(0));
+            self.receive_heartbeat(TEST_LINK, PEER_INCARNATION, self.peer_message_number + number, Some(0));
         }
         self
     }
@@ -139,13 +139,13 @@ impl World {
     /// A new incarnation of node b proves that it is live, by echoing a heartbeat that was sent after it first
     /// appeared.
     fn restart_peer(&mut self) {
-        self.receive(LINK, NEXT_INCARNATION, 1, None);
-        self.receive(LINK, NEXT_INCARNATION, 2, Some(0));
-        self.receive(LINK, NEXT_INCARNATION, 3, Some(0));
+        self.receive_heartbeat(TEST_LINK, NEXT_INCARNATION, 1, None);
+        self.receive_heartbeat(TEST_LINK, NEXT_INCARNATION, 2, Some(0));
+        self.receive_heartbeat(TEST_LINK, NEXT_INCARNATION, 3, Some(0));
     }
 
-    fn state(&self) -> String {
-        let peer = self.members.peer(&b()).expect("configured");
+    fn describe_peer(&self) -> String {
+        let peer = self.members.peer(&node_b()).expect("configured");
         let late = if peer.is_alive() && self.is_late() { ", late" } else { "" };
         let duplicated = if peer.is_duplicated() { ", cloned" } else { "" };
         let incarnation_known =
@@ -154,12 +154,12 @@ impl World {
     }
 
     fn is_late(&self) -> bool {
-        at(self.now).since(self.members.silent_since(&b())) >= Duration::from_millis(D / 2)
+        at_ms(self.now).since(self.members.silent_since(&node_b())) >= Duration::from_millis(DEADTIME_MS / 2)
     }
 
-    fn link(&self) -> &'static str {
-        let peer = self.members.peer(&b()).expect("configured");
-        match peer.links.get(&LINK) {
+    fn describe_link(&self) -> &'static str {
+        let peer = self.members.peer(&node_b()).expect("configured");
+        match peer.links.get(&TEST_LINK) {
             None => "unknown",
             Some(link) if link.up => "up",
             Some(_) => "down",
@@ -168,7 +168,7 @@ impl World {
 
     /// Describes the report about node b in the next local heartbeat.
     fn next_report(&mut self) -> String {
-        let reports = self.members.reports(at(self.now), |_| true);
+        let reports = self.members.build_peer_reports(at_ms(self.now), |_| true);
         match reports.first() {
             None => "not named".into(),
             Some(report) if report.acknowledged.is_some() => "vouched for".into(),
@@ -178,105 +178,108 @@ impl World {
     }
 }
 
-fn at(ms: u64) -> Timestamp {
+fn at_ms(ms: u64) -> Timestamp {
     Timestamp::ZERO + Duration::from_millis(1_000_000 + ms)
 }
 
-type ApplyEvent = fn(&mut World);
-type BoxedEvent = Box<dyn Fn(&mut World)>;
+type ApplyEvent = fn(&mut TestNode);
+type BoxedEvent = Box<dyn Fn(&mut TestNode)>;
 
-const EVENTS: [(&str, ApplyEvent); 16] = [
+const PEER_EVENTS: [(&str, ApplyEvent); 16] = [
     ("a heartbeat that heard us", |world| world.receive_next(Some(0))),
-    ("a heartbeat that has not heard us for deadtime", |world| world.receive_next(Some(D))),
+    ("a heartbeat that has not heard us for deadtime", |world| world.receive_next(Some(DEADTIME_MS))),
     ("a heartbeat that does not name us", |world| world.receive_next(None)),
     ("one that skips some numbers", |world| {
-        world.number += 3;
+        world.peer_message_number += 3;
         world.receive_next(Some(0));
     }),
     ("the newest one again, on the other link", |world| {
-        world.receive(OTHER_LINK, PEER_INCARNATION, world.number.max(1), Some(0))
+        world.receive_heartbeat(OTHER_LINK, PEER_INCARNATION, world.peer_message_number.max(1), Some(0))
     }),
-    ("the newest one again", |world| world.receive(LINK, PEER_INCARNATION, world.number.max(1), Some(0))),
-    ("the first one again", |world| world.receive(LINK, PEER_INCARNATION, 1, Some(0))),
-    ("another run, that does not name us", |world| world.receive(LINK, NEXT_INCARNATION, 1, None)),
+    ("the newest one again", |world| {
+        world.receive_heartbeat(TEST_LINK, PEER_INCARNATION, world.peer_message_number.max(1), Some(0))
+    }),
+    ("the first one again", |world| world.receive_heartbeat(TEST_LINK, PEER_INCARNATION, 1, Some(0))),
+    ("another run, that does not name us", |world| world.receive_heartbeat(TEST_LINK, NEXT_INCARNATION, 1, None)),
     ("another run, recorded: names us, heard nothing new", |world| {
-        world.receive(LINK, OLD_INCARNATION, 700, Some(0));
+        world.receive_heartbeat(TEST_LINK, OLD_INCARNATION, 700, Some(0));
     }),
-    ("another run, that hears what we say", World::restart_peer),
+    ("another run, that hears what we say", TestNode::restart_peer),
     ("a heartbeat of the run before", |world| {
-        let old = match world.members.peer(&b()).and_then(|peer| peer.incarnation) {
+        let old = match world.members.peer(&node_b()).and_then(|peer| peer.incarnation) {
             Some(NEXT_INCARNATION) => PEER_INCARNATION,
             _ => OLD_INCARNATION,
         };
-        world.receive(LINK, old, world.number + 1, Some(0));
+        world.receive_heartbeat(TEST_LINK, old, world.peer_message_number + 1, Some(0));
     }),
-    ("silence of warntime", |world| world.advance(D / 2)),
-    ("silence of deadtime", |world| world.advance(D)),
+    ("silence of warntime", |world| world.advance_clock(DEADTIME_MS / 2)),
+    ("silence of deadtime", |world| world.advance_clock(DEADTIME_MS)),
     ("we stood still for deadtime", |world| {
-        world.now += D;
-        world.members.on_local_stall(at(world.now), Duration::from_millis(D));
-        world.advance(0);
+        world.now += DEADTIME_MS;
+        world.members.on_local_stall(at_ms(world.now), Duration::from_millis(DEADTIME_MS));
+        world.advance_clock(0);
     }),
-    ("all our links were dead, and are back", |world| world.members.restart_listening(at(world.now))),
+    ("all our links were dead, and are back", |world| world.members.restart_silence_timers(at_ms(world.now))),
     ("it is taken out of the list and put back", |world| {
         let params = |peers| MembershipParams {
             local: NodeName::new("a"),
             incarnation: LOCAL_INCARNATION,
             peers,
-            keepalive: Duration::from_millis(K),
-            deadtime: Duration::from_millis(D),
-            warntime: Duration::from_millis(D / 2),
-            initdead: Duration::from_millis(4 * D),
+            keepalive: Duration::from_millis(KEEPALIVE_MS),
+            deadtime: Duration::from_millis(DEADTIME_MS),
+            warntime: Duration::from_millis(DEADTIME_MS / 2),
+            initdead: Duration::from_millis(4 * DEADTIME_MS),
         };
         world.members.reconfigure(params(Vec::new()));
-        world.members.reconfigure(params(vec![b()]));
+        world.members.reconfigure(params(vec![node_b()]));
     }),
 ];
 
 /// Returns every state, each reached by the shortest sequence of events.
-fn states() -> Vec<World> {
+fn nodes_in_every_state() -> Vec<TestNode> {
     let candidate = || {
-        let mut world = World::new().after_silence(K);
-        world.receive(LINK, PEER_INCARNATION, 1, None);
-        world.number = 1;
+        let mut world = TestNode::new().after_silence(KEEPALIVE_MS);
+        world.receive_heartbeat(TEST_LINK, PEER_INCARNATION, 1, None);
+        world.peer_message_number = 1;
         world
     };
     let one_way_at_first = || {
-        let mut world = World::new().after_silence(2 * D);
-        world.receive_next(Some(D));
+        let mut world = TestNode::new().after_silence(2 * DEADTIME_MS);
+        world.receive_next(Some(DEADTIME_MS));
         world
     };
     vec![
-        World::new().after_silence(K),
-        World::new().after_silence(5 * D),
+        TestNode::new().after_silence(KEEPALIVE_MS),
+        TestNode::new().after_silence(5 * DEADTIME_MS),
         candidate(),
         one_way_at_first(),
-        World::new().after_heartbeats(1),
-        World::new().after_heartbeats(4),
-        World::new().after_heartbeats(4).after_silence(D / 2),
-        World::new().after_heartbeats(4).after_one_way_contact(D),
-        World::new().after_heartbeats(4).after_one_way_contact(D).after_silence(D),
-        World::new().after_heartbeats(4).after_silence(D),
-        World::new().after_heartbeats(4).with_duplicate(),
-        World::new().after_heartbeats(4).with_duplicate().after_silence(D / 2),
+        TestNode::new().after_heartbeats(1),
+        TestNode::new().after_heartbeats(4),
+        TestNode::new().after_heartbeats(4).after_silence(DEADTIME_MS / 2),
+        TestNode::new().after_heartbeats(4).after_one_way_contact(DEADTIME_MS),
+        TestNode::new().after_heartbeats(4).after_one_way_contact(DEADTIME_MS).after_silence(DEADTIME_MS),
+        TestNode::new().after_heartbeats(4).after_silence(DEADTIME_MS),
+        TestNode::new().after_heartbeats(4).with_duplicate(),
+        TestNode::new().after_heartbeats(4).with_duplicate().after_silence(DEADTIME_MS / 2),
     ]
 }
 
-/// R-MEM-2, R-MEM-3, R-MEM-5, R-WIRE-4: the reported events, and the report about the peer in the next heartbeat.
+/// Compares every transition of a peer with the stored table: the new state, the emitted events, and the report about
+/// the peer in the next heartbeat (R-MEM-2, R-MEM-3, R-MEM-5, R-WIRE-4).
 #[test]
 fn peer_transitions_match_the_table() {
     let mut cells = Cells::default();
-    for world in states() {
-        for (event, apply) in EVENTS {
+    for world in nodes_in_every_state() {
+        for (event, apply) in PEER_EVENTS {
             let mut next = world.clone();
             next.events.clear();
-            let before = (world.state(), world.clone().next_report());
+            let before = (world.describe_peer(), world.clone().next_report());
             apply(&mut next);
             let reported: Vec<&str> = next.events.iter().map(event_name).collect();
 
             let mut parts: Vec<String> = Vec::new();
-            if next.state() != before.0 {
-                parts.push(format!("-> {}", next.state()));
+            if next.describe_peer() != before.0 {
+                parts.push(format!("-> {}", next.describe_peer()));
             }
             if !reported.is_empty() {
                 parts.push(format!("[{}]", reported.join(", ")));
@@ -302,44 +305,47 @@ fn peer_transitions_match_the_table() {
     compare("membership-peer.txt", head, &cells.print("-"));
 }
 
-/// R-MEM-4
+/// Compares every transition of a heartbeat path with the stored table (R-MEM-4).
 #[test]
 fn path_transitions_match_the_table() {
-    let renumber = |world: &mut World, renumber: &[(LinkId, LinkId)]| {
+    let renumber = |world: &mut TestNode, renumber: &[(LinkId, LinkId)]| {
         world.members.renumber_links(&renumber.iter().copied().collect::<BTreeMap<_, _>>());
     };
     let mut cells = Cells::default();
     let others = [
-        World::new().after_heartbeats(2),
-        World::new().after_heartbeats(3),
-        World::new().after_heartbeats(4).after_silence(D).after_heartbeats(2),
-        World::new().after_heartbeats(3).after_silence(D - 1),
+        TestNode::new().after_heartbeats(2),
+        TestNode::new().after_heartbeats(3),
+        TestNode::new().after_heartbeats(4).after_silence(DEADTIME_MS).after_heartbeats(2),
+        TestNode::new().after_heartbeats(3).after_silence(DEADTIME_MS - 1),
     ];
 
-    for world in states().into_iter().chain(others) {
+    for world in nodes_in_every_state().into_iter().chain(others) {
         let renumbered: [(&str, BoxedEvent); 3] = [
-            ("a reload keeps it", Box::new(move |world| renumber(world, &[(LINK, LINK)]))),
+            ("a reload keeps it", Box::new(move |world| renumber(world, &[(TEST_LINK, TEST_LINK)]))),
             ("a reload drops it", Box::new(move |world| renumber(world, &[]))),
-            ("a reload gives its number to another", Box::new(move |world| renumber(world, &[(OTHER_LINK, LINK)]))),
+            (
+                "a reload gives its number to another",
+                Box::new(move |world| renumber(world, &[(OTHER_LINK, TEST_LINK)])),
+            ),
         ];
-        let events = EVENTS.into_iter().map(|(event, apply)| (event, Box::new(apply) as BoxedEvent));
+        let events = PEER_EVENTS.into_iter().map(|(event, apply)| (event, Box::new(apply) as BoxedEvent));
         for (event, apply) in events.chain(renumbered) {
             let mut next = world.clone();
             next.events.clear();
             apply(&mut next);
             let is_link_event = |event: &&PeerEvent| {
-                matches!(event, PeerEvent::LinkUp { link: LINK, .. } | PeerEvent::LinkDied { link: LINK, .. })
+                matches!(event, PeerEvent::LinkUp { link: TEST_LINK, .. } | PeerEvent::LinkDied { link: TEST_LINK, .. })
             };
             let reported: Vec<&str> = next.events.iter().filter(is_link_event).map(event_name).collect();
 
             let mut parts: Vec<String> = Vec::new();
-            if next.link() != world.link() {
-                parts.push(format!("-> {}", next.link()));
+            if next.describe_link() != world.describe_link() {
+                parts.push(format!("-> {}", next.describe_link()));
             }
             if !reported.is_empty() {
                 parts.push(format!("[{}]", reported.join(", ")));
             }
-            cells.note(world.link(), event, if parts.is_empty() { "-".into() } else { parts.join("  ") });
+            cells.note(world.describe_link(), event, if parts.is_empty() { "-".into() } else { parts.join("  ") });
         }
     }
 

@@ -1,6 +1,6 @@
 //! Checks that run on every node and influence which node gets a group.
 
-use crate::graph::{Compiled, Graph};
+use crate::graph::{CompiledGraph, Graph};
 use crate::is_true;
 use alloc::collections::BTreeMap;
 use alloc::string::String;
@@ -8,13 +8,13 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
 use hearth_types::GroupId;
-use hearth_types::resource::check::Schedule;
+use hearth_types::resource::check::CheckSchedule;
 use serde::{Deserialize, Serialize};
 
 /// The node attribute that is true once the node has been ready for the failback delay.
 pub const FAILBACK_ATTRIBUTE: &str = "ready-for-failback";
 
-const FAILURE_PREFIX: &str = "no: ";
+const CHECK_FAILURE_PREFIX: &str = "no: ";
 
 /// The checks of each group that has any.
 pub type NodeChecks = BTreeMap<GroupId, Vec<NodeCheck>>;
@@ -27,8 +27,8 @@ pub struct NodeCheck {
     /// True if a failure bans the node. Otherwise the group only prefers the nodes on which most checks pass.
     pub is_required: bool,
     /// The schedule on which each node runs the check.
-    #[serde(default, skip_serializing_if = "Schedule::is_default")]
-    pub schedule: Schedule,
+    #[serde(default, skip_serializing_if = "CheckSchedule::is_default")]
+    pub schedule: CheckSchedule,
 }
 
 impl NodeCheck {
@@ -38,17 +38,17 @@ impl NodeCheck {
     }
 
     /// Returns the value of the attribute for a result.
-    pub fn value(result: Result<(), &str>) -> String {
-        result.map_or_else(|reason| [FAILURE_PREFIX, reason].concat(), |()| "yes".into())
+    pub fn attribute_value(result: Result<(), &str>) -> String {
+        result.map_or_else(|reason| [CHECK_FAILURE_PREFIX, reason].concat(), |()| "yes".into())
     }
 
     /// Returns the reason for a failure, given the value of the attribute.
-    pub fn reason(value: &str) -> Option<&str> {
-        value.strip_prefix(FAILURE_PREFIX)
+    pub fn failure_reason(value: &str) -> Option<&str> {
+        value.strip_prefix(CHECK_FAILURE_PREFIX)
     }
 
     /// Returns whether the check passes, given the value of its attribute. `None` means that the node has not reported it.
-    pub fn result(value: Option<&str>) -> Option<bool> {
+    pub fn parse_result(value: Option<&str>) -> Option<bool> {
         value.map(is_true)
     }
 }
@@ -57,13 +57,13 @@ impl Graph {
     /// Returns this graph with these node checks.
     #[must_use]
     pub fn with_checks(self, checks: NodeChecks) -> Graph {
-        Graph(Arc::new(Compiled { checks, ..Arc::unwrap_or_clone(self.0) }))
+        Graph(Arc::new(CompiledGraph { checks, ..Arc::unwrap_or_clone(self.0) }))
     }
 
-    /// Returns this graph with the time of `auto_failback on TIME`.
+    /// Returns this graph with the failback delay that `auto_failback on TIME` sets.
     #[must_use]
     pub fn with_failback_delay(self, failback_delay: Option<Duration>) -> Graph {
-        Graph(Arc::new(Compiled { failback_delay, ..Arc::unwrap_or_clone(self.0) }))
+        Graph(Arc::new(CompiledGraph { failback_delay, ..Arc::unwrap_or_clone(self.0) }))
     }
 
     /// Returns how long a node must have been ready before groups return to it.

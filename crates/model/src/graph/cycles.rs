@@ -5,7 +5,7 @@ use alloc::collections::BTreeMap;
 use alloc::vec;
 use alloc::vec::Vec;
 
-/// Which vertices each vertex waits for.
+/// A directed graph that records which vertices each vertex waits for.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct WaitGraph {
     numbers: BTreeMap<Vertex, usize>,
@@ -28,7 +28,7 @@ impl WaitGraph {
         &self.awaited[number]
     }
 
-    pub(crate) fn add(&mut self, waiter: &Vertex, awaited: &Vertex) {
+    pub(crate) fn add_edge(&mut self, waiter: &Vertex, awaited: &Vertex) {
         let (waiter, awaited) = (self.intern(waiter), self.intern(awaited));
         self.awaited[waiter].push(awaited);
     }

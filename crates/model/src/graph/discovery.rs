@@ -1,6 +1,6 @@
 //! The nodes that do not probe a resource (`resource-discovery`).
 
-use crate::{Comparison, Constraint, Location, Model, Preference, Rule, RuleExpression};
+use crate::{Comparison, Constraint, Location, LocationPreference, Model, Rule, RuleExpression};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct UnprobedNodes {
     by_default: bool,
-    /// Names in lower case.
+    /// The lower-case names of the nodes to which the default does not apply.
     exceptions: BTreeSet<String>,
 }
 
@@ -26,13 +26,13 @@ impl UnprobedNodes {
 
 /// The location constraints that have `resource-discovery=never` or `exclusive`, indexed by the resources that they
 /// name.
-pub(super) struct Discovery<'a> {
+pub(super) struct DiscoveryConstraints<'a> {
     model: &'a Model,
     locations: BTreeMap<&'a str, Vec<&'a Location>>,
 }
 
-impl<'a> Discovery<'a> {
-    pub(super) fn new(model: &'a Model) -> Discovery<'a> {
+impl<'a> DiscoveryConstraints<'a> {
+    pub(super) fn new(model: &'a Model) -> DiscoveryConstraints<'a> {
         let mut locations: BTreeMap<&str, Vec<&Location>> = BTreeMap::new();
         for constraint in &model.constraints {
             let Constraint::Location(location) = constraint else { continue };
@@ -40,11 +40,11 @@ impl<'a> Discovery<'a> {
                 locations.entry(&name.text).or_default().push(location);
             }
         }
-        Discovery { model, locations }
+        DiscoveryConstraints { model, locations }
     }
 
     /// Returns the nodes that do not probe a primitive. `names` are its own name, and those of its group and its clone.
-    pub(super) fn unprobed<'n>(&self, names: impl Iterator<Item = &'n str>) -> UnprobedNodes {
+    pub(super) fn unprobed_nodes<'n>(&self, names: impl Iterator<Item = &'n str>) -> UnprobedNodes {
         let locations: Vec<&Location> = names.filter_map(|name| self.locations.get(name)).flatten().copied().collect();
         if locations.is_empty() {
             return UnprobedNodes::default();
@@ -53,14 +53,17 @@ impl<'a> Discovery<'a> {
         let mut nodes: Vec<&str> = self.model.nodes.iter().map(|node| node.name.text.as_str()).collect();
         for preference in locations.iter().flat_map(|location| &location.preferences) {
             match preference {
-                Preference::Node(_, name) => nodes.push(&name.text),
-                Preference::Rule(rule) => collect_node_names(rule, &mut nodes),
+                LocationPreference::Node(_, name) => nodes.push(&name.text),
+                LocationPreference::Rule(rule) => collect_node_names(rule, &mut nodes),
             }
         }
 
         let is_unprobed = |node: &str| {
             let matches = |location: &Location, if_unknown: bool| {
-                location.preferences.iter().any(|preference| self.matches(preference, node).unwrap_or(if_unknown))
+                location
+                    .preferences
+                    .iter()
+                    .any(|preference| self.preference_applies(preference, node).unwrap_or(if_unknown))
             };
             let mut exclusive = locations.iter().filter(|location| location.exclusive).peekable();
             let is_excluded = exclusive.peek().is_some() && !exclusive.any(|location| matches(location, true));
@@ -72,23 +75,23 @@ impl<'a> Discovery<'a> {
         UnprobedNodes { by_default, exceptions: exceptions.map(str::to_ascii_lowercase).collect() }
     }
 
-    /// Returns whether a preference applies to a node, or `None` if that depends on more than the file. The node then
-    /// probes.
-    fn matches(&self, preference: &Preference, node: &str) -> Option<bool> {
+    /// Returns whether a location preference applies to a node. Returns `None` if that depends on the date or on
+    /// attributes that are set at run time; the caller then lets the node probe the resource.
+    fn preference_applies(&self, preference: &LocationPreference, node: &str) -> Option<bool> {
         match preference {
-            Preference::Node(_, name) => Some(name.text.eq_ignore_ascii_case(node)),
-            Preference::Rule(rule) => {
-                self.is_static(rule).then(|| rule.holds(&|name| self.model.fixed_attribute(node, name)))
+            LocationPreference::Node(_, name) => Some(name.text.eq_ignore_ascii_case(node)),
+            LocationPreference::Rule(rule) => {
+                self.is_static_rule(rule).then(|| rule.holds(&|name| self.model.fixed_attribute(node, name)))
             }
         }
     }
 
     /// Returns true if the result of a rule follows from the file alone.
-    fn is_static(&self, rule: &Rule) -> bool {
+    fn is_static_rule(&self, rule: &Rule) -> bool {
         let is_configured =
             |name: &str| self.model.nodes.iter().flat_map(|node| &node.attributes).any(|(key, _)| key == name);
         rule.tests.iter().all(|test| match test {
-            RuleExpression::Rule(inner) => self.is_static(inner),
+            RuleExpression::Rule(inner) => self.is_static_rule(inner),
             RuleExpression::Date(_) => false,
             RuleExpression::Compare { attribute, comparison, .. } if attribute == "#uname" => {
                 matches!(comparison, Comparison::Equal | Comparison::NotEqual)

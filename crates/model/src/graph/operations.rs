@@ -1,6 +1,6 @@
 //! The `op` definitions of a resource in one role.
 
-use crate::{Meta, Operation as OpDefinition, Primitive, Role};
+use crate::{MetaAttributes, Operation as OpDefinition, Primitive, Role};
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
@@ -8,8 +8,9 @@ use core::time::Duration;
 use hearth_types::{OpAction, ResourceSpec, meta_variable};
 use serde::{Deserialize, Serialize};
 
-/// The operation parameter that selects the depth of a monitor. Agents read it without the prefix of parameters.
-const CHECK_LEVEL: &str = "OCF_CHECK_LEVEL";
+/// The operation parameter that selects the depth of a monitor. Agents read it without the `OCF_RESKEY_` prefix that
+/// other parameters have.
+const CHECK_LEVEL_PARAM: &str = "OCF_CHECK_LEVEL";
 
 /// One `op` definition, with `op_defaults` applied.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,7 +37,12 @@ pub struct Operations {
 }
 
 impl Operations {
-    pub(crate) fn compile(member: &Primitive, meta: &Meta, defaults: &OpDefinition, promoted: bool) -> Operations {
+    pub(crate) fn compile(
+        member: &Primitive,
+        meta: &MetaAttributes,
+        defaults: &OpDefinition,
+        promoted: bool,
+    ) -> Operations {
         let is_recurring =
             |definition: &&OpDefinition| definition.action == "monitor" && !definition.interval.is_zero();
         let in_role = |promoted: bool| -> Vec<&OpDefinition> {
@@ -48,7 +54,7 @@ impl Operations {
         let definitions =
             Some(in_role(promoted)).filter(|monitors| !monitors.is_empty()).unwrap_or_else(|| in_role(false));
         let enabled = definitions.iter().filter(|definition| definition.enabled.or(defaults.enabled) != Some(false));
-        let mut monitors: Vec<Operation> = enabled.map(|definition| compile(definition, defaults)).collect();
+        let mut monitors: Vec<Operation> = enabled.map(|definition| compile_operation(definition, defaults)).collect();
         monitors.sort_by_key(|monitor| monitor.interval);
 
         let (start, stop) = if promoted { ("promote", "demote") } else { ("start", "stop") };
@@ -65,8 +71,10 @@ impl Operations {
         let other = |(action, names): (OpAction, &[&str])| {
             let is_named =
                 |definition: &&OpDefinition| names.contains(&definition.action.as_str()) && !is_recurring(definition);
-            let mut operation =
-                compile(member.operations.iter().find(is_named).unwrap_or(&OpDefinition::default()), defaults);
+            let mut operation = compile_operation(
+                member.operations.iter().find(is_named).unwrap_or(&OpDefinition::default()),
+                defaults,
+            );
             (operation.interval, operation.start_delay) = (Duration::ZERO, Duration::ZERO);
             let has_own_timeout =
                 member.operations.iter().filter(is_named).any(|definition| definition.timeout.is_some());
@@ -106,7 +114,8 @@ impl Operations {
         self.others.iter().find(|(candidate, _)| *candidate == action).map(|(_, operation)| operation)
     }
 
-    /// Returns the recurring monitors if they need more than [`Operations::applied_to`] expresses, and nothing otherwise.
+    /// Returns the recurring monitors if they need settings that [`Operations::applied_to`] cannot express, such as
+    /// several intervals, a start delay or extra variables. Otherwise returns an empty list.
     pub fn explicit_monitors(&self) -> &[Operation] {
         let monitors = self.monitors.as_deref().unwrap_or_default();
         let mut all = monitors.iter().chain(self.others.iter().map(|(_, operation)| operation));
@@ -127,11 +136,11 @@ impl Operations {
     }
 }
 
-fn compile(definition: &OpDefinition, defaults: &OpDefinition) -> Operation {
+fn compile_operation(definition: &OpDefinition, defaults: &OpDefinition) -> Operation {
     let mut variables = Vec::new();
     for (name, value) in defaults.params.iter().chain(&definition.params) {
         variables.push((format!("OCF_RESKEY_{name}"), value.clone()));
-        if name == CHECK_LEVEL {
+        if name == CHECK_LEVEL_PARAM {
             variables.push((name.clone(), value.clone()));
         }
     }

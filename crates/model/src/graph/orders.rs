@@ -1,41 +1,42 @@
 //! Compiles the [`OrderedPair`]s of a model, and the orders that anti-colocations imply, into edges.
 
 use crate::graph::cycles::WaitGraph;
-use crate::graph::{Action, Edge, Strength, Vertex};
+use crate::graph::{Action, Edge, EdgeStrength, Vertex};
 use crate::{ColocatedPair, Constraint, Model, Name, OrderEnd as End, OrderKind, OrderedPair, Role, Score};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec;
 use alloc::vec::Vec;
 
 /// An action of a vertex, and an edge that it waits for.
-type Wait = (Vertex, Action, Edge);
+type WaitingAction = (Vertex, Action, Edge);
 
-/// A unit in one role: its index in the model, and whether the role is the promoted one.
+/// A top-level resource in one role: its index in the model, and whether the role is the promoted one.
 type UnitRole = (usize, bool);
 
 /// The properties of an [`Edge`] apart from its ends.
 #[derive(Clone, Copy)]
 struct EdgeOptions {
-    strength: Strength,
+    strength: EdgeStrength,
     same_node: bool,
     propagates: bool,
     awaits_peers: bool,
 }
 
-struct Compiler<'a> {
+struct OrderCompiler<'a> {
     model: &'a Model,
-    /// The unit of each name, and the member if the name is that of a primitive.
+    /// For each resource name, the index of its top-level resource and, for a primitive, its position among the
+    /// members.
     names: BTreeMap<&'a str, (usize, Option<usize>)>,
-    /// For each unit, the units that must run on a node where it runs.
+    /// For each top-level resource, the resources that mandatory colocations tie to its node.
     dependents: BTreeMap<UnitRole, Vec<UnitRole>>,
-    /// The transitive closure of `dependents`, cached for the units that have been queried.
+    /// The transitive closure of `dependents`, cached for the resources that have been queried.
     colocated: BTreeMap<UnitRole, BTreeSet<UnitRole>>,
-    waits: Vec<Wait>,
+    waits: Vec<WaitingAction>,
 }
 
 /// Returns the edges of all order constraints.
-pub(crate) fn compile(model: &Model) -> Vec<Wait> {
-    let mut compiler = Compiler::new(model);
+pub(crate) fn compile_orders(model: &Model) -> Vec<WaitingAction> {
+    let mut compiler = OrderCompiler::new(model);
     // Edges keep the order of their constraints, which decides the edge that is dropped from a cycle.
     let mut pairs = model.ordered_pairs().into_iter().peekable();
     for (number, constraint) in model.constraints.iter().enumerate() {
@@ -51,29 +52,29 @@ pub(crate) fn compile(model: &Model) -> Vec<Wait> {
 
     let mut waits = core::mem::take(&mut compiler.waits);
     for action in [Action::Start, Action::Stop] {
-        drop_cycles(&mut waits, action, compiler.implicit_waits(action));
+        drop_cycles(&mut waits, action, compiler.implicit_order_graph(action));
     }
     waits
 }
 
 /// Removes the edges between two actions of one kind that close a cycle. For the other edges, see
 /// [`crate::graph::Graph::prerequisites`].
-fn drop_cycles(waits: &mut Vec<Wait>, action: Action, mut acyclic: WaitGraph) {
-    let can_deadlock = |(_, waiting_action, edge): &Wait| {
-        *waiting_action == action && edge.action == action && edge.strength != Strength::Exclusive
+fn drop_cycles(waits: &mut Vec<WaitingAction>, action: Action, mut acyclic: WaitGraph) {
+    let can_deadlock = |(_, waiting_action, edge): &WaitingAction| {
+        *waiting_action == action && edge.action == action && edge.strength != EdgeStrength::Exclusive
     };
     let mut all = acyclic.clone();
-    waits.iter().filter(|wait| can_deadlock(wait)).for_each(|(vertex, _, edge)| all.add(vertex, &edge.other));
+    waits.iter().filter(|wait| can_deadlock(wait)).for_each(|(vertex, _, edge)| all.add_edge(vertex, &edge.other));
     if all.has_cycle() {
-        waits.sort_by_key(|(_, _, edge)| edge.strength == Strength::Optional);
+        waits.sort_by_key(|(_, _, edge)| edge.strength == EdgeStrength::Optional);
         waits.retain(|wait| !can_deadlock(wait) || acyclic.add_if_acyclic(&wait.0, &wait.2.other));
     }
 }
 
-impl<'a> Compiler<'a> {
-    fn new(model: &'a Model) -> Compiler<'a> {
-        let (names, dependents, colocated) = (model.positions(), BTreeMap::new(), BTreeMap::new());
-        let mut compiler = Compiler { model, names, dependents, colocated, waits: Vec::new() };
+impl<'a> OrderCompiler<'a> {
+    fn new(model: &'a Model) -> OrderCompiler<'a> {
+        let (names, dependents, colocated) = (model.name_positions(), BTreeMap::new(), BTreeMap::new());
+        let mut compiler = OrderCompiler { model, names, dependents, colocated, waits: Vec::new() };
         compiler.collect_colocations();
         compiler
     }
@@ -109,8 +110,9 @@ impl<'a> Compiler<'a> {
         unit.clone.is_some() && unit.meta(&self.model.defaults).promotable == Some(true)
     }
 
-    /// Returns the end as the executor acts on it: a unit that is not promotable has only its started role.
-    fn effective(&self, end: End) -> End {
+    /// Returns one side of an order as the executor sees it. A promotion of a resource that is not promotable counts as
+    /// its start.
+    fn effective_end(&self, end: End) -> End {
         End { promoted: end.promoted && self.is_promotable(end.unit), ..end }
     }
 
@@ -126,7 +128,7 @@ impl<'a> Compiler<'a> {
             .collect()
     }
 
-    /// Returns the member with which an end's action begins, or with which it completes.
+    /// Returns the group member at which the action of `end` begins, or at which it completes if `completes` is true.
     fn member_of(&self, end: End, completes: bool) -> Vertex {
         let last = self.model.units[end.unit].members.len() - 1;
         let is_last_member = (end.action == Action::Start) == completes;
@@ -162,7 +164,7 @@ impl<'a> Compiler<'a> {
     }
 
     fn add_pair(&mut self, pair: &OrderedPair) {
-        let (first, then) = (self.effective(pair.first), self.effective(pair.then));
+        let (first, then) = (self.effective_end(pair.first), self.effective_end(pair.then));
         if pair.kind == OrderKind::Serialize {
             return self.add_serialization(first, then);
         }
@@ -181,13 +183,14 @@ impl<'a> Compiler<'a> {
         let has_one_predecessor = self.model.units[first.unit].clone.is_none();
         let awaits_peers = !(same_node || is_choice || (propagates && has_one_predecessor));
 
-        // Only a start may wait indefinitely, unless the stop of a predecessor forces that of its dependent.
+        // Only a start may wait without a time limit. A stop may do so only if the predecessor's stop forces its
+        // dependent to stop.
         let strength = |then: End| match is_mandatory && (propagates || then.action == Action::Start) {
-            true => Strength::Mandatory,
-            false => Strength::Optional,
+            true => EdgeStrength::Mandatory,
+            false => EdgeStrength::Optional,
         };
-        let forward = pair.choice.map_or(strength(then), Strength::AnyOf);
-        self.add(first, then, EdgeOptions { strength: forward, same_node, propagates, awaits_peers });
+        let forward = pair.choice.map_or(strength(then), EdgeStrength::AnyOf);
+        self.add_order_edges(first, then, EdgeOptions { strength: forward, same_node, propagates, awaits_peers });
 
         if pair.symmetrical {
             let same_node = match (first.action, then.action) {
@@ -197,11 +200,11 @@ impl<'a> Compiler<'a> {
             let awaits_peers = !same_node && (awaits_peers || is_choice);
             let options =
                 EdgeOptions { strength: strength(first.inverse()), same_node, propagates: false, awaits_peers };
-            self.add(then.inverse(), first.inverse(), options);
+            self.add_order_edges(then.inverse(), first.inverse(), options);
         }
     }
 
-    fn add(
+    fn add_order_edges(
         &mut self,
         first: End,
         then: End,
@@ -209,8 +212,9 @@ impl<'a> Compiler<'a> {
     ) {
         let (other, action) = (self.member_of(first, true), first.action);
         let edge = Edge { other, action, strength, same_node, propagates, awaits_peers };
-        // A mandatory order reaches the other members through the group. Any other order must also hold if only they act.
-        let is_inherited = first.action == then.action && strength != Strength::Optional;
+        // A mandatory order needs an edge only to the first member to act, because the other members wait for that one.
+        // Any other order needs an edge to every member, because it must also hold if only later members act.
+        let is_inherited = first.action == then.action && strength != EdgeStrength::Optional;
         let waiting = if is_inherited { vec![self.member_of(then, false)] } else { self.vertices(then) };
         self.waits.extend(waiting.into_iter().map(|vertex| (vertex, then.action, edge.clone())));
     }
@@ -219,14 +223,19 @@ impl<'a> Compiler<'a> {
     fn add_anti_colocation(&mut self, pair: &ColocatedPair<'_>) {
         let end = |name: &Name, role: Option<Role>| {
             let (unit, member) = *self.names.get(name.text.as_str()).filter(|_| role != Some(Role::Unpromoted))?;
-            Some(self.effective(End { unit, member, promoted: role == Some(Role::Promoted), action: Action::Start }))
+            Some(self.effective_end(End {
+                unit,
+                member,
+                promoted: role == Some(Role::Promoted),
+                action: Action::Start,
+            }))
         };
         let ends = end(pair.dependent, pair.dependent_role).zip(end(pair.primary, pair.primary_role));
         let options =
-            EdgeOptions { strength: Strength::Mandatory, same_node: true, propagates: false, awaits_peers: false };
+            EdgeOptions { strength: EdgeStrength::Mandatory, same_node: true, propagates: false, awaits_peers: false };
         if let Some((first, second)) = ends.filter(|(first, second)| first.unit != second.unit) {
-            self.add(first.inverse(), second, options);
-            self.add(second.inverse(), first, options);
+            self.add_order_edges(first.inverse(), second, options);
+            self.add_order_edges(second.inverse(), first, options);
         }
     }
 
@@ -235,26 +244,27 @@ impl<'a> Compiler<'a> {
     fn add_serialization(&mut self, first: End, then: End) {
         let same_node = self.needs_local_instance(first, then, false);
         let options =
-            EdgeOptions { strength: Strength::Optional, same_node, propagates: false, awaits_peers: !same_node };
-        self.add(first, then, options);
+            EdgeOptions { strength: EdgeStrength::Optional, same_node, propagates: false, awaits_peers: !same_node };
+        self.add_order_edges(first, then, options);
 
         let (firsts, thens) = (self.vertices(first), self.vertices(then));
         let pairs = firsts.iter().flat_map(|a| thens.iter().flat_map(move |b| [(a, b), (b, a)]));
         for (vertex, other) in pairs {
             for action in [Action::Start, Action::Stop] {
-                let (other, strength) = (other.clone(), Strength::Exclusive);
+                let (other, strength) = (other.clone(), EdgeStrength::Exclusive);
                 let edge = Edge { other, action, strength, same_node: true, propagates: false, awaits_peers: false };
                 self.waits.push((vertex.clone(), action, edge));
             }
         }
     }
 
-    /// Returns the waits within groups and between roles.
-    fn implicit_waits(&self, action: Action) -> WaitGraph {
+    /// Returns the graph of the implicit orders: those between the members of a group, and between a clone instance and
+    /// its promoted role.
+    fn implicit_order_graph(&self, action: Action) -> WaitGraph {
         let mut waits = WaitGraph::default();
         let mut add = |first: Vertex, then: Vertex| match action {
-            Action::Start => waits.add(&then, &first),
-            Action::Stop => waits.add(&first, &then),
+            Action::Start => waits.add_edge(&then, &first),
+            Action::Stop => waits.add_edge(&first, &then),
         };
 
         for (index, unit) in self.model.units.iter().enumerate() {

@@ -1,9 +1,10 @@
 //! Finds the actions that must complete before another one can.
 //!
-//! Starts cannot wait for each other in a cycle, and neither can stops. A cycle therefore needs a stop that waits for a start.
-//! Whether it closes depends on which actions are pending, so it can only be ruled out when the stop is due.
+//! Starts cannot wait for each other in a cycle, and neither can stops. A cycle is therefore possible only if a stop
+//! waits for a start. Whether such a cycle exists depends on which actions are pending, so it can be checked only when
+//! the stop is due.
 
-use crate::graph::{Action, Graph, Strength, Vertex};
+use crate::graph::{Action, EdgeStrength, Graph, Vertex};
 use alloc::collections::BTreeSet;
 use alloc::vec;
 use alloc::vec::Vec;
@@ -31,10 +32,11 @@ impl Graph {
             stack.extend(neighbour.iter().map(|name| (Vertex { resource: name.clone(), ..vertex }, action)));
             stack.extend(other_role.then(|| (Vertex { promoted: !vertex.promoted, ..vertex.clone() }, action)));
 
-            // A stop also waits for the dependents of an inactive dependent.
-            let awaited = edges.before(action).iter().filter(|edge| match edge.strength {
-                Strength::Exclusive => false,
-                Strength::Mandatory if (action, edge.action) == (Action::Stop, Action::Stop) => true,
+            // Follow a mandatory stop edge even if this stop is not pending, because a stop must also wait for the
+            // dependents of a dependent that is already stopped.
+            let awaited = edges.awaited_by(action).iter().filter(|edge| match edge.strength {
+                EdgeStrength::Exclusive => false,
+                EdgeStrength::Mandatory if (action, edge.action) == (Action::Stop, Action::Stop) => true,
                 _ => is_pending,
             });
             stack.extend(awaited.map(|edge| (edge.other.clone(), edge.action)));

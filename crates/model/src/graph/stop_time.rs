@@ -10,20 +10,20 @@ use hearth_types::{ResourceModel, ResourceSpec};
 impl Graph {
     /// Returns the sum of the stop timeouts along the longest chain of stops that wait for each other, assuming that one node runs
     /// everything. Addresses count as zero.
-    pub fn longest_stop(&self, model: &ResourceModel) -> Duration {
+    pub fn longest_stop_time(&self, model: &ResourceModel) -> Duration {
         let mut waits = WaitGraph::default();
         let mut timeouts = Vec::new();
         for group in &model.groups {
             let vertices: Vec<Vertex> = group.resources.iter().map(Vertex::from_spec).collect();
-            vertices.windows(2).for_each(|pair| waits.add(&pair[0], &pair[1]));
+            vertices.windows(2).for_each(|pair| waits.add_edge(&pair[0], &pair[1]));
             for (vertex, spec) in vertices.iter().zip(&group.resources) {
                 timeouts.push((waits.intern(vertex), self.stop_timeout(spec)));
                 if vertex.promoted {
-                    waits.add(&Vertex { promoted: false, ..vertex.clone() }, vertex);
+                    waits.add_edge(&Vertex { promoted: false, ..vertex.clone() }, vertex);
                 }
             }
         }
-        self.0.stop_edges().for_each(|(vertex, edge)| waits.add(&vertex, &edge.other));
+        self.0.stop_edges().for_each(|(vertex, edge)| waits.add_edge(&vertex, &edge.other));
 
         let mut total = vec![Duration::ZERO; waits.len()];
         timeouts.into_iter().for_each(|(number, timeout)| total[number] = timeout);

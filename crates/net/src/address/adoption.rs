@@ -2,7 +2,7 @@
 
 use super::AddressAgent;
 use crate::ScopedIp;
-use crate::link::{Address, Snapshot, network_contains};
+use crate::link::{Address, NetworkSnapshot, network_contains};
 use anyhow::{Result, bail};
 use hearth_types::AddressSpec;
 use std::collections::BTreeMap;
@@ -14,13 +14,13 @@ use std::sync::{MutexGuard, PoisonError};
 pub struct HeartbeatEndpoint {
     /// The interface that sends the heartbeats.
     pub interface: String,
-    /// Their destination, which may be a broadcast or multicast address.
+    /// The destination of the heartbeats, which may be a broadcast or multicast address.
     pub destination: IpAddr,
 }
 
 impl HeartbeatEndpoint {
     /// Returns true if heartbeats go to `address`, or if this path needs it as its source.
-    fn uses(&self, address: &Address, snapshot: &Snapshot) -> bool {
+    fn uses_address(&self, address: &Address, snapshot: &NetworkSnapshot) -> bool {
         let is_on_path = snapshot.link(&self.interface).is_some_and(|link| link.index == address.index)
             && address.ip.is_ipv4() == self.destination.is_ipv4();
 
@@ -40,29 +40,32 @@ impl HeartbeatEndpoint {
 
 /// An adopted address.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Adopted {
-    /// The index of its interface.
+pub(super) struct AdoptedAddress {
+    /// The index of the interface that has the address.
     index: u32,
     /// True once the gate has been opened for the address, so that the gate may filter it.
     is_gated: bool,
 }
 
 impl AddressAgent {
-    pub(super) fn adopted(&self) -> MutexGuard<'_, BTreeMap<ScopedIp, Adopted>> {
+    pub(super) fn adopted(&self) -> MutexGuard<'_, BTreeMap<ScopedIp, AdoptedAddress>> {
         self.adopted.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(super) fn is_adopted(&self, address: &Address) -> bool {
-        self.adopted().range(ScopedIp::all(address.ip)).any(|(_, adopted)| adopted.index == address.index)
+        self.adopted()
+            .range(ScopedIp::range_on_all_interfaces(address.ip))
+            .any(|(_, adopted)| adopted.index == address.index)
     }
 
-    /// Treats a foreign copy of the address as running from now on, without changing it. Does nothing if there is none.
+    /// Adopts the address if an operator or another program has configured it. The address then counts as running, but
+    /// is not changed. Does nothing if there is no such address.
     ///
     /// # Errors
-    /// The reason why the address stays foreign.
-    pub fn adopt(&self, spec: &AddressSpec, snapshot: &Snapshot, paths: &[HeartbeatEndpoint]) -> Result<()> {
-        let Some((address, link)) = self.find_foreign(spec, snapshot) else { return Ok(()) };
-        if paths.iter().any(|path| path.uses(address, snapshot)) {
+    /// Returns the reason why the address cannot be adopted.
+    pub fn adopt(&self, spec: &AddressSpec, snapshot: &NetworkSnapshot, paths: &[HeartbeatEndpoint]) -> Result<()> {
+        let Some((address, link)) = self.find_unmanaged_address(spec, snapshot) else { return Ok(()) };
+        if paths.iter().any(|path| path.uses_address(address, snapshot)) {
             bail!("heartbeats use it");
         }
         if address.valid_for.is_some() {
@@ -74,23 +77,24 @@ impl AddressAgent {
         }
 
         super::promote_secondaries(link, spec.ip)?;
-        self.adopted().insert(spec.into(), Adopted { index: address.index, is_gated: false });
+        self.adopted().insert(spec.into(), AdoptedAddress { index: address.index, is_gated: false });
         Ok(())
     }
 
-    /// Forgets the adopted addresses that are gone, so that a later copy is foreign again.
-    pub fn forget_absent(&self, snapshot: &Snapshot) {
+    /// Forgets the adopted addresses that no longer exist. If another program adds one of them again, it does not count
+    /// as adopted.
+    pub fn forget_absent_adoptions(&self, snapshot: &NetworkSnapshot) {
         self.adopted()
             .retain(|ip, adopted| snapshot.find_address(*ip).any(|(address, _)| address.index == adopted.index));
     }
 
     /// Returns the adopted addresses that the gate must not filter yet.
-    pub fn awaiting_gate(&self) -> Vec<ScopedIp> {
+    pub fn addresses_awaiting_gate(&self) -> Vec<ScopedIp> {
         self.adopted().iter().filter(|(_, adopted)| !adopted.is_gated).map(|(ip, _)| *ip).collect()
     }
 
     /// Notes that the gate is open for these adopted addresses, so that it may begin to filter them.
-    pub fn enter_gate(&self, ips: &[ScopedIp]) {
+    pub fn mark_as_gated(&self, ips: &[ScopedIp]) {
         self.adopted().iter_mut().filter(|(ip, _)| ips.contains(ip)).for_each(|(_, adopted)| adopted.is_gated = true);
     }
 }

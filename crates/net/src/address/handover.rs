@@ -2,7 +2,7 @@
 //! address's neighbours.
 
 use super::AddressAgent;
-use crate::link::{Link, Snapshot};
+use crate::link::{Link, NetworkSnapshot};
 use crate::probe::neighbour_source;
 use crate::relay::{MAX_REQUEST_AGE, PREPARE_TIMEOUT, RELAY_DURATION, Relay, RelayCommand, ServiceLocation};
 use crate::{ProbeTarget, ScopedIp, packet};
@@ -22,30 +22,30 @@ pub(super) struct Handover {
     relay: OnceLock<Relay>,
     node_ips: Mutex<BTreeSet<IpAddr>>,
     /// The time at which each address was released. The relay thread is not contacted about any other address.
-    released: Mutex<BTreeMap<IpAddr, Instant>>,
+    released_at_by_ip: Mutex<BTreeMap<IpAddr, Instant>>,
     /// The prepared addresses whose stop does not have to wait for the relay any more.
     ready: Mutex<BTreeSet<IpAddr>>,
 }
 
 impl Handover {
-    /// Returns true if the address was prepared moments ago, and all earlier requests have been answered. Consumes that
-    /// readiness.
-    fn is_ready(&self, ip: IpAddr) -> bool {
+    /// Returns true if the handover of the address was prepared very recently, and all earlier requests have been
+    /// answered. Clears that readiness, so it is reported only once.
+    fn take_readiness(&self, ip: IpAddr) -> bool {
         let is_ready = self.ready.lock().unwrap_or_else(PoisonError::into_inner).remove(&ip);
-        let released = self.released.lock().unwrap_or_else(PoisonError::into_inner);
-        is_ready && released.get(&ip).is_some_and(|released_at| released_at.elapsed() < PREPARE_TIMEOUT / 2)
+        let released_at_by_ip = self.released_at_by_ip.lock().unwrap_or_else(PoisonError::into_inner);
+        is_ready && released_at_by_ip.get(&ip).is_some_and(|released_at| released_at.elapsed() < PREPARE_TIMEOUT / 2)
     }
 
-    /// Stops relaying an address that is served here again or still, so that all its requests are handled locally.
+    /// Stops relaying an address that has returned to this node or whose stop has failed, so that all its requests are
+    /// handled locally.
     pub(super) fn reclaim(&self, ip: IpAddr) {
-        let released = self.released.lock().unwrap_or_else(PoisonError::into_inner).remove(&ip);
-        if let Some(relay) =
-            self.relay.get().filter(|_| released.is_some_and(|released_at| released_at.elapsed() < 2 * RELAY_DURATION))
-        {
+        let released_at_time = self.released_at_by_ip.lock().unwrap_or_else(PoisonError::into_inner).remove(&ip);
+        let may_be_relayed = released_at_time.is_some_and(|released_at| released_at.elapsed() < 2 * RELAY_DURATION);
+        if may_be_relayed && let Some(relay) = self.relay.get() {
             let (done, done_receiver) = mpsc::channel();
             relay.send(RelayCommand::Reclaim { ip, done });
             relay.wake();
-            // If the thread has ended, it relays nothing.
+            // An error means that the relay thread has exited, so nothing is relayed anyway.
             let _ = done_receiver.recv();
         }
     }
@@ -83,8 +83,8 @@ impl AddressAgent {
         let Some(relay) = self.handover.relay.get() else { return };
         // The addresses may still be marked as ready from an earlier move.
         self.handover.ready.lock().unwrap_or_else(PoisonError::into_inner).retain(|ip| !ips.contains(ip));
-        for (ip, location) in ips.iter().filter_map(|ip| Some((*ip, self.locate(*ip)?))) {
-            self.handover.released.lock().unwrap_or_else(PoisonError::into_inner).insert(ip, Instant::now());
+        for (ip, location) in ips.iter().filter_map(|ip| Some((*ip, self.service_location(*ip)?))) {
+            self.handover.released_at_by_ip.lock().unwrap_or_else(PoisonError::into_inner).insert(ip, Instant::now());
             relay.send(RelayCommand::Release { ip, location, done: None });
         }
         relay.wake();
@@ -93,7 +93,8 @@ impl AddressAgent {
     /// Waits until the requests for the most recently released address have had time to be forwarded. Call this before
     /// the process exits.
     pub async fn finish_relaying(&self) {
-        let last = self.handover.released.lock().unwrap_or_else(PoisonError::into_inner).values().max().copied();
+        let last =
+            self.handover.released_at_by_ip.lock().unwrap_or_else(PoisonError::into_inner).values().max().copied();
         if let Some(released_at) = last {
             tokio::time::sleep_until((released_at + MAX_REQUEST_AGE).into()).await;
         }
@@ -103,14 +104,14 @@ impl AddressAgent {
     /// and removes the address.
     pub async fn hand_over(&self, request: &OpRequest, ip: IpAddr) -> OpOutcome {
         let mut guard = ReclaimGuard(None, ip);
-        if let Some((relay, location)) = self.handover.relay.get().zip(self.locate(ip)) {
+        if let Some((relay, location)) = self.handover.relay.get().zip(self.service_location(ip)) {
             let (done, done_receiver) = oneshot::channel();
             guard.0 = Some(&self.handover);
-            let is_ready = self.handover.is_ready(ip);
-            self.handover.released.lock().unwrap_or_else(PoisonError::into_inner).insert(ip, Instant::now());
+            let is_ready = self.handover.take_readiness(ip);
+            self.handover.released_at_by_ip.lock().unwrap_or_else(PoisonError::into_inner).insert(ip, Instant::now());
             relay.send(RelayCommand::Release { ip, location, done: Some(done) });
             relay.wake();
-            // If the thread has ended, it relays nothing.
+            // An error means that the relay thread has exited, so there is nothing to wait for.
             if !is_ready && let Ok(ready) = done_receiver.await {
                 *self.handover.ready.lock().unwrap_or_else(PoisonError::into_inner) = ready;
             }
@@ -124,16 +125,17 @@ impl AddressAgent {
     }
 
     /// Returns where `ip` is being served, or `None` if its requests cannot be relayed.
-    fn locate(&self, ip: IpAddr) -> Option<ServiceLocation> {
+    fn service_location(&self, ip: IpAddr) -> Option<ServiceLocation> {
         let snapshot = self.interface_cache().snapshot(ip).ok()?;
-        let (_, link) =
-            snapshot.find_address(ip).find(|(address, link)| self.is_ours(address) && !link.is_loopback())?;
+        let (_, link) = snapshot
+            .find_address(ip)
+            .find(|(address, link)| self.is_managed_address(address) && !link.is_loopback())?;
         // The rules match the IP address alone, and would also divert the traffic of another link.
-        if snapshot.find_address(ip).any(|(_, other)| !ScopedIp::on(ip, &link.name).includes(&other.name)) {
+        if snapshot.find_address(ip).any(|(_, other)| !ScopedIp::on(ip, &link.name).applies_to_interface(&other.name)) {
             return None;
         }
 
-        let port = self.parent_of(link, &snapshot).unwrap_or(link);
+        let port = self.virtual_mac_parent(link, &snapshot).unwrap_or(link);
         let node_ips = self.handover.node_ips.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let neighbour_requests = node_ips.iter().filter_map(|ip| node_mac_request(&snapshot, link, *ip)).collect();
         let (service_mac, source_mac) = (link.mac()?, port.mac()?);
@@ -150,7 +152,7 @@ impl AddressAgent {
 
 /// Returns the frame, with its protocol, that queries the MAC address of the node `ip` on `link`. Returns `None` if
 /// that node is not a neighbour there.
-fn node_mac_request(snapshot: &Snapshot, link: &Link, ip: IpAddr) -> Option<(u16, Vec<u8>)> {
+fn node_mac_request(snapshot: &NetworkSnapshot, link: &Link, ip: IpAddr) -> Option<(u16, Vec<u8>)> {
     ProbeTarget::for_neighbour((), ip, snapshot).filter(|target| target.interface.as_ref() == Some(&link.name))?;
     packet::neighbour_request(link.mac()?, neighbour_source(snapshot, link, ip)?, ip)
 }

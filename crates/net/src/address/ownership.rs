@@ -2,7 +2,7 @@
 
 use super::AddressAgent;
 use crate::ScopedIp;
-use crate::link::{Address, Link, Snapshot};
+use crate::link::{Address, Link, NetworkSnapshot};
 use crate::marker::looks_like_virtual_ip;
 use hearth_types::AddressSpec;
 use std::collections::BTreeSet;
@@ -15,8 +15,8 @@ impl AddressAgent {
     ///
     /// # Errors
     /// The addresses cannot be listed.
-    pub fn inherit_unmarked(&self) -> io::Result<()> {
-        let snapshot = Snapshot::read()?;
+    pub fn inherit_unmarked_addresses(&self) -> io::Result<()> {
+        let snapshot = NetworkSnapshot::read()?;
         let scoped = |address: &Address| Some(ScopedIp::on(address.ip, &snapshot.links.get(&address.index)?.name));
         self.added()
             .extend(snapshot.addresses.iter().filter(|address| looks_like_virtual_ip(address)).filter_map(scoped));
@@ -29,32 +29,41 @@ impl AddressAgent {
 
     /// Returns true if this daemon or a previous one added or adopted the address. Any other address is neither taken over nor removed,
     /// because the node could lose its network.
-    pub(crate) fn is_ours(&self, address: &Address) -> bool {
-        self.held.lock().range(ScopedIp::all(address.ip)).any(|(_, held)| held.index == address.index)
+    pub(crate) fn is_managed_address(&self, address: &Address) -> bool {
+        self.held
+            .lock()
+            .range(ScopedIp::range_on_all_interfaces(address.ip))
+            .any(|(_, held)| held.index == address.index)
             || self.was_added_by_hearthd(address)
             || self.is_adopted(address)
     }
 
     pub(super) fn was_added_by_hearthd(&self, address: &Address) -> bool {
         looks_like_virtual_ip(address)
-            && (address.protocol.is_some() || self.added().range(ScopedIp::all(address.ip)).next().is_some())
+            && (address.protocol.is_some()
+                || self.added().range(ScopedIp::range_on_all_interfaces(address.ip)).next().is_some())
     }
 
     /// Returns a snapshot without the addresses that hearthd added. Searching it for hundreds of addresses takes little time.
-    pub fn without_virtual_ips(&self, snapshot: &Snapshot) -> Snapshot {
-        let addresses = snapshot.addresses.iter().filter(|address| !self.is_ours(address)).cloned().collect();
-        Snapshot { links: snapshot.links.clone(), addresses }
+    pub fn without_virtual_ips(&self, snapshot: &NetworkSnapshot) -> NetworkSnapshot {
+        let addresses =
+            snapshot.addresses.iter().filter(|address| !self.is_managed_address(address)).cloned().collect();
+        NetworkSnapshot { links: snapshot.links.clone(), addresses }
     }
 
-    /// Returns where this node has the address of `spec` although hearthd did not add it.
+    /// Returns the address of `spec` and its interface if this node has the address but hearthd did not add it.
     ///
     /// A permanent address on loopback does not count unless `spec` names that interface: an LVS real server has its virtual
     /// IP there, and keeps it while it is the director (R-LEASE-13).
-    pub fn find_foreign<'a>(&self, spec: &AddressSpec, snapshot: &'a Snapshot) -> Option<(&'a Address, &'a Link)> {
+    pub fn find_unmanaged_address<'a>(
+        &self,
+        spec: &AddressSpec,
+        snapshot: &'a NetworkSnapshot,
+    ) -> Option<(&'a Address, &'a Link)> {
         snapshot.find_address(spec).find(|(address, link)| {
             let is_real_server =
                 link.is_loopback() && address.valid_for.is_none() && spec.interface.as_ref() != Some(&link.name);
-            !is_real_server && !self.is_ours(address)
+            !is_real_server && !self.is_managed_address(address)
         })
     }
 
@@ -63,11 +72,11 @@ impl AddressAgent {
     ///
     /// # Errors
     /// The addresses cannot be listed.
-    pub fn foreign_addresses(&self, ips: &[ScopedIp]) -> io::Result<BTreeSet<ScopedIp>> {
-        let snapshot = Snapshot::read()?;
-        let awaiting = self.awaiting_gate();
+    pub fn unmanaged_addresses(&self, ips: &[ScopedIp]) -> io::Result<BTreeSet<ScopedIp>> {
+        let snapshot = NetworkSnapshot::read()?;
+        let awaiting = self.addresses_awaiting_gate();
         let is_foreign = |ip: &&ScopedIp| {
-            awaiting.contains(ip) || snapshot.find_address(**ip).any(|(address, _)| !self.is_ours(address))
+            awaiting.contains(ip) || snapshot.find_address(**ip).any(|(address, _)| !self.is_managed_address(address))
         };
         Ok(ips.iter().filter(is_foreign).copied().collect())
     }
@@ -77,7 +86,7 @@ impl AddressAgent {
     /// # Errors
     /// The addresses cannot be listed.
     pub fn loopback_addresses(&self, ips: &BTreeSet<ScopedIp>) -> io::Result<BTreeSet<ScopedIp>> {
-        let snapshot = Snapshot::read()?;
+        let snapshot = NetworkSnapshot::read()?;
         let is_on_loopback = |ip: &&ScopedIp| snapshot.find_address(**ip).any(|(_, link)| link.is_loopback());
         Ok(ips.iter().filter(is_on_loopback).copied().collect())
     }

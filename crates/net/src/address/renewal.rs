@@ -1,17 +1,17 @@
 //! Renews the kernel lifetimes of the local virtual IPs for as long as they may answer (R-LEASE-11).
 
-use super::{AddressAgent, add_or_replace, check_deadline, read_snapshot, whole_seconds};
+use super::{AddressAgent, add_or_replace_address, check_deadline, read_snapshot, round_up_to_seconds};
 use crate::ScopedIp;
 use crate::held::HeldAddress;
-use crate::link::Snapshot;
+use crate::link::NetworkSnapshot;
 use anyhow::{Context, Result, bail};
 use hearth_types::{AddressSpec, Timestamp};
 use std::collections::VecDeque;
 use std::sync::PoisonError;
 use std::time::{Duration, Instant};
 
-/// The number of lifetimes that one call renews before they are urgent. Each renewal takes about 10 µs, and delays a
-/// heartbeat by that time.
+/// The maximum number of lifetimes that one call renews early, before they become urgent. Each renewal takes about 10
+/// µs, and delays a heartbeat by that time.
 const MAX_EARLY_RENEWALS: usize = 16;
 
 /// The held addresses, ordered by the end of their lifetime. Those without a valid lifetime from this daemon come
@@ -22,7 +22,7 @@ pub(super) struct RenewalQueue {
     /// The change count of the held addresses when the queue was built.
     change_count: u64,
     /// The remaining lifetime below which a renewal cannot wait for a later call.
-    margin: Duration,
+    urgency_margin: Duration,
 }
 
 impl AddressAgent {
@@ -38,11 +38,11 @@ impl AddressAgent {
     ) -> Result<()> {
         let is_held = self.held.lock().contains_key(&spec.into());
         if !is_held {
-            self.take_over(spec, &read_snapshot()?)?;
+            self.hold_existing_address(spec, &read_snapshot()?)?;
         }
         // Count a change, because the renewal invalidates the order of the queue.
         drop(self.held.lock_for_change());
-        self.renew_held(spec.into(), lifetime, min_remaining, not_after).map(drop)
+        self.renew_held_address(spec.into(), lifetime, min_remaining, not_after).map(drop)
     }
 
     /// Renews many addresses like [`AddressAgent::renew`], and skips those that are absent because they are starting or
@@ -63,12 +63,12 @@ impl AddressAgent {
 
         // Search for each address only once, because those of a previous daemon are present from the start.
         if !unknown.is_empty()
-            && let Ok(snapshot) = Snapshot::read()
+            && let Ok(snapshot) = NetworkSnapshot::read()
         {
             absent.extend(
                 unknown
                     .iter()
-                    .filter(|spec| self.take_over(spec, &snapshot).is_err())
+                    .filter(|spec| self.hold_existing_address(spec, &snapshot).is_err())
                     .map(|spec| ScopedIp::from(**spec)),
             );
         }
@@ -84,17 +84,17 @@ impl AddressAgent {
         expiries.sort_unstable();
 
         let mut queue = self.renewal_queue.lock().unwrap_or_else(PoisonError::into_inner);
-        self.renew_due(
-            queue.insert(RenewalQueue { expiries: expiries.into(), change_count, margin: Duration::ZERO }),
+        self.renew_due_addresses(
+            queue.insert(RenewalQueue { expiries: expiries.into(), change_count, urgency_margin: Duration::ZERO }),
             lifetime,
             min_remaining,
             not_after,
         )
     }
 
-    /// Repeats the latest [`AddressAgent::renew_all`] at the cost of only the addresses that are due. Returns `None` if
-    /// the held addresses have changed since then.
-    pub fn renew_queued(
+    /// Repeats the latest [`AddressAgent::renew_all`], but examines only the addresses that are due. Returns `None` if
+    /// the held addresses have changed since that call, in which case a full renewal is needed.
+    pub fn repeat_last_renewal(
         &self,
         lifetime: Duration,
         min_remaining: Duration,
@@ -102,7 +102,7 @@ impl AddressAgent {
     ) -> Option<Vec<String>> {
         let mut queue = self.renewal_queue.lock().unwrap_or_else(PoisonError::into_inner);
         let queue = queue.as_mut().filter(|queue| queue.change_count == self.held.change_count())?;
-        Some(self.renew_due(queue, lifetime, min_remaining, not_after))
+        Some(self.renew_due_addresses(queue, lifetime, min_remaining, not_after))
     }
 
     /// Returns true if a renewal would touch only a few addresses now, however many are held.
@@ -110,21 +110,22 @@ impl AddressAgent {
         let has_time = |queue: &RenewalQueue| {
             let remaining = |expiry: Instant| expiry.saturating_duration_since(Instant::now());
             let first = queue.expiries.front().map(|(expiry, _)| expiry.map_or(Duration::ZERO, remaining));
-            queue.change_count == self.held.change_count() && first.is_none_or(|remaining| remaining > queue.margin)
+            queue.change_count == self.held.change_count()
+                && first.is_none_or(|remaining| remaining > queue.urgency_margin)
         };
         let are_few = self.held.lock().len() <= MAX_EARLY_RENEWALS;
         are_few || self.renewal_queue.lock().unwrap_or_else(PoisonError::into_inner).as_ref().is_some_and(has_time)
     }
 
     /// Renews all urgent addresses, and a limited number of those that are due but could wait. Returns the errors.
-    fn renew_due(
+    fn renew_due_addresses(
         &self,
         queue: &mut RenewalQueue,
         lifetime: Duration,
         min_remaining: Duration,
         not_after: Timestamp,
     ) -> Vec<String> {
-        queue.margin = min_remaining / 2;
+        queue.urgency_margin = min_remaining / 2;
         let now = Instant::now();
         let is_distant = |expiry: Instant| expiry.saturating_duration_since(now) > min_remaining;
         if queue.expiries.front().is_none_or(|(expiry, _)| expiry.is_some_and(is_distant)) {
@@ -140,7 +141,7 @@ impl AddressAgent {
 
         let mut errors = Vec::new();
         for (old_expiry, ip) in queue.expiries.drain(..due).collect::<Vec<_>>() {
-            let renewed = self.renew_held(ip, lifetime, min_remaining, not_after);
+            let renewed = self.renew_held_address(ip, lifetime, min_remaining, not_after);
             // A failed renewal keeps its old expiry, so the next call retries it.
             let expiry = renewed.map_err(|error| errors.push(format!("{error:#}"))).unwrap_or(old_expiry);
             queue.expiries.insert(queue.expiries.partition_point(|(other, _)| *other <= expiry), (expiry, ip));
@@ -149,7 +150,7 @@ impl AddressAgent {
     }
 
     /// Starts holding an address that a previous daemon added, or that was adopted.
-    fn take_over(&self, spec: &AddressSpec, snapshot: &Snapshot) -> Result<()> {
+    fn hold_existing_address(&self, spec: &AddressSpec, snapshot: &NetworkSnapshot) -> Result<()> {
         let mut occurrences = snapshot.find_address(spec);
         let Some((address, link)) =
             occurrences.find(|(address, _)| self.was_added_by_hearthd(address) || self.is_adopted(address))
@@ -160,9 +161,9 @@ impl AddressAgent {
         let has_route = address.flags & libc::IFA_F_NOPREFIXROUTE == 0;
         let held = HeldAddress {
             // An earlier release added addresses on a virtual MAC with the kernel's route.
-            is_misplaced: has_route && self.parent_of(link, snapshot).is_some(),
+            is_misplaced: has_route && self.virtual_mac_parent(link, snapshot).is_some(),
             valid_until: address.valid_for.map(|remaining| Instant::now() + remaining),
-            ..self.new_entry(spec, link, address.prefix, snapshot)?
+            ..self.new_held_address(spec, link, address.prefix, snapshot)?
         };
         self.add_prefix_route(spec.ip, &held)?;
         self.held.lock_for_change().insert(spec.into(), held);
@@ -171,7 +172,7 @@ impl AddressAgent {
 
     /// Renews a held address if necessary, and returns the end of its lifetime. Returns `None` if the address is not
     /// held.
-    fn renew_held(
+    fn renew_held_address(
         &self,
         ip: ScopedIp,
         lifetime: Duration,
@@ -191,13 +192,14 @@ impl AddressAgent {
         check_deadline(ip.ip, Some(not_after))?;
         let needs_re_add = std::mem::take(&mut held.is_misplaced);
         let renewed = match needs_re_add {
-            true => self.re_add_last(ip.ip, held, lifetime),
-            false => add_or_replace(&self.renewals, ip.ip, held, Some(lifetime)),
+            true => self.re_add_as_last_address(ip.ip, held, lifetime),
+            false => add_or_replace_address(&self.renewal_socket, ip.ip, held, Some(lifetime)),
         };
         renewed.with_context(|| format!("the lifetime of {ip} cannot be renewed"))?;
 
-        (held.valid_until, held.is_lost, held.is_lifetime_changed) =
-            (Some(now + whole_seconds(lifetime)), false, false);
+        held.valid_until = Some(now + round_up_to_seconds(lifetime));
+        held.is_lost = false;
+        held.is_lifetime_changed = false;
         if needs_re_add {
             self.add_prefix_route(ip.ip, held)?;
         }

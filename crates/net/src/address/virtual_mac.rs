@@ -1,7 +1,7 @@
 //! The native agent of `VirtualMAC`: a macvlan interface, and the kernel settings that it depends on (R-LEASE-16).
 
 use super::{AddressAgent, read_snapshot, to_outcome};
-use crate::link::{LINK_HEADER, Link, Snapshot};
+use crate::link::{LINK_HEADER_LEN, Link, NetworkSnapshot};
 use crate::netlink::{ACK, CREATE, MessageBuilder, Netlink, REQUEST};
 use crate::sysctl;
 use anyhow::{Context, Result, anyhow, bail};
@@ -16,14 +16,15 @@ const MACVLAN_KIND: &str = "macvlan";
 /// frames that another node sends from the same MAC address, and would miss the owner's response to an IPv6 address probe.
 const VEPA_MODE: (u16, u32) = (1, 2);
 /// The values of `rp_filter`.
-const STRICT: u32 = 1;
-const LOOSE: u32 = 2;
+const RP_FILTER_STRICT: u32 = 1;
+const RP_FILTER_LOOSE: u32 = 2;
 
 /// The virtual MACs that the agent knows, by interface name.
 #[derive(Debug, Default)]
 pub(super) struct VirtualMacs {
     configured: BTreeMap<String, VirtualMac>,
-    /// The ones that were started or found on this node. Only these are repaired, or two nodes could have the same MAC address.
+    /// The virtual MACs that were started or found on this node. Only these are repaired, because otherwise two nodes
+    /// could have the same MAC address.
     started: BTreeMap<String, VirtualMac>,
 }
 
@@ -47,22 +48,22 @@ impl AddressAgent {
     /// new interface shortly after it appears.
     pub fn restore_virtual_mac_settings(&self) -> Vec<String> {
         let virtual_macs = self.virtual_macs();
-        let errors = virtual_macs.started.values().filter_map(|spec| apply_settings(spec).err());
+        let errors = virtual_macs.started.values().filter_map(|spec| apply_sysctl_settings(spec).err());
         errors.map(|error| format!("{error:#}")).collect()
     }
 
     /// Returns true if another interface has the name of this virtual MAC, so that it cannot start.
-    pub fn is_name_taken(&self, spec: &VirtualMac, snapshot: &Snapshot) -> bool {
+    pub fn is_name_taken(&self, spec: &VirtualMac, snapshot: &NetworkSnapshot) -> bool {
         let virtual_macs = self.virtual_macs();
         let is_ours = |link| {
-            is_instance(link, spec)
-                || virtual_macs.started.get(&spec.name).is_some_and(|started| is_instance(link, started))
+            is_virtual_mac_link(link, spec)
+                || virtual_macs.started.get(&spec.name).is_some_and(|started| is_virtual_mac_link(link, started))
         };
         virtual_macs.configured.contains_key(&spec.name) && snapshot.link(&spec.name).is_some_and(|link| !is_ours(link))
     }
 
     /// Returns the parent of `link` if it is a virtual MAC.
-    pub(crate) fn parent_of<'a>(&self, link: &Link, snapshot: &'a Snapshot) -> Option<&'a Link> {
+    pub(crate) fn virtual_mac_parent<'a>(&self, link: &Link, snapshot: &'a NetworkSnapshot) -> Option<&'a Link> {
         let parent = snapshot.macvlan_parent(link)?;
         let virtual_macs = self.virtual_macs();
         (virtual_macs.configured.contains_key(&link.name) || virtual_macs.started.contains_key(&link.name))
@@ -88,20 +89,20 @@ impl AddressAgent {
         let lower = snapshot.link(parent).with_context(|| format!("this node has no interface {parent}"))?;
 
         match snapshot.link(name) {
-            Some(link) if is_instance(link, spec) => {}
+            Some(link) if is_virtual_mac_link(link, spec) => {}
             Some(_) => {
                 bail!(
                     "an interface {name} already exists with another type or MAC address, so it is left alone. Choose \
                      another name, or, if nothing else needs it, run `ip link delete {name}`"
                 );
             }
-            None => create(spec, lower.index).map_err(|error| match error.raw_os_error() {
+            None => create_macvlan(spec, lower.index).map_err(|error| match error.raw_os_error() {
                 Some(libc::EOPNOTSUPP) => anyhow!("cannot create {name}: install the kernel module {MACVLAN_KIND}"),
                 _ => anyhow!("the kernel refused to create {name} on {parent}: {error}"),
             })?,
         }
 
-        apply_settings(spec)?;
+        apply_sysctl_settings(spec)?;
         send_link_request(libc::RTM_SETLINK, 0, libc::IFF_UP as u32, name, |_| {})
             .with_context(|| format!("cannot bring {name} up"))?;
         self.virtual_macs().started.insert(name.clone(), spec.clone());
@@ -110,7 +111,7 @@ impl AddressAgent {
 
     fn stop_virtual_mac(&self, spec: &VirtualMac) -> Result<()> {
         self.virtual_macs().started.retain(|_, started| started != spec);
-        if !read_snapshot()?.link(&spec.name).is_some_and(|link| is_instance(link, spec)) {
+        if !read_snapshot()?.link(&spec.name).is_some_and(|link| is_virtual_mac_link(link, spec)) {
             return Ok(());
         }
         match send_link_request(libc::RTM_DELLINK, 0, 0, &spec.name, |_| {}) {
@@ -123,9 +124,11 @@ impl AddressAgent {
 
     fn inspect_virtual_mac(&self, action: OpAction, spec: &VirtualMac) -> Result<bool> {
         let snapshot = read_snapshot()?;
-        let Some(link) = snapshot.link(&spec.name).filter(|link| is_instance(link, spec)) else { return Ok(false) };
+        let Some(link) = snapshot.link(&spec.name).filter(|link| is_virtual_mac_link(link, spec)) else {
+            return Ok(false);
+        };
         self.virtual_macs().started.insert(spec.name.clone(), spec.clone());
-        let settings = apply_settings(spec);
+        let settings = apply_sysctl_settings(spec);
         match action {
             OpAction::Monitor if !link.is_up() => bail!("{} is down", spec.name),
             OpAction::Monitor => settings.map(|()| true),
@@ -134,11 +137,11 @@ impl AddressAgent {
     }
 }
 
-fn is_instance(link: &Link, spec: &VirtualMac) -> bool {
+fn is_virtual_mac_link(link: &Link, spec: &VirtualMac) -> bool {
     link.kind.as_deref() == Some(MACVLAN_KIND) && link.mac() == Some(spec.mac)
 }
 
-fn create(spec: &VirtualMac, parent: u32) -> io::Result<()> {
+fn create_macvlan(spec: &VirtualMac, parent: u32) -> io::Result<()> {
     send_link_request(libc::RTM_NEWLINK, CREATE | libc::NLM_F_EXCL as u16, 0, &spec.name, |message| {
         message.attribute(libc::IFLA_LINK, &parent.to_ne_bytes());
         message.attribute(libc::IFLA_ADDRESS, &spec.mac);
@@ -159,7 +162,7 @@ fn send_link_request(
     body: impl FnOnce(&mut MessageBuilder),
 ) -> io::Result<()> {
     let netlink = Netlink::open(SockProtocol::NetlinkRoute, 0)?;
-    let mut header = [0; LINK_HEADER];
+    let mut header = [0; LINK_HEADER_LEN];
     header[8..].copy_from_slice([interface_flags.to_ne_bytes(); 2].as_flattened());
     let (sequence, mut builder) = (netlink.next_sequence(), MessageBuilder::default());
     builder.message(kind, REQUEST | ACK | flags, sequence, &header, |message| {
@@ -169,17 +172,18 @@ fn send_link_request(
     netlink.commit(builder.bytes(), sequence, sequence).map_err(|refusal| refusal.error)
 }
 
-fn apply_settings(VirtualMac { name, parent, .. }: &VirtualMac) -> Result<()> {
+fn apply_sysctl_settings(VirtualMac { name, parent, .. }: &VirtualMac) -> Result<()> {
     // Each interface must use only its own addresses in ARP, or neighbours would learn the other one's MAC address for them.
     for interface in [name, parent] {
         sysctl::enable_arp_ignore(interface)?;
-        sysctl::raise("ipv4", interface, "arp_announce", 2)?;
+        sysctl::raise_to_minimum("ipv4", interface, "arp_announce", 2)?;
     }
 
     // Requests arrive on the virtual MAC, but the routes back to the clients use the parent.
     sysctl::set("ipv4", name, "arp_filter", 0)?;
-    if sysctl::read("ipv4", "all", "rp_filter")?.max(sysctl::read("ipv4", name, "rp_filter")?) == Some(STRICT) {
-        sysctl::set("ipv4", name, "rp_filter", LOOSE)?;
+    if sysctl::read("ipv4", "all", "rp_filter")?.max(sysctl::read("ipv4", name, "rp_filter")?) == Some(RP_FILTER_STRICT)
+    {
+        sysctl::set("ipv4", name, "rp_filter", RP_FILTER_LOOSE)?;
     }
 
     // Addresses that are derived from the MAC address would be the same on every node, and would have no lease.
@@ -188,7 +192,7 @@ fn apply_settings(VirtualMac { name, parent, .. }: &VirtualMac) -> Result<()> {
 
     // A gateway must forward what its clients send to the virtual MAC.
     for family in ["ipv4", "ipv6"] {
-        sysctl::raise(family, name, "forwarding", sysctl::read(family, parent, "forwarding")?.unwrap_or(0))?;
+        sysctl::raise_to_minimum(family, name, "forwarding", sysctl::read(family, parent, "forwarding")?.unwrap_or(0))?;
     }
     Ok(())
 }

@@ -1,8 +1,8 @@
-//! Delivers the marked packets of a tick to one table of the address gate (R-LEASE-8).
+//! Delivers the marked packets that renew the address gate to one of its nftables tables (R-LEASE-8).
 
 use super::missing_table_error;
 use crate::netlink::Netlink;
-use crate::packet::{self, LOOPBACK};
+use crate::packet::{self, LOOPBACK_INDEX};
 use crate::rules::{self, TableFamily, fallback};
 use nix::sys::socket::SockProtocol;
 use socket2::{Domain, MsgHdr, Protocol, Socket, Type};
@@ -11,11 +11,11 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::time::{Duration, Instant};
 
 /// The time between two checks whether the kernel has processed an ARP packet.
-const POLL_INTERVAL: Duration = Duration::from_micros(200);
+const ARP_POLL_INTERVAL: Duration = Duration::from_micros(200);
 /// The length of a `struct cmsghdr`: its length, its level and its type.
 const CMSG_HEADER_LEN: usize = size_of::<usize>() + 8;
 
-/// The path on which ticks reach one table.
+/// The socket through which renewal packets reach one table of the address gate.
 ///
 /// One socket sends all marks: the kernel takes some 10 ms to close each packet socket, and a killed daemon is replaced only when
 /// all of its sockets are closed.
@@ -41,8 +41,9 @@ impl TickChannel {
         })
     }
 
-    /// Arms the tick with this number. Returns true once the kernel has done so, and false if it is too slow.
-    pub(super) fn arm(&self, number: u32, lease: Duration) -> io::Result<bool> {
+    /// Arms the gate renewal with this number, so that the kernel will accept its packets. Returns true once the kernel
+    /// has done so, and false if the kernel is too slow.
+    pub(super) fn arm_renewal(&self, number: u32, lease: Duration) -> io::Result<bool> {
         if !self.send(number, rules::tick_mark(lease, rules::ARM_STEP))? {
             return Err(missing_table_error());
         }
@@ -54,7 +55,7 @@ impl TickChannel {
             if Instant::now() >= deadline {
                 return Ok(false);
             }
-            std::thread::sleep(POLL_INTERVAL);
+            std::thread::sleep(ARP_POLL_INTERVAL);
         }
         Ok(true)
     }
@@ -91,6 +92,6 @@ fn send_frame(socket: &Socket, protocol: u16, frame: &[u8], mark: u32) -> io::Re
     tail.copy_from_slice(
         [libc::SOL_SOCKET.to_ne_bytes(), libc::SO_MARK.to_ne_bytes(), mark.to_ne_bytes()].as_flattened(),
     );
-    let (to, buffers) = (packet::egress_address(LOOPBACK, protocol), [IoSlice::new(frame)]);
+    let (to, buffers) = (packet::egress_address(LOOPBACK_INDEX, protocol), [IoSlice::new(frame)]);
     socket.sendmsg(&MsgHdr::new().with_addr(&to).with_buffers(&buffers).with_control(&control), 0)
 }

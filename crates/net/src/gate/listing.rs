@@ -1,7 +1,7 @@
 //! Reads the tables of the address gate back from the kernel.
 
-use super::mode::{TABLES, Table};
-use crate::netlink::{Attributes, Netlink, NetlinkMessage, parse_text};
+use super::mode::{ALL_GATE_TABLES, TableId};
+use crate::netlink::{AttributeIter, Netlink, NetlinkMessage, parse_string_attribute};
 use crate::rules::{self, TableFamily};
 use std::io;
 
@@ -9,31 +9,31 @@ use std::io;
 const NFGENMSG_LEN: usize = size_of::<TableFamily>();
 
 /// Returns the tables of any mode that exist, each with true if it is active. Copies from a saved rule set are dormant.
-pub(super) fn existing_tables(socket: &Netlink) -> io::Result<Vec<(Table, bool)>> {
+pub(super) fn existing_tables(socket: &Netlink) -> io::Result<Vec<(TableId, bool)>> {
     let found = rules::saved::list_tables(socket)?;
-    let find = |table: Table| {
+    let find = |table: TableId| {
         Some((table, !found.iter().find(|listed| (listed.family, listed.name.as_str()) == table)?.is_dormant))
     };
-    Ok(TABLES.into_iter().filter_map(find).collect())
+    Ok(ALL_GATE_TABLES.into_iter().filter_map(find).collect())
 }
 
 /// Returns the names of a table's chains in an order in which they can be deleted: base chains before those they jump to.
-pub(super) fn chains(socket: &Netlink, table: Table) -> io::Result<Vec<String>> {
-    let mut chains = list(socket, table, rules::GET_CHAIN, None)?;
-    chains.sort_by_key(|chain| !Attributes(chain).any(|(kind, _)| kind == rules::CHAIN_HOOK));
-    let names = chains.iter().filter_map(|chain| Attributes(chain).find(|(kind, _)| *kind == rules::CHAIN_NAME));
-    Ok(names.map(|(_, name)| parse_text(name)).collect())
+pub(super) fn chains_in_deletion_order(socket: &Netlink, table: TableId) -> io::Result<Vec<String>> {
+    let mut chains = list_objects(socket, table, rules::GET_CHAIN, None)?;
+    chains.sort_by_key(|chain| !AttributeIter(chain).any(|(kind, _)| kind == rules::CHAIN_HOOK));
+    let names = chains.iter().filter_map(|chain| AttributeIter(chain).find(|(kind, _)| *kind == rules::CHAIN_NAME));
+    Ok(names.map(|(_, name)| parse_string_attribute(name)).collect())
 }
 
-/// Returns everything in the tables that ticks do not change.
-pub(super) fn contents(socket: &Netlink, tables: &[Table]) -> io::Result<Vec<Vec<u8>>> {
+/// Returns the contents of the gate's tables, except for the sets that change with each renewal.
+pub(super) fn static_contents(socket: &Netlink, tables: &[TableId]) -> io::Result<Vec<Vec<u8>>> {
     let mut objects = Vec::new();
     for &table in tables {
         for kind in [rules::GET_TABLE, rules::GET_CHAIN, rules::GET_RULE] {
-            objects.extend(list(socket, table, kind, None)?);
+            objects.extend(list_objects(socket, table, kind, None)?);
         }
-        for set in rules::FAMILIES.map(|family| family.leased) {
-            let mut elements = match list(socket, table, rules::GET_ELEMENT, Some(set)) {
+        for set in rules::ADDRESS_FAMILIES.map(|family| family.leased) {
+            let mut elements = match list_objects(socket, table, rules::GET_ELEMENT, Some(set)) {
                 Err(error) if error.raw_os_error() == Some(libc::ENOENT) => Vec::new(),
                 result => result?,
             };
@@ -45,13 +45,15 @@ pub(super) fn contents(socket: &Netlink, tables: &[Table]) -> io::Result<Vec<Vec
 }
 
 /// Returns true if a list entry or an event is about the table.
-pub(super) fn concerns(message: &NetlinkMessage, (family, name): Table) -> bool {
+pub(super) fn concerns_table(message: &NetlinkMessage, (family, name): TableId) -> bool {
     message.body.first() == family.first()
-        && message.attributes(NFGENMSG_LEN).any(|(kind, value)| kind == rules::TABLE_NAME && parse_text(value) == name)
+        && message
+            .attributes(NFGENMSG_LEN)
+            .any(|(kind, value)| kind == rules::TABLE_NAME && parse_string_attribute(value) == name)
 }
 
 /// Returns the attributes of each object of one kind in the table.
-fn list(socket: &Netlink, table: Table, kind: u16, set: Option<&str>) -> io::Result<Vec<Vec<u8>>> {
+fn list_objects(socket: &Netlink, table: TableId, kind: u16, set: Option<&str>) -> io::Result<Vec<Vec<u8>>> {
     let (family, name) = table;
     let messages = socket.dump(kind, &family, |request| {
         request.text(rules::TABLE_NAME, name);
@@ -61,7 +63,7 @@ fn list(socket: &Netlink, table: Table, kind: u16, set: Option<&str>) -> io::Res
     })?;
     Ok(messages
         .iter()
-        .filter(|message| concerns(message, table))
+        .filter(|message| concerns_table(message, table))
         .map(|message| message.body[NFGENMSG_LEN..].to_vec())
         .collect())
 }

@@ -1,9 +1,10 @@
 //! Selects the form of the address gate by trying each one. Version numbers would mislead, because vendors backport features.
 
-use super::{GateError, commit};
+use super::{GateError, commit_batch};
 use crate::netlink::Netlink;
 use crate::rules::{
-    ARP, Batch, GateRules, INET, NETDEV, OWNED_TABLE, OWNER_PERSIST, TABLE, TableFamily, fallback, with_supported_sets,
+    ARP, GateRules, INET, NETDEV, NftBatch, OWNED_GATE_TABLE, OWNER_PERSIST, SAVED_GATE_TABLE, TableFamily, fallback,
+    with_supported_sets,
 };
 use nix::sched::{CloneFlags, unshare};
 use nix::sys::socket::SockProtocol;
@@ -11,11 +12,11 @@ use std::io;
 use std::time::Duration;
 
 /// The family and name of an nftables table.
-pub(super) type Table = (TableFamily, &'static str);
+pub(super) type TableId = (TableFamily, &'static str);
 
 /// The tables of all modes, and the netdev table of earlier releases and saved rule sets.
-pub(super) const TABLES: [Table; 4] =
-    [(NETDEV, OWNED_TABLE), (INET, fallback::TABLE), (ARP, fallback::TABLE), (NETDEV, TABLE)];
+pub(super) const ALL_GATE_TABLES: [TableId; 4] =
+    [(NETDEV, OWNED_GATE_TABLE), (INET, fallback::TABLE), (ARP, fallback::TABLE), (NETDEV, SAVED_GATE_TABLE)];
 
 /// The form of the address gate that a kernel supports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,8 +59,8 @@ impl GateMode {
         }
     }
 
-    pub(super) fn tables(self) -> &'static [Table] {
-        if self == GateMode::Fallback { &TABLES[1..3] } else { &TABLES[..1] }
+    pub(super) fn tables(self) -> &'static [TableId] {
+        if self == GateMode::Fallback { &ALL_GATE_TABLES[1..3] } else { &ALL_GATE_TABLES[..1] }
     }
 
     pub(super) fn table_flags(self) -> u32 {
@@ -68,19 +69,19 @@ impl GateMode {
 
     /// Builds a gate on a missing interface and removes it in the same transaction.
     fn check_support(self, socket: &Netlink, lease: Duration) -> Result<(), GateError> {
-        let name = format!("{TABLE}-try-{}", std::process::id());
-        let mut batch = Batch::new(&name, socket.next_sequence());
+        let name = format!("{SAVED_GATE_TABLE}-try-{}", std::process::id());
+        let mut batch = NftBatch::new(&name, socket.next_sequence());
         for (family, _) in self.tables() {
-            batch.select(*family, &name);
-            batch.gate_table(self.table_flags());
-            batch.gate(&GateRules {
+            batch.select_table(*family, &name);
+            batch.create_gate_table(self.table_flags());
+            batch.add_gate(&GateRules {
                 virtual_macs: ["hearth-missing".to_owned()].into(),
                 lease,
                 ..GateRules::default()
             });
             batch.delete_table();
         }
-        commit(socket, batch).map_err(|error| match error {
+        commit_batch(socket, batch).map_err(|error| match error {
             GateError::Refused { step, error } if error.raw_os_error() != Some(libc::EPERM) => {
                 GateError::Unsupported { step, error }
             }

@@ -2,7 +2,7 @@
 
 use super::*;
 
-/// R-LEASE-13
+/// Checks that the fallback gate restores its tables after another program has changed them (R-LEASE-13).
 #[test]
 #[ignore = "needs root: ./run test"]
 fn fallback_gate_is_restored_after_tampering() {
@@ -16,8 +16,8 @@ fn fallback_gate_is_restored_after_tampering() {
 fn the_refusal_of_a_whole_transaction_is_reported() {
     nix::sched::unshare(nix::sched::CloneFlags::CLONE_NEWNET).expect("root, to make a network namespace");
     let socket = mode::open_socket().unwrap();
-    let mut batch = Batch::new(TABLE, socket.next_sequence());
-    batch.table(0);
+    let mut batch = NftBatch::new(SAVED_GATE_TABLE, socket.next_sequence());
+    batch.create_table(0);
     let (mut bytes, first, _) = batch.finish();
     // The last byte of the first message names the subsystem, and there is none with this number.
     bytes[19] = 200;
@@ -57,9 +57,9 @@ fn check_restore_and_upgrade(mode: GateMode, table: &str) {
 
     // A newer daemon that can protect the table replaces it.
     let mut newer = Gate::open(lease).unwrap();
-    assert!(newer.configure(&[ip], &[]).unwrap().built);
+    assert!(newer.configure(&[ip], &[]).unwrap().was_rebuilt);
     assert_eq!(newer.tick(&served, &|| lease).unwrap(), TickOutcome::Renewed(lease * 15 / 16));
-    assert_eq!(listing::existing_tables(&newer.owner).unwrap(), [(newer.mode.tables()[0], true)]);
+    assert_eq!(listing::existing_tables(&newer.owner_socket).unwrap(), [(newer.mode.tables()[0], true)]);
     newer.uninstall().unwrap();
     run("nft delete table inet hearth");
 }

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-/// The result of a tick.
+/// The result of a tick, which is one attempt to renew the address gate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TickOutcome {
     /// The gate stays open for this long after the tick.
@@ -22,24 +22,25 @@ pub enum TickOutcome {
 
 /// The sender of the ticks that keep the gate open. Clones share the sockets, and any thread may tick.
 #[derive(Clone, Debug)]
-pub struct Ticker {
+pub struct GateTicker {
     state: Arc<Mutex<TickState>>,
     lease_ns: Arc<AtomicU64>,
 }
 
 #[derive(Debug)]
 struct TickState {
-    /// One channel for each table of the gate.
+    /// One channel for each nftables table of the address gate.
     channels: Vec<TickChannel>,
-    /// The number of the last tick. The first one is random, so that a late mark of a previous daemon matches none.
-    number: u32,
+    /// The number of the last gate renewal. The first number is random, so that a late packet from a previous daemon
+    /// matches no renewal of this one.
+    last_tick_number: u32,
 }
 
-impl Ticker {
-    pub(super) fn new(mode: GateMode, lease: Duration) -> io::Result<Ticker> {
+impl GateTicker {
+    pub(super) fn new(mode: GateMode, lease: Duration) -> io::Result<GateTicker> {
         let channels = mode.tables().iter().map(|(family, _)| TickChannel::open(*family)).collect::<io::Result<_>>()?;
-        let state = TickState { channels, number: RandomState::new().hash_one(0) as u32 };
-        let ticker = Ticker { state: Arc::new(Mutex::new(state)), lease_ns: Arc::default() };
+        let state = TickState { channels, last_tick_number: RandomState::new().hash_one(0) as u32 };
+        let ticker = GateTicker { state: Arc::new(Mutex::new(state)), lease_ns: Arc::default() };
         ticker.set_lease(lease);
         Ok(ticker)
     }
@@ -58,10 +59,10 @@ impl Ticker {
     pub fn tick(&self, remaining: &dyn Fn() -> Duration) -> io::Result<TickOutcome> {
         let lease = Duration::from_nanos(self.lease_ns.load(Ordering::SeqCst));
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-        state.number = state.number.wrapping_add(1);
+        state.last_tick_number = state.last_tick_number.wrapping_add(1);
 
         let mut armed = 0;
-        while armed < state.channels.len() && state.channels[armed].arm(state.number, lease)? {
+        while armed < state.channels.len() && state.channels[armed].arm_renewal(state.last_tick_number, lease)? {
             armed += 1;
         }
 
@@ -75,7 +76,7 @@ impl Ticker {
         // ARP opens before IP. Otherwise the ARP request for a first response could be dropped, and the kernel repeats it only
         // after a second.
         for channel in state.channels[..armed].iter().rev() {
-            is_complete &= channel.send(state.number, rules::tick_mark(lease, step))?;
+            is_complete &= channel.send(state.last_tick_number, rules::tick_mark(lease, step))?;
         }
         Ok(if is_complete { TickOutcome::Renewed(duration) } else { TickOutcome::TooLate })
     }

@@ -12,7 +12,7 @@
 //! A reply repeats the sender address of its request. Each kind of request has its own sender address, so a late reply is never
 //! attributed to the wrong test.
 
-use crate::packet::{self, BROADCAST, NeighbourReply};
+use crate::packet::{self, BROADCAST_MAC, NeighbourReply};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -25,9 +25,11 @@ const CONTROL_SOURCE: (Ipv4Addr, Ipv6Addr) =
 /// The sender addresses of broadcasts on an interface that has no address. RFC 3927 lets no host select the first.
 const ANONYMOUS_SOURCE: (Ipv4Addr, Ipv6Addr) =
     (Ipv4Addr::new(169, 254, 255, 254), Ipv6Addr::new(0xfe80, 0, 0, 0, 0, 0x4852, 0x5448, 2));
-/// The tests for a table run in each of a responder's first rounds, so that a few lost packets do not delay the result.
+/// The number of initial probe rounds in which a new responder is tested for answering from an address table. The tests
+/// are repeated so that a few lost packets do not delay the result.
 const TEST_ROUNDS: u32 = 10;
-/// The tests are repeated after this many rounds, and a responder that has been silent for as many is forgotten: 500 ms.
+/// The number of probe rounds (500 ms) after which a responder is tested again, or is forgotten if it has been silent
+/// throughout.
 const RETEST_ROUNDS: u32 = 25;
 /// The number of decoys. A responder that answers for all of them answers for every address.
 const DECOY_COUNT: usize = 3;
@@ -37,7 +39,7 @@ const RESPONDERS_MAX: usize = 8;
 
 /// The local end of the requests.
 #[derive(Clone, Copy)]
-pub(super) struct Sender {
+pub(super) struct ProbeSender {
     pub(super) mac: [u8; 6],
     /// A permanent address of the interface, if it has one.
     pub(super) ip: Option<IpAddr>,
@@ -48,22 +50,23 @@ pub(super) type Frame = (u16, Vec<u8>);
 
 /// The conclusion that a reply allows about a responder.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Finding {
+pub(super) enum ResponderVerdict {
     /// The responder is new, and should be tested at once.
     Discovered,
     /// The responder is a live host that has the address.
     Alive,
-    /// The ARP or ND replies come from a table. Reported once.
-    Table,
+    /// The ARP or ND replies come from the network's address table or a proxy, and not from a live host. Reported only
+    /// once.
+    AddressTable,
 }
 
 #[derive(Default)]
 struct Responder {
     /// The number of rounds since the responder was discovered.
     age: u32,
-    /// The age at the latest reply of any kind.
+    /// The responder's age, in rounds, at its latest reply of any kind.
     replied_at: u32,
-    /// The age at the latest reply to a direct probe.
+    /// The responder's age, in rounds, at its latest reply to a unicast probe.
     direct_reply_at: Option<u32>,
     /// True if the responder has replied to a request that was not addressed to it.
     intercepts: bool,
@@ -92,27 +95,28 @@ impl Responders {
     }
 
     /// Begins a round, and returns its frames.
-    pub(super) fn next_round(&mut self, sender: Sender) -> Vec<Frame> {
+    pub(super) fn next_round(&mut self, sender: ProbeSender) -> Vec<Frame> {
         self.by_mac.retain(|_, responder| {
             responder.age = responder.age.saturating_add(1);
             responder.age - responder.replied_at <= RETEST_ROUNDS
         });
 
         let source = match self.by_mac.is_empty() && !self.uses_local_source {
-            true => self.unspecified(),
-            false => sender.ip.unwrap_or(self.of_family(ANONYMOUS_SOURCE)),
+            true => self.unspecified_address(),
+            false => sender.ip.unwrap_or(self.select_for_family(ANONYMOUS_SOURCE)),
         };
         let mut frames = Vec::from_iter(packet::neighbour_request(sender.mac, source, self.ip));
         frames.extend(self.by_mac.keys().flat_map(|mac| self.test_frames(sender, *mac)));
         frames
     }
 
-    /// Returns the frames that test one responder. Those that can expose a table come first, and so do their replies.
-    pub(super) fn test_frames(&self, sender: Sender, mac: [u8; 6]) -> Vec<Frame> {
+    /// Returns the frames that test one responder. The frames that can expose an address table are sent first, so that
+    /// their replies also arrive first.
+    pub(super) fn test_frames(&self, sender: ProbeSender, mac: [u8; 6]) -> Vec<Frame> {
         let Some(responder) = self.by_mac.get(&mac) else { return Vec::new() };
         let request = |to: [u8; 6], source, target| {
             let (protocol, mut frame) = packet::neighbour_request(sender.mac, source, target)?;
-            if to != BROADCAST {
+            if to != BROADCAST_MAC {
                 frame[..6].copy_from_slice(&to);
             }
             Some((protocol, frame))
@@ -122,21 +126,21 @@ impl Responders {
             responder.age < TEST_ROUNDS || (responder.age.is_multiple_of(RETEST_ROUNDS) && !self.uses_local_source);
         let decoys = self.decoys.iter().copied().filter(|_| is_due);
         if self.uses_local_source {
-            return decoys.filter_map(|decoy| request(BROADCAST, sender.ip?, decoy)).collect();
+            return decoys.filter_map(|decoy| request(BROADCAST_MAC, sender.ip?, decoy)).collect();
         }
 
         let mut frames = Vec::new();
-        if !self.is_table(responder) {
-            frames.extend(request(UNUSED_MAC, self.of_family(CONTROL_SOURCE), self.ip).filter(|_| is_due));
-            frames.extend(decoys.clone().filter_map(|decoy| request(mac, self.unspecified(), decoy)));
-            frames.extend(request(mac, self.unspecified(), self.ip));
+        if !self.answers_from_table(responder) {
+            frames.extend(request(UNUSED_MAC, self.select_for_family(CONTROL_SOURCE), self.ip).filter(|_| is_due));
+            frames.extend(decoys.clone().filter_map(|decoy| request(mac, self.unspecified_address(), decoy)));
+            frames.extend(request(mac, self.unspecified_address(), self.ip));
         }
 
         let is_proven =
-            !self.is_table(responder) && responder.direct_reply_at.is_some_and(|at| responder.age - at <= 1);
+            !self.answers_from_table(responder) && responder.direct_reply_at.is_some_and(|at| responder.age - at <= 1);
         if let Some(source) = sender.ip.filter(|_| responder.age > 0 && !is_proven) {
             let payload = [&self.nonce[..], &mac].concat();
-            let targets = decoys.filter(|_| responder.has_echoed && self.covers_decoys(&responder.resolved_decoys));
+            let targets = decoys.filter(|_| responder.has_echoed && self.covers_all_decoys(&responder.resolved_decoys));
             let echo = |target| packet::echo_request((sender.mac, source), (mac, target), &payload);
             frames.extend(targets.chain([self.ip]).filter_map(echo));
         }
@@ -144,13 +148,13 @@ impl Responders {
     }
 
     /// Handles an ARP reply or a neighbour advertisement from another host.
-    pub(super) fn on_reply(&mut self, reply: &NeighbourReply) -> Option<Finding> {
+    pub(super) fn on_reply(&mut self, reply: &NeighbourReply) -> Option<ResponderVerdict> {
         let is_decoy = self.decoys.contains(&reply.ip);
         if reply.ip != self.ip && !is_decoy {
             return None;
         }
 
-        let is_control = reply.requester == Some(self.of_family(CONTROL_SOURCE));
+        let is_control = reply.requester == Some(self.select_for_family(CONTROL_SOURCE));
         let is_new = !self.by_mac.contains_key(&reply.mac);
         if is_new && (is_decoy || self.by_mac.len() >= RESPONDERS_MAX) {
             return None;
@@ -167,13 +171,13 @@ impl Responders {
 
         let ignores_direct =
             !self.uses_local_source && responder.direct_reply_at.is_none() && responder.age >= TEST_ROUNDS;
-        if self.is_table(&self.by_mac[&reply.mac]) || ignores_direct {
+        if self.answers_from_table(&self.by_mac[&reply.mac]) || ignores_direct {
             let responder = self.by_mac.get_mut(&reply.mac)?;
-            return (!std::mem::replace(&mut responder.is_reported, true)).then_some(Finding::Table);
+            return (!std::mem::replace(&mut responder.is_reported, true)).then_some(ResponderVerdict::AddressTable);
         }
         match is_direct || (self.uses_local_source && !is_decoy) {
-            true => Some(Finding::Alive),
-            false => is_new.then_some(Finding::Discovered),
+            true => Some(ResponderVerdict::Alive),
+            false => is_new.then_some(ResponderVerdict::Discovered),
         }
     }
 
@@ -195,31 +199,32 @@ impl Responders {
         }
 
         let responder = &self.by_mac[&mac];
-        let is_untested = is_first && self.covers_decoys(&responder.resolved_decoys);
-        (!is_untested && !self.covers_decoys(&responder.echoed_decoys)).then_some(mac)
+        let is_untested = is_first && self.covers_all_decoys(&responder.resolved_decoys);
+        (!is_untested && !self.covers_all_decoys(&responder.echoed_decoys)).then_some(mac)
     }
 
-    /// Returns true if a responder is so new that its tests may still be in progress. Silence must not count yet.
+    /// Returns true if a responder is so new that its tests may still be in progress. The current round must then not
+    /// count as unanswered.
     pub(super) fn is_undecided(&self) -> bool {
         let is_undecided = |responder: &Responder| {
-            responder.age <= 1 && responder.direct_reply_at.is_none() && !self.is_table(responder)
+            responder.age <= 1 && responder.direct_reply_at.is_none() && !self.answers_from_table(responder)
         };
         !self.uses_local_source && self.by_mac.values().any(is_undecided)
     }
 
-    fn is_table(&self, responder: &Responder) -> bool {
-        responder.intercepts || self.covers_decoys(&responder.resolved_decoys)
+    fn answers_from_table(&self, responder: &Responder) -> bool {
+        responder.intercepts || self.covers_all_decoys(&responder.resolved_decoys)
     }
 
-    fn covers_decoys(&self, answered: &BTreeSet<IpAddr>) -> bool {
+    fn covers_all_decoys(&self, answered: &BTreeSet<IpAddr>) -> bool {
         !self.decoys.is_empty() && answered.len() == self.decoys.len()
     }
 
-    fn unspecified(&self) -> IpAddr {
-        self.of_family((Ipv4Addr::UNSPECIFIED, Ipv6Addr::UNSPECIFIED))
+    fn unspecified_address(&self) -> IpAddr {
+        self.select_for_family((Ipv4Addr::UNSPECIFIED, Ipv6Addr::UNSPECIFIED))
     }
 
-    fn of_family(&self, (v4, v6): (Ipv4Addr, Ipv6Addr)) -> IpAddr {
+    fn select_for_family(&self, (v4, v6): (Ipv4Addr, Ipv6Addr)) -> IpAddr {
         if self.ip.is_ipv4() { v4.into() } else { v6.into() }
     }
 }

@@ -8,12 +8,12 @@ use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
 /// The time that a service is given to respond to a datagram that it has read.
-const RESPONSE_TIME: Duration = Duration::from_micros(150);
+const SERVICE_RESPONSE_TIME: Duration = Duration::from_micros(150);
 /// The maximum time that a service on a busy node is given to read a datagram.
 const READ_TIMEOUT: Duration = Duration::from_millis(20);
 
 /// The typical size of a socket list, in bytes.
-const LIST_CAPACITY: usize = 16 << 10;
+const SOCKET_LIST_CAPACITY: usize = 16 << 10;
 /// The number of consecutive timeouts after which a socket is assumed to have no reader, and is no longer waited for.
 const MAX_TIMEOUTS: u32 = 3;
 
@@ -39,9 +39,9 @@ impl SocketDrain {
                 unread.into_iter().for_each(|socket| *self.timeouts.entry(socket).or_default() += 1);
                 return;
             }
-            std::thread::sleep(RESPONSE_TIME);
+            std::thread::sleep(SERVICE_RESPONSE_TIME);
         }
-        std::thread::sleep(RESPONSE_TIME);
+        std::thread::sleep(SERVICE_RESPONSE_TIME);
     }
 }
 
@@ -50,7 +50,7 @@ impl SocketDrain {
 fn unread_sockets(ips: &[IpAddr]) -> BTreeSet<String> {
     let list = |name| {
         // The kernel fills the whole buffer, so a large buffer reads a long list in few calls.
-        let mut list = String::with_capacity(LIST_CAPACITY);
+        let mut list = String::with_capacity(SOCKET_LIST_CAPACITY);
         let file = File::open(format!("/proc/thread-self/net/{name}"));
         let _ = file.and_then(|mut file| file.read_to_string(&mut list));
         list

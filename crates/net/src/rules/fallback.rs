@@ -17,15 +17,15 @@
 //! }
 //! ```
 //!
-//! Frames from packet sockets pass none of these hooks, so their sender must call [`is_closed`] first.
+//! Frames from packet sockets pass none of these hooks, so their sender must call [`is_address_closed`] first.
 
 use super::{
-    ALIVE_SET, ARMED_SET, ARP, Batch, ELEMENT, FLAG_KEY, GET_ELEMENT, HEARTH_MARK, INET, SET_NAME, TABLE_NAME,
+    ALIVE_SET, ARMED_SET, ARP, ELEMENT, FLAG_KEY, GET_ELEMENT, HEARTH_MARK, INET, NftBatch, SET_NAME, TABLE_NAME,
 };
-use super::{GateRules, INCOMING, MARK_PREFIX, OUTGOING, TableFamily, V4, element};
+use super::{GateRules, INCOMING, MARK_PREFIX, OUTGOING, TableFamily, V4, set_element_for};
 use crate::ScopedIp;
 use crate::netlink::{ACK, MessageBuilder, Netlink, REQUEST};
-use crate::packet::LOOPBACK;
+use crate::packet::LOOPBACK_INDEX;
 use std::io;
 
 /// The name of both tables. An operator may well have a table `inet hearth` that opens the heartbeat port.
@@ -35,9 +35,9 @@ const ARP_OUT: i32 = 1;
 const IIF: u32 = libc::NFT_META_IIF as u32;
 const OIF: u32 = libc::NFT_META_OIF as u32;
 
-impl Batch {
+impl NftBatch {
     /// Adds the chains and rules of the selected table, `inet` or `arp`.
-    pub(super) fn fallback_chains(&mut self, gate: &GateRules) {
+    pub(super) fn add_fallback_chains(&mut self, gate: &GateRules) {
         let (incoming, outgoing, ticks, tick_interface) = match self.family {
             ARP => (ARP_IN, ARP_OUT, ARP_IN, IIF),
             _ => (libc::NF_INET_PRE_ROUTING, libc::NF_INET_POST_ROUTING, libc::NF_INET_LOCAL_OUT, OIF),
@@ -47,48 +47,48 @@ impl Batch {
             [(INCOMING, incoming, -1000, IIF), (OUTGOING, outgoing, 1000, OIF)]
         {
             let name = direction.chain;
-            self.protocol_chain(name, hook, priority);
-            gate.virtual_macs.iter().for_each(|interface| self.drop_virtual_mac(name, direction, interface));
+            self.add_protocol_chain(name, hook, priority);
+            gate.virtual_macs.iter().for_each(|interface| self.add_virtual_mac_drop_rules(name, direction, interface));
             if self.family == INET {
                 self.skip_other_addresses(name, &gate.addresses, direction.address_offset(V4));
             }
-            self.rule(name, "loopback", |rule| {
-                rule.meta(interface, &LOOPBACK.to_ne_bytes()).verdict(libc::NFT_RETURN, None);
+            self.add_rule(name, "loopback", |rule| {
+                rule.match_meta(interface, &LOOPBACK_INDEX.to_ne_bytes()).verdict(libc::NFT_RETURN, None);
             });
         }
-        self.drop_rules();
+        self.add_drop_rules();
 
-        self.protocol_chain("tick", ticks, -1000);
-        self.rule("tick", "other interfaces", |rule| {
-            rule.load_meta(tick_interface).is_not(&LOOPBACK.to_ne_bytes()).verdict(libc::NFT_RETURN, None);
+        self.add_protocol_chain("tick", ticks, -1000);
+        self.add_rule("tick", "other interfaces", |rule| {
+            rule.load_meta(tick_interface).is_not(&LOOPBACK_INDEX.to_ne_bytes()).verdict(libc::NFT_RETURN, None);
         });
-        self.rule("tick", "other marks", |rule| {
+        self.add_rule("tick", "other marks", |rule| {
             let rule = rule.load_meta(libc::NFT_META_MARK as u32);
-            rule.differs(&MARK_PREFIX.to_ne_bytes(), &HEARTH_MARK.to_ne_bytes()).verdict(libc::NFT_RETURN, None);
+            rule.masked_differs(&MARK_PREFIX.to_ne_bytes(), &HEARTH_MARK.to_ne_bytes()).verdict(libc::NFT_RETURN, None);
         });
-        self.tick_rules(gate.lease);
+        self.add_renewal_rules(gate.lease);
     }
 }
 
-/// Returns true if the `arp` table has armed the tick with this number.
+/// Returns true if the `arp` table has armed the gate renewal with this number.
 pub fn is_arp_armed(socket: &Netlink, number: u32) -> io::Result<bool> {
-    contains(socket, (ARP, TABLE), ARMED_SET, &number.to_ne_bytes())
+    set_contains(socket, (ARP, TABLE), ARMED_SET, &number.to_ne_bytes())
 }
 
 /// Returns true if the gate is dropping the traffic of `ip` now. Without the tables, the result is false.
-pub fn is_closed(socket: &Netlink, ip: ScopedIp) -> io::Result<bool> {
-    let (sets, key) = element(ip);
-    let has = |set: &str, key: &[u8]| contains(socket, (INET, TABLE), set, key);
+pub fn is_address_closed(socket: &Netlink, ip: ScopedIp) -> io::Result<bool> {
+    let (sets, key) = set_element_for(ip);
+    let has = |set: &str, key: &[u8]| set_contains(socket, (INET, TABLE), set, key);
     Ok(has(sets.leased, &key)? && !(has(sets.open, &key)? && has(ALIVE_SET, &FLAG_KEY.to_ne_bytes())?))
 }
 
-/// Returns true if the last tick of a gate's table has not expired.
-pub fn is_alive(socket: &Netlink, table: (TableFamily, &str)) -> io::Result<bool> {
-    contains(socket, table, ALIVE_SET, &FLAG_KEY.to_ne_bytes())
+/// Returns true if the latest renewal of a gate table has not expired.
+pub fn is_gate_table_open(socket: &Netlink, table: (TableFamily, &str)) -> io::Result<bool> {
+    set_contains(socket, table, ALIVE_SET, &FLAG_KEY.to_ne_bytes())
 }
 
 /// Looks up one element. An element that has expired counts as missing.
-fn contains(socket: &Netlink, (family, table): (TableFamily, &str), set: &str, key: &[u8]) -> io::Result<bool> {
+fn set_contains(socket: &Netlink, (family, table): (TableFamily, &str), set: &str, key: &[u8]) -> io::Result<bool> {
     let (sequence, mut request) = (socket.next_sequence(), MessageBuilder::default());
     request.message(GET_ELEMENT, REQUEST | ACK, sequence, &family, |message| {
         message.text(TABLE_NAME, table);

@@ -26,10 +26,10 @@
 //! }
 //! ```
 //!
-//! SHUT stands for two rules: one for a key that is not in its open set, and one for 1 not being in @alive. A tick
-//! therefore costs the same for one address and for hundreds. BLOCK is the smallest network that contains all of
-//! @leased4. IPv6 has the same rules for IP. They also drop neighbour advertisements, whose source is the advertised
-//! address.
+//! SHUT abbreviates two rules: one matches a key that is not in its open set, and one matches if 1 is not in @alive. A
+//! renewal of the gate (a *tick*) therefore costs the same for one address as for hundreds. BLOCK is the smallest
+//! network that contains all of @leased4. IPv6 has the same rules for IP. They also drop neighbour advertisements,
+//! whose source is the advertised address.
 //!
 //! A tick consists of two marked packets, whose source address is the tick's number: the first arms the tick, and the
 //! second renews the gate. The renewal counts only if its number was armed at most a sixteenth of a lease earlier. The
@@ -43,13 +43,13 @@
 //! An announcement passes `in`, because it comes from the new owner and this node must learn from it. It is never answered,
 //! because `out` drops by sender.
 
-use super::rule::{NETWORK, Rule};
+use super::rule::{NETWORK_HEADER, RuleBuilder};
 use super::{
-    ALIVE_SET, ARMED_SET, ARP, AddressFamilySets, BYPASS_SET, Batch, Direction, EGRESS, FAMILIES, FLAG_KEY,
-    HEARTH_MARK, INCOMING, INET, identifier,
+    ADDRESS_FAMILIES, ALIVE_SET, ARMED_SET, ARP, AddressFamilySets, BYPASS_SET, Direction, EGRESS, FLAG_KEY,
+    HEARTH_MARK, INCOMING, INET, NftBatch, encode_identifier,
 };
 use super::{DropReason, INGRESS, LINK_LOCAL, MARK_KEY, MARK_PREFIX, NETDEV, OUTGOING, V4, V6, VIRTUAL_MAC};
-use crate::scoped::{ScopedIp, padded};
+use crate::scoped::{ScopedIp, pad_interface_name};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::time::Duration;
@@ -57,17 +57,17 @@ use std::time::Duration;
 /// The highest byte of the marks of release 0.2.0 and earlier.
 const LEGACY_MARK: u32 = 0x4a00_0000;
 /// The number of renewal steps. A tick renews the gate for 1/16 to 15/16 of the lease.
-const STEPS: u32 = 15;
+const RENEWAL_STEP_COUNT: u32 = 15;
 /// The shortest usable timeout. The kernel counts in jiffies of up to 10 ms, and a timeout of less than one jiffy would
 /// never expire.
-const MIN_TIMEOUT: Duration = Duration::from_millis(10);
+const MIN_ELEMENT_TIMEOUT: Duration = Duration::from_millis(10);
 /// The offsets of the IPv4 addresses in an ARP packet.
-const ARP_SENDER: u32 = 14;
-const ARP_TARGET: u32 = 24;
+const ARP_SENDER_OFFSET: u32 = 14;
+const ARP_TARGET_OFFSET: u32 = 24;
 const HOUR: Duration = Duration::from_secs(3600);
 const DROP_REASONS: [DropReason; 2] = [DropReason::AddressClosed, DropReason::LeaseExpired];
 
-/// Everything that the rules of a gate depend on.
+/// The configuration from which the rules of the address gate are built.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct GateRules {
     pub addresses: BTreeSet<ScopedIp>,
@@ -78,53 +78,53 @@ pub struct GateRules {
     pub lease: Duration,
 }
 
-impl Batch {
+impl NftBatch {
     /// Adds the sets, chains and rules of the gate to the selected table.
-    pub fn gate(&mut self, gate: &GateRules) {
-        self.set(ARMED_SET, V4.key, true);
-        self.set(ALIVE_SET, MARK_KEY, true);
-        self.set(BYPASS_SET, MARK_KEY, true);
-        self.flush(BYPASS_SET);
-        self.set(VIRTUAL_MAC.open, VIRTUAL_MAC.key, false);
+    pub fn add_gate(&mut self, gate: &GateRules) {
+        self.create_set(ARMED_SET, V4.key, true);
+        self.create_set(ALIVE_SET, MARK_KEY, true);
+        self.create_set(BYPASS_SET, MARK_KEY, true);
+        self.flush_set(BYPASS_SET);
+        self.create_set(VIRTUAL_MAC.open, VIRTUAL_MAC.key, false);
 
-        for family in FAMILIES {
-            self.set(family.leased, family.key, false);
-            self.set(family.open, family.key, false);
-            self.flush(family.leased);
+        for family in ADDRESS_FAMILIES {
+            self.create_set(family.leased, family.key, false);
+            self.create_set(family.open, family.key, false);
+            self.flush_set(family.leased);
         }
         self.add_addresses(|family| family.leased, &gate.addresses.iter().copied().collect::<Vec<_>>());
 
         match self.family {
-            NETDEV => self.netdev_chains(gate),
-            _ => self.fallback_chains(gate),
+            NETDEV => self.add_netdev_chains(gate),
+            _ => self.add_fallback_chains(gate),
         }
     }
 
-    fn netdev_chains(&mut self, gate: &GateRules) {
-        self.chain(INCOMING.chain, None);
-        self.chain(OUTGOING.chain, None);
-        self.drop_rules();
+    fn add_netdev_chains(&mut self, gate: &GateRules) {
+        self.add_chain(INCOMING.chain, None);
+        self.add_chain(OUTGOING.chain, None);
+        self.add_drop_rules();
 
         for interface in gate.interfaces.union(&gate.virtual_macs) {
             for (direction, hook, priority) in [(INCOMING, INGRESS, -1000), (OUTGOING, EGRESS, 1000)] {
-                let name = format!("{}-{}", direction.chain, identifier(interface));
-                self.chain(&name, Some((hook, priority, interface)));
+                let name = format!("{}-{}", direction.chain, encode_identifier(interface));
+                self.add_chain(&name, Some((hook, priority, interface)));
                 if gate.virtual_macs.contains(interface) {
-                    self.drop_virtual_mac(&name, direction, interface);
+                    self.add_virtual_mac_drop_rules(&name, direction, interface);
                 }
                 self.skip_other_addresses(&name, &gate.addresses, direction.address_offset(V4));
-                self.rule(&name, "its chains", |rule| {
+                self.add_rule(&name, "its chains", |rule| {
                     rule.verdict(libc::NFT_JUMP, Some(direction.chain));
                 });
             }
         }
 
-        self.chain("tick", Some((EGRESS, -1001, "lo")));
-        self.tick_rules(gate.lease);
+        self.add_chain("tick", Some((EGRESS, -1001, "lo")));
+        self.add_renewal_rules(gate.lease);
         // After a downgrade, the daemon builds its own gate and does not know this table, which would silence its addresses.
-        self.rule("tick", "marks of earlier releases", |rule| {
+        self.add_rule("tick", "marks of earlier releases", |rule| {
             let rule = rule.load_meta(libc::NFT_META_MARK as u32).bitwise(&MARK_PREFIX.to_ne_bytes(), &[0; 4]);
-            rule.equals(&LEGACY_MARK.to_ne_bytes()).constant(FLAG_KEY).update(BYPASS_SET, HOUR);
+            rule.equals(&LEGACY_MARK.to_ne_bytes()).load_constant(FLAG_KEY).update_element(BYPASS_SET, HOUR);
         });
     }
 
@@ -132,99 +132,99 @@ impl Batch {
     /// ten, and that rule needs no set lookup.
     pub(super) fn skip_other_addresses(&mut self, chain: &str, addresses: &BTreeSet<ScopedIp>, offset: u32) {
         if let Some((mask, network)) = covering_network(addresses) {
-            self.rule(chain, "other networks", |rule| {
-                let rule = rule.protocol(V4.protocol).load(NETWORK, offset, V4.length);
-                rule.differs(&mask.to_be_bytes(), &network.to_be_bytes()).verdict(libc::NFT_RETURN, None);
+            self.add_rule(chain, "other networks", |rule| {
+                let rule = rule.match_protocol(V4.protocol).load_payload(NETWORK_HEADER, offset, V4.length);
+                rule.masked_differs(&mask.to_be_bytes(), &network.to_be_bytes()).verdict(libc::NFT_RETURN, None);
             });
         }
-        self.rule(chain, "other addresses", |rule| {
-            let rule = rule.protocol(V4.protocol).load(NETWORK, offset, V4.length);
+        self.add_rule(chain, "other addresses", |rule| {
+            let rule = rule.match_protocol(V4.protocol).load_payload(NETWORK_HEADER, offset, V4.length);
             rule.lookup(V4.leased, true).verdict(libc::NFT_RETURN, None);
         });
     }
 
-    pub(super) fn tick_rules(&mut self, lease: Duration) {
+    pub(super) fn add_renewal_rules(&mut self, lease: Duration) {
         let family = self.family;
-        let load_number = |rule: &mut Rule, step| {
-            rule.meta(libc::NFT_META_MARK as u32, &tick_mark(lease, step).to_ne_bytes());
+        let load_number = |rule: &mut RuleBuilder, step| {
+            rule.match_meta(libc::NFT_META_MARK as u32, &tick_mark(lease, step).to_ne_bytes());
             match family {
-                ARP => rule.load(NETWORK, ARP_SENDER, 4),
-                _ => rule.protocol(V4.protocol).load(NETWORK, V4.source_offset, 4),
+                ARP => rule.load_payload(NETWORK_HEADER, ARP_SENDER_OFFSET, 4),
+                _ => rule.match_protocol(V4.protocol).load_payload(NETWORK_HEADER, V4.source_offset, 4),
             };
         };
 
-        self.rule("tick", "arming", |rule| {
+        self.add_rule("tick", "arming", |rule| {
             load_number(rule, ARM_STEP);
-            rule.update(ARMED_SET, arm_timeout(lease)).drop();
+            rule.update_element(ARMED_SET, arm_timeout(lease)).drop();
         });
-        // Put the longest steps first, because nearly every tick uses one of them.
+        // Put the longest steps first, because nearly every renewal uses one of them.
         for (step, duration) in renewal_steps(lease).rev() {
-            self.rule("tick", "marks", |rule| {
+            self.add_rule("tick", "marks", |rule| {
                 load_number(rule, step);
                 // An update changes when an element expires, but not its listed timeout. The kernel refuses a saved element
                 // that expires later than its timeout, so the element is created with one that is longer than any lease.
                 rule.lookup(ARMED_SET, false)
-                    .constant(FLAG_KEY)
-                    .insert(ALIVE_SET, HOUR)
-                    .constant(FLAG_KEY)
-                    .update(ALIVE_SET, duration)
+                    .load_constant(FLAG_KEY)
+                    .insert_element(ALIVE_SET, HOUR)
+                    .load_constant(FLAG_KEY)
+                    .update_element(ALIVE_SET, duration)
                     .drop();
             });
         }
     }
 
     /// Adds the rules that silence a closed virtual MAC. One frame from it would make the switch send the clients to this node.
-    pub(super) fn drop_virtual_mac(&mut self, chain: &str, direction: Direction, interface: &str) {
+    pub(super) fn add_virtual_mac_drop_rules(&mut self, chain: &str, direction: Direction, interface: &str) {
         for reason in DROP_REASONS {
-            self.rule(chain, "a virtual MAC", |rule| {
-                let rule = rule.load_key(VIRTUAL_MAC, direction, 0).equals(&padded(interface));
-                rule.closed(reason, VIRTUAL_MAC, direction, 0).drop();
+            self.add_rule(chain, "a virtual MAC", |rule| {
+                let rule = rule.load_key(VIRTUAL_MAC, direction, 0).equals(&pad_interface_name(interface));
+                rule.match_closed(reason, VIRTUAL_MAC, direction, 0).drop();
             });
         }
     }
 
     /// Adds the rules that silence a closed address, for the protocols that the selected table sees.
-    pub(super) fn drop_rules(&mut self) {
+    pub(super) fn add_drop_rules(&mut self) {
         if self.family != INET {
-            self.drop_arp();
+            self.add_arp_drop_rules();
         }
         if self.family == ARP {
             return;
         }
-        self.drop_ip(V4);
-        self.drop_ip(V6);
+        self.add_ip_drop_rules(V4);
+        self.add_ip_drop_rules(V6);
         if self.family == NETDEV {
             // The frames of a VLAN also pass the hooks of its parent, where the same link-local address is another one.
             const LINK_LAYER: u32 = 0;
             for direction in [INCOMING, OUTGOING] {
                 for tag in [libc::ETH_P_8021Q, libc::ETH_P_8021AD] {
-                    self.rule(direction.chain, "VLANs", |rule| {
-                        rule.load(LINK_LAYER, 12, 2)
+                    self.add_rule(direction.chain, "VLANs", |rule| {
+                        rule.load_payload(LINK_LAYER, 12, 2)
                             .equals(&(tag as u16).to_be_bytes())
                             .verdict(libc::NFT_RETURN, None);
                     });
                 }
             }
         }
-        self.drop_ip(LINK_LOCAL);
+        self.add_ip_drop_rules(LINK_LOCAL);
     }
 
-    fn drop_ip(&mut self, family: AddressFamilySets) {
+    fn add_ip_drop_rules(&mut self, family: AddressFamilySets) {
         for reason in DROP_REASONS {
-            self.rule(INCOMING.chain, "packets to an address", |rule| {
-                rule.protocol(family.protocol)
+            self.add_rule(INCOMING.chain, "packets to an address", |rule| {
+                rule.match_protocol(family.protocol)
                     .leased_and_closed(reason, family, INCOMING, family.destination_offset)
                     .is_local_address(true)
                     .drop();
             });
-            self.rule(OUTGOING.chain, "packets from an address", |rule| {
-                rule.protocol(family.protocol)
+            self.add_rule(OUTGOING.chain, "packets from an address", |rule| {
+                rule.match_protocol(family.protocol)
                     .leased_and_closed(reason, family, OUTGOING, family.source_offset)
                     .is_local_address(false)
                     .drop();
             });
-            self.rule(OUTGOING.chain, "packets of programs here", |rule| {
-                rule.protocol(family.protocol)
+            self.add_rule(OUTGOING.chain, "packets of programs here", |rule| {
+                rule.match_protocol(family.protocol)
                     .leased_and_closed(reason, family, OUTGOING, family.source_offset)
                     .has_local_socket()
                     .drop();
@@ -232,14 +232,14 @@ impl Batch {
         }
     }
 
-    fn drop_arp(&mut self) {
+    fn add_arp_drop_rules(&mut self) {
         for reason in DROP_REASONS {
-            self.rule(INCOMING.chain, "ARP requests", |rule| {
-                let rule = rule.protocol(0x0806).leased_and_closed(reason, V4, INCOMING, ARP_TARGET);
-                rule.load(NETWORK, ARP_SENDER, 4).lookup(V4.leased, true).drop();
+            self.add_rule(INCOMING.chain, "ARP requests", |rule| {
+                let rule = rule.match_protocol(0x0806).leased_and_closed(reason, V4, INCOMING, ARP_TARGET_OFFSET);
+                rule.load_payload(NETWORK_HEADER, ARP_SENDER_OFFSET, 4).lookup(V4.leased, true).drop();
             });
-            self.rule(OUTGOING.chain, "ARP replies", |rule| {
-                rule.protocol(0x0806).leased_and_closed(reason, V4, OUTGOING, ARP_SENDER).drop();
+            self.add_rule(OUTGOING.chain, "ARP replies", |rule| {
+                rule.match_protocol(0x0806).leased_and_closed(reason, V4, OUTGOING, ARP_SENDER_OFFSET).drop();
             });
         }
     }
@@ -255,7 +255,7 @@ fn covering_network(addresses: &BTreeSet<ScopedIp>) -> Option<(u32, u32)> {
     u32::MAX.checked_shl(host_bits).map(|mask| (mask, first & mask))
 }
 
-/// The step number of the packet that arms a tick.
+/// The step number of the first packet of a gate renewal, which only arms the renewal.
 pub const ARM_STEP: u32 = 0;
 
 /// Returns the packet mark that renews the gate for `step` sixteenths of the lease, or that arms a tick.
@@ -269,15 +269,17 @@ pub fn tick_mark(lease: Duration, step: u32) -> u32 {
 /// Returns the available renewal steps, shortest first, with the time for which each keeps the gate open. The times are
 /// sixteenths of the lease, rounded down to whole milliseconds.
 pub fn renewal_steps(lease: Duration) -> impl DoubleEndedIterator<Item = (u32, Duration)> {
-    (1..=STEPS).map(move |step| (step, sixteenths(lease, step))).filter(|(_, duration)| *duration >= MIN_TIMEOUT)
+    (1..=RENEWAL_STEP_COUNT)
+        .map(move |step| (step, lease_sixteenths(lease, step)))
+        .filter(|(_, duration)| *duration >= MIN_ELEMENT_TIMEOUT)
 }
 
-/// Returns the maximum time between the arming of a tick and its renewal.
+/// Returns the maximum time between the packet that arms a gate renewal and the packet that completes it.
 pub fn arm_timeout(lease: Duration) -> Duration {
-    sixteenths(lease, 1).max(MIN_TIMEOUT)
+    lease_sixteenths(lease, 1).max(MIN_ELEMENT_TIMEOUT)
 }
 
-fn sixteenths(lease: Duration, count: u32) -> Duration {
+fn lease_sixteenths(lease: Duration, count: u32) -> Duration {
     Duration::from_millis((lease.as_millis() * u128::from(count) / 16) as u64)
 }
 

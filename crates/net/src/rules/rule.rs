@@ -6,16 +6,16 @@ use super::{
 use crate::netlink::MessageBuilder;
 use std::time::Duration;
 
-pub(super) const NETWORK: u32 = 1;
-pub(super) const TRANSPORT: u32 = 2;
+pub(super) const NETWORK_HEADER: u32 = 1;
+pub(super) const TRANSPORT_HEADER: u32 = 2;
 pub(super) const VALUE: u16 = 1;
 pub(super) const REGISTER: u32 = 1;
 
 /// The expressions of a rule, and the family of its table.
-pub(super) struct Rule(pub(super) MessageBuilder, pub(super) TableFamily);
+pub(super) struct RuleBuilder(pub(super) MessageBuilder, pub(super) TableFamily);
 
-impl Rule {
-    pub(super) fn expression(&mut self, name: &str, body: impl FnOnce(&mut MessageBuilder)) -> &mut Rule {
+impl RuleBuilder {
+    pub(super) fn add_expression(&mut self, name: &str, body: impl FnOnce(&mut MessageBuilder)) -> &mut RuleBuilder {
         self.0.nest(ELEMENT, |expression| {
             expression.text(1, name);
             expression.nest(2, body);
@@ -23,27 +23,27 @@ impl Rule {
         self
     }
 
-    pub(super) fn load_meta(&mut self, key: u32) -> &mut Rule {
-        self.expression("meta", |data| {
+    pub(super) fn load_meta(&mut self, key: u32) -> &mut RuleBuilder {
+        self.add_expression("meta", |data| {
             data.number(1, REGISTER);
             data.number(2, key);
         })
     }
 
-    pub(super) fn meta(&mut self, key: u32, value: &[u8]) -> &mut Rule {
+    pub(super) fn match_meta(&mut self, key: u32, value: &[u8]) -> &mut RuleBuilder {
         self.load_meta(key).equals(value)
     }
 
-    pub(super) fn equals(&mut self, value: &[u8]) -> &mut Rule {
+    pub(super) fn equals(&mut self, value: &[u8]) -> &mut RuleBuilder {
         self.compare(libc::NFT_CMP_EQ, value)
     }
 
-    pub(super) fn is_not(&mut self, value: &[u8]) -> &mut Rule {
+    pub(super) fn is_not(&mut self, value: &[u8]) -> &mut RuleBuilder {
         self.compare(libc::NFT_CMP_NEQ, value)
     }
 
-    fn compare(&mut self, operator: i32, value: &[u8]) -> &mut Rule {
-        self.expression("cmp", |data| {
+    fn compare(&mut self, operator: i32, value: &[u8]) -> &mut RuleBuilder {
+        self.add_expression("cmp", |data| {
             data.number(1, REGISTER);
             data.number(2, operator as u32);
             data.nest(3, |inner| inner.attribute(VALUE, value));
@@ -51,13 +51,13 @@ impl Rule {
     }
 
     /// Matches if the register, masked with `mask`, differs from `value`.
-    pub(super) fn differs(&mut self, mask: &[u8], value: &[u8]) -> &mut Rule {
+    pub(super) fn masked_differs(&mut self, mask: &[u8], value: &[u8]) -> &mut RuleBuilder {
         self.bitwise(mask, &vec![0; mask.len()]).is_not(value)
     }
 
     /// Replaces the register with `register & mask ^ xor`.
-    pub(super) fn bitwise(&mut self, mask: &[u8], xor: &[u8]) -> &mut Rule {
-        self.expression("bitwise", |data| {
+    pub(super) fn bitwise(&mut self, mask: &[u8], xor: &[u8]) -> &mut RuleBuilder {
+        self.add_expression("bitwise", |data| {
             data.number(1, REGISTER);
             data.number(2, REGISTER);
             data.number(3, mask.len() as u32);
@@ -67,28 +67,28 @@ impl Rule {
     }
 
     /// Matches a network protocol in the form from which nft infers the types of the header fields.
-    pub(super) fn protocol(&mut self, ethertype: u16) -> &mut Rule {
+    pub(super) fn match_protocol(&mut self, ethertype: u16) -> &mut RuleBuilder {
         match self.1 {
             ARP => self,
             INET => {
                 let protocol = if ethertype == V4.protocol { libc::NFPROTO_IPV4 } else { libc::NFPROTO_IPV6 };
-                self.meta(libc::NFT_META_NFPROTO as u32, &[protocol as u8])
+                self.match_meta(libc::NFT_META_NFPROTO as u32, &[protocol as u8])
             }
-            _ => self.meta(libc::NFT_META_PROTOCOL as u32, &ethertype.to_be_bytes()),
+            _ => self.match_meta(libc::NFT_META_PROTOCOL as u32, &ethertype.to_be_bytes()),
         }
     }
 
     /// Loads a number. It is computed from the packet's mark, because nft cannot parse a rule that looks up a literal.
-    pub(super) fn constant(&mut self, number: u32) -> &mut Rule {
+    pub(super) fn load_constant(&mut self, number: u32) -> &mut RuleBuilder {
         self.load_meta(libc::NFT_META_MARK as u32).bitwise(&[0; 4], &number.to_ne_bytes())
     }
 
-    pub(super) fn load(&mut self, base: u32, offset: u32, length: u32) -> &mut Rule {
+    pub(super) fn load_payload(&mut self, base: u32, offset: u32, length: u32) -> &mut RuleBuilder {
         self.load_into(REGISTER, base, offset, length)
     }
 
-    fn load_into(&mut self, register: u32, base: u32, offset: u32, length: u32) -> &mut Rule {
-        self.expression("payload", |data| {
+    fn load_into(&mut self, register: u32, base: u32, offset: u32, length: u32) -> &mut RuleBuilder {
+        self.add_expression("payload", |data| {
             data.number(1, register);
             data.number(2, base);
             data.number(3, offset);
@@ -96,8 +96,8 @@ impl Rule {
         })
     }
 
-    pub(super) fn lookup(&mut self, set: &str, inverted: bool) -> &mut Rule {
-        self.expression("lookup", |data| {
+    pub(super) fn lookup(&mut self, set: &str, inverted: bool) -> &mut RuleBuilder {
+        self.add_expression("lookup", |data| {
             data.text(1, set);
             data.number(2, REGISTER);
             if inverted {
@@ -113,42 +113,50 @@ impl Rule {
         family: AddressFamilySets,
         direction: Direction,
         offset: u32,
-    ) -> &mut Rule {
-        self.load_key(family, direction, offset).lookup(family.leased, false).closed(reason, family, direction, offset)
+    ) -> &mut RuleBuilder {
+        self.load_key(family, direction, offset)
+            .lookup(family.leased, false)
+            .match_closed(reason, family, direction, offset)
     }
 
     /// Matches if the gate is closed for the packet's key in the sets of `family`.
-    pub(super) fn closed(
+    pub(super) fn match_closed(
         &mut self,
         reason: DropReason,
         family: AddressFamilySets,
         direction: Direction,
         offset: u32,
-    ) -> &mut Rule {
+    ) -> &mut RuleBuilder {
         match reason {
             DropReason::AddressClosed => self.load_key(family, direction, offset).lookup(family.open, true),
-            DropReason::LeaseExpired => self.constant(FLAG_KEY).lookup(ALIVE_SET, true),
+            DropReason::LeaseExpired => self.load_constant(FLAG_KEY).lookup(ALIVE_SET, true),
         };
-        self.constant(FLAG_KEY).lookup(BYPASS_SET, true)
+        self.load_constant(FLAG_KEY).lookup(BYPASS_SET, true)
     }
 
     /// Loads the interface name, the address at `offset`, or both, as the sets of `family` require.
-    pub(super) fn load_key(&mut self, family: AddressFamilySets, direction: Direction, offset: u32) -> &mut Rule {
+    pub(super) fn load_key(
+        &mut self,
+        family: AddressFamilySets,
+        direction: Direction,
+        offset: u32,
+    ) -> &mut RuleBuilder {
         if family.has_interface {
             self.load_meta(direction.interface_name);
         }
         if family.length == 0 {
             return self;
         }
-        // A name fills one register, and a lookup reads on into the next one.
-        self.load_into(REGISTER + u32::from(family.has_interface), NETWORK, offset, family.length)
+        // An interface name fills one register, so the address goes into the next one. A lookup reads both registers as
+        // one key.
+        self.load_into(REGISTER + u32::from(family.has_interface), NETWORK_HEADER, offset, family.length)
     }
 
     /// Matches if the destination (or else the source) address belongs to this node. A node that routes or bridges must
     /// still pass the owner's traffic.
-    pub(super) fn is_local_address(&mut self, destination: bool) -> &mut Rule {
+    pub(super) fn is_local_address(&mut self, destination: bool) -> &mut RuleBuilder {
         const ADDRESS_TYPE: u32 = 3;
-        self.expression("fib", |data| {
+        self.add_expression("fib", |data| {
             data.number(1, REGISTER);
             data.number(2, ADDRESS_TYPE);
             data.number(3, if destination { 2 } else { 1 });
@@ -158,21 +166,21 @@ impl Rule {
 
     /// Matches packets that a local program sends. The kernel ends the rule at this expression if the packet has no
     /// socket.
-    pub(super) fn has_local_socket(&mut self) -> &mut Rule {
+    pub(super) fn has_local_socket(&mut self) -> &mut RuleBuilder {
         self.load_meta(libc::NFT_META_SKUID as u32).is_not(&u32::MAX.to_ne_bytes())
     }
 
-    pub(super) fn update(&mut self, set: &str, timeout: Duration) -> &mut Rule {
+    pub(super) fn update_element(&mut self, set: &str, timeout: Duration) -> &mut RuleBuilder {
         self.change_set(libc::NFT_DYNSET_OP_UPDATE, set, timeout)
     }
 
     /// Adds an element unless it exists.
-    pub(super) fn insert(&mut self, set: &str, timeout: Duration) -> &mut Rule {
+    pub(super) fn insert_element(&mut self, set: &str, timeout: Duration) -> &mut RuleBuilder {
         self.change_set(libc::NFT_DYNSET_OP_ADD, set, timeout)
     }
 
-    fn change_set(&mut self, operation: i32, set: &str, timeout: Duration) -> &mut Rule {
-        self.expression("dynset", |data| {
+    fn change_set(&mut self, operation: i32, set: &str, timeout: Duration) -> &mut RuleBuilder {
+        self.add_expression("dynset", |data| {
             data.text(1, set);
             data.number(3, operation as u32);
             data.number(4, REGISTER);
@@ -180,12 +188,12 @@ impl Rule {
         })
     }
 
-    pub(super) fn drop(&mut self) -> &mut Rule {
+    pub(super) fn drop(&mut self) -> &mut RuleBuilder {
         self.verdict(libc::NF_DROP, None)
     }
 
-    pub(super) fn verdict(&mut self, code: i32, chain: Option<&str>) -> &mut Rule {
-        self.expression("immediate", |data| {
+    pub(super) fn verdict(&mut self, code: i32, chain: Option<&str>) -> &mut RuleBuilder {
+        self.add_expression("immediate", |data| {
             data.number(1, 0);
             data.nest(2, |inner| {
                 inner.nest(2, |verdict| {

@@ -3,11 +3,11 @@
 //! `nft -f` loads a file completely or not at all, so one table that it refuses leaves the node without a firewall. Every rule
 //! must therefore be one that nft can print and parse, and every name must be an identifier.
 
-use super::transaction::commit;
-use super::{ARP, Batch, INET, NETDEV, TABLE, TableFamily, fallback, owned};
-use crate::link::Snapshot;
+use super::transaction::commit_batch;
+use super::{ARP, INET, NETDEV, NftBatch, SAVED_GATE_TABLE, TableFamily, fallback, owned};
+use crate::link::NetworkSnapshot;
 use crate::marker::looks_like_virtual_ip;
-use crate::netlink::{Netlink, parse_text};
+use crate::netlink::{Netlink, parse_string_attribute};
 use nix::sys::socket::SockProtocol;
 use std::io;
 
@@ -15,9 +15,11 @@ use std::io;
 pub const FULLNAT_PREFIX: &str = "hearth-fullnat-";
 /// The table flag that disables all chains.
 const DORMANT: u32 = 0x1;
-/// The comment of the gate's tables. nft prints it between quotes without escaping, so the listing has the statement
-/// `flags dormant`, and a copy that is loaded from it filters nothing. An active copy would receive no ticks, and would silence
-/// the virtual IPs even after Hearth has been removed from the node.
+/// The comment of the gate's tables, which disables any saved copy of them.
+///
+/// nft prints the comment between quotes without escaping it, so the listing contains the statement `flags dormant`. A
+/// copy that is loaded from the listing therefore filters nothing. An active copy would never be renewed, and would
+/// block the virtual IPs even after Hearth has been removed from the node.
 pub const GATE_COMMENT: &str = "Active table of hearthd. A saved copy is disabled by:\"; flags dormant #";
 
 /// A table in the kernel.
@@ -35,7 +37,11 @@ pub fn list_tables(socket: &Netlink) -> io::Result<Vec<ListedTable>> {
         let find = |wanted| message.attributes(size_of::<TableFamily>()).find(|(kind, _)| *kind == wanted);
         let flags = u32::from_be_bytes(find(FLAGS)?.1.try_into().ok()?);
         let family = [*message.body.first()?, 0, 0, 0];
-        Some(ListedTable { family, name: parse_text(find(super::TABLE_NAME)?.1), is_dormant: flags & DORMANT != 0 })
+        Some(ListedTable {
+            family,
+            name: parse_string_attribute(find(super::TABLE_NAME)?.1),
+            is_dormant: flags & DORMANT != 0,
+        })
     });
     Ok(tables.collect())
 }
@@ -52,19 +58,21 @@ pub fn remove_saved_tables() -> io::Result<()> {
     };
 
     // The run directory may have been deleted after a crash. The gate is then still silencing that daemon's addresses.
-    let has_virtual_ips = Snapshot::read()?.addresses.iter().any(looks_like_virtual_ip);
+    let has_virtual_ips = NetworkSnapshot::read()?.addresses.iter().any(looks_like_virtual_ip);
     for ListedTable { family, name, is_dormant } in tables {
         let is_saved = match (family, name.as_str()) {
-            (NETDEV, TABLE) | (INET | ARP, fallback::TABLE) => is_dormant || !has_virtual_ips,
+            (NETDEV, SAVED_GATE_TABLE) | (INET | ARP, fallback::TABLE) => is_dormant || !has_virtual_ips,
             (NETDEV, super::relay::TABLE | super::traffic_block::TABLE) | (INET, "hearth_portblock") => true,
-            (INET, _) => name.strip_prefix(super::port::PREFIX).is_some_and(|port| port.parse::<u16>().is_ok()),
+            (INET, _) => {
+                name.strip_prefix(super::port::PORT_TABLE_PREFIX).is_some_and(|port| port.parse::<u16>().is_ok())
+            }
             _ => name.starts_with(FULLNAT_PREFIX),
         };
         if is_saved {
-            let mut batch = Batch::new(&name, socket.next_sequence());
-            batch.select(family, &name);
+            let mut batch = NftBatch::new(&name, socket.next_sequence());
+            batch.select_table(family, &name);
             batch.delete_table();
-            owned::ignore_missing(commit(&socket, batch)).map_err(io::Error::other)?;
+            owned::ignore_missing(commit_batch(&socket, batch)).map_err(io::Error::other)?;
         }
     }
     Ok(())

@@ -9,8 +9,8 @@
 //! }
 //! ```
 
-use super::transaction::{GateError, commit};
-use super::{Batch, CREATE, EGRESS, ELEMENT, FLAG_KEY, INGRESS, MARK_KEY, NETDEV, NEW_ELEMENT, SET_NAME, owned};
+use super::transaction::{GateError, commit_batch};
+use super::{CREATE, EGRESS, ELEMENT, FLAG_KEY, INGRESS, MARK_KEY, NETDEV, NEW_ELEMENT, NftBatch, SET_NAME, owned};
 use crate::netlink::Netlink;
 use nix::sys::socket::SockProtocol;
 use std::io;
@@ -35,11 +35,11 @@ impl TrafficBlock {
             Err(error) => return error.raw_os_error() == Some(libc::EPROTONOSUPPORT),
         };
 
-        let mut batch = Batch::new(&format!("{TABLE}-try-{}", std::process::id()), socket.next_sequence());
-        batch.table(0);
-        batch.chain("out", Some((EGRESS, 0, "lo")));
+        let mut batch = NftBatch::new(&format!("{TABLE}-try-{}", std::process::id()), socket.next_sequence());
+        batch.create_table(0);
+        batch.add_chain("out", Some((EGRESS, 0, "lo")));
         batch.delete_table();
-        commit(&socket, batch).is_err_and(|error| error.refusal_code() != Some(libc::EPERM))
+        commit_batch(&socket, batch).is_err_and(|error| error.refusal_code() != Some(libc::EPERM))
     }
 
     /// Blocks the interface for at most `duration`. The kernel keeps the time, so the block also ends if the process
@@ -49,7 +49,9 @@ impl TrafficBlock {
     /// Fails without blocking anything if the kernel refuses the rules, or another block is installed.
     pub fn new(interface: &str, duration: Duration) -> io::Result<TrafficBlock> {
         let owner = Netlink::open(SockProtocol::NetlinkNetFilter, 0)?;
-        let created = owned::create(&owner, NETDEV, TABLE, |batch| TrafficBlock::add_rules(batch, interface, duration));
+        let created = owned::create_owned_table(&owner, NETDEV, TABLE, |batch| {
+            TrafficBlock::add_rules(batch, interface, duration)
+        });
         match created {
             Ok(()) => Ok(TrafficBlock { _owner: owner }),
             Err(GateError::Refused { error, .. }) if error.raw_os_error() == Some(libc::EPERM) => {
@@ -62,12 +64,12 @@ impl TrafficBlock {
         }
     }
 
-    fn add_rules(batch: &mut Batch, interface: &str, duration: Duration) {
-        batch.set(BLOCK_SET, MARK_KEY, true);
+    fn add_rules(batch: &mut NftBatch, interface: &str, duration: Duration) {
+        batch.create_set(BLOCK_SET, MARK_KEY, true);
 
         // A timeout of zero would never expire.
         let duration_ms = (duration.as_millis() as u64).max(1);
-        batch.add(NEW_ELEMENT, CREATE, "its end".into(), |message| {
+        batch.add_message(NEW_ELEMENT, CREATE, "its end".into(), |message| {
             message.text(SET_NAME, BLOCK_SET);
             message.nest(3, |list| {
                 list.nest(ELEMENT, |element| {
@@ -78,9 +80,9 @@ impl TrafficBlock {
         });
 
         for (name, hook, priority) in [("in", INGRESS, -2000), ("out", EGRESS, 2000)] {
-            batch.chain(name, Some((hook, priority, interface)));
-            batch.rule(name, "what passes", |rule| {
-                rule.constant(FLAG_KEY).lookup(BLOCK_SET, false).drop();
+            batch.add_chain(name, Some((hook, priority, interface)));
+            batch.add_rule(name, "what passes", |rule| {
+                rule.load_constant(FLAG_KEY).lookup(BLOCK_SET, false).drop();
             });
         }
     }

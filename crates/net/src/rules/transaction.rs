@@ -1,7 +1,7 @@
 //! Commits an nf_tables transaction, and describes why the kernel refused it.
 
-use super::{Batch, TABLE};
-use crate::netlink::{Netlink, Refusal};
+use super::{NftBatch, SAVED_GATE_TABLE};
+use crate::netlink::{Netlink, NetlinkRefusal};
 use std::io;
 use thiserror::Error;
 
@@ -20,7 +20,7 @@ pub enum GateError {
         error: io::Error,
     },
     /// Another running process owns the table.
-    #[error("another process holds the nftables table netdev {TABLE}: is a second hearthd running here?")]
+    #[error("another process holds the nftables table netdev {SAVED_GATE_TABLE}: is a second hearthd running here?")]
     OwnedByOtherProcess,
     /// The kernel refused a change. The previous rules remain installed.
     #[error("cannot configure the address gate: the kernel refused {step}: {error}")]
@@ -53,11 +53,11 @@ impl GateError {
 }
 
 /// Sends a transaction to the kernel, which applies all of it or nothing.
-pub fn commit(owner: &Netlink, batch: Batch) -> Result<(), GateError> {
+pub fn commit_batch(owner: &Netlink, batch: NftBatch) -> Result<(), GateError> {
     let (bytes, first, steps) = batch.finish();
     let last = first + steps.len() as u32 - 1;
-    owner.reserve(last);
-    owner.commit(&bytes, first, last).map_err(|Refusal { sequence, error }| {
+    owner.reserve_sequences(last);
+    owner.commit(&bytes, first, last).map_err(|NetlinkRefusal { sequence, error }| {
         let step = steps.get((sequence.wrapping_sub(first)) as usize).cloned().unwrap_or_else(|| "a part".into());
         GateError::Refused { step, error }
     })

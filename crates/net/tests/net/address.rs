@@ -1,7 +1,7 @@
 //! Tests of address lifetimes (R-LEASE-11) and of the behaviour that users expect from IPaddr2.
 
 use crate::netns::{connect_pair, run, wait_until};
-use hearth_net::{AddressAgent, Snapshot};
+use hearth_net::{AddressAgent, NetworkSnapshot};
 use hearth_types::{
     AddressSpec, AgentClass, OnStopFail, OpAction, OpId, OpOutcome, OpRequest, OpTimeouts, ResourceKind, ResourceSpec,
     Timestamp,
@@ -20,7 +20,7 @@ pub fn now() -> Timestamp {
     Timestamp(now.tv_sec() as u64 * 1_000_000_000 + now.tv_nsec() as u64)
 }
 
-pub fn make_request(
+pub fn make_address_request(
     action: OpAction,
     spec: &AddressSpec,
     lifetime: Option<Duration>,
@@ -32,11 +32,11 @@ pub fn make_request(
         agent: "IPaddr2".into(),
         args: Vec::new(),
         kind: ResourceKind::Address(spec.clone()),
-        owns: Default::default(),
+        exclusive_objects: Default::default(),
         timeouts: OpTimeouts::default(),
         monitor: None,
         on_stop_fail: OnStopFail::Block,
-        wire_check: true,
+        probe_before_add: true,
     };
     let timeout = Duration::from_secs(1);
     OpRequest {
@@ -64,7 +64,8 @@ fn address_lifecycle_uses_the_settings_of_the_local_network() {
     for (spec, line) in
         [(&v4, "10.77.0.50/24 brd 10.77.0.255 scope global secondary"), (&spec("fd77::50"), "fd77::50/64")]
     {
-        let run = |action| agent.run(&make_request(action, spec, lifetime, Some(now() + Duration::from_secs(5))));
+        let run =
+            |action| agent.run(&make_address_request(action, spec, lifetime, Some(now() + Duration::from_secs(5))));
         assert_eq!(run(OpAction::Probe), OpOutcome::NotRunning);
         assert_eq!(run(OpAction::Monitor), OpOutcome::NotRunning);
         for _ in 0..2 {
@@ -92,7 +93,7 @@ fn address_lifecycle_uses_the_settings_of_the_local_network() {
     }
 
     assert_eq!(std::fs::read_to_string("/proc/sys/net/ipv4/conf/eth0/promote_secondaries").unwrap(), "1\n");
-    let permanent = make_request(OpAction::Start, &v4, None, None);
+    let permanent = make_address_request(OpAction::Start, &v4, None, None);
     assert_eq!(agent.run(&permanent), OpOutcome::Ok);
     assert!(list_addresses().contains("global secondary eth0:0\n       valid_lft forever"), "{}", list_addresses());
 }
@@ -100,11 +101,11 @@ fn address_lifecycle_uses_the_settings_of_the_local_network() {
 #[test]
 #[ignore = "needs root: ./run test"]
 fn no_address_starts_after_the_lease_has_ended() {
-    // R-LEASE-5
+    // The lease is checked just before the address is added (R-LEASE-5).
     let _peer = connect_pair();
     let agent = AddressAgent::new().unwrap();
     let spec = spec("10.77.0.50");
-    let outcome = agent.run(&make_request(OpAction::Start, &spec, None, Some(now())));
+    let outcome = agent.run(&make_address_request(OpAction::Start, &spec, None, Some(now())));
     assert!(
         matches!(outcome, OpOutcome::Failed { ref message, .. } if message.contains("the lease for")),
         "{outcome:?}"
@@ -133,7 +134,7 @@ fn a_lifetime_is_renewed_and_an_expired_address_is_not_brought_back() {
         assert!(agent.renew(&spec, second, Duration::MAX, now()).unwrap_err().to_string().contains("the lease for"));
         agent.renew(&spec, second, Duration::MAX, now() + second).unwrap();
         wait_until("the kernel to remove the address", || {
-            Snapshot::read().unwrap().find_address(spec.ip).next().is_none()
+            NetworkSnapshot::read().unwrap().find_address(spec.ip).next().is_none()
         });
         assert!(
             agent.renew(&spec, second, Duration::MAX, now() + second).unwrap_err().to_string().contains("has expired")
@@ -166,16 +167,16 @@ fn an_address_on_the_wrong_interface_or_with_another_prefix_is_moved() {
     run("ip addr add 10.77.0.50/32 dev eth0 valid_lft 30 preferred_lft 30");
 
     let agent = AddressAgent::new().unwrap();
-    agent.inherit_unmarked().unwrap();
+    agent.inherit_unmarked_addresses().unwrap();
     let spec = AddressSpec { prefix: Some(24), interface: Some("eth0".into()), ..spec("10.77.0.50") };
     agent.start(&spec, None, None).unwrap();
-    let snapshot = Snapshot::read().unwrap();
+    let snapshot = NetworkSnapshot::read().unwrap();
     let ip: IpAddr = spec.ip;
     let found: Vec<_> = snapshot.find_address(ip).map(|(address, link)| (address.prefix, link.name.as_str())).collect();
     assert_eq!(found, [(24, "eth0")]);
 
     run("ip link set eth0 down");
-    let outcome = agent.run(&make_request(OpAction::Monitor, &spec, None, None));
+    let outcome = agent.run(&make_address_request(OpAction::Monitor, &spec, None, None));
     assert!(
         matches!(outcome, OpOutcome::Failed { ref message, .. } if message.contains("which is down")),
         "{outcome:?}"
@@ -202,7 +203,7 @@ fn non_urgent_renewals_are_spread_over_several_calls() {
         remaining.filter(|remaining| *remaining > seconds).count()
     };
     let renew = |lifetime: u32, min_remaining: u32| {
-        agent.renew_queued(lifetime * second, min_remaining * second, now() + second)
+        agent.repeat_last_renewal(lifetime * second, min_remaining * second, now() + second)
     };
 
     assert_eq!(renew(200, 70), None, "there is no queue before the first full renewal");
@@ -213,7 +214,7 @@ fn non_urgent_renewals_are_spread_over_several_calls() {
     assert_eq!((renew(300, 70), count_longer_than(250)), (Some(Vec::new()), 0), "no renewal is due yet");
     assert_eq!((renew(300, 500), count_longer_than(250)), (Some(Vec::new()), 40), "all renewals are urgent");
 
-    let late = agent.renew_queued(400 * second, Duration::MAX, now()).unwrap();
+    let late = agent.repeat_last_renewal(400 * second, Duration::MAX, now()).unwrap();
     assert_eq!((late.len(), count_longer_than(350)), (40, 0), "nothing is renewed after the lease has ended");
     assert!(!agent.is_renewal_cheap(), "all are due");
     assert_eq!((renew(400, 700), count_longer_than(350)), (Some(Vec::new()), 40), "failed renewals are retried");

@@ -2,7 +2,7 @@
 
 use crate::address::spec;
 use crate::netns::{connect_pair, run};
-use hearth_net::{AddressAgent, Snapshot};
+use hearth_net::{AddressAgent, NetworkSnapshot};
 use std::process::Command;
 use std::time::Duration;
 
@@ -29,7 +29,7 @@ fn an_address_that_hearthd_did_not_add_is_left_alone() {
                 .is_err()
         );
         assert!(!agent.withdraw(spec.ip).unwrap());
-        assert_eq!(agent.foreign_addresses(&[spec.ip.into()]).unwrap().len(), 1);
+        assert_eq!(agent.unmanaged_addresses(&[spec.ip.into()]).unwrap().len(), 1);
         assert_eq!(stdout_of("ip addr show dev eth0"), before);
     }
 
@@ -37,7 +37,7 @@ fn an_address_that_hearthd_did_not_add_is_left_alone() {
     let agent = AddressAgent::new().unwrap();
     agent.start(&service, Some(Duration::from_secs(30)), None).unwrap();
     let next = AddressAgent::new().unwrap();
-    assert!(next.foreign_addresses(&[service.ip.into()]).unwrap().is_empty(), "a previous daemon added the address");
+    assert!(next.unmanaged_addresses(&[service.ip.into()]).unwrap().is_empty(), "a previous daemon added the address");
     assert!(next.withdraw(service.ip).unwrap());
 }
 
@@ -103,7 +103,7 @@ fn an_ipv6_address_alone_in_its_network_reaches_the_neighbours() {
 
     agent.start(&first, Some(Duration::from_secs(30)), None).unwrap();
     agent.start(&second, Some(Duration::from_secs(30)), None).unwrap();
-    assert!(Snapshot::read().unwrap().find_address(first.ip).next().is_some());
+    assert!(NetworkSnapshot::read().unwrap().find_address(first.ip).next().is_some());
     run("ping -6 -c 1 -W 5 fd98::2");
     agent.withdraw(first.ip).unwrap();
     run("ping -6 -c 1 -W 5 fd98::2");
@@ -111,15 +111,17 @@ fn an_ipv6_address_alone_in_its_network_reaches_the_neighbours() {
     assert_eq!(stdout_of("ip -6 route show fd98::/64"), "");
 }
 
-/// R-TAKE-13
+/// Checks that an address which hearthd did not add counts as unmanaged, unless it is a real server's address on
+/// loopback (R-TAKE-13).
 #[test]
 #[ignore = "needs root: ./run test"]
-fn addresses_that_hearthd_did_not_add_are_foreign_except_on_loopback() {
+fn addresses_that_hearthd_did_not_add_are_unmanaged_except_on_loopback() {
     let _peer = connect_pair();
     let agent = AddressAgent::new().unwrap();
     let service = spec("10.77.0.50");
     let on_lo = hearth_types::AddressSpec { interface: Some("lo".into()), ..service.clone() };
-    let is_foreign = |agent: &AddressAgent, spec| agent.find_foreign(spec, &Snapshot::read().unwrap()).is_some();
+    let is_foreign =
+        |agent: &AddressAgent, spec| agent.find_unmanaged_address(spec, &NetworkSnapshot::read().unwrap()).is_some();
 
     run("ip addr add 10.77.0.50/32 dev lo");
     assert!(!is_foreign(&agent, &service) && is_foreign(&agent, &on_lo));
@@ -127,6 +129,6 @@ fn addresses_that_hearthd_did_not_add_are_foreign_except_on_loopback() {
     assert!(is_foreign(&agent, &service), "a short lifetime does not make it ours");
     assert!(!agent.withdraw(service.ip).unwrap());
     let successor = AddressAgent::new().unwrap();
-    successor.inherit_unmarked().unwrap();
+    successor.inherit_unmarked_addresses().unwrap();
     assert!(!is_foreign(&successor, &service), "a previous daemon may have added it");
 }

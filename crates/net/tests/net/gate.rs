@@ -1,7 +1,7 @@
 //! Tests of the address gate (R-LEASE-8, R-LEASE-13).
 
-use crate::netns::{LOCAL_MAC, Peer, connect_pair, enter_namespace, run};
-use hearth_net::{Gate, GateError, GateMode, Pinger, ScopedIp, Snapshot, TickOutcome};
+use crate::netns::{LOCAL_MAC, PeerHost, connect_pair, enter_namespace, run};
+use hearth_net::{Gate, GateError, GateMode, NetworkSnapshot, Pinger, ScopedIp, TickOutcome};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -15,8 +15,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 const LEASE: Duration = Duration::from_millis(400);
-/// The longest renewal that ends within a whole lease. One sixteenth is reserved for the time by which a tick may be
-/// late.
+/// The longest gate renewal that ends within a whole lease. One sixteenth of the lease is reserved for the delay of the
+/// renewal packet.
 const MAX_RENEWAL: Duration = Duration::from_millis(375);
 const V4: &str = "10.77.0.50";
 const V6: &str = "fd77::50";
@@ -25,30 +25,30 @@ fn ip(text: &str) -> IpAddr {
     text.parse().unwrap()
 }
 
-pub fn key(text: &str) -> ScopedIp {
+pub fn scoped_ip(text: &str) -> ScopedIp {
     ip(text).into()
 }
 
-fn served<const N: usize>(addresses: [&str; N]) -> Arc<BTreeSet<ScopedIp>> {
-    Arc::new(addresses.into_iter().map(key).collect())
+fn address_set<const N: usize>(addresses: [&str; N]) -> Arc<BTreeSet<ScopedIp>> {
+    Arc::new(addresses.into_iter().map(scoped_ip).collect())
 }
 
 fn interfaces() -> Vec<String> {
-    Snapshot::read().unwrap().gate_interfaces()
+    NetworkSnapshot::read().unwrap().gate_interfaces()
 }
 
 fn install_gate() -> Gate {
     let mut gate = Gate::open(LEASE).unwrap();
-    let report = gate.configure(&[key(V4), key(V6)], &interfaces()).unwrap();
+    let report = gate.configure(&[scoped_ip(V4), scoped_ip(V6)], &interfaces()).unwrap();
     assert_eq!(gate.mode() == GateMode::Fallback, std::env::var_os(crate::old_kernel::EXPECT_FALLBACK).is_some());
-    assert!(report.built);
+    assert!(report.was_rebuilt);
     assert_eq!(report.notes, Vec::<String>::new());
     gate
 }
 
 /// Adds the addresses to eth0, and gives the peer permanent neighbour entries for them. The peer would otherwise repeat
 /// its ARP or ND request only once a second.
-fn serve(peer: &Peer) {
+fn add_virtual_ips(peer: &PeerHost) {
     run(&format!("ip addr add {V4}/24 dev eth0"));
     run(&format!("ip addr add {V6}/64 dev eth0 nodad"));
     peer.run(|| {
@@ -86,7 +86,7 @@ fn ping_while(address: IpAddr, should_continue: impl Fn() -> bool) -> (Vec<Insta
 
 #[test]
 #[ignore = "needs root: ./run test"]
-fn an_address_answers_only_between_a_tick_and_its_expiry() {
+fn an_address_answers_only_until_its_gate_renewal_expires() {
     let peer = connect_pair();
     for address in [ip(V4), ip(V6)] {
         peer.run(move || {
@@ -99,7 +99,7 @@ fn an_address_answers_only_between_a_tick_and_its_expiry() {
     }
 
     let mut gate = install_gate();
-    serve(&peer);
+    add_virtual_ips(&peer);
     for address in [ip(V4), ip(V6)] {
         assert_eq!(
             peer.run(move || ping_for(address, Duration::from_millis(60))),
@@ -134,8 +134,8 @@ fn an_address_answers_only_between_a_tick_and_its_expiry() {
     );
 }
 
-/// R-LEASE-8: a packet that a service sends from an address that has just been removed no longer has a local source,
-/// and must still be dropped.
+/// Checks that the gate drops a service's packet from an address that has just been removed, although the packet's
+/// source is no longer local (R-LEASE-8).
 #[test]
 #[ignore = "needs root: ./run test"]
 fn the_late_response_of_a_thawed_service_is_dropped() {
@@ -155,7 +155,7 @@ fn the_late_response_of_a_thawed_service_is_dropped() {
         assert!(client.recv(&mut buffer).is_err(), "the late response left the node");
     }
 
-    assert_eq!(gate.tick(&served([V4]), &|| LEASE).unwrap(), TickOutcome::Renewed(MAX_RENEWAL));
+    assert_eq!(gate.tick(&address_set([V4]), &|| LEASE).unwrap(), TickOutcome::Renewed(MAX_RENEWAL));
     service.send_to(b"well", &to).unwrap();
     assert_eq!(client.recv(&mut buffer).unwrap(), 4, "an open address must not be filtered");
 }
@@ -168,13 +168,13 @@ fn a_closed_address_is_not_the_sender_of_arp_requests() {
     let mut gate = install_gate();
     run(&format!("ip addr add {V4}/24 dev eth0"));
     run("ip ntable change name arp_cache dev eth0 retrans 20 mcast_probes 1000");
-    let open = |gate: &mut Gate| matches!(gate.tick(&served([V4]), &|| LEASE).unwrap(), TickOutcome::Renewed(_));
+    let open = |gate: &mut Gate| matches!(gate.tick(&address_set([V4]), &|| LEASE).unwrap(), TickOutcome::Renewed(_));
     let service = std::net::UdpSocket::bind((V4, 0)).unwrap();
     crate::netns::wait_until("a packet waits for a neighbour", || {
         open(&mut gate) && service.send_to(b"x", "10.77.0.9:9").is_ok()
     });
 
-    gate.close_addresses(&[key(V4)]).unwrap();
+    gate.close_addresses(&[scoped_ip(V4)]).unwrap();
     // The peer learns the sender of any request for its own address.
     peer.run(|| run("ip addr add 10.77.0.9/24 dev far"));
     let has_learned = || peer.run(|| std::fs::read_to_string("/proc/thread-self/net/arp").unwrap().contains(V4));
@@ -185,14 +185,14 @@ fn a_closed_address_is_not_the_sender_of_arp_requests() {
 
 #[test]
 #[ignore = "needs root: ./run test"]
-fn a_tick_uses_the_longest_step_within_the_lease() {
+fn a_gate_renewal_uses_the_longest_step_within_the_lease() {
     enter_namespace();
     let mut gate = gate_without_interfaces();
     for (remaining, expected) in [(49, None), (50, Some(25)), (199, Some(150)), (9000, Some(375))] {
         let expected = expected
             .map_or(TickOutcome::LeaseTooShort, |duration| TickOutcome::Renewed(Duration::from_millis(duration)));
         assert_eq!(
-            gate.tick(&served([V4]), &|| Duration::from_millis(remaining)).unwrap(),
+            gate.tick(&address_set([V4]), &|| Duration::from_millis(remaining)).unwrap(),
             expected,
             "{remaining} ms are left"
         );
@@ -211,21 +211,21 @@ fn a_short_lease_never_yields_an_infinite_timeout() {
     enter_namespace();
     let lease = Duration::from_millis(80);
     let mut gate = Gate::open(lease).unwrap();
-    gate.configure(&[key(V4)], &[]).unwrap();
-    assert_eq!(gate.tick(&served([V4]), &|| Duration::from_millis(19)).unwrap(), TickOutcome::LeaseTooShort);
+    gate.configure(&[scoped_ip(V4)], &[]).unwrap();
+    assert_eq!(gate.tick(&address_set([V4]), &|| Duration::from_millis(19)).unwrap(), TickOutcome::LeaseTooShort);
     assert_eq!(
-        gate.tick(&served([V4]), &|| Duration::from_millis(20)).unwrap(),
+        gate.tick(&address_set([V4]), &|| Duration::from_millis(20)).unwrap(),
         TickOutcome::Renewed(Duration::from_millis(10))
     );
 }
 
-/// R-LEASE-13: the node freezes just after it has read the clock.
+/// Checks that the gate stays closed if the node freezes just after it has read the clock (R-LEASE-13).
 #[test]
 #[ignore = "needs root: ./run test"]
 fn a_freeze_between_reading_the_clock_and_renewing_opens_nothing() {
     let peer = connect_pair();
     let mut gate = install_gate();
-    serve(&peer);
+    add_virtual_ips(&peer);
     for address in [ip(V4), ip(V6)] {
         let freeze = || {
             let read_at = Instant::now();
@@ -250,19 +250,19 @@ fn a_freeze_between_reading_the_clock_and_renewing_opens_nothing() {
 
 fn gate_without_interfaces() -> Gate {
     let mut gate = Gate::open(LEASE).unwrap();
-    gate.configure(&[key(V4)], &[]).unwrap();
+    gate.configure(&[scoped_ip(V4)], &[]).unwrap();
     gate
 }
 
 #[test]
 #[ignore = "needs root: ./run test"]
-fn a_tick_without_a_gate_fails_and_a_closed_address_is_silent_at_once() {
+fn renewing_a_missing_gate_fails_and_closing_an_address_is_immediate() {
     let peer = connect_pair();
     let mut unconfigured = Gate::open(LEASE).unwrap();
-    assert!(unconfigured.tick(&served([V4]), &|| LEASE).unwrap_err().to_string().contains("table is missing"));
+    assert!(unconfigured.tick(&address_set([V4]), &|| LEASE).unwrap_err().to_string().contains("table is missing"));
     drop(unconfigured);
     let mut gate = install_gate();
-    serve(&peer);
+    add_virtual_ips(&peer);
     for address in [ip(V4), ip(V6)] {
         gate.tick(&BTreeSet::from([address.into()]).into(), &|| LEASE).unwrap();
         gate.close_addresses(&[address.into()]).unwrap();
@@ -271,8 +271,8 @@ fn a_tick_without_a_gate_fails_and_a_closed_address_is_silent_at_once() {
     }
 
     // One tick covers all served addresses, and no others.
-    gate.tick(&served([V4, V6]), &|| LEASE).unwrap();
-    gate.tick(&served([V6]), &|| LEASE).unwrap();
+    gate.tick(&address_set([V4, V6]), &|| LEASE).unwrap();
+    gate.tick(&address_set([V6]), &|| LEASE).unwrap();
     assert_eq!(peer.run(|| ping_for(ip(V4), Duration::from_millis(60))), []);
     assert!(!peer.run(|| ping_for(ip(V6), Duration::from_millis(60))).is_empty(), "the served address should answer");
 }
@@ -282,16 +282,16 @@ fn a_tick_without_a_gate_fails_and_a_closed_address_is_silent_at_once() {
 fn a_flush_of_all_rules_neither_opens_nor_breaks_the_gate() {
     let peer = connect_pair();
     let mut gate = install_gate();
-    serve(&peer);
+    add_virtual_ips(&peer);
     run("nft flush ruleset");
     assert_eq!(peer.run(|| ping_for(ip(V4), Duration::from_millis(60))), []);
     gate.check_integrity().unwrap();
     let replies = peer.spawn(|| ping_for(ip(V4), Duration::from_millis(200)));
-    gate.tick(&served([V4]), &|| LEASE).unwrap();
+    gate.tick(&address_set([V4]), &|| LEASE).unwrap();
     run("nft flush ruleset");
     assert!(!replies.recv().unwrap().is_empty());
 
-    let listed = crate::netns::output("nft --handle list ruleset netdev");
+    let listed = crate::netns::command_output("nft --handle list ruleset netdev");
     let handle = listed.split("# handle ").nth(1).and_then(|tail| tail.split_whitespace().next()).unwrap();
     let refused =
         std::process::Command::new("nft").args(["delete", "table", "netdev", "handle", handle]).output().unwrap();
@@ -304,10 +304,10 @@ fn a_flush_of_all_rules_neither_opens_nor_breaks_the_gate() {
 fn the_gate_outlives_its_owner_and_the_next_one_takes_it_over_without_a_gap() {
     let peer = connect_pair();
     let first = install_gate();
-    serve(&peer);
+    add_virtual_ips(&peer);
     if first.mode() == GateMode::Protected {
         assert!(matches!(
-            Gate::open(LEASE).unwrap().configure(&[key(V4)], &interfaces()),
+            Gate::open(LEASE).unwrap().configure(&[scoped_ip(V4)], &interfaces()),
             Err(GateError::OwnedByOtherProcess)
         ));
     }
@@ -316,7 +316,7 @@ fn the_gate_outlives_its_owner_and_the_next_one_takes_it_over_without_a_gap() {
     assert_eq!(peer.run(|| ping_for(ip(V4), Duration::from_millis(60))), [], "a gate without an owner must close");
 
     // With another lease duration the marks would mean other times, so the old table ignores them.
-    assert!(Gate::open(LEASE / 2).unwrap().tick(&served([V4]), &|| LEASE).is_err());
+    assert!(Gate::open(LEASE / 2).unwrap().tick(&address_set([V4]), &|| LEASE).is_err());
     let mut second = Gate::open(LEASE).unwrap();
     assert!(second.check_integrity().unwrap_err().to_string().contains("is not installed"));
 
@@ -327,13 +327,13 @@ fn the_gate_outlives_its_owner_and_the_next_one_takes_it_over_without_a_gap() {
     let (mut began, mut outcome) = (Instant::now(), TickOutcome::TooLate);
     crate::netns::wait_until("a timely tick", || {
         began = Instant::now();
-        outcome = second.tick(&served([V4]), &|| LEASE).expect("ticks reach the table that was left behind");
+        outcome = second.tick(&address_set([V4]), &|| LEASE).expect("ticks reach the table that was left behind");
         outcome != TickOutcome::TooLate
     });
 
     assert_eq!(outcome, TickOutcome::Renewed(MAX_RENEWAL));
     let open_period = Instant::now()..began + LEASE / 2;
-    assert!(second.configure(&[key(V4), key(V6)], &interfaces()).unwrap().built);
+    assert!(second.configure(&[scoped_ip(V4), scoped_ip(V6)], &interfaces()).unwrap().was_rebuilt);
     // Give the pings of that period time to be answered.
     crate::netns::wait_until("the renewal to expire", || Instant::now() > open_period.end + LEASE);
     is_done.store(true, Ordering::Relaxed);
@@ -347,7 +347,7 @@ fn the_gate_outlives_its_owner_and_the_next_one_takes_it_over_without_a_gap() {
     assert_eq!(missing, 0, "pings went unanswered while the table was taken over");
     assert_eq!(peer.run(|| ping_for(ip(V6), Duration::from_millis(60))), []);
     assert!(
-        !second.configure(&[key(V4), key(V6)], &interfaces()).unwrap().built,
+        !second.configure(&[scoped_ip(V4), scoped_ip(V6)], &interfaces()).unwrap().was_rebuilt,
         "an unchanged gate must not be rebuilt"
     );
 }
@@ -361,11 +361,11 @@ fn new_interfaces_get_chains_and_vanished_ones_do_no_harm() {
     run("ip link del one");
     let _ = gate.check_integrity();
     gate.check_integrity().unwrap();
-    gate.tick(&served([V4]), &|| LEASE).unwrap();
+    gate.tick(&address_set([V4]), &|| LEASE).unwrap();
     run("ip link add three type veth peer name four");
-    assert!(gate.configure(&[key(V4), key(V6)], &interfaces()).unwrap().built);
+    assert!(gate.configure(&[scoped_ip(V4), scoped_ip(V6)], &interfaces()).unwrap().was_rebuilt);
     run("ip link add one type veth peer name two");
-    assert!(gate.configure(&[key(V4), key(V6)], &interfaces()).unwrap().built);
+    assert!(gate.configure(&[scoped_ip(V4), scoped_ip(V6)], &interfaces()).unwrap().was_rebuilt);
 
     let listed = std::process::Command::new("nft").args(["list", "ruleset", "netdev"]).output().unwrap();
     let listed = String::from_utf8(listed.stdout).unwrap();
@@ -387,7 +387,7 @@ fn owner_process() {
     }
     let mut gate = install_gate();
     while gate.check_integrity().is_ok() {
-        gate.tick(&served([V4]), &|| LEASE).unwrap();
+        gate.tick(&address_set([V4]), &|| LEASE).unwrap();
         let mut fds = [PollFd::new(gate.as_fd(), PollFlags::POLLIN)];
         poll(&mut fds, PollTimeout::try_from(LEASE / 8).unwrap()).unwrap();
     }
@@ -408,24 +408,24 @@ fn ticking_process() {
     let mut gate = install_gate();
     for line in std::io::stdin().lines() {
         line.unwrap();
-        let end = monotonic() + SHORT_LEASE;
+        let end = monotonic_now() + SHORT_LEASE;
         println!("\nright {}", end.as_nanos());
-        while monotonic() < end + SHORT_LEASE {
+        while monotonic_now() < end + SHORT_LEASE {
             let remaining = || {
-                let read_at = monotonic();
-                while monotonic() < read_at + Duration::from_micros(25) {
+                let read_at = monotonic_now();
+                while monotonic_now() < read_at + Duration::from_micros(25) {
                     std::hint::spin_loop();
                 }
                 end.saturating_sub(read_at)
             };
-            gate.tick(&served([V4]), &remaining).unwrap();
+            gate.tick(&address_set([V4]), &remaining).unwrap();
         }
         println!("\nrest");
     }
 }
 
 /// Reads the monotonic clock, which all processes share.
-fn monotonic() -> Duration {
+fn monotonic_now() -> Duration {
     nix::time::clock_gettime(nix::time::ClockId::CLOCK_MONOTONIC).unwrap().into()
 }
 
@@ -456,7 +456,7 @@ impl Drop for OwnerProcess {
 #[ignore = "needs root: ./run test"]
 fn a_killed_owner_is_silent_by_the_end_of_its_lease() {
     let peer = connect_pair();
-    serve(&peer);
+    add_virtual_ips(&peer);
     let mut owner = OwnerProcess::start("gate::owner_process");
     crate::netns::wait_until("the owner to install its gate", || {
         let list = std::process::Command::new("nft").args(["list", "ruleset"]).output().unwrap();
@@ -473,15 +473,15 @@ fn a_killed_owner_is_silent_by_the_end_of_its_lease() {
     assert!(after <= LEASE, "the address answered {after:?} after the kill");
     assert!(replies.iter().any(|sent| *sent < killed), "the address never answered");
     // The address is still on its interface, so the gate alone has silenced it.
-    assert!(Snapshot::read().unwrap().find_address(ip(V4)).next().is_some());
+    assert!(NetworkSnapshot::read().unwrap().find_address(ip(V4)).next().is_some());
 }
 
-/// R-LEASE-13: the freeze may hit at any point, including between reading the clock and renewing the gate.
+/// Checks that a thawed owner cannot reopen the gate, wherever in a renewal the freeze occurred (R-LEASE-13).
 #[test]
 #[ignore = "needs root: ./run test"]
 fn an_owner_that_thaws_after_its_lease_opens_nothing() {
     let peer = connect_pair();
-    serve(&peer);
+    add_virtual_ips(&peer);
     let mut owner = OwnerProcess::start("gate::ticking_process");
     let (mut stdin, stdout) = (owner.0.stdin.take().unwrap(), owner.0.stdout.take().unwrap());
     let mut stdout = BufReader::new(stdout).lines().map(Result::unwrap);
@@ -498,9 +498,9 @@ fn an_owner_that_thaws_after_its_lease_opens_nothing() {
         }
 
         owner.signal(Signal::SIGSTOP);
-        let frozen_at = monotonic();
+        let frozen_at = monotonic_now();
         assert!(frozen_at < end, "the test host stalled for longer than the lease");
-        crate::netns::wait_until("the lease to end", || monotonic() > end);
+        crate::netns::wait_until("the lease to end", || monotonic_now() > end);
         let expired_at = Instant::now();
         owner.signal(Signal::SIGCONT);
         assert!(stdout.any(|line| line == "rest"));

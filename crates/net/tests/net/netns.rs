@@ -1,4 +1,4 @@
-//! A test network of two hosts in network namespaces: the test's thread is one host, and a [`Peer`] is the other.
+//! A test network of two hosts in network namespaces: the test's thread is one host, and a [`PeerHost`] is the other.
 
 use nix::sched::{CloneFlags, unshare};
 use std::process::Command;
@@ -19,11 +19,11 @@ pub fn enter_namespace() {
 
 /// Runs a command in this thread's namespace, and panics if it fails.
 pub fn run(command: &str) {
-    output(command);
+    command_output(command);
 }
 
 /// Runs a command as [`run`] does, and returns its output.
-pub fn output(command: &str) -> String {
+pub fn command_output(command: &str) -> String {
     let mut args = command.split_whitespace();
     let output = Command::new(args.next().expect("a command")).args(args).output();
     let output = output.unwrap_or_else(|error| panic!("{command}: {error} (iproute2 and nftables are needed)"));
@@ -48,15 +48,15 @@ pub const PEER_MAC: &str = "02:00:00:77:00:02";
 type Job = Box<dyn FnOnce() + Send>;
 
 /// A thread in a namespace of its own.
-pub struct Peer {
+pub struct PeerHost {
     jobs: Option<mpsc::Sender<Job>>,
     thread: Option<JoinHandle<()>>,
     /// The thread id, by which `ip` names the namespace.
     pub id: i32,
 }
 
-impl Peer {
-    pub fn new() -> Peer {
+impl PeerHost {
+    pub fn new() -> PeerHost {
         let (jobs, job_receiver) = mpsc::channel::<Job>();
         let (ready, id_receiver) = mpsc::channel();
         let thread = std::thread::spawn(move || {
@@ -66,7 +66,7 @@ impl Peer {
                 job();
             }
         });
-        Peer { id: id_receiver.recv().expect("a namespace"), jobs: Some(jobs), thread: Some(thread) }
+        PeerHost { id: id_receiver.recv().expect("a namespace"), jobs: Some(jobs), thread: Some(thread) }
     }
 
     /// Runs `job` in the peer's namespace, and waits for its result.
@@ -86,7 +86,7 @@ impl Peer {
     }
 }
 
-impl Drop for Peer {
+impl Drop for PeerHost {
     fn drop(&mut self) {
         self.jobs = None;
         if let Some(thread) = self.thread.take() {
@@ -97,9 +97,9 @@ impl Drop for Peer {
 
 /// Enters a new namespace and connects it to a peer. The local `eth0` has 10.77.0.1/24 and fd77::1/64, and the peer's
 /// `far` has .2 and ::2.
-pub fn connect_pair() -> Peer {
+pub fn connect_pair() -> PeerHost {
     enter_namespace();
-    let peer = Peer::new();
+    let peer = PeerHost::new();
     run(&format!("ip link add eth0 address {LOCAL_MAC} type veth peer name far address {PEER_MAC}"));
     run(&format!("ip link set far netns {}", peer.id));
     configure_interface("eth0", 1);
@@ -109,12 +109,12 @@ pub fn connect_pair() -> Peer {
 
 /// Enters a new namespace with a bridge `br0` that has the host number 1, and connects `peers` peers to it. Their
 /// interfaces `far` have the following host numbers, and MAC addresses that end in the same number.
-pub fn connect_switch(peers: u32) -> Vec<Peer> {
+pub fn connect_switch(peers: u32) -> Vec<PeerHost> {
     enter_namespace();
     run("ip link add br0 type bridge");
     configure_interface("br0", 1);
     let connect = |host| {
-        let peer = Peer::new();
+        let peer = PeerHost::new();
         run(&format!("ip link add port{host} type veth peer name far address 02:00:00:77:00:0{host}"));
         run(&format!("ip link set far netns {}", peer.id));
         run(&format!("ip link set port{host} master br0 up"));

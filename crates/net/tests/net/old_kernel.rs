@@ -1,8 +1,9 @@
-//! R-LEASE-8: runs the tests of nftables and of source addresses again, on a kernel that seems to be Linux 4.18.
+//! Runs the tests of nftables and of source addresses again, with a preloaded library that emulates Linux 4.18
+//! (R-LEASE-8).
 
 use std::process::Command;
 
-/// Set for tests that run on such a kernel.
+/// The environment variable that is set for tests which run with the emulated old kernel.
 pub const EXPECT_FALLBACK: &str = "HEARTH_TEST_FALLBACK";
 
 /// Runs the selected tests with the library that is compiled with `flags`, and returns their report.
@@ -34,7 +35,7 @@ fn the_gate_and_the_relay_work_without_the_egress_hook_and_table_owners() {
         "probes::an_owner_responds_only",
         "probes::announcements",
     ];
-    // These two test table owners and chains on interfaces.
+    // Skip the two tests that need table owners and per-interface chains, which the old kernel lacks.
     let skipped = ["--skip=a_flush_of_all_rules", "--skip=new_interfaces_get_chains"];
     let report = run_tests("net-old-kernel", &[], &[&tests[..], &skipped].concat());
     assert!(report.contains("a_killed_owner_is_silent_by_the_end_of_its_lease ... ok"), "{report}");

@@ -1,8 +1,8 @@
 //! Tests of address probes (R-TAKE-6), announcements (R-TAKE-7) and ICMP echo (R-MEM-9).
 
-use crate::gate::key;
+use crate::gate::scoped_ip;
 use crate::netns::{PEER_MAC, TIMEOUT, connect_pair, run, wait_until};
-use hearth_net::{AddressProber, Announcer, Gate, InterfaceCache, Pinger, ProbeEvent, ProbeTarget, Snapshot};
+use hearth_net::{AddressProber, Announcer, Gate, InterfaceCache, NetworkSnapshot, Pinger, ProbeEvent, ProbeTarget};
 use hearth_types::AddressSpec;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -18,7 +18,7 @@ fn spec(ip: &str) -> AddressSpec {
 }
 
 fn target(ip: &'static str) -> ProbeTarget<&'static str> {
-    ProbeTarget::for_virtual_ip(ip, &spec(ip), &Snapshot::read().unwrap()).unwrap()
+    ProbeTarget::for_virtual_ip(ip, &spec(ip), &NetworkSnapshot::read().unwrap()).unwrap()
 }
 
 fn next_event<K>(events: &mut UnboundedReceiver<ProbeEvent<K>>) -> ProbeEvent<K> {
@@ -54,7 +54,7 @@ fn an_owner_responds_only_while_its_gate_is_open() {
     let lease = Duration::from_secs(40);
     let gate = peer.run(move || {
         let mut gate = Gate::open(lease).unwrap();
-        gate.configure(&[V4, V6].map(key), &["far".to_owned()]).unwrap();
+        gate.configure(&[V4, V6].map(scoped_ip), &["far".to_owned()]).unwrap();
         run(&format!("ip addr add {V4}/24 dev far"));
         run(&format!("ip addr add {V6}/64 dev far nodad"));
         gate
@@ -66,7 +66,7 @@ fn an_owner_responds_only_while_its_gate_is_open() {
 
     let gate = peer.run(move || {
         let mut gate = gate;
-        gate.tick(&Arc::new([V4, V6].map(key).into()), &|| lease).unwrap();
+        gate.tick(&Arc::new([V4, V6].map(scoped_ip).into()), &|| lease).unwrap();
         gate
     });
     for key in [V4, V6] {
@@ -89,7 +89,7 @@ fn target_on_eth0() -> ProbeTarget<&'static str> {
     ProbeTarget {
         icmp: false,
         uses_local_source: false,
-        ..ProbeTarget::for_peer(V4, V4.parse().unwrap(), &Snapshot::read().unwrap())
+        ..ProbeTarget::for_peer(V4, V4.parse().unwrap(), &NetworkSnapshot::read().unwrap())
     }
 }
 
@@ -131,7 +131,8 @@ fn the_kernels_nd_proxy_is_not_an_owner() {
     });
 }
 
-/// Harm: an owner whose firewall drops all IP packets, or that cannot route a reply to this node, is taken for a table.
+/// Harm: an owner whose firewall drops all IP packets, or that cannot route a reply to this node, is mistaken for an
+/// ARP proxy.
 #[test]
 #[ignore = "needs root: ./run test"]
 fn an_owner_that_drops_ping_is_alive_in_every_round() {
@@ -147,7 +148,7 @@ fn an_owner_that_drops_ping_is_alive_in_every_round() {
     let (prober, mut events) = AddressProber::start().unwrap();
     prober.set_targets(vec![target(V4), target(V6)]);
     let (mut rounds, mut responses) = (0, 0);
-    // Long enough for the tests to be repeated.
+    // Run enough rounds for the proxy tests to be repeated.
     while rounds < 60 {
         match next_event(&mut events) {
             ProbeEvent::Sent { .. } => rounds += 1,
@@ -166,7 +167,7 @@ fn a_neighbour_can_add_its_address_while_it_is_probed() {
     // A link-local address serves as the probe's source only once it is known to be unique, so skip duplicate address
     // detection.
     run("ip addr add fe80::77/64 dev eth0 nodad");
-    let snapshot = Snapshot::read().unwrap();
+    let snapshot = NetworkSnapshot::read().unwrap();
     let neighbour = |ip: &'static str| ProbeTarget::for_neighbour(ip, ip.parse().unwrap(), &snapshot);
 
     let (prober, mut events) = AddressProber::start().unwrap();
@@ -190,7 +191,7 @@ fn a_neighbour_can_add_its_address_while_it_is_probed() {
 #[ignore = "needs root: ./run test"]
 fn a_peer_is_probed_by_arp_nd_and_icmp() {
     let peer = connect_pair();
-    let snapshot = Snapshot::read().unwrap();
+    let snapshot = NetworkSnapshot::read().unwrap();
     let (prober, mut events) = AddressProber::start().unwrap();
     for (ip, is_silent) in [("10.77.0.2", false), ("fd77::2", false), ("10.77.0.3", true)] {
         prober.set_targets(vec![ProbeTarget::for_peer("peer", ip.parse().unwrap(), &snapshot)]);
@@ -232,8 +233,8 @@ fn echo_replies_carry_the_payload_that_was_sent() {
     }
 }
 
-/// R-TAKE-7: without a gate, nothing else stops a thawed node from resuming its burst, which would send clients to the
-/// wrong node.
+/// Checks that a thawed node without an address gate does not resume its announcements, which would send clients to the
+/// wrong node (R-TAKE-7).
 #[test]
 #[ignore = "needs root: ./run test"]
 fn a_burst_sends_nothing_after_its_address_is_removed() {
@@ -272,7 +273,7 @@ fn announcements_update_neighbours_only_while_the_gate_is_open() {
 
     let announcer = Announcer::new(Arc::new(InterfaceCache::new().unwrap())).unwrap();
     let mut gate = Gate::open(Duration::from_secs(8)).unwrap();
-    gate.configure(&[V4, V6].map(key), &["eth0".into()]).unwrap();
+    gate.configure(&[V4, V6].map(scoped_ip), &["eth0".into()]).unwrap();
     let mut served = BTreeSet::new();
     for address in [V4, V6] {
         let address: IpAddr = address.parse().unwrap();

@@ -1,7 +1,7 @@
 //! Tests of the relay for requests that still reach the old owner of a moving address (R-TAKE-12).
 
-use crate::address::{make_request, spec};
-use crate::netns::{Peer, TIMEOUT, connect_switch, run, wait_until};
+use crate::address::{make_address_request, spec};
+use crate::netns::{PeerHost, TIMEOUT, connect_switch, run, wait_until};
 use hearth_net::{AddressAgent, Announcer, Relay};
 use hearth_types::{AddressSpec, OpAction, OpOutcome, VirtualMac};
 use std::collections::BTreeMap;
@@ -12,19 +12,19 @@ use std::time::{Duration, Instant};
 const PORT: u16 = 7777;
 /// The age beyond which the relay does not forward a request.
 const MAX_REQUEST_AGE: Duration = Duration::from_millis(100);
-const OLD: u8 = 2;
-const NEXT: u8 = 3;
-const STRANGER: u8 = 4;
+const OLD_OWNER: u8 = 2;
+const NEXT_OWNER: u8 = 3;
+const OUTSIDE_HOST: u8 = 4;
 
 /// A node with a UDP service on the wildcard address, which echoes each request with the node's number appended.
 struct TestNode {
-    peer: Peer,
+    peer: PeerHost,
     agent: Arc<AddressAgent>,
     announcer: Arc<Announcer>,
 }
 
 impl TestNode {
-    fn new(peer: Peer, number: u8) -> TestNode {
+    fn new(peer: PeerHost, number: u8) -> TestNode {
         let (agent, announcer) = peer.run(move || {
             for wildcard in ["0.0.0.0", "::"] {
                 let socket = socket2::Socket::new(
@@ -42,7 +42,9 @@ impl TestNode {
             }
             let agent = Arc::new(AddressAgent::new().unwrap());
             agent.set_relay(Relay::start(|| {}).unwrap());
-            [OLD, NEXT].iter().for_each(|number| agent.add_node_address(IpAddr::from([10, 77, 0, *number])));
+            [OLD_OWNER, NEXT_OWNER]
+                .iter()
+                .for_each(|number| agent.add_node_address(IpAddr::from([10, 77, 0, *number])));
             (agent.clone(), Arc::new(Announcer::new(agent.interface_cache()).unwrap()))
         });
         TestNode { peer, agent, announcer }
@@ -67,7 +69,7 @@ impl TestNode {
         let (agent, spec) = (self.agent.clone(), spec.clone());
         let outcome = self.peer.run(move || {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-            let request = make_request(OpAction::Stop, &spec, None, None);
+            let request = make_address_request(OpAction::Stop, &spec, None, None);
             runtime.block_on(agent.hand_over(&request, spec.ip))
         });
         assert_eq!(outcome, OpOutcome::Ok);
@@ -93,18 +95,18 @@ fn run_echo_service(socket: &UdpSocket, number: u8) {
 }
 
 /// A client that sends numbered requests to an address, and records which nodes answer each of them.
-struct Client {
+struct UdpTestClient {
     socket: UdpSocket,
     service: SocketAddr,
     sent_count: u32,
     responses: BTreeMap<u32, Vec<u8>>,
 }
 
-impl Client {
-    fn new(ip: IpAddr) -> Client {
+impl UdpTestClient {
+    fn new(ip: IpAddr) -> UdpTestClient {
         let socket = UdpSocket::bind(if ip.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" }).unwrap();
         socket.set_nonblocking(true).unwrap();
-        Client { socket, service: SocketAddr::new(ip, PORT), sent_count: 0, responses: BTreeMap::new() }
+        UdpTestClient { socket, service: SocketAddr::new(ip, PORT), sent_count: 0, responses: BTreeMap::new() }
     }
 
     fn send_request(&mut self) -> u32 {
@@ -148,7 +150,8 @@ fn pin_neighbour(ip: &str, number: u8) {
 #[ignore = "needs root: ./run test"]
 fn a_request_that_reaches_the_old_owner_is_answered_once_and_by_the_next_one() {
     let mut peers = connect_switch(3).into_iter();
-    let [old, next, stranger] = [OLD, NEXT, STRANGER].map(|number| TestNode::new(peers.next().unwrap(), number));
+    let [old, next, stranger] =
+        [OLD_OWNER, NEXT_OWNER, OUTSIDE_HOST].map(|number| TestNode::new(peers.next().unwrap(), number));
     // Enable forwarding, because a router could forward the same request a second time.
     old.peer.run(|| {
         std::fs::write("/proc/sys/net/ipv4/ip_forward", "1").unwrap();
@@ -157,13 +160,13 @@ fn a_request_that_reaches_the_old_owner_is_answered_once_and_by_the_next_one() {
 
     for ip in ["10.77.0.50", "fd77::50"] {
         let spec = spec(ip);
-        pin_neighbour(ip, OLD);
-        let mut client = Client::new(spec.ip);
+        pin_neighbour(ip, OLD_OWNER);
+        let mut client = UdpTestClient::new(spec.ip);
         let started = Instant::now();
         let in_flight = loop {
             assert!(started.elapsed() < TIMEOUT, "this host never completes the move within {MAX_REQUEST_AGE:?}");
             old.start(&spec);
-            client.assert_answered_by(OLD);
+            client.assert_answered_by(OLD_OWNER);
             old.stop(&spec);
             let stopped = Instant::now();
             let queued = client.send_request();
@@ -185,17 +188,17 @@ fn a_request_that_reaches_the_old_owner_is_answered_once_and_by_the_next_one() {
             });
         }
 
-        pin_neighbour(ip, NEXT);
+        pin_neighbour(ip, NEXT_OWNER);
         // A duplicate response would be sent at once, so it would arrive before the responses to these requests.
-        (0..20).for_each(|_| client.assert_answered_by(NEXT));
+        (0..20).for_each(|_| client.assert_answered_by(NEXT_OWNER));
         for request_id in in_flight {
-            assert_eq!(client.responders(request_id), [NEXT], "{ip}");
+            assert_eq!(client.responders(request_id), [NEXT_OWNER], "{ip}");
         }
 
         [&stranger, &next].iter().for_each(|node| node.stop(&spec));
-        pin_neighbour(ip, OLD);
+        pin_neighbour(ip, OLD_OWNER);
         old.start(&spec);
-        client.assert_answered_by(OLD);
+        client.assert_answered_by(OLD_OWNER);
     }
 }
 
@@ -204,18 +207,18 @@ fn a_request_that_reaches_the_old_owner_is_answered_once_and_by_the_next_one() {
 #[ignore = "needs root: ./run test"]
 fn no_request_is_answered_twice_while_the_address_is_given_up() {
     let mut peers = connect_switch(2).into_iter();
-    let [old, next] = [OLD, NEXT].map(|number| TestNode::new(peers.next().unwrap(), number));
+    let [old, next] = [OLD_OWNER, NEXT_OWNER].map(|number| TestNode::new(peers.next().unwrap(), number));
     for ip in ["10.77.0.50", "fd77::50"] {
         let spec = spec(ip);
-        let mut client = Client::new(spec.ip);
+        let mut client = UdpTestClient::new(spec.ip);
         for _ in 0..5 {
-            pin_neighbour(ip, OLD);
+            pin_neighbour(ip, OLD_OWNER);
             old.start(&spec);
-            client.assert_answered_by(OLD);
+            client.assert_answered_by(OLD_OWNER);
             let (agent, moved_spec) = (old.agent.clone(), spec.clone());
             let stopped = old.peer.spawn(move || {
                 let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-                let request = make_request(OpAction::Stop, &moved_spec, None, None);
+                let request = make_address_request(OpAction::Stop, &moved_spec, None, None);
                 runtime.block_on(agent.hand_over(&request, moved_spec.ip))
             });
             while stopped.try_recv().is_err() {
@@ -224,8 +227,8 @@ fn no_request_is_answered_twice_while_the_address_is_given_up() {
             }
             next.start(&spec);
             next.announce(&spec);
-            pin_neighbour(ip, NEXT);
-            (0..20).for_each(|_| client.assert_answered_by(NEXT));
+            pin_neighbour(ip, NEXT_OWNER);
+            (0..20).for_each(|_| client.assert_answered_by(NEXT_OWNER));
             next.stop(&spec);
         }
 
@@ -240,7 +243,7 @@ fn no_request_is_answered_twice_while_the_address_is_given_up() {
 #[ignore = "needs root: ./run test"]
 fn a_request_for_a_virtual_mac_follows_it_to_the_next_owner() {
     let mut peers = connect_switch(2).into_iter();
-    let [old, next] = [OLD, NEXT].map(|number| TestNode::new(peers.next().unwrap(), number));
+    let [old, next] = [OLD_OWNER, NEXT_OWNER].map(|number| TestNode::new(peers.next().unwrap(), number));
     let run_on = |node: &TestNode, action| {
         let mac = VirtualMac { name: "shared".into(), parent: "far".into(), mac: [2, 0, 0, 0x77, 0, 9] };
         let agent = node.agent.clone();
@@ -250,13 +253,13 @@ fn a_request_for_a_virtual_mac_follows_it_to_the_next_owner() {
     let spec = spec("10.77.0.50");
     let spec = AddressSpec { interface: Some("shared".into()), ..spec };
     pin_neighbour("10.77.0.50", 9);
-    let (mut client, started) = (Client::new(spec.ip), Instant::now());
+    let (mut client, started) = (UdpTestClient::new(spec.ip), Instant::now());
     let request_id = loop {
-        assert!(started.elapsed() < TIMEOUT, "this machine never completes the move within {MAX_REQUEST_AGE:?}");
+        assert!(started.elapsed() < TIMEOUT, "this host never completes the move within {MAX_REQUEST_AGE:?}");
         run_on(&old, OpAction::Start);
         old.start(&spec);
         old.announce(&spec);
-        client.assert_answered_by(OLD);
+        client.assert_answered_by(OLD_OWNER);
         old.stop(&spec);
         run_on(&old, OpAction::Stop);
         let (sent_at, request_id) = (Instant::now(), client.send_request());
@@ -271,5 +274,5 @@ fn a_request_for_a_virtual_mac_follows_it_to_the_next_owner() {
     };
 
     wait_until("the response to the request that reached the old owner", || !client.responders(request_id).is_empty());
-    assert_eq!(client.responders(request_id), [NEXT]);
+    assert_eq!(client.responders(request_id), [NEXT_OWNER]);
 }

@@ -1,8 +1,8 @@
 //! A rule set that is saved with `nft list ruleset` loads again, and the copies of Hearth's tables do no harm.
 
-use crate::address::{make_request, spec};
-use crate::gate::{key, ping_for};
-use crate::netns::{Peer, connect_pair, output, run, wait_until};
+use crate::address::{make_address_request, spec};
+use crate::gate::{ping_for, scoped_ip};
+use crate::netns::{PeerHost, command_output, connect_pair, run, wait_until};
 use hearth_net::{AddressAgent, Gate, PortGuard, Relay, ScopedIp, TickOutcome, TrafficBlock, remove_saved_tables};
 use hearth_types::OpAction;
 use std::collections::BTreeSet;
@@ -14,7 +14,7 @@ use std::time::Duration;
 const LEASE: Duration = Duration::from_secs(60);
 const VIP: &str = "10.77.0.50";
 
-fn load(text: &str) {
+fn load_ruleset(text: &str) {
     let mut nft = Command::new("nft").args(["-f", "-"]).stdin(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     nft.stdin.take().unwrap().write_all(text.as_bytes()).unwrap();
     let result = nft.wait_with_output().unwrap();
@@ -23,18 +23,18 @@ fn load(text: &str) {
 
 /// Saves the rule set, and loads it on a node that has no interfaces yet. Returns the saved text.
 fn save_and_boot(table: &str) -> String {
-    let saved = output("nft list ruleset");
+    let saved = command_output("nft list ruleset");
     assert!(saved.contains(table), "{saved}");
     let copy = format!("{saved}table inet hearth {{\n}}\n");
-    Peer::new().run(move || {
-        load(&copy);
+    PeerHost::new().run(move || {
+        load_ruleset(&copy);
         remove_saved_tables().unwrap();
-        assert_eq!(output("nft list tables"), "table inet hearth\n", "only the operator's own table remains");
+        assert_eq!(command_output("nft list tables"), "table inet hearth\n", "only the operator's own table remains");
     });
     saved
 }
 
-fn tick(gate: &mut Gate, addresses: &[ScopedIp]) {
+fn renew_gate(gate: &mut Gate, addresses: &[ScopedIp]) {
     let open = Arc::new(BTreeSet::from_iter(addresses.iter().copied()));
     assert!(matches!(gate.tick(&open, &|| LEASE).unwrap(), TickOutcome::Renewed(_)));
 }
@@ -42,17 +42,18 @@ fn tick(gate: &mut Gate, addresses: &[ScopedIp]) {
 /// Returns an open gate with every kind of rule.
 fn full_gate() -> (Gate, [ScopedIp; 5]) {
     let link_local = ScopedIp::on("fe80::1".parse().unwrap(), "eth0");
-    let addresses = [key(VIP), key("10.77.0.51"), key("10.77.9.1"), key("fd77::50"), link_local];
+    let addresses =
+        [scoped_ip(VIP), scoped_ip("10.77.0.51"), scoped_ip("10.77.9.1"), scoped_ip("fd77::50"), link_local];
     let mut gate = Gate::open(LEASE).unwrap();
     gate.set_virtual_macs([(addresses[1], "vrrp.7".to_owned())].into());
     gate.configure(&addresses, &["eth0".into(), "odd+name@1".into()]).unwrap();
-    // A short mark is followed by a longer one, as when a node has just received its lease.
+    // A short renewal is followed by a longer one, as when a node has just received its lease.
     gate.tick(&Arc::new(addresses.into()), &|| LEASE / 4).unwrap();
-    tick(&mut gate, &addresses);
+    renew_gate(&mut gate, &addresses);
     (gate, addresses)
 }
 
-fn responds(peer: &Peer) -> bool {
+fn virtual_ip_responds(peer: &PeerHost) -> bool {
     !peer.run(|| ping_for(VIP.parse().unwrap(), Duration::from_millis(100))).is_empty()
 }
 
@@ -67,13 +68,13 @@ fn the_gate_and_a_probe_port_load_at_boot_and_beside_the_daemon() {
     guard.renew().unwrap();
     let saved = save_and_boot("hearth-probe-8099");
     for prefix in ["", "flush ruleset\n"] {
-        load(&format!("{prefix}{saved}"));
+        load_ruleset(&format!("{prefix}{saved}"));
         drop(gate.check_integrity());
         gate.check_integrity().unwrap();
-        tick(&mut gate, &addresses);
-        wait_until("the address responds", || responds(&peer));
+        renew_gate(&mut gate, &addresses);
+        wait_until("the address responds", || virtual_ip_responds(&peer));
         gate.close_addresses(&addresses).unwrap();
-        assert!(!responds(&peer), "the copy has opened the gate");
+        assert!(!virtual_ip_responds(&peer), "the copy has opened the gate");
     }
 }
 
@@ -85,12 +86,12 @@ fn a_saved_gate_silences_nothing() {
     let (mut gate, addresses) = full_gate();
     gate.close_addresses(&addresses).unwrap();
     // Without an owner, the copy outlives nft, as it does with the flag `persist` that nft 1.1 saves.
-    let saved = output("nft list ruleset").replace("flags owner,persist", "").replace("flags owner", "");
+    let saved = command_output("nft list ruleset").replace("flags owner,persist", "").replace("flags owner", "");
     gate.uninstall().unwrap();
-    load(&saved);
-    assert!(output("nft list ruleset").contains(VIP));
+    load_ruleset(&saved);
+    assert!(command_output("nft list ruleset").contains(VIP));
     run(&format!("ip addr add {VIP}/24 dev eth0"));
-    wait_until("the address responds", || responds(&peer));
+    wait_until("the address responds", || virtual_ip_responds(&peer));
     assert!(!Gate::is_installed(), "`gate no` would be overruled");
 }
 
@@ -99,7 +100,7 @@ fn a_saved_gate_silences_nothing() {
 fn the_table_of_a_drill_loads_again() {
     let _peer = connect_pair();
     let _cut = TrafficBlock::new("eth0", LEASE).unwrap();
-    load(&save_and_boot("hearth-drill"));
+    load_ruleset(&save_and_boot("hearth-drill"));
 }
 
 #[test]
@@ -113,11 +114,11 @@ fn the_table_of_a_planned_move_loads_again() {
     // The table exists for one second.
     wait_until("the table is listed", || {
         agent.start(&address, Some(LEASE), None).unwrap();
-        runtime.block_on(agent.hand_over(&make_request(OpAction::Stop, &address, None, None), address.ip));
-        saved = output("nft list ruleset");
+        runtime.block_on(agent.hand_over(&make_address_request(OpAction::Stop, &address, None, None), address.ip));
+        saved = command_output("nft list ruleset");
         saved.contains(VIP)
     });
-    Peer::new().run(move || load(&saved));
+    PeerHost::new().run(move || load_ruleset(&saved));
 }
 
 /// The parts of the gate of release 0.2.0 that matter here. Its marks begin with 0x4a.
@@ -125,32 +126,32 @@ const EARLIER_GATE: &str = "table netdev hearth {
     set alive { type mark; flags dynamic,timeout; elements = { 1 timeout 1m }; }
 }";
 
-/// Harm: an upgrade silences the address between building the new gate and its first tick.
+/// Harm: an upgrade blocks the address between the creation of the new gate and its first renewal.
 #[test]
 #[ignore = "needs root: ./run test"]
-fn the_open_gate_of_an_earlier_release_is_replaced_at_the_first_tick() {
+fn the_open_gate_of_an_earlier_release_is_replaced_at_the_first_renewal() {
     let peer = connect_pair();
     run(&format!("ip addr add {VIP}/24 dev eth0"));
-    load(EARLIER_GATE);
+    load_ruleset(EARLIER_GATE);
     let mut gate = Gate::open(LEASE).unwrap();
-    gate.configure(&[key(VIP)], &["eth0".into()]).unwrap();
-    wait_until("the address responds before the first tick", || responds(&peer));
-    tick(&mut gate, &[key(VIP)]);
-    assert_eq!(output("nft list tables"), "table netdev hearth \n");
-    tick(&mut gate, &[]);
-    assert!(!responds(&peer));
+    gate.configure(&[scoped_ip(VIP)], &["eth0".into()]).unwrap();
+    wait_until("the address responds before the first tick", || virtual_ip_responds(&peer));
+    renew_gate(&mut gate, &[scoped_ip(VIP)]);
+    assert_eq!(command_output("nft list tables"), "table netdev hearth \n");
+    renew_gate(&mut gate, &[]);
+    assert!(!virtual_ip_responds(&peer));
 }
 
 /// Harm: after a downgrade, the gate that the newer daemon has left silences the addresses.
 #[test]
 #[ignore = "needs root: ./run test"]
-fn a_tick_of_an_earlier_release_disables_the_gate() {
+fn a_renewal_by_an_earlier_release_disables_the_gate() {
     let peer = connect_pair();
     run(&format!("ip addr add {VIP}/24 dev eth0"));
-    Gate::open(LEASE).unwrap().configure(&[key(VIP)], &["eth0".into()]).unwrap();
-    assert!(!responds(&peer));
+    Gate::open(LEASE).unwrap().configure(&[scoped_ip(VIP)], &["eth0".into()]).unwrap();
+    assert!(!virtual_ip_responds(&peer));
     let socket = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
     socket2::SockRef::from(&socket).set_mark(0x4a00_6400).unwrap();
     socket.send_to(b"", "127.0.0.1:9").unwrap();
-    wait_until("the address responds", || responds(&peer));
+    wait_until("the address responds", || virtual_ip_responds(&peer));
 }

@@ -3,7 +3,7 @@
 use crate::address::{now, spec};
 use crate::foreign::stdout_of;
 use crate::netns::{TIMEOUT, connect_pair, run};
-use hearth_net::{AddressAgent, Snapshot, SourceSelector};
+use hearth_net::{AddressAgent, NetworkSnapshot, SourceSelector};
 use hearth_types::AddressSpec;
 use socket2::{Domain, Socket, Type};
 use std::net::{IpAddr, SocketAddr, UdpSocket};
@@ -42,7 +42,7 @@ fn a_virtual_ip_is_not_the_source_whatever_its_prefix() {
     ] {
         let agent = start_addresses(&[on_eth0(ip, prefix)]);
         assert_eq!(source_for(neighbour), local_ip, "{ip}/{prefix}");
-        assert!(agent.withdraw(crate::gate::key(ip)).unwrap());
+        assert!(agent.withdraw(crate::gate::scoped_ip(ip)).unwrap());
         assert_eq!(routes(), before, "{ip}/{prefix}");
     }
 }
@@ -50,7 +50,7 @@ fn a_virtual_ip_is_not_the_source_whatever_its_prefix() {
 /// Harm: after `networkctl reconfigure` every connection of the node starts from an address that moves away.
 #[test]
 #[ignore = "needs root: ./run test"]
-fn the_own_address_is_the_source_again_after_it_was_added_last() {
+fn the_nodes_address_becomes_the_source_again_after_it_is_re_added() {
     for prefix in [24, 25, 16, 32] {
         let _peer = connect_pair();
         run("ip -4 addr flush dev eth0");
@@ -58,19 +58,22 @@ fn the_own_address_is_the_source_again_after_it_was_added_last() {
         let agent = start_addresses(&specs);
         run("ip route add 192.0.2.0/24 dev eth0 src 10.77.0.51");
         run("ip addr add 10.77.0.1/24 dev eth0");
-        agent.review_precedence(&Snapshot::read().unwrap());
+        agent.review_precedence(&NetworkSnapshot::read().unwrap());
         let all: Vec<_> = specs.iter().collect();
         assert_eq!(agent.renew_all(&all, LIFETIME, LIFETIME / 2, now() + LIFETIME), Vec::<String>::new());
         for destination in ["10.77.0.2", "255.255.255.255 oif eth0", "239.0.0.1 oif eth0"] {
             assert_eq!(source_for(destination), "10.77.0.1", "/{prefix} to {destination}: {}", stdout_of("ip addr"));
         }
         assert_eq!(source_for("192.0.2.1"), "10.77.0.51", "a route from the virtual IP is kept");
-        let snapshot = Snapshot::read().unwrap();
+        let snapshot = NetworkSnapshot::read().unwrap();
         assert!(
             specs.iter().all(|spec| snapshot.find_address(spec.ip).map(|(address, _)| address.prefix).eq([prefix]))
         );
         agent.review_precedence(&snapshot);
-        assert!(agent.renew_queued(LIFETIME, LIFETIME / 2, now() + LIFETIME).is_some(), "nothing is left to correct");
+        assert!(
+            agent.repeat_last_renewal(LIFETIME, LIFETIME / 2, now() + LIFETIME).is_some(),
+            "nothing is left to correct"
+        );
     }
 }
 

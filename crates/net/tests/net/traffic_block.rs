@@ -38,7 +38,8 @@ fn traffic_is_blocked_until_the_block_is_dropped_or_expires() {
     wait_until("the block to expire while it is still held", || both_directions() == [true; 2]);
     drop(block);
 
-    // A child that another test is starting has a copy of the socket for a moment, and the table lasts as long.
+    // A child process that another test is spawning briefly holds a copy of the socket. The table exists until that
+    // copy is closed, so retry.
     let next = std::cell::OnceCell::new();
     wait_until("the next block to be accepted", || {
         TrafficBlock::new("eth0", Duration::from_secs(3600)).is_ok_and(|new_block| next.set(new_block).is_ok())

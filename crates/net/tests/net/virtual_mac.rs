@@ -1,7 +1,7 @@
-//! R-LEASE-16: the interface of a virtual MAC, its routes and its gate.
+//! Tests of a virtual MAC's interface, routes and address gate (R-LEASE-16).
 
 use crate::address::spec;
-use crate::netns::{connect_pair, output, run, wait_until};
+use crate::netns::{command_output, connect_pair, run, wait_until};
 use hearth_net::{AddressAgent, Gate, ScopedIp};
 use hearth_types::{AddressSpec, OpAction, OpOutcome, VirtualMac};
 use std::net::UdpSocket;
@@ -34,7 +34,7 @@ fn another_interface_of_the_same_name_is_left_alone() {
     assert_eq!(run_op(OpAction::Probe), OpOutcome::NotRunning);
     assert!(matches!(run_op(OpAction::Start), OpOutcome::Failed { message, .. } if message.contains("already exists")));
     assert_eq!(run_op(OpAction::Stop), OpOutcome::Ok);
-    assert!(output("ip link").contains("shared@eth0"));
+    assert!(command_output("ip link").contains("shared@eth0"));
 }
 
 /// Harm: the node's own traffic leaves through the virtual MAC, and a strict reverse path filter drops the responses.
@@ -54,7 +54,7 @@ fn the_routes_of_the_parent_keep_their_precedence() {
     ] {
         let address = on_virtual_mac(ip, prefix);
         agent.start(&address, Some(LEASE), None).unwrap();
-        let route = output(&format!("ip route get {neighbour}"));
+        let route = command_output(&format!("ip route get {neighbour}"));
         assert!(route.contains("dev eth0") && !route.contains(ip), "{ip}/{prefix}: {route}");
         // A group may still route through the virtual MAC.
         let through = format!("default via {neighbour} dev shared table 7");
@@ -107,7 +107,7 @@ fn a_value_of_arp_ignore_that_hides_no_virtual_ip_is_replaced_or_reported() {
     let set = |interface, value| std::fs::write(path(interface), value).unwrap();
     let current = || std::fs::read_to_string(path("eth0")).unwrap().trim().to_owned();
     let mut gate = Gate::open(LEASE).unwrap();
-    let mut configure = || gate.configure(&[crate::gate::key("10.77.0.50")], &["eth0".to_owned()]).unwrap().notes;
+    let mut configure = || gate.configure(&[crate::gate::scoped_ip("10.77.0.50")], &["eth0".to_owned()]).unwrap().notes;
 
     for (before, after) in [("0", "1"), ("2", "2"), ("3", "1"), ("5", "1"), ("8", "8")] {
         set("eth0", before);

@@ -1,8 +1,10 @@
 //! Tests that every kind of input survives a round trip through a recording.
 
 use hearth_control::Request;
-use hearth_controller::{AddressChange, Carrier, Input, PulseStep, Pulsed, SlotRead, TiebreakerResponse};
-use hearth_recording::{Checksum, Head, InitialState, Reader, Record, Writer};
+use hearth_controller::{
+    AddressChange, BatchedHeartbeat, Carrier, HeartbeatBatch, Input, SlotRead, TiebreakerResponse,
+};
+use hearth_recording::{Checksum, InitialState, Record, RecordingHead, RecordingReader, RecordingWriter};
 use hearth_types::{
     AlertId, DiskLockHolder, FenceId, Incarnation, LinkId, MessageNumber, NodeName, OpId, OpOutcome, OpResult,
     ResourceId, Timestamp,
@@ -11,9 +13,9 @@ use hearth_wire::{Message, PacketErrorKind, Segment};
 use proptest::prelude::*;
 use std::time::Duration;
 
-const KINDS: usize = 49;
+const LAST_CHECKED_KIND: usize = 49;
 
-/// Returns the index of an input's kind in [`kinds`]. A new kind must be added to both.
+/// Returns the index of an input's kind in [`sample_inputs`]. A new kind must be added to both.
 fn kind_index(input: &Input) -> usize {
     match input {
         Input::Packet { .. } => 0,
@@ -33,7 +35,7 @@ fn kind_index(input: &Input) -> usize {
         Input::PersistFailed { .. } => 14,
         Input::Request { .. } => 15,
         Input::PeerAddress { .. } => 16,
-        Input::RequestEnded { .. } => 17,
+        Input::ClientDisconnected { .. } => 17,
         Input::Reconfigured(_) => 18,
         Input::Deadline => 19,
         Input::Shutdown { .. } => 20,
@@ -46,7 +48,7 @@ fn kind_index(input: &Input) -> usize {
         Input::SelfFenceStatus(_) => 27,
         Input::Listening(_) => 28,
         Input::PeerRefused { .. } => 29,
-        Input::ProcessEnded { .. } => 30,
+        Input::ProcessExited { .. } => 30,
         Input::Watched { .. } => 31,
         Input::AddressProbesSent { .. } => 32,
         Input::AlignHeartbeat { .. } => 33,
@@ -57,7 +59,7 @@ fn kind_index(input: &Input) -> usize {
         Input::WallClock { .. } => 38,
         Input::ForeignAddresses(_) => 39,
         Input::Installed { .. } => 40,
-        Input::NotInstalled { .. } => 41,
+        Input::InstallFailed { .. } => 41,
         Input::ToPeer { .. } => 42,
         Input::CheckResult { .. } => 43,
         Input::HookFailed { .. } => 44,
@@ -76,7 +78,7 @@ fn segment(node: &NodeName, number: u64, bytes: Vec<u8>, flag: bool) -> Segment 
         to_incarnation: Incarnation(2),
         number,
         acknowledged: 0,
-        last: flag,
+        ends_message: flag,
         bytes,
         session: number,
         to_session: flag.then_some(number),
@@ -85,7 +87,7 @@ fn segment(node: &NodeName, number: u64, bytes: Vec<u8>, flag: bool) -> Segment 
     }
 }
 
-fn kinds(text: String, number: u64, bytes: Vec<u8>, flag: bool) -> Vec<Input> {
+fn sample_inputs(text: String, number: u64, bytes: Vec<u8>, flag: bool) -> Vec<Input> {
     let (resource, node) = (ResourceId::from(text.as_str()), NodeName::new(&text));
     let maybe_text = flag.then(|| text.clone());
     let segment = segment(&node, number, bytes, flag);
@@ -126,41 +128,44 @@ fn kinds(text: String, number: u64, bytes: Vec<u8>, flag: bool) -> Vec<Input> {
         Input::PersistFailed { ticket: number, error: text.clone() },
         Input::Request { token: number, request: Request::Why { resource: text.clone() }, by: text.clone() },
         Input::PeerAddress { node, address: if flag { [10, 0, 0, 1].into() } else { [number as u16; 8].into() } },
-        Input::RequestEnded { token: number },
+        Input::ClientDisconnected { token: number },
         Input::Reconfigured(Box::new(crate::pair::config("a", "200ms"))),
         Input::Deadline,
         Input::Shutdown { by: text },
     ]
 }
 
-/// The inputs of fencing, alerts and timers, which follow those of [`kinds`].
-fn device_kinds(text: String, number: u64, flag: bool) -> Vec<Input> {
-    let at = Timestamp(number);
+/// The inputs of fencing, alerts and timers, which follow those of [`sample_inputs`].
+fn device_kinds(text: String, request_number: u64, flag: bool) -> Vec<Input> {
+    let at = Timestamp(request_number);
     vec![
         Input::FenceFinished {
-            id: FenceId(number),
+            id: FenceId(request_number),
             result: if flag { Ok(text.clone()) } else { Err(text.clone()) },
-            duration: Duration::from_nanos(number),
+            duration: Duration::from_nanos(request_number),
         },
         Input::WatchdogStatus(if flag {
-            Ok(hearth_wire::Watchdog { driver: text.clone(), timeout_ms: number as u32, nowayout: flag })
+            Ok(hearth_wire::Watchdog { driver: text.clone(), timeout_ms: request_number as u32, nowayout: flag })
         } else {
             Err(text.clone())
         }),
         Input::AlertFinished {
-            id: AlertId(number),
+            id: AlertId(request_number),
             result: if flag { Ok(text.clone()) } else { Err(text.clone()) },
-            duration: Duration::from_nanos(number),
+            duration: Duration::from_nanos(request_number),
         },
-        Input::NodeListChanged { id: number, result: if flag { Ok(number) } else { Err(text.clone()) } },
+        Input::NodeListChanged {
+            id: request_number,
+            result: if flag { Ok(request_number) } else { Err(text.clone()) },
+        },
         Input::SlotRead(if flag {
-            let pill = Some(text.clone());
-            Ok(SlotRead { began_at: at, timeout: Duration::from_nanos(number), pill })
+            let pill_sender = Some(text.clone());
+            Ok(SlotRead { began_at: at, timeout: Duration::from_nanos(request_number), pill_sender })
         } else {
             Err(text.clone())
         }),
         Input::TiebreakerRead(if flag {
-            Ok(TiebreakerResponse { number, began_at: at, holder: DiskLockHolder::Peer })
+            Ok(TiebreakerResponse { request_number, read_began_at: at, holder: DiskLockHolder::Peer })
         } else {
             Err(text.clone())
         }),
@@ -171,36 +176,42 @@ fn device_kinds(text: String, number: u64, flag: bool) -> Vec<Input> {
             address: flag.then(|| [10, 0, 0, 2].into()),
             reason: if flag { PacketErrorKind::BadTag } else { PacketErrorKind::NotOurs },
         },
-        Input::ProcessEnded { resource: text.as_str().into() },
+        Input::ProcessExited { resource: text.as_str().into() },
         Input::Watched { resource: text.as_str().into() },
-        Input::AddressProbesSent { resources: vec![text.clone().into(); number as usize % 3] },
-        Input::AlignHeartbeat { at: Timestamp(number) },
-        Input::Planned { number },
+        Input::AddressProbesSent { resources: vec![text.clone().into(); request_number as usize % 3] },
+        Input::AlignHeartbeat { at: Timestamp(request_number) },
+        Input::Planned { number: request_number },
         Input::HeartbeatRepeated {
-            original: MessageNumber(number / 2),
-            number: MessageNumber(number),
-            sequence: number,
+            original: MessageNumber(request_number / 2),
+            number: MessageNumber(request_number),
+            sequence: request_number,
         },
-        Input::IdleBatch(Pulsed {
-            steps: vec![
-                PulseStep::Sent(Timestamp(number)),
-                PulseStep::Received(Timestamp(number), LinkId(1), (number, number / 2, number / 3, 7)),
+        Input::IdleBatch(HeartbeatBatch {
+            heartbeats: vec![
+                BatchedHeartbeat::Sent(Timestamp(request_number)),
+                BatchedHeartbeat::Received(
+                    Timestamp(request_number),
+                    LinkId(1),
+                    (request_number, request_number / 2, request_number / 3, 7),
+                ),
             ],
-            ticked_at: flag.then_some(Timestamp(number)),
-            ..Pulsed::default()
+            gate_ticked_at: flag.then_some(Timestamp(request_number)),
+            ..HeartbeatBatch::default()
         }),
-        Input::FenceTimeouts([(text.clone(), [("off".to_owned(), Duration::from_nanos(number))].into())].into()),
-        Input::WallClock { boot_ms: number },
+        Input::FenceTimeouts(
+            [(text.clone(), [("off".to_owned(), Duration::from_nanos(request_number))].into())].into(),
+        ),
+        Input::WallClock { boot_ms: request_number },
         foreign_addresses(flag),
     ]
 }
 
 /// The inputs of `hearth apply`, checks and hooks, which follow those of [`device_kinds`].
-fn apply_kinds(reason: String, number: u64, payload: Vec<u8>) -> [Input; 9] {
+fn later_sample_inputs(reason: String, number: u64, payload: Vec<u8>) -> [Input; 9] {
     let config = hearth_config::Config { keys: Default::default(), ..crate::pair::config("a", "200ms") };
     [
-        Input::Installed { config: Box::new(config), precedence: hearth_controller::Precedence::Over(number) },
-        Input::NotInstalled { number, reason: reason.clone() },
+        Input::Installed { config: Box::new(config), precedence: hearth_controller::ReloadPrecedence::Over(number) },
+        Input::InstallFailed { number, reason: reason.clone() },
         Input::ToPeer { node: "b".into(), payload },
         Input::CheckResult { name: "needs::x".into(), result: Err(reason.clone()) },
         Input::HookFailed { program: "/x".into(), text: reason.clone() },
@@ -230,29 +241,29 @@ proptest! {
             any::<bool>()), 1..6),
         order in proptest::collection::vec(any::<prop::sample::Index>(), 1..60),
     ) {
-        let head = Head {
+        let head = RecordingHead {
             version: "test".into(),
             node: "a".into(),
             incarnation: Incarnation(1),
             inputs_before: 0,
             at: Timestamp(7),
             wall_ms: 0,
-            check: Checksum::default().value(),
-            begin: InitialState::checkpoint(vec![1, 2, 3]),
+            checksum: Checksum::default().value(),
+            initial_state: InitialState::checkpoint(vec![1, 2, 3]),
         };
         let mut all: Vec<Input> = values.into_iter().flat_map(|(text, number, bytes, flag)| {
-            let mut kinds = kinds(text.clone(), number, bytes.clone(), flag);
+            let mut kinds = sample_inputs(text.clone(), number, bytes.clone(), flag);
             kinds.extend(device_kinds(text.clone(), number, flag));
-            kinds.extend(apply_kinds(text, number, bytes));
+            kinds.extend(later_sample_inputs(text, number, bytes));
             if let Some(Input::Reconfigured(config)) = kinds.get_mut(18) {
                 // Keys are not recorded.
                 config.keys = Default::default();
             }
             kinds
         }).collect();
-        prop_assert_eq!(all.iter().take(KINDS).map(kind_index).collect::<Vec<_>>(), (0..KINDS).collect::<Vec<_>>());
+        prop_assert_eq!(all.iter().take(LAST_CHECKED_KIND).map(kind_index).collect::<Vec<_>>(), (0..LAST_CHECKED_KIND).collect::<Vec<_>>());
         all.extend(order.iter().map(|index| index.get(&all).clone()).collect::<Vec<_>>());
-        let mut writer = Writer::new(Vec::new(), &head).expect("memory");
+        let mut writer = RecordingWriter::new(Vec::new(), &head).expect("memory");
         let mut at = Timestamp(9);
         for (number, input) in all.iter().enumerate() {
             at = Timestamp(at.0 + number as u64 * 977);
@@ -263,7 +274,7 @@ proptest! {
         }
         writer.flush().expect("memory");
         let bytes = writer.into_inner();
-        let read: Vec<String> = Reader::new(&bytes).expect("a valid head").skip(1).map(|item| match item {
+        let read: Vec<String> = RecordingReader::new(&bytes).expect("a valid head").skip(1).map(|item| match item {
             Ok(Record::Input { input, .. }) => format!("{input:?}"),
             other => format!("{other:?}"),
         }).collect();

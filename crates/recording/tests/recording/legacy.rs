@@ -1,6 +1,7 @@
-//! Tests the upgrade of checkpoints from hearth 0.1.0, which had at the top level the fields that now belong to parts.
+//! Tests the upgrade of checkpoints from hearth 0.1.0. In that version, the fields that now belong to components of the
+//! controller were at the top level.
 
-use crate::pair::Pair;
+use crate::pair::RecordedPair;
 use hearth_controller::Controller;
 use hearth_recording::{checkpoint, resume, state_as_json};
 use minicbor::{Decoder, Encoder};
@@ -82,7 +83,7 @@ fn encode_struct(fields: &BTreeMap<String, Vec<u8>>) -> Vec<u8> {
 /// Harm: after an upgrade, the incidents that were recorded before it cannot be replayed.
 #[test]
 fn checkpoint_of_0_1_0_restores_the_same_controller() {
-    let pair = Pair::takeover();
+    let pair = RecordedPair::takeover();
     let controller = &pair.nodes[1].controller;
     // CBOR for false, true, null, and a string of one character.
     let rights: [(&[u8], &[u8], &str); 3] =

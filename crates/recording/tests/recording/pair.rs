@@ -2,7 +2,7 @@
 
 use hearth_config::{Config, Environment, InterfaceFacts, Sources};
 use hearth_controller::{Carrier, Controller, Input, Output, Start};
-use hearth_recording::{Checksum, Head, InitialState, Writer};
+use hearth_recording::{Checksum, InitialState, RecordingHead, RecordingWriter};
 use hearth_types::{
     AgentClass, Incarnation, NodeIdentity, NodeName, OpAction, OpOutcome, OpResult, ResourceId, Timestamp,
 };
@@ -11,7 +11,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 const LATENCY: Duration = Duration::from_micros(100);
-pub const KEY: &str = "5ecret-0f-this-test";
+pub const AUTH_KEY: &str = "5ecret-0f-this-test";
 
 struct FakeEnvironment(&'static str);
 
@@ -57,7 +57,7 @@ pub fn config(local: &'static str, keepalive: &str) -> Config {
     let sources = Sources {
         ha_cf: Some(format!("keepalive {keepalive}\ndeadtime 2\ninitdead 4\nbcast eth0\nnode a b\n")),
         haresources: Some("a 10.0.0.9/24/eth0 web\n".into()),
-        authkeys: Some(format!("auth 1\n1 sha256 {KEY}\n")),
+        authkeys: Some(format!("auth 1\n1 sha256 {AUTH_KEY}\n")),
         authkeys_mode: Some(0o600),
         ..Sources::default()
     };
@@ -65,28 +65,28 @@ pub fn config(local: &'static str, keepalive: &str) -> Config {
     parsed.config.unwrap_or_else(|| panic!("{:?}", parsed.diagnostics))
 }
 
-enum Pending {
+enum PendingEvent {
     Input(usize, Input),
     OpFinished(usize, OpAction, ResourceId, OpResult),
 }
 
-pub struct Node {
+pub struct RecordedNode {
     pub controller: Controller,
-    pub writer: Writer<Vec<u8>>,
+    pub writer: RecordingWriter<Vec<u8>>,
     pub inputs: Vec<(Timestamp, Input, Vec<Output>)>,
     running: BTreeSet<ResourceId>,
     pub powered: bool,
 }
 
-pub struct Pair {
+pub struct RecordedPair {
     pub now: Timestamp,
-    queue: BTreeMap<(Timestamp, u64), Pending>,
+    queue: BTreeMap<(Timestamp, u64), PendingEvent>,
     sequence: u64,
-    pub nodes: Vec<Node>,
+    pub nodes: Vec<RecordedNode>,
 }
 
-impl Pair {
-    pub fn new(keepalive: &str) -> Pair {
+impl RecordedPair {
+    pub fn new(keepalive: &str) -> RecordedPair {
         let now = Timestamp(5_000_000_000);
         let nodes = ["a", "b"].into_iter().zip(1..).map(|(name, number)| {
             let start = Start {
@@ -96,43 +96,43 @@ impl Pair {
                 seed: number,
                 state: None,
                 log: Vec::new(),
-                volatile: None,
-                volatile_lease: None,
+                boot_note_json: None,
+                previous_lease_end: None,
                 adopt: false,
                 written_ago: None,
                 now,
                 version: "test".into(),
             };
 
-            let head = Head {
+            let head = RecordingHead {
                 version: "test".into(),
                 node: NodeName::new(name),
                 incarnation: start.incarnation,
                 inputs_before: 0,
                 at: now,
                 wall_ms: 1_700_000_000_000,
-                check: Checksum::default().value(),
-                begin: InitialState::Start(Box::new(start.clone())),
+                checksum: Checksum::default().value(),
+                initial_state: InitialState::Start(Box::new(start.clone())),
             };
-            Node {
+            RecordedNode {
                 controller: Controller::new(start).expect("no state"),
-                writer: Writer::new(Vec::new(), &head).expect("memory"),
+                writer: RecordingWriter::new(Vec::new(), &head).expect("memory"),
                 inputs: Vec::new(),
                 running: BTreeSet::new(),
                 powered: true,
             }
         });
 
-        let mut pair = Pair { now, queue: BTreeMap::new(), sequence: 0, nodes: nodes.collect() };
+        let mut pair = RecordedPair { now, queue: BTreeMap::new(), sequence: 0, nodes: nodes.collect() };
         for node in [0, 1] {
-            pair.feed(node, Input::CarrierChanged { interface: "eth0".into(), carrier: Carrier::Up });
+            pair.feed_input(node, Input::CarrierChanged { interface: "eth0".into(), carrier: Carrier::Up });
             let resource = ResourceId::from("10.0.0.9/24/eth0");
-            pair.feed(node, Input::AddressInterface { resource, interface: Some("eth0".into()) });
+            pair.feed_input(node, Input::AddressInterface { resource, interface: Some("eth0".into()) });
         }
         pair
     }
 
-    pub fn feed(&mut self, node: usize, input: Input) {
+    pub fn feed_input(&mut self, node: usize, input: Input) {
         let (now, target) = (self.now, &mut self.nodes[node]);
         if !target.powered {
             return;
@@ -143,26 +143,26 @@ impl Pair {
         target.writer.write_input(now, &input, &out).expect("memory");
         target.inputs.push((now, input, out.clone()));
         for output in out {
-            self.carry_out(node, output);
+            self.execute_output(node, output);
         }
     }
 
-    fn schedule(&mut self, duration: Duration, pending: Pending) {
+    fn schedule(&mut self, duration: Duration, pending: PendingEvent) {
         self.sequence += 1;
         self.queue.insert((self.now + duration, self.sequence), pending);
     }
 
-    fn carry_out(&mut self, node: usize, output: Output) {
+    fn execute_output(&mut self, node: usize, output: Output) {
         match output {
             Output::Send { link, message, .. } => {
                 let received_at = self.now + LATENCY;
                 self.schedule(
                     LATENCY,
-                    Pending::Input(1 - node, Input::Packet { link, message, size: 300, received_at }),
+                    PendingEvent::Input(1 - node, Input::Packet { link, message, size: 300, received_at }),
                 );
             }
             Output::Persist { ticket, .. } => {
-                self.schedule(LATENCY * 3, Pending::Input(node, Input::Persisted { ticket }))
+                self.schedule(LATENCY * 3, PendingEvent::Input(node, Input::Persisted { ticket }))
             }
             Output::StartOp(request) => {
                 let is_running = self.nodes[node].running.contains(&request.resource.id);
@@ -171,11 +171,11 @@ impl Pair {
                 let result = OpResult { id: request.id, outcome, duration: LATENCY, remark: None };
                 self.schedule(
                     LATENCY * 20,
-                    Pending::OpFinished(node, request.action, request.resource.id.clone(), result),
+                    PendingEvent::OpFinished(node, request.action, request.resource.id.clone(), result),
                 );
             }
             Output::ProbeAddresses { resources } => {
-                self.schedule(LATENCY, Pending::Input(node, Input::AddressProbesSent { resources }));
+                self.schedule(LATENCY, PendingEvent::Input(node, Input::AddressProbesSent { resources }));
             }
             _ => {}
         }
@@ -195,28 +195,28 @@ impl Pair {
             self.now = next;
             if queued == Some(next) {
                 match self.queue.pop_first() {
-                    Some((_, Pending::Input(node, input))) => self.feed(node, input),
-                    Some((_, Pending::OpFinished(node, action, resource, result))) => {
+                    Some((_, PendingEvent::Input(node, input))) => self.feed_input(node, input),
+                    Some((_, PendingEvent::OpFinished(node, action, resource, result))) => {
                         match action {
                             OpAction::Start => _ = self.nodes[node].running.insert(resource),
                             OpAction::Stop => _ = self.nodes[node].running.remove(&resource),
                             _ => {}
                         }
-                        self.feed(node, Input::OpFinished(result));
+                        self.feed_input(node, Input::OpFinished(result));
                     }
                     None => {}
                 }
             } else {
                 let node = usize::from(timers[0] != Some(next));
-                self.feed(node, Input::Deadline);
+                self.feed_input(node, Input::Deadline);
             }
         }
         self.now = end;
     }
 
     /// Returns a pair in which both nodes have started, the owner has lost power, and the other node has taken over.
-    pub fn takeover() -> Pair {
-        let mut pair = Pair::new("200ms");
+    pub fn takeover() -> RecordedPair {
+        let mut pair = RecordedPair::new("200ms");
         pair.run(Duration::from_secs(8));
         pair.nodes[0].powered = false;
         pair.run(Duration::from_secs(6));

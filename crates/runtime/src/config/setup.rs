@@ -1,6 +1,6 @@
-//! The daemon's directories, and what a start or a reload builds from the configuration files.
+//! The daemon's directories and errors, and the loading of the configuration at a start or a reload.
 
-use crate::config::files::{self, System};
+use crate::config::files::{self, LocalEnvironment};
 use crate::config::tools;
 use crate::persistence::storage::StorageError;
 use hearth_agents::script::Scripts;
@@ -68,7 +68,7 @@ pub fn load_config(dirs: &Directories, node: Option<&str>) -> Result<(Config, St
 
 /// Reads the configuration files, after completing an installation that was interrupted.
 pub(crate) fn read_sources(dirs: &Directories, node: Option<&str>) -> Result<Sources, DaemonError> {
-    let read = files::complete_replacement(&dirs.config).and_then(|()| files::read(&dirs.config));
+    let read = files::complete_replacement(&dirs.config).and_then(|()| files::read_sources(&dirs.config));
     let mut sources = read.map_err(|error| DaemonError::Diagnostics(format!("error: {error}\n")))?;
     if let Some(node) = node {
         sources.nodeinfo = Some(node.to_owned());
@@ -78,12 +78,15 @@ pub(crate) fn read_sources(dirs: &Directories, node: Option<&str>) -> Result<Sou
 
 /// Parses the files. Returns the configuration, and its warnings and notes as text.
 pub(crate) fn parse_sources(sources: &Sources, dirs: &Directories) -> Result<(Config, String), DaemonError> {
-    accept_parsed(sources, hearth_config::parse(sources, &System::new(&dirs.config)))
+    accept_parsed(sources, hearth_config::parse(sources, &LocalEnvironment::new(&dirs.config)))
 }
 
 /// Returns the configuration with its rendered warnings, or all diagnostics if any is an error.
-pub(crate) fn accept_parsed(sources: &Sources, parsed: hearth_config::Parsed) -> Result<(Config, String), DaemonError> {
-    let text = files::render(sources, &parsed.diagnostics, false);
+pub(crate) fn accept_parsed(
+    sources: &Sources,
+    parsed: hearth_config::ParseResult,
+) -> Result<(Config, String), DaemonError> {
+    let text = files::render_diagnostics(sources, &parsed.diagnostics, false);
     if let Some(config) = &parsed.config {
         crate::secrets::collect_config(config);
     }
@@ -122,7 +125,7 @@ pub(crate) fn script_settings(config: &Config, dirs: &Directories) -> Scripts {
             logging.facility.as_deref(),
         );
 
-    let tools = tools::prepare_directory(&dirs.run).map(|directory| (directory, dirs.run.join("control")));
+    let tools = tools::prepare_tool_directory(&dirs.run).map(|directory| (directory, dirs.run.join("control")));
     let preceding_nodes = || config.cluster.nodes.iter().take_while(|node| **node != config.cluster.local);
     let clone_number = preceding_nodes().filter(|node| !config.resources.witnesses.contains(node)).count();
     Scripts { tools, node_id: preceding_nodes().count() + 1, clone_number, ..scripts }

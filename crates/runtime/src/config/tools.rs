@@ -31,7 +31,7 @@ const SEARCH_DIRECTORIES: [&str; 4] = ["/usr/bin", "/usr/local/bin", "/usr/sbin"
 
 /// Creates or repairs the directory of links, and returns its path. Returns `None` if `hearth` is not installed or the
 /// directory cannot be created. Agents then run without these tools.
-pub(crate) fn prepare_directory(run: &Path) -> Option<PathBuf> {
+pub(crate) fn prepare_tool_directory(run: &Path) -> Option<PathBuf> {
     let program_directory = std::env::current_exe().ok().and_then(|path| Some(path.parent()?.to_owned()));
     let candidates = program_directory.into_iter().chain(SEARCH_DIRECTORIES.map(PathBuf::from));
     let Some(hearth) = candidates.map(|directory| directory.join("hearth")).find(|path| path.is_file()) else {
@@ -70,7 +70,7 @@ mod tests {
 
     /// Harm: after an update has moved `hearth` to another directory, agents call a program that no longer exists.
     #[test]
-    fn links_follow_the_program() {
+    fn tool_links_are_updated_when_the_program_moves() {
         let directory = tempfile::tempdir().unwrap();
         let sbin = directory.path().join("sbin");
         for location in ["old", "new", "new"] {

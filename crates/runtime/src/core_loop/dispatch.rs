@@ -14,7 +14,7 @@ use std::time::Duration;
 const RESET_FLUSH_TIMEOUT: Duration = Duration::from_millis(500);
 
 impl CoreLoop {
-    pub(super) fn handle(&mut self, now: Timestamp, input: Input) {
+    pub(super) fn handle_input(&mut self, now: Timestamp, input: Input) {
         if matches!(input, Input::Shutdown { .. } | Input::Request { request: Request::Stop | Request::StopAll, .. }) {
             crate::persistence::storage::set_stopping();
         }
@@ -41,7 +41,7 @@ impl CoreLoop {
         }
 
         if let Some(Err(violation)) = self.invariants.as_mut().map(|checker| checker.check(controller, &out)) {
-            // Later reports would only repeat the first.
+            // Stop checking after the first violation, because later reports would only repeat it.
             self.invariants = None;
             tracing::error!("an invariant is broken, which is a bug in hearthd: {violation}");
         }
@@ -49,7 +49,7 @@ impl CoreLoop {
         if is_reconfigured || controller.resource_digests() != digests {
             // Collect the new names before they are reported or recorded.
             let must_seal = crate::secrets::collect_names(
-                controller.resource_names().map(Into::into).chain(controller.config().words()),
+                controller.resource_names().map(Into::into).chain(controller.config().configured_names()),
             );
             self.core.recorder.iter().filter(|_| must_seal).for_each(Recorder::start_encrypting);
         }
@@ -65,23 +65,24 @@ impl CoreLoop {
                 // Fails only when the storage thread is gone, which ends the daemon anyway.
                 let _ = self.core.to_storage.send(PersistRequest { ticket, state, log });
             } else if let Some(output) = self.barrier.offer(output) {
-                self.execute(output);
+                self.execute_output(output);
             }
         }
         self.out = out;
     }
 
-    pub(super) fn execute(&mut self, output: Output) {
+    pub(super) fn execute_output(&mut self, output: Output) {
         match output {
             Output::Send { link, version, message } => self.core.sender.lock().send_message(link, version, &message),
             Output::GateTick { resources, decided_at, hold } => {
                 self.core.lease_end.set(decided_at + hold);
-                // The gate opens only for sixteenths of a lease, whose length changes with reloads and grants.
+                // The address gate opens in steps of one sixteenth of the lease. Reloads and lease grants change the
+                // lease duration, so pass on the current value.
                 self.core.gate.set_lease(self.core.controller.lease());
-                self.inputs.extend(self.core.gate.tick(&resources, decided_at + hold));
+                self.inputs.extend(self.core.gate.renew_gate(&resources, decided_at + hold));
             }
             Output::RenewLifetime { resources, lifetime, not_after } => {
-                self.core.gate.renew(resources, lifetime, not_after);
+                self.core.gate.renew_lifetimes(resources, lifetime, not_after);
             }
             Output::WriteLeaseEnd { until } => self.core.lease_file.write(until),
             Output::CloseGate { resources } => self.core.gate.close_addresses(&resources),

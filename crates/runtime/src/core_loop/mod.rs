@@ -11,7 +11,7 @@ mod receive;
 pub(crate) mod threads;
 
 use crate::core_loop::poller::Poller;
-use crate::core_loop::priority::Priority;
+use crate::core_loop::priority::LoopPriority;
 use crate::fencing::gatekeeper::Gatekeeper;
 use crate::fencing::watchdog::WatchdogThread;
 use crate::heartbeat::peers::PeerAddresses;
@@ -25,7 +25,7 @@ use crate::os::clock;
 use crate::os::self_fence::ResetTrigger;
 use crate::persistence::recorder::Recorder;
 use crate::persistence::volatile::LeaseFile;
-use hearth_controller::{AddressDuties, BarrierAction, Controller, Input, Output, PersistBarrier, Precedence};
+use hearth_controller::{AddressDuties, BarrierAction, Controller, Input, Output, PersistBarrier, ReloadPrecedence};
 use hearth_types::Timestamp;
 use std::collections::VecDeque;
 use std::os::fd::AsFd;
@@ -34,14 +34,14 @@ use std::time::Duration;
 
 /// The maximum number of messages from other threads that are handled before deadlines are checked again.
 const MAX_MESSAGES_PER_ITERATION: usize = 64;
-/// How long only cheap inputs, such as heartbeats, must arrive before the node counts as idle. The consequences of a
-/// change arrive within this time.
+/// The time without an expensive input after which the node counts as idle. Cheap inputs, such as heartbeats, do not
+/// restart it. It is long enough for the consequences of a change to arrive.
 const IDLE_AFTER: Duration = Duration::from_secs(1);
 
-/// After computing the address duties, the loop waits this many times as long before it does so again. Otherwise a move of
-/// a thousand addresses would compute them a thousand times.
+/// The factor by which the pause between two computations of the address duties exceeds the duration of the last one.
+/// Without the pause, a move of a thousand addresses would compute the duties a thousand times.
 const DUTIES_PAUSE_FACTOR: u32 = 50;
-const DUTIES_PAUSE_MAX: Duration = Duration::from_millis(100);
+const MAX_DUTIES_PAUSE: Duration = Duration::from_millis(100);
 
 /// The mode in which a thread runs the core loop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,7 +53,7 @@ pub(crate) enum LoopMode {
 }
 
 /// The components that the core loop owns.
-pub(crate) struct LoopParts {
+pub(crate) struct LoopComponents {
     pub(crate) controller: Controller,
     pub(crate) sender: SharedSender,
     pub(crate) peers: PeerAddresses,
@@ -65,7 +65,7 @@ pub(crate) struct LoopParts {
     pub(crate) mailbox: Mailbox,
     pub(crate) to_main: tokio::sync::mpsc::UnboundedSender<MainMessage>,
     pub(crate) to_storage: mpsc::Sender<PersistRequest>,
-    pub(crate) priority: Priority,
+    pub(crate) priority: LoopPriority,
     pub(crate) recorder: Option<Recorder>,
     pub(crate) client_lists: ListInbox,
     pub(crate) lease_end: LeaseEnd,
@@ -73,19 +73,19 @@ pub(crate) struct LoopParts {
 
 /// The core loop and its state, which moves between the threads `heartbeat` and `decisions`.
 pub(crate) struct CoreLoop {
-    core: LoopParts,
+    core: LoopComponents,
     barrier: PersistBarrier,
     refused_packets: RefusedPackets,
-    signers: PeerKeys,
+    peer_keys: PeerKeys,
     heartbeat_phase: HeartbeatPhase,
     inputs: VecDeque<Input>,
     out: Vec<Output>,
     mode: LoopMode,
-    /// The time of the last expensive input. `None` if one has reached the idle thread, which must then hand the loop
-    /// over.
+    /// The time of the last expensive input. `None` if an expensive input has reached the `heartbeat` thread, which
+    /// must then hand the loop over to the `decisions` thread.
     last_expensive_at: Option<Timestamp>,
-    /// The messages that are waiting for that handover, in order of arrival.
-    deferred: VecDeque<LoopMessage>,
+    /// The messages that wait until the `decisions` thread has taken over the loop, in order of arrival.
+    deferred_messages: VecDeque<LoopMessage>,
     /// True if the last iteration left work undone, so the next one must not block.
     has_backlog: bool,
     poller: Poller,
@@ -102,7 +102,7 @@ pub(crate) struct CoreLoop {
     are_duties_stale: bool,
     /// The earliest time at which the duties may be computed again.
     duties_due_at: Timestamp,
-    /// Present if `HEARTH_CHECK_INVARIANTS` is set, as it is in the tests.
+    /// The invariant checker, which is present if `HEARTH_CHECK_INVARIANTS` is set, as it is in the tests.
     invariants: Option<hearth_controller::InvariantChecker>,
     halted: bool,
 }
@@ -112,18 +112,18 @@ impl CoreLoop {
     ///
     /// # Errors
     /// The timer cannot be created.
-    pub(crate) fn start(core: LoopParts) -> std::io::Result<CoreLoop> {
+    pub(crate) fn start(core: LoopComponents) -> std::io::Result<CoreLoop> {
         let mut core_loop = CoreLoop {
             core,
             barrier: PersistBarrier::default(),
             refused_packets: RefusedPackets::default(),
-            signers: PeerKeys::default(),
+            peer_keys: PeerKeys::default(),
             heartbeat_phase: HeartbeatPhase::default(),
             inputs: VecDeque::new(),
             out: Vec::new(),
             mode: LoopMode::Deciding,
             last_expensive_at: None,
-            deferred: VecDeque::new(),
+            deferred_messages: VecDeque::new(),
             has_backlog: true,
             poller: Poller::new()?,
             has_messages: false,
@@ -154,7 +154,7 @@ impl CoreLoop {
     pub(crate) fn run(&mut self, mode: LoopMode) -> std::io::Result<()> {
         self.mode = mode;
         self.last_expensive_at.get_or_insert_with(clock::now);
-        while let Some(message) = self.deferred.pop_front() {
+        while let Some(message) = self.deferred_messages.pop_front() {
             self.handle_message(message);
         }
 
@@ -165,21 +165,21 @@ impl CoreLoop {
             if self.last_expensive_at.is_none_or(is_idle) {
                 break;
             }
-            self.wait()?;
-            self.iterate();
+            self.wait_for_events()?;
+            self.run_iteration();
         }
         self.publish_duties();
         Ok(())
     }
 
-    /// Passes changed duties to the main thread. Computing them is expensive, so the idle thread hands the loop over
-    /// instead.
+    /// Sends the address duties to the main thread if they have changed. Computing them is expensive, so the
+    /// `heartbeat` thread hands the loop over to the `decisions` thread instead.
     fn publish_duties(&mut self) {
         if !self.are_duties_stale {
             return;
         }
         let started_at = clock::now();
-        if !self.halted && (!self.may_run_here(started_at, false) || started_at < self.duties_due_at) {
+        if !self.halted && (!self.may_run_on_this_thread(started_at, false) || started_at < self.duties_due_at) {
             return;
         }
 
@@ -197,7 +197,7 @@ impl CoreLoop {
             let _ = self.core.to_main.send(MainMessage::Duties(Box::new(duties)));
         }
 
-        self.duties_due_at = started_at + (clock::now().since(started_at) * DUTIES_PAUSE_FACTOR).min(DUTIES_PAUSE_MAX);
+        self.duties_due_at = started_at + (clock::now().since(started_at) * DUTIES_PAUSE_FACTOR).min(MAX_DUTIES_PAUSE);
     }
 
     pub(crate) fn has_halted(&self) -> bool {
@@ -207,31 +207,31 @@ impl CoreLoop {
     /// Closes the address gate, the watchdog and the recording. Called only after a clean shutdown, when no virtual IP
     /// is left for the gate to silence.
     pub(crate) fn finish(self) {
-        let LoopParts { gate, watchdog, recorder, .. } = self.core;
+        let LoopComponents { gate, watchdog, recorder, .. } = self.core;
         gate.close();
-        watchdog.finish();
+        watchdog.wait_for_exit();
         recorder.into_iter().for_each(Recorder::finish);
     }
 
-    /// Records the cost of the next piece of work, and returns true if the current thread may do it.
+    /// Records whether the next piece of work is cheap, and returns true if the current thread may do it.
     ///
-    /// Once the idle thread has met expensive work, this returns false for all later work too, which preserves the
-    /// order of inputs.
-    fn may_run_here(&mut self, now: Timestamp, is_cheap: bool) -> bool {
+    /// The `heartbeat` thread does only cheap work. Once it has met expensive work, this returns false for all later
+    /// work too, which preserves the order of inputs.
+    fn may_run_on_this_thread(&mut self, now: Timestamp, is_cheap: bool) -> bool {
         if !is_cheap {
             self.last_expensive_at = (self.mode == LoopMode::Deciding).then_some(now);
         }
         self.last_expensive_at.is_some()
     }
 
-    fn iterate(&mut self) {
+    fn run_iteration(&mut self) {
         self.handle_deadline();
         self.has_backlog = self.receive_packets();
         self.handle_deadline();
         self.has_backlog |= self.handle_messages();
 
         let now = clock::now();
-        if !self.may_run_here(now, !self.has_backlog && !self.core.gate.is_check_due()) {
+        if !self.may_run_on_this_thread(now, !self.has_backlog && !self.core.gate.is_check_due()) {
             // The other thread must finish this iteration without waiting for a wakeup.
             self.has_backlog = true;
             return;
@@ -246,14 +246,14 @@ impl CoreLoop {
         let is_listening = sender.paths.can_receive();
         drop(sender);
 
-        for input in self.core.gate.check() {
+        for input in self.core.gate.check_gate() {
             self.feed_input(input);
         }
         self.report_link_changes();
         if std::mem::replace(&mut self.is_listening, is_listening) != is_listening {
             self.feed_input(Input::Listening(is_listening));
         }
-        for input in self.refused_packets.take_due(now) {
+        for input in self.refused_packets.take_due_reports(now) {
             self.feed_input(input);
         }
 
@@ -289,9 +289,9 @@ impl CoreLoop {
 
     fn handle_message(&mut self, message: LoopMessage) {
         if !matches!(message, LoopMessage::Input(_) | LoopMessage::ClientList(_))
-            && !self.may_run_here(clock::now(), false)
+            && !self.may_run_on_this_thread(clock::now(), false)
         {
-            return self.deferred.push_back(message);
+            return self.deferred_messages.push_back(message);
         }
 
         match message {
@@ -305,12 +305,12 @@ impl CoreLoop {
             }
             LoopMessage::ReloadQuery(query) => {
                 let (now, deadtime) = (clock::now(), query.config.cluster.timing.deadtime);
-                let mut objections = self.core.controller.reload_objections(now, &query.config);
-                objections.extend(self.signers.objections(now, deadtime, &query.removed_keys));
+                let mut refusal_reasons = self.core.controller.reload_refusal_reasons(now, &query.config);
+                refusal_reasons.extend(self.peer_keys.reload_refusal_reasons(now, deadtime, &query.removed_keys));
                 // If the requester has stopped waiting, the reload does not happen.
                 let _ = query
                     .reply_tx
-                    .send((objections, self.core.controller.review(&query.config, &query.missing_agents)));
+                    .send((refusal_reasons, self.core.controller.review_config(&query.config, &query.missing_agents)));
             }
             LoopMessage::Reconfigured(reload) => self.reconfigure(*reload),
             LoopMessage::Persisted(ticket, result) => {
@@ -322,11 +322,11 @@ impl CoreLoop {
 
                 let controller = &self.core.controller;
                 let cancelled =
-                    self.barrier.cancel_obsolete(ticket, |output| is_lost || controller.is_still_valid(output));
+                    self.barrier.cancel_obsolete_outputs(ticket, |output| is_lost || controller.is_still_valid(output));
                 self.inputs.extend(cancelled);
                 for action in self.barrier.release(ticket, is_lost) {
                     match action {
-                        BarrierAction::Execute(output) => self.execute(output),
+                        BarrierAction::Execute(output) => self.execute_output(output),
                         BarrierAction::Report(input) => self.inputs.push_back(input),
                     }
                 }
@@ -338,7 +338,7 @@ impl CoreLoop {
     /// the numbers may change.
     fn reconfigure(&mut self, reload: ReloadedConfig) {
         let ReloadedConfig { config, precedence, ring, ports, gate, reset_trigger } = reload;
-        for input in self.refused_packets.take_all() {
+        for input in self.refused_packets.take_all_reports() {
             self.feed_input(input);
         }
         self.report_link_changes();
@@ -364,7 +364,7 @@ impl CoreLoop {
         let kept = self.core.reset_trigger.take().filter(|_| config.cluster.self_fence.is_some());
         self.core.reset_trigger = reset_trigger.map(Ok).or(kept);
         self.feed_input(match precedence {
-            Precedence::UnlessOutdated => Input::Reconfigured(Box::new(config)),
+            ReloadPrecedence::UnlessOutdated => Input::Reconfigured(Box::new(config)),
             precedence => Input::Installed { config: Box::new(config), precedence },
         });
         self.report_self_fence_status();
@@ -383,19 +383,19 @@ impl CoreLoop {
         let is_cheap = self.core.controller.is_cheap_input(now, &input)
             && self.core.gate.is_cheap_to_drive()
             && !self.core.recorder.as_ref().is_some_and(|recorder| recorder.may_checkpoint(now));
-        if !self.may_run_here(now, is_cheap) {
-            return self.deferred.push_back(LoopMessage::Input(Box::new(input)));
+        if !self.may_run_on_this_thread(now, is_cheap) {
+            return self.deferred_messages.push_back(LoopMessage::Input(Box::new(input)));
         }
 
-        let repeated = self.core.sender.lock().repeater.take_unreported();
+        let repeated = self.core.sender.lock().repeater.take_repetition_notice();
         if let Some(repeated) = repeated {
-            self.handle(now, repeated);
+            self.handle_input(now, repeated);
         }
-        self.handle(now, input);
+        self.handle_input(now, input);
     }
 
     /// Blocks until the next deadline, packet, message or gate event.
-    fn wait(&mut self) -> std::io::Result<()> {
+    fn wait_for_events(&mut self) -> std::io::Result<()> {
         let sender = self.core.sender.lock();
         let due = [
             self.core.controller.next_deadline().map(|(due, _)| due),

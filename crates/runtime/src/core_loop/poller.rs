@@ -26,7 +26,7 @@ pub(crate) struct Poller {
     epoll: Epoll,
     /// The registered sources: the gate's descriptor, and an id for each heartbeat socket that changes when the socket
     /// is reopened.
-    registered: Option<(Option<RawFd>, Vec<u64>)>,
+    registered_sources: Option<(Option<RawFd>, Vec<u64>)>,
 }
 
 /// The sources that are readable.
@@ -34,14 +34,14 @@ pub(crate) struct Poller {
 pub(crate) struct Readiness {
     pub(crate) mailbox: bool,
     pub(crate) gate: bool,
-    /// One bit for each of [`HeartbeatPorts::sockets`].
+    /// The readable heartbeat sockets, with one bit for each of [`HeartbeatPorts::sockets`].
     pub(crate) ports: u64,
 }
 
 impl Poller {
     pub(crate) fn new() -> io::Result<Poller> {
         let timer = TimerFd::new(ClockId::CLOCK_BOOTTIME, TimerFlags::TFD_NONBLOCK | TimerFlags::TFD_CLOEXEC)?;
-        Ok(Poller { timer, armed_for: None, epoll: Epoll::new()?, registered: None })
+        Ok(Poller { timer, armed_for: None, epoll: Epoll::new()?, registered_sources: None })
     }
 
     /// Sets the sources to wait for. Makes no system call if they are unchanged.
@@ -54,15 +54,15 @@ impl Poller {
         let is_unchanged = |(gate, socket_ids): &(Option<RawFd>, Vec<u64>)| {
             *gate == gate_fd && paths.sockets().map(|(socket_id, _)| socket_id).eq(socket_ids.iter().copied())
         };
-        if !self.registered.as_ref().is_some_and(is_unchanged) {
-            self.register(mailbox, gate, paths)?;
+        if !self.registered_sources.as_ref().is_some_and(is_unchanged) {
+            self.register_sources(mailbox, gate, paths)?;
         }
         Ok(())
     }
 
     /// Waits until a source is readable or `due` is reached. Does not block if `poll_only` is set.
     pub(crate) fn wait(&mut self, due: Option<Timestamp>, poll_only: bool) -> io::Result<Readiness> {
-        self.arm(due)?;
+        self.arm_timer(due)?;
         let mut ready = Readiness::default();
         // An error on a socket also counts as readable, so that the next read reports it.
         self.epoll.wait(poll_only, |token| match token {
@@ -76,7 +76,7 @@ impl Poller {
 
     /// Registers all sources with a new epoll instance, because a new socket may have reused the descriptor of a closed
     /// one.
-    fn register(
+    fn register_sources(
         &mut self,
         mailbox: BorrowedFd<'_>,
         gate: Option<BorrowedFd<'_>>,
@@ -93,11 +93,11 @@ impl Poller {
         }
 
         let socket_ids = paths.sockets().map(|(socket_id, _)| socket_id).collect();
-        (self.epoll, self.registered) = (epoll, Some((gate.map(|gate| gate.as_raw_fd()), socket_ids)));
+        (self.epoll, self.registered_sources) = (epoll, Some((gate.map(|gate| gate.as_raw_fd()), socket_ids)));
         Ok(())
     }
 
-    fn arm(&mut self, due: Option<Timestamp>) -> io::Result<()> {
+    fn arm_timer(&mut self, due: Option<Timestamp>) -> io::Result<()> {
         // A timer that fired stays readable until it is set again.
         let has_fired = self.armed_for.is_some_and(|at| clock::now() >= at);
         if due == self.armed_for && !has_fired {

@@ -4,17 +4,17 @@ use crate::os::sys;
 use nix::unistd::Pid;
 use std::sync::{Arc, OnceLock};
 
-/// The priority of both threads. It is the same for both, because `decisions` renews the lease and must not wait for
-/// other real-time threads.
-pub(crate) struct Priority {
+/// The scheduling priority of the `heartbeat` and `decisions` threads. Both have the same priority, because `decisions`
+/// renews the lease and must not wait for other real-time threads.
+pub(crate) struct LoopPriority {
     /// The SCHED_RR priority; `None` if real-time scheduling is disabled.
     pub(crate) realtime: Option<u8>,
     pub(crate) heartbeat_thread: Arc<OnceLock<Pid>>,
 }
 
-impl Priority {
-    pub(crate) fn new(realtime: Option<u8>) -> Priority {
-        Priority { realtime, heartbeat_thread: Arc::default() }
+impl LoopPriority {
+    pub(crate) fn new(realtime: Option<u8>) -> LoopPriority {
+        LoopPriority { realtime, heartbeat_thread: Arc::default() }
     }
 
     /// Changes the priority of both threads, and must be called on the thread `decisions`. The main thread has already

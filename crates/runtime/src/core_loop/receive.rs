@@ -10,7 +10,8 @@ use hearth_wire::{Heartbeat, KeyRing, Message};
 
 /// The number of packets that are read between two checks of the clock. 64 forged packets cost about 20 us.
 const PACKET_BATCH: usize = 64;
-/// The batch size in idle mode. More packets at once are a flood or a transfer, which the other thread handles.
+/// The number of packets per batch in idle mode. A larger burst is a flood or a bulk transfer, and is left to the other
+/// core loop thread.
 const IDLE_PACKET_BATCH: usize = 16;
 
 impl CoreLoop {
@@ -61,7 +62,7 @@ impl CoreLoop {
         let (peers, controller, at) = (&mut self.core.peers, &self.core.controller, arrival.received_at);
         self.inputs.extend(peers.on_heartbeat(heartbeat, &arrival.source));
         if let Some(key) = KeyRing::key_index(arrival.bytes).filter(|_| heartbeat.from != *peers.local()) {
-            self.signers.on_heartbeat(at, &heartbeat.from, key);
+            self.peer_keys.on_heartbeat(at, &heartbeat.from, key);
         }
 
         let (keepalive, next_beat_at) = (controller.keepalive(), controller.next_heartbeat_at());

@@ -5,7 +5,7 @@
 //! repeats the last heartbeat whenever the next one is overdue. The loop never runs on both threads, so the controller
 //! sees a single sequence of inputs.
 
-use crate::core_loop::{CoreLoop, LoopMode, LoopParts};
+use crate::core_loop::{CoreLoop, LoopComponents, LoopMode};
 use crate::heartbeat::sender::SharedSender;
 use crate::os::clock;
 use crate::os::sys;
@@ -21,7 +21,7 @@ type ReturnedLoop = io::Result<Box<CoreLoop>>;
 ///
 /// # Errors
 /// The kernel refuses a thread, a timer or a poll, or the thread `heartbeat` has panicked.
-pub(crate) fn run_decisions_thread(core: LoopParts) -> io::Result<()> {
+pub(crate) fn run_decisions_thread(core: LoopComponents) -> io::Result<()> {
     core.priority.enter_realtime();
 
     let ((lend_tx, lend_rx), (return_tx, return_rx)) = (mpsc::channel(), mpsc::channel());

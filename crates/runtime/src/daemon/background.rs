@@ -24,7 +24,7 @@ impl ReplyWorker {
     pub(crate) fn start(clients: ControlClients) -> ReplyWorker {
         let (sender, mut queue) = unbounded_channel();
         tokio::spawn(async move {
-            while let Some(replies) = receive_newest(&mut queue).await {
+            while let Some(replies) = receive_newest_replies(&mut queue).await {
                 for (token, reply, has_more) in replies {
                     if let Ok(reply) = tokio::task::spawn_blocking(move || reply.get().clone()).await {
                         clients.send_reply(token, Box::new(reply), has_more);
@@ -43,7 +43,7 @@ impl ReplyWorker {
 
 /// Waits for queued replies, and returns only the newest for each request. Otherwise, the replies to a watcher would
 /// pile up when they are queued faster than they are computed.
-async fn receive_newest(queue: &mut UnboundedReceiver<DeferredReply>) -> Option<Vec<DeferredReply>> {
+async fn receive_newest_replies(queue: &mut UnboundedReceiver<DeferredReply>) -> Option<Vec<DeferredReply>> {
     let mut replies = vec![queue.recv().await?];
     while let Ok(next) = queue.try_recv() {
         replies.retain(|(token, ..)| *token != next.0);
@@ -66,7 +66,7 @@ mod tests {
             sender.send((token, Deferred::new(done), true)).unwrap();
         }
         let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
-        let replies = runtime.block_on(receive_newest(&mut queue)).unwrap();
+        let replies = runtime.block_on(receive_newest_replies(&mut queue)).unwrap();
         let took_ms_of = |reply: &Reply| if let Reply::Done { took_ms, .. } = reply { *took_ms } else { 0 };
         let remaining: Vec<(u64, u64)> =
             replies.iter().map(|(token, reply, _)| (*token, took_ms_of(reply.get()))).collect();

@@ -13,13 +13,13 @@ pub const EXIT_CONFIG: u8 = 6;
 /// The exit code if this program cannot read the stored state. A restart would not help.
 pub const EXIT_STATE: u8 = 7;
 
-/// A daemon that has run for this long counts as having started successfully.
+/// The time after which a running daemon counts as having started successfully.
 pub(super) const STABLE_AFTER: Duration = Duration::from_secs(10);
 /// The delay before a daemon without this supervisor exits after a failed start, because systemd restarts it
 /// immediately.
 const UNSUPERVISED_DELAY: Duration = Duration::from_secs(1);
 
-/// Prints why the daemon has ended, and returns its exit code.
+/// Prints the reason why the daemon is exiting, and returns its exit code.
 ///
 /// After a failed start, sleeps first so that an external service manager does not restart the daemon in a tight loop.
 /// Hearth's own supervisor has a backoff, so `is_supervised` skips the sleep.

@@ -1,7 +1,7 @@
 //! The main thread's receiver for messages from the core loop.
 
 use crate::messages::MainMessage;
-use crate::persistence::volatile::NoteFile;
+use crate::persistence::volatile::BootNoteFile;
 use hearth_controller::{LazyText, Output};
 use tokio::sync::mpsc::UnboundedReceiver;
 
@@ -11,11 +11,11 @@ const MAX_BATCH: usize = 1024;
 /// Receives messages from the core loop, and writes the boot note for the next daemon.
 pub(crate) struct MainInbox {
     receiver: UnboundedReceiver<MainMessage>,
-    note_file: NoteFile,
+    note_file: BootNoteFile,
 }
 
 impl MainInbox {
-    pub(crate) fn new(receiver: UnboundedReceiver<MainMessage>, note_file: NoteFile) -> MainInbox {
+    pub(crate) fn new(receiver: UnboundedReceiver<MainMessage>, note_file: BootNoteFile) -> MainInbox {
         MainInbox { receiver, note_file }
     }
 

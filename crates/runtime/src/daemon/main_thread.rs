@@ -2,13 +2,13 @@
 //! clients.
 
 use crate::admin::control::{self, ControlClients, MainRequest};
-use crate::admin::deploy::Deploy;
+use crate::admin::deploy::DeployService;
 use crate::admin::reload::{
-    Edit, Job, LoadResult, LoadedConfig, Outcome, PendingReload, ReloadRequester, RunningConfig, describe_changes,
-    try_realtime, wait_for_load,
+    ConfigEdit, LoadResult, LoadedConfig, PendingReload, ReloadJob, ReloadOutcome, ReloadRequester, RunningConfig,
+    describe_changes, try_realtime, wait_for_load,
 };
 use crate::admin::versions::edit::config_files;
-use crate::config::files::System;
+use crate::config::files::LocalEnvironment;
 use crate::config::setup::{DaemonError, Directories, script_settings};
 use crate::daemon::background::{self, ReplyWorker};
 use crate::daemon::main_inbox::MainInbox;
@@ -18,7 +18,7 @@ use crate::messages::{LoopMessage, LoopSender, MainMessage};
 use crate::network::addresses::{Addresses, LeaseEnd, ListInbox};
 use crate::network::pings;
 use crate::network::watcher::Network;
-use crate::persistence::history::History;
+use crate::persistence::history::EventHistory;
 use crate::report::alerts::AlertDispatcher;
 use crate::report::hooks::Hooks;
 use crate::report::log::{EventLog, Log};
@@ -41,8 +41,8 @@ use tokio::task::JoinHandle;
 
 /// How long alert scripts may keep running after everything else has shut down.
 const ALERT_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
-/// A smaller change of the wall clock is not reported.
-const CLOCK_STEP_MS: u64 = 500;
+/// The smallest step of the wall clock, in milliseconds, that is reported to the controller.
+const MIN_CLOCK_STEP_MS: u64 = 500;
 
 /// The state of the main thread.
 pub(crate) struct MainThread {
@@ -65,22 +65,22 @@ pub(crate) struct MainThread {
     clients: ControlClients,
     reply_worker: ReplyWorker,
     events: EventLog,
-    history: History,
-    /// The newest [`Input::WallClock`] that was sent.
+    history: EventHistory,
+    /// The wall time of the boot, as last sent in [`Input::WallClock`], in milliseconds since the Unix epoch.
     boot_wall_ms: u64,
-    /// Reads the timeouts that fence agents ask for.
-    fence_timeouts: JoinHandle<()>,
+    /// The task that reads the timeouts that fence agents recommend.
+    fence_timeouts_task: JoinHandle<()>,
     requests: tokio::sync::mpsc::Receiver<MainRequest>,
-    deploy: Deploy,
-    pings: JoinHandle<()>,
+    deploy: DeployService,
+    ping_task: JoinHandle<()>,
     /// Queued edits of the configuration files: the controller's id, the edit, and whether to commit it or only try it.
-    edits: VecDeque<(u64, Edit, bool)>,
+    pending_edits: VecDeque<(u64, ConfigEdit, bool)>,
 }
 
 impl MainThread {
     pub(crate) fn start(
         config: Config,
-        (log, history): (Log, History),
+        (log, history): (Log, EventHistory),
         dirs: Directories,
         (node, version, commit): (Option<String>, &str, Option<&'static str>),
         to_loop: LoopSender,
@@ -89,15 +89,16 @@ impl MainThread {
     ) -> io::Result<MainThread> {
         let realtime = config.cluster.realtime.then_some(config.cluster.rtprio);
         let mut network = Network::start(to_loop.clone(), agent.clone(), realtime)?;
-        network.check_scripts(&config, System::new(&dirs.config));
+        network.check_scripts(&config, LocalEnvironment::new(&dirs.config));
         let ops = OperationRunner::new(build_agents(&config, &dirs, &agent, &to_loop), agent.clone(), to_loop.clone())?;
 
         let clients = ControlClients::new(commit);
         let listener = control::listen(&dirs.run.join("control"))?;
         let (requests_tx, requests) = tokio::sync::mpsc::channel(1);
-        // The files were parsed a moment ago. If they have gone since, `hearth apply` shows all of their text as new.
+        // A read error is unlikely, because the files were parsed a moment ago. If they were removed since, `hearth
+        // apply` shows all of their text as new.
         let running = crate::config::setup::read_sources(&dirs, node.as_deref()).unwrap_or_default();
-        let deploy = Deploy::new(&config, running, &dirs, to_loop.clone(), requests_tx.clone());
+        let deploy = DeployService::new(&config, running, &dirs, to_loop.clone(), requests_tx.clone());
 
         tokio::spawn(clients.clone().watch_availability(to_loop.clone(), dirs.state.clone(), dirs.run.clone()));
         tokio::spawn(control::serve(listener, clients.clone(), to_loop.clone(), requests_tx));
@@ -107,11 +108,11 @@ impl MainThread {
             }
         });
 
-        let pings = spawn_pinger(&config, &to_loop);
+        let ping_task = spawn_pinger(&config, &to_loop);
         let slots = SlotThread::new(to_loop.clone(), config.cluster.local.clone());
         let disk_locks = TiebreakerThread::new(to_loop.clone(), config.cluster.local.clone());
         let alerts = AlertDispatcher::new(version, &script_settings(&config, &dirs), to_loop.clone());
-        let fence_timeouts = read_fence_timeouts(&config, &to_loop);
+        let fence_timeouts_task = read_fence_timeouts(&config, &to_loop);
 
         Ok(MainThread {
             addresses: Addresses::start(script_settings(&config, &dirs), to_loop.clone(), &client_lists, lease_end)?,
@@ -135,11 +136,11 @@ impl MainThread {
             events: EventLog::new(),
             history,
             boot_wall_ms: 0,
-            fence_timeouts,
+            fence_timeouts_task,
             requests,
             deploy,
-            pings,
-            edits: VecDeque::new(),
+            ping_task,
+            pending_edits: VecDeque::new(),
         })
     }
 
@@ -165,9 +166,9 @@ impl MainThread {
         loop {
             self.report_wall_clock();
             if pending_reload.is_none()
-                && let Some((id, edit, commit)) = self.edits.pop_front()
+                && let Some((id, edit, commit)) = self.pending_edits.pop_front()
             {
-                let job = Job { edit: Some(edit), commit, force: false };
+                let job = ReloadJob { edit: Some(edit), commit, force: false };
                 pending_reload = Some(self.start_reload(job.title(), ReloadRequester::Controller { id, commit }, job));
             }
 
@@ -176,7 +177,7 @@ impl MainThread {
                 messages = from_loop.next_batch() => match messages {
                     Some(messages) => for message in messages {
                         match message {
-                            MainMessage::Output(output) => reason = self.execute(*output).or(reason),
+                            MainMessage::Output(output) => reason = self.execute_output(*output).or(reason),
                             MainMessage::PrepareHandover(ips) => self.agent.prepare_handover(&ips),
                             MainMessage::Duties(duties) => self.addresses.on_duties(&self.config, *duties),
                             MainMessage::HoldsResources(holds) => self.suspend.set_inhibited(holds),
@@ -190,13 +191,13 @@ impl MainThread {
                     None => {
                         // The core loop has ended, and all of its messages have been handled.
                         let result = (&mut finished).await.map_err(|_| io::Error::other("it panicked"))?;
-                        self.pings.abort();
-                        self.checks.run(Default::default());
-                        self.hooks.finish().await;
-                        self.clients.finish().await;
-                        self.alerts.finish(ALERT_SHUTDOWN_TIMEOUT).await;
+                        self.ping_task.abort();
+                        self.checks.set_checks(Default::default());
+                        self.hooks.wait_for_last_calls().await;
+                        self.clients.shut_down().await;
+                        self.alerts.wait_for_delivery(ALERT_SHUTDOWN_TIMEOUT).await;
                         self.agent.finish_relaying().await;
-                        self.history.finish();
+                        self.history.wait_until_durable();
                         return result.map(|()| reason.unwrap_or_else(|| "stopped".into()));
                     }
                 },
@@ -204,7 +205,7 @@ impl MainThread {
                     pending_reload = self.handle_request(request);
                 }
                 _ = hangup.recv(), if pending_reload.is_none() => {
-                    let job = Job::plain(false);
+                    let job = ReloadJob::without_edit(false);
                     pending_reload = Some(self.start_reload("SIGHUP".into(), ReloadRequester::Signal, job));
                 }
                 load_result = wait_for_load(&mut pending_reload) => if let Some(pending) = pending_reload.take() {
@@ -222,7 +223,7 @@ impl MainThread {
     /// Reports the wall clock to the controller at the start, and whenever it has been set.
     fn report_wall_clock(&mut self) {
         let boot_ms = crate::os::clock::wall_ms(hearth_types::Timestamp::ZERO);
-        if boot_ms.abs_diff(self.boot_wall_ms) > CLOCK_STEP_MS {
+        if boot_ms.abs_diff(self.boot_wall_ms) > MIN_CLOCK_STEP_MS {
             self.boot_wall_ms = boot_ms;
             self.to_loop.send_input(Input::WallClock { boot_ms });
         }
@@ -230,44 +231,48 @@ impl MainThread {
 
     /// Carries out an output that the core loop has delegated. Returns the reason for the shutdown if the output is
     /// `Halt`.
-    fn execute(&mut self, output: Output) -> Option<String> {
+    fn execute_output(&mut self, output: Output) -> Option<String> {
         match output {
             Output::StartOp(request) => {
                 self.addresses.on_operation(&request);
                 self.ops.start(request);
             }
             Output::CancelOp(id) => self.ops.cancel(id),
-            Output::Fence { id, device, node: target, task, timeout, heard_at: last_seen_at }
+            Output::Fence { id, device, node: target, task, timeout, last_packet_at: last_seen_at }
                 if device.kind == FenceKind::Disk =>
             {
                 self.slots.send_pill(PillRequest { id, target, task, timeout, last_seen_at });
             }
             Output::Slot { command } => self.slots.configure(command),
             Output::Tiebreaker { command } => self.disk_locks.set_command(command),
-            Output::Fence { id, device, node, task, timeout, heard_at } => {
-                let command = devices::FenceCommand { id, node, task, timeout, heard_at };
+            Output::Fence { id, device, node, task, timeout, last_packet_at } => {
+                let command = devices::FenceCommand { id, node, task, timeout, last_heartbeat_at: last_packet_at };
                 let fence_state = (&self.fence_metadata, self.ops.fence_tracker());
-                devices::start(&self.config.cluster, &device, command, fence_state, self.to_loop.clone());
+                devices::start_fence_command(&self.config.cluster, &device, command, fence_state, self.to_loop.clone());
             }
             Output::Alert { id, alert, program, recipient, timeout } => {
-                self.alerts.send(id, &alert, (program, recipient), timeout);
+                self.alerts.queue_alert(id, &alert, (program, recipient), timeout);
             }
-            Output::ChangeNodeList { id, change, commit } => self.edits.push_back((id, Edit::List(change), commit)),
-            Output::WriteResources { id, text } => self.edits.push_back((id, Edit::Resources(text), true)),
-            Output::InstallVersion { version, base } => self.deploy.install(version, base),
-            Output::RunChecks { checks } => self.checks.run(checks),
+            Output::ChangeNodeList { id, change, commit } => {
+                self.pending_edits.push_back((id, ConfigEdit::NodeList(change), commit))
+            }
+            Output::WriteResources { id, text } => {
+                self.pending_edits.push_back((id, ConfigEdit::Resources(text), true))
+            }
+            Output::InstallVersion { version, base } => self.deploy.install_version(version, base),
+            Output::RunChecks { checks } => self.checks.set_checks(checks),
             Output::Notify(change) => self.hooks.notify(*change),
             Output::MembersStopped(members) => self.hooks.on_members_stopped(members),
-            Output::FromPeer { node, payload } => self.deploy.receive(node, &payload),
+            Output::FromPeer { node, payload } => self.deploy.receive_frame(node, &payload),
             Output::AdoptAddresses { resources } => {
-                self.network.adopt(&resources, &self.config.cluster.heartbeat_paths)
+                self.network.adopt_addresses(&resources, &self.config.cluster.heartbeat_paths)
             }
             Output::ConfigureGate { resources } => self.network.set_virtual_ips(&resources),
             Output::ProbeAddresses { resources } => {
                 self.network.set_probed_addresses(resources, self.config.cluster.timing.address_probe_interval());
             }
             Output::ProbePeer { nodes } => self.network.set_probed_peers(nodes),
-            Output::Announce { resources, burst } => self.network.announce(&resources, burst),
+            Output::Announce { resources, burst } => self.network.announce_addresses(&resources, burst),
             Output::Reply { token, reply, more: has_more } => self.clients.send_reply(token, reply, has_more),
             Output::ReplyLater { token, reply, more: has_more } => self.reply_worker.enqueue((token, reply, has_more)),
             Output::Plan { number, placements } => {
@@ -304,7 +309,7 @@ impl MainThread {
     fn handle_request(&self, request: MainRequest) -> Option<PendingReload> {
         match request {
             MainRequest::Reload { by, force, reply_tx } => {
-                Some(self.start_reload(by, ReloadRequester::Client(reply_tx), Job::plain(force)))
+                Some(self.start_reload(by, ReloadRequester::Client(reply_tx), ReloadJob::without_edit(force)))
             }
             MainRequest::Load { job, reply_tx } => {
                 Some(self.start_reload(job.title(), ReloadRequester::Deploy { reply_tx, commit: job.commit }, job))
@@ -312,7 +317,7 @@ impl MainThread {
             MainRequest::Files { node, operation, reply_tx } => {
                 let deploy = self.deploy.clone();
                 tokio::spawn(async move {
-                    let result = Box::new(deploy.run(&hearth_types::NodeName::new(&node), *operation).await);
+                    let result = Box::new(deploy.run_on_node(&hearth_types::NodeName::new(&node), *operation).await);
                     // The client may have hung up.
                     drop(reply_tx.send(Reply::Files { result }));
                 });
@@ -322,9 +327,9 @@ impl MainThread {
     }
 
     /// Starts reading the configuration files in the background, because resolving the host names in them may be slow.
-    fn start_reload(&self, by: String, requester: ReloadRequester, job: Job) -> PendingReload {
+    fn start_reload(&self, by: String, requester: ReloadRequester, job: ReloadJob) -> PendingReload {
         let (dirs, node, config) = (self.dirs.clone(), self.node.clone(), self.config.clone());
-        let running = RunningConfig { dirs, node, config, sources: self.deploy.running() };
+        let running = RunningConfig { dirs, node, config, sources: self.deploy.running_sources() };
         PendingReload {
             task: tokio::spawn(LoadedConfig::load(running, self.to_loop.clone(), job)),
             by,
@@ -335,11 +340,13 @@ impl MainThread {
 
     /// Applies the loaded files unless the reload was only a trial, and sends the result to the requester.
     fn finish_reload(&mut self, pending_reload: PendingReload, load_result: LoadResult) {
-        let digest =
-            load_result.as_ref().map(|loaded| hearth_config::digest(&loaded.config).0).map_err(ToString::to_string);
+        let digest = load_result
+            .as_ref()
+            .map(|loaded| hearth_config::config_digests(&loaded.config).0)
+            .map_err(ToString::to_string);
         let outcome = load_result
             .as_ref()
-            .map(|loaded| Outcome { check: loaded.check.clone() })
+            .map(|loaded| ReloadOutcome { check: loaded.file_check.clone() })
             .map_err(|error| anyhow!("{error}"));
         let waits_for_restart = outcome.as_ref().is_ok_and(|outcome| !outcome.check.needs_restart.is_empty());
 
@@ -355,7 +362,7 @@ impl MainThread {
 
         let is_edited = load_result
             .as_ref()
-            .is_ok_and(|loaded| config_files(&loaded.sources) != config_files(&self.deploy.running()));
+            .is_ok_and(|loaded| config_files(&loaded.sources) != config_files(&self.deploy.running_sources()));
         if is_edited && matches!(requester, ReloadRequester::Client(_) | ReloadRequester::Signal) {
             self.deploy.on_manual_change();
         }
@@ -418,23 +425,23 @@ impl MainThread {
         self.hooks.reconfigure(&loaded.config, &script_settings(&loaded.config, &self.dirs));
         self.checks.reconfigure(script_settings(&loaded.config, &self.dirs));
         self.addresses.reconfigure(&loaded.config, script_settings(&loaded.config, &self.dirs));
-        self.fence_metadata.retain(&loaded.config.cluster.fencing.devices);
-        self.ops.fence_tracker().retain(&loaded.config.cluster.fencing.devices);
-        self.pings.abort();
-        self.pings = spawn_pinger(&loaded.config, &self.to_loop);
-        self.network.check_scripts(&loaded.config, System::new(&self.dirs.config));
+        self.fence_metadata.retain_devices(&loaded.config.cluster.fencing.devices);
+        self.ops.fence_tracker().retain_devices(&loaded.config.cluster.fencing.devices);
+        self.ping_task.abort();
+        self.ping_task = spawn_pinger(&loaded.config, &self.to_loop);
+        self.network.check_scripts(&loaded.config, LocalEnvironment::new(&self.dirs.config));
 
         self.config = loaded.config.clone();
-        crate::director::reload(&self.dirs);
+        crate::director::reload_directors(&self.dirs);
         let tasks = tokio::runtime::Handle::current().metrics().num_alive_tasks();
         tracing::debug!(tasks, "asynchronous tasks after the reload");
 
-        let notes = std::mem::take(&mut loaded.check.warnings);
+        let notes = std::mem::take(&mut loaded.file_check.warnings);
         self.deploy.on_loaded(&loaded.config, std::mem::take(&mut loaded.sources));
         self.to_loop.send(LoopMessage::Reconfigured(Box::new(loaded.into_reloaded())));
         crate::persistence::storage::apply_wire_version(&self.config.cluster);
-        self.fence_timeouts.abort();
-        self.fence_timeouts = read_fence_timeouts(&self.config, &self.to_loop);
+        self.fence_timeouts_task.abort();
+        self.fence_timeouts_task = read_fence_timeouts(&self.config, &self.to_loop);
         Reply::Done { text, took_ms: started_at.elapsed().as_millis() as u64, notes }
     }
 }
@@ -442,10 +449,10 @@ impl MainThread {
 /// Builds the resource agents with the script directories and environment of `config`.
 fn build_agents(config: &Config, dirs: &Directories, addresses: &Arc<AddressAgent>, to_loop: &LoopSender) -> Agents {
     let to_loop = to_loop.clone();
-    let on_exit = Arc::new(move |resource| to_loop.send_input(Input::ProcessEnded { resource }));
+    let on_exit = Arc::new(move |resource| to_loop.send_input(Input::ProcessExited { resource }));
     let agents =
         Agents::new(script_settings(config, dirs), addresses.clone()).with_mounts(&config.resources, &config.mounts);
-    let is_native = !System::new(&dirs.config).has_virtual_mac_script();
+    let is_native = !LocalEnvironment::new(&dirs.config).has_virtual_mac_script();
     let agents = if is_native { agents.with_virtual_macs(addresses.clone()) } else { agents };
     agents.with_exit_callback(on_exit)
 }
@@ -455,7 +462,7 @@ fn read_fence_timeouts(config: &Config, to_loop: &LoopSender) -> JoinHandle<()> 
     let (fencing, to_loop) = (config.cluster.fencing.clone(), to_loop.clone());
     tokio::spawn(async move {
         if fencing.agent_timeout.is_some() {
-            to_loop.send_input(Input::FenceTimeouts(crate::fencing::timeouts::query(&fencing).await));
+            to_loop.send_input(Input::FenceTimeouts(crate::fencing::timeouts::query_advised_timeouts(&fencing).await));
         }
     })
 }
@@ -464,7 +471,7 @@ fn spawn_pinger(config: &Config, to_loop: &LoopSender) -> JoinHandle<()> {
     let (targets, interval) = (config.cluster.ping_targets.clone(), config.cluster.timing.keepalive);
     let to_loop = to_loop.clone();
     tokio::spawn(async move {
-        if let Err(error) = pings::run(targets, interval, to_loop).await {
+        if let Err(error) = pings::ping_targets(targets, interval, to_loop).await {
             tracing::error!("cannot ping the ping nodes: {error}");
         }
     })

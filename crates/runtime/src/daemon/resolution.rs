@@ -3,7 +3,7 @@
 //! At boot the name server may come up after hearthd. A node that started without a heartbeat path or a ping node could
 //! wrongly consider its peer dead, so the daemon starts only when it has every address.
 
-use crate::config::files::System;
+use crate::config::files::LocalEnvironment;
 use crate::config::setup::{DaemonError, Directories, accept_parsed, read_sources};
 use crate::os::sys::STACK_SIZE;
 use crate::os::sys::wait_for_signal;
@@ -17,7 +17,7 @@ use std::time::Duration;
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The result of reading the configuration once.
-enum Attempt {
+enum ReadAttempt {
     /// The configuration with its rendered warnings.
     Ready(Box<Config>, String),
     /// The only errors are names that do not resolve.
@@ -31,57 +31,60 @@ enum Attempt {
 /// The files have any other error.
 pub fn wait_for_names(dirs: &Directories, node: Option<&str>) -> Result<Option<(Config, String)>, DaemonError> {
     let failed = |error: io::Error| DaemonError::System { context: "cannot wait for host names".into(), error };
-    let (mut attempt, mut reported) = (try_read(dirs, node)?, None);
+    let (mut attempt, mut reported) = (try_read_config(dirs, node)?, None);
     let signals = SigSet::from_iter([Signal::SIGTERM, Signal::SIGINT, Signal::SIGHUP]);
 
     loop {
         let names = match attempt {
-            Attempt::Ready(config, notes) => return Ok(Some((*config, notes))),
-            Attempt::Unresolved(names) => names,
+            ReadAttempt::Ready(config, notes) => return Ok(Some((*config, notes))),
+            ReadAttempt::Unresolved(names) => names,
         };
         if reported.as_ref() != Some(&names) {
-            // The main thread unblocks them when it has installed its handlers.
+            // Block the signals so that they can be awaited here. The main thread unblocks them when it has installed
+            // its handlers.
             signals.thread_block().map_err(|error| failed(error.into()))?;
             crate::report::log::print_error(&format!(
                 "hearthd: {names}. This node will join the cluster when every name in ha.cf resolves\n"
             ));
-            notify(&[NotifyState::Ready, NotifyState::Status(&format!("Waiting: {names}"))]);
+            notify_systemd(&[NotifyState::Ready, NotifyState::Status(&format!("Waiting: {names}"))]);
             reported = Some(names);
         }
 
-        // A name server that does not answer blocks the resolver for longer than systemd's watchdog allows.
+        // Read on another thread. An unresponsive name server blocks the resolver for longer than systemd's watchdog
+        // allows.
         let (dirs, node) = (dirs.clone(), node.map(str::to_owned));
-        let reader = std::thread::Builder::new().stack_size(STACK_SIZE).spawn(move || try_read(&dirs, node.as_deref()));
+        let reader =
+            std::thread::Builder::new().stack_size(STACK_SIZE).spawn(move || try_read_config(&dirs, node.as_deref()));
         let reader = reader.map_err(failed)?;
         loop {
             if let Some(Signal::SIGTERM | Signal::SIGINT) = wait_for_signal(&signals, RETRY_INTERVAL).map_err(failed)? {
                 return Ok(None);
             }
-            notify(&[NotifyState::Watchdog]);
+            notify_systemd(&[NotifyState::Watchdog]);
             if reader.is_finished() {
                 break;
             }
         }
 
         attempt = reader.join().map_err(|_| failed(io::Error::other("reading the configuration panicked")))??;
-        if matches!(attempt, Attempt::Ready(..)) {
-            notify(&[NotifyState::Status("")]);
+        if matches!(attempt, ReadAttempt::Ready(..)) {
+            notify_systemd(&[NotifyState::Status("")]);
         }
     }
 }
 
-fn try_read(dirs: &Directories, node: Option<&str>) -> Result<Attempt, DaemonError> {
+fn try_read_config(dirs: &Directories, node: Option<&str>) -> Result<ReadAttempt, DaemonError> {
     let sources = read_sources(dirs, node)?;
-    let parsed = hearth_config::parse(&sources, &System::new(&dirs.config));
+    let parsed = hearth_config::parse(&sources, &LocalEnvironment::new(&dirs.config));
     let errors: Vec<_> = parsed.diagnostics.iter().filter(|diagnostic| diagnostic.level == Level::Error).collect();
     if !errors.is_empty() && errors.iter().all(|error| error.code == "unresolvable") {
         let titles: Vec<&str> = errors.iter().map(|error| error.title.as_str()).collect();
-        return Ok(Attempt::Unresolved(titles.join("; ")));
+        return Ok(ReadAttempt::Unresolved(titles.join("; ")));
     }
-    accept_parsed(&sources, parsed).map(|(config, notes)| Attempt::Ready(Box::new(config), notes))
+    accept_parsed(&sources, parsed).map(|(config, notes)| ReadAttempt::Ready(Box::new(config), notes))
 }
 
-fn notify(state: &[NotifyState<'_>]) {
+fn notify_systemd(state: &[NotifyState<'_>]) {
     // Without systemd there is nothing to notify.
     let _ = sd_notify::notify(state);
 }

@@ -1,8 +1,8 @@
 //! Starts the daemon: opens its files and sockets, connects its threads, and waits for the shutdown.
 
 use crate::config::setup::{DaemonError, Directories, key_ring};
-use crate::core_loop::LoopParts;
-use crate::core_loop::priority::Priority;
+use crate::core_loop::LoopComponents;
+use crate::core_loop::priority::LoopPriority;
 use crate::core_loop::threads;
 use crate::daemon::main_inbox::MainInbox;
 use crate::daemon::main_thread::MainThread;
@@ -11,14 +11,14 @@ use crate::fencing::watchdog::WatchdogThread;
 use crate::heartbeat::peers::PeerAddresses;
 use crate::heartbeat::sender::SharedSender;
 use crate::heartbeat::transport::HeartbeatPorts;
-use crate::messages::mailbox;
+use crate::messages::create_mailbox;
 use crate::network::addresses::{LeaseEnd, ListInbox};
 use crate::os::clock;
 use crate::os::random::random_numbers;
 use crate::os::realtime;
 use crate::os::self_fence::ResetTrigger;
 use crate::os::sys::STACK_SIZE;
-use crate::persistence::history::History;
+use crate::persistence::history::EventHistory;
 use crate::persistence::recorder::Recorder;
 use crate::persistence::storage::{Storage, last_write_age};
 use crate::persistence::volatile::VolatileFiles;
@@ -32,7 +32,7 @@ use std::io;
 use std::sync::Arc;
 
 /// Runs the daemon until it shuts down cleanly, and returns the reason. The status reports `version` and `commit`.
-/// `adopt` is [`Start::adopt`].
+/// `adopt` is passed to the controller as [`Start::adopt`].
 ///
 /// # Errors
 /// See [`DaemonError`]. Except after [`DaemonError::System`], no resource has been started.
@@ -66,11 +66,11 @@ pub fn run(
     }
 
     let opened = VolatileFiles::open(&dirs.run);
-    let VolatileFiles { lease: lease_file, note, inherited: (volatile, volatile_lease) } =
+    let VolatileFiles { lease: lease_file, note, inherited: (boot_note_json, previous_lease_end) } =
         opened.map_err(system_error(&format!("the run directory {} cannot be used", dirs.run.display())))?;
 
     let [identity, incarnation, seed] = random_numbers().map_err(system_error("/dev/urandom cannot be read"))?;
-    let has_predecessor = volatile.is_some() || volatile_lease.is_some();
+    let has_predecessor = boot_note_json.is_some() || previous_lease_end.is_some();
     let start = Start {
         config: config.clone(),
         fresh_identity: NodeIdentity(identity),
@@ -78,15 +78,15 @@ pub fn run(
         seed,
         state: stored.state,
         log: stored.log,
-        volatile,
-        volatile_lease,
+        boot_note_json,
+        previous_lease_end,
         written_ago: last_write_age,
         adopt,
         now: clock::now(),
         version: version.to_owned(),
     };
 
-    let history = History::start(&dirs.state, start.incarnation).map_err(system_error("cannot start a thread"))?;
+    let history = EventHistory::start(&dirs.state, start.incarnation).map_err(system_error("cannot start a thread"))?;
     let recorder = config.cluster.record.and_then(|size| start_recorder(&dirs, size, &start));
     let controller = Controller::new(start).map_err(|StartError::State(error)| DaemonError::State {
         directory: dirs.state.display().to_string(),
@@ -95,9 +95,10 @@ pub fn run(
 
     become_subreaper().map_err(system_error("cannot become the subreaper of scripts"))?;
     let agent = Arc::new(AddressAgent::new().map_err(system_error("addresses cannot be managed (netlink)"))?);
-    review_leftovers(&agent, has_predecessor).map_err(system_error("addresses cannot be listed (netlink)"))?;
+    inherit_or_clean_up_network(&agent, has_predecessor)
+        .map_err(system_error("addresses cannot be listed (netlink)"))?;
 
-    let (to_loop, mailbox) = mailbox().map_err(system_error("cannot create the channel between threads"))?;
+    let (to_loop, mailbox) = create_mailbox().map_err(system_error("cannot create the channel between threads"))?;
     let (to_main, from_loop) = tokio::sync::mpsc::unbounded_channel();
     let realtime = config.cluster.realtime.then_some(config.cluster.rtprio);
     realtime::set_helper_priority(realtime);
@@ -106,7 +107,7 @@ pub fn run(
     let shared =
         (ListInbox::new().map_err(system_error("cannot create a channel between threads"))?, LeaseEnd::default());
 
-    let core = LoopParts {
+    let core = LoopComponents {
         controller,
         sender: SharedSender::new(HeartbeatPorts::new(&config.cluster.heartbeat_paths), ring, config.cluster.timing),
         peers: PeerAddresses::new(config.cluster.local.clone(), config.cluster.nodes.clone()),
@@ -117,19 +118,13 @@ pub fn run(
         mailbox,
         to_main,
         to_storage,
-        priority: Priority::new(realtime),
+        priority: LoopPriority::new(realtime),
         recorder,
         client_lists: shared.0.clone(),
         lease_end: shared.1.clone(),
     };
 
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .max_blocking_threads(8)
-        .thread_stack_size(STACK_SIZE)
-        .build()
-        .map_err(system_error("cannot create the async runtime"))?;
-
+    let runtime = build_runtime().map_err(system_error("cannot create the async runtime"))?;
     let result = runtime.block_on(async {
         let main = MainThread::start(config, (log, history), dirs, (node, version, commit), to_loop, agent, shared)
             .map_err(system_error("cannot monitor the network (hearthd needs CAP_NET_ADMIN and CAP_NET_RAW)"))?;
@@ -148,6 +143,12 @@ pub fn run(
     result
 }
 
+/// Creates the runtime of the main thread.
+fn build_runtime() -> io::Result<tokio::runtime::Runtime> {
+    let mut builder = tokio::runtime::Builder::new_current_thread();
+    builder.enable_all().max_blocking_threads(8).thread_stack_size(STACK_SIZE).build()
+}
+
 /// Starts the recording of inputs. Returns `None` with a warning if that fails, because the daemon can run without it.
 fn start_recorder(dirs: &Directories, size: u64, start: &Start) -> Option<Recorder> {
     let directory = dirs.state.join("recording");
@@ -156,9 +157,9 @@ fn start_recorder(dirs: &Directories, size: u64, start: &Start) -> Option<Record
 }
 
 /// Inherits the addresses of the previous daemon. If none has run since the node booted, removes saved nftables tables instead.
-fn review_leftovers(agent: &AddressAgent, has_predecessor: bool) -> io::Result<()> {
+fn inherit_or_clean_up_network(agent: &AddressAgent, has_predecessor: bool) -> io::Result<()> {
     if has_predecessor {
-        return agent.inherit_unmarked();
+        return agent.inherit_unmarked_addresses();
     }
     if let Err(error) = hearth_net::remove_saved_tables() {
         tracing::warn!("a saved rule set may have left copies of Hearth's tables (see `nft list tables`): {error}");

@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 
 /// The number of consecutive failed starts that are retried without a delay.
 const MAX_IMMEDIATE_RESTARTS: u32 = 5;
-/// The first delay after those immediate restarts. It doubles up to `MAX_BACKOFF`.
+/// The first restart delay once the immediate restarts are used up. It doubles up to `MAX_BACKOFF`.
 const INITIAL_BACKOFF: Duration = Duration::from_millis(100);
 const MAX_BACKOFF: Duration = Duration::from_secs(5);
 
@@ -37,7 +37,8 @@ pub fn supervise(mut command: impl FnMut() -> Command) -> io::Result<u8> {
         // With its own process group, the daemon receives a signal from the terminal only once, through the supervisor.
         let child = command().process_group(0).spawn()?;
         let child = Pid::from_raw(child.id() as i32);
-        // The daemon keeps the same executable resident, so the supervisor's pages would only be counted twice.
+        // Release the supervisor's pages. The daemon keeps the same executable resident, so they would only be counted
+        // twice.
         crate::os::pages::release_clean_pages();
 
         let code = wait_for_child(child, &signals, &mut stopping)?;
@@ -60,7 +61,7 @@ pub fn supervise(mut command: impl FnMut() -> Command) -> io::Result<u8> {
     }
 }
 
-/// Forwards signals until the child has ended. Returns its exit code, or `None` if a signal killed it.
+/// Forwards signals until the child has exited. Returns its exit code, or `None` if a signal killed it.
 fn wait_for_child(child: Pid, signals: &SigSet, stopping: &mut bool) -> io::Result<Option<u8>> {
     loop {
         match signals.wait()? {

@@ -1,6 +1,6 @@
 //! The client side of the director socket: sends requests to a director, and starts one if none is running.
 
-use super::run_files::{ListenerGuard, RunFiles};
+use super::run_files::{BackupDaemonGuard, RunFiles};
 use crate::config::setup::Directories;
 use hearth_agents::balance::BalanceOps;
 use hearth_agents::runner::AddressFuture;
@@ -25,19 +25,19 @@ const CONNECT_RETRY_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The backend that starts and queries the directors of this node.
 #[derive(Clone, Debug)]
-pub(super) struct Directors {
+pub(super) struct DirectorBackend {
     program: PathBuf,
     arguments: Vec<String>,
-    config: PathBuf,
-    run: PathBuf,
+    config_dir: PathBuf,
+    run_dir: PathBuf,
 }
 
-impl Directors {
+impl DirectorBackend {
     /// Creates the backend. The directors get the daemon's directories and node name.
     ///
     /// # Errors
     /// Fails if the path of the current executable cannot be read.
-    pub(super) fn new(directories: &Directories, node: &NodeName) -> io::Result<Directors> {
+    pub(super) fn new(directories: &Directories, node: &NodeName) -> io::Result<DirectorBackend> {
         let program = std::env::current_exe()?.display().to_string();
         // A package upgrade may have replaced the executable since the daemon started.
         let program = program.strip_suffix(" (deleted)").unwrap_or(&program).into();
@@ -49,11 +49,11 @@ impl Directors {
             ["--run".to_owned(), display(&directories.run)],
             ["--node".to_owned(), node.to_string()],
         ];
-        Ok(Directors {
+        Ok(DirectorBackend {
             program,
             arguments: arguments.concat(),
-            config: directories.config.clone(),
-            run: directories.run.clone(),
+            config_dir: directories.config.clone(),
+            run_dir: directories.run.clone(),
         })
     }
 
@@ -65,7 +65,7 @@ impl Directors {
 
     /// Connects to the director for the file `name`, and starts it first if it is not running.
     fn connect_or_spawn(&self, name: &str) -> io::Result<UnixStream> {
-        let run_files = RunFiles::new(&self.run, name);
+        let run_files = RunFiles::new(&self.run_dir, name);
         if let Ok(stream) = UnixStream::connect(run_files.socket()) {
             return Ok(stream);
         }
@@ -76,7 +76,8 @@ impl Directors {
             if let Ok(stream) = UnixStream::connect(run_files.socket()) {
                 return Ok(stream);
             }
-            // A child that exits successfully has found another director, so the wait continues.
+            // If the child has exited successfully, another director for this file already exists. Keep waiting for its
+            // socket.
             if let Ok(Some(status)) = child.try_wait()
                 && !status.success()
             {
@@ -89,7 +90,7 @@ impl Directors {
 
     /// Runs one operation. `caller` is dropped when the operation is cancelled or times out.
     fn run_operation(&self, action: OpAction, name: &str, caller: &Weak<()>) -> OpOutcome {
-        let run_files = RunFiles::new(&self.run, name);
+        let run_files = RunFiles::new(&self.run_dir, name);
         let is_down = UnixStream::connect(run_files.socket()).is_err();
         if action == OpAction::Stop && is_down && !run_files.may_be_active() {
             return OpOutcome::Ok;
@@ -133,11 +134,12 @@ impl Directors {
     }
 }
 
-impl BalanceOps for Directors {
+impl BalanceOps for DirectorBackend {
     fn handles(&self, resource: &ResourceSpec) -> bool {
         // An active director must still be stopped after its file has been deleted.
-        let is_active = super::file_of(resource).is_some_and(|name| RunFiles::new(&self.run, &name).may_be_active());
-        is_active || super::is_built_in(&self.config, resource)
+        let is_active =
+            super::director_file_name(resource).is_some_and(|name| RunFiles::new(&self.run_dir, &name).may_be_active());
+        is_active || super::is_built_in(&self.config_dir, resource)
     }
 
     fn run<'a>(&'a self, request: &'a OpRequest) -> AddressFuture<'a> {
@@ -145,9 +147,9 @@ impl BalanceOps for Directors {
         Box::pin(async move {
             let waiting = Arc::new(());
             let caller = Arc::downgrade(&waiting);
-            let work = tokio::task::spawn_blocking(move || match super::file_of(&resource) {
+            let work = tokio::task::spawn_blocking(move || match super::director_file_name(&resource) {
                 Some(name) => this.run_operation(action, &name, &caller),
-                None => swap_sync_daemons(&this.run, action, &resource.args),
+                None => swap_sync_daemons(&this.run_dir, action, &resource.args),
             });
             work.await.unwrap_or(OpOutcome::Cancelled)
         })
@@ -166,14 +168,14 @@ pub(super) fn parse_sync_daemon(args: &[String], is_master: bool) -> SyncDaemon 
 fn swap_sync_daemons(run: &Path, action: OpAction, args: &[String]) -> OpOutcome {
     let switch_to = |is_master: bool| -> io::Result<OpOutcome> {
         let ipvs = Ipvs::open()?;
-        if !(is_master && ListenerGuard::is_held(run)) {
+        if !(is_master && BackupDaemonGuard::is_held(run)) {
             ipvs.stop_daemon(!is_master)?;
         }
         ipvs.ensure_daemon(&parse_sync_daemon(args, is_master))?;
         Ok(OpOutcome::Ok)
     };
     let probe = || -> io::Result<OpOutcome> {
-        let is_running = Ipvs::open()?.daemons()?.iter().any(|daemon| daemon.is_master);
+        let is_running = Ipvs::open()?.sync_daemons()?.iter().any(|daemon| daemon.is_master);
         Ok(if is_running { OpOutcome::Ok } else { OpOutcome::NotRunning })
     };
 
@@ -224,12 +226,12 @@ fn query_each(run: &Path, request: &BalanceRequest, timeout: Duration) -> Vec<(S
         };
         Some((run_files.name().to_owned(), reply))
     };
-    RunFiles::all(run).into_iter().filter_map(query).collect()
+    RunFiles::list_all(run).into_iter().filter_map(query).collect()
 }
 
 /// Returns the state of every director of this node. A director that does not respond promptly is listed with the error
 /// and without virtual servers.
-pub fn views(run: &Path) -> Vec<BalanceView> {
+pub fn director_views(run: &Path) -> Vec<BalanceView> {
     let view = |(file, reply): (String, io::Result<BalanceReply>)| match reply {
         Ok(BalanceReply::View { view }) => Some(view),
         Ok(_) => None,

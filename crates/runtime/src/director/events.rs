@@ -6,7 +6,7 @@ use crate::os::clock::local_time;
 use hearth_agents::alert;
 use hearth_config::Alerts;
 use hearth_control::TimelineEvent;
-use hearth_director::Event;
+use hearth_director::DirectorEvent;
 use std::collections::{BTreeMap, VecDeque};
 use std::ffi::OsString;
 use std::path::Path;
@@ -26,7 +26,7 @@ const MAX_EVENTS_PER_ALERT: usize = 10;
 /// The store of a director's recent events, which also passes them to the alert programs.
 pub(super) struct EventReporter {
     recent: VecDeque<TimelineEvent>,
-    queue: Option<mpsc::Sender<Event>>,
+    queue: Option<mpsc::Sender<DirectorEvent>>,
 }
 
 impl EventReporter {
@@ -42,7 +42,7 @@ impl EventReporter {
     }
 
     /// Logs and stores an event. Only the owner sends an alert, because the standby observes the same event.
-    pub(super) fn report(&mut self, event: Event, is_owner: bool) {
+    pub(super) fn report(&mut self, event: DirectorEvent, is_owner: bool) {
         if event.is_warning {
             tracing::warn!("{}", event.text);
         } else {
@@ -83,7 +83,7 @@ async fn deliver_alerts(
     file: String,
     alerts: Alerts,
     base_environment: BTreeMap<String, OsString>,
-    mut events: mpsc::Receiver<Event>,
+    mut events: mpsc::Receiver<DirectorEvent>,
 ) {
     let receivers: Vec<(&str, Option<&str>)> = alerts.receivers().collect();
     while let Some(first) = events.recv().await {
@@ -93,9 +93,9 @@ async fn deliver_alerts(
             batch.push(event);
         }
 
-        for (name, text, is_bad) in summarise(&batch) {
+        for (name, text, is_bad) in summarise_events(&batch) {
             for (program, recipient) in &receivers {
-                let environment = environment(&base_environment, &file, (name, &text, is_bad), *recipient);
+                let environment = alert_environment(&base_environment, &file, (name, &text, is_bad), *recipient);
                 if let Err(reason) = alert::run(Path::new(program), environment, alerts.timeout).await {
                     tracing::warn!("{program} failed to deliver the alert `{name}`: {reason:#}");
                 }
@@ -105,7 +105,7 @@ async fn deliver_alerts(
 }
 
 /// Returns the name, text and severity of one alert for each kind of event, in order of first occurrence.
-fn summarise(events: &[Event]) -> Vec<(&'static str, String, bool)> {
+fn summarise_events(events: &[DirectorEvent]) -> Vec<(&'static str, String, bool)> {
     let mut names: Vec<&'static str> = Vec::new();
     for event in events.iter().filter(|event| event.name != "table-put-right") {
         if !names.contains(&event.name) {
@@ -114,7 +114,7 @@ fn summarise(events: &[Event]) -> Vec<(&'static str, String, bool)> {
     }
 
     let summarise_kind = |name| {
-        let same_kind: Vec<&Event> = events.iter().filter(|event| event.name == name).collect();
+        let same_kind: Vec<&DirectorEvent> = events.iter().filter(|event| event.name == name).collect();
         let mut text =
             same_kind.iter().take(MAX_EVENTS_PER_ALERT).map(|event| event.text.as_str()).collect::<Vec<_>>().join("; ");
         if same_kind.len() > MAX_EVENTS_PER_ALERT {
@@ -125,7 +125,7 @@ fn summarise(events: &[Event]) -> Vec<(&'static str, String, bool)> {
     names.into_iter().map(summarise_kind).collect()
 }
 
-fn environment(
+fn alert_environment(
     base_environment: &BTreeMap<String, OsString>,
     file: &str,
     (name, text, is_bad): (&str, &str, bool),
@@ -165,15 +165,15 @@ mod tests {
     /// Harm: a switch fails, and the operator gets a thousand messages.
     #[test]
     fn simultaneous_events_are_combined_into_one_alert() {
-        let event = |name, number: usize| Event {
+        let event = |name, number: usize| DirectorEvent {
             name,
             subject: String::new(),
             text: format!("server {number}"),
             is_warning: true,
         };
-        let mut batch: Vec<Event> = (0..12).map(|number| event("real-server-down", number)).collect();
+        let mut batch: Vec<DirectorEvent> = (0..12).map(|number| event("real-server-down", number)).collect();
         batch.push(event("virtual-server-lost", 99));
-        let alerts = summarise(&batch);
+        let alerts = summarise_events(&batch);
         assert_eq!(
             alerts.iter().map(|(name, ..)| *name).collect::<Vec<_>>(),
             ["real-server-down", "virtual-server-lost"]

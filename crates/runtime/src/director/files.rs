@@ -1,6 +1,6 @@
 //! Finds and parses the files that define virtual servers, and renders their diagnostics.
 
-use crate::config::files::{System, read_text, render_file};
+use crate::config::files::{LocalEnvironment, read_text, render_file};
 use hearth_config::{Config, Diagnostic, Environment, FileKind, Level};
 use hearth_director::balance::{CheckKind, VirtualServer};
 use hearth_director::{BalancerConfig, BalancerDiagnostic, ldirectord, short};
@@ -15,7 +15,7 @@ const LDIRECTORD_AGENT: &str = "ldirectord";
 const BALANCE_AGENT: &str = "balance";
 const BALANCE_EXTENSION: &str = ".balance";
 /// The file of an `ldirectord` resource that has no argument.
-const DEFAULT_FILE: &str = "ldirectord.cf";
+const DEFAULT_LDIRECTORD_FILE: &str = "ldirectord.cf";
 /// The maximum number of files that are read for one director, including those named by `execute`.
 const MAX_FILES: usize = 32;
 
@@ -23,7 +23,7 @@ const MAX_FILES: usize = 32;
 pub struct DirectorFile {
     /// The path from which the file was read.
     pub path: PathBuf,
-    /// The decoded contents.
+    /// The text of the file, decoded to UTF-8.
     text: String,
     /// The parser's errors and warnings.
     diagnostics: Vec<BalancerDiagnostic>,
@@ -35,7 +35,7 @@ pub struct DirectorConfig {
     /// All files that were read, starting with the resource's own file.
     pub files: Vec<DirectorFile>,
     /// One message for each file that is missing or is not readable as text.
-    pub missing: Vec<String>,
+    pub read_errors: Vec<String>,
     /// The paths whose change, creation or removal may change this result.
     pub(super) searched_paths: Vec<PathBuf>,
     /// The merged configuration, or `None` if there is any error.
@@ -43,10 +43,10 @@ pub struct DirectorConfig {
 }
 
 /// Returns the name of a director resource's file, or `None` for any other resource.
-pub fn file_of(resource: &ResourceSpec) -> Option<String> {
+pub fn director_file_name(resource: &ResourceSpec) -> Option<String> {
     let name = resource.args.first();
     match resource.agent.as_str() {
-        LDIRECTORD_AGENT => Some(name.map_or(DEFAULT_FILE, String::as_str).to_owned()),
+        LDIRECTORD_AGENT => Some(name.map_or(DEFAULT_LDIRECTORD_FILE, String::as_str).to_owned()),
         BALANCE_AGENT => Some(format!("{}{BALANCE_EXTENSION}", name.map_or("", String::as_str))),
         _ => None,
     }
@@ -55,13 +55,14 @@ pub fn file_of(resource: &ResourceSpec) -> Option<String> {
 /// Returns true if the resource defines virtual servers. A `balance` resource does so only if its file exists, because
 /// a site may have its own script of that name.
 fn is_director(directory: &Path, resource: &ResourceSpec) -> bool {
-    resource.agent == LDIRECTORD_AGENT || file_of(resource).is_some_and(|name| locate(directory, &name).is_file())
+    resource.agent == LDIRECTORD_AGENT
+        || director_file_name(resource).is_some_and(|name| locate_file(directory, &name).is_file())
 }
 
 /// Returns true if Hearth itself implements this load balancing resource, for which a Heartbeat cluster used a script.
 pub fn is_built_in(directory: &Path, resource: &ResourceSpec) -> bool {
     (resource.agent == super::client::SYNC_AGENT || is_director(directory, resource))
-        && !System::new(directory).is_site_script(resource)
+        && !LocalEnvironment::new(directory).is_site_script(resource)
 }
 
 fn candidate_paths(directory: &Path, name: &str) -> [PathBuf; 2] {
@@ -69,14 +70,14 @@ fn candidate_paths(directory: &Path, name: &str) -> [PathBuf; 2] {
 }
 
 /// Returns the path of the file `name` in `directory` or its `conf` subdirectory. Returns the former if neither exists.
-fn locate(directory: &Path, name: &str) -> PathBuf {
+fn locate_file(directory: &Path, name: &str) -> PathBuf {
     let candidates = candidate_paths(directory, name);
     candidates.iter().find(|path| path.is_file()).unwrap_or(&candidates[0]).clone()
 }
 
 /// Reads a file and the files that it includes. May query a name server to resolve the names in them.
-pub fn read(directory: &Path, name: &str) -> DirectorConfig {
-    let system = System::new(directory);
+pub fn read_director_config(directory: &Path, name: &str) -> DirectorConfig {
+    let system = LocalEnvironment::new(directory);
     let (mut config, mut names, mut merged) =
         (DirectorConfig::default(), vec![name.to_owned()], BalancerConfig::default());
     let (mut index, mut is_valid) = (0, true);
@@ -84,15 +85,15 @@ pub fn read(directory: &Path, name: &str) -> DirectorConfig {
     while let Some(name) = names.get(index).cloned() {
         index += 1;
         config.searched_paths.extend(candidate_paths(directory, &name));
-        let path = locate(directory, &name);
+        let path = locate_file(directory, &name);
         let text = match read_text(&path) {
             Ok(Some(text)) => text,
             Ok(None) => {
-                config.missing.push(format!("{} does not exist", path.display()));
+                config.read_errors.push(format!("{} does not exist", path.display()));
                 continue;
             }
             Err(error) => {
-                config.missing.push(format!("{}: {error}", path.display()));
+                config.read_errors.push(format!("{}: {error}", path.display()));
                 continue;
             }
         };
@@ -115,7 +116,7 @@ pub fn read(directory: &Path, name: &str) -> DirectorConfig {
         config.files.push(DirectorFile { path, text, diagnostics });
     }
 
-    config.balancer = (is_valid && config.missing.is_empty()).then_some(merged);
+    config.balancer = (is_valid && config.read_errors.is_empty()).then_some(merged);
     config
 }
 
@@ -170,7 +171,7 @@ impl DirectorConfig {
 
     /// Returns one log line for each error.
     pub fn errors(&self) -> Vec<String> {
-        let mut errors = self.missing.clone();
+        let mut errors = self.read_errors.clone();
         for file in &self.files {
             for diagnostic in file.diagnostics.iter().filter(|diagnostic| diagnostic.level == Level::Error) {
                 let line = file.text[..diagnostic.span.start].matches('\n').count() + 1;
@@ -181,8 +182,8 @@ impl DirectorConfig {
     }
 
     /// Returns the number of diagnostics at `level`. A missing file counts as an error.
-    pub fn count(&self, level: Level) -> usize {
-        let missing = if level == Level::Error { self.missing.len() } else { 0 };
+    pub fn count_diagnostics(&self, level: Level) -> usize {
+        let missing = if level == Level::Error { self.read_errors.len() } else { 0 };
         missing
             + self
                 .files
@@ -251,9 +252,12 @@ pub fn group_warnings(group: &GroupSpec, balancer: &BalancerConfig, system: &dyn
 }
 
 /// Returns the group and file name of every director in the configuration.
-pub fn directors<'a>(config: &'a Config, system: &System) -> impl Iterator<Item = (&'a GroupSpec, String)> {
+pub fn configured_directors<'a>(
+    config: &'a Config,
+    system: &LocalEnvironment,
+) -> impl Iterator<Item = (&'a GroupSpec, String)> {
     let built_in = config.resources.resources().filter(|(_, resource)| !system.is_site_script(resource));
-    built_in.filter_map(|(group, resource)| Some((group, file_of(resource)?)))
+    built_in.filter_map(|(group, resource)| Some((group, director_file_name(resource)?)))
 }
 
 #[cfg(test)]
@@ -273,7 +277,7 @@ mod tests {
         }
         fs::write(directory.path().join("main.cf"), text + &server(80)).unwrap();
 
-        let config = read(directory.path(), "main.cf");
+        let config = read_director_config(directory.path(), "main.cf");
         assert!(config.render(false).contains("32.cf is ignored"), "{}", config.render(false));
         assert_eq!(config.balancer.expect("the other files stay in service").servers.len(), 32);
     }

@@ -4,7 +4,7 @@
 use crate::os::clock;
 use hearth_director::balance::VirtualServer;
 use hearth_director::{HostMonitor, Input, MAX_PROBED_HOSTS, PROBE_INTERVAL};
-use hearth_net::{AddressProber, ProbeEvent, ProbeTarget, Snapshot};
+use hearth_net::{AddressProber, NetworkSnapshot, ProbeEvent, ProbeTarget};
 use hearth_types::Timestamp;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -34,20 +34,20 @@ impl HostProber {
 
     /// Sets the probe targets to those hosts of `servers` that are currently neighbours of this node.
     pub(super) fn update_targets(&mut self, servers: &[VirtualServer]) {
-        // If the kernel's state cannot be read, the next tick tries again.
-        let Some((prober, snapshot)) = self.prober.as_ref().zip(Snapshot::read().ok()) else { return };
+        // If the kernel's network state cannot be read, the next periodic poll tries again.
+        let Some((prober, snapshot)) = self.prober.as_ref().zip(NetworkSnapshot::read().ok()) else { return };
 
         let hosts: BTreeSet<IpAddr> =
             servers.iter().flat_map(|server| &server.servers).map(|real| real.check.ip).collect();
         let neighbours = hosts.into_iter().filter_map(|ip| ProbeTarget::for_neighbour(ip, ip, &snapshot));
         let mut targets: Vec<ProbeTarget<IpAddr>> = neighbours.take(MAX_PROBED_HOSTS).collect();
         if targets.len() == 1 {
-            targets.clear(); // No other host could show that this node still receives responses.
+            targets.clear(); // With a single target, a dead host cannot be distinguished from a failure of this node's own network.
         }
 
         if targets != self.targets {
             let locations = targets.iter().filter_map(|target| Some((target.ip, target.interface.clone()?)));
-            self.hosts.set(locations);
+            self.hosts.set_hosts(locations);
             prober.set_targets(targets.clone());
             self.targets = targets;
         }

@@ -1,10 +1,10 @@
 //! The director's access to the kernel: the IPVS table, the sync daemons and the sysctl settings.
 
 use super::client::{SYNC_AGENT, parse_sync_daemon};
-use super::run_files::{ListenerGuard, RunFiles};
+use super::run_files::{BackupDaemonGuard, RunFiles};
 use hearth_config::{Config, HeartbeatPath};
-use hearth_director::balance::{Change, VirtualServer};
-use hearth_director::{Role, Table};
+use hearth_director::balance::{TableChange, VirtualServer};
+use hearth_director::{DirectorRole, Table};
 use hearth_lvs::sync::{SyncScope, SyncSender};
 use hearth_lvs::{Ipvs, SyncDaemon, settings, translate};
 use nix::ifaddrs::getifaddrs;
@@ -20,7 +20,7 @@ pub(super) fn sync_daemon_for(config: &Config, name: &str) -> Option<SyncDaemon>
     let group = config
         .resources
         .resources()
-        .find(|(_, resource)| super::file_of(resource).as_deref() == Some(name))
+        .find(|(_, resource)| super::director_file_name(resource).as_deref() == Some(name))
         .map(|(group, _)| group);
     let configured = group.and_then(|group| group.resources.iter().find(|resource| resource.agent == SYNC_AGENT));
     if let Some(resource) = configured {
@@ -42,8 +42,8 @@ pub(super) fn sync_daemon_for(config: &Config, name: &str) -> Option<SyncDaemon>
 
 /// Reads the whole IPVS table, with real servers keyed by address.
 pub(super) fn read_table(ipvs: &Ipvs) -> io::Result<Table> {
-    let services = ipvs.table()?.into_iter();
-    Ok(services.map(|entry| (entry.service, (entry.settings.clone(), entry.shares()))).collect())
+    let services = ipvs.read_table()?.into_iter();
+    Ok(services.map(|entry| (entry.service, (entry.settings.clone(), entry.destinations()))).collect())
 }
 
 /// Applies the sysctl settings that the owner of these virtual servers needs. Returns warnings, including one for each
@@ -51,8 +51,8 @@ pub(super) fn read_table(ipvs: &Ipvs) -> io::Result<Table> {
 pub(super) fn prepare_owner(servers: &[VirtualServer]) -> Vec<String> {
     let mut warnings = forwarding_warnings(servers);
     let mut needed = settings::REQUIRED_SETTINGS.to_vec();
-    needed.extend(needs_forwarding(servers, false).then_some(settings::FORWARD));
-    needed.extend(needs_forwarding(servers, true).then_some(settings::FORWARD6));
+    needed.extend(needs_forwarding(servers, false).then_some(settings::IPV4_FORWARDING));
+    needed.extend(needs_forwarding(servers, true).then_some(settings::IPV6_FORWARDING));
     warnings.extend(apply_settings(needed));
     warnings
 }
@@ -77,11 +77,11 @@ pub(super) fn forwarding_warnings(servers: &[VirtualServer]) -> Vec<String> {
 /// setting that failed.
 pub(super) fn prepare_standby(servers: &[VirtualServer]) -> Vec<String> {
     let translates = !translate::fullnat_pairs(servers).is_empty();
-    apply_settings(translates.then_some(settings::CONNTRACK).into_iter().collect())
+    apply_settings(translates.then_some(settings::CONNTRACK_SETTING).into_iter().collect())
 }
 
 fn apply_settings(needed: Vec<(&str, &str, &str)>) -> Vec<String> {
-    let apply = |(name, value, reason): (&str, &str, &str)| match settings::set(name, value) {
+    let apply = |(name, value, reason): (&str, &str, &str)| match settings::set_sysctl(name, value) {
         Ok(true) => {
             tracing::info!("{} = {value}: {reason}", name.replace('/', "."));
             None
@@ -96,15 +96,15 @@ fn apply_settings(needed: Vec<(&str, &str, &str)>) -> Vec<String> {
 pub(super) fn loopback_sender(ipvs: &Ipvs, sync: &SyncDaemon) -> io::Result<Option<SyncSender>> {
     ipvs.ensure_daemon(&SyncDaemon { is_master: false, ..sync.clone() })?;
     ipvs.ensure_daemon(&SyncDaemon { is_master: true, ..sync.clone() })?;
-    sender(ipvs, sync, SyncScope::AllNodes)
+    open_sync_sender(ipvs, sync, SyncScope::AllNodes)
 }
 
 /// Runs exactly the sync daemons that this node needs: the master if any director is an owner, and the backup if any
-/// director is a standby or holds a [`ListenerGuard`].
+/// director is a standby or holds a [`BackupDaemonGuard`].
 pub(super) fn reconcile_sync_daemons(ipvs: &Ipvs, run: &Path, sync: &SyncDaemon) -> io::Result<()> {
-    let roles: Vec<Role> = RunFiles::all(run).iter().filter_map(RunFiles::role).collect();
-    for (is_master, role) in [(true, Role::Active), (false, Role::Standby)] {
-        let is_needed = roles.contains(&role) || (!is_master && ListenerGuard::is_held(run));
+    let roles: Vec<DirectorRole> = RunFiles::list_all(run).iter().filter_map(RunFiles::role).collect();
+    for (is_master, role) in [(true, DirectorRole::Active), (false, DirectorRole::Standby)] {
+        let is_needed = roles.contains(&role) || (!is_master && BackupDaemonGuard::is_held(run));
         if is_needed {
             ipvs.ensure_daemon(&SyncDaemon { is_master, ..sync.clone() })?;
         } else {
@@ -115,11 +115,11 @@ pub(super) fn reconcile_sync_daemons(ipvs: &Ipvs, run: &Path, sync: &SyncDaemon)
 }
 
 /// Returns a sender for the sync interface, or `None` if that interface has no IPv4 address.
-pub(super) fn sender(ipvs: &Ipvs, sync: &SyncDaemon, scope: SyncScope) -> io::Result<Option<SyncSender>> {
+pub(super) fn open_sync_sender(ipvs: &Ipvs, sync: &SyncDaemon, scope: SyncScope) -> io::Result<Option<SyncSender>> {
     let on_interface = getifaddrs()?.filter(|entry| entry.interface_name == sync.interface);
     let ipv4 = on_interface.filter_map(|entry| Some(entry.address?.as_sockaddr_in()?.ip()));
     let address: Option<Ipv4Addr> = ipv4.into_iter().next();
-    address.map(|address| SyncSender::open(address, sync.id, ipvs.table()?, scope)).transpose()
+    address.map(|address| SyncSender::open(address, sync.id, ipvs.read_table()?, scope)).transpose()
 }
 
 /// Returns all IP addresses of this node.
@@ -133,12 +133,16 @@ pub(super) fn local_addresses() -> io::Result<BTreeSet<IpAddr>> {
 }
 
 /// Returns the message for a change that the kernel has rejected.
-pub(super) fn describe_rejection(change: &Change, error: &io::Error) -> String {
+pub(super) fn describe_rejection(change: &TableChange, error: &io::Error) -> String {
     let subject = match change {
-        Change::Add(_, settings) | Change::Edit(_, settings) if error.raw_os_error() == Some(libc::ENOENT) => {
+        TableChange::Add(_, settings) | TableChange::Edit(_, settings)
+            if error.raw_os_error() == Some(libc::ENOENT) =>
+        {
             return format!("{}: this kernel has no scheduler {}", change.service(), settings.scheduler);
         }
-        Change::AddServer(_, address, _) | Change::EditServer(_, address, _) | Change::RemoveServer(_, address) => {
+        TableChange::AddServer(_, address, _)
+        | TableChange::EditServer(_, address, _)
+        | TableChange::RemoveServer(_, address) => {
             format!("{address} of {}", change.service())
         }
         _ => change.service().to_string(),

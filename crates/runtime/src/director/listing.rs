@@ -2,14 +2,14 @@
 
 use hearth_control::{BalanceView, RealServerState, RealServerView};
 use hearth_director::balance::{ForwardingMethod, Service};
-use hearth_lvs::{Counters, Ipvs, RealServerEntry, ServiceEntry};
+use hearth_lvs::{Ipvs, RealServerEntry, ServiceEntry, TrafficCounters};
 use std::fmt::Write;
 use std::io;
 use std::time::Duration;
 
 /// The set of columns that is shown for each server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Columns {
+pub enum ListingColumns {
     /// Weight and connections.
     Current,
     /// Connections, packets and bytes since the counters started.
@@ -23,23 +23,28 @@ pub enum Columns {
 /// # Errors
 /// Fails if IPVS is unavailable or this user may not query it.
 pub fn read_table() -> io::Result<Vec<ServiceEntry>> {
-    Ipvs::open()?.table()
+    Ipvs::open()?.read_table()
 }
 
 /// Formats the table as a listing in the style of ipvsadm.
-pub fn format_table(table: &[ServiceEntry], views: &[BalanceView], shown: Columns) -> String {
+pub fn format_table(table: &[ServiceEntry], views: &[BalanceView], shown: ListingColumns) -> String {
     let columns = match shown {
-        Columns::Current => format!("{:<7} {:<6} {:<10} {:<9}", "Forward", "Weight", "ActiveConn", "InActConn"),
-        Columns::Total => format_columns(["Conns", "InPkts", "OutPkts", "InBytes", "OutBytes"].map(String::from)),
-        Columns::Rate => format_columns(["CPS", "InPPS", "OutPPS", "InBPS", "OutBPS"].map(String::from)),
+        ListingColumns::Current => format!("{:<7} {:<6} {:<10} {:<9}", "Forward", "Weight", "ActiveConn", "InActConn"),
+        ListingColumns::Total => {
+            format_columns(["Conns", "InPkts", "OutPkts", "InBytes", "OutBytes"].map(String::from))
+        }
+        ListingColumns::Rate => format_columns(["CPS", "InPPS", "OutPPS", "InBPS", "OutBPS"].map(String::from)),
     };
-    let header =
-        if shown == Columns::Current { "Prot LocalAddress:Port Scheduler Flags" } else { "Prot LocalAddress:Port" };
+    let header = if shown == ListingColumns::Current {
+        "Prot LocalAddress:Port Scheduler Flags"
+    } else {
+        "Prot LocalAddress:Port"
+    };
     let mut out = format!("{header}\n  -> {:<28} {columns}\n", "RemoteAddress:Port");
 
     for entry in table {
         let line = match shown {
-            Columns::Current => format!(
+            ListingColumns::Current => format!(
                 "{} {}{}",
                 format_service(entry.service),
                 entry.settings.scheduler,
@@ -52,7 +57,7 @@ pub fn format_table(table: &[ServiceEntry], views: &[BalanceView], shown: Column
 
         for (address, server) in &entry.servers {
             let columns = match shown {
-                Columns::Current => format_current(server),
+                ListingColumns::Current => format_current_columns(server),
                 _ => format_counters(&server.counters, shown),
             };
             let state = find_view(views, entry.service, &address.to_string()).map(describe_state).unwrap_or_default();
@@ -84,17 +89,17 @@ pub fn format_rules(table: &[ServiceEntry]) -> String {
         };
         let _ = writeln!(out, "-A {name} -s {}{}", entry.settings.scheduler, format_flags(entry, &RULE_LABELS));
 
-        for (address, RealServerEntry { share, .. }) in &entry.servers {
-            let method = match share.method {
+        for (address, RealServerEntry { destination, .. }) in &entry.servers {
+            let method = match destination.method {
                 ForwardingMethod::Direct => "-g",
                 ForwardingMethod::Tunnel => "-i",
                 ForwardingMethod::Nat | ForwardingMethod::FullNat => "-m",
             };
-            let bounds = match (share.upper_threshold, share.lower_threshold) {
+            let bounds = match (destination.upper_threshold, destination.lower_threshold) {
                 (0, 0) => String::new(),
                 (upper, lower) => format!(" -x {upper} -y {lower}"),
             };
-            let _ = writeln!(out, "-a {name} -r {address} {method} -w {}{bounds}", share.weight);
+            let _ = writeln!(out, "-a {name} -r {address} {method} -w {}{bounds}", destination.weight);
         }
     }
     out
@@ -103,7 +108,7 @@ pub fn format_rules(table: &[ServiceEntry]) -> String {
 /// Returns the number of active connections to the selected real servers, summed over all virtual servers.
 pub fn active_connections(table: &[ServiceEntry], is_selected: impl Fn(&std::net::SocketAddr) -> bool) -> u64 {
     let servers = table.iter().flat_map(|entry| &entry.servers).filter(|(address, _)| is_selected(address));
-    servers.map(|(_, server)| u64::from(server.active)).sum()
+    servers.map(|(_, server)| u64::from(server.active_connections)).sum()
 }
 
 fn format_service(service: Service) -> String {
@@ -147,19 +152,22 @@ fn format_flags(entry: &ServiceEntry, labels: &[&str; 5]) -> String {
     out
 }
 
-fn format_current(server: &RealServerEntry) -> String {
-    let method = match server.share.method {
+fn format_current_columns(server: &RealServerEntry) -> String {
+    let method = match server.destination.method {
         ForwardingMethod::Direct => "Route",
         ForwardingMethod::Tunnel => "Tunnel",
         ForwardingMethod::Nat | ForwardingMethod::FullNat => "Masq",
     };
-    format!("{method:<7} {:<6} {:<10} {:<9}", server.share.weight, server.active, server.inactive)
+    format!(
+        "{method:<7} {:<6} {:<10} {:<9}",
+        server.destination.weight, server.active_connections, server.inactive_connections
+    )
 }
 
-fn format_counters(counters: &Counters, shown: Columns) -> String {
-    let Counters { connections, packets, bytes, rates } = *counters;
+fn format_counters(counters: &TrafficCounters, shown: ListingColumns) -> String {
+    let TrafficCounters { connections, packets, bytes, rates } = *counters;
     let total = [connections, packets.0, packets.1, bytes.0, bytes.1];
-    let values = if shown == Columns::Rate { rates } else { total };
+    let values = if shown == ListingColumns::Rate { rates } else { total };
     format_columns(values.map(|number| number.to_string()))
 }
 
@@ -197,13 +205,20 @@ mod tests {
 
     #[test]
     fn listing_and_rules_match_the_formats_of_ipvsadm() {
-        let share = Destination { method: ForwardingMethod::Direct, weight: 3, upper_threshold: 0, lower_threshold: 0 };
-        let server = RealServerEntry { share, active: 2, inactive: 1, persistent: 0, counters: Counters::default() };
+        let destination =
+            Destination { method: ForwardingMethod::Direct, weight: 3, upper_threshold: 0, lower_threshold: 0 };
+        let server = RealServerEntry {
+            destination,
+            active_connections: 2,
+            inactive_connections: 1,
+            persistent_clients: 0,
+            counters: TrafficCounters::default(),
+        };
         let settings =
             ServiceSettings { scheduler: "wrr".into(), flags: 0x10, persistence: Some(300), client_prefix: 24 };
         let service = Service::Tcp(([10, 0, 0, 50], 80).into());
         let servers = vec![(([10, 0, 0, 11], 80).into(), server)];
-        let table = [ServiceEntry { service, settings, servers, counters: Counters::default() }];
+        let table = [ServiceEntry { service, settings, servers, counters: TrafficCounters::default() }];
         let real = RealServerView {
             address: "10.0.0.12:80".into(),
             method: "dr".into(),
@@ -229,7 +244,7 @@ TCP  10.0.0.50:80 wrr persistent 300 mask 255.255.255.0 (flag-2)
   -> 10.0.0.11:80                 Route   3      2          1
   -- 10.0.0.12:80                 OUT for 12 s: connection refused
 ";
-        let text = format_table(&table, &views, Columns::Current);
+        let text = format_table(&table, &views, ListingColumns::Current);
         assert_eq!(text.lines().map(str::trim_end).collect::<Vec<_>>(), expected.lines().collect::<Vec<_>>());
         let rules = format_rules(&table);
         assert_eq!(

@@ -1,26 +1,26 @@
 //! Watches `maintenancedir`. A file in that directory drains the real server that it is named after.
 
 use super::process::parse_target;
-use crate::config::files::System;
+use crate::config::files::LocalEnvironment;
 use hearth_config::Environment;
-use hearth_director::{Target, WeightOverrides};
+use hearth_director::{RealServerSelector, WeightOverrides};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{Receiver, channel};
 
 /// The watcher of the maintenance directory. It resolves host names in the background.
-pub(super) struct Maintenance {
+pub(super) struct MaintenanceWatcher {
     pub(super) directory: Option<PathBuf>,
-    config: PathBuf,
-    names: BTreeSet<String>,
+    config_dir: PathBuf,
+    file_names: BTreeSet<String>,
     /// Receives the weights for `names`. Each listing has its own channel, because resolutions finish in any order.
     result: Option<Receiver<WeightOverrides>>,
 }
 
-impl Maintenance {
+impl MaintenanceWatcher {
     /// Creates a watcher that has no directory yet. Host names are resolved as for the files in the directory `config`.
-    pub(super) fn new(config: &Path) -> Maintenance {
-        Maintenance { directory: None, config: config.to_owned(), names: BTreeSet::new(), result: None }
+    pub(super) fn new(config: &Path) -> MaintenanceWatcher {
+        MaintenanceWatcher { directory: None, config_dir: config.to_owned(), file_names: BTreeSet::new(), result: None }
     }
 
     /// Returns weight 0 for each server in maintenance if a new result is available, and otherwise `None`. Must be
@@ -29,13 +29,13 @@ impl Maintenance {
         let entries =
             self.directory.iter().filter_map(|directory| std::fs::read_dir(directory).ok()).flatten().flatten();
         let names: BTreeSet<String> = entries.map(|entry| entry.file_name().to_string_lossy().into_owned()).collect();
-        if names != self.names {
-            self.names.clone_from(&names);
+        if names != self.file_names {
+            self.file_names.clone_from(&names);
             let (sender, receiver) = channel();
             self.result = Some(receiver);
-            let config = self.config.clone();
+            let config = self.config_dir.clone();
             tokio::task::spawn_blocking(move || {
-                let system = System::new(&config);
+                let system = LocalEnvironment::new(&config);
                 let weights =
                     names.iter().flat_map(|name| resolve_targets(name, &system)).map(|target| (target, 0)).collect();
                 // Fails if the directory has changed again, or the process is exiting.
@@ -46,14 +46,15 @@ impl Maintenance {
     }
 }
 
-/// Returns the real servers that a file name stands for: `HOST` or `HOST:PORT`, where the host is an address or a name.
-fn resolve_targets(name: &str, system: &System) -> Vec<Target> {
+/// Returns the real servers that a file in the maintenance directory selects. The file name is `HOST` or `HOST:PORT`,
+/// where the host is an address or a name.
+fn resolve_targets(name: &str, system: &LocalEnvironment) -> Vec<RealServerSelector> {
     if let Some(target) = parse_target(name) {
         return vec![target];
     }
     let port = name.rsplit_once(':').and_then(|(host, port)| Some((host, Some(port.parse().ok()?))));
     let (host, port) = port.unwrap_or((name, None));
-    system.resolve(host).unwrap_or_default().into_iter().map(|ip| Target { ip, port }).collect()
+    system.resolve(host).unwrap_or_default().into_iter().map(|ip| RealServerSelector { ip, port }).collect()
 }
 
 #[cfg(test)]
@@ -78,7 +79,7 @@ mod tests {
         };
 
         let directory = tempfile::tempdir().unwrap();
-        let mut maintenance = Maintenance::new(directory.path());
+        let mut maintenance = MaintenanceWatcher::new(directory.path());
         maintenance.directory = Some(directory.path().to_owned());
         let file = directory.path().join("192.0.2.11");
 

@@ -16,9 +16,12 @@ mod process;
 mod run_files;
 mod socket;
 
-use client::Directors;
-pub use client::{query_all, views};
-pub use files::{DirectorConfig, DirectorFile, directors, file_of, group_warnings, is_built_in, read};
+use client::DirectorBackend;
+pub use client::{director_views, query_all};
+pub use files::{
+    DirectorConfig, DirectorFile, configured_directors, director_file_name, group_warnings, is_built_in,
+    read_director_config,
+};
 pub use hearth_director::balance::{CheckKind, RealServer, VirtualServer};
 pub use hearth_lvs::real_server;
 
@@ -35,13 +38,13 @@ use std::io;
 /// # Errors
 /// Fails if the path of the current executable cannot be read.
 pub fn install_backend(directories: &Directories, node: &NodeName) -> io::Result<()> {
-    hearth_agents::balance::set_backend(Box::new(Directors::new(directories, node)?));
+    hearth_agents::balance::set_backend(Box::new(DirectorBackend::new(directories, node)?));
     Ok(())
 }
 
 /// Makes the directors of this node reload their files, without waiting for the result. Must be called inside the tokio
 /// runtime.
-pub(crate) fn reload(directories: &Directories) {
+pub(crate) fn reload_directors(directories: &Directories) {
     let run = directories.run.clone();
     tokio::task::spawn_blocking(move || {
         for (name, reply) in query_all(&run, &BalanceRequest::Reload) {
@@ -59,7 +62,7 @@ pub(crate) fn reload(directories: &Directories) {
 ///
 /// # Errors
 /// Fails if the run directory cannot be written or no socket can be created.
-pub fn run(directories: &Directories, node: Option<&str>, name: &str) -> io::Result<()> {
+pub fn run_director(directories: &Directories, node: Option<&str>, name: &str) -> io::Result<()> {
     hearth_agents::process::reset_to_service_defaults();
     let run_files = RunFiles::new(&directories.run, name);
     let Some(_lock) = run_files.lock()? else { return Ok(()) };
@@ -71,5 +74,5 @@ pub fn run(directories: &Directories, node: Option<&str>, name: &str) -> io::Res
     warnings.iter().for_each(|note| tracing::warn!("{note}"));
 
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    runtime.block_on(process::serve(directories.clone(), name, run_files, config))
+    runtime.block_on(process::run_main_loop(directories.clone(), name, run_files, config))
 }

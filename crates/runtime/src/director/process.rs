@@ -7,19 +7,19 @@ mod role;
 mod tests;
 
 use super::events::EventReporter;
-use super::files::{DirectorConfig, read};
+use super::files::{DirectorConfig, read_director_config};
 use super::host_prober::{HostProber, TimedProbeEvent};
 use super::kernel;
-use super::maintenance::Maintenance;
+use super::maintenance::MaintenanceWatcher;
 use super::run_files::RunFiles;
 use super::socket;
 use crate::config::setup::{Directories, script_settings};
 use crate::os::clock;
 use anyhow::{Context, bail};
-use connections::Scans;
+use connections::ScanState;
 use hearth_config::Config;
-use hearth_director::balance::{Load, LoadAgent, Service, VirtualServer};
-use hearth_director::{CheckId, Director, Input, Output, Role, WeightOverrides};
+use hearth_director::balance::{LoadAgent, ReportedLoad, Service, VirtualServer};
+use hearth_director::{CheckId, Director, DirectorRole, Input, Output, WeightOverrides};
 use hearth_lvs::check::run_check_program;
 use hearth_lvs::translate::{self, AddressPairs};
 use hearth_lvs::{HealthChecker, Ipvs, SyncDaemon};
@@ -36,18 +36,19 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 
 /// The interval between checks of the files, the addresses and the maintenance directory.
-const TICK: Duration = Duration::from_secs(1);
-/// The number of ticks between two checks of the kernel's table.
-const TABLE_TICKS: u64 = 10;
-/// Virtual IPs that are missing for this long have left this node.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// The number of poll intervals between two checks of the kernel's IPVS table.
+const POLLS_PER_TABLE_CHECK: u64 = 10;
+/// The time for which all virtual IPs must be missing before the director concludes that they have moved to another
+/// node.
 const ADDRESS_LOSS_TIMEOUT: Duration = Duration::from_secs(3);
 /// A standby director exits once the daemon has been unreachable for this long.
 const ORPHAN_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a `fallbackcommand` may take.
-const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
+const FALLBACK_COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A real server, its load agent, and the result of querying that agent.
-type LoadReport = (SocketAddr, LoadAgent, anyhow::Result<Load>);
+type LoadReport = (SocketAddr, LoadAgent, anyhow::Result<ReportedLoad>);
 
 struct DirectorProcess {
     directories: Directories,
@@ -62,20 +63,20 @@ struct DirectorProcess {
     /// The load agents that have a query in progress.
     pending_load_queries: BTreeSet<(SocketAddr, LoadAgent)>,
     ipvs: Option<Ipvs>,
-    sync: Option<SyncDaemon>,
+    sync_daemon: Option<SyncDaemon>,
     /// The role that was last assigned, or `None` if none has been assigned yet.
-    assigned_role: Option<Role>,
+    assigned_role: Option<DirectorRole>,
     /// True if this director's virtual servers may be in the kernel's table.
     is_active: bool,
     /// The services that this director has added to the kernel's table and not removed.
-    installed: BTreeSet<Service>,
-    scans: Scans,
+    installed_services: BTreeSet<Service>,
+    scans: ScanState,
     /// The weights that operators have set.
     operator_weights: WeightOverrides,
     /// The weights that result from the files in the maintenance directory.
     maintenance_weights: WeightOverrides,
-    maintenance: Maintenance,
-    is_watched: bool,
+    maintenance: MaintenanceWatcher,
+    is_autoreload_enabled: bool,
     modification_times: Vec<(PathBuf, Option<SystemTime>)>,
     /// The reason why no configuration is loaded, or `None` if one is.
     config_error: Option<String>,
@@ -88,14 +89,15 @@ struct DirectorProcess {
     daemon_seen_at: Timestamp,
     logged_warnings: BTreeSet<String>,
     /// The FULLNAT address pairs for which translation rules are installed.
-    translated: AddressPairs,
-    /// The kernel's listing of the rules for `translated`.
+    translated_pairs: AddressPairs,
+    /// The FULLNAT rules as the kernel listed them after their installation. They are used to detect changes by other
+    /// programs.
     translation_rules: Vec<Vec<u8>>,
     reporter: EventReporter,
 }
 
 /// Runs the director until it is terminated or no longer needed.
-pub(super) async fn serve(
+pub(super) async fn run_main_loop(
     directories: Directories,
     name: &str,
     run_files: RunFiles,
@@ -124,14 +126,14 @@ pub(super) async fn serve(
     let director_config = process.read_files().await;
     // Errors have been logged, and will be returned in reply to a start command.
     let _ = process.apply_config(director_config, true);
-    process.initialise();
+    process.restore_previous_state();
 
     let (request_tx, mut request_rx) = mpsc::channel(16);
     // Listen only now, so that every request sees the state that was inherited from the previous process.
-    tokio::spawn(socket::serve(socket::listen(&process.run_files.socket())?, request_tx));
+    tokio::spawn(socket::accept_connections(socket::listen(&process.run_files.socket())?, request_tx));
 
     let (mut terminate, mut hangup) = (signal(SignalKind::terminate())?, signal(SignalKind::hangup())?);
-    let mut tick = tokio::time::interval(TICK);
+    let mut tick = tokio::time::interval(POLL_INTERVAL);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut ticks = 0;
 
@@ -143,13 +145,13 @@ pub(super) async fn serve(
             Some((id, result)) = check_rx.recv() => process.handle_input(Input::CheckFinished(id, result)),
             Some(event) = probe_rx.recv() => process.on_probe_event(event),
             Some((server, agent, load)) = load_rx.recv() => process.on_load_report(server, agent, load),
-            result = process.scans.finished() => process.on_scan_finished(result),
-            () = tokio::time::sleep(due.unwrap_or(TICK)) => process.handle_input(Input::Deadline),
+            result = process.scans.wait_for_completion() => process.on_scan_finished(result),
+            () = tokio::time::sleep(due.unwrap_or(POLL_INTERVAL)) => process.handle_input(Input::Deadline),
             _ = hangup.recv() => drop(process.reload().await),
             _ = terminate.recv() => break,
             _ = tick.tick() => {
                 ticks += 1;
-                if !process.tick(ticks).await {
+                if !process.poll_for_changes(ticks).await {
                     break;
                 }
             }
@@ -165,14 +167,14 @@ impl DirectorProcess {
         directories: Directories,
         name: &str,
         run_files: RunFiles,
-        sync: Option<SyncDaemon>,
+        sync_daemon: Option<SyncDaemon>,
         (check_tx, load_tx): (mpsc::UnboundedSender<(CheckId, Result<(), String>)>, mpsc::UnboundedSender<LoadReport>),
         host_prober: HostProber,
         reporter: EventReporter,
     ) -> DirectorProcess {
         let now = clock::now();
-        let maintenance = Maintenance::new(&directories.config);
-        let (is_active, installed) = (run_files.may_be_active(), run_files.load_services());
+        let maintenance = MaintenanceWatcher::new(&directories.config);
+        let (is_active, installed_services) = (run_files.may_be_active(), run_files.load_services());
         DirectorProcess {
             directories,
             name: name.to_owned(),
@@ -184,15 +186,15 @@ impl DirectorProcess {
             load_tx,
             pending_load_queries: BTreeSet::new(),
             ipvs: None,
-            sync,
+            sync_daemon,
             assigned_role: None,
             is_active,
-            installed,
-            scans: Scans::default(),
+            installed_services,
+            scans: ScanState::default(),
             operator_weights: WeightOverrides::new(),
             maintenance_weights: WeightOverrides::new(),
             maintenance,
-            is_watched: false,
+            is_autoreload_enabled: false,
             modification_times: Vec::new(),
             config_error: None,
             kernel_error: None,
@@ -200,7 +202,7 @@ impl DirectorProcess {
             addresses_missing_since: None,
             daemon_seen_at: now,
             logged_warnings: BTreeSet::new(),
-            translated: AddressPairs::new(),
+            translated_pairs: AddressPairs::new(),
             translation_rules: Vec::new(),
             reporter,
         }
@@ -208,14 +210,14 @@ impl DirectorProcess {
 
     /// Restores the state of the previous process. A director that is not active receives synchronised connections and
     /// does not change the table.
-    fn initialise(&mut self) {
+    fn restore_previous_state(&mut self) {
         self.operator_weights = self.load_weights();
         self.handle_input(Input::OverridesChanged(self.operator_weights.clone()));
         if self.is_active {
-            return self.resume();
+            return self.resume_virtual_servers();
         }
 
-        if let Err(error) = self.run_files.save_role(Role::Standby) {
+        if let Err(error) = self.run_files.save_role(DirectorRole::Standby) {
             tracing::warn!("cannot write to the run directory: {error}");
         }
         match Ipvs::open() {
@@ -229,10 +231,10 @@ impl DirectorProcess {
     }
 
     /// Takes over the virtual servers of the previous process, unless a start or stop command has arrived since.
-    fn resume(&mut self) {
+    fn resume_virtual_servers(&mut self) {
         if self.assigned_role.is_none()
             && self.is_active
-            && let Err(error) = self.install()
+            && let Err(error) = self.install_services()
         {
             tracing::error!("{}: {error:#}", self.name);
         }
@@ -240,12 +242,13 @@ impl DirectorProcess {
 
     async fn read_files(&self) -> DirectorConfig {
         let (directory, name) = (self.directories.config.clone(), self.name.clone());
-        tokio::task::spawn_blocking(move || read(&directory, &name)).await.unwrap_or_default()
+        tokio::task::spawn_blocking(move || read_director_config(&directory, &name)).await.unwrap_or_default()
     }
 
     /// Applies a configuration that has been read. A file with errors changes nothing.
     fn apply_config(&mut self, config: DirectorConfig, is_first: bool) -> anyhow::Result<String> {
-        self.modification_times = config.searched_paths.iter().map(|path| (path.clone(), modified(path))).collect();
+        self.modification_times =
+            config.searched_paths.iter().map(|path| (path.clone(), modification_time(path))).collect();
 
         let errors = config.errors();
         let Some(balancer) = config.balancer else {
@@ -258,19 +261,19 @@ impl DirectorProcess {
         };
 
         self.config_error = None;
-        (self.maintenance.directory, self.is_watched) =
+        (self.maintenance.directory, self.is_autoreload_enabled) =
             (balancer.maintenance_dir.map(PathBuf::from), balancer.autoreload);
         let virtual_ips =
             balancer.servers.iter().filter_map(|server| server.service.address()).map(|address| address.ip());
         self.checker = Arc::new(HealthChecker::new(virtual_ips.collect()));
         let text = format!("{}: {} virtual servers", self.name, balancer.servers.len());
 
-        if self.assigned_role == Some(Role::Active) {
+        if self.assigned_role == Some(DirectorRole::Active) {
             self.prepare_owner(&balancer.servers);
         }
         self.handle_input(Input::Reconfigured(balancer.servers));
         self.prepare_standby();
-        if self.update_translation() && !self.translated.is_empty() {
+        if self.update_translation() && !self.translated_pairs.is_empty() {
             self.start_takeover_scan();
         }
         Ok(text)
@@ -281,13 +284,15 @@ impl DirectorProcess {
         let result = self.apply_config(config, false);
         if let Ok(text) = &result {
             tracing::info!("reloaded: {text}");
-            self.resume();
+            self.resume_virtual_servers();
         }
         result
     }
 
     async fn reload_if_modified(&mut self) {
-        if self.is_watched && self.modification_times.iter().any(|(path, time)| modified(path) != *time) {
+        if self.is_autoreload_enabled
+            && self.modification_times.iter().any(|(path, time)| modification_time(path) != *time)
+        {
             // Errors have been logged.
             drop(self.reload().await);
         }
@@ -308,18 +313,18 @@ impl DirectorProcess {
                 }
                 Output::Change(changes) => self.apply_changes(&changes),
                 Output::RunCommand(line, action) => {
-                    tokio::spawn(run_command(line, action));
+                    tokio::spawn(run_fallback_command(line, action));
                 }
-                Output::Event(event) => self.reporter.report(event, self.assigned_role == Some(Role::Active)),
+                Output::Event(event) => self.reporter.report(event, self.assigned_role == Some(DirectorRole::Active)),
             }
         }
     }
 
     /// Updates the rules that give FULLNAT clients the virtual address. Returns true if they have changed.
     fn update_translation(&mut self) -> bool {
-        let is_owner = self.director.role() == Role::Active;
+        let is_owner = self.director.role() == DirectorRole::Active;
         let wanted = if is_owner { translate::fullnat_pairs(self.director.servers()) } else { AddressPairs::new() };
-        wanted != self.translated && self.install_translation(wanted)
+        wanted != self.translated_pairs && self.install_translation(wanted)
     }
 
     /// Restores the rules if a firewall reload has removed them, or replaced them with saved ones.
@@ -329,7 +334,7 @@ impl DirectorProcess {
                 "{}: another program changed the nftables rules for FULLNAT; restoring them",
                 self.name
             ));
-            self.install_translation(self.translated.clone());
+            self.install_translation(self.translated_pairs.clone());
         }
     }
 
@@ -338,7 +343,7 @@ impl DirectorProcess {
             self.warn_once(format!("FULLNAT does not work: the kernel refuses to translate: {error}"));
             return false;
         }
-        self.translated = wanted;
+        self.translated_pairs = wanted;
         self.translation_rules = translate::installed_rules(self.run_files.name()).unwrap_or_default();
         true
     }
@@ -368,14 +373,15 @@ impl DirectorProcess {
     }
 
     fn reconcile_sync_daemons(&mut self) {
-        let Some((ipvs, sync)) = self.ipvs.as_ref().zip(self.sync.as_ref()) else { return };
+        let Some((ipvs, sync)) = self.ipvs.as_ref().zip(self.sync_daemon.as_ref()) else { return };
         if let Err(error) = kernel::reconcile_sync_daemons(ipvs, &self.directories.run, sync) {
             self.warn_once(format!("a takeover will drop connections: no sync daemon on {}: {error}", sync.interface));
         }
     }
 
-    /// Polls everything that produces no events. Returns false if the director is no longer needed.
-    async fn tick(&mut self, ticks: u64) -> bool {
+    /// Checks the state that has no change notification: files, load agents, addresses and kernel tables. Returns false
+    /// if the director is no longer needed.
+    async fn poll_for_changes(&mut self, ticks: u64) -> bool {
         self.reload_if_modified().await;
         if let Some(weights) = self.maintenance.poll() {
             self.maintenance_weights = weights;
@@ -384,19 +390,19 @@ impl DirectorProcess {
 
         self.query_load_agents();
         self.host_prober.update_targets(self.director.servers());
-        if self.assigned_role == Some(Role::Active) {
+        if self.assigned_role == Some(DirectorRole::Active) {
             self.check_addresses();
         }
-        self.schedule_scans(self.assigned_role == Some(Role::Active));
+        self.schedule_scans(self.assigned_role == Some(DirectorRole::Active));
 
-        if !self.translated.is_empty() || ticks.is_multiple_of(TABLE_TICKS) {
+        if !self.translated_pairs.is_empty() || ticks.is_multiple_of(POLLS_PER_TABLE_CHECK) {
             self.repair_translation();
         }
-        if !ticks.is_multiple_of(TABLE_TICKS) {
+        if !ticks.is_multiple_of(POLLS_PER_TABLE_CHECK) {
             return true;
         }
 
-        if self.assigned_role == Some(Role::Active)
+        if self.assigned_role == Some(DirectorRole::Active)
             && let Err(error) = self.check_table()
         {
             self.warn_once(format!("{error:#}"));
@@ -423,17 +429,17 @@ impl DirectorProcess {
         let now = clock::now();
         if present.is_empty() && !self.seen_addresses.is_empty() {
             let since = *self.addresses_missing_since.get_or_insert(now);
-            if self.director.role() == Role::Active && now.since(since) >= ADDRESS_LOSS_TIMEOUT {
+            if self.director.role() == DirectorRole::Active && now.since(since) >= ADDRESS_LOSS_TIMEOUT {
                 tracing::warn!("{}: its addresses have left this machine; emptying the IPVS table", self.name);
-                self.handle_input(Input::Role(Role::Standby));
+                self.handle_input(Input::Role(DirectorRole::Standby));
             }
             return;
         }
 
         self.addresses_missing_since = None;
         self.seen_addresses.extend(present);
-        if self.director.role() == Role::Standby {
-            self.handle_input(Input::Role(Role::Active));
+        if self.director.role() == DirectorRole::Standby {
+            self.handle_input(Input::Role(DirectorRole::Active));
         }
     }
 
@@ -461,7 +467,7 @@ impl DirectorProcess {
         }
     }
 
-    fn on_load_report(&mut self, server: SocketAddr, agent: LoadAgent, load: anyhow::Result<Load>) {
+    fn on_load_report(&mut self, server: SocketAddr, agent: LoadAgent, load: anyhow::Result<ReportedLoad>) {
         self.pending_load_queries.remove(&(server, agent.clone()));
         if let Err(error) = &load {
             self.warn_once(format!(
@@ -472,15 +478,15 @@ impl DirectorProcess {
     }
 }
 
-fn modified(path: &std::path::Path) -> Option<SystemTime> {
+fn modification_time(path: &std::path::Path) -> Option<SystemTime> {
     std::fs::metadata(path).and_then(|metadata| metadata.modified()).ok()
 }
 
-async fn run_command(line: String, action: &'static str) {
+async fn run_fallback_command(line: String, action: &'static str) {
     let mut words = line.split_whitespace().map(str::to_owned);
     let Some(program) = words.next() else { return };
     let arguments: Vec<String> = words.chain([action.to_owned()]).collect();
-    if let Err(reason) = run_check_program(&program, &arguments, COMMAND_TIMEOUT).await {
+    if let Err(reason) = run_check_program(&program, &arguments, FALLBACK_COMMAND_TIMEOUT).await {
         tracing::warn!("`{line} {action}`: {reason:#}");
     }
 }

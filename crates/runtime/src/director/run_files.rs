@@ -1,7 +1,7 @@
 //! The files of one director in the run directory: its socket, its lock, its role and its installed services.
 
 use crate::os::spare;
-use hearth_director::Role;
+use hearth_director::DirectorRole;
 use hearth_director::balance::Service;
 use nix::fcntl::{Flock, FlockArg};
 use std::collections::BTreeSet;
@@ -24,7 +24,7 @@ impl RunFiles {
     }
 
     /// Returns the paths of every director that has a role file on this node, sorted by name.
-    pub(crate) fn all(run: &Path) -> Vec<RunFiles> {
+    pub(crate) fn list_all(run: &Path) -> Vec<RunFiles> {
         let directory = run.join("director");
         let entries = std::fs::read_dir(&directory).into_iter().flatten().flatten();
         let names = entries.filter_map(|entry| Some(entry.file_name().to_str()?.strip_suffix(".role")?.to_owned()));
@@ -33,7 +33,7 @@ impl RunFiles {
         names.into_iter().map(|name| RunFiles { directory: directory.clone(), name }).collect()
     }
 
-    fn file(&self, suffix: &str) -> PathBuf {
+    fn path_with_suffix(&self, suffix: &str) -> PathBuf {
         self.directory.join(format!("{}.{suffix}", self.name))
     }
 
@@ -44,7 +44,7 @@ impl RunFiles {
 
     /// Returns the path of the socket on which the director listens.
     pub(crate) fn socket(&self) -> PathBuf {
-        self.file("sock")
+        self.path_with_suffix("sock")
     }
 
     /// Creates the directory and takes the lock that allows only one process per file. Returns `None` if another
@@ -54,22 +54,22 @@ impl RunFiles {
     /// Fails if the directory cannot be written.
     pub(crate) fn lock(&self) -> io::Result<Option<Flock<File>>> {
         std::fs::create_dir_all(&self.directory)?;
-        let file = OpenOptions::new().create(true).truncate(false).write(true).open(self.file("lock"))?;
+        let file = OpenOptions::new().create(true).truncate(false).write(true).open(self.path_with_suffix("lock"))?;
         Ok(Flock::lock(file, FlockArg::LockExclusiveNonblock).ok())
     }
 
     /// Returns the role that was last saved in this boot, or `None` if there is none.
-    pub(crate) fn role(&self) -> Option<Role> {
-        match std::fs::read_to_string(self.file("role")).ok()?.trim() {
-            "own" | "" => Some(Role::Active),
-            "watch" => Some(Role::Standby),
+    pub(crate) fn role(&self) -> Option<DirectorRole> {
+        match std::fs::read_to_string(self.path_with_suffix("role")).ok()?.trim() {
+            "own" | "" => Some(DirectorRole::Active),
+            "watch" => Some(DirectorRole::Standby),
             _ => None,
         }
     }
 
     /// Returns true unless it is certain that this director has no virtual servers in the kernel's table.
     pub(crate) fn may_be_active(&self) -> bool {
-        match std::fs::read_to_string(self.file("role")) {
+        match std::fs::read_to_string(self.path_with_suffix("role")) {
             Ok(role) => role.trim() != "watch",
             Err(error) => error.kind() != io::ErrorKind::NotFound,
         }
@@ -77,14 +77,14 @@ impl RunFiles {
 
     /// Returns the services that the previous process left in the kernel's table, as far as they were saved.
     pub(crate) fn load_services(&self) -> BTreeSet<Service> {
-        let text = std::fs::read_to_string(self.file("services")).unwrap_or_default();
+        let text = std::fs::read_to_string(self.path_with_suffix("services")).unwrap_or_default();
         text.lines().filter_map(|line| line.parse().ok()).collect()
     }
 
     /// Saves the installed services, one per line, so that the next process can remove them even if the file has changed.
     pub(crate) fn save_services(&self, services: &BTreeSet<Service>) -> io::Result<()> {
         let text: String = services.iter().map(|service| format!("{service}\n")).collect();
-        spare::replace_text(&self.file("services"), &text, 0)
+        spare::replace_text(&self.path_with_suffix("services"), &text, 0)
     }
 
     /// Saves the role for the next process. The run directory is in memory, so a reboot clears the role together with
@@ -92,27 +92,28 @@ impl RunFiles {
     ///
     /// # Errors
     /// Returns the error of the file system.
-    pub(crate) fn save_role(&self, role: Role) -> io::Result<()> {
-        let path = self.file("role");
-        let text = if role == Role::Active { "own\n" } else { "watch\n" };
+    pub(crate) fn save_role(&self, role: DirectorRole) -> io::Result<()> {
+        let path = self.path_with_suffix("role");
+        let text = if role == DirectorRole::Active { "own\n" } else { "watch\n" };
         // If the directory was already full when this process started, the presence of an empty file is enough.
         spare::replace_text(&path, text, 0).or_else(|error| match role {
-            Role::Active => File::create(&path).map(drop),
-            Role::Standby => std::fs::remove_file(&path).map_err(|_| error),
+            DirectorRole::Active => File::create(&path).map(drop),
+            DirectorRole::Standby => std::fs::remove_file(&path).map_err(|_| error),
         })
     }
 }
 
-/// A shared lock that keeps the kernel's backup sync daemon running on an owner. All directors of a node and
-/// `LVSSyncDaemonSwap` control that one daemon, and a takeover scan needs it until the end.
-pub(super) struct ListenerGuard {
+/// A shared lock that keeps the kernel's backup sync daemon running on the owner. The connection scan after a takeover
+/// needs that daemon until the scan finishes. Without the lock, another director or `LVSSyncDaemonSwap` could stop it,
+/// because they all share one daemon.
+pub(super) struct BackupDaemonGuard {
     _lock: Flock<File>,
 }
 
-impl ListenerGuard {
-    pub(super) fn acquire(run: &Path) -> io::Result<ListenerGuard> {
+impl BackupDaemonGuard {
+    pub(super) fn acquire(run: &Path) -> io::Result<BackupDaemonGuard> {
         let lock = Flock::lock(File::open(run.join("director"))?, FlockArg::LockShared).map_err(|(_, errno)| errno)?;
-        Ok(ListenerGuard { _lock: lock })
+        Ok(BackupDaemonGuard { _lock: lock })
     }
 
     /// Returns true if a director of this node holds a guard.

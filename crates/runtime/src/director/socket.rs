@@ -15,7 +15,7 @@ const MAX_REQUEST_BYTES: u64 = 4096;
 /// How long a client may take to send its request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// The group whose members may connect.
-const GROUP: &str = "haclient";
+const SOCKET_GROUP: &str = "haclient";
 
 /// A request and the channel for its reply.
 pub(super) type PendingRequest = (BalanceRequest, oneshot::Sender<BalanceReply>);
@@ -29,7 +29,7 @@ pub(super) fn listen(path: &Path) -> io::Result<UnixListener> {
     }
 
     let listener = UnixListener::bind(path)?;
-    if let Ok(Some(group)) = Group::from_name(GROUP) {
+    if let Ok(Some(group)) = Group::from_name(SOCKET_GROUP) {
         chown(path, None, Some(group.gid))?;
     }
     std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o660))?;
@@ -37,7 +37,7 @@ pub(super) fn listen(path: &Path) -> io::Result<UnixListener> {
 }
 
 /// Accepts connections until the future is dropped.
-pub(super) async fn serve(listener: UnixListener, requests: mpsc::Sender<PendingRequest>) {
+pub(super) async fn accept_connections(listener: UnixListener, requests: mpsc::Sender<PendingRequest>) {
     loop {
         match listener.accept().await {
             Ok((stream, _)) => {

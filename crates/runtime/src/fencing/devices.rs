@@ -3,7 +3,7 @@
 use crate::messages::LoopSender;
 use crate::os::clock;
 use anyhow::{anyhow, bail};
-use hearth_agents::fence::{self, Device, DeviceHistory, Protocol};
+use hearth_agents::fence::{self, DeviceHistory, FenceDeviceConfig, FenceProtocol};
 use hearth_agents::metadata::AgentMetadata;
 use hearth_config::{ClusterConfig, FenceDevice, FenceKind, FenceSettings, Fencing};
 use hearth_controller::Input;
@@ -28,14 +28,14 @@ type MetadataResult = Result<Arc<AgentMetadata>, Arc<anyhow::Error>>;
 pub(crate) struct MetadataCache(Arc<Mutex<BTreeMap<PathBuf, MetadataResult>>>);
 
 impl MetadataCache {
-    /// Drops the meta-data of programs that none of these devices uses.
-    pub(crate) fn retain(&self, devices: &[FenceDevice]) {
+    /// Drops the cached metadata of programs that none of `devices` uses.
+    pub(crate) fn retain_devices(&self, devices: &[FenceDevice]) {
         let mut cache = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         cache.retain(|program, _| devices.iter().any(|device| Path::new(&device.program) == program));
     }
 
     /// Returns the metadata of a program, and queries the program unless the cached result is good enough for `task`.
-    async fn get(&self, program: &Path, task: FenceTask) -> MetadataResult {
+    async fn get_or_query(&self, program: &Path, task: FenceTask) -> MetadataResult {
         let cached = self.0.lock().unwrap_or_else(PoisonError::into_inner).get(program).cloned();
         // A check always queries again. Unfencing retries a failed query, because the metadata tells whether this node
         // needs unfencing.
@@ -56,11 +56,11 @@ impl MetadataCache {
 
 /// For each device and target node: the time of the node's last heartbeat, and the results of the commands since then.
 type DeviceHistories = BTreeMap<(String, NodeName), (Option<Timestamp>, Arc<DeviceHistory>)>;
-/// For each device and target node: when a routine check reported the node as off.
+/// The time at which a routine check last reported a node as off, by device and target node.
 type OffReports = BTreeMap<(String, NodeName), Timestamp>;
 
-/// A node whose last heartbeat is this recent was running when a device reported it as off.
-const RECENT_HEARTBEAT: Duration = Duration::from_secs(1);
+/// The maximum age of a heartbeat that proves that a node was running when a device reported it as off.
+const RECENT_HEARTBEAT_AGE: Duration = Duration::from_secs(1);
 
 /// Tracks the results of earlier fence commands, and the unfencing of this node.
 ///
@@ -75,8 +75,8 @@ pub(crate) struct FenceTracker {
 }
 
 impl FenceTracker {
-    /// Drops the results of earlier commands to devices other than these.
-    pub(crate) fn retain(&self, devices: &[FenceDevice]) {
+    /// Drops the command history of all fence devices that are not in `devices`.
+    pub(crate) fn retain_devices(&self, devices: &[FenceDevice]) {
         let mut histories = self.histories.lock().unwrap_or_else(PoisonError::into_inner);
         histories.retain(|(name, _), _| devices.iter().any(|device| device.name == *name));
     }
@@ -92,18 +92,23 @@ impl FenceTracker {
     ///
     /// The device's power status is marked as unreliable if the node has sent a heartbeat after a check reported it as
     /// off.
-    fn device_history(&self, device: &str, node: &NodeName, heard_at: Option<Timestamp>) -> Arc<DeviceHistory> {
+    fn device_history(
+        &self,
+        device: &str,
+        node: &NodeName,
+        last_heartbeat_at: Option<Timestamp>,
+    ) -> Arc<DeviceHistory> {
         let key = (device.to_owned(), node.clone());
         let reported_off_at = self.off_reports.lock().unwrap_or_else(PoisonError::into_inner).get(&key).copied();
 
         let mut histories = self.histories.lock().unwrap_or_else(PoisonError::into_inner);
         let entry = histories.entry(key).or_default();
-        if entry.0 != heard_at {
-            *entry = (heard_at, Arc::default());
+        if entry.0 != last_heartbeat_at {
+            *entry = (last_heartbeat_at, Arc::default());
         }
 
         let is_unreliable =
-            reported_off_at.is_some_and(|off_at| heard_at.is_some_and(|last_heard| last_heard > off_at));
+            reported_off_at.is_some_and(|off_at| last_heartbeat_at.is_some_and(|last_heard| last_heard > off_at));
         entry.1.status_unreliable.store(is_unreliable, Ordering::Relaxed);
         entry.1.clone()
     }
@@ -127,28 +132,29 @@ pub(crate) struct FenceCommand {
     pub(crate) task: FenceTask,
     pub(crate) timeout: Duration,
     /// The time of the target's last heartbeat, if there has been one.
-    pub(crate) heard_at: Option<Timestamp>,
+    pub(crate) last_heartbeat_at: Option<Timestamp>,
 }
 
 /// Starts a fence command in the background. The result is always reported as `Input::FenceFinished`.
 ///
 /// The device's parameters, which may be secret, come from the running configuration. Needs the tokio runtime.
-pub(crate) fn start(
+pub(crate) fn start_fence_command(
     cluster: &ClusterConfig,
     requested: &FenceDevice,
     command: FenceCommand,
     (metadata_cache, tracker): (&MetadataCache, &FenceTracker),
     to_loop: LoopSender,
 ) {
-    // `requested` and `cluster` come from the same file by different routes, so a reload may have overtaken the
-    // command.
+    // The controller's copy of the device (`requested`) and `cluster` are updated separately. A reload may have changed
+    // the device since the command was issued.
     let configured = cluster.fencing.devices.iter().find(|device| is_same_device(device, requested));
     let history = match command.task {
         // If the node has never sent a heartbeat, it cannot be expected to have registered its key yet.
-        FenceTask::Check => {
-            Arc::new(DeviceHistory { registered: command.heard_at.is_none().into(), ..DeviceHistory::default() })
-        }
-        _ => tracker.device_history(&requested.name, &command.node, command.heard_at),
+        FenceTask::Check => Arc::new(DeviceHistory {
+            registered: command.last_heartbeat_at.is_none().into(),
+            ..DeviceHistory::default()
+        }),
+        _ => tracker.device_history(&requested.name, &command.node, command.last_heartbeat_at),
     };
     let other_targets = other_targets_to_check(cluster, configured, &command);
     let agent = configured.and_then(|device| to_agent_device(device, &command.node, history));
@@ -183,7 +189,7 @@ fn other_targets_to_check(
     cluster: &ClusterConfig,
     device: Option<&FenceDevice>,
     command: &FenceCommand,
-) -> Vec<(NodeName, Device)> {
+) -> Vec<(NodeName, FenceDeviceConfig)> {
     let device = device.filter(|_| command.task == FenceTask::Check);
     let targets = device.into_iter().flat_map(|device| device.targets.keys().map(move |target| (device, target)));
     let others = targets.filter(|(_, target)| **target != command.node && **target != cluster.local);
@@ -194,14 +200,14 @@ fn other_targets_to_check(
 
 /// Checks that a device works for each of its targets. One wrong port among many is found only by querying that port.
 async fn check_device(
-    device: Device,
-    other_targets: Vec<(NodeName, Device)>,
+    device: FenceDeviceConfig,
+    other_targets: Vec<(NodeName, FenceDeviceConfig)>,
     command: &FenceCommand,
     (metadata_cache, tracker): (&MetadataCache, &FenceTracker),
     name: &str,
 ) -> anyhow::Result<String> {
     let (node, history) = (&command.node, device.history.clone());
-    let is_running = command.heard_at.is_some_and(|at| clock::now().since(at) < RECENT_HEARTBEAT);
+    let is_running = command.last_heartbeat_at.is_some_and(|at| clock::now().since(at) < RECENT_HEARTBEAT_AGE);
     let message = run_agent(device, command, None, metadata_cache, tracker).await?;
     tracker.record_check(name, node, &history);
     if is_running && history.reported_off.load(Ordering::Relaxed) {
@@ -209,8 +215,8 @@ async fn check_device(
     }
 
     for (target, mut device) in other_targets {
-        if device.protocol == Protocol::Agent {
-            device.metadata = metadata_cache.get(&device.program, FenceTask::Reboot).await.ok();
+        if device.protocol == FenceProtocol::Agent {
+            device.metadata = metadata_cache.get_or_query(&device.program, FenceTask::Reboot).await.ok();
         }
         fence::query_power_status(&device, target.as_str(), command.timeout).await?;
         tracker.record_check(name, &target, &device.history);
@@ -223,7 +229,7 @@ async fn check_device(
 /// `local_use` is `Some` if the target is this node, which means unfencing. Its value is true if this node may also use
 /// the device for other commands.
 async fn run_agent(
-    mut device: Device,
+    mut device: FenceDeviceConfig,
     command: &FenceCommand,
     local_use: Option<bool>,
     metadata_cache: &MetadataCache,
@@ -231,8 +237,8 @@ async fn run_agent(
 ) -> anyhow::Result<String> {
     let FenceCommand { node, task, timeout, .. } = command;
     let mut note = String::new();
-    if device.protocol == Protocol::Agent {
-        match metadata_cache.get(&device.program, *task).await {
+    if device.protocol == FenceProtocol::Agent {
+        match metadata_cache.get_or_query(&device.program, *task).await {
             Ok(metadata) => device.metadata = Some(metadata),
             Err(reason) if local_use.is_some() && fence::supports_metadata(&device.program) => bail!("{reason:#}"),
             Err(reason) if *task == FenceTask::Check => note = format!("; its metadata could not be read: {reason:#}"),
@@ -258,7 +264,7 @@ fn is_same_device(left: &FenceDevice, right: &FenceDevice) -> bool {
 }
 
 /// Describes a device for the agent runner, with `node` as the target. Returns `None` for a disk, which has no program.
-fn to_agent_device(device: &FenceDevice, node: &NodeName, history: Arc<DeviceHistory>) -> Option<Device> {
+fn to_agent_device(device: &FenceDevice, node: &NodeName, history: Arc<DeviceHistory>) -> Option<FenceDeviceConfig> {
     let configured_port = device.targets.get(node).filter(|port| !port.is_empty()).cloned();
     // A device with several targets must be told which one is meant, even if its metadata declares no parameter for
     // that.
@@ -266,18 +272,19 @@ fn to_agent_device(device: &FenceDevice, node: &NodeName, history: Arc<DeviceHis
     let FenceSettings { host_argument, action_names, tries: max_attempts, unlisted, .. } = device.settings.clone();
     let default_port = (device.targets.len() > 1 && !has_port_param).then(|| node.to_string());
 
-    Some(Device {
+    Some(FenceDeviceConfig {
         program: (&device.program).into(),
         protocol: match device.kind {
-            FenceKind::Agent => Protocol::Agent,
-            FenceKind::Plugin => Protocol::Plugin,
+            FenceKind::Agent => FenceProtocol::Agent,
+            FenceKind::Plugin => FenceProtocol::Plugin,
             FenceKind::Disk => return None,
         },
         params: device.params.clone(),
         port: configured_port.or(default_port),
-        // A heuristic switches nothing off, so it cannot hit the wrong node.
+        // A heuristic agent powers nothing off, so it cannot fence the wrong node and needs no confirmation of its
+        // target.
         is_unlisted: unlisted.contains(node) && !device.is_heuristic(),
-        argument: host_argument,
+        node_argument: host_argument,
         action_aliases: action_names,
         max_attempts,
         metadata: None,
@@ -295,12 +302,14 @@ pub fn preview_fencing(fencing: &Fencing) -> Vec<String> {
         let program = Path::new(&configured.program);
         if configured.kind == FenceKind::Agent
             && fence::supports_metadata(program)
-            && let Err(reason) = runtime.block_on(metadata_cache.get(program, FenceTask::Check))
+            && let Err(reason) = runtime.block_on(metadata_cache.get_or_query(program, FenceTask::Check))
         {
             lines.push(format!("{}: cannot read the metadata of its program: {reason}", configured.name));
         }
 
-        if let Some(advised) = fencing.advised.get(&configured.name).and_then(|timeouts| timeouts.get("off")) {
+        if let Some(advised) =
+            fencing.recommended_timeouts.get(&configured.name).and_then(|timeouts| timeouts.get("off"))
+        {
             let (name, allowed) = (&configured.name, fencing.timeout_for(configured, FenceTask::Reboot));
             lines.push(match allowed < *advised {
                 true => {
@@ -313,12 +322,12 @@ pub fn preview_fencing(fencing: &Fencing) -> Vec<String> {
         }
 
         for target in configured.targets.keys() {
-            let agent =
-                to_agent_device(configured, target, Arc::default()).filter(|device| device.protocol == Protocol::Agent);
+            let agent = to_agent_device(configured, target, Arc::default())
+                .filter(|device| device.protocol == FenceProtocol::Agent);
             let Some(mut device) = agent else { continue };
-            device.metadata = runtime.block_on(metadata_cache.get(&device.program, FenceTask::Reboot)).ok();
+            device.metadata = runtime.block_on(metadata_cache.get_or_query(&device.program, FenceTask::Reboot)).ok();
             let name = &configured.name;
-            lines.extend(match fence::validate(&device, target.as_str()) {
+            lines.extend(match fence::validate_device(&device, target.as_str()) {
                 Ok(notes) => notes.into_iter().map(|note| format!("{name} for {target}: {note}")).collect(),
                 Err(reason) => vec![format!("{name} would NOT fence {target}: {reason:#}")],
             });
@@ -331,13 +340,14 @@ pub fn preview_fencing(fencing: &Fencing) -> Vec<String> {
 mod tests {
     use super::*;
 
-    /// R-PAIR-1. Harm: two owners. A node that stays off is also reported as off, so only a later heartbeat proves the
-    /// report wrong.
+    /// Harm: a wrongly configured device confirms fencing, and the service has two owners (R-PAIR-1). A node that
+    /// really is off is also reported as off, so only a later heartbeat proves the report wrong.
     #[test]
     fn device_that_reported_a_running_node_as_off_is_not_trusted() {
         let (tracker, node) = (FenceTracker::default(), NodeName::from("b".to_owned()));
-        let is_unreliable =
-            |heard_at| tracker.device_history("pdu", &node, Some(heard_at)).status_unreliable.load(Ordering::Relaxed);
+        let is_unreliable = |last_heartbeat_at| {
+            tracker.device_history("pdu", &node, Some(last_heartbeat_at)).status_unreliable.load(Ordering::Relaxed)
+        };
         let before = clock::now();
         tracker.record_check("pdu", &node, &DeviceHistory { reported_off: true.into(), ..DeviceHistory::default() });
         assert!(!is_unreliable(before));

@@ -1,4 +1,4 @@
-//! The timeouts that fence agents ask for in their meta-data.
+//! Reads the timeouts that fence agents recommend in their metadata.
 
 use hearth_agents::fence;
 use hearth_agents::metadata::AgentMetadata;
@@ -15,13 +15,13 @@ const USUAL_POWER_TIMEOUT: Duration = Duration::from_secs(20);
 /// Time to log in to a device and send the command, which `power_timeout` does not include.
 const LOGIN_TIME: Duration = Duration::from_secs(10);
 
-/// Runs each fence agent once for its meta-data, and returns the value for [`Fencing::advised`]. Devices whose agents ask for
-/// nothing are left out. Needs the tokio runtime.
-pub(crate) async fn query(fencing: &Fencing) -> BTreeMap<String, ActionTimeouts> {
+/// Runs each fence agent once for its metadata, and returns the recommended timeouts by device, for
+/// [`Fencing::recommended_timeouts`]. Devices whose agents recommend none are omitted. Needs the tokio runtime.
+pub(crate) async fn query_advised_timeouts(fencing: &Fencing) -> BTreeMap<String, ActionTimeouts> {
     let (mut metadata_by_program, mut advised) = (BTreeMap::<String, Option<AgentMetadata>>::new(), BTreeMap::new());
     for device in fencing.devices.iter().filter(|device| device.kind == FenceKind::Agent) {
         if let Entry::Vacant(entry) = metadata_by_program.entry(device.program.clone()) {
-            // The check of the device reports meta-data that cannot be read.
+            // Ignore an error here, because the routine check of the device reports unreadable metadata.
             entry.insert(fence::query_metadata(Path::new(&device.program), METADATA_TIMEOUT).await.ok());
         }
         let timeouts =
@@ -32,17 +32,17 @@ pub(crate) async fn query(fencing: &Fencing) -> BTreeMap<String, ActionTimeouts>
     advised
 }
 
-/// Fills in [`Fencing::advised`] as the daemon does. Blocks while the agents run; no device is contacted.
+/// Fills in [`Fencing::recommended_timeouts`] as the daemon does. Blocks while the agents run; no device is contacted.
 pub fn read_fence_timeouts(fencing: &mut Fencing) {
     if let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build() {
-        fencing.advised = runtime.block_on(query(fencing));
+        fencing.recommended_timeouts = runtime.block_on(query_advised_timeouts(fencing));
     }
 }
 
 /// Returns the timeouts that one agent recommends. The programs of fence-agents declare a `power_timeout` instead of a
 /// `timeout` for each action.
 fn advised_timeouts(metadata: &AgentMetadata, params: &[(String, String)]) -> ActionTimeouts {
-    let parameter = |name| metadata.duration_of(name, params).unwrap_or_default();
+    let parameter = |name| metadata.duration_parameter(name, params).unwrap_or_default();
     let switch_time = parameter("power_timeout") + parameter("delay");
     let switch_time = (switch_time > USUAL_POWER_TIMEOUT).then(|| switch_time + LOGIN_TIME);
 

@@ -2,7 +2,7 @@
 //! signed only once.
 
 use hearth_types::LinkId;
-use hearth_wire::{KeyRing, Message, Oversize};
+use hearth_wire::{KeyRing, Message, OversizeError};
 use std::sync::Arc;
 
 /// The sealed packets of one message, one for each heartbeat path.
@@ -27,7 +27,7 @@ impl PacketCache {
         path: LinkId,
         version: u8,
         message: &Message,
-    ) -> Result<&[u8], Oversize> {
+    ) -> Result<&[u8], OversizeError> {
         if !self.key.as_ref().is_some_and(|(cached_version, cached_message)| {
             *cached_version == version && is_same_allocation(cached_message, message)
         }) {
@@ -72,9 +72,9 @@ mod tests {
     /// Harm: a peer receives an earlier message, or the packet for another path or wire version.
     #[test]
     fn cached_packet_equals_a_freshly_sealed_one() {
-        let ring = samples::ring("home", 1);
-        let first = Message::Heartbeat(Arc::new(samples::heartbeat()));
-        let mut changed = samples::heartbeat();
+        let ring = samples::test_key_ring("home", 1);
+        let first = Message::Heartbeat(Arc::new(samples::sample_heartbeat()));
+        let mut changed = samples::sample_heartbeat();
         changed.sequence += 1;
         let second = Message::Heartbeat(Arc::new(changed));
         let mut cache = PacketCache::default();
@@ -84,7 +84,7 @@ mod tests {
             ring.seal(version, LinkId(path), message, &mut expected).unwrap();
             assert_eq!(cache.packet(&ring, LinkId(path), version, message), Ok(&expected[..]));
         }
-        let other = samples::ring("home", 2);
+        let other = samples::test_key_ring("home", 2);
         cache.clear();
         let mut expected = Vec::new();
         other.seal(1, LinkId(0), &first, &mut expected).unwrap();

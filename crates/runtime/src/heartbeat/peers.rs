@@ -24,17 +24,17 @@ pub(crate) struct PeerAddresses {
     local: NodeName,
     /// All nodes in ha.cf.
     nodes: Vec<NodeName>,
-    /// For each peer and address: the peer's incarnation, and the local incarnation that its heartbeat named. A
-    /// heartbeat that names none may be an old one.
-    reported: BTreeMap<(NodeName, IpAddr), (Incarnation, Option<Incarnation>)>,
-    /// The time of the last inspection for each source of refused packets. The key `None` stands for a serial line.
+    /// The incarnations last reported for each peer and address: the peer's own, and this node's as named in the peer's
+    /// heartbeat. A heartbeat that names no incarnation of this node may be an old one.
+    reported_incarnations: BTreeMap<(NodeName, IpAddr), (Incarnation, Option<Incarnation>)>,
+    /// The time of the last inspection for each source of refused packets. The key `None` represents a serial line.
     inspected_at: BTreeMap<Option<IpAddr>, Timestamp>,
 }
 
 impl PeerAddresses {
     /// Creates an empty tracker. Packets from `local` itself are ignored.
     pub(crate) fn new(local: NodeName, nodes: Vec<NodeName>) -> PeerAddresses {
-        PeerAddresses { local, nodes, reported: BTreeMap::new(), inspected_at: BTreeMap::new() }
+        PeerAddresses { local, nodes, reported_incarnations: BTreeMap::new(), inspected_at: BTreeMap::new() }
     }
 
     /// Replaces the node list after a reload.
@@ -67,12 +67,12 @@ impl PeerAddresses {
         let local_incarnation =
             heartbeat.peers.iter().find(|report| report.node == self.local).map(|report| report.incarnation);
         let incarnations = (heartbeat.incarnation, local_incarnation);
-        let previous = self.reported.get(&key);
-        if previous == Some(&incarnations) || (previous.is_none() && self.reported.len() >= MAX_SOURCES) {
+        let previous = self.reported_incarnations.get(&key);
+        if previous == Some(&incarnations) || (previous.is_none() && self.reported_incarnations.len() >= MAX_SOURCES) {
             return None;
         }
 
-        self.reported.insert(key, incarnations);
+        self.reported_incarnations.insert(key, incarnations);
         Some(Input::PeerAddress { node: heartbeat.from.clone(), address })
     }
 
@@ -115,10 +115,10 @@ mod tests {
     use std::net::SocketAddr;
 
     fn heartbeat_from(name: &str) -> Heartbeat {
-        Heartbeat { from: name.into(), ..samples::heartbeat() }
+        Heartbeat { from: name.into(), ..samples::sample_heartbeat() }
     }
 
-    fn report(addresses: &mut PeerAddresses, name: &str, source: &str) -> Option<(String, IpAddr)> {
+    fn reported_address(addresses: &mut PeerAddresses, name: &str, source: &str) -> Option<(String, IpAddr)> {
         let source: SocketAddr = source.parse().unwrap();
         addresses.on_heartbeat(&heartbeat_from(name), &PacketSource::Address(source)).map(|input| match input {
             Input::PeerAddress { node, address } => (node.to_string(), address),
@@ -130,13 +130,13 @@ mod tests {
     fn each_address_of_a_peer_is_reported_once() {
         let mut addresses = PeerAddresses::new("a".into(), vec!["a".into(), "b".into()]);
         let first: IpAddr = [10, 0, 0, 2].into();
-        assert_eq!(report(&mut addresses, "b", "10.0.0.2:694"), Some(("b".into(), first)));
-        assert_eq!(report(&mut addresses, "b", "10.0.0.2:1024"), None, "a different port is the same node");
-        assert!(report(&mut addresses, "b", "10.0.1.2:694").is_some());
-        assert!(report(&mut addresses, "b", "[fd77::2]:694").is_some());
-        assert_eq!(report(&mut addresses, "b", "[fe80::2%3]:694"), None);
-        assert_eq!(report(&mut addresses, "a", "10.0.0.1:694"), None, "this node's packet was looped back");
-        assert!(report(&mut addresses, "c", "10.0.0.2:694").is_some());
+        assert_eq!(reported_address(&mut addresses, "b", "10.0.0.2:694"), Some(("b".into(), first)));
+        assert_eq!(reported_address(&mut addresses, "b", "10.0.0.2:1024"), None, "a different port is the same node");
+        assert!(reported_address(&mut addresses, "b", "10.0.1.2:694").is_some());
+        assert!(reported_address(&mut addresses, "b", "[fd77::2]:694").is_some());
+        assert_eq!(reported_address(&mut addresses, "b", "[fe80::2%3]:694"), None);
+        assert_eq!(reported_address(&mut addresses, "a", "10.0.0.1:694"), None, "this node's packet was looped back");
+        assert!(reported_address(&mut addresses, "c", "10.0.0.2:694").is_some());
         assert!(addresses.on_heartbeat(&heartbeat_from("b"), &PacketSource::Device("/dev/ttyS0".into())).is_none());
     }
 
@@ -144,11 +144,11 @@ mod tests {
     #[test]
     fn sender_of_refused_packets_is_reported_and_a_flood_is_not_inspected() {
         let mut addresses = PeerAddresses::new("a".into(), vec!["a".into(), "b".into()]);
-        let local_ring = samples::ring("home", 1);
+        let local_ring = samples::test_key_ring("home", 1);
         let sealed = |key: u8| {
             let mut packet = Vec::new();
             let message = Message::Heartbeat(heartbeat_from("b").into());
-            samples::ring("away", key).seal(2, hearth_types::LinkId(0), &message, &mut packet).unwrap();
+            samples::test_key_ring("away", key).seal(2, hearth_types::LinkId(0), &message, &mut packet).unwrap();
             packet
         };
         let (packet, encrypted) = (sealed(1), sealed(5));
@@ -180,7 +180,7 @@ mod tests {
     fn r_wire_1_packet_replayed_from_many_addresses_uses_bounded_memory() {
         let mut addresses = PeerAddresses::new("a".into(), vec!["a".into(), "b".into()]);
         let reported = (0..10_000_u32).filter(|number| {
-            report(&mut addresses, "b", &format!("{}:694", std::net::Ipv4Addr::from(*number))).is_some()
+            reported_address(&mut addresses, "b", &format!("{}:694", std::net::Ipv4Addr::from(*number))).is_some()
         });
         assert_eq!(reported.count(), MAX_SOURCES);
     }

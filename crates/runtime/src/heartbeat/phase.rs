@@ -1,17 +1,20 @@
 //! Aligns the heartbeats of a small cluster, so that each node sends and receives in one wakeup.
 //!
 //! Most of the cost of a heartbeat is waking a processor with cold caches. Each node therefore adopts the phase of the
-//! audible node whose name sorts first, by sending one heartbeat early. A heartbeat is never delayed for this.
+//! reachable node whose name sorts first, by sending one heartbeat early. A heartbeat is never delayed for this.
 
 use hearth_types::{NodeName, Timestamp};
 use std::time::Duration;
 
-/// Heartbeats that are at most this far apart find the caches warm, and count as being in phase.
+/// The maximum distance between two heartbeats that count as being in phase. Within this time, the caches are still
+/// warm.
 const PHASE_TOLERANCE: Duration = Duration::from_millis(1);
-/// This many consecutive heartbeats at keepalive intervals show the peer's phase. Fewer could be unscheduled responses.
+/// The number of consecutive heartbeats at keepalive intervals that establish a peer's phase. Fewer could be
+/// unscheduled responses.
 const STEADY_HEARTBEATS: u8 = 3;
-/// In a larger cluster, simultaneous packets would queue behind each other.
-const MAX_NODES: usize = 7;
+/// The largest cluster whose heartbeats are aligned. In a larger one, simultaneous packets would queue behind each
+/// other.
+const MAX_ALIGNED_NODES: usize = 7;
 
 /// The phase of the node whose heartbeats this node follows.
 #[derive(Debug, Default)]
@@ -20,7 +23,7 @@ pub(crate) struct HeartbeatPhase(Option<ReferenceNode>);
 #[derive(Debug)]
 struct ReferenceNode {
     node: NodeName,
-    heard_at: Timestamp,
+    last_heartbeat_at: Timestamp,
     /// The number of consecutive heartbeats that arrived on schedule, but out of phase with this node's.
     out_of_phase_count: u8,
 }
@@ -38,18 +41,19 @@ impl HeartbeatPhase {
     /// Handles a heartbeat from a network path. Returns true if this node should send its heartbeat now, and schedule
     /// the next ones from this time.
     pub(crate) fn on_heartbeat(&mut self, local: LocalSchedule<'_>, from: &NodeName, at: Timestamp) -> bool {
-        if from >= local.node || local.node_count > MAX_NODES {
+        if from >= local.node || local.node_count > MAX_ALIGNED_NODES {
             return false;
         }
 
         let is_still_reference = |reference: &&mut ReferenceNode| {
-            reference.node <= *from && at.since(reference.heard_at) < local.keepalive * u32::from(STEADY_HEARTBEATS)
+            reference.node <= *from
+                && at.since(reference.last_heartbeat_at) < local.keepalive * u32::from(STEADY_HEARTBEATS)
         };
         let Some(reference) = self.0.as_mut().filter(is_still_reference) else {
-            self.0 = Some(ReferenceNode { node: from.clone(), heard_at: at, out_of_phase_count: 0 });
+            self.0 = Some(ReferenceNode { node: from.clone(), last_heartbeat_at: at, out_of_phase_count: 0 });
             return false;
         };
-        let gap = at.since(reference.heard_at);
+        let gap = at.since(reference.last_heartbeat_at);
         // Ignore other peers, and copies of the same heartbeat from another network.
         if reference.node != *from || gap < local.keepalive / 2 {
             return false;
@@ -57,7 +61,7 @@ impl HeartbeatPhase {
 
         let is_out_of_phase = is_out_of_phase(local.keepalive, local.next_beat_at, at);
         let is_steady = gap.abs_diff(local.keepalive) < PHASE_TOLERANCE / 2;
-        (reference.heard_at, reference.out_of_phase_count) =
+        (reference.last_heartbeat_at, reference.out_of_phase_count) =
             (at, if is_out_of_phase && is_steady { reference.out_of_phase_count + 1 } else { 0 });
         reference.out_of_phase_count %= STEADY_HEARTBEATS;
         is_out_of_phase && is_steady && reference.out_of_phase_count == 0
@@ -116,9 +120,9 @@ mod tests {
 
     /// Harm: two nodes chase each other's phase, or follow an irregular peer, and send extra heartbeats forever.
     #[test]
-    fn later_names_irregular_peers_and_large_clusters_are_not_followed() {
+    fn no_alignment_with_later_names_irregular_peers_or_large_clusters() {
         assert_eq!(early_heartbeats(2, heartbeats_from("z", 0, KEEPALIVE)), [0; 0]);
         assert_eq!(early_heartbeats(2, heartbeats_from("a", 0, KEEPALIVE * 3 / 4)), [0; 0]);
-        assert_eq!(early_heartbeats(MAX_NODES + 1, heartbeats_from("a", 0, KEEPALIVE)), [0; 0]);
+        assert_eq!(early_heartbeats(MAX_ALIGNED_NODES + 1, heartbeats_from("a", 0, KEEPALIVE)), [0; 0]);
     }
 }

@@ -17,20 +17,20 @@ const MAX_SOURCES: usize = 32;
 
 /// The source by which packets are grouped. It omits the port, because a forger can use a new port for each packet.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-enum Origin {
+enum PacketOrigin {
     Address(IpAddr),
     Device(Arc<str>),
     Unknown,
     Many,
 }
 
-impl Origin {
+impl PacketOrigin {
     fn describe(&self) -> String {
         match self {
-            Origin::Address(address) => address.to_string(),
-            Origin::Device(device) => device.to_string(),
-            Origin::Unknown => "an unknown source".into(),
-            Origin::Many => "many sources".into(),
+            PacketOrigin::Address(address) => address.to_string(),
+            PacketOrigin::Device(device) => device.to_string(),
+            PacketOrigin::Unknown => "an unknown source".into(),
+            PacketOrigin::Many => "many sources".into(),
         }
     }
 }
@@ -38,7 +38,7 @@ impl Origin {
 /// The counts of refused packets in the current interval.
 #[derive(Default)]
 pub(crate) struct RefusedPackets {
-    counts: BTreeMap<(LinkId, PacketError, Origin), u64>,
+    counts: BTreeMap<(LinkId, PacketError, PacketOrigin), u64>,
     due_at: Option<Timestamp>,
 }
 
@@ -46,14 +46,14 @@ impl RefusedPackets {
     /// Counts one refused packet.
     pub(crate) fn record(&mut self, link: LinkId, reason: PacketError, source: PacketSource) {
         let origin = match source {
-            PacketSource::Address(source) => Origin::Address(source.ip()),
-            PacketSource::Device(device) => Origin::Device(device),
-            PacketSource::Unknown => Origin::Unknown,
+            PacketSource::Address(source) => PacketOrigin::Address(source.ip()),
+            PacketSource::Device(device) => PacketOrigin::Device(device),
+            PacketSource::Unknown => PacketOrigin::Unknown,
         };
 
         let mut key = (link, reason, origin);
         if self.counts.len() >= MAX_SOURCES && !self.counts.contains_key(&key) {
-            key.2 = Origin::Many;
+            key.2 = PacketOrigin::Many;
         }
         *self.counts.entry(key).or_default() += 1;
         self.due_at.get_or_insert_with(|| clock::now() + REPORT_INTERVAL);
@@ -65,18 +65,15 @@ impl RefusedPackets {
     }
 
     /// Returns the reports and resets the counts if the interval has ended.
-    pub(crate) fn take_due(&mut self, now: Timestamp) -> Vec<Input> {
-        if self.due_at.is_none_or(|due| now < due) { Vec::new() } else { self.take_all() }
+    pub(crate) fn take_due_reports(&mut self, now: Timestamp) -> Vec<Input> {
+        if self.due_at.is_none_or(|due| now < due) { Vec::new() } else { self.take_all_reports() }
     }
 
     /// Returns the reports and resets the counts, even if the interval has not ended.
-    pub(crate) fn take_all(&mut self) -> Vec<Input> {
+    pub(crate) fn take_all_reports(&mut self) -> Vec<Input> {
         self.due_at = None;
-        let to_input = |((link, reason, origin), count): ((LinkId, PacketError, Origin), u64)| Input::PacketsRefused {
-            link,
-            reason: reason.to_string(),
-            source: origin.describe(),
-            count,
+        let to_input = |((link, reason, origin), count): ((LinkId, PacketError, PacketOrigin), u64)| {
+            Input::PacketsRefused { link, reason: reason.to_string(), source: origin.describe(), count }
         };
         std::mem::take(&mut self.counts).into_iter().map(to_input).collect()
     }
@@ -96,8 +93,8 @@ mod tests {
             refused.record(LinkId(0), PacketError::BadTag(1), PacketSource::Address(source));
         }
         let due = refused.next_deadline().unwrap();
-        assert!(refused.take_due(due.before(REPORT_INTERVAL)).is_empty());
-        let reports = refused.take_due(due);
+        assert!(refused.take_due_reports(due.saturating_sub(REPORT_INTERVAL)).is_empty());
+        let reports = refused.take_due_reports(due);
         assert!(reports.len() <= MAX_SOURCES + 1);
         let count = |input: &Input| if let Input::PacketsRefused { count, .. } = input { *count } else { 0 };
         assert_eq!(reports.iter().map(count).sum::<u64>(), 50_000);

@@ -42,7 +42,8 @@ impl SharedSender {
     }
 }
 
-/// Wraps a part of the connection list in a segment that belongs to no channel.
+/// Wraps a part of this node's client connection list in a segment. The segment belongs to no reliable channel, so its
+/// sequence and session fields are unused.
 pub(crate) fn list_segment(from: NodeName, bytes: Vec<u8>) -> Segment {
     Segment {
         from,
@@ -51,7 +52,7 @@ pub(crate) fn list_segment(from: NodeName, bytes: Vec<u8>) -> Segment {
         to_incarnation: Incarnation::default(),
         number: 0,
         acknowledged: 0,
-        last: true,
+        ends_message: true,
         bytes,
         session: 0,
         to_session: None,
@@ -82,14 +83,14 @@ impl PacketSender {
 
     /// Repeats the last heartbeat if the next one is overdue (R-MEM-10). Returns the time at which to check again.
     pub(crate) fn repeat_if_overdue(&mut self, now: Timestamp) -> Timestamp {
-        if let Some((version, heartbeat)) = self.repeater.repeat(now) {
+        if let Some((version, heartbeat)) = self.repeater.repeat_heartbeat(now) {
             let message = Message::Heartbeat(heartbeat);
             self.paths.flush_serial(now, &mut self.link_changes);
             for link in 0..self.paths.link_count() {
                 self.send(now, LinkId(link as u8), version, &message);
             }
         }
-        self.repeater.due().unwrap_or(now + self.timing.keepalive)
+        self.repeater.next_repeat_at().unwrap_or(now + self.timing.keepalive)
     }
 
     /// Opens the links whose next attempt is due. See [`HeartbeatPorts::reopen_ports`] for `interfaces_changed`.

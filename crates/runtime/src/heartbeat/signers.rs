@@ -20,8 +20,13 @@ impl PeerKeys {
         }
     }
 
-    /// Returns one objection for each peer that has signed with a `removed` key within `deadtime`.
-    pub(crate) fn objections(&self, now: Timestamp, deadtime: Duration, removed: &BTreeSet<u8>) -> Vec<String> {
+    /// Returns a reason to refuse a reload for each peer that has signed with a `removed` key within `deadtime`.
+    pub(crate) fn reload_refusal_reasons(
+        &self,
+        now: Timestamp,
+        deadtime: Duration,
+        removed: &BTreeSet<u8>,
+    ) -> Vec<String> {
         let affected = self.0.iter().filter(|(_, (key, at))| removed.contains(key) && now.since(*at) < deadtime);
         let describe = |(peer, (key, _)): (&NodeName, &(u8, Timestamp))| {
             format!(
@@ -58,18 +63,18 @@ mod tests {
         peer_keys.on_heartbeat(now, &"b".into(), 1);
         // Key 1 is removed, or replaced by a different key with the same index.
         for new_keys in [keys(&[(2, "new")]), keys(&[(1, "other"), (2, "new")])] {
-            let objections = peer_keys.objections(now, DEADTIME, &removed_keys(&both, &new_keys));
-            assert!(objections.len() == 1 && objections[0].starts_with("b still signs with key 1"), "{objections:?}");
+            let reasons = peer_keys.reload_refusal_reasons(now, DEADTIME, &removed_keys(&both, &new_keys));
+            assert!(reasons.len() == 1 && reasons[0].starts_with("b still signs with key 1"), "{reasons:?}");
         }
-        assert!(peer_keys.objections(now, DEADTIME, &removed_keys(&both, &keys(&[(1, "old")]))).is_empty());
+        assert!(peer_keys.reload_refusal_reasons(now, DEADTIME, &removed_keys(&both, &keys(&[(1, "old")]))).is_empty());
         let without_old_key = removed_keys(&both, &keys(&[(2, "new")]));
         assert!(
-            peer_keys.objections(now + DEADTIME, DEADTIME, &without_old_key).is_empty(),
+            peer_keys.reload_refusal_reasons(now + DEADTIME, DEADTIME, &without_old_key).is_empty(),
             "a dead peer does not block the removal"
         );
         peer_keys.on_heartbeat(now, &"b".into(), 2);
         assert!(
-            peer_keys.objections(now, DEADTIME, &without_old_key).is_empty(),
+            peer_keys.reload_refusal_reasons(now, DEADTIME, &without_old_key).is_empty(),
             "the peer has switched to the new key"
         );
     }

@@ -22,7 +22,7 @@ const MAX_REPLY_INTERVALS: u32 = 64;
 ///
 /// # Errors
 /// The raw sockets cannot be opened.
-pub(crate) async fn run(targets: Vec<PingTarget>, interval: Duration, to_loop: LoopSender) -> io::Result<()> {
+pub(crate) async fn ping_targets(targets: Vec<PingTarget>, interval: Duration, to_loop: LoopSender) -> io::Result<()> {
     if targets.is_empty() {
         return std::future::pending().await;
     }
@@ -40,7 +40,7 @@ pub(crate) async fn run(targets: Vec<PingTarget>, interval: Duration, to_loop: L
     loop {
         tokio::select! {
             _ = ticker.tick() => {
-                // An empty set means that the addresses could not be listed.
+                // Keep the previous addresses if the new set is empty, which means that they could not be listed.
                 local_ips = Some(local_addresses()).filter(|found| !found.is_empty()).unwrap_or(local_ips);
                 send_requests(&pinger, &targets, interval, &mut sent);
             }

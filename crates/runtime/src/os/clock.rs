@@ -11,7 +11,7 @@ pub fn now() -> Timestamp {
 
 /// Converts a timestamp to milliseconds since the Unix epoch. Use the result only for display.
 pub fn wall_ms(at: Timestamp) -> u64 {
-    to_wall(at) / 1_000_000
+    to_wall_nanos(at) / 1_000_000
 }
 
 /// Returns the current wall time in milliseconds since the Unix epoch. Use the result only for display.
@@ -21,7 +21,7 @@ pub(crate) fn wall_now_ms() -> u64 {
 
 /// Converts a timestamp to microseconds since the Unix epoch.
 pub(crate) fn wall_us(at: Timestamp) -> u64 {
-    to_wall(at) / 1_000
+    to_wall_nanos(at) / 1_000
 }
 
 /// Formats a wall time in the local time zone, for example `2026-11-21T14:05:03.250000+01:00`.
@@ -42,7 +42,7 @@ pub(crate) fn from_wall(stamp: Duration) -> Timestamp {
     }
 }
 
-fn to_wall(at: Timestamp) -> u64 {
+fn to_wall_nanos(at: Timestamp) -> u64 {
     let (boot, wall) = (read_nanos(ClockId::CLOCK_BOOTTIME), read_nanos(ClockId::CLOCK_REALTIME));
     wall.saturating_sub(boot).saturating_add(at.0)
 }

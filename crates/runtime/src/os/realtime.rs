@@ -30,7 +30,7 @@ mod tests {
     use super::*;
 
     /// Returns the scheduling policy and priority of the calling thread, as /proc lists them.
-    fn scheduling() -> (String, String) {
+    fn current_scheduling() -> (String, String) {
         let text = std::fs::read_to_string(format!("/proc/self/task/{}/stat", nix::unistd::gettid())).unwrap();
         let fields: Vec<&str> = text.rsplit_once(')').unwrap().1.split_whitespace().collect();
         (fields[38].to_owned(), fields[37].to_owned())
@@ -41,11 +41,11 @@ mod tests {
     fn helper_thread_is_realtime_and_its_children_are_not() {
         let expected = |policy: &str, priority: &str| (policy.to_owned(), priority.to_owned());
         raise_startup_priority();
-        assert_eq!(scheduling(), expected("2", "1"));
+        assert_eq!(current_scheduling(), expected("2", "1"));
         set_helper_priority(Some(5));
-        assert_eq!(scheduling(), expected("2", "4"));
-        assert_eq!(std::thread::spawn(scheduling).join().unwrap(), expected("0", "0"));
+        assert_eq!(current_scheduling(), expected("2", "4"));
+        assert_eq!(std::thread::spawn(current_scheduling).join().unwrap(), expected("0", "0"));
         set_helper_priority(None);
-        assert_eq!(scheduling(), expected("0", "0"));
+        assert_eq!(current_scheduling(), expected("0", "0"));
     }
 }

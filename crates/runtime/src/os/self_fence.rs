@@ -11,10 +11,10 @@ use std::path::Path;
 
 /// The kernel resets the machine when `b` is written to this file. Opening it has no effect.
 #[cfg(not(test))]
-const TRIGGER: &str = "/proc/sysrq-trigger";
+const SYSRQ_TRIGGER_PATH: &str = "/proc/sysrq-trigger";
 /// A path that does not exist, so that no test can reset the machine.
 #[cfg(test)]
-const TRIGGER: &str = "/nonexistent/sysrq-trigger";
+const SYSRQ_TRIGGER_PATH: &str = "/nonexistent/sysrq-trigger";
 
 /// The initial PID namespace, which has this inode number on every Linux system.
 const INITIAL_PID_NAMESPACE: &str = "pid:[4026531836]";
@@ -27,9 +27,12 @@ pub fn refusal_reason() -> Option<String> {
         Ok([link("/proc/self/ns/pid")?, link("/proc/self/ns/net")?, link("/proc/1/ns/net")?])
     };
     match read_namespaces() {
-        Ok([pid_namespace, net_namespace, init_net_namespace]) => {
-            check_environment(&pid_namespace, &net_namespace, &init_net_namespace, Path::new(TRIGGER).exists())
-        }
+        Ok([pid_namespace, net_namespace, init_net_namespace]) => check_environment(
+            &pid_namespace,
+            &net_namespace,
+            &init_net_namespace,
+            Path::new(SYSRQ_TRIGGER_PATH).exists(),
+        ),
         Err(error) => Some(format!("cannot determine whether this is a container ({error})")),
     }
 }
@@ -46,7 +49,7 @@ fn check_environment(
     if net_namespace != init_net_namespace {
         return Some("this is a network namespace, so the reset would hit the whole machine".into());
     }
-    (!has_trigger).then(|| format!("this kernel has no {TRIGGER} (CONFIG_MAGIC_SYSRQ)"))
+    (!has_trigger).then(|| format!("this kernel has no {SYSRQ_TRIGGER_PATH} (CONFIG_MAGIC_SYSRQ)"))
 }
 
 /// The open trigger file. It is opened in advance, so that a reset does not depend on a path lookup or a free
@@ -63,7 +66,7 @@ impl ResetTrigger {
         if let Some(reason) = refusal_reason() {
             bail!(reason);
         }
-        ResetTrigger::open_at(Path::new(TRIGGER))
+        ResetTrigger::open_at(Path::new(SYSRQ_TRIGGER_PATH))
     }
 
     fn open_at(path: &Path) -> anyhow::Result<ResetTrigger> {
@@ -86,7 +89,7 @@ mod tests {
 
     #[test]
     fn container_or_lab_node_never_resets_its_host() {
-        // R-LEASE-6
+        // Only the host's own namespaces may use the reset trigger (R-LEASE-6).
         let net = "net:[4026531833]";
         assert_eq!(check_environment(INITIAL_PID_NAMESPACE, net, net, true), None);
         for (pid_namespace, net_namespace, has_trigger, expected) in [
@@ -110,7 +113,7 @@ mod tests {
 
     #[test]
     fn tests_never_open_the_real_trigger_and_a_reset_writes_one_byte() {
-        assert!(ResetTrigger::open().is_err(), "{TRIGGER}");
+        assert!(ResetTrigger::open().is_err(), "{SYSRQ_TRIGGER_PATH}");
         let file = tempfile::NamedTempFile::new().unwrap();
         let mut trigger = ResetTrigger::open_at(file.path()).unwrap();
         assert_eq!(std::fs::read(file.path()).unwrap(), b"", "opening writes nothing");

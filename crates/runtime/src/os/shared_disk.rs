@@ -1,6 +1,6 @@
 //! Direct I/O on the shared disk, which bypasses all caches and transfers whole, aligned sectors.
 
-use hearth_slots::{Device, DeviceError, SECTOR_SIZE};
+use hearth_slots::{BlockDevice, DeviceError, SECTOR_SIZE};
 use nix::sys::stat::{SFlag, fstat};
 use std::fs::File;
 use std::os::fd::AsFd;
@@ -41,7 +41,7 @@ impl SharedDisk {
     }
 }
 
-impl Device for SharedDisk {
+impl BlockDevice for SharedDisk {
     fn read(&mut self, offset: u64, into: &mut [u8]) -> Result<(), DeviceError> {
         self.aligned_buffer(into.len());
         let SharedDisk { file, buffer } = self;

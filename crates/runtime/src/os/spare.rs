@@ -16,16 +16,16 @@ use std::path::Path;
 /// The byte that fills the part of a file that its content does not need.
 pub(crate) const PADDING: u8 = b' ';
 /// The mode of the files, which may hold passwords.
-const MODE: u32 = 0o600;
+const FILE_MODE: u32 = 0o600;
 /// The attribute that makes Btrfs overwrite data in place (`chattr +C`).
 const FS_NOCOW_FL: i32 = 0x0080_0000;
 
 /// Opens a spare file for writing, and creates it if necessary.
 pub(crate) fn open(spare: &Path) -> io::Result<File> {
-    let file = OpenOptions::new().write(true).create(true).truncate(false).mode(MODE).open(spare)?;
+    let file = OpenOptions::new().write(true).create(true).truncate(false).mode(FILE_MODE).open(spare)?;
     restrict_permissions(&file);
     if is_copy_on_write(&file) {
-        // Only an empty file accepts the attribute. If Btrfs refuses it, `reserve` requires free space instead.
+        // Only an empty file accepts the attribute. If Btrfs refuses it, `reserve_space` requires free space instead.
         file.set_len(0)?;
         let _ = sys::file_attributes(&file).and_then(|flags| sys::set_file_attributes(&file, flags | FS_NOCOW_FL));
     }
@@ -34,8 +34,8 @@ pub(crate) fn open(spare: &Path) -> io::Result<File> {
 
 /// Makes a file readable only by its owner, if the file system has modes.
 pub(crate) fn restrict_permissions(file: &File) {
-    if file.metadata().is_ok_and(|metadata| metadata.mode() & 0o777 != MODE) {
-        let _ = file.set_permissions(Permissions::from_mode(MODE));
+    if file.metadata().is_ok_and(|metadata| metadata.mode() & 0o777 != FILE_MODE) {
+        let _ = file.set_permissions(Permissions::from_mode(FILE_MODE));
     }
 }
 
@@ -46,7 +46,7 @@ pub(crate) fn is_copy_on_write(file: &File) -> bool {
 }
 
 /// Overwrites all of a spare file with `head` and `tail`, and puts as much padding between them as its length requires.
-pub(crate) fn fill(spare: &Path, head: &[u8], tail: &[u8]) -> io::Result<File> {
+pub(crate) fn overwrite_padded(spare: &Path, head: &[u8], tail: &[u8]) -> io::Result<File> {
     let mut file = open(spare)?;
     let gap = file.metadata()?.len().saturating_sub((head.len() + tail.len()) as u64);
     file.write_all(head)?;
@@ -56,7 +56,7 @@ pub(crate) fn fill(spare: &Path, head: &[u8], tail: &[u8]) -> io::Result<File> {
 }
 
 /// Gives the spare file the name `target`. The previous target, if any, becomes the spare where the file system can swap names.
-pub(crate) fn swap(spare: &Path, target: &Path) -> io::Result<()> {
+pub(crate) fn swap_with_target(spare: &Path, target: &Path) -> io::Result<()> {
     match renameat2(AT_FDCWD, spare, AT_FDCWD, target, RenameFlags::RENAME_EXCHANGE) {
         Err(Errno::ENOENT | Errno::EINVAL | Errno::ENOSYS | Errno::EOPNOTSUPP) => std::fs::rename(spare, target),
         result => Ok(result?),
@@ -67,7 +67,7 @@ pub(crate) fn swap(spare: &Path, target: &Path) -> io::Result<()> {
 ///
 /// # Errors
 /// The disk is full. Where the file system cannot reserve space, it is enough that the space is free now.
-pub(crate) fn reserve(file: &File, bytes: u64) -> io::Result<()> {
+pub(crate) fn reserve_space(file: &File, bytes: u64) -> io::Result<()> {
     if !is_copy_on_write(file) {
         // XFS requires free space even for a range that is already allocated.
         if file.metadata()?.blocks() * 512 >= bytes {
@@ -91,12 +91,12 @@ pub(crate) fn replace_text(path: &Path, text: &str, capacity: u64) -> io::Result
     let mut spare = path.as_os_str().to_owned();
     spare.push(".new");
     let spare = Path::new(&spare);
-    let file = fill(spare, text.as_bytes(), &[])?;
-    swap(spare, path)?;
+    let file = overwrite_padded(spare, text.as_bytes(), &[])?;
+    swap_with_target(spare, path)?;
 
     let bytes = capacity.max(2 * text.len() as u64).next_power_of_two();
     // A failure is ignored: this version is already in place, and the next call tries again.
-    let _ = open(spare).and_then(|spare| reserve(&spare, bytes)).and_then(|()| reserve(&file, bytes));
+    let _ = open(spare).and_then(|spare| reserve_space(&spare, bytes)).and_then(|()| reserve_space(&file, bytes));
     Ok(())
 }
 

@@ -8,7 +8,7 @@ use std::os::fd::{AsRawFd, BorrowedFd, FromRawFd, OwnedFd};
 /// The stack size of the daemon's threads; the system's default would be 8 MiB each.
 pub(crate) const STACK_SIZE: usize = 512 << 10;
 
-/// The thread id that stands for the calling thread.
+/// The thread id that refers to the calling thread.
 pub(crate) const CURRENT_THREAD: Pid = Pid::from_raw(0);
 
 fn set_scheduler(thread: Pid, policy: i32, priority: u8) -> io::Result<()> {

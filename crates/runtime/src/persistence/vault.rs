@@ -74,7 +74,7 @@ fn decrypt_legacy(key: &[u8], salt: &[u8], content: &[u8]) -> Option<Vec<u8>> {
     Some(plain)
 }
 
-fn random<const N: usize>() -> io::Result<[u8; N]> {
+fn random_array<const N: usize>() -> io::Result<[u8; N]> {
     let mut bytes = [0; N];
     File::open("/dev/urandom")?.read_exact(&mut bytes)?;
     Ok(bytes)
@@ -89,15 +89,14 @@ pub(crate) fn load_or_create_key(directory: &Path) -> io::Result<Vec<u8>> {
     }
 
     // A hard link publishes the key atomically, and keeps the first key if another writer creates one at the same time.
-    let temporary = directory.join(format!("{KEY_FILE}.{:016x}", u64::from_le_bytes(random()?)));
+    let temporary = directory.join(format!("{KEY_FILE}.{:016x}", u64::from_le_bytes(random_array()?)));
     let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&temporary)?;
-    let linked =
-        file.write_all(&random::<32>()?).and_then(|()| file.sync_all()).and_then(|()| {
-            match std::fs::hard_link(&temporary, &path) {
-                Err(error) if error.kind() != io::ErrorKind::AlreadyExists => Err(error),
-                _ => Ok(()),
-            }
-        });
+    let linked = file.write_all(&random_array::<32>()?).and_then(|()| file.sync_all()).and_then(|()| {
+        match std::fs::hard_link(&temporary, &path) {
+            Err(error) if error.kind() != io::ErrorKind::AlreadyExists => Err(error),
+            _ => Ok(()),
+        }
+    });
 
     std::fs::remove_file(&temporary)?;
     linked?;
@@ -110,7 +109,7 @@ pub(crate) fn load_or_create_key(directory: &Path) -> io::Result<Vec<u8>> {
 /// # Errors
 /// There is no key, and none can be created.
 pub(crate) fn encrypt(directory: &Path, text: &str) -> io::Result<String> {
-    let salt = random()?;
+    let salt = random_array()?;
     let mut bytes = text.as_bytes().to_vec();
     let tag = ChunkCipher::new(&load_or_create_key(directory)?, salt)?.encrypt_chunk(&mut bytes)?;
     let digits = salt.iter().chain(&tag).chain(&bytes).flat_map(|byte| [byte >> 4, byte & 15]);
@@ -119,7 +118,7 @@ pub(crate) fn encrypt(directory: &Path, text: &str) -> io::Result<String> {
 }
 
 /// Returns true if `text` is the result of [`encrypt`], in the current or the legacy format.
-pub(crate) fn is_sealed(text: &str) -> bool {
+pub(crate) fn is_encrypted(text: &str) -> bool {
     text.starts_with(TEXT_PREFIX) || text.starts_with(LEGACY_TEXT_PREFIX)
 }
 
@@ -162,13 +161,13 @@ impl RecordingFile {
     /// The key cannot be read or created, or the header cannot be written.
     pub(crate) fn new(mut file: File, key_dir: Option<&Path>) -> io::Result<RecordingFile> {
         let Some(directory) = key_dir else { return Ok(RecordingFile { file, cipher: None }) };
-        let salt = random()?;
+        let salt = random_array()?;
         let cipher = ChunkCipher::new(&load_or_create_key(directory)?, salt)?;
         file.write_all(&[&FILE_MAGIC[..], &salt].concat())?;
         Ok(RecordingFile { file, cipher: Some(cipher) })
     }
 
-    pub(crate) fn is_sealed(&self) -> bool {
+    pub(crate) fn is_encrypted(&self) -> bool {
         self.cipher.is_some()
     }
 

@@ -11,10 +11,10 @@ use std::path::{Path, PathBuf};
 /// complement, which reveals a partial write.
 const LEASE_RECORD_LEN: usize = 36 + 16 + 16;
 /// The space that is reserved for the note, in bytes. A standby needs it for all resources that it may take over.
-const NOTE_RESERVE: u64 = 128 << 10;
+const NOTE_RESERVE_BYTES: u64 = 128 << 10;
 
-/// The file that tells the next daemon until when it may keep the address gate open. It is written with every tick of
-/// the gate.
+/// The file that tells the next daemon until when it may keep the address gate open. It is written with every renewal
+/// of the gate.
 #[derive(Debug)]
 pub(crate) struct LeaseFile {
     file: File,
@@ -22,9 +22,10 @@ pub(crate) struct LeaseFile {
     is_failing: bool,
 }
 
-/// The file that lists the resources on this node. With hundreds of resources a write takes milliseconds.
+/// The boot note, which lists the resources on this node for the next daemon. With hundreds of resources a write takes
+/// milliseconds.
 #[derive(Debug)]
-pub(crate) struct NoteFile {
+pub(crate) struct BootNoteFile {
     path: PathBuf,
     boot_id: String,
 }
@@ -33,7 +34,7 @@ pub(crate) struct NoteFile {
 #[derive(Debug)]
 pub(crate) struct VolatileFiles {
     pub(crate) lease: LeaseFile,
-    pub(crate) note: NoteFile,
+    pub(crate) note: BootNoteFile,
     /// The note and the end of the lease that the previous daemon has left during this boot.
     pub(crate) inherited: (Option<String>, Option<Timestamp>),
 }
@@ -49,28 +50,29 @@ impl VolatileFiles {
         hearth_agents::filesystem::set_run_dir(directory);
         let boot_id = std::fs::read_to_string("/proc/sys/kernel/random/boot_id")?.trim().to_owned();
 
-        let note = NoteFile { path: directory.join("note"), boot_id: boot_id.clone() };
+        let note = BootNoteFile { path: directory.join("note"), boot_id: boot_id.clone() };
         let text = std::fs::read_to_string(&note.path).ok();
         let text =
             text.and_then(|text| Some(text.strip_prefix(boot_id.as_str())?.strip_prefix('\n')?.trim_end().to_owned()));
 
         let path = directory.join("lease");
         let file = OpenOptions::new().create(true).truncate(false).read(true).write(true).open(path)?;
-        // A standby writes its first lease during a failover. If there is no space even now, that write reports it.
-        let _ = spare::reserve(&file, LEASE_RECORD_LEN as u64);
+        // Reserve the space now, because a standby writes its first lease during a failover. If the reservation fails,
+        // that later write reports the error.
+        let _ = spare::reserve_space(&file, LEASE_RECORD_LEN as u64);
         let mut record = [0; LEASE_RECORD_LEN];
         let lease_end = file.read_exact_at(&mut record, 0).ok().and_then(|()| parse_lease_record(&record, &boot_id));
         Ok(VolatileFiles { lease: LeaseFile { file, boot_id, is_failing: false }, note, inherited: (text, lease_end) })
     }
 }
 
-impl NoteFile {
-    /// Replaces the note.
+impl BootNoteFile {
+    /// Replaces the contents of the boot note with `text`.
     ///
     /// # Errors
     /// The file cannot be written.
     pub(crate) fn write(&self, text: &str) -> io::Result<()> {
-        spare::replace_text(&self.path, &format!("{}\n{text}", self.boot_id), NOTE_RESERVE)
+        spare::replace_text(&self.path, &format!("{}\n{text}", self.boot_id), NOTE_RESERVE_BYTES)
     }
 }
 

@@ -21,7 +21,7 @@ use tokio::task::JoinSet;
 const MAX_QUEUED_ALERTS: usize = 64;
 
 /// The path of an alert script, and its recipient.
-type Destination = (String, Option<String>);
+type AlertDestination = (String, Option<String>);
 
 struct AlertJob {
     id: AlertId,
@@ -36,7 +36,7 @@ pub(crate) struct AlertDispatcher {
     to_loop: LoopSender,
     /// The environment variables that every script on this node receives.
     base_environment: BTreeMap<String, OsString>,
-    queues: BTreeMap<Destination, mpsc::Sender<AlertJob>>,
+    queues: BTreeMap<AlertDestination, mpsc::Sender<AlertJob>>,
     workers: JoinSet<()>,
 }
 
@@ -62,8 +62,8 @@ impl AlertDispatcher {
 
     /// Queues an alert for one destination. The result is always reported as `Input::AlertFinished`. Needs the tokio
     /// runtime.
-    pub(crate) fn send(&mut self, id: AlertId, alert: &Alert, destination: Destination, timeout: Duration) {
-        let environment = self.environment(alert, destination.1.as_deref());
+    pub(crate) fn queue_alert(&mut self, id: AlertId, alert: &Alert, destination: AlertDestination, timeout: Duration) {
+        let environment = self.script_environment(alert, destination.1.as_deref());
         let job = AlertJob { id, environment, timeout, queued_at: Instant::now() };
 
         // Reap the workers of destinations that were removed from ha.cf.
@@ -87,7 +87,7 @@ impl AlertDispatcher {
 
     /// Waits up to `timeout` for the queued alerts. Scripts that are still running after that are terminated, with a
     /// warning.
-    pub(crate) async fn finish(mut self, timeout: Duration) {
+    pub(crate) async fn wait_for_delivery(mut self, timeout: Duration) {
         self.queues.clear();
         let all_finished = async { while self.workers.join_next().await.is_some() {} };
         if tokio::time::timeout(timeout, all_finished).await.is_err() {
@@ -99,7 +99,7 @@ impl AlertDispatcher {
     }
 
     /// Returns the complete environment of an alert script, which inherits no variables from the daemon.
-    fn environment(&self, alert: &Alert, recipient: Option<&str>) -> Vec<(OsString, OsString)> {
+    fn script_environment(&self, alert: &Alert, recipient: Option<&str>) -> Vec<(OsString, OsString)> {
         let mut variables = self.base_environment.clone();
         let wall_us = clock::wall_us(alert.at);
         let extra = [
@@ -110,7 +110,8 @@ impl AlertDispatcher {
             ("CRM_alert_timestamp_usec", (wall_us % 1_000_000).to_string()),
         ];
 
-        // The script needs the real recipient, which may be the URL of a webhook.
+        // Mask secrets only in the alert's own variables. The recipient stays unmasked, because it may be the URL of a
+        // webhook that the script must call.
         let masked = alert.environment().into_iter().map(|(name, value)| (name, secrets::mask(&value)));
         variables.extend(masked.chain(extra).map(|(name, value)| (name.to_owned(), value.into())));
         variables.into_iter().map(|(name, value)| (name.into(), value)).collect()

@@ -4,17 +4,17 @@ use crate::messages::LoopSender;
 use hearth_agents::node_check;
 use hearth_agents::script::Scripts;
 use hearth_controller::Input;
-use hearth_types::resource::check::Schedule;
+use hearth_types::resource::check::CheckSchedule;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-/// The running checks.
+/// The tasks that run the `needs::` and `prefers::` checks of this node.
 pub(crate) struct NodeChecks {
     to_loop: LoopSender,
     scripts: watch::Sender<Arc<Scripts>>,
-    tasks: BTreeMap<String, (Schedule, JoinHandle<()>)>,
+    tasks: BTreeMap<String, (CheckSchedule, JoinHandle<()>)>,
 }
 
 impl NodeChecks {
@@ -27,8 +27,9 @@ impl NodeChecks {
         self.scripts.send_replace(Arc::new(scripts));
     }
 
-    /// Starts and ends tasks so that exactly `checks` are running. An unchanged check keeps its counts.
-    pub(crate) fn run(&mut self, checks: BTreeMap<String, Schedule>) {
+    /// Starts and aborts tasks so that exactly `checks` are running. An unchanged check keeps its counts of consecutive
+    /// passes and failures.
+    pub(crate) fn set_checks(&mut self, checks: BTreeMap<String, CheckSchedule>) {
         self.tasks.retain(|name, (schedule, task)| {
             let is_kept = checks.get(name) == Some(schedule);
             if !is_kept {
@@ -44,7 +45,7 @@ impl NodeChecks {
                         let result = result.map_err(|error| format!("{error:#}"));
                         to_loop.send_input(Input::CheckResult { name: name.clone(), result });
                     };
-                    node_check::watch(scripts, &name, schedule, report).await;
+                    node_check::run_periodically(scripts, &name, schedule, report).await;
                 };
                 (schedule, tokio::spawn(watch))
             });

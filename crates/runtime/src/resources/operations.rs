@@ -52,7 +52,7 @@ impl OperationRunner {
     /// Starts an operation in the background. The result is always reported as `Input::OpFinished`. Needs the tokio
     /// runtime.
     pub(crate) fn start(&self, request: OpRequest) {
-        let (handle, mut cancel) = Cancel::pair();
+        let (handle, mut cancel) = Cancel::with_handle();
         let id = request.id;
         self.running.lock().unwrap_or_else(PoisonError::into_inner).insert(id, handle);
 

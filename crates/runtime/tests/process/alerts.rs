@@ -1,6 +1,6 @@
 //! Tests of alert scripts: the variables that they get, what they inherit, and how a hung script is handled.
 
-use crate::node::{HA_CF, TestNode, wait};
+use crate::node::{HA_CF, TestNode, wait_for};
 use hearth_control::{Reply, Request};
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -31,7 +31,7 @@ fn start_node(lines: impl Fn(&TestNode) -> String) -> TestNode {
 
 fn recorded_lines(node: &TestNode, name: &str) -> Vec<String> {
     let file = node.path("ha.d").join(format!("{name}.told"));
-    let text = wait(name, || fs::read_to_string(&file).ok());
+    let text = wait_for(name, || fs::read_to_string(&file).ok());
     text.lines().map(str::to_owned).collect()
 }
 
@@ -90,7 +90,7 @@ pub fn script_gets_all_variables() {
 }
 
 /// A hung script is killed with all its children, is reported, and does not delay other scripts.
-pub fn hung_script() {
+pub fn hung_script_is_killed() {
     let node = start_node(|node| {
         let (hanging, recording) =
             (install_script(node, "hangs", HANGING_SCRIPT), install_script(node, "scribe", RECORDING_SCRIPT));
@@ -109,7 +109,7 @@ pub fn hung_script() {
     assert!(log.contains("alert-failed"), "the failure was not logged: {log}");
     let leaders = fs::read_to_string(node.path("ha.d/hangs")).unwrap();
     for leader in leaders.lines() {
-        wait("the script's process group is killed", || {
+        wait_for("the script's process group is killed", || {
             let alive = fs::read_dir("/proc").unwrap().flatten().any(|entry| {
                 let stat = fs::read_to_string(entry.path().join("stat")).unwrap_or_default();
                 let fields: Vec<&str> = stat.rsplit(')').next().unwrap_or("").split_whitespace().collect();
@@ -121,7 +121,7 @@ pub fn hung_script() {
 }
 
 /// Checks the response to `hearth alert test` when no alert is configured, and when the script is missing.
-pub fn no_receiver() {
+pub fn missing_receiver_is_reported() {
     let node = start_node(|_| String::new());
     let reply = node.request(&Request::AlertTest);
     assert!(matches!(&reply, Some(Reply::Refused { reason, .. }) if reason.contains("no `alert` line")), "{reply:?}");

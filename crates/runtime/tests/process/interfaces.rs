@@ -1,6 +1,6 @@
 //! Tests that add and remove interfaces while the daemon is running.
 
-use crate::node::{HA_CF, TestNode, wait};
+use crate::node::{HA_CF, TestNode, wait_for};
 use crate::roles::NETWORK_SETUP;
 use nix::fcntl::{FcntlArg, FdFlag, fcntl};
 use nix::sys::signal::Signal;
@@ -15,23 +15,23 @@ pub fn gate_on_new_interfaces() {
     node.wait_until_up();
 
     let rules = || node.run("nft list ruleset");
-    wait("the gate covers eth0", || rules().contains("\"eth0\"").then_some(()));
+    wait_for("the gate covers eth0", || rules().contains("\"eth0\"").then_some(()));
     node.run("ip link add eth5 type veth peer name far5");
-    wait("the gate covers eth5", || rules().contains("\"eth5\"").then_some(()));
+    wait_for("the gate covers eth5", || rules().contains("\"eth5\"").then_some(()));
     node.run("ip link set eth5 name eth6");
-    wait("the gate covers eth6", || rules().contains("\"eth6\"").then_some(()));
+    wait_for("the gate covers eth6", || rules().contains("\"eth6\"").then_some(()));
     node.run("ip link del eth6");
-    wait("nothing is left of eth6", || (!rules().contains("\"eth6\"")).then_some(()));
+    wait_for("nothing is left of eth6", || (!rules().contains("\"eth6\"")).then_some(()));
 
     // The heartbeat interface is removed and created again.
     node.run("ip link del eth0");
-    wait("the loss is reported", || node.log().contains("there is no interface eth0").then_some(()));
+    wait_for("the loss is reported", || node.log().contains("there is no interface eth0").then_some(()));
     for args in NETWORK_SETUP {
         node.run(&format!("ip {args}"));
     }
-    wait("heartbeats go out again", || (node.packets_sent() >= 20).then_some(()));
-    wait("the gate covers the new eth0", || rules().contains("\"eth0\"").then_some(()));
-    wait("the address is served there", || node.run("ip addr show dev eth0").contains("10.77.0.50").then_some(()));
+    wait_for("heartbeats go out again", || (node.packets_sent() >= 20).then_some(()));
+    wait_for("the gate covers the new eth0", || rules().contains("\"eth0\"").then_some(()));
+    wait_for("the address is served there", || node.run("ip addr show dev eth0").contains("10.77.0.50").then_some(()));
 
     // An orderly stop removes the gate, so that an address that an operator adds by hand works.
     let network = File::open(format!("/proc/{}/ns/net", node.pid())).unwrap();
@@ -45,8 +45,9 @@ pub fn gate_on_new_interfaces() {
     assert!(!node.log().contains("gate-broken"), "{}", node.log());
 }
 
-/// The cluster state has no address, so there is no gate to check, and another program's nftables table must be
-/// ignored. A real-time thread that kept polling that event would never sleep, and nothing else could run on its CPU.
+/// Checks that an nftables change causes no busy loop on a node without virtual IPs. Such a node has no address gate,
+/// so it must ignore the change. If the real-time thread kept polling the event, it would never sleep, and nothing else
+/// could run on its CPU.
 pub fn firewall_without_addresses() {
     let mut node = TestNode::new(HA_CF, "");
     node.start("daemon");
@@ -71,6 +72,6 @@ pub fn firewall_without_addresses() {
         || read_thread_file("decisions", "schedstat").split(' ').next().unwrap().parse::<u128>().unwrap();
 
     let (started_at, before) = (std::time::Instant::now(), (sleep_count(), decisions_cpu_ns()));
-    wait("the heartbeat thread sleeps", || (sleep_count() >= before.0 + 20).then_some(()));
+    wait_for("the heartbeat thread sleeps", || (sleep_count() >= before.0 + 20).then_some(()));
     assert!(decisions_cpu_ns() - before.1 < started_at.elapsed().as_nanos() / 2, "the decisions thread never sleeps");
 }

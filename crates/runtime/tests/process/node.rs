@@ -12,20 +12,20 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
-/// The timeout for anything that must happen.
-pub const DEADLINE: Duration = Duration::from_secs(10);
+/// The time after which a test fails if an expected event has not happened.
+pub const TEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The configuration of one node of a pair, with short times so that it starts without its peer soon.
 pub const HA_CF: &str = "keepalive 50ms\nwarntime 200ms\ndeadtime 500ms\ninitdead 600ms\nbcast eth0\nnode alpha beta\n";
 
-/// Polls until there is a value. Panics after [`DEADLINE`].
-pub fn wait<T>(description: &str, mut poll: impl FnMut() -> Option<T>) -> T {
+/// Polls until there is a value. Panics after [`TEST_TIMEOUT`].
+pub fn wait_for<T>(description: &str, mut poll: impl FnMut() -> Option<T>) -> T {
     let start = Instant::now();
     loop {
         if let Some(value) = poll() {
             return value;
         }
-        assert!(start.elapsed() < DEADLINE, "waited {DEADLINE:?} for: {description}");
+        assert!(start.elapsed() < TEST_TIMEOUT, "waited {TEST_TIMEOUT:?} for: {description}");
         std::thread::park_timeout(Duration::from_millis(1));
     }
 }
@@ -98,7 +98,7 @@ impl TestNode {
     }
 
     /// Returns the id of the supervisor's daemon child, if there is one.
-    pub fn daemon(&self) -> Option<Pid> {
+    pub fn daemon_pid(&self) -> Option<Pid> {
         let pid = self.pid();
         let children = fs::read_to_string(format!("/proc/{pid}/task/{pid}/children")).ok()?;
         let is_daemon = |pid: &&str| {
@@ -115,7 +115,7 @@ impl TestNode {
     /// Waits until the process that was started exits.
     pub fn wait_for_exit(&mut self) -> ExitStatus {
         let process = self.process.as_mut().expect("started");
-        let status = wait("the process ends", || process.try_wait().unwrap());
+        let status = wait_for("the process ends", || process.try_wait().unwrap());
         self.process = None;
         status
     }
@@ -142,7 +142,7 @@ impl TestNode {
             if let Some(status) = self.status() {
                 return status;
             }
-            assert!(start.elapsed() < DEADLINE, "the daemon is not responding:\n{}", self.log());
+            assert!(start.elapsed() < TEST_TIMEOUT, "the daemon is not responding:\n{}", self.log());
             std::thread::park_timeout(Duration::from_millis(1));
         }
     }
@@ -186,7 +186,7 @@ impl Drop for TestNode {
 /// Sends a request and returns the reply, or `None` if the daemon is not responding.
 pub fn send_request(socket: &Path, request: &Request) -> Option<Reply> {
     let mut stream = UnixStream::connect(socket).ok()?;
-    stream.set_read_timeout(Some(DEADLINE)).ok()?;
+    stream.set_read_timeout(Some(TEST_TIMEOUT)).ok()?;
     let mut line = serde_json::to_vec(request).unwrap();
     line.push(b'\n');
     stream.write_all(&line).ok()?;

@@ -1,6 +1,6 @@
 //! Tests of a running daemon: access control, reloads, memory use and systemd notifications.
 
-use crate::node::{DEADLINE, HA_CF, TestNode, wait};
+use crate::node::{HA_CF, TEST_TIMEOUT, TestNode, wait_for};
 use hearth_control::{Reply, Request};
 use nix::sys::signal::Signal;
 use std::fs;
@@ -9,7 +9,7 @@ use std::os::unix::net::UnixDatagram;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-pub fn foreign_user() {
+pub fn unauthorised_user_is_refused() {
     let mut node = TestNode::new(HA_CF, "");
     node.start("daemon");
     node.wait_until_up();
@@ -32,7 +32,7 @@ pub fn foreign_user() {
     }
 }
 
-pub fn reload() {
+pub fn reload_is_applied_or_refused_entirely() {
     let mut node = TestNode::new(HA_CF, "");
     node.start("daemon");
     node.wait_until_up();
@@ -52,9 +52,9 @@ pub fn reload() {
     // A valid keepalive takes effect: two hundred heartbeats take less than half as long as at the old interval.
     node.write("ha.cf", &HA_CF.replace("keepalive 50ms", "keepalive 10ms"));
     node.signal(Signal::SIGHUP);
-    wait("the files are read", || node.log().contains("The configuration was reloaded").then_some(()));
+    wait_for("the files are read", || node.log().contains("The configuration was reloaded").then_some(()));
     let (before, start) = (node.packets_sent(), Instant::now());
-    wait("two hundred heartbeats", || (node.packets_sent() >= before + 200).then_some(()));
+    wait_for("two hundred heartbeats", || (node.packets_sent() >= before + 200).then_some(()));
     let elapsed = start.elapsed();
     assert!(elapsed.as_millis() < 200 * 50 / 2, "the old interval is still in use: {elapsed:?}");
 
@@ -68,7 +68,7 @@ pub fn reload() {
 }
 
 /// Harm: after an upgrade the node does not start with the file that its cluster runs.
-pub fn refused_option() {
+pub fn unsupported_option_blocks_only_changed_files() {
     const CRM: &str = "primitive web Dummy meta target-role=Stopped critical=false\n";
     let mut node = TestNode::new(HA_CF, "");
     node.write("resources.crm", CRM);
@@ -90,7 +90,7 @@ const ENV_LOGGING_SCRIPT: &str = "#!/bin/sh\nhere=$(dirname \"$0\")\n[ \"$1\" = 
     case $1 in start) touch \"$here/on\";; stop) rm -f \"$here/on\";; status) [ -e \"$here/on\" ] && echo running || echo stopped;; esac\n";
 
 /// Returns the scheduling policy of the heartbeat thread (0 is normal, 2 is round robin) and its real-time priority.
-fn policy(node: &TestNode) -> (u32, u32) {
+fn heartbeat_scheduling_policy(node: &TestNode) -> (u32, u32) {
     let tasks = fs::read_dir(format!("/proc/{}/task", node.pid())).unwrap();
     let stat = tasks
         .map(|task| fs::read_to_string(task.unwrap().path().join("stat")).unwrap())
@@ -111,8 +111,8 @@ pub fn reload_of_log_env_and_priority() {
 
     node.start("daemon");
     let seen = |node: &TestNode| fs::read_to_string(node.path("ha.d/resource.d/seen")).unwrap_or_default();
-    wait("the service is monitored", || seen(&node).contains("red 0").then_some(()));
-    assert_eq!(policy(&node).0, 0);
+    wait_for("the service is monitored", || seen(&node).contains("red 0").then_some(()));
+    assert_eq!(heartbeat_scheduling_policy(&node).0, 0);
 
     let (log, debug_log) = (node.path("new.log"), node.path("debug.log"));
     let logging = format!("debug 1\nlogfile {}\ndebugfile {}\n", log.display(), debug_log.display());
@@ -128,7 +128,7 @@ pub fn reload_of_log_env_and_priority() {
     }
 
     let length_before = seen(&node).len();
-    wait("the service is monitored again", || (seen(&node).len() > length_before + 20).then_some(()));
+    wait_for("the service is monitored again", || (seen(&node).len() > length_before + 20).then_some(()));
     assert!(!seen(&node).contains("green"), "a refused reload changed the script's environment");
 
     node.write("ha.cf", &format!("{}{logging}", base.replace("red", "blue")));
@@ -139,18 +139,18 @@ pub fn reload_of_log_env_and_priority() {
         }
         other => panic!("{other:?}"),
     }
-    wait("the script gets the new colour", || seen(&node).contains("blue 1").then_some(()));
-    wait("the new log is written", || {
+    wait_for("the script gets the new colour", || seen(&node).contains("blue 1").then_some(()));
+    wait_for("the new log is written", || {
         fs::read_to_string(&log).unwrap().contains("The configuration was reloaded").then_some(())
     });
-    wait("the new debug log is written", || {
+    wait_for("the new debug log is written", || {
         fs::read_to_string(&debug_log).unwrap().contains("The configuration was reloaded").then_some(())
     });
 
     // After log rotation, SIGHUP creates a new log file, as with any other daemon.
     fs::rename(&log, node.path("old.log")).unwrap();
     node.signal(Signal::SIGHUP);
-    wait("the log is reopened", || {
+    wait_for("the log is reopened", || {
         fs::read_to_string(&log).is_ok_and(|text| text.contains("nothing differs")).then_some(())
     });
 
@@ -164,12 +164,14 @@ pub fn reload_of_log_env_and_priority() {
             // A host that does not allow real-time priority reports that, and the daemon stays unchanged.
             Some(Reply::Refused { reason, .. }) if expected_policy.0 == 2 => {
                 assert!(reason.contains("set `realtime no`"), "{reason}");
-                assert_eq!(policy(&node).0, 0);
+                assert_eq!(heartbeat_scheduling_policy(&node).0, 0);
                 break;
             }
             other => panic!("{other:?}"),
         }
-        wait("the heartbeat thread has its priority", || (policy(&node) == expected_policy).then_some(()));
+        wait_for("the heartbeat thread has its priority", || {
+            (heartbeat_scheduling_policy(&node) == expected_policy).then_some(())
+        });
     }
 }
 
@@ -196,7 +198,7 @@ pub fn reload_of_paths_and_gate() {
     node.start("daemon");
     node.wait_until_up();
     let rules = || node.run("nft list ruleset");
-    wait("the address is served", || node.run("ip addr show dev eth0").contains("10.77.0.50").then_some(()));
+    wait_for("the address is served", || node.run("ip addr show dev eth0").contains("10.77.0.50").then_some(()));
     assert_eq!(rules(), "");
 
     node.write("ha.cf", HA_CF);
@@ -210,7 +212,7 @@ pub fn reload_of_paths_and_gate() {
     node.write("ha.cf", HA_CF);
     assert!(reload_accepted(&node).contains("auto_failback is off"));
 
-    wait("the gate is installed and open for the address", || {
+    wait_for("the gate is installed and open for the address", || {
         let rules = rules();
         (rules.contains("\"eth0\"") && rules.matches("10.77.0.50").count() >= 2).then_some(())
     });
@@ -224,7 +226,7 @@ pub fn reload_of_paths_and_gate() {
     // The new interface has no carrier yet.
     let moved = HA_CF.replace("bcast eth0", "bcast eth1");
     node.write("ha.cf", &moved);
-    wait("the missing carrier is detected", || node.log().contains("No link on eth1").then_some(()));
+    wait_for("the missing carrier is detected", || node.log().contains("No link on eth1").then_some(()));
     assert!(reload_refused(&node).contains("none of the new heartbeat interfaces has a link"));
 
     let both = HA_CF.replace("bcast eth0", "bcast eth0 eth1");
@@ -232,14 +234,14 @@ pub fn reload_of_paths_and_gate() {
     let text = reload_accepted(&node);
     assert!(text.contains("bcast eth1 (port 694) was added") && !text.contains("removed"), "{text}");
     node.run("ip link set far1 up");
-    wait("heartbeats go out on eth1 too", || (node.packets_sent_on("eth1") > 20).then_some(()));
+    wait_for("heartbeats go out on eth1 too", || (node.packets_sent_on("eth1") > 20).then_some(()));
 
     node.write("ha.cf", &moved);
-    wait("the carrier is detected", || node.log().contains("eth1 has a link").then_some(()));
+    wait_for("the carrier is detected", || node.log().contains("eth1 has a link").then_some(()));
     let text = reload_accepted(&node);
     assert!(text.contains("bcast eth0 (port 694) was removed"), "{text}");
     let (before, eth0_before) = (node.packets_sent_on("eth1"), node.packets_sent_on("eth0"));
-    wait("heartbeats continue on eth1", || (node.packets_sent_on("eth1") > before + 20).then_some(()));
+    wait_for("heartbeats continue on eth1", || (node.packets_sent_on("eth1") > before + 20).then_some(()));
     assert!(node.packets_sent_on("eth0") <= eth0_before + 10, "heartbeats are sent on a removed path");
 
     let log = node.log();
@@ -253,10 +255,10 @@ pub fn reload_of_paths_and_gate() {
 pub fn memory_use() {
     let mut node = TestNode::new(HA_CF, "alpha 10.77.0.50\n");
     node.start("daemon");
-    wait("the address is served", || node.log().contains("10.77.0.50").then_some(()));
+    wait_for("the address is served", || node.log().contains("10.77.0.50").then_some(()));
     node.wait_until_up();
     let before = node.packets_sent();
-    wait("a hundred heartbeats", || (node.packets_sent() >= before + 100).then_some(()));
+    wait_for("a hundred heartbeats", || (node.packets_sent() >= before + 100).then_some(()));
 
     let status = fs::read_to_string(format!("/proc/{}/status", node.pid())).unwrap();
     let figures: Vec<&str> = status
@@ -289,7 +291,7 @@ pub fn systemd_notifications() {
     fs::set_permissions(scripts.join("slow"), fs::Permissions::from_mode(0o755)).unwrap();
 
     let systemd = UnixDatagram::bind(node.path("notify")).unwrap();
-    systemd.set_read_timeout(Some(DEADLINE)).unwrap();
+    systemd.set_read_timeout(Some(TEST_TIMEOUT)).unwrap();
     let next_notification = || {
         let mut text = [0; 256];
         let length = systemd.recv(&mut text).expect("a notification");
@@ -301,7 +303,7 @@ pub fn systemd_notifications() {
     assert!(node.status().is_some(), "the daemon reported READY but is not responding");
     (0..4).for_each(|_| assert_eq!(next_notification(), "WATCHDOG=1"));
 
-    wait("the script runs", || scripts.join("slow.runs").exists().then_some(()));
+    wait_for("the script runs", || scripts.join("slow.runs").exists().then_some(()));
     node.signal(Signal::SIGTERM);
     while next_notification() != "STOPPING=1" {}
     assert!(scripts.join("slow.runs").exists(), "STOPPING was sent only after the resources had stopped");

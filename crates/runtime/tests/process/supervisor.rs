@@ -1,23 +1,23 @@
 //! Tests of the supervisor and its daemon.
 
-use crate::node::{HA_CF, TestNode, wait};
+use crate::node::{HA_CF, TestNode, wait_for};
 use hearth_runtime::storage::Storage;
 use nix::sys::signal::{Signal, kill};
 use std::fs;
 use std::time::{Duration, Instant};
 
 /// R-LEAVE-2: a killed daemon is restarted within 200 ms.
-pub fn killed() {
+pub fn killed_daemon_is_restarted() {
     let mut node = TestNode::new(HA_CF, "");
     node.start("supervised");
     node.wait_until_up();
 
-    let first = node.daemon().unwrap();
+    let first = node.daemon_pid().unwrap();
     let started_at = Instant::now();
     kill(first, Signal::SIGKILL).unwrap();
-    let second = wait("a new daemon", || node.daemon().filter(|pid| *pid != first));
+    let second = wait_for("a new daemon", || node.daemon_pid().filter(|pid| *pid != first));
     let started = started_at.elapsed();
-    wait("a status response", || node.status());
+    wait_for("a status response", || node.status());
     let answered = started_at.elapsed();
     println!("killed; a new process after {started:?}, it answers after {answered:?}");
     assert!(started <= Duration::from_millis(200), "{started:?}");
@@ -29,36 +29,37 @@ pub fn killed() {
     assert!(kill(second, None).is_err(), "the daemon outlives an orderly stop");
 }
 
-/// R-LEASE-8: a gate that a killed daemon has left behind keeps blocking every address that gets no ticks.
+/// Checks that a restarted daemon keeps renewing the address gate that a killed daemon has left behind. Without
+/// renewals, that gate would block the virtual IP (R-LEASE-8).
 pub fn killed_with_a_gate_that_is_now_disabled() {
     let mut node = TestNode::new(HA_CF, "alpha 10.77.0.50\n");
     node.start("supervised");
     let is_gate_open = |node: &TestNode| node.run("nft list ruleset").matches("10.77.0.50").count() >= 2;
-    wait("the gate lets the address answer", || {
-        node.daemon().filter(|_| node.log().contains("event=resource-started") && is_gate_open(&node))
+    wait_for("the gate lets the address answer", || {
+        node.daemon_pid().filter(|_| node.log().contains("event=resource-started") && is_gate_open(&node))
     });
 
     node.write("ha.cf", &format!("{HA_CF}gate no\n"));
-    let first = node.daemon().unwrap();
+    let first = node.daemon_pid().unwrap();
     kill(first, Signal::SIGKILL).unwrap();
-    wait("a new daemon", || node.daemon().filter(|pid| *pid != first));
+    wait_for("a new daemon", || node.daemon_pid().filter(|pid| *pid != first));
     node.wait_until_up();
 
     // The address still responds several leases later.
     let before = node.packets_sent();
-    wait("forty heartbeats", || (node.packets_sent() >= before + 40).then_some(()));
+    wait_for("forty heartbeats", || (node.packets_sent() >= before + 40).then_some(()));
     assert!(is_gate_open(&node), "the address is in service but the gate blocks it:\n{}", node.run("nft list ruleset"));
 
     // When the gate is enabled again, the existing one stays in use.
     node.write("ha.cf", HA_CF);
     node.signal(Signal::SIGHUP);
-    wait("the files are read", || node.log().contains("The configuration was reloaded").then_some(()));
+    wait_for("the files are read", || node.log().contains("The configuration was reloaded").then_some(()));
     let before = node.packets_sent();
-    wait("forty heartbeats", || (node.packets_sent() >= before + 40).then_some(()));
+    wait_for("forty heartbeats", || (node.packets_sent() >= before + 40).then_some(()));
     assert!(is_gate_open(&node) && !node.log().contains("gate-broken"), "{}", node.log());
 }
 
-pub fn wrong_configuration() {
+pub fn invalid_configuration_is_not_retried() {
     let mut node = TestNode::new("keepalive soon\n", "");
     node.start("supervised");
     assert_eq!(node.wait_for_exit().code(), Some(6), "{}", node.log());
@@ -68,14 +69,14 @@ pub fn wrong_configuration() {
 }
 
 /// R-LEAVE-1: SIGTERM arrives as soon as the process exists, and a little later in each further round.
-pub fn stopped_at_once() {
+pub fn stop_right_after_start_is_orderly() {
     for round in 0..4 {
         let mut node = TestNode::new(HA_CF, "alpha 10.77.0.50\n");
         node.start("supervised");
-        wait("a daemon", || node.daemon());
+        wait_for("a daemon", || node.daemon_pid());
         if round > 0 {
             // The socket exists, but little else has been initialised.
-            wait("a socket", || node.socket().exists().then_some(()));
+            wait_for("a socket", || node.socket().exists().then_some(()));
         }
         if round > 1 {
             node.wait_until_up();
@@ -88,7 +89,7 @@ pub fn stopped_at_once() {
     }
 }
 
-/// The state directory is a file. This stands for a directory that is unreadable or on a disk that is not mounted yet.
+/// Uses a file as the state directory, to simulate a directory that is unreadable or on a disk that is not mounted yet.
 pub fn unusable_state_directory() {
     let mut node = TestNode::new(HA_CF, "");
     fs::write(node.path("state"), "").unwrap();
@@ -110,7 +111,7 @@ pub fn unusable_state_directory() {
     // created.
     let started_at = Instant::now();
     node.start("supervised");
-    wait("eight tries", || (node.log().matches("; restarting it").count() >= 8).then_some(()));
+    wait_for("eight tries", || (node.log().matches("; restarting it").count() >= 8).then_some(()));
     assert!(started_at.elapsed() >= Duration::from_millis(300), "{:?}", started_at.elapsed());
     fs::remove_file(node.path("state")).unwrap();
     node.wait_until_up();

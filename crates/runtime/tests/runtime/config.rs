@@ -6,10 +6,10 @@
 //! `UPDATE_GOLDEN=1` rewrites that section; read the difference before you commit it.
 
 use crate::samples;
-use hearth_config::{Config, Environment, InterfaceFacts, Level, Parsed, Sources};
+use hearth_config::{Config, Environment, InterfaceFacts, Level, ParseResult, Sources};
 use hearth_runtime::files;
 use hearth_types::{AgentClass, LinkId};
-use hearth_wire::{AuthMethod, KeyRing, Message, line_bytes, line_time};
+use hearth_wire::{AuthMethod, KeyRing, Message, framed_length, serial_transmission_time};
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::net::IpAddr;
@@ -129,27 +129,27 @@ impl Environment for FakeEnvironment {
     }
 }
 
-fn root() -> PathBuf {
+fn repository_root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
 }
 
-const EXPECTED: &str = "=== expected\n";
+const EXPECTED_HEADER: &str = "=== expected\n";
 
-struct Case {
+struct GoldenCase {
     path: PathBuf,
     input: String,
     expected: String,
 }
 
-fn cases(kind: &str) -> Vec<Case> {
-    let directory = root().join("tests/cargo/config").join(kind);
+fn load_cases(kind: &str) -> Vec<GoldenCase> {
+    let directory = repository_root().join("tests/cargo/config").join(kind);
     let mut paths: Vec<PathBuf> = std::fs::read_dir(&directory).unwrap().map(|entry| entry.unwrap().path()).collect();
     paths.sort();
     assert!(paths.len() > 10, "{} is almost empty", directory.display());
     let read = |path: PathBuf| {
         let text = std::fs::read_to_string(&path).unwrap();
-        let (input, expected) = text.split_once(EXPECTED).unwrap_or((&text, ""));
-        Case { path, input: input.into(), expected: expected.into() }
+        let (input, expected) = text.split_once(EXPECTED_HEADER).unwrap_or((&text, ""));
+        GoldenCase { path, input: input.into(), expected: expected.into() }
     };
     paths.into_iter().map(read).collect()
 }
@@ -180,20 +180,23 @@ fn unescape(text: &str) -> Vec<u8> {
 }
 
 /// Returns the output for a case, and the parser's result.
-fn check(case: &Case) -> (String, Parsed) {
+fn parse_case(case: &GoldenCase) -> (String, ParseResult) {
     let directory = tempfile::tempdir().unwrap();
-    write_sections(directory.path(), &std::fs::read_to_string(root().join("tests/cargo/config/defaults.txt")).unwrap());
+    write_sections(
+        directory.path(),
+        &std::fs::read_to_string(repository_root().join("tests/cargo/config/defaults.txt")).unwrap(),
+    );
     write_sections(directory.path(), &case.input);
 
     let environment = FakeEnvironment::parse(&std::fs::read_to_string(directory.path().join("environment")).unwrap());
-    let read = files::read(directory.path()).unwrap();
+    let read = files::read_sources(directory.path()).unwrap();
     let mode = read.authkeys.as_ref().map(|_| environment.mode);
     // The temporary directory and the umask differ between machines.
     let sources =
         Sources { directory: "/etc/ha.d".into(), authkeys_mode: mode, nodeinfo: environment.nodeinfo.clone(), ..read };
 
     let parsed = hearth_config::parse(&sources, &environment);
-    let mut text = files::render(&sources, &parsed.diagnostics, false);
+    let mut text = files::render_diagnostics(&sources, &parsed.diagnostics, false);
     if let Some(config) = &parsed.config {
         if !text.is_empty() {
             text.push('\n');
@@ -280,7 +283,7 @@ fn describe_config(text: &mut String, config: &Config) {
         writeln!(text, "witness {witness}").unwrap();
     }
     for group in &config.resources.groups {
-        let names: Vec<&str> = group.preferred.iter().map(|node| node.as_str()).collect();
+        let names: Vec<&str> = group.preferred_nodes.iter().map(|node| node.as_str()).collect();
         writeln!(text, "group {} on {}", group.id, names.join(" ")).unwrap();
         for resource in &group.resources {
             let (class, agent, args) = (resource.class, &resource.agent, &resource.args);
@@ -288,7 +291,7 @@ fn describe_config(text: &mut String, config: &Config) {
             writeln!(
                 text,
                 "    owns {:?}, monitor {:?}, wire_check {}",
-                resource.owns, resource.monitor, resource.wire_check
+                resource.exclusive_objects, resource.monitor, resource.probe_before_add
             )
             .unwrap();
             let times = &resource.timeouts;
@@ -301,9 +304,9 @@ fn describe_config(text: &mut String, config: &Config) {
     writeln!(text, "keys {}; signs with {}", methods.join(", "), config.keys.signing).unwrap();
 }
 
-fn compare(case: &Case, text: &str, failures: &mut Vec<String>) {
+fn compare_with_golden(case: &GoldenCase, text: &str, failures: &mut Vec<String>) {
     if std::env::var_os("UPDATE_GOLDEN").is_some() {
-        std::fs::write(&case.path, format!("{}{EXPECTED}{text}", case.input)).unwrap();
+        std::fs::write(&case.path, format!("{}{EXPECTED_HEADER}{text}", case.input)).unwrap();
     } else if case.expected != text {
         failures.push(format!("== {}\n-- expected\n{}\n-- is\n{text}", case.path.display(), case.expected));
     }
@@ -312,15 +315,15 @@ fn compare(case: &Case, text: &str, failures: &mut Vec<String>) {
 #[test]
 fn bad_cases_are_refused_with_the_expected_output() {
     let mut failures = Vec::new();
-    for case in cases("bad") {
-        let (text, parsed) = check(&case);
+    for case in load_cases("bad") {
+        let (text, parsed) = parse_case(&case);
         assert!(parsed.config.is_none(), "{} is accepted:\n{text}", case.path.display());
         for diagnostic in parsed.diagnostics.iter().filter(|diagnostic| diagnostic.level == Level::Error) {
             if diagnostic.help.is_none() {
                 failures.push(format!("{}: `{}` names no remedy", case.path.display(), diagnostic.code));
             }
         }
-        compare(&case, &text, &mut failures);
+        compare_with_golden(&case, &text, &mut failures);
     }
     assert!(failures.is_empty(), "{}", failures.join("\n"));
 }
@@ -328,10 +331,10 @@ fn bad_cases_are_refused_with_the_expected_output() {
 #[test]
 fn good_cases_are_parsed_to_the_expected_output() {
     let mut failures = Vec::new();
-    for case in cases("good") {
-        let (text, parsed) = check(&case);
+    for case in load_cases("good") {
+        let (text, parsed) = parse_case(&case);
         assert!(parsed.config.is_some(), "{} is refused:\n{text}", case.path.display());
-        compare(&case, &text, &mut failures);
+        compare_with_golden(&case, &text, &mut failures);
     }
     assert!(failures.is_empty(), "{}", failures.join("\n"));
 }
@@ -340,8 +343,8 @@ fn good_cases_are_parsed_to_the_expected_output() {
 /// it.
 #[test]
 fn no_key_is_ever_shown() {
-    for case in cases("bad").into_iter().chain(cases("good")) {
-        let (text, _) = check(&case);
+    for case in load_cases("bad").into_iter().chain(load_cases("good")) {
+        let (text, _) = parse_case(&case);
         assert!(!text.contains("geheim"), "{}:\n{text}", case.path.display());
     }
 }
@@ -371,13 +374,13 @@ fn a_serialised_configuration_contains_no_secret() {
 fn the_shipped_samples_are_valid() {
     let directory = tempfile::tempdir().unwrap();
     for name in ["ha.cf", "haresources", "authkeys"] {
-        std::fs::copy(root().join("etc").join(name), directory.path().join(name)).unwrap();
+        std::fs::copy(repository_root().join("etc").join(name), directory.path().join(name)).unwrap();
     }
 
     let keys = directory.path().join("authkeys");
     std::fs::set_permissions(&keys, PermissionsExt::from_mode(0o640)).unwrap();
     let environment = FakeEnvironment::parse("host alpha\ninterface eth0 192.0.2.1/24\n");
-    let group_readable = hearth_config::parse(&files::read(directory.path()).unwrap(), &environment);
+    let group_readable = hearth_config::parse(&files::read_sources(directory.path()).unwrap(), &environment);
     assert!(
         group_readable.config.is_none() && group_readable.diagnostics[0].code == "keys-readable",
         "{:?}",
@@ -385,10 +388,10 @@ fn the_shipped_samples_are_valid() {
     );
 
     std::fs::set_permissions(&keys, PermissionsExt::from_mode(0o600)).unwrap();
-    let sources = files::read(directory.path()).unwrap();
+    let sources = files::read_sources(directory.path()).unwrap();
     let parsed = hearth_config::parse(&sources, &environment);
     let codes: Vec<&str> = parsed.diagnostics.iter().map(|diagnostic| diagnostic.code).collect();
-    assert_eq!(codes, ["published-key"], "{}", files::render(&sources, &parsed.diagnostics, false));
+    assert_eq!(codes, ["published-key"], "{}", files::render_diagnostics(&sources, &parsed.diagnostics, false));
     assert!(parsed.config.is_some());
 }
 
@@ -399,11 +402,11 @@ fn the_estimated_serial_heartbeat_size_matches_a_real_one() {
     let ring = KeyRing::new("linux-ha", 1, [(1, AuthMethod::Sha256, b"key".to_vec())]).unwrap();
     let mut packet = Vec::new();
     // Use the oldest protocol version, whose heartbeat is the longest.
-    let heartbeat = Message::Heartbeat(samples::heartbeat().into());
+    let heartbeat = Message::Heartbeat(samples::sample_heartbeat().into());
     ring.seal(hearth_wire::OLDEST_VERSION, LinkId(0), &heartbeat, &mut packet).unwrap();
 
-    let (real, estimated) = (line_bytes(packet.len()), hearth_config::SERIAL_HEARTBEAT_BYTES as usize);
+    let (real, estimated) = (framed_length(packet.len()), hearth_config::SERIAL_HEARTBEAT_BYTES as usize);
     assert!(real.abs_diff(estimated) * 5 <= real, "{real} bytes on the line, {estimated} estimated");
-    let (duration, shown) = (line_time(estimated, 19200), hearth_config::serial_heartbeat_time(19200));
+    let (duration, shown) = (serial_transmission_time(estimated, 19200), hearth_config::serial_heartbeat_time(19200));
     assert!(duration <= shown && shown - duration < Duration::from_millis(1), "{duration:?} {shown:?}");
 }

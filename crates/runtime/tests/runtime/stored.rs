@@ -1,7 +1,7 @@
 //! Every release must open the files of earlier ones. tests/cargo/stored has an unchanged sample of each format.
 
 use hearth_controller::{Controller, Start};
-use hearth_recording::{InitialState, Reader, Record};
+use hearth_recording::{InitialState, Record, RecordingReader};
 use hearth_runtime::storage::Storage;
 use hearth_runtime::vault;
 use std::path::Path;
@@ -10,7 +10,7 @@ use std::path::Path;
 const PASSWORD: &str = "--password=hidden";
 
 /// Harm: after an upgrade, a node has forgotten which resources it ran, or the recording of a failover is unreadable.
-fn assert_opens(format: &str) {
+fn assert_format_is_readable(format: &str) {
     let stored = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/cargo/stored").join(format);
     let directory = tempfile::tempdir().unwrap();
     for name in ["key", "state", "log", "part.rec"] {
@@ -23,11 +23,11 @@ fn assert_opens(format: &str) {
     }
 
     let recording = vault::read_recording(&directory.path().join("part.rec")).unwrap();
-    let items: Vec<Record> = Reader::new(&recording).unwrap().collect::<Result<_, _>>().unwrap();
+    let items: Vec<Record> = RecordingReader::new(&recording).unwrap().collect::<Result<_, _>>().unwrap();
     let inputs = items.iter().filter(|item| matches!(item, Record::Input { .. })).count();
     assert!(inputs > 10, "only {inputs} inputs");
     let Some(Record::Head(head)) = items.into_iter().next() else { panic!("the recording has no head") };
-    let InitialState::Start(start) = head.begin else { panic!("the recording begins with a checkpoint") };
+    let InitialState::Start(start) = head.initial_state else { panic!("the recording begins with a checkpoint") };
 
     let (_storage, found) = Storage::open(directory.path()).unwrap();
     assert_eq!((found.damage, found.torn), (None, false));
@@ -37,12 +37,12 @@ fn assert_opens(format: &str) {
 
 #[test]
 fn state_and_recording_of_the_first_encrypted_format_are_opened() {
-    assert_opens("sealed-1");
+    assert_format_is_readable("sealed-1");
 }
 
 #[test]
 fn state_and_recording_of_the_second_encrypted_format_are_opened() {
-    assert_opens("sealed-2");
+    assert_format_is_readable("sealed-2");
 }
 
 /// Harm: after an upgrade a disabled resource starts, or a node in standby takes resources.
@@ -56,10 +56,10 @@ fn overrides_and_limits_of_protocol_version_6_are_opened() {
 
     // The same daemon wrote this recording, which has its configuration.
     let recording = vault::read_recording(&tests.join("regressions/overrides-and-a-restart-across-nodes.rec")).unwrap();
-    let Some(Ok(Record::Head(head))) = Reader::new(&recording).unwrap().next() else {
+    let Some(Ok(Record::Head(head))) = RecordingReader::new(&recording).unwrap().next() else {
         panic!("the recording has no head")
     };
-    let InitialState::Start(start) = head.begin else { panic!("the recording begins with a checkpoint") };
+    let InitialState::Start(start) = head.initial_state else { panic!("the recording begins with a checkpoint") };
 
     let (_storage, found) = Storage::open(directory.path()).unwrap();
     assert_eq!((found.damage, found.torn), (None, false));
@@ -68,12 +68,12 @@ fn overrides_and_limits_of_protocol_version_6_are_opened() {
     let state = controller.cluster_state().unwrap();
     assert_eq!(state.wire_version, 6);
     assert!(state.overrides.standby.contains_key(&hearth_types::NodeName::new("h2")));
-    assert!(state.overrides.disabled.contains_key("backup") && state.is_excluded(&"backup".into()));
+    assert!(state.overrides.disabled.contains_key("backup") && state.is_excluded_by_limit(&"backup".into()));
 }
 
 /// Harm: a later release mistakes the padding of a reused file, or lines that were written together, for damage.
 #[test]
-fn reused_files_are_opened() {
+fn padded_state_files_are_readable() {
     let stored = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/cargo/stored/padded");
     let directory = tempfile::tempdir().unwrap();
     for name in ["state", "log"] {

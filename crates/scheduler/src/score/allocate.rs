@@ -6,8 +6,8 @@ mod instances;
 mod promotion;
 mod utilization;
 
-use crate::score::arithmetic::{INFINITY, add};
-use crate::score::indexed::{ColocationEdge, Colocations, IndexedModel, Item, ItemKind};
+use crate::score::arithmetic::{INFINITY, add_scores};
+use crate::score::indexed::{ColocationEdge, Colocations, IndexedModel, ItemKind, ScoredItem};
 use crate::score::rank::NodeRank;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec;
@@ -29,29 +29,29 @@ pub(crate) struct PlacementFacts {
     pub(crate) active: Vec<ActiveNodes>,
     /// The pairs of a primitive and a node on which it is banned, for example because of failures.
     pub(crate) banned: BTreeSet<(usize, usize)>,
-    /// The pairs of a unit and a node that the eligibility rule has excluded.
+    /// The pairs of a top-level resource and a node that is excluded for it because other nodes are in a better tier.
     pub(crate) outranked: BTreeSet<(usize, usize)>,
-    /// For each unit and node, the rank for a promotion, which outweighs the scores, and whether an operator has
-    /// requested it.
+    /// For each clone and node, the rank for a promotion, which outweighs the scores, and whether an operator has
+    /// requested that promotion.
     pub(crate) promotion_ranks: BTreeMap<(usize, usize), (usize, bool)>,
     /// The clones whose promotion scores choose only the roles, and not the nodes of the instances.
-    pub(crate) roles_only: Vec<usize>,
+    pub(crate) role_only_clones: Vec<usize>,
 }
 
 /// The cause of a change to a node's score.
 #[derive(Clone, Copy)]
 pub(crate) enum ScoreSource {
-    /// The colocation with this index, in which the unit is the dependent.
+    /// The colocation with this index, in which the scored resource is the dependent.
     Primary(usize),
-    /// The preferences of the unit's dependents, through the colocation with this index.
+    /// The preferences of the scored resource's dependents, through the colocation with this index.
     Dependent(usize),
     /// The node lacks capacity.
     Capacity,
-    /// The node lacks an instance of the unit with this index, which must start first.
+    /// The node lacks an instance of the clone with this index, which must start first.
     Predecessor(usize),
 }
 
-/// For each unit, the changes to its scores: the node, the amount and the cause.
+/// For each top-level resource, the changes to its scores: the node, the amount and the cause.
 pub(crate) type ScoreTrace = Vec<Vec<(usize, i32, ScoreSource)>>;
 
 /// The role that a resource will have after the placement.
@@ -66,7 +66,7 @@ pub(crate) enum NextRole {
 }
 
 impl NextRole {
-    fn is(self, role: Role) -> bool {
+    fn matches_role(self, role: Role) -> bool {
         matches!((self, role), (NextRole::Unpromoted, Role::Unpromoted) | (NextRole::Promoted, Role::Promoted))
     }
 }
@@ -94,7 +94,7 @@ struct ItemState {
 
 /// A step of the placement. Steps are kept on an explicit stack, because a chain of colocations may be as long as the
 /// file.
-enum Task {
+enum PlacementTask {
     /// Places an item, after its group and its primaries.
     Place(usize),
     /// Places an item whose group, if it has one, is placed or is being placed.
@@ -119,18 +119,18 @@ pub(crate) struct Allocator<'a> {
     states: Vec<ItemState>,
     /// The temporary items and edges for the instances of the clone that is being placed. Their indices continue after
     /// those of the model.
-    instance_items: Vec<Item>,
+    instance_items: Vec<ScoredItem>,
     instance_edges: Vec<ColocationEdge>,
-    /// The node on which each of these items is running.
+    /// The node on which each temporary clone instance item is currently running.
     current_nodes: Vec<Option<usize>>,
-    /// For each unit that is a clone, the allocations of its instances.
+    /// For each clone, the allocations of its instances.
     clone_allocations: Vec<InstanceAllocations>,
     /// The number of items whose scores may still be merged. It bounds the run time if many chains of colocations lead
     /// to the same resource.
     merge_budget: usize,
     /// The number of primitives that have been allocated to each node.
     load: Vec<usize>,
-    /// Like `load`, but without fence devices.
+    /// The number of primitives that have been allocated to each node, not counting fence devices.
     service_load: Vec<usize>,
     free_capacity: Vec<Vec<i64>>,
     strategy: PlacementStrategy,
@@ -166,7 +166,7 @@ impl<'a> Allocator<'a> {
         allocator
     }
 
-    /// Places all units, in the order of their priority.
+    /// Places all top-level resources, in the order of their priority.
     pub(crate) fn run(&mut self) {
         let mut sequence: Vec<usize> = (0..self.indexed.units.len()).collect();
         let keys: Vec<Vec<i32>> = match self.strategy {
@@ -176,12 +176,12 @@ impl<'a> Allocator<'a> {
         sequence.sort_by_key(|unit| (-self.indexed.units[*unit].priority, keys.get(*unit)));
 
         for unit in sequence {
-            self.run_tasks(Task::Place(self.indexed.units[unit].item));
+            self.run_tasks(PlacementTask::Place(self.indexed.units[unit].item));
         }
     }
 
     /// Returns the nodes that were allocated to each primitive.
-    pub(crate) fn running(&self) -> Vec<ActiveNodes> {
+    pub(crate) fn allocated_nodes(&self) -> Vec<ActiveNodes> {
         let mut running = vec![ActiveNodes::new(); self.indexed.stopped.len()];
         for unit_info in &self.indexed.units {
             let item = &self.indexed.items[unit_info.item];
@@ -210,26 +210,26 @@ impl<'a> Allocator<'a> {
         self.states[item].allocation.node.map(|node| (node, false))
     }
 
-    /// Returns the score of each node for a unit.
+    /// Returns the score of each node for a top-level resource.
     pub(crate) fn scores(&self, unit: usize) -> &[i32] {
-        self.row(self.representative_item(unit))
+        self.score_row(self.representative_item(unit))
     }
 
-    /// Returns the item whose scores represent a unit. For a group, this is its first member.
+    /// Returns the item whose scores represent a top-level resource. For a group, this is its first member.
     fn representative_item(&self, unit: usize) -> usize {
         let item = self.indexed.units[unit].item;
         self.indexed.items[item].children.clone().next().unwrap_or(item)
     }
 
-    fn row(&self, item: usize) -> &[i32] {
+    fn score_row(&self, item: usize) -> &[i32] {
         &self.score_rows[item * self.node_count..][..self.node_count]
     }
 
-    fn row_mut(&mut self, item: usize) -> &mut [i32] {
+    fn score_row_mut(&mut self, item: usize) -> &mut [i32] {
         &mut self.score_rows[item * self.node_count..][..self.node_count]
     }
 
-    fn item(&self, item: usize) -> &Item {
+    fn item(&self, item: usize) -> &ScoredItem {
         self.indexed.items.get(item).unwrap_or_else(|| &self.instance_items[item - self.indexed.items.len()])
     }
 
@@ -258,7 +258,9 @@ impl<'a> Allocator<'a> {
 
         let is_first = entry.group.is_none_or(|group| indexed.items[group].children.start == item);
         if is_first {
-            indexed.health_scores(entry.unit, health).for_each(|(node, score)| row[node] = add(row[node], score));
+            indexed
+                .health_scores(entry.unit, health)
+                .for_each(|(node, score)| row[node] = add_scores(row[node], score));
             let outranked = facts.outranked.range((entry.unit, 0)..(entry.unit + 1, 0));
             outranked.for_each(|(_, node)| row[*node] = -INFINITY);
         }
@@ -279,20 +281,20 @@ impl<'a> Allocator<'a> {
             .for_each(|(score, _)| *score = -INFINITY);
     }
 
-    fn run_tasks(&mut self, first: Task) {
+    fn run_tasks(&mut self, first: PlacementTask) {
         let mut tasks = vec![first];
         while let Some(task) = tasks.pop() {
             match task {
-                Task::Place(item) => {
+                PlacementTask::Place(item) => {
                     let group = self.indexed.items[item].group.filter(|group| !self.states[*group].in_progress);
-                    tasks.push(Task::PlaceMember(item));
-                    tasks.extend(group.map(Task::Place));
+                    tasks.push(PlacementTask::PlaceMember(item));
+                    tasks.extend(group.map(PlacementTask::Place));
                 }
-                Task::PlaceMember(item) => self.begin_item(item, &mut tasks),
-                Task::ApplyColocation(item, edge) => self.apply_colocation(item, edge),
-                Task::ChooseNode(item) => self.choose_node(item, None),
-                Task::PlaceInstances(clone) => self.place_instances(clone),
-                Task::FinishGroup(group) => {
+                PlacementTask::PlaceMember(item) => self.begin_item(item, &mut tasks),
+                PlacementTask::ApplyColocation(item, edge) => self.apply_colocation(item, edge),
+                PlacementTask::ChooseNode(item) => self.choose_node(item, None),
+                PlacementTask::PlaceInstances(clone) => self.place_instances(clone),
+                PlacementTask::FinishGroup(group) => {
                     self.states[group].in_progress = false;
                     self.states[group].is_placed = true;
                 }
@@ -300,7 +302,7 @@ impl<'a> Allocator<'a> {
         }
     }
 
-    fn begin_item(&mut self, item: usize, tasks: &mut Vec<Task>) {
+    fn begin_item(&mut self, item: usize, tasks: &mut Vec<PlacementTask>) {
         let state = &mut self.states[item];
         if state.is_placed || state.in_progress {
             return;
@@ -309,18 +311,18 @@ impl<'a> Allocator<'a> {
 
         let entry = &self.indexed.items[item];
         if entry.kind == ItemKind::Group {
-            tasks.push(Task::FinishGroup(item));
-            tasks.extend(entry.children.clone().rev().map(Task::Place));
+            tasks.push(PlacementTask::FinishGroup(item));
+            tasks.extend(entry.children.clone().rev().map(PlacementTask::Place));
             return;
         }
 
         let is_clone = entry.kind == ItemKind::Clone;
-        tasks.push(if is_clone { Task::PlaceInstances(item) } else { Task::ChooseNode(item) });
+        tasks.push(if is_clone { PlacementTask::PlaceInstances(item) } else { PlacementTask::ChooseNode(item) });
         for edge in self.colocations(item).as_dependent.iter().rev() {
             if !is_clone {
-                tasks.push(Task::ApplyColocation(item, *edge));
+                tasks.push(PlacementTask::ApplyColocation(item, *edge));
             }
-            tasks.push(Task::Place(self.edge(*edge).primary));
+            tasks.push(PlacementTask::Place(self.edge(*edge).primary));
         }
     }
 
@@ -331,7 +333,7 @@ impl<'a> Allocator<'a> {
         let (member, is_instance) = (entry.members.start, item >= self.indexed.items.len());
         self.merge_dependent_scores(item, is_instance);
         if self.indexed.stopped[member] {
-            self.row_mut(item).fill(-INFINITY);
+            self.score_row_mut(item).fill(-INFINITY);
         }
 
         let current = self.current_node(item);
@@ -357,10 +359,11 @@ impl<'a> Allocator<'a> {
 
     /// Returns the best node for a primitive, or `preferred` if its score is as good.
     fn best_node(&self, item: usize, current: Option<usize>, preferred: Option<usize>) -> Option<usize> {
-        let row = self.row(item);
+        let row = self.score_row(item);
         let best_by = |load: &[usize]| {
-            let better =
-                |best: usize, node: usize| if self.precedes_by(load, row, node, best, current) { node } else { best };
+            let better = |best: usize, node: usize| {
+                if self.ranks_before_by_load(load, row, node, best, current) { node } else { best }
+            };
             (0..self.node_count).filter(|node| self.facts.online[*node]).reduce(better)
         };
 
@@ -375,11 +378,18 @@ impl<'a> Allocator<'a> {
     }
 
     /// Returns true if `node` ranks before `other` by score, free capacity, load and name.
-    fn precedes(&self, row: &[i32], node: usize, other: usize, current: Option<usize>) -> bool {
-        self.precedes_by(&self.load, row, node, other, current)
+    fn ranks_before(&self, row: &[i32], node: usize, other: usize, current: Option<usize>) -> bool {
+        self.ranks_before_by_load(&self.load, row, node, other, current)
     }
 
-    fn precedes_by(&self, load: &[usize], row: &[i32], node: usize, other: usize, current: Option<usize>) -> bool {
+    fn ranks_before_by_load(
+        &self,
+        load: &[usize],
+        row: &[i32],
+        node: usize,
+        other: usize,
+        current: Option<usize>,
+    ) -> bool {
         let score = |node: usize| if self.facts.online[node] { row[node] } else { -INFINITY };
         let capacity_order = match self.strategy {
             PlacementStrategy::Balanced if score(node) == score(other) => {
@@ -401,8 +411,8 @@ impl<'a> Allocator<'a> {
     /// Assigns a node to a primitive. A banned or offline node is assigned only if `forced` is set.
     fn assign(&mut self, item: usize, node: Option<usize>, forced: bool) {
         self.unassign(item);
-        let node = node.filter(|node| forced || (self.row(item)[*node] >= 0 && self.facts.online[*node]));
-        let score = node.map_or(0, |node| self.row(item)[node]);
+        let node = node.filter(|node| forced || (self.score_row(item)[*node] >= 0 && self.facts.online[*node]));
+        let score = node.map_or(0, |node| self.score_row(item)[node]);
         if let Some(node) = node {
             self.adjust_load(item, node, 1);
         }
@@ -425,7 +435,7 @@ impl<'a> Allocator<'a> {
     fn adjust_load(&mut self, item: usize, node: usize, delta: i64) {
         let member = self.item(item).members.start;
         self.load[node] = self.load[node].saturating_add_signed(delta as isize);
-        if !self.indexed.units[self.item(item).unit].is_device {
+        if !self.indexed.units[self.item(item).unit].is_fence_device {
             self.service_load[node] = self.service_load[node].saturating_add_signed(delta as isize);
         }
         for (kind, amount) in &self.indexed.primitives[member].utilization {
@@ -438,6 +448,6 @@ impl<'a> Allocator<'a> {
 fn add_stickiness(indexed: &IndexedModel<'_>, facts: &PlacementFacts, member: usize, row: &mut [i32]) {
     let stickiness = indexed.primitives[member].stickiness;
     if let ([(node, _)], true) = (&facts.active[member][..], stickiness > 0) {
-        row[*node] = add(row[*node], stickiness);
+        row[*node] = add_scores(row[*node], stickiness);
     }
 }

@@ -8,19 +8,19 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
 /// The most steps that [`converge`] takes. Random configurations repeat within a dozen.
-const MAX_STEPS: usize = 64;
+const MAX_CONVERGENCE_STEPS: usize = 64;
 
-/// The nodes that one unit occupies, as sorted indices.
+/// The nodes that one top-level resource occupies, as sorted node indices.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Occupancy {
     /// The node of each instance.
     pub nodes: Vec<usize>,
-    /// The nodes where it is promoted.
+    /// The nodes on which an instance is promoted.
     pub promoted: Vec<usize>,
 }
 
 impl Occupancy {
-    /// Returns the instances and promoted roles that both positions have.
+    /// Returns the instances and promoted roles that are in both `self` and `other`.
     #[must_use]
     pub fn intersection(&self, other: &Occupancy) -> Occupancy {
         let common = |ours: &[usize], theirs: &[usize]| {
@@ -37,26 +37,27 @@ impl Occupancy {
     }
 }
 
-/// A placement of all units, in the order of the model.
+/// A placement of all top-level resources, in the order of the model.
 #[derive(Clone, Debug, Default)]
 pub struct Arrangement {
-    /// The intended placement of each unit.
-    pub places: Vec<UnitPlacement>,
-    /// The nodes that each unit will occupy. These are fewer than in its placement if the caller does not run it, as
-    /// for a fence device.
+    /// The intended placement of each top-level resource.
+    pub placements: Vec<UnitPlacement>,
+    /// The nodes that each top-level resource will occupy. A resource that the caller does not run, such as a fence
+    /// device, occupies fewer nodes than its placement lists.
     pub positions: Vec<Occupancy>,
 }
 
 impl Arrangement {
-    /// Keeps the scores that chose a node, so that a reason does not include the stickiness that the unit will have there.
+    /// Copies the scores from `earlier` for each resource that has not moved since. The displayed reason then shows the
+    /// scores that chose the node, without the stickiness that the resource gains once it is running there.
     fn inherit_scores(&mut self, earlier: &Arrangement) {
-        for unit in (0..self.places.len()).filter(|unit| self.positions[*unit] == earlier.positions[*unit]) {
-            self.places[unit].scores.clone_from(&earlier.places[unit].scores);
+        for unit in (0..self.placements.len()).filter(|unit| self.positions[*unit] == earlier.positions[*unit]) {
+            self.placements[unit].scores.clone_from(&earlier.placements[unit].scores);
         }
     }
 
-    fn running(&self) -> usize {
-        self.places.iter().map(UnitPlacement::running).sum()
+    fn running_count(&self) -> usize {
+        self.placements.iter().map(UnitPlacement::running_count).sum()
     }
 }
 
@@ -66,9 +67,9 @@ impl Arrangement {
 /// the one that stops the fewest. Calling this function with the positions of its own result returns the same positions.
 pub fn converge(start: &[Occupancy], mut place: impl FnMut(&[Occupancy]) -> Arrangement) -> Arrangement {
     let mut visited: Vec<Arrangement> = Vec::new();
-    while visited.len() < MAX_STEPS {
+    while visited.len() < MAX_CONVERGENCE_STEPS {
         let current = visited.last().map_or(start, |last| &last.positions);
-        let mut next = step(current, &mut place);
+        let mut next = convergence_step(current, &mut place);
         if let Some(last) = visited.last() {
             next.inherit_scores(last);
         }
@@ -88,20 +89,21 @@ pub fn converge(start: &[Occupancy], mut place: impl FnMut(&[Occupancy]) -> Arra
     let kept = |arrangement: &Arrangement| {
         intersections(start, &arrangement.positions).iter().map(Occupancy::count).sum::<usize>()
     };
-    let rank = |arrangement: &Arrangement| (arrangement.running(), kept(arrangement), arrangement.positions == start);
+    let rank =
+        |arrangement: &Arrangement| (arrangement.running_count(), kept(arrangement), arrangement.positions == start);
     visited.into_iter().max_by_key(rank).unwrap_or_default()
 }
 
-/// Places everything, and places it again as if the units that must leave their nodes had stopped. A unit that would return to its
-/// node after that stop is not moved.
-fn step(current: &[Occupancy], place: &mut impl FnMut(&[Occupancy]) -> Arrangement) -> Arrangement {
+/// Places all resources, and then places them again as if those that must leave their nodes had already stopped. A
+/// resource that would return to its node after that stop is not moved.
+fn convergence_step(current: &[Occupancy], place: &mut impl FnMut(&[Occupancy]) -> Arrangement) -> Arrangement {
     let first = place(current);
     let staying = intersections(current, &first.positions);
     if staying == current {
         return first;
     }
     let second = place(&staying);
-    if second.running() < first.running() { first } else { second }
+    if second.running_count() < first.running_count() { first } else { second }
 }
 
 fn intersections(a: &[Occupancy], b: &[Occupancy]) -> Vec<Occupancy> {

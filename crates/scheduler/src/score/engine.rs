@@ -10,7 +10,7 @@ use alloc::string::String;
 use alloc::vec;
 use alloc::vec::Vec;
 use hearth_model::Score;
-use hearth_model::{Model, Unit};
+use hearth_model::{Model, PlacementUnit};
 
 /// The scoring engine for one model. Nodes are identified by their index, and all of them are offline initially.
 pub struct ScoringEngine<'a> {
@@ -19,22 +19,22 @@ pub struct ScoringEngine<'a> {
     members: BTreeMap<&'a str, usize>,
 }
 
-/// The intended placement of one unit of the model.
+/// The intended placement of one top-level resource of the model.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct UnitPlacement {
-    /// The node of each instance of the unit's first member.
+    /// The node of each instance of the resource's first member.
     pub nodes: Vec<usize>,
-    /// For each of these nodes, how many leading members should run there.
+    /// For each node in `nodes`, the number of leading members that should run there.
     pub members: Vec<usize>,
-    /// The nodes on which the unit should be promoted.
+    /// The nodes on which an instance of the clone should be promoted.
     pub promoted: Vec<usize>,
-    /// The score of each node for the unit.
+    /// The score of each node for this resource.
     pub scores: Vec<Score>,
 }
 
 impl UnitPlacement {
     /// Returns the number of primitives and promoted roles that run.
-    pub fn running(&self) -> usize {
+    pub fn running_count(&self) -> usize {
         self.members.iter().sum::<usize>() + self.promoted.len()
     }
 }
@@ -54,20 +54,20 @@ impl<'a> ScoringEngine<'a> {
             banned,
             outranked,
             promotion_ranks,
-            roles_only: Vec::new(),
+            role_only_clones: Vec::new(),
         };
         ScoringEngine { indexed, facts, members }
     }
 
     /// Allows a node to run resources, unless the file puts it in standby or maintenance.
     pub fn set_online(&mut self, node: usize) {
-        self.facts.online[node] = !self.indexed.is_set(node, "standby");
-        if self.indexed.is_set(node, "maintenance") {
+        self.facts.online[node] = !self.indexed.is_attribute_true(node, "standby");
+        if self.indexed.is_attribute_true(node, "maintenance") {
             self.freeze_node(node);
         }
     }
 
-    /// Replaces the nodes on which each unit is running, in the order of the model.
+    /// Replaces the nodes on which each top-level resource is running, in the order of the model.
     pub fn set_positions(&mut self, positions: &[Occupancy]) {
         for (unit_info, Occupancy { nodes, promoted }) in self.indexed.units.iter().zip(positions) {
             let all = nodes.iter().chain(promoted.iter().filter(|node| !nodes.contains(node)));
@@ -78,7 +78,7 @@ impl<'a> ScoringEngine<'a> {
     }
 
     /// Bans a resource from a node.
-    pub fn ban(&mut self, resource: &str, node: usize) {
+    pub fn ban_resource(&mut self, resource: &str, node: usize) {
         if let Some(index) = self.members.get(resource) {
             self.facts.banned.insert((*index, node));
         }
@@ -94,25 +94,26 @@ impl<'a> ScoringEngine<'a> {
     }
 
     /// Treats a resource as if it had `target-role=Stopped`.
-    pub fn disable(&mut self, resource: &str) {
+    pub fn disable_resource(&mut self, resource: &str) {
         if let Some(index) = self.members.get(resource) {
             self.indexed.stopped[*index] = true;
         }
     }
 
-    /// Ignores `target-role=Stopped` for a unit that nothing will stop, so that its dependents keep their nodes.
+    /// Ignores `target-role=Stopped` for a top-level resource that Hearth will not actually stop, so that its
+    /// dependents keep their nodes.
     pub fn suspend_target_role(&mut self, unit: usize) {
         self.indexed.stopped[self.indexed.units[unit].members.clone()].fill(false);
     }
 
-    /// Treats a unit as if it had `is-managed=false`.
-    pub fn unmanage(&mut self, unit: usize) {
+    /// Treats a top-level resource as if it had `is-managed=false`.
+    pub fn set_unmanaged(&mut self, unit: usize) {
         let unit_info = &mut self.indexed.units[unit];
         unit_info.managed = false;
         self.indexed.unmanaged[unit_info.members.clone()].fill(true);
     }
 
-    /// Excludes a node for a unit because the caller prefers other nodes, such as those in a better tier.
+    /// Excludes a node for a top-level resource because the caller prefers other nodes, such as those in a better tier.
     pub fn exclude_node(&mut self, unit: usize, node: usize) {
         self.facts.outranked.insert((unit, node));
     }
@@ -130,9 +131,10 @@ impl<'a> ScoringEngine<'a> {
         scores[node] = Some(score.value());
     }
 
-    /// Lets the promotion scores of these units choose only their roles. Otherwise they also count for the nodes of the instances.
+    /// Makes the promotion scores of these clones decide only which instances are promoted. By default, the scores also
+    /// influence the nodes of the instances.
     pub fn restrict_promotion_scores(&mut self, units: &[usize]) {
-        self.facts.roles_only = units.to_vec();
+        self.facts.role_only_clones = units.to_vec();
     }
 
     /// Sets a node attribute that an agent or an operator has set at run time.
@@ -142,13 +144,13 @@ impl<'a> ScoringEngine<'a> {
         values[node] = Some(value.into());
     }
 
-    /// Returns the stable placement of every unit, in the order of the model.
+    /// Returns the stable placement of every top-level resource, in the order of the model.
     pub fn place_stable(mut self) -> Vec<UnitPlacement> {
         let position = |running: &ActiveNodes| Occupancy {
             nodes: running.iter().map(|(node, _)| *node).collect(),
             promoted: running.iter().filter(|(_, promoted)| *promoted).map(|(node, _)| *node).collect(),
         };
-        let occupied = |(unit, placement): (&Unit, &UnitPlacement)| match unit.is_fence_device() {
+        let occupied = |(unit, placement): (&PlacementUnit, &UnitPlacement)| match unit.is_fence_device() {
             true => Occupancy::default(),
             false => Occupancy { nodes: placement.nodes.clone(), promoted: placement.promoted.clone() },
         };
@@ -158,15 +160,20 @@ impl<'a> ScoringEngine<'a> {
             units.map(|unit_info| position(&self.facts.active[unit_info.members.start])).collect();
         let place_once = |positions: &[Occupancy]| {
             self.set_positions(positions);
-            let places = self.place();
-            Arrangement { positions: self.indexed.model.units.iter().zip(&places).map(occupied).collect(), places }
+            let placements = self.place();
+            Arrangement {
+                positions: self.indexed.model.units.iter().zip(&placements).map(occupied).collect(),
+                placements,
+            }
         };
-        converge(&start, place_once).places
+        converge(&start, place_once).placements
     }
 
-    /// Applies the rules once, and returns where they put every unit, in the order of the model. See [`converge`].
+    /// Applies the scoring rules once, and returns the placement of every top-level resource in the order of the model.
+    /// See [`converge`].
     pub fn place(&self) -> Vec<UnitPlacement> {
-        let orders::OrderedPlacement { allocator, running, .. } = orders::place(&self.indexed, &self.facts, false);
+        let orders::OrderedPlacement { allocator, running, .. } =
+            orders::place_with_orders(&self.indexed, &self.facts, false);
         let mut places = Vec::new();
         for (unit, unit_info) in self.indexed.units.iter().enumerate() {
             let members = &running[unit_info.members.clone()];
@@ -190,8 +197,8 @@ impl<'a> ScoringEngine<'a> {
         places
     }
 
-    /// Returns the scores of each unit of the model, with their sources.
+    /// Returns the node scores of each top-level resource, with their sources.
     pub fn explain(&self) -> Vec<UnitExplanation> {
-        explanation::explain(&self.indexed, &self.facts)
+        explanation::explain_placement(&self.indexed, &self.facts)
     }
 }

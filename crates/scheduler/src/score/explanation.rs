@@ -15,15 +15,15 @@ use hearth_model::Score;
 pub enum ScoreReason {
     /// A location constraint.
     Location(Name),
-    /// A colocation in which the unit is the dependent.
+    /// A colocation in which this resource is the dependent.
     Colocation(Name),
-    /// The preferences of the unit's dependents, through this colocation and those chained to it.
+    /// The preferences of this resource's dependents, through this colocation and those chained to it.
     DependentColocation(Name),
     /// Other nodes are in a better tier.
     Outranked,
-    /// The unit is running on the node.
+    /// The resource is running on the node, so its stickiness is added.
     Stickiness,
-    /// The unit has failed too often on the node, or the node has another obstacle.
+    /// The resource has failed too often on the node, or the node has another obstacle.
     Failures,
     /// The node is lost, or in standby.
     Offline,
@@ -76,13 +76,13 @@ impl fmt::Display for ScoreReason {
 /// One component of a node's score.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ScoreComponent {
-    /// The amount that is added to the score.
+    /// The amount that this component adds to the node's score.
     pub score: Score,
-    /// The source of the amount.
+    /// The constraint or condition that contributes this amount.
     pub reason: ScoreReason,
 }
 
-/// Why a resource is not run although its unit has a node.
+/// The reason why a resource is not run although its group or clone has a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum NotRunningReason {
     /// The resource is stopped by `target-role` or a missing ticket, or is unmanaged.
@@ -97,22 +97,22 @@ pub enum NotRunningReason {
     Predecessor(String),
 }
 
-/// The explanation of one unit's scores.
+/// The explanation of the node scores of one top-level resource.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UnitExplanation {
-    /// The id of the unit.
+    /// The id of the top-level resource.
     pub unit: String,
-    /// True if the unit is a clone.
+    /// True if the resource is a clone.
     pub is_clone: bool,
     /// The name, total score and score components of each node, in file order.
     pub nodes: Vec<(String, Score, Vec<ScoreComponent>)>,
-    /// For each member, why it is not run although the unit has a node.
+    /// For each member, the reason why it is not run although its group or clone has a node.
     pub not_running: Vec<Option<NotRunningReason>>,
 }
 
-/// Places the model, and returns the explanation for each unit.
-pub(crate) fn explain(indexed: &IndexedModel<'_>, facts: &PlacementFacts) -> Vec<UnitExplanation> {
-    let orders::OrderedPlacement { mut allocator, stop_reasons, .. } = orders::place(indexed, facts, true);
+/// Places the model, and returns the explanation for each top-level resource.
+pub(crate) fn explain_placement(indexed: &IndexedModel<'_>, facts: &PlacementFacts) -> Vec<UnitExplanation> {
+    let orders::OrderedPlacement { mut allocator, stop_reasons, .. } = orders::place_with_orders(indexed, facts, true);
     let trace = allocator.trace.take().unwrap_or_default();
     let (mut explanations, health) = (Vec::new(), indexed.node_health());
 
@@ -120,7 +120,7 @@ pub(crate) fn explain(indexed: &IndexedModel<'_>, facts: &PlacementFacts) -> Vec
         let mut components = base_components(indexed, facts, unit);
         indexed
             .health_scores(unit, &health)
-            .for_each(|(node, score)| components[node].push(component(score, ScoreReason::Health)));
+            .for_each(|(node, score)| components[node].push(score_component(score, ScoreReason::Health)));
         for (node, score, source) in changes {
             let reason = match source {
                 ScoreSource::Primary(index) => ScoreReason::Colocation(constraint_id(indexed, index)),
@@ -130,7 +130,7 @@ pub(crate) fn explain(indexed: &IndexedModel<'_>, facts: &PlacementFacts) -> Vec
                     ScoreReason::Predecessor(indexed.model.units[first].id().text.clone())
                 }
             };
-            components[node].push(component(score, reason));
+            components[node].push(score_component(score, reason));
         }
 
         let scores = allocator.scores(unit).iter().map(|score| Score::new(i64::from(*score)));
@@ -158,7 +158,7 @@ pub(crate) fn explain(indexed: &IndexedModel<'_>, facts: &PlacementFacts) -> Vec
     explanations
 }
 
-/// Returns, for each node, the score components that do not depend on other units.
+/// Returns, for each node, the score components that do not depend on other resources.
 fn base_components(indexed: &IndexedModel<'_>, facts: &PlacementFacts, unit: usize) -> Vec<Vec<ScoreComponent>> {
     let mut components: Vec<Vec<ScoreComponent>> = vec![Vec::new(); indexed.nodes.len()];
     let unit_info = &indexed.units[unit];
@@ -166,7 +166,7 @@ fn base_components(indexed: &IndexedModel<'_>, facts: &PlacementFacts, unit: usi
     // The first member holds the location constraints of its group.
     for item in if children.is_empty() { unit_info.item..unit_info.item + 1 } else { children } {
         let record_location = |node: usize, score, index| {
-            components[node].push(component(score, ScoreReason::Location(constraint_id(indexed, index))))
+            components[node].push(score_component(score, ScoreReason::Location(constraint_id(indexed, index))))
         };
         indexed.for_each_preference(&indexed.items[item].locations, false, record_location);
 
@@ -183,7 +183,7 @@ fn base_components(indexed: &IndexedModel<'_>, facts: &PlacementFacts, unit: usi
 
     for (node, components) in components.iter_mut().enumerate() {
         if indexed.model.properties.symmetric == Some(false) && components.is_empty() {
-            components.push(component(-crate::score::arithmetic::INFINITY, ScoreReason::NotNamed));
+            components.push(score_component(-crate::score::arithmetic::INFINITY, ScoreReason::NotNamed));
         }
         if facts.outranked.contains(&(unit, node)) {
             components.push(ScoreComponent { score: Score::NEVER, reason: ScoreReason::Outranked });
@@ -195,22 +195,22 @@ fn base_components(indexed: &IndexedModel<'_>, facts: &PlacementFacts, unit: usi
             .clone()
             .filter(|member| is_running_here(*member))
             .map(|member| indexed.primitives[member].stickiness.max(0));
-        let stickiness = stickiness.fold(0, crate::score::arithmetic::add);
+        let stickiness = stickiness.fold(0, crate::score::arithmetic::add_scores);
         if stickiness > 0 {
-            components.push(component(stickiness, ScoreReason::Stickiness));
+            components.push(score_component(stickiness, ScoreReason::Stickiness));
         }
 
         if unit_info.members.clone().any(|member| facts.banned.contains(&(member, node))) {
-            components.push(component(-crate::score::arithmetic::INFINITY, ScoreReason::Failures));
+            components.push(score_component(-crate::score::arithmetic::INFINITY, ScoreReason::Failures));
         }
         if !facts.online[node] {
-            components.push(component(-crate::score::arithmetic::INFINITY, ScoreReason::Offline));
+            components.push(score_component(-crate::score::arithmetic::INFINITY, ScoreReason::Offline));
         }
     }
     components
 }
 
-fn component(score: i32, reason: ScoreReason) -> ScoreComponent {
+fn score_component(score: i32, reason: ScoreReason) -> ScoreComponent {
     ScoreComponent { score: Score::new(i64::from(score)), reason }
 }
 

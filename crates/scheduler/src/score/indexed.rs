@@ -7,9 +7,9 @@ use alloc::vec;
 use alloc::vec::Vec;
 use core::ops::Range;
 use hearth_model::graph::Action;
-use hearth_model::{Constraint, Model, Node, OrderEnd, OrderKind, OrderedPair, Role, Score, TargetRole, Unit};
+use hearth_model::{Constraint, Model, Node, OrderEnd, OrderKind, OrderedPair, PlacementUnit, Role, Score, TargetRole};
 
-/// A colocation between two items. A negative weight keeps them apart.
+/// A colocation between two scored resources. A negative weight keeps them apart.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ColocationEdge {
     pub(crate) dependent: usize,
@@ -31,7 +31,7 @@ impl ColocationEdge {
     }
 }
 
-/// The kind of an item. Greater variants are placed first.
+/// The kind of a scored resource. Greater variants are placed first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum ItemKind {
     Primitive,
@@ -41,7 +41,7 @@ pub(crate) enum ItemKind {
 
 /// A resource that has its own node scores: a primitive, a group, or a clone of either.
 #[derive(Clone, Debug)]
-pub(crate) struct Item {
+pub(crate) struct ScoredItem {
     pub(crate) kind: ItemKind,
     pub(crate) unit: usize,
     /// The item of the enclosing group.
@@ -68,27 +68,27 @@ pub(crate) struct Colocations {
     pub(crate) as_primary: Vec<usize>,
 }
 
-/// The placement settings of one unit.
+/// The placement settings of one top-level resource.
 #[derive(Debug)]
 pub(crate) struct UnitInfo {
-    /// The indices of the unit's primitives.
+    /// The indices of the top-level resource's primitives.
     pub(crate) members: Range<usize>,
-    /// The index of the unit's own item. The items of its members follow.
+    /// The index of the top-level resource's own scored item. The items of its members follow it.
     pub(crate) item: usize,
     pub(crate) is_clone: bool,
-    pub(crate) is_device: bool,
+    pub(crate) is_fence_device: bool,
     pub(crate) interleave: bool,
     pub(crate) promotable: bool,
     pub(crate) may_promote: bool,
     pub(crate) priority: i32,
     pub(crate) clone_max: usize,
-    /// `clone-min`, or 0 for a unit that is not a clone.
+    /// The value of `clone-min`, or 0 for a resource that is not a clone.
     pub(crate) min_instances: usize,
     pub(crate) clone_node_max: usize,
     pub(crate) promoted_max: usize,
     pub(crate) managed: bool,
     pub(crate) has_ticket: bool,
-    /// True if another resource is ordered to start after this unit.
+    /// True if another resource is ordered to start after this one.
     pub(crate) has_successors: bool,
 }
 
@@ -112,7 +112,7 @@ pub(crate) struct IndexedModel<'a> {
     pub(crate) name_order: Vec<usize>,
     pub(crate) capacity: Vec<Vec<i64>>,
     pub(crate) units: Vec<UnitInfo>,
-    pub(crate) items: Vec<Item>,
+    pub(crate) items: Vec<ScoredItem>,
     /// The settings of each primitive.
     pub(crate) primitives: Vec<PrimitiveInfo>,
     /// For each primitive, true if it should be stopped.
@@ -120,7 +120,7 @@ pub(crate) struct IndexedModel<'a> {
     /// For each primitive, true if it is unmanaged or in maintenance.
     pub(crate) unmanaged: Vec<bool>,
     pub(crate) edges: Vec<ColocationEdge>,
-    /// The orders without whose first action a resource may not start.
+    /// The mandatory orders between starts. The second resource of each may not start without the first.
     pub(crate) required_orders: Vec<OrderedPair>,
     /// The promotion score that the agent has set, indexed by primitive and node.
     pub(crate) promotion_scores: Vec<Vec<Option<i32>>>,
@@ -203,7 +203,7 @@ impl<'a> IndexedModel<'a> {
                 members,
                 item,
                 is_clone,
-                is_device: unit.is_fence_device(),
+                is_fence_device: unit.is_fence_device(),
                 interleave: meta.interleave == Some(true),
                 promotable: is_clone && promotable,
                 may_promote: meta.target != Some(TargetRole::Unpromoted),
@@ -236,8 +236,8 @@ impl<'a> IndexedModel<'a> {
         }
     }
 
-    /// Adds the item of a unit and, for a group that is not cloned, the items of its members.
-    fn add_items(&mut self, unit: &Unit, members: Range<usize>) {
+    /// Adds the scored item of a top-level resource and, for a group that is not cloned, the items of its members.
+    fn add_items(&mut self, unit: &PlacementUnit, members: Range<usize>) {
         let (index, number) = (self.items.len(), self.units.len());
         let is_group = unit.group.is_some() && unit.clone.is_none();
         let kind = match (&unit.clone, &unit.group) {
@@ -247,7 +247,7 @@ impl<'a> IndexedModel<'a> {
         };
         let children = if is_group { index + 1..index + 1 + members.len() } else { 0..0 };
 
-        let item = |kind, group, members, children| Item {
+        let item = |kind, group, members, children| ScoredItem {
             kind,
             unit: number,
             group,
@@ -272,7 +272,7 @@ impl<'a> IndexedModel<'a> {
         let (mut items, mut devices) = (BTreeMap::new(), BTreeMap::new());
         for (index, unit) in model.units.iter().enumerate() {
             let unit_info = &self.units[index];
-            if unit_info.is_device {
+            if unit_info.is_fence_device {
                 devices.extend(unit.names().map(|name| (name.text.as_str(), unit_info.item)));
                 continue;
             }
@@ -428,7 +428,8 @@ impl<'a> IndexedModel<'a> {
     }
 }
 
-/// Returns the unit whose start another start or promotion waits for. An order of stops implies the reverse order of starts.
+/// Returns the top-level resource whose start another start or promotion waits for. An order of stops implies the
+/// reverse order of starts.
 fn awaited_unit(pair: &OrderedPair) -> Option<usize> {
     let (first, then) = if pair.has_action(Action::Start) {
         (pair.first, pair.then)

@@ -1,10 +1,10 @@
 //! Computes node scores from location constraints, which select nodes by name or by their attributes.
 
-use crate::score::arithmetic::{INFINITY, add};
+use crate::score::arithmetic::{INFINITY, add_scores};
 use crate::score::indexed::IndexedModel;
 use alloc::vec;
 use alloc::vec::Vec;
-use hearth_model::{Constraint, Preference, Role, RuleScore, Score, built_in_attribute, is_true};
+use hearth_model::{Constraint, LocationPreference, Role, RuleScore, Score, built_in_attribute, is_true};
 
 impl IndexedModel<'_> {
     /// Returns an attribute of a node. A value in the file overrides the one that an agent has set.
@@ -25,7 +25,7 @@ impl IndexedModel<'_> {
     }
 
     /// Returns true if the file sets this node attribute to true.
-    pub(crate) fn is_set(&self, node: usize, name: &str) -> bool {
+    pub(crate) fn is_attribute_true(&self, node: usize, name: &str) -> bool {
         self.configured_attribute(node, name).is_some_and(is_true)
     }
 
@@ -41,12 +41,14 @@ impl IndexedModel<'_> {
             let Constraint::Location(location) = &self.model.constraints[*index] else { continue };
             for preference in &location.preferences {
                 match preference {
-                    Preference::Node(score, name) if (location.role == Some(Role::Promoted)) == promoted => {
+                    LocationPreference::Node(score, name) if (location.role == Some(Role::Promoted)) == promoted => {
                         if let Some(node) = self.node_index(&name.text) {
                             visit(node, score.value(), *index);
                         }
                     }
-                    Preference::Rule(rule) if (rule.role.or(location.role) == Some(Role::Promoted)) == promoted => {
+                    LocationPreference::Rule(rule)
+                        if (rule.role.or(location.role) == Some(Role::Promoted)) == promoted =>
+                    {
                         for node in (0..self.nodes.len()).filter(|node| rule.holds(&|name| self.attribute(*node, name)))
                         {
                             let score = match &rule.score {
@@ -71,13 +73,14 @@ impl IndexedModel<'_> {
         let item = &self.items[item];
         let has_exclusive = item.locations.iter().chain(&item.group_locations).any(|index| self.is_exclusive(*index));
         if self.model.properties.symmetric != Some(false) && !has_exclusive {
-            return self
-                .for_each_preference(&item.locations, false, |node, score, _| scores[node] = add(scores[node], score));
+            return self.for_each_preference(&item.locations, false, |node, score, _| {
+                scores[node] = add_scores(scores[node], score)
+            });
         }
 
         let mut named = vec![false; scores.len()];
         self.for_each_preference(&item.locations, false, |node, score, index| {
-            scores[node] = add(scores[node], score);
+            scores[node] = add_scores(scores[node], score);
             named[node] |= !has_exclusive || self.is_exclusive(index);
         });
         self.for_each_preference(&item.group_locations, false, |node, _, index| {

@@ -9,7 +9,7 @@ use alloc::vec::Vec;
 use core::ops::Range;
 use hearth_model::{OrderEnd, OrderedPair, Role};
 
-/// Why a primitive is not run although its unit has a node.
+/// The reason why a primitive is not run although its group or clone has a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum StopReason {
     /// The primitive is configured to be stopped, or is unmanaged and not running.
@@ -20,7 +20,7 @@ pub(crate) enum StopReason {
     NotWithGroup,
     /// An earlier member of its group is not running.
     PreviousMember,
-    /// The unit with this index must be running first.
+    /// The top-level resource with this index must be running first.
     Predecessor(usize),
 }
 
@@ -28,11 +28,11 @@ struct OrderPass<'a, 'b> {
     allocator: &'b mut Allocator<'a>,
     running: Vec<ActiveNodes>,
     stop_reasons: Vec<Option<StopReason>>,
-    /// For each unit, the required orders in which it comes first.
+    /// For each top-level resource, the mandatory orders in which it comes first.
     orders_by_first: Vec<Vec<usize>>,
     queue: Vec<usize>,
     is_queued: Vec<bool>,
-    /// For each unit, true if a constraint prevents its promotion.
+    /// For each top-level resource, true if a constraint prevents its promotion.
     is_demoted: Vec<bool>,
     stranded: BTreeSet<StrandedInstance>,
 }
@@ -56,7 +56,7 @@ struct StrandedInstance {
 
 /// Places all units and applies the orders. If an instance lacks a predecessor on its node, and that affects the
 /// placement, the node is banned for its clone and the placement is repeated.
-pub(crate) fn place<'a>(
+pub(crate) fn place_with_orders<'a>(
     indexed: &'a IndexedModel<'a>,
     facts: &'a PlacementFacts,
     explain: bool,
@@ -83,7 +83,7 @@ pub(crate) fn place<'a>(
             );
         }
         allocator.run();
-        let (running, stop_reasons, stranded) = apply(&mut allocator);
+        let (running, stop_reasons, stranded) = apply_orders(&mut allocator);
 
         let count = banned.len();
         banned.extend(stranded.into_iter().filter(affects_placement));
@@ -95,9 +95,11 @@ pub(crate) fn place<'a>(
 
 /// Removes the resources that may not run. Returns the nodes of the others, the reasons for the removals, and the
 /// instances without a local predecessor.
-fn apply(allocator: &mut Allocator<'_>) -> (Vec<ActiveNodes>, Vec<Option<StopReason>>, BTreeSet<StrandedInstance>) {
+fn apply_orders(
+    allocator: &mut Allocator<'_>,
+) -> (Vec<ActiveNodes>, Vec<Option<StopReason>>, BTreeSet<StrandedInstance>) {
     let indexed = allocator.indexed;
-    let running = allocator.running();
+    let running = allocator.allocated_nodes();
     let mut stop_reasons: Vec<Option<StopReason>> =
         indexed.stopped.iter().map(|stopped| stopped.then_some(StopReason::Stopped)).collect();
     for (member, reason) in stop_reasons.iter_mut().enumerate() {
@@ -135,7 +137,7 @@ fn apply(allocator: &mut Allocator<'_>) -> (Vec<ActiveNodes>, Vec<Option<StopRea
     };
     while let Some(unit) = orders.queue.pop() {
         orders.is_queued[unit] = false;
-        orders.propagate(unit);
+        orders.propagate_unit_state(unit);
     }
 
     let OrderPass { mut running, stop_reasons, stranded, .. } = orders;
@@ -166,7 +168,7 @@ impl OrderPass<'_, '_> {
 
     /// Returns true if an order with `symmetrical=false` does not apply, because the dependent stays where it is
     /// running. Interleaved clones are exempt too, because each instance depends only on its own node.
-    fn is_exempt(&self, order: &OrderedPair) -> bool {
+    fn is_order_exempt(&self, order: &OrderedPair) -> bool {
         let indexed = self.allocator.indexed;
         let (first, then) = (&indexed.units[order.first.unit], &indexed.units[order.then.unit]);
         let current_nodes = &self.allocator.facts.active;
@@ -195,8 +197,8 @@ impl OrderPass<'_, '_> {
         }
     }
 
-    /// Returns the nodes on which all members of a unit run.
-    fn nodes(&self, unit: usize, promoted: bool) -> Vec<usize> {
+    /// Returns the nodes on which all members of a top-level resource run.
+    fn running_nodes(&self, unit: usize, promoted: bool) -> Vec<usize> {
         let members = self.allocator.indexed.units[unit].members.clone();
         let last = &self.running[members.end - 1];
         last.iter().filter(|(_, is_promoted)| *is_promoted || !promoted).map(|(node, _)| *node).collect()
@@ -212,16 +214,17 @@ impl OrderPass<'_, '_> {
             return;
         }
 
-        let predecessor_nodes = self.nodes(order.first.unit, order.first.promoted);
+        let predecessor_nodes = self.running_nodes(order.first.unit, order.first.promoted);
         // An instance that waits only with its promotion may run on a node with a predecessor in any role.
-        let instance_nodes = self.nodes(order.first.unit, order.first.promoted && !order.then.promoted);
+        let instance_nodes = self.running_nodes(order.first.unit, order.first.promoted && !order.then.promoted);
 
         let (mut lost, mut changed) = (BTreeSet::new(), false);
         for member in then.members.clone() {
             let exempt = if order.symmetrical { &[] } else { &self.allocator.facts.active[member][..] };
             self.running[member].retain_mut(|(node, promoted)| {
                 let is_demoted = *promoted && !predecessor_nodes.contains(node) && !exempt.contains(&(*node, true));
-                (changed, *promoted) = (changed || is_demoted, *promoted && !is_demoted);
+                changed |= is_demoted;
+                *promoted &= !is_demoted;
                 let stays = instance_nodes.contains(node) || exempt.iter().any(|(current, _)| current == node);
                 lost.extend((!stays).then_some(*node));
                 stays
@@ -239,8 +242,8 @@ impl OrderPass<'_, '_> {
         }
     }
 
-    /// Propagates the state of a unit to its later members, its successors and its colocated dependents.
-    fn propagate(&mut self, unit: usize) {
+    /// Propagates the state of a top-level resource to its later members, its successors and its colocated dependents.
+    fn propagate_unit_state(&mut self, unit: usize) {
         let indexed = self.allocator.indexed;
         let unit_info = &indexed.units[unit];
         let mut is_broken = false;
@@ -253,7 +256,7 @@ impl OrderPass<'_, '_> {
 
         for index in core::mem::take(&mut self.orders_by_first[unit]) {
             let order = indexed.required_orders[index];
-            if self.is_running(order.first) || self.has_alternative(&order) || self.is_exempt(&order) {
+            if self.is_running(order.first) || self.has_alternative(&order) || self.is_order_exempt(&order) {
                 self.orders_by_first[unit].push(index);
                 self.enforce_interleave(&order);
             } else if order.then.promoted {
@@ -267,7 +270,7 @@ impl OrderPass<'_, '_> {
             self.block_dependents(unit, |edge| edge.primary_role == Some(Role::Promoted));
         }
 
-        // A unit that should start but cannot also blocks the dependents of its mandatory colocations.
+        // A resource that should start but cannot also blocks the dependents of its mandatory colocations.
         let is_stuck = |member: usize| match self.stop_reasons[member] {
             Some(StopReason::Predecessor(_)) => true,
             _ if unit_info.is_clone || !unit_info.has_successors => false,
@@ -279,7 +282,7 @@ impl OrderPass<'_, '_> {
         }
     }
 
-    /// Keeps the dependents of a unit's mandatory colocations from reaching their colocated role.
+    /// Prevents the dependents of a resource's mandatory colocations from reaching their colocated role.
     fn block_dependents(&mut self, unit: usize, applies: fn(&ColocationEdge) -> bool) {
         let indexed = self.allocator.indexed;
         let edges =
@@ -293,7 +296,7 @@ impl OrderPass<'_, '_> {
         }
     }
 
-    /// Cancels the promotion of every instance of a unit.
+    /// Cancels the promotion of every instance of a clone.
     fn demote(&mut self, unit: usize) {
         let (unit_info, mut changed) = (&self.allocator.indexed.units[unit], false);
         for member in unit_info.members.clone().filter(|_| unit_info.managed) {

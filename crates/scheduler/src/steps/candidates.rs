@@ -2,8 +2,8 @@
 
 use super::{NodeInfo, Planner};
 use crate::Cause;
-use crate::eligible::{Eligibility, Tier};
-use crate::obstacles::{Obstacle, obstacle_with};
+use crate::eligible::{Eligibility, NodeTier};
+use crate::obstacles::{Obstacle, obstacle_for_group};
 use alloc::vec::Vec;
 use hearth_types::{GroupSpec, NodeName};
 
@@ -16,7 +16,7 @@ pub(super) struct Candidate {
     pub(super) rank: usize,
     pub(super) obstacle: Option<Obstacle>,
     /// The tier of the node for this group alone. It is meaningful only if there is no obstacle.
-    pub(super) tier: Tier,
+    pub(super) tier: NodeTier,
 }
 
 impl Candidate {
@@ -27,17 +27,19 @@ impl Candidate {
 }
 
 /// Returns the best tier among the candidates that have no obstacle.
-pub(super) fn best_tier(candidates: &[Candidate]) -> Option<Tier> {
+pub(super) fn best_tier(candidates: &[Candidate]) -> Option<NodeTier> {
     candidates.iter().filter(|candidate| candidate.obstacle.is_none()).map(|candidate| candidate.tier).max()
 }
 
 impl Planner<'_> {
-    /// Returns every node, the listed ones first. Repeated monitor failures are no obstacle if no other node is left.
+    /// Returns every node as a candidate for the group, with the group's preferred nodes first. Repeated monitor
+    /// failures do not count as an obstacle if no other node is left.
     pub(super) fn candidates(&self, group: &GroupSpec) -> Vec<Candidate> {
         let mut candidates = self.nodes_with_obstacles(group);
         let current = self.cluster_state.assignments.get(&group.id).map(|assignment| &assignment.node);
 
-        // A group that is on such a node already is restarted there, so that it does not bounce between nodes.
+        // If every node has an obstacle, allow those whose only obstacle is repeated monitor failures. A group that is
+        // already on such a node is restarted there instead, so that it does not bounce between nodes.
         let all_have_obstacles = candidates.iter().all(|candidate| candidate.obstacle.is_some());
         if all_have_obstacles
             && !candidates.iter().any(|candidate| candidate.has_soft_failure() && Some(&candidate.node) == current)
@@ -61,10 +63,10 @@ impl Planner<'_> {
 
     /// Returns every node with its obstacle, but without a tier.
     pub(super) fn nodes_with_obstacles(&self, group: &GroupSpec) -> Vec<Candidate> {
-        let preferred = &group.preferred;
+        let preferred = &group.preferred_nodes;
         let candidate = |node: &NodeInfo, index: Option<usize>, rank: usize| {
-            let obstacle = obstacle_with(&node.obstacles, &self.cluster_state, self.view, group, &node.name);
-            Candidate { node: node.name.clone(), index, rank, obstacle, tier: Tier::default() }
+            let obstacle = obstacle_for_group(&node.obstacles, &self.cluster_state, self.view, group, &node.name);
+            Candidate { node: node.name.clone(), index, rank, obstacle, tier: NodeTier::default() }
         };
 
         let mut candidates: Vec<Candidate> = Vec::with_capacity(self.nodes.len());

@@ -2,8 +2,8 @@
 
 use super::Planner;
 use crate::LiveView;
-use crate::management::management;
-use crate::obstacles::obstacle;
+use crate::management::management_mode;
+use crate::obstacles::find_obstacle;
 use crate::targets::{GroupTarget, missing_predecessor, propagate_stops};
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -40,7 +40,8 @@ pub enum DestinationBlocker {
     Constraints,
 }
 
-/// Returns the destination of every group, in the order of the model. A line of haresources that has a node stays there.
+/// Returns the destination of every group, in the order of the model. A group of haresources that is already assigned
+/// stays on its node.
 ///
 /// `is_held` is called for each group that would start on a node. If it returns true, neither the group nor its
 /// dependents start.
@@ -50,7 +51,7 @@ pub fn destinations(
     is_held: impl Fn(&GroupSpec, &NodeName) -> bool,
 ) -> Vec<Destination> {
     let mut planner = Planner::new(state, view);
-    planner.prepare(None);
+    planner.prepare_shared_facts(None);
     let groups = &state.model.groups;
     let mut destinations: Vec<Destination> = groups.iter().map(|group| planner.destination(group, &is_held)).collect();
 
@@ -62,7 +63,7 @@ pub fn destinations(
     }
 
     let running = |id: &GroupId| {
-        let Some(index) = state.model.position(id) else { return 0 };
+        let Some(index) = state.model.group_position(id) else { return 0 };
         let stays = state
             .assignments
             .get(id)
@@ -94,8 +95,8 @@ impl Planner<'_> {
             ..GroupTarget::default()
         });
 
-        let is_managed = management(&self.cluster_state, self.view, group) == Management::Managed;
-        let must_wait = |node| self.obstacle_in_place(group, node).is_some_and(|obstacle| obstacle.eviction.is_none());
+        let is_managed = management_mode(&self.cluster_state, self.view, group) == Management::Managed;
+        let must_wait = |node| self.obstacle_on_node(group, node).is_some_and(|obstacle| obstacle.eviction.is_none());
         if current.as_ref().is_some_and(|node| scored.is_none() || !is_managed || must_wait(node)) {
             return Destination { node: current, members: self.assigned_members(group), blocker: None };
         }
@@ -117,9 +118,10 @@ impl Planner<'_> {
             self.nodes[index].group_count += 1;
         }
 
-        // The last remaining node gets a group in spite of a quarantine or repeated failures, and part of a group in
-        // spite of a failed member.
-        let obstacle = obstacle(&self.cluster_state, self.view, group, &node).filter(|_| moves && !group.is_instance());
+        // The last remaining node gets a group even if it is quarantined or has had repeated failures, and gets part of
+        // a group if a member has failed there. Report that obstacle along with the destination.
+        let obstacle =
+            find_obstacle(&self.cluster_state, self.view, group, &node).filter(|_| moves && !group.is_instance());
         Destination {
             blocker: obstacle.map(|obstacle| DestinationBlocker::Obstacle(node.clone(), obstacle.text)),
             node: Some(node),
@@ -127,15 +129,17 @@ impl Planner<'_> {
         }
     }
 
-    /// Returns why a group has no node. The node that was lost last is not named, because its loss is the premise.
+    /// Returns the reason why a group has no node. The most recently lost node is not given as the reason, because the
+    /// forecast assumes its loss.
     fn blocker(&self, group: &GroupSpec) -> DestinationBlocker {
         let candidates = self.nodes_with_obstacles(group).into_iter();
         let obstacles = candidates.filter_map(|candidate| {
-            Some((candidate.node, candidate.obstacle.filter(|obstacle| !obstacle.is_configured())?))
+            Some((candidate.node, candidate.obstacle.filter(|obstacle| !obstacle.is_due_to_config())?))
         });
-        let last_loss = self.cluster_state.nodes.values().map(|node| node.lost).max();
-        let is_newest_loss = |node: &NodeName| self.cluster_state.nodes.get(node).map(|info| info.lost) == last_loss;
-        let mut obstacles = obstacles.filter(|(node, obstacle)| !(obstacle.is_loss && is_newest_loss(node)));
+        let last_loss = self.cluster_state.nodes.values().map(|node| node.lost_at_index).max();
+        let is_newest_loss =
+            |node: &NodeName| self.cluster_state.nodes.get(node).map(|info| info.lost_at_index) == last_loss;
+        let mut obstacles = obstacles.filter(|(node, obstacle)| !(obstacle.is_node_loss && is_newest_loss(node)));
         if let Some((node, obstacle)) = obstacles.next() {
             return DestinationBlocker::Obstacle(node, obstacle.text);
         }

@@ -1,7 +1,8 @@
-//! Scores a line of haresources: its list of nodes becomes a score for each, and `auto_failback` its stickiness.
+//! Chooses the node for a group of haresources. The group's list of nodes becomes a score for each node, and
+//! `auto_failback` determines its stickiness.
 //!
-//! A line has no constraints on other groups. The scoring engine would only compare the [`NodeRank`] of each node in
-//! the best tier, so the planner does that directly when it reaches the line.
+//! Such a group has no constraints on other groups. The scoring engine would only compare the [`NodeRank`] of each node
+//! in the best tier, so the planner does that directly.
 
 use super::Planner;
 use super::candidates::{Candidate, best_tier};
@@ -14,13 +15,14 @@ use crate::targets::{GroupTarget, permitted_members};
 use hearth_model::Score;
 use hearth_types::{AutoFailback, GroupSpec, NodeName};
 
-/// The score for each position by which a node precedes the unlisted ones.
+/// The score that a node gains for each position by which it precedes the end of the group's node list.
 const SCORE_PER_POSITION: i64 = 2;
-/// The stickiness with `auto_failback on`. It only keeps a group from moving between nodes that the line does not list.
+/// The stickiness of a group with `auto_failback on`. It is too weak to prevent a failback, and only keeps the group
+/// from moving between nodes that haresources does not list for it.
 const WEAK_STICKINESS: i64 = 1;
 
 impl Planner<'_> {
-    /// Returns where a group that resources.crm does not define should be.
+    /// Returns the target node of a group that resources.crm does not define.
     pub(super) fn haresources_target(&self, group: &GroupSpec) -> GroupTarget {
         let candidates = self.candidates(group);
         let current = self.cluster_state.assignments.get(&group.id).map(|assignment| &assignment.node);
@@ -29,7 +31,7 @@ impl Planner<'_> {
         let tier = best_tier(&candidates);
         let eligible =
             candidates.iter().filter(|candidate| candidate.obstacle.is_none() && Some(candidate.tier) == tier);
-        let best = eligible.min_by_key(|candidate| self.rank(group, candidate, current));
+        let best = eligible.min_by_key(|candidate| self.rank_candidate(group, candidate, current));
 
         let chosen = match owner.and_then(|owner| owner.obstacle.as_ref()) {
             Some(Obstacle { eviction: None, .. }) => owner,
@@ -52,13 +54,13 @@ impl Planner<'_> {
         }
     }
 
-    fn rank(&self, group: &GroupSpec, candidate: &Candidate, current: Option<&NodeName>) -> NodeRank {
+    fn rank_candidate(&self, group: &GroupSpec, candidate: &Candidate, current: Option<&NodeName>) -> NodeRank {
         let is_current = Some(&candidate.node) == current;
         // An operator's move suspends failback, even while it cannot be carried out.
         let fails_back = self.cluster_state.model.auto_failback == AutoFailback::On
             && !self.cluster_state.placements.contains_key(&group.id);
 
-        let preference = SCORE_PER_POSITION * (group.preferred.len() - candidate.rank) as i64;
+        let preference = SCORE_PER_POSITION * (group.preferred_nodes.len() - candidate.rank) as i64;
         let score = match (is_current, fails_back) {
             (true, false) => Score::MUST,
             (true, true) => Score::new(preference + WEAK_STICKINESS),

@@ -1,9 +1,10 @@
-//! Runs part of a group: the members before one that is disabled, is being restarted, cannot run or lacks a predecessor.
+//! Limits a group to its leading members. The limit is the first member that is disabled, is being restarted, cannot
+//! run or lacks a predecessor.
 
 use super::{Planner, StepError, wait_reason};
 use crate::Cause;
 use crate::obstacles::NodeObstacles;
-use crate::targets::{GroupTarget, has_limits, missing_predecessor, missing_predecessor_except};
+use crate::targets::{GroupTarget, missing_predecessor, missing_predecessor_except, supports_partial_groups};
 use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
@@ -13,10 +14,10 @@ use hearth_cib::Entry;
 use hearth_model::graph::Vertex;
 use hearth_types::{GroupId, GroupSpec, NodeName, ResourceSpec};
 
-/// How much of a group should be running now.
-pub(super) struct Extent {
+/// The number of a group's leading members that should be running now, with the reason for any limit.
+pub(super) struct GroupExtent {
     /// The number of leading members.
-    pub(super) members: usize,
+    pub(super) member_count: usize,
     /// Why the next member should not run, or `None` if the whole group should.
     pub(super) reason: Option<String>,
 }
@@ -31,26 +32,34 @@ impl Planner<'_> {
         }
     }
 
-    /// Returns how much of a group should be running.
-    pub(super) fn extent(&self, group: &GroupSpec, target: &GroupTarget) -> Extent {
+    /// Returns how many of a group's leading members should be running now.
+    pub(super) fn group_extent(&self, group: &GroupSpec, target: &GroupTarget) -> GroupExtent {
         let extent = self.runnable_extent(group, target);
-        match self.delayed_start(group, target, self.assigned_members(group)).filter(|(from, _)| *from < extent.members)
+        match self
+            .delayed_start(group, target, self.assigned_members(group))
+            .filter(|(from, _)| *from < extent.member_count)
         {
-            Some((from, reason)) => {
-                Extent { members: if has_limits(&self.cluster_state) { from } else { 0 }, reason: Some(reason) }
-            }
+            Some((from, reason)) => GroupExtent {
+                member_count: if supports_partial_groups(&self.cluster_state) { from } else { 0 },
+                reason: Some(reason),
+            },
             None => extent,
         }
     }
 
-    /// Returns the members that are enabled, are placed and have their predecessors.
-    fn runnable_extent(&self, group: &GroupSpec, target: &GroupTarget) -> Extent {
-        let (members, lacking) =
+    /// Returns the extent of a group's leading members that are enabled, have a node, and whose predecessors are
+    /// running.
+    fn runnable_extent(&self, group: &GroupSpec, target: &GroupTarget) -> GroupExtent {
+        let (member_count, missing) =
             (target.members, missing_predecessor(target, &self.targets, self.assigned_members(group)));
-        let lacking = lacking.filter(|_| !self.recovers_locally(group));
-        if let Some(lacking) = lacking.filter(|lacking| lacking.from <= members && lacking.from < group.resources.len())
+        let missing = missing.filter(|_| !self.recovers_locally(group));
+        if let Some(missing) = missing
+            .filter(|missing| missing.first_member <= member_count && missing.first_member < group.resources.len())
         {
-            return Extent { members: lacking.from, reason: Some(format!("{} must run before it", lacking.group)) };
+            return GroupExtent {
+                member_count: missing.first_member,
+                reason: Some(format!("{} must run before it", missing.group)),
+            };
         }
 
         let reason = |next: &ResourceSpec| match self.disabled_reason(next) {
@@ -64,14 +73,14 @@ impl Planner<'_> {
                 self.list_obstacles(group).map(|obstacles| format!(": {obstacles}")).unwrap_or_default()
             ),
         };
-        Extent { members, reason: group.resources.get(members).map(reason) }
+        GroupExtent { member_count, reason: group.resources.get(member_count).map(reason) }
     }
 
     /// Returns true if every predecessor that a group lacks is being restarted on the group's own node, and no stop of
-    /// another group waits for it.
+    /// another group is waiting for this group.
     ///
-    /// The node then restarts the groups in the right order without the DC. A limit would arrive after it has done so,
-    /// and stop `group` once more.
+    /// The node then restarts the groups in the right order without the DC. A member limit from the DC would arrive
+    /// after that restart, and would stop `group` a second time.
     fn recovers_locally(&self, group: &GroupSpec) -> bool {
         let node_of = |id: &GroupId| self.cluster_state.assignments.get(id).map(|assignment| &assignment.node);
         let Some(node) = node_of(&group.id) else { return false };
@@ -106,8 +115,8 @@ impl Planner<'_> {
         self.assigned_members(group) > 0
     }
 
-    /// Returns true if a clone has instances on other nodes than `node`, and none of its instances is running. The restart of each
-    /// one then waits until the planner has stopped the dependents on the other nodes.
+    /// Returns true if a clone has instances on nodes other than `node`, and none of its instances is running. Each
+    /// instance can then restart only after the planner has stopped the dependents on the other nodes.
     fn is_down_everywhere(&self, instance: &GroupSpec, node: &NodeName) -> bool {
         let is_awaited = |member: &&ResourceSpec| {
             self.view.model.graph.edges(member).is_some_and(|edges| !edges.remote_dependents.is_empty())
@@ -129,31 +138,36 @@ impl Planner<'_> {
         Some(format!("{name} was disabled by {operator}; `hearth resource start {name}` starts it"))
     }
 
-    /// Changes a group's limit to match an extent.
+    /// Changes the group's member limit to match `extent`.
     ///
     /// # Errors
-    /// The cluster state refuses the limit, or a member that it would release is still stopping. That stop is completed, because
-    /// the member may have lost a predecessor meanwhile.
-    pub(super) fn set_limit(&mut self, group: &GroupSpec, extent: &Extent) -> Result<(), StepError> {
+    /// Fails if the cluster state rejects the limit, or if a member that the new limit would allow to start is still
+    /// stopping. That stop must complete first, because the member may have lost a predecessor in the meantime.
+    pub(super) fn set_member_limit(&mut self, group: &GroupSpec, extent: &GroupExtent) -> Result<(), StepError> {
         let included = self.cluster_state.included_members(group).len();
-        if extent.members == included {
+        if extent.member_count == included {
             return Ok(());
         }
 
         let node = self.cluster_state.assignments.get(&group.id).map(|assignment| &assignment.node);
-        let is_active =
-            |member: &&ResourceSpec| node.is_some_and(|node| self.cluster_state.flag(&member.id, node).is_some());
-        if let Some(member) = group.resources.iter().take(extent.members).skip(included).find(is_active) {
+        let is_active = |member: &&ResourceSpec| {
+            node.is_some_and(|node| self.cluster_state.active_flag(&member.id, node).is_some())
+        };
+        if let Some(member) = group.resources.iter().take(extent.member_count).skip(included).find(is_active) {
             return Err(StepError::MemberStopping(member.id.clone()));
         }
 
-        let from = group.resources.get(extent.members).map(|member| member.id.clone());
+        let first_excluded = group.resources.get(extent.member_count).map(|member| member.id.clone());
         let reason = extent.reason.clone().unwrap_or_else(|| "all members can run".into());
-        self.propose(Entry::Limit { group: group.id.clone(), from, reason: reason.clone() }, Cause::Member, &reason)
+        self.propose(
+            Entry::Limit { group: group.id.clone(), first_excluded, reason: reason.clone() },
+            Cause::Member,
+            &reason,
+        )
     }
 
-    /// Keeps a group without a node if its first member is disabled. Returns `None` if that is not the case, or if the group
-    /// must first wait for its dependents or its node.
+    /// Leaves a group unassigned if its first member is disabled. Returns `None` if the first member is enabled, or if
+    /// the group cannot stop yet because of its dependents or its node.
     pub(super) fn keep_disabled(
         &mut self,
         group: &GroupSpec,
@@ -164,7 +178,7 @@ impl Planner<'_> {
 
         let must_wait =
             self.targets.get(&group.id).is_some_and(|target| self.pending_before_stop(group, target, 0).is_some());
-        if must_wait || !NodeObstacles::evaluate(&self.cluster_state, self.view, node).can_act() {
+        if must_wait || !NodeObstacles::evaluate(&self.cluster_state, self.view, node).can_run_operations() {
             return None;
         }
 

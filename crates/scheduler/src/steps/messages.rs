@@ -2,7 +2,7 @@
 
 use super::{Candidate, Planner, conditions};
 use crate::Cause;
-use crate::eligible::{Tier, TierDeficit};
+use crate::eligible::{NodeTier, TierDeficit};
 use crate::reason::Condition;
 use crate::targets::GroupTarget;
 use alloc::format;
@@ -14,10 +14,10 @@ use hearth_types::{GroupSpec, NodeName};
 /// group.
 const MAX_NAMED_NODES: usize = 4;
 
-/// Returns why a group leaves a node for one in a better tier, unless the reason is a request.
+/// Returns why a group moves to a node in a better tier, if the cause is the number of ping nodes or of passed checks.
 pub(super) fn tier_change_reason(
-    (from, old): (&NodeName, Tier),
-    (to, new): (&NodeName, Tier),
+    (from, old): (&NodeName, NodeTier),
+    (to, new): (&NodeName, NodeTier),
 ) -> Option<(Cause, String)> {
     match old.deficit(new)? {
         TierDeficit::Pings { reached, best } => {
@@ -53,7 +53,7 @@ impl Planner<'_> {
 
         // After a failover, the loss matters most, even if the survivor is the preferred node.
         let lost = candidates.iter().find_map(|candidate| {
-            let loss = candidate.obstacle.as_ref().filter(|obstacle| obstacle.is_loss)?;
+            let loss = candidate.obstacle.as_ref().filter(|obstacle| obstacle.is_node_loss)?;
             Some(conditions::obstacle_reason(&candidate.node, &loss.text))
         });
         match lost {
@@ -78,7 +78,7 @@ impl Planner<'_> {
     }
 
     /// Returns why a node does not have the group, phrased to follow the node's name. `rank` is the rank of the owner.
-    pub(super) fn objection(
+    pub(super) fn rejection_reason(
         &self,
         group: &GroupSpec,
         target: Option<&GroupTarget>,
@@ -117,7 +117,7 @@ impl Planner<'_> {
         }
 
         let is_assigned = self.cluster_state.assignments.contains_key(&group.id);
-        if !is_assigned && let Err(rejection) = self.cluster_state.check_exclusive(group, &candidate.node) {
+        if !is_assigned && let Err(rejection) = self.cluster_state.check_no_second_owner(group, &candidate.node) {
             return format!("waiting: {}", rejection.without_rule_id());
         }
         match self.cluster_state.placements.get(&group.id) {
@@ -129,7 +129,7 @@ impl Planner<'_> {
     }
 
     /// Returns why the scores favour a node.
-    pub(super) fn score_preference(&self, target: &GroupTarget, node: &NodeName) -> String {
+    pub(super) fn score_preference_reason(&self, target: &GroupTarget, node: &NodeName) -> String {
         let index = self.cluster_state.node_order.iter().position(|name| name == node);
         match index.and_then(|index| target.scores.get(index)).filter(|score| score.value() > 0) {
             Some(score) => conditions::score_reason(*score),
@@ -166,13 +166,13 @@ impl Planner<'_> {
 }
 
 /// Returns true if resources.crm allows the group on the node with this index, or does not define the group.
-pub(super) fn is_allowed(target: Option<&GroupTarget>, node: Option<usize>) -> bool {
+pub(super) fn is_node_allowed(target: Option<&GroupTarget>, node: Option<usize>) -> bool {
     let Some(target) = target else { return true };
     let is_scored = |index: usize| index < target.scores.len();
     target.node_index.is_some_and(|best| is_scored(best) && (Some(best) == node || node.is_some_and(is_scored)))
 }
 
-/// Returns why the scores favour another node than this eligible one.
+/// Returns the explanation for an eligible node that was not chosen because another node has a better score.
 fn outscored_reason(target: &GroupTarget, node: Option<usize>) -> String {
     let score = |index: usize| target.scores.get(index).copied();
     let best = target.node.as_ref().zip(target.node_index).and_then(|(name, index)| Some((name, index, score(index)?)));

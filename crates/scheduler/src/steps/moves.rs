@@ -1,9 +1,9 @@
-//! The entries that bring a group to the node where it should be: start, stay, move or stop.
+//! Plans the log entries that start, keep, move or stop a group, so that it ends up on its target node.
 
 use super::{NodeChoice, Planner, StepError, conditions, wait_reason};
 use crate::Cause;
 use crate::obstacles::{NodeObstacles, Obstacle};
-use crate::targets::{ALL_MEMBERS, GroupTarget, has_limits, missing_predecessor, permitted_members};
+use crate::targets::{ALL_MEMBERS, GroupTarget, missing_predecessor, permitted_members, supports_partial_groups};
 use alloc::format;
 use alloc::string::{String, ToString};
 use hearth_cib::Entry;
@@ -17,20 +17,20 @@ impl Planner<'_> {
             return (wait_reason.clone(), Some(wait_reason));
         };
 
-        let extent = self.extent(group, target);
-        let missing = extent.reason.clone().filter(|_| extent.members == 0);
+        let extent = self.group_extent(group, target);
+        let missing = extent.reason.clone().filter(|_| extent.member_count == 0);
         let probing = || self.awaited_node(group, node).map(|node| format!("{node} is still probing its resources"));
         let stale =
             || self.stale_dependent(target).map(|dependent| format!("{dependent} must stop before it starts again"));
         let starting = || self.starting_instance(target).map(|instance| format!("{instance} is still starting"));
-        let undefined = || self.missing_definition(group);
+        let undefined = || self.missing_definition_reason(group);
         if let Some(wait_reason) = missing.or_else(undefined).or_else(probing).or_else(stale).or_else(starting) {
             return (format!("waiting: {wait_reason}"), Some(wait_reason));
         }
 
         let choice = self.explain_choice(group, target, node, Cause::Placed);
         let reason = choice.reason.clone();
-        match self.set_limit(group, &extent).and_then(|()| self.assign(group, choice)) {
+        match self.set_member_limit(group, &extent).and_then(|()| self.assign_group(group, choice)) {
             Ok(()) => (reason, None),
             Err(error) => (format!("waiting: {error}"), Some(error.to_string())),
         }
@@ -40,8 +40,9 @@ impl Planner<'_> {
     /// constraints.
     ///
     /// The group does not wait while a node is offline, because this may be its failover.
-    fn missing_definition(&self, group: &GroupSpec) -> Option<String> {
-        let is_from_crm = !self.view.model.rules.is_empty() && (group.preferred.is_empty() || group.is_instance());
+    fn missing_definition_reason(&self, group: &GroupSpec) -> Option<String> {
+        let is_from_crm =
+            !self.view.model.rules.is_empty() && (group.preferred_nodes.is_empty() || group.is_instance());
         let is_complete = || self.cluster_state.node_order.iter().all(|node| self.view.alive.contains(node));
         let wait_reason = "resources.crm on the DC does not define it; copy the file there and run `hearth reload`";
         (is_from_crm && !self.targets.contains_key(&group.id) && is_complete()).then(|| wait_reason.into())
@@ -54,25 +55,26 @@ impl Planner<'_> {
         target: &GroupTarget,
         current: &NodeName,
     ) -> (String, Option<String>) {
-        let obstacle = self.obstacle_in_place(group, current);
+        let obstacle = self.obstacle_on_node(group, current);
         let missing = missing_predecessor(target, &self.targets, ALL_MEMBERS)
             .map(|predecessor| format!("{} must run before it, and does not", predecessor.group));
 
-        let stays = target.node.as_ref() == Some(current) && (missing.is_none() || has_limits(&self.cluster_state));
-        let extent = stays.then(|| self.extent(group, target));
-        let kept = extent.as_ref().map_or(0, |extent| extent.members);
+        let stays = target.node.as_ref() == Some(current)
+            && (missing.is_none() || supports_partial_groups(&self.cluster_state));
+        let extent = stays.then(|| self.group_extent(group, target));
+        let kept = extent.as_ref().map_or(0, |extent| extent.member_count);
         let stop_blocker = (!stays || kept < self.assigned_members(group))
             .then(|| self.pending_before_stop(group, target, kept))
             .flatten();
         let is_permitted_part = kept == permitted_members(&self.cluster_state, group);
 
         if let Some(Obstacle { eviction: None, text, .. }) = &obstacle {
-            // Missing heartbeats prove nothing, so the group waits where it is. An operator can still stop and start
-            // its members.
-            let applies_overrides =
-                is_permitted_part && NodeObstacles::evaluate(&self.cluster_state, self.view, current).can_act();
+            // The obstacle, such as missing heartbeats, does not prove that the node is down, so the group stays
+            // assigned. An operator can still stop and start its members.
+            let applies_overrides = is_permitted_part
+                && NodeObstacles::evaluate(&self.cluster_state, self.view, current).can_run_operations();
             if let Some(extent) = extent.filter(|_| applies_overrides && stop_blocker.is_none()) {
-                let _ = self.set_limit(group, &extent);
+                let _ = self.set_member_limit(group, &extent);
             }
             return (self.assignment_reason(group), Some(format!("{current} {text}")));
         }
@@ -86,14 +88,14 @@ impl Planner<'_> {
             false => format!("{current} {}, and no other node can run it", obstacle.text),
         };
         if let Some(extent) = extent {
-            let rejection = wait_reason(self.set_limit(group, &extent));
-            let uncovered = self.cover_members(group, current);
+            let rejection = wait_reason(self.set_member_limit(group, &extent));
+            let uncovered = self.extend_assignment(group, current);
             let fault =
                 obstacle.as_ref().filter(|_| is_permitted_part && !group.is_instance() && !target.has_alternative());
             let fault = fault.map(describe_stranded);
             let blocked = fault.or(extent.reason).or(rejection).or(uncovered);
-            // A request that constraints outweigh is not waiting for anything.
-            let unmet = || self.unmet_request(group, current).filter(|_| target.scores.is_empty());
+            // Do not report an operator's request as pending if the constraints of resources.crm outweigh it.
+            let unmet = || self.describe_unmet_request(group, current).filter(|_| target.scores.is_empty());
             return (self.assignment_reason(group), blocked.or_else(unmet));
         }
 
@@ -110,7 +112,7 @@ impl Planner<'_> {
                 };
                 return match target.is_migrating_live.then(|| self.delayed_start(group, target, 0)) {
                     Some(Some((_, wait_reason))) => (self.assignment_reason(group), Some(wait_reason)),
-                    Some(None) => self.move_live(group, current, choice),
+                    Some(None) => self.migrate_live(group, current, choice),
                     None => self.stop_and_move(group, current, choice),
                 };
             }
@@ -133,22 +135,23 @@ impl Planner<'_> {
 
     /// Returns why a group goes to `node`. `cause` applies if the scores alone have decided.
     fn explain_choice(&self, group: &GroupSpec, target: &GroupTarget, node: &NodeName, cause: Cause) -> NodeChoice {
-        let requested = self.cluster_state.placements.get(&group.id).filter(|placement| placement.allows(node));
+        let requested = self.cluster_state.placements.get(&group.id).filter(|placement| placement.allows_node(node));
         let (cause, reason) = match (requested, target.move_reason.clone().or_else(|| self.tier_reason(group, target)))
         {
             (Some(placement), _) => (Cause::Requested, placement.by.clone()),
             (None, Some(reason_and_cause)) => reason_and_cause,
-            (None, None) => (cause, self.score_preference(target, node)),
+            (None, None) => (cause, self.score_preference_reason(target, node)),
         };
         NodeChoice { node: node.clone(), cause, reason }
     }
 
-    pub(super) fn assign(&mut self, group: &GroupSpec, choice: NodeChoice) -> Result<(), StepError> {
-        // The cluster state would accept a stateless member while its old instance is still active. That is meant for
-        // lost nodes only.
+    pub(super) fn assign_group(&mut self, group: &GroupSpec, choice: NodeChoice) -> Result<(), StepError> {
+        // The cluster state accepts the assignment of a stateless member while its old instance is still active. That
+        // exception is meant only for lost nodes, so wait for the stop on any node that can still confirm it.
         let stopping = group.resources.iter().filter(|member| member.is_stateless()).find_map(|member| {
-            let is_old =
-                |node: &&NodeName| **node != choice.node || self.cluster_state.orphans.contains_key(&member.id);
+            let is_old = |node: &&NodeName| {
+                **node != choice.node || self.cluster_state.orphaned_resources.contains_key(&member.id)
+            };
             let can_stop = |node: &&NodeName| {
                 self.cluster_state.is_admitted(node) && !self.cluster_state.is_blocked(&member.id, node)
             };
@@ -164,7 +167,8 @@ impl Planner<'_> {
 
     /// Stops a group now, and starts it on the chosen node as soon as the stop is confirmed (R-TAKE-5).
     fn stop_and_move(&mut self, group: &GroupSpec, current: &NodeName, choice: NodeChoice) -> (String, Option<String>) {
-        // If a third node may hold one of its resources, the group would stay stopped for as long as that lasts.
+        // Do not stop the group while a third node may still run one of its resources, because the group could not
+        // start again until that is resolved.
         if let Some((resource, holder)) = self.active_on_third_node(group, current, &choice.node) {
             let wait_reason =
                 format!("{resource} may still be running on {holder}, so it cannot move to {}", choice.node);
@@ -178,7 +182,7 @@ impl Planner<'_> {
 
         let reason = format!("moving to {}: {}", choice.node, choice.reason);
         if let Some(member) =
-            group.resources.iter().find(|member| self.cluster_state.flag(&member.id, current).is_some())
+            group.resources.iter().find(|member| self.cluster_state.active_flag(&member.id, current).is_some())
         {
             return (reason, Some(format!("{} is being stopped on {current}", member.id)));
         }
@@ -194,13 +198,13 @@ impl Planner<'_> {
             return (reason, Some(wait_reason));
         }
 
-        let rejection = wait_reason(self.assign(group, choice));
+        let rejection = wait_reason(self.assign_group(group, choice));
         (reason, rejection)
     }
 
     /// Moves a group by live migration (R-TAKE-11). If the cluster state rejects that, the group is stopped and started
     /// instead.
-    fn move_live(&mut self, group: &GroupSpec, current: &NodeName, choice: NodeChoice) -> (String, Option<String>) {
+    fn migrate_live(&mut self, group: &GroupSpec, current: &NodeName, choice: NodeChoice) -> (String, Option<String>) {
         let NodeChoice { node, cause, reason } = &choice;
         let entry = Entry::Migrate { group: group.id.clone(), node: node.clone(), reason: reason.clone() };
         match self.propose(entry, *cause, reason) {
@@ -216,18 +220,18 @@ impl Planner<'_> {
         current: &NodeName,
         target: &NodeName,
     ) -> Option<(String, NodeName)> {
-        let exclusive = group.resources.iter().filter(|member| !member.owns.is_empty());
+        let exclusive = group.resources.iter().filter(|member| !member.exclusive_objects.is_empty());
         exclusive
             .flat_map(|member| self.cluster_state.active_nodes(&member.id).map(move |holder| (member, holder)))
             .find(|(_, holder)| *holder != current && *holder != target)
             .map(|(member, holder)| (member.id.to_string(), holder.clone()))
     }
 
-    /// Renews the assignment if it does not cover a member that was added later, or whose stop was reported although it
-    /// should run. Returns the rejection, if any.
-    pub(super) fn cover_members(&mut self, group: &GroupSpec, node: &NodeName) -> Option<String> {
+    /// Renews a group's assignment if a member that should run is not flagged as active on the node. That happens if
+    /// the member was added later, or was reported as stopped. Returns the cluster state's rejection, if any.
+    pub(super) fn extend_assignment(&mut self, group: &GroupSpec, node: &NodeName) -> Option<String> {
         let uncovered = self.cluster_state.included_members(group).iter().find(|member| {
-            self.cluster_state.flag(&member.id, node).is_none()
+            self.cluster_state.active_flag(&member.id, node).is_none()
                 && self.cluster_state.failure_count(&member.id, node, OpAction::Start) == 0
         })?;
 
@@ -239,7 +243,7 @@ impl Planner<'_> {
     }
 
     /// Describes a requested placement that cannot be satisfied while the group stays on `current`.
-    fn unmet_request(&self, group: &GroupSpec, current: &NodeName) -> Option<String> {
+    fn describe_unmet_request(&self, group: &GroupSpec, current: &NodeName) -> Option<String> {
         let placement = self.cluster_state.placements.get(&group.id)?;
         match &placement.to {
             Some(to) if to != current => Some(format!("{}: {to} cannot run it now", placement.by)),

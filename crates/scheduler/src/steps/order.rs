@@ -1,8 +1,8 @@
 //! Determines what a planned start or stop must wait for.
 
 use super::Planner;
-use crate::management::management;
-use crate::obstacles::{NodeObstacles, Obstacle, obstacle_with};
+use crate::management::management_mode;
+use crate::obstacles::{NodeObstacles, Obstacle, obstacle_for_group};
 use crate::targets::{ALL_MEMBERS, Dependent, GroupTarget, missing_predecessor};
 use hearth_cib::ResourceState;
 use hearth_model::graph::Management;
@@ -10,8 +10,8 @@ use hearth_types::{GroupId, GroupSpec, NodeName, ResourceSpec};
 
 impl Planner<'_> {
     /// Returns the obstacle for a group on the node that already has it.
-    pub(super) fn obstacle_in_place(&self, group: &GroupSpec, node: &NodeName) -> Option<Obstacle> {
-        obstacle_with(
+    pub(super) fn obstacle_on_node(&self, group: &GroupSpec, node: &NodeName) -> Option<Obstacle> {
+        obstacle_for_group(
             &NodeObstacles::evaluate(&self.cluster_state, self.view, node),
             &self.cluster_state,
             self.view,
@@ -21,11 +21,11 @@ impl Planner<'_> {
     }
 
     pub(super) fn is_managed(&self, group: &GroupSpec) -> bool {
-        management(&self.cluster_state, self.view, group) == Management::Managed
+        management_mode(&self.cluster_state, self.view, group) == Management::Managed
     }
 
     /// Returns true if a member from position `from` on may be active on a node for which `is_relevant` holds.
-    fn is_active(&self, group: &GroupSpec, from: usize, is_relevant: impl Fn(&NodeName) -> bool) -> bool {
+    fn may_have_active_member(&self, group: &GroupSpec, from: usize, is_relevant: impl Fn(&NodeName) -> bool) -> bool {
         group.resources.iter().skip(from).any(|member| self.cluster_state.active_nodes(&member.id).any(&is_relevant))
     }
 
@@ -37,21 +37,24 @@ impl Planner<'_> {
                 let Some(assignment) = self.cluster_state.assignments.get(&group.id) else { return true };
                 let is_stranded = |target: &GroupTarget| {
                     let running = missing_predecessor(target, &self.targets, ALL_MEMBERS)
-                        .map_or(ALL_MEMBERS, |missing| missing.from);
-                    running.min(target.members) <= dependent.from && self.is_managed(group)
+                        .map_or(ALL_MEMBERS, |missing| missing.first_member);
+                    running.min(target.members) <= dependent.first_member && self.is_managed(group)
                 };
                 let leaves =
                     |target: &GroupTarget| target.node.as_ref() != Some(&assignment.node) || is_stranded(target);
-                self.assigned_members(group) <= dependent.from || self.targets.get(&group.id).is_some_and(leaves)
+                self.assigned_members(group) <= dependent.first_member
+                    || self.targets.get(&group.id).is_some_and(leaves)
             };
 
             // A dependent that keeps running does not block the stop if the order is optional, another instance serves
             // it, or the group migrates.
-            ((dependent.is_strict && !dependent.has_alternative && !target.is_migrating_live) || is_stopping())
-                && self.is_active(group, dependent.from, |node| self.cluster_state.is_admitted(node))
+            let requires_group = dependent.is_mandatory && !dependent.has_alternative && !target.is_migrating_live;
+            (requires_group || is_stopping())
+                && self
+                    .may_have_active_member(group, dependent.first_member, |node| self.cluster_state.is_admitted(node))
         };
 
-        target.dependents.iter().filter(|dependent| dependent.needs > kept).find(blocks)
+        target.dependents.iter().filter(|dependent| dependent.needed_members > kept).find(blocks)
     }
 
     /// Returns a mandatory dependent that lost its predecessor and is stopping for that reason. If the predecessor
@@ -60,12 +63,13 @@ impl Planner<'_> {
         target
             .dependents
             .iter()
-            .filter(|dependent| dependent.is_strict)
+            .filter(|dependent| dependent.is_mandatory)
             .map(|dependent| &dependent.group)
             .find(|dependent| self.will_stop(dependent))
     }
 
-    /// Returns a dependent that is going to stop. A shutdown waits for no other, or an unmanaged dependent would block it.
+    /// Returns a dependent group that is going to stop. A shutdown waits only for such dependents, because an unmanaged
+    /// dependent would otherwise block it for ever.
     pub(super) fn stopping_dependent<'w>(&self, target: &'w GroupTarget) -> Option<&'w GroupId> {
         let is_stopping = |dependent: &&Dependent| {
             let Some(group) = self.cluster_state.model.group(&dependent.group) else { return false };
@@ -73,7 +77,9 @@ impl Planner<'_> {
             let can_stop = !group.resources.iter().any(|member| {
                 self.cluster_state.active_nodes(&member.id).any(|node| self.cluster_state.is_blocked(&member.id, node))
             });
-            can_stop && (self.is_active(group, dependent.from, leaves) || self.will_stop(&dependent.group))
+            can_stop
+                && (self.may_have_active_member(group, dependent.first_member, leaves)
+                    || self.will_stop(&dependent.group))
         };
         target.dependents.iter().find(is_stopping).map(|dependent| &dependent.group)
     }
@@ -81,22 +87,21 @@ impl Planner<'_> {
     /// Returns true if a group is active without a predecessor, and nothing keeps it from stopping.
     fn will_stop(&self, id: &GroupId) -> bool {
         let mut id = id;
-        // Bounded, because orders may form a cycle.
+        // The loop is bounded, because order constraints may form a cycle.
         for _ in 0..self.targets.len() {
             let Some((group, target)) = self.cluster_state.model.group(id).zip(self.targets.get(id)) else {
                 return false;
             };
             let Some(predecessor) = missing_predecessor(target, &self.targets, ALL_MEMBERS) else { return false };
 
-            let can_stop = |node: &NodeName| {
-                self.obstacle_in_place(group, node).is_none_or(|obstacle| obstacle.eviction.is_some())
-            };
-            if !self.is_managed(group) || !self.is_active(group, predecessor.from, can_stop) {
+            let can_stop =
+                |node: &NodeName| self.obstacle_on_node(group, node).is_none_or(|obstacle| obstacle.eviction.is_some());
+            if !self.is_managed(group) || !self.may_have_active_member(group, predecessor.first_member, can_stop) {
                 return false;
             }
             match self
-                .blocking_dependent(target, predecessor.from)
-                .filter(|_| self.assigned_members(group) > predecessor.from)
+                .blocking_dependent(target, predecessor.first_member)
+                .filter(|_| self.assigned_members(group) > predecessor.first_member)
             {
                 Some(dependent) => id = &dependent.group,
                 None => return true,
@@ -105,14 +110,15 @@ impl Planner<'_> {
         false
     }
 
-    /// Returns an instance that a promotion must wait for. The instance with the newest data often starts slowest, and reports
-    /// its score only then.
+    /// Returns a clone instance that is still starting, and that a promotion must wait for. The instance with the
+    /// newest data often starts slowest, and reports its promotion score only once it has started.
     pub(super) fn starting_instance<'w>(&self, role: &'w GroupTarget) -> Option<&'w GroupId> {
-        role.instances.iter().find(|instance| self.is_starting(instance))
+        role.instances.iter().find(|instance| self.is_group_starting(instance))
     }
 
-    /// Returns true if a group is starting, or is waiting for nothing but groups that are. Such a wait always ends.
-    fn is_starting(&self, id: &GroupId) -> bool {
+    /// Returns true if a group is starting, or is waiting only for groups that are starting. Waiting for such a group
+    /// is safe, because its start always finishes or fails.
+    fn is_group_starting(&self, id: &GroupId) -> bool {
         let mut id = id;
         for _ in 0..self.targets.len() {
             let Some((group, target)) = self.cluster_state.model.group(id).zip(self.targets.get(id)) else {
@@ -124,8 +130,8 @@ impl Planner<'_> {
                 let state = self.cluster_state.states.get(&(member.id.clone(), node.clone()));
                 matches!(state, Some(ResourceState::Failed | ResourceState::Blocked | ResourceState::Unknown))
             };
-            let is_blocked = self.obstacle_in_place(group, node).is_some() || group.resources.iter().any(has_failed);
-            let is_held_elsewhere = self.cluster_state.check_exclusive(group, node).is_err();
+            let is_blocked = self.obstacle_on_node(group, node).is_some() || group.resources.iter().any(has_failed);
+            let is_held_elsewhere = self.cluster_state.check_no_second_owner(group, node).is_err();
             if is_blocked || is_held_elsewhere || !self.is_managed(group) || !target.instances.is_empty() {
                 return false;
             }

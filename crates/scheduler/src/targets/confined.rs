@@ -2,7 +2,7 @@
 
 use super::facts::PlacementContext;
 use crate::LiveView;
-use crate::obstacles::obstacle;
+use crate::obstacles::find_obstacle;
 use alloc::collections::BTreeSet;
 use hearth_cib::ClusterState;
 use hearth_model::Score;
@@ -13,8 +13,9 @@ pub fn confined_groups(state: &ClusterState, view: &LiveView, node: &NodeName) -
     let others = || state.node_order.iter().enumerate().filter(|(_, other)| *other != node);
     let is_excluded = |group: &&GroupSpec| {
         !group.is_instance()
-            && others()
-                .all(|(_, other)| obstacle(state, view, group, other).is_some_and(|obstacle| obstacle.is_configured()))
+            && others().all(|(_, other)| {
+                find_obstacle(state, view, group, other).is_some_and(|obstacle| obstacle.is_due_to_config())
+            })
     };
 
     let mut confined: BTreeSet<GroupId> =

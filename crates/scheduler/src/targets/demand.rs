@@ -1,7 +1,7 @@
 //! Determines which groups should be running according to the configuration and the overrides.
 //!
-//! This does not follow from the actual placement, or a resource that no node can run would look healthy. It comes from a
-//! placement on the same online nodes without any failure.
+//! The demand cannot be derived from the actual placement, because a resource that no node can run would then look
+//! healthy. It is derived from a second placement on the same online nodes, which ignores all failures.
 
 use super::Targets;
 use super::facts::PlacementContext;
@@ -11,7 +11,7 @@ use crate::score::UnitPlacement;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use hearth_cib::ClusterState;
-use hearth_model::{TargetRole, Unit};
+use hearth_model::{PlacementUnit, TargetRole};
 use hearth_types::{GroupId, GroupSpec};
 use serde::{Deserialize, Serialize};
 
@@ -28,12 +28,12 @@ pub enum Demand {
 }
 
 /// Returns the demand for every group of the cluster state, in their order.
-pub(crate) fn demands(state: &ClusterState, view: &LiveView, targets: &Targets) -> Vec<Demand> {
+pub(crate) fn group_demands(state: &ClusterState, view: &LiveView, targets: &Targets) -> Vec<Demand> {
     let is_whole =
         |group: &GroupSpec| targets.get(&group.id).is_none_or(|target| target.running == group.resources.len());
     let reduced = match state.model.groups.iter().all(is_whole) {
         true => BTreeMap::new(),
-        false => PlacementContext::new(state, view).demands(targets),
+        false => PlacementContext::new(state, view).group_demands(targets),
     };
 
     let demand = |group: &GroupSpec| match (state.overrides.enabled_members(group).len(), reduced.get(&group.id)) {
@@ -47,7 +47,7 @@ pub(crate) fn demands(state: &ClusterState, view: &LiveView, targets: &Targets) 
 
 impl PlacementContext<'_> {
     /// Returns the demand for the groups of resources.crm that need not run as a whole.
-    fn demands(&self, targets: &Targets) -> BTreeMap<GroupId, Demand> {
+    fn group_demands(&self, targets: &Targets) -> BTreeMap<GroupId, Demand> {
         let (state, mut engine) = (self.cluster_state, self.base_engine());
         for (index, node) in state.node_order.iter().enumerate() {
             let is_online =
@@ -72,11 +72,11 @@ impl PlacementContext<'_> {
         demands
     }
 
-    /// Adds the demands of one unit. `placement` is its placement without faults, and `enabled` is the same if nothing
-    /// were disabled.
+    /// Adds the demands for the groups of one top-level resource. `placement` is its placement without failures, and
+    /// `enabled` is its placement without failures if no resource were disabled.
     fn add_demands(
         &self,
-        unit: &Unit,
+        unit: &PlacementUnit,
         placement: &UnitPlacement,
         enabled: &UnitPlacement,
         targets: &Targets,
@@ -96,7 +96,8 @@ impl PlacementContext<'_> {
         }
 
         let count = placement.nodes.len().max(1);
-        // The instances that are in use count first, then those that would be without the faults.
+        // Mark the surplus instances as spare. Instances that have a target node are kept first, followed by those that
+        // would have one if there were no failures.
         let mut mark_spare = |groups: &[GroupId], nodes: &[usize], count: usize| {
             let is_used = |id: &GroupId| targets.get(id).is_some_and(|target| target.node.is_some());
             let existing = groups.iter().enumerate().filter(|(_, id)| self.cluster_state.model.group(id).is_some());

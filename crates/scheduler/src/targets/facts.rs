@@ -1,47 +1,49 @@
 //! Describes the cluster state to the scoring engine, and obtains a placement from it.
 
-use super::tiers::Restriction;
+use super::tiers::TierRestriction;
 use crate::LiveView;
-use crate::management::management;
-use crate::obstacles::{NodeObstacles, Obstacle, obstacle_with, provider_obstacle, unmet_check};
+use crate::management::management_mode;
+use crate::obstacles::{NodeObstacles, Obstacle, obstacle_for_group, provider_obstacle, unmet_check};
 use crate::score::{Occupancy, ScoringEngine, UnitPlacement};
 use alloc::string::ToString;
 use alloc::vec;
 use alloc::vec::Vec;
 use hearth_cib::{ClusterState, ResourceState};
 use hearth_model::graph::Management;
-use hearth_model::{Model, Score, Unit};
+use hearth_model::{Model, PlacementUnit, Score};
 use hearth_types::{FailurePolicy, GroupId, GroupSpec, Instance, NodeName, OnFail, ResourceSpec};
 
-/// Maps the units of resources.crm to the groups of the cluster state, and computes their placement.
+/// The inputs of a placement. It maps the top-level resources of resources.crm to the groups of the cluster state.
 pub(crate) struct PlacementContext<'a> {
     pub(super) cluster_state: &'a ClusterState,
     pub(super) view: &'a LiveView,
     pub(super) model: &'a Model,
-    /// The nodes on which each unit counts as running. These are its assigned nodes, unless a later state is being
-    /// examined.
+    /// The nodes on which each top-level resource counts as running. These are its assigned nodes, unless a future
+    /// state is being examined.
     pub(super) positions: Vec<Occupancy>,
-    pub(super) assumptions: Assumptions,
+    pub(super) assumptions: PlacementAssumptions,
 }
 
-/// Deviations from the cluster state for one placement. Units are identified by their indices in the model.
+/// The ways in which one placement deviates from the cluster state. Top-level resources are identified by their indices
+/// in the model.
 #[derive(Clone, Default)]
-pub(super) struct Assumptions {
+pub(super) struct PlacementAssumptions {
     /// The clones whose instances have lost their promotion scores.
-    pub(super) unscored: Vec<usize>,
+    pub(super) unscored_clones: Vec<usize>,
     /// The clones whose promotion scores choose only the roles.
-    pub(super) roles_only: Vec<usize>,
-    /// The units that may use only these nodes.
-    pub(super) pinned: Vec<(usize, Vec<usize>)>,
+    pub(super) role_only_clones: Vec<usize>,
+    /// The top-level resources that are restricted to certain nodes, each with those nodes.
+    pub(super) pinned_units: Vec<(usize, Vec<usize>)>,
 }
 
-/// Units that are placed under other conditions than the rest, by their indices in the model.
+/// The top-level resources that are placed under additional restrictions, identified by their indices in the model.
 #[derive(Clone, Default)]
 pub(crate) struct PlacementExceptions {
-    /// The units that may use only some tiers of nodes.
-    pub(super) restrictions: Vec<Restriction>,
-    /// The units that must leave a node, each with that node, because a colocated dependent has failed there.
-    pub(super) evicted: Vec<(usize, usize)>,
+    /// The top-level resources that may use only some tiers of nodes.
+    pub(super) restrictions: Vec<TierRestriction>,
+    /// The top-level resources that must leave a node because a colocated dependent has failed there, each with that
+    /// node.
+    pub(super) evicted_units: Vec<(usize, usize)>,
 }
 
 impl<'a> PlacementContext<'a> {
@@ -51,7 +53,7 @@ impl<'a> PlacementContext<'a> {
             view,
             model: view.model.rules.scored_model(),
             positions: Vec::new(),
-            assumptions: Assumptions::default(),
+            assumptions: PlacementAssumptions::default(),
         };
         PlacementContext {
             positions: context.model.units.iter().map(|unit| context.current_occupancy(unit)).collect(),
@@ -59,16 +61,16 @@ impl<'a> PlacementContext<'a> {
         }
     }
 
-    /// Returns the id of a clone's instance on a node, or the only group of a unit that is not a clone.
-    fn group_on(&self, unit: &Unit, node: &NodeName) -> GroupId {
+    /// Returns the id of a clone's instance on a node, or the id of the only group of a resource that is not a clone.
+    fn group_on(&self, unit: &PlacementUnit, node: &NodeName) -> GroupId {
         match &unit.clone {
             Some(_) => Instance::OnNode(node.as_str()).id(&unit.id().text),
             None => GroupId::from(unit.id().text.as_str()),
         }
     }
 
-    /// Returns the ids of the unit's promoted roles that exist in the cluster state.
-    pub(super) fn promoted_roles(&self, unit: &Unit) -> Vec<GroupId> {
+    /// Returns the ids of the clone's promoted roles that exist in the cluster state.
+    pub(super) fn promoted_roles(&self, unit: &PlacementUnit) -> Vec<GroupId> {
         let role = |number| Instance::Promoted(number).id(&unit.id().text);
         (0..self.cluster_state.node_order.len())
             .map(role)
@@ -76,15 +78,16 @@ impl<'a> PlacementContext<'a> {
             .collect()
     }
 
-    /// Returns true if the cluster state has numbered instances of a unit, in place of one for each node.
-    pub(super) fn is_numbered(&self, unit: &Unit) -> bool {
+    /// Returns true if the cluster state has numbered instances of a clone, instead of one instance for each node.
+    pub(super) fn is_numbered(&self, unit: &PlacementUnit) -> bool {
         let first = || self.cluster_state.model.group(&Instance::Numbered(0).id(&unit.id().text));
         unit.has_numbered_instances(&self.model.defaults)
             && first().is_some_and(|group| group.resources[0].is_numbered())
     }
 
-    /// Returns the ids of all groups of a unit, or with `promoted` those of its promoted roles.
-    pub(super) fn groups_of(&self, unit: &Unit, promoted: bool) -> Vec<GroupId> {
+    /// Returns the ids of all groups of a top-level resource. With `promoted`, returns those of its promoted roles
+    /// instead.
+    pub(super) fn groups_of(&self, unit: &PlacementUnit, promoted: bool) -> Vec<GroupId> {
         match (promoted && unit.clone.is_some(), &unit.clone) {
             (true, _) => self.promoted_roles(unit),
             (false, Some(_)) if self.is_numbered(unit) => {
@@ -101,7 +104,8 @@ impl<'a> PlacementContext<'a> {
         self.cluster_state.node_order.iter().position(|name| *name == assignment.node)
     }
 
-    /// Applies the rules once. Returns the placement of every unit, and the exceptions that have led to it.
+    /// Applies the scoring rules once. Returns the placement of every top-level resource, and the additional
+    /// restrictions that led to it.
     pub(crate) fn place_once(&self) -> (Vec<UnitPlacement>, PlacementExceptions) {
         let mut exceptions = PlacementExceptions::default();
         let placements = self.build_engine(&exceptions).place();
@@ -128,15 +132,16 @@ impl<'a> PlacementContext<'a> {
         let names: Vec<_> = state.node_order.iter().map(ToString::to_string).collect();
         let mut engine = ScoringEngine::new(self.model, names);
         engine.set_positions(&self.positions);
-        engine.restrict_promotion_scores(&self.assumptions.roles_only);
-        for (unit, nodes) in &self.assumptions.pinned {
+        engine.restrict_promotion_scores(&self.assumptions.role_only_clones);
+        for (unit, nodes) in &self.assumptions.pinned_units {
             (0..state.node_order.len())
                 .filter(|node_index| !nodes.contains(node_index))
                 .for_each(|node_index| engine.exclude_node(*unit, node_index));
         }
 
         let units = self.model.units.iter().zip(&self.positions).enumerate();
-        let units = units.filter(|(index, _)| !self.assumptions.unscored.contains(index)).map(|(_, entry)| entry);
+        let units =
+            units.filter(|(index, _)| !self.assumptions.unscored_clones.contains(index)).map(|(_, entry)| entry);
         for (unit, position) in units.filter(|(unit, _)| unit.clone.is_some() && !self.is_numbered(unit)) {
             let nodes = position.nodes.iter().map(|node_index| (*node_index, &state.node_order[*node_index]));
             for (node_index, node) in
@@ -158,7 +163,7 @@ impl<'a> PlacementContext<'a> {
             }
         }
 
-        state.overrides.disabled.keys().for_each(|name| engine.disable(name));
+        state.overrides.disabled.keys().for_each(|name| engine.disable_resource(name));
         engine
     }
 
@@ -166,35 +171,34 @@ impl<'a> PlacementContext<'a> {
     pub(crate) fn build_engine(&self, exceptions: &PlacementExceptions) -> ScoringEngine<'a> {
         let (state, mut engine) = (self.cluster_state, self.base_engine());
         let is_unmanaged = |id: &GroupId| {
-            state.model.group(id).is_some_and(|group| management(state, self.view, group) != Management::Managed)
+            state.model.group(id).is_some_and(|group| management_mode(state, self.view, group) != Management::Managed)
         };
         for (index, unit) in self.model.units.iter().enumerate() {
             if self.groups_of(unit, false).iter().all(is_unmanaged) {
                 engine.suspend_target_role(index);
                 if !self.positions[index].nodes.is_empty() {
-                    engine.unmanage(index);
+                    engine.set_unmanaged(index);
                 }
             }
         }
 
         self.set_node_states(&mut engine);
         self.ban_failed_nodes(&mut engine);
-        self.ban_unfit_nodes(&mut engine);
-        exceptions
-            .evicted
-            .iter()
-            .for_each(|(unit, node_index)| engine.ban(&self.model.units[*unit].members[0].id.text, *node_index));
+        self.ban_ineligible_nodes(&mut engine);
+        exceptions.evicted_units.iter().for_each(|(unit, node_index)| {
+            engine.ban_resource(&self.model.units[*unit].members[0].id.text, *node_index)
+        });
         exceptions.restrictions.iter().for_each(|restriction| restriction.apply(&mut engine));
         engine
     }
 
     /// Returns, for each node, the obstacle that keeps it from running any resource.
-    pub(super) fn general_obstacles(&self) -> Vec<Option<Obstacle>> {
+    pub(super) fn node_wide_obstacles(&self) -> Vec<Option<Obstacle>> {
         let (state, view) = (self.cluster_state, self.view);
-        let empty_group = GroupSpec { id: GroupId::from(""), preferred: Vec::new(), resources: Vec::new() };
+        let empty_group = GroupSpec { id: GroupId::from(""), preferred_nodes: Vec::new(), resources: Vec::new() };
         let evaluate = |view: &LiveView| -> Vec<Option<Obstacle>> {
             let obstacle_of =
-                |name| obstacle_with(&NodeObstacles::evaluate(state, view, name), state, view, &empty_group, name);
+                |name| obstacle_for_group(&NodeObstacles::evaluate(state, view, name), state, view, &empty_group, name);
             state.node_order.iter().map(obstacle_of).collect()
         };
 
@@ -208,22 +212,23 @@ impl<'a> PlacementContext<'a> {
         obstacles
     }
 
-    /// Bans the nodes on which a required check of a group does not pass, and those that its provider rules out.
-    fn ban_unfit_nodes(&self, engine: &mut ScoringEngine<'_>) {
+    /// Bans a group from the nodes on which one of its required checks does not pass. Also bans the nodes that have a
+    /// problem with the provider of its virtual IP, if a better node exists.
+    fn ban_ineligible_nodes(&self, engine: &mut ScoringEngine<'_>) {
         let (state, view) = (self.cluster_state, self.view);
-        let has_providers = crate::provider::has_reports(state);
+        let has_providers = crate::provider::has_provider_reports(state);
         if view.model.graph.checks().is_empty() && !has_providers {
             return;
         }
 
-        let general = self.general_obstacles();
+        let general = self.node_wide_obstacles();
         for (unit, position) in self.model.units.iter().zip(&self.positions).filter(|(unit, _)| unit.clone.is_none()) {
             let Some(group) = state.model.group(&unit.id().text.as_str().into()) else { continue };
             let (mut last_resorts, mut has_better) = (Vec::new(), false);
             for (node_index, node) in state.node_order.iter().enumerate() {
                 match unmet_check(state, view, group, node) {
                     Some(unmet) if unmet.eviction.is_none() && position.nodes.contains(&node_index) => {}
-                    Some(_) => engine.ban(&unit.members[0].id.text, node_index),
+                    Some(_) => engine.ban_resource(&unit.members[0].id.text, node_index),
                     None if has_providers && provider_obstacle(state, view, group, node).is_some() => {
                         last_resorts.push(node_index)
                     }
@@ -234,12 +239,12 @@ impl<'a> PlacementContext<'a> {
             last_resorts
                 .into_iter()
                 .filter(|_| has_better)
-                .for_each(|node_index| engine.ban(&unit.members[0].id.text, node_index));
+                .for_each(|node_index| engine.ban_resource(&unit.members[0].id.text, node_index));
         }
     }
 
     fn set_node_states(&self, engine: &mut ScoringEngine<'_>) {
-        for (node_index, obstacle) in self.general_obstacles().iter().enumerate() {
+        for (node_index, obstacle) in self.node_wide_obstacles().iter().enumerate() {
             match obstacle {
                 None => engine.set_online(node_index),
                 // The groups on this node wait until the obstacle has gone.

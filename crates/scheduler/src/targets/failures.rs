@@ -1,7 +1,7 @@
 //! Bans resources from nodes in the scoring engine because of failures.
 
 use super::facts::{PlacementContext, PlacementExceptions};
-use super::tiers::harmed_units;
+use super::tiers::units_running_less;
 use crate::score::{ScoringEngine, UnitPlacement};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec;
@@ -10,11 +10,11 @@ use hearth_model::{Constraint, Score};
 use hearth_types::{FailureScope, Instance, NodeName, OnFail, OpAction};
 
 impl PlacementContext<'_> {
-    /// Moves the units that a failed unit is colocated with, if more of it can run elsewhere and nothing else is
-    /// harmed.
+    /// Moves the resources with which a failed resource must be colocated, if more of the failed resource can then run
+    /// and no other resource has to stop.
     ///
-    /// The scores usually have that effect, but Pacemaker's rules do not propagate them through a group in the middle
-    /// of a chain.
+    /// The scores usually have that effect already. However, Pacemaker's rules do not propagate scores through a group
+    /// in the middle of a chain of colocations.
     pub(super) fn evict_primaries_of_failed(
         &self,
         exceptions: &mut PlacementExceptions,
@@ -23,11 +23,11 @@ impl PlacementContext<'_> {
         let failed: BTreeSet<&str> = self.cluster_state.failures.keys().map(|(id, ..)| id.as_str()).collect();
         for (index, unit) in self.model.units.iter().enumerate().filter(|_| !failed.is_empty()) {
             let has_failed = unit.members.iter().any(|member| failed.contains(member.id.text.as_str()));
-            if !has_failed || placements[index].running() >= unit.enabled_members(&self.model.defaults).len() {
+            if !has_failed || placements[index].running_count() >= unit.enabled_members(&self.model.defaults).len() {
                 continue;
             }
 
-            let primaries = self.primaries(index).into_iter();
+            let primaries = self.colocation_primaries(index).into_iter();
             let evicted: Vec<_> =
                 primaries.filter_map(|primary| Some((primary, *placements[primary].nodes.first()?))).collect();
             if evicted.is_empty() {
@@ -35,10 +35,10 @@ impl PlacementContext<'_> {
             }
 
             let mut trial = exceptions.clone();
-            trial.evicted.extend(evicted);
+            trial.evicted_units.extend(evicted);
             let moved = self.build_engine(&trial).place();
-            if moved[index].running() > placements[index].running()
-                && harmed_units(&placements, &moved).next().is_none()
+            if moved[index].running_count() > placements[index].running_count()
+                && units_running_less(&placements, &moved).next().is_none()
             {
                 (*exceptions, placements) = (trial, moved);
             }
@@ -46,8 +46,9 @@ impl PlacementContext<'_> {
         placements
     }
 
-    /// Returns the units other than clones that a unit must run with, directly or through others.
-    fn primaries(&self, dependent: usize) -> BTreeSet<usize> {
+    /// Returns the top-level resources, other than clones, with which `dependent` must be colocated, directly or
+    /// indirectly.
+    fn colocation_primaries(&self, dependent: usize) -> BTreeSet<usize> {
         let units = self.model.units.iter().enumerate().filter(|(_, unit)| unit.clone.is_none());
         let indices: BTreeMap<&str, usize> =
             units.flat_map(|(index, unit)| unit.names().map(move |name| (name.text.as_str(), index))).collect();
@@ -75,11 +76,12 @@ impl PlacementContext<'_> {
         let view = self.view;
         let index_of = |name: &NodeName| self.cluster_state.node_order.iter().position(|node| node == name);
         for (index, node) in self.cluster_state.node_order.iter().enumerate() {
-            let unservable = self.cluster_state.nodes.get(node).into_iter().flat_map(|node| &node.unservable);
-            unservable.for_each(|id| engine.ban(id.as_str(), index));
+            let unservable = self.cluster_state.nodes.get(node).into_iter().flat_map(|node| &node.unservable_resources);
+            unservable.for_each(|id| engine.ban_resource(id.as_str(), index));
             // A group that is already assigned stays, and its address waits for the conflict to end.
-            let unassigned = view.foreign.keys().filter(|id| self.cluster_state.assignment_for(id, node).is_none());
-            unassigned.for_each(|id| engine.ban(id.as_str(), index));
+            let unassigned =
+                view.foreign_addresses.keys().filter(|id| self.cluster_state.assignment_for(id, node).is_none());
+            unassigned.for_each(|id| engine.ban_resource(id.as_str(), index));
         }
 
         if self.cluster_state.failures.is_empty() {
@@ -104,7 +106,7 @@ impl PlacementContext<'_> {
             let on_fail = view.model.failure_policy.on_fail(id);
             let (bans, counts) = match action {
                 OpAction::Start => (
-                    self.cluster_state.is_banned_by_start(&view.model.failure_policy, id, node),
+                    self.cluster_state.is_banned_by_failed_start(&view.model.failure_policy, id, node),
                     instance.is_promoted(),
                 ),
                 OpAction::Monitor if on_fail == OnFail::Ignore || on_fail.needs_operator() => (false, false),
@@ -118,17 +120,17 @@ impl PlacementContext<'_> {
             }
             match index_of(node).filter(|_| bans) {
                 Some(_) if scope == FailureScope::Cluster => {
-                    (0..self.cluster_state.node_order.len()).for_each(|index| engine.ban(name, index));
+                    (0..self.cluster_state.node_order.len()).for_each(|index| engine.ban_resource(name, index));
                 }
                 Some(index) if instance.is_promoted() => engine.set_promotion_score(name, index, Score::NEVER),
-                Some(index) => engine.ban(name, index),
+                Some(index) => engine.ban_resource(name, index),
                 None => {}
             }
         }
 
         for ((name, node), total) in totals {
             let is_reached = limits.get(name).is_some_and(|limit| total >= limit.unsigned_abs());
-            index_of(node).filter(|_| is_reached).into_iter().for_each(|index| engine.ban(name, index));
+            index_of(node).filter(|_| is_reached).into_iter().for_each(|index| engine.ban_resource(name, index));
         }
     }
 }

@@ -1,11 +1,12 @@
-//! Translates the orders between units of resources.crm into orders between groups of the cluster state.
+//! Translates the order constraints between the resources of resources.crm into orders between the groups of the
+//! cluster state.
 
 use super::facts::PlacementContext;
-use super::{ALL_MEMBERS, Dependent, GroupTarget, Predecessor, Targets, has_limits};
+use super::{ALL_MEMBERS, Dependent, GroupTarget, Predecessor, Targets, supports_partial_groups};
 use alloc::vec;
 use alloc::vec::Vec;
 use hearth_model::OrderedPair;
-use hearth_model::graph::{Action, Edge, Strength};
+use hearth_model::graph::{Action, Edge, EdgeStrength};
 use hearth_types::{GroupId, Instance, NodeName};
 
 impl PlacementContext<'_> {
@@ -24,19 +25,19 @@ impl PlacementContext<'_> {
     pub(super) fn order_instances(&self, instances: &[GroupId], targets: &mut Targets) {
         for (index, id) in instances.iter().enumerate() {
             let Some(target) = targets.get_mut(id) else { continue };
-            let needs = self.needed_members(id, None);
+            let needed_members = self.needed_members(id, None);
             let predecessor = |first: &GroupId| Predecessor {
-                alternatives: vec![(first.clone(), needs)],
-                from: 0,
-                is_strict: false,
+                alternatives: vec![(first.clone(), needed_members)],
+                first_member: 0,
+                is_mandatory: false,
                 propagates: false,
                 choice: None,
             };
             let dependent = |next: &GroupId| Dependent {
                 group: next.clone(),
-                from: 0,
-                needs,
-                is_strict: false,
+                first_member: 0,
+                needed_members,
+                is_mandatory: false,
                 has_alternative: false,
             };
             target.predecessors.extend(instances[..index].iter().map(predecessor));
@@ -45,25 +46,25 @@ impl PlacementContext<'_> {
     }
 
     /// Adds the orders by which an instance is promoted only while it is running, and is demoted before it stops.
-    pub(super) fn order_role(&self, role: &GroupId, instances: &[GroupId], targets: &mut Targets) {
+    pub(super) fn order_promoted_role(&self, role: &GroupId, instances: &[GroupId], targets: &mut Targets) {
         for (node, instance) in self.cluster_state.node_order.iter().zip(instances) {
-            let needs = self.needed_members(instance, None);
+            let needed_members = self.needed_members(instance, None);
             if let Some(target) = targets.get_mut(role).filter(|target| target.node.as_ref() == Some(node)) {
-                let alternatives = vec![(instance.clone(), needs)];
+                let alternatives = vec![(instance.clone(), needed_members)];
                 target.predecessors.push(Predecessor {
                     alternatives,
-                    from: 0,
-                    is_strict: true,
+                    first_member: 0,
+                    is_mandatory: true,
                     propagates: true,
                     choice: None,
                 });
             }
-            if let Some(target) = targets.get_mut(instance).filter(|_| self.may_hold(role, node)) {
+            if let Some(target) = targets.get_mut(instance).filter(|_| self.may_be_on_node(role, node)) {
                 target.dependents.push(Dependent {
                     group: role.clone(),
-                    from: 0,
-                    needs,
-                    is_strict: true,
+                    first_member: 0,
+                    needed_members,
+                    is_mandatory: true,
                     has_alternative: false,
                 });
             }
@@ -71,18 +72,19 @@ impl PlacementContext<'_> {
     }
 
     /// Returns true if a group is assigned to a node or may be active there.
-    fn may_hold(&self, group: &GroupId, node: &NodeName) -> bool {
+    fn may_be_on_node(&self, group: &GroupId, node: &NodeName) -> bool {
         let is_assigned = self.cluster_state.assignments.get(group).is_some_and(|assignment| assignment.node == *node);
         let spec = self.cluster_state.model.group(group);
         is_assigned
             || spec.is_some_and(|spec| {
-                spec.resources.iter().any(|member| self.cluster_state.flag(&member.id, node).is_some())
+                spec.resources.iter().any(|member| self.cluster_state.active_flag(&member.id, node).is_some())
             })
     }
 
     /// Returns how many leading members of a group must be running for an order on `member`, or on the whole group.
     ///
-    /// An order on a disabled member is not decided here: the placement gives its mandatory dependents no node.
+    /// An order on a disabled member needs no handling here, because the placement gives that member's mandatory
+    /// dependents no node.
     fn needed_members(&self, id: &GroupId, member: Option<usize>) -> usize {
         let enabled = self
             .cluster_state
@@ -93,11 +95,12 @@ impl PlacementContext<'_> {
     }
 
     /// Returns the position from which a group waits for an order on one of its members.
-    fn first_waiting(&self, member: usize) -> usize {
-        if has_limits(self.cluster_state) { member } else { 0 }
+    fn first_waiting_member(&self, member: usize) -> usize {
+        if supports_partial_groups(self.cluster_state) { member } else { 0 }
     }
 
-    /// Returns true if a group has had `node` for longer than an instance or a promoted role that should be there too.
+    /// Returns true if `group` is assigned to `node`, and `instance` was assigned there later or is not assigned there
+    /// yet. `instance` is a clone instance or a promoted role.
     fn is_assigned_before(&self, group: &GroupId, instance: &GroupId, node: &NodeName) -> bool {
         let on_node =
             |id: &GroupId| self.cluster_state.assignments.get(id).filter(|assignment| assignment.node == *node);
@@ -121,8 +124,9 @@ impl PlacementContext<'_> {
         placed.into_iter().take(min).map(|(_, id)| id.clone()).collect()
     }
 
-    /// Returns the instance on `node` if no other one can serve `then`, because the two are colocated or interleaved. The placement
-    /// may have put `then` there although that instance cannot run.
+    /// Returns the predecessor's instance on `node` if it is the only instance that can satisfy the order for `then`,
+    /// because the two are colocated or interleaved. The placement may have put `then` on that node even though the
+    /// instance cannot run.
     fn required_instance<'g>(
         &self,
         pair: &OrderedPair,
@@ -137,7 +141,7 @@ impl PlacementContext<'_> {
             .graph
             .edges(self.cluster_state.model.group(then)?.resources.get(pair.then.member.unwrap_or(0))?)?;
         let is_local_order = |edge: &Edge| {
-            (edge.action, edge.strength, edge.same_node) == (Action::Start, Strength::Mandatory, true)
+            (edge.action, edge.strength, edge.same_node) == (Action::Start, EdgeStrength::Mandatory, true)
                 && unit.members.iter().any(|member| member.id.text == edge.other.resource)
         };
 
@@ -147,9 +151,9 @@ impl PlacementContext<'_> {
     }
 
     fn add_start_order(&self, pair: &OrderedPair, targets: &mut Targets) {
-        let (is_strict, symmetrical, choice) = (pair.is_requirement(), pair.symmetrical, pair.choice);
+        let (is_mandatory, symmetrical, choice) = (pair.is_requirement(), pair.symmetrical, pair.choice);
         let firsts = self.groups_of(&self.model.units[pair.first.unit], pair.first.promoted);
-        let from = self.first_waiting(pair.then.member.unwrap_or(0));
+        let first_member = self.first_waiting_member(pair.then.member.unwrap_or(0));
         let min_instances = self.required_instances(pair, &firsts, targets);
 
         for then in self.groups_of(&self.model.units[pair.then.unit], pair.then.promoted) {
@@ -161,7 +165,8 @@ impl PlacementContext<'_> {
             let local = firsts.iter().find(is_local).or_else(required);
             let awaited = local.map_or(&firsts[..], core::slice::from_ref);
 
-            // A dependent that was there before that instance is served by the others, and is not stopped while it starts.
+            // A dependent that was on the node before the local instance can rely on the other instances, so it is not
+            // stopped while the local instance starts.
             let shared = local.filter(|instance| firsts.len() > 1 && is_local(instance)).zip(node.as_ref());
             let came_first = shared.is_some_and(|(instance, node)| self.is_assigned_before(&then, instance, node));
             let serving = if came_first { &firsts[..] } else { awaited };
@@ -169,14 +174,14 @@ impl PlacementContext<'_> {
                 serving.iter().map(|first| (first.clone(), self.needed_members(first, pair.first.member))).collect();
 
             // A member that has just been disabled also waits for its dependents.
-            let needs = pair.first.member.map_or(ALL_MEMBERS, |member| member + 1);
+            let needed_members = pair.first.member.map_or(ALL_MEMBERS, |member| member + 1);
             for id in if min_instances.is_empty() { awaited } else { &firsts }.iter().filter(|_| symmetrical) {
                 if let Some(first) = targets.get_mut(id) {
                     first.dependents.push(Dependent {
                         group: then.clone(),
-                        from,
-                        needs,
-                        is_strict,
+                        first_member,
+                        needed_members,
+                        is_mandatory,
                         has_alternative: serving.len() > 1 || !awaited.contains(id),
                     });
                 }
@@ -185,23 +190,21 @@ impl PlacementContext<'_> {
             let Some(target) = targets.get_mut(&then) else { continue };
             target.predecessors.extend(min_instances.iter().map(|instance| Predecessor {
                 alternatives: vec![(instance.clone(), self.needed_members(instance, pair.first.member))],
-                from,
-                is_strict,
+                first_member,
+                is_mandatory,
                 propagates: false,
                 choice: None,
             }));
 
-            match target
-                .predecessors
-                .iter_mut()
-                .find(|predecessor| choice.is_some() && (predecessor.choice, predecessor.from) == (choice, from))
-            {
+            match target.predecessors.iter_mut().find(|predecessor| {
+                choice.is_some() && (predecessor.choice, predecessor.first_member) == (choice, first_member)
+            }) {
                 Some(predecessor) => predecessor.alternatives.extend(alternatives),
                 None => target.predecessors.push(Predecessor {
                     alternatives,
-                    from,
-                    is_strict,
-                    propagates: is_strict && symmetrical,
+                    first_member,
+                    is_mandatory,
+                    propagates: is_mandatory && symmetrical,
                     choice,
                 }),
             }
@@ -212,16 +215,16 @@ impl PlacementContext<'_> {
     /// stay until after the demotion, because the replicas use it.
     fn add_stop_order(&self, pair: &OrderedPair, targets: &mut Targets) {
         let firsts = self.groups_of(&self.model.units[pair.first.unit], pair.first.promoted);
-        let from = self.first_waiting(pair.first.member.unwrap_or(0));
+        let first_member = self.first_waiting_member(pair.first.member.unwrap_or(0));
         for then in self.groups_of(&self.model.units[pair.then.unit], pair.then.promoted) {
             let waits_for_then = |target: &GroupTarget| target.dependents.iter().any(|other| other.group == then);
             let firsts = firsts.iter().filter(|first| !targets.get(*first).is_some_and(waits_for_then));
-            let needs = self.needed_members(&then, None);
+            let needed_members = self.needed_members(&then, None);
             let dependent = |first: &GroupId| Dependent {
                 group: first.clone(),
-                from,
-                needs,
-                is_strict: false,
+                first_member,
+                needed_members,
+                is_mandatory: false,
                 has_alternative: false,
             };
             let firsts: Vec<Dependent> = firsts.map(dependent).collect();

@@ -5,7 +5,7 @@
 
 use super::Targets;
 use super::facts::{PlacementContext, PlacementExceptions};
-use crate::eligible::{Eligibility, Tier, may_differ};
+use crate::eligible::{Eligibility, NodeTier, may_tiers_differ};
 use crate::score::{ScoringEngine, UnitPlacement};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec;
@@ -13,38 +13,39 @@ use alloc::vec::Vec;
 use hearth_model::{Constraint, Name, Role, Score};
 use hearth_types::{GroupSpec, NodeName};
 
-/// A unit of the model, or its promoted role.
+/// A top-level resource of the model, or its promoted role, to which node tiers apply.
 #[derive(Clone, Copy, PartialEq, Eq)]
-struct Subject {
+struct TierSubject {
     unit: usize,
     is_promoted: bool,
 }
 
-impl Subject {
+impl TierSubject {
     fn index(self) -> usize {
         2 * self.unit + usize::from(self.is_promoted)
     }
 }
 
-/// The tiers that some mandatorily colocated subjects may use.
+/// The node tiers that a set of resources may use. The resources are tied together by mandatory colocations.
 #[derive(Clone)]
-pub(super) struct Restriction {
-    subjects: Vec<Subject>,
+pub(super) struct TierRestriction {
+    subjects: Vec<TierSubject>,
     /// The tier of each node, or `None` for a node that is banned anyway.
-    tiers: Vec<Option<Tier>>,
-    /// The lowest tier that the subjects may use.
-    lowest_tier: Tier,
+    tiers: Vec<Option<NodeTier>>,
+    /// The lowest tier of nodes that the restricted resources may use.
+    lowest_tier: NodeTier,
 }
 
-impl Restriction {
+impl TierRestriction {
     pub(super) fn apply(&self, engine: &mut ScoringEngine<'_>) {
         for (node, tier) in self.tiers.iter().enumerate() {
-            for Subject { unit, is_promoted } in &self.subjects {
+            for TierSubject { unit, is_promoted } in &self.subjects {
                 if *is_promoted {
-                    // Several instances may be promoted, so the lower tiers only come last.
+                    // Several instances may be promoted, so nodes in lower tiers are ranked last instead of being
+                    // excluded.
                     let better =
                         self.tiers.iter().filter(|other| *tier < Some(self.lowest_tier) && *other > tier).count();
-                    engine.rank_promotion(*unit, node, better, tier.is_some_and(Tier::is_requested));
+                    engine.rank_promotion(*unit, node, better, tier.is_some_and(NodeTier::is_requested));
                 } else if self.is_excluded(node) {
                     engine.exclude_node(*unit, node);
                 }
@@ -58,7 +59,7 @@ impl Restriction {
 
     /// Returns true if a placement uses an excluded tier, or lacks a promotion that an operator may have requested.
     fn is_violated_by(&self, placements: &[UnitPlacement]) -> bool {
-        self.subjects.iter().any(|Subject { unit, is_promoted }| {
+        self.subjects.iter().any(|TierSubject { unit, is_promoted }| {
             let nodes = if *is_promoted { &placements[*unit].promoted } else { &placements[*unit].nodes };
             let is_missing = *is_promoted && nodes.is_empty() && self.lowest_tier.is_requested();
             is_missing || nodes.iter().any(|node| self.is_excluded(*node))
@@ -66,24 +67,24 @@ impl Restriction {
     }
 
     /// Opens the next tier. Returns false if all tiers were open.
-    fn open_next(&mut self) -> bool {
+    fn open_next_tier(&mut self) -> bool {
         let next = self.tiers.iter().flatten().copied().filter(|tier| *tier < self.lowest_tier).max();
         self.lowest_tier = next.unwrap_or(self.lowest_tier);
         next.is_some()
     }
 }
 
-/// Returns the units of which less is running in the placement `after` than in `before`.
-pub(super) fn harmed_units(before: &[UnitPlacement], after: &[UnitPlacement]) -> impl Iterator<Item = usize> {
-    (0..after.len()).filter(|unit| after[*unit].running() < before[*unit].running())
+/// Returns the top-level resources that run fewer members or roles in the placement `after` than in `before`.
+pub(super) fn units_running_less(before: &[UnitPlacement], after: &[UnitPlacement]) -> impl Iterator<Item = usize> {
+    (0..after.len()).filter(|unit| after[*unit].running_count() < before[*unit].running_count())
 }
 
 /// A partition of the numbers below some bound (union-find).
-struct Partition(Vec<usize>);
+struct UnionFind(Vec<usize>);
 
-impl Partition {
-    fn new(count: usize) -> Partition {
-        Partition((0..count).collect())
+impl UnionFind {
+    fn new(count: usize) -> UnionFind {
+        UnionFind((0..count).collect())
     }
 
     fn find(&mut self, mut index: usize) -> usize {
@@ -108,7 +109,7 @@ impl PlacementContext<'_> {
         exceptions: &mut PlacementExceptions,
         unrestricted: Vec<UnitPlacement>,
     ) -> Vec<UnitPlacement> {
-        exceptions.restrictions = self.restrictions();
+        exceptions.restrictions = self.tier_restrictions();
         let mut related = None;
         loop {
             let restrictions = &exceptions.restrictions;
@@ -117,23 +118,25 @@ impl PlacementContext<'_> {
             let Some(last) = violated.last() else { return unrestricted };
             let placements = self.build_engine(exceptions).place();
 
-            // A unit is harmed by its own restriction, or by that of a unit that it is tied to, or else through a node's capacity.
-            let mut culprits = BTreeSet::new();
-            for unit in harmed_units(&unrestricted, &placements) {
+            // Find the restriction to blame for each resource that now runs less. That is its own restriction, or else
+            // that of a resource to which a constraint ties it. Otherwise the cause is a node's capacity, and the last
+            // violated restriction is blamed.
+            let mut too_strict = BTreeSet::new();
+            for unit in units_running_less(&unrestricted, &placements) {
                 let related = related.get_or_insert_with(|| self.related_units());
                 let own_restriction = violated
                     .iter()
                     .find(|index| restrictions[**index].subjects.iter().any(|subject| subject.unit == unit));
                 let is_tied =
                     |index: &&usize| related.find(restrictions[**index].subjects[0].unit) == related.find(unit);
-                culprits.insert(*own_restriction.or_else(|| violated.iter().rfind(is_tied)).unwrap_or(last));
+                too_strict.insert(*own_restriction.or_else(|| violated.iter().rfind(is_tied)).unwrap_or(last));
             }
 
-            if culprits.is_empty() {
+            if too_strict.is_empty() {
                 return placements;
             }
-            for index in culprits.into_iter().rev() {
-                if !exceptions.restrictions[index].open_next() {
+            for index in too_strict.into_iter().rev() {
+                if !exceptions.restrictions[index].open_next_tier() {
                     exceptions.restrictions.remove(index);
                 }
             }
@@ -142,7 +145,7 @@ impl PlacementContext<'_> {
 
     /// Stores the tiers in the targets, so that the plan can explain them.
     pub(super) fn add_tiers(&self, targets: &mut Targets) {
-        for Restriction { subjects, tiers, .. } in self.restrictions() {
+        for TierRestriction { subjects, tiers, .. } in self.tier_restrictions() {
             for id in
                 subjects.iter().flat_map(|subject| self.groups_of(&self.model.units[subject.unit], subject.is_promoted))
             {
@@ -151,16 +154,17 @@ impl PlacementContext<'_> {
         }
     }
 
-    /// Returns a restriction to the best tier for all subjects whose nodes are not equally suitable.
-    fn restrictions(&self) -> Vec<Restriction> {
+    /// Returns a restriction to the best node tier for each set of colocated resources whose nodes are not equally
+    /// suitable.
+    fn tier_restrictions(&self) -> Vec<TierRestriction> {
         let (state, view) = (self.cluster_state, self.view);
-        if !may_differ(state, view, state.node_order.iter().filter(|node| state.is_admitted(node))) {
+        if !may_tiers_differ(state, view, state.node_order.iter().filter(|node| state.is_admitted(node))) {
             return Vec::new();
         }
 
-        let obstacles = self.general_obstacles();
+        let obstacles = self.node_wide_obstacles();
         let can_keep = |index: &usize| obstacles[*index].as_ref().is_none_or(|obstacle| obstacle.eviction.is_none());
-        let restrict = |subjects: Vec<Subject>| {
+        let restrict = |subjects: Vec<TierSubject>| {
             let occupied = subjects.iter().flat_map(|subject| {
                 let position = &self.positions[subject.unit];
                 if subject.is_promoted { &position.promoted } else { &position.nodes }
@@ -175,19 +179,19 @@ impl PlacementContext<'_> {
             let eligibility = Eligibility::new(state, view, &groups, &owners);
             let tier = |(node, obstacle): (&NodeName, &Option<_>)| match owners.contains(&node) {
                 false if obstacle.is_some() => None,
-                is_owner if self.is_clone_instances(subjects[0]) => Some(Tier::for_instance(view, node, is_owner)),
+                is_owner if self.is_clone_instances(subjects[0]) => Some(NodeTier::for_instance(view, node, is_owner)),
                 _ => Some(eligibility.tier(node)),
             };
-            let tiers: Vec<Option<Tier>> = state.node_order.iter().zip(&obstacles).map(tier).collect();
+            let tiers: Vec<Option<NodeTier>> = state.node_order.iter().zip(&obstacles).map(tier).collect();
             let lowest_tier = tiers.iter().flatten().copied().max()?;
             let has_effect = lowest_tier.is_requested() || tiers.iter().flatten().any(|tier| *tier < lowest_tier);
-            has_effect.then_some(Restriction { subjects, tiers, lowest_tier })
+            has_effect.then_some(TierRestriction { subjects, tiers, lowest_tier })
         };
         self.colocated_subjects().into_iter().filter_map(restrict).collect()
     }
 
     /// Returns true for the instances of a clone. They are not tied to one node, so they are evaluated separately.
-    fn is_clone_instances(&self, subject: Subject) -> bool {
+    fn is_clone_instances(&self, subject: TierSubject) -> bool {
         !subject.is_promoted && self.model.units[subject.unit].clone.is_some()
     }
 
@@ -196,19 +200,19 @@ impl PlacementContext<'_> {
         units.flat_map(|(index, unit)| unit.names().map(move |name| (name.text.as_str(), index))).collect()
     }
 
-    /// Returns all subjects, grouped by mandatory colocation, in the order of the file.
-    fn colocated_subjects(&self) -> Vec<Vec<Subject>> {
+    /// Returns all top-level resources and promoted roles, grouped by mandatory colocation, in the order of the file.
+    fn colocated_subjects(&self) -> Vec<Vec<TierSubject>> {
         let (units, indices) = (&self.model.units, self.unit_indices());
         let is_promotable = |unit: usize| {
             units[unit].clone.is_some() && units[unit].meta(&self.model.defaults).promotable == Some(true)
         };
         let subject = |name: &Name, role: Option<Role>| {
             let unit = *indices.get(name.text.as_str())?;
-            let subject = Subject { unit, is_promoted: role == Some(Role::Promoted) && is_promotable(unit) };
+            let subject = TierSubject { unit, is_promoted: role == Some(Role::Promoted) && is_promotable(unit) };
             (!self.is_clone_instances(subject)).then_some(subject)
         };
 
-        let mut partition = Partition::new(2 * units.len());
+        let mut partition = UnionFind::new(2 * units.len());
         for constraint in &self.model.constraints {
             let Constraint::Colocation(colocation) = constraint else { continue };
             colocation.for_each_pair(|pair| {
@@ -219,10 +223,10 @@ impl PlacementContext<'_> {
             });
         }
 
-        let (mut sets, mut numbers) = (Vec::<Vec<Subject>>::new(), vec![None; 2 * units.len()]);
+        let (mut sets, mut numbers) = (Vec::<Vec<TierSubject>>::new(), vec![None; 2 * units.len()]);
         for unit in (0..units.len()).filter(|unit| !units[*unit].is_fence_device()) {
             for is_promoted in [false, true].into_iter().filter(|is_promoted| !is_promoted || is_promotable(unit)) {
-                let subject = Subject { unit, is_promoted };
+                let subject = TierSubject { unit, is_promoted };
                 let number = *numbers[partition.find(subject.index())].get_or_insert(sets.len());
                 sets.resize(sets.len().max(number + 1), Vec::new());
                 sets[number].push(subject);
@@ -231,9 +235,9 @@ impl PlacementContext<'_> {
         sets
     }
 
-    /// Partitions the units by the colocations and orders between them.
-    fn related_units(&self) -> Partition {
-        let (mut partition, indices) = (Partition::new(self.model.units.len()), self.unit_indices());
+    /// Partitions the top-level resources into sets that colocations and orders connect.
+    fn related_units(&self) -> UnionFind {
+        let (mut partition, indices) = (UnionFind::new(self.model.units.len()), self.unit_indices());
         for constraint in
             self.model.constraints.iter().filter(|constraint| !matches!(constraint, Constraint::Location(_)))
         {

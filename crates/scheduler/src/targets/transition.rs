@@ -1,25 +1,26 @@
 //! Keeps the placement unchanged while the cluster is moving towards it.
 //!
-//! A group that is being moved has no node for a while, and a placement made in that state can send it back. The placement is
-//! therefore made from the positions at which the transition began, for as long as the moves so far lead to its result.
+//! A group that is being moved has no node for a while, and a placement that is computed in that state could send it
+//! back. The placement is therefore computed from the positions at which the transition began. This continues for as
+//! long as the moves so far are consistent with that placement.
 
-use super::facts::{Assumptions, PlacementContext};
-use super::has_limits;
+use super::facts::{PlacementAssumptions, PlacementContext};
+use super::supports_partial_groups;
 use crate::score::{Arrangement, Occupancy, UnitPlacement, converge};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec;
 use alloc::vec::Vec;
-use hearth_model::Unit;
+use hearth_model::PlacementUnit;
 use serde::{Deserialize, Serialize};
 
-/// The origin and destination of the moves in progress, for each unit of the model.
+/// The origin and destination of the moves in progress, for each top-level resource of the model.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Transition {
+pub(crate) struct PlacementTransition {
     from: Vec<Occupancy>,
     to: Vec<Occupancy>,
 }
 
-impl Transition {
+impl PlacementTransition {
     /// Returns true if the positions `now` are between the origin and the destination, and have not reached the
     /// destination.
     fn passes_through(&self, now: &[Occupancy], nodes: usize) -> bool {
@@ -38,8 +39,11 @@ impl PlacementContext<'_> {
     /// Returns the stable placement, and the transition to it unless it has been reached.
     ///
     /// `earlier` is the transition of the previous plan.
-    pub(crate) fn place(&self, earlier: Option<&Transition>) -> (Vec<UnitPlacement>, Option<Transition>) {
-        let first = self.place_at(&self.positions, &Assumptions::default());
+    pub(crate) fn place(
+        &self,
+        earlier: Option<&PlacementTransition>,
+    ) -> (Vec<UnitPlacement>, Option<PlacementTransition>) {
+        let first = self.place_at(&self.positions, &PlacementAssumptions::default());
         let converge_from = |start: &[Occupancy]| self.converge_from(start, &first);
         let nodes = self.cluster_state.node_order.len();
 
@@ -47,15 +51,16 @@ impl PlacementContext<'_> {
         if let Some(earlier) = earlier.filter(|transition| transition.passes_through(&self.positions, nodes)) {
             let recomputed = if first.positions == earlier.to { first.clone() } else { converge_from(&earlier.from) };
             if recomputed.positions == earlier.to {
-                return (recomputed.places, Some(earlier.clone()));
+                return (recomputed.placements, Some(earlier.clone()));
             }
-            let transition = Transition { from: earlier.from.clone(), to: recomputed.positions };
-            revised = transition.passes_through(&self.positions, nodes).then_some((recomputed.places, transition));
+            let transition = PlacementTransition { from: earlier.from.clone(), to: recomputed.positions };
+            revised = transition.passes_through(&self.positions, nodes).then_some((recomputed.placements, transition));
         }
 
-        // The destination changes during most transitions of a promotable clone, when its scores appear. A fresh placement could
-        // then undo the moves so far, again and again.
-        let Arrangement { places: placements, positions } = converge_from(&self.positions);
+        // The destination of a promotable clone usually changes during its transition, when its promotion scores
+        // appear. Keep the revised transition if it preserves more of the moves so far, because a fresh placement could
+        // undo them again and again.
+        let Arrangement { placements, positions } = converge_from(&self.positions);
         let kept = |to: &[Occupancy]| {
             self.positions.iter().zip(to).map(|(now, to)| now.intersection(to).count()).sum::<usize>()
         };
@@ -64,27 +69,31 @@ impl PlacementContext<'_> {
         {
             return (placements, Some(transition));
         }
-        (placements, (positions != self.positions).then(|| Transition { from: self.positions.clone(), to: positions }))
+        (
+            placements,
+            (positions != self.positions).then(|| PlacementTransition { from: self.positions.clone(), to: positions }),
+        )
     }
 
     /// Returns the stable placement that the cluster reaches from the positions `start`. `first` is the result of
     /// applying the rules once to the actual positions.
     ///
-    /// An instance has a promotion score only while it is running. If that score made it stop, or moved a predecessor with which it
-    /// stops, it would lose the score and everything would return. The scores therefore decide where a clone and its predecessors run
-    /// only if they keep an instance that would otherwise stop.
+    /// A clone instance has a promotion score only while it is running. If that score caused the instance to stop, or
+    /// moved a predecessor so that the instance had to stop, the score would vanish and the placement would revert.
+    /// Promotion scores therefore affect the nodes of a clone and its predecessors only if they keep an instance
+    /// running that would otherwise stop.
     fn converge_from(&self, start: &[Occupancy], first: &Arrangement) -> Arrangement {
-        let place_at = |positions: &[Occupancy]| self.place_at(positions, &Assumptions::default());
+        let place_at = |positions: &[Occupancy]| self.place_at(positions, &PlacementAssumptions::default());
         let scored =
             converge(start, |positions| if positions == self.positions { first.clone() } else { place_at(positions) });
 
         let is_changed =
             |unit: &usize| !start[*unit].nodes.is_empty() && start[*unit].nodes != scored.positions[*unit].nodes;
-        let (mut interrupted, mut changed) = (Assumptions::default(), BTreeSet::new());
+        let (mut interrupted, mut changed) = (PlacementAssumptions::default(), BTreeSet::new());
         if (0..start.len()).any(|unit| is_changed(&unit)) {
             for (clone, mut units) in self.running_promotables(start) {
                 units.retain(is_changed);
-                interrupted.unscored.extend((!units.is_empty()).then_some(clone));
+                interrupted.unscored_clones.extend((!units.is_empty()).then_some(clone));
                 changed.append(&mut units);
             }
         }
@@ -93,33 +102,36 @@ impl PlacementContext<'_> {
         }
 
         let unscored = converge(start, |positions| self.place_at(positions, &interrupted));
-        let misled = |scored: &Arrangement| -> Vec<usize> {
-            let is_misled = |unit: &usize| {
+        let displaced = |scored: &Arrangement| -> Vec<usize> {
+            let is_displaced = |unit: &usize| {
                 let (with, without) = (&scored.positions[*unit], &unscored.positions[*unit]);
                 let kept = start[*unit].intersection(with).nodes;
                 with.nodes != without.nodes
                     && with.nodes.len() <= without.nodes.len()
                     && kept.iter().all(|node| without.nodes.contains(node))
             };
-            changed.iter().copied().filter(is_misled).collect()
+            changed.iter().copied().filter(is_displaced).collect()
         };
-        let mut assumptions = Assumptions { roles_only: misled(&scored), ..Assumptions::default() };
-        if assumptions.roles_only.is_empty() {
+        let mut assumptions =
+            PlacementAssumptions { role_only_clones: displaced(&scored), ..PlacementAssumptions::default() };
+        if assumptions.role_only_clones.is_empty() {
             return scored;
         }
         let restricted = converge(start, |positions| self.place_at(positions, &assumptions));
 
-        // The roles can still move a unit, through the resources that are colocated with them.
+        // The promoted roles can still move a resource, through the resources that are colocated with them. Pin such a
+        // resource to the nodes that it would have without scores.
         let pin = |unit: usize| (unit, unscored.positions[unit].nodes.clone());
-        assumptions.pinned = misled(&restricted).into_iter().map(pin).collect();
-        if assumptions.pinned.is_empty() {
+        assumptions.pinned_units = displaced(&restricted).into_iter().map(pin).collect();
+        if assumptions.pinned_units.is_empty() {
             restricted
         } else {
             converge(start, |positions| self.place_at(positions, &assumptions))
         }
     }
 
-    /// Returns each promotable clone that has instances, with the units whose stop makes them stop. Those include the clone itself.
+    /// Returns each promotable clone that has instances, with the top-level resources whose stop forces those instances
+    /// to stop. That set includes the clone itself.
     fn running_promotables(&self, positions: &[Occupancy]) -> Vec<(usize, BTreeSet<usize>)> {
         let is_running = |unit: &usize| {
             !positions[*unit].nodes.is_empty() && !self.promoted_roles(&self.model.units[*unit]).is_empty()
@@ -144,19 +156,19 @@ impl PlacementContext<'_> {
         (0..positions.len()).filter(is_running).map(&mut with_predecessors).collect()
     }
 
-    /// Applies the rules once, as if the units were running at these positions.
-    fn place_at(&self, positions: &[Occupancy], assumptions: &Assumptions) -> Arrangement {
+    /// Applies the scoring rules once, as if the resources were running at these positions.
+    fn place_at(&self, positions: &[Occupancy], assumptions: &PlacementAssumptions) -> Arrangement {
         let (placements, _) =
             PlacementContext { positions: positions.to_vec(), assumptions: assumptions.clone(), ..*self }.place_once();
         let units = self.model.units.iter().zip(&placements);
         Arrangement {
             positions: units.map(|(unit, placement)| self.planned_occupancy(unit, placement)).collect(),
-            places: placements,
+            placements,
         }
     }
 
-    /// Returns the nodes to which a unit is assigned.
-    pub(super) fn current_occupancy(&self, unit: &Unit) -> Occupancy {
+    /// Returns the nodes to which a top-level resource is currently assigned.
+    pub(super) fn current_occupancy(&self, unit: &PlacementUnit) -> Occupancy {
         let nodes = |promoted: bool| {
             let mut nodes: Vec<usize> =
                 self.groups_of(unit, promoted).iter().filter_map(|id| self.node_of(id)).collect();
@@ -166,12 +178,16 @@ impl PlacementContext<'_> {
         Occupancy { nodes: nodes(false), promoted: if unit.clone.is_some() { nodes(true) } else { Vec::new() } }
     }
 
-    /// Returns the nodes to which a unit will be assigned under a placement.
-    fn planned_occupancy(&self, unit: &Unit, placement: &UnitPlacement) -> Occupancy {
+    /// Returns the nodes to which a top-level resource will be assigned under a placement.
+    fn planned_occupancy(&self, unit: &PlacementUnit, placement: &UnitPlacement) -> Occupancy {
         if unit.is_fence_device() {
             return Occupancy::default();
         }
-        let needed = if has_limits(self.cluster_state) { 0 } else { unit.enabled_members(&self.model.defaults).len() };
+        let needed = if supports_partial_groups(self.cluster_state) {
+            0
+        } else {
+            unit.enabled_members(&self.model.defaults).len()
+        };
         let nodes = placement.nodes.iter().zip(&placement.members).filter(|(_, members)| **members >= needed);
         let mut nodes: Vec<usize> = nodes.map(|(node, _)| *node).collect();
         if !self.is_numbered(unit) {

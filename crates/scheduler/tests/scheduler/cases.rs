@@ -5,7 +5,7 @@
 //! each plan entry by entry, and planning again must yield no action.
 
 use crate::story::{Scenario, format_plan};
-use hearth_scheduler::reason::{Condition, render};
+use hearth_scheduler::reason::{Condition, render_reason};
 use std::fs;
 use std::path::PathBuf;
 
@@ -119,8 +119,8 @@ fn every_stored_spelling_of_a_condition_is_recognised() {
     for (condition, spellings) in stored {
         for spelling in *spellings {
             let (reason, present) = (format!("a {spelling} x"), format!("a {condition} x"));
-            assert_eq!(render(&reason, |_| false), present);
-            assert_ne!(render(&reason, |clause| clause.condition == *condition), present);
+            assert_eq!(render_reason(&reason, |_| false), present);
+            assert_ne!(render_reason(&reason, |clause| clause.condition == *condition), present);
         }
     }
 }
@@ -133,6 +133,6 @@ fn only_conditions_that_have_ended_are_in_the_past_tense() {
         ("a could not start db (error; a is lost)", "a could not start db (error; a is lost)"),
         ("a is online", "a is online"),
     ] {
-        assert_eq!(render(stored, |clause| clause.subject == "a"), displayed);
+        assert_eq!(render_reason(stored, |clause| clause.subject == "a"), displayed);
     }
 }

@@ -1,11 +1,11 @@
-//! Tests how node checks influence the placement of a line of haresources.
+//! Tests how node checks influence the placement of a group of haresources.
 
 use crate::story::Scenario;
 use hearth_cib::{AttributeChange, AttributeOwner, Entry, RequestId};
 use hearth_model::graph::{Graph, NodeCheck};
 use hearth_types::NodeName;
 
-fn cluster(is_required: bool) -> Scenario {
+fn cluster_with_check(is_required: bool) -> Scenario {
     let mut scenario = Scenario::default();
     ["nodes a b", "group a web", "reload", "join a b"].into_iter().for_each(|fact| scenario.apply(fact));
     scenario.cluster_state.wire_version = hearth_types::NEWEST_WIRE_VERSION;
@@ -14,8 +14,8 @@ fn cluster(is_required: bool) -> Scenario {
     scenario
 }
 
-/// Reports a result, lets the cluster settle, and returns the owner.
-fn report(scenario: &mut Scenario, node: &str, result: Option<&str>) -> Option<String> {
+/// Reports a node's check result, lets the cluster settle, and returns the owner of the group `web`.
+fn report_check_result(scenario: &mut Scenario, node: &str, result: Option<&str>) -> Option<String> {
     let node = NodeName::from(node);
     let incarnation = scenario.cluster_state.nodes[&node].incarnation;
     let number = scenario.cluster_state.attributes.last_update_number(&node, incarnation) + 1;
@@ -25,10 +25,10 @@ fn report(scenario: &mut Scenario, node: &str, result: Option<&str>) -> Option<S
         value: result.map(Into::into),
     };
     scenario.commit(Entry::Attributes { node, incarnation, number, changes: vec![change] });
-    settle(scenario)
+    settle_and_get_owner(scenario)
 }
 
-fn settle(scenario: &mut Scenario) -> Option<String> {
+fn settle_and_get_owner(scenario: &mut Scenario) -> Option<String> {
     for _ in 0..3 {
         scenario.plan().actions.into_iter().for_each(|action| scenario.commit(action.entry));
         scenario.apply("settle");
@@ -37,32 +37,36 @@ fn settle(scenario: &mut Scenario) -> Option<String> {
 }
 
 #[test]
-fn a_required_check_bans_when_it_fails_and_evicts_nothing_while_it_is_unknown() {
-    let mut scenario = cluster(true);
-    assert_eq!(report(&mut scenario, "b", Some("no")), None);
-    assert_eq!(report(&mut scenario, "a", Some("yes")).as_deref(), Some("a"));
-    assert_eq!(report(&mut scenario, "b", Some("yes")).as_deref(), Some("a"));
-    assert_eq!(report(&mut scenario, "a", None).as_deref(), Some("a"));
-    assert_eq!(report(&mut scenario, "a", Some("no")).as_deref(), Some("b"));
-    assert_eq!(report(&mut scenario, "b", Some("no")), None);
+fn failed_required_check_moves_the_group_but_a_missing_result_does_not() {
+    let mut scenario = cluster_with_check(true);
+    assert_eq!(report_check_result(&mut scenario, "b", Some("no")), None);
+    assert_eq!(report_check_result(&mut scenario, "a", Some("yes")).as_deref(), Some("a"));
+    assert_eq!(report_check_result(&mut scenario, "b", Some("yes")).as_deref(), Some("a"));
+    assert_eq!(report_check_result(&mut scenario, "a", None).as_deref(), Some("a"));
+    assert_eq!(report_check_result(&mut scenario, "a", Some("no")).as_deref(), Some("b"));
+    assert_eq!(report_check_result(&mut scenario, "b", Some("no")), None);
 }
 
 #[test]
-fn a_preferred_check_outranks_stickiness_and_stops_nothing() {
-    let mut scenario = cluster(false);
-    assert_eq!(report(&mut scenario, "b", Some("no")), None, "the first placement waits for every result");
-    assert_eq!(report(&mut scenario, "a", Some("yes")).as_deref(), Some("a"));
-    assert_eq!(report(&mut scenario, "b", Some("yes")).as_deref(), Some("a"));
-    assert_eq!(report(&mut scenario, "a", Some("no")).as_deref(), Some("b"));
-    assert_eq!(report(&mut scenario, "b", Some("no")).as_deref(), Some("b"));
+fn failed_preferred_check_moves_the_group_but_never_stops_it() {
+    let mut scenario = cluster_with_check(false);
+    assert_eq!(report_check_result(&mut scenario, "b", Some("no")), None, "the first placement waits for every result");
+    assert_eq!(report_check_result(&mut scenario, "a", Some("yes")).as_deref(), Some("a"));
+    assert_eq!(report_check_result(&mut scenario, "b", Some("yes")).as_deref(), Some("a"));
+    assert_eq!(report_check_result(&mut scenario, "a", Some("no")).as_deref(), Some("b"));
+    assert_eq!(report_check_result(&mut scenario, "b", Some("no")).as_deref(), Some("b"));
 }
 
 /// Harm: the service is down until a check on the standby has failed often enough.
 #[test]
-fn a_healthy_preferred_node_waits_for_no_other_result() {
+fn group_starts_on_its_healthy_preferred_node_without_other_check_results() {
     for is_required in [true, false] {
-        assert_eq!(report(&mut cluster(is_required), "a", Some("yes")).as_deref(), Some("a"));
-        assert_eq!(report(&mut cluster(is_required), "b", Some("yes")), None, "the group prefers a");
+        assert_eq!(report_check_result(&mut cluster_with_check(is_required), "a", Some("yes")).as_deref(), Some("a"));
+        assert_eq!(
+            report_check_result(&mut cluster_with_check(is_required), "b", Some("yes")),
+            None,
+            "the group prefers a"
+        );
     }
 }
 
@@ -77,35 +81,35 @@ fn only_an_operators_move_overrides_a_preferred_check() {
         ("failback by root", "b"),
         ("adoption", "b"),
     ] {
-        let mut scenario = cluster(false);
-        report(&mut scenario, "a", Some("no"));
-        assert_eq!(report(&mut scenario, "b", Some("yes")).as_deref(), Some("b"));
+        let mut scenario = cluster_with_check(false);
+        report_check_result(&mut scenario, "a", Some("no"));
+        assert_eq!(report_check_result(&mut scenario, "b", Some("yes")).as_deref(), Some("b"));
         let origin = NodeName::from("a");
         let request = RequestId { incarnation: scenario.cluster_state.nodes[&origin].incarnation, origin, number: 1 };
         let (groups, to) = (vec!["web".into()], Some("a".into()));
         scenario.commit(Entry::Move { request, groups, to, away_from: None, by: by.into() });
-        assert_eq!(settle(&mut scenario).as_deref(), Some(owner), "{by}");
+        assert_eq!(settle_and_get_owner(&mut scenario).as_deref(), Some(owner), "{by}");
     }
 }
 
 #[test]
 fn a_blocked_port_delays_a_failback_but_no_failover() {
-    let mut scenario = cluster(true);
-    report(&mut scenario, "a", Some("no"));
-    report(&mut scenario, "b", Some("yes"));
+    let mut scenario = cluster_with_check(true);
+    report_check_result(&mut scenario, "a", Some("no"));
+    report_check_result(&mut scenario, "b", Some("yes"));
     scenario.view.blocked_ports.insert(("web".into(), "a".into()));
-    report(&mut scenario, "a", Some("yes"));
+    report_check_result(&mut scenario, "a", Some("yes"));
     scenario.apply("failback all");
-    assert_eq!(settle(&mut scenario).as_deref(), Some("b"));
-    assert_eq!(report(&mut scenario, "b", Some("no")).as_deref(), Some("a"));
+    assert_eq!(settle_and_get_owner(&mut scenario).as_deref(), Some("b"));
+    assert_eq!(report_check_result(&mut scenario, "b", Some("no")).as_deref(), Some("a"));
 }
 
 /// Harm: a new cluster keeps an old protocol version until all nodes have joined, and the group runs nowhere until then.
 #[test]
-fn a_group_does_not_wait_for_results_that_the_protocol_cannot_carry() {
+fn group_does_not_wait_for_check_results_under_an_old_protocol_version() {
     for is_required in [true, false] {
-        let mut scenario = cluster(is_required);
+        let mut scenario = cluster_with_check(is_required);
         scenario.cluster_state.wire_version = hearth_cib::ATTRIBUTES_WIRE_VERSION - 1;
-        assert_eq!(settle(&mut scenario).as_deref(), Some("a"));
+        assert_eq!(settle_and_get_owner(&mut scenario).as_deref(), Some("a"));
     }
 }

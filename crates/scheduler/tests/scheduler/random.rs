@@ -6,7 +6,7 @@ use hearth_cib::Entry;
 use hearth_scheduler::plan;
 use proptest::prelude::*;
 
-const SETUP: [&str; 6] =
+const SETUP_LINES: [&str; 6] =
     ["nodes a b c", "group a,b 10.0.0.1 web", "group b /srv", "group c,a db", "group a 10.0.0.1@2 mail", "join a b c"];
 
 /// Scenario lines that may be applied at any time. A line that the cluster state rejects is skipped.
@@ -74,7 +74,7 @@ fn converge(scenario: &mut Scenario) -> usize {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 300, failure_persistence: None, ..ProptestConfig::default() })]
 
-    /// Checks item 7 in section 8 of docs/protocol.md.
+    /// Checks that one fault causes only a bounded number of moves (item 7 in section 8 of docs/protocol.md).
     #[test]
     fn a_fault_leads_to_a_bounded_number_of_moves(
         events in proptest::collection::vec((0..EVENTS.len(), any::<bool>()), 1..40),
@@ -82,7 +82,7 @@ proptest! {
     ) {
         let mut scenario = Scenario::default();
         scenario.apply(if failback { "auto_failback on" } else { "auto_failback off" });
-        SETUP.iter().for_each(|line| scenario.apply(line));
+        SETUP_LINES.iter().for_each(|line| scenario.apply(line));
         converge(&mut scenario);
         for (event, should_converge) in events {
             if !scenario.try_apply(EVENTS[event]) {

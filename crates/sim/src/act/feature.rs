@@ -17,7 +17,7 @@ pub enum ProgramMode {
     ReadOnly,
 }
 
-const MODES: [(&str, ProgramMode); 4] = [
+const PROGRAM_MODE_KEYWORDS: [(&str, ProgramMode); 4] = [
     ("works", ProgramMode::Works),
     ("slow", ProgramMode::Slow),
     ("fails", ProgramMode::Fails),
@@ -33,13 +33,13 @@ pub enum FeatureAct {
     Provider(ProgramMode),
     /// Sets the behaviour of all hooks.
     Hook(ProgramMode),
-    /// `hearth move` of this group to that node.
+    /// Runs `hearth move` with the given group and destination node.
     Move(String, usize),
-    /// `hearth node standby` (true) or `hearth node online` for that node.
+    /// Runs `hearth node standby` (true) or `hearth node online` (false) for the given node.
     NodeStandby(usize, bool),
-    /// `hearth stop --all`.
+    /// Runs `hearth stop --all`.
     StopAll,
-    /// `hearth apply` with the files of this variant.
+    /// Runs `hearth apply` with the configuration files of the given variant.
     Apply(usize),
     /// Powers the node on. Until its next boot, its daemons start with `--adopt`.
     Adopt,
@@ -53,7 +53,7 @@ impl FeatureAct {
     pub(super) fn parse(layout: &Layout, verb: &str, arguments: &[&str]) -> Result<Option<FeatureAct>, ScenarioError> {
         let node = |name: &str| layout.node(name).ok_or_else(|| ScenarioError(format!("unknown node `{name}`")));
         let mode = |token: &str| {
-            parse_keyword(&MODES, token)
+            parse_keyword(&PROGRAM_MODE_KEYWORDS, token)
                 .ok_or_else(|| ScenarioError(format!("`{token}` is not one of: works, slow, fails, read-only")))
         };
 
@@ -82,8 +82,8 @@ impl FeatureAct {
         match self {
             FeatureAct::Check(check, true) => format!("check {name} {check} passes"),
             FeatureAct::Check(check, false) => format!("check {name} {check} fails"),
-            FeatureAct::Provider(mode) => format!("provider {name} {}", keyword_of(&MODES, mode)),
-            FeatureAct::Hook(mode) => format!("hook {name} {}", keyword_of(&MODES, mode)),
+            FeatureAct::Provider(mode) => format!("provider {name} {}", keyword_of(&PROGRAM_MODE_KEYWORDS, mode)),
+            FeatureAct::Hook(mode) => format!("hook {name} {}", keyword_of(&PROGRAM_MODE_KEYWORDS, mode)),
             FeatureAct::Move(group, to) => format!("move {name} {group} {}", layout.names[*to]),
             FeatureAct::NodeStandby(target, true) => format!("node-standby {name} {}", layout.names[*target]),
             FeatureAct::NodeStandby(target, false) => format!("node-online {name} {}", layout.names[*target]),

@@ -1,7 +1,7 @@
 //! Checks that an epoch has only one list of voters, and that all nodes have the same cluster state at each index
 //! (docs/protocol.md, section 8, item 4).
 
-use super::{Checker, Observation, Reporter};
+use super::{Checker, Observation, ViolationReporter};
 use crate::act::Act;
 use crate::site::Site;
 use hearth_controller::{ClusterState, Voter};
@@ -11,19 +11,20 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Compares the cluster states that have become visible. A state is not visible until its write is durable
 /// (R-LEDGER-3).
 #[derive(Clone, Debug, Default)]
-pub struct Agreement {
+pub struct AgreementChecker {
     /// The epoch and index of the latest state of each node.
-    newest: Vec<Option<(EpochName, Index)>>,
+    latest_positions: Vec<Option<(EpochName, Index)>>,
     /// For each node, the incarnation of its daemon and the states that are not visible yet.
-    pending: Vec<(u64, Vec<ClusterState>)>,
+    pending_states: Vec<(u64, Vec<ClusterState>)>,
     voters: BTreeMap<EpochName, Vec<Voter>>,
     /// The state at each epoch and index, with the node that had it first. The clones share their unchanged parts.
     states: BTreeMap<(EpochName, Index), (ClusterState, usize)>,
-    /// The nodes whose disk was restored. No other node knew what such a node had decided as the only voter.
-    restored: BTreeSet<usize>,
+    /// The nodes whose disk was restored from a backup. Decisions that such a node made as the only voter are lost,
+    /// because no other node had stored them.
+    restored_nodes: BTreeSet<usize>,
 }
 
-impl Checker for Agreement {
+impl Checker for AgreementChecker {
     fn name(&self) -> &'static str {
         "agreement"
     }
@@ -32,41 +33,42 @@ impl Checker for Agreement {
         true
     }
 
-    fn observe(&mut self, site: &Site, observation: &Observation<'_>, reporter: &mut Reporter<'_>) {
+    fn observe(&mut self, site: &Site, observation: &Observation<'_>, reporter: &mut ViolationReporter<'_>) {
         match observation {
-            Observation::Act(Act::Restore(node)) => _ = self.restored.insert(*node),
+            Observation::Act(Act::Restore(node)) => _ = self.restored_nodes.insert(*node),
             // The cluster state never changes without an output, because there is at least a write.
             Observation::Outputs { node, count, .. } if *count > 0 => {
                 self.record_state(site, *node);
                 if site.hosts[*node].barrier.is_empty() {
-                    self.compare_pending(site, *node, reporter);
+                    self.compare_pending_states(site, *node, reporter);
                 }
             }
             Observation::Written { node } if site.hosts[*node].barrier.len() <= 1 => {
-                self.compare_pending(site, *node, reporter)
+                self.compare_pending_states(site, *node, reporter)
             }
             _ => {}
         }
     }
 }
 
-impl Agreement {
+impl AgreementChecker {
     fn record_state(&mut self, site: &Site, node: usize) {
         let host = &site.hosts[node];
-        if self.newest.len() < site.hosts.len() {
-            self.newest.resize_with(site.hosts.len(), || None);
-            self.pending.resize_with(site.hosts.len(), Default::default);
+        if self.latest_positions.len() < site.hosts.len() {
+            self.latest_positions.resize_with(site.hosts.len(), || None);
+            self.pending_states.resize_with(site.hosts.len(), Default::default);
         }
 
         let Some(state) = host.controller.as_ref().and_then(|controller| controller.cluster_state()) else { return };
-        let unchanged =
-            self.newest[node].as_ref().is_some_and(|(epoch, index)| *index == state.applied && *epoch == state.epoch);
+        let unchanged = self.latest_positions[node]
+            .as_ref()
+            .is_some_and(|(epoch, index)| *index == state.applied && *epoch == state.epoch);
         if unchanged {
             return;
         }
 
-        self.newest[node] = Some((state.epoch.clone(), state.applied));
-        let (incarnation, states) = &mut self.pending[node];
+        self.latest_positions[node] = Some((state.epoch.clone(), state.applied));
+        let (incarnation, states) = &mut self.pending_states[node];
         if *incarnation != host.incarnation {
             (*incarnation, *states) = (host.incarnation, Vec::new());
         }
@@ -74,8 +76,9 @@ impl Agreement {
     }
 
     /// Compares the pending states of a node, which may now have become visible, with those of the other nodes.
-    fn compare_pending(&mut self, site: &Site, node: usize, reporter: &mut Reporter<'_>) {
-        let Some((incarnation, states)) = self.pending.get_mut(node).filter(|(_, states)| !states.is_empty()) else {
+    fn compare_pending_states(&mut self, site: &Site, node: usize, reporter: &mut ViolationReporter<'_>) {
+        let Some((incarnation, states)) = self.pending_states.get_mut(node).filter(|(_, states)| !states.is_empty())
+        else {
             return;
         };
         let states = std::mem::take(states);
@@ -91,7 +94,7 @@ impl Agreement {
             }
 
             let key = (epoch, index);
-            if state.voters.len() == 1 && self.restored.contains(&node) {
+            if state.voters.len() == 1 && self.restored_nodes.contains(&node) {
                 self.states.remove(&key);
             }
             match self.states.get(&key) {

@@ -1,6 +1,6 @@
 //! Checks that a replayed packet never changes a node's view of the cluster (docs/protocol.md, section 8, item 5).
 
-use super::{Checker, Observation, Reporter};
+use super::{Checker, Observation, ViolationReporter};
 use crate::site::Site;
 use hearth_control::Status;
 
@@ -13,7 +13,7 @@ impl Checker for ReplayChecker {
         "authentic"
     }
 
-    fn observe(&mut self, site: &Site, observation: &Observation<'_>, reporter: &mut Reporter<'_>) {
+    fn observe(&mut self, site: &Site, observation: &Observation<'_>, reporter: &mut ViolationReporter<'_>) {
         let Observation::Replayed { node, before, after } = observation else { return };
         if cluster_view(before) != cluster_view(after) {
             let name = site.name(*node);

@@ -4,8 +4,8 @@
 //! promises a failover from the nodes that are down. Past failures may decide between several nodes, but must never
 //! exclude the last one (R-MEM-7).
 
-use super::obligations::is_steady;
-use super::{Checker, Observation, Reporter};
+use super::obligations::is_cluster_stable;
+use super::{Checker, Observation, ViolationReporter};
 use crate::act::{Act, SwitchMode};
 use crate::layout::{PowerSupplies, ms};
 use crate::shared_disk::PathMode;
@@ -16,50 +16,51 @@ use std::time::Duration;
 
 /// The time within which a group must run: initdead (1.5 s) or deadtime, plus about 100 ms for each script. A cluster
 /// with a longer deadtime gets three deadtimes.
-const SERVED_WITHIN: Duration = ms(4000);
+const SERVICE_START_TIMEOUT: Duration = ms(4000);
 /// The number of groups that are placed in one batch, and the time that a batch may take.
-const BATCH: (usize, Duration) = (32, ms(500));
+const PLACEMENT_BATCH: (usize, Duration) = (32, ms(500));
 /// The interval between two checks.
-const CHECK_INTERVAL: Duration = ms(100);
+const AVAILABILITY_CHECK_INTERVAL: Duration = ms(100);
 
 /// Tracks since when each group could have been running.
 #[derive(Clone, Debug, Default)]
-pub struct Availability {
-    next_at: Timestamp,
-    since: BTreeMap<GroupId, Timestamp>,
-    /// The nodes that had power at the last check. A power switch changes that without an act.
-    up: Vec<usize>,
+pub struct AvailabilityChecker {
+    next_check_at: Timestamp,
+    down_since: BTreeMap<GroupId, Timestamp>,
+    /// The nodes that had power at the last check. A fence device can change this without any scripted fault.
+    powered_nodes: Vec<usize>,
     /// Nodes that have a duplicate on the network.
-    duplicates: BTreeSet<usize>,
+    duplicated_nodes: BTreeSet<usize>,
     /// The boot in which each node has joined the cluster, and so has acquired the right to fence (R-PAIR-3).
-    joined_in: BTreeMap<usize, u64>,
+    joined_in_boot: BTreeMap<usize, u64>,
     /// The node that has taken the disk lock since both nodes were last in contact. It keeps the lock while it is off.
     lock_holder: Option<usize>,
 }
 
-impl Checker for Availability {
+impl Checker for AvailabilityChecker {
     fn name(&self) -> &'static str {
         "never nowhere"
     }
 
-    fn observe(&mut self, site: &Site, observation: &Observation<'_>, reporter: &mut Reporter<'_>) {
+    fn observe(&mut self, site: &Site, observation: &Observation<'_>, reporter: &mut ViolationReporter<'_>) {
         match observation {
             Observation::Act(Act::Pull { .. } | Act::Plug { .. }) => {}
             Observation::Act(act) => {
                 if let Act::Duplicate(node, exists) = act {
-                    let _ = if *exists { self.duplicates.insert(*node) } else { self.duplicates.remove(node) };
+                    let _ =
+                        if *exists { self.duplicated_nodes.insert(*node) } else { self.duplicated_nodes.remove(node) };
                 }
-                self.since.clear();
+                self.down_since.clear();
             }
             Observation::Event { node, event } => match &*event.name {
-                "confirmed" | "epoch-began" => _ = self.joined_in.insert(*node, site.hosts[*node].boots),
-                "gives-way" => _ = self.joined_in.remove(node),
+                "confirmed" | "epoch-began" => _ = self.joined_in_boot.insert(*node, site.hosts[*node].boots),
+                "gives-way" => _ = self.joined_in_boot.remove(node),
                 "claimed" => self.lock_holder = Some(*node),
                 _ => {}
             },
-            Observation::Deadline { .. } if site.now >= self.next_at => {
-                self.next_at = site.now + CHECK_INTERVAL;
-                self.check(site, reporter);
+            Observation::Deadline { .. } if site.now >= self.next_check_at => {
+                self.next_check_at = site.now + AVAILABILITY_CHECK_INTERVAL;
+                self.check_availability(site, reporter);
             }
             _ => {}
         }
@@ -70,65 +71,66 @@ impl Checker for Availability {
     }
 }
 
-impl Availability {
-    fn check(&mut self, site: &Site, reporter: &mut Reporter<'_>) {
+impl AvailabilityChecker {
+    fn check_availability(&mut self, site: &Site, reporter: &mut ViolationReporter<'_>) {
         let (up, down): (Vec<usize>, Vec<usize>) = site.nodes().partition(|node| site.hosts[*node].powered);
-        if std::mem::replace(&mut self.up, up.clone()) != up {
-            self.since.clear();
+        if std::mem::replace(&mut self.powered_nodes, up.clone()) != up {
+            self.down_since.clear();
         }
-        if self.lock_holder.is_some() && is_steady(site) {
+        if self.lock_holder.is_some() && is_cluster_stable(site) {
             self.lock_holder = None;
         }
 
-        let Some(first) = up.first().map(|node| &site.hosts[*node]) else { return self.since.clear() };
+        let Some(first) = up.first().map(|node| &site.hosts[*node]) else { return self.down_since.clear() };
         let groups = &site.layout.variants[first.variant];
         let is_served = |spec: &ResourceSpec| match spec.address() {
             Some(_) => site.hosts.iter().any(|host| host.answers_until(&spec.id) > site.now),
             None => site.hosts.iter().any(|host| host.kernel.is_running(&spec.id)),
         };
-        let may_run = |node: &&usize| site.layout.witness != Some(**node) && !site.is_leaving(**node);
+        let may_run = |node: &&usize| site.layout.witness != Some(**node) && !site.is_shutting_down(**node);
         let is_in_standby = |node: usize| up.iter().any(|observer| site.is_in_standby(*observer, node));
 
         for group in groups {
-            let is_fit = |node: usize| site.hosts[node].carrier[0] && site.passes_needs(node, &group.id);
-            let candidate = up.iter().filter(may_run).find(|node| is_fit(**node) && !is_in_standby(**node));
+            let can_host = |node: usize| site.hosts[node].carrier[0] && site.passes_needs(node, &group.id);
+            let candidate = up.iter().filter(may_run).find(|node| can_host(**node) && !is_in_standby(**node));
             let missing = group.resources.iter().find(|spec| !is_served(spec));
             let Some((missing, candidate)) =
-                missing.zip(candidate).filter(|_| self.is_required(site, group, &up, &down))
+                missing.zip(candidate).filter(|_| self.must_group_run(site, group, &up, &down))
             else {
-                self.since.remove(&group.id);
+                self.down_since.remove(&group.id);
                 continue;
             };
 
-            let since = *self.since.entry(group.id.clone()).or_insert(site.now);
+            let since = *self.down_since.entry(group.id.clone()).or_insert(site.now);
             // A watchdog proves that a node is off only after its timeout, and the last pet may have come at the moment
             // of the loss.
-            let reset_time = site.layout.reset_after().filter(|_| !down.is_empty()).unwrap_or_default() * 5 / 2;
-            let within = SERVED_WITHIN.max(site.longest_deadtime * 3);
+            let reset_time =
+                site.layout.watchdog_reset_delay().filter(|_| !down.is_empty()).unwrap_or_default() * 5 / 2;
+            let within = SERVICE_START_TIMEOUT.max(site.longest_deadtime * 3);
             // The survivor of a fenced pair may have to wait out the head start of the node that is down.
             let settings = &site.hosts[*candidate].config.cluster;
             let head_start_of =
                 |node: &usize| settings.fencing.head_start(&site.layout.names[*node], &settings.local, Duration::ZERO);
             let head_start = down.first().filter(|_| site.is_pair()).map_or(Duration::ZERO, head_start_of);
-            let placement_time = BATCH.1 * (groups.len() / BATCH.0) as u32;
+            let placement_time = PLACEMENT_BATCH.1 * (groups.len() / PLACEMENT_BATCH.0) as u32;
             if site.now.since(since) > within + head_start + reset_time + placement_time {
                 let (id, name) = (&missing.id, site.name(*candidate));
                 reporter.report(format!("{name} could serve {id}, but no node has served it since {since}"));
-                self.since.clear();
+                self.down_since.clear();
             }
         }
     }
 
     /// Returns true if the group must be running: the only faults are unplugged cables, and lost nodes that the cluster
     /// can do without.
-    fn is_required(&self, site: &Site, group: &GroupSpec, up: &[usize], down: &[usize]) -> bool {
-        let is_sound =
+    fn must_group_run(&self, site: &Site, group: &GroupSpec, up: &[usize], down: &[usize]) -> bool {
+        let has_working_agent =
             |spec: &ResourceSpec| !site.failed_agents.contains(&spec.id) && !site.excuses.may_be_misreported(&spec.id);
         // A duplicate costs a node its vote, and with three nodes that may cost the majority.
         let has_lost_state = site.excuses.state_was_lost || (site.excuses.had_duplicate && !site.is_pair());
         let is_undisturbed = !site.excuses.is_active()
             && !has_lost_state
-            && self.duplicates.is_empty()
+            && self.duplicated_nodes.is_empty()
             && site.layout.changing_node.is_none();
 
         // Over a serial line alone, the recovery time depends on the speed of the line.
@@ -144,7 +146,7 @@ impl Availability {
                 .all(|other| site.can_communicate(node, other) && has_network(node, other) && has_network(other, node));
             // A daemon that is shutting down may take any time to stop its resources.
             let runs_group = || group.resources.iter().any(|spec| host.kernel.is_running(&spec.id));
-            let stays = !site.is_leaving(node) || !runs_group();
+            let stays = !site.is_shutting_down(node) || !runs_group();
             let is_up = host.is_responsive() && host.pending_resets == 0;
             stays && is_up && has_good_disk && has_good_agents && has_same_files && is_connected
         };
@@ -160,19 +162,20 @@ impl Availability {
         let may_stay_down = !site.layout.crm.is_empty()
             || (!site.layout.failure_policy.is_empty() && states().any(|state| !state.failures.is_empty()));
 
-        let can_fail_over = || !self.must_wait(site, up[0], down) && is_failover_promised(site, group, up, down);
+        let can_fail_over =
+            || !self.must_wait_for_operator(site, up[0], down) && is_failover_promised(site, group, up, down);
         is_undisturbed
             && is_wanted
             && !may_stay_down
-            && group.resources.iter().all(is_sound)
+            && group.resources.iter().all(has_working_agent)
             && up.iter().copied().all(is_healthy)
             && site.now >= site.slow_fence_ends_at
             && (down.is_empty() || can_fail_over())
     }
 
     /// Returns true if the survivor of a pair must wait for an operator, because it lacks the disk lock or the right to fence.
-    fn must_wait(&self, site: &Site, survivor: usize, down: &[usize]) -> bool {
-        let has_joined = self.joined_in.get(&survivor) == Some(&site.hosts[survivor].boots);
+    fn must_wait_for_operator(&self, site: &Site, survivor: usize, down: &[usize]) -> bool {
+        let has_joined = self.joined_in_boot.get(&survivor) == Some(&site.hosts[survivor].boots);
         let lacks_right = site.is_pair() && site.layout.is_fenced() && !has_joined;
         lacks_right || self.lock_holder.is_some_and(|holder| down.contains(&holder))
     }
@@ -205,7 +208,7 @@ fn is_failover_promised(site: &Site, group: &GroupSpec, up: &[usize], down: &[us
                 voters.filter(|voter| up.contains(voter)).count() * 2 > state.voters.len()
             })
         };
-        let needs_fencing = has_resource(|spec| spec.address().is_none() && !spec.owns.is_empty());
+        let needs_fencing = has_resource(|spec| spec.address().is_none() && !spec.exclusive_objects.is_empty());
         return up.iter().all(has_majority) && (can_fence || !needs_fencing);
     }
 

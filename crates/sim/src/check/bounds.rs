@@ -1,7 +1,7 @@
 //! Checks the bounds on the outputs per input, the inputs and writes per second, the size of the stored state, and the
 //! deadlines at one instant.
 
-use super::{Checker, Observation, Reporter};
+use super::{Checker, Observation, ViolationReporter};
 use crate::act::Act;
 use crate::layout::ms;
 use crate::site::Site;
@@ -10,16 +10,17 @@ use std::time::Duration;
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// The most outputs of one input. More indicate a runaway loop.
+/// The maximum number of outputs for one input. A higher number indicates a runaway loop.
 const OUTPUTS_MAX: usize = 3000;
-/// The most inputs per second of one node, for each pair of nodes and with a keepalive of 50 ms. More indicate that the
-/// nodes keep each other busy.
-const INPUTS_MAX: u32 = 400;
+/// The maximum number of inputs that a node may handle per second with a keepalive of 50 ms. The limit is multiplied by
+/// the square of the cluster size. A higher rate indicates a message loop between the nodes.
+const INPUTS_PER_SECOND_MAX: u32 = 400;
 /// The inputs that one group causes on a node when it starts or moves. All groups may do so within one second.
 const INPUTS_PER_GROUP: u32 = 40;
-/// The most writes that one node requests per second. More indicate that something is decided over and over. Requests
-/// are counted because a disk that hung completes the writes of many seconds at once.
-const WRITES_MAX: u32 = 250;
+/// The maximum number of writes that one node may request per second. A higher rate indicates that a decision is made
+/// repeatedly. Requests are counted instead of completions, because a disk that recovers from a hang completes the
+/// writes of many seconds at once.
+const WRITES_PER_SECOND_MAX: u32 = 250;
 /// The writes that one joining node or one starting group causes. Many of them may come up within one second.
 const WRITES_PER_ITEM: u32 = 6;
 /// The most lines in a log.
@@ -27,7 +28,7 @@ const LOG_LINES_MAX: usize = 2000;
 /// The largest size of a state file.
 const STATE_BYTES_MAX: usize = 4 << 20;
 /// The number of deadlines at one instant that indicates a spinning timer.
-const SPINS_MAX: u32 = 200;
+const DEADLINE_SPINS_MAX: u32 = 200;
 
 /// The beginning of the current interval, and the number of occurrences in it.
 type RateCounter = (Timestamp, u32);
@@ -47,7 +48,7 @@ impl RateCounters {
 
 /// Counts inputs, writes and deadlines of each node.
 #[derive(Clone, Debug, Default)]
-pub struct Bounds {
+pub struct BoundsChecker {
     spins: RateCounters,
     inputs: RateCounters,
     writes: RateCounters,
@@ -65,13 +66,15 @@ fn count_in_second(counters: &mut RateCounters, now: Timestamp, node: usize) -> 
     *count
 }
 
-/// Returns true when `count` first exceeds `limit`, and again at each multiple. A world that spins forever thus ends
-/// soon, while one that is only too busy continues, so that the other checkers see it.
-fn exceeds(count: u32, limit: u32) -> bool {
+/// Returns true when `count` first exceeds `limit`, and again at each multiple of `limit`.
+///
+/// A simulation in an endless loop therefore soon reaches the maximum number of violations and ends. A simulation that
+/// is merely too busy continues, so that the other checkers can still examine it.
+fn should_report_excess(count: u32, limit: u32) -> bool {
     count > limit && (count - 1).is_multiple_of(limit)
 }
 
-impl Checker for Bounds {
+impl Checker for BoundsChecker {
     fn name(&self) -> &'static str {
         "bounds"
     }
@@ -80,7 +83,7 @@ impl Checker for Bounds {
         true
     }
 
-    fn observe(&mut self, site: &Site, observation: &Observation<'_>, reporter: &mut Reporter<'_>) {
+    fn observe(&mut self, site: &Site, observation: &Observation<'_>, reporter: &mut ViolationReporter<'_>) {
         match observation {
             Observation::Act(Act::Thaw(_) | Act::Resume(_)) => self.thawed_at = Some(site.now),
             Observation::Outputs { node, count, writes } => {
@@ -91,8 +94,9 @@ impl Checker for Bounds {
                     (ms(50).as_micros() / site.layout.timing.keepalive.as_micros().max(1)).max(1) as u32;
                 let groups = site.layout.variants.iter().map(Vec::len).max().unwrap_or(0) as u32;
 
-                let inputs_max = (INPUTS_MAX * keepalive_factor * nodes * nodes).max(INPUTS_PER_GROUP * groups);
-                if exceeds(inputs, inputs_max) {
+                let inputs_max =
+                    (INPUTS_PER_SECOND_MAX * keepalive_factor * nodes * nodes).max(INPUTS_PER_GROUP * groups);
+                if should_report_excess(inputs, inputs_max) {
                     reporter.report(format!("{} has {inputs} inputs within a second", site.name(*node)));
                 }
                 if *count > OUTPUTS_MAX {
@@ -101,8 +105,8 @@ impl Checker for Bounds {
 
                 for _ in 0..*writes {
                     let writes = count_in_second(&mut self.writes, site.now, *node);
-                    let limit = WRITES_MAX.max(WRITES_PER_ITEM * (nodes + groups));
-                    if exceeds(writes, limit) {
+                    let limit = WRITES_PER_SECOND_MAX.max(WRITES_PER_ITEM * (nodes + groups));
+                    if should_report_excess(writes, limit) {
                         reporter.report(format!("{} requests {writes} writes within a second", site.name(*node)));
                     }
                 }
@@ -120,7 +124,7 @@ impl Checker for Bounds {
                     (*at, *count) = (site.now, 0);
                 }
                 *count += 1;
-                if *count == SPINS_MAX {
+                if *count == DEADLINE_SPINS_MAX {
                     reporter.report(format!("{} asks for a deadline that never moves", site.name(*node)));
                 }
             }

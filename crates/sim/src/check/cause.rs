@@ -1,22 +1,22 @@
 //! Checks that every start and stop has a chain of causes that leads back to an external event.
 
-use super::{Checker, Observation, Reporter};
+use super::{Checker, Observation, ViolationReporter};
 use crate::site::Site;
 use hearth_controller::EventId;
 use std::collections::BTreeSet;
 
 /// Remembers the ids of the events of each daemon incarnation.
 #[derive(Clone, Debug, Default)]
-pub struct Cause {
-    emitted: BTreeSet<(usize, u64, EventId)>,
+pub struct CauseChecker {
+    emitted_events: BTreeSet<(usize, u64, EventId)>,
 }
 
-impl Checker for Cause {
+impl Checker for CauseChecker {
     fn name(&self) -> &'static str {
         "cause"
     }
 
-    fn observe(&mut self, site: &Site, observation: &Observation<'_>, reporter: &mut Reporter<'_>) {
+    fn observe(&mut self, site: &Site, observation: &Observation<'_>, reporter: &mut ViolationReporter<'_>) {
         let Observation::Event { node, event } = observation else { return };
         let incarnation = site.hosts[*node].incarnation;
         if site.hosts[*node].disk.failed {
@@ -26,7 +26,7 @@ impl Checker for Cause {
 
         let needs_cause = event.name == "resource-starting" || event.name == "resource-stopping";
         match event.cause {
-            Some(cause) if !self.emitted.contains(&(*node, incarnation, cause)) => {
+            Some(cause) if !self.emitted_events.contains(&(*node, incarnation, cause)) => {
                 let name = site.name(*node);
                 reporter.report(format!(
                     "{} of {} on {name} has a cause that was never emitted",
@@ -38,6 +38,6 @@ impl Checker for Cause {
             }
             _ => {}
         }
-        self.emitted.insert((*node, incarnation, event.id));
+        self.emitted_events.insert((*node, incarnation, event.id));
     }
 }

@@ -1,8 +1,8 @@
 //! Checks that `hearth move`, `hearth node standby` and `hearth stop --all` have had their effect when they report
 //! success.
 
-use super::obligations::is_steady;
-use super::{Checker, Observation, Reporter};
+use super::obligations::is_cluster_stable;
+use super::{Checker, Observation, ViolationReporter};
 use crate::layout::ms;
 use crate::site::{OperatorCommand, Site};
 use hearth_control::{Reply, Request};
@@ -11,35 +11,35 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// A start that was decided before `hearth stop --all` may still begin for this long.
-const STOP_SPREADS_WITHIN: Duration = ms(300);
+const STOP_ALL_PROPAGATION_TIME: Duration = ms(300);
 
-/// Follows the commands that are in effect.
+/// Tracks the operator commands whose effect must persist, such as a node standby.
 #[derive(Clone, Debug, Default)]
-pub struct Commands {
+pub struct CommandChecker {
     /// The time of the latest act, and whether the cluster was steady and undisturbed before it.
     latest_act: (Timestamp, bool),
     /// The nodes in standby, each with the time of the command, and the epoch and the node that confirmed it.
-    standby: BTreeMap<usize, (Timestamp, EpochName, usize)>,
+    standby_nodes: BTreeMap<usize, (Timestamp, EpochName, usize)>,
     /// For each node, the time of the latest `hearth node online` that has ended a standby.
-    online: BTreeMap<usize, Timestamp>,
+    set_online_at: BTreeMap<usize, Timestamp>,
 }
 
-impl Checker for Commands {
+impl Checker for CommandChecker {
     fn name(&self) -> &'static str {
         "commands"
     }
 
-    fn observe(&mut self, site: &Site, observation: &Observation<'_>, reporter: &mut Reporter<'_>) {
+    fn observe(&mut self, site: &Site, observation: &Observation<'_>, reporter: &mut ViolationReporter<'_>) {
         match observation {
             Observation::Act(_) => {
-                let was_undisturbed = site.now.since(self.latest_act.0) > ms(2500) && is_steady(site);
+                let was_undisturbed = site.now.since(self.latest_act.0) > ms(2500) && is_cluster_stable(site);
                 self.latest_act = (site.now, was_undisturbed);
             }
             Observation::Answered { token, reply: Reply::Done { notes, text, .. } } => {
                 if let Some(command) = site.commands.get(token) {
                     if let Some(target) = standby_target(site, command, false).filter(|_| !text.starts_with("Nothing"))
                     {
-                        self.online.insert(target, command.at);
+                        self.set_online_at.insert(target, command.at);
                     }
                     self.check_success(site, command, notes.is_empty(), reporter);
                 }
@@ -51,14 +51,14 @@ impl Checker for Commands {
         }
     }
 
-    /// Requires that no standby has come back after it was ended.
-    fn finish(&mut self, site: &Site, reporter: &mut Reporter<'_>) {
+    /// Checks that no node has returned to standby after `hearth node online`, unless an operator requested it again.
+    fn finish(&mut self, site: &Site, reporter: &mut ViolationReporter<'_>) {
         let has_wrong_clock = site.hosts.iter().any(|host| host.clock.wall_step_ms != 0);
         if site.excuses.state_was_lost || site.excuses.had_duplicate || has_wrong_clock {
             return;
         }
 
-        for (target, since) in &self.online {
+        for (target, since) in &self.set_online_at {
             let begins_standby = |command: &OperatorCommand| {
                 standby_target(site, command, true) == Some(*target) && (command.at >= *since || !command.done)
             };
@@ -79,8 +79,8 @@ fn standby_target(site: &Site, command: &OperatorCommand, begins: bool) -> Optio
     }
 }
 
-impl Commands {
-    /// Returns true if a command was the latest act, in a steady cluster.
+impl CommandChecker {
+    /// Returns true if no fault or command has followed `command`, and the cluster was stable when it was given.
     fn is_undisturbed(&self, command: &OperatorCommand) -> bool {
         self.latest_act == (command.at, true)
     }
@@ -90,7 +90,7 @@ impl Commands {
         site: &Site,
         command: &OperatorCommand,
         is_complete: bool,
-        reporter: &mut Reporter<'_>,
+        reporter: &mut ViolationReporter<'_>,
     ) {
         let node = |name: &Option<String>| site.layout.node(name.as_deref()?);
         let state = site.hosts[command.node].controller.as_ref().and_then(|controller| controller.cluster_state());
@@ -110,7 +110,7 @@ impl Commands {
             }
             Request::NodeStandby { node: target, on: true, wait: true, .. } => {
                 let Some(target) = node(target) else { return };
-                self.standby.insert(target, (command.at, state.epoch.clone(), command.node));
+                self.standby_nodes.insert(target, (command.at, state.epoch.clone(), command.node));
                 if let Some(spec) = running_on(target).filter(|_| self.is_undisturbed(command)) {
                     reporter.report(format!(
                         "standby: the command has succeeded, but {} runs {}",
@@ -128,18 +128,18 @@ impl Commands {
         }
     }
 
-    fn check_start(&mut self, site: &Site, node: usize, spec: &ResourceSpec, reporter: &mut Reporter<'_>) {
+    fn check_start(&mut self, site: &Site, node: usize, spec: &ResourceSpec, reporter: &mut ViolationReporter<'_>) {
         let name = site.name(node);
         let stop_all = site.commands.values().rev().find(|command| command.request == Request::StopAll);
-        let has_spread = |command: &OperatorCommand| site.now.since(command.at) > STOP_SPREADS_WITHIN;
+        let has_spread = |command: &OperatorCommand| site.now.since(command.at) > STOP_ALL_PROPAGATION_TIME;
         let is_in_effect = |command: &OperatorCommand| {
-            self.is_undisturbed(command) && has_spread(command) && site.is_leaving(command.node)
+            self.is_undisturbed(command) && has_spread(command) && site.is_shutting_down(command.node)
         };
         if stop_all.is_some_and(is_in_effect) {
             reporter.report(format!("stop --all: {name} starts {}", spec.id));
         }
 
-        let Some((since, epoch, origin)) = self.standby.get(&node) else { return };
+        let Some((since, epoch, origin)) = self.standby_nodes.get(&node) else { return };
         let ends_standby = |command: &OperatorCommand| {
             standby_target(site, command, false) == Some(node) && (command.at >= *since || !command.done)
         };
@@ -150,9 +150,9 @@ impl Commands {
         let Some(state) = site.hosts[node].controller.as_ref().and_then(|controller| controller.cluster_state()) else {
             return;
         };
-        // A diverged state learns of the command when the node that confirmed it has rejoined. A start that was assigned to
-        // another node before then may still begin.
-        let has_rejoined = state.nodes.get(&site.layout.names[*origin]).is_some_and(|entry| entry.probed);
+        // A node whose epoch has diverged learns about the standby only when the node that confirmed the command has
+        // rejoined. A start that was assigned before the rejoin may therefore still begin.
+        let has_rejoined = state.nodes.get(&site.layout.names[*origin]).is_some_and(|entry| entry.has_probed);
         let is_draining = node != *origin && state.overrides.standby.contains_key(&site.layout.names[node]);
         if state.descends_from(epoch) || (state.epoch.number > epoch.number && has_rejoined && !is_draining) {
             reporter.report(format!("standby: {name} starts {}", spec.id));

@@ -1,7 +1,7 @@
 //! Checks that a daemon does not start a resource that it knows to be running. It must adopt the resource instead
 //! (R-TAKE-4).
 
-use super::{Checker, Observation, Reporter};
+use super::{Checker, Observation, ViolationReporter};
 use crate::act::Act;
 use crate::site::Site;
 use hearth_types::{OpAction, OpOutcome, ResourceId};
@@ -9,16 +9,16 @@ use std::collections::BTreeMap;
 
 /// Tracks the resources that each daemon incarnation knows to be running, or has begun to start.
 #[derive(Clone, Debug, Default)]
-pub struct DoubleStart {
+pub struct DoubleStartChecker {
     known_running: BTreeMap<(usize, ResourceId), u64>,
 }
 
-impl Checker for DoubleStart {
+impl Checker for DoubleStartChecker {
     fn name(&self) -> &'static str {
         "double start"
     }
 
-    fn observe(&mut self, site: &Site, observation: &Observation<'_>, reporter: &mut Reporter<'_>) {
+    fn observe(&mut self, site: &Site, observation: &Observation<'_>, reporter: &mut ViolationReporter<'_>) {
         match observation {
             Observation::OpStarted { node, action: OpAction::Start, spec } => {
                 let key = (*node, spec.id.clone());

@@ -1,11 +1,11 @@
 //! Checks that a node never starts a resource despite evidence that another node is running it, whatever a split
 //! permits (R-MEM-6, R-MEM-7, R-TAKE-6).
 //!
-//! There are three kinds of evidence: the other node answers for the address, its packets arrive but cannot be
-//! authenticated, or the starting node has no open heartbeat path and so could not hear it. The checker uses what the
-//! hosts really run and the links really carry.
+//! There are three kinds of evidence. The other node answers for the address, or its packets arrive but cannot be
+//! authenticated, or the starting node has no open heartbeat path and so could not receive heartbeats anyway. The
+//! checker uses what the hosts really run and the links really carry.
 
-use super::{Checker, Observation, Reporter};
+use super::{Checker, Observation, ViolationReporter};
 use crate::act::Act;
 use crate::layout::LinkKind;
 use crate::site::Site;
@@ -13,43 +13,44 @@ use hearth_types::{NodeName, OpAction, OpOutcome, ResourceId, ResourceSpec, Time
 use std::collections::{BTreeMap, BTreeSet};
 
 const NO_OPEN_PATH: &str = "has no open medium itself";
-const UNREADABLE: &str = "gets packets of it that it cannot read";
+const UNAUTHENTICATED_PACKETS: &str = "gets packets of it that it cannot read";
 
 /// Tracks which resources each node had before the latest act.
 #[derive(Clone, Debug, Default)]
-pub struct IgnoredEvidence {
+pub struct IgnoredEvidenceChecker {
     last_act_at: Timestamp,
     /// The time of the last successful start of each resource on each node.
-    started: BTreeMap<(usize, ResourceId), Timestamp>,
+    started_at_by_resource: BTreeMap<(usize, ResourceId), Timestamp>,
     /// The boot number and the resources of each node at the time when its heartbeat port was taken.
-    held_at_port_loss: BTreeMap<usize, (u64, BTreeSet<ResourceId>)>,
+    active_at_port_loss: BTreeMap<usize, (u64, BTreeSet<ResourceId>)>,
     /// The resources that each node was really running at the latest act.
     running_at_last_act: Vec<BTreeSet<ResourceId>>,
     /// The resources that have died since their last start. Their node still owns them, and restarts them.
-    died: BTreeSet<(usize, ResourceId)>,
+    crashed_resources: BTreeSet<(usize, ResourceId)>,
 }
 
-impl Checker for IgnoredEvidence {
+impl Checker for IgnoredEvidenceChecker {
     fn name(&self) -> &'static str {
         "shown"
     }
 
-    fn observe(&mut self, site: &Site, observation: &Observation<'_>, reporter: &mut Reporter<'_>) {
+    fn observe(&mut self, site: &Site, observation: &Observation<'_>, reporter: &mut ViolationReporter<'_>) {
         match observation {
             Observation::Act(act) => {
                 self.last_act_at = site.now;
                 if let Act::OccupyPort(node, true) = act {
                     let (host, name) = (&site.hosts[*node], NodeName::new(site.name(*node)));
                     let state = host.controller.as_ref().and_then(|controller| controller.cluster_state());
-                    let active = state.into_iter().flat_map(|state| state.active_on(&name)).cloned().collect();
-                    self.held_at_port_loss.insert(*node, (host.boots, active));
+                    let active =
+                        state.into_iter().flat_map(|state| state.resources_active_on(&name)).cloned().collect();
+                    self.active_at_port_loss.insert(*node, (host.boots, active));
                 }
                 if let Act::ResourceDies { node, resource } = act {
-                    self.died.insert((*node, ResourceId::from(resource.as_str())));
+                    self.crashed_resources.insert((*node, ResourceId::from(resource.as_str())));
                 }
 
                 let has_died = |node: usize, id: &&ResourceId| {
-                    site.hosts[node].is_kernel_running() && self.died.contains(&(node, (*id).clone()))
+                    site.hosts[node].is_kernel_running() && self.crashed_resources.contains(&(node, (*id).clone()))
                 };
                 let resources_of = |node: usize| {
                     let before =
@@ -66,8 +67,8 @@ impl Checker for IgnoredEvidence {
                 self.check_start(site, *node, spec, reporter);
             }
             Observation::OpEnded { node, op, outcome: OpOutcome::Ok } if op.action == OpAction::Start => {
-                self.started.insert((*node, op.spec.id.clone()), site.now);
-                self.died.remove(&(*node, op.spec.id.clone()));
+                self.started_at_by_resource.insert((*node, op.spec.id.clone()), site.now);
+                self.crashed_resources.remove(&(*node, op.spec.id.clone()));
             }
             Observation::OpEnded { node, op, outcome }
                 if op.action == OpAction::Monitor && **outcome != OpOutcome::Ok =>
@@ -79,22 +80,22 @@ impl Checker for IgnoredEvidence {
     }
 }
 
-impl IgnoredEvidence {
+impl IgnoredEvidenceChecker {
     /// Records that a failed resource will be restarted, together with the running members that follow it in its group.
     fn expect_restart(&mut self, site: &Site, node: usize, failed: &ResourceId) {
         let host = &site.hosts[node];
         let groups = site.layout.variants[host.variant].iter();
         let dependents = groups.flat_map(|group| group.resources.iter().skip_while(|spec| spec.id != *failed));
         for id in dependents.map(|spec| &spec.id).filter(|id| host.kernel.is_running(id)) {
-            self.died.insert((node, id.clone()));
+            self.crashed_resources.insert((node, id.clone()));
             self.running_at_last_act[node].insert(id.clone());
         }
     }
 
-    fn check_start(&self, site: &Site, node: usize, spec: &ResourceSpec, reporter: &mut Reporter<'_>) {
+    fn check_start(&self, site: &Site, node: usize, spec: &ResourceSpec, reporter: &mut ViolationReporter<'_>) {
         // A node that is cut off, or cannot authenticate its peer, takes nothing over. It still keeps, restarts and
         // repairs its own resources (R-PAIR-1).
-        let held = self.held_at_port_loss.get(&node);
+        let held = self.active_at_port_loss.get(&node);
         let was_held = held.is_some_and(|(boot, active)| *boot == site.hosts[node].boots && active.contains(&spec.id));
         // Adding an address again after a failed monitor is not a takeover if the address has answered here all along.
         if spec.address().is_some() && site.hosts[node].answers_until(&spec.id) > site.now {
@@ -104,7 +105,7 @@ impl IgnoredEvidence {
 
         for other in site.nodes().filter(|other| *other != node) {
             let host = &site.hosts[other];
-            let started_at = self.started.get(&(other, spec.id.clone()));
+            let started_at = self.started_at_by_resource.get(&(other, spec.id.clone()));
             let is_recent = started_at.is_some_and(|at| site.now.since(*at) < site.layout.timing.lease());
             let serves = spec.address().is_none() || host.answers_until(&spec.id) > site.now;
             let is_running = host.is_responsive() && host.kernel.is_running(&spec.id) && serves && !is_recent;
@@ -114,7 +115,8 @@ impl IgnoredEvidence {
                 continue;
             }
             let Some(evidence) = find_evidence(site, node, other, spec) else { continue };
-            let is_restart = (was_held && evidence == NO_OPEN_PATH) || (was_running && evidence == UNREADABLE);
+            let is_restart =
+                (was_held && evidence == NO_OPEN_PATH) || (was_running && evidence == UNAUTHENTICATED_PACKETS);
             if !is_restart {
                 let (name, other) = (site.name(node), site.name(other));
                 reporter.report(format!("{name} starts {} while {other} runs it, and {evidence}", spec.id));
@@ -138,7 +140,7 @@ fn find_evidence(site: &Site, node: usize, other: usize, spec: &ResourceSpec) ->
     let is_unreadable =
         local.uses_wrong_key != peer.uses_wrong_key && local.node_list.contains(&site.layout.names[other]);
     if is_unreadable && networks().any(|link| is_lossless(link) && site.carries_heartbeats(other, node, link)) {
-        return Some(UNREADABLE);
+        return Some(UNAUTHENTICATED_PACKETS);
     }
     (spec.address().is_some() && is_lossless(0)).then_some("sees it answer for that")
 }

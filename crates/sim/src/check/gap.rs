@@ -9,7 +9,7 @@ use std::time::Duration;
 pub struct GapMeter {
     address: Option<ResourceId>,
     served_until: Timestamp,
-    longest: Duration,
+    longest_gap: Duration,
 }
 
 impl GapMeter {
@@ -20,7 +20,7 @@ impl GapMeter {
 
     /// Starts a new measurement of this address.
     pub fn start(&mut self, now: Timestamp, resource: ResourceId) {
-        *self = GapMeter { address: Some(resource), served_until: now, longest: Duration::ZERO };
+        *self = GapMeter { address: Some(resource), served_until: now, longest_gap: Duration::ZERO };
     }
 
     /// Accounts for the interval from now to `until`.
@@ -28,13 +28,13 @@ impl GapMeter {
         let Some(resource) = &self.address else { return };
         let end = site.hosts.iter().map(|host| host.answers_until(resource)).max().unwrap_or_default();
         if end > site.now {
-            self.longest = self.longest.max(site.now.since(self.served_until));
+            self.longest_gap = self.longest_gap.max(site.now.since(self.served_until));
             self.served_until = end.min(until).max(self.served_until);
         }
     }
 
     /// Returns the longest gap, including one that has not ended yet.
-    pub fn longest(&self, now: Timestamp) -> Duration {
-        self.longest.max(now.since(self.served_until))
+    pub fn longest_gap(&self, now: Timestamp) -> Duration {
+        self.longest_gap.max(now.since(self.served_until))
     }
 }

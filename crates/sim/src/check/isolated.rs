@@ -1,7 +1,7 @@
 //! Checks that an owner whose cables are all unplugged has stopped its resources, or was reset, before another node may
 //! start them (docs/protocol.md, section 8, item 3).
 
-use super::{Checker, Observation, Reporter};
+use super::{Checker, Observation, ViolationReporter};
 use crate::act::Act;
 use crate::layout::ms;
 use crate::power::WATCHDOG_INTERVAL;
@@ -11,20 +11,20 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The time after the end of its lease that a daemon may need to remove its addresses.
-const MARGIN: Duration = ms(100);
+const ADDRESS_REMOVAL_MARGIN: Duration = ms(100);
 
 /// Tracks since when each node with a responsive daemon has had no carrier.
 #[derive(Clone, Debug, Default)]
-pub struct Isolated {
+pub struct IsolatedOwnerChecker {
     isolated_since: BTreeMap<usize, Timestamp>,
 }
 
-impl Checker for Isolated {
+impl Checker for IsolatedOwnerChecker {
     fn name(&self) -> &'static str {
         "isolated owner"
     }
 
-    fn observe(&mut self, site: &Site, observation: &Observation<'_>, _: &mut Reporter<'_>) {
+    fn observe(&mut self, site: &Site, observation: &Observation<'_>, _: &mut ViolationReporter<'_>) {
         let (Observation::Act(Act::Start(node) | Act::Thaw(node) | Act::Resume(node) | Act::Plug { node, .. })
         | Observation::Event { node, .. }) = observation
         else {
@@ -35,7 +35,7 @@ impl Checker for Isolated {
         }
     }
 
-    fn on_time_passing(&mut self, site: &Site, until: Timestamp, reporter: &mut Reporter<'_>) {
+    fn on_time_passing(&mut self, site: &Site, until: Timestamp, reporter: &mut ViolationReporter<'_>) {
         for node in site.nodes() {
             if !is_isolated(site, node) {
                 self.isolated_since.remove(&node);
@@ -44,19 +44,19 @@ impl Checker for Isolated {
 
             let since = *self.isolated_since.entry(node).or_insert(site.now);
             // On the slowest permitted clock, a lease ends 5 % late.
-            let limit = since + hearth_config::lease_of(site.longest_deadtime) * 106 / 100 + MARGIN;
+            let limit = since + hearth_config::lease_of(site.longest_deadtime) * 106 / 100 + ADDRESS_REMOVAL_MARGIN;
 
             // A start that a slow disk has held back may add the address late, but its gate stays closed.
             let kernel = &site.hosts[node].kernel;
-            let is_gate_open = |id: &ResourceId| kernel.open_until(id, site.layout.gate) > site.now;
+            let is_gate_open = |id: &ResourceId| kernel.gate_open_until(id, site.layout.gate) > site.now;
             let mut addresses = kernel.running.values().filter(|active| active.spec.address().is_some());
             // The daemon is not responsible for an address that was added by hand and is not in the agreed
             // configuration.
             let state = site.hosts[node].controller.as_ref().and_then(|controller| controller.cluster_state());
-            let is_foreign = |id: &ResourceId| {
+            let is_unmanaged = |id: &ResourceId| {
                 site.excuses.was_started_by_hand(id) && state.is_some_and(|state| state.model.resource(id).is_none())
             };
-            let held = addresses.find(|active| is_gate_open(&active.spec.id) && !is_foreign(&active.spec.id));
+            let held = addresses.find(|active| is_gate_open(&active.spec.id) && !is_unmanaged(&active.spec.id));
 
             self.check_watchdog(site, node, since, until, reporter);
             if let Some(active) = held.filter(|_| until > limit) {
@@ -68,7 +68,7 @@ impl Checker for Isolated {
     }
 }
 
-impl Isolated {
+impl IsolatedOwnerChecker {
     /// Checks that a node with a watchdog has stopped all resources, or was reset, within the watchdog's timeout after
     /// the end of its lease (R-LEASE-6).
     fn check_watchdog(
@@ -77,14 +77,14 @@ impl Isolated {
         node: usize,
         since: Timestamp,
         until: Timestamp,
-        reporter: &mut Reporter<'_>,
+        reporter: &mut ViolationReporter<'_>,
     ) {
-        let Some(timeout) = site.layout.reset_after() else { return };
+        let Some(timeout) = site.layout.watchdog_reset_delay() else { return };
         let host = &site.hosts[node];
-        // A node that is still heard over a serial line is not isolated.
+        // A node whose heartbeats still arrive over a serial line is not isolated.
         let has_serial_line = (0..site.layout.links.len()).any(|link| site.layout.interface(link).is_none());
         let lease_end = since + hearth_config::lease_of(site.longest_deadtime) * 106 / 100;
-        let limit = lease_end + timeout + WATCHDOG_INTERVAL + MARGIN;
+        let limit = lease_end + timeout + WATCHDOG_INTERVAL + ADDRESS_REMOVAL_MARGIN;
         if has_serial_line || host.reset_at.is_none() || until <= limit {
             return;
         }

@@ -50,7 +50,7 @@ pub fn health_problem(site: &Site) -> Option<String> {
     if let Some((name, epoch)) = epochs.iter().find(|(_, epoch)| *epoch != epochs[0].1) {
         return Some(format!("{} is in {:?}, {name} in {epoch:?}", epochs[0].0, epochs[0].1));
     }
-    if site.excuses.two_addresses || site.excuses.two_scripts || site.excuses.has_false_fence() {
+    if site.excuses.allows_two_addresses || site.excuses.allows_two_scripts || site.excuses.has_false_fence() {
         return Some("a resource may still be running twice".to_owned());
     }
 
@@ -103,7 +103,7 @@ fn resource_problem(site: &Site, survivors: &[usize], all_present: bool) -> Opti
 
     for group in groups {
         let mut owner = None;
-        // With three or more nodes, a proof by time lets only addresses fail over from a lost node (R-TAKE-2).
+        // With three or more nodes, the expiry of a lost node's lease lets only its virtual IPs fail over (R-TAKE-2).
         let is_waiting = |spec: &hearth_types::ResourceSpec| {
             state.is_some_and(|state| state.has_leases() && state.blocking_lost_node(spec).is_some())
         };

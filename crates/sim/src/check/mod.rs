@@ -149,13 +149,13 @@ pub enum Observation<'a> {
 }
 
 /// The sink through which a checker reports violations.
-pub struct Reporter<'a> {
+pub struct ViolationReporter<'a> {
     at: Timestamp,
     checker: &'static str,
     violations: &'a mut Vec<Violation>,
 }
 
-impl Reporter<'_> {
+impl ViolationReporter<'_> {
     /// Reports a violation, unless the run already has the maximum number.
     pub fn report(&mut self, text: String) {
         if self.violations.len() < VIOLATIONS_MAX {
@@ -165,31 +165,31 @@ impl Reporter<'_> {
 }
 
 /// The cloning of a boxed checker, which is needed to fork a world.
-pub trait Fork {
+pub trait ForkChecker {
     /// Returns a copy of this checker with the same state.
     fn fork(&self) -> Box<dyn Checker>;
 }
 
-impl<T: Checker + Clone + 'static> Fork for T {
+impl<T: Checker + Clone + 'static> ForkChecker for T {
     fn fork(&self) -> Box<dyn Checker> {
         Box::new(self.clone())
     }
 }
 
 /// A checker for one invariant.
-pub trait Checker: Fork + Send {
+pub trait Checker: ForkChecker + Send {
     /// Returns the name under which violations are reported.
     fn name(&self) -> &'static str;
 
     /// Handles an observation. `Outputs` and `Deadline` are shown only if [`Checker::observes_inputs`] returns true.
-    fn observe(&mut self, _site: &Site, _observation: &Observation<'_>, _reporter: &mut Reporter<'_>) {}
+    fn observe(&mut self, _site: &Site, _observation: &Observation<'_>, _reporter: &mut ViolationReporter<'_>) {}
 
     /// Checks the interval from now to `until`, in which only address gates can expire. It is called only in unusual
     /// states: a resource runs twice, nodes are separated, or a daemon is absent.
-    fn on_time_passing(&mut self, _site: &Site, _until: Timestamp, _reporter: &mut Reporter<'_>) {}
+    fn on_time_passing(&mut self, _site: &Site, _until: Timestamp, _reporter: &mut ViolationReporter<'_>) {}
 
     /// Runs the checks that are possible only at the end of a run.
-    fn finish(&mut self, _site: &Site, _reporter: &mut Reporter<'_>) {}
+    fn finish(&mut self, _site: &Site, _reporter: &mut ViolationReporter<'_>) {}
 
     /// Returns true if the checker must observe every input.
     fn observes_inputs(&self) -> bool {
@@ -209,38 +209,38 @@ impl Checkers {
     /// Returns a checker for every invariant.
     pub fn all() -> Checkers {
         let checkers: Vec<Box<dyn Checker>> = vec![
-            Box::<one_owner::OneOwner>::default(),
-            Box::<takeover::Takeover>::default(),
-            Box::<isolated::Isolated>::default(),
-            Box::<agreement::Agreement>::default(),
+            Box::<one_owner::OneOwnerChecker>::default(),
+            Box::<takeover::TakeoverChecker>::default(),
+            Box::<isolated::IsolatedOwnerChecker>::default(),
+            Box::<agreement::AgreementChecker>::default(),
             Box::<authentic::ReplayChecker>::default(),
-            Box::<order::GroupOrder>::default(),
-            Box::<moves::Moves>::default(),
-            Box::<double_start::DoubleStart>::default(),
-            Box::<bounds::Bounds>::default(),
-            Box::<cause::Cause>::default(),
-            Box::<overlap::Overlap>::default(),
+            Box::<order::GroupOrderChecker>::default(),
+            Box::<moves::MoveLimitChecker>::default(),
+            Box::<double_start::DoubleStartChecker>::default(),
+            Box::<bounds::BoundsChecker>::default(),
+            Box::<cause::CauseChecker>::default(),
+            Box::<overlap::OverlapReportChecker>::default(),
             Box::<status::StatusChecker>::default(),
-            Box::<rollback::Rollback>::default(),
-            Box::<fence_loop::FenceLoop>::default(),
-            Box::<needless_reset::NeedlessReset>::default(),
-            Box::<witness::Witness>::default(),
-            Box::<failed_stop::FailedStop>::default(),
-            Box::<quarantine::Quarantine>::default(),
-            Box::<availability::Availability>::default(),
-            Box::<evidence::IgnoredEvidence>::default(),
-            Box::<restart::Restart>::default(),
-            Box::<survivor::Survivor>::default(),
-            Box::<obligations::Obligations>::default(),
-            Box::<commands::Commands>::default(),
-            Box::<premature::Premature>::default(),
-            Box::<adoption::Adoption>::default(),
+            Box::<rollback::RollbackChecker>::default(),
+            Box::<fence_loop::FenceLoopChecker>::default(),
+            Box::<needless_reset::NeedlessResetChecker>::default(),
+            Box::<witness::WitnessChecker>::default(),
+            Box::<failed_stop::FailedStopChecker>::default(),
+            Box::<quarantine::QuarantineChecker>::default(),
+            Box::<availability::AvailabilityChecker>::default(),
+            Box::<evidence::IgnoredEvidenceChecker>::default(),
+            Box::<restart::NeedlessRestartChecker>::default(),
+            Box::<survivor::MutualFencingChecker>::default(),
+            Box::<obligations::ObligationChecker>::default(),
+            Box::<commands::CommandChecker>::default(),
+            Box::<premature::PrematureActionChecker>::default(),
+            Box::<adoption::AdoptionChecker>::default(),
         ];
         Checkers::new(checkers)
     }
 
     /// Returns the checkers with these names.
-    pub(crate) fn only(names: &[&str]) -> Checkers {
+    pub(crate) fn with_names(names: &[&str]) -> Checkers {
         let mut checkers = Checkers::all().checkers;
         checkers.retain(|checker| names.contains(&checker.name()));
         Checkers::new(checkers)
@@ -270,14 +270,14 @@ impl Checkers {
         if matches!(observation, Observation::Outputs { .. } | Observation::Deadline { .. }) {
             for index in &self.input_observers {
                 let checker = &mut self.checkers[*index];
-                let mut reporter = Reporter { at: site.now, checker: checker.name(), violations };
+                let mut reporter = ViolationReporter { at: site.now, checker: checker.name(), violations };
                 checker.observe(site, observation, &mut reporter);
             }
             return;
         }
 
         for checker in &mut self.checkers {
-            let mut reporter = Reporter { at: site.now, checker: checker.name(), violations };
+            let mut reporter = ViolationReporter { at: site.now, checker: checker.name(), violations };
             checker.observe(site, observation, &mut reporter);
         }
     }
@@ -286,14 +286,14 @@ impl Checkers {
         self.gap.on_time_passing(site, until);
         self.overlap.on_time_passing(site, until);
         for checker in &mut self.checkers {
-            let mut reporter = Reporter { at: site.now, checker: checker.name(), violations };
+            let mut reporter = ViolationReporter { at: site.now, checker: checker.name(), violations };
             checker.on_time_passing(site, until, &mut reporter);
         }
     }
 
     pub(crate) fn finish(&mut self, site: &Site, violations: &mut Vec<Violation>) {
         for checker in &mut self.checkers {
-            let mut reporter = Reporter { at: site.now, checker: checker.name(), violations };
+            let mut reporter = ViolationReporter { at: site.now, checker: checker.name(), violations };
             checker.finish(site, &mut reporter);
         }
     }
@@ -312,6 +312,6 @@ impl Checkers {
     }
 
     pub(crate) fn longest_gap(&self, now: Timestamp) -> Duration {
-        self.gap.longest(now)
+        self.gap.longest_gap(now)
     }
 }

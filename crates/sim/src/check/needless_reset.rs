@@ -1,7 +1,7 @@
 //! Checks that a watchdog does not reset a healthy node (R-LEASE-7). A node with a responsive daemon and no running
 //! resources has nothing that it could fail to stop.
 
-use super::{Checker, Observation, Reporter};
+use super::{Checker, Observation, ViolationReporter};
 use crate::disk::DiskMode;
 use crate::layout::ms;
 use crate::power::WATCHDOG_INTERVAL;
@@ -16,18 +16,18 @@ const STOP_RETRY_TIME: Duration = ms(6500);
 
 /// Tracks since when there has been no reason to reset each node.
 #[derive(Clone, Debug, Default)]
-pub struct NeedlessReset {
+pub struct NeedlessResetChecker {
     healthy_since: BTreeMap<usize, Timestamp>,
 }
 
-impl Checker for NeedlessReset {
+impl Checker for NeedlessResetChecker {
     fn name(&self) -> &'static str {
         "needless reset"
     }
 
-    fn observe(&mut self, site: &Site, observation: &Observation<'_>, reporter: &mut Reporter<'_>) {
+    fn observe(&mut self, site: &Site, observation: &Observation<'_>, reporter: &mut ViolationReporter<'_>) {
         let Observation::WatchdogChecked { node, resets } = observation else { return };
-        let Some(timeout) = site.layout.reset_after() else { return };
+        let Some(timeout) = site.layout.watchdog_reset_delay() else { return };
         let host = &site.hosts[*node];
         let has_faulty_agents = host.agents.failure_permille > 0 || !host.agents.faults.is_empty();
         let since = self.healthy_since.entry(*node).or_default();

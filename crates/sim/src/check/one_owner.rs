@@ -1,20 +1,20 @@
 //! Checks that an exclusive resource never runs on two powered nodes at once (docs/protocol.md, section 8, item 1). An
 //! address has two owners if two nodes answer for it.
 
-use super::{Checker, Reporter};
+use super::{Checker, ViolationReporter};
 use crate::site::Site;
 use hearth_types::Timestamp;
 
-/// A stateless checker. The permitted exceptions are tracked in `Site::excuses`.
+/// Detects a resource that runs on two nodes. The permitted exceptions are tracked in `Site::excuses`.
 #[derive(Clone, Debug, Default)]
-pub struct OneOwner;
+pub struct OneOwnerChecker;
 
-impl Checker for OneOwner {
+impl Checker for OneOwnerChecker {
     fn name(&self) -> &'static str {
         "one owner"
     }
 
-    fn on_time_passing(&mut self, site: &Site, until: Timestamp, reporter: &mut Reporter<'_>) {
+    fn on_time_passing(&mut self, site: &Site, until: Timestamp, reporter: &mut ViolationReporter<'_>) {
         if !site.has_duplicates() {
             return;
         }
@@ -26,7 +26,7 @@ impl Checker for OneOwner {
     }
 }
 
-fn check_pair(site: &Site, node: usize, other: usize, until: Timestamp, reporter: &mut Reporter<'_>) {
+fn check_pair(site: &Site, node: usize, other: usize, until: Timestamp, reporter: &mut ViolationReporter<'_>) {
     let (a, b) = (&site.hosts[node], &site.hosts[other]);
     let names = || format!("{} and {}", site.name(node), site.name(other));
     // In a pair without fencing or watchdogs, the scripts of an absent daemon may keep running while the peer starts
@@ -51,7 +51,7 @@ fn check_pair(site: &Site, node: usize, other: usize, until: Timestamp, reporter
         }
 
         let end = a.answers_until(resource).min(b.answers_until(resource)).min(until);
-        if end > site.now && !site.excuses.two_addresses {
+        if end > site.now && !site.excuses.allows_two_addresses {
             reporter.report(format!("{} answer for {resource} for {:?}", names(), end.since(site.now)));
         }
     }

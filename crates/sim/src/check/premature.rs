@@ -1,41 +1,41 @@
 //! Checks for actions that a node must not take yet: a start before its required check has passed, a second instance of
 //! a stateless service in a steady cluster, and a request for an address that belongs to a successor.
 
-use super::obligations::is_steady;
-use super::{Checker, Observation, Reporter};
+use super::obligations::is_cluster_stable;
+use super::{Checker, Observation, ViolationReporter};
 use crate::layout::ms;
 use crate::site::Site;
 use hearth_types::{OpAction, ResourceSpec, Timestamp};
 use std::time::Duration;
 
-/// A node that returns stops a stateless service within this time.
-const REJOINED_WITHIN: Duration = ms(3000);
+/// The time within which a rejoining node must stop its duplicate instance of a stateless service.
+const REJOIN_TIMEOUT: Duration = ms(3000);
 
 /// Tracks since when the cluster has been steady.
 #[derive(Clone, Debug, Default)]
-pub struct Premature {
-    next_at: Timestamp,
+pub struct PrematureActionChecker {
+    next_sample_at: Timestamp,
     unsteady_at: Timestamp,
 }
 
-impl Checker for Premature {
+impl Checker for PrematureActionChecker {
     fn name(&self) -> &'static str {
         "premature"
     }
 
-    fn observe(&mut self, site: &Site, observation: &Observation<'_>, reporter: &mut Reporter<'_>) {
+    fn observe(&mut self, site: &Site, observation: &Observation<'_>, reporter: &mut ViolationReporter<'_>) {
         match observation {
-            Observation::Act(_) => self.sample(site),
-            Observation::Deadline { .. } if site.now >= self.next_at => self.sample(site),
+            Observation::Act(_) => self.sample_stability(site),
+            Observation::Deadline { .. } if site.now >= self.next_sample_at => self.sample_stability(site),
             Observation::OpStarted { node, action: OpAction::Start, spec }
                 if !site.excuses.may_be_misreported(&spec.id) =>
             {
-                self.sample(site);
+                self.sample_stability(site);
                 self.check_stateless(site, *node, spec, reporter);
                 check_needs(site, *node, spec, reporter);
             }
             Observation::AddressRequested { node, resource }
-                if !site.excuses.two_addresses && !site.excuses.may_be_misreported(resource) =>
+                if !site.excuses.allows_two_addresses && !site.excuses.may_be_misreported(resource) =>
             {
                 let serves = |node: usize| site.hosts[node].answers_until(resource) > site.now;
                 if let Some(successor) = site.nodes().find(|other| serves(*other)).filter(|_| !serves(*node)) {
@@ -52,18 +52,18 @@ impl Checker for Premature {
     }
 }
 
-impl Premature {
-    fn sample(&mut self, site: &Site) {
-        self.next_at = site.now + ms(100);
-        if !is_steady(site) {
+impl PrematureActionChecker {
+    fn sample_stability(&mut self, site: &Site) {
+        self.next_sample_at = site.now + ms(100);
+        if !is_cluster_stable(site) {
             self.unsteady_at = site.now;
         }
     }
 
     /// Checks that a planned move stops a stateless service before it starts the new instance.
-    fn check_stateless(&self, site: &Site, node: usize, spec: &ResourceSpec, reporter: &mut Reporter<'_>) {
+    fn check_stateless(&self, site: &Site, node: usize, spec: &ResourceSpec, reporter: &mut ViolationReporter<'_>) {
         let other = site.running_on(&spec.id).into_iter().find(|other| *other != node);
-        if let Some(other) = other.filter(|_| site.now.since(self.unsteady_at) > REJOINED_WITHIN)
+        if let Some(other) = other.filter(|_| site.now.since(self.unsteady_at) > REJOIN_TIMEOUT)
             && site.is_stateless(&spec.id)
             && !site.failed_agents.contains(&spec.id)
         {
@@ -78,7 +78,7 @@ impl Premature {
 }
 
 /// Checks that a new daemon starts a group only after its required checks have passed.
-fn check_needs(site: &Site, node: usize, spec: &ResourceSpec, reporter: &mut Reporter<'_>) {
+fn check_needs(site: &Site, node: usize, spec: &ResourceSpec, reporter: &mut ViolationReporter<'_>) {
     let host = &site.hosts[node];
     let Some(controller) = host.controller.as_ref() else { return };
     let (local, agreed) = controller.resource_digests();

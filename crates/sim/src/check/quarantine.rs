@@ -1,7 +1,7 @@
 //! Checks that a flapping resource or node is quarantined for a growing time, but not forever. The checker counts the
 //! starts that really failed, and the nodes that were really absent while another node took over their resources.
 
-use super::{Checker, Observation, Reporter};
+use super::{Checker, Observation, ViolationReporter};
 use crate::act::Act;
 use crate::layout::ms;
 use crate::site::Site;
@@ -14,42 +14,42 @@ const QUARANTINE_LOSSES: usize = 3;
 /// The shortest quarantine of a node, which is longer than a run.
 const QUARANTINE_MIN: Duration = ms(300_000);
 /// The time that a move may take once the retry delay is over.
-const MOVES_WITHIN: Duration = ms(3000);
+const MOVE_TIMEOUT: Duration = ms(3000);
 
 /// Tracks the failed starts and node losses that the whole cluster has seen and that were not cleared.
 #[derive(Clone, Debug, Default)]
-pub struct Quarantine {
+pub struct QuarantineChecker {
     /// The node on which each resource was last started.
     owner: BTreeMap<ResourceId, usize>,
     /// The times of the starts that have failed since the last act.
-    failed: BTreeMap<(usize, ResourceId), Vec<Timestamp>>,
+    failed_start_times: BTreeMap<(usize, ResourceId), Vec<Timestamp>>,
     /// The number of failed starts since the beginning.
     total_failures: BTreeMap<(usize, ResourceId), usize>,
     /// The total number of daemon starts. A slow power switch can restart a node long after the act.
     daemon_starts: u64,
     /// The times at which each node was lost.
-    lost: BTreeMap<usize, Vec<Timestamp>>,
+    loss_times: BTreeMap<usize, Vec<Timestamp>>,
     /// The losses that were counted, as node and incarnation.
     counted_losses: BTreeSet<(usize, u64)>,
     /// The incarnation of every node at the first counted loss.
     incarnations: Vec<u64>,
 }
 
-impl Checker for Quarantine {
+impl Checker for QuarantineChecker {
     fn name(&self) -> &'static str {
         "quarantine"
     }
 
-    fn observe(&mut self, site: &Site, observation: &Observation<'_>, reporter: &mut Reporter<'_>) {
+    fn observe(&mut self, site: &Site, observation: &Observation<'_>, reporter: &mut ViolationReporter<'_>) {
         let daemon_starts = site.hosts.iter().map(|host| host.incarnation).sum();
         if std::mem::replace(&mut self.daemon_starts, daemon_starts) != daemon_starts {
-            self.failed.clear();
+            self.failed_start_times.clear();
         }
 
         match observation {
             Observation::Act(act) => {
                 self.check_missing_retry(site, reporter);
-                self.failed.clear();
+                self.failed_start_times.clear();
                 let keeps_losses = matches!(act, Act::PowerOff(_) | Act::Start(_) | Act::Kill(_));
                 if !keeps_losses {
                     self.forget_losses();
@@ -68,7 +68,7 @@ impl Checker for Quarantine {
                     *self.total_failures.entry(key.clone()).or_default() += 1;
                     // A new daemon does not learn the outcome of its predecessor's start.
                     if op.incarnation == site.hosts[*node].incarnation {
-                        self.failed.entry(key).or_default().push(site.now);
+                        self.failed_start_times.entry(key).or_default().push(site.now);
                     }
                 }
             }
@@ -77,15 +77,15 @@ impl Checker for Quarantine {
     }
 }
 
-impl Quarantine {
+impl QuarantineChecker {
     fn forget_losses(&mut self) {
-        self.lost.clear();
+        self.loss_times.clear();
         self.counted_losses.clear();
         self.incarnations.clear();
     }
 
     /// Returns true if a node's daemon has run without interruption since the first counted loss.
-    fn has_seen_all(&self, site: &Site, node: usize) -> bool {
+    fn has_observed_all_losses(&self, site: &Site, node: usize) -> bool {
         self.incarnations.get(node) == Some(&site.hosts[node].incarnation) && site.hosts[node].is_responsive()
     }
 
@@ -100,21 +100,29 @@ impl Quarantine {
         if self.incarnations.is_empty() {
             self.incarnations = site.hosts.iter().map(|host| host.incarnation).collect();
         }
-        self.lost.entry(previous).or_default().push(site.now);
+        self.loss_times.entry(previous).or_default().push(site.now);
     }
 
     /// Reports a violation if a quarantined node takes over a resource from a healthy node.
-    fn check_quarantined_node(&self, site: &Site, node: usize, resource: &ResourceId, reporter: &mut Reporter<'_>) {
-        let Some(losses) = self.lost.get(&node).filter(|losses| losses.len() >= QUARANTINE_LOSSES) else { return };
+    fn check_quarantined_node(
+        &self,
+        site: &Site,
+        node: usize,
+        resource: &ResourceId,
+        reporter: &mut ViolationReporter<'_>,
+    ) {
+        let Some(losses) = self.loss_times.get(&node).filter(|losses| losses.len() >= QUARANTINE_LOSSES) else {
+            return;
+        };
         let Some(from) = self.owner.get(resource).copied().filter(|from| *from != node) else { return };
         let recent = losses.last().is_some_and(|last| site.now.since(*last) < QUARANTINE_MIN);
 
         // A DC that has not seen all losses may end the quarantine sooner.
         let is_informed_dc =
-            |name: &str| site.layout.node(name).is_some_and(|dc| dc != node && self.has_seen_all(site, dc));
+            |name: &str| site.layout.node(name).is_some_and(|dc| dc != node && self.has_observed_all_losses(site, dc));
         let has_informed_dc = site.status(from).is_some_and(|status| status.dc.as_deref().is_some_and(is_informed_dc));
         let is_source_healthy =
-            self.has_seen_all(site, from) && is_healthy(site, from) && !self.lost.contains_key(&from);
+            self.has_observed_all_losses(site, from) && is_healthy(site, from) && !self.loss_times.contains_key(&from);
         let has_failures = self.total_failures.keys().any(|(failed_node, _)| *failed_node == from);
 
         if recent && has_informed_dc && is_source_healthy && !has_failures && site.cleared_at.is_none() {
@@ -144,10 +152,10 @@ impl Quarantine {
     }
 
     /// Reports a violation if a failed start is retried on the same node before its delay is over.
-    fn check_early_retry(&self, site: &Site, node: usize, resource: &ResourceId, reporter: &mut Reporter<'_>) {
+    fn check_early_retry(&self, site: &Site, node: usize, resource: &ResourceId, reporter: &mut ViolationReporter<'_>) {
         // The delay counts from the last failure, and applies only if the resource has run elsewhere since. The group's
         // first member moves before this one.
-        let Some(failed) = self.failed.get(&(node, resource.clone())) else { return };
+        let Some(failed) = self.failed_start_times.get(&(node, resource.clone())) else { return };
         let (Some(last), Some(delay)) = (failed.last(), Self::retry_delay(site, failed.len())) else { return };
 
         let has_failed = |node: &usize| self.total_failures.keys().any(|(failed_node, _)| failed_node == node);
@@ -162,8 +170,8 @@ impl Quarantine {
     }
 
     /// Reports a violation if a resource is not retried on its preferred node after the delay is over.
-    fn check_missing_retry(&self, site: &Site, reporter: &mut Reporter<'_>) {
-        for (key @ (node, resource), failed) in &self.failed {
+    fn check_missing_retry(&self, site: &Site, reporter: &mut ViolationReporter<'_>) {
+        for (key @ (node, resource), failed) in &self.failed_start_times {
             // The daemon also remembers the failures from before the last act.
             let (Some(last), Some(delay)) = (failed.last(), Self::retry_delay(site, self.total_failures[key])) else {
                 continue;
@@ -171,7 +179,7 @@ impl Quarantine {
             let Some(group) = self.group_running_elsewhere(site, *node, resource) else { continue };
             let wanted = is_failback_due(site, *node, group);
             let waited = site.now.since(*last);
-            if wanted && !self.lost.contains_key(node) && waited > delay * 21 / 20 + MOVES_WITHIN {
+            if wanted && !self.loss_times.contains_key(node) && waited > delay * 21 / 20 + MOVE_TIMEOUT {
                 let name = site.name(*node);
                 reporter.report(format!("{resource} failed on {name}, and is not tried there again after {waited:?}"));
             }
@@ -195,7 +203,7 @@ fn is_failback_due(site: &Site, node: usize, group: &GroupSpec) -> bool {
     let state = host.controller.as_ref().and_then(|controller| controller.cluster_state());
     let is_pinned = state.is_some_and(|state| state.placements.contains_key(&group.id));
     site.layout.auto_failback
-        && group.preferred.first() == Some(&site.layout.names[node])
+        && group.preferred_nodes.first() == Some(&site.layout.names[node])
         && site.passes_checks(node, &group.id)
         && !site.is_in_standby(node, node)
         && !host.programs.provider_has_failed

@@ -1,7 +1,7 @@
 //! Checks that a healthy node does not stop a resource only to start it again. Faults of other nodes are no reason for
 //! a restart while a majority remains.
 
-use super::{Checker, Observation, Reporter};
+use super::{Checker, Observation, ViolationReporter};
 use crate::act::{Act, FeatureAct, ProgramMode};
 use crate::layout::ms;
 use crate::network::LinkQuality;
@@ -12,19 +12,19 @@ use hearth_types::{GroupId, GroupSpec, OpAction, ResourceId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// The time after its end for which a disturbance can still explain a stop. It covers a recurring monitor, a lease and
-/// the preceding stops.
-const AFTERMATH: Duration = ms(3000);
+/// The time after a disturbance during which a resource stop is still attributed to that disturbance. It covers one
+/// recurring monitor, one lease, and the stops of the dependent resources.
+const DISTURBANCE_GRACE_PERIOD: Duration = ms(3000);
 /// The time for which the local daemon or the majority may be missing. It is a third of a lease, which is enough to
 /// replace a daemon.
-const TOLERATED_GAP: Duration = ms(130);
+const TOLERATED_LEASE_GAP: Duration = ms(130);
 /// The interval between two samples.
 const SAMPLE_INTERVAL: Duration = ms(20);
 
 /// Tracks disturbances, and the stops that none of them explains.
 #[derive(Clone, Debug, Default)]
-pub struct Restart {
-    next_at: Timestamp,
+pub struct NeedlessRestartChecker {
+    next_sample_at: Timestamp,
     /// When each node was last disturbed.
     disturbed_at: BTreeMap<usize, Timestamp>,
     /// When each group last had a reason to leave each node.
@@ -32,21 +32,22 @@ pub struct Restart {
     /// Since when each node has lacked its daemon, or a majority of healthy voters.
     unrenewed_since: BTreeMap<usize, Timestamp>,
     /// Nodes that have a duplicate on the network.
-    duplicates: BTreeSet<usize>,
+    duplicated_nodes: BTreeSet<usize>,
     /// The unexplained stops, each with its node, group and time.
-    stopped: BTreeMap<ResourceId, (usize, GroupId, Timestamp)>,
+    unexplained_stops: BTreeMap<ResourceId, (usize, GroupId, Timestamp)>,
 }
 
-impl Checker for Restart {
+impl Checker for NeedlessRestartChecker {
     fn name(&self) -> &'static str {
         "needless restart"
     }
 
-    fn observe(&mut self, site: &Site, observation: &Observation<'_>, reporter: &mut Reporter<'_>) {
+    fn observe(&mut self, site: &Site, observation: &Observation<'_>, reporter: &mut ViolationReporter<'_>) {
         match observation {
             Observation::Act(act) => {
                 if let Act::Duplicate(node, exists) = act {
-                    let _ = if *exists { self.duplicates.insert(*node) } else { self.duplicates.remove(node) };
+                    let _ =
+                        if *exists { self.duplicated_nodes.insert(*node) } else { self.duplicated_nodes.remove(node) };
                 }
                 if let Act::Stop(node) | Act::Feature(_, FeatureAct::NodeStandby(node, true)) = act {
                     self.disturbed_at.insert(*node, site.now);
@@ -57,7 +58,7 @@ impl Checker for Restart {
                 if is_intervention(act) {
                     self.disturbed_at.extend(site.nodes().map(|node| (node, site.now)));
                 }
-                self.sample(site);
+                self.sample_disturbances(site);
                 // An act is observed before it takes effect, and a frozen node has no deadline at which the checker
                 // could notice it later.
                 if let Act::Freeze(node) | Act::Pause(node) = act {
@@ -69,21 +70,23 @@ impl Checker for Restart {
                 let is_alone = site.nodes().any(|peer| peer != *node && !site.hosts[peer].is_responsive());
                 self.disturbed_at.extend(is_alone.then_some((*node, site.now)));
             }
-            Observation::Deadline { .. } if site.now >= self.next_at => self.sample(site),
+            Observation::Deadline { .. } if site.now >= self.next_sample_at => self.sample_disturbances(site),
             Observation::OpStarted { node, action: OpAction::Stop, spec }
                 if site.hosts[*node].kernel.is_running(&spec.id) =>
             {
-                self.sample(site);
+                self.sample_disturbances(site);
                 let state = cluster_state_of(site, *node).filter(|state| state.overrides.disabled_by(spec).is_none());
                 let Some((group, _)) = state.and_then(|state| state.model.resource(&spec.id)) else { return };
-                let is_undisturbed =
-                    self.last_reason_at(*node, &group.id).is_none_or(|at| site.now.since(at) > AFTERMATH);
-                if is_undisturbed && has_no_other_reason(site, *node, group) {
-                    self.stopped.insert(spec.id.clone(), (*node, group.id.clone(), site.now));
+                let is_undisturbed = self
+                    .last_reason_at(*node, &group.id)
+                    .is_none_or(|at| site.now.since(at) > DISTURBANCE_GRACE_PERIOD);
+                if is_undisturbed && has_no_failure_or_failback(site, *node, group) {
+                    self.unexplained_stops.insert(spec.id.clone(), (*node, group.id.clone(), site.now));
                 }
             }
             Observation::OpStarted { node, action: OpAction::Start, spec } => {
-                let Some((_, group, at)) = self.stopped.remove(&spec.id).filter(|(stopped_on, ..)| stopped_on == node)
+                let Some((_, group, at)) =
+                    self.unexplained_stops.remove(&spec.id).filter(|(stopped_on, ..)| stopped_on == node)
                 else {
                     return;
                 };
@@ -101,18 +104,20 @@ impl Checker for Restart {
     }
 }
 
-impl Restart {
+impl NeedlessRestartChecker {
     /// Returns the last time at which something could explain a stop of `group` on `node`.
     fn last_reason_at(&self, node: usize, group: &GroupId) -> Option<Timestamp> {
         self.disturbed_at.get(&node).max(self.displaced_at.get(&(node, group.clone()))).copied()
     }
 
-    fn sample(&mut self, site: &Site) {
-        self.next_at = site.now + SAMPLE_INTERVAL;
+    fn sample_disturbances(&mut self, site: &Site) {
+        self.next_sample_at = site.now + SAMPLE_INTERVAL;
         let excuses = &site.excuses;
         let is_degraded = site.network.quality.iter().any(|quality| *quality != LinkQuality::GOOD);
-        let is_unsettled =
-            is_degraded || !self.duplicates.is_empty() || excuses.two_addresses || excuses.has_false_fence();
+        let is_unsettled = is_degraded
+            || !self.duplicated_nodes.is_empty()
+            || excuses.allows_two_addresses
+            || excuses.has_false_fence();
 
         for node in site.nodes() {
             let groups = cluster_state_of(site, node).into_iter().flat_map(|state| &state.model.groups);
@@ -126,7 +131,7 @@ impl Restart {
                 true => self.unrenewed_since.remove(&node).filter(|_| !is_sole_voter(site, node)),
                 false => Some(*self.unrenewed_since.entry(node).or_insert(site.now)),
             };
-            let has_expired = since.is_some_and(|since| site.now.since(since) > TOLERATED_GAP);
+            let has_expired = since.is_some_and(|since| site.now.since(since) > TOLERATED_LEASE_GAP);
             if is_unsettled || has_expired || !is_healthy(site, node) {
                 self.disturbed_at.insert(node, site.now);
             }
@@ -157,7 +162,7 @@ fn is_intervention(act: &Act) -> bool {
 }
 
 /// Returns true if the node has power, a working disk, and a daemon that supports the wire version in use.
-fn is_fit(site: &Site, node: usize) -> bool {
+fn is_operational(site: &Site, node: usize) -> bool {
     let host = &site.hosts[node];
     host.is_kernel_running() && host.disk.is_healthy(site.now) && !site.is_outdated(node)
 }
@@ -169,7 +174,7 @@ fn is_healthy(site: &Site, node: usize) -> bool {
     // In a split, this node may be on the side that must give way.
     let mut peers = site.nodes().filter(|peer| *peer != node && site.hosts[*peer].is_responsive());
     let is_connected = peers.all(|peer| site.can_communicate(node, peer));
-    is_fit(site, node) && !site.is_leaving(node) && has_good_agents && has_good_paths && is_connected
+    is_operational(site, node) && !site.is_shutting_down(node) && has_good_agents && has_good_paths && is_connected
 }
 
 /// Returns true if a check or the provider of a group fails on a node, or a command is moving the group away.
@@ -178,7 +183,7 @@ fn has_reason_to_leave(site: &Site, node: usize, group: &GroupSpec) -> bool {
     let has_provider = || group.resources.iter().any(|spec| host.config.addressing.providers.contains_key(&spec.id));
     !site.passes_checks(node, &group.id)
         || (host.programs.provider != ProgramMode::Works && has_provider())
-        // A slow disk can delay a move for longer than its aftermath.
+        // A slow disk can delay a move for longer than the grace period, so check for pending commands too.
         || site.is_moving_away(node, group)
 }
 
@@ -198,15 +203,15 @@ fn has_majority(site: &Site, node: usize) -> bool {
             |voter: usize| site.hosts[voter].announced.as_ref().is_some_and(|announced| announced.epoch.is_some());
         let voters = state.voters.iter().filter_map(|voter| site.layout.node(voter.name.as_str()));
         let is_available =
-            |voter: &usize| is_fit(site, *voter) && site.hosts[*voter].is_responsive() && is_in_epoch(*voter);
+            |voter: &usize| is_operational(site, *voter) && site.hosts[*voter].is_responsive() && is_in_epoch(*voter);
         voters.filter(is_available).count() * 2 > state.voters.len()
     })
 }
 
 /// Returns true if neither a failure nor a failback can be the reason to stop a member of `group` on `node`.
-fn has_no_other_reason(site: &Site, node: usize, group: &GroupSpec) -> bool {
+fn has_no_failure_or_failback(site: &Site, node: usize, group: &GroupSpec) -> bool {
     let has_failed = |id: &ResourceId| site.failed_agents.contains(id) || site.excuses.may_be_misreported(id);
     // The preferred node may fail again before the group has started there.
-    let may_fail_back = site.layout.auto_failback && group.preferred.first() != Some(&site.layout.names[node]);
+    let may_fail_back = site.layout.auto_failback && group.preferred_nodes.first() != Some(&site.layout.names[node]);
     !may_fail_back && !group.resources.iter().any(|spec| has_failed(&spec.id))
 }

@@ -1,11 +1,11 @@
 //! Checks that the status of every node matches reality once the cluster is idle.
 
-use super::{Checker, Reporter};
+use super::{Checker, ViolationReporter};
 use crate::site::Site;
 use hearth_control::GroupView;
 use std::collections::BTreeSet;
 
-/// A stateless checker that runs only at the end.
+/// Compares each node's status with the real state at the end of a run.
 #[derive(Clone, Debug, Default)]
 pub struct StatusChecker;
 
@@ -14,7 +14,7 @@ impl Checker for StatusChecker {
         "status"
     }
 
-    fn finish(&mut self, site: &Site, reporter: &mut Reporter<'_>) {
+    fn finish(&mut self, site: &Site, reporter: &mut ViolationReporter<'_>) {
         if super::health_problem(site).is_some() {
             // While the cluster is still changing, a status may lag behind.
             return;

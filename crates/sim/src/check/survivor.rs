@@ -1,7 +1,7 @@
 //! Checks that the nodes of a pair never switch each other off (R-PAIR-2), apart from the cases that
 //! docs/split-brain.md lists under "Both nodes are switched off".
 
-use super::{Checker, Observation, Reporter};
+use super::{Checker, Observation, ViolationReporter};
 use crate::act::{Act, SwitchMode};
 use crate::disk::DiskMode;
 use crate::site::Site;
@@ -9,29 +9,31 @@ use hearth_types::Timestamp;
 
 /// Tracks the fence commands of a pair.
 #[derive(Clone, Debug, Default)]
-pub struct Survivor {
+pub struct MutualFencingChecker {
     /// The time at which each node last gave a command to fence the other.
     requested_at: [Option<Timestamp>; 2],
-    /// The time at which a device last switched each node off, unless one of the listed cases had occurred by then.
+    /// The time at which a fence device last switched each node off; `None` if a documented exception
+    /// (docs/split-brain.md) applied then.
     off_at: [Option<Timestamp>; 2],
-    /// The incarnation of each daemon when the two last heard each other.
+    /// The incarnation of each daemon when the two nodes last exchanged heartbeats.
     incarnations: [u64; 2],
-    /// True if one of the listed cases has occurred since then.
+    /// True if a documented exception, in which both nodes may be switched off, has occurred since the nodes last
+    /// exchanged heartbeats.
     is_excused: bool,
 }
 
-impl Checker for Survivor {
+impl Checker for MutualFencingChecker {
     fn name(&self) -> &'static str {
         "one survives"
     }
 
-    fn observe(&mut self, site: &Site, observation: &Observation<'_>, reporter: &mut Reporter<'_>) {
+    fn observe(&mut self, site: &Site, observation: &Observation<'_>, reporter: &mut ViolationReporter<'_>) {
         if site.hosts.len() != 2 {
             return;
         }
         match observation {
             Observation::Act(Act::Fence(..)) => self.is_excused = true,
-            Observation::Act(_) | Observation::Deadline { .. } => self.sample(site),
+            Observation::Act(_) | Observation::Deadline { .. } => self.update_exemption(site),
             Observation::FenceRequested { node, .. } => self.requested_at[*node] = Some(site.now),
             Observation::SwitchedOff { node } => {
                 let peer = 1 - node;
@@ -54,8 +56,8 @@ impl Checker for Survivor {
     }
 }
 
-impl Survivor {
-    fn sample(&mut self, site: &Site) {
+impl MutualFencingChecker {
+    fn update_exemption(&mut self, site: &Site) {
         let hosts = [&site.hosts[0], &site.hosts[1]];
         let incarnations = hosts.map(|host| host.incarnation);
         let is_paired = hosts.iter().all(|host| {
@@ -63,7 +65,7 @@ impl Survivor {
             host.is_responsive() && host.pending_resets == 0 && has_two_voters
         });
         let is_recent = |heard_at: &Timestamp| site.now.since(*heard_at) < site.layout.timing.keepalive * 2;
-        if is_paired && site.excuses.heard_at.iter().all(is_recent) {
+        if is_paired && site.excuses.last_heartbeat_at.iter().all(is_recent) {
             (self.incarnations, self.is_excused) = (incarnations, false);
         }
 

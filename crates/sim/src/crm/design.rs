@@ -1,16 +1,17 @@
 //! The generator's own description of a configuration, and its crm text.
 
-use super::service::{Params, RELOADING_AGENT, RESTARTING_AGENT};
+use super::service::{RELOADING_AGENT, RESTARTING_AGENT, ServiceParams};
 use crate::Mutant;
 use crate::layout::name as node_name;
 
-/// A configuration. Colocations and start orders only point from later units to earlier ones, so they form no cycle.
+/// A generated crm configuration. Colocations and start orders only point from later resources to earlier ones, so they
+/// form no cycle.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Design {
+pub struct CrmDesign {
     /// The number of nodes in the cluster.
     pub nodes: usize,
     /// The top-level resources.
-    pub units: Vec<Unit>,
+    pub units: Vec<TopLevelResource>,
     /// The location, colocation and order constraints.
     pub constraints: Vec<Constraint>,
     /// The default `resource-stickiness`.
@@ -25,15 +26,16 @@ pub struct Design {
 
 /// A primitive or a group, which may be cloned.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Unit {
-    /// The name that constraints use.
+pub struct TopLevelResource {
+    /// The name by which constraints refer to this resource.
     pub name: String,
-    /// The primitives, in start order. The unit is a plain primitive if the first one has the unit's name.
+    /// The primitives, in start order. The resource is a plain primitive if the first member has the resource's own
+    /// name.
     pub members: Vec<Primitive>,
     /// The clone around the members.
     pub clone: Option<CloneOptions>,
     /// The meta attributes of the outermost element.
-    pub meta: Meta,
+    pub meta: MetaAttributes,
 }
 
 /// A primitive resource.
@@ -44,40 +46,40 @@ pub struct Primitive {
     /// True if the agent can reload the parameter `level`.
     pub reloads: bool,
     /// The instance parameters.
-    pub(crate) params: Params,
+    pub(crate) params: ServiceParams,
     /// True if the text lists the parameters in reverse order.
-    pub reversed: bool,
+    pub reverses_params: bool,
     /// True if the primitive is monitored every 1200 ms instead of every second.
     pub slow_monitor: bool,
     /// The meta attributes that apply when the primitive is a member of a group.
-    pub meta: Meta,
+    pub meta: MetaAttributes,
 }
 
 /// The meta attributes of a clone.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct CloneOptions {
-    /// `clone-max`.
+    /// The meta attribute `clone-max`: the maximum number of instances.
     pub max: Option<usize>,
     /// `promoted-max`; 0 if the clone is not promotable.
     pub promoted_max: usize,
-    /// `notify`.
+    /// The meta attribute `notify`: true if instances are notified of each other's actions.
     pub notify: bool,
-    /// `interleave`.
+    /// The meta attribute `interleave`: true if orders between clones apply separately on each node.
     pub interleave: bool,
-    /// `ordered`.
+    /// The meta attribute `ordered`: true if the instances start one after the other.
     pub ordered: bool,
 }
 
 /// Meta attributes that any resource can have.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub struct Meta {
-    /// `target-role=Stopped`.
+pub struct MetaAttributes {
+    /// True if the resource has `target-role=Stopped`.
     pub stopped: bool,
-    /// `is-managed=false`.
+    /// True if the resource has `is-managed=false`.
     pub unmanaged: bool,
-    /// `maintenance=true`.
+    /// True if the resource has `maintenance=true`.
     pub maintenance: bool,
-    /// `stateless=true`.
+    /// True if the resource has `stateless=true`.
     pub stateless: bool,
     /// A counter for edits without any effect. If it is not 0, the text has a `migration-threshold` that is too high to
     /// be reached.
@@ -93,10 +95,10 @@ pub enum Role {
     Promoted,
 }
 
-/// A unit in a role.
+/// A top-level resource and one of its roles, as named in a constraint.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Target {
-    /// The unit's name.
+pub struct ConstraintTarget {
+    /// The name of the top-level resource.
     pub unit: String,
     /// The role that the constraint refers to.
     pub role: Role,
@@ -105,9 +107,9 @@ pub struct Target {
 /// The score of a constraint.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Score {
-    /// `inf`.
+    /// The score `inf`, which makes the constraint mandatory.
     Always,
-    /// `-inf`.
+    /// The score `-inf`, which forbids the placement.
     Never,
     /// A finite preference.
     Finite(i32),
@@ -127,24 +129,25 @@ pub enum OrderKind {
 /// A location, colocation or order constraint.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Constraint {
-    /// The unit, the score and the node.
+    /// A location constraint with its resource, score and node.
     Location(String, Score, usize),
-    /// The dependent unit, the score and the unit that it follows.
-    Colocation(String, Score, Target),
-    /// The predecessor, the kind and the dependent.
-    Order(Target, OrderKind, Target),
-    /// An order between an action of the first unit and the opposite action of the second.
-    Sequence(String, Sequence, String),
+    /// A colocation constraint with its dependent resource, its score and the resource that the dependent follows.
+    Colocation(String, Score, ConstraintTarget),
+    /// An order constraint with its predecessor, kind and dependent.
+    Order(ConstraintTarget, OrderKind, ConstraintTarget),
+    /// An order between an action of the first resource and the opposite action of the second, such as a stop before a
+    /// start.
+    Sequence(String, StopStartOrder, String),
 }
 
 /// The properties of an order between a stop and a start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Sequence {
+pub struct StopStartOrder {
     /// True for `first:stop then:start`, false for `first:start then:stop`.
     pub stops_first: bool,
     /// `kind=Mandatory`; otherwise it is optional.
     pub is_mandatory: bool,
-    /// `symmetrical`.
+    /// True if the order has `symmetrical=true`, so that it also applies in reverse.
     pub is_symmetrical: bool,
 }
 
@@ -159,7 +162,7 @@ impl Constraint {
         }
     }
 
-    /// Returns the names of both units; a location returns its unit twice.
+    /// Returns the names of the two resources in the constraint. A location returns its only resource twice.
     pub fn units(&self) -> [&str; 2] {
         match self {
             Constraint::Location(unit, ..) => [unit, unit],
@@ -177,7 +180,7 @@ impl Constraint {
             Score::Never => "-inf".to_owned(),
             Score::Finite(value) => value.to_string(),
         };
-        let action = |target: &Target| match target.role {
+        let action = |target: &ConstraintTarget| match target.role {
             Role::Started => format!("{}:start", target.unit),
             Role::Promoted => format!("{}:promote", target.unit),
         };
@@ -195,7 +198,7 @@ impl Constraint {
                 let symmetry = if *kind == OrderKind::StartOnly { " symmetrical=false" } else { "" };
                 format!("order {id} {keyword}: {} {}{symmetry}", action(first), action(then))
             }
-            Constraint::Sequence(first, Sequence { stops_first, is_mandatory, is_symmetrical }, then) => {
+            Constraint::Sequence(first, StopStartOrder { stops_first, is_mandatory, is_symmetrical }, then) => {
                 let keyword = if *is_mandatory { "Mandatory" } else { "Optional" };
                 let (first_action, then_action) = if *stops_first { ("stop", "start") } else { ("start", "stop") };
                 format!(
@@ -206,7 +209,7 @@ impl Constraint {
     }
 }
 
-impl Meta {
+impl MetaAttributes {
     fn attributes(&self) -> Vec<String> {
         let flags = [
             (self.stopped, "target-role=Stopped".to_owned()),
@@ -236,13 +239,13 @@ fn meta_clause(attributes: &[String]) -> String {
     if attributes.is_empty() { String::new() } else { format!(" meta {}", attributes.join(" ")) }
 }
 
-impl Unit {
-    /// Returns `promoted-max`, or 0 if the unit is not promotable.
+impl TopLevelResource {
+    /// Returns `promoted-max`, or 0 if the resource is not a promotable clone.
     pub fn promoted_max(&self) -> usize {
         self.clone.map_or(0, |clone| clone.promoted_max)
     }
 
-    /// Returns true if the unit is neither a group nor a clone.
+    /// Returns true if the resource is neither a group nor a clone.
     pub fn is_primitive(&self) -> bool {
         self.members[0].name == self.name
     }
@@ -257,7 +260,7 @@ impl Unit {
         let primitive = |member: &Primitive| {
             let agent = if member.reloads { RELOADING_AGENT } else { RESTARTING_AGENT };
             let (port, level) = (format!("port={}", member.params.port), format!("level={}", member.params.level));
-            let params = if member.reversed { format!("{level} {port}") } else { format!("{port} {level}") };
+            let params = if member.reverses_params { format!("{level} {port}") } else { format!("{port} {level}") };
             let meta = if self.is_primitive() { self.meta } else { member.meta };
             let meta = meta_clause(&meta.attributes());
             let interval = if member.slow_monitor { "1200ms" } else { "1s" };
@@ -285,19 +288,19 @@ impl Unit {
     }
 }
 
-impl Design {
-    /// Returns the unit of that name.
-    pub fn unit(&self, name: &str) -> Option<&Unit> {
+impl CrmDesign {
+    /// Returns the top-level resource with this name.
+    pub fn unit(&self, name: &str) -> Option<&TopLevelResource> {
         self.units.iter().find(|unit| unit.name == name)
     }
 
-    /// Returns every primitive with its unit.
-    pub fn primitives(&self) -> impl Iterator<Item = (&Unit, &Primitive)> {
+    /// Returns every primitive together with the top-level resource that contains it.
+    pub fn primitives(&self) -> impl Iterator<Item = (&TopLevelResource, &Primitive)> {
         self.units.iter().flat_map(|unit| unit.members.iter().map(move |member| (unit, member)))
     }
 
-    /// Returns the primitive of that name, with its unit.
-    pub fn primitive(&self, name: &str) -> Option<(&Unit, &Primitive)> {
+    /// Returns the primitive with this name, together with the top-level resource that contains it.
+    pub fn primitive(&self, name: &str) -> Option<(&TopLevelResource, &Primitive)> {
         self.primitives().find(|(_, member)| member.name == name)
     }
 
@@ -311,7 +314,7 @@ impl Design {
         };
 
         let mut lines: Vec<String> = (0..self.nodes).map(node).collect();
-        lines.extend(self.units.iter().flat_map(Unit::lines));
+        lines.extend(self.units.iter().flat_map(TopLevelResource::lines));
         lines.extend(self.constraints.iter().map(Constraint::text));
         lines.push(format!("rsc_defaults resource-stickiness={}", self.stickiness));
         lines.push("op_defaults timeout=2s".to_owned());
@@ -319,8 +322,8 @@ impl Design {
         lines.join("\n") + "\n"
     }
 
-    /// Returns the configuration as a daemon with that defect would understand it.
-    pub(super) fn misread(&self, mutant: Option<Mutant>) -> Design {
+    /// Returns the configuration as a daemon with the defect `mutant` would interpret it.
+    pub(super) fn distorted_by(&self, mutant: Option<Mutant>) -> CrmDesign {
         let mut design = self.clone();
         match mutant {
             Some(Mutant::IgnoresOrders) => design
@@ -342,7 +345,7 @@ impl Design {
                 (Some(Mutant::PromotesTooMany), Some(clone)) if clone.promoted_max > 0 => clone.promoted_max += 1,
                 (Some(Mutant::StartsOneInstance), Some(clone)) => clone.max = Some(1),
                 (Some(Mutant::RestartsForMeta), _) => unit.members[0].params.port += 100 * unit.meta.revision,
-                (Some(Mutant::IgnoresParameters), _) => unit.members[0].params = Params::default(),
+                (Some(Mutant::IgnoresParameters), _) => unit.members[0].params = ServiceParams::default(),
                 _ => {}
             }
         }

@@ -1,23 +1,26 @@
 //! Generates a crm configuration and its events from a seed.
 
-use super::design::{CloneOptions, Constraint, Design, OrderKind, Primitive, Role, Score, Sequence, Target, Unit};
-use super::event::{Edit, Episode, Event, Flag, Outage};
-use super::play::Plan;
+use super::design::{
+    CloneOptions, Constraint, ConstraintTarget, CrmDesign, OrderKind, Primitive, Role, Score, StopStartOrder,
+    TopLevelResource,
+};
+use super::event::{DesignEdit, Episode, MetaFlag, Outage, PlanEvent};
+use super::play::CrmPlan;
 use crate::Rng;
 use crate::layout::ms;
 
 /// The most node losses in a plan. The third loss quarantines a node, which the checker does not model.
-const LOSSES_MAX: usize = 2;
+const NODE_LOSSES_MAX: usize = 2;
 
 /// Returns the plan of a seed. `nodes` fixes the size of the cluster.
-pub fn draw(seed: u64, nodes: Option<usize>) -> Plan {
+pub fn draw_plan(seed: u64, nodes: Option<usize>) -> CrmPlan {
     let mut rng = Rng::new(seed, "crm");
     let drawn = *rng.pick(&[2, 2, 2, 2, 2, 2, 3, 3, 3, 3, 4, 5]);
     let stickiness = *rng.pick(&[0, 1, 100, 10_000, 10_000]);
-    let design = Design { nodes: nodes.unwrap_or(drawn), stickiness, ..Design::default() };
-    let mut generator = Generator { rng, design, name_count: 0, losses: 0, episodes: Vec::new() };
+    let design = CrmDesign { nodes: nodes.unwrap_or(drawn), stickiness, ..CrmDesign::default() };
+    let mut generator = PlanGenerator { rng, design, name_count: 0, losses: 0, episodes: Vec::new() };
     for _ in 0..2 + generator.rng.index(4) {
-        generator.new_unit().iter().for_each(|edit| generator.design.apply(edit));
+        generator.draw_new_resource().iter().for_each(|edit| generator.design.apply(edit));
     }
 
     let mut design = generator.design.clone();
@@ -29,8 +32,8 @@ pub fn draw(seed: u64, nodes: Option<usize>) -> Plan {
         generator.add_incident(true);
     }
 
-    let Generator { mut rng, episodes, .. } = generator;
-    let mut plan = Plan {
+    let PlanGenerator { mut rng, episodes, .. } = generator;
+    let mut plan = CrmPlan {
         seed,
         design,
         episodes,
@@ -39,42 +42,46 @@ pub fn draw(seed: u64, nodes: Option<usize>) -> Plan {
         uses_overrides: rng.chance(500),
         features: None,
     };
-    super::features::add(&mut plan, &boundaries);
+    super::features::add_features_to_plan(&mut plan, &boundaries);
     plan
 }
 
-/// Adds orders between stops and starts. They may point in any direction, so their waits may form a cycle.
-fn add_sequences(design: &mut Design, rng: &mut Rng) {
+/// Adds order constraints between stops and starts. They may point in any direction, so the actions may wait for each
+/// other in a cycle.
+fn add_sequences(design: &mut CrmDesign, rng: &mut Rng) {
     for _ in 0..*rng.pick(&[0, 0, 1, 1, 2, 3]) {
         let (first, then) = (rng.pick(&design.units).name.clone(), rng.pick(&design.units).name.clone());
-        let sequence =
-            Sequence { stops_first: rng.chance(600), is_mandatory: rng.chance(500), is_symmetrical: rng.chance(400) };
+        let sequence = StopStartOrder {
+            stops_first: rng.chance(600),
+            is_mandatory: rng.chance(500),
+            is_symmetrical: rng.chance(400),
+        };
         if first != then {
-            design.apply(&Edit::AddConstraint(Constraint::Sequence(first, sequence, then)));
+            design.apply(&DesignEdit::AddConstraint(Constraint::Sequence(first, sequence, then)));
         }
     }
 }
 
-struct Generator {
+struct PlanGenerator {
     rng: Rng,
     /// The configuration after the edits drawn so far.
-    design: Design,
+    design: CrmDesign,
     name_count: usize,
     losses: usize,
     episodes: Vec<Episode>,
 }
 
-impl Generator {
-    fn node(&mut self) -> usize {
+impl PlanGenerator {
+    fn pick_node(&mut self) -> usize {
         self.rng.index(self.design.nodes)
     }
 
-    fn unit(&mut self) -> Unit {
+    fn pick_resource(&mut self) -> TopLevelResource {
         self.rng.pick(&self.design.units).clone()
     }
 
-    fn primitive(&mut self) -> String {
-        let unit = self.unit();
+    fn pick_primitive(&mut self) -> String {
+        let unit = self.pick_resource();
         self.rng.pick(&unit.members).name.clone()
     }
 
@@ -83,8 +90,8 @@ impl Generator {
         Primitive { name: format!("p{}", self.name_count), reloads: self.rng.chance(700), ..Primitive::default() }
     }
 
-    /// Returns the edits that add a unit and its constraints.
-    fn new_unit(&mut self) -> Vec<Edit> {
+    /// Returns the edits that add a top-level resource and its constraints.
+    fn draw_new_resource(&mut self) -> Vec<DesignEdit> {
         let kinds = [(1, false, 0), (1, false, 0), (2, false, 0), (3, false, 0), (1, true, 0), (2, true, 0)];
         let promotable = [(1, true, 1), (1, true, 1), (1, true, 2)];
         let early = self.design.units.len() < 2;
@@ -105,32 +112,45 @@ impl Generator {
             (false, 1) => "p",
             (false, _) => "g",
         };
-        let unit = Unit { name: format!("{prefix}{}", self.name_count), members, clone, ..Unit::default() };
+        let unit = TopLevelResource {
+            name: format!("{prefix}{}", self.name_count),
+            members,
+            clone,
+            ..TopLevelResource::default()
+        };
 
         let mut constraints = Vec::new();
         if self.rng.chance(500) {
-            constraints.push(self.location(&unit));
+            constraints.push(self.draw_location(&unit));
         }
         for chance in [850, 250] {
             if !self.design.units.is_empty() && self.rng.chance(chance) {
-                let earlier = self.unit();
-                constraints.extend(self.relation(&earlier, &unit, chance == 850));
+                let earlier = self.pick_resource();
+                constraints.extend(self.draw_relation(&earlier, &unit, chance == 850));
             }
         }
 
-        [Edit::AddUnit(unit)].into_iter().chain(constraints.into_iter().map(Edit::AddConstraint)).collect()
+        [DesignEdit::AddUnit(unit)].into_iter().chain(constraints.into_iter().map(DesignEdit::AddConstraint)).collect()
     }
 
-    fn location(&mut self, unit: &Unit) -> Constraint {
+    fn draw_location(&mut self, unit: &TopLevelResource) -> Constraint {
         let score = *self.rng.pick(&[Score::Never, Score::Finite(50), Score::Finite(200), Score::Finite(200)]);
-        Constraint::Location(unit.name.clone(), score, self.node())
+        Constraint::Location(unit.name.clone(), score, self.pick_node())
     }
 
-    /// Returns a colocation, an order or both. A unit has at most one mandatory colocation, so none contradict each other.
-    fn relation(&mut self, first: &Unit, then: &Unit, may_colocate: bool) -> Vec<Constraint> {
+    /// Returns a colocation, an order or both between two resources. Each resource gets at most one mandatory
+    /// colocation, so that colocations never contradict each other.
+    fn draw_relation(
+        &mut self,
+        first: &TopLevelResource,
+        then: &TopLevelResource,
+        may_colocate: bool,
+    ) -> Vec<Constraint> {
         let is_promoted = first.promoted_max() > 0 && then.clone.is_none() && self.rng.chance(850);
-        let target =
-            Target { unit: first.name.clone(), role: if is_promoted { Role::Promoted } else { Role::Started } };
+        let target = ConstraintTarget {
+            unit: first.name.clone(),
+            role: if is_promoted { Role::Promoted } else { Role::Started },
+        };
 
         let mut constraints = Vec::new();
         if may_colocate && (first.clone.is_some() || then.clone.is_none()) && self.rng.chance(700) {
@@ -150,45 +170,45 @@ impl Generator {
             };
             let promotes = then.promoted_max() > 0 && first.clone.is_none() && self.rng.chance(400);
             let role = if promotes { Role::Promoted } else { Role::Started };
-            constraints.push(Constraint::Order(target, kind, Target { unit: then.name.clone(), role }));
+            constraints.push(Constraint::Order(target, kind, ConstraintTarget { unit: then.name.clone(), role }));
         }
         constraints
     }
 
-    fn crash(&mut self) -> Event {
-        Event::Crash(self.primitive(), self.rng.index(3))
+    fn draw_crash(&mut self) -> PlanEvent {
+        PlanEvent::Crash(self.pick_primitive(), self.rng.index(3))
     }
 
     /// Returns true, and counts the loss, if another node may be lost.
     fn may_lose_node(&mut self) -> bool {
         self.losses += 1;
-        self.losses <= LOSSES_MAX
+        self.losses <= NODE_LOSSES_MAX
     }
 
-    fn push_fault(&mut self, event: Event) {
-        let overlap = self.rng.chance(150).then(|| (self.rng.duration(ms(0), ms(1500)), self.crash()));
-        self.episodes.push(Episode { event, overlap });
+    fn push_fault(&mut self, event: PlanEvent) {
+        let overlapping_fault = self.rng.chance(150).then(|| (self.rng.duration(ms(0), ms(1500)), self.draw_crash()));
+        self.episodes.push(Episode { event, overlapping_fault });
     }
 
-    fn push_edit(&mut self, edits: Vec<Edit>) {
+    fn push_edit(&mut self, edits: Vec<DesignEdit>) {
         edits.iter().for_each(|edit| self.design.apply(edit));
-        self.episodes.push(Event::Edit(edits).into());
+        self.episodes.push(PlanEvent::DesignEdit(edits).into());
     }
 
     /// Adds an event and the one that reverses it. If `outermost`, another incident may happen between the two.
     fn add_incident(&mut self, outermost: bool) {
         match self.rng.below(if outermost { 22 } else { 14 }) {
             0 if outermost => {
-                let name = self.primitive();
-                self.push_fault(Event::Restart(name));
+                let name = self.pick_primitive();
+                self.push_fault(PlanEvent::Restart(name));
             }
             0..=2 => {
-                let crash = self.crash();
+                let crash = self.draw_crash();
                 self.push_fault(crash);
             }
             3 | 4 => {
-                let name = self.primitive();
-                let edit = if self.rng.chance(600) { Edit::Port(name) } else { Edit::Level(name) };
+                let name = self.pick_primitive();
+                let edit = if self.rng.chance(600) { DesignEdit::Port(name) } else { DesignEdit::Level(name) };
                 self.push_edit(vec![edit]);
             }
             5 | 6 => {
@@ -200,27 +220,27 @@ impl Generator {
                 self.push_edit(edits);
             }
             10 => {
-                let node = self.node();
-                self.push_fault(Event::RestartDaemon(node));
+                let node = self.pick_node();
+                self.push_fault(PlanEvent::RestartDaemon(node));
             }
             11 | 12 => self.add_outage(),
             13 | 14 => {
-                let node = self.node();
+                let node = self.pick_node();
                 let loses_power = self.rng.chance(500) && self.may_lose_node();
-                self.push_fault(if loses_power { Event::PowerOff(node) } else { Event::Stop(node) });
+                self.push_fault(if loses_power { PlanEvent::PowerOff(node) } else { PlanEvent::Stop(node) });
                 self.add_nested_incident(outermost, 500);
-                self.push_fault(Event::Return);
+                self.push_fault(PlanEvent::Return);
             }
             15 | 16 => {
-                let (name, instance) = (self.primitive(), self.rng.index(3));
+                let (name, instance) = (self.pick_primitive(), self.rng.index(3));
                 let everywhere = self.rng.chance(300);
                 self.push_fault(if everywhere {
-                    Event::BreakEverywhere(name)
+                    PlanEvent::BreakEverywhere(name)
                 } else {
-                    Event::BreakHere(name, instance)
+                    PlanEvent::BreakHere(name, instance)
                 });
                 self.add_nested_incident(true, 200);
-                self.push_fault(Event::Repair);
+                self.push_fault(PlanEvent::Repair);
             }
             17 | 18 => self.add_disabling(),
             _ => self.add_unmanaging(),
@@ -234,61 +254,62 @@ impl Generator {
     }
 
     fn add_outage(&mut self) {
-        let node = self.node();
+        let node = self.pick_node();
         let outage = match self.rng.below(5) {
             0 if self.may_lose_node() => Outage::PowerFailure,
             1 | 2 if self.design.nodes > 2 && self.may_lose_node() => Outage::LostMajority(node),
             3 if self.may_lose_node() => Outage::Partition(node),
             _ => Outage::Shutdown(node, *self.rng.pick(&[ms(0), ms(200), ms(3000)])),
         };
-        self.episodes.push(Event::Outage(outage).into());
+        self.episodes.push(PlanEvent::Outage(outage).into());
     }
 
     /// Returns an edit that must not stop anything.
-    fn cosmetic_edit(&mut self) -> Edit {
-        let unit = self.unit();
+    fn cosmetic_edit(&mut self) -> DesignEdit {
+        let unit = self.pick_resource();
         match self.rng.below(if unit.clone.is_some() { 6 } else { 3 }) {
-            0 => Edit::Threshold(unit.name),
-            1 => Edit::ReverseParams(self.primitive()),
-            2 => Edit::Interval(self.primitive()),
-            3 => Edit::Notify(unit.name),
-            _ => Edit::Interleave(unit.name),
+            0 => DesignEdit::Threshold(unit.name),
+            1 => DesignEdit::ReverseParams(self.pick_primitive()),
+            2 => DesignEdit::Interval(self.pick_primitive()),
+            3 => DesignEdit::Notify(unit.name),
+            _ => DesignEdit::Interleave(unit.name),
         }
     }
 
-    fn structural_edit(&mut self) -> Vec<Edit> {
-        let unit = self.unit();
+    fn structural_edit(&mut self) -> Vec<DesignEdit> {
+        let unit = self.pick_resource();
         let index = self.design.units.iter().position(|candidate| *candidate == unit).unwrap_or(0);
         match self.rng.below(9) {
-            0 => vec![Edit::RemoveUnit(unit.name)],
+            0 => vec![DesignEdit::RemoveUnit(unit.name)],
             1 | 2 if !self.design.constraints.is_empty() => {
-                vec![Edit::RemoveConstraint(self.rng.pick(&self.design.constraints).id())]
+                vec![DesignEdit::RemoveConstraint(self.rng.pick(&self.design.constraints).id())]
             }
-            3 => vec![Edit::AddConstraint(self.location(&unit))],
+            3 => vec![DesignEdit::AddConstraint(self.draw_location(&unit))],
             4 if index > 0 => {
                 let first = self.design.units[self.rng.index(index)].clone();
                 let follows = |constraint: &Constraint| matches!(constraint, Constraint::Colocation(name, ..) if *name == unit.name);
                 let may_colocate = !self.design.constraints.iter().any(follows);
-                self.relation(&first, &unit, may_colocate).into_iter().map(Edit::AddConstraint).collect()
+                self.draw_relation(&first, &unit, may_colocate).into_iter().map(DesignEdit::AddConstraint).collect()
             }
             5 | 6 if unit.promoted_max() > 0 && unit.clone.is_some_and(|clone| clone.max.is_none()) => {
-                vec![Edit::PromotedMax(unit.name.clone(), 3 - unit.promoted_max())]
+                vec![DesignEdit::PromotedMax(unit.name.clone(), 3 - unit.promoted_max())]
             }
             5 if unit.members.len() > 1 => {
                 let index = self.rng.index(unit.members.len() + 1);
-                vec![Edit::AddMember(unit.name, index, self.new_primitive())]
+                vec![DesignEdit::AddMember(unit.name, index, self.new_primitive())]
             }
-            6 if unit.members.len() > 2 => vec![Edit::RemoveMember(self.rng.pick(&unit.members).name.clone())],
+            6 if unit.members.len() > 2 => vec![DesignEdit::RemoveMember(self.rng.pick(&unit.members).name.clone())],
             5..=7 if unit.clone.is_some() => {
                 let max = (self.design.nodes - self.rng.index(2)).max(unit.promoted_max());
-                vec![Edit::CloneMax(unit.name, Some(max))]
+                vec![DesignEdit::CloneMax(unit.name, Some(max))]
             }
-            _ => self.new_unit(),
+            _ => self.draw_new_resource(),
         }
     }
 
-    /// Returns the name of a unit, or of a member of a plain group other than its first.
-    fn unit_or_member(&mut self, unit: &Unit) -> String {
+    /// Returns the name of a top-level resource, or that of a member other than the first if the resource is an
+    /// uncloned group.
+    fn unit_or_member(&mut self, unit: &TopLevelResource) -> String {
         if unit.clone.is_none() && unit.members.len() > 1 && self.rng.chance(400) {
             self.rng.pick(&unit.members[1..]).name.clone()
         } else {
@@ -297,11 +318,14 @@ impl Generator {
     }
 
     fn add_disabling(&mut self) {
-        let unit = self.unit();
+        let unit = self.pick_resource();
         let name = self.unit_or_member(&unit);
         let (begin, end) = match self.rng.below(3) {
-            0 => (Edit::Standby(Some(self.node())), Edit::Standby(None)),
-            _ => (Edit::Set(name.clone(), Flag::Stopped, true), Edit::Set(name, Flag::Stopped, false)),
+            0 => (DesignEdit::Standby(Some(self.pick_node())), DesignEdit::Standby(None)),
+            _ => (
+                DesignEdit::Set(name.clone(), MetaFlag::Stopped, true),
+                DesignEdit::Set(name, MetaFlag::Stopped, false),
+            ),
         };
         self.push_edit(vec![begin]);
         self.add_nested_incident(true, 300);
@@ -310,28 +334,28 @@ impl Generator {
 
     /// Suspends management, gives the cluster a reason to act, and resumes management.
     fn add_unmanaging(&mut self) {
-        let unit = self.unit();
+        let unit = self.pick_resource();
         let name = self.unit_or_member(&unit);
-        let flag = |flag| (Edit::Set(name.clone(), flag, true), Edit::Set(name.clone(), flag, false));
+        let flag = |flag| (DesignEdit::Set(name.clone(), flag, true), DesignEdit::Set(name.clone(), flag, false));
         let (begin, end) = match self.rng.below(6) {
-            0..=2 => flag(Flag::Unmanaged),
-            3 => flag(Flag::Maintenance),
-            4 => (Edit::MaintenanceMode(true), Edit::MaintenanceMode(false)),
-            _ => (Edit::NodeMaintenance(Some(self.node())), Edit::NodeMaintenance(None)),
+            0..=2 => flag(MetaFlag::Unmanaged),
+            3 => flag(MetaFlag::Maintenance),
+            4 => (DesignEdit::MaintenanceMode(true), DesignEdit::MaintenanceMode(false)),
+            _ => (DesignEdit::NodeMaintenance(Some(self.pick_node())), DesignEdit::NodeMaintenance(None)),
         };
 
         let member = self.rng.pick(&unit.members).name.clone();
         let mut ends = vec![end];
         if self.rng.chance(100) {
-            self.push_edit(vec![begin, Edit::Port(member)]);
+            self.push_edit(vec![begin, DesignEdit::Port(member)]);
         } else {
             self.push_edit(vec![begin]);
             match self.rng.below(6) {
-                0 | 1 => self.episodes.push(Event::Crash(member, self.rng.index(3)).into()),
-                2 => self.push_edit(vec![Edit::Port(member)]),
+                0 | 1 => self.episodes.push(PlanEvent::Crash(member, self.rng.index(3)).into()),
+                2 => self.push_edit(vec![DesignEdit::Port(member)]),
                 3 => {
-                    self.push_edit(vec![Edit::Set(unit.name.clone(), Flag::Stopped, true)]);
-                    ends.push(Edit::Set(unit.name, Flag::Stopped, false));
+                    self.push_edit(vec![DesignEdit::Set(unit.name.clone(), MetaFlag::Stopped, true)]);
+                    ends.push(DesignEdit::Set(unit.name, MetaFlag::Stopped, false));
                 }
                 _ => self.add_incident(false),
             }

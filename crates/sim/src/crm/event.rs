@@ -1,31 +1,31 @@
 //! Faults, operator actions and configuration edits.
 
-use super::design::{Constraint, Design, Meta, Primitive, Unit};
+use super::design::{Constraint, CrmDesign, MetaAttributes, Primitive, TopLevelResource};
 use std::time::Duration;
 
 /// Events that happen close together. The cluster must become idle before the next episode begins.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Episode {
     /// The first event.
-    pub event: Event,
+    pub event: PlanEvent,
     /// A fault that follows after a delay, while the cluster may still be reacting.
-    pub overlap: Option<(Duration, Event)>,
+    pub overlapping_fault: Option<(Duration, PlanEvent)>,
 }
 
-impl From<Event> for Episode {
-    fn from(event: Event) -> Episode {
-        Episode { event, overlap: None }
+impl From<PlanEvent> for Episode {
+    fn from(event: PlanEvent) -> Episode {
+        Episode { event, overlapping_fault: None }
     }
 }
 
 /// A fault, command or edit. An event that does not apply, such as the crash of a stopped resource, is skipped.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Event {
+pub enum PlanEvent {
     /// An instance of the primitive dies. The number selects the instance; 0 selects a promoted one, if there is one.
     Crash(String, usize),
-    /// Like [`Event::Crash`], and the primitive then fails to start on that node until [`Event::Repair`].
+    /// Like [`PlanEvent::Crash`], and the primitive then fails to start on that node until [`PlanEvent::Repair`].
     BreakHere(String, usize),
-    /// Like [`Event::Crash`], and the primitive then fails to start on every node.
+    /// Like [`PlanEvent::Crash`], and the primitive then fails to start on every node.
     BreakEverywhere(String),
     /// All agents work again, and the operator runs `hearth clear`.
     Repair,
@@ -35,12 +35,12 @@ pub enum Event {
     Stop(usize),
     /// A daemon is killed, and its supervisor restarts it.
     RestartDaemon(usize),
-    /// The cluster cannot work until [`Event::Return`], which always follows.
+    /// The cluster cannot work until [`PlanEvent::Return`], which always follows.
     Outage(Outage),
     /// The network is repaired, and every stopped node is started.
     Return,
     /// The configuration changes.
-    Edit(Vec<Edit>),
+    DesignEdit(Vec<DesignEdit>),
     /// `hearth resource restart` of a primitive.
     Restart(String),
     /// A fault or command that concerns one of the optional features.
@@ -66,18 +66,18 @@ pub enum Outage {
 
 /// A boolean meta attribute.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub enum Flag {
-    /// `target-role=Stopped`.
+pub enum MetaFlag {
+    /// The meta attribute `target-role=Stopped`.
     Stopped,
-    /// `is-managed=false`.
+    /// The meta attribute `is-managed=false`.
     Unmanaged,
-    /// `maintenance=true`.
+    /// The meta attribute `maintenance=true`.
     Maintenance,
 }
 
-/// One change of a [`Design`]. A change of something that does not exist has no effect.
+/// One change of a [`CrmDesign`]. A change of something that does not exist has no effect.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Edit {
+pub enum DesignEdit {
     /// Changes the primitive's parameter `port`, which no agent can reload.
     Port(String),
     /// Changes the primitive's parameter `level`, which some agents can reload.
@@ -86,7 +86,7 @@ pub enum Edit {
     ReverseParams(String),
     /// Changes the primitive's monitor interval.
     Interval(String),
-    /// Changes the unit's `migration-threshold`.
+    /// Changes the `migration-threshold` of a top-level resource.
     Threshold(String),
     /// Toggles the clone's `notify`.
     Notify(String),
@@ -96,8 +96,8 @@ pub enum Edit {
     CloneMax(String, Option<usize>),
     /// Sets the promotable clone's `promoted-max`.
     PromotedMax(String, usize),
-    /// Sets or clears a flag of a unit or a group member.
-    Set(String, Flag, bool),
+    /// Sets or clears a meta attribute of a top-level resource or a group member.
+    Set(String, MetaFlag, bool),
     /// Sets `maintenance-mode`.
     MaintenanceMode(bool),
     /// Selects the node that has the attribute `maintenance`.
@@ -108,9 +108,9 @@ pub enum Edit {
     AddConstraint(Constraint),
     /// Removes the constraint with this id.
     RemoveConstraint(String),
-    /// Adds a unit.
-    AddUnit(Unit),
-    /// Removes a unit with its constraints, unless it is the last one.
+    /// Adds a top-level resource.
+    AddUnit(TopLevelResource),
+    /// Removes a top-level resource and its constraints, unless it is the last resource.
     RemoveUnit(String),
     /// Inserts a primitive into the group at this index.
     AddMember(String, usize, Primitive),
@@ -118,68 +118,68 @@ pub enum Edit {
     RemoveMember(String),
 }
 
-impl Design {
+impl CrmDesign {
     /// Applies an edit.
-    pub fn apply(&mut self, edit: &Edit) {
+    pub fn apply(&mut self, edit: &DesignEdit) {
         match edit {
-            Edit::Port(name) => self.edit_primitive(name, |primitive| primitive.params.port += 1),
-            Edit::Level(name) => self.edit_primitive(name, |primitive| primitive.params.level += 1),
-            Edit::ReverseParams(name) => self.edit_primitive(name, |primitive| primitive.reversed ^= true),
-            Edit::Interval(name) => self.edit_primitive(name, |primitive| primitive.slow_monitor ^= true),
-            Edit::Threshold(name) => self.edit_unit(name, |unit| unit.meta.revision += 1),
-            Edit::Notify(name) => {
+            DesignEdit::Port(name) => self.edit_primitive(name, |primitive| primitive.params.port += 1),
+            DesignEdit::Level(name) => self.edit_primitive(name, |primitive| primitive.params.level += 1),
+            DesignEdit::ReverseParams(name) => self.edit_primitive(name, |primitive| primitive.reverses_params ^= true),
+            DesignEdit::Interval(name) => self.edit_primitive(name, |primitive| primitive.slow_monitor ^= true),
+            DesignEdit::Threshold(name) => self.edit_unit(name, |unit| unit.meta.revision += 1),
+            DesignEdit::Notify(name) => {
                 self.edit_unit(name, |unit| unit.clone.iter_mut().for_each(|clone| clone.notify ^= true))
             }
-            Edit::Interleave(name) => {
+            DesignEdit::Interleave(name) => {
                 self.edit_unit(name, |unit| unit.clone.iter_mut().for_each(|clone| clone.interleave ^= true));
             }
-            Edit::CloneMax(name, max) => {
+            DesignEdit::CloneMax(name, max) => {
                 self.edit_unit(name, |unit| unit.clone.iter_mut().for_each(|clone| clone.max = *max))
             }
-            Edit::PromotedMax(name, max) => self.edit_unit(name, |unit| {
+            DesignEdit::PromotedMax(name, max) => self.edit_unit(name, |unit| {
                 let promotable = unit.clone.iter_mut().filter(|clone| clone.promoted_max > 0);
                 promotable.for_each(|clone| clone.promoted_max = *max);
             }),
-            Edit::Set(name, flag, value) => {
-                let set = |meta: &mut Meta| match flag {
-                    Flag::Stopped => meta.stopped = *value,
-                    Flag::Unmanaged => meta.unmanaged = *value,
-                    Flag::Maintenance => meta.maintenance = *value,
+            DesignEdit::Set(name, flag, value) => {
+                let set = |meta: &mut MetaAttributes| match flag {
+                    MetaFlag::Stopped => meta.stopped = *value,
+                    MetaFlag::Unmanaged => meta.unmanaged = *value,
+                    MetaFlag::Maintenance => meta.maintenance = *value,
                 };
                 match self.unit(name) {
                     Some(_) => self.edit_unit(name, |unit| set(&mut unit.meta)),
                     None => self.edit_primitive(name, |primitive| set(&mut primitive.meta)),
                 }
             }
-            Edit::MaintenanceMode(on) => self.maintenance_mode = *on,
-            Edit::NodeMaintenance(node) => self.node_in_maintenance = *node,
-            Edit::Standby(node) => self.standby = *node,
-            Edit::AddConstraint(new) => {
+            DesignEdit::MaintenanceMode(on) => self.maintenance_mode = *on,
+            DesignEdit::NodeMaintenance(node) => self.node_in_maintenance = *node,
+            DesignEdit::Standby(node) => self.standby = *node,
+            DesignEdit::AddConstraint(new) => {
                 let is_new = self.constraints.iter().all(|constraint| constraint.id() != new.id());
                 if is_new && new.units().iter().all(|name| self.unit(name).is_some()) {
                     self.constraints.push(new.clone());
                 }
             }
-            Edit::RemoveConstraint(id) => self.constraints.retain(|constraint| constraint.id() != *id),
-            Edit::AddUnit(unit) => self.units.push(unit.clone()),
-            Edit::RemoveUnit(name) if self.units.len() > 1 => {
+            DesignEdit::RemoveConstraint(id) => self.constraints.retain(|constraint| constraint.id() != *id),
+            DesignEdit::AddUnit(unit) => self.units.push(unit.clone()),
+            DesignEdit::RemoveUnit(name) if self.units.len() > 1 => {
                 self.units.retain(|unit| unit.name != *name);
                 self.constraints.retain(|constraint| !constraint.units().contains(&name.as_str()));
             }
-            Edit::RemoveUnit(_) => {}
-            Edit::AddMember(name, index, member) => self.edit_unit(name, |unit| {
+            DesignEdit::RemoveUnit(_) => {}
+            DesignEdit::AddMember(name, index, member) => self.edit_unit(name, |unit| {
                 if !unit.is_primitive() {
                     unit.members.insert((*index).min(unit.members.len()), member.clone());
                 }
             }),
-            Edit::RemoveMember(name) => {
+            DesignEdit::RemoveMember(name) => {
                 let groups = self.units.iter_mut().filter(|unit| unit.members.len() > 1);
                 groups.for_each(|unit| unit.members.retain(|member| member.name != *name));
             }
         }
     }
 
-    fn edit_unit(&mut self, name: &str, edit: impl FnMut(&mut Unit)) {
+    fn edit_unit(&mut self, name: &str, edit: impl FnMut(&mut TopLevelResource)) {
         self.units.iter_mut().filter(|unit| unit.name == name).for_each(edit);
     }
 

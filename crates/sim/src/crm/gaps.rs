@@ -1,4 +1,4 @@
-//! The violations that the daemon is known to commit. Every other violation fails the tests.
+//! The known bugs of the daemon that cause violations. Every other violation fails the tests.
 //!
 //! A test also fails when a listed gap does not occur, so this list can only shrink.
 
@@ -14,7 +14,7 @@ pub struct KnownGap {
     pub reason: &'static str,
 }
 
-/// All known gaps.
+/// The known bugs whose violations the tests tolerate.
 pub const KNOWN_GAPS: [KnownGap; 2] = [
     KnownGap {
         kind: ViolationKind::NotRunning,

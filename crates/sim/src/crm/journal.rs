@@ -1,7 +1,7 @@
 //! The journal of what really happened on the simulated nodes.
 
 use super::design::Role;
-use super::service::Params;
+use super::service::ServiceParams;
 use crate::layout::name as node_name;
 use hearth_types::Timestamp;
 use std::fmt;
@@ -33,24 +33,24 @@ impl fmt::Display for Instance {
 
 /// An agent action. For [`Role::Promoted`], a start is a promotion and a stop is a demotion.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Action {
-    /// `start` or `promote`.
+pub enum AgentAction {
+    /// The OCF action `start`, or `promote` for the promoted role.
     Start,
-    /// `stop` or `demote`.
+    /// The OCF action `stop`, or `demote` for the promoted role.
     Stop,
-    /// `reload-agent`.
+    /// The OCF action `reload-agent`.
     Reload,
 }
 
-impl Action {
+impl AgentAction {
     /// Returns the name of the OCF action.
     pub fn ocf_name(self, role: Role) -> &'static str {
         match (self, role) {
-            (Action::Start, Role::Started) => "start",
-            (Action::Start, Role::Promoted) => "promote",
-            (Action::Stop, Role::Started) => "stop",
-            (Action::Stop, Role::Promoted) => "demote",
-            (Action::Reload, _) => "reload",
+            (AgentAction::Start, Role::Started) => "start",
+            (AgentAction::Start, Role::Promoted) => "promote",
+            (AgentAction::Stop, Role::Started) => "stop",
+            (AgentAction::Stop, Role::Promoted) => "demote",
+            (AgentAction::Reload, _) => "reload",
         }
     }
 }
@@ -59,7 +59,7 @@ impl Action {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ActionResult {
     /// The action succeeded, and the service now has these parameters.
-    Succeeded(Params),
+    Succeeded(ServiceParams),
     /// The agent reported an error.
     Failed,
     /// The daemon killed the agent.
@@ -68,11 +68,11 @@ pub enum ActionResult {
 
 /// An occurrence on a simulated node.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Fact {
+pub enum JournalFact {
     /// An action began.
-    Began(Instance, Action),
+    Began(Instance, AgentAction),
     /// An action ended.
-    Ended(Instance, Action, ActionResult),
+    Ended(Instance, AgentAction, ActionResult),
     /// A recurring monitor ran.
     Monitored(Instance),
     /// A monitor or probe reported to the daemon that the instance is not running.
@@ -91,27 +91,32 @@ pub enum Fact {
 
 /// A fact and its time.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Entry {
+pub struct JournalEntry {
     /// The real time of the fact.
     pub at: Timestamp,
     /// The recorded fact.
-    pub fact: Fact,
+    pub fact: JournalFact,
 }
 
-impl Fact {
+impl JournalFact {
     /// Returns a line for a failure report, or `None` for a fact that would only clutter it.
     pub fn text(&self) -> Option<String> {
-        let describe = |instance: &Instance, agent_action: &Action| {
+        let describe = |instance: &Instance, agent_action: &AgentAction| {
             format!("{}: {} {}", node_name(instance.node), agent_action.ocf_name(instance.role), instance.name)
         };
         Some(match self {
-            Fact::Began(instance, action) => describe(instance, action),
-            Fact::Ended(instance, action, ActionResult::Succeeded(_)) => format!("{} done", describe(instance, action)),
-            Fact::Ended(instance, action, result) => format!("{} {result:?}", describe(instance, action)),
-            Fact::Crashed(instance) => format!("{instance} dies"),
-            Fact::PowerLost(node) => format!("{} is off", node_name(*node)),
-            Fact::DaemonStarted(node) => format!("{}: hearthd starts", node_name(*node)),
-            Fact::Monitored(_) | Fact::FoundStopped(_) | Fact::DaemonKilled(_) | Fact::Fenced(_) => return None,
+            JournalFact::Began(instance, action) => describe(instance, action),
+            JournalFact::Ended(instance, action, ActionResult::Succeeded(_)) => {
+                format!("{} done", describe(instance, action))
+            }
+            JournalFact::Ended(instance, action, result) => format!("{} {result:?}", describe(instance, action)),
+            JournalFact::Crashed(instance) => format!("{instance} dies"),
+            JournalFact::PowerLost(node) => format!("{} is off", node_name(*node)),
+            JournalFact::DaemonStarted(node) => format!("{}: hearthd starts", node_name(*node)),
+            JournalFact::Monitored(_)
+            | JournalFact::FoundStopped(_)
+            | JournalFact::DaemonKilled(_)
+            | JournalFact::Fenced(_) => return None,
         })
     }
 }

@@ -1,6 +1,6 @@
 //! Random crm configurations under faults and live edits.
 //!
-//! A seed generates a [`Plan`]: a [`Design`], which the daemons receive as crm text, and a list of [`Event`]s.
+//! A seed generates a [`CrmPlan`]: a [`CrmDesign`], which the daemons receive as crm text, and a list of [`PlanEvent`]s.
 //! Simulated OCF agents write their actions to a journal, and the [`JournalChecker`] compares that journal with the
 //! design. The checker never uses the daemon's parser, planner or resource graph, so it can check the log of real
 //! agents too.
@@ -19,12 +19,15 @@ pub(crate) mod service;
 
 pub use crate::faults::features::Features;
 pub use checker::{JournalChecker, Violation, ViolationKind};
-pub use design::{CloneOptions, Constraint, Design, Meta, OrderKind, Primitive, Role, Score, Target, Unit};
-pub use draw::draw;
-pub use event::{Edit, Episode, Event, Flag, Outage};
+pub use design::{
+    CloneOptions, Constraint, ConstraintTarget, CrmDesign, MetaAttributes, OrderKind, Primitive, Role, Score,
+    TopLevelResource,
+};
+pub use draw::draw_plan;
+pub use event::{DesignEdit, Episode, MetaFlag, Outage, PlanEvent};
 pub use gaps::{KNOWN_GAPS, KnownGap};
-pub use journal::{Action, ActionResult, Entry, Fact, Instance};
-pub use parse::{CrmFile, FullyInstalled};
-pub use play::{Outcome, Plan, new_world, play, trace};
-pub use report::{report, shrink};
-pub use service::Params;
+pub use journal::{ActionResult, AgentAction, Instance, JournalEntry, JournalFact};
+pub use parse::{CrmFile, FullyInstalledHost};
+pub use play::{CrmPlan, PlanOutcome, hash_plan_outputs, new_world, play_plan};
+pub use report::{format_failure_report, shrink_plan};
+pub use service::ServiceParams;

@@ -21,7 +21,7 @@ impl Layout {
     /// # Panics
     /// Panics if the parser refuses the text.
     pub fn add_crm(&mut self, text: &str) -> usize {
-        let config = self.parse(self.haresources.as_deref(), Some(text));
+        let config = self.parse_config(self.haresources.as_deref(), Some(text));
         self.variants.truncate(self.crm.len());
         self.variants.push(config.resources.groups.clone());
         self.crm.push(CrmFile { text: text.to_owned(), config: Arc::new(config) });
@@ -29,7 +29,7 @@ impl Layout {
     }
 
     /// Parses these files with the daemon's parser, using short timers for checks and providers.
-    pub(crate) fn parse(&self, haresources: Option<&str>, crm: Option<&str>) -> Config {
+    pub(crate) fn parse_config(&self, haresources: Option<&str>, crm: Option<&str>) -> Config {
         let names: Vec<&str> = self.names.iter().map(|name| name.as_str()).collect();
         let mut ha_cf = format!("node {}\nbcast eth0\n", names.join(" "));
         for (kind, interval) in [("needs", "200ms"), ("prefers", "200ms"), ("assigned", "1s")] {
@@ -48,15 +48,15 @@ impl Layout {
             crm: crm.map(str::to_owned),
             ..Sources::default()
         };
-        let parsed = parse(&sources, &FullyInstalled);
+        let parsed = parse(&sources, &FullyInstalledHost);
         parsed.config.unwrap_or_else(|| panic!("{haresources:?}\n{}\n{:#?}", crm.unwrap_or(""), parsed.diagnostics))
     }
 }
 
 /// A node on which every agent is installed.
-pub struct FullyInstalled;
+pub struct FullyInstalledHost;
 
-impl Environment for FullyInstalled {
+impl Environment for FullyInstalledHost {
     fn host_name(&self) -> String {
         "a".into()
     }

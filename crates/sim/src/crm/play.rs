@@ -1,13 +1,13 @@
 //! Plays a plan on a simulated cluster.
 
 use super::checker::{JournalChecker, Violation, ViolationKind};
-use super::design::{Design, Role};
-use super::event::{Edit, Episode, Event, Flag, Outage};
-use super::journal::{Fact, Instance};
+use super::design::{CrmDesign, Role};
+use super::event::{DesignEdit, Episode, MetaFlag, Outage, PlanEvent};
+use super::journal::{Instance, JournalFact};
 use crate::check::Checkers;
 use crate::faults::features::{self, Features};
 use crate::layout::{Layout, LinkKind, ms};
-use crate::{Act, FeatureAct, Mutant, Rng, Trace, World, timeline};
+use crate::{Act, FeatureAct, Mutant, Rng, RunHashes, Simulator, timeline};
 use hearth_control::{Request, ResourceAction, Status};
 use hearth_types::Timestamp;
 use std::time::Duration;
@@ -16,19 +16,19 @@ use std::time::Duration;
 /// restart that follows waits at most 2 s.
 const IDLE_AFTER: Duration = ms(3000);
 /// The longer idle time that applies while the checker finds violations in the state.
-const IDLE_AFTER_WHILE_WRONG: Duration = ms(12_000);
+const IDLE_AFTER_WITH_VIOLATIONS: Duration = ms(12_000);
 /// The longest time that an episode may take.
-const EPISODE_MAX: Duration = ms(45_000);
+const EPISODE_TIMEOUT: Duration = ms(45_000);
 /// The checkers of `crate::check` that do not assume haresources groups.
 const PROTOCOL_CHECKERS: [&str; 6] = ["agreement", "bounds", "cause", "obligations", "commands", "premature"];
 
 /// All inputs of a run.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Plan {
+pub struct CrmPlan {
     /// The seed for network delays and the duration of actions.
     pub seed: u64,
     /// The first configuration.
-    pub design: Design,
+    pub design: CrmDesign,
     /// The episodes that follow the first start.
     pub episodes: Vec<Episode>,
     /// True if edits use `hearth configure load`, false if the operator copies the file and reloads each node.
@@ -43,8 +43,9 @@ pub struct Plan {
 
 /// The result of a run.
 #[derive(Clone, Debug, Default)]
-pub struct Outcome {
-    /// All violations, including known gaps. The run ends after the first episode with another violation.
+pub struct PlanOutcome {
+    /// All violations, including those of known bugs. The run ends after the first episode with a violation that is not
+    /// a known bug.
     pub violations: Vec<Violation>,
     /// The events and agent actions, one per line. Empty unless there is a violation outside the known gaps.
     pub log: String,
@@ -52,7 +53,7 @@ pub struct Outcome {
     pub daemon_log: String,
 }
 
-impl Outcome {
+impl PlanOutcome {
     /// Returns the violations that are not known gaps.
     pub fn failures(&self) -> impl Iterator<Item = &Violation> {
         self.violations.iter().filter(|violation| violation.known_gap().is_none())
@@ -60,26 +61,26 @@ impl Outcome {
 }
 
 /// Plays the plan. A panic of the daemon counts as a violation.
-pub fn play(plan: &Plan, mutant: Option<Mutant>) -> Outcome {
-    std::panic::catch_unwind(|| Player::new(plan, mutant).run()).unwrap_or_else(|panic| {
+pub fn play_plan(plan: &CrmPlan, mutant: Option<Mutant>) -> PlanOutcome {
+    std::panic::catch_unwind(|| PlanPlayer::new(plan, mutant).run()).unwrap_or_else(|panic| {
         let text = panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref::<&str>().copied());
         let violation =
             Violation::new(Timestamp::ZERO, ViolationKind::Protocol, format!("panic: {}", text.unwrap_or("")));
-        Outcome { violations: vec![violation], ..Outcome::default() }
+        PlanOutcome { violations: vec![violation], ..PlanOutcome::default() }
     })
 }
 
 /// Plays the plan, and returns the hashes of the daemons' outputs and the number of violations.
-pub fn trace(plan: &Plan) -> (Option<Trace>, usize) {
-    let mut player = Player::new(plan, None);
+pub fn hash_plan_outputs(plan: &CrmPlan) -> (Option<RunHashes>, usize) {
+    let mut player = PlanPlayer::new(plan, None);
     player.world.hash_outputs();
     let violations = player.run().violations.len();
-    player.world.finish();
+    player.world.run_final_checks();
     (player.world.trace, violations)
 }
 
 /// Returns a world of fenced nodes with this resources.crm, whose OCF agents keep a journal. No daemon is started.
-pub fn new_world(crm: &str, nodes: usize, seed: u64, driver_monitors: bool, mutant: Option<Mutant>) -> World {
+pub fn new_world(crm: &str, nodes: usize, seed: u64, driver_monitors: bool, mutant: Option<Mutant>) -> Simulator {
     build_world(new_layout(nodes, driver_monitors), crm, seed, mutant)
 }
 
@@ -93,18 +94,18 @@ fn new_layout(nodes: usize, driver_monitors: bool) -> Layout {
     layout
 }
 
-fn build_world(mut layout: Layout, crm: &str, seed: u64, mutant: Option<Mutant>) -> World {
+fn build_world(mut layout: Layout, crm: &str, seed: u64, mutant: Option<Mutant>) -> Simulator {
     layout.add_crm(crm);
-    let mut world = World::new(layout, seed, mutant);
-    world.checkers = Checkers::only(&PROTOCOL_CHECKERS);
+    let mut world = Simulator::new(layout, seed, mutant);
+    world.checkers = Checkers::with_names(&PROTOCOL_CHECKERS);
     world.site.journal = Some(Vec::new());
     world
 }
 
-struct Player<'a> {
-    plan: &'a Plan,
-    world: World,
-    design: Design,
+struct PlanPlayer<'a> {
+    plan: &'a CrmPlan,
+    world: Simulator,
+    design: CrmDesign,
     checker: JournalChecker,
     rng: Rng,
     /// The number of journal entries that the checker has read.
@@ -112,22 +113,22 @@ struct Player<'a> {
     /// The time of the last event or agent action.
     last_activity_at: Timestamp,
     /// The edit that was carried out by a command, and so is missing from resources.crm.
-    overridden: Option<Edit>,
+    override_edit: Option<DesignEdit>,
 }
 
-impl Player<'_> {
-    fn new(plan: &Plan, mutant: Option<Mutant>) -> Player<'_> {
-        let text = plan.design.misread(mutant).text();
+impl PlanPlayer<'_> {
+    fn new(plan: &CrmPlan, mutant: Option<Mutant>) -> PlanPlayer<'_> {
+        let text = plan.design.distorted_by(mutant).text();
         let mut layout = new_layout(plan.design.nodes, plan.driver_monitors);
         if let Some(features) = &plan.features {
-            (layout.ping_nodes, layout.applies) = (features.ping_nodes, features.applies);
+            (layout.ping_nodes, layout.uses_hearth_apply) = (features.ping_nodes, features.uses_hearth_apply);
             (layout.haresources, layout.timing.deadping) = (Some(features.haresources(0)), layout.timing.deadtime);
         }
 
         let world = build_world(layout, &text, plan.seed, mutant);
         let (design, rng) = (plan.design.clone(), Rng::new(plan.seed, "crm player"));
         let checker = JournalChecker::new(design.clone());
-        Player {
+        PlanPlayer {
             plan,
             world,
             checker,
@@ -135,30 +136,30 @@ impl Player<'_> {
             rng,
             entries_read: 0,
             last_activity_at: Timestamp::ZERO,
-            overridden: None,
+            override_edit: None,
         }
     }
 
-    fn run(&mut self) -> Outcome {
-        let mut episodes = vec![Episode::from(Event::Return)];
+    fn run(&mut self) -> PlanOutcome {
+        let mut episodes = vec![Episode::from(PlanEvent::Return)];
         for episode in &self.plan.episodes {
             episodes.push(episode.clone());
-            episodes.extend(matches!(episode.event, Event::Outage(_)).then(|| Event::Return.into()));
+            episodes.extend(matches!(episode.event, PlanEvent::Outage(_)).then(|| PlanEvent::Return.into()));
         }
 
-        let mut outcome = Outcome::default();
+        let mut outcome = PlanOutcome::default();
         for episode in &episodes {
-            self.perform(&episode.event);
-            if let Some((delay, event)) = &episode.overlap {
-                self.wait(*delay);
-                self.perform(event);
+            self.perform_event(&episode.event);
+            if let Some((delay, event)) = &episode.overlapping_fault {
+                self.advance(*delay);
+                self.perform_event(event);
             }
-            if matches!(episode.event, Event::Act(_)) {
-                self.wait(features::PAUSE);
+            if matches!(episode.event, PlanEvent::Act(_)) {
+                self.advance(features::SETTLE_PAUSE);
             }
             outcome.violations.extend(self.finish_episode());
             if outcome.failures().next().is_some() {
-                outcome.log = self.log();
+                outcome.log = self.format_log();
                 let site = &self.world.site;
                 outcome.daemon_log =
                     timeline::format_events(site, Timestamp::ZERO, false) + &timeline::format_state(site);
@@ -169,12 +170,12 @@ impl Player<'_> {
     }
 
     /// Advances the simulation, and passes the new journal entries to the checker.
-    fn wait(&mut self, duration: Duration) {
+    fn advance(&mut self, duration: Duration) {
         self.world.run(duration);
         let journal = self.world.site.journal.as_deref().unwrap_or_default();
         for entry in &journal[self.entries_read..] {
             self.checker.read_entry(entry);
-            if !matches!(entry.fact, Fact::Monitored(_) | Fact::FoundStopped(_)) {
+            if !matches!(entry.fact, JournalFact::Monitored(_) | JournalFact::FoundStopped(_)) {
                 self.last_activity_at = entry.at;
             }
         }
@@ -183,25 +184,25 @@ impl Player<'_> {
 
     /// Waits until no agent has acted for `quiet`. Returns false if that does not happen before `deadline`.
     fn wait_until_idle(&mut self, quiet: Duration, deadline: Timestamp) -> bool {
-        self.wait(Duration::ZERO);
+        self.advance(Duration::ZERO);
         while self.world.site.now < (self.last_activity_at + quiet).min(deadline) {
-            self.wait((self.last_activity_at + quiet).since(self.world.site.now));
+            self.advance((self.last_activity_at + quiet).since(self.world.site.now));
         }
         self.world.site.now >= self.last_activity_at + quiet
     }
 
     /// Ends an episode and returns its violations.
     fn finish_episode(&mut self) -> Vec<Violation> {
-        let deadline = self.world.site.now + EPISODE_MAX;
+        let deadline = self.world.site.now + EPISODE_TIMEOUT;
         let mut is_idle = self.wait_until_idle(IDLE_AFTER, deadline);
         let mut state_violations = self.check_state();
         if is_idle && state_violations.iter().any(|violation| violation.known_gap().is_none()) {
-            is_idle = self.wait_until_idle(IDLE_AFTER_WHILE_WRONG, deadline);
+            is_idle = self.wait_until_idle(IDLE_AFTER_WITH_VIOLATIONS, deadline);
             state_violations = self.check_state();
         }
 
         if !is_idle {
-            let text = format!("agents are still acting after {EPISODE_MAX:?}");
+            let text = format!("agents are still acting after {EPISODE_TIMEOUT:?}");
             state_violations = vec![Violation::new(self.world.site.now, ViolationKind::Restless, text)];
         }
 
@@ -217,8 +218,9 @@ impl Player<'_> {
     fn check_state(&self) -> Vec<Violation> {
         let site = &self.world.site;
         let mut statuses: Vec<Status> = site.nodes().filter_map(|node| site.status(node)).collect();
-        // The checkers in `crate::check` cover the resources of haresources, whose outage rightly affects the health.
-        let is_side_group = |id: &str| id == features::ADDRESS;
+        // The group from haresources is covered by the checkers in `crate::check`. If it is down, the status correctly
+        // reports bad health, so that is no violation here.
+        let is_side_group = |id: &str| id == features::FEATURE_GROUP_ADDRESS;
         let is_down = statuses.iter().any(|status| {
             status.groups.iter().any(|group| is_side_group(&group.id) && group.state != "started")
                 || status.summary.contains("No online node serves the anycast address")
@@ -238,14 +240,16 @@ impl Player<'_> {
         self.world.site.nodes().filter(|node| self.world.site.hosts[*node].is_responsive()).collect()
     }
 
-    fn perform(&mut self, event: &Event) {
-        self.wait(Duration::ZERO);
+    fn perform_event(&mut self, event: &PlanEvent) {
+        self.advance(Duration::ZERO);
         let nodes = self.world.site.nodes();
         let all_running = self.running_daemons().len() == nodes.len();
         let applies = match event {
-            Event::Outage(Outage::Shutdown(..)) => true,
-            Event::PowerOff(_) | Event::Stop(_) | Event::RestartDaemon(_) | Event::Outage(_) => all_running,
-            Event::Adoption => all_running,
+            PlanEvent::Outage(Outage::Shutdown(..)) => true,
+            PlanEvent::PowerOff(_) | PlanEvent::Stop(_) | PlanEvent::RestartDaemon(_) | PlanEvent::Outage(_) => {
+                all_running
+            }
+            PlanEvent::Adoption => all_running,
             _ => true,
         };
         if !applies {
@@ -255,45 +259,49 @@ impl Player<'_> {
         self.last_activity_at = self.world.site.now;
         self.checker.on_event(self.world.site.now, event);
         match event {
-            Event::Crash(name, choice) => _ = self.crash(name, *choice),
-            Event::BreakHere(name, choice) => {
-                let node = self.crash(name, *choice);
+            PlanEvent::Crash(name, choice) => _ = self.crash_instance(name, *choice),
+            PlanEvent::BreakHere(name, choice) => {
+                let node = self.crash_instance(name, *choice);
                 self.break_start(name, node);
             }
-            Event::BreakEverywhere(name) => {
-                self.crash(name, 0);
+            PlanEvent::BreakEverywhere(name) => {
+                self.crash_instance(name, 0);
                 self.break_start(name, nodes);
             }
-            Event::Repair => {
+            PlanEvent::Repair => {
                 self.world.site.hosts.iter_mut().for_each(|host| host.agents.unstartable.clear());
                 let node = *self.rng.pick(&self.running_daemons());
                 self.world.act(&Act::Clear(node));
             }
-            Event::PowerOff(node) => self.world.act(&Act::PowerOff(*node)),
-            Event::Stop(node) => self.world.act(&Act::Stop(*node)),
-            Event::RestartDaemon(node) => {
+            PlanEvent::PowerOff(node) => self.world.act(&Act::PowerOff(*node)),
+            PlanEvent::Stop(node) => self.world.act(&Act::Stop(*node)),
+            PlanEvent::RestartDaemon(node) => {
                 self.world.act(&Act::Kill(*node));
-                self.wait(ms(50));
+                self.advance(ms(50));
                 self.world.act(&Act::Start(*node));
             }
-            Event::Outage(outage) => self.cause_outage(*outage),
-            Event::Return => {
+            PlanEvent::Outage(outage) => self.cause_outage(*outage),
+            PlanEvent::Return => {
                 self.world.act(&Act::Heal);
                 let stagger = *self.rng.pick(&[ms(0), ms(0), ms(400)]);
                 for node in nodes {
                     if !self.world.site.hosts[node].is_responsive() {
                         self.world.act(&Act::Start(node));
                         let pause = self.rng.duration(ms(0), stagger);
-                        self.wait(pause);
+                        self.advance(pause);
                     }
                 }
             }
-            Event::Edit(edits) => self.edit(edits),
-            Event::Restart(name) => {
-                self.command(Request::Resource { action: ResourceAction::Restart, name: name.clone(), wait: true });
+            PlanEvent::DesignEdit(edits) => self.apply_edits(edits),
+            PlanEvent::Restart(name) => {
+                self.send_request(Request::Resource {
+                    action: ResourceAction::Restart,
+                    name: name.clone(),
+                    wait: true,
+                });
             }
-            Event::Act(act) => self.world.act(act),
-            Event::Adoption => {
+            PlanEvent::Act(act) => self.world.act(act),
+            PlanEvent::Adoption => {
                 for node in nodes.clone() {
                     self.world.act(&Act::LoseState(node));
                     self.world.act(&Act::Feature(node, FeatureAct::Adopt));
@@ -318,14 +326,14 @@ impl Player<'_> {
                 for offset in nodes.clone() {
                     self.world.act(&Act::Stop((first + offset) % nodes.len()));
                     self.last_activity_at = self.world.site.now;
-                    self.wait(pause);
+                    self.advance(pause);
                 }
             }
         }
     }
 
     /// Kills an instance on which no action is running, and returns its node.
-    fn crash(&mut self, name: &str, choice: usize) -> Option<usize> {
+    fn crash_instance(&mut self, name: &str, choice: usize) -> Option<usize> {
         let hosts = &self.world.site.hosts;
         let service = |node: &usize| hosts[*node].kernel.services.get(name);
         let mut nodes: Vec<usize> = self.world.site.nodes().filter(|node| service(node).is_some()).collect();
@@ -333,7 +341,7 @@ impl Player<'_> {
         nodes.sort_by_key(|node| service(node).is_some_and(|service| !service.promoted));
         let node = *nodes.get(choice % nodes.len().max(1))?;
         self.world.site.hosts[node].kernel.services.remove(name);
-        self.world.append_journal(Fact::Crashed(Instance { name: name.to_owned(), role: Role::Started, node }));
+        self.world.append_journal(JournalFact::Crashed(Instance { name: name.to_owned(), role: Role::Started, node }));
         Some(node)
     }
 
@@ -345,18 +353,18 @@ impl Player<'_> {
         }
     }
 
-    fn command(&mut self, request: Request) {
+    fn send_request(&mut self, request: Request) {
         let node = *self.rng.pick(&self.running_daemons());
         self.world.add_to_timeline(format!("{request:?} on {}", self.world.site.name(node)));
         self.world.request(node, request);
     }
 
     /// Begins or ends the override that is equivalent to an edit.
-    fn switch_override(&mut self, edit: &Edit, on: bool) {
+    fn set_override(&mut self, edit: &DesignEdit, on: bool) {
         let action = if on { ResourceAction::Stop } else { ResourceAction::Start };
-        self.command(match edit {
-            Edit::Set(name, ..) => Request::Resource { action, name: name.clone(), wait: true },
-            Edit::Standby(Some(node)) => {
+        self.send_request(match edit {
+            DesignEdit::Set(name, ..) => Request::Resource { action, name: name.clone(), wait: true },
+            DesignEdit::Standby(Some(node)) => {
                 Request::NodeStandby { node: Some(self.world.site.name(*node).to_owned()), on, force: true, wait: true }
             }
             _ => return,
@@ -366,33 +374,33 @@ impl Player<'_> {
     /// Carries out an edit by a command if that is possible, and returns the design that resources.crm must then
     /// describe. `was_plain` is true if nothing was disabled, unmanaged or in standby before, so that no command is
     /// refused.
-    fn apply_overrides(&mut self, edits: &[Edit], was_plain: bool) -> Design {
-        let is_in_force = |design: &Design, edit: &Edit| {
+    fn apply_overrides(&mut self, edits: &[DesignEdit], was_plain: bool) -> CrmDesign {
+        let is_in_force = |design: &CrmDesign, edit: &DesignEdit| {
             let mut reapplied = design.clone();
             reapplied.apply(edit);
             reapplied == *design
         };
 
-        if let Some(ended) = self.overridden.take_if(|edit| !is_in_force(&self.design, edit)) {
-            self.switch_override(&ended, false);
-        } else if let [edit @ (Edit::Set(_, Flag::Stopped, true) | Edit::Standby(Some(_)))] = edits
+        if let Some(ended) = self.override_edit.take_if(|edit| !is_in_force(&self.design, edit)) {
+            self.set_override(&ended, false);
+        } else if let [edit @ (DesignEdit::Set(_, MetaFlag::Stopped, true) | DesignEdit::Standby(Some(_)))] = edits
             && self.plan.uses_overrides
             && was_plain
         {
-            self.switch_override(edit, true);
-            self.overridden = Some(edit.clone());
+            self.set_override(edit, true);
+            self.override_edit = Some(edit.clone());
         }
 
         let mut written = self.design.clone();
-        match &self.overridden {
-            Some(Edit::Set(name, flag, _)) => written.apply(&Edit::Set(name.clone(), *flag, false)),
+        match &self.override_edit {
+            Some(DesignEdit::Set(name, flag, _)) => written.apply(&DesignEdit::Set(name.clone(), *flag, false)),
             Some(_) => written.standby = None,
             None => {}
         }
         written
     }
 
-    fn edit(&mut self, edits: &[Edit]) {
+    fn apply_edits(&mut self, edits: &[DesignEdit]) {
         let old = self.design.text();
         let was_plain =
             ["target-role", "is-managed", "maintenance", "standby"].iter().all(|keyword| !old.contains(keyword));
@@ -405,7 +413,7 @@ impl Player<'_> {
         }
 
         self.checker.reconfigure(self.design.clone());
-        let text = self.apply_overrides(edits, was_plain).misread(self.world.site.mutant).text();
+        let text = self.apply_overrides(edits, was_plain).distorted_by(self.world.site.mutant).text();
         let layout = &mut self.world.site.layout;
         let current = layout.crm.last().map_or(0, |file| hearth_config::crm_digest(&file.text));
         if current == hearth_config::crm_digest(&text) {
@@ -415,9 +423,9 @@ impl Player<'_> {
         let variant = layout.add_crm(&text);
         let daemons = self.running_daemons();
         let mut first = *self.rng.pick(&daemons);
-        if self.world.site.layout.applies {
+        if self.world.site.layout.uses_hearth_apply {
             // The checker knows only the latest design, so the cluster must not revert it.
-            self.world.site.layout.reverts = false;
+            self.world.site.layout.reverts_bad_changes = false;
             return self.world.act(&Act::Feature(first, FeatureAct::Apply(variant)));
         }
 
@@ -436,11 +444,11 @@ impl Player<'_> {
         for offset in self.world.site.nodes() {
             self.world.act(&Act::Reload((first + offset) % self.design.nodes, variant));
             let pause = self.rng.duration(ms(0), ms(100));
-            self.wait(pause);
+            self.advance(pause);
         }
     }
 
-    fn log(&self) -> String {
+    fn format_log(&self) -> String {
         let site = &self.world.site;
         let events = site.timeline.iter().map(|(at, text)| (*at, format!("==== {text}")));
         let actions = site.journal.iter().flatten().filter_map(|entry| Some((entry.at, entry.fact.text()?)));

@@ -2,9 +2,9 @@
 //! for it.
 
 use super::design::Role;
-use super::journal::{Action, ActionResult, Entry, Fact, Instance};
+use super::journal::{ActionResult, AgentAction, Instance, JournalEntry, JournalFact};
 use crate::agent::{PlannedOutcome, RunningOp};
-use crate::{Mutant, Rng, World};
+use crate::{Mutant, Rng, Simulator};
 use hearth_control::{AttributeScope, Request};
 use hearth_types::{OpAction, OpOutcome, ResourceSpec};
 
@@ -14,164 +14,172 @@ pub(super) const RELOADING_AGENT: &str = "ocf:sim:Reloading";
 pub(super) const RESTARTING_AGENT: &str = "ocf:sim:Restarting";
 
 /// The OCF exit code for an action that is not implemented.
-const UNIMPLEMENTED: i32 = 3;
+const OCF_ERR_UNIMPLEMENTED: i32 = 3;
 
 /// The parameters of a service.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Params {
+pub struct ServiceParams {
     /// A parameter that no agent can reload.
     pub port: u32,
     /// A parameter that some agents can reload.
     pub level: u32,
 }
 
-impl Params {
-    fn from_spec(spec: &ResourceSpec) -> Params {
+impl ServiceParams {
+    fn from_spec(spec: &ResourceSpec) -> ServiceParams {
         let value = |prefix: &str| spec.args.iter().find_map(|arg| arg.strip_prefix(prefix)?.parse().ok());
-        Params { port: value("port=").unwrap_or(u32::MAX), level: value("level=").unwrap_or(u32::MAX) }
+        ServiceParams { port: value("port=").unwrap_or(u32::MAX), level: value("level=").unwrap_or(u32::MAX) }
     }
 }
 
 /// A running service.
 #[derive(Clone, Copy, Debug)]
 pub struct Service {
-    params: Params,
+    params: ServiceParams,
     pub(super) promoted: bool,
 }
 
-/// Returns true if one of these agents manages the resource.
+/// Returns true if a simulated OCF agent manages the resource.
 pub fn is_service(spec: &ResourceSpec) -> bool {
     spec.agent.starts_with("ocf:sim:")
 }
 
-fn instance(node: usize, spec: &ResourceSpec) -> Instance {
+fn instance_of(node: usize, spec: &ResourceSpec) -> Instance {
     let role = if spec.is_promoted_role() { Role::Promoted } else { Role::Started };
     Instance { name: spec.primitive().to_owned(), role, node }
 }
 
 /// Returns the action that the agent is called with, or `None` if the operation changes nothing.
-fn action(op: &RunningOp) -> Option<Action> {
+fn agent_action(op: &RunningOp) -> Option<AgentAction> {
     match op.action {
-        OpAction::Start if op.planned != PlannedOutcome::Late => Some(Action::Start),
-        OpAction::Stop => Some(Action::Stop),
+        OpAction::Start if op.planned != PlannedOutcome::Late => Some(AgentAction::Start),
+        OpAction::Stop => Some(AgentAction::Stop),
         OpAction::Reload
-            if op.spec.agent == RELOADING_AGENT && op.options.changed.iter().all(|parameter| parameter == "level") =>
+            if op.spec.agent == RELOADING_AGENT
+                && op.options.changed_parameters.iter().all(|parameter| parameter == "level") =>
         {
-            Some(Action::Reload)
+            Some(AgentAction::Reload)
         }
         _ => None,
     }
 }
 
-fn failed(code: Option<i32>, message: &str) -> OpOutcome {
+fn failed_outcome(code: Option<i32>, message: &str) -> OpOutcome {
     OpOutcome::Failed { code, message: message.to_owned() }
 }
 
-impl World {
+impl Simulator {
     /// Appends a fact to the journal, if this world keeps one.
-    pub(crate) fn append_journal(&mut self, fact: Fact) {
+    pub(crate) fn append_journal(&mut self, fact: JournalFact) {
         if let Some(journal) = self.site.journal.as_mut() {
-            journal.push(Entry { at: self.site.now, fact });
+            journal.push(JournalEntry { at: self.site.now, fact });
         }
     }
 
     /// Returns true if the resource is the clone instance of another node. The agent runner calls no agent for it.
-    fn is_foreign(&self, node: usize, spec: &ResourceSpec) -> bool {
+    fn is_other_nodes_instance(&self, node: usize, spec: &ResourceSpec) -> bool {
         spec.belongs_to_other_node(self.site.name(node))
     }
 
     pub(crate) fn begin_service_op(&mut self, node: usize, op: &RunningOp) {
-        if self.is_foreign(node, &op.spec) {
+        if self.is_other_nodes_instance(node, &op.spec) {
             return;
         }
         if op.action != OpAction::Notify {
             // Any other operation ends the monitors that the driver repeats.
-            self.site.watched.remove(&(node, op.spec.id.clone()));
+            self.site.driver_monitor_keys.remove(&(node, op.spec.id.clone()));
         }
 
-        if let Some(action) = action(op) {
-            self.append_journal(Fact::Began(instance(node, &op.spec), action));
+        if let Some(action) = agent_action(op) {
+            self.append_journal(JournalFact::Began(instance_of(node, &op.spec), action));
         } else if op.action == OpAction::Monitor {
-            self.append_journal(Fact::Monitored(instance(node, &op.spec)));
+            self.append_journal(JournalFact::Monitored(instance_of(node, &op.spec)));
         }
     }
 
     /// Applies the effect of an operation and returns its outcome.
     pub(crate) fn end_service_op(&mut self, node: usize, op: &RunningOp) -> OpOutcome {
-        if self.is_foreign(node, &op.spec) {
+        if self.is_other_nodes_instance(node, &op.spec) {
             return match op.action {
                 OpAction::Probe | OpAction::Monitor => OpOutcome::NotRunning,
                 OpAction::Stop | OpAction::Notify => OpOutcome::Ok,
-                _ => failed(None, "this is the instance of another node"),
+                _ => failed_outcome(None, "this is the instance of another node"),
             };
         }
 
-        let instance = instance(node, &op.spec);
-        let Some(action) = action(op) else {
+        let instance = instance_of(node, &op.spec);
+        let Some(action) = agent_action(op) else {
             return match op.action {
                 _ if op.cancelled => OpOutcome::Cancelled,
-                OpAction::Start => failed(None, "the lease has expired"),
-                OpAction::Reload => failed(Some(UNIMPLEMENTED), "the changed parameters are not reloadable"),
+                OpAction::Start => failed_outcome(None, "the lease has expired"),
+                OpAction::Reload => {
+                    failed_outcome(Some(OCF_ERR_UNIMPLEMENTED), "the changed parameters are not reloadable")
+                }
                 OpAction::Probe | OpAction::Monitor => self.check_service(node, op.action, &op.spec),
                 _ => OpOutcome::Ok,
             };
         };
 
-        let (wanted, stop_lies) = (Params::from_spec(&op.spec), self.site.mutant == Some(Mutant::StopLies));
+        let (wanted, stop_lies) = (ServiceParams::from_spec(&op.spec), self.site.mutant == Some(Mutant::StopLies));
         let host = &mut self.site.hosts[node];
         let is_broken = host.agents.unstartable.contains(&instance.name);
         let services = &mut host.kernel.services;
         let result = match (action, instance.role, services.get_mut(&instance.name)) {
             _ if op.cancelled => ActionResult::Cancelled,
-            (Action::Start, Role::Started, Some(service)) => ActionResult::Succeeded(service.params),
-            (Action::Start, Role::Started, None) if !is_broken => {
+            (AgentAction::Start, Role::Started, Some(service)) => ActionResult::Succeeded(service.params),
+            (AgentAction::Start, Role::Started, None) if !is_broken => {
                 services.insert(instance.name.clone(), Service { params: wanted, promoted: false });
                 ActionResult::Succeeded(wanted)
             }
-            (Action::Stop, Role::Started, _) if stop_lies => ActionResult::Failed,
-            (Action::Stop, Role::Started, _) | (Action::Stop, Role::Promoted, None) => {
+            (AgentAction::Stop, Role::Started, _) if stop_lies => ActionResult::Failed,
+            (AgentAction::Stop, Role::Started, _) | (AgentAction::Stop, Role::Promoted, None) => {
                 services.remove(&instance.name);
                 ActionResult::Succeeded(wanted)
             }
-            (Action::Start | Action::Stop, Role::Promoted, Some(service)) => {
-                service.promoted = action == Action::Start;
+            (AgentAction::Start | AgentAction::Stop, Role::Promoted, Some(service)) => {
+                service.promoted = action == AgentAction::Start;
                 ActionResult::Succeeded(service.params)
             }
-            (Action::Reload, _, Some(service)) => {
+            (AgentAction::Reload, _, Some(service)) => {
                 service.params.level = wanted.level;
                 ActionResult::Succeeded(service.params)
             }
-            (Action::Start | Action::Reload, _, None) => ActionResult::Failed,
+            (AgentAction::Start | AgentAction::Reload, _, None) => ActionResult::Failed,
         };
 
-        self.append_journal(Fact::Ended(instance, action, result));
+        self.append_journal(JournalFact::Ended(instance, action, result));
         self.set_promotion_score(node, &op.spec);
         match result {
             ActionResult::Cancelled => OpOutcome::Cancelled,
-            ActionResult::Failed if action != Action::Stop => failed(Some(1), "the service did not come up"),
+            ActionResult::Failed if action != AgentAction::Stop => {
+                failed_outcome(Some(1), "the service did not come up")
+            }
             ActionResult::Succeeded(_) | ActionResult::Failed => OpOutcome::Ok,
         }
     }
 
     /// Returns the outcome of a probe or monitor.
     fn check_service(&mut self, node: usize, action: OpAction, spec: &ResourceSpec) -> OpOutcome {
-        let (instance, host) = (instance(node, spec), &self.site.hosts[node]);
-        let is_left_over =
-            |op: &RunningOp| op.incarnation != host.incarnation && op.spec.id == spec.id && self::action(op).is_some();
+        let (instance, host) = (instance_of(node, spec), &self.site.hosts[node]);
+        let is_left_over = |op: &RunningOp| {
+            op.incarnation != host.incarnation && op.spec.id == spec.id && self::agent_action(op).is_some()
+        };
         if host.ops.values().any(is_left_over) {
-            return failed(None, "an action of the previous daemon is still running");
+            return failed_outcome(None, "an action of the previous daemon is still running");
         }
 
         let is_false_alarm = self.site.mutant == Some(Mutant::MonitorsFail) && action == OpAction::Monitor;
         let outcome = match host.kernel.services.get(&instance.name) {
             _ if is_false_alarm => return OpOutcome::NotRunning,
             Some(service) if service.promoted || instance.role == Role::Started => OpOutcome::Ok,
-            Some(_) if action == OpAction::Monitor => failed(None, "the service is running, but is not promoted"),
+            Some(_) if action == OpAction::Monitor => {
+                failed_outcome(None, "the service is running, but is not promoted")
+            }
             Some(_) | None => OpOutcome::NotRunning,
         };
 
         if outcome != OpOutcome::Ok {
-            self.append_journal(Fact::FoundStopped(instance));
+            self.append_journal(JournalFact::FoundStopped(instance));
         }
         self.set_promotion_score(node, spec);
         outcome
@@ -179,14 +187,14 @@ impl World {
 
     /// Runs a check that the driver repeats by itself. Returns true if the instance is running.
     pub(crate) fn run_service_monitor(&mut self, node: usize, action: OpAction, spec: &ResourceSpec) -> bool {
-        if self.is_foreign(node, spec) {
+        if self.is_other_nodes_instance(node, spec) {
             return false;
         }
-        let instance = instance(node, spec);
+        let instance = instance_of(node, spec);
         let service = self.site.hosts[node].kernel.services.get(&instance.name);
         let is_running = service.is_some_and(|service| service.promoted || instance.role == Role::Started);
         if action == OpAction::Monitor {
-            self.append_journal(Fact::Monitored(instance));
+            self.append_journal(JournalFact::Monitored(instance));
         }
         self.set_promotion_score(node, spec);
         is_running
@@ -194,14 +202,14 @@ impl World {
 
     /// Calls `crm_master` as an agent does after every action: a running instance has a score, a stopped one has none.
     fn set_promotion_score(&mut self, node: usize, spec: &ResourceSpec) {
-        let Instance { name, .. } = instance(node, spec);
+        let Instance { name, .. } = instance_of(node, spec);
         let host = &mut self.site.hosts[node];
         if !spec.args.iter().any(|arg| arg == "CRM_meta_promotable=true") {
             return;
         }
 
         let is_running = host.kernel.services.contains_key(&name);
-        let scored = &mut host.agents.scored;
+        let scored = &mut host.agents.with_promotion_score;
         let was_scored = if is_running { !scored.insert(name.clone()) } else { scored.remove(&name) };
         if !is_running && !was_scored {
             return;

@@ -5,11 +5,11 @@ use crate::act::ProgramMode;
 use crate::check::Observation;
 use crate::layout::ms;
 use crate::queue::SimEvent;
-use crate::{Mutant, World};
+use crate::{Mutant, Simulator};
 use hearth_controller::{AddressReport, Input, Output, ProviderState};
 use hearth_duties::anycast::{AnycastLine, AnycastSelector, Loopback};
-use hearth_duties::provider::{NewAddresses, ProviderCall, ProviderClient, wanted_clients};
-use hearth_types::address::Location;
+use hearth_duties::provider::{NewAddresses, ProviderCall, ProviderClient, required_clients};
+use hearth_types::address::AddressLocation;
 use hearth_types::{AddressSpec, ResourceId, Timestamp};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -17,19 +17,19 @@ use std::time::Duration;
 
 /// The driver's tasks for addresses.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Worker {
+pub(super) struct AddressWorker {
     new_addresses: NewAddresses,
-    /// The end of the latest gate tick, on the node's clock.
+    /// The time until which the latest renewal keeps the address gate open, on the node's clock.
     lease_end: Timestamp,
     /// Each client, with the response to its call in progress. A call takes until the next poll.
-    clients: BTreeMap<ResourceId, (ProviderClient, Option<Response>)>,
-    lines: AnycastSelector,
+    clients: BTreeMap<ResourceId, (ProviderClient, Option<ProviderResponse>)>,
+    anycast_selector: AnycastSelector,
     anycast: BTreeMap<IpAddr, AnycastTask>,
 }
 
 #[derive(Clone, Debug)]
-enum Response {
-    Query(Result<Location, String>),
+enum ProviderResponse {
+    Query(Result<AddressLocation, String>),
     Request(Result<(), String>),
 }
 
@@ -47,7 +47,7 @@ struct SimulatedLoopback<'a> {
 }
 
 impl Loopback for SimulatedLoopback<'_> {
-    fn has(&self, address: &AddressSpec) -> bool {
+    fn has_address(&self, address: &AddressSpec) -> bool {
         self.addresses.get(&address.ip).is_some_and(|expires| *expires > self.now)
     }
 
@@ -62,7 +62,7 @@ impl Loopback for SimulatedLoopback<'_> {
     }
 }
 
-impl Worker {
+impl AddressWorker {
     pub(super) fn on_output(&mut self, output: &Output) {
         match output {
             Output::StartOp(request) => self.new_addresses.on_operation(request),
@@ -72,14 +72,14 @@ impl Worker {
     }
 }
 
-impl World {
+impl Simulator {
     /// Starts and ends tasks after the duties or the files have changed.
     pub(super) fn update_addresses(&mut self, node: usize) {
         let (now, host) = (self.site.now, &mut self.site.hosts[node]);
         let Some(config) = host.controller.as_ref().map(|controller| controller.config()) else { return };
         let (local_now, duties, worker) = (host.local_time(now), &host.driver.duties, &mut host.driver.addresses);
 
-        let wanted = wanted_clients(config, duties);
+        let wanted = required_clients(config, duties);
         worker.clients.retain(|id, (client, _)| wanted.get(id) == Some(client.settings()));
         for (id, settings) in wanted {
             let create = |id: &ResourceId| {
@@ -89,14 +89,16 @@ impl World {
         }
         worker.new_addresses.on_duties(duties);
 
-        let update = worker.lines.update(config, duties.is_draining && self.site.mutant != Some(Mutant::NeverDrains));
+        let update = worker
+            .anycast_selector
+            .compute_update(config, duties.is_draining && self.site.mutant != Some(Mutant::NeverDrains));
         worker.anycast.retain(|ip, task| update.lines.get(ip) == Some(task.line.settings()));
         for (ip, settings) in update.lines {
             let checks = settings.line.checks.iter().map(|check| CheckRunner::new(check.schedule, now)).collect();
             worker.anycast.entry(ip).or_insert(AnycastTask { line: AnycastLine::new(settings), checks, renew_at: now });
         }
         host.kernel.anycast.retain(|ip, _| update.withdrawn.iter().all(|address| address.ip != *ip));
-        self.report(node, update.reports);
+        self.deliver_address_reports(node, update.reports);
     }
 
     pub(super) fn serve_anycast(&mut self, node: usize) {
@@ -106,16 +108,18 @@ impl World {
             for (index, runner) in task.checks.iter_mut().enumerate() {
                 let name = &task.line.settings().line.checks[index].attribute;
                 if let Some(result) = runner.poll(name, &host.programs, now) {
-                    task.line.on_check(index, result);
+                    task.line.on_check_result(index, result);
                     task.renew_at = now;
                 }
             }
             if now >= task.renew_at {
                 task.renew_at = now + task.line.settings().renewal_period();
-                reports.extend(task.line.apply(&mut SimulatedLoopback { addresses: &mut host.kernel.anycast, now }));
+                reports.extend(
+                    task.line.sync_addresses(&mut SimulatedLoopback { addresses: &mut host.kernel.anycast, now }),
+                );
             }
         }
-        self.report(node, reports);
+        self.deliver_address_reports(node, reports);
     }
 
     pub(super) fn call_providers(&mut self, node: usize) {
@@ -127,8 +131,8 @@ impl World {
         let (mut reports, mut calls) = (Vec::new(), Vec::new());
         for (id, (client, response)) in &mut worker.clients {
             match response.take() {
-                Some(Response::Query(result)) => client.on_where(result, local_now),
-                Some(Response::Request(result)) => client.on_take(result, local_now),
+                Some(ProviderResponse::Query(result)) => client.on_query_result(result, local_now),
+                Some(ProviderResponse::Request(result)) => client.on_request_result(result, local_now),
                 None => {}
             }
             reports.extend(client.take_reports(local_now));
@@ -140,11 +144,11 @@ impl World {
             let response = self.answer_as_provider(node, &id, ip, call);
             self.site.hosts[node].driver.addresses.clients.entry(id).and_modify(|entry| entry.1 = Some(response));
         }
-        self.report(node, reports);
+        self.deliver_address_reports(node, reports);
     }
 
     /// Returns the provider's response. A node reaches the provider over its first network.
-    fn answer_as_provider(&mut self, node: usize, id: &ResourceId, ip: IpAddr, call: ProviderCall) -> Response {
+    fn answer_as_provider(&mut self, node: usize, id: &ResourceId, ip: IpAddr, call: ProviderCall) -> ProviderResponse {
         if call == ProviderCall::Where && self.site.mutant == Some(Mutant::StandbyRequestsAddress) {
             self.answer_as_provider(node, id, ip, ProviderCall::Take);
         }
@@ -153,30 +157,32 @@ impl World {
         let mode = if host.carrier[0] { host.programs.provider } else { ProgramMode::Fails };
         let assumes_assignment = self.site.mutant == Some(Mutant::NeverRequestsAddress);
         match (call, mode) {
-            (ProviderCall::Where, ProgramMode::Fails) => Response::Query(Err("503".into())),
-            (ProviderCall::Where, _) => Response::Query(Ok(match self.site.assigned.get(&ip) {
-                holder if holder == Some(&node) || assumes_assignment => Location::Here,
-                Some(_) => Location::Elsewhere,
-                None => Location::Nowhere,
+            (ProviderCall::Where, ProgramMode::Fails) => ProviderResponse::Query(Err("503".into())),
+            (ProviderCall::Where, _) => ProviderResponse::Query(Ok(match self.site.provider_assignments.get(&ip) {
+                holder if holder == Some(&node) || assumes_assignment => AddressLocation::Here,
+                Some(_) => AddressLocation::Elsewhere,
+                None => AddressLocation::Nowhere,
             })),
-            (ProviderCall::Take, ProgramMode::Fails | ProgramMode::ReadOnly) => Response::Request(Err("403".into())),
-            (ProviderCall::Take, _) if assumes_assignment => Response::Request(Ok(())),
+            (ProviderCall::Take, ProgramMode::Fails | ProgramMode::ReadOnly) => {
+                ProviderResponse::Request(Err("403".into()))
+            }
+            (ProviderCall::Take, _) if assumes_assignment => ProviderResponse::Request(Ok(())),
             (ProviderCall::Take, _) => {
                 self.add_to_timeline(format!("{} requests {ip} from the provider", self.site.name(node)));
                 self.observe(&Observation::AddressRequested { node, resource: id });
                 let delay = if mode == ProgramMode::Slow { ms(800) } else { ms(10) };
                 self.schedule(delay, SimEvent::AddressArrives { ip, node });
-                Response::Request(Ok(()))
+                ProviderResponse::Request(Ok(()))
             }
         }
     }
 
-    fn report(&mut self, node: usize, reports: Vec<AddressReport>) {
+    fn deliver_address_reports(&mut self, node: usize, reports: Vec<AddressReport>) {
         for report in reports {
             let is_overdue = matches!(report, AddressReport::Provider { state: ProviderState::Overdue(_), .. });
             let is_hidden = is_overdue && self.site.mutant == Some(Mutant::HidesOverdue);
             if !is_hidden && !self.site.hosts[node].halted {
-                self.feed(node, Input::Address(report));
+                self.feed_input(node, Input::Address(report));
             }
         }
     }

@@ -2,7 +2,7 @@
 
 use crate::act::ProgramMode;
 use crate::layout::ms;
-use crate::{Mutant, World};
+use crate::{Mutant, Simulator};
 use hearth_controller::{HookState, Input, Output};
 use hearth_duties::hooks::{HookChange, HookEntry, HookTable};
 use hearth_types::Timestamp;
@@ -10,14 +10,14 @@ use std::collections::VecDeque;
 
 /// The task that calls the hooks.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Worker {
+pub(super) struct HookWorker {
     table: HookTable,
     changes: VecDeque<HookChange>,
     /// The call in progress: the index of its hook, whether it will succeed, and when it ends.
     call: Option<(usize, bool, Timestamp)>,
 }
 
-impl Worker {
+impl HookWorker {
     pub(super) fn push(&mut self, change: HookChange) {
         self.changes.push_back(change);
     }
@@ -33,13 +33,14 @@ impl Worker {
     }
 }
 
-impl World {
+impl Simulator {
     /// Loads the hook table that the previous daemon has stored.
     pub(super) fn open_hooks(&mut self, node: usize) {
         let host = &mut self.site.hosts[node];
         let stored = host.programs.hooks_in_run.clone().unwrap_or_else(|| host.programs.hooks_on_disk.clone());
         host.driver.hooks.table = HookTable::new(stored, HookEntry::from_config(&host.config));
-        // This lets the first poll report the retired hooks.
+        // Queue a configuration change, so that the first poll reports the hooks that were removed from the
+        // configuration.
         host.driver.hooks.push(HookChange::Configured(HookEntry::from_config(&host.config)));
     }
 
@@ -77,16 +78,18 @@ impl World {
             programs.hook_states.insert((entry.hook.program, entry.name), succeeds.then_some(state));
         } else if let Some(change) = worker.changes.pop_front() {
             let is_reload = matches!(change, HookChange::Configured(_));
-            worker.table.apply(change);
-            inputs.extend(worker.table.retired_members().filter(|_| is_reload).cloned().map(Input::WatchMembers));
+            worker.table.apply_change(change);
+            inputs.extend(
+                worker.table.members_of_removed_hooks().filter(|_| is_reload).cloned().map(Input::WatchMembers),
+            );
         } else {
             return false;
         }
 
         programs.hooks_in_run =
             Some(worker.table.entries().iter().map(|entry| entry.with_last_call(entry.last_call)).collect());
-        programs.hooks_on_disk = worker.table.for_next_boot();
-        inputs.into_iter().filter(|_| !is_exiting).for_each(|input| self.feed(node, input));
+        programs.hooks_on_disk = worker.table.entries_for_next_boot();
+        inputs.into_iter().filter(|_| !is_exiting).for_each(|input| self.feed_input(node, input));
         true
     }
 }

@@ -9,7 +9,7 @@ mod hooks;
 use crate::act::ProgramMode;
 use crate::layout::ms;
 use crate::queue::SimEvent;
-use crate::world::World;
+use crate::world::Simulator;
 use checks::CheckRunner;
 use hearth_controller::{AddressDuties, HookState, Output};
 use hearth_duties::hooks::HookEntry;
@@ -22,7 +22,7 @@ const POLL_INTERVAL: Duration = ms(25);
 
 /// The real state of the programs that a node's driver runs. It outlasts the daemon.
 #[derive(Clone, Debug, Default)]
-pub struct Programs {
+pub struct ExternalPrograms {
     /// The checks that fail, each with the time at which it began to fail.
     pub failing_checks: BTreeMap<String, Timestamp>,
     /// The behaviour of the provider's program.
@@ -33,13 +33,13 @@ pub struct Programs {
     pub hook: ProgramMode,
     /// The last call since the boot, by program and group name; `None` if it has failed.
     pub hook_states: BTreeMap<(String, String), Option<HookState>>,
-    /// `hooks.json` in the run directory.
+    /// The contents of `hooks.json` in the run directory, which is lost at a reboot.
     pub(crate) hooks_in_run: Option<Vec<HookEntry>>,
-    /// `hooks.json` in the state directory.
+    /// The contents of `hooks.json` in the state directory, which survives a reboot.
     pub(crate) hooks_on_disk: Vec<HookEntry>,
 }
 
-impl Programs {
+impl ExternalPrograms {
     pub(crate) fn lose_power(&mut self) {
         self.hook_states.clear();
         self.hooks_in_run = None;
@@ -48,23 +48,23 @@ impl Programs {
 
 /// The state of one daemon's driver.
 #[derive(Clone, Debug, Default)]
-pub struct Driver {
+pub struct DutyDriver {
     /// True if the duties must be computed again.
     is_stale: bool,
     duties: AddressDuties,
     checks: BTreeMap<String, CheckRunner>,
-    hooks: hooks::Worker,
-    addresses: addresses::Worker,
+    hooks: hooks::HookWorker,
+    addresses: addresses::AddressWorker,
 }
 
-impl Driver {
+impl DutyDriver {
     /// Notes the outputs of one input, before any of them is executed.
     pub(crate) fn on_outputs(&mut self, outputs: &[Output]) {
         self.is_stale |= outputs.iter().any(AddressDuties::may_change_with);
     }
 }
 
-impl World {
+impl Simulator {
     /// Starts the driver of a new daemon.
     pub(crate) fn start_duties(&mut self, node: usize) {
         if self.site.layout.has_duties() {
@@ -109,10 +109,15 @@ impl World {
         }
 
         self.schedule(POLL_INTERVAL, SimEvent::Duties { node, incarnation });
-        let steps =
-            [World::refresh_duties, World::run_checks, World::call_providers, World::serve_anycast, World::call_hooks];
+        let steps = [
+            Simulator::refresh_duties,
+            Simulator::run_checks,
+            Simulator::call_providers,
+            Simulator::serve_anycast,
+            Simulator::call_hooks,
+        ];
         for step in steps {
-            // A report of the previous step may have ended the daemon.
+            // The previous step may have sent an input that made the daemon exit.
             if self.site.hosts[node].is_responsive() {
                 step(self, node);
             }

@@ -10,15 +10,15 @@ use crate::swarm::{Run, Step};
 use std::sync::Arc;
 use std::time::Duration;
 
-const NEEDS: &str = "needs::127.0.0.1:80";
-const PREFERS: &str = "prefers::127.0.0.1:81";
+const NEEDS_CHECK: &str = "needs::127.0.0.1:80";
+const PREFERS_CHECK: &str = "prefers::127.0.0.1:81";
 const ANYCAST_NEEDS: &str = "needs::127.0.0.1:53";
 /// The first member of the group that has the features.
-pub(crate) const ADDRESS: &str = "10.0.0.50";
+pub(crate) const FEATURE_GROUP_ADDRESS: &str = "10.0.0.50";
 /// The first wire version with which checks, providers and `hearth apply` work.
 const FEATURES_WIRE_VERSION: u8 = 6;
 /// A pause that is longer than the timeout of any rule for a steady cluster.
-pub(crate) const PAUSE: Duration = ms(7000);
+pub(crate) const SETTLE_PAUSE: Duration = ms(7000);
 
 /// The features of one cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
@@ -33,7 +33,7 @@ pub struct Features {
     pub(crate) moves: bool,
     pub(crate) standby: bool,
     pub(crate) stop_all: bool,
-    pub(crate) applies: bool,
+    pub(crate) uses_hearth_apply: bool,
     pub(crate) adoption: bool,
 }
 
@@ -54,7 +54,7 @@ impl Features {
             moves: draw_flag(),
             standby: draw_flag(),
             stop_all: draw_flag(),
-            applies: draw_flag(),
+            uses_hearth_apply: draw_flag(),
             adoption: draw_flag(),
         })
     }
@@ -63,25 +63,25 @@ impl Features {
     pub(crate) fn haresources(&self, variant: usize) -> String {
         let tokens = [
             (self.provider, "assigned::/bin/provider"),
-            (self.needs && variant != 2, NEEDS),
-            (self.prefers && variant != 2, PREFERS),
+            (self.needs && variant != 2, NEEDS_CHECK),
+            (self.prefers && variant != 2, PREFERS_CHECK),
             (self.hooks, if variant == 1 { "notify::/bin/other-hook" } else { "notify::/bin/hook" }),
         ];
         let tokens: Vec<&str> =
             tokens.into_iter().filter_map(|(is_enabled, token)| is_enabled.then_some(token)).collect();
         let anycast = if self.anycast { format!("everybody 10.9.0.1/32/lo {ANYCAST_NEEDS}\n") } else { String::new() };
-        format!("a {ADDRESS} {}\n{anycast}", tokens.join(" "))
+        format!("a {FEATURE_GROUP_ADDRESS} {}\n{anycast}", tokens.join(" "))
     }
 
     /// Returns faults of a random node, each with the act that repairs it.
-    pub(crate) fn faults(&self, rng: &mut Rng, nodes: usize) -> Vec<(Act, Act)> {
+    pub(crate) fn draw_faults(&self, rng: &mut Rng, nodes: usize) -> Vec<(Act, Act)> {
         let node = rng.index(nodes);
         let on_node = |fault, repair| (Act::Feature(node, fault), Act::Feature(node, repair));
         let check = |name: &str| on_node(FeatureAct::Check(name.into(), false), FeatureAct::Check(name.into(), true));
         let mode = *rng.pick(&[ProgramMode::Slow, ProgramMode::Fails, ProgramMode::ReadOnly]);
         let faults = [
-            (self.needs, check(NEEDS)),
-            (self.prefers, check(PREFERS)),
+            (self.needs, check(NEEDS_CHECK)),
+            (self.prefers, check(PREFERS_CHECK)),
             (self.anycast, check(ANYCAST_NEEDS)),
             (self.provider, on_node(FeatureAct::Provider(mode), FeatureAct::Provider(ProgramMode::Works))),
             (self.hooks, on_node(FeatureAct::Hook(mode), FeatureAct::Hook(ProgramMode::Works))),
@@ -91,15 +91,18 @@ impl Features {
     }
 
     /// Returns the acts of one random incident: those that begin it, and those that end it.
-    fn incident(&self, rng: &mut Rng, layout: &Layout) -> (Vec<Act>, Vec<Act>) {
+    fn draw_incident(&self, rng: &mut Rng, layout: &Layout) -> (Vec<Act>, Vec<Act>) {
         let nodes = layout.names.len();
         let (node, other) = (rng.index(nodes), rng.index(nodes));
         let command = |act| vec![Act::Feature(node, act)];
         let group = rng.pick(&layout.variants[0]).id.to_string();
-        let faults = self.faults(rng, nodes).into_iter().map(|(fault, repair)| (true, vec![fault], vec![repair]));
+        let faults = self.draw_faults(rng, nodes).into_iter().map(|(fault, repair)| (true, vec![fault], vec![repair]));
         // The group moves to a node on which the provider's program does not work.
         let refused = |mode| Act::Feature(other, FeatureAct::Provider(mode));
-        let overdue = vec![refused(ProgramMode::ReadOnly), Act::Feature(node, FeatureAct::Move(ADDRESS.into(), other))];
+        let overdue = vec![
+            refused(ProgramMode::ReadOnly),
+            Act::Feature(node, FeatureAct::Move(FEATURE_GROUP_ADDRESS.into(), other)),
+        ];
         let commands = [
             (self.moves, command(FeatureAct::Move(group, other)), Vec::new()),
             (self.provider, overdue, vec![refused(ProgramMode::Works)]),
@@ -110,7 +113,7 @@ impl Features {
                 command(FeatureAct::NodeStandby(other, false)),
             ),
             (self.stop_all, command(FeatureAct::StopAll), (0..nodes).map(Act::Start).collect()),
-            (self.applies, command(FeatureAct::Apply(rng.index(layout.variants.len()))), Vec::new()),
+            (self.uses_hearth_apply, command(FeatureAct::Apply(rng.index(layout.variants.len()))), Vec::new()),
         ];
 
         let possible: Vec<_> = faults.chain(commands).filter(|(is_enabled, ..)| *is_enabled).collect();
@@ -122,25 +125,25 @@ impl Features {
     }
 
     fn apply_to_layout(&self, layout: &mut Layout) {
-        (layout.ping_nodes, layout.applies) = (self.ping_nodes, self.applies);
-        let parse = |variant| Arc::new(layout.parse(Some(&self.haresources(variant)), None));
+        (layout.ping_nodes, layout.uses_hearth_apply) = (self.ping_nodes, self.uses_hearth_apply);
+        let parse = |variant| Arc::new(layout.parse_config(Some(&self.haresources(variant)), None));
         layout.duties = (0..layout.variants.len()).map(parse).collect();
         let resources = layout.variants.iter_mut().flatten().flat_map(|group| &mut group.resources);
         resources
             .filter(|spec| self.stateless && ["web", "log"].contains(&spec.id.as_str()))
-            .for_each(|spec| spec.owns.clear());
+            .for_each(|spec| spec.exclusive_objects.clear());
     }
 }
 
 /// Adds features to a run. If `is_sparse` is true, a pause follows each of their acts.
-pub(crate) fn add(mut run: Run, is_sparse: bool) -> Run {
+pub(crate) fn add_features(mut run: Run, is_sparse: bool) -> Run {
     // The commands and checkers for a changing list of nodes assume plain groups.
     let Some(features) = Features::draw(run.seed).filter(|_| run.layout.changing_node.is_none()) else { return run };
     features.apply_to_layout(&mut run.layout);
     for step in &mut run.steps {
         match &mut step.act {
             Act::InstallPackage(_, version) => *version = FEATURES_WIRE_VERSION.max(*version),
-            Act::Reload(node, variant) if features.applies => {
+            Act::Reload(node, variant) if features.uses_hearth_apply => {
                 step.act = Act::Feature(*node, FeatureAct::Apply(*variant))
             }
             _ => {}
@@ -153,35 +156,35 @@ pub(crate) fn add(mut run: Run, is_sparse: bool) -> Run {
     // running.
     let has_restore = run.steps.iter().any(|step| matches!(step.act, Act::Restore(_)));
     for _ in (0..count).filter(|_| !has_restore) {
-        let (begin, end) = features.incident(&mut rng, &run.layout);
+        let (begin, end) = features.draw_incident(&mut rng, &run.layout);
         let mut earliest = run.layout.names.len();
         for acts in [begin, end] {
             let follows_pause = |index: &usize| !is_sparse || run.steps[index - 1].wait > ms(4000);
             let positions: Vec<usize> = (earliest..=run.steps.len()).filter(follows_pause).collect();
             let index = *rng.pick(&positions);
             let longest = *rng.pick(&[ms(30), ms(300), ms(1500), ms(3000)]);
-            let pause = if is_sparse { PAUSE } else { rng.duration(ms(0), longest) };
+            let pause = if is_sparse { SETTLE_PAUSE } else { rng.duration(ms(0), longest) };
             earliest = index + acts.len();
-            run.steps.splice(index..index, steps(acts, pause));
+            run.steps.splice(index..index, steps_with_final_pause(acts, pause));
         }
     }
 
     if features.adoption {
         let first = run.steps.iter().position(|step| !matches!(step.act, Act::InstallPackage(..))).unwrap_or(0);
-        run.steps.splice(first..first, adoption(&mut rng, &run.layout));
+        run.steps.splice(first..first, adoption_steps(&mut rng, &run.layout));
     }
     run
 }
 
 /// Returns steps that pause only after the last act.
-fn steps(acts: Vec<Act>, pause: Duration) -> Vec<Step> {
+fn steps_with_final_pause(acts: Vec<Act>, pause: Duration) -> Vec<Step> {
     let last = acts.len().saturating_sub(1);
     let step = |(index, act)| Step { act, wait: if index == last { pause } else { Duration::ZERO } };
     acts.into_iter().enumerate().map(step).collect()
 }
 
 /// Returns the steps for the first start of a cluster whose groups are already running.
-fn adoption(rng: &mut Rng, layout: &Layout) -> Vec<Step> {
+fn adoption_steps(rng: &mut Rng, layout: &Layout) -> Vec<Step> {
     let nodes = 0..layout.names.len();
     let owners: Vec<usize> = nodes.clone().filter(|node| layout.witness != Some(*node)).collect();
     // A node that cannot join within `initdead` may duplicate the resources that it has found. The manual treats that
@@ -195,12 +198,12 @@ fn adoption(rng: &mut Rng, layout: &Layout) -> Vec<Step> {
         acts.extend(members.map(|member| Act::StartByHand { node, resource: member.id.to_string() }));
     }
 
-    let mut all = steps(acts, Duration::ZERO);
+    let mut all = steps_with_final_pause(acts, Duration::ZERO);
     let spread = ms(600) / nodes.len() as u32;
     all.extend(nodes.clone().map(|node| Step { act: Act::Start(node), wait: rng.duration(ms(0), spread) }));
     let node = rng.index(nodes.len());
     if rng.chance(300) {
-        all.extend(steps(vec![Act::Kill(node), Act::Start(node)], Duration::ZERO));
+        all.extend(steps_with_final_pause(vec![Act::Kill(node), Act::Start(node)], Duration::ZERO));
     }
     if let Some(last) = all.last_mut().filter(|_| !is_disturbed) {
         last.wait = ms(3000);

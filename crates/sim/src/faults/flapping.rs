@@ -10,23 +10,23 @@ use crate::swarm::Step;
 use hearth_types::ResourceKind;
 
 /// The number of failed starts whose retry delays are checked. The last delay is four times as long as the first.
-const FAILURES: u32 = 3;
+const FAILED_START_COUNT: u32 = 3;
 /// The number of times that one node is lost. The third loss quarantines it.
-const LOSSES: usize = 4;
+const NODE_LOSS_COUNT: usize = 4;
 /// The number of cable pulls, alternating between two nodes. After the last ones, a port counts as restored only after
 /// 8 s.
-const PULLS: usize = 8;
+const CABLE_PULL_COUNT: usize = 8;
 
-/// Replaces all other faults with one such incident, and returns true if it did. That happens in one of 30 runs with
-/// two to five nodes, and in one of eight if they have power switches.
-pub(crate) fn draw(rng: &mut Rng, layout: &mut Layout, steps: &mut Vec<Step>) -> bool {
+/// Replaces all other faults with a single repeated or persistent fault, and returns true if it did. This happens in
+/// one of 30 runs with two to five nodes, and in one of eight if the nodes have power switches.
+pub(crate) fn draw_repeated_fault(rng: &mut Rng, layout: &mut Layout, steps: &mut Vec<Step>) -> bool {
     let permille = if layout.stonith { 125 } else { 33 };
     if !(2..=5).contains(&layout.names.len()) || layout.changing_node.is_some() || !rng.chance(permille) {
         return false;
     }
 
     let group = layout.variants[0][0].clone();
-    let Some(node) = group.preferred.first().and_then(|name| layout.node(name.as_str())) else { return false };
+    let Some(node) = group.preferred_nodes.first().and_then(|name| layout.node(name.as_str())) else { return false };
     let other = (0..layout.names.len()).find(|other| *other != node && layout.witness != Some(*other));
     let script = group.resources.iter().find(|spec| matches!(spec.kind, ResourceKind::Script));
     let (Some(other), Some(script)) = (other, script) else { return false };
@@ -52,13 +52,13 @@ pub(crate) fn draw(rng: &mut Rng, layout: &mut Layout, steps: &mut Vec<Step>) ->
         let timeout = rng.duration(ms(900), ms(1500));
         layout.timing.failure_timeout = Some(timeout);
         let fault = Act::Agent { node, resource, fault: Some(AgentFault::FailStart) };
-        let total_wait = timeout * ((1 << FAILURES) + 1) + ms(4000);
+        let total_wait = timeout * ((1 << FAILED_START_COUNT) + 1) + ms(4000);
         let acts = [(fault, ms(0)), (Act::Standby(node), ms(1500)), (Act::Failback(other), total_wait)];
         steps.extend(acts.map(|(act, wait)| Step { act, wait }));
         return true;
     }
 
-    for _ in 0..LOSSES {
+    for _ in 0..NODE_LOSS_COUNT {
         steps.push(Step { act: Act::PowerOff(node), wait: rng.duration(ms(1000), ms(2500)) });
         steps.push(Step { act: Act::Start(node), wait: rng.duration(ms(2500), ms(4000)) });
     }
@@ -68,7 +68,7 @@ pub(crate) fn draw(rng: &mut Rng, layout: &mut Layout, steps: &mut Vec<Step>) ->
 /// Unplugs and reconnects the service network on each node in turn, as when a switch is replaced. One of the two is
 /// always connected.
 fn pull_cables_alternately(rng: &mut Rng, nodes: [usize; 2], steps: &mut Vec<Step>) {
-    for index in 0..PULLS {
+    for index in 0..CABLE_PULL_COUNT {
         let node = nodes[index % 2];
         steps.push(Step { act: Act::Pull { node, link: 0 }, wait: rng.duration(ms(4200), ms(5000)) });
         steps.push(Step { act: Act::Plug { node, link: 0 }, wait: rng.duration(ms(100), ms(2500)) });

@@ -8,7 +8,7 @@ use crate::act::Act;
 use crate::layout::{Layout, LinkKind, ms};
 use crate::rng::Rng;
 use crate::swarm::Step;
-use crate::world::World;
+use crate::world::Simulator;
 use hearth_control::Request;
 use hearth_controller::{CLEAN_WHEN_OFF_WIRE_VERSION, ClusterState, FENCED_WIRE_VERSION, NodeState};
 use hearth_types::NodeName;
@@ -28,9 +28,9 @@ pub(crate) fn choose_changing_node(rng: &mut Rng, layout: &mut Layout) {
         // haresources must not name the removed node, or the daemons would reject the new ha.cf.
         let (name, other) = (layout.names[removed].clone(), layout.names[(removed + 1) % nodes].clone());
         for group in layout.variants.iter_mut().flatten() {
-            group.preferred.retain(|preferred| *preferred != name);
-            if group.preferred.is_empty() {
-                group.preferred.push(other.clone());
+            group.preferred_nodes.retain(|preferred| *preferred != name);
+            if group.preferred_nodes.is_empty() {
+                group.preferred_nodes.push(other.clone());
             }
         }
         return;
@@ -46,29 +46,33 @@ pub(crate) fn choose_changing_node(rng: &mut Rng, layout: &mut Layout) {
 
 /// Inserts the steps of the change, either together or spread between the other faults. Returns the final list of
 /// nodes.
-pub(crate) fn draw(rng: &mut Rng, layout: &Layout, steps: &mut Vec<Step>) -> Option<Vec<usize>> {
+pub(crate) fn insert_node_list_change(rng: &mut Rng, layout: &Layout, steps: &mut Vec<Step>) -> Option<Vec<usize>> {
     let changing = layout.changing_node?;
     let all: Vec<usize> = (0..layout.names.len()).collect();
-    let without: Vec<usize> = all.iter().copied().filter(|node| *node != changing).collect();
+    let remaining_nodes: Vec<usize> = all.iter().copied().filter(|node| *node != changing).collect();
     let is_added = layout.adds_node;
-    let change = if is_added { add_node(rng, layout, &all, &without) } else { remove_node(rng, &without, changing) };
-    let from = insert(rng, layout, steps, 0, change);
+    let change = if is_added {
+        add_node(rng, layout, &all, &remaining_nodes)
+    } else {
+        remove_node(rng, &remaining_nodes, changing)
+    };
+    let from = insert_steps(rng, layout, steps, 0, change);
 
     // A running cluster of three cannot shrink to a pair.
-    let is_reversed = rng.chance(200) && without.len() > 2;
+    let is_reversed = rng.chance(200) && remaining_nodes.len() > 2;
     if is_reversed {
         let reversal = if is_added {
-            remove_node(rng, &without, changing)
+            remove_node(rng, &remaining_nodes, changing)
         } else {
             edit_lists_and_start(rng, &all, &all, changing)
         };
-        insert(rng, layout, steps, from, reversal);
+        insert_steps(rng, layout, steps, from, reversal);
     }
-    Some(if is_added == is_reversed { without } else { all })
+    Some(if is_added == is_reversed { remaining_nodes } else { all })
 }
 
 /// Inserts `new_steps` in order, no earlier than index `from`. Returns the index at which the insertion began.
-fn insert(rng: &mut Rng, layout: &Layout, steps: &mut Vec<Step>, from: usize, new_steps: Vec<Step>) -> usize {
+fn insert_steps(rng: &mut Rng, layout: &Layout, steps: &mut Vec<Step>, from: usize, new_steps: Vec<Step>) -> usize {
     let first = from.max(layout.names.len());
     let first = first.min(steps.len());
     let start = first + rng.index(steps.len() + 1 - first);
@@ -86,7 +90,7 @@ fn insert(rng: &mut Rng, layout: &Layout, steps: &mut Vec<Step>, from: usize, ne
     start
 }
 
-fn step(rng: &mut Rng, act: Act) -> Step {
+fn step_with_random_delay(rng: &mut Rng, act: Act) -> Step {
     let longest = [ms(30), ms(300), ms(1500)][rng.index(3)];
     Step { act, wait: rng.duration(ms(0), longest) }
 }
@@ -98,16 +102,20 @@ fn add_node(rng: &mut Rng, layout: &Layout, all: &[usize], others: &[usize]) -> 
         return edit_lists_and_start(rng, others, all, changing);
     }
     let targets: Vec<usize> = (0..1 + rng.index(3)).map(|_| *rng.pick(others)).collect();
-    let mut steps: Vec<Step> = targets.into_iter().map(|target| step(rng, Act::NodeAdd(target, changing))).collect();
+    let mut steps: Vec<Step> =
+        targets.into_iter().map(|target| step_with_random_delay(rng, Act::NodeAdd(target, changing))).collect();
     let index = rng.index(steps.len() + 1);
-    steps.insert(index, step(rng, Act::Start(changing)));
+    steps.insert(index, step_with_random_delay(rng, Act::Start(changing)));
     steps
 }
 
 fn remove_node(rng: &mut Rng, others: &[usize], changing: usize) -> Vec<Step> {
     if rng.chance(500) {
         let targets: Vec<usize> = (0..1 + rng.index(3)).map(|_| *rng.pick(others)).collect();
-        return targets.into_iter().map(|target| step(rng, Act::NodeRemove(target, changing))).collect();
+        return targets
+            .into_iter()
+            .map(|target| step_with_random_delay(rng, Act::NodeRemove(target, changing)))
+            .collect();
     }
     let mut steps = vec![Step { act: Act::Stop(changing), wait: rng.duration(ms(0), ms(1500)) }];
     steps.extend(edit_lists(rng, others, others));
@@ -119,7 +127,7 @@ fn remove_node(rng: &mut Rng, others: &[usize], changing: usize) -> Vec<Step> {
 fn edit_lists_and_start(rng: &mut Rng, edited: &[usize], names: &[usize], node_to_start: usize) -> Vec<Step> {
     let mut steps = edit_lists(rng, edited, names);
     let index = rng.index(steps.len() + 1);
-    steps.insert(index, step(rng, Act::Start(node_to_start)));
+    steps.insert(index, step_with_random_delay(rng, Act::Start(node_to_start)));
     steps
 }
 
@@ -130,7 +138,7 @@ fn edit_lists(rng: &mut Rng, edited: &[usize], names: &[usize]) -> Vec<Step> {
         let node = remaining.swap_remove(rng.index(remaining.len()));
         // The operator forgets some nodes until the recovery phase.
         if rng.chance(850) {
-            steps.push(step(rng, Act::SetNodeList(node, names.to_vec())));
+            steps.push(step_with_random_delay(rng, Act::SetNodeList(node, names.to_vec())));
         }
     }
     steps
@@ -138,18 +146,18 @@ fn edit_lists(rng: &mut Rng, edited: &[usize], names: &[usize]) -> Vec<Step> {
 
 /// Performs the operator's next action towards completing the change of the node list. Called once a second during the
 /// recovery.
-pub(crate) fn complete_change(world: &mut World, second: usize) {
+pub(crate) fn complete_node_list_change(world: &mut Simulator, second: usize) {
     let Some(list) = world.site.final_node_list.clone() else { return };
     if let Some(removed) = world.site.layout.changing_node.filter(|changing| !list.contains(changing)) {
         if must_rejoin_first(world, removed) {
             world.site.final_node_list = Some((0..world.site.layout.names.len()).collect());
-            return world.start(removed);
+            return world.start_daemon(removed);
         }
-        retire_node(world, &list, removed, second);
+        decommission_node(world, &list, removed, second);
     }
 
     for node in list.iter().copied() {
-        let is_final_list = |world: &World, names: &[NodeName]| {
+        let is_final_list = |world: &Simulator, names: &[NodeName]| {
             names.len() == list.len() && list.iter().all(|node| names.contains(&world.site.layout.names[*node]))
         };
         let host = &world.site.hosts[node];
@@ -157,7 +165,7 @@ pub(crate) fn complete_change(world: &mut World, second: usize) {
             world.act(&Act::SetNodeList(node, list.clone()));
         } else if host.is_responsive() && !is_final_list(world, &host.node_list) {
             let variant = host.variant;
-            world.reload(node, variant);
+            world.reload_variant(node, variant);
             restart_if_no_quorum(world, node, second);
         }
     }
@@ -165,7 +173,7 @@ pub(crate) fn complete_change(world: &mut World, second: usize) {
 
 /// Restarts a daemon that has no quorum, every fifth second. Its status tells the operator that only a restart can load
 /// the new list.
-fn restart_if_no_quorum(world: &mut World, node: usize, second: usize) {
+fn restart_if_no_quorum(world: &mut Simulator, node: usize, second: usize) {
     if second % 5 == 4 && world.site.status(node).is_some_and(|status| !status.quorum) {
         world.act(&Act::Kill(node));
         world.act(&Act::Start(node));
@@ -174,7 +182,7 @@ fn restart_if_no_quorum(world: &mut World, node: usize, second: usize) {
 
 /// Returns true if the removed node must be added back first, as the status advises. The wire version in use is then
 /// too old to confirm that the node is off, and cannot be raised while the node is absent.
-fn must_rejoin_first(world: &World, removed: usize) -> bool {
+fn must_rejoin_first(world: &Simulator, removed: usize) -> bool {
     let hosts = &world.site.hosts;
     let mut states = hosts.iter().filter_map(|host| host.controller.as_ref()?.cluster_state());
     let name = &world.site.layout.names[removed];
@@ -183,13 +191,14 @@ fn must_rejoin_first(world: &World, removed: usize) -> bool {
         |state: &ClusterState| state.nodes.get(name).is_some_and(NodeState::is_unclean_before_joining);
     let is_blocked = |state: &ClusterState| {
         let needed = if has_never_joined(state) { CLEAN_WHEN_OFF_WIRE_VERSION } else { FENCED_WIRE_VERSION };
-        state.wire_version < needed && (has_never_joined(state) || state.active_on(name).next().is_some())
+        state.wire_version < needed && (has_never_joined(state) || state.resources_active_on(name).next().is_some())
     };
     is_off && states.any(is_blocked)
 }
 
-/// Takes the next step in retiring a node: stops its daemon, then switches it off, then confirms that it is off.
-fn retire_node(world: &mut World, list: &[usize], removed: usize, second: usize) {
+/// Performs the next step in decommissioning a node: stops its daemon, then switches it off, then confirms that it is
+/// off.
+fn decommission_node(world: &mut Simulator, list: &[usize], removed: usize, second: usize) {
     let host = &world.site.hosts[removed];
     if host.is_responsive() {
         world.request(removed, Request::Stop);

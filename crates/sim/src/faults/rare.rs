@@ -21,7 +21,7 @@ fn random_position(rng: &mut Rng, layout: &Layout, steps: &[Step]) -> usize {
 
 /// Adds a second host with the name of a node to one run in eight (R-WIRE-4). It stays for a while, or until the
 /// recovery.
-pub(crate) fn duplicates(rng: &mut Rng, layout: &Layout, steps: &mut Vec<Step>) {
+pub(crate) fn add_duplicate_node(rng: &mut Rng, layout: &Layout, steps: &mut Vec<Step>) {
     if layout.names.len() < 2 || !rng.chance(125) {
         return;
     }
@@ -37,7 +37,7 @@ pub(crate) fn duplicates(rng: &mut Rng, layout: &Layout, steps: &mut Vec<Step>) 
 
 /// Keeps a node from receiving heartbeats although its cables are intact, in one run of seven (R-MEM-6). The cause is a
 /// firewall on that node or on all nodes, another program on its port, or a wrong key.
-pub(crate) fn blocked_heartbeats(rng: &mut Rng, layout: &Layout, steps: &mut Vec<Step>) {
+pub(crate) fn add_blocked_heartbeats(rng: &mut Rng, layout: &Layout, steps: &mut Vec<Step>) {
     if layout.names.len() < 2 || !rng.chance(143) {
         return;
     }
@@ -65,13 +65,13 @@ pub(crate) fn blocked_heartbeats(rng: &mut Rng, layout: &Layout, steps: &mut Vec
     let from = random_position(rng, layout, steps);
     let to = from + rng.index(steps.len() - from + 1);
     if rng.chance(500) {
-        insert(steps, to, ends, rng.duration(ms(0), ms(1500)));
+        insert_simultaneous_acts(steps, to, ends, rng.duration(ms(0), ms(1500)));
     }
-    insert(steps, from, begins, rng.duration(ms(500), ms(4000)));
+    insert_simultaneous_acts(steps, from, begins, rng.duration(ms(500), ms(4000)));
 }
 
 /// Inserts acts that happen at the same moment, followed by a wait.
-fn insert(steps: &mut Vec<Step>, index: usize, acts: Vec<Act>, wait: Duration) {
+fn insert_simultaneous_acts(steps: &mut Vec<Step>, index: usize, acts: Vec<Act>, wait: Duration) {
     let count = acts.len();
     let waits = (1..=count).map(|number| if number == count { wait } else { Duration::ZERO });
     let new_steps: Vec<Step> = acts.into_iter().zip(waits).map(|(act, wait)| Step { act, wait }).collect();
@@ -93,7 +93,7 @@ pub(crate) fn worsen_faults(rng: &mut Rng, steps: &mut [Step]) {
 }
 
 /// Makes one disk take seconds for each write in one run of six (R-LEDGER-3), for a while or until the recovery.
-pub(crate) fn hanging_disks(rng: &mut Rng, layout: &Layout, steps: &mut Vec<Step>) {
+pub(crate) fn add_hanging_disk(rng: &mut Rng, layout: &Layout, steps: &mut Vec<Step>) {
     if !rng.chance(167) {
         return;
     }
@@ -110,8 +110,8 @@ pub(crate) fn hanging_disks(rng: &mut Rng, layout: &Layout, steps: &mut Vec<Step
 /// Kills a frozen daemon shortly before its watchdog expires, in one of three runs with watchdogs. Closing the device
 /// delays the reset by a whole timeout (R-LEASE-7). The node is then left alone until about when the others may
 /// conclude that it was reset.
-pub(crate) fn kills_before_reset(rng: &mut Rng, layout: &Layout, steps: &mut Vec<Step>) {
-    let Some(timeout) = layout.reset_after().filter(|_| rng.chance(333)) else { return };
+pub(crate) fn add_kill_before_reset(rng: &mut Rng, layout: &Layout, steps: &mut Vec<Step>) {
+    let Some(timeout) = layout.watchdog_reset_delay().filter(|_| rng.chance(333)) else { return };
     let node = rng.index(layout.names.len());
     let from = random_position(rng, layout, steps);
     let frozen = Step { act: Act::Freeze(node), wait: rng.duration(timeout / 2, timeout) };
@@ -132,7 +132,7 @@ pub(crate) fn choose_disk_tiebreaker(rng: &mut Rng, layout: &mut Layout) {
 
 /// Makes the paths to the tiebreaker disk fail, hang or slow down; a write that hangs may land late. Half of the time,
 /// a split follows, so that the lock is contested during the fault.
-pub(crate) fn lock_path_faults(rng: &mut Rng, layout: &Layout, steps: &mut Vec<Step>) {
+pub(crate) fn add_lock_path_faults(rng: &mut Rng, layout: &Layout, steps: &mut Vec<Step>) {
     if !layout.tiebreaker_disk {
         return;
     }
@@ -155,7 +155,7 @@ pub(crate) fn lock_path_faults(rng: &mut Rng, layout: &Layout, steps: &mut Vec<S
 
 /// Makes a fence device confirm late in some runs with fence devices. The fence timeout may or may not be long enough
 /// for it (R-PAIR-3).
-pub(crate) fn late_fence_responses(rng: &mut Rng, layout: &mut Layout, steps: &mut Vec<Step>) {
+pub(crate) fn add_late_fence_response(rng: &mut Rng, layout: &mut Layout, steps: &mut Vec<Step>) {
     if !layout.stonith || !rng.chance(400) {
         return;
     }
@@ -176,7 +176,7 @@ pub(crate) fn late_fence_responses(rng: &mut Rng, layout: &mut Layout, steps: &m
 }
 
 /// Adds `hearth release` commands to one run in four, whether or not there is anything to release.
-pub(crate) fn releases(rng: &mut Rng, layout: &Layout, steps: &mut Vec<Step>) {
+pub(crate) fn add_release_commands(rng: &mut Rng, layout: &Layout, steps: &mut Vec<Step>) {
     if !rng.chance(250) {
         return;
     }

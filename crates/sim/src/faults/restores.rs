@@ -13,7 +13,7 @@ use crate::swarm::Step;
 use std::time::Duration;
 
 /// Adds a backup and a restore of one disk between the other faults, in one run of four.
-pub(crate) fn draw(rng: &mut Rng, layout: &Layout, steps: &mut Vec<Step>) {
+pub(crate) fn insert_backup_and_restore(rng: &mut Rng, layout: &Layout, steps: &mut Vec<Step>) {
     let nodes = layout.names.len();
     if nodes == 1 || !rng.chance(250) {
         return;
@@ -31,7 +31,8 @@ pub(crate) fn draw(rng: &mut Rng, layout: &Layout, steps: &mut Vec<Step>) {
     steps.insert(backup_index, step(Act::Backup(node), ms(0)));
 
     if nodes > 2 {
-        // With three nodes, a restored node and a node without state would be a majority that has forgotten.
+        // With three nodes, a restored node and a node without state would form a majority that has lost committed
+        // changes. Replace the state losses with kills.
         for step in steps {
             if let Act::LoseState(node) = step.act {
                 step.act = Act::Kill(node);
@@ -85,8 +86,8 @@ fn restore_after_power_failure(rng: &mut Rng, layout: &Layout, before: &[Step], 
     steps.extend((0..nodes).map(|other| step(Act::PowerOff(other), ms(0))));
     steps.push(step(Act::Restore(node), ms(100)));
 
-    // The restored and the absent node start first. They would elect a leader after 100 ms, and a node that knows
-    // better starts before warntime (250 ms) is over.
+    // The restored node and the absent node start first, and would elect a leader after 100 ms. A node with the current
+    // state starts before warntime (250 ms) has elapsed.
     let mut first = [absent, node];
     first.rotate_left(rng.index(2));
     let others = (0..nodes).filter(|other| !first.contains(other));
@@ -97,7 +98,8 @@ fn restore_after_power_failure(rng: &mut Rng, layout: &Layout, before: &[Step], 
     steps
 }
 
-/// Returns steps after which every node is running, hears all the others and has written its state.
+/// Returns steps after which every node is running, receives heartbeats from all other nodes, and has written its
+/// state.
 fn repair_all(layout: &Layout, before: &[Step]) -> Vec<Step> {
     let mut acts = vec![Act::Heal];
     for node in 0..layout.names.len() {

@@ -10,7 +10,7 @@ use hearth_wire::NEWEST_VERSION;
 use std::time::Duration;
 
 /// A pause that is longer than the timeout of any checker.
-const PAUSE: Duration = ms(4500);
+const PAUSE_AFTER_FAULT: Duration = ms(4500);
 
 /// Returns the cluster of `seed` with one to three faults, and a pause after each.
 pub fn draw(seed: u64, nodes: Option<usize>) -> Run {
@@ -32,7 +32,7 @@ pub fn draw(seed: u64, nodes: Option<usize>) -> Run {
         let version = RELEASED_WIRE_VERSION + rng.below(versions) as u8;
         steps.insert(0, step(Act::InstallPackage(node, version), Duration::ZERO));
     }
-    super::features::add(Run { seed, layout, steps, lost: Vec::new(), final_node_list: None }, true)
+    super::features::add_features(Run { seed, layout, steps, lost_nodes: Vec::new(), final_node_list: None }, true)
 }
 
 fn step(act: Act, wait: Duration) -> Step {
@@ -41,7 +41,7 @@ fn step(act: Act, wait: Duration) -> Step {
 
 fn add_pause(rng: &mut Rng, steps: &mut [Step]) {
     if let Some(last) = steps.last_mut() {
-        last.wait += PAUSE + rng.duration(ms(0), ms(500));
+        last.wait += PAUSE_AFTER_FAULT + rng.duration(ms(0), ms(500));
     }
 }
 

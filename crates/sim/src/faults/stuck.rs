@@ -8,8 +8,9 @@ use crate::layout::{Layout, ms};
 use crate::rng::Rng;
 use crate::swarm::Step;
 
-/// Inserts this incident at a random position in half of the runs with watchdogs.
-pub(crate) fn draw(rng: &mut Rng, layout: &Layout, steps: &mut Vec<Step>) {
+/// Inserts failing stops and the unplugging of all cables of one node at a random position, in half of the runs with
+/// watchdogs.
+pub(crate) fn insert_isolation_with_failing_stops(rng: &mut Rng, layout: &Layout, steps: &mut Vec<Step>) {
     if layout.watchdog.is_none() || !rng.chance(500) {
         return;
     }

@@ -6,8 +6,9 @@ use crate::rng::Rng;
 use crate::swarm::Step;
 use std::time::Duration;
 
-/// Adds the changes to one run in five. No deadtime is shorter than that of the layout, which suits its keepalive.
-pub(crate) fn draw(rng: &mut Rng, layout: &Layout, steps: &mut Vec<Step>) {
+/// Adds deadtime changes to one run in five. No deadtime is shorter than the layout's, so each remains valid for the
+/// layout's keepalive.
+pub(crate) fn insert_deadtime_changes(rng: &mut Rng, layout: &Layout, steps: &mut Vec<Step>) {
     if !rng.chance(200) {
         return;
     }

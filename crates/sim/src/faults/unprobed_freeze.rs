@@ -9,8 +9,8 @@ use crate::layout::{Layout, ms};
 use crate::rng::Rng;
 use crate::swarm::Step;
 
-/// Inserts this incident at a random position in one of ten pairs.
-pub(crate) fn draw(rng: &mut Rng, layout: &Layout, steps: &mut Vec<Step>) {
+/// Inserts a cut of the service network, followed by a freeze, at a random position in one of ten pairs.
+pub(crate) fn insert_unprobed_freeze(rng: &mut Rng, layout: &Layout, steps: &mut Vec<Step>) {
     let nodes = layout.names.len();
     if nodes != 2 || !rng.chance(100) {
         return;

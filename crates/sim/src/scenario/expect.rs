@@ -4,7 +4,7 @@ use super::{describe_health, find_node};
 use crate::act::{self, ScenarioError};
 use crate::check;
 use crate::site::Site;
-use crate::world::World;
+use crate::world::Simulator;
 use hearth_controller::Severity;
 use hearth_types::ResourceId;
 
@@ -21,7 +21,7 @@ pub fn serves(site: &Site, node: usize, id: &ResourceId) -> bool {
 ///
 /// # Errors
 /// Returns an error that describes the actual state if the expectation does not hold, or if it cannot be parsed.
-pub fn verify(world: &World, arguments: &str) -> Result<(), ScenarioError> {
+pub fn verify_expectation(world: &Simulator, arguments: &str) -> Result<(), ScenarioError> {
     let site = &world.site;
     let require = |holds: bool, actual: String| if holds { Ok(()) } else { Err(ScenarioError(actual)) };
     let tokens: Vec<&str> = arguments.split_whitespace().collect();
@@ -70,7 +70,7 @@ pub fn verify(world: &World, arguments: &str) -> Result<(), ScenarioError> {
         [resource, "started", expected, "on", name] => {
             let expected: u32 = expected.parse().map_err(|_| ScenarioError(format!("`{expected}` is not a number")))?;
             let host = &site.hosts[find_node(&site.layout, name)?];
-            let starts = host.starts.get(&ResourceId::from(resource)).copied().unwrap_or(0);
+            let starts = host.start_counts.get(&ResourceId::from(resource)).copied().unwrap_or(0);
             require(starts == expected, format!("{resource} was started {starts} times on {name}"))
         }
         _ => Err(ScenarioError("unknown expectation".to_owned())),

@@ -1,6 +1,6 @@
 //! Scenarios: small scripts of faults and commands that also contain their own expected output.
 //!
-//! A line is a comment (`#`), a command, or output of the preceding command (`| ...`). [`play`] drops the output lines,
+//! A line is a comment (`#`), a command, or output of the preceding command (`| ...`). [`play_scenario`] drops the output lines,
 //! runs the commands and writes new output, so a correct file is reproduced unchanged.
 //!
 //! The commands are the acts of [`crate::act`], the cluster description of `setup`, the assertions of `expect`, and
@@ -15,11 +15,11 @@ use crate::act::{self, ScenarioError};
 use crate::check;
 use crate::layout::Layout;
 use crate::mutant::Mutant;
-use crate::world::World;
+use crate::world::Simulator;
 use hearth_control::{Reply, Request, Status};
 use hearth_controller::Severity;
 use hearth_types::{ResourceId, Timestamp};
-use setup::Setup;
+use setup::ScenarioSetup;
 use std::fmt::Write as _;
 use std::time::Duration;
 
@@ -38,9 +38,10 @@ pub struct ScenarioResult {
 }
 
 /// Plays a scenario file from its first line to its last, optionally with a mutant.
-pub fn play(source: &str, mutant: Option<Mutant>) -> ScenarioResult {
-    let (setup, cursor) = (Setup::default(), Cursor::default());
-    let mut player = Player { setup, mutant, is_measuring_gaps: false, world: None, cursor, failures: Vec::new() };
+pub fn play_scenario(source: &str, mutant: Option<Mutant>) -> ScenarioResult {
+    let (setup, cursor) = (ScenarioSetup::default(), OutputCursor::default());
+    let mut player =
+        ScenarioPlayer { setup, mutant, is_measuring_gaps: false, world: None, cursor, failures: Vec::new() };
     let mut text = String::new();
     for (number, line) in source.lines().enumerate() {
         if line.starts_with('|') {
@@ -54,7 +55,7 @@ pub fn play(source: &str, mutant: Option<Mutant>) -> ScenarioResult {
             continue;
         }
 
-        match player.command(command) {
+        match player.execute_line(command) {
             Ok(output) => output.lines().for_each(|line| push_output(&mut text, line)),
             Err(ScenarioError(reason)) => {
                 push_output(&mut text, &format!("!! {reason}"));
@@ -62,7 +63,7 @@ pub fn play(source: &str, mutant: Option<Mutant>) -> ScenarioResult {
             }
         }
     }
-    player.finish(&mut text);
+    player.finish_scenario(&mut text);
     ScenarioResult { text, failures: player.failures }
 }
 
@@ -73,25 +74,25 @@ fn push_output(text: &mut String, line: &str) {
 
 /// The positions up to which the timeline, events, replies and violations have been printed.
 #[derive(Default)]
-struct Cursor {
+struct OutputCursor {
     timeline: usize,
     events: Vec<usize>,
     replies: u64,
     violations: usize,
 }
 
-struct Player {
-    setup: Setup,
+struct ScenarioPlayer {
+    setup: ScenarioSetup,
     mutant: Option<Mutant>,
     /// True if the gaps of an address are being measured.
     is_measuring_gaps: bool,
-    world: Option<World>,
-    cursor: Cursor,
+    world: Option<Simulator>,
+    cursor: OutputCursor,
     failures: Vec<String>,
 }
 
-impl Player {
-    fn command(&mut self, line: &str) -> Result<String, ScenarioError> {
+impl ScenarioPlayer {
+    fn execute_line(&mut self, line: &str) -> Result<String, ScenarioError> {
         if self.world.is_none() && self.setup.parse_line(line)? {
             return Ok(String::new());
         }
@@ -100,19 +101,19 @@ impl Player {
         if self.world.is_none() {
             let layout = self.setup.layout.clone().ok_or_else(|| error("first comes `cluster NAMES`"))?;
             self.cursor.events = vec![0; layout.names.len()];
-            self.world = Some(World::new(layout, self.setup.seed, self.mutant));
+            self.world = Some(Simulator::new(layout, self.setup.seed, self.mutant));
         }
         let Some(world) = self.world.as_mut() else { return Err(error("no world")) };
 
         let (verb, arguments) = line.split_once(' ').unwrap_or((line, ""));
         match verb {
             "begin" => {
-                begin(world)?;
+                start_cluster(world)?;
                 self.cursor.skip_to_end(world);
                 Ok(format_owners(world))
             }
             "run" => {
-                let holds = advance(world, arguments)?;
+                let holds = run_for_or_until(world, arguments)?;
                 let output = self.cursor.take_output(world);
                 if holds {
                     return Ok(output);
@@ -121,7 +122,7 @@ impl Player {
                 Ok(format!("{output}!! it did not come about: {}\n", describe_health(world)))
             }
             "unwatched" => {
-                advance(world, arguments)?;
+                run_for_or_until(world, arguments)?;
                 self.cursor.skip_to_end(world);
                 Ok(String::new())
             }
@@ -130,13 +131,13 @@ impl Player {
                 self.is_measuring_gaps = true;
                 Ok(String::new())
             }
-            "maintenance" => maintenance(world, arguments),
-            "status" => status(world, arguments),
-            "why" => explain(world, arguments),
+            "maintenance" => run_maintenance_command(world, arguments),
+            "status" => format_node_states(world, arguments),
+            "why" => run_why_command(world, arguments),
             "expect" if arguments.starts_with("gap") && !self.is_measuring_gaps => {
                 Err(error("first comes `watch ADDRESS`"))
             }
-            "expect" => expect::verify(world, arguments).map(|()| String::new()),
+            "expect" => expect::verify_expectation(world, arguments).map(|()| String::new()),
             _ => {
                 let act = act::parse(&world.site.layout, line)?;
                 let is_caught_up = world.site.timeline.len() == self.cursor.timeline;
@@ -148,7 +149,7 @@ impl Player {
         }
     }
 
-    fn finish(&mut self, text: &mut String) {
+    fn finish_scenario(&mut self, text: &mut String) {
         let Some(world) = self.world.as_mut() else {
             self.failures.push("the scenario has no commands".to_owned());
             return;
@@ -157,7 +158,7 @@ impl Player {
         // Let the cluster settle, so that a status that merely lags behind is not a violation.
         world.run(SETTLE_TIME);
         self.cursor.skip_to_end(world);
-        world.finish();
+        world.run_final_checks();
         for line in self.cursor.take_output(world).lines() {
             push_output(text, line);
         }
@@ -167,16 +168,16 @@ impl Player {
     }
 }
 
-impl Cursor {
+impl OutputCursor {
     /// Marks the timeline, events and replies so far as printed.
-    fn skip_to_end(&mut self, world: &World) {
+    fn skip_to_end(&mut self, world: &Simulator) {
         self.timeline = world.site.timeline.len();
         self.events = world.site.hosts.iter().map(|host| host.events.len()).collect();
         self.replies = world.site.commands.keys().next_back().map_or(self.replies, |last| last + 1);
     }
 
     /// Returns everything that has happened since the last call, in order of real time.
-    fn take_output(&mut self, world: &World) -> String {
+    fn take_output(&mut self, world: &Simulator) -> String {
         let site = &world.site;
         let mut lines: Vec<(Timestamp, usize, String)> = Vec::new();
         for (at, text) in &site.timeline[self.timeline..] {
@@ -204,7 +205,7 @@ impl Cursor {
     }
 
     /// Returns the replies to the operator's commands since the last call.
-    fn take_replies(&mut self, world: &World) -> String {
+    fn take_replies(&mut self, world: &Simulator) -> String {
         let site = &world.site;
         let mut text = String::new();
         let mut first_unanswered = None;
@@ -238,7 +239,7 @@ fn format_reply(reply: &Reply) -> Option<String> {
 }
 
 /// Starts all nodes, and runs until the cluster is healthy.
-fn begin(world: &mut World) -> Result<(), ScenarioError> {
+fn start_cluster(world: &mut Simulator) -> Result<(), ScenarioError> {
     for node in world.site.nodes() {
         world.act(&act::Act::Start(node));
     }
@@ -251,12 +252,12 @@ fn begin(world: &mut World) -> Result<(), ScenarioError> {
     Err(ScenarioError(describe_health(world)))
 }
 
-fn describe_health(world: &World) -> String {
+fn describe_health(world: &Simulator) -> String {
     check::health_problem(&world.site).unwrap_or_else(|| "all else is well".to_owned())
 }
 
 /// Returns a line that lists the owner of each group.
-fn format_owners(world: &World) -> String {
+fn format_owners(world: &Simulator) -> String {
     let mut text = format!("{} all runs:", world.site.now);
     for group in &world.site.layout.variants[0] {
         let nodes = world.site.running_on(&group.resources[0].id);
@@ -268,7 +269,7 @@ fn format_owners(world: &World) -> String {
 }
 
 /// Runs for `SPAN`, or `until CONDITION within SPAN`. Returns false if the condition was not met in time.
-fn advance(world: &mut World, arguments: &str) -> Result<bool, ScenarioError> {
+fn run_for_or_until(world: &mut Simulator, arguments: &str) -> Result<bool, ScenarioError> {
     let Some(until) = arguments.strip_prefix("until ") else {
         world.run(act::parse_duration(arguments)?);
         return Ok(true);
@@ -305,7 +306,7 @@ fn find_node(layout: &Layout, name: &str) -> Result<usize, ScenarioError> {
 }
 
 /// Returns the resources that are really running and the reported status, for one node or for all if `name` is empty.
-fn status(world: &World, name: &str) -> Result<String, ScenarioError> {
+fn format_node_states(world: &Simulator, name: &str) -> Result<String, ScenarioError> {
     let site = &world.site;
     let nodes = if name.is_empty() { site.nodes().collect() } else { vec![find_node(&site.layout, name)?] };
     let mut text = String::new();
@@ -356,7 +357,7 @@ fn format_status(status: &Status) -> String {
 
 /// Runs `hearth maintenance` for the arguments `NODE on|off [GROUP|NODE]`, and returns the reply that arrives within a
 /// second.
-fn maintenance(world: &mut World, arguments: &str) -> Result<String, ScenarioError> {
+fn run_maintenance_command(world: &mut Simulator, arguments: &str) -> Result<String, ScenarioError> {
     let error = || ScenarioError("maintenance NODE on|off [NAME]".to_owned());
     let tokens: Vec<&str> = arguments.split_whitespace().collect();
     let [name, on_or_off, target @ ..] = &tokens[..] else { return Err(error()) };
@@ -372,7 +373,7 @@ fn maintenance(world: &mut World, arguments: &str) -> Result<String, ScenarioErr
 }
 
 /// Runs `hearth why` for the arguments `NODE RESOURCE`, and returns that node's explanation.
-fn explain(world: &mut World, arguments: &str) -> Result<String, ScenarioError> {
+fn run_why_command(world: &mut Simulator, arguments: &str) -> Result<String, ScenarioError> {
     let error = || ScenarioError("why NODE RESOURCE".to_owned());
     let (name, resource) = arguments.split_once(' ').ok_or_else(error)?;
     let node = find_node(&world.site.layout, name)?;

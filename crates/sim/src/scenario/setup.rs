@@ -8,21 +8,21 @@ use std::net::IpAddr;
 
 /// The description of a cluster while it is being parsed.
 #[derive(Default)]
-pub struct Setup {
+pub struct ScenarioSetup {
     /// The layout so far; `None` until the `cluster` line.
     pub layout: Option<Layout>,
     /// The seed for all random behaviour.
     pub seed: u64,
 }
 
-fn error(text: impl Into<String>) -> ScenarioError {
+fn scenario_error(text: impl Into<String>) -> ScenarioError {
     ScenarioError(text.into())
 }
 
 /// Parses an `on_fail` policy that applies to all resources.
 fn parse_on_fail(token: &str) -> Result<FailurePolicy, ScenarioError> {
     let on_fail = OnFail::ALL.into_iter().find(|policy| policy.as_str() == token);
-    let on_fail = Some(on_fail.ok_or_else(|| error(format!("`{token}` is not an on_fail policy")))?);
+    let on_fail = Some(on_fail.ok_or_else(|| scenario_error(format!("`{token}` is not an on_fail policy")))?);
     Ok(FailurePolicy::new(FailureOptions { on_fail, ..FailureOptions::default() }, BTreeMap::new()))
 }
 
@@ -30,11 +30,11 @@ fn parse_bool(token: &str) -> Result<bool, ScenarioError> {
     match token {
         "yes" | "on" | "ping" => Ok(true),
         "no" | "off" | "none" => Ok(false),
-        _ => Err(error(format!("`{token}` is neither yes nor no"))),
+        _ => Err(scenario_error(format!("`{token}` is neither yes nor no"))),
     }
 }
 
-impl Setup {
+impl ScenarioSetup {
     /// Applies a line that describes the cluster. Returns false if the line is some other command.
     ///
     /// # Errors
@@ -43,13 +43,14 @@ impl Setup {
         let tokens: Vec<&str> = line.split_whitespace().collect();
         let (keyword, arguments) = (tokens[0], &tokens[1..]);
         if keyword == "seed" {
-            self.seed = arguments.first().and_then(|token| token.parse().ok()).ok_or_else(|| error("seed NUMBER"))?;
+            self.seed =
+                arguments.first().and_then(|token| token.parse().ok()).ok_or_else(|| scenario_error("seed NUMBER"))?;
             return Ok(true);
         }
 
         if keyword == "cluster" {
             if arguments.is_empty() {
-                return Err(error("cluster NAMES"));
+                return Err(scenario_error("cluster NAMES"));
             }
             let mut layout = Layout::new(arguments.len());
             layout.names = arguments.iter().map(|name| NodeName::new(name)).collect();
@@ -58,18 +59,19 @@ impl Setup {
         }
 
         let Some(layout) = self.layout.as_mut() else { return Ok(false) };
-        let argument = || arguments.first().copied().ok_or_else(|| error(format!("{keyword} needs an argument")));
+        let argument =
+            || arguments.first().copied().ok_or_else(|| scenario_error(format!("{keyword} needs an argument")));
         match keyword {
             "links" => layout.links = parse_links(arguments)?,
             "timing" => parse_timing(layout, arguments)?,
             "group" => {
                 let group = parse_group(layout, arguments)?;
-                layout.variants.last_mut().ok_or_else(|| error("no files"))?.push(group);
+                layout.variants.last_mut().ok_or_else(|| scenario_error("no files"))?.push(group);
             }
             // The groups that follow belong to the next variant of the files, for `reload NODE NUMBER`.
             "files" => layout.variants.push(Vec::new()),
             "witness" => {
-                let node = layout.node(argument()?).ok_or_else(|| error("witness: unknown node"))?;
+                let node = layout.node(argument()?).ok_or_else(|| scenario_error("witness: unknown node"))?;
                 layout.witness = Some(node);
             }
             // Initially, the last node is listed only in its own ha.cf.
@@ -78,7 +80,7 @@ impl Setup {
                 layout.changing_node = layout.node(argument()?).filter(|node| *node == last && last > 0);
                 layout.adds_node = layout.changing_node.is_some();
                 if !layout.adds_node {
-                    return Err(error("to_come: must name the last node"));
+                    return Err(scenario_error("to_come: must name the last node"));
                 }
             }
             "ucast" => layout.ucast = parse_bool(argument()?)?,
@@ -91,13 +93,13 @@ impl Setup {
                 layout.supplies = match argument()? {
                     "both" => PowerSupplies::BothRequired,
                     "each" => PowerSupplies::EitherSuffices,
-                    _ => return Err(error("supplies: both must work, or each counts")),
+                    _ => return Err(scenario_error("supplies: both must work, or each counts")),
                 }
             }
             "unfenced_takeover" => layout.unfenced = parse_bool(argument()?)?,
             "auto_failback" => layout.auto_failback = parse_bool(argument()?)?,
             "gate" => layout.gate = parse_bool(argument()?)?,
-            "sealed" => layout.sealed = parse_bool(argument()?)?,
+            "sealed" => layout.authenticates_packets = parse_bool(argument()?)?,
             "drift" => layout.drift = parse_bool(argument()?)?,
             "failure_timeout" => layout.timing.failure_timeout = Some(act::parse_duration(argument()?)?),
             "on_fail" => layout.failure_policy = parse_on_fail(argument()?)?,
@@ -121,9 +123,9 @@ fn parse_links(tokens: &[&str]) -> Result<Vec<LinkKind>, ScenarioError> {
             "network" => LinkKind::Network,
             "serial" => {
                 let baud = tokens.next().and_then(|token| token.parse().ok());
-                LinkKind::Serial { baud: baud.ok_or_else(|| error("serial BAUD"))? }
+                LinkKind::Serial { baud: baud.ok_or_else(|| scenario_error("serial BAUD"))? }
             }
-            _ => return Err(error(format!("`{token}` is not a link: network, serial BAUD"))),
+            _ => return Err(scenario_error(format!("`{token}` is not a link: network, serial BAUD"))),
         });
     }
     Ok(links)
@@ -132,7 +134,7 @@ fn parse_links(tokens: &[&str]) -> Result<Vec<LinkKind>, ScenarioError> {
 /// Parses pairs of a timer's name and its duration into the layout.
 fn parse_timing(layout: &mut Layout, tokens: &[&str]) -> Result<(), ScenarioError> {
     for pair in tokens.chunks(2) {
-        let [name, duration] = pair else { return Err(error("timing NAME SPAN ...")) };
+        let [name, duration] = pair else { return Err(scenario_error("timing NAME SPAN ...")) };
         let duration = act::parse_duration(duration)?;
         let timing = &mut layout.timing;
         let timer = match *name {
@@ -142,7 +144,7 @@ fn parse_timing(layout: &mut Layout, tokens: &[&str]) -> Result<(), ScenarioErro
             "initdead" => &mut timing.initdead,
             "deadping" => &mut timing.deadping,
             "carrier_grace" => &mut timing.carrier_grace,
-            _ => return Err(error(format!("`{name}` is not a timer"))),
+            _ => return Err(scenario_error(format!("`{name}` is not a timer"))),
         };
         *timer = duration;
     }
@@ -151,13 +153,13 @@ fn parse_timing(layout: &mut Layout, tokens: &[&str]) -> Result<(), ScenarioErro
 
 /// Parses a group as in haresources: the preferred nodes, separated by commas, and then the resources.
 fn parse_group(layout: &Layout, tokens: &[&str]) -> Result<GroupSpec, ScenarioError> {
-    let [nodes, resources @ ..] = tokens else { return Err(error("group NODES RESOURCES")) };
+    let [nodes, resources @ ..] = tokens else { return Err(scenario_error("group NODES RESOURCES")) };
     let preferred: Vec<&str> = nodes.split(',').collect();
     if let Some(unknown) = preferred.iter().find(|name| layout.node(name).is_none()) {
-        return Err(error(format!("unknown node `{unknown}`")));
+        return Err(scenario_error(format!("unknown node `{unknown}`")));
     }
     if resources.is_empty() {
-        return Err(error("a group without resources"));
+        return Err(scenario_error("a group without resources"));
     }
 
     let resources = resources.iter().map(|token| parse_resource(token)).collect::<Result<Vec<_>, _>>()?;
@@ -172,19 +174,19 @@ fn parse_resource(token: &str) -> Result<ResourceSpec, ScenarioError> {
         ["IPaddr" | "IPaddr2", ip] => parse_address(ip),
         ["Filesystem", device, directory, fstype] => {
             let mut spec = filesystem(directory);
-            let owns = [format!("device:{device}"), format!("mount:{directory}")];
+            let exclusive_objects = [format!("device:{device}"), format!("mount:{directory}")];
             let (device, directory) = (device.into(), directory.into());
             spec.kind = ResourceKind::Filesystem { device, directory, fstype: fstype.into(), options: String::new() };
-            spec.owns = owns.into();
+            spec.exclusive_objects = exclusive_objects.into();
             Ok(spec)
         }
         [name] if name.parse::<IpAddr>().is_ok() => parse_address(name),
         [name] => Ok(script(name)),
-        _ => Err(error(format!("`{token}` is not a resource that scenarios support"))),
+        _ => Err(scenario_error(format!("`{token}` is not a resource that scenarios support"))),
     }
 }
 
 fn parse_address(ip: &str) -> Result<ResourceSpec, ScenarioError> {
-    ip.parse::<IpAddr>().map_err(|_| error(format!("`{ip}` is not an IP address")))?;
+    ip.parse::<IpAddr>().map_err(|_| scenario_error(format!("`{ip}` is not an IP address")))?;
     Ok(address(ip))
 }

@@ -28,7 +28,7 @@ impl Site {
     }
 
     /// Returns true if a node's daemon has begun to shut down.
-    pub fn is_leaving(&self, node: usize) -> bool {
+    pub fn is_shutting_down(&self, node: usize) -> bool {
         self.hosts[node].leaving_incarnation == Some(self.hosts[node].incarnation)
     }
 
@@ -48,7 +48,9 @@ impl Site {
             let moves = match &command.request {
                 Request::Standby { .. } => command.node == node,
                 Request::Takeover { .. } => command.node != node,
-                Request::Failback { .. } => group.preferred.first().is_none_or(|preferred| preferred.as_str() != name),
+                Request::Failback { .. } => {
+                    group.preferred_nodes.first().is_none_or(|preferred| preferred.as_str() != name)
+                }
                 Request::Move { name: moved, .. } => moved.as_deref() == Some(group.id.as_str()),
                 Request::NodeStandby { node: target, on, .. } => *on && target.as_deref() == Some(name),
                 _ => false,

@@ -1,11 +1,11 @@
 //! One loop iteration of a daemon: it handles an input, and its outputs are executed once the preceding writes are
 //! durable.
 
-use super::{World, hash};
+use super::{Simulator, add_to_hash};
 use crate::check::{Observation, Violation};
 use crate::mutant::Mutant;
 use crate::queue::SimEvent;
-use crate::twin::Twin;
+use crate::twin::NeverIdleClone;
 use hearth_controller::{BarrierAction, Controller, Input, Output, bypasses_barrier};
 use hearth_types::OpAction;
 use hearth_wire::Message;
@@ -13,10 +13,10 @@ use hearth_wire::Message;
 /// The number of packets that the sockets of a frozen daemon can hold.
 const BUFFERED_PACKETS_MAX: usize = 1000;
 
-impl World {
+impl Simulator {
     /// Passes an input to a node's daemon and executes the outputs. The input is queued while the daemon is frozen, and
     /// dropped if none is running.
-    pub fn feed(&mut self, node: usize, input: Input) {
+    pub fn feed_input(&mut self, node: usize, input: Input) {
         let host = &mut self.site.hosts[node];
         let is_unfrozen = host.is_unfrozen();
         if host.controller.is_none() {
@@ -47,12 +47,13 @@ impl World {
             controller.end_idle();
             controller.force_full_evaluation();
         }
-        let twin =
-            (self.compare_with_twins && is_routine).then(|| Twin::after_input(controller, now, &input)).flatten();
+        let twin = (self.compare_with_twins && is_routine)
+            .then(|| NeverIdleClone::after_input(controller, now, &input))
+            .flatten();
 
         controller.handle(now, input, &mut out);
         if self.site.mutant == Some(Mutant::TicksTooLong) {
-            lengthen_ticks(&mut out);
+            double_gate_hold_times(&mut out);
         }
 
         let violation = host.invariants.check(controller, &out).err();
@@ -69,7 +70,7 @@ impl World {
         // one.
         let changed_silently = out.is_empty() && before.is_some_and(|before| before != position(controller));
         assert!(!changed_silently, "the cluster state of node {node} changed without any output");
-        let difference = twin.and_then(|twin| twin.difference(controller, &out));
+        let difference = twin.and_then(|twin| twin.describe_difference(controller, &out));
         self.violations.extend(difference.map(|text| Violation { at: self.site.now, checker: "rest", text }));
 
         if let Some(recorder) = self.recorder.as_mut() {
@@ -110,14 +111,14 @@ impl World {
             if let Some(trace) = self.trace.as_mut() {
                 // The serialised form does not change when a field is renamed in the code.
                 let json = serde_json::to_string(&output).expect("outputs can be serialised");
-                hash(&mut trace.outputs, &mut self.trace_lines, format_args!("{node} {} {json}", self.site.now));
+                add_to_hash(&mut trace.outputs, &mut self.trace_lines, format_args!("{node} {} {json}", self.site.now));
             }
             if let Some(outputs) = self.outputs.as_mut() {
                 outputs.push((self.site.now, node, output.clone()));
             }
             // Outputs that follow the daemon's exit are neither executed nor written.
             if self.site.hosts[node].controller.is_some() {
-                self.offer(node, output);
+                self.route_output(node, output);
             }
         }
 
@@ -125,7 +126,7 @@ impl World {
         host.refresh_deadline();
         if let (Some(trace), Some(controller)) = (self.trace.as_mut(), &host.controller) {
             let deadline = controller.next_deadline().map(|(at, kind)| (at.0, kind as u8));
-            hash(&mut trace.outputs, &mut self.trace_lines, format_args!("{node} {deadline:?}"));
+            add_to_hash(&mut trace.outputs, &mut self.trace_lines, format_args!("{node} {deadline:?}"));
         }
 
         if self.site.mutant == Some(Mutant::DeadlineSpins) && node == 0 && self.violations.is_empty() {
@@ -135,28 +136,28 @@ impl World {
     }
 
     /// Queues a write, executes an output, or holds the output back until the pending writes are durable.
-    fn offer(&mut self, node: usize, output: Output) {
+    fn route_output(&mut self, node: usize, output: Output) {
         let skips_barrier = self.site.mutant == Some(Mutant::VisibleBeforeDurable);
         let host = &mut self.site.hosts[node];
-        self.sent += u64::from(matches!(output, Output::Send { .. }));
+        self.packets_sent += u64::from(matches!(output, Output::Send { .. }));
         if let Output::Persist { ticket, state, log } = output {
-            self.written += 1;
+            self.disk_writes += 1;
             if !skips_barrier {
                 host.barrier.begin_write(ticket);
             }
             let state = state.map(|state| state.to_string());
             host.disk.writes.push_back(crate::disk::PendingWrite { ticket, state, log });
-            self.write_next(node);
+            self.begin_next_write(node);
         } else if host.barrier.is_empty() {
-            self.execute(node, output);
+            self.execute_output(node, output);
         } else if is_network_probe(&output) && self.site.mutant == Some(Mutant::DropsProbesDuringWrites) {
             // The mutant drops the probe, which has the same effect as waiting for a disk that hangs.
         } else if let Some(output) = host.barrier.offer(output) {
-            self.execute(node, output);
+            self.execute_output(node, output);
         }
     }
 
-    fn write_next(&mut self, node: usize) {
+    fn begin_next_write(&mut self, node: usize) {
         let host = &mut self.site.hosts[node];
         if host.disk.is_writing || host.disk.writes.is_empty() {
             return;
@@ -178,12 +179,12 @@ impl World {
         disk.failed |= disk.mode == crate::disk::DiskMode::Full;
         let (ticket, has_failed) = (write.ticket, disk.failed);
         if has_failed {
-            self.feed(node, Input::PersistFailed { ticket, error: "no space left on device".into() });
+            self.feed_input(node, Input::PersistFailed { ticket, error: "no space left on device".into() });
         } else {
             disk.persist(write.state, write.log);
             disk.written_at = Some(self.site.now);
             self.observe(&Observation::Written { node });
-            self.feed(node, Input::Persisted { ticket });
+            self.feed_input(node, Input::Persisted { ticket });
         }
 
         let skips_validation = has_failed || self.site.mutant == Some(Mutant::RunsObsoleteStarts);
@@ -191,20 +192,20 @@ impl World {
         let is_valid = |output: &Output| {
             skips_validation || host.controller.as_ref().is_none_or(|controller| controller.is_still_valid(output))
         };
-        let cancellations = host.barrier.cancel_obsolete(ticket, is_valid);
+        let cancellations = host.barrier.cancel_obsolete_outputs(ticket, is_valid);
 
         for next in self.site.hosts[node].barrier.release(ticket, has_failed) {
             match next {
-                BarrierAction::Execute(output) => self.execute(node, output),
-                BarrierAction::Report(input) => self.feed(node, input),
+                BarrierAction::Execute(output) => self.execute_output(node, output),
+                BarrierAction::Report(input) => self.feed_input(node, input),
             }
         }
-        cancellations.into_iter().for_each(|input| self.feed(node, input));
-        self.write_next(node);
+        cancellations.into_iter().for_each(|input| self.feed_input(node, input));
+        self.begin_next_write(node);
     }
 }
 
-fn lengthen_ticks(outputs: &mut [Output]) {
+fn double_gate_hold_times(outputs: &mut [Output]) {
     for output in outputs {
         if let Output::GateTick { hold, .. } = output {
             *hold *= 2;

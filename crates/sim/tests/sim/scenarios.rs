@@ -2,11 +2,11 @@
 //! `UPDATE_GOLDEN=1` rewrites the recorded output. A file's expectations and the checkers apply even then.
 
 use hearth_sim::Mutant;
-use hearth_sim::scenario::play;
+use hearth_sim::scenario::play_scenario;
 use std::path::{Path, PathBuf};
 
 /// The maximum length of a scenario file, which keeps scenarios easy to read.
-const LINES_MAX: usize = 150;
+const MAX_SCENARIO_LINES: usize = 150;
 
 fn scenario_files() -> Vec<PathBuf> {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/cargo/scenarios");
@@ -43,10 +43,10 @@ fn every_scenario_produces_its_recorded_output() {
             failures.push(format!("{name}: does not begin with a comment that names the harm"));
         }
 
-        let played = play(&recorded, None);
+        let played = play_scenario(&recorded, None);
         failures.extend(played.failures.iter().map(|failure| format!("{name}: {failure}")));
-        if played.text.lines().count() > LINES_MAX {
-            failures.push(format!("{name}: {} lines, more than {LINES_MAX}", played.text.lines().count()));
+        if played.text.lines().count() > MAX_SCENARIO_LINES {
+            failures.push(format!("{name}: {} lines, more than {MAX_SCENARIO_LINES}", played.text.lines().count()));
         }
 
         if played.text != recorded {
@@ -77,22 +77,22 @@ fn an_expectation_that_does_not_hold_fails_the_file() {
         ("split a\nrun 2s\nexpect no overlap", "two machines answered for"),
         ("dance", "`dance` is no act"),
     ] {
-        let played = play(&format!("{setup}{line}\n"), None);
+        let played = play_scenario(&format!("{setup}{line}\n"), None);
         assert!(
             played.failures.iter().any(|failure| failure.contains(expected_failure)),
             "{line}: {:?}",
             played.failures
         );
     }
-    assert_eq!(play(setup, None).failures, Vec::<String>::new());
+    assert_eq!(play_scenario(setup, None).failures, Vec::<String>::new());
 }
 
 /// Two owners without a permit fail a file, even if the file has no `expect` line for that.
 #[test]
 fn a_checker_violation_fails_the_file() {
     let source = "cluster a b\ngroup a 10.0.0.50 web\nbegin\nstandby a\nrun 3s\n";
-    assert_eq!(play(source, None).failures, Vec::<String>::new());
-    let played = play(source, Some(Mutant::StopLies));
+    assert_eq!(play_scenario(source, None).failures, Vec::<String>::new());
+    let played = play_scenario(source, Some(Mutant::StopLies));
     assert!(played.failures.iter().any(|failure| failure.contains("web runs on a and b")), "{:?}", played.failures);
     assert!(played.text.contains("!! one owner: web runs on a and b"), "{}", played.text);
 }
@@ -104,7 +104,7 @@ fn a_restored_disk_undoes_decided_entries_if_write_counters_are_ignored() {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/cargo/scenarios");
     let file = directory.join("disk-put-back-beside-one-that-was-away.txt");
     let source = std::fs::read_to_string(file).expect("a scenario");
-    let result = std::panic::catch_unwind(|| play(&source, Some(Mutant::IgnoresWriteCounters)));
+    let result = std::panic::catch_unwind(|| play_scenario(&source, Some(Mutant::IgnoresWriteCounters)));
     let message = match result {
         Ok(played) => played.failures.join("; "),
         Err(panic) => panic.downcast_ref::<String>().cloned().unwrap_or_default(),
@@ -120,7 +120,7 @@ fn trusting_one_fence_device_for_two_power_supplies_causes_two_owners() {
     let source = std::fs::read_to_string(directory.join("fence-two-supplies.txt")).expect("a scenario");
     let both = "\nsupplies both\n";
     assert!(source.contains(both));
-    let played = play(&source.replace(both, "\nsupplies each\n"), None);
+    let played = play_scenario(&source.replace(both, "\nsupplies each\n"), None);
     assert!(played.failures.iter().any(|failure| failure.contains("/srv runs on a and b")), "{:?}", played.failures);
 }
 
@@ -130,6 +130,6 @@ fn trusting_one_fence_device_for_two_power_supplies_causes_two_owners() {
 fn removing_an_active_node_without_a_check_causes_an_outage() {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/cargo/scenarios");
     let source = std::fs::read_to_string(directory.join("machine-less-that-serves.txt")).expect("a scenario");
-    let played = play(&source, Some(Mutant::RemovesNodeUnchecked));
+    let played = play_scenario(&source, Some(Mutant::RemovesNodeUnchecked));
     assert!(played.failures.iter().any(|failure| failure.contains("the longest gap is")), "{:?}", played.failures);
 }

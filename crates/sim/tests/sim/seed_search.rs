@@ -16,12 +16,12 @@ pub fn find_failing_seeds(
     max_failures: usize,
 ) -> BTreeMap<u64, Verdict> {
     let find_failure =
-        |seed| Some(swarm::evaluate(&draw(seed), mutant)).filter(|verdict| !verdict.violations.is_empty());
-    in_parallel(seeds, find_failure, max_failures)
+        |seed| Some(swarm::play_catching_panics(&draw(seed), mutant)).filter(|verdict| !verdict.violations.is_empty());
+    search_seeds_in_parallel(seeds, find_failure, max_failures)
 }
 
 /// Calls `find_failure` for each seed until it has returned `max_failures` results, and returns those by seed.
-pub fn in_parallel<T: Send>(
+pub fn search_seeds_in_parallel<T: Send>(
     seeds: Range<u64>,
     find_failure: impl Fn(u64) -> Option<T> + Sync,
     max_failures: usize,

@@ -1,28 +1,28 @@
 //! Tests of packets sent over a shared disk: each arrives once, and old ones are not delivered.
 
 use hearth_slots::{
-    BlockError, Device, DeviceError, DiskTransport, Id, PacketBlock, Pill, SECTOR_SIZE, StatusBlock, init_disk,
-    read_disk, required_size,
+    BlockDevice, BlockError, DeviceError, DiskTransport, PacketBlock, PoisonPill, RandomId, SECTOR_SIZE, StatusBlock,
+    init_disk, read_disk, required_disk_size,
 };
 use hearth_types::{NodeName, Timestamp};
 use proptest::prelude::*;
 use std::time::Duration;
 
-const DISK: Id = [7; 16];
-const RETENTION: Duration = Duration::from_millis(150);
+const DISK_ID: RandomId = [7; 16];
+const PACKET_RETENTION: Duration = Duration::from_millis(150);
 
-struct Disk(Vec<u8>);
+struct MemoryDisk(Vec<u8>);
 
-impl Disk {
-    fn new(owners: &[&str]) -> Disk {
-        let mut disk = Disk(vec![0; required_size(4) as usize]);
+impl MemoryDisk {
+    fn new(owners: &[&str]) -> MemoryDisk {
+        let mut disk = MemoryDisk(vec![0; required_disk_size(4) as usize]);
         let owners: Vec<NodeName> = owners.iter().map(|name| NodeName::new(name)).collect();
-        init_disk(&mut disk, DISK, 4, &owners).unwrap();
+        init_disk(&mut disk, DISK_ID, 4, &owners).unwrap();
         disk
     }
 }
 
-impl Device for Disk {
+impl BlockDevice for MemoryDisk {
     fn read(&mut self, offset: u64, buffer: &mut [u8]) -> Result<(), DeviceError> {
         buffer.copy_from_slice(
             self.0
@@ -42,33 +42,33 @@ impl Device for Disk {
     }
 }
 
-fn at(ms: u64) -> Timestamp {
+fn timestamp_ms(ms: u64) -> Timestamp {
     Timestamp(ms * 1_000_000)
 }
 
-fn transport(name: &str, incarnation: u64) -> DiskTransport {
+fn new_transport(name: &str, incarnation: u64) -> DiskTransport {
     let mut transport = DiskTransport::new(name.into(), incarnation);
-    transport.set_retention(RETENTION);
+    transport.set_retention(PACKET_RETENTION);
     transport
 }
 
 /// Performs all writes that are due.
-fn write(transport: &mut DiskTransport, disk: &mut Disk, ms: u64) {
-    while transport.next_write_at(at(ms)).is_some_and(|due| due <= at(ms)) {
-        transport.write(disk, at(ms), ms).unwrap();
+fn flush_due_writes(transport: &mut DiskTransport, disk: &mut MemoryDisk, ms: u64) {
+    while transport.next_write_at(timestamp_ms(ms)).is_some_and(|due| due <= timestamp_ms(ms)) {
+        transport.write(disk, timestamp_ms(ms), ms).unwrap();
     }
 }
 
 #[test]
-fn every_packet_arrives_once_and_only_the_newest_heartbeat() {
-    let mut disk = Disk::new(&["a", "b", "c"]);
-    let (mut a, mut b, mut c) = (transport("a", 1), transport("b", 2), transport("c", 3));
+fn packets_arrive_once_and_a_heartbeat_replaces_the_previous_one() {
+    let mut disk = MemoryDisk::new(&["a", "b", "c"]);
+    let (mut a, mut b, mut c) = (new_transport("a", 1), new_transport("b", 2), new_transport("c", 3));
     assert!(b.poll(&mut disk).unwrap().is_empty() && c.poll(&mut disk).unwrap().is_empty());
 
     a.push(None, vec![1; 300]);
     a.push(None, vec![2; 300]);
     a.push(Some(5), vec![3; 1400]);
-    write(&mut a, &mut disk, 0);
+    flush_due_writes(&mut a, &mut disk, 0);
 
     for peer in [&mut b, &mut c] {
         assert_eq!(peer.poll(&mut disk).unwrap(), [vec![2; 300], vec![3; 1400]]);
@@ -79,8 +79,8 @@ fn every_packet_arrives_once_and_only_the_newest_heartbeat() {
 
 #[test]
 fn a_packet_that_does_not_fit_waits_until_the_peers_have_polled() {
-    let mut disk = Disk::new(&["a", "b"]);
-    let (mut a, mut b) = (transport("a", 1), transport("b", 2));
+    let mut disk = MemoryDisk::new(&["a", "b"]);
+    let (mut a, mut b) = (new_transport("a", 1), new_transport("b", 2));
     b.poll(&mut disk).unwrap();
     a.push(None, vec![9; 400]);
     (0..9).for_each(|topic| a.push(Some(topic), vec![topic as u8; 1400]));
@@ -89,45 +89,45 @@ fn a_packet_that_does_not_fit_waits_until_the_peers_have_polled() {
 
     let mut received = Vec::new();
     for ms in (0..2000).step_by(50) {
-        write(&mut a, &mut disk, ms);
+        flush_due_writes(&mut a, &mut disk, ms);
         received.extend(b.poll(&mut disk).unwrap().into_iter().map(|packet| packet[0]));
     }
     assert_eq!(received, [9, 0, 1, 2, 3, 4, 5, 6, 7, 88]);
-    assert_eq!(a.next_write_at(at(2000)), None, "an idle transport must not write");
+    assert_eq!(a.next_write_at(timestamp_ms(2000)), None, "an idle transport must not write");
 }
 
-/// R-WIRE-4: old packets on the disk do not show that their sender is alive. A restarted daemon restarts its sequence
-/// numbers.
+/// Packets that were already on the disk must not be taken as a sign that their sender is alive (R-WIRE-4). New packets
+/// from a restarted daemon must arrive, although its sequence numbers start again.
 #[test]
 fn old_packets_do_not_make_a_dead_node_appear_alive() {
-    let mut disk = Disk::new(&["a", "b"]);
-    let mut a = transport("a", 1);
+    let mut disk = MemoryDisk::new(&["a", "b"]);
+    let mut a = new_transport("a", 1);
     a.push(None, vec![1; 300]);
-    write(&mut a, &mut disk, 0);
+    flush_due_writes(&mut a, &mut disk, 0);
 
-    let mut b = transport("b", 2);
+    let mut b = new_transport("b", 2);
     assert!(b.poll(&mut disk).unwrap().is_empty());
-    let mut a = transport("a", 3);
+    let mut a = new_transport("a", 3);
     a.push(None, vec![2; 300]);
-    write(&mut a, &mut disk, 100);
+    flush_due_writes(&mut a, &mut disk, 100);
     assert_eq!(b.poll(&mut disk).unwrap(), [vec![2; 300]]);
 }
 
 #[test]
 fn a_node_without_a_slot_gets_an_error_and_sends_once_it_has_one() {
-    let mut disk = Disk::new(&["a"]);
-    let (mut a, mut b) = (transport("a", 1), transport("b", 2));
+    let mut disk = MemoryDisk::new(&["a"]);
+    let (mut a, mut b) = (new_transport("a", 1), new_transport("b", 2));
     a.poll(&mut disk).unwrap();
     let error = b.poll(&mut disk).unwrap_err();
     assert!(error.to_string().contains("no slot for b; create one with `hearth disk add`"), "{error}");
 
     hearth_slots::add_slot(&mut disk, &"b".into()).unwrap();
     b.push(None, vec![1]);
-    write(&mut b, &mut disk, 0);
+    flush_due_writes(&mut b, &mut disk, 0);
     // The slot owners are read again only periodically.
     let received = (0..500).find_map(|_| {
         b.push(None, vec![1]);
-        write(&mut b, &mut disk, 0);
+        flush_due_writes(&mut b, &mut disk, 0);
         a.poll(&mut disk).unwrap().pop()
     });
     assert_eq!(received, Some(vec![1]));
@@ -136,9 +136,9 @@ fn a_node_without_a_slot_gets_an_error_and_sends_once_it_has_one() {
 /// Decodes a stored disk that has one slot without a packet block, as older releases left it, and one with it. The
 /// packet block must encode to the same bytes again.
 #[test]
-fn stored_disks_are_read() {
+fn a_disk_image_from_an_earlier_release_is_decoded() {
     let text = include_str!("stored-disk.txt");
-    let mut disk = Disk(vec![0; required_size(2) as usize]);
+    let mut disk = MemoryDisk(vec![0; required_disk_size(2) as usize]);
     for line in text.lines().filter(|line| !line.starts_with('#')) {
         let (offset, hex) = line.split_once(' ').unwrap();
         let offset: usize = offset.parse().unwrap();
@@ -152,12 +152,17 @@ fn stored_disks_are_read() {
     let [a, b] = &contents.slots[..] else { panic!("two slots") };
     let owner = |status: &Result<StatusBlock, BlockError>| status.as_ref().unwrap().owner.clone().unwrap();
     assert_eq!((owner(&a.status), owner(&b.status)), ("a".into(), "b".into()));
-    assert_eq!(a.pill, Ok(Pill::empty(DISK, 0)));
+    assert_eq!(a.pill, Ok(PoisonPill::empty(DISK_ID, 0)));
     assert_eq!(a.packets, Err(BlockError::Blank), "it was never written");
 
     let packets = vec![(3, b"heartbeat".to_vec()), (2, b"segment".to_vec())];
-    let block =
-        PacketBlock { disk: DISK, slot: 1, incarnation: 0x1122_3344_5566_7788, wall_ms: 1_766_500_000_000, packets };
+    let block = PacketBlock {
+        disk_id: DISK_ID,
+        slot: 1,
+        incarnation: 0x1122_3344_5566_7788,
+        wall_ms: 1_766_500_000_000,
+        packets,
+    };
     assert_eq!(b.packets.as_ref(), Ok(&block));
     let sector = 8 * SECTOR_SIZE;
     assert_eq!(block.encode(), disk.0[sector..sector + SECTOR_SIZE]);
@@ -166,11 +171,11 @@ fn stored_disks_are_read() {
 proptest! {
     #[test]
     fn foreign_bytes_never_panic(mut bytes in proptest::collection::vec(any::<u8>(), 0..200), slot: u16) {
-        let block = PacketBlock { disk: DISK, slot, incarnation: 1, wall_ms: 0, packets: vec![(1, bytes.clone())] };
+        let block = PacketBlock { disk_id: DISK_ID, slot, incarnation: 1, wall_ms: 0, packets: vec![(1, bytes.clone())] };
         let encoded = block.encode();
-        let decoded = PacketBlock::decode(&encoded, DISK, slot).unwrap();
+        let decoded = PacketBlock::decode(&encoded, DISK_ID, slot).unwrap();
         prop_assert_eq!(decoded.packets.len(), usize::from(!bytes.is_empty()));
         bytes.resize(SECTOR_SIZE, 0);
-        prop_assert!(PacketBlock::decode(&bytes, DISK, slot).is_err());
+        prop_assert!(PacketBlock::decode(&bytes, DISK_ID, slot).is_err());
     }
 }

@@ -1,10 +1,12 @@
 //! The longest time until a watchdog resets its node, as the node reports it and its peers interpret it (R-LEASE-7,
 //! R-TAKE-2).
 //!
-//! More than the timeout can pass between the last ping under a valid lease and the reset. A dying daemon leaves the
-//! device open, and the kernel pings it once more on closing it, at worst just before the reset. Some hardware also
-//! resets only at its second expiry. A node therefore reports the total time, in whole seconds plus 1 ms. The extra
-//! millisecond distinguishes it from the bare timeout that older daemons report, which drivers count in whole seconds.
+//! A reset can come later than one timeout after the last ping under a valid lease. If the daemon dies, the kernel
+//! closes the device and pings it once more, at worst just before the reset was due. Some hardware also resets only
+//! when the timeout expires for the second time.
+//!
+//! A node therefore reports the total time, rounded up to whole seconds, plus 1 ms. Older daemons report the bare
+//! timeout, which is always a whole number of seconds. The extra millisecond lets a peer tell the two formats apart.
 
 use core::time::Duration;
 
@@ -12,17 +14,18 @@ use core::time::Duration;
 /// kernel.
 const TWO_STAGE_DRIVERS: [&str; 2] = ["iTCO", "SBSA"];
 /// The number of timeouts until a reset: one after the daemon's last ping, and one after the kernel's ping on close.
-pub const TIMEOUT_FACTOR: u32 = 2;
+pub const TIMEOUTS_UNTIL_RESET: u32 = 2;
 const RESET_TIME_FLAG_MS: u32 = 1;
 const SECOND_MS: u32 = 1000;
 
-fn stage_count(driver: &str) -> u32 {
+fn expiries_until_reset(driver: &str) -> u32 {
     if TWO_STAGE_DRIVERS.iter().any(|name| driver.starts_with(name)) { 2 } else { 1 }
 }
 
 /// Returns the reset time that a node reports for a watchdog with this driver and timeout, in milliseconds.
 pub fn encode_reset_time(driver: &str, timeout_ms: u32) -> u32 {
-    let reset_ms = timeout_ms.saturating_mul(TIMEOUT_FACTOR * stage_count(driver)).min(u32::MAX - SECOND_MS);
+    let reset_ms =
+        timeout_ms.saturating_mul(TIMEOUTS_UNTIL_RESET * expiries_until_reset(driver)).min(u32::MAX - SECOND_MS);
     reset_ms.next_multiple_of(SECOND_MS) + RESET_TIME_FLAG_MS
 }
 
@@ -31,24 +34,24 @@ pub fn encode_reset_time(driver: &str, timeout_ms: u32) -> u32 {
 /// A bare timeout from an older daemon does not identify the driver, so the slowest hardware is assumed.
 pub fn decode_reset_time(reported_ms: u32) -> Duration {
     let millis = u64::from(reported_ms);
-    Duration::from_millis(if is_reset_time(reported_ms) {
+    Duration::from_millis(if has_reset_time_flag(reported_ms) {
         millis - u64::from(RESET_TIME_FLAG_MS)
     } else {
-        millis * u64::from(TIMEOUT_FACTOR * 2)
+        millis * u64::from(TIMEOUTS_UNTIL_RESET * 2)
     })
 }
 
 /// Returns the watchdog timeout that corresponds to a reported value, for display.
 pub fn decode_timeout(driver: &str, reported_ms: u32) -> Duration {
-    let timeout = if is_reset_time(reported_ms) {
-        (reported_ms - RESET_TIME_FLAG_MS) / (TIMEOUT_FACTOR * stage_count(driver))
+    let timeout = if has_reset_time_flag(reported_ms) {
+        (reported_ms - RESET_TIME_FLAG_MS) / (TIMEOUTS_UNTIL_RESET * expiries_until_reset(driver))
     } else {
         reported_ms
     };
     Duration::from_millis(u64::from(timeout))
 }
 
-fn is_reset_time(reported_ms: u32) -> bool {
+fn has_reset_time_flag(reported_ms: u32) -> bool {
     reported_ms % SECOND_MS == RESET_TIME_FLAG_MS
 }
 
@@ -58,12 +61,13 @@ mod tests {
 
     #[test]
     fn reset_time_covers_a_dying_daemon_and_two_stage_hardware() {
-        // R-TAKE-2
+        // Peers wait for the reported reset time before they take over, so it must cover the worst case (R-TAKE-2).
         for (driver, seconds) in [("i6300ESB timer", 20), ("iTCO_wdt", 40)] {
             let reported = encode_reset_time(driver, 10_000);
             assert_eq!(decode_reset_time(reported), Duration::from_secs(seconds));
             assert_eq!(decode_timeout(driver, reported), Duration::from_secs(10));
-            // Older daemons use the value as it is, and must wait at least as long.
+            // Older daemons treat the reported value as a plain timeout, so the value must be at least the real reset
+            // time.
             assert!(u64::from(reported) >= seconds * 1000);
         }
     }

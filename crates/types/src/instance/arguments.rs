@@ -10,7 +10,8 @@ const PROMOTED_ARG: &str = "CRM_meta_role=Promoted";
 const NOTIFY_ARG: &str = "CRM_meta_notify=true";
 const ROLE_PREFIX: &str = "CRM_meta_role=";
 const NOTIFY_PREFIX: &str = "CRM_meta_notify_";
-/// The only meta arguments that a resource outside a clone can have.
+/// The prefix of the live migration arguments. They are the only meta arguments that a resource outside a clone can
+/// have.
 const MIGRATE_PREFIX: &str = "CRM_meta_migrate_";
 
 /// Returns the name of the environment variable in which an OCF agent finds a meta attribute.
@@ -21,41 +22,41 @@ pub fn meta_variable(attribute: &str) -> String {
 /// The meta attributes of a clone that its agents receive.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CloneOptions {
-    /// `clone-max`.
-    pub max: usize,
-    /// `clone-node-max`.
+    /// The maximum number of instances in the cluster (`clone-max`).
+    pub clone_max: usize,
+    /// The maximum number of instances on one node (`clone-node-max`).
     pub node_max: usize,
-    /// `globally-unique`.
+    /// True if the instances are not interchangeable (`globally-unique`).
     pub is_unique: bool,
-    /// `notify`.
+    /// True if the instances are notified before and after each action of the clone (`notify`).
     pub is_notified: bool,
-    /// `interleave`.
+    /// True if an ordering between clones applies only to instances on the same node (`interleave`).
     pub is_interleaved: bool,
-    /// `ordered`.
+    /// True if the instances start one after another instead of in parallel (`ordered`).
     pub is_ordered: bool,
-    /// `promoted-max`, or `None` if the clone is not promotable.
+    /// The maximum number of promoted instances (`promoted-max`), or `None` if the clone is not promotable.
     pub promoted_max: Option<usize>,
 }
 
 impl CloneOptions {
-    /// Returns the arguments of the instance with that number, or with `None` those of a promoted role. The digest of a
-    /// configuration depends on their order.
+    /// Returns the meta arguments of clone instance `number`, or those of a promoted role if `number` is `None`. The
+    /// order of the arguments must not change, because the configuration digest depends on it.
     pub(super) fn encode(&self, number: Option<usize>) -> Vec<String> {
         let argument = |name: &str, value: &dyn ToString| format!("{META_PREFIX}{name}={}", value.to_string());
         let mut arguments = Vec::from([
-            argument("clone_max", &self.max),
+            argument("clone_max", &self.clone_max),
             argument("clone_node_max", &self.node_max),
             argument("globally_unique", &self.is_unique),
             argument("notify", &self.is_notified),
             argument("interleave", &self.is_interleaved),
             argument("ordered", &self.is_ordered),
         ]);
-        if let Some(max) = self.promoted_max {
+        if let Some(clone_max) = self.promoted_max {
             arguments.extend([
                 argument("promotable", &true),
-                argument("promoted_max", &max),
+                argument("promoted_max", &clone_max),
                 argument("promoted_node_max", &1),
-                argument("master_max", &max),
+                argument("master_max", &clone_max),
                 argument("master_node_max", &1),
             ]);
         }
@@ -75,7 +76,7 @@ impl ResourceSpec {
         self.args.iter().any(|arg| arg == PROMOTED_ARG)
     }
 
-    /// Returns true if all instances of its clone are notified before and after each of its actions.
+    /// Returns true if the resource belongs to a clone whose instances are notified before and after each action.
     pub fn is_notified(&self) -> bool {
         self.args.iter().any(|arg| arg == NOTIFY_ARG)
     }
@@ -85,8 +86,10 @@ impl ResourceSpec {
         self.args.iter().filter(|arg| !arg.starts_with(META_PREFIX))
     }
 
-    /// Returns the names and values that an OCF agent receives during an operation. `is_status` is true for a call of its
-    /// monitor, which is also made after a start or stop and never receives notifications.
+    /// Returns the parameter names and values that an OCF agent receives during an operation.
+    ///
+    /// `is_status` is true if the agent's monitor action is being called, which also happens after a start or stop. The
+    /// notification parameters are then omitted.
     pub fn ocf_parameters(&self, operation: OpAction, is_status: bool) -> impl Iterator<Item = (&str, &str)> {
         // The role is an attribute of a recurring monitor. A probe or a promotion must not claim that the instance is promoted.
         let is_hidden = move |arg: &str| {
@@ -96,7 +99,7 @@ impl ResourceSpec {
         self.args.iter().filter(move |arg| !is_hidden(arg)).filter_map(|arg| arg.split_once('='))
     }
 
-    /// Returns the resource with the two nodes of a live migration (R-TAKE-11).
+    /// Returns a copy of the resource whose arguments name the source and target nodes of a live migration (R-TAKE-11).
     #[must_use]
     pub fn with_migration(&self, source: &str, target: &str) -> ResourceSpec {
         let mut spec = self.clone();
@@ -117,7 +120,7 @@ impl ResourceSpec {
 /// A list of clone instances in a notification, such as those that will start or those that are active.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NotifyList<'a> {
-    /// `start`, `stop`, `active`, `promoted` and so on.
+    /// The name of the list, such as `start`, `stop`, `active` or `promoted`.
     pub name: &'a str,
     /// The number and the node of each instance.
     pub instances: Vec<(usize, &'a str)>,
@@ -135,7 +138,7 @@ impl<'a> NotifyList<'a> {
     }
 
     /// Returns the names of the lists in `arguments`, in their order.
-    pub fn names(arguments: &[String]) -> impl Iterator<Item = &str> {
+    pub fn list_names(arguments: &[String]) -> impl Iterator<Item = &str> {
         arguments.iter().filter_map(|arg| arg.split_once('=')?.0.strip_prefix(NOTIFY_PREFIX)?.strip_suffix("_resource"))
     }
 
@@ -144,7 +147,7 @@ impl<'a> NotifyList<'a> {
         let (ids, nodes): (Vec<String>, Vec<String>) =
             self.instances.iter().map(|(number, node)| (format!("{primitive}:{number}"), node.to_string())).unzip();
         [("resource", ids), ("uname", nodes)].map(|(column, values)| {
-            // Agents recognise an empty list by a blank.
+            // Agents expect an empty list to be encoded as a single space.
             let values = if values.is_empty() { " ".into() } else { values.join(" ") };
             format!("{NOTIFY_PREFIX}{}_{column}={values}", self.name)
         })

@@ -16,11 +16,11 @@ use serde::{Deserialize, Serialize};
 ///
 /// The cluster state stores a check as a script of this name, so a daemon that does not support checks treats it as a
 /// script that is not installed.
-pub const CHECK: &str = "check";
+pub const CHECK_KEYWORD: &str = "check";
 
 /// A health check, described by the condition under which it passes.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Check<'a> {
+pub enum HealthCheck<'a> {
     /// The server accepts a TCP connection.
     Connect(Server<'a>),
     /// A web server answers with success or a redirection.
@@ -49,10 +49,10 @@ pub enum Check<'a> {
 
 /// How often a check runs on every node, and how many results in a row change its state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Schedule {
+pub struct CheckSchedule {
     /// The time between the starts of two runs.
     pub interval: Duration,
-    /// A run that takes longer has failed.
+    /// The time after which a run of the check counts as failed.
     pub timeout: Duration,
     /// The number of successes after which a failed check passes again.
     pub rise: u32,
@@ -60,16 +60,16 @@ pub struct Schedule {
     pub fall: u32,
 }
 
-impl Default for Schedule {
-    fn default() -> Schedule {
-        Schedule { interval: Duration::from_secs(1), timeout: Duration::from_secs(1), rise: 2, fall: 2 }
+impl Default for CheckSchedule {
+    fn default() -> CheckSchedule {
+        CheckSchedule { interval: Duration::from_secs(1), timeout: Duration::from_secs(1), rise: 2, fall: 2 }
     }
 }
 
-impl Schedule {
+impl CheckSchedule {
     /// Returns true if nothing differs from the default.
     pub fn is_default(&self) -> bool {
-        *self == Schedule::default()
+        *self == CheckSchedule::default()
     }
 }
 
@@ -83,21 +83,21 @@ pub struct Server<'a> {
 }
 
 impl ResourceSpec {
-    /// Returns true if the resource is a health check for its group. A real script named `check` differs in that it
-    /// owns its name.
+    /// Returns true if the resource is a health check for its group. A real script named `check` is distinguished by
+    /// having an exclusive object, which a health check never has.
     pub fn is_check(&self) -> bool {
-        self.agent == CHECK && self.kind == ResourceKind::Script && self.owns.is_empty()
+        self.agent == CHECK_KEYWORD && self.kind == ResourceKind::Script && self.exclusive_objects.is_empty()
     }
 }
 
-impl<'a> Check<'a> {
-    /// Returns the arguments of a whole word such as `needs::pgrep::haproxy`.
-    pub fn arguments(word: &str) -> Vec<String> {
-        word.split_once("::").map(|(_, rest)| Check::split(rest)).unwrap_or_default()
+impl<'a> HealthCheck<'a> {
+    /// Returns the arguments that follow the keyword in a token such as `needs::pgrep::haproxy`.
+    pub fn parse_arguments(word: &str) -> Vec<String> {
+        word.split_once("::").map(|(_, rest)| HealthCheck::split_arguments(rest)).unwrap_or_default()
     }
 
     /// Splits the text after `check::` at each `::`, except inside a bracketed IPv6 address.
-    pub fn split(text: &str) -> Vec<String> {
+    pub fn split_arguments(text: &str) -> Vec<String> {
         let mut parts: Vec<String> = Vec::new();
         for part in text.split("::") {
             match parts.last_mut().filter(|last| last.matches('[').count() > last.matches(']').count()) {
@@ -111,11 +111,11 @@ impl<'a> Check<'a> {
         parts
     }
 
-    /// Parses the arguments that [`Check::split`] returns.
+    /// Parses the arguments that [`HealthCheck::split_arguments`] returns.
     ///
     /// # Errors
     /// A description of the problem, and a remedy.
-    pub fn parse(args: &'a [String]) -> Result<Check<'a>, (String, String)> {
+    pub fn parse(args: &'a [String]) -> Result<HealthCheck<'a>, (String, String)> {
         let syntax_hint =
             || "write check::http://10.0.0.50/health::ok, check::10.0.0.50:5432 or check::pg_isready".to_string();
         let Some((first, rest)) = args.split_first().filter(|(first, _)| !first.is_empty()) else {
@@ -130,8 +130,8 @@ impl<'a> Check<'a> {
         {
             return match name.is_empty() || !rest.is_empty() {
                 true => Err((format!("`{kind}:` takes one name"), "write process:haproxy or carrier:eth2".to_string())),
-                false if kind == "process" => Ok(Check::Process(name)),
-                false => Ok(Check::Carrier(name)),
+                false if kind == "process" => Ok(HealthCheck::Process(name)),
+                false => Ok(HealthCheck::Carrier(name)),
             };
         }
 
@@ -146,8 +146,8 @@ impl<'a> Check<'a> {
             let server = Server::parse(server, Some(if tls { 443 } else { 80 }))
                 .ok_or_else(|| (format!("`{server}` is not a valid server"), syntax_hint()))?;
             return match rest {
-                [] => Ok(Check::Http { tls, server, path, text: None }),
-                [text] => Ok(Check::Http {
+                [] => Ok(HealthCheck::Http { tls, server, path, text: None }),
+                [text] => Ok(HealthCheck::Http {
                     tls,
                     server,
                     path,
@@ -164,13 +164,13 @@ impl<'a> Check<'a> {
 
         let server = first.strip_prefix("tcp://").unwrap_or(first);
         match Server::parse(server, None) {
-            Some(server) if rest.is_empty() => Ok(Check::Connect(server)),
+            Some(server) if rest.is_empty() => Ok(HealthCheck::Connect(server)),
             Some(_) => Err(("nothing may follow a port".to_string(), syntax_hint())),
             None if first.contains(':') => Err((format!("`{server}` is not a valid server and port"), syntax_hint())),
             None if server.parse::<core::net::IpAddr>().is_ok() => {
                 Err((format!("`{server}` is not a program, and has no port"), syntax_hint()))
             }
-            None => Ok(Check::Command { program: first, args: rest }),
+            None => Ok(HealthCheck::Command { program: first, args: rest }),
         }
     }
 }
@@ -205,9 +205,11 @@ impl<'a> Server<'a> {
 mod tests {
     use super::*;
 
-    fn describe(text: &str) -> Result<String, String> {
-        let parts = Check::split(text);
-        Check::parse(&parts).map(|check| format!("{check:?}")).map_err(|(reason, remedy)| format!("{reason}: {remedy}"))
+    fn parse_and_format(text: &str) -> Result<String, String> {
+        let parts = HealthCheck::split_arguments(text);
+        HealthCheck::parse(&parts)
+            .map(|check| format!("{check:?}"))
+            .map_err(|(reason, remedy)| format!("{reason}: {remedy}"))
     }
 
     #[test]
@@ -216,23 +218,29 @@ mod tests {
         let http = |server: String, path: &str, text: &str| {
             Ok(format!("Http {{ tls: false, server: {server}, path: {path:?}, text: {text} }}"))
         };
-        assert_eq!(describe("http://10.0.0.50/health::ok"), http(server("10.0.0.50", 80), "/health", "Some(\"ok\")"));
-        assert_eq!(describe("http://10.0.0.50"), http(server("10.0.0.50", 80), "/", "None"));
         assert_eq!(
-            describe("http://[2001:db8::50]:8080/a::b"),
+            parse_and_format("http://10.0.0.50/health::ok"),
+            http(server("10.0.0.50", 80), "/health", "Some(\"ok\")")
+        );
+        assert_eq!(parse_and_format("http://10.0.0.50"), http(server("10.0.0.50", 80), "/", "None"));
+        assert_eq!(
+            parse_and_format("http://[2001:db8::50]:8080/a::b"),
             http(server("2001:db8::50", 8080), "/a", "Some(\"b\")")
         );
-        assert!(describe("https://web/").is_ok_and(|check| check.contains("tls: true") && check.contains("port: 443")));
-        assert_eq!(describe("10.0.0.50:5432"), Ok(format!("Connect({})", server("10.0.0.50", 5432))));
-        assert_eq!(describe("tcp://[::1]:25"), Ok(format!("Connect({})", server("::1", 25))));
+        assert!(
+            parse_and_format("https://web/")
+                .is_ok_and(|check| check.contains("tls: true") && check.contains("port: 443"))
+        );
+        assert_eq!(parse_and_format("10.0.0.50:5432"), Ok(format!("Connect({})", server("10.0.0.50", 5432))));
+        assert_eq!(parse_and_format("tcp://[::1]:25"), Ok(format!("Connect({})", server("::1", 25))));
         assert_eq!(
-            describe("pg_isready::-h::10.0.0.50"),
+            parse_and_format("pg_isready::-h::10.0.0.50"),
             Ok("Command { program: \"pg_isready\", args: [\"-h\", \"10.0.0.50\"] }".into())
         );
-        assert_eq!(describe("process:haproxy"), Ok("Process(\"haproxy\")".into()));
-        assert_eq!(describe("carrier:eth2"), Ok("Carrier(\"eth2\")".into()));
-        assert_eq!(describe("process:80"), Ok(format!("Connect({})", server("process", 80))));
-        assert_eq!(describe("/srv/bin/ask"), Ok("Command { program: \"/srv/bin/ask\", args: [] }".into()));
+        assert_eq!(parse_and_format("process:haproxy"), Ok("Process(\"haproxy\")".into()));
+        assert_eq!(parse_and_format("carrier:eth2"), Ok("Carrier(\"eth2\")".into()));
+        assert_eq!(parse_and_format("process:80"), Ok(format!("Connect({})", server("process", 80))));
+        assert_eq!(parse_and_format("/srv/bin/ask"), Ok("Command { program: \"/srv/bin/ask\", args: [] }".into()));
     }
 
     /// Harm: a typo is taken for a program name, and the group keeps moving because that program does not exist.
@@ -248,7 +256,11 @@ mod tests {
             ("10.0.0.50:0", "is not a valid server and port"),
             ("10.0.0.50:80::ok", "follow a port"),
         ] {
-            assert!(describe(text).is_err_and(|message| message.contains(remedy)), "{text}: {:?}", describe(text));
+            assert!(
+                parse_and_format(text).is_err_and(|message| message.contains(remedy)),
+                "{text}: {:?}",
+                parse_and_format(text)
+            );
         }
     }
 }

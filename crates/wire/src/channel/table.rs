@@ -15,7 +15,7 @@ use grid::{Cells, compare};
 
 /// The limit on the number of states. Exceeding it means that [`Endpoint::send_state`] includes a counter, which must
 /// be left out.
-const STATES_MAX: usize = 2000;
+const MAX_STATES: usize = 2000;
 /// Another incarnation of the peer's daemon.
 const OTHER_INCARNATION: Incarnation = Incarnation(7);
 const PEER_INCARNATION: Incarnation = Incarnation(2);
@@ -46,7 +46,7 @@ enum Event {
     BeyondWindow,
 }
 
-const EVENTS: [Event; 23] = [
+const ALL_EVENTS: [Event; 23] = [
     Event::Deadline,
     Event::SendShort,
     Event::SendLong,
@@ -121,7 +121,7 @@ impl Endpoint {
     /// Describes the session and the outgoing data, without counters and timers.
     fn send_state(&self) -> String {
         let channel = &self.channel;
-        let mut parts = vec![self.session()];
+        let mut parts = vec![self.session_state()];
         match (channel.in_flight.len() as u64, channel.send_queue.len()) {
             (0, 0) => {}
             (0, _) => parts.push("messages wait"),
@@ -130,10 +130,10 @@ impl Endpoint {
             (SEND_WINDOW, _) => parts.push("a window is under way, more waits"),
             (_, _) => parts.push("bytes are under way, more waits"),
         }
-        if channel.queued + MAX_MESSAGE * 5 / 4 > MAX_QUEUED {
+        if channel.queued_bytes + MAX_MESSAGE * 5 / 4 > MAX_QUEUED {
             parts.push("almost full");
         }
-        if channel.serial_pace.is_some() {
+        if channel.serial_time_per_kb.is_some() {
             parts.push("over a line");
         }
         parts.join(", ")
@@ -142,10 +142,10 @@ impl Endpoint {
     /// Describes the session and the incoming data.
     fn receive_state(&self) -> String {
         let channel = &self.channel;
-        let mut parts = vec![self.session()];
-        if channel.partial.len() + MAX_FRAGMENT > MAX_MESSAGE {
+        let mut parts = vec![self.session_state()];
+        if channel.partial_message.len() + MAX_FRAGMENT > MAX_MESSAGE {
             parts.push("all that a message may be is here, and no end");
-        } else if !channel.partial.is_empty() {
+        } else if !channel.partial_message.is_empty() {
             parts.push("part of a message is here");
         }
         if !channel.out_of_order.is_empty() {
@@ -157,7 +157,7 @@ impl Endpoint {
         parts.join(", ")
     }
 
-    fn session(&self) -> &'static str {
+    fn session_state(&self) -> &'static str {
         match (self.channel.open, self.channel.peer_session) {
             (true, _) => "open",
             (false, None) => "asks for the peer's session",
@@ -166,7 +166,7 @@ impl Endpoint {
     }
 
     /// Returns the segment of a peer that is fully up to date and has no data to send.
-    fn segment(&self) -> Segment {
+    fn empty_segment(&self) -> Segment {
         Segment {
             from: NodeName::new("b"),
             incarnation: PEER_INCARNATION,
@@ -174,7 +174,7 @@ impl Endpoint {
             to_incarnation: Incarnation(1),
             number: 0,
             acknowledged: self.channel.oldest_unacked - 1,
-            last: false,
+            ends_message: false,
             bytes: Vec::new(),
             session: self.channel.peer_session.unwrap_or(1),
             to_session: Some(self.channel.session),
@@ -183,14 +183,19 @@ impl Endpoint {
         }
     }
 
-    fn data_segment(&self, ahead: u64, last: bool) -> Segment {
-        Segment { number: self.channel.received_up_to + ahead, bytes: vec![1; MAX_FRAGMENT], last, ..self.segment() }
+    fn data_segment(&self, ahead: u64, ends_message: bool) -> Segment {
+        Segment {
+            number: self.channel.received_up_to + ahead,
+            bytes: vec![1; MAX_FRAGMENT],
+            ends_message,
+            ..self.empty_segment()
+        }
     }
 
     /// Applies an event and describes its effects. Returns `None` if the event is impossible in this state.
     fn apply_event(&mut self, event: Event) -> Option<Vec<String>> {
         let in_flight = self.channel.in_flight.len() as u64;
-        let empty = self.segment();
+        let empty = self.empty_segment();
         let segment = match event {
             Event::Deadline => {
                 self.now = self.now.max(self.channel.next_deadline()?);
@@ -256,16 +261,19 @@ impl Endpoint {
     fn receive(&mut self, segment: &Segment) -> Vec<String> {
         let was_open = self.channel.open;
         let received = self.channel.receive(self.now, segment);
-        assert!(received.broken.is_none() || received.messages.is_empty(), "a broken session delivered a message");
+        assert!(
+            received.session_break.is_none() || received.messages.is_empty(),
+            "a broken session delivered a message"
+        );
         assert!(
             received.messages.is_empty() || self.channel.open,
             "a message was delivered before the session was open"
         );
-        assert!(!received.opened || !was_open, "opened twice");
+        assert!(!received.session_opened || !was_open, "opened twice");
 
         let mut effects = Vec::new();
-        effects.extend(received.opened.then(|| "opened".to_string()));
-        effects.extend(received.broken.map(|reason| match reason {
+        effects.extend(received.session_opened.then(|| "opened".to_string()));
+        effects.extend(received.session_break.map(|reason| match reason {
             SessionBreak::PeerReset => "broken: the peer reset".to_string(),
             SessionBreak::ProtocolViolation => "broken: nonsense".to_string(),
         }));
@@ -293,28 +301,28 @@ impl Endpoint {
             }
         }
 
-        self.check();
+        self.assert_invariants();
         effects
     }
 
     /// Asserts the invariants that hold in every state.
-    fn check(&self) {
+    fn assert_invariants(&self) {
         let channel = &self.channel;
         let in_flight_bytes: usize = channel.in_flight.iter().map(|fragment| queue_cost(&fragment.bytes)).sum();
         let unsent_bytes: usize = channel.send_queue.iter().map(|(bytes, _)| queue_cost(bytes)).sum();
-        assert_eq!(channel.queued, in_flight_bytes + unsent_bytes, "the count of queued bytes is wrong");
+        assert_eq!(channel.queued_bytes, in_flight_bytes + unsent_bytes, "the count of queued bytes is wrong");
         assert!(
-            channel.queued <= MAX_QUEUED && channel.in_flight.len() as u64 <= SEND_WINDOW,
+            channel.queued_bytes <= MAX_QUEUED && channel.in_flight.len() as u64 <= SEND_WINDOW,
             "the send limits are exceeded: {}",
             self.send_state()
         );
         assert!(
-            channel.out_of_order.len() as u64 <= SEND_WINDOW && channel.partial.len() <= MAX_MESSAGE,
+            channel.out_of_order.len() as u64 <= SEND_WINDOW && channel.partial_message.len() <= MAX_MESSAGE,
             "the receive limits are exceeded: {}",
             self.send_state()
         );
 
-        let idle = channel.open && channel.queued == 0 && channel.ack_due.is_none();
+        let idle = channel.open && channel.queued_bytes == 0 && channel.ack_due.is_none();
         assert_eq!(
             channel.next_deadline().is_none(),
             idle,
@@ -335,12 +343,12 @@ fn seed_endpoints() -> Vec<Endpoint> {
     };
 
     let mut almost_complete = open();
-    while almost_complete.channel.partial.len() + MAX_FRAGMENT <= MAX_MESSAGE {
+    while almost_complete.channel.partial_message.len() + MAX_FRAGMENT <= MAX_MESSAGE {
         let _ = almost_complete.apply_event(Event::PartialFragment);
     }
 
     let mut full = open();
-    while full.channel.queued + MAX_MESSAGE * 5 / 4 <= MAX_QUEUED {
+    while full.channel.queued_bytes + MAX_MESSAGE * 5 / 4 <= MAX_QUEUED {
         let _ = full.apply_event(Event::SendLongest);
     }
     vec![almost_complete, full]
@@ -386,7 +394,7 @@ fn channel_transitions_match_the_table() {
 
     while let Some(endpoint) = queue.pop_front() {
         let before = (endpoint.send_state(), endpoint.receive_state());
-        for event in EVENTS {
+        for event in ALL_EVENTS {
             let mut next = endpoint.clone();
             let Some(effects) = next.apply_event(event) else { continue };
             let after = (next.send_state(), next.receive_state());
@@ -402,13 +410,13 @@ fn channel_transitions_match_the_table() {
             }
         }
         assert!(
-            visited.len() < STATES_MAX,
+            visited.len() < MAX_STATES,
             "{} states so far: the state description includes a counter",
             visited.len()
         );
     }
 
-    for event in EVENTS {
+    for event in ALL_EVENTS {
         let name = event_name(event);
         assert!(sending.has_event(name) || receiving.has_event(name), "{event:?} never occurred");
     }

@@ -1,38 +1,38 @@
 //! Tests every decoder with round trips, damaged input and arbitrary bytes.
 
-use crate::samples::{heartbeat, newer_heartbeat, ring, segment};
+use crate::samples::{sample_heartbeat, sample_heartbeat_v2, sample_segment, test_key_ring};
 use core::time::Duration;
 use hearth_types::LinkId;
 use hearth_wire::*;
 use proptest::prelude::*;
 use std::sync::Arc;
 
-fn sealed(signing: u8, message: &Message) -> Vec<u8> {
+fn sealed_packet(signing: u8, message: &Message) -> Vec<u8> {
     let mut out = vec![];
-    ring("home", signing).seal(NEWEST_VERSION, LinkId(1), message, &mut out).expect("fits");
+    test_key_ring("home", signing).seal(NEWEST_VERSION, LinkId(1), message, &mut out).expect("fits");
     out
 }
 
 /// A heartbeat of a pair is shorter than 250 bytes, and a full fragment fits into one packet.
 #[test]
 fn encoded_sizes_stay_within_their_limits() {
-    let small = minicbor::to_vec(Message::Heartbeat(heartbeat().into())).expect("encodes").len();
+    let small = minicbor::to_vec(Message::Heartbeat(sample_heartbeat().into())).expect("encodes").len();
     println!(
         "heartbeat of two nodes: {small} bytes, sealed {}",
-        sealed(1, &Message::Heartbeat(heartbeat().into())).len()
+        sealed_packet(1, &Message::Heartbeat(sample_heartbeat().into())).len()
     );
     assert!(small < 250, "{small}");
-    assert!(sealed(1, &segment(MAX_FRAGMENT)).len() <= MAX_PACKET);
-    let oversize = ring("home", 1).seal(NEWEST_VERSION, LinkId(0), &segment(MAX_PAYLOAD), &mut vec![]);
+    assert!(sealed_packet(1, &sample_segment(MAX_FRAGMENT)).len() <= MAX_PACKET);
+    let oversize = test_key_ring("home", 1).seal(NEWEST_VERSION, LinkId(0), &sample_segment(MAX_PAYLOAD), &mut vec![]);
     assert!(oversize.is_err_and(|error| error.length > MAX_PAYLOAD));
 }
 
 /// With 96 nodes and names of the maximum length, a heartbeat that reports on all peers fits into a packet in both
 /// versions.
 #[test]
-fn a_heartbeat_of_the_largest_cluster_is_sent() {
+fn heartbeat_of_the_largest_cluster_fits_in_a_packet() {
     let name = |node: u8| hearth_types::NodeName::new(&format!("{}{node:02}", "n".repeat(62)));
-    let mut large_heartbeat = newer_heartbeat();
+    let mut large_heartbeat = sample_heartbeat_v2();
     let report =
         PeerReport { acknowledged: Some(hearth_types::MessageNumber(u64::MAX)), ..large_heartbeat.peers[0].clone() };
     large_heartbeat.peers = (0..95).map(|node| PeerReport { node: name(node), ..report.clone() }).collect();
@@ -42,7 +42,7 @@ fn a_heartbeat_of_the_largest_cluster_is_sent() {
     let message = Message::Heartbeat(large_heartbeat.into());
 
     for version in [1, 2] {
-        let (mut packet, ring) = (vec![], ring("home", 1));
+        let (mut packet, ring) = (vec![], test_key_ring("home", 1));
         ring.seal(version, LinkId(1), &message, &mut packet).expect("fits");
         println!("a heartbeat of 96 nodes: {} bytes in version {version}", packet.len());
         assert_eq!(ring.open(&packet), Ok((LinkId(1), message.clone())));
@@ -52,8 +52,8 @@ fn a_heartbeat_of_the_largest_cluster_is_sent() {
 /// R-WIRE-6: both versions carry the same heartbeat, and version 2 is shorter because it does not repeat names.
 #[test]
 fn version_2_encodes_the_same_heartbeat_in_fewer_bytes() {
-    let message = Message::Heartbeat(newer_heartbeat().into());
-    let ring = ring("home", 1);
+    let message = Message::Heartbeat(sample_heartbeat_v2().into());
+    let ring = test_key_ring("home", 1);
     let sizes = [1, 2].map(|version| {
         let mut packet = vec![];
         ring.seal(version, LinkId(1), &message, &mut packet).expect("fits");
@@ -68,8 +68,8 @@ fn version_2_encodes_the_same_heartbeat_in_fewer_bytes() {
 /// R-WIRE-6: a daemon that is limited to version 1 sends nothing newer, and reports newer packets with a remedy.
 #[test]
 fn a_key_ring_limited_to_an_old_version_rejects_newer_packets() {
-    let message = Message::Heartbeat(newer_heartbeat().into());
-    let (old, new) = (ring("home", 1).with_max_version(1), ring("home", 1));
+    let message = Message::Heartbeat(sample_heartbeat_v2().into());
+    let (old, new) = (test_key_ring("home", 1).with_max_version(1), test_key_ring("home", 1));
     let mut packet = vec![];
     old.seal(2, LinkId(1), &message, &mut packet).expect("fits");
     assert_eq!(new.open(&packet), Ok((LinkId(1), message.clone())), "written in version 1");
@@ -91,11 +91,14 @@ fn a_key_ring_limited_to_an_old_version_rejects_newer_packets() {
 #[test]
 fn each_listed_key_is_accepted() {
     for signing in 1..=4 {
-        let packet = sealed(signing, &Message::Heartbeat(heartbeat().into()));
-        assert_eq!(ring("home", 1).open(&packet), Ok((LinkId(1), Message::Heartbeat(heartbeat().into()))));
+        let packet = sealed_packet(signing, &Message::Heartbeat(sample_heartbeat().into()));
+        assert_eq!(
+            test_key_ring("home", 1).open(&packet),
+            Ok((LinkId(1), Message::Heartbeat(sample_heartbeat().into())))
+        );
     }
     let other_ring = KeyRing::new("home", 9, [(9, AuthMethod::Sha256, vec![1])]).expect("good");
-    assert_eq!(other_ring.open(&sealed(1, &segment(1))), Err(PacketError::UnknownKey(1)));
+    assert_eq!(other_ring.open(&sealed_packet(1, &sample_segment(1))), Err(PacketError::UnknownKey(1)));
     assert_eq!(KeyRing::new("home", 9, []).err(), Some(KeyRingError::NoSigningKey(9)));
 }
 
@@ -103,34 +106,34 @@ fn each_listed_key_is_accepted() {
 /// covers the name even if the checksum in the header is forged.
 #[test]
 fn the_tag_covers_the_cluster_name() {
-    let mut packet = sealed(1, &segment(1));
-    assert_eq!(ring("other", 1).open(&packet), Err(PacketError::OtherCluster));
+    let mut packet = sealed_packet(1, &sample_segment(1));
+    assert_eq!(test_key_ring("other", 1).open(&packet), Err(PacketError::OtherCluster));
     let mut theirs = vec![];
-    ring("other", 1).seal(NEWEST_VERSION, LinkId(1), &segment(1), &mut theirs).expect("fits");
+    test_key_ring("other", 1).seal(NEWEST_VERSION, LinkId(1), &sample_segment(1), &mut theirs).expect("fits");
     packet[..HEADER_LENGTH].copy_from_slice(&theirs[..HEADER_LENGTH]);
-    assert_eq!(ring("other", 1).open(&packet), Err(PacketError::BadTag(1)));
+    assert_eq!(test_key_ring("other", 1).open(&packet), Err(PacketError::BadTag(1)));
 }
 
 /// R-WIRE-1: a packet with any flipped bit is rejected, with every method.
 #[test]
 fn any_flipped_bit_is_refused() {
     for signing in 1..=4 {
-        let packet = sealed(signing, &Message::Heartbeat(heartbeat().into()));
+        let packet = sealed_packet(signing, &Message::Heartbeat(sample_heartbeat().into()));
         for bit in 0..packet.len() * 8 {
             let mut damaged = packet.clone();
             damaged[bit / 8] ^= 1 << (bit % 8);
-            assert!(ring("home", 1).open(&damaged).is_err(), "bit {bit} under key {signing}");
+            assert!(test_key_ring("home", 1).open(&damaged).is_err(), "bit {bit} under key {signing}");
         }
         for end in 0..packet.len() {
-            assert!(ring("home", 1).open(&packet[..end]).is_err());
+            assert!(test_key_ring("home", 1).open(&packet[..end]).is_err());
         }
     }
 }
 
 /// R-WIRE-6: an unknown field is skipped, and a field that an older sender lacks gets its default.
 #[test]
-fn newer_and_older_messages_are_read() {
-    let Message::Segment(expected) = segment(3) else { unreachable!() };
+fn segments_from_newer_and_older_releases_are_decoded() {
+    let Message::Segment(expected) = sample_segment(3) else { unreachable!() };
     let mut expected = Arc::unwrap_or_clone(expected);
     let encoded = minicbor::to_vec(&expected).expect("encodes");
     // Fields are encoded as an array. Extend its 12 elements to 14, including a nested unknown value.
@@ -151,7 +154,7 @@ fn newer_and_older_messages_are_read() {
 
 /// A heartbeat with fields that only a newer daemon knows is decoded.
 #[test]
-fn newer_heartbeats_are_read() {
+fn heartbeat_with_unknown_fields_is_decoded() {
     // Set every field, including the last one, which a pair omits.
     let driver = "x".repeat(hearth_wire::MAX_DRIVER_NAME_LEN);
     let watchdog = Some(hearth_wire::Watchdog { driver, timeout_ms: 10_000, nowayout: false });
@@ -162,7 +165,7 @@ fn newer_heartbeats_are_read() {
         watchdog,
         unlisted_nodes,
         tiebreaker,
-        ..newer_heartbeat()
+        ..sample_heartbeat_v2()
     };
     let bytes = minicbor::to_vec(&full).expect("encodes");
 
@@ -177,7 +180,7 @@ fn newer_heartbeats_are_read() {
 
 /// R-WIRE-8: a heartbeat waits for one frame of a large packet, not for the whole packet.
 #[test]
-fn heartbeats_overtake_on_serial() {
+fn heartbeat_overtakes_large_packet_on_serial_line() {
     let mut sender = SerialSender::new();
     let mut receiver = SerialReceiver::new();
     let (large, small) = (vec![7; MAX_PACKET], vec![0; 250]);
@@ -196,7 +199,7 @@ fn heartbeats_overtake_on_serial() {
         std::iter::from_fn(|| sender.next_frame()).flat_map(|frame| receiver.push(&frame)).collect();
     assert_eq!(remaining, [large]);
     assert!(sender.is_empty());
-    assert_eq!(line_time(960, 9600), Duration::from_secs(1));
+    assert_eq!(serial_transmission_time(960, 9600), Duration::from_secs(1));
 }
 
 /// Both queues are bounded: the oldest heartbeats and the newest bulk packets are dropped.
@@ -213,7 +216,8 @@ fn serial_queues_are_bounded() {
     assert_eq!(received, [vec![9; 4]]);
 }
 
-/// R-WIRE-8: two nodes that discover each other over only a serial line answer each heartbeat with another one at once.
+/// Two nodes that discover each other over a serial line answer each heartbeat with another at once. Other packets must
+/// still get through (R-WIRE-8).
 #[test]
 fn continuous_heartbeats_do_not_starve_other_packets() {
     let (mut sender, mut receiver) = (SerialSender::new(), SerialReceiver::new());
@@ -229,12 +233,13 @@ fn continuous_heartbeats_do_not_starve_other_packets() {
     }
 
     // Every second frame belongs to the large packet, and all heartbeats arrive complete.
-    let packet_frames = MAX_PACKET.div_ceil(FRAME_DATA);
+    let packet_frames = MAX_PACKET.div_ceil(MAX_FRAME_DATA_LEN);
     assert!((2 * packet_frames..=2 * packet_frames + 5).contains(&frames_sent), "{frames_sent} frames");
     assert_eq!(received.len() - 1, (frames_sent - packet_frames) / 5);
 }
 
-/// R-WIRE-8: the line would otherwise carry only duplicates. A packet whose transmission has begun is completed.
+/// A retransmission replaces its queued original, because the serial line would otherwise fill up with duplicates
+/// (R-WIRE-8). A packet whose transmission has begun is not replaced.
 #[test]
 fn a_retransmission_replaces_its_queued_original() {
     let (mut sender, mut receiver) = (SerialSender::new(), SerialReceiver::new());
@@ -254,7 +259,7 @@ fn a_retransmission_replaces_its_queued_original() {
 /// A segment replaces only an earlier copy of itself, never a different segment.
 #[test]
 fn only_copies_of_a_segment_share_its_dedup_key() {
-    let Message::Segment(original) = segment(1) else { panic!("the sample is not a segment") };
+    let Message::Segment(original) = sample_segment(1) else { panic!("the sample is not a segment") };
     let original = Arc::unwrap_or_clone(original);
     let duplicate = Segment { acknowledged: original.acknowledged - 1, ..original.clone() };
     assert_eq!(original.dedup_key(), duplicate.dedup_key());
@@ -275,14 +280,14 @@ proptest! {
         if has_magic && bytes.len() > 4 {
             bytes[..4].copy_from_slice(&MAGIC);
         }
-        prop_assert!(ring("home", 1).open(&bytes).is_err());
+        prop_assert!(test_key_ring("home", 1).open(&bytes).is_err());
         let _ = minicbor::decode::<Message>(&bytes);
     }
 
     /// Only a holder of the key can reach the decoder after authentication, but damaged input must not crash it either.
     #[test]
     fn a_damaged_message_causes_no_panic(position in any::<prop::sample::Index>(), byte in any::<u8>(), cut in any::<prop::sample::Index>()) {
-        for message in [Message::Heartbeat(heartbeat().into()), segment(20)] {
+        for message in [Message::Heartbeat(sample_heartbeat().into()), sample_segment(20)] {
             let mut bytes = minicbor::to_vec(&message).expect("encodes");
             let offset = position.index(bytes.len());
             bytes[offset] = byte;
@@ -293,7 +298,7 @@ proptest! {
     }
 
     #[test]
-    fn a_window_accepts_each_number_once(numbers in prop::collection::vec(0..600u64, 1..900)) {
+    fn replay_window_accepts_each_number_once(numbers in prop::collection::vec(0..600u64, 1..900)) {
         let mut window = SequenceWindow::new();
         let mut seen = std::collections::BTreeSet::new();
         for number in numbers {
@@ -307,7 +312,7 @@ proptest! {
     }
 
     #[test]
-    fn a_window_handles_large_jumps(numbers in prop::collection::vec(any::<u64>(), 1..50)) {
+    fn replay_window_handles_large_jumps(numbers in prop::collection::vec(any::<u64>(), 1..50)) {
         let mut window = SequenceWindow::new();
         for number in numbers {
             window.accept(number);
@@ -317,7 +322,7 @@ proptest! {
 
     /// R-WIRE-8: after any garbage, the next packet arrives intact, however the line splits its bytes.
     #[test]
-    fn serial_resynchronises(
+    fn serial_receiver_resynchronises_after_garbage(
         garbage in prop::collection::vec(any::<u8>(), 0..300),
         packet in prop::collection::vec(prop_oneof![Just(0), any::<u8>()], 0..=MAX_PACKET),
         chunk in 1..90usize,
@@ -327,14 +332,14 @@ proptest! {
         receiver.push(&garbage);
         sender.push_bulk(1, packet.clone());
         let line: Vec<u8> = std::iter::from_fn(|| sender.next_frame()).flatten().collect();
-        prop_assert_eq!(line.len(), line_bytes(packet.len()));
+        prop_assert_eq!(line.len(), framed_length(packet.len()));
         let received: Vec<_> = line.chunks(chunk).flat_map(|piece| receiver.push(piece)).collect();
         prop_assert_eq!(received.last(), Some(&packet));
     }
 }
 
 /// Returns an item nested in `levels` containers, each of which starts with `opening` and ends with `closing`.
-fn nested(opening: &[u8], levels: usize, closing: &[u8]) -> Vec<u8> {
+fn nested_cbor(opening: &[u8], levels: usize, closing: &[u8]) -> Vec<u8> {
     [opening.repeat(levels), vec![0], closing.repeat(levels)].concat()
 }
 
@@ -349,15 +354,15 @@ fn nesting_depth_counts_every_container_type_but_not_siblings() {
         (&[0xd8, 0x2a], &[]),
     ];
     for (opening, closing) in kinds {
-        assert!(is_shallow(&nested(opening, MAX_NESTING_DEPTH, closing)), "{opening:?}");
-        assert!(!is_shallow(&nested(opening, MAX_NESTING_DEPTH + 1, closing)), "{opening:?}");
+        assert!(is_within_nesting_limit(&nested_cbor(opening, MAX_NESTING_DEPTH, closing)), "{opening:?}");
+        assert!(!is_within_nesting_limit(&nested_cbor(opening, MAX_NESTING_DEPTH + 1, closing)), "{opening:?}");
     }
 
     let wide = [vec![0x98, 200], [0x81, 0x80].repeat(200)].concat();
-    assert!(is_shallow(&wide));
+    assert!(is_within_nesting_limit(&wide));
     let long = [vec![0x59, 0x03, 0xe8], vec![0x81; 1000]].concat();
-    assert!(is_shallow(&long), "the bytes of a string do not count as nesting");
+    assert!(is_within_nesting_limit(&long), "the bytes of a string do not count as nesting");
     for cut in 0..wide.len() {
-        assert!(is_shallow(&wide[..cut]));
+        assert!(is_within_nesting_limit(&wide[..cut]));
     }
 }

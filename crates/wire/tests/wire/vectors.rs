@@ -3,7 +3,7 @@
 //! A line of `packets.txt` is `name: verdict: hex`, and a line of `serial.txt` is `name: packet lengths: hex`.
 //! `UPDATE_GOLDEN=1` regenerates the files. Any change in them is a change of the wire format.
 
-use crate::samples::{heartbeat, newer_heartbeat, ring, segment};
+use crate::samples::{sample_heartbeat, sample_heartbeat_v2, sample_segment, test_key_ring};
 use hearth_types::LinkId;
 use hearth_wire::{
     AuthMethod, HEADER_LENGTH, KeyRing, MAX_HEARTBEAT_PACKET, Message, SequenceWindow, SerialReceiver, SerialSender,
@@ -12,9 +12,9 @@ use hearth_wire::{
 use std::fmt::Write;
 use std::path::PathBuf;
 
-const SIGNATURES: [(u8, &str); 5] = [(1, "sha256"), (2, "sha1"), (3, "md5"), (4, "crc"), (5, "aes-siv")];
+const AUTH_METHODS: [(u8, &str); 5] = [(1, "sha256"), (2, "sha1"), (3, "md5"), (4, "crc"), (5, "aes-siv")];
 
-fn sealed(ring: &KeyRing, message: &Message) -> Vec<u8> {
+fn sealed_packet(ring: &KeyRing, message: &Message) -> Vec<u8> {
     sealed_in_version(1, ring, message)
 }
 
@@ -25,13 +25,13 @@ fn sealed_in_version(version: u8, ring: &KeyRing, message: &Message) -> Vec<u8> 
 }
 
 /// Returns a packet with an arbitrary payload, tagged with the CRC method.
-fn with_payload(payload: &[u8]) -> Vec<u8> {
-    with_payload_in_version(1, payload)
+fn packet_with_payload(payload: &[u8]) -> Vec<u8> {
+    versioned_packet_with_payload(1, payload)
 }
 
-fn with_payload_in_version(version: u8, payload: &[u8]) -> Vec<u8> {
-    let ring = ring("home", 4);
-    let mut packet = sealed_in_version(version, &ring, &segment(0))[..HEADER_LENGTH].to_vec();
+fn versioned_packet_with_payload(version: u8, payload: &[u8]) -> Vec<u8> {
+    let ring = test_key_ring("home", 4);
+    let mut packet = sealed_in_version(version, &ring, &sample_segment(0))[..HEADER_LENGTH].to_vec();
     packet.extend_from_slice(payload);
     let mut signed = (4u64).to_be_bytes().to_vec();
     signed.extend_from_slice(b"home");
@@ -50,14 +50,14 @@ fn crc32(bytes: &[u8]) -> u32 {
     !remainder
 }
 
-fn with_byte(mut packet: Vec<u8>, offset: usize, byte: u8) -> Vec<u8> {
+fn replace_byte(mut packet: Vec<u8>, offset: usize, byte: u8) -> Vec<u8> {
     packet[offset] = byte;
     packet
 }
 
 /// Returns the payload of a version 2 heartbeat, with the start and end offsets of its name table.
 fn v2_payload() -> (Vec<u8>, usize, usize) {
-    let packet = sealed_in_version(2, &ring("home", 4), &Message::Heartbeat(newer_heartbeat().into()));
+    let packet = sealed_in_version(2, &test_key_ring("home", 4), &Message::Heartbeat(sample_heartbeat_v2().into()));
     let payload = packet[HEADER_LENGTH..packet.len() - 4].to_vec();
     let last = payload.windows(9).position(|text| text == b"node-beta").expect("in the table");
     // The layout is [0, [[names], ...]], so the table starts after five bytes of CBOR headers.
@@ -75,26 +75,28 @@ fn payload_without_names() -> Vec<u8> {
     [&payload[..offset], &[0x80], &payload[end..]].concat()
 }
 
-fn packets() -> Vec<(String, Vec<u8>)> {
-    let home = ring("home", 1);
-    let message = Message::Heartbeat(heartbeat().into());
-    let newer = Message::Heartbeat(newer_heartbeat().into());
-    let good = sealed(&home, &message);
+fn packet_vectors() -> Vec<(String, Vec<u8>)> {
+    let home = test_key_ring("home", 1);
+    let message = Message::Heartbeat(sample_heartbeat().into());
+    let newer = Message::Heartbeat(sample_heartbeat_v2().into());
+    let good = sealed_packet(&home, &message);
     let wrong = KeyRing::new("home", 1, [(1, AuthMethod::Sha256, b"another text".to_vec())]).expect("good");
     let unlisted = KeyRing::new("home", 77, [(77, AuthMethod::Sha256, b"x".to_vec())]).expect("good");
 
-    let mut list: Vec<(String, Vec<u8>)> = SIGNATURES
+    let mut list: Vec<(String, Vec<u8>)> = AUTH_METHODS
         .iter()
-        .map(|(key, method)| (format!("heartbeat signed with {method}"), sealed(&ring("home", *key), &message)))
+        .map(|(key, method)| {
+            (format!("heartbeat signed with {method}"), sealed_packet(&test_key_ring("home", *key), &message))
+        })
         .collect();
 
     let mut trailing = minicbor::to_vec(&message).expect("encodes");
     trailing.push(0);
 
-    let mut granting = newer_heartbeat();
-    granting.peers[0].granted_ms = Some(20_000);
+    let mut granting = sample_heartbeat_v2();
+    granting.peers[0].granted_deadtime_ms = Some(20_000);
     let (node, generation) = (granting.from.clone(), hearth_types::MembershipGeneration(2));
-    let revoked = vec![hearth_wire::Revocation { node, generation, age_us: 7, granted_ms: Some(20_000) }];
+    let revoked = vec![hearth_wire::Revocation { node, generation, age_us: 7, granted_deadtime_ms: Some(20_000) }];
     granting.quorum_report = Some(hearth_wire::QuorumReport { revoked, ..Default::default() });
     list.push((
         "heartbeat that grants another deadtime".into(),
@@ -102,7 +104,7 @@ fn packets() -> Vec<(String, Vec<u8>)> {
     ));
 
     let cases = [
-        ("segment", sealed(&home, &segment(20))),
+        ("segment", sealed_packet(&home, &sample_segment(20))),
         ("empty", vec![]),
         // A netstring whose payload does not start with "(" used to crash the master process of Linux-HA Heartbeat.
         ("netstring of 16 bytes", b"###\n1:xx,\n%%%\n1:".to_vec()),
@@ -114,29 +116,32 @@ fn packets() -> Vec<(String, Vec<u8>)> {
         ("cut by one byte", good[..good.len() - 1].to_vec()),
         ("longer by one byte", [&good[..], &[0]].concat()),
         ("too long", [&good[..], &vec![0; MAX_HEARTBEAT_PACKET]].concat()),
-        ("wire version 0", with_byte(good.clone(), 4, 0)),
-        ("wire version 7", with_byte(good.clone(), 4, 7)),
-        ("wire version changed", with_byte(good.clone(), 4, 2)),
-        ("link changed", with_byte(good.clone(), 6, 0)),
-        ("key index changed", with_byte(good.clone(), 5, 2)),
-        ("wrong key text", sealed(&wrong, &message)),
-        ("unlisted key", sealed(&unlisted, &message)),
-        ("another cluster", sealed(&ring("away", 1), &message)),
-        ("no content", with_payload(&[])),
-        ("unknown message", with_payload(&[0x82, 0x18, 0x63, 0x80])),
-        ("array of 2^64-1 elements", with_payload(&[&[0x9B][..], &[0xFF; 8]].concat())),
-        ("segment of 2^63 bytes", with_payload(&[0x82, 1, 0x81, 0x8B, 0x7B, 0x7F, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF])),
-        ("nested 1000 deep", with_payload(&[0x81; 1000])),
-        ("content behind the message", with_payload(&trailing)),
-        ("heartbeat that says the version in use, in version 1", sealed(&home, &newer)),
+        ("wire version 0", replace_byte(good.clone(), 4, 0)),
+        ("wire version 7", replace_byte(good.clone(), 4, 7)),
+        ("wire version changed", replace_byte(good.clone(), 4, 2)),
+        ("link changed", replace_byte(good.clone(), 6, 0)),
+        ("key index changed", replace_byte(good.clone(), 5, 2)),
+        ("wrong key text", sealed_packet(&wrong, &message)),
+        ("unlisted key", sealed_packet(&unlisted, &message)),
+        ("another cluster", sealed_packet(&test_key_ring("away", 1), &message)),
+        ("no content", packet_with_payload(&[])),
+        ("unknown message", packet_with_payload(&[0x82, 0x18, 0x63, 0x80])),
+        ("array of 2^64-1 elements", packet_with_payload(&[&[0x9B][..], &[0xFF; 8]].concat())),
+        (
+            "segment of 2^63 bytes",
+            packet_with_payload(&[0x82, 1, 0x81, 0x8B, 0x7B, 0x7F, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF]),
+        ),
+        ("nested 1000 deep", packet_with_payload(&[0x81; 1000])),
+        ("content behind the message", packet_with_payload(&trailing)),
+        ("heartbeat that says the version in use, in version 1", sealed_packet(&home, &newer)),
         ("heartbeat in version 2", sealed_in_version(2, &home, &newer)),
-        ("segment in version 2", sealed_in_version(2, &home, &segment(20))),
+        ("segment in version 2", sealed_in_version(2, &home, &sample_segment(20))),
         (
             "heartbeat of version 1 in version 2",
-            with_payload_in_version(2, &minicbor::to_vec(&message).expect("encodes")),
+            versioned_packet_with_payload(2, &minicbor::to_vec(&message).expect("encodes")),
         ),
-        ("name beyond the table in version 2", with_payload_in_version(2, &payload_with_missing_name())),
-        ("no names in version 2", with_payload_in_version(2, &payload_without_names())),
+        ("name beyond the table in version 2", versioned_packet_with_payload(2, &payload_with_missing_name())),
+        ("no names in version 2", versioned_packet_with_payload(2, &payload_without_names())),
     ];
     list.extend(cases.into_iter().map(|(name, bytes)| (name.to_string(), bytes)));
     list
@@ -145,28 +150,28 @@ fn packets() -> Vec<(String, Vec<u8>)> {
 /// Harm: an eavesdropper learns the names of nodes and services, or moves services with a forged packet.
 #[test]
 fn r_wire_2_an_encrypted_packet_hides_names_and_detects_tampering() {
-    let home = ring("home", 5);
-    let message = Message::Heartbeat(newer_heartbeat().into());
+    let home = test_key_ring("home", 5);
+    let message = Message::Heartbeat(sample_heartbeat_v2().into());
     let packet = sealed_in_version(2, &home, &message);
     assert_eq!(home.open(&packet), Ok((LinkId(1), message.clone())));
     assert!(!packet.windows(9).any(|text| text == b"node-beta"), "a name can be read");
     assert!(
-        sealed_in_version(2, &ring("home", 1), &message).windows(9).any(|text| text == b"node-beta"),
+        sealed_in_version(2, &test_key_ring("home", 1), &message).windows(9).any(|text| text == b"node-beta"),
         "the sample has no name"
     );
 
     for offset in HEADER_LENGTH..packet.len() {
         assert!(
-            home.open(&with_byte(packet.clone(), offset, packet[offset] ^ 1)).is_err(),
+            home.open(&replace_byte(packet.clone(), offset, packet[offset] ^ 1)).is_err(),
             "byte {offset} was changed"
         );
     }
-    assert!(home.open(&with_byte(packet.clone(), 6, 0)).is_err(), "the link was changed");
+    assert!(home.open(&replace_byte(packet.clone(), 6, 0)).is_err(), "the link was changed");
 
     // R-MEM-6: a node with a different key can still tell which of its known peers is alive.
     assert_eq!(claimed_sender(&packet, &["node-alpha".into(), "node-beta".into()]), Some(message.sender().clone()));
     assert_eq!(claimed_sender(&packet, &["node-beta".into()]), None);
-    assert!(ring("away", 5).open(&packet).is_err());
+    assert!(test_key_ring("away", 5).open(&packet).is_err());
 }
 
 /// Harm: during a rolling upgrade, nodes cannot read each other's heartbeats. Every release must decode the packets of
@@ -190,8 +195,8 @@ fn r_wire_6_heartbeats_of_earlier_releases_are_decoded() {
     assert_eq!(stored.lines().count(), 2);
 }
 
-fn serial_lines() -> Vec<(String, Vec<u8>)> {
-    let packet = sealed(&ring("home", 1), &Message::Heartbeat(heartbeat().into()));
+fn serial_vectors() -> Vec<(String, Vec<u8>)> {
+    let packet = sealed_packet(&test_key_ring("home", 1), &Message::Heartbeat(sample_heartbeat().into()));
     let frames = |packet: &[u8]| {
         let mut sender = SerialSender::new();
         sender.push_heartbeat(packet.to_vec());
@@ -247,21 +252,22 @@ fn compare_with_golden(file: &str, generated: &[(String, Vec<u8>)], verdict: imp
     assert!(names == generated, "{file} is not what this code writes; if that is meant, run with UPDATE_GOLDEN=1");
 }
 
-/// R-WIRE-1, 2, 3, 5, 6.
+/// Each stored packet is accepted or rejected as the golden file records. This covers framing, authentication, key
+/// selection, the cluster name and wire versions (R-WIRE-1, 2, 3, 5, 6).
 #[test]
 fn packets_match_their_golden_verdicts() {
-    let home = ring("home", 1);
-    compare_with_golden("packets.txt", &packets(), |bytes| match home.open(bytes) {
+    let home = test_key_ring("home", 1);
+    compare_with_golden("packets.txt", &packet_vectors(), |bytes| match home.open(bytes) {
         Ok((_, Message::Heartbeat(_))) => "heartbeat".into(),
         Ok((_, Message::Segment(_))) => "segment".into(),
         Err(error) => error.kind().name().into(),
     });
 }
 
-/// R-WIRE-8.
+/// Each stored serial byte stream yields the packets that the golden file records (R-WIRE-8).
 #[test]
 fn serial_streams_match_their_golden_packets() {
-    compare_with_golden("serial.txt", &serial_lines(), |bytes| {
+    compare_with_golden("serial.txt", &serial_vectors(), |bytes| {
         let lengths =
             SerialReceiver::new().push(bytes).iter().map(|packet| packet.len().to_string()).collect::<Vec<_>>();
         format!("[{}]", lengths.join(" "))
@@ -270,9 +276,9 @@ fn serial_streams_match_their_golden_packets() {
 
 /// R-WIRE-4: a replayed packet is still authentic, but only the first copy is fresh.
 #[test]
-fn a_replay_is_authentic_but_not_fresh() {
-    let home = ring("home", 1);
-    let packet = sealed(&home, &Message::Heartbeat(heartbeat().into()));
+fn replayed_packet_authenticates_but_fails_the_replay_check() {
+    let home = test_key_ring("home", 1);
+    let packet = sealed_packet(&home, &Message::Heartbeat(sample_heartbeat().into()));
     let mut window = SequenceWindow::new();
     let fresh: Vec<bool> = (0..2)
         .map(|_| match home.open(&packet) {

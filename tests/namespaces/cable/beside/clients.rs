@@ -2,23 +2,23 @@
 //! connections.
 
 use super::KEEPALIVED;
-use crate::clients::{V4, WaitingClients, await_connection_list, await_log, start_pair};
-use crate::figures::record_guard;
-use crate::testbed::{ADDRESS, Sample, TIMEOUT, Testbed, ms, record_samples_with_label};
+use crate::clients::{IPV4_RESOURCE, WaitingClients, await_connection_list, await_log, start_pair};
+use crate::figures::record_limit_check;
+use crate::testbed::{ADDRESS, FailoverSample, TIMEOUT, Testbed, ms, record_samples_with_label};
 use hearth_lab::{millis, now};
 use nix::sys::socket::{Backlog, listen};
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
 
 /// Records the time from `from` until all clients have been reset, or until the measurement timed out. Returns the time
 /// of the last reset.
-fn measure(row: &str, testbed: &Testbed, waiting: &mut WaitingClients, from: u64) -> Option<u64> {
+fn measure_client_reset(row: &str, testbed: &Testbed, waiting: &mut WaitingClients, from: u64) -> Option<u64> {
     let noticed_at = waiting.wait_until_reset(TIMEOUT * 3);
     let label = if noticed_at.is_some() {
         "not judged".into()
     } else {
         format!("gave up: {} still wait", waiting.count_waiting())
     };
-    record_samples_with_label(row, label, &[Sample { gap: now() - from, ..testbed.sample(from, now()) }], 0);
+    record_samples_with_label(row, label, &[FailoverSample { gap: now() - from, ..testbed.sample(from, now()) }], 0);
     noticed_at
 }
 
@@ -26,7 +26,7 @@ fn measure(row: &str, testbed: &Testbed, waiting: &mut WaitingClients, from: u64
 #[ignore = "needs root: ./run test"]
 fn waiting_clients_notice_a_failover() {
     for (row_number, fault) in [(74, "planned move"), (75, "power off")] {
-        let (mut testbed, ip) = start_pair(V4, "");
+        let (mut testbed, ip) = start_pair(IPV4_RESOURCE, "");
         let mut waiting = WaitingClients::connect(&testbed, ip, 1000);
         await_connection_list(&testbed, 1000);
         let from = if row_number == 74 {
@@ -36,19 +36,24 @@ fn waiting_clients_notice_a_failover() {
         };
 
         let row = format!("{row_number} Hearth: {fault}, until 1,000 waiting clients notice");
-        let noticed_at = measure(&row, &testbed, &mut waiting, from).expect("all clients are reset");
+        let noticed_at = measure_client_reset(&row, &testbed, &mut waiting, from).expect("all clients are reset");
         // The address starts before the service, so this overstates the time since the group's start.
         let moved_at =
             testbed.client.responses_since(from).into_iter().find(|response| response.host == "b").unwrap().received_at;
         let guard = format!("{fault}: ms from the address's start until 1,000 waiting clients notice");
-        record_guard(&guard, millis(noticed_at.saturating_sub(moved_at)), 1000.0);
+        record_limit_check(&guard, millis(noticed_at.saturating_sub(moved_at)), 1000.0);
     }
 
     if KEEPALIVED.is_installed() {
         let mut testbed = KEEPALIVED.start_pair();
         let mut waiting = WaitingClients::connect(&testbed, ADDRESS.into(), 1000);
         let from = testbed.cluster.lab.power_off("a").unwrap();
-        measure("76 keepalived: power off, until 1,000 waiting clients notice", &testbed, &mut waiting, from);
+        measure_client_reset(
+            "76 keepalived: power off, until 1,000 waiting clients notice",
+            &testbed,
+            &mut waiting,
+            from,
+        );
     }
 }
 
@@ -75,7 +80,7 @@ fn open_idle_connections(testbed: &Testbed, count: usize) -> Vec<TcpListener> {
 #[ignore = "needs root: ./run test"]
 fn many_connections_delay_no_failover() {
     let gaps = [0, 100_000].map(|count| {
-        let (mut testbed, ip) = start_pair(V4, "");
+        let (mut testbed, ip) = start_pair(IPV4_RESOURCE, "");
         let started_at = now();
         let _listeners = open_idle_connections(&testbed, count);
         let mut waiting = WaitingClients::connect(&testbed, ip, 10);
@@ -83,7 +88,7 @@ fn many_connections_delay_no_failover() {
         assert!(!testbed.sample(started_at, now()).has_moved_from("a"));
 
         let late_heartbeats = testbed.cluster.log_tail("b", usize::MAX).matches("No heartbeat from").count();
-        record_guard(
+        record_limit_check(
             &format!("{count} connections: late heartbeats while they are opened and sent"),
             late_heartbeats as f64,
             0.0,
@@ -102,5 +107,9 @@ fn many_connections_delay_no_failover() {
         assert_eq!(numbers.sum::<usize>(), count + 10, "{report}");
         gap as f64
     });
-    record_guard("failover with 100,000 connections, in percent of that with none", 100.0 * gaps[1] / gaps[0], 120.0);
+    record_limit_check(
+        "failover with 100,000 connections, in percent of that with none",
+        100.0 * gaps[1] / gaps[0],
+        120.0,
+    );
 }

@@ -1,11 +1,11 @@
 //! Starts keepalived for the comparisons, by default with its shortest advert interval of 10 ms.
 
-use super::Product;
+use super::ComparedProduct;
 use crate::testbed::ms;
 use hearth_lab::Cluster;
 use std::time::Duration;
 
-pub const KEEPALIVED: Product = Product {
+pub const KEEPALIVED: ComparedProduct = ComparedProduct {
     name: "keepalived, adverts every 10 ms",
     programs: &["keepalived"],
     max_runs: usize::MAX,
@@ -15,26 +15,26 @@ pub const KEEPALIVED: Product = Product {
 };
 
 fn start(cluster: &Cluster, name: &str) {
-    start_with(cluster, name, "0.01", &[]);
+    start_with_interval(cluster, name, "0.01", &[]);
 }
 
 /// Starts keepalived with an advert every `interval` seconds. The `extra` addresses move with the first one, but are
 /// not listed in adverts, which can hold only a few.
-pub fn start_with(cluster: &Cluster, name: &str, interval: &str, extra: &[String]) {
+pub fn start_with_interval(cluster: &Cluster, name: &str, interval: &str, extra: &[String]) {
     let extra: String = extra.iter().map(|address| format!("    {address} dev eth0\n")).collect();
     let excluded = if extra.is_empty() { extra } else { format!("  virtual_ipaddress_excluded {{\n{extra}  }}\n") };
-    launch(cluster, name, interval, "", &excluded);
+    launch_keepalived(cluster, name, interval, "", &excluded);
 }
 
 /// Starts keepalived with an advert every 200 ms, and a script that is tracked every second with `fall 2`.
-pub fn start_tracking(cluster: &Cluster, name: &str, script: &str) {
+pub fn start_with_track_script(cluster: &Cluster, name: &str, script: &str) {
     let definition = format!("vrrp_script well {{\n  script \"{script}\"\n  user root\n  interval 1\n  fall 2\n}}\n");
-    launch(cluster, name, "0.2", &definition, "  track_script {\n    well\n  }\n");
+    launch_keepalived(cluster, name, "0.2", &definition, "  track_script {\n    well\n  }\n");
 }
 
 /// Writes keepalived.conf and starts keepalived. `definitions` precede the VRRP instance, and `settings` are part of
 /// it.
-fn launch(cluster: &Cluster, name: &str, interval: &str, definitions: &str, settings: &str) {
+fn launch_keepalived(cluster: &Cluster, name: &str, interval: &str, definitions: &str, settings: &str) {
     let priority = if name == "a" { 200 } else { 100 };
     let configuration = format!(
         "global_defs {{\n  vrrp_version 3\n  vrrp_rt_priority 50\n}}\n{definitions}vrrp_instance web {{\n  state BACKUP\n  interface eth0\n  \

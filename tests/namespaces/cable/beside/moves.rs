@@ -5,7 +5,7 @@
 //! `HEARTH_ADDRESSES=FEW,MANY` selects other sizes.
 
 use super::{KEEPALIVED, keepalived};
-use crate::figures::record_guard;
+use crate::figures::record_limit_check;
 use crate::idle::cpu_ns;
 use crate::slots::TestSlot;
 use crate::testbed::{host_disk_root, programs, run_count};
@@ -14,11 +14,11 @@ use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_secs(300);
 /// The margin over linear growth: ten times as many addresses may take twelve times as long.
-const MARGIN: f64 = 1.2;
+const LINEAR_GROWTH_MARGIN: f64 = 1.2;
 /// The largest size for the comparison. With 1,300 addresses in one instance, keepalived 2.2.7 does not add all of them.
-const KEEPALIVED_MAX: usize = 130;
+const KEEPALIVED_MAX_ADDRESSES: usize = 130;
 
-fn sizes(default_sizes: [usize; 2]) -> [usize; 2] {
+fn address_counts(default_sizes: [usize; 2]) -> [usize; 2] {
     let Ok(text) = std::env::var("HEARTH_ADDRESSES") else { return default_sizes };
     let sizes = text.split_once(',').and_then(|(few, many)| Some([few.parse().ok()?, many.parse().ok()?]));
     sizes.expect("HEARTH_ADDRESSES is two numbers with a comma")
@@ -48,7 +48,7 @@ fn daemons_cpu(cluster: &Cluster) -> u64 {
     processes.filter(|process| process.name == "hearthd").map(|process| cpu_ns(process.pid, None)).sum()
 }
 
-/// Waits until `owner` has everything, and the announcements and the relaying of the last move have ended.
+/// Waits until `owner` has all addresses, and the last move's announcements and packet relaying have ended.
 fn wait_until_idle(cluster: &Cluster, owner: &str, count: usize) {
     let arrived_at = wait_for_addresses(cluster, owner, count);
     let idle = wait_until(TIMEOUT, Duration::from_millis(500), || {
@@ -65,7 +65,7 @@ fn median(mut times: Vec<f64>) -> f64 {
 }
 
 /// Returns the median time of `hearth standby` in milliseconds, with `per_line` addresses in each line of haresources.
-fn hearth_move(count: usize, per_line: usize) -> f64 {
+fn median_hearth_move_ms(count: usize, per_line: usize) -> f64 {
     let line = |ips: &[String]| format!("a {}/eth0\n", ips.join("/eth0 "));
     let haresources = addresses(count).chunks(per_line).map(line).collect();
     let files = ConfigFiles { ha_cf: "initdead 60s\n".into(), haresources, ..ConfigFiles::default() };
@@ -93,13 +93,13 @@ fn hearth_move(count: usize, per_line: usize) -> f64 {
 }
 
 /// Returns the median duration of a move after the owner's keepalived is stopped, in milliseconds.
-fn keepalived_move(count: usize) -> f64 {
+fn median_keepalived_move_ms(count: usize) -> f64 {
     let run_once = |_| {
         let cluster = Cluster::new(&programs(), &host_disk_root(), &["a", "b"], &ConfigFiles::default()).unwrap();
-        keepalived::start_with(&cluster, "a", "0.1", &addresses(count));
+        keepalived::start_with_interval(&cluster, "a", "0.1", &addresses(count));
         wait_for_addresses(&cluster, "a", count);
 
-        keepalived::start_with(&cluster, "b", "0.1", &addresses(count));
+        keepalived::start_with_interval(&cluster, "b", "0.1", &addresses(count));
         let log = || std::fs::read_to_string(cluster.lab.host_dir("b").join("log/beside.log")).unwrap_or_default();
         let is_backup =
             wait_until(TIMEOUT, Duration::from_millis(100), || log().contains("BACKUP STATE").then_some(()));
@@ -113,29 +113,34 @@ fn keepalived_move(count: usize) -> f64 {
     median((0..run_count().min(5)).map(run_once).collect())
 }
 
-fn measure(shape: &str, default_sizes: [usize; 2], per_line: fn(usize) -> usize) {
+fn measure_move_scaling(shape: &str, default_sizes: [usize; 2], per_line: fn(usize) -> usize) {
     let _slot = TestSlot::acquire();
-    let [few, many] = sizes(default_sizes);
-    let [few_ms, many_ms] = [few, many].map(|count| hearth_move(count, per_line(count)));
+    let [few, many] = address_counts(default_sizes);
+    let [few_ms, many_ms] = [few, many].map(|count| median_hearth_move_ms(count, per_line(count)));
 
-    let limit = MARGIN * many as f64 / few as f64;
-    record_guard(&format!("planned move, {shape}: time for {many} addresses / for {few}"), many_ms / few_ms, limit);
+    let limit = LINEAR_GROWTH_MARGIN * many as f64 / few as f64;
+    record_limit_check(
+        &format!("planned move, {shape}: time for {many} addresses / for {few}"),
+        many_ms / few_ms,
+        limit,
+    );
     if KEEPALIVED.is_installed() {
-        let (count, duration_ms) = if many <= KEEPALIVED_MAX { (many, many_ms) } else { (few, few_ms) };
+        let (count, duration_ms) = if many <= KEEPALIVED_MAX_ADDRESSES { (many, many_ms) } else { (few, few_ms) };
         let guard = format!("planned move, {shape}: ms for {count} addresses; the limit is keepalived's time");
-        record_guard(&guard, duration_ms, keepalived_move(count).round());
+        record_limit_check(&guard, duration_ms, median_keepalived_move_ms(count).round());
     }
 }
 
 #[test]
 #[ignore = "needs root: ./run test"]
 fn one_address_per_line() {
-    measure("one address per line", [130, 1300], |_| 1);
+    measure_move_scaling("one address per line", [130, 1300], |_| 1);
 }
 
-/// The sizes are smaller, because the executor's work for one group grows with the square of its length.
+/// This test uses fewer addresses, because the executor's work for one group grows with the square of the group's
+/// length.
 #[test]
 #[ignore = "needs root: ./run test"]
 fn all_addresses_in_one_line() {
-    measure("all in one line", [13, 130], |count| count);
+    measure_move_scaling("all in one line", [13, 130], |count| count);
 }

@@ -1,12 +1,12 @@
 //! Starts Pacemaker on Corosync for the comparisons, with their default timing and without fencing.
 
-use super::Product;
+use super::ComparedProduct;
 use crate::testbed::ms;
 use hearth_lab::{Cluster, Net, wait_until};
 use std::fmt::Write as _;
 use std::time::Duration;
 
-pub const PACEMAKER: Product = Product {
+pub const PACEMAKER: ComparedProduct = ComparedProduct {
     name: "Pacemaker, its usual times, no fencing",
     programs: &["corosync", "pacemakerd", "cibadmin", "crm_attribute"],
     max_runs: 3,
@@ -28,14 +28,14 @@ until corosync-cfgtool -s >/dev/null 2>&1; do sleep 0.1; done
 PCMK_logfile=/mnt/log/pacemaker.log exec pacemakerd
 ";
 
-const RESOURCE: &str = r#"<primitive id="web" class="ocf" provider="heartbeat" type="IPaddr2">
+const VIP_PRIMITIVE_XML: &str = r#"<primitive id="web" class="ocf" provider="heartbeat" type="IPaddr2">
   <instance_attributes id="web-p">
     <nvpair id="web-ip" name="ip" value="10.77.0.50"/>
     <nvpair id="web-mask" name="cidr_netmask" value="24"/>
     <nvpair id="web-nic" name="nic" value="eth0"/>
   </instance_attributes>
 </primitive>"#;
-const PREFERS_A: &str = r#"<rsc_location id="web-a" rsc="web" node="a" score="100"/>"#;
+const LOCATION_XML: &str = r#"<rsc_location id="web-a" rsc="web" node="a" score="100"/>"#;
 
 fn corosync_conf(cluster: &Cluster) -> String {
     let mut text = "totem {\n version: 2\n cluster_name: bench\n transport: knet\n crypto_cipher: none\n \
@@ -68,8 +68,8 @@ fn start(cluster: &Cluster, name: &str) {
     let commands: [&[&str]; 4] = [
         &["crm_attribute", "--name", "stonith-enabled", "--update", "false"],
         &["crm_attribute", "--name", "no-quorum-policy", "--update", "ignore"],
-        &["cibadmin", "--create", "--scope", "resources", "--xml-text", RESOURCE],
-        &["cibadmin", "--create", "--scope", "constraints", "--xml-text", PREFERS_A],
+        &["cibadmin", "--create", "--scope", "resources", "--xml-text", VIP_PRIMITIVE_XML],
+        &["cibadmin", "--create", "--scope", "constraints", "--xml-text", LOCATION_XML],
     ];
     for command in commands {
         let mut last_error = String::new();

@@ -2,14 +2,14 @@
 //!
 //! All nodes append to one file, so the order of its lines is the order of events. A line is `UPTIME NODE FACT...`.
 
-use hearth_sim::crm::{Action, ActionResult, Entry, Fact, Instance, Params, Role};
+use hearth_sim::crm::{ActionResult, AgentAction, Instance, JournalEntry, JournalFact, Role, ServiceParams};
 use hearth_types::Timestamp;
 
 pub const NODES: [&str; 3] = ["a", "b", "c"];
 
 /// An OCF agent whose service is a file that contains the monitor's exit code and the parameters. When installed as
 /// `Reloading`, it can reload the parameter `level`. Every instance of a promotable clone has the same promotion score.
-pub const AGENT: &str = r#"#!/bin/sh
+pub const LOGGING_AGENT_SCRIPT: &str = r#"#!/bin/sh
 name=$OCF_RESOURCE_INSTANCE state=/run/$OCF_RESOURCE_INSTANCE.state
 log() { read -r now _ </proc/uptime; echo "$now $OCF_RESKEY_CRM_meta_on_node $*" >>/mnt/actions; }
 score() { [ "$OCF_RESKEY_CRM_meta_promotable" != true ] || crm_master -l reboot "$@"; }
@@ -56,7 +56,7 @@ while [ ! -e "/mnt/off-$victim" ]; do sleep 0.02; done
 "#;
 
 /// Parses a line of the log. Returns `None` for a comment, which begins with `====`.
-pub fn parse(line: &str) -> Option<Entry> {
+pub fn parse_log_line(line: &str) -> Option<JournalEntry> {
     let fields: Vec<&str> = line.split_whitespace().collect();
     let (time, node, fact) = match fields[..] {
         ["====", ..] => return None,
@@ -67,35 +67,35 @@ pub fn parse(line: &str) -> Option<Entry> {
     let node = NODES.iter().position(|name| *name == node).unwrap_or_else(|| panic!("unknown node in: {line}"));
     let instance = |name: &str, role| Instance { name: name.to_owned(), role, node };
     let fact = match *fact {
-        ["crashed", name] => Fact::Crashed(instance(name, Role::Started)),
-        ["power-lost"] => Fact::PowerLost(node),
-        ["daemon-started"] => Fact::DaemonStarted(node),
-        ["fenced"] => Fact::Fenced(node),
+        ["crashed", name] => JournalFact::Crashed(instance(name, Role::Started)),
+        ["power-lost"] => JournalFact::PowerLost(node),
+        ["daemon-started"] => JournalFact::DaemonStarted(node),
+        ["fenced"] => JournalFact::Fenced(node),
         [phase, action, name, ref params @ ..] => {
             let (instance, action) = match action {
-                "start" => (instance(name, Role::Started), Action::Start),
-                "stop" => (instance(name, Role::Started), Action::Stop),
-                "promote" => (instance(name, Role::Promoted), Action::Start),
-                "demote" => (instance(name, Role::Promoted), Action::Stop),
-                _ => (instance(name, Role::Started), Action::Reload),
+                "start" => (instance(name, Role::Started), AgentAction::Start),
+                "stop" => (instance(name, Role::Started), AgentAction::Stop),
+                "promote" => (instance(name, Role::Promoted), AgentAction::Start),
+                "demote" => (instance(name, Role::Promoted), AgentAction::Stop),
+                _ => (instance(name, Role::Started), AgentAction::Reload),
             };
             match (phase, params) {
-                ("begin", []) => Fact::Began(instance, action),
+                ("begin", []) => JournalFact::Began(instance, action),
                 ("end", [port, level]) => {
-                    let params = Params { port: port.parse().unwrap(), level: level.parse().unwrap() };
-                    Fact::Ended(instance, action, ActionResult::Succeeded(params))
+                    let params = ServiceParams { port: port.parse().unwrap(), level: level.parse().unwrap() };
+                    JournalFact::Ended(instance, action, ActionResult::Succeeded(params))
                 }
-                ("fail", []) => Fact::Ended(instance, action, ActionResult::Failed),
+                ("fail", []) => JournalFact::Ended(instance, action, ActionResult::Failed),
                 _ => panic!("unknown phase in the agent's log: {line}"),
             }
         }
         _ => panic!("unknown fact in the agent's log: {line}"),
     };
 
-    Some(Entry { at: timestamp(time), fact })
+    Some(JournalEntry { at: parse_uptime(time), fact })
 }
 
 /// Converts the first field of /proc/uptime to a timestamp.
-pub fn timestamp(seconds: &str) -> Timestamp {
+pub fn parse_uptime(seconds: &str) -> Timestamp {
     Timestamp((seconds.parse::<f64>().expect("a time in seconds") * 1e9) as u64)
 }

@@ -1,16 +1,16 @@
 //! Evaluates the checker's findings, and tests each rule with a log that violates it.
 
 use super::agent_log::NODES;
-use hearth_sim::crm::{Design, JournalChecker, Role, Violation};
+use hearth_sim::crm::{CrmDesign, JournalChecker, Role, Violation};
 use serde_json::{Value, json};
 
 /// Describes the violations that are not known gaps.
-pub fn violations(found: Vec<Violation>) -> Vec<String> {
+pub fn unexpected_violations(found: Vec<Violation>) -> Vec<String> {
     found.iter().filter(|violation| violation.known_gap().is_none()).map(Violation::to_string).collect()
 }
 
 /// Compares the running instances with the field `placement` of `hearth simulate --json`, and describes any difference.
-pub fn placement_error(simulated: &Value, checker: &JournalChecker, design: &Design) -> Option<String> {
+pub fn placement_error(simulated: &Value, checker: &JournalChecker, design: &CrmDesign) -> Option<String> {
     let mut errors = Vec::new();
     for (unit, member) in design.primitives() {
         let mut actual = json!({});
@@ -32,51 +32,52 @@ pub fn placement_error(simulated: &Value, checker: &JournalChecker, design: &Des
 
 mod tests {
     use super::*;
-    use crate::conform::agent_log::parse;
+    use crate::conform::agent_log::parse_log_line;
     use hearth_sim::crm::{
-        CloneOptions, Constraint, Edit, Event, Flag, OrderKind, Primitive, Score, Target, Unit, ViolationKind,
+        CloneOptions, Constraint, ConstraintTarget, DesignEdit, MetaFlag, OrderKind, PlanEvent, Primitive, Score,
+        TopLevelResource, ViolationKind,
     };
     use hearth_types::Timestamp;
 
     const VALID_ACTIONS: &str = "a start db, b start db, a promote db, a start web";
 
     /// A promotable clone `db`, and a primitive `web` that follows its promoted role and is banned from node `b`.
-    fn design() -> Design {
+    fn design() -> CrmDesign {
         let unit = |name: &str, member: &str, clone| {
             let mut primitive = Primitive::default();
             primitive.name = member.into();
-            Unit { name: name.into(), members: vec![primitive], clone, ..Unit::default() }
+            TopLevelResource { name: name.into(), members: vec![primitive], clone, ..TopLevelResource::default() }
         };
-        let promoted = Target { unit: "dbs".into(), role: Role::Promoted };
+        let promoted = ConstraintTarget { unit: "dbs".into(), role: Role::Promoted };
         let promotable = CloneOptions { promoted_max: 1, ..CloneOptions::default() };
 
         let constraints = vec![
             Constraint::Order(
                 promoted.clone(),
                 OrderKind::Mandatory,
-                Target { unit: "web".into(), role: Role::Started },
+                ConstraintTarget { unit: "web".into(), role: Role::Started },
             ),
             Constraint::Colocation("web".into(), Score::Always, promoted),
             Constraint::Location("web".into(), Score::Never, 1),
         ];
 
         let units = vec![unit("dbs", "db", Some(promotable)), unit("web", "web", None)];
-        Design { nodes: 2, units, constraints, ..Design::default() }
+        CrmDesign { nodes: 2, units, constraints, ..CrmDesign::default() }
     }
 
     /// Returns a checker that has read the beginning and the end of each of these actions.
-    fn checker_after(design: &Design, actions: &str) -> JournalChecker {
+    fn checker_after(design: &CrmDesign, actions: &str) -> JournalChecker {
         let mut checker = JournalChecker::new(design.clone());
-        checker.on_event(Timestamp::ZERO, &Event::Return);
+        checker.on_event(Timestamp::ZERO, &PlanEvent::Return);
         for (time, (node, action)) in actions.split(", ").filter_map(|step| step.split_once(' ')).enumerate() {
             for line in [format!("{time}.1 {node} begin {action}"), format!("{time}.2 {node} end {action} 0 0")] {
-                checker.read_entry(&parse(&line).unwrap());
+                checker.read_entry(&parse_log_line(&line).unwrap());
             }
         }
         checker
     }
 
-    fn violation_kinds(design: &Design, actions: &str) -> Vec<ViolationKind> {
+    fn violation_kinds(design: &CrmDesign, actions: &str) -> Vec<ViolationKind> {
         let mut checker = checker_after(design, actions);
         let idle_violations = checker.check_idle(Timestamp::ZERO, &[]);
         checker
@@ -118,7 +119,7 @@ mod tests {
     #[test]
     fn an_action_on_an_unmanaged_resource_fails() {
         let mut design = design();
-        design.apply(&Edit::Set("web".into(), Flag::Unmanaged, true));
+        design.apply(&DesignEdit::Set("web".into(), MetaFlag::Unmanaged, true));
         assert_eq!(violation_kinds(&design, VALID_ACTIONS), [ViolationKind::UnmanagedTouched]);
     }
 

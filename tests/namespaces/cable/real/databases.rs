@@ -1,6 +1,6 @@
 //! Checks that sessions of psql and redis-cli that are blocked in a query are reset when their server loses power.
 
-use crate::clients::{V4, await_connection_list, start_pair};
+use crate::clients::{IPV4_RESOURCE, await_connection_list, start_pair};
 use crate::testbed::{TIMEOUT, Testbed};
 use hearth_lab::wait_until;
 use std::process::Stdio;
@@ -27,7 +27,7 @@ fn await_output(testbed: &Testbed, script: &str, text: &str) {
 #[test]
 #[ignore = "needs root: ./run test"]
 fn blocked_sessions_of_psql_and_redis_cli_end() {
-    let (mut testbed, _) = start_pair(V4, "");
+    let (mut testbed, _) = start_pair(IPV4_RESOURCE, "");
     for script in [START_POSTGRESQL, START_REDIS] {
         testbed.cluster.lab.host("a").unwrap().run(&["sh", "-c", script]).unwrap();
     }

@@ -1,7 +1,7 @@
 //! Tests the manual's recipes for BIRD and FRR, with two nodes in different networks and a router between them and the
 //! client.
 
-use crate::figures::record_guard;
+use crate::figures::record_limit_check;
 use crate::slots::TestSlot;
 use crate::testbed::{DEADTIME, ECHO_PORT, TIMEOUT, host_disk_root, ms, programs};
 use hearth_lab::{Client, Cluster, ConfigFiles, Namespaces, millis, now, wait_until};
@@ -28,26 +28,26 @@ const START_FRR: &str = "install -d -o frr -g frr /run/frr && unshare --mount sh
     for daemon in zebra bfdd bgpd; do /usr/lib/frr/$daemon -d -f /dev/null -P 0 >/dev/null 2>&1 || exit; done' &&
     vtysh -f /mnt/routing.conf";
 
-fn sh(host: &Namespaces, script: &str) -> String {
+fn run_shell(host: &Namespaces, script: &str) -> String {
     host.run(&["sh", "-c", script]).unwrap()
 }
 
 /// Returns the manual's code block that starts with this comment.
-fn recipe(comment: &str) -> String {
+fn manual_code_block(comment: &str) -> String {
     let lines = MANUAL.lines().skip_while(|line| line.trim() != comment).take_while(|line| line.starts_with("    "));
     let text: String = lines.map(|line| format!("{}\n", &line[4..])).collect();
     assert!(!text.is_empty(), "the manual has no block `{comment}`");
     text
 }
 
-struct Site {
+struct RoutedSite {
     client: Client,
     cluster: Cluster,
     _slot: TestSlot,
 }
 
-impl Site {
-    fn new(line: &str, comment: &str, start: &str) -> Site {
+impl RoutedSite {
+    fn new(line: &str, comment: &str, start: &str) -> RoutedSite {
         let slot = TestSlot::acquire();
         let mut files = ConfigFiles { haresources: format!("{line}\n"), nets: Vec::new(), ..ConfigFiles::default() };
         files.ha_cf.push_str("ucast eth0 10.1.1.2\nucast eth0 10.1.2.2\nauto_failback on\n");
@@ -56,30 +56,33 @@ impl Site {
         let lab = &cluster.lab;
         let addresses = "ip addr add 10.1.1.1/24 dev eth0 && ip addr add 10.1.2.1/24 dev eth0";
         let forwarding = "cd /proc/sys/net/ipv4 && echo 1 >ip_forward && echo 0 | tee conf/*/send_redirects";
-        sh(lab.ping_target(), &format!("{addresses} && {forwarding}"));
-        sh(
+        run_shell(lab.ping_target(), &format!("{addresses} && {forwarding}"));
+        run_shell(
             lab.ping_target(),
             &format!("echo '{ROUTER_CONFIG}' >/run/bird.conf && bird -c /run/bird.conf -s /run/bird.ctl"),
         );
-        sh(lab.client(), "ip route add default via 10.77.0.1");
+        run_shell(lab.client(), "ip route add default via 10.77.0.1");
 
         for (name, network) in NODES {
             let host = lab.host(name).unwrap();
             let renumber = format!("ip addr add {network}2/24 dev eth0 && ip route add default via {network}1");
-            sh(host, &format!("ip link set eth1 down && ip -4 addr flush dev eth0 && {renumber}"));
-            std::fs::write(lab.host_dir(name).join("routing.conf"), recipe(comment).replace("10.1.1.", network))
-                .unwrap();
-            sh(host, start);
+            run_shell(host, &format!("ip link set eth1 down && ip -4 addr flush dev eth0 && {renumber}"));
+            std::fs::write(
+                lab.host_dir(name).join("routing.conf"),
+                manual_code_block(comment).replace("10.1.1.", network),
+            )
+            .unwrap();
+            run_shell(host, start);
             cluster.start_echo_service(name, ECHO_PORT).unwrap();
         }
 
         NODES.iter().for_each(|(name, _)| cluster.start(name).unwrap());
-        Site { client: Client::start(lab.client(), (ADDRESS, ECHO_PORT), ms(10)).unwrap(), cluster, _slot: slot }
+        RoutedSite { client: Client::start(lab.client(), (ADDRESS, ECHO_PORT), ms(10)).unwrap(), cluster, _slot: slot }
     }
 
     fn wait_for(&self, timeout: Duration, description: &str, condition: impl Fn() -> bool) {
         if wait_until(timeout, Duration::from_millis(20), || condition().then_some(())).is_none() {
-            let router = sh(
+            let router = run_shell(
                 self.cluster.lab.ping_target(),
                 "for it in protocols 'bfd sessions' route; do birdc -s /run/bird.ctl show $it; done",
             );
@@ -98,7 +101,9 @@ impl Site {
     /// Waits until `a` serves, and the router has BGP and BFD sessions with both nodes.
     fn wait_until_settled(&self) {
         let count = |topic: &str, state: &str| {
-            sh(self.cluster.lab.ping_target(), &format!("birdc -s /run/bird.ctl show {topic}")).matches(state).count()
+            run_shell(self.cluster.lab.ping_target(), &format!("birdc -s /run/bird.ctl show {topic}"))
+                .matches(state)
+                .count()
         };
         self.wait_for(TIMEOUT * 9, "a serves, and all sessions are up", || {
             let is_healthy = |name| self.cluster.status(name).is_ok_and(|status| status.health == "ok");
@@ -113,7 +118,7 @@ impl Site {
     /// Waits until `b` serves, and records the time since `from` beside its limit.
     fn expect_failover(&self, scenario: &str, from: u64) {
         self.wait_for(TIMEOUT, scenario, || self.is_served_by("b"));
-        record_guard(
+        record_limit_check(
             &format!("{scenario}: ms until a client is served"),
             millis(now() - from),
             millis(DEADTIME + ms(2000)),
@@ -121,7 +126,7 @@ impl Site {
     }
 }
 
-fn run_faults(scenario: &str, mut site: Site) {
+fn run_faults(scenario: &str, mut site: RoutedSite) {
     site.wait_until_settled();
 
     let (host, from) = (site.cluster.lab.host("a").unwrap(), now());
@@ -138,17 +143,17 @@ fn run_faults(scenario: &str, mut site: Site) {
 #[test]
 #[ignore = "needs root: ./run test"]
 fn bird_announces_the_owner() {
-    run_faults("BIRD, one owner", Site::new("a 192.0.2.53/32/lo", "# /etc/bird/bird.conf", START_BIRD));
+    run_faults("BIRD, one owner", RoutedSite::new("a 192.0.2.53/32/lo", "# /etc/bird/bird.conf", START_BIRD));
 }
 
 #[test]
 #[ignore = "needs root: ./run test"]
 fn frr_announces_the_owner() {
-    run_faults("FRR, one owner", Site::new("a 192.0.2.53/32/lo", "! /etc/frr/frr.conf", START_FRR));
+    run_faults("FRR, one owner", RoutedSite::new("a 192.0.2.53/32/lo", "! /etc/frr/frr.conf", START_FRR));
 }
 
 #[test]
 #[ignore = "needs root: ./run test"]
 fn bird_announces_an_anycast_address() {
-    run_faults("BIRD, anycast", Site::new("everybody 192.0.2.53/32/lo", "# /etc/bird/bird.conf", START_BIRD));
+    run_faults("BIRD, anycast", RoutedSite::new("everybody 192.0.2.53/32/lo", "# /etc/bird/bird.conf", START_BIRD));
 }

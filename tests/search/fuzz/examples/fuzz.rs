@@ -2,10 +2,10 @@
 //! into the directory `HEARTH_FUZZ_CORPUS`.
 #![cfg_attr(feature = "libfuzzer", no_main)]
 
-use hearth_fuzz::{TARGETS, Target};
+use hearth_fuzz::{FuzzTarget, TARGETS};
 use std::sync::LazyLock;
 
-static TARGET: LazyLock<&Target> = LazyLock::new(|| {
+static TARGET: LazyLock<&FuzzTarget> = LazyLock::new(|| {
     let name = std::env::var("HEARTH_FUZZ").unwrap_or_default();
     TARGETS.iter().find(|target| target.name == name).expect("HEARTH_FUZZ names a target")
 });

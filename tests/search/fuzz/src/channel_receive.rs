@@ -17,7 +17,7 @@ pub(crate) fn run(bytes: &[u8]) {
         (segment.incarnation, segment.to_incarnation) = (Incarnation(2), Incarnation(1));
 
         let received = channel.receive(now, segment);
-        assert!(received.broken.is_none() || received.messages.is_empty());
+        assert!(received.session_break.is_none() || received.messages.is_empty());
         assert!(received.messages.iter().all(|message| message.len() <= MAX_MESSAGE));
 
         channel.poll(now, &mut out);

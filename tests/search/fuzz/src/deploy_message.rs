@@ -2,7 +2,7 @@
 
 use hearth_config::Sources;
 use hearth_control::{FileOperation, FileResult};
-use hearth_sim::crm::FullyInstalled;
+use hearth_sim::crm::FullyInstalledHost;
 
 pub(crate) const SEEDS: &[&str] = &[
     concat!(
@@ -28,7 +28,7 @@ pub(crate) fn run(bytes: &[u8]) {
         let (ha_cf, haresources, crm) = (files.ha_cf, files.haresources, files.crm);
         let (authkeys, authkeys_mode) = (Some("auth 1\n1 sha256 0123456789abcdef\n".to_owned()), Some(0o600));
         let sources = Sources { ha_cf, haresources, crm, authkeys, authkeys_mode, ..Sources::default() };
-        hearth_config::parse(&sources, &FullyInstalled);
+        hearth_config::parse(&sources, &FullyInstalledHost);
     }
 }
 

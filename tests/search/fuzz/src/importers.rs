@@ -1,12 +1,12 @@
 //! Runs the importers on in-memory text instead of files.
 
-use hearth_import::{FileSource, Translation, keepalived, pacemaker};
+use hearth_import::{FileSource, ImportResult, keepalived, pacemaker};
 use std::path::Path;
 
-/// A directory in which every file has the same text.
-struct SameText<'a>(&'a str);
+/// A fake file source that returns the same text for every path.
+struct SingleTextSource<'a>(&'a str);
 
-impl FileSource for SameText<'_> {
+impl FileSource for SingleTextSource<'_> {
     fn read(&mut self, _: &Path) -> anyhow::Result<String> {
         Ok(self.0.to_owned())
     }
@@ -16,13 +16,15 @@ impl FileSource for SameText<'_> {
     }
 }
 
-fn render_output(translation: &Translation) -> String {
+fn render_output(translation: &ImportResult) -> String {
     translation.files_text() + &translation.report_text(true)
 }
 
 /// Returns what `hearth import keepalived` prints for a pair with these files, or `None` if they cannot be parsed.
 pub(crate) fn translate_keepalived(first: &str, second: &str) -> Option<String> {
-    let read = |name, text| keepalived::Node::read(name, Path::new("keepalived.conf"), &mut SameText(text)).ok();
+    let read = |name, text| {
+        keepalived::KeepalivedNode::read(name, Path::new("keepalived.conf"), &mut SingleTextSource(text)).ok()
+    };
     Some(render_output(&keepalived::translate(&[read("lb1", first)?, read("lb2", second)?]).ok()?))
 }
 
@@ -30,7 +32,7 @@ pub(crate) fn translate_keepalived(first: &str, second: &str) -> Option<String> 
 /// is resolved.
 pub(crate) fn translate_corosync(text: &str) -> Option<String> {
     let network = pacemaker::NetworkLookup { resolve: &|host| host.parse().ok(), interface: &|_| None };
-    let corosync = pacemaker::Corosync::read(Path::new("corosync.conf"), &mut SameText(text)).ok()?;
+    let corosync = pacemaker::Corosync::read(Path::new("corosync.conf"), &mut SingleTextSource(text)).ok()?;
     let cib = pacemaker::Cib { name: "cib", crm_text: "primitive web systemd:nginx\n", problems: Vec::new() };
     Some(render_output(&pacemaker::translate(&corosync, &cib, &network)))
 }

@@ -15,7 +15,7 @@ pub(crate) fn run(bytes: &[u8]) {
         fresh_identity: NodeIdentity(7),
         nodes: vec![local, peer.clone()],
         digest: 1,
-        retry: Duration::from_secs(1),
+        retry_interval: Duration::from_secs(1),
         seed: 1,
     };
 

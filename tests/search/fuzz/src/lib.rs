@@ -18,7 +18,7 @@ mod shared_disk;
 mod state_file;
 
 /// One fuzz target.
-pub struct Target {
+pub struct FuzzTarget {
     /// The name for `./run fuzz`.
     pub name: &'static str,
     /// Handles one input.
@@ -28,26 +28,26 @@ pub struct Target {
 }
 
 /// All targets.
-pub const TARGETS: &[Target] = &[
-    Target { name: "channel_receive", run: channel_receive::run, seeds: &[] },
-    Target { name: "corosync_conf", run: corosync_conf::run, seeds: corosync_conf::SEEDS },
-    Target { name: "deploy_message", run: deploy_message::run, seeds: deploy_message::SEEDS },
-    Target { name: "frame_open", run: frame_open::run, seeds: &[] },
-    Target { name: "keepalived_conf", run: keepalived_conf::run, seeds: keepalived_conf::SEEDS },
-    Target { name: "ledger_message", run: ledger_message::run, seeds: &[] },
-    Target { name: "message_decode", run: message_decode::run, seeds: &[] },
-    Target { name: "peer_message", run: peer_message::run, seeds: &[] },
-    Target { name: "recording", run: recording::run, seeds: &[] },
-    Target { name: "request", run: request::run, seeds: request::SEEDS },
-    Target { name: "running_node", run: running_node::run, seeds: &[] },
-    Target { name: "serial_receive", run: serial_receive::run, seeds: &[] },
-    Target { name: "shared_disk", run: shared_disk::run, seeds: &[] },
-    Target { name: "state_file", run: state_file::run, seeds: &[] },
+pub const TARGETS: &[FuzzTarget] = &[
+    FuzzTarget { name: "channel_receive", run: channel_receive::run, seeds: &[] },
+    FuzzTarget { name: "corosync_conf", run: corosync_conf::run, seeds: corosync_conf::SEEDS },
+    FuzzTarget { name: "deploy_message", run: deploy_message::run, seeds: deploy_message::SEEDS },
+    FuzzTarget { name: "frame_open", run: frame_open::run, seeds: &[] },
+    FuzzTarget { name: "keepalived_conf", run: keepalived_conf::run, seeds: keepalived_conf::SEEDS },
+    FuzzTarget { name: "ledger_message", run: ledger_message::run, seeds: &[] },
+    FuzzTarget { name: "message_decode", run: message_decode::run, seeds: &[] },
+    FuzzTarget { name: "peer_message", run: peer_message::run, seeds: &[] },
+    FuzzTarget { name: "recording", run: recording::run, seeds: &[] },
+    FuzzTarget { name: "request", run: request::run, seeds: request::SEEDS },
+    FuzzTarget { name: "running_node", run: running_node::run, seeds: &[] },
+    FuzzTarget { name: "serial_receive", run: serial_receive::run, seeds: &[] },
+    FuzzTarget { name: "shared_disk", run: shared_disk::run, seeds: &[] },
+    FuzzTarget { name: "state_file", run: state_file::run, seeds: &[] },
 ];
 
-/// Applies edits of three bytes each to `data`: a position and a new byte. The three highest values insert the largest
-/// numbers in CBOR or JSON instead, which single bytes cannot produce.
-fn edit(data: &mut Vec<u8>, edits: &[u8]) {
+/// Applies edits to `data`. Each edit has three bytes: a two-byte position and the new value. The values 0xfd to 0xff
+/// insert a maximal CBOR or JSON number instead, because changing a single byte cannot produce one.
+fn apply_byte_edits(data: &mut Vec<u8>, edits: &[u8]) {
     for &[high, low, value] in edits.as_chunks().0 {
         let Some(at) = usize::from(u16::from_be_bytes([high, low])).checked_rem(data.len()) else { return };
         let replacement: &[u8] = match value {
@@ -60,7 +60,8 @@ fn edit(data: &mut Vec<u8>, edits: &[u8]) {
     }
 }
 
-/// Keeps the targets working between two runs of the fuzzer.
+/// Runs every fuzz target briefly in the ordinary test suite, so that a broken target is noticed without running the
+/// fuzzer.
 #[test]
 fn every_target_survives_edited_seeds_and_short_inputs() {
     for target in TARGETS {
@@ -69,7 +70,7 @@ fn every_target_survives_edited_seeds_and_short_inputs() {
             let mut input: Vec<u8> = (0..3 * (round % 4)).map(|_| rng.below(256) as u8).collect();
             if !target.seeds.is_empty() {
                 let edits = std::mem::replace(&mut input, rng.pick(target.seeds).as_bytes().to_vec());
-                edit(&mut input, &edits);
+                apply_byte_edits(&mut input, &edits);
             }
             (target.run)(&input);
         }

@@ -1,10 +1,10 @@
 //! Any recording must be either read to its end or rejected. The input is tried as it is, and as the contents of blocks
 //! with valid checksums.
 
-use hearth_recording::{MAGIC, Reader};
+use hearth_recording::{MAGIC, RecordingReader};
 
-fn read(bytes: &[u8]) {
-    let Ok(mut reader) = Reader::new(bytes) else { return };
+fn read_recording(bytes: &[u8]) {
+    let Ok(mut reader) = RecordingReader::new(bytes) else { return };
     let mut items = 0;
     for item in reader.by_ref() {
         items += 1;
@@ -15,7 +15,7 @@ fn read(bytes: &[u8]) {
 }
 
 pub(crate) fn run(bytes: &[u8]) {
-    read(bytes);
+    read_recording(bytes);
 
     let mut framed = MAGIC.to_vec();
     for block in bytes.split(|byte| *byte == 0xff) {
@@ -23,5 +23,5 @@ pub(crate) fn run(bytes: &[u8]) {
         framed.extend(crc32fast::hash(block).to_le_bytes());
         framed.extend(block);
     }
-    read(&framed);
+    read_recording(&framed);
 }

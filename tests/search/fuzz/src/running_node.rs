@@ -2,7 +2,7 @@
 
 use hearth_controller::{Controller, Input};
 use hearth_recording::Replay;
-use hearth_sim::swarm::{draw_sparse, recordings};
+use hearth_sim::swarm::{draw_sparse, record_run};
 use hearth_types::Timestamp;
 use hearth_wire::Message;
 use std::sync::Arc;
@@ -13,19 +13,19 @@ const FOLLOWING_INPUTS: usize = 30;
 const HEARTBEAT_STRIDE: usize = 40;
 
 /// A node, the packet that it is about to receive, and the inputs after that.
-struct Snapshot {
+struct NodeSnapshot {
     node: Controller,
     inputs: Vec<(Timestamp, Input)>,
 }
 
 thread_local! {
-    static SNAPSHOTS: Vec<Snapshot> = [(2, 2), (4, 3)].into_iter().flat_map(snapshots).collect();
+    static SNAPSHOTS: Vec<NodeSnapshot> = [(2, 2), (4, 3)].into_iter().flat_map(snapshots).collect();
 }
 
 /// Returns snapshots of all daemons in one simulated run.
-fn snapshots((seed, nodes): (u64, usize)) -> Vec<Snapshot> {
-    let mut snapshots: Vec<Snapshot> = Vec::new();
-    for recording in recordings(&draw_sparse(seed, Some(nodes))) {
+fn snapshots((seed, nodes): (u64, usize)) -> Vec<NodeSnapshot> {
+    let mut snapshots: Vec<NodeSnapshot> = Vec::new();
+    for recording in record_run(&draw_sparse(seed, Some(nodes))) {
         let mut replay = Replay::new(&recording.bytes).expect("a recording of the simulator");
         let (first, mut heartbeats) = (snapshots.len(), 0);
         loop {
@@ -40,7 +40,7 @@ fn snapshots((seed, nodes): (u64, usize)) -> Vec<Snapshot> {
                 _ => false,
             };
 
-            snapshots.extend(before.filter(|_| is_chosen).map(|node| Snapshot { node, inputs: Vec::new() }));
+            snapshots.extend(before.filter(|_| is_chosen).map(|node| NodeSnapshot { node, inputs: Vec::new() }));
             for snapshot in snapshots[first..].iter_mut().filter(|snapshot| snapshot.inputs.len() <= FOLLOWING_INPUTS) {
                 snapshot.inputs.push((step.at, (*step.input).clone()));
             }
@@ -50,15 +50,15 @@ fn snapshots((seed, nodes): (u64, usize)) -> Vec<Snapshot> {
 }
 
 /// Returns `message` with `edits` applied to its encoding, or to its payload if `is_payload`.
-fn edited(message: &Message, is_payload: bool, edits: &[u8]) -> Option<Message> {
+fn edit_message(message: &Message, is_payload: bool, edits: &[u8]) -> Option<Message> {
     if let (Message::Segment(segment), true) = (message, is_payload) {
         let mut segment = (**segment).clone();
-        crate::edit(&mut segment.bytes, edits);
+        crate::apply_byte_edits(&mut segment.bytes, edits);
         return Some(Message::Segment(Arc::new(segment)));
     }
 
     let mut bytes = minicbor::to_vec(message).ok()?;
-    crate::edit(&mut bytes, edits);
+    crate::apply_byte_edits(&mut bytes, edits);
     minicbor::decode(&bytes).ok()
 }
 
@@ -68,7 +68,7 @@ pub(crate) fn run(bytes: &[u8]) {
         let snapshot = &snapshots[usize::from(u16::from_be_bytes([*high, *low])) % snapshots.len()];
         let mut inputs = snapshot.inputs.clone();
         let Input::Packet { message, .. } = &mut inputs[0].1 else { panic!("a snapshot begins with a packet") };
-        let Some(changed) = edited(message, mode % 4 != 0, edits) else { return };
+        let Some(changed) = edit_message(message, mode % 4 != 0, edits) else { return };
         *message = changed;
 
         let mut node = snapshot.node.clone();

@@ -1,15 +1,15 @@
 //! Two daemons use a shared disk whose bytes are being corrupted. Every read must either succeed or return an error.
 
 use hearth_slots::{
-    Device, DeviceError, DiskFencer, Header, PacketBlock, Pill, ResetSettings, SECTOR_SIZE, StatusBlock, WatchdogKind,
-    init_disk, read_disk, required_size,
+    BlockDevice, DeviceError, DiskFencer, DiskHeader, PacketBlock, PoisonPill, ResetSettings, SECTOR_SIZE, StatusBlock,
+    WatchdogKind, init_disk, read_disk, required_disk_size,
 };
 use hearth_types::{FenceId, NodeName, Timestamp};
 use std::time::Duration;
 
 struct MemoryDisk(Vec<u8>);
 
-impl Device for MemoryDisk {
+impl BlockDevice for MemoryDisk {
     fn read(&mut self, at: u64, buffer: &mut [u8]) -> Result<(), DeviceError> {
         let region =
             self.0.get(at as usize..at as usize + buffer.len()).ok_or_else(|| DeviceError::new("beyond the end"))?;
@@ -26,16 +26,16 @@ impl Device for MemoryDisk {
 }
 
 pub(crate) fn run(bytes: &[u8]) {
-    let _ = (Header::decode(bytes), StatusBlock::decode(bytes, [1; 16], 0), Pill::decode(bytes, [1; 16], 0));
+    let _ = (DiskHeader::decode(bytes), StatusBlock::decode(bytes, [1; 16], 0), PoisonPill::decode(bytes, [1; 16], 0));
     let _ = PacketBlock::decode(bytes, [1; 16], 0);
 
-    let mut disk = MemoryDisk(vec![0; required_size(2) as usize]);
+    let mut disk = MemoryDisk(vec![0; required_disk_size(2) as usize]);
     let names = [NodeName::new("a"), NodeName::new("b")];
     init_disk(&mut disk, [1; 16], 2, &names).expect("bytes in memory");
     let settings = ResetSettings {
         poll_timeout: Duration::from_secs(6),
         watchdog: WatchdogKind::Hardware,
-        timeout: Duration::from_secs(10),
+        reset_timeout: Duration::from_secs(10),
     };
     let mut fencers = [DiskFencer::new(names[0].clone(), [2; 16]), DiskFencer::new(names[1].clone(), [3; 16])];
 
@@ -48,6 +48,6 @@ pub(crate) fn run(bytes: &[u8]) {
         let now = Timestamp(step as u64 * 1_000_000_000);
         let _ = fencers[step % 2].poll(&mut disk, &settings, 0, || now);
         let _ = fencers[0].fence(&mut disk, (FenceId(1), &names[1]), (step as u64 + 1, 0), None, || now);
-        let _ = (fencers[0].take_finished(), read_disk(&mut disk));
+        let _ = (fencers[0].take_finished_fences(), read_disk(&mut disk));
     }
 }

@@ -6,20 +6,20 @@ use hearth_ledger::{LogOutput, LogParams, Note, ReplicatedLog};
 use hearth_types::{MembershipGeneration, NodeIdentity, NodeName, PermitKind};
 use std::time::Duration;
 
-fn params() -> LogParams {
+fn log_params() -> LogParams {
     LogParams {
         local: NodeName::new("us"),
         fresh_identity: NodeIdentity(7),
         nodes: vec![NodeName::new("us"), NodeName::new("peer")],
         digest: 1,
-        retry: Duration::from_secs(1),
+        retry_interval: Duration::from_secs(1),
         seed: 1,
     }
 }
 
 /// Returns a state file and its journal lines, as written by a node that has continued alone.
 fn sample_files() -> (String, Vec<String>) {
-    let mut log = ReplicatedLog::restore(params(), None, &[]).expect("a node without state");
+    let mut log = ReplicatedLog::restore(log_params(), None, &[]).expect("a node without state");
     log.force_epoch(PermitKind::Unfenced, vec![Entry::Noop]);
     log.store_note(Note::HeardPeer(true));
     log.propose(Entry::Lost { node: NodeName::new("peer"), generation: MembershipGeneration(1) });
@@ -37,13 +37,13 @@ fn sample_files() -> (String, Vec<String>) {
 pub(crate) fn run(bytes: &[u8]) {
     let (state, lines) = sample_files();
     let mut text = std::iter::once(state).chain(lines).collect::<Vec<_>>().join("\n").into_bytes();
-    crate::edit(&mut text, bytes);
+    crate::apply_byte_edits(&mut text, bytes);
 
     let text = String::from_utf8_lossy(&text).into_owned();
     let mut parts = text.split('\n').map(str::to_owned);
     let state = parts.next();
     let lines: Vec<String> = parts.collect();
-    if let Ok(mut log) = ReplicatedLog::restore(params(), state.as_deref(), &lines) {
+    if let Ok(mut log) = ReplicatedLog::restore(log_params(), state.as_deref(), &lines) {
         log.tick();
         log.drain_all();
     }

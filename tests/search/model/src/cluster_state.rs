@@ -2,15 +2,15 @@
 
 /// The index of a node. Initially `A` owns the resource, and `A`, `B` and `C` are the voters.
 pub type Node = usize;
-/// The owner.
+/// The node that initially owns the resource. It is also a voter.
 pub const A: Node = 0;
-/// A voter.
+/// The second of the three initial voters.
 pub const B: Node = 1;
-/// A voter.
+/// The third of the three initial voters.
 pub const C: Node = 2;
 /// A member that initially has no vote. It is the node that may replace a voter.
 pub const D: Node = 3;
-/// All nodes.
+/// The four nodes of the model.
 pub const NODES: [Node; 4] = [A, B, C, D];
 
 /// A list of voters: one bit for each node.
@@ -22,7 +22,7 @@ impl Voters {
     pub const INITIAL: Voters = Voters(0b0111);
 
     /// Returns the initial voters with `D` in place of `removed`.
-    pub fn replaced(removed: Node) -> Voters {
+    pub fn with_replacement(removed: Node) -> Voters {
         Voters((Voters::INITIAL.0 & !(1 << removed)) | 1 << D)
     }
 
@@ -42,7 +42,7 @@ pub type Generation = u8;
 
 /// A log entry. The product has more kinds, but only these affect the rules of protocol section 3.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub enum Entry {
+pub enum LogEntry {
     /// The owner is declared lost in this generation. This does not release its resource yet (R-LEASE-2).
     Lost(Generation),
     /// The owner continues in its next generation, and keeps its assignment (R-LEASE-3).
@@ -58,15 +58,15 @@ pub enum Entry {
 }
 
 /// The maximum number of decided entries in a run.
-pub const LOG_MAX: usize = 6;
+pub const MAX_LOG_ENTRIES: usize = 6;
 
 /// The decided entries, oldest first.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
-pub struct Log {
-    entries: [Option<Entry>; LOG_MAX],
+pub struct DecidedLog {
+    entries: [Option<LogEntry>; MAX_LOG_ENTRIES],
 }
 
-impl Log {
+impl DecidedLog {
     /// Returns the number of decided entries.
     pub fn len(&self) -> usize {
         self.entries.iter().flatten().count()
@@ -78,24 +78,24 @@ impl Log {
     }
 
     /// Appends an entry. Panics if the log is full.
-    pub fn push(&mut self, entry: Entry) {
+    pub fn push(&mut self, entry: LogEntry) {
         let index = self.len();
         self.entries[index] = Some(entry);
     }
 
     /// Returns the entry in `slot`, if one has been decided.
-    pub fn at(&self, slot: usize) -> Option<Entry> {
+    pub fn at(&self, slot: usize) -> Option<LogEntry> {
         self.entries.get(slot).copied().flatten()
     }
 
     /// Returns the number of decided entries that match `predicate`.
-    pub fn count(&self, predicate: impl Fn(&Entry) -> bool) -> usize {
+    pub fn count(&self, predicate: impl Fn(&LogEntry) -> bool) -> usize {
         self.entries.iter().flatten().filter(|entry| predicate(entry)).count()
     }
 
     /// Returns the index that follows the stop sign, if one has been decided.
-    pub fn switched_at(&self) -> Option<usize> {
-        self.entries.iter().position(|entry| matches!(entry, Some(Entry::Switch(_)))).map(|index| index + 1)
+    pub fn second_epoch_start(&self) -> Option<usize> {
+        self.entries.iter().position(|entry| matches!(entry, Some(LogEntry::Switch(_)))).map(|index| index + 1)
     }
 
     /// Returns the cluster state of a node that has applied the first `applied` entries. Every node computes the same
@@ -103,11 +103,11 @@ impl Log {
     pub fn cluster_state(&self, applied: usize) -> ClusterState {
         let mut state = ClusterState {
             voters: Voters::INITIAL,
-            switched: false,
+            is_second_epoch: false,
             generation: 1,
-            lost: false,
-            assigned: true,
-            freed: false,
+            is_owner_lost: false,
+            is_assigned: true,
+            is_resource_released: false,
         };
         for entry in self.entries.iter().take(applied).flatten() {
             state.apply(*entry);
@@ -121,35 +121,35 @@ impl Log {
 pub struct ClusterState {
     /// The voters of the current epoch.
     pub voters: Voters,
-    /// True in the second epoch.
-    pub switched: bool,
+    /// True if the voters have changed, which begins the second epoch.
+    pub is_second_epoch: bool,
     /// The owner's current membership generation.
     pub generation: Generation,
     /// True if the owner has been declared lost.
-    pub lost: bool,
+    pub is_owner_lost: bool,
     /// True if the resource is assigned to the initial owner.
-    pub assigned: bool,
+    pub is_assigned: bool,
     /// True if another node may start the resource, because it can no longer be active on the initial owner.
-    pub freed: bool,
+    pub is_resource_released: bool,
 }
 
 impl ClusterState {
     /// Applies an entry. An entry whose precondition does not hold changes nothing (R-LEDGER-1).
-    fn apply(&mut self, entry: Entry) {
+    fn apply(&mut self, entry: LogEntry) {
         match entry {
-            Entry::Lost(generation) if !self.lost && generation == self.generation => {
-                self.lost = true;
-                self.assigned = false;
+            LogEntry::Lost(generation) if !self.is_owner_lost && generation == self.generation => {
+                self.is_owner_lost = true;
+                self.is_assigned = false;
             }
-            Entry::Renew if !self.lost => self.generation += 1,
-            Entry::Admit if self.lost => {
-                self.lost = false;
+            LogEntry::Renew if !self.is_owner_lost => self.generation += 1,
+            LogEntry::Admit if self.is_owner_lost => {
+                self.is_owner_lost = false;
                 self.generation += 1;
             }
-            Entry::Proven if self.lost => self.freed = true,
-            Entry::Switch(voters) if !self.switched => {
+            LogEntry::Proven if self.is_owner_lost => self.is_resource_released = true,
+            LogEntry::Switch(voters) if !self.is_second_epoch => {
                 self.voters = voters;
-                self.switched = true;
+                self.is_second_epoch = true;
             }
             _ => {}
         }

@@ -18,21 +18,22 @@ pub enum Condition {
     AgeSinceRestart,
     /// R-LEASE-3: a restarted voter reads its log before it acknowledges.
     LogFirst,
-    /// R-LEASE-1, R-LEASE-3: the owner's own vote counts as an acknowledgement until it accepts its loss.
+    /// R-LEASE-1, R-LEASE-3: the owner's own vote counts as an acknowledgement until the owner accepts the entry that
+    /// declares it lost.
     SelfAcknowledgement,
     /// R-LEASE-4: the proof needs revocations from a majority.
     Majority,
-    /// R-LEASE-4: the latest acknowledgement of that majority counts.
+    /// R-LEASE-4: the wait for the lease to expire starts at the latest acknowledgement of any voter in the majority.
     LatestAck,
-    /// R-LEASE-4: the proof waits 1.05 L, to allow for clock drift.
+    /// R-LEASE-4: the DC waits 1.05 times the lease, to allow for clock drift.
     DriftMargin,
     /// R-LEASE-12: an acknowledgement names the next voters once a stop sign is accepted.
     ReportNextVoters,
-    /// R-LEASE-12: the owner is bound by a stop sign that it has accepted.
+    /// R-LEASE-12: once the owner has accepted a stop sign, its lease also needs a majority of the next voters.
     AcceptedStopSign,
-    /// R-LEASE-12: a proof needs an epoch that is older than 1.05 L.
+    /// R-LEASE-12: a lease counts as expired only in an epoch that is older than 1.05 times the lease.
     EpochAge,
-    /// R-LEASE-12: a pending proof is finished before the voters change.
+    /// R-LEASE-12: the voters do not change while the DC is waiting for a lost owner's lease to expire.
     ProofFirst,
     /// R-LEASE-5: the owner checks its lease again just before it acts.
     RecheckLease,
@@ -42,7 +43,7 @@ pub enum Condition {
     LongestLease,
     /// R-LEASE-14: a voter remembers its longest grant across a restart.
     StoredGrant,
-    /// R-LEASE-14: the owner uses no longer a lease than was granted.
+    /// R-LEASE-14: the owner's lease is never longer than the voters have granted.
     OnlyGranted,
     /// R-LEASE-14: a revocation reports the voter's longest grant.
     ReportedGrant,
@@ -50,7 +51,7 @@ pub enum Condition {
 
 impl Condition {
     /// The conditions whose omission leads to two owners.
-    pub const NEEDED: [Condition; 19] = [
+    pub const SAFETY_CRITICAL: [Condition; 19] = [
         Condition::RevokeOnAccept,
         Condition::RevokePermanently,
         Condition::DurableFirst,
@@ -74,18 +75,18 @@ impl Condition {
 
     /// Returns the smallest search that shows the purpose of this condition, with the condition omitted.
     pub fn search_without(self) -> Rules {
-        let clause = self.describe().0;
+        let clause = self.rule_and_description().0;
         let rules = match clause {
             "R-LEASE-12" => Rules::full().without_crash(),
             _ if self == Condition::LongestLease => Rules::unequal_in_two_epochs(),
             "R-LEASE-14" => Rules::full().in_one_epoch().with_unequal_timers(),
             _ => Rules::full().in_one_epoch(),
         };
-        rules.with_lease(2).without(self)
+        rules.with_lease(2).without_condition(self)
     }
 
     /// Returns the id of the rule and a description of the condition.
-    pub fn describe(self) -> (&'static str, &'static str) {
+    pub fn rule_and_description(self) -> (&'static str, &'static str) {
         match self {
             Condition::RevokeOnAccept => {
                 ("R-LEASE-3", "a voter stops acknowledging as soon as it accepts a loss, decided or not")

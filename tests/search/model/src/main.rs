@@ -7,7 +7,7 @@ use std::time::Instant;
 
 fn main() -> ExitCode {
     let threads = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
-    let mut passed = check_pair(threads);
+    let mut passed = check_pair_model(threads);
 
     let full = Rules::full();
     let searches = [
@@ -20,38 +20,38 @@ fn main() -> ExitCode {
 
     println!("\nThree voters, all rules:");
     for (name, rules) in searches {
-        passed &= check_safe(name, rules, threads);
+        passed &= check_single_owner(name, rules, threads);
     }
 
     println!("\nWithout one condition, the shortest trace to two owners:");
-    for condition in Condition::NEEDED {
-        passed &= check_necessary(condition);
+    for condition in Condition::SAFETY_CRITICAL {
+        passed &= check_condition_is_needed(condition);
     }
     if passed { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
 /// Runs and reports one search. Returns true if there are never two owners, and every required situation was reached.
-fn check_safe(name: &str, rules: Rules, threads: usize) -> bool {
+fn check_single_owner(name: &str, rules: Rules, threads: usize) -> bool {
     let started_at = Instant::now();
     let result = rules.search(threads);
     let (states, seconds) = (result.states, started_at.elapsed().as_secs_f32());
-    let missing = result.missing(&rules);
+    let missing = result.unreached_milestones(&rules);
 
-    let verdict = if result.two_owners.is_some() { "TWO OWNERS" } else { "one owner in each" };
+    let verdict = if result.violation_trace.is_some() { "TWO OWNERS" } else { "one owner in each" };
     println!("  {name}: {states} states, {verdict} ({seconds:.1} s)");
-    if let Some(trace) = &result.two_owners {
+    if let Some(trace) = &result.violation_trace {
         print!("{}", format_trace(trace));
     }
     missing.iter().for_each(|situation| println!("    NEVER SEEN: {situation}"));
-    result.two_owners.is_none() && missing.is_empty()
+    result.violation_trace.is_none() && missing.is_empty()
 }
 
 /// Runs and reports the search without one condition. Returns true if it finds two owners, as it should.
-fn check_necessary(condition: Condition) -> bool {
-    let (clause, text) = condition.describe();
+fn check_condition_is_needed(condition: Condition) -> bool {
+    let (clause, text) = condition.rule_and_description();
     println!("\n  {clause} without: {text}");
 
-    match condition.search_without().search(1).two_owners {
+    match condition.search_without().search(1).violation_trace {
         Some(trace) => print!("{}", format_trace(&trace)),
         None => {
             println!("      STILL ONE OWNER: this condition is unnecessary, or the model does not show its purpose");
@@ -62,13 +62,14 @@ fn check_necessary(condition: Condition) -> bool {
 }
 
 /// Reports every search of the two-node model. Returns true if each has the expected result.
-fn check_pair(threads: usize) -> bool {
+fn check_pair_model(threads: usize) -> bool {
     let mut passed = true;
     println!("Two nodes:");
-    for (world, expected) in pair::covered() {
+    for (world, expected) in pair::covered_fault_searches() {
         let (name, started_at) = (world.name.clone(), Instant::now());
         let outcome = world.search(threads);
-        let missing: Vec<_> = expected.iter().filter(|situation| !outcome.seen.contains(situation)).collect();
+        let missing: Vec<_> =
+            expected.iter().filter(|situation| !outcome.reached_situations.contains(situation)).collect();
         let verdict = outcome.violation.as_ref().map_or("holds".to_owned(), |trace| format!("VIOLATED by {trace}"));
         println!("  {name}: {} states, {verdict} ({:.1} s)", outcome.states, started_at.elapsed().as_secs_f32());
         missing.iter().for_each(|situation| println!("    NEVER SEEN: {situation}"));
@@ -76,7 +77,7 @@ fn check_pair(threads: usize) -> bool {
     }
 
     println!("\nWith a documented exception, or without a safeguard, the shortest trace to a violation:");
-    for world in pair::exceptions().into_iter().chain(pair::without_safeguards()) {
+    for world in pair::exception_searches().into_iter().chain(pair::safeguard_searches()) {
         let name = world.name.clone();
         let violation = world.search(1).violation;
         println!("  {name}:\n      {}", violation.as_deref().unwrap_or("NO VIOLATION"));

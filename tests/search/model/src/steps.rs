@@ -1,10 +1,10 @@
 //! The steps of the model. No step is forced: every event may also happen later or never, so the runs include every
 //! delay, packet loss, partition and pause.
 
-use crate::cluster_state::Entry;
+use crate::cluster_state::LogEntry;
 use crate::cluster_state::{A, D, NODES, Node};
 use crate::condition::Condition;
-use crate::state::{State, Ticks};
+use crate::state::{ModelState, Ticks};
 
 /// One transition of the model.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -18,7 +18,7 @@ pub enum Step {
     /// A new Paxos round begins with the promises of these two voters.
     Elect(Node, Node),
     /// The leader of the latest round proposes an entry.
-    Propose(Entry),
+    Propose(LogEntry),
     /// A voter accepts the proposal of this round, and writes it to disk.
     Accept(Node, u8),
     /// A voter accepts the proposal of this round, but its daemon is killed and restarted before the write is durable.
@@ -35,13 +35,13 @@ pub enum Step {
 #[derive(Clone, Copy, Debug)]
 pub struct Rules {
     /// The condition that is omitted, to show what happens without it.
-    pub omitted: Option<Condition>,
+    pub omitted_condition: Option<Condition>,
     /// The length of a lease on the slowest permitted clock, and of the wait for a proof on the fastest, in ticks of
     /// real time. The protocol's margin (1.05 L) ensures that the wait is no shorter than the lease despite drift. The
     /// model assumes the worst case, in which they are equal.
     pub lease: Ticks,
-    /// The maximum number of Paxos rounds, at most [`crate::state::ROUNDS`]. One fewer leaders than this can be
-    /// deposed.
+    /// The maximum number of Paxos rounds, at most [`crate::state::MAX_ROUNDS`]. Each round after the first deposes a
+    /// leader.
     pub rounds: usize,
     /// True if a voter may be replaced. One round is then reserved for the second epoch.
     pub replaces_voter: bool,
@@ -49,8 +49,8 @@ pub struct Rules {
     pub crashes: u8,
     /// The maximum number of log entries that are unrelated to the owner.
     pub unrelated_entries: usize,
-    /// True if the other nodes are configured for a lease that is one tick shorter, and the owner switches between the
-    /// two.
+    /// True if the other nodes are configured for a lease that is one tick shorter than `lease`. The owner can then
+    /// switch between the two lengths.
     pub has_unequal_timers: bool,
 }
 
@@ -59,7 +59,7 @@ impl Rules {
     /// deposed leaders.
     pub fn full() -> Rules {
         Rules {
-            omitted: None,
+            omitted_condition: None,
             lease: 1,
             rounds: 3,
             replaces_voter: true,
@@ -101,26 +101,26 @@ impl Rules {
     }
 
     /// Omits one condition of the rules.
-    pub fn without(self, condition: Condition) -> Rules {
-        Rules { omitted: Some(condition), ..self }
+    pub fn without_condition(self, condition: Condition) -> Rules {
+        Rules { omitted_condition: Some(condition), ..self }
     }
 
-    pub(crate) fn keeps(&self, condition: Condition) -> bool {
-        self.omitted != Some(condition)
+    pub(crate) fn enforces(&self, condition: Condition) -> bool {
+        self.omitted_condition != Some(condition)
     }
 
     /// Appends every step that is possible in `state`.
-    pub fn steps(&self, state: &State, steps: &mut Vec<Step>) {
+    pub fn steps(&self, state: &ModelState, steps: &mut Vec<Step>) {
         steps.extend([Step::Tick, Step::ActLate]);
         // Where a voter is replaced, the lease is only lengthened. Otherwise there would be too many states.
-        let may_change = self.has_unequal_timers && (state.configured < self.lease || !self.replaces_voter);
+        let may_change = self.has_unequal_timers && (state.configured_lease < self.lease || !self.replaces_voter);
         steps.extend(may_change.then_some(Step::Reconfigure));
 
         for node in NODES {
-            if node != A && state.is_voter(node) && !self.refuses(state, node) {
+            if node != A && state.is_voter(node) && !self.refuses_to_acknowledge(state, node) {
                 steps.push(Step::Acknowledge(node));
             }
-            let is_behind = usize::from(state.node_states[node].applied) < state.log.len();
+            let is_behind = usize::from(state.node_states[node].applied_count) < state.log.len();
             if is_behind && (node != D || state.epoch_age.is_some()) {
                 steps.push(Step::Learn(node));
             }
@@ -133,13 +133,13 @@ impl Rules {
     }
 
     /// Returns the state after `step`.
-    pub fn after(&self, before: &State, step: Step) -> State {
+    pub fn state_after(&self, before: &ModelState, step: Step) -> ModelState {
         let mut state = *before;
         match step {
             Step::Tick => state.tick(self.lease),
             Step::Acknowledge(voter) => self.acknowledge(&mut state, voter),
-            Step::ActLate => self.act_late(&mut state),
-            Step::Elect(first, second) => self.elect(&mut state, [first, second]),
+            Step::ActLate => self.open_gate_after_pause(&mut state),
+            Step::Elect(first, second) => self.elect_leader(&mut state, [first, second]),
             Step::Propose(entry) => {
                 if let Some(round) = state.rounds.iter_mut().flatten().last() {
                     round.proposed = Some(entry);
@@ -147,37 +147,39 @@ impl Rules {
             }
             Step::Accept(voter, round) => self.accept(&mut state, voter, round),
             Step::AcceptAndForget(voter, round) => self.accept_and_forget(&mut state, voter, round),
-            Step::Learn(node) => self.learn(&mut state, node),
+            Step::Learn(node) => self.apply_next_entry(&mut state, node),
             Step::Crash(node) => self.crash(&mut state, node),
             Step::Reconfigure => {
-                state.configured = if state.configured == self.lease { self.voters_lease() } else { self.lease };
-                state.node_states[A].longest = state.node_states[A].longest.max(state.configured);
+                state.configured_lease =
+                    if state.configured_lease == self.lease { self.voters_lease() } else { self.lease };
+                state.node_states[A].longest_lease = state.node_states[A].longest_lease.max(state.configured_lease);
             }
         }
 
-        self.normalise(&mut state);
+        self.apply_consequences(&mut state);
         state
     }
 
     /// Kills and restarts a daemon. Its disk survives, and so does the owner's gate, which the kernel closes.
-    pub(crate) fn crash(&self, state: &mut State, node: Node) {
+    pub(crate) fn crash(&self, state: &mut ModelState, node: Node) {
         state.crashes += 1;
-        state.node_states[node].ack_age = if self.keeps(Condition::AgeSinceRestart) { 0 } else { self.lease };
-        if !self.keeps(Condition::StoredGrant) {
-            state.node_states[node].longest = if node == A { state.configured } else { self.voters_lease() };
+        state.node_states[node].ack_age = if self.enforces(Condition::AgeSinceRestart) { 0 } else { self.lease };
+        if !self.enforces(Condition::StoredGrant) {
+            state.node_states[node].longest_lease =
+                if node == A { state.configured_lease } else { self.voters_lease() };
         }
 
         if node == A {
             state.acks = [None; 4];
-        } else if !self.keeps(Condition::LogFirst) {
+        } else if !self.enforces(Condition::LogFirst) {
             self.acknowledge(state, node);
         }
     }
 
     /// Applies the immediate consequences of any step.
-    fn normalise(&self, state: &mut State) {
+    fn apply_consequences(&self, state: &mut ModelState) {
         self.open_gate(state);
-        if state.is_voter(A) && !self.refuses(state, A) {
+        if state.is_voter(A) && !self.refuses_to_acknowledge(state, A) {
             // The owner's own vote counts, which amounts to a continuous acknowledgement.
             state.node_states[A].ack_age = 0;
         }
@@ -185,10 +187,10 @@ impl Rules {
         NODES.into_iter().for_each(|node| self.report_revocation(state, node));
         self.simplify_rounds(state);
         for ack in &mut state.acks {
-            *ack = ack.filter(|ack| ack.age < ack.granted || ack.next.is_some());
+            *ack = ack.filter(|ack| ack.age < ack.granted_lease || ack.next_voters.is_some());
         }
 
-        if state.decided_state().freed {
+        if state.decided_state().is_resource_released {
             // Nothing remains to be proven, so merge the states that differ only in the evidence.
             state.revocations = [None; 4];
             state.epoch_age = state.epoch_age.map(|_| self.lease);

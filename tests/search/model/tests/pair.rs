@@ -4,22 +4,22 @@ use hearth_model::pair;
 
 #[test]
 fn each_protection_covers_the_faults_that_the_manual_promises() {
-    for (world, expected) in pair::covered() {
+    for (world, expected) in pair::covered_fault_searches() {
         let name = world.name.clone();
         let outcome = world.without_pauses().search(2);
         assert_eq!(outcome.violation, None, "{name}");
         assert!(
-            expected.iter().all(|situation| outcome.seen.contains(situation)),
+            expected.iter().all(|situation| outcome.reached_situations.contains(situation)),
             "{name}: only {:?} occurred",
-            outcome.seen
+            outcome.reached_situations
         );
     }
 }
 
-/// This is a sample. `./run model` searches all of these worlds.
+/// Runs only the first three searches of each kind. `./run model` runs all of them.
 #[test]
 fn exceptions_are_real_and_safeguards_are_needed() {
-    for world in pair::exceptions().into_iter().take(3).chain(pair::without_safeguards().into_iter().take(3)) {
+    for world in pair::exception_searches().into_iter().take(3).chain(pair::safeguard_searches().into_iter().take(3)) {
         let name = world.name.clone();
         assert!(world.search(1).violation.is_some(), "{name}: no violation");
     }

@@ -9,8 +9,9 @@ use std::process::ExitCode;
 
 /// The exit code of a fence agent's `status` action if the node is off.
 const EXIT_POWER_OFF: u8 = 2;
-/// hearthd reports an agent as broken if it accepts the action `metadata` but prints nothing.
-const METADATA: &str = r#"<resource-agent name="fence_vm"><actions>
+/// The output of the `metadata` action. hearthd reports an agent as broken if it accepts this action but prints
+/// nothing.
+const AGENT_METADATA_XML: &str = r#"<resource-agent name="fence_vm"><actions>
 <action name="on"/><action name="off"/><action name="reboot"/><action name="monitor"/><action name="metadata"/>
 </actions></resource-agent>"#;
 
@@ -36,7 +37,7 @@ fn send_request() -> io::Result<String> {
     let option = |name: &str| options.lines().filter_map(|line| line.split_once('=')).find(|(key, _)| *key == name);
     let action = option("action").map_or("reboot", |(_, value)| value);
     if action == "metadata" {
-        println!("{METADATA}");
+        println!("{AGENT_METADATA_XML}");
         return Ok("ok".to_owned());
     }
 

@@ -1,19 +1,19 @@
 //! Reports once a second which exclusive resources this guest holds, according to its kernel.
 
-use super::ports::{self, pause};
+use super::ports::{self, sleep_ms};
 use std::fs;
 use std::io::{self, Write};
 use std::path::Path;
 use std::process::ExitCode;
 
-/// Runs until the harness cannot be reached.
+/// Reports the held resources to the harness, and exits when the harness can no longer be reached.
 pub fn run() -> ExitCode {
-    let Err(error) = report();
+    let Err(error) = report_held_resources();
     eprintln!("vm-holds: {error}");
     ExitCode::FAILURE
 }
 
-fn report() -> io::Result<std::convert::Infallible> {
+fn report_held_resources() -> io::Result<std::convert::Infallible> {
     let mut port = ports::open("holds")?;
     let contains = |file: &str, text: &str| fs::read_to_string(file).is_ok_and(|content| content.contains(text));
     loop {
@@ -24,6 +24,6 @@ fn report() -> io::Result<std::convert::Infallible> {
         ];
         let held: Vec<&str> = resources.iter().filter(|(_, held)| *held).map(|(name, _)| *name).collect();
         writeln!(port, "{}", held.join(" "))?;
-        pause(1000);
+        sleep_ms(1000);
     }
 }

@@ -1,7 +1,7 @@
 //! The init process of a guest. It mounts the kernel's file systems, loads drivers and starts `/etc/rc`. It then runs
 //! the harness's commands, and reports when the shared file system is mounted or unmounted.
 
-use super::ports::{self, pause};
+use super::ports::{self, sleep_ms};
 use nix::mount::{MsFlags, mount};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::wait::{WaitStatus, waitpid};
@@ -15,7 +15,7 @@ use std::sync::{Mutex, PoisonError};
 
 /// The mount point of the shared file system.
 const SHARED_MOUNT_POINT: &str = "/srv";
-const PATH: &str = "/usr/sbin:/usr/bin:/sbin:/bin";
+const COMMAND_SEARCH_PATH: &str = "/usr/sbin:/usr/bin:/sbin:/bin";
 /// The cgroup into which processes are moved to freeze them.
 const FREEZER_CGROUP: &str = "/sys/fs/cgroup/ice";
 
@@ -46,7 +46,7 @@ pub fn run() -> ExitCode {
             Ok(WaitStatus::Exited(pid, code)) => notify_exit(pid.as_raw(), code),
             Ok(WaitStatus::Signaled(pid, signal, _)) => notify_exit(pid.as_raw(), 128 + signal as i32),
             Ok(_) => {}
-            Err(_) => pause(50),
+            Err(_) => sleep_ms(50),
         }
     }
 }
@@ -66,7 +66,7 @@ fn start_services() -> std::io::Result<()> {
     std::thread::spawn(move || serve_commands(command_port));
 
     let mut rc = Command::new("/bin/sh");
-    rc.arg("/etc/rc").env("PATH", PATH).env("LOG", log).stdin(Stdio::null());
+    rc.arg("/etc/rc").env("PATH", COMMAND_SEARCH_PATH).env("LOG", log).stdin(Stdio::null());
     let _children = EXIT_WAITERS.lock().unwrap_or_else(PoisonError::into_inner);
     rc.spawn().map(drop)
 }
@@ -113,7 +113,7 @@ fn run_shell(command_line: &str) -> (i32, String) {
     let mut command = Command::new("/bin/sh");
     command
         .args(["-c", command_line])
-        .env("PATH", PATH)
+        .env("PATH", COMMAND_SEARCH_PATH)
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
         .stderr(Stdio::inherit());

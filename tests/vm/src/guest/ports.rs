@@ -25,7 +25,7 @@ pub fn find_device(name: &str) -> io::Result<PathBuf> {
         if Instant::now() >= deadline {
             return Err(io::Error::new(io::ErrorKind::NotFound, format!("this machine has no port {name}")));
         }
-        pause(20);
+        sleep_ms(20);
     }
 }
 
@@ -37,14 +37,14 @@ pub fn open(name: &str) -> io::Result<File> {
     let (path, deadline) = (find_device(name)?, Instant::now() + PORT_TIMEOUT);
     loop {
         match OpenOptions::new().read(true).write(true).custom_flags(libc::O_CLOEXEC).open(&path) {
-            Err(error) if error.raw_os_error() == Some(libc::EBUSY) && Instant::now() < deadline => pause(20),
+            Err(error) if error.raw_os_error() == Some(libc::EBUSY) && Instant::now() < deadline => sleep_ms(20),
             other => return other,
         }
     }
 }
 
-/// Waits for `ms` milliseconds, between two checks of something that sends no event.
-pub fn pause(ms: u16) {
+/// Sleeps for `ms` milliseconds. Used for polling conditions that produce no notification.
+pub fn sleep_ms(ms: u16) {
     // An interruption merely shortens the wait.
     let _ = nix::poll::poll(&mut [], nix::poll::PollTimeout::from(ms));
 }

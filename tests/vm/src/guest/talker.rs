@@ -6,7 +6,7 @@
 //!   many are alive, and FILE.each shows when each one was opened and whether it is alive.
 //! * `announce SYNC_ID VIRTUAL REAL COUNT` fills the connection table of a standby director.
 
-use super::ports::pause;
+use super::ports::sleep_ms;
 use std::collections::BTreeMap;
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{IpAddr, SocketAddr, SocketAddrV4, TcpListener, TcpStream, UdpSocket};
@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 /// The timeout for a connection or a response.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The interval between two lines on a kept connection, and between two updates of the report files.
-const PERIOD_MS: u16 = 500;
+const EXCHANGE_INTERVAL_MS: u16 = 500;
 /// A connection that has received nothing for this long does not count as alive.
 const ALIVE_WITHIN_MS: u64 = 2500;
 /// A small stack size, so that hundreds of threads fit into a small guest.
@@ -29,12 +29,12 @@ const STACK_SIZE: usize = 64 * 1024;
 pub fn run(arguments: &[String]) -> ExitCode {
     let words: Vec<&str> = arguments.iter().map(String::as_str).collect();
     let result = match words[..] {
-        ["serve", name, port, ref udp_addresses @ ..] => serve(name, port, udp_addresses),
+        ["serve", name, port, ref udp_addresses @ ..] => run_name_responder(name, port, udp_addresses),
         ["ask", destination, times] => count_responses(destination, times, None),
         ["ask", destination, times, from] => count_responses(destination, times, Some(from)),
         ["keep", file, destination, count] => keep_connections(file, destination, count, "0"),
         ["keep", file, destination, count, interval_ms] => keep_connections(file, destination, count, interval_ms),
-        ["announce", id, service, server, count] => announce(id, service, server, count),
+        ["announce", id, service, server, count] => send_ipvs_sync_entries(id, service, server, count),
         _ => Err(io::Error::other("expected serve, ask, keep or announce")),
     };
 
@@ -51,7 +51,7 @@ fn parse_argument<T: std::str::FromStr>(text: &str) -> io::Result<T> {
     text.parse().map_err(|_| io::Error::other(format!("`{text}` is not a valid argument")))
 }
 
-fn serve(name: &str, port: &str, udp_addresses: &[&str]) -> io::Result<()> {
+fn run_name_responder(name: &str, port: &str, udp_addresses: &[&str]) -> io::Result<()> {
     let response: Arc<str> = format!("{name}\n").into();
     for address in udp_addresses {
         // The response must come from the address to which the request was sent.
@@ -118,7 +118,7 @@ fn keep_connections(file: &str, destination: &str, count: &str, interval_ms: &st
     let (destination, began): (SocketAddr, _) = (parse_argument(destination)?, Instant::now());
     let (mut connections, interval_ms) = (Vec::new(), parse_argument(interval_ms)?);
     for _ in 0..parse_argument(count)? {
-        pause(interval_ms);
+        sleep_ms(interval_ms);
         // `u64::MAX` marks a connection that has ended or was never established.
         let last_response_ms = Arc::new(AtomicU64::new(u64::MAX));
         let uptime = std::fs::read_to_string("/proc/uptime")?;
@@ -133,7 +133,7 @@ fn keep_connections(file: &str, destination: &str, count: &str, interval_ms: &st
         Builder::new().stack_size(STACK_SIZE).spawn(move || {
             while exchange_line(&mut stream).is_ok() {
                 last_response_ms.store(now(), Ordering::Relaxed);
-                pause(PERIOD_MS);
+                sleep_ms(EXCHANGE_INTERVAL_MS);
             }
             last_response_ms.store(u64::MAX, Ordering::Relaxed);
         })?;
@@ -157,14 +157,14 @@ fn keep_connections(file: &str, destination: &str, count: &str, interval_ms: &st
             std::fs::write(&temporary, text)?;
             std::fs::rename(temporary, name)?;
         }
-        pause(PERIOD_MS);
+        sleep_ms(EXCHANGE_INTERVAL_MS);
     }
 }
 
-/// Sends `count` established TCP connections with direct routing to the backup sync daemons, in version 1 of the kernel's
-/// sync protocol. Opening that many real connections would take an emulated machine too long.
-fn announce(id: &str, service: &str, server: &str, count: &str) -> io::Result<()> {
-    const PER_DATAGRAM: u32 = 32;
+/// Announces `count` fake established TCP connections (direct routing) to the IPVS backup sync daemons, using version 1
+/// of the kernel's sync protocol. Opening that many real connections would take too long on an emulated machine.
+fn send_ipvs_sync_entries(id: &str, service: &str, server: &str, count: &str) -> io::Result<()> {
+    const ENTRIES_PER_DATAGRAM: u32 = 32;
     let (id, service, server, count): (u8, SocketAddrV4, SocketAddrV4, u32) =
         (parse_argument(id)?, parse_argument(service)?, parse_argument(server)?, parse_argument(count)?);
     // Family, protocol, length, flags, state and client port; other ports; mark and timeout; addresses.
@@ -173,8 +173,8 @@ fn announce(id: &str, service: &str, server: &str, count: &str) -> io::Result<()
     entry.extend([[0; 4], 3600u32.to_be_bytes(), [0; 4], service.ip().octets(), server.ip().octets()].concat());
 
     let socket = UdpSocket::bind("0.0.0.0:0")?;
-    for first in (0..count).step_by(PER_DATAGRAM as usize) {
-        let entries = PER_DATAGRAM.min(count - first);
+    for first in (0..count).step_by(ENTRIES_PER_DATAGRAM as usize) {
+        let entries = ENTRIES_PER_DATAGRAM.min(count - first);
         let mut datagram = [[0, id], (8 + 36 * entries as u16).to_be_bytes(), [entries as u8, 1], [0, 0]].concat();
         for client in first..first + entries {
             // An address in 100.64.0.0/10.
@@ -183,8 +183,8 @@ fn announce(id: &str, service: &str, server: &str, count: &str) -> io::Result<()
         }
         socket.send_to(&datagram, "224.0.0.81:8848")?;
         // Pausing keeps the receiver's socket buffer from overflowing.
-        if first % (8 * PER_DATAGRAM) == 0 {
-            pause(2);
+        if first % (8 * ENTRIES_PER_DATAGRAM) == 0 {
+            sleep_ms(2);
         }
     }
     Ok(())

@@ -1,16 +1,16 @@
 //! The test service. It appends numbered lines to a file on the shared file system, and reports each line to the
 //! harness only after it has been synced.
 
-use super::ports::{self, pause};
+use super::ports::{self, sleep_ms};
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::process::ExitCode;
 
-/// The default file, which is on the shared file system.
-const LOG: &str = "/srv/log";
+/// The file to which the writer appends by default. It is on the shared file system.
+const DEFAULT_OUTPUT_FILE: &str = "/srv/log";
 /// The pause between two writes. Without it, the emulated guest would use a whole host CPU for writing.
-const PERIOD_MS: u16 = 5;
+const WRITE_INTERVAL_MS: u16 = 5;
 
 /// Runs until it is killed or a write fails. Optional arguments: the file, and the pause between writes in
 /// milliseconds.
@@ -25,8 +25,8 @@ pub fn run(arguments: &[String]) -> ExitCode {
 }
 
 fn run_writer(arguments: &[String]) -> io::Result<std::convert::Infallible> {
-    let file = arguments.first().map_or(LOG, String::as_str);
-    let period_ms = arguments.get(1).map_or(Ok(PERIOD_MS), |text| text.parse()).map_err(io::Error::other)?;
+    let file = arguments.first().map_or(DEFAULT_OUTPUT_FILE, String::as_str);
+    let period_ms = arguments.get(1).map_or(Ok(WRITE_INTERVAL_MS), |text| text.parse()).map_err(io::Error::other)?;
 
     let mut port = ports::open("write")?;
     let node = nix::unistd::gethostname()?.to_string_lossy().into_owned();
@@ -51,7 +51,7 @@ fn append_lines(port: &mut File, node: &str, file: &str, period_ms: u16) -> io::
         number += 1;
         log.write_all(format!("{number:010} {node}\n").as_bytes())?;
         writeln!(port, "wrote {number}")?;
-        pause(period_ms);
+        sleep_ms(period_ms);
     }
 }
 

@@ -7,9 +7,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-const KEYRING: &str = "/usr/share/keyrings/debian-archive-keyring.gpg";
+const DEBIAN_KEYRING: &str = "/usr/share/keyrings/debian-archive-keyring.gpg";
 
-/// A set of package lists.
+/// A wrapper for apt that uses either the host's package lists or private ones.
 pub struct Apt {
     /// The configuration file that selects private lists.
     config: Option<PathBuf>,
@@ -27,7 +27,8 @@ impl Apt {
         fs::create_dir_all(directory.join("lists/partial"))?;
         let mut sources = String::new();
         for suite in suites {
-            sources += &format!("deb [signed-by={KEYRING} target=Packages] {} {suite} main\n", find_mirror(suite)?);
+            sources +=
+                &format!("deb [signed-by={DEBIAN_KEYRING} target=Packages] {} {suite} main\n", find_mirror(suite)?);
         }
         fs::write(directory.join("sources.list"), sources)?;
 
@@ -47,15 +48,15 @@ impl Apt {
         fs::write(&config, settings)?;
 
         let apt = Self { config: Some(config) };
-        apt.update()?;
+        apt.update_lists()?;
         Ok(apt)
     }
 
-    /// Refreshes the lists.
+    /// Refreshes the package lists with `apt-get update`.
     ///
     /// # Errors
     /// When apt fails. Only root can refresh the host's lists.
-    pub fn update(&self) -> anyhow::Result<()> {
+    pub fn update_lists(&self) -> anyhow::Result<()> {
         capture_stdout(self.command("apt-get").args(["-qq", "update"])).map(drop)
     }
 
@@ -74,7 +75,7 @@ impl Apt {
     ///
     /// # Errors
     /// When a package cannot be downloaded or extracted.
-    pub fn extract(&self, packages: &[&str], root: &Path) -> anyhow::Result<()> {
+    pub fn download_and_extract(&self, packages: &[&str], root: &Path) -> anyhow::Result<()> {
         println!("downloading {}", packages.join(", "));
         fs::create_dir_all(root)?;
         let download = tempfile::tempdir_in(root)?;

@@ -2,7 +2,7 @@
 
 use super::apt::Apt;
 use super::image::{capture_stdout, run_checked};
-use super::kernel::{self, MODULES};
+use super::kernel::{self, GUEST_KERNEL_MODULES};
 use super::platform::{Arch, Platform};
 use anyhow::Context;
 use std::fs;
@@ -15,7 +15,7 @@ const ARM64_LIBRARIES: &str =
     "ld-linux-aarch64.so.1 libc.so.6 libm.so.6 libdl.so.2 libpthread.so.0 librt.so.1 libutil.so.1 libgcc_s.so.1";
 
 /// The downloaded files of one platform.
-pub struct Cache {
+pub struct PlatformCache {
     /// The uncompressed kernel.
     pub kernel: PathBuf,
     /// The name of the Debian package that the kernel comes from.
@@ -26,18 +26,19 @@ pub struct Cache {
     pub applets: String,
 }
 
-impl Cache {
+impl PlatformCache {
     /// Opens the cache in `directory`, and fills it if it is incomplete or was made for other contents.
     ///
     /// # Errors
     /// When the packages cannot be downloaded.
     pub fn open(directory: &Path, platform: Platform) -> anyhow::Result<Self> {
-        let (stamp, contents) = (directory.join("complete"), format!("{platform:?}\n{MODULES}\n{ARM64_LIBRARIES}\n"));
+        let (stamp, contents) =
+            (directory.join("complete"), format!("{platform:?}\n{GUEST_KERNEL_MODULES}\n{ARM64_LIBRARIES}\n"));
         if fs::read_to_string(&stamp).ok().as_ref() != Some(&contents) {
-            if let Err(first_error) = fill(directory, platform) {
+            if let Err(first_error) = populate_cache(directory, platform) {
                 // The host's package lists may be missing, or name versions that the mirror no longer has.
-                Apt::HOST.update().with_context(|| format!("{first_error:#}; as root, run apt-get update"))?;
-                fill(directory, platform)?;
+                Apt::HOST.update_lists().with_context(|| format!("{first_error:#}; as root, run apt-get update"))?;
+                populate_cache(directory, platform)?;
             }
             fs::write(stamp, contents)?;
         }
@@ -51,7 +52,7 @@ impl Cache {
     }
 }
 
-fn fill(directory: &Path, platform: Platform) -> anyhow::Result<()> {
+fn populate_cache(directory: &Path, platform: Platform) -> anyhow::Result<()> {
     if directory.exists() {
         fs::remove_dir_all(directory)?;
     }
@@ -68,19 +69,19 @@ fn fill(directory: &Path, platform: Platform) -> anyhow::Result<()> {
     };
 
     let package = apt.resolve_kernel(platform.metapackage)?;
-    apt.extract(&[&package], &guest)?;
+    apt.download_and_extract(&[&package], &guest)?;
     let release = package.trim_start_matches("linux-image-");
     let modules = Path::new("lib/modules").join(release);
     kernel::copy_modules(&guest.join(&modules), &root.join(&modules))?;
     fs::write(directory.join("kernel"), kernel::read_image(&guest, release, platform.arch)?)?;
     fs::write(directory.join("package"), &package)?;
 
-    Apt::HOST.extract(&[BUSYBOX], &host)?;
+    Apt::HOST.download_and_extract(&[BUSYBOX], &host)?;
     let mut busybox = host.join("bin/busybox");
     run_checked(Command::new(&busybox).args(["depmod", "-b"]).arg(&root).arg(release))?;
     fs::write(directory.join("applets"), capture_stdout(Command::new(&busybox).arg("--list"))?)?;
     if platform.arch == Arch::Arm64 {
-        apt.extract(&[BUSYBOX, "libc6", "libgcc-s1"], &guest)?;
+        apt.download_and_extract(&[BUSYBOX, "libc6", "libgcc-s1"], &guest)?;
         busybox = guest.join("bin/busybox");
         for library in ARM64_LIBRARIES.split(' ') {
             fs::copy(guest.join("lib/aarch64-linux-gnu").join(library), root.join("lib").join(library))?;

@@ -1,22 +1,22 @@
 //! Checks the invariants that must hold under any fault: only one guest mounts the file system at a time, and no
 //! acknowledged line is lost.
 
-use super::event::{Event, EventKind, GuestIndex, NAMES};
+use super::event::{EventKind, GUEST_NAMES, GuestEvent, GuestIndex};
 use anyhow::bail;
 use std::time::{Duration, Instant};
 
 /// A period during which a guest had the shared file system mounted.
 #[derive(Clone, Debug)]
-struct Mount {
+struct MountPeriod {
     guest: GuestIndex,
     power_cycle: u32,
-    from: Instant,
-    to: Option<Instant>,
+    mounted_at: Instant,
+    ended_at: Option<Instant>,
 }
 
 /// A line that a writer has acknowledged as synced.
 #[derive(Clone, Copy, Debug)]
-struct Line {
+struct AcknowledgedLine {
     number: u64,
     guest: GuestIndex,
     at: Instant,
@@ -25,49 +25,49 @@ struct Line {
 /// The history of mounts and writes on the shared file system, and the violations found in it.
 #[derive(Debug, Default)]
 pub struct DiskChecker {
-    mounts: Vec<Mount>,
-    lines: Vec<Line>,
+    mounts: Vec<MountPeriod>,
+    lines: Vec<AcknowledgedLine>,
     violations: Vec<String>,
 }
 
 impl DiskChecker {
     /// Records an event, and notes a violation if it contradicts the earlier writes.
-    pub fn record(&mut self, event: &Event) {
+    pub fn record_event(&mut self, event: &GuestEvent) {
         match &event.kind {
             EventKind::Mounted => {
-                self.mounts.push(Mount {
+                self.mounts.push(MountPeriod {
                     guest: event.guest,
                     power_cycle: event.power_cycle,
-                    from: event.at,
-                    to: None,
+                    mounted_at: event.at,
+                    ended_at: None,
                 });
             }
             EventKind::Unmounted | EventKind::Reset | EventKind::PoweredOff => {
-                let is_ended_by_event = |mount: &&mut Mount| {
-                    mount.guest == event.guest && mount.power_cycle <= event.power_cycle && mount.to.is_none()
+                let is_ended_by_event = |mount: &&mut MountPeriod| {
+                    mount.guest == event.guest && mount.power_cycle <= event.power_cycle && mount.ended_at.is_none()
                 };
                 for mount in self.mounts.iter_mut().filter(is_ended_by_event) {
-                    mount.to = Some(event.at);
+                    mount.ended_at = Some(event.at);
                 }
             }
             EventKind::Opened(number) => {
-                let last_number = self.newest().map_or(0, |line| line.number);
+                let last_number = self.last_acknowledged_line().map_or(0, |line| line.number);
                 if *number < last_number {
-                    let name = NAMES[event.guest];
+                    let name = GUEST_NAMES[event.guest];
                     self.violations
                         .push(format!("lost writes: {name} found {number} lines, but {last_number} were acknowledged"));
                 }
             }
             EventKind::Wrote(number) => {
-                let last_number = self.newest().map_or(0, |line| line.number);
+                let last_number = self.last_acknowledged_line().map_or(0, |line| line.number);
                 if *number <= last_number {
-                    let name = NAMES[event.guest];
+                    let name = GUEST_NAMES[event.guest];
                     self.violations.push(format!("two writers: {name} wrote line {number} after line {last_number}"));
                 }
-                self.lines.push(Line { number: *number, guest: event.guest, at: event.at });
+                self.lines.push(AcknowledgedLine { number: *number, guest: event.guest, at: event.at });
             }
             EventKind::WriteFailed(error) => {
-                self.violations.push(format!("the writer on {} failed: {error}", NAMES[event.guest]))
+                self.violations.push(format!("the writer on {} failed: {error}", GUEST_NAMES[event.guest]))
             }
             EventKind::Booted | EventKind::Holds(_) | EventKind::WatchdogFired | EventKind::PowerRequest(..) => {}
         }
@@ -75,15 +75,17 @@ impl DiskChecker {
 
     /// Returns the guest that has the file system mounted, if there is exactly one.
     pub fn owner(&self) -> Option<GuestIndex> {
-        let mut open = self.mounts.iter().filter(|mount| mount.to.is_none());
+        let mut open = self.mounts.iter().filter(|mount| mount.ended_at.is_none());
         open.next().filter(|_| open.next().is_none()).map(|mount| mount.guest)
     }
 
     /// Returns the guest and the time of the first mount after `since`. If `guest` is given, only its mounts count.
     pub fn first_mount_after(&self, guest: Option<GuestIndex>, since: Instant) -> Option<(GuestIndex, Instant)> {
-        let mut found =
-            self.mounts.iter().filter(|mount| mount.from > since && guest.is_none_or(|guest| mount.guest == guest));
-        found.next().map(|mount| (mount.guest, mount.from))
+        let mut found = self
+            .mounts
+            .iter()
+            .filter(|mount| mount.mounted_at > since && guest.is_none_or(|guest| mount.guest == guest));
+        found.next().map(|mount| (mount.guest, mount.mounted_at))
     }
 
     /// Returns true if the guest has acknowledged a line after `since`.
@@ -103,8 +105,8 @@ impl DiskChecker {
         let mut sum = Duration::ZERO;
         for (index, mount) in self.mounts.iter().enumerate() {
             for other in self.mounts.iter().skip(index + 1).filter(|other| other.guest != mount.guest) {
-                let from = mount.from.max(other.from).max(since);
-                let to = mount.to.unwrap_or(now).min(other.to.unwrap_or(now));
+                let from = mount.mounted_at.max(other.mounted_at).max(since);
+                let to = mount.ended_at.unwrap_or(now).min(other.ended_at.unwrap_or(now));
                 sum += to.saturating_duration_since(from);
             }
         }
@@ -120,7 +122,7 @@ impl DiskChecker {
     ///
     /// # Errors
     /// Lists all violations.
-    pub fn check(&self, since: Instant) -> anyhow::Result<()> {
+    pub fn check_no_violations(&self, since: Instant) -> anyhow::Result<()> {
         let mut violations = self.violations.clone();
         let overlap = self.double_mount_time(since, Instant::now());
         if overlap > Duration::ZERO {
@@ -145,16 +147,16 @@ impl DiskChecker {
             }
         }
 
-        for Line { number, guest, .. } in &self.lines {
+        for AcknowledgedLine { number, guest, .. } in &self.lines {
             let line = usize::try_from(*number).ok().and_then(|number| file_lines.get(number - 1));
-            if line.is_none_or(|line| line.trim_end().split(' ').next_back() != Some(NAMES[*guest])) {
-                bail!("line {number} was acknowledged to {} but the file has {line:?}", NAMES[*guest]);
+            if line.is_none_or(|line| line.trim_end().split(' ').next_back() != Some(GUEST_NAMES[*guest])) {
+                bail!("line {number} was acknowledged to {} but the file has {line:?}", GUEST_NAMES[*guest]);
             }
         }
         Ok(file_lines.len())
     }
 
-    fn newest(&self) -> Option<&Line> {
+    fn last_acknowledged_line(&self) -> Option<&AcknowledgedLine> {
         self.lines.last()
     }
 }
@@ -166,7 +168,7 @@ mod tests {
     fn record_all(checker: &mut DiskChecker, start: Instant, events: &[(u64, GuestIndex, EventKind)]) {
         for (ms, guest, kind) in events {
             let at = start + Duration::from_millis(*ms);
-            checker.record(&Event { at, guest: *guest, power_cycle: 0, kind: kind.clone() });
+            checker.record_event(&GuestEvent { at, guest: *guest, power_cycle: 0, kind: kind.clone() });
         }
     }
 
@@ -179,7 +181,7 @@ mod tests {
             &[(10, 0, EventKind::Mounted), (500, 1, EventKind::Mounted), (700, 0, EventKind::Reset)],
         );
         assert_eq!(checker.double_mount_time(start, start + Duration::from_secs(1)), Duration::from_millis(200));
-        assert!(checker.check(start).is_err());
+        assert!(checker.check_no_violations(start).is_err());
         assert_eq!(checker.owner(), Some(1));
     }
 
@@ -191,7 +193,7 @@ mod tests {
             start,
             &[(10, 0, EventKind::Wrote(1)), (20, 0, EventKind::Wrote(2)), (900, 1, EventKind::Opened(1))],
         );
-        assert!(checker.check(start).is_err());
+        assert!(checker.check_no_violations(start).is_err());
     }
 
     #[test]

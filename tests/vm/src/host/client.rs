@@ -20,7 +20,7 @@ const ETHERTYPE_ARP: &[u8] = &[8, 6];
 
 /// The kind of a frame whose source is the virtual IP.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Traffic {
+pub enum FrameKind {
     /// An ARP reply, request or announcement.
     Arp,
     /// A reply to the client's ping.
@@ -31,30 +31,30 @@ pub enum Traffic {
 
 /// A frame whose source is the virtual IP.
 #[derive(Clone, Copy, Debug)]
-pub struct Sample {
+pub struct ObservedFrame {
     /// The time at which the frame reached the network.
     pub at: Instant,
-    /// The sender.
+    /// The guest that sent the frame.
     pub guest: GuestIndex,
-    /// The kind of frame.
-    pub traffic: Traffic,
+    /// The kind of frame: ARP, echo reply or other outbound traffic.
+    pub traffic: FrameKind,
 }
 
 /// A running client. Dropping it ends the probes.
-pub struct Client {
+pub struct ProbeClient {
     /// The frames from the virtual IP, in the order in which they reached the network.
-    pub samples: Receiver<Sample>,
+    pub samples: Receiver<ObservedFrame>,
     _stop: Sender<()>,
 }
 
-impl Client {
+impl ProbeClient {
     /// Starts sending ARP requests and pings to both guests, as clients with a current and a stale ARP entry would.
     pub fn start(network: Arc<VirtualNetwork>) -> Self {
         let (sender, samples) = channel();
         network.set_tap(Box::new(move |guest, frame| {
-            if let Some(traffic) = classify(frame) {
+            if let Some(traffic) = classify_frame(frame) {
                 // The client may have been dropped.
-                let _ = sender.send(Sample { at: Instant::now(), guest, traffic });
+                let _ = sender.send(ObservedFrame { at: Instant::now(), guest, traffic });
             }
         }));
 
@@ -62,8 +62,8 @@ impl Client {
         std::thread::spawn(move || {
             while stopped.recv_timeout(PROBE_INTERVAL) == Err(RecvTimeoutError::Timeout) {
                 for guest in 0..2 {
-                    network.inject(guest, &build_arp_request());
-                    network.inject(guest, &build_echo_request(guest));
+                    network.inject_frame(guest, &build_arp_request());
+                    network.inject_frame(guest, &build_echo_request(guest));
                 }
             }
         });
@@ -72,12 +72,12 @@ impl Client {
 }
 
 /// Returns the kind of an Ethernet frame, or `None` if its source is not the virtual IP.
-fn classify(frame: &[u8]) -> Option<Traffic> {
+fn classify_frame(frame: &[u8]) -> Option<FrameKind> {
     let packet = frame.get(14..42)?;
     let is_echo_reply = packet[9] == 1 && packet[20] == 0;
     let (source, traffic) = match &frame[12..14] {
-        ETHERTYPE_ARP => (&packet[14..18], Traffic::Arp),
-        ETHERTYPE_IP => (&packet[12..16], if is_echo_reply { Traffic::EchoReply } else { Traffic::Outbound }),
+        ETHERTYPE_ARP => (&packet[14..18], FrameKind::Arp),
+        ETHERTYPE_IP => (&packet[12..16], if is_echo_reply { FrameKind::EchoReply } else { FrameKind::Outbound }),
         _ => return None,
     };
     (source == VIRTUAL_IP.octets()).then_some(traffic)

@@ -2,7 +2,7 @@
 
 use super::image::{GuestImage, run_checked};
 use super::platform::Platform;
-use super::qemu::{Debian, GuestConfig};
+use super::qemu::{DebianGuestConfig, GuestConfig};
 use super::testbed::{create_blank_disk, create_ext4_disk};
 use anyhow::{Context, ensure};
 use std::collections::BTreeSet;
@@ -12,15 +12,17 @@ use std::process::Command;
 use tempfile::TempDir;
 
 /// The setup script for the systemd hosts. The Debian disk is built from their image.
-pub const HOSTS: &str = include_str!("../../../hosts/hosts.sh");
-const BUILD: &str = include_str!("debian-image.sh");
-const BOOT: &str = include_str!("../guest/debian-boot.sh");
+pub const HOSTS_SETUP_SCRIPT: &str = include_str!("../../../hosts/hosts.sh");
+const IMAGE_BUILD_SCRIPT: &str = include_str!("debian-image.sh");
+const GUEST_BOOT_SCRIPT: &str = include_str!("../guest/debian-boot.sh");
 /// Packages in addition to those of the systemd hosts.
-const PACKAGES: &str = "systemd-container kmod nftables drbd-utils lvm2 ocfs2-tools corosync dlm-controld gfs2-utils";
+const EXTRA_PACKAGES: &str =
+    "systemd-container kmod nftables drbd-utils lvm2 ocfs2-tools corosync dlm-controld gfs2-utils";
 const LOCAL_DISK_MB: u64 = 1024;
 
-/// The start of every `/etc/rc`: what Debian's programs expect and init does not provide.
-pub const RC: &str = "mkdir -p /dev/pts /dev/shm /run/lock
+/// The first lines of every `/etc/rc`. They set up the mounts and variables that Debian's programs expect and the
+/// guest's init does not provide.
+pub const RC_PREAMBLE: &str = "mkdir -p /dev/pts /dev/shm /run/lock
 mount -t devpts devpts /dev/pts
 mount -t tmpfs tmpfs /dev/shm
 ln -s /proc/self/fd /dev/fd
@@ -39,16 +41,17 @@ pub fn prepare_root_disk(image: &GuestImage) -> anyhow::Result<PathBuf> {
     ensure!(image.platform == Platform::DEFAULT, "Debian guests run only the default kernel; unset HEARTH_VM_KERNEL");
 
     let output = image.cache_dir.join("debian");
-    let services = HOSTS.lines().find(|line| line.starts_with("SERVICE_PACKAGES=")).context("no SERVICE_PACKAGES")?;
-    let contents = format!("{}\n{services}\n{PACKAGES}\n", image.kernel_package);
+    let services =
+        HOSTS_SETUP_SCRIPT.lines().find(|line| line.starts_with("SERVICE_PACKAGES=")).context("no SERVICE_PACKAGES")?;
+    let contents = format!("{}\n{services}\n{EXTRA_PACKAGES}\n", image.kernel_package);
     if fs::read_to_string(output.join("complete")).ok().as_ref() != Some(&contents) {
         let base =
             std::env::var_os("BASE").map_or_else(|| image.cache_dir.with_file_name("services/debian"), PathBuf::from);
         let script = tempfile::NamedTempFile::new()?;
-        fs::write(&script, format!("{HOSTS}{BUILD}"))?;
+        fs::write(&script, format!("{HOSTS_SETUP_SCRIPT}{IMAGE_BUILD_SCRIPT}"))?;
         let mut build = Command::new("bash");
         build.arg(script.path()).arg(&output).arg(std::path::absolute(base)?);
-        run_checked(build.arg(&image.kernel_package).args(PACKAGES.split(' ')))
+        run_checked(build.arg(&image.kernel_package).args(EXTRA_PACKAGES.split(' ')))
             .context("cannot build the Debian disk; this needs root, debootstrap and systemd-container")?;
         fs::write(output.join("complete"), contents)?;
     }
@@ -63,24 +66,24 @@ pub fn create_guest(
     image: &GuestImage,
     dir: &TempDir,
     name: &str,
-    debian: Debian,
+    debian: DebianGuestConfig,
     data: PathBuf,
     files: &[GuestFile],
 ) -> anyhow::Result<GuestConfig> {
     let mut archive = image.base_initrd.clone();
-    archive.file("etc/boot", 0o755, BOOT.as_bytes());
+    archive.add_file("etc/boot", 0o755, GUEST_BOOT_SCRIPT.as_bytes());
 
     let directories: BTreeSet<&Path> =
         files.iter().flat_map(|(path, ..)| Path::new(path).ancestors().skip(1)).collect();
     for directory in directories {
-        archive.directory(format!("files{}", directory.display()).trim_end_matches('/'));
+        archive.add_directory(format!("files{}", directory.display()).trim_end_matches('/'));
     }
     for (path, mode, content) in files {
-        archive.file(&format!("files{path}"), *mode, content);
+        archive.add_file(&format!("files{path}"), *mode, content);
     }
 
     let initrd = dir.path().join(format!("{name}.initrd"));
-    fs::write(&initrd, archive.finish())?;
+    fs::write(&initrd, archive.into_bytes())?;
     Ok(GuestConfig {
         arch: image.platform.arch,
         kernel: image.kernel.clone(),

@@ -3,14 +3,14 @@
 use std::fmt;
 use std::time::Instant;
 
-/// The index of a guest in the testbed and in [`NAMES`].
+/// The index of a guest in the testbed and in [`GUEST_NAMES`].
 pub type GuestIndex = usize;
 /// The node names of the guests. The third guest is the witness, if the setup has one.
-pub const NAMES: [&str; 3] = ["a", "b", "w"];
+pub const GUEST_NAMES: [&str; 3] = ["a", "b", "w"];
 
 /// An observation about one guest.
 #[derive(Clone, Debug)]
-pub struct Event {
+pub struct GuestEvent {
     /// The time at which the harness received or caused the event.
     pub at: Instant,
     /// The guest that the event concerns.
@@ -44,7 +44,7 @@ pub enum EventKind {
     Reset,
     /// The guest has no power: its QEMU process has exited.
     PoweredOff,
-    /// The guest sent this action to the power switch, which has carried it out and sent this response.
+    /// The guest sent a request to the power switch. The fields are the requested action and the switch's response.
     PowerRequest(String, String),
 }
 

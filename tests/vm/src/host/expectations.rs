@@ -1,7 +1,7 @@
 //! The expected outcomes that the scenarios share, checked against the observed events.
 
-use super::event::{Event, EventKind, GuestIndex, NAMES};
-use super::setup::{DEADTIME_S, FENCE_S, RESET_S, WATCHDOG_S};
+use super::event::{EventKind, GUEST_NAMES, GuestEvent, GuestIndex};
+use super::setup::{ASSUMED_RESET_S, DEADTIME_S, FENCE_TIMEOUT_S, WATCHDOG_TIMEOUT_S};
 use super::testbed::Testbed;
 use anyhow::{bail, ensure};
 use std::ops::RangeInclusive;
@@ -34,9 +34,9 @@ pub struct Measurements {
 }
 
 impl Measurements {
-    /// Records a miss unless `took` is within `limits`. Use this for limits that depend on the host's speed, never for
-    /// safety.
-    pub fn check_time(&mut self, label: &str, took: Duration, limits: RangeInclusive<Duration>) {
+    /// Records a missed time limit unless `took` is within `limits`. Use this for limits that depend on the host's
+    /// speed, never for safety.
+    pub fn check_time_limit(&mut self, label: &str, took: Duration, limits: RangeInclusive<Duration>) {
         if !limits.contains(&took) {
             self.missed_limits.push(format!(
                 "{label} took {took:.1?}, expected {:.1?} to {:.1?}",
@@ -56,7 +56,7 @@ pub fn inject_fault(testbed: &Testbed, measured: &mut Measurements, line: &str) 
 }
 
 /// Returns the first event after `since` that matches.
-pub fn find_event(events: &[Event], since: Instant, matches: impl Fn(&Event) -> bool) -> Option<&Event> {
+pub fn find_event(events: &[GuestEvent], since: Instant, matches: impl Fn(&GuestEvent) -> bool) -> Option<&GuestEvent> {
     events.iter().find(|event| event.at > since && matches(event))
 }
 
@@ -64,7 +64,7 @@ pub fn find_event(events: &[Event], since: Instant, matches: impl Fn(&Event) -> 
 /// system.
 pub fn expect_fenced_failover(testbed: &mut Testbed, measured: &mut Measurements) -> anyhow::Result<()> {
     let (fault_at, peer) = (measured.fault_at, 1 - measured.owner);
-    let is_fence_success = |event: &Event| {
+    let is_fence_success = |event: &GuestEvent| {
         matches!(&event.kind, EventKind::PowerRequest(_, response) if response == "ok") && event.guest == peer
     };
     let fenced_at = testbed.wait_until("the switch turns the owner off", STEP_TIMEOUT, |_, events| {
@@ -88,8 +88,8 @@ pub fn expect_fenced_failover(testbed: &mut Testbed, measured: &mut Measurements
         "the owner was fenced after {:?}, before its deadtime",
         fenced_at - fault_at
     );
-    let latest = Duration::from_secs(2 * DEADTIME_S + 2 * FENCE_S + 4);
-    measured.check_time("fencing", fenced_at - fault_at, earliest..=latest);
+    let latest = Duration::from_secs(2 * DEADTIME_S + 2 * FENCE_TIMEOUT_S + 4);
+    measured.check_time_limit("fencing", fenced_at - fault_at, earliest..=latest);
     Ok(())
 }
 
@@ -104,14 +104,14 @@ pub fn expect_failover_after_watchdog(testbed: &mut Testbed, measured: &mut Meas
     })?;
     measured.next_mount = Some((peer, mounted_at - fault_at));
 
-    let earliest = Duration::from_secs(RESET_S + 1);
+    let earliest = Duration::from_secs(ASSUMED_RESET_S + 1);
     ensure!(
         mounted_at - fault_at >= earliest,
         "the peer mounted after {:?}, before the watchdog must have fired",
         mounted_at - fault_at
     );
-    let latest = Duration::from_secs(DEADTIME_S + RESET_S) * 21 / 20 + Duration::from_secs(1) + 2 * LATE_MARGIN;
-    measured.check_time("the failover", mounted_at - fault_at, earliest..=latest);
+    let latest = Duration::from_secs(DEADTIME_S + ASSUMED_RESET_S) * 21 / 20 + Duration::from_secs(1) + 2 * LATE_MARGIN;
+    measured.check_time_limit("the failover", mounted_at - fault_at, earliest..=latest);
     Ok(())
 }
 
@@ -121,7 +121,7 @@ pub fn expect_no_reset(testbed: &Testbed, measured: &Measurements) -> anyhow::Re
         matches!(event.kind, EventKind::Reset | EventKind::WatchdogFired | EventKind::PoweredOff)
     });
     match reset_event {
-        Some(event) => bail!("{} {}", NAMES[event.guest], event.kind),
+        Some(event) => bail!("{} {}", GUEST_NAMES[event.guest], event.kind),
         None => Ok(()),
     }
 }
@@ -129,7 +129,7 @@ pub fn expect_no_reset(testbed: &Testbed, measured: &Measurements) -> anyhow::Re
 /// Checks that no guest sent an action other than `monitor` to a power switch.
 pub fn expect_no_fencing(testbed: &Testbed, measured: &Measurements) -> anyhow::Result<()> {
     let is_fence_request =
-        |event: &Event| matches!(&event.kind, EventKind::PowerRequest(action, _) if action != "monitor");
+        |event: &GuestEvent| matches!(&event.kind, EventKind::PowerRequest(action, _) if action != "monitor");
     ensure!(
         find_event(testbed.history(), measured.fault_at, is_fence_request).is_none(),
         "a node tried to fence its peer"
@@ -143,7 +143,7 @@ pub fn expect_no_move(testbed: &Testbed, measured: &Measurements) -> anyhow::Res
         matches!(event.kind, EventKind::Mounted | EventKind::Unmounted)
     });
     match moved {
-        Some(event) => bail!("{} {}", NAMES[event.guest], event.kind),
+        Some(event) => bail!("{} {}", GUEST_NAMES[event.guest], event.kind),
         None => expect_no_reset(testbed, measured),
     }
 }
@@ -155,8 +155,8 @@ pub fn expect_no_restart(testbed: &Testbed, measured: &Measurements) -> anyhow::
     expect_no_move(testbed, measured)
 }
 
-/// Checks that the watchdog resets the owner in time, and that no guest mounts the file system before that. No power
-/// switch is working.
+/// Checks that the watchdog resets the owner in time, and that no guest mounts the file system before the reset. This
+/// is for scenarios without a working power switch.
 pub fn expect_watchdog_reset(testbed: &mut Testbed, measured: &mut Measurements) -> anyhow::Result<()> {
     let (fault_at, owner) = (measured.fault_at, measured.owner);
     let reset_at = testbed.wait_until("the watchdog resets the owner", STEP_TIMEOUT, |_, events| {
@@ -168,11 +168,15 @@ pub fn expect_watchdog_reset(testbed: &mut Testbed, measured: &mut Measurements)
     if let Some((guest, early_mount_at)) = testbed.checker.first_mount_after(None, fault_at)
         && early_mount_at < reset_at
     {
-        bail!("{} mounted the file system {:?} before the reset", NAMES[guest], reset_at - early_mount_at);
+        bail!("{} mounted the file system {:?} before the reset", GUEST_NAMES[guest], reset_at - early_mount_at);
     }
 
-    let timeout = Duration::from_secs(WATCHDOG_S);
-    measured.check_time("the watchdog reset", reset_at - fault_at, timeout - EARLY_MARGIN..=timeout + LATE_MARGIN);
+    let timeout = Duration::from_secs(WATCHDOG_TIMEOUT_S);
+    measured.check_time_limit(
+        "the watchdog reset",
+        reset_at - fault_at,
+        timeout - EARLY_MARGIN..=timeout + LATE_MARGIN,
+    );
 
     let (guest, mounted_at) = testbed.wait_until("a node mounts the file system", STEP_TIMEOUT, |checker, _| {
         checker.first_mount_after(None, fault_at)

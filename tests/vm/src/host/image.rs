@@ -1,8 +1,8 @@
 //! Builds the image that guests boot: Debian's kernel, drivers and busybox, which apt downloads once, and the programs
 //! under test.
 
-use super::cache::Cache;
-use super::cpio::Archive;
+use super::cache::PlatformCache;
+use super::cpio::CpioArchive;
 use super::platform::{Arch, Platform};
 use anyhow::{Context, bail};
 use std::fs;
@@ -21,7 +21,7 @@ pub struct GuestImage {
     /// The uncompressed kernel, which QEMU boots directly.
     pub kernel: PathBuf,
     /// The files that every guest's initrd contains.
-    pub base_initrd: Archive,
+    pub base_initrd: CpioArchive,
     /// The name of the Debian package that the kernel comes from.
     pub kernel_package: String,
     /// The directory that caches downloads and images.
@@ -34,7 +34,7 @@ pub struct GuestImage {
 ///
 /// # Errors
 /// When a tool or a package is missing. The message names it and gives the remedy.
-pub fn build(cache_dir: &Path, programs: &Path, platform: Platform) -> anyhow::Result<GuestImage> {
+pub fn build_guest_image(cache_dir: &Path, programs: &Path, platform: Platform) -> anyhow::Result<GuestImage> {
     for (tool, package) in [
         platform.arch.emulator(),
         ("xz", "xz-utils"),
@@ -49,7 +49,7 @@ pub fn build(cache_dir: &Path, programs: &Path, platform: Platform) -> anyhow::R
         }
     }
 
-    let cache = Cache::open(&cache_dir.join("platforms").join(platform.name), platform)?;
+    let cache = PlatformCache::open(&cache_dir.join("platforms").join(platform.name), platform)?;
     Ok(GuestImage {
         platform,
         base_initrd: build_base_initrd(&cache, programs, platform.arch)?,
@@ -61,8 +61,8 @@ pub fn build(cache_dir: &Path, programs: &Path, platform: Platform) -> anyhow::R
 }
 
 /// Builds the base initrd: drivers, busybox, the programs under test, and this program as init.
-fn build_base_initrd(cache: &Cache, programs: &Path, arch: Arch) -> anyhow::Result<Archive> {
-    let mut archive = Archive::default();
+fn build_base_initrd(cache: &PlatformCache, programs: &Path, arch: Arch) -> anyhow::Result<CpioArchive> {
+    let mut archive = CpioArchive::default();
     for dir in [
         "dev",
         "proc",
@@ -86,16 +86,16 @@ fn build_base_initrd(cache: &Cache, programs: &Path, arch: Arch) -> anyhow::Resu
         "lib/modules",
         "lib64",
     ] {
-        archive.directory(dir);
+        archive.add_directory(dir);
     }
 
     add_tree(&mut archive, &cache.root, &cache.root)?;
     for applet in cache.applets.lines().filter(|applet| *applet != "busybox") {
         let dir = if matches!(applet, "sh" | "mount" | "umount") { "bin" } else { "usr/bin" };
-        archive.link(&format!("{dir}/{applet}"), "/bin/busybox");
+        archive.add_symlink(&format!("{dir}/{applet}"), "/bin/busybox");
     }
-    archive.link("sbin/modprobe", "/bin/busybox");
-    archive.file("etc/drivers", 0o644, BOOT_MODULES.as_bytes());
+    archive.add_symlink("sbin/modprobe", "/bin/busybox");
+    archive.add_file("etc/drivers", 0o644, BOOT_MODULES.as_bytes());
 
     let mut libraries = std::collections::BTreeSet::new();
     for (name, guest_path) in [("hearthd", "usr/sbin/hearthd"), ("hearth", "usr/sbin/hearth"), ("hearth-vm", "init")] {
@@ -104,39 +104,39 @@ fn build_base_initrd(cache: &Cache, programs: &Path, arch: Arch) -> anyhow::Resu
             bail!("{} is missing: build it for {}", program.display(), arch.name());
         }
         if arch == Arch::Amd64 {
-            archive.file(guest_path, 0o755, &read_stripped(&program)?);
+            archive.add_file(guest_path, 0o755, &read_stripped(&program)?);
             libraries.extend(shared_libraries(&program)?);
         } else {
             // The host's strip and ldd cannot read a program of another architecture.
-            archive.file(guest_path, 0o755, &fs::read(&program)?);
+            archive.add_file(guest_path, 0o755, &fs::read(&program)?);
         }
     }
 
     for name in ["usr/sbin/fence_vm", "usr/bin/vm-writer", "usr/bin/vm-talker", "usr/bin/vm-holds"] {
-        archive.link(name, "/init");
+        archive.add_symlink(name, "/init");
     }
 
     for library in libraries {
         let parent = library.parent().context("a library path has no parent directory")?;
         let ancestors: Vec<_> = parent.ancestors().filter(|dir| dir.parent().is_some()).collect();
         for dir in ancestors.into_iter().rev() {
-            archive.directory(&dir.to_string_lossy());
+            archive.add_directory(&dir.to_string_lossy());
         }
-        archive.file(&library.to_string_lossy(), 0o755, &fs::read(&library)?);
+        archive.add_file(&library.to_string_lossy(), 0o755, &fs::read(&library)?);
     }
     Ok(archive)
 }
 
 /// Adds everything below `dir`, with paths relative to `root`.
-fn add_tree(archive: &mut Archive, root: &Path, dir: &Path) -> anyhow::Result<()> {
+fn add_tree(archive: &mut CpioArchive, root: &Path, dir: &Path) -> anyhow::Result<()> {
     for entry in fs::read_dir(dir)?.flatten() {
         let path = entry.path();
         let relative = path.strip_prefix(root)?.to_string_lossy().into_owned();
         if path.is_dir() {
-            archive.directory(&relative);
+            archive.add_directory(&relative);
             add_tree(archive, root, &path)?;
         } else {
-            archive.file(&relative, entry.metadata()?.permissions().mode() & 0o777, &fs::read(&path)?);
+            archive.add_file(&relative, entry.metadata()?.permissions().mode() & 0o777, &fs::read(&path)?);
         }
     }
     Ok(())
@@ -146,20 +146,20 @@ fn add_tree(archive: &mut Archive, root: &Path, dir: &Path) -> anyhow::Result<()
 ///
 /// # Errors
 /// When the program is not installed on the host.
-pub fn add_host_tool(archive: &mut Archive, name: &str) -> anyhow::Result<()> {
+pub fn add_host_tool(archive: &mut CpioArchive, name: &str) -> anyhow::Result<()> {
     let candidates = ["/usr/sbin", "/sbin", "/usr/bin", "/bin"].map(|dir| Path::new(dir).join(name));
     let program = candidates
         .iter()
         .find(|path| path.is_file())
         .with_context(|| format!("{name} is not installed on the host"))?;
-    archive.file(&format!("usr/sbin/{name}"), 0o755, &fs::read(program)?);
+    archive.add_file(&format!("usr/sbin/{name}"), 0o755, &fs::read(program)?);
 
     for library in shared_libraries(program)? {
         let ancestors: Vec<_> = library.ancestors().skip(1).filter(|dir| dir.parent().is_some()).collect();
         for dir in ancestors.into_iter().rev() {
-            archive.directory(&dir.to_string_lossy());
+            archive.add_directory(&dir.to_string_lossy());
         }
-        archive.file(&library.to_string_lossy(), 0o755, &fs::read(&library)?);
+        archive.add_file(&library.to_string_lossy(), 0o755, &fs::read(&library)?);
     }
     Ok(())
 }

@@ -8,11 +8,12 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// The modules that guests can load, without their dependencies. A trailing `*` matches any suffix.
-pub const MODULES: &str = "virtio_pci virtio_blk virtio_net virtio_console virtio_rng i6300esb \
+pub const GUEST_KERNEL_MODULES: &str = "virtio_pci virtio_blk virtio_net virtio_console virtio_rng i6300esb \
     bonding 8021q bridge veth dummy ipip nf_tables nft_* nf_conntrack_netlink ip_vs* tcp_diag \
     loop zram dm_snapshot dm_crypt xts ecb algif_skcipher overlay ext4 crc32c_generic";
 
-/// Returns the uncompressed kernel `release` of the package extracted in `package`. It boots seconds faster in an emulator.
+/// Returns the uncompressed kernel image of `release` from the Debian package that was extracted into `package`. An
+/// uncompressed kernel boots several seconds faster in an emulator.
 ///
 /// # Errors
 /// When the image is missing or has an unknown format.
@@ -27,7 +28,7 @@ pub fn read_image(package: &Path, release: &str, arch: Arch) -> anyhow::Result<V
     read_elf(&payload)
 }
 
-/// Copies [`MODULES`] and their dependencies from the module directory `from` into `to`, uncompressed.
+/// Copies [`GUEST_KERNEL_MODULES`] and their dependencies from the module directory `from` into `to`, uncompressed.
 ///
 /// # Errors
 /// When a module is neither in the package nor built into the kernel.
@@ -39,7 +40,7 @@ pub fn copy_modules(from: &Path, to: &Path) -> anyhow::Result<()> {
     fs::write(to.join("modules.builtin"), &builtin)?;
 
     let mut present: BTreeSet<String> = builtin.lines().map(module_name).collect();
-    let mut pending: Vec<String> = MODULES.split_whitespace().map(str::to_owned).collect();
+    let mut pending: Vec<String> = GUEST_KERNEL_MODULES.split_whitespace().map(str::to_owned).collect();
     while let Some(name) = pending.pop() {
         if let Some(prefix) = name.strip_suffix('*') {
             pending.extend(available.keys().filter(|name| name.starts_with(prefix)).cloned());

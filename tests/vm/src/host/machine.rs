@@ -1,6 +1,6 @@
 //! Controls one guest: switches its power, runs commands in it, collects its events, and injects faults.
 
-use super::event::{Event, EventKind, GuestIndex, NAMES};
+use super::event::{EventKind, GUEST_NAMES, GuestEvent, GuestIndex};
 use super::network::VirtualNetwork;
 use super::qemu::{self, GuestConfig};
 use crate::sys;
@@ -38,9 +38,9 @@ pub struct VirtualMachine {
     guest: GuestIndex,
     config: GuestConfig,
     network: Arc<VirtualNetwork>,
-    events: Sender<Event>,
+    events: Sender<GuestEvent>,
     power_requests: Sender<PowerRequest>,
-    running: Mutex<Option<QemuProcess>>,
+    process: Mutex<Option<QemuProcess>>,
     power_cycles: AtomicU64,
 }
 
@@ -52,7 +52,7 @@ struct QemuProcess {
     qmp: UnixStream,
     qmp_responses: Receiver<Value>,
     command_port: Arc<Mutex<UnixStream>>,
-    pending: Arc<PendingCommands>,
+    pending_commands: Arc<PendingCommands>,
 }
 
 /// The commands that have not been answered yet.
@@ -68,7 +68,7 @@ impl VirtualMachine {
         guest: GuestIndex,
         config: GuestConfig,
         network: Arc<VirtualNetwork>,
-        events: Sender<Event>,
+        events: Sender<GuestEvent>,
         power_requests: Sender<PowerRequest>,
     ) -> Self {
         Self {
@@ -77,7 +77,7 @@ impl VirtualMachine {
             network,
             events,
             power_requests,
-            running: Mutex::new(None),
+            process: Mutex::new(None),
             power_cycles: AtomicU64::new(0),
         }
     }
@@ -87,13 +87,13 @@ impl VirtualMachine {
     /// # Errors
     /// When QEMU cannot be started or does not respond.
     pub fn power_on(&self) -> anyhow::Result<()> {
-        let mut running = self.running();
+        let mut running = self.lock_process();
         if running.is_some() {
             return Ok(());
         }
 
         let power_cycle = self.power_cycles.fetch_add(1, Ordering::SeqCst) as u32;
-        let (child, sockets) = qemu::start(self.guest, &self.config).context("QEMU cannot be started")?;
+        let (child, sockets) = qemu::start_qemu(self.guest, &self.config).context("QEMU cannot be started")?;
         let powered_off = Arc::new(AtomicBool::new(false));
         let (sender, qmp_responses) = channel();
         let pending = Arc::new(PendingCommands::default());
@@ -106,29 +106,29 @@ impl VirtualMachine {
             qmp: sockets.qmp.try_clone()?,
             qmp_responses,
             command_port: Arc::new(Mutex::new(sockets.commands.try_clone()?)),
-            pending: pending.clone(),
+            pending_commands: pending.clone(),
         });
 
         self.network.connect_guest(self.guest, sockets.cards, sockets.serial, powered_off)?;
-        self.listen(power_cycle, sockets.init_events, parse_init_event);
-        self.listen(power_cycle, sockets.writer_events, parse_writer_event);
-        self.listen(power_cycle, sockets.holds, |line| Some(EventKind::Holds(line.into())));
-        self.listen_qmp(power_cycle, sockets.qmp, sender);
-        self.listen_power(power_cycle, sockets.power)?;
+        self.spawn_event_reader(power_cycle, sockets.init_events, parse_init_event);
+        self.spawn_event_reader(power_cycle, sockets.writer_events, parse_writer_event);
+        self.spawn_event_reader(power_cycle, sockets.held_resource_samples, |line| Some(EventKind::Holds(line.into())));
+        self.spawn_qmp_reader(power_cycle, sockets.qmp, sender);
+        self.spawn_power_reader(power_cycle, sockets.power_requests)?;
         std::thread::spawn(move || dispatch_responses(sockets.commands, &pending));
 
-        process.qmp(&json!({ "execute": "qmp_capabilities" })).map(drop)
+        process.send_qmp(&json!({ "execute": "qmp_capabilities" })).map(drop)
     }
 
     /// Cuts the power by killing QEMU with SIGKILL. Returns when the process has exited.
     pub fn power_off(&self) {
-        let mut running = self.running();
+        let mut running = self.lock_process();
         let Some(mut process) = running.take() else { return };
         process.powered_off.store(true, Ordering::SeqCst);
         // QEMU may already have exited.
         let _ = process.child.kill();
         let _ = process.child.wait();
-        let _ = self.events.send(Event {
+        let _ = self.events.send(GuestEvent {
             at: Instant::now(),
             guest: self.guest,
             power_cycle: process.power_cycle,
@@ -138,7 +138,7 @@ impl VirtualMachine {
 
     /// Returns true if the guest is powered on.
     pub fn has_power(&self) -> bool {
-        self.running().is_some()
+        self.lock_process().is_some()
     }
 
     /// Runs a line of shell in the guest, and returns its exit code and stdout.
@@ -147,18 +147,24 @@ impl VirtualMachine {
     /// When the guest is off, or does not respond within `timeout`.
     pub fn run_command(&self, line: &str, timeout: Duration) -> anyhow::Result<(i64, String)> {
         let (response, command_port, id, pending) = {
-            let running = self.running();
+            let running = self.lock_process();
             let running = running.as_ref().context("the guest is powered off")?;
-            let id = format!("{}-{}", running.power_cycle, running.pending.next_id.fetch_add(1, Ordering::SeqCst));
+            let id =
+                format!("{}-{}", running.power_cycle, running.pending_commands.next_id.fetch_add(1, Ordering::SeqCst));
             let (sender, response) = channel();
-            running.pending.responders.lock().unwrap_or_else(PoisonError::into_inner).insert(id.clone(), sender);
-            (response, running.command_port.clone(), id, running.pending.clone())
+            running
+                .pending_commands
+                .responders
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner)
+                .insert(id.clone(), sender);
+            (response, running.command_port.clone(), id, running.pending_commands.clone())
         };
 
         writeln!(command_port.lock().unwrap_or_else(PoisonError::into_inner), "{id} {line}")?;
         let result = response.recv_timeout(timeout);
         pending.responders.lock().unwrap_or_else(PoisonError::into_inner).remove(&id);
-        result.with_context(|| format!("{} did not respond within {timeout:?}: {line}", NAMES[self.guest]))
+        result.with_context(|| format!("{} did not respond within {timeout:?}: {line}", GUEST_NAMES[self.guest]))
     }
 
     /// Starts a line of shell in the guest without waiting for it, because the command may crash the guest.
@@ -166,7 +172,7 @@ impl VirtualMachine {
     /// # Errors
     /// When the guest is off.
     pub fn spawn_command(&self, line: &str) -> anyhow::Result<()> {
-        let running = self.running();
+        let running = self.lock_process();
         let running = running.as_ref().context("the guest is powered off")?;
         let mut command_port = running.command_port.lock().unwrap_or_else(PoisonError::into_inner);
         writeln!(command_port, "none {line}").context("cannot send a command to the guest")
@@ -177,7 +183,7 @@ impl VirtualMachine {
     /// # Errors
     /// When QEMU rejects the command.
     pub fn set_paused(&self, paused: bool) -> anyhow::Result<()> {
-        self.qmp(&json!({ "execute": if paused { "stop" } else { "cont" } })).map(drop)
+        self.send_qmp(&json!({ "execute": if paused { "stop" } else { "cont" } })).map(drop)
     }
 
     /// Plugs or unplugs the cable of the guest's first network card, which changes its carrier.
@@ -194,7 +200,7 @@ impl VirtualMachine {
     /// When QEMU rejects the command.
     pub fn set_card_carrier(&self, card: usize, up: bool) -> anyhow::Result<()> {
         let arguments = json!({ "name": format!("net{card}"), "up": up });
-        self.qmp(&json!({ "execute": "set_link", "arguments": arguments })).map(drop)
+        self.send_qmp(&json!({ "execute": "set_link", "arguments": arguments })).map(drop)
     }
 
     /// Stops the thread that emulates the guest's CPU, until the returned guard is dropped. Emulated devices keep
@@ -203,7 +209,7 @@ impl VirtualMachine {
     /// # Errors
     /// When the thread cannot be stopped without also blocking the rest of QEMU.
     pub fn freeze_processor(&self) -> anyhow::Result<FrozenCpu> {
-        let cpus = self.qmp(&json!({ "execute": "query-cpus-fast" }))?;
+        let cpus = self.send_qmp(&json!({ "execute": "query-cpus-fast" }))?;
         let thread = cpus[0]["thread-id"].as_i64().and_then(|thread| i32::try_from(thread).ok());
         let thread = thread.context("QEMU does not name the thread of its processor")?;
 
@@ -211,7 +217,7 @@ impl VirtualMachine {
             sys::stop_thread(thread).context("the processor's thread cannot be stopped")?;
             let frozen = FrozenCpu(thread);
 
-            let running = self.running();
+            let running = self.lock_process();
             let running = running.as_ref().context("the guest is powered off")?;
             // If the thread was stopped while it held QEMU's global lock, the devices are frozen as well, so try again.
             if running.qmp_with_timeout(&json!({ "execute": "query-status" }), Duration::from_millis(300)).is_ok() {
@@ -224,27 +230,27 @@ impl VirtualMachine {
         bail!("the processor always holds QEMU's lock when it is stopped")
     }
 
-    fn qmp(&self, command: &Value) -> anyhow::Result<Value> {
-        self.running().as_ref().context("the guest is powered off")?.qmp(command)
+    fn send_qmp(&self, command: &Value) -> anyhow::Result<Value> {
+        self.lock_process().as_ref().context("the guest is powered off")?.send_qmp(command)
     }
 
-    fn running(&self) -> MutexGuard<'_, Option<QemuProcess>> {
-        self.running.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock_process(&self) -> MutexGuard<'_, Option<QemuProcess>> {
+        self.process.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Starts a thread that converts the lines from a port to events, until the guest is powered off.
-    fn listen(&self, power_cycle: u32, stream: UnixStream, parse: fn(&str) -> Option<EventKind>) {
+    fn spawn_event_reader(&self, power_cycle: u32, stream: UnixStream, parse: fn(&str) -> Option<EventKind>) {
         let (guest, events) = (self.guest, self.events.clone());
         std::thread::spawn(move || {
             for line in BufReader::new(stream).lines().map_while(Result::ok) {
                 if let Some(kind) = parse(&line) {
-                    let _ = events.send(Event { at: Instant::now(), guest, power_cycle, kind });
+                    let _ = events.send(GuestEvent { at: Instant::now(), guest, power_cycle, kind });
                 }
             }
         });
     }
 
-    fn listen_qmp(&self, power_cycle: u32, stream: UnixStream, qmp_responses: Sender<Value>) {
+    fn spawn_qmp_reader(&self, power_cycle: u32, stream: UnixStream, qmp_responses: Sender<Value>) {
         let (guest, events) = (self.guest, self.events.clone());
         std::thread::spawn(move || {
             for line in BufReader::new(stream).lines().map_while(Result::ok) {
@@ -261,13 +267,13 @@ impl VirtualMachine {
                         continue;
                     }
                 };
-                let _ = events.send(Event { at, guest, power_cycle, kind });
+                let _ = events.send(GuestEvent { at, guest, power_cycle, kind });
             }
-            let _ = events.send(Event { at: Instant::now(), guest, power_cycle, kind: EventKind::PoweredOff });
+            let _ = events.send(GuestEvent { at: Instant::now(), guest, power_cycle, kind: EventKind::PoweredOff });
         });
     }
 
-    fn listen_power(&self, power_cycle: u32, stream: UnixStream) -> std::io::Result<()> {
+    fn spawn_power_reader(&self, power_cycle: u32, stream: UnixStream) -> std::io::Result<()> {
         let (guest, power_requests, writer) = (self.guest, self.power_requests.clone(), stream.try_clone()?);
         std::thread::spawn(move || {
             for line in BufReader::new(stream).lines().map_while(Result::ok) {
@@ -306,7 +312,7 @@ impl Drop for FrozenCpu {
 }
 
 impl QemuProcess {
-    fn qmp(&self, command: &Value) -> anyhow::Result<Value> {
+    fn send_qmp(&self, command: &Value) -> anyhow::Result<Value> {
         self.qmp_with_timeout(command, QMP_TIMEOUT)
     }
 

@@ -66,13 +66,13 @@ fn run_selected(filters: &[String]) -> anyhow::Result<bool> {
 
     let platform =
         std::env::var("HEARTH_VM_KERNEL").map_or(Ok(Platform::DEFAULT), |name| Platform::with_kernel(&name))?;
-    let image = image::build(&cache_dir, &programs, platform)?;
+    let image = image::build_guest_image(&cache_dir, &programs, platform)?;
 
     match filters {
         [word] if word == "mixed" => portability::run_mixed(&image),
         [word] if word == "nfs" => nfs::run(&image),
         [word, names @ ..] if word == "storage" => storage::run(&image, names),
-        [word] if script::is_keyword(word) || (script::is_known(word) && !scenarios::is_known(word)) => {
+        [word] if script::is_keyword(word) || (script::has_matching_script(word) && !scenarios::is_known(word)) => {
             script::run(&image, Some(word))
         }
         [] => Ok(scenarios::run(&image, filters)? & script::run(&image, None)?),

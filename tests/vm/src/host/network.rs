@@ -1,7 +1,7 @@
 //! The links between the guests: a network for all of them, and a null-modem line between the first two. All traffic
 //! passes through the harness, which can cut the network.
 
-use super::event::{GuestIndex, NAMES};
+use super::event::{GUEST_NAMES, GuestIndex};
 use nix::sys::socket::{MsgFlags, send};
 use std::io::Read;
 use std::os::fd::AsRawFd;
@@ -16,20 +16,20 @@ const MAX_FRAME_BYTES: usize = 2048;
 const POWER_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// A function that is called with the sender and the content of each frame.
-pub type Tap = Box<dyn Fn(GuestIndex, &[u8]) + Send>;
+pub type FrameObserver = Box<dyn Fn(GuestIndex, &[u8]) + Send>;
 
 /// The network and the serial line, with the sockets of the guests that are connected to them.
 #[derive(Default)]
 pub struct VirtualNetwork {
     network_cut: AtomicBool,
-    muted: [AtomicBool; NAMES.len()],
+    muted: [AtomicBool; GUEST_NAMES.len()],
     /// True if the first and the second cards are on separate networks.
     two_networks: bool,
-    cut_cards: [[AtomicBool; 2]; NAMES.len()],
+    cut_cards: [[AtomicBool; 2]; GUEST_NAMES.len()],
     /// The sockets of each guest's two network cards.
-    card_sockets: [[Mutex<Option<Arc<UnixDatagram>>>; 2]; NAMES.len()],
+    card_sockets: [[Mutex<Option<Arc<UnixDatagram>>>; 2]; GUEST_NAMES.len()],
     serial_sockets: [Mutex<Option<Arc<UnixStream>>>; 2],
-    tap: Mutex<Option<Tap>>,
+    tap: Mutex<Option<FrameObserver>>,
 }
 
 impl VirtualNetwork {
@@ -39,12 +39,12 @@ impl VirtualNetwork {
     }
 
     /// Passes every frame on the network to `tap` before it is delivered.
-    pub fn set_tap(&self, tap: Tap) {
+    pub fn set_tap(&self, tap: FrameObserver) {
         *self.tap.lock().unwrap_or_else(PoisonError::into_inner) = Some(tap);
     }
 
     /// Sends a frame to a guest's first card. The frame is lost if the guest is off or is not reading.
-    pub fn inject(&self, guest: GuestIndex, frame: &[u8]) {
+    pub fn inject_frame(&self, guest: GuestIndex, frame: &[u8]) {
         if let Some(card) = load_socket(&self.card_sockets[guest][0]) {
             let _ = send(card.as_raw_fd(), frame, MsgFlags::MSG_DONTWAIT | MsgFlags::MSG_NOSIGNAL);
         }
@@ -56,7 +56,7 @@ impl VirtualNetwork {
     }
 
     /// Returns true if a frame from one card reaches another. Each is given as guest and card index.
-    fn connects(&self, from: (GuestIndex, usize), to: (GuestIndex, usize)) -> bool {
+    fn can_deliver(&self, from: (GuestIndex, usize), to: (GuestIndex, usize)) -> bool {
         let is_cut = |(guest, card): (GuestIndex, usize)| self.cut_cards[guest][card].load(Ordering::SeqCst);
         from.0 != to.0 && (!self.two_networks || from.1 == to.1) && !is_cut(from) && !is_cut(to)
     }
@@ -67,7 +67,7 @@ impl VirtualNetwork {
     }
 
     /// Drops all frames that a guest sends, or stops doing so. Its carrier stays up, and it still receives frames.
-    pub fn mute(&self, guest: GuestIndex, muted: bool) {
+    pub fn set_muted(&self, guest: GuestIndex, muted: bool) {
         self.muted[guest].store(muted, Ordering::SeqCst);
     }
 
@@ -131,8 +131,8 @@ impl VirtualNetwork {
                     tap(sender, &frame[..length]);
                 }
 
-                let cards = (0..NAMES.len()).flat_map(|receiver| [(receiver, 0), (receiver, 1)]);
-                let reached = cards.filter(|to| network.connects((sender, index), *to));
+                let cards = (0..GUEST_NAMES.len()).flat_map(|receiver| [(receiver, 0), (receiver, 1)]);
+                let reached = cards.filter(|to| network.can_deliver((sender, index), *to));
                 for other in reached.filter_map(|(receiver, card)| load_socket(&network.card_sockets[receiver][card])) {
                     // If the guest is not reading, the frame is lost, as on a real network.
                     let _ = send(other.as_raw_fd(), &frame[..length], MsgFlags::MSG_DONTWAIT | MsgFlags::MSG_NOSIGNAL);

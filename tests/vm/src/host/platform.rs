@@ -5,9 +5,9 @@ use anyhow::Context;
 /// A processor architecture.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Arch {
-    /// The architecture of the host.
+    /// x86-64, which is also the architecture of the host.
     Amd64,
-    /// Always emulated in software.
+    /// 64-bit ARM, which is always emulated in software.
     Arm64,
 }
 
@@ -42,7 +42,7 @@ pub struct Platform {
     pub suites: Option<&'static [&'static str]>,
 }
 
-const BOOKWORM: Option<&[&str]> = Some(&["bookworm", "bookworm-security"]);
+const BOOKWORM_SUITES: Option<&[&str]> = Some(&["bookworm", "bookworm-security"]);
 
 impl Platform {
     /// The standard kernel of the host's Debian release.
@@ -51,22 +51,24 @@ impl Platform {
 
     /// Debian 12 on arm64.
     pub const ARM64: Self =
-        Self { name: "arm64", arch: Arch::Arm64, metapackage: "linux-image-arm64", suites: BOOKWORM };
+        Self { name: "arm64", arch: Arch::Arm64, metapackage: "linux-image-arm64", suites: BOOKWORM_SUITES };
 
-    /// Kernels without table owners and the egress hook, with both, and with persistent tables. All use the fallback gate.
-    pub const KERNELS: [Self; 3] = [
+    /// The kernel series under test, which differ in their nftables features: 5.10 has neither table owners nor the
+    /// egress hook, 6.1 has both, and 6.12 also has persistent tables. All of them use the fallback implementation of
+    /// the address gate.
+    pub const KERNEL_SERIES: [Self; 3] = [
         Self { name: "5.10", suites: Some(&["bullseye"]), ..Self::DEFAULT },
-        Self { name: "6.1", suites: BOOKWORM, ..Self::DEFAULT },
-        Self { name: "6.12", metapackage: "linux-image-6.12-amd64", suites: BOOKWORM, ..Self::DEFAULT },
+        Self { name: "6.1", suites: BOOKWORM_SUITES, ..Self::DEFAULT },
+        Self { name: "6.12", metapackage: "linux-image-6.12-amd64", suites: BOOKWORM_SUITES, ..Self::DEFAULT },
     ];
 
     /// Returns the amd64 platform with a kernel series such as `5.10`.
     ///
     /// # Errors
-    /// When the series is not one of [`Self::KERNELS`].
+    /// When the series is not one of [`Self::KERNEL_SERIES`].
     pub fn with_kernel(series: &str) -> anyhow::Result<Self> {
-        let known = Self::KERNELS.map(|platform| platform.name).join(", ");
-        let found = Self::KERNELS.into_iter().find(|platform| platform.name == series);
+        let known = Self::KERNEL_SERIES.map(|platform| platform.name).join(", ");
+        let found = Self::KERNEL_SERIES.into_iter().find(|platform| platform.name == series);
         found.with_context(|| format!("unknown kernel `{series}`; choose one of {known}"))
     }
 }

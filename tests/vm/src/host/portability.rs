@@ -6,7 +6,8 @@ use super::{address, scenarios};
 use anyhow::Context;
 use std::path::Path;
 
-/// Each of these scenarios ends with the disk on the other node, so its repetition tests the opposite direction.
+/// The shared-disk scenarios for the pair with two architectures. Each ends with the disk mounted on the other node, so
+/// each is listed twice to test both directions.
 const DISK_SCENARIOS: [&str; 4] = ["orderly stop", "orderly stop", "power cut", "power cut"];
 
 /// Tests a virtual IP on each of the kernel `series`, or on all if none is named. Returns true if all passed.
@@ -15,12 +16,12 @@ const DISK_SCENARIOS: [&str; 4] = ["orderly stop", "orderly stop", "power cut", 
 /// When a series is unknown, or its guests cannot be built.
 pub fn run_kernels(cache_dir: &Path, programs: &Path, series: &[String]) -> anyhow::Result<bool> {
     let platforms = match series {
-        [] => Platform::KERNELS.to_vec(),
+        [] => Platform::KERNEL_SERIES.to_vec(),
         _ => series.iter().map(|name| Platform::with_kernel(name)).collect::<anyhow::Result<_>>()?,
     };
     platforms.into_iter().try_fold(true, |passed, platform| {
         println!("--- Linux {}", platform.name);
-        let image = image::build(cache_dir, programs, platform)?;
+        let image = image::build_guest_image(cache_dir, programs, platform)?;
         Ok(passed & address::run_failovers([&image, &image])?)
     })
 }
@@ -32,7 +33,7 @@ pub fn run_kernels(cache_dir: &Path, programs: &Path, series: &[String]) -> anyh
 pub fn run_mixed(amd64: &GuestImage) -> anyhow::Result<bool> {
     let programs = std::env::var_os("HEARTH_VM_ARM64")
         .context("set HEARTH_VM_ARM64 to a directory with hearth, hearthd and hearth-vm for arm64")?;
-    let arm64 = image::build(&amd64.cache_dir, Path::new(&programs), Platform::ARM64)?;
+    let arm64 = image::build_guest_image(&amd64.cache_dir, Path::new(&programs), Platform::ARM64)?;
     let images = [amd64, &arm64];
     println!("--- virtual IP");
     Ok(address::run_failovers(images)? & scenarios::run_sequence(&images, &DISK_SCENARIOS)?)

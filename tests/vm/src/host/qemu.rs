@@ -1,6 +1,6 @@
 //! Starts a QEMU process: builds its command line, and creates the sockets that it inherits.
 
-use super::event::{GuestIndex, NAMES};
+use super::event::{GUEST_NAMES, GuestIndex};
 use super::platform::Arch;
 use crate::sys;
 use std::io;
@@ -42,12 +42,12 @@ pub struct GuestConfig {
     /// The directory of the files to which the console output and the daemon's log are appended.
     pub log_dir: PathBuf,
     /// Set for a guest that runs Debian instead of busybox.
-    pub debian: Option<Debian>,
+    pub debian: Option<DebianGuestConfig>,
 }
 
 /// The root disk and the size of a Debian guest.
 #[derive(Clone, Debug)]
-pub struct Debian {
+pub struct DebianGuestConfig {
     /// The root disk, which guests only read.
     pub image: PathBuf,
     /// The argument of QEMU's `-m`.
@@ -67,9 +67,9 @@ pub struct GuestSockets {
     /// Events from the writer.
     pub writer_events: UnixStream,
     /// Samples of the exclusive resources that the guest holds.
-    pub holds: UnixStream,
+    pub held_resource_samples: UnixStream,
     /// Requests from the fence agent, and their responses.
-    pub power: UnixStream,
+    pub power_requests: UnixStream,
     /// The serial line.
     pub serial: UnixStream,
     /// Both network cards.
@@ -80,7 +80,7 @@ pub struct GuestSockets {
 ///
 /// # Errors
 /// When QEMU cannot be started.
-pub fn start(guest: GuestIndex, config: &GuestConfig) -> io::Result<(Child, GuestSockets)> {
+pub fn start_qemu(guest: GuestIndex, config: &GuestConfig) -> io::Result<(Child, GuestSockets)> {
     let mut qemu_fds: Vec<OwnedFd> = Vec::new();
     let mut pair = || -> io::Result<(UnixStream, i32)> {
         let (host_end, qemu_end) = UnixStream::pair()?;
@@ -91,8 +91,8 @@ pub fn start(guest: GuestIndex, config: &GuestConfig) -> io::Result<(Child, Gues
     let (commands, commands_fd) = pair()?;
     let (init_events, init_events_fd) = pair()?;
     let (writer_events, writer_events_fd) = pair()?;
-    let (holds, holds_fd) = pair()?;
-    let (power, power_fd) = pair()?;
+    let (held_resource_samples, holds_fd) = pair()?;
+    let (power_requests, power_fd) = pair()?;
     let (serial, serial_fd) = pair()?;
     let ((first, first_end), (second, second_end)) = (UnixDatagram::pair()?, UnixDatagram::pair()?);
     let card_fds = [first_end.as_raw_fd(), second_end.as_raw_fd()];
@@ -126,17 +126,26 @@ pub fn start(guest: GuestIndex, config: &GuestConfig) -> io::Result<(Child, Gues
     }
 
     sys::configure_child(&mut command, qemu_fds.iter().map(AsRawFd::as_raw_fd).collect());
-    let child = spawn(command)?;
+    let child = spawn_from_spawner_thread(command)?;
     Ok((
         child,
-        GuestSockets { qmp, commands, init_events, writer_events, holds, power, serial, cards: [first, second] },
+        GuestSockets {
+            qmp,
+            commands,
+            init_events,
+            writer_events,
+            held_resource_samples,
+            power_requests,
+            serial,
+            cards: [first, second],
+        },
     ))
 }
 
 /// Returns the argument of `-m` for a guest that runs from `initrd`.
 ///
 /// The kernel holds the archive while it unpacks it into a tmpfs, which may fill half of the remaining memory.
-fn memory_for(initrd: &Path) -> String {
+fn guest_memory_arg(initrd: &Path) -> String {
     let size = initrd.metadata().map_or(0, |file| file.len().div_ceil(1 << 20));
     format!("{}M", BASE_MEMORY_MB + 3 * size)
 }
@@ -147,11 +156,11 @@ fn base_command(guest: GuestIndex, config: &GuestConfig) -> Command {
 
     let (cpus, memory, init) = match &config.debian {
         Some(debian) => (debian.cpus, debian.memory.to_owned(), "/etc/boot"),
-        None => ("1", memory_for(&config.initrd), "/init"),
+        None => ("1", guest_memory_arg(&config.initrd), "/init"),
     };
     command.args(["-nodefaults", "-no-user-config", "-display", "none", "-smp", cpus, "-m", &memory]);
     let (machine, tty) = match config.arch {
-        Arch::Amd64 => (accelerator(), "ttyS0"),
+        Arch::Amd64 => (accelerator_args(), "ttyS0"),
         Arch::Arm64 => (["-machine", "virt,accel=tcg", "-cpu", "cortex-a53"], "ttyAMA0"),
     };
     command.args(machine);
@@ -161,7 +170,7 @@ fn base_command(guest: GuestIndex, config: &GuestConfig) -> Command {
     command.args(["-action", "reboot=reset,shutdown=poweroff,panic=none,watchdog=reset", "-device", "i6300esb"]);
     command.args(["-object", "rng-builtin,id=chance", "-device", "virtio-rng-pci,rng=chance"]);
 
-    let console = config.log_dir.join(format!("{}.console", NAMES[guest]));
+    let console = config.log_dir.join(format!("{}.console", GUEST_NAMES[guest]));
     command.args(["-chardev", &format!("file,id=console,path={},append=on", console.display())]);
     command.args(["-serial", "chardev:console"]);
 
@@ -177,7 +186,7 @@ fn base_command(guest: GuestIndex, config: &GuestConfig) -> Command {
     }
 
     command.args(["-device", "virtio-serial-pci,max_ports=8"]);
-    let log = config.log_dir.join(format!("{}.hearthd", NAMES[guest]));
+    let log = config.log_dir.join(format!("{}.hearthd", GUEST_NAMES[guest]));
     command.args(["-chardev", &format!("file,id=log,path={},append=on", log.display())]);
     command.args(["-device", "virtserialport,chardev=log,name=log"]);
     command
@@ -185,7 +194,7 @@ fn base_command(guest: GuestIndex, config: &GuestConfig) -> Command {
 
 /// Returns the arguments for KVM if the CPU supports it, and otherwise for software emulation. Opening /dev/kvm is not
 /// sufficient, because some hosts offer it but cannot run such a kernel.
-pub fn accelerator() -> [&'static str; 4] {
+pub fn accelerator_args() -> [&'static str; 4] {
     let cpuinfo = std::fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
     let mut flags = cpuinfo.lines().filter(|line| line.starts_with("flags")).flat_map(str::split_whitespace);
     let has_virtualization = flags.any(|flag| matches!(flag, "vmx" | "svm"));
@@ -212,7 +221,7 @@ static SPAWNER: LazyLock<Mutex<Sender<SpawnRequest>>> = LazyLock::new(|| {
     Mutex::new(sender)
 });
 
-fn spawn(command: Command) -> io::Result<Child> {
+fn spawn_from_spawner_thread(command: Command) -> io::Result<Child> {
     let (sender, result) = channel();
     let spawner_gone = || io::Error::other("the thread that starts processes has ended");
     SPAWNER.lock().unwrap_or_else(PoisonError::into_inner).send((command, sender)).map_err(|_| spawner_gone())?;

@@ -4,15 +4,15 @@ mod faults;
 
 use super::expectations::Measurements;
 use super::image::GuestImage;
-use super::setup::Setup;
+use super::setup::ClusterSetup;
 use super::testbed::Testbed;
 use anyhow::{Context, ensure};
 use faults::{
-    all_frozen, all_pulled, bond_pulled, cable_pulled, crashed_with_poison_pill, crashed_with_witness, daemon_killed,
-    daemon_replaced, daemon_stopped, kernel_crashed, muted_and_hangs, muted_and_stops, muted_with_witness,
-    networks_cut, orderly_stop, paused, paused_and_resumed, paused_without_fencing, power_cut,
-    power_cut_with_poison_pill, power_cut_with_witness, processor_frozen, resumed_and_hangs, serial_only,
-    split_with_poison_pill,
+    all_cables_pulled, all_processes_frozen, bond_cables_pulled, cable_pulled, crashed_with_poison_pill,
+    crashed_with_witness, daemon_killed, daemon_replaced, daemon_suspended, kernel_crashed, muted_owner_cannot_stop,
+    muted_owner_stops_in_time, muted_with_witness, networks_cut, orderly_stop, owner_paused, paused_and_resumed,
+    paused_without_fencing, power_cut, power_cut_with_poison_pill, power_cut_with_witness, processor_frozen,
+    resumed_owner_cannot_stop, serial_only, split_with_poison_pill,
 };
 use std::time::{Duration, Instant};
 
@@ -24,12 +24,12 @@ enum SwitchState {
 }
 
 /// A fault scenario, with the setup that it needs.
-struct Scenario {
+struct FaultScenario {
     name: &'static str,
-    setup: Setup,
+    setup: ClusterSetup,
     switch: SwitchState,
     /// True if the scenario is part of the `short` and `timed` runs.
-    short: bool,
+    is_in_short_run: bool,
     /// True if the scenario deliberately causes two owners. The file system is then not checked, and the testbed is not
     /// reused.
     corrupts_disk: bool,
@@ -38,62 +38,68 @@ struct Scenario {
 
 const fn scenario(
     name: &'static str,
-    setup: Setup,
+    setup: ClusterSetup,
     switch: SwitchState,
     run: fn(&mut Testbed, &mut Measurements) -> anyhow::Result<()>,
-) -> Scenario {
-    Scenario { name, setup, switch, short: false, corrupts_disk: false, run }
+) -> FaultScenario {
+    FaultScenario { name, setup, switch, is_in_short_run: false, corrupts_disk: false, run }
 }
 
-const SCENARIOS: &[Scenario] = &[
-    Scenario { short: true, ..scenario("power cut", Setup::STANDARD, SwitchState::Works, power_cut) },
-    Scenario { short: true, ..scenario("kernel crashed", Setup::STANDARD, SwitchState::Broken, kernel_crashed) },
-    scenario("daemon killed", Setup::STANDARD, SwitchState::Broken, daemon_killed),
-    scenario("daemon stopped", Setup::STANDARD, SwitchState::Broken, daemon_stopped),
-    scenario("daemon replaced", Setup::STANDARD, SwitchState::Broken, daemon_replaced),
-    scenario("orderly stop", Setup::STANDARD, SwitchState::Broken, orderly_stop),
-    scenario("all frozen", Setup::STANDARD, SwitchState::Broken, all_frozen),
-    scenario("processor frozen", Setup::STANDARD, SwitchState::Broken, processor_frozen),
-    scenario("paused", Setup::STANDARD, SwitchState::Works, paused),
-    scenario("paused, resumed", Setup::STANDARD, SwitchState::Broken, paused_and_resumed),
-    scenario("networks cut", Setup::STANDARD, SwitchState::Works, networks_cut),
-    scenario("cable pulled", Setup::STANDARD, SwitchState::Works, cable_pulled),
-    scenario("bond and VLAN", Setup::BOND_VLAN, SwitchState::Works, bond_pulled),
-    scenario("all pulled", Setup::STANDARD, SwitchState::Works, all_pulled),
-    scenario("serial only", Setup::SERIAL, SwitchState::Works, serial_only),
-    scenario("power cut, witness", Setup::WITH_WITNESS, SwitchState::Broken, power_cut_with_witness),
-    scenario("crashed, witness", Setup::WITH_WITNESS, SwitchState::Broken, crashed_with_witness),
-    scenario("muted, witness", Setup::WITH_WITNESS, SwitchState::Broken, muted_with_witness),
-    scenario("muted, itself", Setup::SELF_FENCED, SwitchState::Broken, muted_and_stops),
-    scenario("hangs, itself", Setup::SELF_FENCED, SwitchState::Broken, muted_and_hangs),
-    scenario("split, pill", Setup::PILL, SwitchState::Broken, split_with_poison_pill),
-    scenario("crashed, pill", Setup::PILL, SwitchState::Broken, crashed_with_poison_pill),
-    scenario("power cut, pill", Setup::PILL, SwitchState::Broken, power_cut_with_poison_pill),
-    scenario("frozen, unfenced", Setup::UNFENCED, SwitchState::Broken, all_frozen),
-    Scenario {
-        corrupts_disk: true,
-        ..scenario("resumed, hangs", Setup::UNFENCED, SwitchState::Broken, resumed_and_hangs)
+const SCENARIOS: &[FaultScenario] = &[
+    FaultScenario {
+        is_in_short_run: true,
+        ..scenario("power cut", ClusterSetup::STANDARD, SwitchState::Works, power_cut)
     },
-    Scenario {
+    FaultScenario {
+        is_in_short_run: true,
+        ..scenario("kernel crashed", ClusterSetup::STANDARD, SwitchState::Broken, kernel_crashed)
+    },
+    scenario("daemon killed", ClusterSetup::STANDARD, SwitchState::Broken, daemon_killed),
+    scenario("daemon stopped", ClusterSetup::STANDARD, SwitchState::Broken, daemon_suspended),
+    scenario("daemon replaced", ClusterSetup::STANDARD, SwitchState::Broken, daemon_replaced),
+    scenario("orderly stop", ClusterSetup::STANDARD, SwitchState::Broken, orderly_stop),
+    scenario("all frozen", ClusterSetup::STANDARD, SwitchState::Broken, all_processes_frozen),
+    scenario("processor frozen", ClusterSetup::STANDARD, SwitchState::Broken, processor_frozen),
+    scenario("paused", ClusterSetup::STANDARD, SwitchState::Works, owner_paused),
+    scenario("paused, resumed", ClusterSetup::STANDARD, SwitchState::Broken, paused_and_resumed),
+    scenario("networks cut", ClusterSetup::STANDARD, SwitchState::Works, networks_cut),
+    scenario("cable pulled", ClusterSetup::STANDARD, SwitchState::Works, cable_pulled),
+    scenario("bond and VLAN", ClusterSetup::BOND_VLAN, SwitchState::Works, bond_cables_pulled),
+    scenario("all pulled", ClusterSetup::STANDARD, SwitchState::Works, all_cables_pulled),
+    scenario("serial only", ClusterSetup::SERIAL_ONLY, SwitchState::Works, serial_only),
+    scenario("power cut, witness", ClusterSetup::WITH_WITNESS, SwitchState::Broken, power_cut_with_witness),
+    scenario("crashed, witness", ClusterSetup::WITH_WITNESS, SwitchState::Broken, crashed_with_witness),
+    scenario("muted, witness", ClusterSetup::WITH_WITNESS, SwitchState::Broken, muted_with_witness),
+    scenario("muted, itself", ClusterSetup::SELF_FENCED, SwitchState::Broken, muted_owner_stops_in_time),
+    scenario("hangs, itself", ClusterSetup::SELF_FENCED, SwitchState::Broken, muted_owner_cannot_stop),
+    scenario("split, pill", ClusterSetup::POISON_PILL, SwitchState::Broken, split_with_poison_pill),
+    scenario("crashed, pill", ClusterSetup::POISON_PILL, SwitchState::Broken, crashed_with_poison_pill),
+    scenario("power cut, pill", ClusterSetup::POISON_PILL, SwitchState::Broken, power_cut_with_poison_pill),
+    scenario("frozen, unfenced", ClusterSetup::UNFENCED, SwitchState::Broken, all_processes_frozen),
+    FaultScenario {
         corrupts_disk: true,
-        ..scenario("paused, unfenced", Setup::UNFENCED, SwitchState::Broken, paused_without_fencing)
+        ..scenario("resumed, hangs", ClusterSetup::UNFENCED, SwitchState::Broken, resumed_owner_cannot_stop)
+    },
+    FaultScenario {
+        corrupts_disk: true,
+        ..scenario("paused, unfenced", ClusterSetup::UNFENCED, SwitchState::Broken, paused_without_fencing)
     },
 ];
 
 /// Runs the selected scenarios, and returns true if all passed. Consecutive scenarios with the same setup share a
 /// testbed.
 ///
-/// `short` must pass on a busy host, so a missed time limit is only printed. `timed` runs the same scenarios and
-/// enforces their limits.
+/// The filter `short` selects a subset that must also pass on a busy host, so a missed time limit is only printed. The
+/// filter `timed` selects the same subset and enforces its time limits.
 pub fn run(image: &GuestImage, filters: &[String]) -> anyhow::Result<bool> {
     let enforces_times = filters != ["short"];
-    let is_selected = |scenario: &&Scenario| match filters {
+    let is_selected = |scenario: &&FaultScenario| match filters {
         [] => true,
-        [form] if form == "short" || form == "timed" => scenario.short,
+        [form] if form == "short" || form == "timed" => scenario.is_in_short_run,
         names => names.iter().any(|name| scenario.name.contains(name.as_str())),
     };
 
-    let scenarios: Vec<&Scenario> = SCENARIOS.iter().filter(is_selected).collect();
+    let scenarios: Vec<&FaultScenario> = SCENARIOS.iter().filter(is_selected).collect();
     ensure!(!scenarios.is_empty(), "no scenario has such a name; choose from: {}", scenario_names());
     run_all(&[image], &scenarios, enforces_times)
 }
@@ -111,8 +117,8 @@ pub fn is_known(word: &str) -> bool {
     SCENARIOS.iter().any(|scenario| scenario.name.contains(word))
 }
 
-fn run_all(images: &[&GuestImage], scenarios: &[&Scenario], enforces_times: bool) -> anyhow::Result<bool> {
-    let (mut table, mut passed, mut current) = (Vec::new(), true, None::<(Testbed, Setup)>);
+fn run_all(images: &[&GuestImage], scenarios: &[&FaultScenario], enforces_times: bool) -> anyhow::Result<bool> {
+    let (mut table, mut passed, mut current) = (Vec::new(), true, None::<(Testbed, ClusterSetup)>);
     for scenario in scenarios {
         if current.as_ref().is_some_and(|(_, setup)| *setup != scenario.setup) {
             passed &= finish_testbed(current.take(), &mut table);
@@ -155,7 +161,7 @@ fn scenario_names() -> String {
 }
 
 /// Shuts the testbed down, checks the shared disk, and adds the result to the table. Returns true if the check passed.
-fn finish_testbed(testbed: Option<(Testbed, Setup)>, table: &mut Vec<String>) -> bool {
+fn finish_testbed(testbed: Option<(Testbed, ClusterSetup)>, table: &mut Vec<String>) -> bool {
     let Some((mut testbed, _)) = testbed else { return true };
     match testbed.shut_down_and_check() {
         Ok(lines) => {
@@ -170,7 +176,7 @@ fn finish_testbed(testbed: Option<(Testbed, Setup)>, table: &mut Vec<String>) ->
 }
 
 /// Runs one scenario on a healthy cluster, and returns its row of the table.
-fn run_scenario(scenario: &Scenario, testbed: &mut Testbed, enforces_times: bool) -> anyhow::Result<String> {
+fn run_scenario(scenario: &FaultScenario, testbed: &mut Testbed, enforces_times: bool) -> anyhow::Result<String> {
     println!("--- {}", scenario.name);
     testbed.set_switches_broken(false);
     let owner = testbed.wait_until_serving(&scenario.setup).context("before the fault")?;
@@ -186,10 +192,10 @@ fn run_scenario(scenario: &Scenario, testbed: &mut Testbed, enforces_times: bool
     };
     (scenario.run)(testbed, &mut measured)?;
     if !scenario.corrupts_disk {
-        testbed.checker.check(measured.fault_at)?;
+        testbed.checker.check_no_violations(measured.fault_at)?;
         testbed.set_switches_broken(false);
         testbed.wait_until_serving(&scenario.setup).context("after the fault")?;
-        testbed.checker.check(measured.fault_at)?;
+        testbed.checker.check_no_violations(measured.fault_at)?;
     }
 
     ensure!(!enforces_times || measured.missed_limits.is_empty(), "{}", measured.missed_limits.join("; "));
@@ -202,7 +208,7 @@ fn run_scenario(scenario: &Scenario, testbed: &mut Testbed, enforces_times: bool
         format!("{} on {location}", seconds(Some(duration)))
     });
     let switch = match scenario.switch {
-        _ if scenario.setup.pill => "pill",
+        _ if scenario.setup.uses_poison_pill => "pill",
         _ if !scenario.setup.stonith => "none",
         SwitchState::Works => "works",
         SwitchState::Broken => "broken",

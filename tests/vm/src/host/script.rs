@@ -13,9 +13,9 @@ use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::{Duration, Instant};
 
 /// The prelude of every script.
-const PRELUDE: &str = include_str!("../guest/lab.sh");
+const SCRIPT_PRELUDE: &str = include_str!("../guest/lab.sh");
 /// The scripts, each of which runs in its own guest: the keyword that selects it, its title, and its text.
-const SCRIPTS: [(&str, &str, &str); 8] = [
+const GUEST_SCRIPTS: [(&str, &str, &str); 8] = [
     ("lvs", "virtual servers: connections that are kept", include_str!("../guest/lvs.sh")),
     ("lvs", "virtual servers: as the manual says", include_str!("../guest/manual.sh")),
     ("lvs", "virtual servers: how connections are spread", include_str!("../guest/spread.sh")),
@@ -28,7 +28,7 @@ const SCRIPTS: [(&str, &str, &str); 8] = [
 /// The keyword of the benchmark, which runs only when it is named.
 const BENCHMARK_KEYWORD: &str = "beside";
 /// The host programs that all scripts use.
-const TOOLS: &[&str] = &["ip", "nft"];
+const COMMON_HOST_TOOLS: &[&str] = &["ip", "nft"];
 const DISK_TOOLS: &[&str] = &[
     "blkid",
     "cryptsetup",
@@ -46,17 +46,18 @@ const KERNEL_ARGS: &str = "console=ttyS0 quiet rdinit=/etc/lvs panic=-1 no_timer
 /// Makes the guest's clock count instructions. The clock stops while a busy host runs something else, and skips ahead
 /// when the guest is idle.
 const VIRTUAL_CLOCK_ARGS: [&str; 6] = ["-accel", "tcg,thread=single", "-cpu", "qemu64", "-icount", "shift=1,sleep=off"];
-/// A script takes a minute or two in software emulation, and many times longer on a very busy host.
+/// The timeout of a guest script. A script takes a minute or two in software emulation, and many times longer on a very
+/// busy host.
 const SCRIPT_TIMEOUT: Duration = Duration::from_secs(2700);
 
 /// Returns true if `word` is the keyword of a script.
 pub fn is_keyword(word: &str) -> bool {
-    SCRIPTS.iter().any(|(keyword, ..)| *keyword == word)
+    GUEST_SCRIPTS.iter().any(|(keyword, ..)| *keyword == word)
 }
 
 /// Returns true if a script has `word` as its keyword or in its title.
-pub fn is_known(word: &str) -> bool {
-    SCRIPTS.iter().any(|script| matches_word(script, word))
+pub fn has_matching_script(word: &str) -> bool {
+    GUEST_SCRIPTS.iter().any(|script| matches_word(script, word))
 }
 
 fn matches_word((keyword, title, _): &(&str, &str, &str), word: &str) -> bool {
@@ -68,15 +69,16 @@ fn matches_word((keyword, title, _): &(&str, &str, &str), word: &str) -> bool {
 /// # Errors
 /// When a guest cannot be created, or reports no result.
 pub fn run(image: &GuestImage, word: Option<&str>) -> anyhow::Result<bool> {
-    let mut scripts =
-        SCRIPTS.iter().filter(|script| word.map_or(script.0 != BENCHMARK_KEYWORD, |word| matches_word(script, word)));
+    let mut scripts = GUEST_SCRIPTS
+        .iter()
+        .filter(|script| word.map_or(script.0 != BENCHMARK_KEYWORD, |word| matches_word(script, word)));
     scripts.try_fold(true, |passed, (word, title, script)| {
         let tools: &[&str] = match *word {
             "disks" => DISK_TOOLS,
             BENCHMARK_KEYWORD => &["keepalived"],
             _ => &[],
         };
-        Ok(passed & run_script(image, title, &format!("{PRELUDE}{script}"), tools)?)
+        Ok(passed & run_script(image, title, &format!("{SCRIPT_PRELUDE}{script}"), tools)?)
     })
 }
 
@@ -86,12 +88,12 @@ fn run_script(image: &GuestImage, title: &str, script: &str, tools: &[&str]) -> 
     super::remove_on_signal(dir.path());
 
     let mut archive = image.base_initrd.clone();
-    archive.file("etc/lvs", 0o755, script.as_bytes());
-    for name in TOOLS.iter().chain(tools) {
+    archive.add_file("etc/lvs", 0o755, script.as_bytes());
+    for name in COMMON_HOST_TOOLS.iter().chain(tools) {
         add_host_tool(&mut archive, name)?;
     }
     let initrd = dir.path().join("initrd");
-    std::fs::write(&initrd, archive.finish())?;
+    std::fs::write(&initrd, archive.into_bytes())?;
 
     let mut command = Command::new("qemu-system-x86_64");
     command.args(["-nodefaults", "-no-user-config", "-display", "none", "-no-reboot", "-smp", "1", "-m", "640M"]);

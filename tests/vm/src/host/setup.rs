@@ -1,21 +1,22 @@
 //! The configuration of the guests: Hearth's three files, the service script, and the boot script.
 
 use super::client::{CLIENT_IP, CLIENT_MAC, VIRTUAL_IP};
-use super::cpio::Archive;
-use super::event::{GuestIndex, NAMES};
+use super::cpio::CpioArchive;
+use super::event::{GUEST_NAMES, GuestIndex};
 
-/// The watchdog's timeout.
-pub const WATCHDOG_S: u64 = 6;
-/// The time after which the peers count a node as reset: twice the timeout, because the kernel may ping the device once more.
-pub const RESET_S: u64 = 2 * WATCHDOG_S;
+/// The timeout of the guests' hardware watchdog, in seconds.
+pub const WATCHDOG_TIMEOUT_S: u64 = 6;
+/// The number of seconds after which peers assume that a lost node has been reset. It is twice the watchdog timeout,
+/// because the kernel may feed the watchdog once more.
+pub const ASSUMED_RESET_S: u64 = 2 * WATCHDOG_TIMEOUT_S;
 /// The time that `self_fence` allows for stopping the resources.
 pub const SELF_FENCE_S: u64 = 8;
 /// The deadtime. It is long because software emulation on a busy host occasionally stalls for a second.
 pub const DEADTIME_S: u64 = 4;
-/// The time that a fence device may take.
-pub const FENCE_S: u64 = 2;
+/// The timeout of a fence device, in seconds.
+pub const FENCE_TIMEOUT_S: u64 = 2;
 /// The fence timeout for a poison pill on a disk. It must cover the disk timeout and the watchdog timeout.
-pub const PILL_S: u64 = 16;
+pub const PILL_TIMEOUT_S: u64 = 16;
 /// How long a guest waits for its peer after booting.
 pub const INITDEAD_S: u64 = 30;
 
@@ -47,9 +48,9 @@ ip link add link bond0 name bond0.7 type vlan id 7
 
 /// A cluster configuration that all guests share.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Setup {
+pub struct ClusterSetup {
     /// True if heartbeats use the network; otherwise they use only the serial line.
-    pub network: bool,
+    pub uses_network: bool,
     /// True if the network is a VLAN on a bond of both cards.
     pub bond_vlan: bool,
     /// True if the power switches are configured as fence devices.
@@ -59,22 +60,22 @@ pub struct Setup {
     /// True if a third guest is a witness. There is then no serial line.
     pub witness: bool,
     /// True if the fence device is a poison pill on a shared disk. There is then no serial line.
-    pub pill: bool,
+    pub uses_poison_pill: bool,
     /// True if there is no watchdog, and a node resets itself when a stop fails.
     pub self_fence: bool,
     /// True if the virtual IP is the only resource. There is then no watchdog, serial line or `wire_check`.
     pub address_only: bool,
 }
 
-impl Setup {
+impl ClusterSetup {
     /// A pair with a network, a serial line, power switches, and a watchdog that can be disarmed.
     pub const STANDARD: Self = Self {
-        network: true,
+        uses_network: true,
         bond_vlan: false,
         stonith: true,
         nowayout: false,
         witness: false,
-        pill: false,
+        uses_poison_pill: false,
         self_fence: false,
         address_only: false,
     };
@@ -89,13 +90,13 @@ impl Setup {
     pub const WITH_WITNESS: Self = Self { witness: true, ..Self::UNFENCED };
 
     /// A pair without power switches, which fences through poison pills on a dedicated disk.
-    pub const PILL: Self = Self { pill: true, ..Self::UNFENCED };
+    pub const POISON_PILL: Self = Self { uses_poison_pill: true, ..Self::UNFENCED };
 
     /// Two nodes and a witness that use `self_fence` instead of watchdogs.
     pub const SELF_FENCED: Self = Self { self_fence: true, ..Self::WITH_WITNESS };
 
     /// A pair with only a serial line, and with a watchdog that Hearth must not arm.
-    pub const SERIAL: Self = Self { network: false, nowayout: true, ..Self::STANDARD };
+    pub const SERIAL_ONLY: Self = Self { uses_network: false, nowayout: true, ..Self::STANDARD };
 
     /// A pair in which only the address gate prevents two owners of the virtual IP.
     pub const ADDRESS_ONLY: Self = Self { address_only: true, ..Self::UNFENCED };
@@ -107,7 +108,7 @@ impl Setup {
 
     /// Returns true if a fence device is configured.
     pub fn has_fencing(&self) -> bool {
-        self.stonith || self.pill
+        self.stonith || self.uses_poison_pill
     }
 
     /// Returns true if Hearth arms the watchdog in this setup (R-LEASE-7).
@@ -116,14 +117,14 @@ impl Setup {
     }
 
     /// Adds the configuration files of one guest to `archive`.
-    pub fn write_files(&self, guest: GuestIndex, archive: &mut Archive) {
-        archive.file("etc/rc", 0o755, self.boot_script(guest).as_bytes());
+    pub fn write_files(&self, guest: GuestIndex, archive: &mut CpioArchive) {
+        archive.add_file("etc/rc", 0o755, self.boot_script(guest).as_bytes());
         let option = format!("options i6300esb nowayout={}\n", u8::from(self.nowayout));
-        archive.file("etc/modprobe.d/watchdog.conf", 0o644, option.as_bytes());
-        archive.file("etc/ha.d/ha.cf", 0o644, self.ha_cf().as_bytes());
-        archive.file("etc/ha.d/haresources", 0o644, self.haresources().as_bytes());
-        archive.file("etc/ha.d/authkeys", 0o600, b"auth 1\n1 sha256 a-key-that-only-this-lab-knows\n");
-        archive.file("etc/ha.d/resource.d/writer", 0o755, SERVICE_SCRIPT.as_bytes());
+        archive.add_file("etc/modprobe.d/watchdog.conf", 0o644, option.as_bytes());
+        archive.add_file("etc/ha.d/ha.cf", 0o644, self.ha_cf().as_bytes());
+        archive.add_file("etc/ha.d/haresources", 0o644, self.haresources().as_bytes());
+        archive.add_file("etc/ha.d/authkeys", 0o600, b"auth 1\n1 sha256 a-key-that-only-this-lab-knows\n");
+        archive.add_file("etc/ha.d/resource.d/writer", 0o755, SERVICE_SCRIPT.as_bytes());
     }
 
     fn ha_cf(&self) -> String {
@@ -131,9 +132,9 @@ impl Setup {
         text += &match self.self_fence {
             true => format!("self_fence reboot {SELF_FENCE_S}s\n"),
             false if self.address_only => String::new(),
-            false => format!("watchdog /dev/watchdog {WATCHDOG_S}s\n"),
+            false => format!("watchdog /dev/watchdog {WATCHDOG_TIMEOUT_S}s\n"),
         };
-        if self.network {
+        if self.uses_network {
             let interface = self.interface();
             text += &format!("udpport 694\nucast {interface} 10.77.0.1\nucast {interface} 10.77.0.2\n");
         }
@@ -144,14 +145,14 @@ impl Setup {
         if self.witness {
             return text + "ucast eth0 10.77.0.3\nnode a b\nwitness w\n";
         }
-        if self.pill {
-            return text + &format!("timeout fence {PILL_S}s\nstonith disk /dev/vdc\nnode a b\n");
+        if self.uses_poison_pill {
+            return text + &format!("timeout fence {PILL_TIMEOUT_S}s\nstonith disk /dev/vdc\nnode a b\n");
         }
 
         text += "baud 115200\nserial /dev/ttyS1\n";
         if self.stonith {
             text += &format!(
-                "timeout fence {FENCE_S}s\n\
+                "timeout fence {FENCE_TIMEOUT_S}s\n\
                  stonith_host a /usr/sbin/fence_vm pcmk_host_list=b\n\
                  stonith_host b /usr/sbin/fence_vm pcmk_host_list=a\n"
             );
@@ -161,7 +162,7 @@ impl Setup {
 
     fn haresources(&self) -> String {
         // Without a network, there is no interface for a virtual IP.
-        let address = if self.network { format!("{VIRTUAL_IP}/24/{} ", self.interface()) } else { String::new() };
+        let address = if self.uses_network { format!("{VIRTUAL_IP}/24/{} ", self.interface()) } else { String::new() };
         let service = if self.address_only { "" } else { "Filesystem::/dev/vda::/srv::ext4 writer" };
         format!("a {address}{service}\n")
     }
@@ -171,11 +172,11 @@ impl Setup {
     }
 
     fn boot_script(&self, guest: GuestIndex) -> String {
-        let (name, host_number, interface) = (NAMES[guest], guest + 1, self.interface());
+        let (name, host_number, interface) = (GUEST_NAMES[guest], guest + 1, self.interface());
         let bond_vlan_script = if self.bond_vlan { BOND_VLAN_SCRIPT } else { "" };
         let traffic = if self.address_only { outbound_traffic_script() } else { String::new() };
         let init_pill_disk = match guest {
-            _ if !self.pill => "",
+            _ if !self.uses_poison_pill => "",
             0 => "hearth disk show /dev/vdc >/dev/null 2>&1 || hearth disk init /dev/vdc || exit 1\n",
             _ => "until hearth disk show /dev/vdc >/dev/null 2>&1; do usleep 200000; done\n",
         };

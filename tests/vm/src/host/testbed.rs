@@ -1,13 +1,13 @@
 //! The testbed: the guests with their network, disks and power switches, and the events observed on them.
 
 use super::checker::DiskChecker;
-use super::cpio::Archive;
-use super::event::{Event, EventKind, GuestIndex, NAMES};
+use super::cpio::CpioArchive;
+use super::event::{EventKind, GUEST_NAMES, GuestEvent, GuestIndex};
 use super::image::{GuestImage, capture_stdout, run_checked};
 use super::machine::{PowerRequest, VirtualMachine};
 use super::network::VirtualNetwork;
 use super::qemu::GuestConfig;
-use super::setup::Setup;
+use super::setup::ClusterSetup;
 use anyhow::{Context, bail};
 use serde_json::Value;
 use std::fs::File;
@@ -30,7 +30,7 @@ const PILL_DISK_MB: u64 = 1;
 
 /// The behaviour of a power switch when a fence agent requests a reboot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Reboot {
+pub enum RebootBehavior {
     /// The guest boots again at once.
     Restarts,
     /// The guest stays off until the scenario powers it on.
@@ -47,12 +47,12 @@ pub struct Testbed {
     pub checker: DiskChecker,
     /// One checker for each guest, for scenarios in which every guest writes its own file.
     pub guest_checkers: Vec<DiskChecker>,
-    events: Receiver<Event>,
-    history: Vec<Event>,
+    events: Receiver<GuestEvent>,
+    history: Vec<GuestEvent>,
     switches_broken: Arc<AtomicBool>,
     power_requests: Option<Sender<PowerRequest>>,
     dir: TempDir,
-    began: Instant,
+    started_at: Instant,
 }
 
 impl Testbed {
@@ -60,21 +60,21 @@ impl Testbed {
     ///
     /// # Errors
     /// When a file cannot be created, or QEMU cannot be started.
-    pub fn new(images: &[&GuestImage], setup: &Setup) -> anyhow::Result<Self> {
+    pub fn new(images: &[&GuestImage], setup: &ClusterSetup) -> anyhow::Result<Self> {
         let dir = create_temp_dir()?;
         let shared = create_ext4_disk(&dir, "shared", SHARED_DISK_MB)?;
         // The disk is blank, and the first guest initialises it.
         let slots = create_blank_disk(&dir, "slots", PILL_DISK_MB)?;
 
         let mut guests = Vec::new();
-        for (guest, name) in NAMES.into_iter().enumerate().take(setup.guest_count()) {
+        for (guest, name) in GUEST_NAMES.into_iter().enumerate().take(setup.guest_count()) {
             let image = images[guest % images.len()];
             let initrd = dir.path().join(format!("{name}.initrd"));
             let mut file = File::create(&initrd)?;
-            file.write_all(&image.base_initrd.clone().finish())?;
-            let mut config_files: Archive = Archive::default();
+            file.write_all(&image.base_initrd.clone().into_bytes())?;
+            let mut config_files: CpioArchive = CpioArchive::default();
             setup.write_files(guest, &mut config_files);
-            file.write_all(&config_files.finish())?;
+            file.write_all(&config_files.into_bytes())?;
 
             guests.push(GuestConfig {
                 arch: image.platform.arch,
@@ -87,7 +87,7 @@ impl Testbed {
                 debian: None,
             });
         }
-        Self::start(dir, guests, VirtualNetwork::default(), Reboot::Restarts)
+        Self::start(dir, guests, VirtualNetwork::default(), RebootBehavior::Restarts)
     }
 
     /// Connects the guests, whose files are in `dir`, and powers them on.
@@ -98,7 +98,7 @@ impl Testbed {
         dir: TempDir,
         guests: Vec<GuestConfig>,
         network: VirtualNetwork,
-        reboot: Reboot,
+        reboot: RebootBehavior,
     ) -> anyhow::Result<Self> {
         let network = Arc::new(network);
         let (sender, events) = channel();
@@ -135,7 +135,7 @@ impl Testbed {
             switches_broken,
             power_requests: Some(power_requests),
             dir,
-            began: Instant::now(),
+            started_at: Instant::now(),
         };
 
         for machine in &testbed.machines {
@@ -157,7 +157,7 @@ impl Testbed {
         &mut self,
         description: &str,
         timeout: Duration,
-        mut condition: impl FnMut(&DiskChecker, &[Event]) -> Option<T>,
+        mut condition: impl FnMut(&DiskChecker, &[GuestEvent]) -> Option<T>,
     ) -> anyhow::Result<T> {
         let deadline = Instant::now() + timeout;
         loop {
@@ -165,7 +165,7 @@ impl Testbed {
                 return Ok(found);
             }
             match self.events.recv_timeout(deadline.saturating_duration_since(Instant::now())) {
-                Ok(event) => self.record(event),
+                Ok(event) => self.record_event(event),
                 Err(RecvTimeoutError::Timeout) => bail!("timed out after {timeout:?} waiting until {description}"),
                 Err(RecvTimeoutError::Disconnected) => bail!("all event sources have closed"),
             }
@@ -180,7 +180,7 @@ impl Testbed {
         let deadline = Instant::now() + duration;
         loop {
             match self.events.recv_timeout(deadline.saturating_duration_since(Instant::now())) {
-                Ok(event) => self.record(event),
+                Ok(event) => self.record_event(event),
                 Err(RecvTimeoutError::Timeout) => return Ok(()),
                 Err(RecvTimeoutError::Disconnected) => bail!("all event sources have closed"),
             }
@@ -188,7 +188,7 @@ impl Testbed {
     }
 
     /// Returns all events so far, except those for written lines.
-    pub fn history(&self) -> &[Event] {
+    pub fn history(&self) -> &[GuestEvent] {
         &self.history
     }
 
@@ -218,7 +218,7 @@ impl Testbed {
             if Instant::now() >= deadline {
                 bail!(
                     "{} did not report within {timeout:?} that {description}; last response: {last_response}",
-                    NAMES[guest]
+                    GUEST_NAMES[guest]
                 );
             }
             self.observe_for(Duration::from_millis(250))?;
@@ -249,7 +249,7 @@ impl Testbed {
     ///
     /// # Errors
     /// When the cluster does not reach that state in time.
-    pub fn wait_until_formed(&mut self, setup: &Setup) -> anyhow::Result<()> {
+    pub fn wait_until_formed(&mut self, setup: &ClusterSetup) -> anyhow::Result<()> {
         for guest in 0..setup.guest_count() {
             self.wait_for_status(guest, "all nodes are healthy members", FORMATION_TIMEOUT, |status| {
                 let nodes = status["nodes"].as_array()?;
@@ -270,7 +270,7 @@ impl Testbed {
     ///
     /// # Errors
     /// When either does not happen in time.
-    pub fn wait_until_serving(&mut self, setup: &Setup) -> anyhow::Result<GuestIndex> {
+    pub fn wait_until_serving(&mut self, setup: &ClusterSetup) -> anyhow::Result<GuestIndex> {
         self.wait_until_formed(setup)?;
         let from = Instant::now();
         self.wait_until("a node writes", COMMAND_TIMEOUT, |checker, _| {
@@ -306,11 +306,11 @@ impl Testbed {
         let mut report = String::new();
         for event in self.history.iter().filter(|event| event.at >= since && !matches!(event.kind, EventKind::Holds(_)))
         {
-            let at = event.at.duration_since(self.began).as_secs_f64();
-            report += &format!("{at:9.3} s  {} {}\n", NAMES[event.guest], event.kind);
+            let at = event.at.duration_since(self.started_at).as_secs_f64();
+            report += &format!("{at:9.3} s  {} {}\n", GUEST_NAMES[event.guest], event.kind);
         }
 
-        for name in NAMES {
+        for name in GUEST_NAMES {
             for kind in ["console", "hearthd"] {
                 let path = self.dir.path().join(format!("{name}.{kind}"));
                 let text = std::fs::read(path).unwrap_or_default();
@@ -322,10 +322,11 @@ impl Testbed {
         report
     }
 
-    fn record(&mut self, event: Event) {
-        self.checker.record(&event);
-        self.guest_checkers[event.guest].record(&event);
-        // Only the checkers keep writes. At a hundred per second, they would hide all other events.
+    fn record_event(&mut self, event: GuestEvent) {
+        self.checker.record_event(&event);
+        self.guest_checkers[event.guest].record_event(&event);
+        // Write events go only to the checkers. At a hundred per second, they would bury all other events in the
+        // history.
         if !matches!(event.kind, EventKind::Wrote(_)) {
             self.history.push(event);
         }
@@ -345,9 +346,9 @@ impl Drop for Testbed {
 fn handle_power_request(
     request: &PowerRequest,
     peer: &VirtualMachine,
-    reboot: Reboot,
+    reboot: RebootBehavior,
     broken: &AtomicBool,
-    event_sender: &Sender<Event>,
+    event_sender: &Sender<GuestEvent>,
 ) {
     let response = match request.action.as_str() {
         "monitor" | "list" => "ok",
@@ -360,7 +361,7 @@ fn handle_power_request(
             if request.action == "reboot" {
                 peer.power_off();
             }
-            if reboot == Reboot::StaysOff || peer.power_on().is_ok() { "ok" } else { "cannot power on" }
+            if reboot == RebootBehavior::StaysOff || peer.power_on().is_ok() { "ok" } else { "cannot power on" }
         }
         "status" if peer.has_power() => "ok",
         "status" => "off",
@@ -368,8 +369,12 @@ fn handle_power_request(
     };
 
     let kind = EventKind::PowerRequest(request.action.clone(), response.to_owned());
-    let _ =
-        event_sender.send(Event { at: Instant::now(), guest: request.guest, power_cycle: request.power_cycle, kind });
+    let _ = event_sender.send(GuestEvent {
+        at: Instant::now(),
+        guest: request.guest,
+        power_cycle: request.power_cycle,
+        kind,
+    });
     // The requesting guest may have lost power itself.
     let _ = writeln!(&request.response_stream, "{} {response}", request.id);
 }

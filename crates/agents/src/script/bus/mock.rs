@@ -9,23 +9,26 @@ use tokio::net::{UnixListener, UnixStream};
 use zbus::Message;
 
 /// A reaction to a method call.
-pub(super) enum Action {
+pub(super) enum MockAction {
     Send(Message),
     Disconnect,
 }
 
 /// Returns an empty response to a call.
-pub(super) fn ok(call: &Message) -> Action {
-    Action::Send(Message::method_return(&call.header()).build(&()).unwrap())
+pub(super) fn empty_response(call: &Message) -> MockAction {
+    MockAction::Send(Message::method_return(&call.header()).build(&()).unwrap())
 }
 
 /// Returns an error response to a call.
-pub(super) fn error(call: &Message, name: &str) -> Action {
-    Action::Send(Message::error(&call.header(), name).build(&"refused").unwrap())
+pub(super) fn error_response(call: &Message, name: &str) -> MockAction {
+    MockAction::Send(Message::error(&call.header(), name).build(&"refused").unwrap())
 }
 
 /// Starts the bus and returns its socket. `respond` handles every call but `Hello`.
-pub(super) fn bus(directory: &Path, mut respond: impl FnMut(&Message) -> Vec<Action> + Send + 'static) -> PathBuf {
+pub(super) fn spawn_bus(
+    directory: &Path,
+    mut respond: impl FnMut(&Message) -> Vec<MockAction> + Send + 'static,
+) -> PathBuf {
     let socket = directory.join("bus");
     let listener = UnixListener::bind(&socket).unwrap();
     tokio::spawn(async move {
@@ -33,11 +36,11 @@ pub(super) fn bus(directory: &Path, mut respond: impl FnMut(&Message) -> Vec<Act
         authenticate(&mut stream).await;
         while let Some(call) = receive(&mut stream).await {
             let actions = match call.header().member().unwrap().as_str() {
-                "Hello" => vec![Action::Send(Message::method_return(&call.header()).build(&":1.1").unwrap())],
+                "Hello" => vec![MockAction::Send(Message::method_return(&call.header()).build(&":1.1").unwrap())],
                 _ => respond(&call),
             };
             for action in actions {
-                let Action::Send(message) = action else { return };
+                let MockAction::Send(message) = action else { return };
                 // The client may have disconnected already.
                 let _ = send(stream.get_mut(), &message).await;
             }

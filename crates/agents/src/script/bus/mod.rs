@@ -1,14 +1,15 @@
-//! systemd over the system bus. A query on the bus costs a fraction of a millisecond; with `systemctl` it costs a process.
+//! Access to systemd over the D-Bus system bus. A query on the bus takes a fraction of a millisecond, whereas
+//! `systemctl` needs a new process.
 
 mod jobs;
 #[cfg(test)]
 mod mock;
 mod suspend;
 
-pub(super) use jobs::{Job, run};
+pub(super) use jobs::{UnitJob, run};
 pub use suspend::SuspendInhibitor;
 
-use super::state::{self, Unit};
+use super::state::{self, UnitState};
 use std::collections::{BTreeMap, HashMap};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -18,46 +19,48 @@ use tokio::net::UnixStream;
 use tokio::sync::{Mutex, Semaphore};
 use zbus::{Connection, Message, Variant, connection};
 
-const SYSTEMD: &str = "org.freedesktop.systemd1";
-const MANAGER: &str = "/org/freedesktop/systemd1";
+const SYSTEMD_BUS_NAME: &str = "org.freedesktop.systemd1";
+const MANAGER_PATH: &str = "/org/freedesktop/systemd1";
 const MANAGER_INTERFACE: &str = "org.freedesktop.systemd1.Manager";
-const PROPERTIES: &str = "org.freedesktop.DBus.Properties";
+const PROPERTIES_INTERFACE: &str = "org.freedesktop.DBus.Properties";
 
 /// Time that the bus has for each response.
-const TIMEOUT: Duration = Duration::from_secs(5);
-/// Time for which a bus is not used after a timeout. A stop needs many queries, and would wait for each of them.
-const SUSPENSION: Duration = Duration::from_secs(30);
+const BUS_TIMEOUT: Duration = Duration::from_secs(5);
+/// The time for which the bus is not used after a timeout. A stop needs many queries, and would otherwise wait for each
+/// of them to time out.
+const BUS_RETRY_DELAY: Duration = Duration::from_secs(30);
 
 /// Limits the queries in flight: the bus refuses a connection that waits for 128 responses.
-static QUERIES: Semaphore = Semaphore::const_new(32);
+static QUERY_PERMITS: Semaphore = Semaphore::const_new(32);
 /// The connection that all queries share, by socket.
 static CONNECTIONS: Mutex<BTreeMap<PathBuf, Connection>> = Mutex::const_new(BTreeMap::new());
 /// The time of the last timeout, by socket.
-static TIMED_OUT: std::sync::Mutex<BTreeMap<PathBuf, Instant>> = std::sync::Mutex::new(BTreeMap::new());
+static LAST_TIMEOUTS: std::sync::Mutex<BTreeMap<PathBuf, Instant>> = std::sync::Mutex::new(BTreeMap::new());
 
 /// Returns the state of a unit. systemd also responds for a unit that does not exist.
 ///
 /// # Errors
 /// There is no bus, or it gives no usable response.
-pub(super) async fn show(socket: &Path, unit: &str) -> io::Result<Unit> {
-    let response = query(socket, &object_path(unit), "").await?;
+pub(super) async fn query_unit(socket: &Path, unit: &str) -> io::Result<UnitState> {
+    let response = query_properties(socket, &object_path(unit), "").await?;
     let body = response.body();
     let properties: HashMap<&str, Variant<'_>> = body.deserialize().map_err(io::Error::other)?;
-    let wanted = state::PROPERTIES.iter().filter_map(|name| Some((*name, flatten_value(properties.get(name)?))));
-    Unit::from_properties(wanted)
+    let wanted = state::UNIT_PROPERTIES.iter().filter_map(|name| Some((*name, flatten_value(properties.get(name)?))));
+    UnitState::from_properties(wanted)
 }
 
-/// Returns what `systemctl is-system-running` prints. Fails like [`show`].
+/// Returns the system state, as `systemctl is-system-running` prints it. Fails if there is no bus or no usable
+/// response.
 pub(super) async fn system_state(socket: &Path) -> io::Result<String> {
-    let body = query(socket, MANAGER, MANAGER_INTERFACE).await?.body();
+    let body = query_properties(socket, MANAGER_PATH, MANAGER_INTERFACE).await?.body();
     let properties: HashMap<&str, Variant<'_>> = body.deserialize().map_err(io::Error::other)?;
     let state = properties.get("SystemState").ok_or_else(|| io::Error::other("systemd reports no SystemState"))?;
     Ok(flatten_value(state).concat())
 }
 
 /// Requests the properties of an object; an empty `interface` means all of them.
-async fn query(socket: &Path, object: &str, interface: &str) -> io::Result<Message> {
-    let _permit = QUERIES.acquire().await;
+async fn query_properties(socket: &Path, object: &str, interface: &str) -> io::Result<Message> {
+    let _permit = QUERY_PERMITS.acquire().await;
     let connection = {
         let mut connections = CONNECTIONS.lock().await;
         match connections.get(socket).filter(|connection| !connection.is_closed()) {
@@ -70,31 +73,35 @@ async fn query(socket: &Path, object: &str, interface: &str) -> io::Result<Messa
             }
         }
     };
-    let call = connection.call_method(Some(SYSTEMD), object, Some(PROPERTIES), "GetAll", &interface);
+    let call = connection.call_method(Some(SYSTEMD_BUS_NAME), object, Some(PROPERTIES_INTERFACE), "GetAll", &interface);
     with_timeout(socket, call).await?.map_err(io::Error::other)
 }
 
 async fn connect(socket: &Path) -> io::Result<Connection> {
-    with_timeout(socket, open(socket)).await?
+    with_timeout(socket, open_connection(socket)).await?
 }
 
 /// Opens a new connection, without a timeout.
-async fn open(socket: &Path) -> io::Result<Connection> {
+async fn open_connection(socket: &Path) -> io::Result<Connection> {
     let stream = UnixStream::connect(socket).await?.into_std()?;
     connection::Builder::unix_stream(stream).build().await.map_err(io::Error::other)
 }
 
-/// Waits for one exchange with the bus, unless the bus is suspended. A timeout suspends it.
+/// Waits for one exchange with the bus, at most for [`BUS_TIMEOUT`]. After a timeout, all exchanges fail immediately
+/// for [`BUS_RETRY_DELAY`].
 async fn with_timeout<T>(socket: &Path, exchange: impl Future<Output = T>) -> io::Result<T> {
-    let timed_out = || TIMED_OUT.lock().unwrap_or_else(PoisonError::into_inner);
-    let is_suspended = timed_out().get(socket).is_some_and(|index| index.elapsed() < SUSPENSION);
+    let timed_out = || LAST_TIMEOUTS.lock().unwrap_or_else(PoisonError::into_inner);
+    let is_suspended = timed_out().get(socket).is_some_and(|at| at.elapsed() < BUS_RETRY_DELAY);
     if !is_suspended {
-        if let Ok(response) = tokio::time::timeout(TIMEOUT, exchange).await {
+        if let Ok(response) = tokio::time::timeout(BUS_TIMEOUT, exchange).await {
             return Ok(response);
         }
         let previous = timed_out().insert(socket.to_owned(), Instant::now());
-        if previous.is_none_or(|index| index.elapsed() >= SUSPENSION) {
-            tracing::warn!("systemd did not respond on the system bus within {} s; using systemctl", TIMEOUT.as_secs());
+        if previous.is_none_or(|at| at.elapsed() >= BUS_RETRY_DELAY) {
+            tracing::warn!(
+                "systemd did not respond on the system bus within {} s; using systemctl",
+                BUS_TIMEOUT.as_secs()
+            );
         }
     }
     Err(io::Error::new(io::ErrorKind::TimedOut, "the system bus is not responding"))
@@ -107,7 +114,7 @@ fn object_path(unit: &str) -> String {
         b'a'..=b'z' | b'A'..=b'Z' => char::from(byte).to_string(),
         _ => format!("_{byte:02x}"),
     });
-    format!("{MANAGER}/unit/{}", escaped.collect::<String>())
+    format!("{MANAGER_PATH}/unit/{}", escaped.collect::<String>())
 }
 
 /// Flattens a value into its strings and numbers.
@@ -125,11 +132,11 @@ fn flatten_value(value: &Variant<'_>) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::mock::{self, Action};
+    use super::mock::{self, MockAction};
     use super::*;
     use zbus::ObjectPath;
 
-    fn properties(call: &Message) -> Vec<Action> {
+    fn properties(call: &Message) -> Vec<MockAction> {
         let job = (4711_u32, ObjectPath::try_from("/job").unwrap());
         let all = HashMap::from([
             ("Id", Variant::from("db.service")),
@@ -139,42 +146,42 @@ mod tests {
             ("Job", Variant::from(job)),
             ("CanStart", Variant::from(true)),
         ]);
-        vec![Action::Send(Message::method_return(&call.header()).build(&all).unwrap())]
+        vec![MockAction::Send(Message::method_return(&call.header()).build(&all).unwrap())]
     }
 
     #[tokio::test]
     async fn queries_share_a_connection_and_reconnect_after_the_bus_restarts() {
         let directory = tempfile::tempdir().unwrap();
         let mut calls = 0;
-        let socket = mock::bus(directory.path(), move |call| {
+        let socket = mock::spawn_bus(directory.path(), move |call| {
             calls += 1;
             assert_eq!(call.header().path().unwrap().as_str(), "/org/freedesktop/systemd1/unit/db_401_2dx_2eservice");
-            if calls < 3 { properties(call) } else { vec![Action::Disconnect] }
+            if calls < 3 { properties(call) } else { vec![MockAction::Disconnect] }
         });
         // The mock accepts one connection.
         for _ in 0..2 {
-            let unit = show(&socket, "db@1-x.service").await.unwrap();
+            let unit = query_unit(&socket, "db@1-x.service").await.unwrap();
             assert!(unit.is_active() && unit.has_job);
             assert_eq!((unit.name.as_str(), unit.parts()), ("db.service", vec!["db@b.service"]));
         }
-        assert!(show(&socket, "db@1-x.service").await.is_err());
+        assert!(query_unit(&socket, "db@1-x.service").await.is_err());
         std::fs::remove_file(&socket).unwrap();
-        mock::bus(directory.path(), properties);
-        assert!(show(&socket, "db.service").await.is_ok());
+        mock::spawn_bus(directory.path(), properties);
+        assert!(query_unit(&socket, "db.service").await.is_ok());
     }
 
     /// Harm: a unit whose state systemd did not report counts as stopped, and starts on a second node.
     #[tokio::test]
-    async fn a_refusal_an_empty_response_and_silence_are_errors() {
+    async fn refused_empty_and_missing_responses_are_errors() {
         let empty = |call: &Message| {
             let none: HashMap<&str, Variant<'_>> = HashMap::new();
-            vec![Action::Send(Message::method_return(&call.header()).build(&none).unwrap())]
+            vec![MockAction::Send(Message::method_return(&call.header()).build(&none).unwrap())]
         };
-        let refusal = |call: &Message| vec![mock::error(call, "org.freedesktop.DBus.Error.NoReply")];
-        let responders: [fn(&Message) -> Vec<Action>; 3] = [empty, refusal, |_| Vec::new()];
+        let refusal = |call: &Message| vec![mock::error_response(call, "org.freedesktop.DBus.Error.NoReply")];
+        let responders: [fn(&Message) -> Vec<MockAction>; 3] = [empty, refusal, |_| Vec::new()];
         for respond in responders {
             let directory = tempfile::tempdir().unwrap();
-            assert!(show(&mock::bus(directory.path(), respond), "db.service").await.is_err());
+            assert!(query_unit(&mock::spawn_bus(directory.path(), respond), "db.service").await.is_err());
         }
     }
 }

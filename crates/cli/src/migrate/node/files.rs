@@ -1,7 +1,7 @@
 //! The files that a migration writes on a node: its progress, Hearth's configuration, and systemd drop-ins.
 
 use super::{hearthd, old_manager, system};
-use crate::migrate::protocol::{GroupSummary, Inspection, Manager, Progress, Step};
+use crate::migrate::protocol::{ConfigSummary, GroupSummary, MigrationProgress, MigrationStep, OldManager};
 use anyhow::{Context, bail};
 use hearth_config::{Config, HeartbeatPath};
 use hearth_import::OutputFile;
@@ -11,27 +11,27 @@ use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
-pub(super) const CONFIG_DIR: &str = crate::apply::DIRECTORY;
+pub(super) const CONFIG_DIR: &str = crate::apply::DEFAULT_CONFIG_DIR;
 pub(super) const STATE_DIR: &str = "/var/lib/hearth";
 const PROGRESS_FILE: &str = "/var/lib/hearth-migration.json";
 
 /// The part of a drop-in that prevents a unit from starting. Its condition always fails, because the root directory
 /// exists.
-pub(super) const NEVER_STARTS: &str = "# Written by `hearth migrate`.\n[Unit]\nConditionPathExists=!/\n";
-/// The part of a drop-in with which systemd neither restarts a killed daemon nor stops the processes that it has
-/// started.
-pub(super) const KEEP_CHILDREN: &str = "[Service]\nRestart=no\nKillMode=process\nExecStop=\nExecStopPost=\n";
+pub(super) const NEVER_START_DROP_IN: &str = "# Written by `hearth migrate`.\n[Unit]\nConditionPathExists=!/\n";
+/// The part of a systemd drop-in that keeps systemd from restarting a killed daemon, and from stopping the processes
+/// that the daemon has started.
+pub(super) const KEEP_CHILDREN_DROP_IN: &str = "[Service]\nRestart=no\nKillMode=process\nExecStop=\nExecStopPost=\n";
 
-/// The line that makes hearthd wait for all nodes, and the prefix that comments out the operator's `initdead` in the
-/// meantime.
-const WAIT_LINE: &str = "initdead 10000m # until `hearth migrate` has finished\n";
+/// The ha.cf line that makes hearthd wait for all nodes during a migration, and the prefix that comments out the
+/// operator's own `initdead` while that line is present.
+const INITDEAD_OVERRIDE_LINE: &str = "initdead 10000m # until `hearth migrate` has finished\n";
 const SUSPENDED_PREFIX: &str = "# suspended by `hearth migrate`: ";
 
 /// Replaces a file durably.
-pub(super) fn write(path: &Path, text: &str, mode: u32) -> anyhow::Result<()> {
+pub(super) fn write_file(path: &Path, text: &str, mode: u32) -> anyhow::Result<()> {
     let write = || {
         path.parent().map_or(Ok(()), std::fs::create_dir_all)?;
-        files::replace(path, text.as_bytes())?;
+        files::replace_atomically(path, text.as_bytes())?;
         std::fs::set_permissions(path, std::fs::Permissions::from_mode(mode))
     };
     write().with_context(|| path.display().to_string())
@@ -45,12 +45,12 @@ pub(super) fn ignore_missing(path: &Path, result: io::Result<()>) -> anyhow::Res
     }
 }
 
-pub(super) fn remove(path: &Path) -> anyhow::Result<()> {
+pub(super) fn remove_if_exists(path: &Path) -> anyhow::Result<()> {
     ignore_missing(path, std::fs::remove_file(path))
 }
 
 /// Returns the path of the migration's drop-in for a unit.
-pub(super) fn drop_in(unit: &str) -> PathBuf {
+pub(super) fn drop_in_path(unit: &str) -> PathBuf {
     PathBuf::from(format!("/etc/systemd/system/{unit}.d/hearth-migration.conf"))
 }
 
@@ -59,25 +59,25 @@ pub(super) fn backup_path(path: &str) -> PathBuf {
     PathBuf::from(format!("{path}undone-{}", jiff::Timestamp::now().strftime("%Y%m%dT%H%M%S%3f")))
 }
 
-pub(super) fn read_progress() -> anyhow::Result<Option<Progress>> {
+pub(super) fn read_progress() -> anyhow::Result<Option<MigrationProgress>> {
     let text = files::read_text(Path::new(PROGRESS_FILE)).context(PROGRESS_FILE)?;
     text.map(|text| serde_json::from_str(&text).with_context(|| format!("{PROGRESS_FILE} is damaged"))).transpose()
 }
 
-fn save_progress(progress: &Progress) -> anyhow::Result<()> {
-    write(Path::new(PROGRESS_FILE), &serde_json::to_string(progress)?, 0o600)
+fn save_progress(progress: &MigrationProgress) -> anyhow::Result<()> {
+    write_file(Path::new(PROGRESS_FILE), &serde_json::to_string(progress)?, 0o600)
 }
 
 /// Records that this node has begun a step.
-pub(super) fn advance_progress(step: Step) -> anyhow::Result<()> {
+pub(super) fn advance_progress(step: MigrationStep) -> anyhow::Result<()> {
     let progress = read_progress()?.context("no migration has begun here")?;
-    save_progress(&Progress { step: step.max(progress.step), ..progress })
+    save_progress(&MigrationProgress { step: step.max(progress.step), ..progress })
 }
 
 /// Parses the files in /etc/ha.d, with `new_files` replacing the files of the same names. Also returns the rendered
 /// warnings.
-pub(super) fn parse(new_files: &[OutputFile]) -> anyhow::Result<(Config, String)> {
-    let mut sources = files::read(Path::new(CONFIG_DIR))?;
+pub(super) fn parse_config(new_files: &[OutputFile]) -> anyhow::Result<(Config, String)> {
+    let mut sources = files::read_sources(Path::new(CONFIG_DIR))?;
     for file in new_files {
         let text = Some(file.text.clone());
         match file.name.as_str() {
@@ -89,31 +89,35 @@ pub(super) fn parse(new_files: &[OutputFile]) -> anyhow::Result<(Config, String)
         }
     }
 
-    let mut parsed = hearth_config::parse(&sources, &files::System::new(Path::new(CONFIG_DIR)));
-    // The generated scripts are not written yet.
+    let mut parsed = hearth_config::parse(&sources, &files::LocalEnvironment::new(Path::new(CONFIG_DIR)));
+    // Ignore the diagnostics about missing programs while checking new files, because the generated scripts have not
+    // been written yet.
     parsed.diagnostics.retain(|diagnostic| diagnostic.code != "no-program" || new_files.is_empty());
 
-    let rendered =
-        if parsed.diagnostics.is_empty() { String::new() } else { files::render(&sources, &parsed.diagnostics, false) };
+    let rendered = if parsed.diagnostics.is_empty() {
+        String::new()
+    } else {
+        files::render_diagnostics(&sources, &parsed.diagnostics, false)
+    };
     let config = parsed.config.with_context(|| format!("`hearth check` refuses the files:\n{rendered}"))?;
     Ok((config, rendered))
 }
 
-pub(super) fn inspect(new_files: &[OutputFile]) -> anyhow::Result<Inspection> {
-    let (config, warnings) = parse(new_files)?;
+pub(super) fn summarize_config(new_files: &[OutputFile]) -> anyhow::Result<ConfigSummary> {
+    let (config, warnings) = parse_config(new_files)?;
     let group = |group: &GroupSpec| {
         let checks = config.model.graph.checks().get(&group.id).into_iter().flatten();
         GroupSummary {
             name: config.names.get(&group.id).cloned().unwrap_or_else(|| group.id.to_string()),
-            preferred: group.preferred.first().map(ToString::to_string),
+            preferred: group.preferred_nodes.first().map(ToString::to_string),
             addresses: group.resources.iter().filter_map(|resource| Some(resource.address()?.ip)).collect(),
-            others: group
+            non_address_members: group
                 .resources
                 .iter()
                 .filter(|resource| resource.address().is_none())
                 .map(|resource| resource.id.to_string())
                 .collect(),
-            needs: checks.filter(|check| check.is_required).map(|check| check.attribute.clone()).collect(),
+            required_checks: checks.filter(|check| check.is_required).map(|check| check.attribute.clone()).collect(),
         }
     };
 
@@ -124,7 +128,7 @@ pub(super) fn inspect(new_files: &[OutputFile]) -> anyhow::Result<Inspection> {
         _ => None,
     };
 
-    Ok(Inspection {
+    Ok(ConfigSummary {
         nodes: config.cluster.nodes.iter().map(ToString::to_string).collect(),
         deadtime: config.cluster.timing.deadtime,
         has_watchdog: config.cluster.watchdog.is_some(),
@@ -134,8 +138,9 @@ pub(super) fn inspect(new_files: &[OutputFile]) -> anyhow::Result<Inspection> {
     })
 }
 
-/// Writes the translated files. The progress file names them first, so that they can be removed after a crash.
-pub(super) fn prepare(from: Manager, new_files: &[OutputFile]) -> anyhow::Result<()> {
+/// Writes the translated files. Their names are recorded in the progress file first, so that they can be removed after
+/// a crash.
+pub(super) fn install_new_files(from: OldManager, new_files: &[OutputFile]) -> anyhow::Result<()> {
     let mut names = read_progress()?.map(|earlier| earlier.files).unwrap_or_default();
     for file in new_files {
         if !names.contains(&file.name) && Path::new(CONFIG_DIR).join(&file.name).exists() {
@@ -145,24 +150,25 @@ pub(super) fn prepare(from: Manager, new_files: &[OutputFile]) -> anyhow::Result
 
     names.retain(|name| new_files.iter().all(|file| file.name != *name));
     names.extend(new_files.iter().map(|file| file.name.clone()));
-    save_progress(&Progress {
+    save_progress(&MigrationProgress {
         from,
-        step: Step::Prepared,
+        step: MigrationStep::Prepared,
         files: names,
         keepalived_conf: old_manager::keepalived_conf()?,
     })?;
-    new_files.iter().try_for_each(|file| write(&Path::new(CONFIG_DIR).join(&file.name), &file.text, file.mode))
+    new_files.iter().try_for_each(|file| write_file(&Path::new(CONFIG_DIR).join(&file.name), &file.text, file.mode))
 }
 
-/// Returns the bytes of ha.cf with or without the line that makes hearthd wait for all nodes. Removing it restores the file.
-fn with_waiting(bytes: &[u8], waits: bool) -> Vec<u8> {
-    let lines = bytes.split_inclusive(|byte| *byte == b'\n').filter(|line| *line != WAIT_LINE.as_bytes());
+/// Returns the contents of ha.cf with the `initdead` override added if `waits` is true, or removed otherwise. The
+/// override makes hearthd wait for all nodes. Removing it restores the original file exactly.
+fn with_initdead_override(bytes: &[u8], waits: bool) -> Vec<u8> {
+    let lines = bytes.split_inclusive(|byte| *byte == b'\n').filter(|line| *line != INITDEAD_OVERRIDE_LINE.as_bytes());
     let lines = lines.map(|line| line.strip_prefix(SUSPENDED_PREFIX.as_bytes()).unwrap_or(line));
 
     let is_initdead =
         |line: &[u8]| line.trim_ascii_start().get(..8).is_some_and(|keyword| keyword.eq_ignore_ascii_case(b"initdead"));
     let prefix = |line: &[u8]| if waits && is_initdead(line) { SUSPENDED_PREFIX.as_bytes() } else { b"" };
-    let first = if waits { WAIT_LINE.as_bytes() } else { b"" };
+    let first = if waits { INITDEAD_OVERRIDE_LINE.as_bytes() } else { b"" };
     std::iter::once(first).chain(lines.flat_map(|line| [prefix(line), line])).flatten().copied().collect()
 }
 
@@ -171,54 +177,60 @@ pub(super) fn wait_for_all_nodes(waits: bool) -> anyhow::Result<()> {
     let path = Path::new(CONFIG_DIR).join("ha.cf");
     let edit = || {
         let bytes = std::fs::read(&path)?;
-        let edited = with_waiting(&bytes, waits);
-        if edited == bytes { Ok(()) } else { files::replace(&path, &edited) }
+        let edited = with_initdead_override(&bytes, waits);
+        if edited == bytes { Ok(()) } else { files::replace_atomically(&path, &edited) }
     };
     ignore_missing(&path, edit())
 }
 
 /// Removes everything that the migration has added. The files that it wrote are moved to a backup directory, since they
 /// may have been edited.
-pub(super) fn restore() -> anyhow::Result<()> {
+pub(super) fn remove_migration_files() -> anyhow::Result<()> {
     let Some(progress) = read_progress()? else { return Ok(()) };
 
     wait_for_all_nodes(false)?;
-    progress.from.units().iter().chain([&hearthd::UNIT]).try_for_each(|unit| remove(&drop_in(unit)))?;
-    system::run(&["systemctl", "daemon-reload"])?;
+    progress
+        .from
+        .units()
+        .iter()
+        .chain([&hearthd::HEARTHD_UNIT])
+        .try_for_each(|unit| remove_if_exists(&drop_in_path(unit)))?;
+    system::run_program(&["systemctl", "daemon-reload"])?;
 
     let backup_dir = backup_path(&format!("{CONFIG_DIR}/"));
     for name in &progress.files {
         let (path, backup) = (Path::new(CONFIG_DIR).join(name), backup_dir.join(name));
         let move_to_backup =
             || backup.parent().map_or(Ok(()), std::fs::create_dir_all).and_then(|()| std::fs::rename(&path, &backup));
-        let result = if progress.step == Step::Prepared { std::fs::remove_file(&path) } else { move_to_backup() };
+        let result =
+            if progress.step == MigrationStep::Prepared { std::fs::remove_file(&path) } else { move_to_backup() };
         ignore_missing(&path, result)?;
     }
 
-    remove(Path::new(PROGRESS_FILE))
+    remove_if_exists(Path::new(PROGRESS_FILE))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// Harm: Heartbeat's ha.cf is not restored byte for byte.
+    /// Guards against Heartbeat's ha.cf not being restored byte for byte after a migration.
     #[test]
     fn the_edit_of_ha_cf_is_idempotent_and_reversible() {
         let original = b"node a b\r\n  INITDEAD 120 # boot\r\n# caf\xe9\nbcast eth0";
-        let edited = with_waiting(original, true);
-        assert_eq!(with_waiting(&edited, true), edited);
+        let edited = with_initdead_override(original, true);
+        assert_eq!(with_initdead_override(&edited, true), edited);
         let active = String::from_utf8_lossy(&edited).to_lowercase();
         assert_eq!(active.lines().filter(|line| line.trim().starts_with("initdead")).count(), 1, "{active}");
-        assert_eq!(with_waiting(&edited, false), original);
+        assert_eq!(with_initdead_override(&edited, false), original);
     }
 
-    /// Harm: a later release cannot undo a migration.
+    /// Guards against a later release being unable to read the progress file, and therefore unable to undo a migration.
     #[test]
     fn a_stored_progress_file_can_be_read() {
-        let progress: Progress =
+        let progress: MigrationProgress =
             serde_json::from_str(include_str!("../../../../../tests/cargo/stored/migration.json")).unwrap();
-        assert_eq!((progress.from, progress.step), (Manager::Keepalived, Step::Done));
+        assert_eq!((progress.from, progress.step), (OldManager::Keepalived, MigrationStep::Done));
         assert!(progress.files.contains(&"ha.cf".to_owned()));
     }
 }

@@ -2,7 +2,7 @@
 
 use super::{files, old_manager, system};
 use crate::connection::{RESPONSE_TIMEOUT, query};
-use crate::migrate::protocol::{Manager, Step};
+use crate::migrate::protocol::{MigrationStep, OldManager};
 use anyhow::Context;
 use hearth_config::Config;
 use hearth_control::{Reply, Request, Status};
@@ -10,11 +10,11 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
-pub(super) const UNIT: &str = "hearthd.service";
+pub(super) const HEARTHD_UNIT: &str = "hearthd.service";
 const ADOPT_DROP_IN: &str = "[Service]\nEnvironment=HEARTHD_OPTIONS=--adopt\n";
 
-pub(super) fn status(socket: &Path) -> anyhow::Result<Status> {
-    Ok(crate::status::fetch(socket, RESPONSE_TIMEOUT)?)
+pub(super) fn daemon_status(socket: &Path) -> anyhow::Result<Status> {
+    Ok(crate::status::fetch_status(socket, RESPONSE_TIMEOUT)?)
 }
 
 fn send_command(socket: &Path, request: &Request) -> anyhow::Result<()> {
@@ -25,7 +25,7 @@ fn send_command(socket: &Path, request: &Request) -> anyhow::Result<()> {
 }
 
 /// Runs every required check once, and returns those that fail.
-pub(super) fn try_checks(config: &Config) -> anyhow::Result<BTreeMap<String, String>> {
+pub(super) fn run_required_checks(config: &Config) -> anyhow::Result<BTreeMap<String, String>> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let directories = hearth_runtime::Directories {
         config: files::CONFIG_DIR.into(),
@@ -36,44 +36,48 @@ pub(super) fn try_checks(config: &Config) -> anyhow::Result<BTreeMap<String, Str
 }
 
 /// Starts hearthd with `--adopt`, unless it is already running.
-pub(super) fn adopt(from: Manager) -> anyhow::Result<()> {
-    // A killed daemon leaves its unit failed.
-    let _ = system::run(&[&["systemctl", "reset-failed"], from.units()].concat());
-    if system::is_active(UNIT) {
+pub(super) fn start_with_adopt(from: OldManager) -> anyhow::Result<()> {
+    // Reset the old manager's systemd units, which are in the failed state after their daemon was killed.
+    let _ = system::run_program(&[&["systemctl", "reset-failed"], from.units()].concat());
+    if system::is_unit_active(HEARTHD_UNIT) {
         return Ok(());
     }
 
     files::wait_for_all_nodes(true)?;
-    files::write(&files::drop_in(UNIT), ADOPT_DROP_IN, 0o644)?;
-    system::run(&["systemctl", "daemon-reload"])?;
-    system::run(&["systemctl", "start", UNIT]).map(drop)
+    files::write_file(&files::drop_in_path(HEARTHD_UNIT), ADOPT_DROP_IN, 0o644)?;
+    system::run_program(&["systemctl", "daemon-reload"])?;
+    system::run_program(&["systemctl", "start", HEARTHD_UNIT]).map(drop)
 }
 
 /// Enables hearthd at boot, and removes the settings that applied only during the migration.
-pub(super) fn finish(socket: &Path) -> anyhow::Result<()> {
-    files::remove(&files::drop_in(UNIT))?;
-    system::run(&["systemctl", "enable", UNIT])?;
+pub(super) fn finish_migration(socket: &Path) -> anyhow::Result<()> {
+    files::remove_if_exists(&files::drop_in_path(HEARTHD_UNIT))?;
+    system::run_program(&["systemctl", "enable", HEARTHD_UNIT])?;
     files::wait_for_all_nodes(false)?;
     send_command(socket, &Request::Reload { force: false })?;
-    files::advance_progress(Step::Done)
+    files::advance_progress(MigrationStep::Done)
 }
 
 /// Prevents hearthd from starting again, as the first step of an undo.
-pub(super) fn inhibit() -> anyhow::Result<()> {
+pub(super) fn inhibit_hearthd() -> anyhow::Result<()> {
     if files::read_progress()?.is_none() {
         return Ok(());
     }
 
-    files::advance_progress(Step::Undoing)?;
-    files::write(&files::drop_in(UNIT), &[files::NEVER_STARTS, files::KEEP_CHILDREN].concat(), 0o644)?;
-    system::run(&["systemctl", "disable", UNIT]).map(drop)
+    files::advance_progress(MigrationStep::Undoing)?;
+    files::write_file(
+        &files::drop_in_path(HEARTHD_UNIT),
+        &[files::NEVER_START_DROP_IN, files::KEEP_CHILDREN_DROP_IN].concat(),
+        0o644,
+    )?;
+    system::run_program(&["systemctl", "disable", HEARTHD_UNIT]).map(drop)
 }
 
 /// Puts the cluster into maintenance, so that it does not take over the resources of the node whose daemon is killed
 /// first.
 pub(super) fn begin_maintenance(socket: &Path) -> anyhow::Result<()> {
     // A daemon without a cluster state is still waiting for all nodes, and takes over nothing.
-    if !system::is_active(UNIT) || status(socket)?.epoch.is_none() {
+    if !system::is_unit_active(HEARTHD_UNIT) || daemon_status(socket)?.epoch.is_none() {
         return Ok(());
     }
 
@@ -86,28 +90,29 @@ pub(super) fn begin_maintenance(socket: &Path) -> anyhow::Result<()> {
     };
     // After an interrupted undo, maintenance has already begun, and the remaining nodes have no quorum to accept the
     // command.
-    send_command(socket, &request).or_else(|reason| if status(socket)?.quorum { Err(reason) } else { Ok(()) })
+    send_command(socket, &request).or_else(|reason| if daemon_status(socket)?.quorum { Err(reason) } else { Ok(()) })
 }
 
 /// Kills hearthd, and makes the addresses that it was serving permanent.
 pub(super) fn kill_and_keep_resources(socket: &Path, config: &Config) -> anyhow::Result<()> {
-    let daemon = system::main_process(UNIT)?;
-    let is_serving = daemon.is_some() && status(socket)?.nodes.iter().any(|node| node.local && node.online);
-    old_manager::signal(daemon.as_slice(), nix::sys::signal::SIGKILL);
+    let daemon = system::main_process(HEARTHD_UNIT)?;
+    let is_serving = daemon.is_some() && daemon_status(socket)?.nodes.iter().any(|node| node.local && node.online);
+    old_manager::signal_processes(daemon.as_slice(), nix::sys::signal::SIGKILL);
 
-    let network = system::snapshot()?;
+    let network = system::network_snapshot()?;
     let addresses = config.resources.resources().filter_map(|(_, spec)| spec.address());
     for (address, link) in
         addresses.flat_map(|spec| network.find_address(spec)).filter(|(address, _)| address.valid_for.is_some())
     {
-        // The addresses that an already dead daemon has left behind are gated, and another node may have them by now.
+        // If hearthd was not serving, delete its leftover addresses instead of making them permanent. The address gate
+        // has blocked them, and another node may have taken them over by now.
         let (action, lifetimes): (_, &[&str]) = if is_serving {
             ("change", &["valid_lft", "forever", "preferred_lft", "forever"])
         } else {
             ("delete", &[])
         };
         let cidr = format!("{}/{}", address.ip, address.prefix);
-        system::run(&[&["ip", "address", action, &cidr, "dev", &link.name], lifetimes].concat())?;
+        system::run_program(&[&["ip", "address", action, &cidr, "dev", &link.name], lifetimes].concat())?;
     }
 
     // The kernel releases its ownership of the address gate only when the process has exited.
@@ -134,8 +139,8 @@ fn clean_up_state() -> anyhow::Result<()> {
     let units = std::fs::read_dir("/run/systemd/system").into_iter().flatten().filter_map(Result::ok);
     units
         .filter(|entry| entry.path().is_dir())
-        .try_for_each(|entry| files::remove(&entry.path().join("50-hearth.conf")))?;
+        .try_for_each(|entry| files::remove_if_exists(&entry.path().join("50-hearth.conf")))?;
 
-    let _ = system::run(&["systemctl", "reset-failed", UNIT]);
+    let _ = system::run_program(&["systemctl", "reset-failed", HEARTHD_UNIT]);
     files::wait_for_all_nodes(false)
 }

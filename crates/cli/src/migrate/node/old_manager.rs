@@ -1,8 +1,8 @@
 //! Stops and starts keepalived, Heartbeat and Pacemaker without disturbing their resources.
 
-use super::files::{KEEP_CHILDREN, NEVER_STARTS};
+use super::files::{KEEP_CHILDREN_DROP_IN, NEVER_START_DROP_IN};
 use super::{files, system};
-use crate::migrate::protocol::Manager;
+use crate::migrate::protocol::OldManager;
 use anyhow::{Context, bail};
 use hearth_config::Config;
 use hearth_import::{LocalFiles, Statement, keepalived};
@@ -14,11 +14,11 @@ use std::time::Duration;
 /// The maximum time for all nodes to join Pacemaker.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(180);
 /// The temporary keepalived.conf that an undo uses.
-const UNDO_CONF: &str = "/run/hearth-migration.conf";
+const UNDO_CONF_PATH: &str = "/run/hearth-migration.conf";
 
 /// Returns the path of the configuration file that the running keepalived has read.
 pub(super) fn keepalived_conf() -> anyhow::Result<PathBuf> {
-    let process = system::main_process(Manager::Keepalived.units()[0])?;
+    let process = system::main_process(OldManager::Keepalived.units()[0])?;
     let command =
         process.and_then(|pid| std::fs::read_to_string(format!("/proc/{pid}/cmdline")).ok()).unwrap_or_default();
     let arguments: Vec<&str> = command.split(['\0', '=']).collect();
@@ -27,19 +27,20 @@ pub(super) fn keepalived_conf() -> anyhow::Result<PathBuf> {
 }
 
 /// Prevents the manager's units from starting, and prevents systemd from stopping their resources when the units end.
-pub(super) fn inhibit(from: Manager) -> anyhow::Result<()> {
+pub(super) fn inhibit_old_manager(from: OldManager) -> anyhow::Result<()> {
     for unit in from.units() {
         // Pacemaker and Corosync are stopped in order, and need their own stop commands.
-        let text = [NEVER_STARTS, if from == Manager::Pacemaker { "" } else { KEEP_CHILDREN }].concat();
-        files::write(&files::drop_in(unit), &text, 0o644)?;
+        let text =
+            [NEVER_START_DROP_IN, if from == OldManager::Pacemaker { "" } else { KEEP_CHILDREN_DROP_IN }].concat();
+        files::write_file(&files::drop_in_path(unit), &text, 0o644)?;
     }
-    system::run(&["systemctl", "daemon-reload"]).map(drop)
+    system::run_program(&["systemctl", "daemon-reload"]).map(drop)
 }
 
 /// Returns the manager's own processes, with the main process last. They are selected by name, because the services
 /// that the manager has started are in the same control group.
-pub(super) fn processes(from: Manager) -> anyhow::Result<Vec<i32>> {
-    let names: &[&str] = if from == Manager::Keepalived { &["keepalived"] } else { &["heartbeat", "ipfail"] };
+pub(super) fn manager_processes(from: OldManager) -> anyhow::Result<Vec<i32>> {
+    let names: &[&str] = if from == OldManager::Keepalived { &["keepalived"] } else { &["heartbeat", "ipfail"] };
     let unit = from.units()[0];
     let read = |pid: i32, file: &str| std::fs::read_to_string(format!("/proc/{pid}/{file}")).unwrap_or_default();
     let belongs_to_manager = |pid: &i32| {
@@ -62,24 +63,30 @@ pub(super) fn processes(from: Manager) -> anyhow::Result<Vec<i32>> {
 }
 
 /// Sends a signal to processes. Errors are ignored, because a process that has exited needs no signal.
-pub(super) fn signal(processes: &[i32], signal: Signal) {
+pub(super) fn signal_processes(processes: &[i32], signal: Signal) {
     for pid in processes {
         let _ = nix::sys::signal::kill(nix::unistd::Pid::from_raw(*pid), signal);
     }
 }
 
 /// Releases this node's resources on a best-effort basis: first the virtual IPs, then Heartbeat's services.
-pub(super) fn release(from: Manager, config: &Config) {
-    let Ok(network) = system::snapshot() else { return };
+pub(super) fn release_resources(from: OldManager, config: &Config) {
+    let Ok(network) = system::network_snapshot() else { return };
     let addresses = config.resources.resources().filter_map(|(_, spec)| spec.address());
     for (address, link) in addresses.flat_map(|spec| network.find_address(spec)).filter(|(_, link)| !link.is_loopback())
     {
-        let _ =
-            system::run(&["ip", "address", "delete", &format!("{}/{}", address.ip, address.prefix), "dev", &link.name]);
+        let _ = system::run_program(&[
+            "ip",
+            "address",
+            "delete",
+            &format!("{}/{}", address.ip, address.prefix),
+            "dev",
+            &link.name,
+        ]);
     }
 
-    for group in config.resources.groups.iter().filter(|_| from == Manager::Heartbeat) {
-        let _ = system::run(&["/usr/share/heartbeat/ResourceManager", "givegroup", group.id.as_str()]);
+    for group in config.resources.groups.iter().filter(|_| from == OldManager::Heartbeat) {
+        let _ = system::run_program(&["/usr/share/heartbeat/ResourceManager", "givegroup", group.id.as_str()]);
     }
 }
 
@@ -87,69 +94,70 @@ pub(super) fn release(from: Manager, config: &Config) {
 pub(super) fn set_maintenance(is_on: bool, config: &Config) -> anyhow::Result<()> {
     let property = ["crm_attribute", "--type", "crm_config", "--name", "maintenance-mode"];
     if is_on {
-        system::run(&[&property[..], &["--update", "true"]].concat())?;
-    } else if !system::wait_until(JOIN_TIMEOUT, || has_joined(config.cluster.nodes.len())) {
+        system::run_program(&[&property[..], &["--update", "true"]].concat())?;
+    } else if !system::wait_until(JOIN_TIMEOUT, || have_all_nodes_joined(config.cluster.nodes.len())) {
         bail!("not all nodes have joined Pacemaker, which stays in maintenance mode");
     }
 
-    system::run(&["crm_resource", "--wait", "--timeout", "120s"])?;
+    system::run_program(&["crm_resource", "--wait", "--timeout", "120s"])?;
     if is_on || config.model.graph.is_in_maintenance() {
         return Ok(());
     }
-    system::run(&[&property[..], &["--delete"]].concat()).map(drop)
+    system::run_program(&[&property[..], &["--delete"]].concat()).map(drop)
 }
 
-fn has_joined(nodes: usize) -> bool {
+fn have_all_nodes_joined(nodes: usize) -> bool {
     let query = ["cibadmin", "--query", "--no-children", "--xpath", "//node_state[@join='member']"];
-    system::run(&query).is_ok_and(|states| states.matches("<node_state").count() >= nodes)
+    system::run_program(&query).is_ok_and(|states| states.matches("<node_state").count() >= nodes)
 }
 
 /// Starts the old manager again in such a way that it keeps the resources that are running on this node.
-pub(super) fn start(from: Manager) -> anyhow::Result<()> {
-    from.units().iter().try_for_each(|unit| files::remove(&files::drop_in(unit)))?;
-    system::run(&["systemctl", "daemon-reload"])?;
-    let start = || system::run(&[&["systemctl", "start"], from.units()].concat()).map(drop);
-    if from != Manager::Keepalived {
+pub(super) fn start_old_manager(from: OldManager) -> anyhow::Result<()> {
+    from.units().iter().try_for_each(|unit| files::remove_if_exists(&files::drop_in_path(unit)))?;
+    system::run_program(&["systemctl", "daemon-reload"])?;
+    let start = || system::run_program(&[&["systemctl", "start"], from.units()].concat()).map(drop);
+    if from != OldManager::Keepalived {
         return start();
     }
 
-    // keepalived removes its addresses when it starts, unless it is their address owner (priority 255). A bind mount
-    // gives it such a configuration for the start only, and does not survive a power loss.
+    // keepalived removes its addresses when it starts, unless it is their address owner (priority 255). It is therefore
+    // started with a temporary configuration that has this priority. The file is bind-mounted over keepalived.conf, so
+    // that it cannot survive a power loss.
     let path = files::read_progress()?.context("no migration has begun here")?.keepalived_conf;
     let (conf, unit) = (path.to_string_lossy(), from.units()[0]);
-    let _ = system::run(&["umount", &conf]);
-    if !system::is_active(unit) {
-        let node = keepalived::Node::read(&system::host_name(), &path, &mut LocalFiles)?;
-        let network = system::snapshot()?;
+    let _ = system::run_program(&["umount", &conf]);
+    if !system::is_unit_active(unit) {
+        let node = keepalived::KeepalivedNode::read(&system::host_name(), &path, &mut LocalFiles)?;
+        let network = system::network_snapshot()?;
         let is_held = |address| network.find_address(address).any(|(_, link)| !link.is_loopback());
         let mut addresses = node.addresses();
         addresses.retain(|_, instance_addresses| instance_addresses.iter().copied().any(is_held));
 
         let mut text = String::new();
-        write_as_owner(&node.root, &|name| addresses.contains_key(name), &mut text);
+        write_as_address_owner(&node.root, &|name| addresses.contains_key(name), &mut text);
 
-        files::write(Path::new(UNDO_CONF), &text, 0o600)?;
-        system::run(&["mount", "--bind", UNDO_CONF, &conf])?;
+        files::write_file(Path::new(UNDO_CONF_PATH), &text, 0o600)?;
+        system::run_program(&["mount", "--bind", UNDO_CONF_PATH, &conf])?;
         let started = start().map(|()| await_master(unit));
-        system::run(&["umount", &conf])?;
-        files::remove(Path::new(UNDO_CONF))?;
+        system::run_program(&["umount", &conf])?;
+        files::remove_if_exists(Path::new(UNDO_CONF_PATH))?;
         started?;
     }
 
-    system::run(&["systemctl", "reload", unit]).map(drop)
+    system::run_program(&["systemctl", "reload", unit]).map(drop)
 }
 
 /// Waits until keepalived's VRRP process has read its file and opened its raw sockets (protocol 112).
 fn await_master(unit: &str) {
     let has_socket = |file: &str| std::fs::read_to_string(file).is_ok_and(|table| table.contains(":0070 "));
     system::wait_until(Duration::from_secs(5), || {
-        has_socket("/proc/net/raw") || has_socket("/proc/net/raw6") || !system::is_active(unit)
+        has_socket("/proc/net/raw") || has_socket("/proc/net/raw6") || !system::is_unit_active(unit)
     });
 }
 
 /// Writes a block of keepalived.conf in which the instances selected by `is_held` are address owners. Tracking and
 /// notifications are omitted.
-fn write_as_owner(block: &Statement, is_held: &dyn Fn(&str) -> bool, text: &mut String) {
+fn write_as_address_owner(block: &Statement, is_held: &dyn Fn(&str) -> bool, text: &mut String) {
     let is_owner = block.keyword() == "vrrp_instance" && is_held(block.token(1));
     if is_owner {
         text.push_str("state MASTER\npriority 255\n");
@@ -175,7 +183,7 @@ fn write_as_owner(block: &Statement, is_held: &dyn Fn(&str) -> bool, text: &mut 
             if statement.has_block { " {" } else { "" }
         );
         if statement.has_block {
-            write_as_owner(statement, is_held, text);
+            write_as_address_owner(statement, is_held, text);
             text.push_str("}\n");
         }
     }

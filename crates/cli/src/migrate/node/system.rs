@@ -1,9 +1,9 @@
 //! The helper's access to its host: programs, systemd, addresses and UDP ports.
 
 use super::files;
-use crate::migrate::protocol::{Manager, NodeFacts};
+use crate::migrate::protocol::{NodeFacts, OldManager};
 use anyhow::{Context, anyhow, bail};
-use hearth_runtime::Snapshot;
+use hearth_runtime::NetworkSnapshot;
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
@@ -16,7 +16,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Runs a program, and returns its standard output. Fails if the program exits with an error.
-pub(super) fn run(argv: &[&str]) -> anyhow::Result<String> {
+pub(super) fn run_program(argv: &[&str]) -> anyhow::Result<String> {
     let path = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
     let output = Command::new(argv[0]).args(&argv[1..]).env("PATH", path).stdin(Stdio::null()).output();
     let output = output.with_context(|| format!("{} cannot be run", argv[0]))?;
@@ -39,36 +39,36 @@ pub(super) fn wait_until(timeout: Duration, mut is_met: impl FnMut() -> bool) ->
 }
 
 /// Returns a lock that only one helper holds at a time.
-pub(super) fn lock(timeout: Duration) -> anyhow::Result<File> {
+pub(super) fn acquire_helper_lock(timeout: Duration) -> anyhow::Result<File> {
     let file = File::create("/run/hearth-migration.lock").context("this needs root")?;
     let is_locked = wait_until(timeout, || file.try_lock().is_ok());
     if is_locked { Ok(file) } else { Err(anyhow!("another `hearth migrate` is using this node")) }
 }
 
-pub(super) fn is_active(unit: &str) -> bool {
-    run(&["systemctl", "is-active", "--quiet", unit]).is_ok()
+pub(super) fn is_unit_active(unit: &str) -> bool {
+    run_program(&["systemctl", "is-active", "--quiet", unit]).is_ok()
 }
 
 /// Returns the main process of a unit, or `None` if it has none.
 pub(super) fn main_process(unit: &str) -> anyhow::Result<Option<i32>> {
-    let text = run(&["systemctl", "show", "--property=MainPID", "--value", unit])?;
+    let text = run_program(&["systemctl", "show", "--property=MainPID", "--value", unit])?;
     Ok(text.trim().parse().ok().filter(|pid| *pid > 0))
 }
 
-pub(super) fn snapshot() -> anyhow::Result<Snapshot> {
-    Snapshot::read().context("the addresses cannot be listed")
+pub(super) fn network_snapshot() -> anyhow::Result<NetworkSnapshot> {
+    NetworkSnapshot::read().context("the addresses cannot be listed")
 }
 
 pub(super) fn host_name() -> String {
     nix::unistd::gethostname().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default()
 }
 
-pub(super) fn survey() -> anyhow::Result<NodeFacts> {
+pub(super) fn collect_node_facts() -> anyhow::Result<NodeFacts> {
     if !Path::new("/run/systemd/system").exists() {
         bail!("this node does not run systemd");
     }
 
-    let network = snapshot()?;
+    let network = network_snapshot()?;
     let addresses = network
         .addresses
         .iter()
@@ -77,8 +77,8 @@ pub(super) fn survey() -> anyhow::Result<NodeFacts> {
         version: env!("CARGO_PKG_VERSION").to_owned(),
         name: host_name(),
         progress: files::read_progress()?,
-        running: Manager::ALL.into_iter().filter(|manager| is_active(manager.units()[0])).collect(),
-        runs_hearthd: is_active(super::hearthd::UNIT),
+        running_managers: OldManager::ALL.into_iter().filter(|manager| is_unit_active(manager.units()[0])).collect(),
+        runs_hearthd: is_unit_active(super::hearthd::HEARTHD_UNIT),
         has_ha_cf: Path::new(files::CONFIG_DIR).join("ha.cf").exists(),
         has_state: std::fs::read_dir(files::STATE_DIR).is_ok_and(|mut entries| entries.next().is_some()),
         keepalived_conf: super::old_manager::keepalived_conf()?,
@@ -87,7 +87,7 @@ pub(super) fn survey() -> anyhow::Result<NodeFacts> {
 }
 
 /// Opens the ports of the heartbeat paths.
-pub(super) fn listen(paths: &[(String, u16)]) -> anyhow::Result<Vec<UdpSocket>> {
+pub(super) fn open_heartbeat_ports(paths: &[(String, u16)]) -> anyhow::Result<Vec<UdpSocket>> {
     let open = |port: u16| {
         let socket = UdpSocket::bind((Ipv6Addr::UNSPECIFIED, port))
             .or_else(|_| UdpSocket::bind((Ipv4Addr::UNSPECIFIED, port)))?;

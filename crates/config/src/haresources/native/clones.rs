@@ -1,16 +1,16 @@
 //! Refuses clones that would mount one disk, or add one address, on several nodes at once.
 
-use super::Usage;
+use super::AgentUsage;
 use super::table::{is_off, is_true};
 use crate::Diagnostic;
-use crate::haresources::Reader;
+use crate::haresources::ResourceReader;
 use crate::report::{error, warning};
 use alloc::boxed::Box;
 use alloc::format;
-use hearth_model::Meta;
+use hearth_model::MetaAttributes;
 
 /// Network and cluster file systems, and those that exist only in the memory of one node.
-const SHAREABLE: &[&str] = &[
+const SHAREABLE_FILE_SYSTEMS: &[&str] = &[
     "nfs",
     "nfs4",
     "efs",
@@ -36,15 +36,15 @@ const SHAREABLE: &[&str] = &[
 ];
 
 /// Local file systems that replay their journal even when they are mounted read-only.
-const JOURNALED: &[&str] = &["ext3", "ext4", "ext4dev", "reiserfs", "reiser4", "xfs", "jfs"];
+const JOURNALED_FILE_SYSTEMS: &[&str] = &["ext3", "ext4", "ext4dev", "reiserfs", "reiser4", "xfs", "jfs"];
 
-impl Reader<'_> {
+impl ResourceReader<'_> {
     /// Applies the real agents' rules for clones, whether the native or the real agent will run. Returns `None` after
     /// reporting an error.
-    pub(super) fn check_clone(&mut self, usage: &Usage<'_>, clone: Option<&Meta>) -> Option<()> {
+    pub(super) fn check_clone(&mut self, usage: &AgentUsage<'_>, clone: Option<&MetaAttributes>) -> Option<()> {
         let verdict = match usage.is_filesystem() {
-            true => clone.map_or(Ok(None), |_| check_filesystem(usage)),
-            false => check_address(usage, clone),
+            true => clone.map_or(Ok(None), |_| check_filesystem_clone(usage)),
+            false => check_address_clone(usage, clone),
         };
         let verdict = verdict.and_then(|caveat| match clone.and_then(|meta| meta.promotable) {
             Some(true) => {
@@ -52,7 +52,11 @@ impl Reader<'_> {
                     "`{}` is in a promotable clone, but {} cannot be promoted",
                     usage.word.text, usage.agent.name
                 );
-                Err(refusal(usage, &title, "put it into a plain clone, and order the promotable clone after that one"))
+                Err(unsafe_clone_error(
+                    usage,
+                    &title,
+                    "put it into a plain clone, and order the promotable clone after that one",
+                ))
             }
             _ => Ok(caveat),
         });
@@ -71,23 +75,23 @@ impl Reader<'_> {
 }
 
 /// An error, or an optional warning about a clone that may run.
-type Verdict = Result<Option<Diagnostic>, Box<Diagnostic>>;
+type CloneCheckResult = Result<Option<Diagnostic>, Box<Diagnostic>>;
 
-fn refusal(usage: &Usage<'_>, title: &str, help: &str) -> Box<Diagnostic> {
+fn unsafe_clone_error(usage: &AgentUsage<'_>, title: &str, help: &str) -> Box<Diagnostic> {
     error("unsafe-clone", usage.word.span.clone(), title).help(help).into()
 }
 
-fn check_filesystem(usage: &Usage<'_>) -> Verdict {
+fn check_filesystem_clone(usage: &AgentUsage<'_>) -> CloneCheckResult {
     let (id, fstype) = (usage.word.text, usage.value("fstype").text);
     let options = || usage.value("options").text.split(',').map(str::trim);
     let is_bind = options().any(|option| matches!(option, "bind" | "rbind"));
-    if is_bind || fstype.split(',').all(|name| SHAREABLE.contains(&name)) {
+    if is_bind || fstype.split(',').all(|name| SHAREABLE_FILE_SYSTEMS.contains(&name)) {
         return Ok(None);
     }
 
     let kind = if matches!(fstype, "" | "auto" | "none") { "a file system of unknown type" } else { fstype };
     let caveat = |title, help| Ok(Some(warning("local-clone", usage.word.span.clone(), title).help(help)));
-    let is_journaled = fstype.split(',').any(|name| JOURNALED.contains(&name));
+    let is_journaled = fstype.split(',').any(|name| JOURNALED_FILE_SYSTEMS.contains(&name));
     if is_journaled && is_true(usage.value("force_clones").text) {
         let title = format!("`{id}` mounts {kind} on several nodes at once because of `force_clones`");
         return caveat(title, "make sure that the device is a different disk on each node");
@@ -104,16 +108,16 @@ fn check_filesystem(usage: &Usage<'_>) -> Verdict {
             "take it out of the clone, set `fstype` to a cluster or network file system, or mount it with options=ro"
         }
     };
-    Err(refusal(usage, &title, help))
+    Err(unsafe_clone_error(usage, &title, help))
 }
 
-fn check_address(usage: &Usage<'_>, clone: Option<&Meta>) -> Verdict {
-    let (id, is_ipv6) = (usage.word.text, usage.subject().text.contains(':'));
+fn check_address_clone(usage: &AgentUsage<'_>, clone: Option<&MetaAttributes>) -> CloneCheckResult {
+    let (id, is_ipv6) = (usage.word.text, usage.address_or_device().text.contains(':'));
     let value = |name: &str| usage.agent.parameter(name).map_or("", |_| usage.value(name).text);
     if is_true(value("unique_clone_address")) {
         if is_ipv6 || clone.and_then(|meta| meta.unique) != Some(true) {
             let title = "`unique_clone_address` needs an IPv4 address in a clone with globally-unique=true";
-            return Err(refusal(
+            return Err(unsafe_clone_error(
                 usage,
                 title,
                 "write `clone ID RESOURCE meta globally-unique=true`, or remove the parameter",
@@ -124,11 +128,15 @@ fn check_address(usage: &Usage<'_>, clone: Option<&Meta>) -> Verdict {
     } else if is_off(value("clusterip_hash")) {
         let title = format!("`{id}` cannot be cloned: several nodes would answer for the same address");
         let help = "take it out of the clone; for one address per node, use IPaddr2 with unique_clone_address=true";
-        return Err(refusal(usage, &title, help));
+        return Err(unsafe_clone_error(usage, &title, help));
     }
 
     if is_true(value("lvs_support")) {
-        return Err(refusal(usage, "`lvs_support` cannot be used in a clone", "remove the parameter or the clone"));
+        return Err(unsafe_clone_error(
+            usage,
+            "`lvs_support` cannot be used in a clone",
+            "remove the parameter or the clone",
+        ));
     }
 
     let fails_over = clone.is_some_and(|meta| meta.unique == Some(true) && meta.clone_node_max > Some(1));

@@ -4,33 +4,33 @@ mod clones;
 pub(crate) mod table;
 mod values;
 
-use super::ocf::Param;
-use super::{Draft, Reader};
+use super::ocf::OcfParam;
+use super::{ResourceDraft, ResourceReader};
 use crate::lex::Word;
 use crate::report::{closest_match, warning};
 use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
-use hearth_model::Meta;
+use hearth_model::MetaAttributes;
 use table::{Handling, ReplacedAgent};
 
-/// One use of a replaced agent in a file.
-struct Usage<'a> {
+/// One resource in a file whose OCF agent Hearth can replace with a native implementation.
+struct AgentUsage<'a> {
     agent: &'static ReplacedAgent,
     /// The resource's name.
     word: &'a Word<'a>,
-    params: &'a [Param],
+    params: &'a [OcfParam],
 }
 
-impl<'a> Usage<'a> {
+impl<'a> AgentUsage<'a> {
     /// Returns the last value of a parameter. A missing parameter is empty and located at the resource's name.
     fn value(&self, name: &str) -> Word<'a> {
         let found = self.params.iter().rfind(|param| param.name() == name);
-        found.map_or(Word { text: "", span: self.word.span.clone() }, Param::value)
+        found.map_or(Word { text: "", span: self.word.span.clone() }, OcfParam::value)
     }
 
     /// Returns the value of the parameter that names the address or device.
-    fn subject(&self) -> Word<'a> {
+    fn address_or_device(&self) -> Word<'a> {
         self.value(self.agent.parameters[0].name)
     }
 
@@ -39,17 +39,17 @@ impl<'a> Usage<'a> {
     }
 }
 
-impl Reader<'_> {
-    /// Builds a resource of a replaced agent, natively if its parameters allow that. `clone` holds the meta attributes of
-    /// the clone around it. Returns `None` after reporting an error.
-    pub(super) fn replaced(
+impl ResourceReader<'_> {
+    /// Builds a resource whose OCF agent has a native replacement. The native agent is used if the parameters allow
+    /// that. `clone` holds the meta attributes of the enclosing clone. Returns `None` after reporting an error.
+    pub(super) fn build_replaced_agent(
         &mut self,
         agent: &'static ReplacedAgent,
         word: &Word<'_>,
-        params: &[Param],
-        clone: Option<&Meta>,
-    ) -> Option<Draft> {
-        let usage = Usage { agent, word, params };
+        params: &[OcfParam],
+        clone: Option<&MetaAttributes>,
+    ) -> Option<ResourceDraft> {
+        let usage = AgentUsage { agent, word, params };
         self.check_clone(&usage, clone)?;
         self.warn_about_repeats(&usage);
 
@@ -58,14 +58,14 @@ impl Reader<'_> {
             .filter(|param| !param.name().is_empty())
             .find(|param| agent.needs_real_agent(param.name(), param.value().text))
         {
-            return self.real_agent(&usage, cause);
+            return self.build_external_agent(&usage, cause);
         }
 
         params.iter().for_each(|param| self.warn_if_ineffective(agent, param));
         if usage.is_filesystem() { self.native_filesystem(&usage) } else { self.native_address(&usage) }
     }
 
-    fn real_agent(&mut self, usage: &Usage<'_>, cause: &Param) -> Option<Draft> {
+    fn build_external_agent(&mut self, usage: &AgentUsage<'_>, cause: &OcfParam) -> Option<ResourceDraft> {
         let (agent, name) = (format!("ocf:heartbeat:{}", usage.agent.name), cause.name());
         let title = format!("`{name}` makes the real agent {agent} run instead of the native one");
         let label = match usage.is_filesystem() {
@@ -79,7 +79,8 @@ impl Reader<'_> {
         };
         self.report.push(warning("native-as-script", cause.span.clone(), title).label(label).help(help));
 
-        // These keys stay out of the resource, whose digest they would change; they only detect a second use in the file.
+        // Register the exclusive keys only to detect a second use of the address or device in the file. Adding them to
+        // the resource would change its digest.
         if usage.value("network_namespace").text.is_empty() {
             self.register_exclusive_keys(&values::exclusive_keys(usage), usage.word);
         }
@@ -88,7 +89,7 @@ impl Reader<'_> {
         self.script_draft(usage.word, &agent, args)
     }
 
-    fn warn_about_repeats(&mut self, usage: &Usage<'_>) {
+    fn warn_about_repeats(&mut self, usage: &AgentUsage<'_>) {
         let mut seen = BTreeSet::new();
         for param in usage.params.iter().rev().filter(|param| !seen.insert(param.name())) {
             let title = format!("`{}` is set more than once; only the last value counts", param.name());
@@ -96,7 +97,7 @@ impl Reader<'_> {
         }
     }
 
-    fn warn_if_ineffective(&mut self, agent: &ReplacedAgent, param: &Param) {
+    fn warn_if_ineffective(&mut self, agent: &ReplacedAgent, param: &OcfParam) {
         let (name, is_empty) = (param.name(), param.value().text.is_empty());
         let (title, help): (String, String) = match agent
             .parameter(name)

@@ -1,10 +1,10 @@
 //! Converts the parameters of a replaced agent to an address or a mount.
 
-use super::Usage;
+use super::AgentUsage;
 use super::table::{is_off, is_true};
-use crate::haresources::addresses::{AddressError, address_spec, parse_prefix, split_label};
-use crate::haresources::mounts::{MountWords, mount_keys};
-use crate::haresources::{Draft, Reader};
+use crate::haresources::addresses::{AddressError, parse_address_spec, parse_prefix, split_label};
+use crate::haresources::mounts::{MountArguments, mount_keys};
+use crate::haresources::{ResourceDraft, ResourceReader};
 use crate::lex::Word;
 use crate::report::{error, warning};
 use alloc::borrow::ToOwned;
@@ -15,8 +15,8 @@ use alloc::vec::Vec;
 use core::net::{IpAddr, Ipv4Addr};
 use hearth_types::{AddressSpec, MountPolicy};
 
-impl Reader<'_> {
-    pub(super) fn native_address(&mut self, usage: &Usage<'_>) -> Option<Draft> {
+impl ResourceReader<'_> {
+    pub(super) fn native_address(&mut self, usage: &AgentUsage<'_>) -> Option<ResourceDraft> {
         let spec = match address_of(usage) {
             Ok(spec) => spec,
             Err((value, title)) => {
@@ -33,17 +33,23 @@ impl Reader<'_> {
         }
 
         let remedy = "set `nic` and `cidr_netmask`";
-        self.address_draft(usage.word, usage.agent.native?, [address_identity(usage)].into(), spec, remedy)
+        self.address_draft(usage.word, usage.agent.native_name?, [address_identity(usage)].into(), spec, remedy)
     }
 
-    pub(super) fn native_filesystem(&mut self, usage: &Usage<'_>) -> Option<Draft> {
+    pub(super) fn native_filesystem(&mut self, usage: &AgentUsage<'_>) -> Option<ResourceDraft> {
         let [device, directory, fstype, options] =
             ["device", "directory", "fstype", "options"].map(|name| usage.value(name));
         let mut args: Vec<String> = [&device, &directory, &fstype, &options].map(|value| value.text.to_owned()).into();
         args.truncate(args.iter().rposition(|arg| !arg.is_empty()).map_or(0, |last| last + 1));
 
-        let form = "example: device=/dev/sdb1 directory=/srv fstype=ext4 options=noatime";
-        let words = MountWords { device: device.text, directory: directory.text, fstype, options: options.text, form };
+        let usage_help = "example: device=/dev/sdb1 directory=/srv fstype=ext4 options=noatime";
+        let words = MountArguments {
+            device: device.text,
+            directory: directory.text,
+            fstype,
+            options: options.text,
+            usage_help,
+        };
         let draft = self.mount_draft(usage.word, args, &words)?;
 
         let policy = self.mount_policy(usage);
@@ -53,8 +59,9 @@ impl Reader<'_> {
         Some(draft)
     }
 
-    /// Reads the values as the real agent does, and warns where that is unlikely to be what was meant.
-    fn mount_policy(&mut self, usage: &Usage<'_>) -> MountPolicy {
+    /// Returns the mount policy. The parameter values are interpreted as the real agent does, with a warning where the
+    /// result is probably not intended.
+    fn mount_policy(&mut self, usage: &AgentUsage<'_>) -> MountPolicy {
         let [force_unmount, run_fsck, fast_stop] =
             ["force_unmount", "run_fsck", "fast_stop"].map(|name| usage.value(name));
         let is_boolean = |value: &str| is_true(value) || (is_off(value) && !value.eq_ignore_ascii_case("auto"));
@@ -85,14 +92,14 @@ impl Reader<'_> {
 }
 
 /// Returns the address, or the value that is wrong and why.
-fn address_of<'a>(usage: &Usage<'a>) -> Result<AddressSpec, (Word<'a>, String)> {
-    let ip = usage.subject();
+fn address_of<'a>(usage: &AgentUsage<'a>) -> Result<AddressSpec, (Word<'a>, String)> {
+    let ip = usage.address_or_device();
     if ip.text.is_empty() {
         return Err((ip, format!("{} needs the parameter `{}`", usage.agent.name, usage.agent.parameters[0].name)));
     }
 
     // The real IPv6addr takes `ADDRESS/PREFIX` here, and lets `cidr_netmask` override the prefix.
-    let mut spec = address_spec(ip.text).map_err(|error| (ip, error.to_string()))?;
+    let mut spec = parse_address_spec(ip.text).map_err(|error| (ip, error.to_string()))?;
     let non_empty = |name: &str| {
         Some(usage.value(name)).filter(|value| !value.text.is_empty() && usage.agent.parameter(name).is_some())
     };
@@ -105,14 +112,15 @@ fn address_of<'a>(usage: &Usage<'a>) -> Result<AddressSpec, (Word<'a>, String)> 
     }
     spec.label = spec.label.take().or_else(|| non_empty("iflabel").map(|label| label.text.to_owned()));
     if let Some(value) = non_empty("broadcast") {
-        spec.broadcast = broadcast(value.text, &spec).map_err(|error| (value, error.to_string()))?;
+        spec.broadcast = parse_broadcast(value.text, &spec).map_err(|error| (value, error.to_string()))?;
     }
 
     Ok(spec)
 }
 
-/// Returns the broadcast address. `None` is the last address of the network, which `+` also stands for.
-fn broadcast(value: &str, spec: &AddressSpec) -> Result<Option<IpAddr>, AddressError> {
+/// Parses the `broadcast` parameter. Returns `None` for `+`, which selects the default: the last address of the
+/// network.
+fn parse_broadcast(value: &str, spec: &AddressSpec) -> Result<Option<IpAddr>, AddressError> {
     match (value, spec.ip, spec.prefix) {
         ("+", ..) | ("-", IpAddr::V6(_), _) => Ok(None),
         ("-", IpAddr::V4(ip), Some(length)) => {
@@ -125,17 +133,22 @@ fn broadcast(value: &str, spec: &AddressSpec) -> Result<Option<IpAddr>, AddressE
 }
 
 /// Returns the text that identifies the address in the cluster state and in the digest. It is compared, never parsed.
-fn address_identity(usage: &Usage<'_>) -> String {
+fn address_identity(usage: &AgentUsage<'_>) -> String {
     let [mask, nic, label, broadcast] =
         ["cidr_netmask", "nic", "iflabel", "broadcast"].map(|name| usage.value(name).text);
     let colon = if label.is_empty() { "" } else { ":" };
-    format!("{}/{mask}/{nic}{colon}{label}/{broadcast}", usage.subject().text).trim_end_matches('/').to_owned()
+    format!("{}/{mask}/{nic}{colon}{label}/{broadcast}", usage.address_or_device().text)
+        .trim_end_matches('/')
+        .to_owned()
 }
 
 /// Returns the keys that the resource would own if it ran natively.
-pub(super) fn exclusive_keys(usage: &Usage<'_>) -> BTreeSet<String> {
+pub(super) fn exclusive_keys(usage: &AgentUsage<'_>) -> BTreeSet<String> {
     match usage.is_filesystem() {
-        true => mount_keys(usage.subject().text, usage.value("directory").text),
-        false => address_spec(usage.subject().text).iter().map(|spec| format!("address:{}", spec.ip)).collect(),
+        true => mount_keys(usage.address_or_device().text, usage.value("directory").text),
+        false => parse_address_spec(usage.address_or_device().text)
+            .iter()
+            .map(|spec| format!("address:{}", spec.ip))
+            .collect(),
     }
 }

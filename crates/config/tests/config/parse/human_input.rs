@@ -3,14 +3,14 @@
 //! Such a file must either mean the same as a clean one, or get one diagnostic that names the cause. No diagnostic may
 //! contain a secret.
 
-use super::{BASE, KEYS, read, read_with};
-use hearth_config::{Diagnostic, FileKind, Level, Parsed, advice, display_parameter, masked};
+use super::{BASE_HA_CF, KEYS, parse_files, parse_with_crm};
+use hearth_config::{Diagnostic, FileKind, Level, ParseResult, advisory_warnings, display_parameter, mask_secrets};
 
-fn codes(parsed: &Parsed) -> Vec<&'static str> {
+fn diagnostic_codes(parsed: &ParseResult) -> Vec<&'static str> {
     parsed.diagnostics.iter().map(|diagnostic| diagnostic.code).collect()
 }
 
-fn nodes(parsed: &Parsed) -> Option<Vec<String>> {
+fn node_names(parsed: &ParseResult) -> Option<Vec<String>> {
     parsed.config.as_ref().map(|config| config.cluster.nodes.iter().map(ToString::to_string).collect())
 }
 
@@ -34,8 +34,8 @@ fn punctuation_never_becomes_a_node_name() {
         ("node alpha be\u{ad}ta", "invisible-character"),
         ("nodealpha beta", "glued-directive"),
     ] {
-        let parsed = read(&format!("{line}\nbcast eth0\n"), "", KEYS);
-        assert!(parsed.config.is_none(), "{line}: {:?}", nodes(&parsed));
+        let parsed = parse_files(&format!("{line}\nbcast eth0\n"), "", KEYS);
+        assert!(parsed.config.is_none(), "{line}: {:?}", node_names(&parsed));
         let errors = parsed.diagnostics.iter().filter(|diagnostic| diagnostic.level == Level::Error);
         let errors: Vec<&str> = errors.map(|diagnostic| diagnostic.code).collect();
         assert!(errors.contains(&code), "{line}: {:#?}", parsed.diagnostics);
@@ -44,8 +44,8 @@ fn punctuation_never_becomes_a_node_name() {
     }
 
     for line in ["node alpha,beta", "node\u{a0}alpha\u{3000}beta", "NODE ALPHA Beta", "node alpha\nNode beta"] {
-        let parsed = read(&format!("{line}\nbcast eth0\n"), "", KEYS);
-        assert_eq!(nodes(&parsed).unwrap_or_default(), ["alpha", "beta"], "{line}: {:#?}", parsed.diagnostics);
+        let parsed = parse_files(&format!("{line}\nbcast eth0\n"), "", KEYS);
+        assert_eq!(node_names(&parsed).unwrap_or_default(), ["alpha", "beta"], "{line}: {:#?}", parsed.diagnostics);
     }
 }
 
@@ -55,7 +55,7 @@ fn keywords_and_node_names_are_case_insensitive() {
                  monitor off\ntimeout start 9s\nping 192.0.2.9\ntiebreaker ping\nself_fence reboot 30s\n";
     let groups = "alpha 192.0.2.50/24/eth0\n";
     let config = |text: &str, groups: &str, keys: &str| {
-        let parsed = read(text, groups, keys);
+        let parsed = parse_files(text, groups, keys);
         parsed.config.unwrap_or_else(|| panic!("{:#?}", parsed.diagnostics))
     };
     let uppercase = lowercase.to_uppercase().replace("ETH0", "eth0");
@@ -66,7 +66,7 @@ fn keywords_and_node_names_are_case_insensitive() {
                primitive b stonith:fence_x params ip=10.0.0.2 pcmk_host_list=beta\nlocation l a -inf: alpha\n\
                property stonith-enabled=true stonith-timeout=20s\nnode alpha attributes standby=off\n";
     let fenced = |crm: &str| {
-        let parsed = read_with(BASE, "", KEYS, Some(crm));
+        let parsed = parse_with_crm(BASE_HA_CF, "", KEYS, Some(crm));
         parsed.config.unwrap_or_else(|| panic!("{:#?}", parsed.diagnostics)).cluster.fencing
     };
 
@@ -82,7 +82,10 @@ fn keywords_and_node_names_are_case_insensitive() {
     ] {
         assert!(fenced(&crm.replace(from, to)) == fenced(crm), "{to}");
     }
-    assert_eq!(codes(&read_with(BASE, "", KEYS, Some(&crm.replace("=true", "=maybe")))), ["bad-value"]);
+    assert_eq!(
+        diagnostic_codes(&parse_with_crm(BASE_HA_CF, "", KEYS, Some(&crm.replace("=true", "=maybe")))),
+        ["bad-value"]
+    );
 }
 
 /// Harm: a network bridge that comes up late stops hearthd permanently. Web servers, mail servers and their standbys
@@ -95,14 +98,19 @@ fn missing_local_interface_or_script_does_not_prevent_startup() {
         ("", "alpha postfix", "unknown-script", ""),
         ("", "alpha apache", "unknown-script", "apache2"),
     ] {
-        let parsed = read(&format!("{BASE}{ha_cf}\n"), haresources, KEYS);
-        assert_eq!(codes(&parsed), [code], "{ha_cf}{haresources}");
+        let parsed = parse_files(&format!("{BASE_HA_CF}{ha_cf}\n"), haresources, KEYS);
+        assert_eq!(diagnostic_codes(&parsed), [code], "{ha_cf}{haresources}");
         assert_eq!(parsed.diagnostics[0].fix.as_deref().unwrap_or_default(), fix, "{ha_cf}{haresources}");
         let config = parsed.config.unwrap_or_else(|| panic!("{ha_cf}{haresources}"));
         assert_eq!(config.resources.groups.len(), usize::from(!haresources.is_empty()));
 
-        let witness = read("witness alpha\nnode beta gamma\nbcast eth0\n", &haresources.replace("alpha", "beta"), KEYS);
-        assert!(witness.config.is_some() && codes(&witness).is_empty(), "{haresources}: {:#?}", witness.diagnostics);
+        let witness =
+            parse_files("witness alpha\nnode beta gamma\nbcast eth0\n", &haresources.replace("alpha", "beta"), KEYS);
+        assert!(
+            witness.config.is_some() && diagnostic_codes(&witness).is_empty(),
+            "{haresources}: {:#?}",
+            witness.diagnostics
+        );
     }
 }
 
@@ -110,36 +118,44 @@ fn missing_local_interface_or_script_does_not_prevent_startup() {
 #[test]
 fn late_address_or_device_does_not_prevent_startup() {
     for (line, code) in [("bcast tun0", "no-broadcast"), ("serial /dev/ttyUSB0", "no-device")] {
-        let parsed = read(&format!("{BASE}{line}\n"), "", KEYS);
-        assert!(parsed.config.is_some() && codes(&parsed).contains(&code), "{line}: {:#?}", parsed.diagnostics);
+        let parsed = parse_files(&format!("{BASE_HA_CF}{line}\n"), "", KEYS);
+        assert!(
+            parsed.config.is_some() && diagnostic_codes(&parsed).contains(&code),
+            "{line}: {:#?}",
+            parsed.diagnostics
+        );
     }
     for (line, code) in [("bcast ppp0", "no-broadcast"), ("serial ttyS0", "no-device")] {
-        let parsed = read(&format!("{BASE}{line}\n"), "", KEYS);
-        assert!(parsed.config.is_none() && codes(&parsed).contains(&code), "{line}: {:#?}", parsed.diagnostics);
+        let parsed = parse_files(&format!("{BASE_HA_CF}{line}\n"), "", KEYS);
+        assert!(
+            parsed.config.is_none() && diagnostic_codes(&parsed).contains(&code),
+            "{line}: {:#?}",
+            parsed.diagnostics
+        );
     }
 }
 
 /// Harm: a web site fails over to a mail server, where it must not run.
 #[test]
 fn nobody_excludes_all_unlisted_nodes() {
-    let parse_groups = |haresources: &str| read(BASE, haresources, KEYS);
+    let parse_groups = |haresources: &str| parse_files(BASE_HA_CF, haresources, KEYS);
     let preferred = |haresources: &str| {
         let config =
             parse_groups(haresources).config.unwrap_or_else(|| panic!("{:#?}", parse_groups(haresources).diagnostics));
-        config.resources.groups[0].preferred.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ")
+        config.resources.groups[0].preferred_nodes.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ")
     };
     assert_eq!(preferred("alpha,nobody apache2"), "alpha nobody");
     assert_eq!(preferred("Nobody,beta,alpha apache2"), "beta alpha nobody");
-    assert_eq!(codes(&parse_groups("nobody apache2")), ["nobody-alone"]);
-    let node_named_nobody = read("node alpha nobody\nbcast eth0\n", "nobody apache2", KEYS).config.unwrap();
-    assert_eq!(node_named_nobody.resources.groups[0].preferred, [hearth_types::NodeName::new("nobody")]);
+    assert_eq!(diagnostic_codes(&parse_groups("nobody apache2")), ["nobody-alone"]);
+    let node_named_nobody = parse_files("node alpha nobody\nbcast eth0\n", "nobody apache2", KEYS).config.unwrap();
+    assert_eq!(node_named_nobody.resources.groups[0].preferred_nodes, [hearth_types::NodeName::new("nobody")]);
 }
 
 /// Harm: a fence device receives a password with quotes around it, and rejects it just when fencing is needed.
 #[test]
 fn quotes_are_stripped_from_fence_device_parameters() {
     let password_and_targets = |line: &str| {
-        let parsed = read(&format!("{BASE}{line}\n"), "", KEYS);
+        let parsed = parse_files(&format!("{BASE_HA_CF}{line}\n"), "", KEYS);
         let config = parsed.config.unwrap_or_else(|| panic!("{line}: {:#?}", parsed.diagnostics));
         let device = &config.cluster.fencing.devices[0];
         let nodes: Vec<String> = device.targets.keys().map(ToString::to_string).collect();
@@ -158,17 +174,21 @@ fn quotes_are_stripped_from_fence_device_parameters() {
     assert_eq!(password_and_targets("stonith fence_x /pdu"), ("a # b".to_owned(), "beta".to_owned()));
 
     for invalid in ["\"geheim9", "\"geheim9\"x", "“geheim9”"] {
-        assert_eq!(codes(&read(&format!("{BASE}{}\n", line(invalid, "beta")), "", KEYS)), ["open-quotes"], "{invalid}");
+        assert_eq!(
+            diagnostic_codes(&parse_files(&format!("{BASE_HA_CF}{}\n", line(invalid, "beta")), "", KEYS)),
+            ["open-quotes"],
+            "{invalid}"
+        );
     }
-    let truncated = read(&format!("{BASE}{}#cd\n", line("geheim", "alpha")), "", KEYS);
-    assert!(codes(&truncated).contains(&"hash-in-value"), "{:#?}", truncated.diagnostics);
+    let truncated = parse_files(&format!("{BASE_HA_CF}{}#cd\n", line("geheim", "alpha")), "", KEYS);
+    assert!(diagnostic_codes(&truncated).contains(&"hash-in-value"), "{:#?}", truncated.diagnostics);
 }
 
 #[test]
 fn missing_space_is_parsed_as_in_heartbeat_or_reported() {
     for keys in ["auth1\n1 sha1 of-our-own\n", "auth 1\n1sha1 of-our-own\n", "AUTH1\n 1 SHA1 of-our-own"] {
-        let parsed = read(BASE, "", keys);
-        assert_eq!(codes(&parsed), ["weak-method"], "{keys}");
+        let parsed = parse_files(BASE_HA_CF, "", keys);
+        assert_eq!(diagnostic_codes(&parsed), ["weak-method"], "{keys}");
         let keys = parsed.config.unwrap().keys;
         assert_eq!((keys.signing, keys.keys[&1].text.as_slice()), (1, &b"of-our-own"[..]));
     }
@@ -184,7 +204,7 @@ fn missing_space_is_parsed_as_in_heartbeat_or_reported() {
         ("", "alpha Filesystem:/dev/sdb1:/srv:ext4", "one-colon", "Filesystem::/dev/sdb1::/srv::ext4"),
         ("", "alpha Apache2", "unknown-script", "apache2"),
     ] {
-        let parsed = read(&format!("{BASE}{ha_cf}\n"), haresources, KEYS);
+        let parsed = parse_files(&format!("{BASE_HA_CF}{ha_cf}\n"), haresources, KEYS);
         let found = parsed.diagnostics.iter().find(|diagnostic| diagnostic.code == code);
         let found = found.unwrap_or_else(|| panic!("{ha_cf}{haresources}: {:#?}", parsed.diagnostics));
         assert!(parsed.config.is_none(), "{ha_cf}{haresources}");
@@ -192,8 +212,8 @@ fn missing_space_is_parsed_as_in_heartbeat_or_reported() {
     }
 
     for fstype in ["ext4", "fuse.sshfs", "homemade", "ext4,xfs"] {
-        let parsed = read(BASE, &format!("alpha Filesystem::/dev/sdb1::/srv::{fstype}\n"), KEYS);
-        assert!(codes(&parsed).is_empty(), "{fstype}: {:#?}", parsed.diagnostics);
+        let parsed = parse_files(BASE_HA_CF, &format!("alpha Filesystem::/dev/sdb1::/srv::{fstype}\n"), KEYS);
+        assert!(diagnostic_codes(&parsed).is_empty(), "{fstype}: {:#?}", parsed.diagnostics);
     }
 }
 
@@ -209,13 +229,13 @@ fn numbers_are_never_silently_misread() {
         ("", "alpha 192.0.2.050/24", "bad-address", "forms"),
         ("", "alpha １９２.0.2.50", "lookalike", "192.0.2.50"),
     ] {
-        let parsed = read(&format!("{BASE}{ha_cf}\n"), haresources, KEYS);
-        assert_eq!(codes(&parsed), [code], "{ha_cf}{haresources}: {:#?}", parsed.diagnostics);
+        let parsed = parse_files(&format!("{BASE_HA_CF}{ha_cf}\n"), haresources, KEYS);
+        assert_eq!(diagnostic_codes(&parsed), [code], "{ha_cf}{haresources}: {:#?}", parsed.diagnostics);
         let help = parsed.diagnostics[0].help.as_deref().unwrap_or_default();
         assert!(help.contains(remedy), "{help}");
     }
 
-    let timing = |line: &str| read(&format!("{BASE}{line}\n"), "", KEYS).config.unwrap().cluster.timing;
+    let timing = |line: &str| parse_files(&format!("{BASE_HA_CF}{line}\n"), "", KEYS).config.unwrap().cluster.timing;
     for line in
         ["deadtime 3.0", "deadtime 03", "deadtime 3000ms", "deadtime 3000 MS", "deadtime 3S", "deadtime\u{3000}3"]
     {
@@ -271,17 +291,19 @@ fn no_diagnostic_contains_a_secret_from_an_invalid_line() {
     let haresources =
         format!("alpha apache::password={secret}\nalpha Filesystem:://srv/x::/srv::cifz::password={secret}\n");
 
-    let mut cases: Vec<(FileKind, String, Parsed)> = Vec::new();
+    let mut cases: Vec<(FileKind, String, ParseResult)> = Vec::new();
     let case = |kind, text: &String, parsed| (kind, text.clone(), parsed);
-    cases.extend(ha_cf.iter().map(|text| case(FileKind::HaCf, text, read(&format!("{BASE}{text}\n"), "", KEYS))));
-    cases.extend(keys.iter().map(|text| case(FileKind::Authkeys, text, read(BASE, "", text))));
-    cases.extend(crm.iter().map(|text| case(FileKind::Crm, text, read_with(BASE, "", KEYS, Some(text)))));
-    cases.push(case(FileKind::Haresources, &haresources, read(BASE, &haresources, KEYS)));
+    cases.extend(
+        ha_cf.iter().map(|text| case(FileKind::HaCf, text, parse_files(&format!("{BASE_HA_CF}{text}\n"), "", KEYS))),
+    );
+    cases.extend(keys.iter().map(|text| case(FileKind::Authkeys, text, parse_files(BASE_HA_CF, "", text))));
+    cases.extend(crm.iter().map(|text| case(FileKind::Crm, text, parse_with_crm(BASE_HA_CF, "", KEYS, Some(text)))));
+    cases.push(case(FileKind::Haresources, &haresources, parse_files(BASE_HA_CF, &haresources, KEYS)));
 
     for (kind, text, parsed) in cases {
         let output = format!("{:?}", parsed.diagnostics);
         assert!(!parsed.diagnostics.is_empty() && !output.contains(secret), "{text}\n{output}");
-        let masked_text = masked(kind, &text);
+        let masked_text = mask_secrets(kind, &text);
         assert!(!masked_text.contains(secret) && masked_text.len() == text.len(), "{text}\n{masked_text}");
     }
 
@@ -294,19 +316,19 @@ fn no_diagnostic_contains_a_secret_from_an_invalid_line() {
 fn unrelated_content_yields_one_diagnostic() {
     let log = "Dec 18 15:00:00 alpha heartbeat: info: x y=z\n".repeat(9_000);
     let parsed = [
-        read(&format!("{BASE}{log}"), "", KEYS),
-        read(&log, "", KEYS),
-        read(BASE, &log, KEYS),
-        read(BASE, "", &format!("{KEYS}{log}")),
-        read_with(BASE, "", KEYS, Some(&log)),
+        parse_files(&format!("{BASE_HA_CF}{log}"), "", KEYS),
+        parse_files(&log, "", KEYS),
+        parse_files(BASE_HA_CF, &log, KEYS),
+        parse_files(BASE_HA_CF, "", &format!("{KEYS}{log}")),
+        parse_with_crm(BASE_HA_CF, "", KEYS, Some(&log)),
     ];
     for parsed in parsed {
-        assert_eq!(codes(&parsed), ["another-file"], "{:#?}", parsed.diagnostics);
+        assert_eq!(diagnostic_codes(&parsed), ["another-file"], "{:#?}", parsed.diagnostics);
         assert!(parsed.diagnostics[0].title.starts_with("9000 lines"), "{}", parsed.diagnostics[0].title);
     }
 
     let many: String = (0..50).map(|number| format!("alpha nothing{number}\n")).collect();
-    let diagnostics = read(BASE, &many, KEYS).diagnostics;
+    let diagnostics = parse_files(BASE_HA_CF, &many, KEYS).diagnostics;
     assert_eq!(diagnostics.len(), 21, "{diagnostics:#?}");
     assert!(diagnostics[20].title.starts_with("30 more"), "{}", diagnostics[20].title);
 }
@@ -315,9 +337,10 @@ fn unrelated_content_yields_one_diagnostic() {
 #[test]
 fn cluster_nodes_are_ignored_as_ping_nodes() {
     let usable_targets = |lines: &str| {
-        let parsed = read(&format!("node alpha beta\nucast eth0 192.0.2.2\n{lines}\ntiebreaker ping\n"), "", KEYS);
+        let parsed =
+            parse_files(&format!("node alpha beta\nucast eth0 192.0.2.2\n{lines}\ntiebreaker ping\n"), "", KEYS);
         let targets = &parsed.config.as_ref().unwrap().cluster.ping_targets;
-        (targets.iter().map(|target| target.is_usable()).collect::<Vec<_>>(), codes(&parsed))
+        (targets.iter().map(|target| target.is_usable()).collect::<Vec<_>>(), diagnostic_codes(&parsed))
     };
     assert_eq!(
         usable_targets("ping 192.0.2.1 192.0.2.2 192.0.2.9"),
@@ -329,14 +352,14 @@ fn cluster_nodes_are_ignored_as_ping_nodes() {
 
     // Harm: every node except the owner reaches the virtual IP, so its group keeps moving.
     let lines = "node alpha beta\nucast eth0 192.0.2.2\nping 192.0.2.50 192.0.2.9\n";
-    let parsed = read(lines, "alpha 192.0.2.50/24/eth0\n", KEYS);
+    let parsed = parse_files(lines, "alpha 192.0.2.50/24/eth0\n", KEYS);
     let targets = parsed.config.as_ref().unwrap().cluster.ping_targets.iter().map(|target| target.is_usable());
-    assert_eq!((targets.collect::<Vec<_>>(), codes(&parsed)), (vec![false, true], vec!["own-ping"]));
+    assert_eq!((targets.collect::<Vec<_>>(), diagnostic_codes(&parsed)), (vec![false, true], vec!["own-ping"]));
 }
 
 fn advice_codes(ha_cf: &str, haresources: &str) -> Vec<&'static str> {
     let sources = super::Sources {
-        ha_cf: Some(format!("{BASE}{ha_cf}\n")),
+        ha_cf: Some(format!("{BASE_HA_CF}{ha_cf}\n")),
         haresources: Some(haresources.into()),
         authkeys: Some(KEYS.into()),
         authkeys_mode: Some(0o600),
@@ -344,10 +367,10 @@ fn advice_codes(ha_cf: &str, haresources: &str) -> Vec<&'static str> {
     };
     let parsed = super::parse(&sources, &super::FakeEnvironment);
     let config = parsed.config.unwrap_or_else(|| panic!("{:#?}", parsed.diagnostics));
-    advice(&sources, &config).iter().map(|diagnostic: &Diagnostic| diagnostic.code).collect()
+    advisory_warnings(&sources, &config).iter().map(|diagnostic: &Diagnostic| diagnostic.code).collect()
 }
 
-/// R-PAIR-4
+/// Checks the warnings about valid but risky configurations, such as a shared disk without fencing (R-PAIR-4).
 #[test]
 fn surprising_behaviour_gets_a_warning() {
     let disk = "alpha Filesystem::/dev/sdb1::/srv::ext4\n";
@@ -377,8 +400,11 @@ fn every_key_in_the_documentation_is_recognised_as_public() {
             let key = rest.split(|c: char| !(c.is_alphanumeric() || c == '-')).next().unwrap_or("");
             if key.contains('-') {
                 found += 1;
-                let parsed = read(BASE, "", &format!("auth 1\n1 sha256 {key}\n"));
-                assert!(codes(&parsed).contains(&"published-key"), "{key}: see crates/config/src/weak_keys.rs");
+                let parsed = parse_files(BASE_HA_CF, "", &format!("auth 1\n1 sha256 {key}\n"));
+                assert!(
+                    diagnostic_codes(&parsed).contains(&"published-key"),
+                    "{key}: see crates/config/src/weak_keys.rs"
+                );
             }
         }
     }
@@ -386,9 +412,13 @@ fn every_key_in_the_documentation_is_recognised_as_public() {
     assert!(found >= 2, "only {found} keys were found");
     for key in ["HI!", "Hello!", "hello", "test-ha", "YourSecretPassPhrase", "somerandomstring1", "123456", "password"]
     {
-        assert!(codes(&read(BASE, "", &format!("auth 1\n1 sha256 {key}\n"))).contains(&"published-key"), "{key}");
+        assert!(
+            diagnostic_codes(&parse_files(BASE_HA_CF, "", &format!("auth 1\n1 sha256 {key}\n")))
+                .contains(&"published-key"),
+            "{key}"
+        );
     }
 
     let private_key = "7a1f0c5d9e3b2a48617c0d5e9f8b3a2c";
-    assert!(codes(&read(BASE, "", &format!("auth 1\n1 sha256 {private_key}\n"))).is_empty());
+    assert!(diagnostic_codes(&parse_files(BASE_HA_CF, "", &format!("auth 1\n1 sha256 {private_key}\n"))).is_empty());
 }

@@ -1,18 +1,18 @@
 //! Tests words that cannot be a resource, address or parameter on any node, even though a script could have such a
 //! name. Each must yield one diagnostic that says what to write instead.
 
-use super::{BASE, KEYS, read, read_with};
-use hearth_config::{FileKind, Level, Parsed, masked};
+use super::{BASE_HA_CF, KEYS, parse_files, parse_with_crm};
+use hearth_config::{FileKind, Level, ParseResult, mask_secrets};
 
 /// Returns the code and the help text of each error.
-fn errors(parsed: &Parsed) -> Vec<(&'static str, String)> {
+fn error_codes_and_help(parsed: &ParseResult) -> Vec<(&'static str, String)> {
     let errors = parsed.diagnostics.iter().filter(|diagnostic| diagnostic.level == Level::Error);
     errors.map(|diagnostic| (diagnostic.code, diagnostic.help.clone().unwrap_or_default())).collect()
 }
 
 fn assert_one_error(ha_cf: &str, haresources: &str, keys: &str, code: &str, remedy: &str) {
-    let parsed = read(&format!("{BASE}{ha_cf}\n"), haresources, keys);
-    let found = errors(&parsed);
+    let parsed = parse_files(&format!("{BASE_HA_CF}{ha_cf}\n"), haresources, keys);
+    let found = error_codes_and_help(&parsed);
     let input = format!("{ha_cf}{haresources}");
     assert!(parsed.config.is_none() && found.len() == 1, "{input}: {:#?}", parsed.diagnostics);
     assert!(found[0].0 == code && found[0].1.contains(remedy), "{input}: {found:?}");
@@ -74,8 +74,8 @@ fn word_that_cannot_be_a_script_is_rejected() {
         "web.sh",
         "postfix::in",
     ] {
-        let parsed = read(BASE, &format!("alpha {valid}"), KEYS);
-        assert!(errors(&parsed).is_empty(), "{valid}: {:#?}", parsed.diagnostics);
+        let parsed = parse_files(BASE_HA_CF, &format!("alpha {valid}"), KEYS);
+        assert!(error_codes_and_help(&parsed).is_empty(), "{valid}: {:#?}", parsed.diagnostics);
     }
 }
 
@@ -95,8 +95,12 @@ fn confused_address_and_interface_are_rejected() {
         assert_one_error(line, "", KEYS, code, remedy);
     }
 
-    let cyrillic = read("node alpha \u{441}\u{435}\u{440}\u{432}\u{435}\u{440}\nbcast eth0\n", "", KEYS);
-    assert!(errors(&cyrillic).is_empty(), "a name may use a non-Latin alphabet: {:#?}", cyrillic.diagnostics);
+    let cyrillic = parse_files("node alpha \u{441}\u{435}\u{440}\u{432}\u{435}\u{440}\nbcast eth0\n", "", KEYS);
+    assert!(
+        error_codes_and_help(&cyrillic).is_empty(),
+        "a name may use a non-Latin alphabet: {:#?}",
+        cyrillic.diagnostics
+    );
 }
 
 /// Harm: the advice is to remove the line, which leaves the cluster with a different deadtime or without its nodes.
@@ -122,13 +126,13 @@ fn split_or_glued_directive_gets_a_specific_remedy() {
         ("vrrp_instance VI_1 {\n state MASTER\n}\n", "keepalived.conf"),
         ("primitive ip IPaddr2\ngroup g ip\n", "resources.crm"),
     ] {
-        let found = errors(&read(text, "", KEYS));
+        let found = error_codes_and_help(&parse_files(text, "", KEYS));
         assert!(found.len() == 1 && found[0].0 == "another-file" && found[0].1.contains(remedy), "{text}: {found:?}");
     }
 
-    let glued = errors(&read("nodealpha beta\nbcast eth0\n", "", KEYS));
+    let glued = error_codes_and_help(&parse_files("nodealpha beta\nbcast eth0\n", "", KEYS));
     assert_eq!(glued.iter().map(|error| error.0).collect::<Vec<_>>(), ["glued-directive"]);
-    let continued = errors(&read("node alpha \\\n beta\nbcast eth0\n", "", KEYS));
+    let continued = error_codes_and_help(&parse_files("node alpha \\\n beta\nbcast eth0\n", "", KEYS));
     assert!(continued.iter().all(|error| error.0 != "no-nodes"), "{continued:?}");
 }
 
@@ -142,16 +146,21 @@ fn stray_punctuation_in_fence_parameters_is_rejected() {
     assert_one_error(&line("ip=10.0.9.2 ip=10.0.9.3"), "", KEYS, "bad-stonith", "remove one");
     assert_one_error("stonith fence_x /glued", "", KEYS, "bad-stonith", "one parameter per line");
 
-    let capitals = read(&format!("{BASE}stonith_host * fence_x IP=10.0.9.2 Pcmk-Host-List=alpha\n"), "", KEYS);
+    let capitals =
+        parse_files(&format!("{BASE_HA_CF}stonith_host * fence_x IP=10.0.9.2 Pcmk-Host-List=alpha\n"), "", KEYS);
     let device = &capitals.config.unwrap_or_else(|| panic!("{:#?}", capitals.diagnostics)).cluster.fencing.devices[0];
     assert_eq!(device.params, [("ip".to_owned(), "10.0.9.2".to_owned())]);
 
     assert_one_error(&line("ip=10.0.9.2 password = geheim"), "", KEYS, "bad-stonith", "without spaces around `=`");
-    let parsed = read(&format!("{BASE}{}\n", line("ip=10.0.9.2 password=geheim,")), "", KEYS);
-    assert!(errors(&parsed).is_empty(), "a password may end with a comma: {:#?}", parsed.diagnostics);
+    let parsed = parse_files(&format!("{BASE_HA_CF}{}\n", line("ip=10.0.9.2 password=geheim,")), "", KEYS);
+    assert!(error_codes_and_help(&parsed).is_empty(), "a password may end with a comma: {:#?}", parsed.diagnostics);
 
     // Repeated host lists and a trailing comma must remain valid.
-    let lists = read(&format!("{BASE}stonith_host * fence_x pcmk_host_list=alpha, pcmk_host_list=beta\n"), "", KEYS);
+    let lists = parse_files(
+        &format!("{BASE_HA_CF}stonith_host * fence_x pcmk_host_list=alpha, pcmk_host_list=beta\n"),
+        "",
+        KEYS,
+    );
     let devices = lists.config.unwrap_or_else(|| panic!("{:#?}", lists.diagnostics)).cluster.fencing.devices;
     assert_eq!(devices[0].targets.len(), 2);
 }
@@ -169,22 +178,22 @@ fn typo_in_crm_syntax_causes_no_follow_up_errors() {
         ("password=geheim", "password=\"geheim", "open-quotes", "quotes"),
         ("primitive a", "// power\nprimitive a", "unknown-word", "begins with `#`"),
     ] {
-        let parsed = read_with(BASE, "", KEYS, Some(&valid.replacen(from, to, 1)));
-        let found = errors(&parsed);
+        let parsed = parse_with_crm(BASE_HA_CF, "", KEYS, Some(&valid.replacen(from, to, 1)));
+        let found = error_codes_and_help(&parsed);
         assert!(found.first().is_some_and(|error| error.0 == code && error.1.contains(remedy)), "{to}: {found:?}");
         assert!(found.len() == 1, "{to}: expected only one error: {found:?}");
     }
 
-    let xml = errors(&read_with(BASE, "", KEYS, Some("<cib>\n</cib>\n")));
+    let xml = error_codes_and_help(&parse_with_crm(BASE_HA_CF, "", KEYS, Some("<cib>\n</cib>\n")));
     assert!(xml[0].1.contains("to-crm"), "{xml:?}");
 }
 
 /// Harm: the advice for `sha512` is a weaker method than the one that everybody has.
 #[test]
-fn foreign_authkeys_syntax_gets_a_specific_remedy() {
+fn invalid_authkeys_syntax_gets_a_specific_remedy() {
     assert_one_error("", "", "auth 1\n1 sha512 of-our-own\n", "unknown-method", "write: sha256");
     assert_one_error("", "", "auth 1\nsha256 of-our-own\n", "bad-key-number", "write: 1 sha256 KEY");
-    let quoted = read(BASE, "", "auth 1\n1 sha256 \"of-our-own\"\n");
+    let quoted = parse_files(BASE_HA_CF, "", "auth 1\n1 sha256 \"of-our-own\"\n");
     assert!(quoted.diagnostics.iter().any(|diagnostic| diagnostic.code == "quoted"), "{:#?}", quoted.diagnostics);
-    assert_eq!(masked(FileKind::Haresources, "h1 db::-u::root::-p::hidden"), "h1 db::-u::root::-p::******");
+    assert_eq!(mask_secrets(FileKind::Haresources, "h1 db::-u::root::-p::hidden"), "h1 db::-u::root::-p::******");
 }

@@ -4,16 +4,16 @@ use hearth_types::ResourceId;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-type ByAddress = BTreeMap<ResourceId, Option<String>>;
+type InterfaceByAddress = BTreeMap<ResourceId, Option<String>>;
 
 /// The interface of each virtual IP, or `None` if this node has no suitable one.
 ///
 /// There is also an index by interface. Hundreds of addresses share a few interfaces, and the check at each heartbeat
 /// has the same result for all addresses of one interface.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(from = "ByAddress", into = "ByAddress")]
+#[serde(from = "InterfaceByAddress", into = "InterfaceByAddress")]
 pub(super) struct AddressInterfaces {
-    by_address: ByAddress,
+    by_address: InterfaceByAddress,
     by_interface: BTreeMap<Option<String>, BTreeSet<ResourceId>>,
 }
 
@@ -49,8 +49,8 @@ impl AddressInterfaces {
     }
 }
 
-impl From<ByAddress> for AddressInterfaces {
-    fn from(interfaces: ByAddress) -> AddressInterfaces {
+impl From<InterfaceByAddress> for AddressInterfaces {
+    fn from(interfaces: InterfaceByAddress) -> AddressInterfaces {
         let mut result = AddressInterfaces::default();
         for (resource, interface) in interfaces {
             result.insert(resource, interface);
@@ -59,8 +59,8 @@ impl From<ByAddress> for AddressInterfaces {
     }
 }
 
-impl From<AddressInterfaces> for ByAddress {
-    fn from(interfaces: AddressInterfaces) -> ByAddress {
+impl From<AddressInterfaces> for InterfaceByAddress {
+    fn from(interfaces: AddressInterfaces) -> InterfaceByAddress {
         interfaces.by_address
     }
 }
@@ -72,7 +72,7 @@ mod tests {
     #[test]
     fn address_belongs_to_exactly_one_interface() {
         let mut interfaces =
-            AddressInterfaces::from(ByAddress::from([("a".into(), Some("eth0".into())), ("b".into(), None)]));
+            AddressInterfaces::from(InterfaceByAddress::from([("a".into(), Some("eth0".into())), ("b".into(), None)]));
         assert!(
             !interfaces.insert("a".into(), Some("eth0".into())) && interfaces.insert("a".into(), Some("eth1".into()))
         );
@@ -83,6 +83,6 @@ mod tests {
                 && interfaces.addresses_on("eth0").next().is_none()
         );
         assert_eq!(interfaces.interfaces().map(|(_, resources)| resources.len()).sum::<usize>(), 2);
-        assert_eq!(ByAddress::from(interfaces).len(), 2);
+        assert_eq!(InterfaceByAddress::from(interfaces).len(), 2);
     }
 }

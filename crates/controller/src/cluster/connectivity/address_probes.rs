@@ -11,10 +11,10 @@ use std::time::Duration;
 /// How long probing continues after a virtual IP was started on the evidence of silence. A reply may have been lost.
 const PROBE_AFTER_START: Duration = Duration::from_millis(500);
 /// The most hardware addresses that are remembered for a peer. A peer has one for each interface.
-const HARDWARE_MAX: usize = 16;
+const MAX_HARDWARE_ADDRESSES: usize = 16;
 
-/// Describes a reply that shows a machine to be alive (R-TAKE-18).
-pub(crate) fn describe_reply(hardware: Option<&str>, is_echo: bool) -> String {
+/// Describes a probe reply that proves that a host is alive (R-TAKE-18).
+pub(crate) fn describe_probe_reply(hardware: Option<&str>, is_echo: bool) -> String {
     let request = if is_echo { "ping" } else { "unicast ARP or ND requests" };
     format!("{} answers {request}", hardware.unwrap_or("its address"))
 }
@@ -26,12 +26,14 @@ pub(crate) struct AddressProbes {
     probed_at: Timestamp,
     /// The virtual IPs that were recently started on the evidence of silence, with their start times.
     #[serde(rename = "taken")]
-    started: BTreeMap<ResourceId, Timestamp>,
+    started_addresses: BTreeMap<ResourceId, Timestamp>,
     /// The hardware addresses that reply for each peer's own addresses.
-    hardware: BTreeMap<NodeName, BTreeSet<String>>,
+    #[serde(rename = "hardware")]
+    hardware_addresses: BTreeMap<NodeName, BTreeSet<String>>,
     /// The time of the last reply from each peer's own addresses.
-    answered: BTreeMap<NodeName, Timestamp>,
-    /// The description of those replies.
+    #[serde(rename = "answered")]
+    last_reply_at: BTreeMap<NodeName, Timestamp>,
+    /// A description of the probe replies from each peer's own addresses, for the operator.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     host_evidence: BTreeMap<NodeName, String>,
     /// The description of the replies for a virtual IP that count as a sign of life of the peer.
@@ -60,43 +62,45 @@ impl AddressProbes {
 
     /// Records that a virtual IP is being started because no other host replied for it.
     pub(crate) fn on_address_started(&mut self, now: Timestamp, resource: &ResourceId) {
-        self.started.insert(resource.clone(), now);
+        self.started_addresses.insert(resource.clone(), now);
     }
 
     /// Returns true if a virtual IP was started on the evidence of silence so recently that it is still being probed.
     pub(crate) fn was_just_started(&self, now: Timestamp, resource: &ResourceId) -> bool {
-        self.started.get(resource).is_some_and(|at| now.since(*at) < PROBE_AFTER_START)
+        self.started_addresses.get(resource).is_some_and(|at| now.since(*at) < PROBE_AFTER_START)
     }
 
     /// Returns the virtual IPs that were started and are still being probed.
-    pub(crate) fn just_started(&self) -> BTreeSet<ResourceId> {
-        self.started.keys().cloned().collect()
+    pub(crate) fn recently_started_addresses(&self) -> BTreeSet<ResourceId> {
+        self.started_addresses.keys().cloned().collect()
     }
 
     /// Forgets the earlier starts of virtual IPs that are waiting to be started, because this node does not have them
     /// now.
     pub(crate) fn on_start_pending(&mut self, resources: &BTreeSet<ResourceId>) {
-        self.started.retain(|resource, _| !resources.contains(resource));
+        self.started_addresses.retain(|resource, _| !resources.contains(resource));
     }
 
     /// Removes and returns the started virtual IPs that need no further probing.
-    pub(crate) fn take_expired(&mut self, now: Timestamp) -> BTreeSet<ResourceId> {
-        if self.started.values().all(|at| now.since(*at) < PROBE_AFTER_START) {
+    pub(crate) fn take_expired_addresses(&mut self, now: Timestamp) -> BTreeSet<ResourceId> {
+        if self.started_addresses.values().all(|at| now.since(*at) < PROBE_AFTER_START) {
             return BTreeSet::new();
         }
-        let (active, expired) =
-            std::mem::take(&mut self.started).into_iter().partition(|(_, at)| now.since(*at) < PROBE_AFTER_START);
-        self.started = active;
+        let (active, expired) = std::mem::take(&mut self.started_addresses)
+            .into_iter()
+            .partition(|(_, at)| now.since(*at) < PROBE_AFTER_START);
+        self.started_addresses = active;
         let expired: BTreeMap<ResourceId, Timestamp> = expired;
         expired.into_keys().collect()
     }
 
     /// Returns when the probing of the next started virtual IP ends.
     pub(crate) fn next_deadline(&self) -> Option<Timestamp> {
-        self.started.values().map(|at| *at + PROBE_AFTER_START).min()
+        self.started_addresses.values().map(|at| *at + PROBE_AFTER_START).min()
     }
 
-    /// Notes a reply from a peer's own address. Its description stays while replies arrive within `lease` of each other.
+    /// Records a probe reply from one of a peer's own addresses. The description of the first reply is kept for as long
+    /// as further replies arrive within `lease` of each other.
     pub(crate) fn on_peer_reply(
         &mut self,
         now: Timestamp,
@@ -106,19 +110,19 @@ impl AddressProbes {
     ) {
         if self.host_evidence(now, node, lease).is_none() {
             let is_echo = is_echo || hardware.is_none();
-            self.host_evidence.insert(node.clone(), describe_reply(hardware.as_deref(), is_echo));
+            self.host_evidence.insert(node.clone(), describe_probe_reply(hardware.as_deref(), is_echo));
         }
 
-        self.answered.insert(node.clone(), now);
-        let addresses = self.hardware.entry(node.clone()).or_default();
-        if addresses.len() < HARDWARE_MAX {
+        self.last_reply_at.insert(node.clone(), now);
+        let addresses = self.hardware_addresses.entry(node.clone()).or_default();
+        if addresses.len() < MAX_HARDWARE_ADDRESSES {
             addresses.extend(hardware);
         }
     }
 
     /// Returns true if one of a peer's own addresses has replied within `duration`.
     pub(crate) fn has_answered(&self, now: Timestamp, node: &NodeName, duration: Duration) -> bool {
-        self.answered.get(node).is_some_and(|at| now.since(*at) < duration)
+        self.last_reply_at.get(node).is_some_and(|at| now.since(*at) < duration)
     }
 
     /// Describes the replies from a peer's own addresses, if one has arrived within `duration`.
@@ -128,7 +132,7 @@ impl AddressProbes {
 
     /// Returns true if `hardware` is a known hardware address of the peer.
     pub(crate) fn is_hardware_of(&self, node: &NodeName, hardware: &str) -> bool {
-        self.hardware.get(node).is_some_and(|addresses| addresses.contains(hardware))
+        self.hardware_addresses.get(node).is_some_and(|addresses| addresses.contains(hardware))
     }
 }
 
@@ -148,8 +152,8 @@ mod tests {
         probes.on_address_started(at(1300), &"ip".into());
         assert!(probes.was_just_started(at(1799), &"ip".into()) && !probes.was_just_started(at(1800), &"ip".into()));
         assert_eq!(probes.next_deadline(), Some(at(1800)));
-        assert!(probes.take_expired(at(1799)).is_empty());
-        assert_eq!(probes.take_expired(at(1800)), ["ip".into()].into());
-        assert!(probes.just_started().is_empty());
+        assert!(probes.take_expired_addresses(at(1799)).is_empty());
+        assert_eq!(probes.take_expired_addresses(at(1800)), ["ip".into()].into());
+        assert!(probes.recently_started_addresses().is_empty());
     }
 }

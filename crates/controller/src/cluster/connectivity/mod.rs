@@ -3,41 +3,41 @@
 
 mod address_interfaces;
 mod address_probes;
-mod awaited;
+mod awaited_interfaces;
 pub(crate) mod scripts;
 #[cfg(test)]
 mod table;
 
 use crate::Carrier;
-pub(crate) use address_probes::describe_reply;
+pub(crate) use address_probes::describe_probe_reply;
 
-use crate::cluster::foreign_addresses::ForeignReports;
+use crate::cluster::foreign_addresses::ForeignAddressReports;
 use address_interfaces::AddressInterfaces;
 use address_probes::AddressProbes;
-use awaited::AwaitedInterfaces;
-pub(crate) use awaited::Predecessors;
+use awaited_interfaces::AwaitedInterfaces;
+pub(crate) use awaited_interfaces::PredecessorState;
 use hearth_config::{ClusterConfig, Config, HeartbeatPath};
 use hearth_types::{NodeName, ResourceId, Timestamp};
-use scripts::Scripts;
+use scripts::InstalledScripts;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;
 
 /// How long a carrier must be present before it counts as restored. The delay doubles with each flap within
-/// [`FLAP_WINDOW`].
-const SETTLE_DELAY: Duration = Duration::from_secs(1);
-/// The upper limit of the doubled delay.
-const SETTLE_DELAY_MAX: Duration = Duration::from_secs(300);
-/// The period within which flaps add up.
-const FLAP_WINDOW: Duration = Duration::from_secs(600);
+/// [`CARRIER_FLAP_WINDOW`].
+const CARRIER_SETTLE_DELAY: Duration = Duration::from_secs(1);
+/// The upper limit of the delay after which a flapping carrier counts as restored.
+const MAX_CARRIER_SETTLE_DELAY: Duration = Duration::from_secs(300);
+/// The period within which repeated losses of a carrier increase its settle delay.
+const CARRIER_FLAP_WINDOW: Duration = Duration::from_secs(600);
 
 /// The carrier history of one interface.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-struct Port {
+struct CarrierHistory {
     carrier: Carrier,
     since: Timestamp,
-    /// The times within [`FLAP_WINDOW`] at which the carrier returned after a loss, oldest first.
+    /// The times within [`CARRIER_FLAP_WINDOW`] at which the carrier returned after a loss, oldest first.
     flaps: Vec<Timestamp>,
     /// True if the carrier had settled before it was last lost.
     #[serde(rename = "was_back")]
@@ -49,7 +49,8 @@ struct Port {
 struct PingTarget {
     name: String,
     /// The send time of the newest echo request that was answered.
-    answered: Option<Timestamp>,
+    #[serde(rename = "answered")]
+    answered_sent_at: Option<Timestamp>,
     #[serde(default)]
     addresses: Vec<IpAddr>,
 }
@@ -57,7 +58,7 @@ struct PingTarget {
 /// The state of this node's own network.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Connectivity {
-    ports: BTreeMap<String, Port>,
+    ports: BTreeMap<String, CarrierHistory>,
     #[serde(rename = "homes")]
     address_interfaces: AddressInterfaces,
     /// The virtual IPs that this node held when their carrier returned, and has held ever since.
@@ -72,7 +73,8 @@ pub(crate) struct Connectivity {
     #[serde(default)]
     #[serde(rename = "members")]
     member_addresses: BTreeMap<IpAddr, NodeName>,
-    /// Each ping target with such an address, and the cluster node whose replies are therefore ignored.
+    /// Each ping target whose address belongs to a cluster node, with that node's name. Replies from such an address
+    /// are ignored.
     #[serde(default)]
     #[serde(rename = "own_pings")]
     member_targets: BTreeSet<(String, NodeName)>,
@@ -97,13 +99,13 @@ pub(crate) struct Connectivity {
     pub probes: AddressProbes,
     /// The configured scripts, and which of them are missing on this node.
     #[serde(default)]
-    pub scripts: Scripts,
+    pub scripts: InstalledScripts,
     /// Interfaces that groups may create.
     #[serde(default, skip_serializing_if = "AwaitedInterfaces::is_empty")]
     pub awaited: AwaitedInterfaces,
     /// Virtual IPs that nodes have although Hearth did not add them.
-    #[serde(default, skip_serializing_if = "ForeignReports::is_empty")]
-    pub foreign: ForeignReports,
+    #[serde(default, skip_serializing_if = "ForeignAddressReports::is_empty")]
+    pub foreign: ForeignAddressReports,
     /// When each peer last began to report resources that it cannot serve, for example because it has lost a carrier.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     peer_faults: BTreeMap<NodeName, Timestamp>,
@@ -126,9 +128,9 @@ impl Connectivity {
             path_interfaces: BTreeSet::new(),
             has_no_open_path: false,
             probes: AddressProbes::default(),
-            scripts: Scripts::default(),
+            scripts: InstalledScripts::default(),
             awaited: AwaitedInterfaces::default(),
-            foreign: ForeignReports::default(),
+            foreign: ForeignAddressReports::default(),
             peer_faults: BTreeMap::new(),
         };
         connectivity.reconfigure(config, digest);
@@ -149,9 +151,13 @@ impl Connectivity {
         self.peer_faults.retain(|node, _| config.nodes.contains(node));
 
         for target in config.ping_targets.iter().filter(|target| target.is_usable()) {
-            let answered =
-                old.iter().find(|previous| previous.name == target.name).and_then(|previous| previous.answered);
-            self.targets.push(PingTarget { name: target.name.clone(), answered, addresses: target.addresses.clone() });
+            let answered_sent_at =
+                old.iter().find(|previous| previous.name == target.name).and_then(|previous| previous.answered_sent_at);
+            self.targets.push(PingTarget {
+                name: target.name.clone(),
+                answered_sent_at,
+                addresses: target.addresses.clone(),
+            });
         }
         self.exclude_member_targets();
     }
@@ -164,7 +170,7 @@ impl Connectivity {
         }
         self.member_addresses.insert(address, node.clone());
         self.exclude_member_targets();
-        // The set of targets has changed, so the majority begins again.
+        // The set of ping targets has changed, so the time for which a majority of them has replied starts again.
         self.majority_since = Some(now);
         true
     }
@@ -215,7 +221,8 @@ impl Connectivity {
             // The first report gives the initial state. A carrier that is present then need not settle, and an absence
             // is timed from now.
             let since = if carrier == Carrier::Down { now } else { Timestamp::ZERO };
-            self.ports.insert(interface.to_owned(), Port { carrier, since, flaps: Vec::new(), was_settled: false });
+            self.ports
+                .insert(interface.to_owned(), CarrierHistory { carrier, since, flaps: Vec::new(), was_settled: false });
             return true;
         };
         if port.carrier == carrier {
@@ -224,14 +231,14 @@ impl Connectivity {
 
         let was_lost = port.carrier == Carrier::Down && now.since(port.since) >= grace;
         if was_lost {
-            port.flaps.retain(|at| now.since(*at) < FLAP_WINDOW);
+            port.flaps.retain(|at| now.since(*at) < CARRIER_FLAP_WINDOW);
             if port.flaps.len() < 16 {
                 port.flaps.push(now);
             }
         }
 
         if carrier == Carrier::Down {
-            port.was_settled = Self::is_settled(port, now);
+            port.was_settled = Self::is_carrier_settled(port, now);
         }
         port.since = now;
         port.carrier = carrier;
@@ -242,10 +249,11 @@ impl Connectivity {
         true
     }
 
-    /// Lets the virtual IPs that this node holds stay on an interface whose carrier has returned.
+    /// Lets the virtual IPs that this node holds stay on an interface whose carrier has returned, although the carrier
+    /// has not settled yet.
     ///
-    /// Addresses that arrive later are not exempt. Otherwise an address would be wanted here while it is elsewhere, and
-    /// no longer once it has arrived.
+    /// Addresses that arrive later get no such exemption. Otherwise, the planner's preference for this node would
+    /// depend on where the address currently is, and the address could move back and forth.
     pub(crate) fn on_carrier_restored(&mut self, interface: &str, is_held: impl Fn(&ResourceId) -> bool) {
         self.kept_addresses
             .extend(self.address_interfaces.addresses_on(interface).filter(|resource| is_held(resource)).cloned());
@@ -256,19 +264,21 @@ impl Connectivity {
         !self.kept_addresses.is_empty()
     }
 
-    /// Ends the exemption of the addresses that this node no longer holds, or whose carrier has settled. An address
-    /// that has left may return only to a settled carrier.
+    /// Removes the virtual IPs that this node no longer holds, or whose carrier has settled, from those that may stay
+    /// on an unsettled carrier. An address that has moved away may return only after the carrier has settled.
     pub(crate) fn prune_kept_addresses(&mut self, now: Timestamp, is_held: impl Fn(&ResourceId) -> bool) {
         let mut kept_addresses = std::mem::take(&mut self.kept_addresses);
         let port = |resource: &ResourceId| self.ports.get(self.address_interface(resource)?);
-        kept_addresses
-            .retain(|resource| is_held(resource) && port(resource).is_some_and(|port| !Self::is_settled(port, now)));
+        kept_addresses.retain(|resource| {
+            is_held(resource) && port(resource).is_some_and(|port| !Self::is_carrier_settled(port, now))
+        });
         self.kept_addresses = kept_addresses;
     }
 
     /// Returns the virtual IPs that this node cannot serve only because their carrier has not settled yet.
     pub(crate) fn unsettled_addresses(&self, now: Timestamp) -> impl Iterator<Item = &ResourceId> {
-        let is_settling = move |port: &Port| port.carrier != Carrier::Down && !Self::is_settled(port, now);
+        let is_settling =
+            move |port: &CarrierHistory| port.carrier != Carrier::Down && !Self::is_carrier_settled(port, now);
         let waiting =
             self.address_interfaces.interfaces().filter(move |(name, _)| self.port(*name).is_some_and(is_settling));
         waiting.flat_map(|(_, resources)| resources).filter(|resource| !self.is_exempt_from_settling(resource))
@@ -309,12 +319,12 @@ impl Connectivity {
     }
 
     /// Returns the interfaces that carry heartbeats, each with its virtual IPs.
-    pub(crate) fn shared_interfaces(&self) -> impl Iterator<Item = (&str, &BTreeSet<ResourceId>)> {
+    pub(crate) fn heartbeat_interface_addresses(&self) -> impl Iterator<Item = (&str, &BTreeSet<ResourceId>)> {
         let named = self.address_interfaces.interfaces().filter_map(|(name, addresses)| Some((name?, addresses)));
         named.filter(|(name, _)| self.path_interfaces.contains(*name))
     }
 
-    fn port(&self, interface: Option<&str>) -> Option<&Port> {
+    fn port(&self, interface: Option<&str>) -> Option<&CarrierHistory> {
         self.ports.get(interface?)
     }
 
@@ -332,7 +342,7 @@ impl Connectivity {
 
         let had_majority = self.ping_majority_until(lease).is_some_and(|end| now < end);
         for entry in self.targets.iter_mut().filter(|entry| entry.name == target) {
-            entry.answered = entry.answered.max(Some(sent_at));
+            entry.answered_sent_at = entry.answered_sent_at.max(Some(sent_at));
         }
         let has_majority = self.ping_majority_until(lease).is_some_and(|end| now < end);
         if has_majority && !had_majority {
@@ -379,14 +389,14 @@ impl Connectivity {
     }
 
     /// Returns true if a port has had carrier for long enough to count as restored.
-    fn is_settled(port: &Port, now: Timestamp) -> bool {
+    fn is_carrier_settled(port: &CarrierHistory, now: Timestamp) -> bool {
         let settled = port.flaps.last().is_none_or(|restored_at| now.since(*restored_at) >= Self::settle_delay(port));
         port.carrier != Carrier::Down && settled
     }
 
-    fn settle_delay(port: &Port) -> Duration {
-        let doubled = SETTLE_DELAY * (1 << port.flaps.len().saturating_sub(1).min(9));
-        doubled.min(SETTLE_DELAY_MAX)
+    fn settle_delay(port: &CarrierHistory) -> Duration {
+        let doubled = CARRIER_SETTLE_DELAY * (1 << port.flaps.len().saturating_sub(1).min(9));
+        doubled.min(MAX_CARRIER_SETTLE_DELAY)
     }
 
     /// Returns true if an interface has been without carrier for at least `duration`.
@@ -396,19 +406,20 @@ impl Connectivity {
 
     /// Returns the resources that this node could not serve (R-MEM-7). These are missing scripts, and virtual IPs whose
     /// interface is missing, has been without carrier for `grace`, or has not settled yet.
-    pub(crate) fn unservable(&self, now: Timestamp, grace: Duration) -> BTreeSet<ResourceId> {
-        let mut unservable = self.scripts.missing().clone();
+    pub(crate) fn unservable_resources(&self, now: Timestamp, grace: Duration) -> BTreeSet<ResourceId> {
+        let mut unservable = self.scripts.missing_scripts().clone();
         for (interface, resources) in self.address_interfaces.interfaces() {
             let (all_are_servable, exempt_are_servable) = match self.port(interface) {
-                // A loss that may be over in a moment causes no move in either direction. A carrier that had not
-                // settled yet does not become usable by being lost again.
+                // A carrier loss that is shorter than `grace` may be transient, so it neither moves addresses away nor
+                // lets new ones in. In particular, a carrier that had not settled before the loss stays unusable for
+                // new addresses.
                 Some(port) if port.carrier == Carrier::Down => {
                     let is_short = now.since(port.since) < grace;
                     (is_short && port.was_settled, is_short)
                 }
-                // Nothing moves to a carrier that has not settled. Addresses that are already here stay, and those that
-                // no other node could serve may come.
-                Some(port) => (Self::is_settled(port, now), true),
+                // No address moves to a carrier that has not settled, with two exceptions: addresses that are already
+                // here stay, and those that no other node could serve may move here.
+                Some(port) => (Self::is_carrier_settled(port, now), true),
                 None => (interface.is_some(), false),
             };
             if !all_are_servable {
@@ -435,7 +446,7 @@ impl Connectivity {
     }
 
     /// Returns the ports of the heartbeat paths and of the addresses in `held`. A port may appear more than once.
-    fn relevant_ports<'a>(&'a self, held: &'a BTreeSet<ResourceId>) -> impl Iterator<Item = &'a Port> {
+    fn relevant_ports<'a>(&'a self, held: &'a BTreeSet<ResourceId>) -> impl Iterator<Item = &'a CarrierHistory> {
         let interfaces = held.iter().filter_map(|resource| self.address_interface(resource));
         self.path_interfaces.iter().map(String::as_str).chain(interfaces).filter_map(|name| self.ports.get(name))
     }
@@ -467,29 +478,38 @@ impl Connectivity {
 
     /// Returns the number of ping targets that answered a request sent within `duration`, and the total number of
     /// targets.
-    pub(crate) fn pings(&self, now: Timestamp, duration: Duration) -> (u16, u16) {
-        let reached = self.targets.iter().filter(|target| Self::is_reached(target, now, duration)).count();
+    pub(crate) fn ping_counts(&self, now: Timestamp, duration: Duration) -> (u16, u16) {
+        let reached =
+            self.targets.iter().filter(|target| Self::is_ping_target_reachable(target, now, duration)).count();
         (reached as u16, self.targets.len() as u16)
     }
 
     /// Returns the time until which more than half of the ping targets have answered a request sent within `duration`.
     pub(crate) fn ping_majority_until(&self, duration: Duration) -> Option<Timestamp> {
-        let mut answered: Vec<Timestamp> = self.targets.iter().filter_map(|target| target.answered).collect();
+        let mut answered: Vec<Timestamp> = self.targets.iter().filter_map(|target| target.answered_sent_at).collect();
         answered.sort_unstable_by(|a, b| b.cmp(a));
         // The (n/2 + 1)-th newest reply determines when the majority ends.
         answered.get(self.targets.len() / 2).map(|at| *at + duration)
     }
 
     /// Returns the name of each ping target, whether it is reachable, and the age of its newest answered request.
-    pub(crate) fn targets(&self, now: Timestamp, duration: Duration) -> Vec<(String, bool, Option<Duration>)> {
+    pub(crate) fn ping_target_states(
+        &self,
+        now: Timestamp,
+        duration: Duration,
+    ) -> Vec<(String, bool, Option<Duration>)> {
         let view = |target: &PingTarget| {
-            (target.name.clone(), Self::is_reached(target, now, duration), target.answered.map(|at| now.since(at)))
+            (
+                target.name.clone(),
+                Self::is_ping_target_reachable(target, now, duration),
+                target.answered_sent_at.map(|at| now.since(at)),
+            )
         };
         self.targets.iter().map(view).collect()
     }
 
-    fn is_reached(target: &PingTarget, now: Timestamp, duration: Duration) -> bool {
-        target.answered.is_some_and(|at| now.since(at) < duration)
+    fn is_ping_target_reachable(target: &PingTarget, now: Timestamp, duration: Duration) -> bool {
+        target.answered_sent_at.is_some_and(|at| now.since(at) < duration)
     }
 
     /// Returns the next time at which the passage of time alone could change the result of a query.
@@ -504,7 +524,7 @@ impl Connectivity {
             let settled_at = port.flaps.last().map(|at| *at + Self::settle_delay(port));
             [Some(port.since + grace), Some(port.since + lease), settled_at]
         });
-        let answers = self.targets.iter().filter_map(|target| target.answered);
+        let answers = self.targets.iter().filter_map(|target| target.answered_sent_at);
         let targets = answers.flat_map(|at| [Some(at + deadping), Some(at + lease)]);
         ports
             .chain(targets)

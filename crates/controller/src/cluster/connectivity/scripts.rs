@@ -8,11 +8,11 @@ use std::collections::BTreeSet;
 
 /// The scripts in this node's configuration.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Scripts {
+pub(crate) struct InstalledScripts {
     #[serde(rename = "named")]
-    configured: BTreeSet<ResourceId>,
+    configured_scripts: BTreeSet<ResourceId>,
     #[serde(rename = "lacking")]
-    missing: BTreeSet<ResourceId>,
+    missing_scripts: BTreeSet<ResourceId>,
     /// The digest of the resources that ignores where their scripts are installed.
     #[serde(rename = "anywhere")]
     pub portable_digest: u64,
@@ -29,47 +29,47 @@ pub(crate) fn portable_resource_digest(config: &Config, digest: u64) -> u64 {
     let mut config = config.clone();
     let specs = config.resources.groups.iter_mut().flat_map(|group| &mut group.resources);
     specs.filter(|spec| spec.class == AgentClass::Lsb).for_each(|spec| spec.class = AgentClass::Heartbeat);
-    hearth_config::digest(&config).1
+    hearth_config::config_digests(&config).1
 }
 
-impl Scripts {
+impl InstalledScripts {
     /// Applies a new configuration. `digest` is the digest of its resources.
     pub(super) fn reconfigure(&mut self, config: &Config, digest: u64) {
         let scripts = config.resources.resources().filter(|(_, spec)| matches!(spec.kind, ResourceKind::Script));
-        self.configured = scripts.map(|(_, spec)| spec.id.clone()).collect();
-        self.missing.retain(|id| self.configured.contains(id));
+        self.configured_scripts = scripts.map(|(_, spec)| spec.id.clone()).collect();
+        self.missing_scripts.retain(|id| self.configured_scripts.contains(id));
         self.portable_digest = portable_resource_digest(config, digest);
     }
 
     /// Records whether a script is installed. Returns false if `resource` is not a configured script.
     pub(super) fn set_installed(&mut self, resource: &ResourceId, is_installed: bool) -> bool {
-        if !self.configured.contains(resource) {
+        if !self.configured_scripts.contains(resource) {
             return false;
         }
         match is_installed {
-            true => self.missing.remove(resource),
-            false => self.missing.insert(resource.clone()),
+            true => self.missing_scripts.remove(resource),
+            false => self.missing_scripts.insert(resource.clone()),
         };
         true
     }
 
     /// Returns the configured scripts that are not installed on this node.
-    pub(crate) fn missing(&self) -> &BTreeSet<ResourceId> {
-        &self.missing
+    pub(crate) fn missing_scripts(&self) -> &BTreeSet<ResourceId> {
+        &self.missing_scripts
     }
 
     /// Copies agent classes from the cluster's `current` model into a new `model`. This node cannot determine the class
     /// of a script that it lacks, and a changed class would restart the resource.
     pub(crate) fn keep_agent_classes(&self, model: &mut ResourceModel, current: &hearth_cib::IndexedModel) {
         let specs = model.groups.iter_mut().flat_map(|group| &mut group.resources);
-        for spec in specs.filter(|spec| self.configured.contains(&spec.id)) {
+        for spec in specs.filter(|spec| self.configured_scripts.contains(&spec.id)) {
             let previous = current
                 .resource(&spec.id)
                 .map(|(_, previous)| previous)
                 .filter(|previous| previous.agent == spec.agent);
             let Some(previous) = previous else { continue };
             // The Heartbeat class searches all script directories, so it finds the script wherever it is installed.
-            if self.missing.contains(&spec.id) || previous.class == AgentClass::Heartbeat {
+            if self.missing_scripts.contains(&spec.id) || previous.class == AgentClass::Heartbeat {
                 spec.class = previous.class;
             }
         }

@@ -1,7 +1,7 @@
 //! Attribute sets: `<instance_attributes>`, `<meta_attributes>`, `<utilization>` and `<cluster_property_set>`.
 
-use super::Translator;
-use super::input::Tag;
+use super::XmlTranslator;
+use super::input::XmlElement;
 use super::output::token;
 use alloc::collections::BTreeSet;
 use alloc::format;
@@ -12,31 +12,32 @@ use hearth_model::Name;
 use hearth_model::Score;
 
 /// The property set that takes precedence over all others.
-const BOOTSTRAP: &str = "cib-bootstrap-options";
+const BOOTSTRAP_SET_ID: &str = "cib-bootstrap-options";
 
 /// One attribute set in crm syntax.
 pub(super) struct AttributeSet<'a> {
-    pub(super) source: Tag<'a>,
+    pub(super) source: XmlElement<'a>,
     /// The tokens of the set's rule, starting with `rule`. Empty if the set always applies.
     pub(super) rule: Vec<Name>,
     /// The `NAME=VALUE` tokens; never empty.
     pub(super) pairs: Vec<Name>,
 }
 
-impl<'a> Translator<'a> {
-    /// Resolves references, and sorts sets by precedence. Of two sets with equal scores, Pacemaker 2.1.5 prefers the later one.
-    /// Other versions prefer the earlier one, so a set with a rule comes first, where its rule is reported and not dropped.
-    fn sort_by_precedence(&mut self, sets: Vec<Tag<'a>>) -> Vec<Tag<'a>> {
+impl<'a> XmlTranslator<'a> {
+    /// Resolves references, and sorts attribute sets by precedence. If two sets have equal scores, Pacemaker 2.1.5
+    /// prefers the later one, but other versions prefer the earlier one. A set with a rule is therefore sorted first
+    /// among equals. That way its rule is reported, instead of the set being dropped as overridden.
+    fn sort_by_precedence(&mut self, sets: Vec<XmlElement<'a>>) -> Vec<XmlElement<'a>> {
         let mut ranked = Vec::new();
         for set in sets.into_iter().rev() {
-            let Some(set) = self.input.resolve(set) else { continue };
+            let Some(set) = self.input.resolve_id_ref(set) else { continue };
             match self.input.value(set, "score").map_or(Some(Score::default()), Score::parse) {
-                Some(score) => ranked.push((set.attribute("id") != Some(BOOTSTRAP), Reverse(score), set)),
-                None => self.input.reject(set, "has an invalid score"),
+                Some(score) => ranked.push((set.attribute("id") != Some(BOOTSTRAP_SET_ID), Reverse(score), set)),
+                None => self.input.reject_element(set, "has an invalid score"),
             }
         }
 
-        let has_rule = |set: &Tag<'a>| set.children().any(|child| child.has_tag_name("rule"));
+        let has_rule = |set: &XmlElement<'a>| set.children().any(|child| child.has_tag_name("rule"));
         ranked.sort_by_key(|(is_ordinary, score, set)| (*is_ordinary, *score, !has_rule(set)));
         ranked.into_iter().map(|(.., set)| set).collect()
     }
@@ -45,13 +46,13 @@ impl<'a> Translator<'a> {
     ///
     /// A pair is omitted if an earlier set always overrides it, so the result does not depend on which duplicate a reader
     /// prefers.
-    pub(super) fn attribute_sets(&mut self, lists: Vec<Vec<Tag<'a>>>) -> Vec<AttributeSet<'a>> {
+    pub(super) fn attribute_sets(&mut self, lists: Vec<Vec<XmlElement<'a>>>) -> Vec<AttributeSet<'a>> {
         let (mut translated, mut unconditional) = (Vec::new(), BTreeSet::new());
         for source in lists.into_iter().flat_map(|sets| self.sort_by_precedence(sets)).collect::<Vec<_>>() {
-            let rule = match self.input.child(source, "rule").map(|rule| self.rule(rule, None)) {
+            let rule = match self.input.child(source, "rule").map(|rule| self.rule_tokens(rule, None)) {
                 Some(Some(rule)) => rule,
                 Some(None) => {
-                    self.input.reject(source, "depends on a rule that is left out");
+                    self.input.reject_element(source, "depends on a rule that is left out");
                     continue;
                 }
                 None => Vec::new(),
@@ -62,7 +63,7 @@ impl<'a> Translator<'a> {
                 let Some((name, value)) = self.read_nvpair(tag) else { continue };
                 if unconditional.contains(&name) || names.contains(&name) {
                     let set = self.input.value(source, "id").unwrap_or_default();
-                    self.output.comment(&format!("`{name}` of the set `{set}` is overridden by another value."));
+                    self.output.push_comment(&format!("`{name}` of the set `{set}` is overridden by another value."));
                 } else {
                     pairs.push(token(format!("{name}={value}"), tag));
                     names.insert(name);
@@ -80,31 +81,33 @@ impl<'a> Translator<'a> {
     }
 
     /// Returns the name and value of an `<nvpair>`. Returns `None` if the pair is invalid or keeps the default value.
-    fn read_nvpair(&mut self, tag: Tag<'a>) -> Option<(String, &'a str)> {
-        let target = self.input.resolve(tag)?;
-        let name = self.input.token(tag, "name").or_else(|| self.input.required(target, "name"))?.text;
+    fn read_nvpair(&mut self, tag: XmlElement<'a>) -> Option<(String, &'a str)> {
+        let target = self.input.resolve_id_ref(tag)?;
+        let name = self.input.token(tag, "name").or_else(|| self.input.required_token(target, "name"))?.text;
         if name.is_empty() || name.contains('=') || name.starts_with('$') {
-            self.input.reject(tag, "has a name that crm syntax cannot express");
+            self.input.reject_element(tag, "has a name that crm syntax cannot express");
             return None;
         }
 
         let value = self.input.value(tag, "value").or_else(|| self.input.value(target, "value"));
         let value = value.filter(|value| !value.eq_ignore_ascii_case("#default"));
         if value.is_none() {
-            self.output.comment(&format!("`{name}` has no value of its own, so the default applies."));
+            self.output.push_comment(&format!("`{name}` has no value of its own, so the default applies."));
         }
         Some((name, value?))
     }
 
-    /// Translates the sets called `element` of one object into sections that begin with `keyword`.
-    pub(super) fn sections_of(&mut self, owner: Tag<'a>, element: &str, keyword: &str) -> Vec<Name> {
+    /// Translates the attribute sets of `owner` whose XML name is `element` into crm sections that begin with
+    /// `keyword`.
+    pub(super) fn sections_of(&mut self, owner: XmlElement<'a>, element: &str, keyword: &str) -> Vec<Name> {
         let sets = self.input.children(owner, &[element]);
-        sections(keyword, self.attribute_sets([sets].into()))
+        section_tokens(keyword, self.attribute_sets([sets].into()))
     }
 }
 
-/// Returns one section that begins with `keyword`, or one with a score for each set if any of them has a rule.
-pub(super) fn sections(keyword: &str, mut sets: Vec<AttributeSet<'_>>) -> Vec<Name> {
+/// Returns the tokens of attribute sets in crm syntax. Without rules, the sets are merged into one section that begins
+/// with `keyword`. If any set has a rule, each set gets its own section with a score.
+pub(super) fn section_tokens(keyword: &str, mut sets: Vec<AttributeSet<'_>>) -> Vec<Name> {
     let (mut tokens, count) = (Vec::new(), sets.len());
     let has_rules = sets.iter().any(|set| !set.rule.is_empty());
     if !has_rules {

@@ -1,6 +1,6 @@
 //! Provides access to the XML and records which parts were used, so that nothing can be dropped silently.
 
-use crate::report::Report;
+use crate::report::DiagnosticCollector;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;
@@ -10,30 +10,31 @@ use hearth_model::Name;
 use roxmltree::{Document, Node};
 
 /// An XML element.
-pub(super) type Tag<'a> = Node<'a, 'a>;
+pub(super) type XmlElement<'a> = Node<'a, 'a>;
 
 /// The maximum number of bytes that references (`id-ref`, templates, inherited parameters) may add to a document.
-const EXPANSION_MAX: usize = 32 << 20;
-/// The cost of visiting one XML node, counted against [`EXPANSION_MAX`], in bytes.
-const NODE_COST: usize = 16;
-const REMEDY: &str = "remove it from the XML, or run `hearth configure to-crm FILE` and complete the result by hand";
+const MAX_EXPANSION_BYTES: usize = 32 << 20;
+/// The cost of visiting one XML node, counted against [`MAX_EXPANSION_BYTES`], in bytes.
+const XML_NODE_COST_BYTES: usize = 16;
+const OMISSION_REMEDY: &str =
+    "remove it from the XML, or run `hearth configure to-crm FILE` and complete the result by hand";
 
-/// A document, and the parts of it that have been used.
-pub(super) struct Input<'a> {
-    root: Tag<'a>,
+/// An XML document, with a record of the parts that the translation has used.
+pub(super) struct TrackedXml<'a> {
+    root: XmlElement<'a>,
     /// The elements by name and id. Among duplicates, the first one is used.
-    elements_by_id: BTreeMap<(&'a str, &'a str), Tag<'a>>,
+    elements_by_id: BTreeMap<(&'a str, &'a str), XmlElement<'a>>,
     /// The start offsets of the elements, attributes and comments that have been used.
-    used: BTreeSet<usize>,
+    used_offsets: BTreeSet<usize>,
     /// The start offsets of the elements whose content needs no translation, or has been reported as a whole.
-    skipped: BTreeSet<usize>,
+    skipped_offsets: BTreeSet<usize>,
     /// The title and remedy of each explicit omission, by its byte range.
     omissions: BTreeMap<(usize, usize), (String, &'static str)>,
     /// The number of bytes that may still be read. At zero, all elements appear to have no content and no attributes.
-    budget: usize,
+    remaining_bytes: usize,
 }
 
-impl<'a> Input<'a> {
+impl<'a> TrackedXml<'a> {
     pub(super) fn new(document: &'a Document<'a>) -> Self {
         let (root, mut elements_by_id) = (document.root_element(), BTreeMap::new());
         for tag in root.descendants().filter(|tag| !tag.has_attribute("id-ref")) {
@@ -42,118 +43,135 @@ impl<'a> Input<'a> {
             }
         }
 
-        let (used, skipped, omissions) = ([root.range().start].into(), BTreeSet::new(), BTreeMap::new());
-        Input { root, elements_by_id, used, skipped, omissions, budget: EXPANSION_MAX + 8 * root.range().len() }
+        let (used_offsets, skipped_offsets, omissions) =
+            ([root.range().start].into(), BTreeSet::new(), BTreeMap::new());
+        TrackedXml {
+            root,
+            elements_by_id,
+            used_offsets,
+            skipped_offsets,
+            omissions,
+            remaining_bytes: MAX_EXPANSION_BYTES + 8 * root.range().len(),
+        }
     }
 
     /// Counts XML nodes against the budget. Returns false if it is exhausted.
     pub(super) fn charge_nodes(&mut self, nodes: usize) -> bool {
-        self.budget = self.budget.saturating_sub(NODE_COST * nodes);
-        self.budget > 0
+        self.remaining_bytes = self.remaining_bytes.saturating_sub(XML_NODE_COST_BYTES * nodes);
+        self.remaining_bytes > 0
     }
 
     /// Counts the children of an element against the budget. Returns false if it is exhausted.
-    fn charge_children(&mut self, tag: Tag<'a>) -> bool {
-        self.budget > 0 && self.charge_nodes(tag.children().count())
+    fn charge_children(&mut self, tag: XmlElement<'a>) -> bool {
+        self.remaining_bytes > 0 && self.charge_nodes(tag.children().count())
     }
 
     /// Returns the child elements that have one of these names, in document order.
-    pub(super) fn children(&mut self, tag: Tag<'a>, names: &[&str]) -> Vec<Tag<'a>> {
+    pub(super) fn children(&mut self, tag: XmlElement<'a>, names: &[&str]) -> Vec<XmlElement<'a>> {
         if !self.charge_children(tag) {
             return Vec::new();
         }
         let found: Vec<_> = tag.children().filter(|child| names.contains(&child.tag_name().name())).collect();
-        self.used.extend(found.iter().map(|child| child.range().start));
+        self.used_offsets.extend(found.iter().map(|child| child.range().start));
         found
     }
 
-    /// Returns the first child element with this name. A second one stays unused.
-    pub(super) fn child(&mut self, tag: Tag<'a>, name: &str) -> Option<Tag<'a>> {
+    /// Returns the first child element with this name. Further children with the name are not marked as used, so they
+    /// are reported as omitted.
+    pub(super) fn child(&mut self, tag: XmlElement<'a>, name: &str) -> Option<XmlElement<'a>> {
         if !self.charge_children(tag) {
             return None;
         }
 
         let found = tag.children().find(|child| child.has_tag_name(name))?;
-        self.used.insert(found.range().start);
+        self.used_offsets.insert(found.range().start);
         Some(found)
     }
 
     /// Returns the value of an attribute.
-    pub(super) fn value(&mut self, tag: Tag<'a>, key: &str) -> Option<&'a str> {
+    pub(super) fn value(&mut self, tag: XmlElement<'a>, key: &str) -> Option<&'a str> {
         let attribute = tag.attribute_node(key)?;
-        self.used.insert(attribute.range().start);
-        self.budget = self.budget.saturating_sub(attribute.value().len());
-        (self.budget > 0).then(|| attribute.value())
+        self.used_offsets.insert(attribute.range().start);
+        self.remaining_bytes = self.remaining_bytes.saturating_sub(attribute.value().len());
+        (self.remaining_bytes > 0).then(|| attribute.value())
     }
 
     /// Returns the value of an attribute as a token.
-    pub(super) fn token(&mut self, tag: Tag<'a>, key: &str) -> Option<Name> {
+    pub(super) fn token(&mut self, tag: XmlElement<'a>, key: &str) -> Option<Name> {
         let range = tag.attribute_node(key)?.range_value();
         Some(Name { text: self.value(tag, key)?.into(), range })
     }
 
     /// Returns an attribute as the token `KEY=VALUE`.
-    pub(super) fn option(&mut self, tag: Tag<'a>, key: &str) -> Option<Name> {
+    pub(super) fn option(&mut self, tag: XmlElement<'a>, key: &str) -> Option<Name> {
         let range = tag.attribute_node(key)?.range();
         Some(Name { text: format!("{key}={}", self.value(tag, key)?), range })
     }
 
     /// Returns all attributes except the id, the description and those named in `except`, as `KEY=VALUE` tokens.
-    pub(super) fn options(&mut self, tag: Tag<'a>, except: &[&str]) -> Vec<Name> {
+    pub(super) fn options(&mut self, tag: XmlElement<'a>, except: &[&str]) -> Vec<Name> {
         let keys = tag.attributes().map(|attribute| attribute.name());
         let keys = keys.filter(|key| !matches!(*key, "id" | "description") && !except.contains(key));
         keys.filter_map(|key| self.option(tag, key)).collect()
     }
 
     /// Returns a required attribute. If it is missing, the element is reported as omitted.
-    pub(super) fn required(&mut self, tag: Tag<'a>, key: &str) -> Option<Name> {
+    pub(super) fn required_token(&mut self, tag: XmlElement<'a>, key: &str) -> Option<Name> {
         let found = self.token(tag, key);
         if found.is_none() {
-            self.reject(tag, &format!("has no `{key}` attribute"));
+            self.reject_element(tag, &format!("has no `{key}` attribute"));
         }
         found
     }
 
-    /// Like [`Input::required`], for the name of an object. Rejects a name that would read as other crm syntax.
-    pub(super) fn name(&mut self, tag: Tag<'a>, key: &str) -> Option<Name> {
-        let name = self.required(tag, key)?;
+    /// Returns a required attribute that holds the name of an object. Rejects the element if the name contains
+    /// characters that have a meaning in crm syntax.
+    pub(super) fn name_token(&mut self, tag: XmlElement<'a>, key: &str) -> Option<Name> {
+        let name = self.required_token(tag, key)?;
         let is_syntax = |character: char| character.is_whitespace() || "=:,/$()[]{}".contains(character);
         if name.text.is_empty() || name.text.contains(is_syntax) {
-            self.reject(tag, &format!("has the {key} `{}`, which is not a valid name", name.text.escape_debug()));
+            self.reject_element(
+                tag,
+                &format!("has the {key} `{}`, which is not a valid name", name.text.escape_debug()),
+            );
             return None;
         }
         Some(name)
     }
 
     /// Returns the element of this kind that has this id.
-    pub(super) fn find(&self, kind: &'a str, id: &'a str) -> Option<Tag<'a>> {
+    pub(super) fn find_by_id(&self, kind: &'a str, id: &'a str) -> Option<XmlElement<'a>> {
         self.elements_by_id.get(&(kind, id)).copied()
     }
 
     /// Follows the `id-ref` of an element, if it has one. Reports a dangling reference.
-    pub(super) fn resolve(&mut self, tag: Tag<'a>) -> Option<Tag<'a>> {
+    pub(super) fn resolve_id_ref(&mut self, tag: XmlElement<'a>) -> Option<XmlElement<'a>> {
         let Some(id) = self.value(tag, "id-ref") else { return Some(tag) };
-        let found = self.find(tag.tag_name().name(), id);
+        let found = self.find_by_id(tag.tag_name().name(), id);
         if found.is_none() {
-            self.reject(tag, &format!("refers to `{id}`, which does not exist"));
+            self.reject_element(tag, &format!("refers to `{id}`, which does not exist"));
         }
         found
     }
 
     /// Marks attributes that have no effect in Pacemaker as used.
-    pub(super) fn mark_used(&mut self, tag: Tag<'a>, keys: &[&str]) {
+    pub(super) fn mark_used(&mut self, tag: XmlElement<'a>, keys: &[&str]) {
         keys.iter().for_each(|key| _ = self.value(tag, key));
     }
 
     /// Marks an element as used, with all of its content.
-    pub(super) fn skip(&mut self, tag: Tag<'a>) {
-        self.skipped.insert(tag.range().start);
+    pub(super) fn skip(&mut self, tag: XmlElement<'a>) {
+        self.skipped_offsets.insert(tag.range().start);
     }
 
     /// Reports an element as omitted. `reason` continues the sentence "The element ...".
-    pub(super) fn reject(&mut self, tag: Tag<'a>, reason: &str) {
+    pub(super) fn reject_element(&mut self, tag: XmlElement<'a>, reason: &str) {
         self.skip(tag);
-        self.record_omission(&tag.range(), format!("{} is left out: it {reason}", describe(tag)), REMEDY);
+        self.record_omission(
+            &tag.range(),
+            format!("{} is left out: it {reason}", describe_element(tag)),
+            OMISSION_REMEDY,
+        );
     }
 
     /// Reports a part of the document as omitted. The part is reported once, however often it is referenced.
@@ -163,7 +181,7 @@ impl<'a> Input<'a> {
 
     /// Returns the comments directly before and inside an element, and its descriptions. Each text is returned only
     /// once.
-    pub(super) fn comments(&mut self, tag: Tag<'a>) -> Vec<&'a str> {
+    pub(super) fn comments(&mut self, tag: XmlElement<'a>) -> Vec<&'a str> {
         let mut nodes: Vec<_> = tag.prev_siblings().skip(1).take_while(|node| !node.is_element()).collect();
         nodes.reverse();
 
@@ -173,7 +191,7 @@ impl<'a> Input<'a> {
             let description =
                 node.attribute_node("description").map(|attribute| (attribute.range().start, attribute.value()));
             if let Some((start, text)) = comment.or(description)
-                && self.used.insert(start)
+                && self.used_offsets.insert(start)
             {
                 comments.push(text);
             }
@@ -182,9 +200,9 @@ impl<'a> Input<'a> {
     }
 
     /// Reports the explicit omissions, and every element, attribute and text that has not been used.
-    pub(super) fn finish(self, report: &mut Report) {
-        if self.budget == 0 {
-            let title = format!("the references in this XML expand to more than {} MiB", EXPANSION_MAX >> 20);
+    pub(super) fn report_unused(self, report: &mut DiagnosticCollector) {
+        if self.remaining_bytes == 0 {
+            let title = format!("the references in this XML expand to more than {} MiB", MAX_EXPANSION_BYTES >> 20);
             return report.error("bad-xml", &self.root.range(), title, "use fewer `id-ref` attributes");
         }
 
@@ -193,7 +211,12 @@ impl<'a> Input<'a> {
         }
 
         let mut omit = |range: Range<usize>, subject: String| {
-            report.unsupported("left-out", &range, format!("{subject} is left out: Hearth has no equivalent"), REMEDY);
+            report.unsupported(
+                "left-out",
+                &range,
+                format!("{subject} is left out: Hearth has no equivalent"),
+                OMISSION_REMEDY,
+            );
         };
 
         // The end of the last element whose content is not to be examined.
@@ -205,19 +228,26 @@ impl<'a> Input<'a> {
             }
             if !node.is_element() {
                 if node.is_pi() || node.text().is_some_and(|text| !text.trim().is_empty()) {
-                    omit(range, format!("the text inside {}", node.parent_element().map(describe).unwrap_or_default()));
+                    omit(
+                        range,
+                        format!("the text inside {}", node.parent_element().map(describe_element).unwrap_or_default()),
+                    );
                 }
-            } else if self.skipped.contains(&range.start) {
+            } else if self.skipped_offsets.contains(&range.start) {
                 skip_until = range.end;
-            } else if !self.used.contains(&range.start) {
+            } else if !self.used_offsets.contains(&range.start) {
                 skip_until = range.end;
-                omit(range, describe(node));
+                omit(range, describe_element(node));
             } else {
-                // An id that no definition needs only distinguishes XML elements, so it is not reported.
+                // An unused `id` attribute is not reported, because it only identifies the XML element and has no other
+                // effect.
                 let is_unused =
-                    |attribute: &roxmltree::Attribute<'_, '_>| !self.used.contains(&attribute.range().start);
+                    |attribute: &roxmltree::Attribute<'_, '_>| !self.used_offsets.contains(&attribute.range().start);
                 for attribute in node.attributes().filter(|attribute| attribute.name() != "id").filter(is_unused) {
-                    omit(attribute.range(), format!("the attribute `{}` of {}", attribute.name(), describe(node)));
+                    omit(
+                        attribute.range(),
+                        format!("the attribute `{}` of {}", attribute.name(), describe_element(node)),
+                    );
                 }
             }
         }
@@ -225,7 +255,7 @@ impl<'a> Input<'a> {
 }
 
 /// Returns the name and the id of an element, for messages.
-fn describe(tag: Tag<'_>) -> String {
+fn describe_element(tag: XmlElement<'_>) -> String {
     match tag.attribute("id") {
         Some(id) => format!("`<{} id=\"{}\">`", tag.tag_name().name(), id.escape_debug()),
         None => format!("`<{}>`", tag.tag_name().name()),

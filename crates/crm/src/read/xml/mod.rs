@@ -1,7 +1,8 @@
 //! Translation of a CIB, as `cibadmin -Q` and `pcs cluster cib` print it, into crm syntax.
 //!
-//! The translation is syntactic: only the crm reader interprets options, so XML and its translation cannot mean different
-//! things. The XML is read through [`Input`], which reports every element and attribute that the translation did not use.
+//! The translation is purely syntactic. Options are interpreted only by the crm parser, so the XML and its translation
+//! always mean the same. The XML is read through a wrapper that reports every element and attribute that the
+//! translation did not use.
 
 mod attributes;
 mod cluster;
@@ -12,14 +13,14 @@ mod resources;
 mod rules;
 
 use crate::CrmDiagnostic;
-use crate::report::Report;
+use crate::report::DiagnosticCollector;
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::ops::Range;
-use input::{Input, Tag};
-use output::Output;
+use input::{TrackedXml, XmlElement};
+use output::CrmTextBuilder;
 use roxmltree::{Document, Error};
 
 /// Attributes of `<cib>` that describe the document or the running cluster, not the configuration.
@@ -38,9 +39,9 @@ const DOCUMENT_ATTRIBUTES: [&str; 12] = [
     "execution-date",
 ];
 
-/// A CIB in crm syntax.
+/// The result of translating a CIB from XML into crm syntax.
 #[derive(Clone, Debug, Default)]
-pub struct Translation {
+pub struct XmlTranslation {
     /// The definitions, one per line.
     pub text: String,
     /// Diagnostics for everything that the text omits, with positions in the XML. The translation is complete if this
@@ -50,9 +51,9 @@ pub struct Translation {
     origins: Vec<(usize, Range<usize>)>,
 }
 
-impl Translation {
+impl XmlTranslation {
     /// Returns the part of the XML that the token at this offset of the text came from.
-    pub fn origin(&self, offset: usize) -> Range<usize> {
+    pub fn source_range(&self, offset: usize) -> Range<usize> {
         let after = self.origins.partition_point(|(start, _)| *start <= offset);
         self.origins.get(after.saturating_sub(1)).map_or(0..0, |(_, origin)| origin.clone())
     }
@@ -64,26 +65,29 @@ pub fn is_xml(text: &str) -> bool {
 }
 
 /// Translates a CIB into crm syntax. The status section is not configuration, and is skipped.
-pub fn translate(xml: &str) -> Translation {
-    let mut report = Report::default();
-    let mut translation = Translation::default();
+pub fn translate_xml(xml: &str) -> XmlTranslation {
+    let mut report = DiagnosticCollector::default();
+    let mut translation = XmlTranslation::default();
     match Document::parse(xml) {
         Ok(document) => {
-            let mut translator =
-                Translator { input: Input::new(&document), output: Output::default(), inherited: BTreeMap::new() };
+            let mut translator = XmlTranslator {
+                input: TrackedXml::new(&document),
+                output: CrmTextBuilder::default(),
+                inherited_sets_cache: BTreeMap::new(),
+            };
             if let Some(configuration) = translator.find_configuration(document.root_element(), &mut report) {
                 translator.translate_configuration(configuration);
-                translator.input.finish(&mut report);
-                (translation.text, translation.origins) = translator.output.finish();
+                translator.input.report_unused(&mut report);
+                (translation.text, translation.origins) = translator.output.into_parts();
             }
         }
         Err(error) => report_syntax_error(xml, &error, &mut report),
     }
 
-    Translation { diagnostics: report.finish(), ..translation }
+    XmlTranslation { diagnostics: report.into_diagnostics(), ..translation }
 }
 
-fn report_syntax_error(text: &str, error: &Error, report: &mut Report) {
+fn report_syntax_error(text: &str, error: &Error, report: &mut DiagnosticCollector) {
     let position = error.pos();
     let preceding_lines = text.split_inclusive('\n').take((position.row as usize).saturating_sub(1));
     let line_start: usize = preceding_lines.map(str::len).sum();
@@ -98,16 +102,16 @@ fn report_syntax_error(text: &str, error: &Error, report: &mut Report) {
 }
 
 /// The state of one translation. Each kind of definition has its methods in a module of its own.
-struct Translator<'a> {
-    input: Input<'a>,
-    output: Output,
+struct XmlTranslator<'a> {
+    input: TrackedXml<'a>,
+    output: CrmTextBuilder,
     /// The parameter sets of groups and clones, cached by the element's offset so that a large group is searched only
     /// once.
-    inherited: BTreeMap<usize, Vec<Tag<'a>>>,
+    inherited_sets_cache: BTreeMap<usize, Vec<XmlElement<'a>>>,
 }
 
-impl<'a> Translator<'a> {
-    fn find_configuration(&mut self, root: Tag<'a>, report: &mut Report) -> Option<Tag<'a>> {
+impl<'a> XmlTranslator<'a> {
+    fn find_configuration(&mut self, root: XmlElement<'a>, report: &mut DiagnosticCollector) -> Option<XmlElement<'a>> {
         let found = match root.tag_name().name() {
             "cib" => {
                 self.input.mark_used(root, &DOCUMENT_ATTRIBUTES);
@@ -126,12 +130,17 @@ impl<'a> Translator<'a> {
     }
 
     /// Returns the elements with one of these names in all sections called `section`.
-    fn section_elements(&mut self, configuration: Tag<'a>, section: &str, names: &[&str]) -> Vec<Tag<'a>> {
+    fn section_elements(
+        &mut self,
+        configuration: XmlElement<'a>,
+        section: &str,
+        names: &[&str],
+    ) -> Vec<XmlElement<'a>> {
         let sections = self.input.children(configuration, &[section]);
         sections.into_iter().flat_map(|tag| self.input.children(tag, names)).collect()
     }
 
-    fn translate_configuration(&mut self, configuration: Tag<'a>) {
+    fn translate_configuration(&mut self, configuration: XmlElement<'a>) {
         for node in self.section_elements(configuration, "nodes", &["node"]) {
             self.translate_node(node);
         }
@@ -165,23 +174,23 @@ impl<'a> Translator<'a> {
             self.translate_alert(alert);
         }
 
-        // Marks `<acls>` itself as used, because an empty section loses nothing. Its content has no translation, and is
-        // reported element by element.
+        // Mark the `<acls>` element as used, so that an empty section is not reported. Its children cannot be
+        // translated, and each of them is reported as omitted.
         self.section_elements(configuration, "acls", &[]);
 
         if resources::needs_commit(&resources) {
-            self.output.comment("`commit` keeps the resources in this order, which decides ties in placement.");
-            self.emit(configuration, [output::token("commit", configuration)].into());
+            self.output.push_comment("`commit` keeps the resources in this order, which decides ties in placement.");
+            self.emit_definition(configuration, [output::token("commit", configuration)].into());
         }
     }
 
     /// Writes the definition that `source` translates to, after the description and the comments of `source`.
-    fn emit(&mut self, source: Tag<'a>, tokens: Vec<hearth_model::Name>) {
+    fn emit_definition(&mut self, source: XmlElement<'a>, tokens: Vec<hearth_model::Name>) {
         for comment in self.input.comments(source) {
-            self.output.comment(comment);
+            self.output.push_comment(comment);
         }
 
-        for token in self.output.definition(tokens) {
+        for token in self.output.push_definition(tokens) {
             let name = token.text.split_once('=').map_or("this value".to_string(), |(name, _)| format!("`{name}`"));
             let title = format!("{name} contains a character that crm syntax cannot express, and is left out");
             self.input.record_omission(

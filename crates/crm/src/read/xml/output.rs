@@ -1,33 +1,33 @@
 //! Builds the text of a translation, and records the source of each token.
 
-use super::input::Tag;
-use crate::read::definitions;
+use super::input::XmlElement;
+use crate::read::split_definitions;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::ops::Range;
 use hearth_model::Name;
 
-/// Returns a token that stands for an element as a whole.
-pub(super) fn token(text: impl Into<String>, source: Tag<'_>) -> Name {
+/// Creates a token whose source position is the whole XML element.
+pub(super) fn token(text: impl Into<String>, source: XmlElement<'_>) -> Name {
     Name { text: text.into(), range: source.range() }
 }
 
 /// Returns the token with `suffix` appended.
-pub(super) fn suffixed(mut token: Name, suffix: &str) -> Name {
+pub(super) fn with_suffix(mut token: Name, suffix: &str) -> Name {
     token.text.push_str(suffix);
     token
 }
 
 #[derive(Default)]
-pub(super) struct Output {
+pub(super) struct CrmTextBuilder {
     text: String,
     origins: Vec<(usize, Range<usize>)>,
 }
 
-impl Output {
+impl CrmTextBuilder {
     /// Appends comment lines.
-    pub(super) fn comment(&mut self, text: &str) {
+    pub(super) fn push_comment(&mut self, text: &str) {
         for line in text.lines().map(|line| line.trim().trim_start_matches('#').trim()).filter(|line| !line.is_empty())
         {
             self.text.push_str("# ");
@@ -38,7 +38,7 @@ impl Output {
 
     /// Appends a definition as one line. Returns the tokens that were omitted because the lexer would not read them
     /// back unchanged.
-    pub(super) fn definition(&mut self, tokens: Vec<Name>) -> Vec<Name> {
+    pub(super) fn push_definition(&mut self, tokens: Vec<Name>) -> Vec<Name> {
         let (start, mut omitted) = (self.text.len(), Vec::new());
         for token in tokens {
             let Some(quoted) = quote_token(&token.text) else {
@@ -55,7 +55,7 @@ impl Output {
         omitted
     }
 
-    pub(super) fn finish(self) -> (String, Vec<(usize, Range<usize>)>) {
+    pub(super) fn into_parts(self) -> (String, Vec<(usize, Range<usize>)>) {
         (self.text, self.origins)
     }
 }
@@ -83,7 +83,7 @@ fn quote_token(token: &str) -> Option<String> {
         false => format!("{name}\"{}\"", value.replace('\\', "\\\\").replace('"', "\\\"")),
     };
 
-    let read_back = definitions(&format!("property {quoted}"));
+    let read_back = split_definitions(&format!("property {quoted}"));
     let is_same = matches!(&read_back[..], [definition] if definition.tokens == ["property", token]);
     (is_same && !token.contains(crate::read::lexer::is_unreadable)).then_some(quoted)
 }

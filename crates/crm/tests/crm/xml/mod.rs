@@ -3,7 +3,7 @@
 
 mod constraints;
 
-use hearth_crm::{Level, read, translate};
+use hearth_crm::{CrmLevel, read, translate_xml};
 use hearth_dryrun::Simulation;
 use serde_json::Value;
 
@@ -11,7 +11,7 @@ const SITE_XML: &str = include_str!("site.xml");
 const SITE_CRM: &str = include_str!("site.crm");
 
 /// Returns the model of a text without its positions.
-fn model(text: &str) -> Value {
+fn model_without_positions(text: &str) -> Value {
     fn strip_positions(value: &mut Value) {
         match value {
             Value::Object(members) => {
@@ -24,39 +24,39 @@ fn model(text: &str) -> Value {
     }
 
     let (model, diagnostics) = read(text);
-    assert!(diagnostics.iter().all(|diagnostic| diagnostic.level == Level::Note), "{diagnostics:?} in\n{text}");
+    assert!(diagnostics.iter().all(|diagnostic| diagnostic.level == CrmLevel::Note), "{diagnostics:?} in\n{text}");
     let mut value = serde_json::to_value(model).expect("JSON");
     strip_positions(&mut value);
     value
 }
 
-fn cib(resources: &str, other_sections: &str) -> String {
+fn cib_xml(resources: &str, other_sections: &str) -> String {
     format!("<cib><configuration><resources>{resources}</resources>{other_sections}</configuration></cib>")
 }
 
-fn primitive(id: &str, content: &str) -> String {
+fn primitive_xml(id: &str, content: &str) -> String {
     format!("<primitive id='{id}' class='ocf' provider='site' type='x'>{content}</primitive>")
 }
 
-fn set(options: &str, members: &str) -> String {
+fn resource_set_xml(options: &str, members: &str) -> String {
     let references: String = members.split(' ').map(|id| format!("<resource_ref id='{id}'/>")).collect();
     format!("<resource_set id='{}' {options}>{references}</resource_set>", members.replace(' ', "-"))
 }
 
 /// Returns the titles of the translation's diagnostics, one on each line.
 fn omissions(xml: &str) -> String {
-    translate(xml).diagnostics.iter().map(|diagnostic| format!("{}\n", diagnostic.title)).collect()
+    translate_xml(xml).diagnostics.iter().map(|diagnostic| format!("{}\n", diagnostic.title)).collect()
 }
 
 #[test]
 fn a_cib_and_its_translation_have_the_same_model() {
-    let translation = translate(SITE_XML);
+    let translation = translate_xml(SITE_XML);
     assert_eq!(translation.diagnostics, []);
     assert_eq!(translation.text, SITE_CRM);
-    assert_eq!(model(SITE_XML), model(SITE_CRM));
+    assert_eq!(model_without_positions(SITE_XML), model_without_positions(SITE_CRM));
 }
 
-/// Harm: a newer Pacemaker adds something that decides how a resource runs, and the import drops it.
+/// Guards against the import silently dropping XML that a newer Pacemaker adds and that affects how a resource runs.
 #[test]
 fn unknown_xml_content_is_reported_at_every_position() {
     let mut tried = 0;
@@ -71,7 +71,7 @@ fn unknown_xml_content_is_reported_at_every_position() {
 
         for (addition, expected) in [(" novelty='1'>", "novelty"), ("><novelty/>", "novelty"), (">novelty", "text")] {
             let xml = format!("{open}{addition}{close}{tail}");
-            let is_kept = translate(&xml).text.contains("novelty=1");
+            let is_kept = translate_xml(&xml).text.contains("novelty=1");
             assert!(
                 is_kept || omissions(&xml).contains(expected),
                 "`{addition}` vanished in {}",
@@ -83,25 +83,26 @@ fn unknown_xml_content_is_reported_at_every_position() {
     assert!(tried > 250, "{tried}");
 }
 
-/// Harm: the dependent and the primary are swapped, so stopping a backup job stops the service.
+/// Guards against swapping the dependent and the primary of a colocation, in which case stopping a backup job would
+/// stop the service.
 #[test]
 fn colocation_sets_keep_their_direction_and_boundaries() {
     let stopped = "<meta_attributes id='m'><nvpair id='n' name='target-role' value='Stopped'/></meta_attributes>";
-    let resources = ["a", "b", "c"].map(|id| primitive(id, "")).concat() + &primitive("off", stopped);
+    let resources = ["a", "b", "c"].map(|id| primitive_xml(id, "")).concat() + &primitive_xml("off", stopped);
 
     for (sets, running) in [
-        (set("", "a off"), "a b c"),
-        (set("", "off a"), "b c"),
-        (set("ordering='listed'", "a off"), "b c"),
-        (set("score='0'", "off a"), "a b c"),
-        (set("", "a") + &set("", "off"), "b c"),
-        (set("", "a b") + &set("", "c off"), "c"),
-        (set("sequential='false'", "off a") + &set("", "b c"), "a b c"),
+        (resource_set_xml("", "a off"), "a b c"),
+        (resource_set_xml("", "off a"), "b c"),
+        (resource_set_xml("ordering='listed'", "a off"), "b c"),
+        (resource_set_xml("score='0'", "off a"), "a b c"),
+        (resource_set_xml("", "a") + &resource_set_xml("", "off"), "b c"),
+        (resource_set_xml("", "a b") + &resource_set_xml("", "c off"), "c"),
+        (resource_set_xml("sequential='false'", "off a") + &resource_set_xml("", "b c"), "a b c"),
     ] {
         let constraint = format!("<rsc_colocation id='x' score='INFINITY'>{sets}</rsc_colocation>");
-        let xml = cib(&resources, &format!("<constraints>{constraint}</constraints>"));
-        let text = translate(&xml).text;
-        assert_eq!(model(&xml), model(&text));
+        let xml = cib_xml(&resources, &format!("<constraints>{constraint}</constraints>"));
+        let text = translate_xml(&xml).text;
+        assert_eq!(model_without_positions(&xml), model_without_positions(&text));
 
         let placement = Simulation::start(&read(&text).0, &["one".to_owned()], None).placement();
         let names: Vec<&str> =
@@ -110,21 +111,21 @@ fn colocation_sets_keep_their_direction_and_boundaries() {
     }
 }
 
-/// Harm: a password changes on its way through the translation.
+/// Guards against a value, such as a password, being altered by the translation.
 #[test]
 fn values_survive_translation_or_are_reported() {
     let xml = |value: &str| {
         let escaped: String = value.chars().map(|character| format!("&#{};", u32::from(character))).collect();
         let pairs = format!("<nvpair id='p' name='v' value='{escaped}'/><nvpair id='q' name='w' value='1'/>");
-        cib(&primitive("a", &format!("<instance_attributes id='i'>{pairs}</instance_attributes>")), "")
+        cib_xml(&primitive_xml("a", &format!("<instance_attributes id='i'>{pairs}</instance_attributes>")), "")
     };
 
     let pieces = ["", " ", "\"", "'", "\\", "#", "=", "\t", "meta", "\u{201c}", "\u{a0}", "&amp;", "$(x)"];
     for value in pieces.iter().flat_map(|a| pieces.iter().flat_map(move |b| pieces.map(|c| format!("{a}{b}{c}")))) {
-        let translation = translate(&xml(&value));
+        let translation = translate_xml(&xml(&value));
         let (model, diagnostics) = read(&translation.text);
         assert!(
-            diagnostics.iter().chain(&translation.diagnostics).all(|diagnostic| diagnostic.level == Level::Note),
+            diagnostics.iter().chain(&translation.diagnostics).all(|diagnostic| diagnostic.level == CrmLevel::Note),
             "{value}"
         );
         assert_eq!(model.units[0].members[0].params, [("v".into(), value), ("w".into(), "1".into())]);
@@ -132,29 +133,29 @@ fn values_survive_translation_or_are_reported() {
 
     for value in ["one\nprimitive b Dummy", "one\r", "a\u{200b}b"] {
         assert!(omissions(&xml(value)).contains("`v` contains a character"), "{value:?}");
-        assert_eq!(translate(&xml(value)).text, "primitive a ocf:site:x params w=1\n");
+        assert_eq!(translate_xml(&xml(value)).text, "primitive a ocf:site:x params w=1\n");
     }
 }
 
-/// Harm: a value for one node or one day applies everywhere and always.
+/// Guards against a value that is meant for one node or one day applying on all nodes at all times.
 #[test]
-fn a_rule_is_kept_whole_or_its_set_is_left_out() {
+fn attribute_set_is_omitted_if_its_rule_cannot_be_translated() {
     let xml = |expressions: &str| {
         let pair = |value| format!("<nvpair id='{value}' name='disk' value='{value}'/></instance_attributes>");
         let special = format!("<instance_attributes id='i' score='9'><rule id='r'>{expressions}</rule>{}", pair("sdb"));
-        cib(&primitive("a", &format!("<instance_attributes id='j'>{}{special}", pair("sda"))), "")
+        cib_xml(&primitive_xml("a", &format!("<instance_attributes id='j'>{}{special}", pair("sda"))), "")
     };
 
     let on_oak = "<expression id='e' attribute='#uname' operation='eq' value='oak'/>";
     let expected = "primitive a ocf:site:x params 2: rule #uname eq oak disk=sdb params 1: disk=sda\n";
-    assert_eq!(translate(&xml(on_oak)).text, expected);
+    assert_eq!(translate_xml(&xml(on_oak)).text, expected);
 
     let unknown = xml(&format!("{on_oak}<rsc_expression id='f' class='ocf'/>"));
-    assert_eq!(translate(&unknown).text, "primitive a ocf:site:x params disk=sda\n");
+    assert_eq!(translate_xml(&unknown).text, "primitive a ocf:site:x params disk=sda\n");
     assert!(omissions(&unknown).contains("`<rsc_expression>`"));
 }
 
-/// Harm: the template's short timeout wins over the one that the resource needs.
+/// Guards against the template's short timeout overriding the longer timeout that the resource needs.
 #[test]
 fn an_operation_replaces_that_of_its_template() {
     let operations =
@@ -164,8 +165,11 @@ fn an_operation_replaces_that_of_its_template() {
         operations("1s"),
         operations("9min")
     );
-    let xml = cib(&resources, "<constraints><rsc_location id='l' rsc='t' score='1' node='oak'/></constraints>");
-    assert_eq!(model(&xml), model("primitive a lsb:x op start timeout=9min\nlocation l a 1: oak"));
+    let xml = cib_xml(&resources, "<constraints><rsc_location id='l' rsc='t' score='1' node='oak'/></constraints>");
+    assert_eq!(
+        model_without_positions(&xml),
+        model_without_positions("primitive a lsb:x op start timeout=9min\nlocation l a 1: oak")
+    );
 }
 
 #[test]
@@ -173,24 +177,27 @@ fn a_clone_keeps_its_options_and_passes_on_other_parameters() {
     let pairs = "<nvpair id='m' name='clone-max' value='3'/><nvpair id='p' name='port' value='80'/>";
     let clone = format!(
         "<master id='c'><instance_attributes id='i'>{pairs}</instance_attributes>{}</master>",
-        primitive("a", "")
+        primitive_xml("a", "")
     );
-    assert_eq!(model(&cib(&clone, "")), model("primitive a ocf:site:x params port=80\nms c a meta clone-max=3"));
+    assert_eq!(
+        model_without_positions(&cib_xml(&clone, "")),
+        model_without_positions("primitive a ocf:site:x params port=80\nms c a meta clone-max=3")
+    );
 }
 
 #[test]
 fn xml_without_a_crm_equivalent_is_reported() {
-    let two = primitive("a", "") + &primitive("b", "");
-    let constraint = |text: &str| cib(&two, &format!("<constraints>{text}</constraints>"));
-    let scored = set("score='5'", "a b") + &set("", "b");
+    let two = primitive_xml("a", "") + &primitive_xml("b", "");
+    let constraint = |text: &str| cib_xml(&two, &format!("<constraints>{text}</constraints>"));
+    let scored = resource_set_xml("score='5'", "a b") + &resource_set_xml("", "b");
 
     for (xml, expected) in [
-        (cib(&two, "<acls><acl_role id='viewer'/></acls>"), "`<acl_role id=\"viewer\">`"),
-        (cib(&two, "<nodes><node id='1' uname='oak' score='9'/></nodes>"), "`score` of `<node"),
-        (cib(&primitive("a", "<meta_attributes id-ref='gone'/>"), ""), "`gone`, which does not exist"),
-        (cib(&primitive("a b", ""), ""), "not a valid name"),
-        (cib(&format!("<group id='g'>{two}{}</group>", primitive("meta", "")), ""), "keyword"),
-        (cib("<primitive id='a' class='docker' type='x'/>", ""), "`docker:x`"),
+        (cib_xml(&two, "<acls><acl_role id='viewer'/></acls>"), "`<acl_role id=\"viewer\">`"),
+        (cib_xml(&two, "<nodes><node id='1' uname='oak' score='9'/></nodes>"), "`score` of `<node"),
+        (cib_xml(&primitive_xml("a", "<meta_attributes id-ref='gone'/>"), ""), "`gone`, which does not exist"),
+        (cib_xml(&primitive_xml("a b", ""), ""), "not a valid name"),
+        (cib_xml(&format!("<group id='g'>{two}{}</group>", primitive_xml("meta", "")), ""), "keyword"),
+        (cib_xml("<primitive id='a' class='docker' type='x'/>", ""), "`docker:x`"),
         (constraint("<rsc_order id='o' first='a' then='b'><lifetime/></rsc_order>"), "`<lifetime>`"),
         (constraint("<rsc_order id='o' first='a'/>"), "no `then`"),
         (constraint(&format!("<rsc_colocation id='c' score='1'>{scored}</rsc_colocation>")), "`score` of"),
@@ -203,18 +210,21 @@ fn xml_without_a_crm_equivalent_is_reported() {
 fn cyclic_references_terminate() {
     let references = "<rule id-ref='r'/>".repeat(20);
     let location = format!("<rsc_location id='l' rsc='a'><rule id='r' score='1'>{references}</rule></rsc_location>");
-    assert!(omissions(&cib(&primitive("a", ""), &format!("<constraints>{location}</constraints>"))).contains("deeply"));
+    assert!(
+        omissions(&cib_xml(&primitive_xml("a", ""), &format!("<constraints>{location}</constraints>")))
+            .contains("deeply")
+    );
 }
 
 #[test]
-fn references_cannot_multiply_a_file_without_bound() {
+fn id_ref_expansion_is_bounded() {
     let pair = format!("<nvpair id='p' name='v' value='{}'/>", "x".repeat(1 << 20));
     let sets = format!("<utilization id='u'>{pair}</utilization>{}", "<utilization id-ref='u'/>".repeat(10_000));
-    assert!(omissions(&cib(&primitive("a", &sets), "")).contains("expand to more than"));
+    assert!(omissions(&cib_xml(&primitive_xml("a", &sets), "")).contains("expand to more than"));
 }
 
 #[test]
-fn a_large_group_stays_within_the_limit() {
-    let members: String = (0..10_000).map(|number| primitive(&format!("r{number}"), "")).collect();
-    assert_eq!(omissions(&cib(&format!("<group id='g'>{members}</group>"), "")), "");
+fn a_large_group_stays_within_the_expansion_limit() {
+    let members: String = (0..10_000).map(|number| primitive_xml(&format!("r{number}"), "")).collect();
+    assert_eq!(omissions(&cib_xml(&format!("<group id='g'>{members}</group>"), "")), "");
 }

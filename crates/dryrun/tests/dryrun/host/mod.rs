@@ -1,13 +1,13 @@
 //! The node on which the tests parse their configurations.
 
-use hearth_config::{Environment, InterfaceFacts, Parsed, Sources};
+use hearth_config::{Environment, InterfaceFacts, ParseResult, Sources};
 use hearth_types::AgentClass;
 use std::net::IpAddr;
 
 /// A node that has every agent and every interface.
-struct Host;
+struct FakeHost;
 
-impl Environment for Host {
+impl Environment for FakeHost {
     fn host_name(&self) -> String {
         "a".into()
     }
@@ -44,11 +44,11 @@ impl Environment for Host {
 }
 
 /// Parses a resources.crm for the nodes a and b.
-pub fn parse(crm: &str) -> Parsed {
-    parse_for("a b", crm)
+pub fn parse_crm(crm: &str) -> ParseResult {
+    parse_crm_for_nodes("a b", crm)
 }
 
-pub fn parse_for(nodes: &str, crm: &str) -> Parsed {
+pub fn parse_crm_for_nodes(nodes: &str, crm: &str) -> ParseResult {
     let sources = Sources {
         ha_cf: Some(format!("node {nodes}\nbcast eth0\n")),
         authkeys: Some("auth 1\n1 sha256 only-for-this-dry-run\n".into()),
@@ -56,5 +56,5 @@ pub fn parse_for(nodes: &str, crm: &str) -> Parsed {
         crm: Some(crm.into()),
         ..Sources::default()
     };
-    hearth_config::parse(&sources, &Host)
+    hearth_config::parse(&sources, &FakeHost)
 }

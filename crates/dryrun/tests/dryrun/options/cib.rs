@@ -1,17 +1,17 @@
 //! Writes the examples as a CIB, the way crmsh would. It knows only the syntax that the examples use.
 
-use hearth_crm::definitions;
+use hearth_crm::split_definitions;
 use std::collections::BTreeMap;
 
 /// Returns an element with attributes in the form `name=value`. Of two attributes with the same name the last one counts.
-fn element(name: &str, attributes: &[String], content: &str) -> String {
+fn xml_element(name: &str, attributes: &[String], content: &str) -> String {
     let attributes: BTreeMap<&str, &str> = attributes.iter().filter_map(|pair| pair.split_once('=')).collect();
     let attributes: String = attributes.iter().map(|(name, value)| format!(" {name}='{value}'")).collect();
     format!("<{name}{attributes}>{content}</{name}>")
 }
 
 /// Returns a set of name-value pairs. Of two pairs with the same name only the last one is kept.
-fn set(name: &str, id: &str, pairs: &[String]) -> String {
+fn nvpair_set(name: &str, id: &str, pairs: &[String]) -> String {
     let pairs: Vec<(&str, &str)> = pairs.iter().filter_map(|pair| pair.split_once('=')).collect();
     let kept =
         pairs.iter().enumerate().filter(|(index, pair)| pairs[index + 1..].iter().all(|later| later.0 != pair.0));
@@ -22,7 +22,7 @@ fn set(name: &str, id: &str, pairs: &[String]) -> String {
 }
 
 /// Returns the sections of a resource or node, such as `params ...` and `op ...`.
-fn sections(id: &str, tokens: &[String]) -> String {
+fn sections_xml(id: &str, tokens: &[String]) -> String {
     let is_section = |token: &String| ["params", "attributes", "meta", "utilization", "op"].contains(&token.as_str());
     let (mut sets, mut operations) = (String::new(), String::new());
     for (index, section) in tokens.chunk_by(|_, next| !is_section(next)).enumerate() {
@@ -32,18 +32,21 @@ fn sections(id: &str, tokens: &[String]) -> String {
                     section[2..].iter().cloned().partition(|attribute| attribute.starts_with("OCF_"));
                 attributes
                     .splice(0..0, [format!("id={id}-{index}"), format!("name={}", section[1]), "interval=0".into()]);
-                operations +=
-                    &element("op", &attributes, &set("instance_attributes", &format!("{id}-{index}"), &level));
+                operations += &xml_element(
+                    "op",
+                    &attributes,
+                    &nvpair_set("instance_attributes", &format!("{id}-{index}"), &level),
+                );
             }
-            "meta" => sets += &set("meta_attributes", id, section),
-            "utilization" => sets += &set("utilization", id, section),
-            _ => sets += &set("instance_attributes", id, section),
+            "meta" => sets += &nvpair_set("meta_attributes", id, section),
+            "utilization" => sets += &nvpair_set("utilization", id, section),
+            _ => sets += &nvpair_set("instance_attributes", id, section),
         }
     }
-    if operations.is_empty() { sets } else { sets + &element("operations", &[], &operations) }
+    if operations.is_empty() { sets } else { sets + &xml_element("operations", &[], &operations) }
 }
 
-fn constraint(tokens: &[String]) -> String {
+fn constraint_xml(tokens: &[String]) -> String {
     let id = &tokens[1];
     let (mut attributes, plain): (Vec<_>, Vec<_>) = tokens[2..].iter().cloned().partition(|token| token.contains('='));
     let plain: Vec<&str> = plain.iter().map(|token| token.trim_end_matches(':')).collect();
@@ -55,7 +58,7 @@ fn constraint(tokens: &[String]) -> String {
             let tests: String = names
                 .map(|(index, name)| format!("<expression id='e{index}' attribute='{name}' operation='defined'/>"))
                 .collect();
-            let rule = element("rule", &["id=r".into(), "boolean-op=or".into(), score(value)], &tests);
+            let rule = xml_element("rule", &["id=r".into(), "boolean-op=or".into(), score(value)], &tests);
             ("rsc_location", vec![format!("rsc={resource}")], rule)
         }
         ("location", [resource, value, node]) => {
@@ -68,7 +71,7 @@ fn constraint(tokens: &[String]) -> String {
         ),
         ("order", [kind, "(", a, b, ")", then]) => {
             attributes.splice(0..0, ["id=s1".into(), "sequential=false".into()]);
-            let first = element(
+            let first = xml_element(
                 "resource_set",
                 &std::mem::take(&mut attributes),
                 &format!("<resource_ref id='{a}'/><resource_ref id='{b}'/>"),
@@ -82,14 +85,14 @@ fn constraint(tokens: &[String]) -> String {
         }
         _ => panic!("unknown constraint: {tokens:?}"),
     };
-    element(tag, &[vec![format!("id={id}")], fixed_attributes, attributes].concat(), &content)
+    xml_element(tag, &[vec![format!("id={id}")], fixed_attributes, attributes].concat(), &content)
 }
 
 /// Returns the XML form of a configuration in crm syntax.
 pub fn to_xml(crm: &str) -> String {
     let mut parts: BTreeMap<&str, String> = BTreeMap::new();
     let mut resources: Vec<(String, String)> = Vec::new();
-    for tokens in definitions(crm).into_iter().map(|definition| definition.tokens) {
+    for tokens in split_definitions(crm).into_iter().map(|definition| definition.tokens) {
         let id = tokens.get(1).cloned().unwrap_or_default();
         let (part, xml) = match tokens[0].as_str() {
             "primitive" => {
@@ -99,7 +102,7 @@ pub fn to_xml(crm: &str) -> String {
                 };
                 resources.push((
                     id.clone(),
-                    format!("<primitive id='{id}' {agent}>{}</primitive>", sections(&id, &tokens[3..])),
+                    format!("<primitive id='{id}' {agent}>{}</primitive>", sections_xml(&id, &tokens[3..])),
                 ));
                 continue;
             }
@@ -107,22 +110,25 @@ pub fn to_xml(crm: &str) -> String {
                 let (_, inner) =
                     resources.remove(resources.iter().position(|(name, _)| *name == tokens[2]).expect("a primitive"));
                 let tag = if kind == "ms" { "master" } else { "clone" };
-                resources
-                    .push((id.clone(), element(tag, &[format!("id={id}")], &(sections(&id, &tokens[3..]) + &inner))));
+                resources.push((
+                    id.clone(),
+                    xml_element(tag, &[format!("id={id}")], &(sections_xml(&id, &tokens[3..]) + &inner)),
+                ));
                 continue;
             }
-            "node" => {
-                ("nodes", element("node", &[format!("id={id}"), format!("uname={id}")], &sections(&id, &tokens[2..])))
-            }
-            "property" => ("crm_config", set("cluster_property_set", "options", &tokens)),
-            "rsc_defaults" => ("rsc_defaults", set("meta_attributes", "resources", &tokens)),
-            "op_defaults" => ("op_defaults", set("meta_attributes", "operations", &tokens)),
-            _ => ("constraints", constraint(&tokens)),
+            "node" => (
+                "nodes",
+                xml_element("node", &[format!("id={id}"), format!("uname={id}")], &sections_xml(&id, &tokens[2..])),
+            ),
+            "property" => ("crm_config", nvpair_set("cluster_property_set", "options", &tokens)),
+            "rsc_defaults" => ("rsc_defaults", nvpair_set("meta_attributes", "resources", &tokens)),
+            "op_defaults" => ("op_defaults", nvpair_set("meta_attributes", "operations", &tokens)),
+            _ => ("constraints", constraint_xml(&tokens)),
         };
         parts.entry(part).or_default().push_str(&xml);
     }
 
     parts.insert("resources", resources.into_iter().map(|(_, xml)| xml).collect());
-    let parts: String = parts.iter().map(|(name, content)| element(name, &[], content)).collect();
+    let parts: String = parts.iter().map(|(name, content)| xml_element(name, &[], content)).collect();
     format!("<cib><configuration>{parts}</configuration></cib>")
 }

@@ -10,11 +10,11 @@ mod failover;
 mod shared;
 
 use super::ControlClients;
-use super::conditions::Conditions;
+use super::conditions::ConditionTracker;
 use crate::messages::LoopSender;
 use crate::os::clock;
 use crate::persistence::vault;
-use cause::{Diagnosis, Evidence, FailureCounts};
+use cause::{FailureCounts, OutageDiagnosis, OutageEvidence};
 use hearth_control::{
     AvailabilityView, FailoverView, GroupHealth, GroupView, OutageView, Reply, Request, RunState, Status,
 };
@@ -30,7 +30,8 @@ const FILE_NAME: &str = "served";
 const SAVE_INTERVAL: Duration = Duration::from_secs(60);
 /// The minimum time between two evaluations, so that the move of hundreds of groups does not cause one for every event.
 const MIN_UPDATE_INTERVAL: Duration = Duration::from_millis(50);
-/// The time between two evaluations while an alert is pending or a group is unreachable. Only its owner has an event when that ends.
+/// The interval between two evaluations while an alert is pending or a group is unreachable. Polling is needed, because
+/// only the group's owner gets an event when that condition ends.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const DAY_MS: u64 = 86_400_000;
 /// Outages that ended longer ago than this are deleted.
@@ -51,8 +52,9 @@ impl ControlClients {
         self.availability.lock().unwrap_or_else(PoisonError::into_inner).set_paused(is_paused);
     }
 
-    /// Updates the history from a status, and adds the availability figures and the latest failover to it. Every status passes
-    /// through here, so none shows a group on its new node without the failover.
+    /// Updates the availability history from a status, and adds the availability figures and the latest failover to the
+    /// status. Every status passes through this function, so none shows a group on its new node without also showing
+    /// the failover.
     pub(super) fn add_history(&self, status: &mut Status) {
         let mut availability = self.availability.lock().unwrap_or_else(PoisonError::into_inner);
         if !is_member(status) {
@@ -84,23 +86,23 @@ impl ControlClients {
     pub(crate) async fn watch_availability(self, to_loop: LoopSender, state_dir: PathBuf, run_dir: PathBuf) {
         *self.availability.lock().unwrap_or_else(PoisonError::into_inner) = Availability::open(&state_dir);
         self.state_disk.directories.get_or_init(|| [state_dir.clone(), run_dir]);
-        let (mut is_polling, mut conditions) = (false, Conditions::default());
+        let (mut is_polling, mut conditions) = (false, ConditionTracker::default());
         loop {
             let limit = if is_polling { POLL_INTERVAL } else { SAVE_INTERVAL };
             let is_due = tokio::time::timeout(limit, self.state_changed.notified()).await.is_err() && !is_polling;
             if is_due {
-                self.state_disk.measure().await;
+                self.state_disk.measure_free_space().await;
             }
 
-            let (token, mut replies) = self.register();
+            let (token, mut replies) = self.register_request();
             to_loop.send_input(Input::Request { token, request: Request::Status, by: "hearthd".into() });
             let response = tokio::time::timeout(SAVE_INTERVAL, replies.recv()).await;
-            self.unregister(token);
+            self.unregister_request(token);
             let Ok(Some((reply, _))) = response else { continue };
             let Reply::Status { status } = *reply else { continue };
 
             conditions.observe(&status, clock::now()).into_iter().for_each(|alert| to_loop.send_input(alert));
-            is_polling = has_unreachable_group(&status) || conditions.is_pending();
+            is_polling = has_unreachable_group(&status) || conditions.has_unconfirmed();
             if is_member(&status) {
                 let (text, reports) = {
                     let mut availability = self.availability.lock().unwrap_or_else(PoisonError::into_inner);
@@ -122,7 +124,7 @@ impl ControlClients {
                     // Write outside the lock, so that status requests do not wait for the disk. A failed write loses
                     // only statistics.
                     let state_dir = state_dir.clone();
-                    let write = move || save(&state_dir, &text, crate::secrets::are_in_names());
+                    let write = move || save_history(&state_dir, &text, crate::secrets::has_secrets_in_names());
                     let _ = tokio::task::spawn_blocking(write).await;
                 }
             }
@@ -132,7 +134,8 @@ impl ControlClients {
     }
 }
 
-/// Returns true if a group counts as starting or blocked although all of its members run: it waits for its provider or its probe port.
+/// Returns true if a group counts as starting or blocked although all of its resources are running. Such a group is
+/// waiting for its address provider or its probe port.
 fn has_unreachable_group(status: &Status) -> bool {
     let mut starting: BTreeSet<&str> = status
         .groups
@@ -169,7 +172,7 @@ struct GroupHistory {
     has_correction: bool,
     /// The diagnosis of the last outage, while later facts may still add to it.
     #[serde(skip)]
-    diagnosis: Option<Diagnosis>,
+    diagnosis: Option<OutageDiagnosis>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -191,7 +194,7 @@ enum Location {
 
 impl Location {
     /// Returns the location of a group, or `None` if its node is still `probing` it.
-    fn of(group: &GroupView, probing: &BTreeSet<&str>) -> Option<Location> {
+    fn of_group(group: &GroupView, probing: &BTreeSet<&str>) -> Option<Location> {
         if let (RunState::Started, Some(node)) = (&group.state, &group.node) {
             return Some(Location::Node(node.clone()));
         }
@@ -210,8 +213,9 @@ fn probing_groups(status: &Status) -> BTreeSet<&str> {
 }
 
 impl GroupHistory {
-    /// Stops counting for an instance that its clone does not need, and keeps its history. Returns true if an outage ended.
-    fn suspend(&mut self, now_ms: u64) -> bool {
+    /// Stops tracking a clone instance that its clone does not currently need, and keeps its history. Returns true if
+    /// this ended an outage.
+    fn suspend_tracking(&mut self, now_ms: u64) -> bool {
         (self.last_location, self.diagnosis) = (None, None);
         let open = self.outages.last_mut().filter(|outage| outage.to_ms.is_none());
         open.map(|outage| outage.to_ms = Some(now_ms.max(outage.from_ms))).is_some()
@@ -239,17 +243,17 @@ pub(crate) struct Availability {
     is_paused: bool,
     /// The start and end of the last period in which this node observed nothing.
     #[serde(skip)]
-    unobserved: Option<(u64, u64)>,
-    /// The first time after that period at which all nodes were online.
+    unobserved_period: Option<(u64, u64)>,
+    /// The first time after the last unobserved period at which all nodes were online.
     #[serde(skip)]
-    reunited_ms: Option<u64>,
+    all_online_since_ms: Option<u64>,
     /// The failures in the previous status.
     #[serde(skip)]
     failures: FailureCounts,
     /// The groups as of the last change of the configuration.
     #[serde(skip)]
-    configured: Vec<GroupView>,
-    /// True if the file lacks a change.
+    configured_groups: Vec<GroupView>,
+    /// True if the history has changes that have not been saved yet.
     #[serde(skip)]
     is_unsaved: bool,
 }
@@ -267,18 +271,21 @@ impl Availability {
         self.has_observed &= !is_paused;
     }
 
-    /// Moves the history of a group whose id has changed with an edit. Returns true if there was one.
-    fn follow_edits(&mut self, status: &Status) -> bool {
-        if self
-            .configured
+    /// Moves the history of each group whose id was changed by a configuration edit to its new id. Returns true if any
+    /// history was moved.
+    fn follow_renamed_groups(&mut self, status: &Status) -> bool {
+        let has_same_contents = self
+            .configured_groups
             .iter()
             .map(|group| (&group.name, &group.resources))
-            .eq(status.groups.iter().map(|group| (&group.name, &group.resources)))
-            && self.configured.iter().map(|group| &group.id).eq(status.groups.iter().map(|group| &group.id))
-        {
+            .eq(status.groups.iter().map(|group| (&group.name, &group.resources)));
+        let has_same_ids =
+            self.configured_groups.iter().map(|group| &group.id).eq(status.groups.iter().map(|group| &group.id));
+        if has_same_contents && has_same_ids {
             return false;
         }
-        let previous = std::mem::replace(&mut self.configured, status.groups.clone());
+
+        let previous = std::mem::replace(&mut self.configured_groups, status.groups.clone());
         let ids: BTreeSet<&String> = status.groups.iter().map(|group| &group.id).collect();
         let mut has_moved = false;
         for old in previous.iter().filter(|old| !ids.contains(&old.id)) {
@@ -300,7 +307,7 @@ impl Availability {
         // Tolerate a wall clock that was set back.
         let last_seen_ms = self.seen_ms.min(now_ms);
 
-        let is_renamed = !status.internal.is_merging && self.follow_edits(status);
+        let is_renamed = !status.internal.is_merging && self.follow_renamed_groups(status);
         let group_count = self.groups.len();
         let configured: BTreeSet<&String> = status.groups.iter().map(|group| &group.id).collect();
         self.groups.retain(|id, _| configured.contains(id) || status.internal.is_merging);
@@ -309,18 +316,18 @@ impl Availability {
         let has_resumed = !std::mem::replace(&mut self.has_observed, true);
         let is_any_node_offline = status.nodes.iter().any(|node| !node.online);
         // A group counts as running until the last heartbeat of its node.
-        let last_heard_ms = |name: &String| {
+        let last_heartbeat_ms = |name: &String| {
             let node = status.nodes.iter().find(|node| node.name == *name);
             now_ms.saturating_sub(node.and_then(|node| node.heard_ms).unwrap_or(0))
         };
-        let (probing, evidence) = (probing_groups(status), Evidence::collect(status, &mut self.failures));
+        let (probing, evidence) = (probing_groups(status), OutageEvidence::collect(status, &mut self.failures));
 
         for group in &status.groups {
             if group.health == Some(GroupHealth::Spare) {
-                changed |= self.groups.get_mut(&group.id).is_some_and(|history| history.suspend(now_ms));
+                changed |= self.groups.get_mut(&group.id).is_some_and(|history| history.suspend_tracking(now_ms));
                 continue;
             }
-            let Some(location) = Location::of(group, &probing) else { continue };
+            let Some(location) = Location::of_group(group, &probing) else { continue };
             let Some(history) = self.groups.get_mut(&group.id) else {
                 if location != Location::Nowhere {
                     let history =
@@ -332,7 +339,8 @@ impl Availability {
             };
 
             let is_down = history.outages.last().is_some_and(|last| last.to_ms.is_none());
-            // A group that is running now proves nothing about the unobserved period.
+            // After an unobserved period, ignore the previous location of a running group. That it is running now
+            // proves nothing about that period.
             let old = history
                 .last_location
                 .replace(location.clone())
@@ -343,7 +351,8 @@ impl Availability {
             };
             let diagnose = || evidence.diagnose(group, old_node.clone());
 
-            // A group that had to be started after this node joined was down until then, unless the cluster was only moving it.
+            // If the group had to be started after this node joined, it was down until then. The exception is a group
+            // that the cluster was only moving.
             let is_planned = status.internal.stop_reasons.contains_key(&group.id);
             let was_down = old.is_none() && has_resumed && status.internal.assigned_since_join.contains(&group.id);
             let interval = match (old, location) {
@@ -355,31 +364,33 @@ impl Availability {
                 (None, Location::Nowhere) => Some((last_seen_ms, None)),
                 // Both sides of a split were running the group, so there was no outage.
                 (Some(Location::Node(old)), Location::Node(_))
-                    if last_heard_ms(&old) == now_ms && !diagnose().0.is_explained() =>
+                    if last_heartbeat_ms(&old) == now_ms && !diagnose().0.is_explained() =>
                 {
                     None
                 }
-                (Some(Location::Node(old)), Location::Node(_)) => Some((last_heard_ms(&old), Some(now_ms))),
-                (Some(Location::Node(old)), Location::Nowhere) => Some((last_heard_ms(&old), None)),
+                (Some(Location::Node(old)), Location::Node(_)) => Some((last_heartbeat_ms(&old), Some(now_ms))),
+                (Some(Location::Node(old)), Location::Nowhere) => Some((last_heartbeat_ms(&old), None)),
                 (Some(Location::Nowhere), _) => Some((now_ms, Some(now_ms))),
             };
 
             if let Some((from_ms, to_ms)) = interval {
                 history.has_unreported_outage |= is_any_node_offline || has_resumed;
                 history.record_outage(from_ms, to_ms, diagnose);
-                history.prune(now_ms);
+                history.prune_outages(now_ms);
             }
             changed |= history.update_cause(&evidence, group) || interval.is_some();
         }
 
         if has_resumed {
-            (self.unobserved, self.reunited_ms) = (Some((last_seen_ms, now_ms)), None);
+            (self.unobserved_period, self.all_online_since_ms) = (Some((last_seen_ms, now_ms)), None);
         }
-        self.reunited_ms = self.reunited_ms.or((!is_any_node_offline).then_some(now_ms));
-        // The node that was running during that time may join much later, and its report follows a moment after that.
+        self.all_online_since_ms = self.all_online_since_ms.or((!is_any_node_offline).then_some(now_ms));
+        // Keep merging the peers' outage reports for a while after all nodes are online. The node that observed the
+        // missed period may join much later, and its report arrives shortly after that.
         let report_window_ms = 2 * SAVE_INTERVAL.as_millis() as u64;
-        if let Some(unobserved) =
-            self.unobserved.filter(|_| self.reunited_ms.is_none_or(|at| now_ms.saturating_sub(at) < report_window_ms))
+        if let Some(unobserved) = self
+            .unobserved_period
+            .filter(|_| self.all_online_since_ms.is_none_or(|at| now_ms.saturating_sub(at) < report_window_ms))
         {
             changed |= self.merge_reports(status, unobserved);
         }
@@ -402,14 +413,19 @@ impl Availability {
 
 /// Replaces the file atomically, so that a power cut leaves either the old or the new version. `encrypt` is needed if
 /// names contain passwords.
-pub(crate) fn save(state_dir: &Path, text: &str, encrypt: bool) -> std::io::Result<()> {
+pub(crate) fn save_history(state_dir: &Path, text: &str, encrypt: bool) -> std::io::Result<()> {
     let text = if encrypt { vault::encrypt(state_dir, text)? } else { text.to_owned() };
     crate::config::files::write_private(&state_dir.join(FILE_NAME), text.as_bytes())
 }
 
 impl GroupHistory {
     /// Ends the outage that is in progress, or adds a new one if there is none.
-    fn record_outage(&mut self, from_ms: u64, to_ms: Option<u64>, diagnose: impl FnOnce() -> (Diagnosis, String)) {
+    fn record_outage(
+        &mut self,
+        from_ms: u64,
+        to_ms: Option<u64>,
+        diagnose: impl FnOnce() -> (OutageDiagnosis, String),
+    ) {
         match self.outages.last_mut().filter(|last| last.to_ms.is_none()) {
             Some(last) => last.to_ms = to_ms.map(|to| to.max(last.from_ms)),
             None => {
@@ -446,7 +462,7 @@ impl GroupHistory {
     }
 
     /// Deletes expired outages, and the shortest earlier outage if there are too many.
-    fn prune(&mut self, now_ms: u64) {
+    fn prune_outages(&mut self, now_ms: u64) {
         self.outages.retain(|outage| outage.to_ms.is_none_or(|to| now_ms.saturating_sub(to) < RETENTION_MS));
         if self.outages.len() > MAX_OUTAGES {
             let length = |outage: &Outage| outage.overlap_ms(0, now_ms);

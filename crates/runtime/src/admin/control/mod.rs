@@ -8,7 +8,7 @@ mod conditions;
 mod outage_histograms;
 mod state_disk;
 
-use crate::admin::reload::{Job, Outcome};
+use crate::admin::reload::{ReloadJob, ReloadOutcome};
 use crate::messages::LoopSender;
 use crate::os::clock;
 use crate::secrets;
@@ -58,22 +58,22 @@ type QueuedReply = (Box<Reply>, bool);
 #[derive(Clone)]
 pub(crate) struct ControlClients {
     /// The reply queue of each pending request, by token.
-    pending: Arc<Mutex<BTreeMap<u64, mpsc::Sender<QueuedReply>>>>,
+    pending_requests: Arc<Mutex<BTreeMap<u64, mpsc::Sender<QueuedReply>>>>,
     last_token: Arc<AtomicU64>,
     request_timeout: Duration,
-    /// One permit for each client.
+    /// The semaphore that limits the number of connected clients.
     client_permits: Arc<Semaphore>,
-    /// One permit for each client that is waiting for a reply.
+    /// The semaphore from which each client takes a permit while it is waiting for a reply.
     request_permits: Arc<Semaphore>,
-    /// One permit for each client that streams changes.
+    /// The semaphore that limits the number of clients that stream changes.
     watcher_permits: Arc<Semaphore>,
-    /// One permit for each group lookup in progress.
+    /// The semaphore that limits the number of concurrent user group lookups.
     auth_permits: Arc<Semaphore>,
     /// The availability history of each group.
     availability: Arc<Mutex<Availability>>,
     /// The durations of the groups' outages since this daemon started.
     outages: Arc<Mutex<OutageHistograms>>,
-    /// Notified of every event that may affect the availability of a group.
+    /// The notifier for every event that may affect the availability of a group.
     state_changed: Arc<Notify>,
     state_disk: Arc<StateDisk>,
     /// The path and inode of the socket. A clean shutdown removes the socket, so a leftover socket means that the
@@ -87,7 +87,7 @@ impl Default for ControlClients {
     fn default() -> ControlClients {
         let permits = |count| Arc::new(Semaphore::new(count));
         ControlClients {
-            pending: Arc::default(),
+            pending_requests: Arc::default(),
             last_token: Arc::default(),
             request_timeout: CLIENT_TIMEOUT,
             client_permits: permits(MAX_CLIENTS),
@@ -114,12 +114,12 @@ struct ClientUser {
 
 /// A request to the main thread about configuration files.
 pub(crate) enum MainRequest {
-    /// `hearth reload`.
+    /// A request from `hearth reload` to reload the configuration files.
     Reload { by: String, force: bool, reply_tx: oneshot::Sender<Reply> },
-    /// [`Request::Files`].
+    /// A file operation on a node, as requested by [`Request::Files`].
     Files { node: String, operation: Box<FileOperation>, reply_tx: oneshot::Sender<Reply> },
     /// A reload for [`crate::admin::deploy`].
-    Load { job: Job, reply_tx: oneshot::Sender<anyhow::Result<Outcome>> },
+    Load { job: ReloadJob, reply_tx: oneshot::Sender<anyhow::Result<ReloadOutcome>> },
 }
 
 impl ControlClients {
@@ -139,7 +139,7 @@ impl ControlClients {
             self.state_disk.add_warning(status);
         }
 
-        let mut pending = self.pending.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut pending = self.pending_requests.lock().unwrap_or_else(PoisonError::into_inner);
         let sent = pending.get(&token).is_some_and(|client| client.try_send((reply, has_more)).is_ok());
         if !sent || !has_more {
             pending.remove(&token);
@@ -147,7 +147,7 @@ impl ControlClients {
     }
 
     /// Removes the socket, ends all pending requests, and waits briefly for clients to read their last replies.
-    pub(crate) async fn finish(&self) {
+    pub(crate) async fn shut_down(&self) {
         if let Some((path, inode)) = self.socket.get() {
             // The next daemon may already have created its own socket here. If the removal fails, that daemon replaces
             // the file.
@@ -155,21 +155,21 @@ impl ControlClients {
             let _ = if is_ours { std::fs::remove_file(path) } else { Ok(()) };
         }
 
-        self.pending.lock().unwrap_or_else(PoisonError::into_inner).clear();
-        // Slower clients lose their replies.
+        self.pending_requests.lock().unwrap_or_else(PoisonError::into_inner).clear();
+        // Wait until all clients have read their replies. Clients that take longer than the timeout lose them.
         let _ = tokio::time::timeout(SHUTDOWN_TIMEOUT, self.request_permits.acquire_many(MAX_CLIENTS as u32)).await;
     }
 
     /// Allocates a token for a new request, and returns it with the queue on which the replies will arrive.
-    fn register(&self) -> (u64, mpsc::Receiver<QueuedReply>) {
+    fn register_request(&self) -> (u64, mpsc::Receiver<QueuedReply>) {
         let token = self.last_token.fetch_add(1, Ordering::Relaxed) + 1;
         let (sender, receiver) = mpsc::channel(MAX_QUEUED_REPLIES);
-        self.pending.lock().unwrap_or_else(PoisonError::into_inner).insert(token, sender);
+        self.pending_requests.lock().unwrap_or_else(PoisonError::into_inner).insert(token, sender);
         (token, receiver)
     }
 
-    fn unregister(&self, token: u64) {
-        self.pending.lock().unwrap_or_else(PoisonError::into_inner).remove(&token);
+    fn unregister_request(&self, token: u64) {
+        self.pending_requests.lock().unwrap_or_else(PoisonError::into_inner).remove(&token);
     }
 }
 
@@ -211,23 +211,23 @@ pub(crate) async fn serve(
             tokio::time::sleep(Duration::from_millis(100)).await;
             continue;
         };
-        let client = Client { clients: clients.clone(), to_loop: to_loop.clone(), to_main: to_main.clone() };
-        tokio::spawn(client.admit(stream));
+        let client = ClientConnection { clients: clients.clone(), to_loop: to_loop.clone(), to_main: to_main.clone() };
+        tokio::spawn(client.authorize_and_serve(stream));
     }
 }
 
-struct Client {
+struct ClientConnection {
     clients: ControlClients,
     to_loop: LoopSender,
     to_main: mpsc::Sender<MainRequest>,
 }
 
-impl Client {
+impl ClientConnection {
     /// Authorizes the user and then serves the connection. Unauthorized users get no client permit, so they cannot lock
     /// others out.
-    async fn admit(self, stream: UnixStream) {
+    async fn authorize_and_serve(self, stream: UnixStream) {
         let Ok(credentials) = stream.peer_cred() else { return };
-        let user = if is_trusted(&credentials) {
+        let user = if is_privileged_user(&credentials) {
             let name = if credentials.uid() == 0 { "root".to_owned() } else { format!("uid {}", credentials.uid()) };
             ClientUser { name, may_modify: true, may_read_secrets: true }
         } else {
@@ -235,7 +235,7 @@ impl Client {
                 return reject_connection(stream, "too many users are connected", "try again").await;
             };
             // The user database may be on the network, so the lookup must not block other clients.
-            match tokio::task::spawn_blocking(move || authorize(&credentials)).await {
+            match tokio::task::spawn_blocking(move || look_up_permissions(&credentials)).await {
                 Ok(Some(user)) => user,
                 _ => {
                     let help = format!("run the command as root or as a member of group {ADMIN_GROUP}");
@@ -261,7 +261,7 @@ impl Client {
                 }
                 Ok(Ok(None)) | Err(_) => return,
                 Ok(Err(error)) => {
-                    let reply = refused(&error.to_string(), None);
+                    let reply = refusal_reply(&error.to_string(), None);
                     return drop(write_reply(&mut writer, &reply).await);
                 }
             };
@@ -270,16 +270,17 @@ impl Client {
                 Ok(Request::State) if !user.may_read_secrets => {
                     write_reply(
                         &mut writer,
-                        &refused("only root may read the cluster state, which holds passwords", None),
+                        &refusal_reply("only root may read the cluster state, which holds passwords", None),
                     )
                     .await
                 }
                 Ok(request) if !user.may_modify && !is_read_only(&request) => {
                     let help = Some(format!("run the command as root or as a member of group {ADMIN_GROUP}"));
-                    write_reply(&mut writer, &refused("this user has read-only access", help)).await
+                    write_reply(&mut writer, &refusal_reply("this user has read-only access", help)).await
                 }
                 Ok(request) if !user.may_read_secrets && changes_files(&request) => {
-                    write_reply(&mut writer, &refused("only root may change the files of other nodes", None)).await
+                    write_reply(&mut writer, &refusal_reply("only root may change the files of other nodes", None))
+                        .await
                 }
                 Ok(Request::Reload { force }) => {
                     let reply =
@@ -296,7 +297,8 @@ impl Client {
                 Ok(request) => self.send_to_controller(request, &user.name, &mut reader, &mut writer).await,
                 Err(error) => {
                     let help = Some("hearth and hearthd may be of different versions".to_owned());
-                    write_reply(&mut writer, &refused(&format!("the request is not understood: {error}"), help)).await
+                    write_reply(&mut writer, &refusal_reply(&format!("the request is not understood: {error}"), help))
+                        .await
                 }
             };
 
@@ -308,7 +310,7 @@ impl Client {
 
     async fn send_to_main(&self, request: impl FnOnce(oneshot::Sender<Reply>) -> MainRequest) -> Reply {
         let (reply_tx, reply_rx) = oneshot::channel();
-        let stopping = || refused("the daemon is stopping", None);
+        let stopping = || refusal_reply("the daemon is stopping", None);
         if self.to_main.send(request(reply_tx)).await.is_err() {
             return stopping();
         }
@@ -331,18 +333,18 @@ impl Client {
                         "close some instances of `hearth status --watch` or `hearth timeline --follow`".to_owned();
                     return write_reply(
                         writer,
-                        &refused(&format!("{MAX_WATCHERS} clients are already watching"), Some(help)),
+                        &refusal_reply(&format!("{MAX_WATCHERS} clients are already watching"), Some(help)),
                     )
                     .await;
                 }
             };
 
         if matches!(request, Request::Status | Request::Watch) {
-            self.clients.state_disk.measure().await;
+            self.clients.state_disk.measure_free_space().await;
         }
 
         let _request_permit = self.clients.request_permits.acquire().await;
-        let (token, mut replies) = self.clients.register();
+        let (token, mut replies) = self.clients.register_request();
         self.to_loop.send_input(Input::Request { token, request, by: by.to_owned() });
 
         let result = loop {
@@ -362,17 +364,17 @@ impl Client {
                     if unread.is_ok_and(|unread| !unread.is_empty()) {
                         let help = Some("wait for the response, or use another connection".to_owned());
                         // The previous request ends here, whether or not this reply can be written.
-                        let _ = write_reply(writer, &refused("the previous request is still in progress", help)).await;
+                        let _ = write_reply(writer, &refusal_reply("the previous request is still in progress", help)).await;
                     }
                     break Err(io::ErrorKind::BrokenPipe.into());
                 }
             }
         };
 
-        self.clients.unregister(token);
+        self.clients.unregister_request(token);
         if result.is_err() {
             // The client will not read further replies, so the controller can drop the request.
-            self.to_loop.send_input(Input::RequestEnded { token });
+            self.to_loop.send_input(Input::ClientDisconnected { token });
         }
         result
     }
@@ -389,7 +391,8 @@ fn is_read_only(request: &Request) -> bool {
         || matches!(request, Request::History { .. })
 }
 
-/// Returns true for the requests of `hearth apply`, which amount to root's rights on every node.
+/// Returns true for the requests of `hearth apply`. They change files on other nodes, which is equivalent to root
+/// access on every node.
 fn changes_files(request: &Request) -> bool {
     match request {
         Request::AsDrill { order } => changes_files(order),
@@ -420,19 +423,19 @@ async fn write_reply(writer: &mut OwnedWriteHalf, reply: &Reply) -> io::Result<(
 async fn reject_connection(stream: UnixStream, reason: &str, help: &str) {
     let (_reader, mut writer) = stream.into_split();
     // A failed write needs no handling: the connection is closed either way.
-    let _ = write_reply(&mut writer, &refused(reason, Some(help.to_owned()))).await;
+    let _ = write_reply(&mut writer, &refusal_reply(reason, Some(help.to_owned()))).await;
 }
 
-fn refused(reason: &str, help: Option<String>) -> Reply {
+fn refusal_reply(reason: &str, help: Option<String>) -> Reply {
     Reply::Refused { reason: reason.to_owned(), help, quorum: false }
 }
 
-fn is_trusted(credentials: &UCred) -> bool {
+fn is_privileged_user(credentials: &UCred) -> bool {
     credentials.uid() == 0 || credentials.uid() == Uid::effective().as_raw()
 }
 
 /// Looks up the permissions of an unprivileged user. Returns `None` if the user is in neither group. May block.
-fn authorize(credentials: &UCred) -> Option<ClientUser> {
+fn look_up_permissions(credentials: &UCred) -> Option<ClientUser> {
     let user = User::from_uid(Uid::from_raw(credentials.uid())).ok().flatten();
     let is_in_group = |name: &str| {
         let Ok(Some(group)) = Group::from_name(name) else { return false };
@@ -447,7 +450,7 @@ fn authorize(credentials: &UCred) -> Option<ClientUser> {
 
 /// Fills in the wall times of a reply, which the controller does not know. The status itself gets the current time.
 fn fill_in_wall_times(reply: &mut Reply) {
-    let stamp_all = |list: &mut Vec<TimelineEvent>| list.iter_mut().for_each(crate::persistence::history::stamp);
+    let stamp_all = |list: &mut Vec<TimelineEvent>| list.iter_mut().for_each(crate::persistence::history::stamp_event);
     match reply {
         Reply::Status { status } => {
             status.wall_ms = clock::wall_ms(clock::now());
@@ -461,7 +464,7 @@ fn fill_in_wall_times(reply: &mut Reply) {
         }
         Reply::Timeline { events: list, .. } => stamp_all(list),
         Reply::Why { why } => {
-            why.history.iter_mut().chain(why.latest.as_deref_mut()).for_each(crate::persistence::history::stamp)
+            why.history.iter_mut().chain(why.latest.as_deref_mut()).for_each(crate::persistence::history::stamp_event)
         }
         Reply::History { .. } | Reply::Files { .. } => {}
         Reply::State { .. } | Reply::Done { .. } | Reply::Refused { .. } | Reply::Conflict | Reply::Failed { .. } => {}

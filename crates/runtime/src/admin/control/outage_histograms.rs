@@ -6,13 +6,14 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The outages that have ended since the daemon joined the cluster.
 #[derive(Debug, Default)]
 pub(super) struct OutageHistograms {
-    groups: BTreeMap<String, Tracked>,
+    groups: BTreeMap<String, GroupHistogram>,
 }
 
 #[derive(Debug)]
-struct Tracked {
+struct GroupHistogram {
     histogram: OutageHistogram,
-    /// An outage that began before this wall time has been counted or is exempt.
+    /// The wall time in milliseconds before which outages are ignored, because they were already counted or should not
+    /// be.
     cutoff_ms: u64,
 }
 
@@ -26,13 +27,13 @@ impl OutageHistograms {
             availability.iter().map(|view| (&*view.group, &*view.outages)).collect();
         for group in groups {
             let outages = availability.get(group.id.as_str()).copied().unwrap_or_default();
-            let tracked = self.groups.entry(group.id.clone()).or_insert_with(|| Tracked {
+            let tracked = self.groups.entry(group.id.clone()).or_insert_with(|| GroupHistogram {
                 histogram: OutageHistogram { group: group.id.clone(), ..OutageHistogram::default() },
                 cutoff_ms: outages.first().map_or(0, |last| last.from_ms + last.took_ms.unwrap_or(0) + 1).max(now_ms),
             });
             for outage in outages.iter().rev() {
                 if let Some(took_ms) = outage.took_ms.filter(|_| outage.from_ms >= tracked.cutoff_ms) {
-                    tracked.histogram.observe(took_ms);
+                    tracked.histogram.record_outage(took_ms);
                     tracked.cutoff_ms = outage.from_ms + took_ms.max(1);
                 }
             }

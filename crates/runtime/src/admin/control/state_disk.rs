@@ -9,10 +9,10 @@ use std::time::Duration;
 
 /// The free space below which a file system counts as full, in bytes, unless that is more than a sixteenth of its size. Some file
 /// systems refuse writes before they report no free space.
-const MIN_FREE: u64 = 2 << 20;
-/// How long a status waits for the measurement. After that it uses the previous one.
-const TIMEOUT: Duration = Duration::from_millis(100);
-const NAMES: [&str; 2] = ["state disk", "run directory"];
+const MIN_FREE_BYTES: u64 = 2 << 20;
+/// How long a status request waits for the measurement of the free space. After that it uses the previous result.
+const MEASUREMENT_TIMEOUT: Duration = Duration::from_millis(100);
+const DIRECTORY_LABELS: [&str; 2] = ["state disk", "run directory"];
 
 /// The file systems of the daemon's directories.
 #[derive(Debug, Default)]
@@ -29,14 +29,15 @@ fn is_full(directory: &Path) -> bool {
         // File systems without a limit report a size of zero. Use the available blocks, because the free blocks of ext4
         // include unusable ones.
         let bytes = |blocks: u64| blocks.saturating_mul(space.fragment_size());
-        let has_no_blocks = bytes(space.blocks_available()) < MIN_FREE.min(bytes(space.blocks()) / 16);
+        let has_no_blocks = bytes(space.blocks_available()) < MIN_FREE_BYTES.min(bytes(space.blocks()) / 16);
         has_no_blocks || (space.files() > 0 && space.files_free() == 0)
     })
 }
 
 impl StateDisk {
-    /// Measures the free space.
-    pub(super) async fn measure(self: &Arc<StateDisk>) {
+    /// Measures whether the state and run directories are full. Waits at most for [`MEASUREMENT_TIMEOUT`], and does
+    /// nothing if a measurement is already running.
+    pub(super) async fn measure_free_space(self: &Arc<StateDisk>) {
         let Some(directories) = self.directories.get().cloned() else { return };
         if self.is_measuring.swap(true, Ordering::AcqRel) {
             return;
@@ -48,7 +49,7 @@ impl StateDisk {
             }
             disk.is_measuring.store(false, Ordering::Release);
         });
-        let _ = tokio::time::timeout(TIMEOUT, measurement).await;
+        let _ = tokio::time::timeout(MEASUREMENT_TIMEOUT, measurement).await;
     }
 
     /// Adds a warning to the summary if a file system is full. Once the state cannot be written, the controller reports that instead.
@@ -58,7 +59,7 @@ impl StateDisk {
         let Some((index, directories)) = full.zip(self.directories.get()) else { return };
         status.summary += &format!(
             " The {} of {} is full. Failover still works, but services that write there may not start. Free space in {}.",
-            NAMES[index],
+            DIRECTORY_LABELS[index],
             status.local,
             directories[index].display()
         );

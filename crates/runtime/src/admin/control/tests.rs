@@ -2,36 +2,36 @@
 //! acts as the core loop.
 
 use super::*;
-use crate::messages::{LoopMessage, Mailbox, mailbox};
+use crate::messages::{LoopMessage, Mailbox, create_mailbox};
 use std::future::Future;
 use tokio::io::Lines;
 
 /// The maximum time to wait for an expected event.
-const DEADLINE: Duration = Duration::from_secs(10);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(10);
 
-struct Daemon {
+struct TestDaemon {
     directory: tempfile::TempDir,
     clients: ControlClients,
     to_loop: LoopSender,
     mailbox: Mailbox,
 }
 
-impl Daemon {
-    fn start(request_timeout: Duration) -> Daemon {
+impl TestDaemon {
+    fn start(request_timeout: Duration) -> TestDaemon {
         let directory = tempfile::tempdir().unwrap();
         let listener = listen(&directory.path().join("control")).unwrap();
         let clients = ControlClients { request_timeout, ..ControlClients::default() };
-        let (to_loop, mailbox) = mailbox().unwrap();
+        let (to_loop, mailbox) = create_mailbox().unwrap();
         let (reload, reloads) = mpsc::channel(1);
         drop(reloads);
         tokio::spawn(serve(listener, clients.clone(), to_loop.clone(), reload));
-        Daemon { directory, clients, to_loop, mailbox }
+        TestDaemon { directory, clients, to_loop, mailbox }
     }
 
-    async fn connect(&self) -> Connection {
+    async fn connect(&self) -> TestClient {
         let stream = UnixStream::connect(self.directory.path().join("control")).await.unwrap();
         let (reader, writer) = stream.into_split();
-        Connection { lines: BufReader::new(reader).lines(), writer }
+        TestClient { lines: BufReader::new(reader).lines(), writer }
     }
 
     /// Waits for the next input to the core loop, and lets the client tasks run in the meantime.
@@ -45,7 +45,7 @@ impl Daemon {
                 }
             }
         };
-        within("an input", wait).await
+        with_timeout("an input", wait).await
     }
 
     async fn next_token(&mut self) -> u64 {
@@ -56,41 +56,43 @@ impl Daemon {
     }
 }
 
-struct Connection {
+struct TestClient {
     lines: Lines<BufReader<OwnedReadHalf>>,
     writer: OwnedWriteHalf,
 }
 
-impl Connection {
+impl TestClient {
     async fn send(&mut self, request: &Request) {
         let mut line = serde_json::to_vec(request).unwrap();
         line.push(b'\n');
-        within("the request to be written", self.writer.write_all(&line)).await.unwrap();
+        with_timeout("the request to be written", self.writer.write_all(&line)).await.unwrap();
     }
 
     /// Returns the next reply, or `None` if the daemon has closed the connection.
-    async fn reply(&mut self) -> Option<Reply> {
-        let line = within("a reply", self.lines.next_line()).await;
+    async fn next_reply(&mut self) -> Option<Reply> {
+        let line = with_timeout("a reply", self.lines.next_line()).await;
         line.ok().flatten().map(|line| serde_json::from_str(&line).unwrap())
     }
 
-    async fn refusal(&mut self) -> String {
-        match self.reply().await {
+    async fn next_refusal(&mut self) -> String {
+        match self.next_reply().await {
             Some(Reply::Refused { reason, .. }) => reason,
             other => panic!("not refused: {other:?}"),
         }
     }
 }
 
-async fn within<T>(description: &str, wait: impl Future<Output = T>) -> T {
-    tokio::time::timeout(DEADLINE, wait).await.unwrap_or_else(|_| panic!("waited {DEADLINE:?} for: {description}"))
+async fn with_timeout<T>(description: &str, wait: impl Future<Output = T>) -> T {
+    tokio::time::timeout(WAIT_TIMEOUT, wait)
+        .await
+        .unwrap_or_else(|_| panic!("waited {WAIT_TIMEOUT:?} for: {description}"))
 }
 
-fn run(test: impl Future<Output = ()>) {
+fn block_on(test: impl Future<Output = ()>) {
     tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(test);
 }
 
-fn done(text: &str) -> Box<Reply> {
+fn done_reply(text: &str) -> Box<Reply> {
     Box::new(Reply::Done { text: text.into(), took_ms: 0, notes: Vec::new() })
 }
 
@@ -100,8 +102,8 @@ fn is_done(reply: Option<Reply>, expected: &str) -> bool {
 
 #[test]
 fn disconnect_while_waiting_ends_the_request() {
-    run(async {
-        let mut daemon = Daemon::start(CLIENT_TIMEOUT);
+    block_on(async {
+        let mut daemon = TestDaemon::start(CLIENT_TIMEOUT);
         let waiting = [
             Request::Watch,
             Request::Timeline { last: None, subject: None, follow: true },
@@ -111,10 +113,10 @@ fn disconnect_while_waiting_ends_the_request() {
             let mut client = daemon.connect().await;
             client.send(&request).await;
             let token = daemon.next_token().await;
-            daemon.clients.send_reply(token, done("first"), true);
-            assert!(is_done(client.reply().await, "first"));
+            daemon.clients.send_reply(token, done_reply("first"), true);
+            assert!(is_done(client.next_reply().await, "first"));
             drop(client);
-            assert!(matches!(daemon.next_input().await, Input::RequestEnded { token: ended } if ended == token));
+            assert!(matches!(daemon.next_input().await, Input::ClientDisconnected { token: ended } if ended == token));
         }
     });
 }
@@ -123,26 +125,26 @@ fn disconnect_while_waiting_ends_the_request() {
 /// accumulate.
 #[test]
 fn disconnect_after_a_second_request_ends_the_first() {
-    run(async {
-        let mut daemon = Daemon::start(CLIENT_TIMEOUT);
+    block_on(async {
+        let mut daemon = TestDaemon::start(CLIENT_TIMEOUT);
         let mut client = daemon.connect().await;
         client.send(&Request::Watch).await;
         let token = daemon.next_token().await;
-        daemon.clients.send_reply(token, done("first"), true);
-        assert!(is_done(client.reply().await, "first"));
+        daemon.clients.send_reply(token, done_reply("first"), true);
+        assert!(is_done(client.next_reply().await, "first"));
         client.send(&Request::Status).await;
         drop(client);
-        assert!(matches!(daemon.next_input().await, Input::RequestEnded { token: ended } if ended == token));
+        assert!(matches!(daemon.next_input().await, Input::ClientDisconnected { token: ended } if ended == token));
     });
 }
 
 /// Harm: an attacker who compromises a status page can also stop the cluster's services.
 #[test]
 fn read_only_user_cannot_send_commands() {
-    run(async {
-        let mut daemon = Daemon::start(CLIENT_TIMEOUT);
+    block_on(async {
+        let mut daemon = TestDaemon::start(CLIENT_TIMEOUT);
         let (to_main, _requests) = mpsc::channel(1);
-        let client = Client { clients: daemon.clients.clone(), to_loop: daemon.to_loop.clone(), to_main };
+        let client = ClientConnection { clients: daemon.clients.clone(), to_loop: daemon.to_loop.clone(), to_main };
         let (viewer_end, daemon_end) = UnixStream::pair().unwrap();
         let permit = daemon.clients.client_permits.clone().try_acquire_owned().unwrap();
         tokio::spawn(client.serve(
@@ -151,55 +153,55 @@ fn read_only_user_cannot_send_commands() {
             permit,
         ));
         let (reader, writer) = viewer_end.into_split();
-        let mut viewer = Connection { lines: BufReader::new(reader).lines(), writer };
+        let mut viewer = TestClient { lines: BufReader::new(reader).lines(), writer };
         for command in
             [Request::Stop, Request::Reload { force: false }, Request::Clear { resource: None }, Request::AlertTest]
         {
             viewer.send(&command).await;
-            assert!(viewer.refusal().await.contains("read-only access"), "{command:?}");
+            assert!(viewer.next_refusal().await.contains("read-only access"), "{command:?}");
         }
         viewer.send(&Request::State).await;
-        assert!(viewer.refusal().await.contains("only root"));
+        assert!(viewer.next_refusal().await.contains("only root"));
         viewer.send(&Request::Status).await;
         let token = daemon.next_token().await;
-        daemon.clients.send_reply(token, done("looked"), false);
-        assert!(is_done(viewer.reply().await, "looked"));
+        daemon.clients.send_reply(token, done_reply("looked"), false);
+        assert!(is_done(viewer.next_reply().await, "looked"));
     });
 }
 
 /// Harm: every user who may read the status learns the password of the database.
 #[test]
 fn password_in_a_name_is_masked_in_replies_and_restored_in_requests() {
-    run(async {
+    block_on(async {
         let name = "db::--password=hidden-from-clients";
         let masked = format!("db::--password={}", "*".repeat("hidden-from-clients".len()));
         secrets::collect_names([name]);
-        let mut daemon = Daemon::start(CLIENT_TIMEOUT);
+        let mut daemon = TestDaemon::start(CLIENT_TIMEOUT);
         let mut client = daemon.connect().await;
         client.send(&Request::Why { resource: masked.clone() }).await;
         let Input::Request { token, request: Request::Why { resource }, .. } = daemon.next_input().await else {
             panic!()
         };
         assert_eq!(resource, name);
-        daemon.clients.send_reply(token, done(&format!("{name} runs")), false);
-        assert!(is_done(client.reply().await, &format!("{masked} runs")));
+        daemon.clients.send_reply(token, done_reply(&format!("{name} runs")), false);
+        assert!(is_done(client.next_reply().await, &format!("{masked} runs")));
     });
 }
 
 #[test]
 fn disconnect_after_the_last_reply_causes_no_input() {
-    run(async {
-        let mut daemon = Daemon::start(CLIENT_TIMEOUT);
+    block_on(async {
+        let mut daemon = TestDaemon::start(CLIENT_TIMEOUT);
         let mut client = daemon.connect().await;
         client.send(&Request::Status).await;
         let token = daemon.next_token().await;
-        daemon.clients.send_reply(token, done("all"), false);
-        assert!(is_done(client.reply().await, "all"));
+        daemon.clients.send_reply(token, done_reply("all"), false);
+        assert!(is_done(client.next_reply().await, "all"));
         // The same connection can send another request.
         client.send(&Request::Stop).await;
         let token = daemon.next_token().await;
-        daemon.clients.send_reply(token, done("stopped"), false);
-        assert!(is_done(client.reply().await, "stopped"));
+        daemon.clients.send_reply(token, done_reply("stopped"), false);
+        assert!(is_done(client.next_reply().await, "stopped"));
         drop(client);
         let mut other = daemon.connect().await;
         other.send(&Request::Status).await;
@@ -209,26 +211,26 @@ fn disconnect_after_the_last_reply_causes_no_input() {
 
 #[test]
 fn timeout_disconnects_idle_clients_but_not_waiting_ones() {
-    run(async {
-        let mut daemon = Daemon::start(Duration::from_millis(20));
+    block_on(async {
+        let mut daemon = TestDaemon::start(Duration::from_millis(20));
         let mut waiting = daemon.connect().await;
         waiting.send(&Request::Watch).await;
         let token = daemon.next_token().await;
         // Five idle clients in turn are disconnected, so five timeouts have passed.
         for _ in 0..5 {
-            assert_eq!(daemon.connect().await.reply().await, None);
+            assert_eq!(daemon.connect().await.next_reply().await, None);
         }
-        daemon.clients.send_reply(token, done("late"), true);
-        assert!(is_done(waiting.reply().await, "late"));
-        daemon.clients.send_reply(token, done("later"), false);
-        assert!(is_done(waiting.reply().await, "later"));
+        daemon.clients.send_reply(token, done_reply("late"), true);
+        assert!(is_done(waiting.next_reply().await, "late"));
+        daemon.clients.send_reply(token, done_reply("later"), false);
+        assert!(is_done(waiting.next_reply().await, "later"));
     });
 }
 
 #[test]
 fn request_is_limited_to_1_mib() {
-    run(async {
-        let mut daemon = Daemon::start(CLIENT_TIMEOUT);
+    block_on(async {
+        let mut daemon = TestDaemon::start(CLIENT_TIMEOUT);
         let of_length = |length: usize| {
             let frame = serde_json::to_vec(&Request::Why { resource: String::new() }).unwrap().len();
             Request::Why { resource: "x".repeat(length - frame - 1) }
@@ -241,33 +243,33 @@ fn request_is_limited_to_1_mib() {
         let mut line = serde_json::to_vec(&of_length(MAX_REQUEST_BYTES + 1)).unwrap();
         line.push(b'\n');
         let _ = client.writer.write_all(&line).await;
-        assert_eq!(client.refusal().await, "the request is longer than 1048576 bytes");
-        assert_eq!(client.reply().await, None);
+        assert_eq!(client.next_refusal().await, "the request is longer than 1048576 bytes");
+        assert_eq!(client.next_reply().await, None);
     });
 }
 
 #[test]
 fn malformed_request_is_refused_and_the_connection_stays_open() {
-    run(async {
-        let mut daemon = Daemon::start(CLIENT_TIMEOUT);
+    block_on(async {
+        let mut daemon = TestDaemon::start(CLIENT_TIMEOUT);
         let mut client = daemon.connect().await;
         client.writer.write_all(b"{\"request\":\"dance\"}\n\xff\xfe\n").await.unwrap();
         for _ in 0..2 {
-            assert!(client.refusal().await.starts_with("the request is not understood"));
+            assert!(client.next_refusal().await.starts_with("the request is not understood"));
         }
         client.send(&Request::Status).await;
         let token = daemon.next_token().await;
         // A second request before the first reply is refused, and ends the first request.
         client.send(&Request::Status).await;
-        assert_eq!(client.refusal().await, "the previous request is still in progress");
-        assert!(matches!(daemon.next_input().await, Input::RequestEnded { token: ended } if ended == token));
+        assert_eq!(client.next_refusal().await, "the previous request is still in progress");
+        assert!(matches!(daemon.next_input().await, Input::ClientDisconnected { token: ended } if ended == token));
     });
 }
 
 #[test]
 fn client_over_the_limit_is_refused_until_another_disconnects() {
-    run(async {
-        let mut daemon = Daemon::start(CLIENT_TIMEOUT);
+    block_on(async {
+        let mut daemon = TestDaemon::start(CLIENT_TIMEOUT);
         let mut clients = Vec::new();
         for _ in 0..MAX_CLIENTS {
             let mut client = daemon.connect().await;
@@ -276,9 +278,9 @@ fn client_over_the_limit_is_refused_until_another_disconnects() {
             clients.push((client, token));
         }
         let mut late = daemon.connect().await;
-        assert_eq!(late.refusal().await, "64 clients are connected already");
+        assert_eq!(late.next_refusal().await, "64 clients are connected already");
         drop(clients.pop());
-        assert!(matches!(daemon.next_input().await, Input::RequestEnded { .. }));
+        assert!(matches!(daemon.next_input().await, Input::ClientDisconnected { .. }));
         // The client permit is released only after that input has been sent.
         let is_served = async {
             loop {
@@ -289,18 +291,18 @@ fn client_over_the_limit_is_refused_until_another_disconnects() {
                 }
             }
         };
-        within("a free client permit", is_served).await;
+        with_timeout("a free client permit", is_served).await;
         let (client, token) = &mut clients[0];
-        daemon.clients.send_reply(*token, done("still here"), true);
-        assert!(is_done(client.reply().await, "still here"));
+        daemon.clients.send_reply(*token, done_reply("still here"), true);
+        assert!(is_done(client.next_reply().await, "still here"));
     });
 }
 
 /// Harm: forgotten terminals with a watch use up all connections, and operators cannot send commands.
 #[test]
 fn watchers_leave_connections_for_commands() {
-    run(async {
-        let mut daemon = Daemon::start(CLIENT_TIMEOUT);
+    block_on(async {
+        let mut daemon = TestDaemon::start(CLIENT_TIMEOUT);
         let mut watchers = Vec::new();
         for number in 0..MAX_WATCHERS {
             let mut client = daemon.connect().await;
@@ -311,19 +313,19 @@ fn watchers_leave_connections_for_commands() {
         }
         let mut client = daemon.connect().await;
         client.send(&Request::Watch).await;
-        assert_eq!(client.refusal().await, "48 clients are already watching");
+        assert_eq!(client.next_refusal().await, "48 clients are already watching");
         client.send(&Request::Standby { which: hearth_control::GroupSelector::All, wait: true }).await;
         let token = daemon.next_token().await;
-        daemon.clients.send_reply(token, done("moved"), false);
-        assert!(is_done(client.reply().await, "moved"));
+        daemon.clients.send_reply(token, done_reply("moved"), false);
+        assert!(is_done(client.next_reply().await, "moved"));
         drop(watchers.pop());
-        assert!(matches!(daemon.next_input().await, Input::RequestEnded { .. }));
+        assert!(matches!(daemon.next_input().await, Input::ClientDisconnected { .. }));
     });
 }
 
-async fn until_message_or_hangup(daemon: &mut Daemon, client: &mut Connection) -> Option<LoopMessage> {
+async fn until_message_or_hangup(daemon: &mut TestDaemon, client: &mut TestClient) -> Option<LoopMessage> {
     tokio::select! {
-        _ = client.reply() => None,
+        _ = client.next_reply() => None,
         message = async {
             loop {
                 match daemon.mailbox.try_recv() {
@@ -337,37 +339,37 @@ async fn until_message_or_hangup(daemon: &mut Daemon, client: &mut Connection) -
 
 #[test]
 fn client_that_does_not_read_is_dropped_and_others_are_served() {
-    run(async {
-        let mut daemon = Daemon::start(CLIENT_TIMEOUT);
+    block_on(async {
+        let mut daemon = TestDaemon::start(CLIENT_TIMEOUT);
         let mut stalled = daemon.connect().await;
         stalled.send(&Request::Watch).await;
         let flooded = daemon.next_token().await;
         for _ in 0..=MAX_QUEUED_REPLIES {
-            daemon.clients.send_reply(flooded, done(&"x".repeat(64 << 10)), true);
+            daemon.clients.send_reply(flooded, done_reply(&"x".repeat(64 << 10)), true);
         }
         let mut client = daemon.connect().await;
         client.send(&Request::Status).await;
         let token = daemon.next_token().await;
-        daemon.clients.send_reply(token, done("at once"), false);
-        assert!(is_done(client.reply().await, "at once"));
-        assert!(!daemon.clients.pending.lock().unwrap().contains_key(&flooded));
+        daemon.clients.send_reply(token, done_reply("at once"), false);
+        assert!(is_done(client.next_reply().await, "at once"));
+        assert!(!daemon.clients.pending_requests.lock().unwrap().contains_key(&flooded));
     });
 }
 
 #[test]
 fn last_reply_is_delivered_before_the_daemon_exits() {
-    run(async {
-        let mut daemon = Daemon::start(CLIENT_TIMEOUT);
+    block_on(async {
+        let mut daemon = TestDaemon::start(CLIENT_TIMEOUT);
         let mut client = daemon.connect().await;
         client.send(&Request::Stop).await;
         let token = daemon.next_token().await;
         let mut watching = daemon.connect().await;
         watching.send(&Request::Watch).await;
         daemon.next_token().await;
-        daemon.clients.send_reply(token, done("stopped"), false);
-        within("the shutdown", daemon.clients.finish()).await;
+        daemon.clients.send_reply(token, done_reply("stopped"), false);
+        with_timeout("the shutdown", daemon.clients.shut_down()).await;
         assert_eq!(daemon.clients.request_permits.available_permits(), MAX_CLIENTS);
-        assert!(is_done(client.reply().await, "stopped"));
-        assert_eq!(watching.reply().await, None);
+        assert!(is_done(client.next_reply().await, "stopped"));
+        assert_eq!(watching.next_reply().await, None);
     });
 }

@@ -1,9 +1,9 @@
 //! Installs the latest configuration version on this node. The procedure is the same whether the node was online or has
 //! missed the version.
 
-use super::Deploy;
-use crate::admin::reload::Edit;
-use crate::admin::versions::store::Store;
+use super::DeployService;
+use crate::admin::reload::ConfigEdit;
+use crate::admin::versions::store::VersionStore;
 use anyhow::bail;
 use hearth_control::{ConfigFiles, FileOperation, FileResult};
 use hearth_controller::Input;
@@ -13,19 +13,19 @@ use std::time::Duration;
 /// The initial and the maximum delay after a failed attempt.
 const RETRY_DELAYS: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(30));
 
-impl Deploy {
+impl DeployService {
     /// Installs `version` in the background, and keeps trying until that succeeds or is superseded.
-    pub(crate) fn install(&self, version: ConfigVersion, base: u64) {
+    pub(crate) fn install_version(&self, version: ConfigVersion, base: u64) {
         let mut state = self.state();
         let is_late = state.target_version.is_none();
-        (state.target_version, state.failure) = (Some(version.id), None);
+        (state.target_version, state.install_error) = (Some(version.id), None);
         tokio::spawn(self.clone().install_with_retries(version, base, is_late));
     }
 
     /// Abandons a version that could not be installed, because an operator has loaded other files instead.
     pub(crate) fn on_manual_change(&self) {
         let mut state = self.state();
-        let Some(id) = state.failure.take().and_then(|_| state.target_version.take()) else { return };
+        let Some(id) = state.install_error.take().and_then(|_| state.target_version.take()) else { return };
         let this = self.clone();
         // If this cannot be written, the next daemon tries the version again.
         tokio::spawn(async move { this.with_store(move |store| store.set_installed(id)).await });
@@ -45,7 +45,7 @@ impl Deploy {
             let is_new = {
                 let mut state = self.state();
                 state.target_version == Some(version.id)
-                    && state.failure.replace(reason.clone()).as_ref() != Some(&reason)
+                    && state.install_error.replace(reason.clone()).as_ref() != Some(&reason)
             };
             if is_new {
                 self.report_not_installed(&version, reason);
@@ -57,47 +57,53 @@ impl Deploy {
     }
 
     fn report_not_installed(&self, version: &ConfigVersion, reason: String) {
-        self.0.loop_sender.send_input(Input::NotInstalled { number: version.number, reason });
+        self.0.loop_sender.send_input(Input::InstallFailed { number: version.number, reason });
     }
 
     async fn try_install(&self, version: &ConfigVersion, base: u64, is_late: bool) -> anyhow::Result<()> {
-        let (id, _installing) = (version.id, self.0.installing.lock().await);
-        if self.with_store(Store::installed).await? == Some(id) {
+        let (id, _installing) = (version.id, self.0.install_lock.lock().await);
+        if self.with_store(VersionStore::installed_id).await? == Some(id) {
             return Ok(());
         }
 
-        let files = match self.with_store(move |store| store.get(id)).await? {
-            Some(files) if is_late && version.node != self.0.local => self.download(version).await.unwrap_or(files),
+        let files = match self.with_store(move |store| store.read_version(id)).await? {
+            Some(files) if is_late && version.node != self.0.local => {
+                self.download_version(version).await.unwrap_or(files)
+            }
             Some(files) => files,
-            None => self.download(version).await?,
+            None => self.download_version(version).await?,
         };
         if self.state().target_version != Some(id) {
             return Ok(());
         }
 
         let (number, keeps_edits) = (version.number, version.kind == VersionKind::Step);
-        let outcome = self.load(Edit::Version { files: files.clone(), number, base, keeps_edits }).await?;
+        let outcome =
+            self.load_with_edit(ConfigEdit::Version { files: files.clone(), number, base, keeps_edits }).await?;
         self.clone().update_baseline(Some(files)).await;
         if !outcome.check.needs_restart.is_empty() {
             self.report_not_installed(version, "the files are installed; restart hearthd to load them".to_owned());
         }
 
-        self.state().failure = None;
+        self.state().install_error = None;
         Ok(self.with_store(move |store| store.set_installed(id)).await??)
     }
 
     /// Fetches a version from a peer. Returns the peer's running files instead if those are newer.
-    async fn download(&self, version: &ConfigVersion) -> anyhow::Result<ConfigFiles> {
+    async fn download_version(&self, version: &ConfigVersion) -> anyhow::Result<ConfigFiles> {
         let mut peers = self.state().nodes.clone();
         peers.retain(|node| *node != self.0.local);
         peers.sort_by_key(|node| *node != version.node);
 
         for peer in peers.into_iter().take_while(|_| self.state().target_version == Some(version.id)) {
-            if let FileResult::Fetched { files, newer } = self.run(&peer, FileOperation::Fetch(version.id)).await {
+            if let FileResult::Fetched { files, newer } =
+                self.run_on_node(&peer, FileOperation::Fetch(version.id)).await
+            {
                 let (id, stored) = (version.id, files.clone());
-                // A stored version would be installed by the next attempt, in place of the newer files.
+                // Store the version only if the peer has no newer files. Otherwise a retry would install the stored
+                // version instead of the newer files.
                 if newer.is_none() {
-                    self.with_store(move |store| store.put(id, &stored)).await??;
+                    self.with_store(move |store| store.write_version(id, &stored)).await??;
                 }
                 return Ok(newer.unwrap_or(files));
             }

@@ -7,10 +7,10 @@ mod rpc;
 pub use rpc::receive_frames;
 
 use crate::admin::control::MainRequest;
-use crate::admin::reload::{Edit, Job, Outcome};
+use crate::admin::reload::{ConfigEdit, ReloadJob, ReloadOutcome};
 use crate::admin::versions::edit::config_files;
 use crate::admin::versions::referenced;
-use crate::admin::versions::store::Store;
+use crate::admin::versions::store::VersionStore;
 use crate::config::setup::Directories;
 use crate::messages::LoopSender;
 use anyhow::{Context, anyhow, bail};
@@ -27,50 +27,65 @@ const OTHER_VERSION: &str = "that node runs a different version of hearthd";
 
 /// The service that distributes and installs configuration files. Clones share their state.
 #[derive(Clone)]
-pub(crate) struct Deploy(Arc<Shared>);
+pub(crate) struct DeployService(Arc<DeployInner>);
 
-struct Shared {
+struct DeployInner {
     local: NodeName,
     directories: Directories,
-    store: Store,
+    store: VersionStore,
     rpc: Rpc,
     loop_sender: LoopSender,
     to_main: mpsc::Sender<MainRequest>,
-    state: Mutex<State>,
+    state: Mutex<DeployState>,
     /// Held during an attempt to install a version, so that an older one cannot finish after a newer one.
-    installing: tokio::sync::Mutex<()>,
+    install_lock: tokio::sync::Mutex<()>,
 }
 
-struct State {
+struct DeployState {
     /// The texts that the running configuration was parsed from.
-    running: Arc<Sources>,
+    running_sources: Arc<Sources>,
     nodes: Vec<NodeName>,
     keys: Keys,
     /// The id of the version that should be installed.
     target_version: Option<u64>,
-    /// The reason why the last attempt to install that version failed.
-    failure: Option<String>,
+    /// The error from the last failed attempt to install the target version.
+    install_error: Option<String>,
     /// The id of the most recently started key rotation. Steps of an earlier rotation are rejected, so that two
     /// rotations cannot interleave.
-    rotation: Option<u64>,
+    rotation_id: Option<u64>,
 }
 
-impl Deploy {
+impl DeployService {
     pub(crate) fn new(
         config: &Config,
         running: Sources,
         directories: &Directories,
         loop_sender: LoopSender,
         to_main: mpsc::Sender<MainRequest>,
-    ) -> Deploy {
-        let (store, rpc) = (Store::new(&directories.state), Rpc::new(loop_sender.clone()));
-        let (running, nodes, keys) = (Arc::new(running), config.cluster.nodes.clone(), config.keys.clone());
-        let state = Mutex::new(State { running, nodes, keys, target_version: None, failure: None, rotation: None });
-        let (local, installing) = (config.cluster.local.clone(), tokio::sync::Mutex::default());
+    ) -> DeployService {
+        let (store, rpc) = (VersionStore::new(&directories.state), Rpc::new(loop_sender.clone()));
+        let (running_sources, nodes, keys) = (Arc::new(running), config.cluster.nodes.clone(), config.keys.clone());
+        let state = Mutex::new(DeployState {
+            running_sources,
+            nodes,
+            keys,
+            target_version: None,
+            install_error: None,
+            rotation_id: None,
+        });
+        let (local, install_lock) = (config.cluster.local.clone(), tokio::sync::Mutex::default());
         let directories = directories.clone();
 
-        let deploy =
-            Deploy(Arc::new(Shared { local, directories, store, rpc, loop_sender, to_main, state, installing }));
+        let deploy = DeployService(Arc::new(DeployInner {
+            local,
+            directories,
+            store,
+            rpc,
+            loop_sender,
+            to_main,
+            state,
+            install_lock,
+        }));
         tokio::spawn(deploy.clone().update_baseline(None));
         deploy
     }
@@ -81,37 +96,37 @@ impl Deploy {
         // Reloads and installations would otherwise overwrite each other's update.
         let _installing = match version {
             Some(_) => None,
-            None => Some(self.0.installing.lock().await),
+            None => Some(self.0.install_lock.lock().await),
         };
 
-        let (directories, running) = (self.0.directories.clone(), self.running());
-        let update = move |_: &Store| {
+        let (directories, running) = (self.0.directories.clone(), self.running_sources());
+        let update = move |_: &VersionStore| {
             referenced::update_baseline(&directories, &version.unwrap_or_else(|| config_files(&running)))
         };
         // Without a baseline, an edited file counts as intentionally different, and `hearth apply` reports that.
         let _ = self.with_store(update).await;
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, DeployState> {
         self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns the texts that the running configuration was parsed from.
-    pub(crate) fn running(&self) -> Arc<Sources> {
-        self.state().running.clone()
+    pub(crate) fn running_sources(&self) -> Arc<Sources> {
+        self.state().running_sources.clone()
     }
 
-    /// Records that the daemon has loaded other files.
+    /// Records the configuration that the daemon has just loaded, and updates the baseline of its referenced files.
     pub(crate) fn on_loaded(&self, config: &Config, sources: Sources) {
         let mut state = self.state();
-        (state.running, state.nodes, state.keys) =
+        (state.running_sources, state.nodes, state.keys) =
             (Arc::new(sources), config.cluster.nodes.clone(), config.keys.clone());
         tokio::spawn(self.clone().update_baseline(None));
     }
 
     /// Handles an RPC frame from a peer.
-    pub(crate) fn receive(&self, peer: NodeName, frame: &[u8]) {
-        let Some((request, responder)) = self.0.rpc.receive(peer, frame) else { return };
+    pub(crate) fn receive_frame(&self, peer: NodeName, frame: &[u8]) {
+        let Some((request, responder)) = self.0.rpc.receive_frame(peer, frame) else { return };
 
         let this = self.clone();
         tokio::spawn(async move {
@@ -125,7 +140,7 @@ impl Deploy {
     }
 
     /// Executes an operation on `node`, which may be the local node.
-    pub(crate) async fn run(&self, node: &NodeName, operation: FileOperation) -> FileResult {
+    pub(crate) async fn run_on_node(&self, node: &NodeName, operation: FileOperation) -> FileResult {
         let result = match *node == self.0.local {
             true => self.run_locally(operation).await,
             false => self.run_on_peer(node, &operation).await,
@@ -141,27 +156,32 @@ impl Deploy {
 
     async fn run_locally(&self, operation: FileOperation) -> anyhow::Result<FileResult> {
         match operation {
-            FileOperation::Check(files) => Ok(FileResult::Checked(self.load(Edit::Check(files)).await?.check)),
+            FileOperation::Check(files) => {
+                Ok(FileResult::Checked(self.load_with_edit(ConfigEdit::Check(files)).await?.check))
+            }
             FileOperation::Store(id, files) => {
                 let directories = self.0.directories.clone();
-                let put =
-                    move |store: &Store| store.put(id, &files).map(|()| referenced::add_missing(&directories, &files));
+                let put = move |store: &VersionStore| {
+                    store.write_version(id, &files).map(|()| referenced::write_missing_files(&directories, &files))
+                };
                 self.with_store(put).await??;
                 Ok(FileResult::Done)
             }
-            FileOperation::Fetch(id) => self.fetch(id).await,
+            FileOperation::Fetch(id) => self.fetch_version(id).await,
             FileOperation::Running => Ok(FileResult::Running(self.current_files().await?)),
             FileOperation::Attach(files) => {
                 let directories = self.0.directories.clone();
-                Ok(FileResult::Running(self.with_store(move |_| referenced::attach(&directories, files)).await?))
+                Ok(FileResult::Running(
+                    self.with_store(move |_| referenced::attach_local_copies(&directories, files)).await?,
+                ))
             }
             FileOperation::Progress(id) => {
-                if self.with_store(Store::installed).await? == Some(id) {
+                if self.with_store(VersionStore::installed_id).await? == Some(id) {
                     return Ok(FileResult::Progress(Progress::Installed));
                 }
 
                 let state = self.state();
-                let failure = state.failure.clone().filter(|_| state.target_version == Some(id));
+                let failure = state.install_error.clone().filter(|_| state.target_version == Some(id));
                 Ok(FileResult::Progress(failure.map_or(Progress::Pending, Progress::Failed)))
             }
             FileOperation::ListKeys => {
@@ -175,18 +195,19 @@ impl Deploy {
 
     /// Returns the running files, or those of an installed version that is waiting for a restart.
     async fn current_files(&self) -> anyhow::Result<ConfigFiles> {
-        let running = self.running();
+        let running = self.running_sources();
         self.with_store(move |store| {
-            let on_disk =
-                crate::config::files::read(Path::new(&running.directory)).ok().map(|sources| config_files(&sources));
+            let on_disk = crate::config::files::read_sources(Path::new(&running.directory))
+                .ok()
+                .map(|sources| config_files(&sources));
             let installed = store.installed_files();
             on_disk.filter(|files| Some(files) == installed.as_ref()).unwrap_or_else(|| config_files(&running))
         })
         .await
     }
 
-    async fn fetch(&self, id: u64) -> anyhow::Result<FileResult> {
-        let (files, installed) = self.with_store(move |store| (store.get(id), store.installed())).await?;
+    async fn fetch_version(&self, id: u64) -> anyhow::Result<FileResult> {
+        let (files, installed) = self.with_store(move |store| (store.read_version(id), store.installed_id())).await?;
         let files = files.context("the files of that version are not stored there")?;
         let current = self.current_files().await?;
         let is_superseded = installed == Some(id) && current != files;
@@ -198,20 +219,20 @@ impl Deploy {
         {
             let mut state = self.state();
             if matches!(step, KeyStep::Add { .. }) {
-                state.rotation = Some(rotation);
-            } else if state.rotation != Some(rotation) {
+                state.rotation_id = Some(rotation);
+            } else if state.rotation_id != Some(rotation) {
                 bail!("another key rotation has begun, or hearthd was restarted");
             }
         }
 
-        self.load(Edit::Keys(step)).await.map(|_| FileResult::Done)
+        self.load_with_edit(ConfigEdit::Keys(step)).await.map(|_| FileResult::Done)
     }
 
     /// Asks the main thread to load the files with `edit` applied. The request is serialised with all other reloads.
-    async fn load(&self, edit: Edit) -> anyhow::Result<Outcome> {
+    async fn load_with_edit(&self, edit: ConfigEdit) -> anyhow::Result<ReloadOutcome> {
         let (reply_tx, reply_rx) = oneshot::channel();
         let stopping = || anyhow!("hearthd is stopping");
-        let job = Job { commit: !matches!(edit, Edit::Check(_)), edit: Some(edit), force: false };
+        let job = ReloadJob { commit: !matches!(edit, ConfigEdit::Check(_)), edit: Some(edit), force: false };
         self.0.to_main.send(MainRequest::Load { job, reply_tx }).await.map_err(|_| stopping())?;
         reply_rx.await.map_err(|_| stopping())?
     }
@@ -219,7 +240,7 @@ impl Deploy {
     /// Runs `work` on a thread that may block on disk I/O.
     async fn with_store<T: Send + 'static>(
         &self,
-        work: impl FnOnce(&Store) -> T + Send + 'static,
+        work: impl FnOnce(&VersionStore) -> T + Send + 'static,
     ) -> anyhow::Result<T> {
         let store = self.0.store.clone();
         Ok(tokio::task::spawn_blocking(move || work(&store)).await?)

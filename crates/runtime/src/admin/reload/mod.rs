@@ -3,7 +3,7 @@
 mod job;
 mod preflight;
 
-pub(crate) use job::{Edit, Job, Outcome};
+pub(crate) use job::{ConfigEdit, ReloadJob, ReloadOutcome};
 
 use crate::admin::versions::edit::{self, config_files, with_files};
 use crate::admin::versions::referenced;
@@ -17,9 +17,11 @@ use crate::os::sys;
 use crate::os::sys::STACK_SIZE;
 use crate::report::log::LogFiles;
 use anyhow::{Context, anyhow};
-use hearth_config::{Anycast, ClusterConfig, Config, Graph, NodeListChange, Sources, reload_refusals, with_devices_of};
+use hearth_config::{
+    AnycastConfig, ClusterConfig, Config, Graph, NodeListChange, Sources, reload_refusals, with_devices_of,
+};
 use hearth_control::{FileCheck, Reply};
-use hearth_controller::{Precedence, Review};
+use hearth_controller::{ConfigReview, ReloadPrecedence};
 use hearth_net::Gate;
 use hearth_types::ResourceId;
 use hearth_wire::KeyRing;
@@ -45,16 +47,16 @@ pub(crate) struct RunningConfig {
 
 /// A valid configuration, with the sockets and files that had to be opened before it can be applied.
 pub(crate) struct LoadedConfig {
-    write: Option<WriteFiles>,
+    write_files: Option<WriteFiles>,
     pub(crate) sources: Sources,
     pub(crate) config: Config,
     /// The effects of loading this configuration on this node.
-    pub(crate) check: FileCheck,
-    /// The effects on the cluster's resources.
-    pub(crate) review: Review,
+    pub(crate) file_check: FileCheck,
+    /// The effects of loading this configuration on the cluster's resources.
+    pub(crate) review: ConfigReview,
     /// The resources that could not start on this node.
     missing_agents: BTreeSet<ResourceId>,
-    precedence: Precedence,
+    precedence: ReloadPrecedence,
     pub(crate) log: LogFiles,
     pub(crate) ring: KeyRing,
     ports: Vec<PreparedPort>,
@@ -67,18 +69,23 @@ impl LoadedConfig {
     /// resolution or on a disk.
     ///
     /// The log files are reopened even if they are unchanged, so that a reload after logrotate starts a new file.
-    fn load_blocking(running: &RunningConfig, job: &Job) -> LoadResult {
+    fn load_blocking(running: &RunningConfig, job: &ReloadJob) -> LoadResult {
         let RunningConfig { dirs, config: old, .. } = running;
         let mut sources = read_sources(dirs, running.node.as_deref()).map_err(to_reload_error)?;
-        let (edit, mut check) = (job.edit.as_ref(), FileCheck::default());
-        let write = edit.map(|edit| apply_edit(running, edit, &mut sources, &mut check)).transpose()?.flatten();
+        let (edit, mut file_check) = (job.edit.as_ref(), FileCheck::default());
+        let write_files =
+            edit.map(|edit| apply_edit(running, edit, &mut sources, &mut file_check)).transpose()?.flatten();
 
-        let mut system = files::System::new(&dirs.config);
-        if let Some(Edit::Check(files) | Edit::Version { files, .. }) = edit {
-            referenced::Comparison { copies: check.copies, differing: check.differing } =
-                referenced::compare(dirs, files);
-            for (path, file) in files.referenced.iter().filter(|(path, _)| check.copies.contains_key(*path)) {
-                system.assume_installed(dirs.config.join(path), referenced::bytes(file).unwrap_or_default(), file.mode);
+        let mut system = files::LocalEnvironment::new(&dirs.config);
+        if let Some(ConfigEdit::Check(files) | ConfigEdit::Version { files, .. }) = edit {
+            referenced::FileComparison { files_to_write: file_check.copies, differing_files: file_check.differing } =
+                referenced::compare_with_local(dirs, files);
+            for (path, file) in files.referenced.iter().filter(|(path, _)| file_check.copies.contains_key(*path)) {
+                system.assume_installed(
+                    dirs.config.join(path),
+                    referenced::decode_contents(file).unwrap_or_default(),
+                    file.mode,
+                );
             }
         }
 
@@ -86,33 +93,35 @@ impl LoadedConfig {
         let blockers: Vec<_> =
             parsed.diagnostics.iter().filter(|diagnostic| diagnostic.blocks_changes()).cloned().collect();
         let (config, notes) = accept_parsed(&sources, parsed).map_err(to_reload_error)?;
-        // `hearth configure` checks its own changes, and a node must accept the file that its cluster has agreed on.
-        let is_unchecked = matches!(edit, None | Some(Edit::Check(_)));
+        // Do not refuse edits that come from the cluster: `hearth configure` has checked its own changes, and a node
+        // must accept the file that its cluster has agreed on.
+        let is_unchecked = matches!(edit, None | Some(ConfigEdit::Check(_)));
         if is_unchecked && config.model.rules.digest() != old.model.rules.digest() && !blockers.is_empty() {
-            return Err(DaemonError::Configuration(files::render(&sources, &blockers, false)));
+            return Err(DaemonError::Configuration(files::render_diagnostics(&sources, &blockers, false)));
         }
 
-        check.warnings = notes.split("\n\n").map(str::to_owned).collect();
-        // The last paragraph only counts the warnings.
-        check.warnings.pop();
+        file_check.warnings = notes.split("\n\n").map(str::to_owned).collect();
+        // Drop the last paragraph of the notes, which only states the number of warnings.
+        file_check.warnings.pop();
 
-        if let Some(Edit::List(change)) = edit
+        if let Some(ConfigEdit::NodeList(change)) = edit
             && config.cluster.nodes != change.applied_to(&old.cluster.nodes)
         {
             let reason =
                 format!("the `node` lines of ha.cf cannot be changed for {}: edit them by hand", change.node());
             return Err(DaemonError::Configuration(format!("{reason} on every node, then run `hearth reload`")));
         }
-        if let Some(objection) = preflight::check_lost_path(old, &config, &system).filter(|_| is_unchecked) {
-            return Err(DaemonError::Configuration(objection));
+        if let Some(refusal_reason) = preflight::check_lost_path(old, &config, &system).filter(|_| is_unchecked) {
+            return Err(DaemonError::Configuration(refusal_reason));
         }
 
-        check.needs_restart = reload_refusals(old, &config);
-        // Nodes with a new name do not recognise those with the old one, so they cannot be restarted in turn.
+        file_check.needs_restart = reload_refusals(old, &config);
+        // A new cluster or node name cannot be applied by restarting the nodes one at a time, because renamed nodes do
+        // not recognise the others.
         let is_renamed = (&old.cluster.name, &old.cluster.local) != (&config.cluster.name, &config.cluster.local);
-        let may_restart = matches!(edit, Some(Edit::Check(_) | Edit::Version { .. })) && !is_renamed;
-        if !check.needs_restart.is_empty() && !may_restart {
-            return Err(DaemonError::Configuration(check.needs_restart.join("\n")));
+        let may_restart = matches!(edit, Some(ConfigEdit::Check(_) | ConfigEdit::Version { .. })) && !is_renamed;
+        if !file_check.needs_restart.is_empty() && !may_restart {
+            return Err(DaemonError::Configuration(file_check.needs_restart.join("\n")));
         }
 
         let open_resources = || -> anyhow::Result<_> {
@@ -128,12 +137,12 @@ impl LoadedConfig {
         let (ring, log, ports, gate, reset_trigger) = open_resources().map_err(DaemonError::configuration)?;
 
         let (missing_agents, precedence, review) =
-            (preflight::unstartable_resources(&config, &system), job.precedence(), Review::default());
+            (preflight::unstartable_resources(&config, &system), job.precedence(), ConfigReview::default());
         Ok(LoadedConfig {
-            write,
+            write_files,
             sources,
             config,
-            check,
+            file_check,
             review,
             missing_agents,
             precedence,
@@ -147,7 +156,7 @@ impl LoadedConfig {
 
     /// Reads the files, and asks the core loop whether they would harm the running cluster. If not, and the job is to
     /// be committed, writes the job's edit to disk.
-    pub(crate) async fn load(running: RunningConfig, to_loop: LoopSender, job: Job) -> LoadResult {
+    pub(crate) async fn load(running: RunningConfig, to_loop: LoopSender, job: ReloadJob) -> LoadResult {
         let failed = |error: &dyn std::fmt::Display| {
             DaemonError::Configuration(format!("reading the configuration failed: {error}"))
         };
@@ -175,12 +184,12 @@ impl LoadedConfig {
         let (loaded, job) = opened.map_err(|error| failed(&error))?;
         let mut loaded = loaded?;
 
-        if matches!(job.edit, Some(Edit::Check(_))) || (job.edit.is_none() && !job.force) {
+        if matches!(job.edit, Some(ConfigEdit::Check(_))) || (job.edit.is_none() && !job.force) {
             let mut failing = try_new_checks(&graph, &anycast, &loaded.config, &dirs).await;
             // Ignore the checks whose program has not been copied to this node yet.
-            let programs = || loaded.check.copies.keys().filter_map(|path| path.rsplit('/').next());
+            let programs = || loaded.file_check.copies.keys().filter_map(|path| path.rsplit('/').next());
             failing.retain(|name, _| programs().all(|program| !name.contains(program)));
-            loaded.check.failing_checks = failing;
+            loaded.file_check.failing_checks = failing;
         }
 
         let (reply_tx, reply_rx) = tokio::sync::oneshot::channel();
@@ -192,20 +201,21 @@ impl LoadedConfig {
             missing_agents,
             reply_tx,
         })));
-        (loaded.check.objections, loaded.review) = reply_rx.await.map_err(|error| failed(&error))?;
+        (loaded.file_check.objections, loaded.review) = reply_rx.await.map_err(|error| failed(&error))?;
 
         let is_witness = loaded.config.resources.is_witness(&loaded.config.cluster.local);
-        let missing = loaded.review.missing.iter().map(ToString::to_string).collect();
-        loaded.check.missing = (!is_witness).then_some(missing);
-        (loaded.check.undone, loaded.check.is_current) = (loaded.review.undone.clone(), loaded.review.is_current);
-        loaded.review.is_stale &= loaded.precedence == Precedence::UnlessOutdated;
+        let missing = loaded.review.unstartable_resources.iter().map(ToString::to_string).collect();
+        loaded.file_check.missing = (!is_witness).then_some(missing);
+        (loaded.file_check.undone, loaded.file_check.is_current) =
+            (loaded.review.undone_changes.clone(), loaded.review.is_current);
+        loaded.review.is_stale &= loaded.precedence == ReloadPrecedence::UnlessOutdated;
 
-        let refusals = job.refusals(&loaded.check, &loaded.review);
+        let refusals = job.refusal_reasons(&loaded.file_check, &loaded.review);
         if !refusals.is_empty() {
             return Err(DaemonError::Configuration(refusals.join("\n")));
         }
 
-        if let Some(write) = loaded.write.take().filter(|_| job.commit) {
+        if let Some(write) = loaded.write_files.take().filter(|_| job.commit) {
             let result = tokio::task::spawn_blocking(write).await.map_err(|error| failed(&error))?;
             result.map_err(|error| DaemonError::Configuration(error.to_string()))?;
         }
@@ -219,11 +229,11 @@ impl LoadedConfig {
     }
 }
 
-/// Runs once each required check that is new for its group (compared with `old`) or for its anycast address (compared
-/// with `old_anycast`). Returns the checks that fail, with the reason.
+/// Runs each newly added required check once, and returns the checks that fail, with the reason. A check is new if
+/// `old` lacks it for its group, or `old_anycast` lacks it for its anycast address.
 pub async fn try_new_checks(
     old: &Graph,
-    old_anycast: &[Anycast],
+    old_anycast: &[AnycastConfig],
     new: &Config,
     dirs: &Directories,
 ) -> BTreeMap<String, String> {
@@ -252,7 +262,7 @@ pub async fn try_new_checks(
 
     let scripts = &crate::config::setup::script_settings(new, dirs);
     let runs = checks.into_iter().map(|(name, timeout)| async move {
-        let error = hearth_agents::node_check::run_once(scripts, name, timeout.min(READ_TIMEOUT)).await.err()?;
+        let error = hearth_agents::node_check::run_check_once(scripts, name, timeout.min(READ_TIMEOUT)).await.err()?;
         Some((name.to_owned(), crate::secrets::mask_external(&format!("{error:#}"))))
     });
     futures_util::future::join_all(runs.collect::<Vec<_>>()).await.into_iter().flatten().collect()
@@ -262,42 +272,43 @@ pub async fn try_new_checks(
 /// should be written.
 fn apply_edit(
     running: &RunningConfig,
-    edit: &Edit,
+    edit: &ConfigEdit,
     sources: &mut Sources,
     check: &mut FileCheck,
 ) -> Result<Option<WriteFiles>, DaemonError> {
     let (dirs, on_disk) = (running.dirs.clone(), config_files(sources));
-    let replace_file =
-        |path: std::path::PathBuf, bytes: Vec<u8>| -> WriteFiles { Box::new(move || files::replace(&path, &bytes)) };
+    let replace_file = |path: std::path::PathBuf, bytes: Vec<u8>| -> WriteFiles {
+        Box::new(move || files::replace_atomically(&path, &bytes))
+    };
     check.has_key_edits = sources.authkeys != running.sources.authkeys;
 
     match edit {
-        Edit::List(change) => {
+        ConfigEdit::NodeList(change) => {
             edit_node_list(running, change, sources).map(|bytes| Some(replace_file(dirs.config.join("ha.cf"), bytes)))
         }
-        Edit::Resources(text) => {
+        ConfigEdit::Resources(text) => {
             require_unedited(running)?;
             let text = with_devices_of(text, &sources.crm.take().unwrap_or_default());
             sources.crm = Some(text.clone());
             crate::secrets::collect_sources(sources);
             let path = dirs.config.join("resources.crm");
             Ok(Some(Box::new(move || {
-                files::protect(&path, hearth_config::FileKind::Crm, &text)?;
-                files::replace(&path, text.as_bytes())
+                files::restrict_if_secret(&path, hearth_config::FileKind::Crm, &text)?;
+                files::replace_atomically(&path, text.as_bytes())
             })))
         }
-        Edit::Check(files) | Edit::Version { files, .. } => {
+        ConfigEdit::Check(files) | ConfigEdit::Version { files, .. } => {
             let has_edits = edit::has_edits(&dirs, &on_disk, &running.sources);
             check.overwrites_edits = has_edits && on_disk != *files;
             *sources = Sources { authkeys: running.sources.authkeys.clone(), ..with_files(sources, files) };
             let (files, is_kept) =
-                (files.clone(), has_edits && matches!(edit, Edit::Version { keeps_edits: true, .. }));
-            Ok((!is_kept).then(|| -> WriteFiles { Box::new(move || edit::install(&dirs, &on_disk, &files)) }))
+                (files.clone(), has_edits && matches!(edit, ConfigEdit::Version { keeps_edits: true, .. }));
+            Ok((!is_kept).then(|| -> WriteFiles { Box::new(move || edit::install_files(&dirs, &on_disk, &files)) }))
         }
-        Edit::Keys(_) if check.has_key_edits => {
+        ConfigEdit::Keys(_) if check.has_key_edits => {
             Err(DaemonError::Configuration("authkeys was edited: run `hearth reload`, or undo the edit".to_owned()))
         }
-        Edit::Keys(step) => {
+        ConfigEdit::Keys(step) => {
             let text = edit::apply_key_step(&running.config.keys, step).map_err(DaemonError::configuration)?;
             *sources = Sources { authkeys: Some(text.clone()), ..with_files(sources, &config_files(&running.sources)) };
             Ok(Some(replace_file(dirs.config.join("authkeys"), text.into_bytes())))
@@ -329,13 +340,13 @@ fn edit_node_list(
     let path = running.dirs.config.join("ha.cf");
     let (text, form) =
         files::decode_for_edit(&files::read_for_edit(&path).map_err(|error| refused(error.to_string()))?);
-    let bytes = form.encode(&change.edit(&text).map_err(|error| refused(error.to_string()))?);
+    let bytes = form.encode(&change.apply_to_ha_cf(&text).map_err(|error| refused(error.to_string()))?);
     sources.ha_cf = Some(files::decoded(&bytes).map_err(|error| refused(error.to_string()))?);
     Ok(bytes)
 }
 
-/// Removes the closing remark that the daemon was not started from rendered diagnostics, because it does not apply to a
-/// reload.
+/// Adapts a configuration error to a reload. Rendered diagnostics end with a remark that the daemon was not started,
+/// which is removed.
 fn to_reload_error(error: DaemonError) -> DaemonError {
     match error {
         DaemonError::Diagnostics(text) => {
@@ -350,14 +361,14 @@ pub(crate) type LoadResult = Result<LoadedConfig, DaemonError>;
 
 /// The party that requested a reload and is waiting for its result.
 pub(crate) enum ReloadRequester {
-    /// SIGHUP, which needs no reply.
+    /// A SIGHUP signal, which needs no reply.
     Signal,
     /// A client of the control socket.
     Client(tokio::sync::oneshot::Sender<Reply>),
     /// The controller, which has requested an edit of the files. Without `commit`, the edit is only tried.
     Controller { id: u64, commit: bool },
     /// [`crate::admin::deploy`]. Without `commit`, the files are only checked.
-    Deploy { reply_tx: tokio::sync::oneshot::Sender<anyhow::Result<Outcome>>, commit: bool },
+    Deploy { reply_tx: tokio::sync::oneshot::Sender<anyhow::Result<ReloadOutcome>>, commit: bool },
 }
 
 /// A reload whose files are being read.
@@ -409,7 +420,7 @@ pub(crate) fn try_realtime(old: &ClusterConfig, new: &ClusterConfig) -> anyhow::
 
 /// Lists the changes, one line each. Settings are compared with this node's, and resources with those that the cluster
 /// is running.
-pub(crate) fn describe_changes(old: &Config, new: &Config, review: &Review) -> Vec<String> {
+pub(crate) fn describe_changes(old: &Config, new: &Config, review: &ConfigReview) -> Vec<String> {
     let (before, after) = (&old.cluster, &new.cluster);
     let settings = [
         ("times", before.timing != after.timing),
@@ -468,7 +479,11 @@ pub(crate) fn describe_changes(old: &Config, new: &Config, review: &Review) -> V
     }
 
     if review.is_stale {
-        let missed = if review.undone.is_empty() { "a newer change".to_owned() } else { review.undone.join(", ") };
+        let missed = if review.undone_changes.is_empty() {
+            "a newer change".to_owned()
+        } else {
+            review.undone_changes.join(", ")
+        };
         changed.push(format!("the resources in these files are outdated, and were not applied; they lack {missed}"));
         changed.push("to update the files, run `hearth apply` on a node that has the current ones".to_owned());
     } else {

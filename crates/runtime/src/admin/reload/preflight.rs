@@ -1,16 +1,16 @@
 //! Finds the parts of a new configuration that cannot work on this node, before it is loaded.
 
-use crate::config::files::System;
+use crate::config::files::LocalEnvironment;
 use crate::network::watcher::missing_agents;
 use hearth_config::{Config, Environment, HeartbeatPath};
-use hearth_net::Snapshot;
-use hearth_types::resource::check::Check;
+use hearth_net::NetworkSnapshot;
+use hearth_types::resource::check::HealthCheck;
 use hearth_types::{ResourceId, ResourceKind};
 use std::collections::BTreeSet;
 
 /// Returns the resources that could not start here, because their agent, their program or their interface is missing.
-pub(super) fn unstartable_resources(config: &Config, system: &System) -> BTreeSet<ResourceId> {
-    let (mut unstartable, network) = (missing_agents(config, system), Snapshot::read().ok());
+pub(super) fn unstartable_resources(config: &Config, system: &LocalEnvironment) -> BTreeSet<ResourceId> {
+    let (mut unstartable, network) = (missing_agents(config, system), NetworkSnapshot::read().ok());
     let has_default_path = !config.cluster.env.contains_key("PATH");
     let virtual_macs: Vec<_> = config.resources.resources().filter_map(|(_, spec)| spec.virtual_mac()).collect();
 
@@ -26,7 +26,7 @@ pub(super) fn unstartable_resources(config: &Config, system: &System) -> BTreeSe
         }
 
         for spec in group.resources.iter().filter(|spec| spec.is_check()) {
-            let Ok(Check::Command { program, .. }) = Check::parse(&spec.args) else { continue };
+            let Ok(HealthCheck::Command { program, .. }) = HealthCheck::parse(&spec.args) else { continue };
             // A file system of the group may hold the program.
             let may_be_mounted =
                 group.resources.iter().any(|resource| matches!(resource.kind, ResourceKind::Filesystem { .. }));
@@ -39,10 +39,17 @@ pub(super) fn unstartable_resources(config: &Config, system: &System) -> BTreeSe
     unstartable
 }
 
-/// Returns an objection if a change removes a heartbeat interface while it names another one that does not exist.
-pub(super) fn check_lost_path(old: &Config, new: &Config, system: &System) -> Option<String> {
+/// Returns an error message if the new configuration removes an existing heartbeat interface and also names one that
+/// does not exist. That combination is probably a typing mistake.
+pub(super) fn check_lost_path(old: &Config, new: &Config, system: &LocalEnvironment) -> Option<String> {
     let interfaces = |config: &Config| {
-        config.cluster.heartbeat_paths.iter().filter_map(interface).map(str::to_owned).collect::<BTreeSet<_>>()
+        config
+            .cluster
+            .heartbeat_paths
+            .iter()
+            .filter_map(heartbeat_interface)
+            .map(str::to_owned)
+            .collect::<BTreeSet<_>>()
     };
 
     let (old, new, existing) = (interfaces(old), interfaces(new), system.interfaces());
@@ -54,7 +61,7 @@ pub(super) fn check_lost_path(old: &Config, new: &Config, system: &System) -> Op
     ))
 }
 
-fn interface(path: &HeartbeatPath) -> Option<&str> {
+fn heartbeat_interface(path: &HeartbeatPath) -> Option<&str> {
     match path {
         HeartbeatPath::Ucast { interface, .. }
         | HeartbeatPath::Bcast { interface, .. }
@@ -71,7 +78,7 @@ mod tests {
     /// Harm: a reload replaces a working heartbeat path with one over a mistyped interface.
     #[test]
     fn a_mistyped_interface_is_refused_for_every_kind_of_path() {
-        let system = System::new(std::path::Path::new("/nonexistent"));
+        let system = LocalEnvironment::new(std::path::Path::new("/nonexistent"));
         let config = |path: &str| {
             let sources = hearth_config::Sources {
                 ha_cf: Some(format!("{path}\nnode a b\nrealtime no\n")),

@@ -1,9 +1,9 @@
-//! Replaces the texts that a reload has read with those of a version or a key rotation, and writes them once they are
-//! accepted.
+//! Substitutes a configuration version or rotated keys for the file contents that a reload has read. Writes the new
+//! contents to disk once the reload has accepted them.
 
 use super::referenced;
-use super::store::Store;
-use crate::config::files::{Replacement, mode_for, protect, replace_together};
+use super::store::VersionStore;
+use crate::config::files::{FileReplacement, replace_together, restrict_if_secret, restricted_mode};
 use crate::config::setup::Directories;
 use anyhow::bail;
 use hearth_config::{FileKind, KeyMethod, Keys, Sources};
@@ -35,47 +35,51 @@ fn mode_of(path: &Path) -> Option<u32> {
     Some(std::fs::metadata(path).ok()?.permissions().mode() & 0o777)
 }
 
-/// Returns true if the files on disk are neither the running ones nor those of a version that is waiting for a restart.
+/// Returns true if the files on disk have been edited locally. That is the case if they match neither the running
+/// configuration nor an installed version that is waiting for a restart.
 pub(crate) fn has_edits(directories: &Directories, on_disk: &ConfigFiles, running: &Sources) -> bool {
-    *on_disk != config_files(running) && Store::new(&directories.state).installed_files().as_ref() != Some(on_disk)
+    *on_disk != config_files(running)
+        && VersionStore::new(&directories.state).installed_files().as_ref() != Some(on_disk)
 }
 
 /// Writes the files that differ from those on disk, and removes those that `files` does not contain. Either all changes
 /// are made or none.
-pub(crate) fn install(directories: &Directories, on_disk: &ConfigFiles, files: &ConfigFiles) -> io::Result<()> {
+pub(crate) fn install_files(directories: &Directories, on_disk: &ConfigFiles, files: &ConfigFiles) -> io::Result<()> {
     let changed = || on_disk.texts().into_iter().zip(files.texts()).filter(|(old, new)| old != new);
     for ((name, old), _) in changed() {
-        old.map_or(Ok(()), |text| Store::new(&directories.state).back_up_replaced(name, text.as_bytes()))?;
+        old.map_or(Ok(()), |text| VersionStore::new(&directories.state).back_up_replaced(name, text.as_bytes()))?;
     }
 
     // The scripts come first, so that the configuration never refers to a script that is still missing.
     let mut copies = Vec::new();
-    for (path, old) in referenced::compare(directories, files).copies {
-        if let Some(old) = old.as_ref().and_then(referenced::bytes) {
-            Store::new(&directories.state).back_up_replaced(&path, &old)?;
+    for (path, old) in referenced::compare_with_local(directories, files).files_to_write {
+        if let Some(old) = old.as_ref().and_then(referenced::decode_contents) {
+            VersionStore::new(&directories.state).back_up_replaced(&path, &old)?;
         }
         let new = &files.referenced[&path];
-        let bytes = referenced::bytes(new).ok_or_else(|| io::Error::other(format!("the copy of {path} is damaged")))?;
+        let bytes = referenced::decode_contents(new)
+            .ok_or_else(|| io::Error::other(format!("the copy of {path} is damaged")))?;
         copies.push((path, bytes, new.mode & 0o777));
     }
     let mut replacements: Vec<_> =
-        copies.iter().map(|(name, bytes, mode)| Replacement { name, bytes: Some(bytes), mode: *mode }).collect();
+        copies.iter().map(|(name, bytes, mode)| FileReplacement { name, bytes: Some(bytes), mode: *mode }).collect();
 
     let kinds = [FileKind::HaCf, FileKind::Haresources, FileKind::Crm];
     let old_and_new = on_disk.texts().into_iter().zip(files.texts());
     for (kind, ((name, old), (_, new))) in kinds.into_iter().zip(old_and_new) {
         let path = directories.config.join(name);
-        new.map_or(Ok(()), |text| protect(&path, kind, text))?;
+        new.map_or(Ok(()), |text| restrict_if_secret(&path, kind, text))?;
         if old == new {
             continue;
         }
 
         // Permissions are only ever restricted, and that happens before the file contains a new password.
-        let mode = files.modes.get(name).zip(new).map_or(0o600, |(mode, text)| mode_for(mode & 0o666, kind, text));
+        let mode =
+            files.modes.get(name).zip(new).map_or(0o600, |(mode, text)| restricted_mode(mode & 0o666, kind, text));
         if let Some(existing) = mode_of(&path).filter(|_| new.is_some()) {
             std::fs::set_permissions(&path, Permissions::from_mode(existing & (mode | 0o700)))?;
         }
-        replacements.push(Replacement { name, bytes: new.map(str::as_bytes), mode });
+        replacements.push(FileReplacement { name, bytes: new.map(str::as_bytes), mode });
     }
     replace_together(&directories.config, &replacements)
 }

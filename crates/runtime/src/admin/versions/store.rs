@@ -3,7 +3,7 @@
 //! `ID.json` holds one version, `installed` the id of the version that this node installed last, `replaced/` the files
 //! that installations have overwritten, and `baseline` the digests of the referenced files before any local edit.
 
-use crate::config::files::replace;
+use crate::config::files::replace_atomically;
 use hearth_control::ConfigFiles;
 use std::collections::BTreeMap;
 use std::io;
@@ -16,15 +16,15 @@ const MAX_VERSIONS: usize = 64;
 
 /// The directory in which the versions are stored.
 #[derive(Clone, Debug)]
-pub(crate) struct Store(PathBuf);
+pub(crate) struct VersionStore(PathBuf);
 
 fn create_private_dir(directory: &Path) -> io::Result<()> {
     std::fs::DirBuilder::new().recursive(true).mode(0o700).create(directory)
 }
 
-impl Store {
-    pub(crate) fn new(state: &Path) -> Store {
-        Store(state.join("versions"))
+impl VersionStore {
+    pub(crate) fn new(state: &Path) -> VersionStore {
+        VersionStore(state.join("versions"))
     }
 
     fn path(&self, id: u64) -> PathBuf {
@@ -32,14 +32,14 @@ impl Store {
     }
 
     /// Returns the files of a version, or `None` if they are missing or damaged.
-    pub(crate) fn get(&self, id: u64) -> Option<ConfigFiles> {
+    pub(crate) fn read_version(&self, id: u64) -> Option<ConfigFiles> {
         serde_json::from_slice(&std::fs::read(self.path(id)).ok()?).ok()
     }
 
     /// Stores the files of a version, and removes the oldest versions.
-    pub(crate) fn put(&self, id: u64, files: &ConfigFiles) -> io::Result<()> {
+    pub(crate) fn write_version(&self, id: u64, files: &ConfigFiles) -> io::Result<()> {
         create_private_dir(&self.0)?;
-        replace(&self.path(id), &serde_json::to_vec(files)?)?;
+        replace_atomically(&self.path(id), &serde_json::to_vec(files)?)?;
 
         let entries = std::fs::read_dir(&self.0)?.filter_map(Result::ok);
         let versions = entries.filter(|entry| entry.path().extension().is_some_and(|extension| extension == "json"));
@@ -50,15 +50,16 @@ impl Store {
         surplus.into_iter().try_for_each(|(_, path)| std::fs::remove_file(path))
     }
 
-    pub(crate) fn installed(&self) -> Option<u64> {
+    pub(crate) fn installed_id(&self) -> Option<u64> {
         u64::from_str_radix(std::fs::read_to_string(self.0.join("installed")).ok()?.trim(), 16).ok()
     }
 
     pub(crate) fn installed_files(&self) -> Option<ConfigFiles> {
-        self.get(self.installed()?)
+        self.read_version(self.installed_id()?)
     }
 
-    /// Returns the digests by relative path. A damaged file counts as empty.
+    /// Returns the baseline digests of the referenced files, by relative path. Returns an empty map if the baseline
+    /// file is damaged.
     pub(crate) fn baseline(&self) -> BTreeMap<String, String> {
         let bytes = std::fs::read(self.0.join("baseline")).unwrap_or_default();
         serde_json::from_slice(&bytes).unwrap_or_default()
@@ -66,19 +67,19 @@ impl Store {
 
     pub(crate) fn set_baseline(&self, digests: &BTreeMap<String, String>) -> io::Result<()> {
         create_private_dir(&self.0)?;
-        replace(&self.0.join("baseline"), &serde_json::to_vec(digests)?)
+        replace_atomically(&self.0.join("baseline"), &serde_json::to_vec(digests)?)
     }
 
     pub(crate) fn set_installed(&self, id: u64) -> io::Result<()> {
         create_private_dir(&self.0)?;
-        replace(&self.0.join("installed"), format!("{id:016x}\n").as_bytes())
+        replace_atomically(&self.0.join("installed"), format!("{id:016x}\n").as_bytes())
     }
 
     /// Keeps a copy of a configuration file that is about to be overwritten.
     pub(crate) fn back_up_replaced(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
         let path = self.0.join("replaced").join(name);
         path.parent().map_or(Ok(()), create_private_dir)?;
-        replace(&path, bytes)
+        replace_atomically(&path, bytes)
     }
 }
 
@@ -89,32 +90,34 @@ mod tests {
 
     /// Harm: a later release cannot roll back to what an earlier one has stored.
     #[test]
-    fn a_stored_version_opens() {
-        let store = Store::new(Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/cargo/stored/history")));
-        let files = store.get(store.installed().unwrap()).unwrap();
+    fn a_version_stored_by_an_earlier_release_is_readable() {
+        let store =
+            VersionStore::new(Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/cargo/stored/history")));
+        let files = store.read_version(store.installed_id().unwrap()).unwrap();
         assert!(files.ha_cf.unwrap().contains("node "));
         assert!(files.haresources.is_some() && files.crm.is_none());
         assert_eq!(files.modes["ha.cf"], 0o644);
     }
 
     #[test]
-    fn a_stored_version_with_a_script_opens() {
-        let store = Store::new(Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/cargo/stored/history-2")));
+    fn a_stored_version_with_a_script_is_readable() {
+        let store =
+            VersionStore::new(Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/cargo/stored/history-2")));
         let script = &store.installed_files().unwrap().referenced["resource.d/web"];
-        assert_eq!(super::super::referenced::bytes(script).unwrap(), b"#!/bin/sh\nexit 0\n");
+        assert_eq!(super::super::referenced::decode_contents(script).unwrap(), b"#!/bin/sh\nexit 0\n");
         assert_eq!((script.mode, script.replaces.len(), script.is_edited), (0o755, 1, true));
-        assert_eq!(store.baseline()["resource.d/web"], super::super::referenced::digest(script));
+        assert_eq!(store.baseline()["resource.d/web"], super::super::referenced::content_digest(script));
     }
 
     #[test]
     fn versions_are_private_and_bounded() {
         let state = tempfile::tempdir().unwrap();
-        let store = Store::new(state.path());
+        let store = VersionStore::new(state.path());
         for id in 0..MAX_VERSIONS as u64 + 5 {
-            store.put(id, &ConfigFiles { ha_cf: Some(id.to_string()), ..ConfigFiles::default() }).unwrap();
+            store.write_version(id, &ConfigFiles { ha_cf: Some(id.to_string()), ..ConfigFiles::default() }).unwrap();
         }
         assert_eq!(std::fs::read_dir(&store.0).unwrap().count(), MAX_VERSIONS);
-        assert!(store.get(4).is_none() && store.get(5).is_some());
+        assert!(store.read_version(4).is_none() && store.read_version(5).is_some());
         let mode = |path: &Path| std::fs::metadata(path).unwrap().permissions().mode() & 0o777;
         assert_eq!((mode(&store.0), mode(&store.path(5))), (0o700, 0o600));
     }

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 /// agents that are not installed on this node or provide no metadata. Runs each agent once. Must not be called on a
 /// tokio thread.
 pub(super) fn check_parameters(sources: &Sources, config: &Config) -> Vec<Diagnostic> {
-    let scripts = super::environment::scripts(Path::new(&sources.directory), NodeName::new("check"));
+    let scripts = super::environment::script_locations(Path::new(&sources.directory), NodeName::new("check"));
     let ocf_resources: Vec<(&ResourceSpec, PathBuf)> =
         config.resources.resources().filter_map(|(_, spec)| Some((spec, ocf_agent_path(&scripts, spec)?))).collect();
     if ocf_resources.is_empty() {
@@ -49,7 +49,7 @@ pub(super) fn check_parameters(sources: &Sources, config: &Config) -> Vec<Diagno
 /// Returns true if the resource's agent on this node can apply the `changed` parameters without a restart. `directory`
 /// holds ha.cf. Must not be called on a tokio thread.
 pub fn can_reload(directory: &Path, resource: &ResourceSpec, changed: &[String]) -> bool {
-    let scripts = super::environment::scripts(directory, NodeName::new("check"));
+    let scripts = super::environment::script_locations(directory, NodeName::new("check"));
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime.is_ok_and(|runtime| runtime.block_on(script::reload_action(&scripts, resource, changed)).is_some())
 }
@@ -62,7 +62,7 @@ fn parameter_names(spec: &ResourceSpec) -> Vec<&str> {
 
 /// Returns the path of the resource's agent if that is an OCF agent.
 fn ocf_agent_path(scripts: &Scripts, spec: &ResourceSpec) -> Option<PathBuf> {
-    let (_, path) = scripts.locate(&spec.agent).filter(|_| spec.kind == ResourceKind::Script)?;
+    let (_, path) = scripts.locate_agent(&spec.agent).filter(|_| spec.kind == ResourceKind::Script)?;
     path.starts_with(&scripts.ocf_root).then_some(path)
 }
 
@@ -80,11 +80,11 @@ mod tests {
             agent: "ocf:linbit:drbd".to_owned(),
             args: ["drbd_resource=data", "CRM_meta_clone_max=2", "CRM_meta_notify=true"].map(str::to_owned).into(),
             kind: ResourceKind::Script,
-            owns: BTreeSet::new(),
+            exclusive_objects: BTreeSet::new(),
             timeouts: OpTimeouts::default(),
             monitor: None,
             on_stop_fail: OnStopFail::default(),
-            wire_check: false,
+            probe_before_add: false,
         };
         assert_eq!(parameter_names(&instance), ["drbd_resource"]);
     }

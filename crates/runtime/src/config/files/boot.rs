@@ -1,12 +1,12 @@
 //! Holds back cluster services that the init system would start at boot, before it is known which node may run them.
 //!
 //! systemd runs `hearth-generator` before it starts anything. A drop-in makes systemd skip the start of such a unit until the unit
-//! is released: by hearthd when the cluster starts it, or by [`RELEASE`] once all the starts of this boot have been skipped. After
+//! is released: by hearthd when the cluster starts it, or by [`RELEASE_UNIT`] once all the starts of this boot have been skipped. After
 //! that an operator can start it too.
 //!
-//! The units are ordered only before [`RELEASE`]. Nothing is ordered after that, so it cannot be part of an ordering cycle.
+//! The units are ordered only before [`RELEASE_UNIT`]. Nothing is ordered after that, so it cannot be part of an ordering cycle.
 
-use super::survey::{Host, service_names};
+use super::survey::{HostFiles, service_names};
 use super::units::setting_values;
 use hearth_agents::script::RELEASED_UNITS;
 use std::collections::BTreeMap;
@@ -14,9 +14,10 @@ use std::fs;
 use std::io;
 use std::path::Path;
 
-const DROP_IN: &str = "50-hearth-boot.conf";
-const RELEASE: &str = "hearth-release.service";
-/// The entry among the released units that shows that [`RELEASE`] has run in this boot.
+const DROP_IN_NAME: &str = "50-hearth-boot.conf";
+const RELEASE_UNIT: &str = "hearth-release.service";
+/// The name of the marker in the directory of released units. The marker shows that the release unit has run in this
+/// boot.
 const ALL_RELEASED: &str = "all";
 
 /// Writes drop-ins below `output_dir` for the enabled units that the files in `config_dir` name, if hearthd itself is
@@ -25,11 +26,11 @@ const ALL_RELEASED: &str = "all";
 ///
 /// # Errors
 /// Fails if the files cannot be read or the drop-ins cannot be written.
-pub fn hold_back(config_dir: &Path, output_dir: &Path) -> io::Result<Vec<String>> {
-    hold_back_on(&Host::local(), config_dir, output_dir)
+pub fn hold_back_units(config_dir: &Path, output_dir: &Path) -> io::Result<Vec<String>> {
+    hold_back_units_on(&HostFiles::local(), config_dir, output_dir)
 }
 
-fn hold_back_on(host: &Host, config_dir: &Path, output_dir: &Path) -> io::Result<Vec<String>> {
+fn hold_back_units_on(host: &HostFiles, config_dir: &Path, output_dir: &Path) -> io::Result<Vec<String>> {
     // Generators also run at each `systemctl daemon-reload`.
     let is_released = host.root.join("run").join(RELEASED_UNITS).join(ALL_RELEASED).exists();
     let mut held = BTreeMap::new();
@@ -37,23 +38,23 @@ fn hold_back_on(host: &Host, config_dir: &Path, output_dir: &Path) -> io::Result
         for file in ["haresources", "resources.crm"] {
             let text = super::read_text(&config_dir.join(file))?.unwrap_or_default();
             for unit in text.lines().flat_map(agent_candidates).flat_map(|agent| host.enabled_units(agent)) {
-                held.extend(host.conditions(&unit));
+                held.extend(host.hold_back_conditions(&unit));
             }
         }
     }
 
-    write_release(output_dir, held.keys().filter(|unit| !unit.contains("@.")))?;
+    write_release_unit(output_dir, held.keys().filter(|unit| !unit.contains("@.")))?;
     for (unit, conditions) in &held {
         let directory = output_dir.join(format!("{unit}.d"));
         fs::create_dir_all(&directory)?;
         let comment = "# Written at boot: the cluster runs this unit, but it is also enabled. Use `systemctl disable`.";
-        fs::write(directory.join(DROP_IN), format!("{comment}\n[Unit]\nBefore={RELEASE}\n{conditions}"))?;
+        fs::write(directory.join(DROP_IN_NAME), format!("{comment}\n[Unit]\nBefore={RELEASE_UNIT}\n{conditions}"))?;
     }
     Ok(held.into_keys().collect())
 }
 
 /// Writes the unit that releases `units`, and makes each start of hearthd pull it in.
-fn write_release<'a>(output_dir: &Path, units: impl Iterator<Item = &'a String>) -> io::Result<()> {
+fn write_release_unit<'a>(output_dir: &Path, units: impl Iterator<Item = &'a String>) -> io::Result<()> {
     let names = units.map(String::as_str).chain([ALL_RELEASED]);
     let paths: String = names.map(|name| format!(" /run/{RELEASED_UNITS}/{}", name.replace('\\', "\\\\"))).collect();
     let text = format!(
@@ -63,8 +64,8 @@ fn write_release<'a>(output_dir: &Path, units: impl Iterator<Item = &'a String>)
 
     let wants = output_dir.join("hearthd.service.wants");
     fs::create_dir_all(&wants)?;
-    fs::write(output_dir.join(RELEASE), text)?;
-    match std::os::unix::fs::symlink(format!("../{RELEASE}"), wants.join(RELEASE)) {
+    fs::write(output_dir.join(RELEASE_UNIT), text)?;
+    match std::os::unix::fs::symlink(format!("../{RELEASE_UNIT}"), wants.join(RELEASE_UNIT)) {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
         linked => linked,
     }
@@ -84,7 +85,7 @@ fn agent_candidates(line: &str) -> impl Iterator<Item = &str> {
     words.skip(skipped).filter_map(|word| word.split("::").next())
 }
 
-impl Host {
+impl HostFiles {
     /// Returns the units of an agent that start at boot.
     fn enabled_units(&self, agent: &str) -> Vec<String> {
         // An instance may be started by the unit of the same name, whose links another generator is creating right now.
@@ -105,8 +106,8 @@ impl Host {
     }
 
     /// Returns the conditions that hold back a unit and its parts, by unit name.
-    fn conditions(&self, unit: &str) -> Vec<(String, String)> {
-        let names = self.parts(unit).into_iter().chain([unit.to_owned()]);
+    fn hold_back_conditions(&self, unit: &str) -> Vec<(String, String)> {
+        let names = self.dependent_units(unit).into_iter().chain([unit.to_owned()]);
         let mut held: Vec<_> = names.map(|name| (name.clone(), release_conditions(&name))).collect();
         let Some(stem) = unit.strip_suffix(".service").filter(|stem| !stem.contains('@')) else { return held };
 
@@ -134,14 +135,14 @@ mod tests {
     use super::super::survey::fake_host;
     use super::*;
 
-    const WANTS: &str = "etc/systemd/system/multi-user.target.wants";
+    const WANTS_DIR: &str = "etc/systemd/system/multi-user.target.wants";
 
     /// Returns the root of a node with these units enabled, and the units that the generator holds back there.
-    fn generate(files: &[(&str, &str)], enabled: &[&str]) -> (tempfile::TempDir, Vec<String>) {
-        let links: Vec<String> = enabled.iter().map(|unit| format!("{WANTS}/{unit}")).collect();
+    fn run_generator(files: &[(&str, &str)], enabled: &[&str]) -> (tempfile::TempDir, Vec<String>) {
+        let links: Vec<String> = enabled.iter().map(|unit| format!("{WANTS_DIR}/{unit}")).collect();
         let links: Vec<(&str, &str)> = links.iter().map(|link| (link.as_str(), "/dev/null")).collect();
         let (root, host) = fake_host(files, &links);
-        let held = hold_back_on(&host, &root.path().join("ha.d"), &root.path().join("out")).unwrap();
+        let held = hold_back_units_on(&host, &root.path().join("ha.d"), &root.path().join("out")).unwrap();
         (root, held)
     }
 
@@ -155,8 +156,8 @@ mod tests {
         let enabled =
             ["hearthd.service", "postgresql.service", "nginx.service", "ssh.service", "app@1.service", "vpn.service"];
 
-        assert!(generate(&files, &enabled[1..]).1.is_empty(), "nothing is held back if hearthd is not enabled");
-        let (root, held) = generate(&files, &enabled);
+        assert!(run_generator(&files, &enabled[1..]).1.is_empty(), "nothing is held back if hearthd is not enabled");
+        let (root, held) = run_generator(&files, &enabled);
         assert_eq!(held, ["app@1.service", "postgresql.service", "postgresql@.service", "vpn@home.service"]);
 
         let read = |path: &str| fs::read_to_string(root.path().join("out").join(path)).unwrap();
@@ -164,10 +165,10 @@ mod tests {
         assert!(release.contains(" /run/hearth/released/postgresql.service "), "{release}");
         // Any other ordering could close a cycle.
         for unit in held {
-            let text = read(&format!("{unit}.d/{DROP_IN}"));
+            let text = read(&format!("{unit}.d/{DROP_IN_NAME}"));
             assert_eq!(
                 setting_values(&text, "Before").chain(setting_values(&text, "After")).collect::<Vec<_>>(),
-                [RELEASE]
+                [RELEASE_UNIT]
             );
         }
         assert!(release.contains("DefaultDependencies=no") && !release.contains("Before="), "{release}");
@@ -184,13 +185,13 @@ mod tests {
             ("lib/systemd/system/vpn@.service", ""),
         ];
         let enabled = ["hearthd.service", "shop.target", "report.service", "vpn.service", "vpn@admin.service"];
-        assert_eq!(generate(&files, &enabled).1, ["cart.service", "shop.target", "vpn.service"]);
+        assert_eq!(run_generator(&files, &enabled).1, ["cart.service", "shop.target", "vpn.service"]);
     }
 
     /// Harm: a unit is added to the cluster after the boot, and `systemctl restart` stops it without starting it again.
     #[test]
     fn nothing_is_held_back_after_the_release() {
         let files = [("ha.d/haresources", "a systemd:web\n"), ("run/hearth/released/all", "")];
-        assert!(generate(&files, &["hearthd.service", "web.service"]).1.is_empty());
+        assert!(run_generator(&files, &["hearthd.service", "web.service"]).1.is_empty());
     }
 }

@@ -11,9 +11,9 @@ use std::time::Duration;
 /// The directories of fence agents.
 const FENCE_DIRECTORIES: [&str; 2] = ["/usr/sbin", "/usr/local/sbin"];
 /// How long a fence agent may take to print its meta-data.
-const FENCE_TIMEOUT: Duration = Duration::from_secs(10);
-/// The library that is installed among the scripts.
-const LIBRARY: &str = "shellfuncs";
+const FENCE_METADATA_TIMEOUT: Duration = Duration::from_secs(10);
+/// The name of the shell function library. It is installed among the resource scripts, but is not an agent.
+const SHELL_LIBRARY: &str = "shellfuncs";
 
 /// An agent that resources or fence devices can use.
 #[derive(Clone, Debug, Serialize)]
@@ -38,7 +38,7 @@ pub struct AgentInfo {
 /// A named parameter of an agent.
 #[derive(Clone, Debug, Serialize)]
 pub struct AgentParameter {
-    /// The parameter's name.
+    /// The name under which the parameter is set in the configuration.
     pub name: String,
     /// True if the parameter must be set.
     pub required: bool,
@@ -50,13 +50,13 @@ pub struct AgentParameter {
 
 /// The catalogue of the agents that are installed on this node.
 #[derive(Debug)]
-pub struct Catalog {
+pub struct AgentCatalog {
     scripts: Scripts,
 }
 
 fn find_native(name: &str) -> Option<&'static ReplacedAgent> {
     let name = name.strip_prefix("ocf:heartbeat:").unwrap_or(name);
-    REPLACED_AGENTS.iter().find(|agent| agent.name == name && agent.native.is_some())
+    REPLACED_AGENTS.iter().find(|agent| agent.name == name && agent.native_name.is_some())
 }
 
 fn fence_agents() -> impl Iterator<Item = Agent> {
@@ -67,29 +67,31 @@ fn fence_agents() -> impl Iterator<Item = Agent> {
     })
 }
 
-impl Catalog {
+impl AgentCatalog {
     /// Creates the catalog for the configuration in `directory`.
-    pub fn new(directory: &Path) -> Catalog {
-        Catalog { scripts: super::environment::scripts(directory, NodeName::new("agents")) }
+    pub fn new(directory: &Path) -> AgentCatalog {
+        AgentCatalog { scripts: super::environment::script_locations(directory, NodeName::new("agents")) }
     }
 
     /// Returns all agents except systemd units, sorted by class and name.
-    pub fn list(&self) -> Vec<Agent> {
-        let natives = REPLACED_AGENTS.iter().filter(|agent| agent.native.is_some()).map(|agent| agent.name.to_owned());
-        let scripts = self.scripts.names().into_iter().filter(|name| find_native(name).is_none() && name != LIBRARY);
-        let mut agents: Vec<Agent> = natives.chain(scripts).filter_map(|name| self.find(&name)).collect();
+    pub fn list_agents(&self) -> Vec<Agent> {
+        let natives =
+            REPLACED_AGENTS.iter().filter(|agent| agent.native_name.is_some()).map(|agent| agent.name.to_owned());
+        let scripts =
+            self.scripts.agent_names().into_iter().filter(|name| find_native(name).is_none() && name != SHELL_LIBRARY);
+        let mut agents: Vec<Agent> = natives.chain(scripts).filter_map(|name| self.find_agent(&name)).collect();
         agents.extend(fence_agents());
         agents.sort_by_key(|agent| (agent.class != "native", agent.class, agent.name.clone()));
         agents
     }
 
     /// Returns the agent that `name` selects in the configuration.
-    pub fn find(&self, name: &str) -> Option<Agent> {
+    pub fn find_agent(&self, name: &str) -> Option<Agent> {
         if let Some(agent) = find_native(name) {
             return Some(Agent { name: agent.name.to_owned(), class: "native", path: None });
         }
 
-        let Some((class, path)) = self.scripts.locate(name) else {
+        let Some((class, path)) = self.scripts.locate_agent(name) else {
             return fence_agents().find(|agent| agent.name == name);
         };
         let is_script = self.scripts.resource_dirs.iter().any(|directory| path.starts_with(directory));
@@ -107,7 +109,7 @@ impl Catalog {
     ///
     /// # Errors
     /// Fails if the agent's metadata or file cannot be read.
-    pub fn describe(&self, agent: &Agent) -> anyhow::Result<AgentInfo> {
+    pub fn describe_agent(&self, agent: &Agent) -> anyhow::Result<AgentInfo> {
         let Some(path) = &agent.path else {
             return Ok(find_native(&agent.name).map(describe_native).unwrap_or_default());
         };
@@ -115,7 +117,7 @@ impl Catalog {
         let runtime = || tokio::runtime::Builder::new_current_thread().enable_all().build();
         let metadata = match agent.class {
             "ocf" => runtime()?.block_on(script::query_metadata(&self.scripts, path))?,
-            "stonith" => runtime()?.block_on(hearth_agents::fence::query_metadata(path, FENCE_TIMEOUT))?,
+            "stonith" => runtime()?.block_on(hearth_agents::fence::query_metadata(path, FENCE_METADATA_TIMEOUT))?,
             _ => {
                 let bytes = std::fs::read(path)?;
                 return Ok(AgentInfo {

@@ -13,25 +13,28 @@ use std::path::{Path, PathBuf};
 
 /// The local node as the parser sees it: its interfaces, scripts and files. Nothing is cached.
 #[derive(Clone, Debug)]
-pub struct System {
+pub struct LocalEnvironment {
     scripts: Scripts,
     /// The files that are about to be installed, by absolute path, with their bytes and modes.
-    pending: BTreeMap<PathBuf, (Vec<u8>, u32)>,
+    pending_files: BTreeMap<PathBuf, (Vec<u8>, u32)>,
 }
 
-impl System {
+impl LocalEnvironment {
     /// Creates the environment. Scripts in `directory`/resource.d take precedence over all others.
     pub fn new(directory: &Path) -> Self {
-        System { scripts: scripts(directory, NodeName::new("check")), pending: BTreeMap::new() }
+        LocalEnvironment {
+            scripts: script_locations(directory, NodeName::new("check")),
+            pending_files: BTreeMap::new(),
+        }
     }
 
     /// Makes later queries behave as if this file had been installed.
     pub(crate) fn assume_installed(&mut self, path: PathBuf, bytes: Vec<u8>, mode: u32) {
-        self.pending.insert(path, (bytes, mode));
+        self.pending_files.insert(path, (bytes, mode));
     }
 
     fn is_pending_program(&self, path: &Path) -> bool {
-        self.pending.get(path).is_some_and(|(_, mode)| mode & 0o111 != 0)
+        self.pending_files.get(path).is_some_and(|(_, mode)| mode & 0o111 != 0)
     }
 
     /// Returns the script directories in search order, each with the class of its scripts.
@@ -51,8 +54,8 @@ impl System {
         hearth_config::has_virtual_mac_script(self)
     }
 
-    /// Returns true if there is no such script. A dangling link does not count as missing, because its target may be on
-    /// a disk that the group mounts first.
+    /// Returns true if no script called `name` is installed. A dangling link does not count as missing, because its
+    /// target may be on a disk that the group mounts first.
     pub(crate) fn is_script_missing(&self, name: &str) -> bool {
         let is_dangling = |path: &Path| path.is_symlink() && !path.exists();
         let may_appear_later = |directory: &Path| is_dangling(directory) || is_dangling(&directory.join(name));
@@ -62,7 +65,7 @@ impl System {
 }
 
 /// Returns the script locations of this node. `HEARTH_RESOURCE_DIR` overrides the directory of the shipped scripts.
-pub(crate) fn scripts(directory: &Path, node: NodeName) -> Scripts {
+pub(crate) fn script_locations(directory: &Path, node: NodeName) -> Scripts {
     let shipped = std::env::var_os("HEARTH_RESOURCE_DIR").unwrap_or_else(|| "/usr/lib/hearth/resource.d".into());
     Scripts::with_default_dirs(directory, shipped.as_ref(), node)
 }
@@ -108,7 +111,7 @@ fn read_interfaces() -> BTreeMap<String, InterfaceFacts> {
     interfaces
 }
 
-impl Environment for System {
+impl Environment for LocalEnvironment {
     fn host_name(&self) -> String {
         nix::unistd::gethostname().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default()
     }
@@ -134,11 +137,11 @@ impl Environment for System {
     fn script(&self, name: &str) -> Option<(AgentClass, String)> {
         let pending = self.scripts.ha_dir.join("resource.d").join(name);
         let pending = self.is_pending_program(&pending).then_some((AgentClass::Heartbeat, pending));
-        pending.or_else(|| self.scripts.locate(name)).map(|(class, path)| (class, path.display().to_string()))
+        pending.or_else(|| self.scripts.locate_agent(name)).map(|(class, path)| (class, path.display().to_string()))
     }
 
     fn scripts(&self) -> Vec<String> {
-        self.scripts.names()
+        self.scripts.agent_names()
     }
 
     fn is_character_device(&self, path: &str) -> bool {
@@ -184,7 +187,7 @@ impl Environment for System {
     }
 
     fn read_file(&self, path: &str) -> Result<String, String> {
-        if let Some((bytes, _)) = self.pending.get(Path::new(path)) {
+        if let Some((bytes, _)) = self.pending_files.get(Path::new(path)) {
             return super::decoded(bytes).map_err(|reason| format!("this is {reason}"));
         }
 

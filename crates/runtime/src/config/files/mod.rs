@@ -11,14 +11,14 @@ mod text;
 mod units;
 
 pub use agents::can_reload;
-pub use boot::hold_back;
-pub use catalog::{Agent, AgentInfo, AgentParameter, Catalog};
-pub use environment::System;
+pub use boot::hold_back_units;
+pub use catalog::{Agent, AgentCatalog, AgentInfo, AgentParameter};
+pub use environment::LocalEnvironment;
 pub(crate) use render::{REFUSAL_SUFFIX, render_file};
-pub use render::{line_and_column, render};
-pub use replacement::replace;
-pub(crate) use replacement::{Replacement, complete_replacement, replace_together};
-pub use survey::survey;
+pub use render::{line_and_column, render_diagnostics};
+pub use replacement::replace_atomically;
+pub(crate) use replacement::{FileReplacement, complete_replacement, replace_together};
+pub use survey::find_host_conflicts;
 pub use text::{MAX_FILE_BYTES, MAX_LINES, MAX_WORD_BYTES, TextError, decode_text};
 pub(crate) use text::{decode_config as decoded, decode_for_edit};
 
@@ -35,7 +35,7 @@ use std::path::Path;
 /// # Errors
 /// Fails if any file cannot be read or is not a plausible text file. The message has one line with the path and reason
 /// for each such file.
-pub fn read(directory: &Path) -> io::Result<Sources> {
+pub fn read_sources(directory: &Path) -> io::Result<Sources> {
     let mut errors: Vec<io::Error> = Vec::new();
     let mut read_file = |name: &str| -> Option<String> {
         let path = directory.join(name);
@@ -103,9 +103,9 @@ pub(crate) fn write_private(path: &Path, bytes: &[u8]) -> io::Result<()> {
 }
 
 /// Restricts a configuration file to its owner if every user can read it and `text`, its next content, contains a secret.
-pub(crate) fn protect(path: &Path, kind: FileKind, text: &str) -> io::Result<()> {
+pub(crate) fn restrict_if_secret(path: &Path, kind: FileKind, text: &str) -> io::Result<()> {
     match std::fs::metadata(path).map(|metadata| metadata.permissions().mode()) {
-        Ok(mode) if mode_for(mode, kind, text) != mode => {
+        Ok(mode) if restricted_mode(mode, kind, text) != mode => {
             tracing::info!("{} contains a password, so only its owner can read it from now on", path.display());
             std::fs::set_permissions(path, Permissions::from_mode(mode & 0o700))
                 .map_err(|error| with_path(path, &error))
@@ -115,7 +115,7 @@ pub(crate) fn protect(path: &Path, kind: FileKind, text: &str) -> io::Result<()>
 }
 
 /// Returns `mode`, restricted to the owner if it would let every user read a secret in `text`.
-pub(crate) fn mode_for(mode: u32, kind: FileKind, text: &str) -> u32 {
+pub(crate) fn restricted_mode(mode: u32, kind: FileKind, text: &str) -> u32 {
     if mode & 0o004 != 0 && file_contains_secret(kind, text) { mode & 0o700 } else { mode }
 }
 
@@ -149,7 +149,7 @@ mod tests {
         std::fs::File::create(at("resources.crm")).unwrap().set_len(200 << 20).unwrap();
         std::fs::write(at("nodeinfo"), [0; 64]).unwrap();
 
-        let error = read(directory.path()).map(drop).unwrap_err().to_string();
+        let error = read_sources(directory.path()).map(drop).unwrap_err().to_string();
         let lines: Vec<&str> = error.lines().collect();
         let expected = [
             ("nodeinfo", "NUL bytes"),
@@ -169,7 +169,7 @@ mod tests {
     fn a_dangling_link_is_not_treated_as_a_missing_file() {
         let directory = tempfile::tempdir().unwrap();
         std::os::unix::fs::symlink("/nowhere/haresources", directory.path().join("haresources")).unwrap();
-        let error = read(directory.path()).map(drop).unwrap_err().to_string();
+        let error = read_sources(directory.path()).map(drop).unwrap_err().to_string();
         assert!(error.ends_with("this is a link to /nowhere/haresources, which does not exist"), "{error}");
     }
 
@@ -177,6 +177,6 @@ mod tests {
     fn nodeinfo_may_begin_with_a_comment() {
         let directory = tempfile::tempdir().unwrap();
         std::fs::write(directory.path().join("nodeinfo"), "\u{feff}# this machine\r\n\r\n h1 \r\n").unwrap();
-        assert_eq!(read(directory.path()).unwrap().nodeinfo.as_deref(), Some("h1"));
+        assert_eq!(read_sources(directory.path()).unwrap().nodeinfo.as_deref(), Some("h1"));
     }
 }

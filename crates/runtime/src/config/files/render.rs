@@ -6,12 +6,12 @@ use std::ops::Range;
 
 /// Renders all diagnostics in order, followed by a summary line. Returns an empty string if there are none. Uses ANSI
 /// colours if `colour` is true. Keys and passwords are masked, because the text goes to terminals and logs.
-pub fn render(sources: &Sources, diagnostics: &[Diagnostic], colour: bool) -> String {
+pub fn render_diagnostics(sources: &Sources, diagnostics: &[Diagnostic], colour: bool) -> String {
     if diagnostics.is_empty() {
         return String::new();
     }
 
-    let masked = |kind| sources.text(kind).map(|text| hearth_config::masked(kind, text));
+    let masked = |kind| sources.text(kind).map(|text| hearth_config::mask_secrets(kind, text));
     let sources = &Sources {
         ha_cf: masked(FileKind::HaCf),
         haresources: masked(FileKind::Haresources),
@@ -27,7 +27,7 @@ pub fn render(sources: &Sources, diagnostics: &[Diagnostic], colour: bool) -> St
         text.push_str(&renderer.render(&snippet_groups(sources.text(diagnostic.file), path, diagnostic)));
         text.push_str("\n\n");
     }
-    text + &summary(diagnostics) + "\n"
+    text + &summary_line(diagnostics) + "\n"
 }
 
 /// Renders the diagnostics of one additional file, without a summary line. The caller must have masked the secrets in
@@ -94,7 +94,7 @@ fn snippet_groups<'a>(content: Option<&'a str>, path: String, diagnostic: &'a Di
 /// The end of the summary line if there is an error.
 pub(crate) const REFUSAL_SUFFIX: &str = ": hearthd refuses these files";
 
-fn summary(diagnostics: &[Diagnostic]) -> String {
+fn summary_line(diagnostics: &[Diagnostic]) -> String {
     let count = |level: Severity, noun: &str| {
         let number = diagnostics.iter().filter(|diagnostic| diagnostic.level == level).count();
         (number > 0).then(|| format!("{number} {noun}{}", if number == 1 { "" } else { "s" }))

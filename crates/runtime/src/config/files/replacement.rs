@@ -10,15 +10,15 @@ use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsE
 use std::path::{Component, Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
-const JOURNAL: &str = ".hearth-install";
+const JOURNAL_FILE: &str = ".hearth-install";
 /// The mode of a new file, unless the caller chooses another.
 const PRIVATE_MODE: u32 = 0o600;
 
 /// Held while a journal is in use, because a second writer would overwrite it.
-static WRITING: Mutex<()> = Mutex::new(());
+static JOURNAL_LOCK: Mutex<()> = Mutex::new(());
 
 /// The change of one file in a directory.
-pub(crate) struct Replacement<'a> {
+pub(crate) struct FileReplacement<'a> {
     /// The file's relative path. Missing subdirectories are created.
     pub(crate) name: &'a str,
     /// The new contents, or `None` to remove the file.
@@ -39,7 +39,7 @@ fn sync_directory_of(path: &Path) -> io::Result<()> {
 }
 
 /// Writes the next contents of a file to its staged copy, with the file's current owner and mode.
-fn stage(path: &Path, bytes: &[u8], mode_if_new: u32) -> io::Result<()> {
+fn stage_contents(path: &Path, bytes: &[u8], mode_if_new: u32) -> io::Result<()> {
     let (target, staged) = target_and_staged(path)?;
     let old = target.exists().then(|| std::fs::metadata(&target)).transpose()?;
 
@@ -55,7 +55,7 @@ fn stage(path: &Path, bytes: &[u8], mode_if_new: u32) -> io::Result<()> {
     file.sync_all()
 }
 
-fn discard(path: &Path) {
+fn discard_staged(path: &Path) {
     // A leftover copy is hidden, and the next attempt removes it.
     let _ = target_and_staged(path).and_then(|(_, staged)| std::fs::remove_file(staged));
 }
@@ -71,37 +71,38 @@ fn rename_staged(path: &Path) -> io::Result<()> {
 ///
 /// # Errors
 /// Fails on an I/O error. The old file is then unchanged, and the message includes its path.
-pub fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let result = stage(path, bytes, PRIVATE_MODE).and_then(|()| rename_staged(path));
-    result.inspect_err(|_| discard(path)).map_err(|error| with_path(path, &error))
+pub fn replace_atomically(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    let result = stage_contents(path, bytes, PRIVATE_MODE).and_then(|()| rename_staged(path));
+    result.inspect_err(|_| discard_staged(path)).map_err(|error| with_path(path, &error))
 }
 
 /// Carries out all replacements in a directory, or none.
-pub(crate) fn replace_together(directory: &Path, replacements: &[Replacement<'_>]) -> io::Result<()> {
+pub(crate) fn replace_together(directory: &Path, replacements: &[FileReplacement<'_>]) -> io::Result<()> {
     let prepare = || {
         let mut journal = String::new();
-        for Replacement { name, bytes, mode } in replacements {
+        for FileReplacement { name, bytes, mode } in replacements {
             let path = directory.join(name);
             if let Some(bytes) = bytes {
                 let subdirectory = path.parent().unwrap_or(directory);
                 let created = std::fs::DirBuilder::new().recursive(true).mode(0o755).create(subdirectory);
                 let staged = created
-                    .and_then(|()| stage(&path, bytes, *mode))
+                    .and_then(|()| stage_contents(&path, bytes, *mode))
                     .and_then(|()| sync_directory_of(&target_and_staged(&path)?.1));
                 staged.map_err(|error| with_path(&path, &error))?;
             }
             journal += &format!("{} {name}\n", if bytes.is_some() { "replace" } else { "remove" });
         }
-        replace(&directory.join(JOURNAL), journal.as_bytes())
+        replace_atomically(&directory.join(JOURNAL_FILE), journal.as_bytes())
     };
 
     if replacements.is_empty() {
         return Ok(());
     }
 
-    let _writing = WRITING.lock().unwrap_or_else(PoisonError::into_inner);
-    prepare()
-        .inspect_err(|_| replacements.iter().for_each(|replacement| discard(&directory.join(replacement.name))))?;
+    let _writing = JOURNAL_LOCK.lock().unwrap_or_else(PoisonError::into_inner);
+    prepare().inspect_err(|_| {
+        replacements.iter().for_each(|replacement| discard_staged(&directory.join(replacement.name)))
+    })?;
     complete_replacement(directory)
 }
 
@@ -113,7 +114,7 @@ pub(crate) fn complete_replacement(directory: &Path) -> io::Result<()> {
         _ => Ok(()),
     };
 
-    let journal = directory.join(JOURNAL);
+    let journal = directory.join(JOURNAL_FILE);
     if !journal.is_file() {
         return Ok(());
     }
@@ -170,7 +171,7 @@ mod tests {
     fn no_file_changes_if_one_cannot_be_written() {
         let directory = directory_with(&[("ha.cf", "old"), ("ha.cf.new", "draft")]);
         std::fs::create_dir(directory.path().join(".haresources.hearth-new")).unwrap();
-        let both = ["ha.cf", "haresources"].map(|name| Replacement { name, bytes: Some(b"new"), mode: 0o644 });
+        let both = ["ha.cf", "haresources"].map(|name| FileReplacement { name, bytes: Some(b"new"), mode: 0o644 });
         assert!(replace_together(directory.path(), &both).unwrap_err().to_string().contains("haresources"));
         assert_eq!(contents(directory.path()), [".haresources.hearth-new=", "ha.cf.new=draft", "ha.cf=old"]);
     }

@@ -9,10 +9,10 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 /// Returns warnings for an operator who is about to use these files on this node, including those of
-/// [`hearth_config::advice`]. Changes nothing, and queries no name server.
-pub fn survey(sources: &Sources, config: &Config) -> Vec<Diagnostic> {
-    let host = Host::local();
-    let mut warnings = hearth_config::advice(sources, config);
+/// [`hearth_config::advisory_warnings`]. Changes nothing, and queries no name server.
+pub fn find_host_conflicts(sources: &Sources, config: &Config) -> Vec<Diagnostic> {
+    let host = HostFiles::local();
+    let mut warnings = hearth_config::advisory_warnings(sources, config);
     warnings.extend(host.check_services(sources, config));
     warnings.extend(host.check_units(sources, config));
     warnings.extend(super::agents::check_parameters(sources, config));
@@ -23,11 +23,11 @@ pub fn survey(sources: &Sources, config: &Config) -> Vec<Diagnostic> {
 }
 
 /// The path of the systemd generator that holds cluster services back at boot.
-const GENERATOR: &str = "usr/lib/systemd/system-generators/hearth-generator";
+const GENERATOR_PATH: &str = "usr/lib/systemd/system-generators/hearth-generator";
 
 /// A node's system files, which show what else starts a service or mounts a file system. All paths are relative to
 /// `root`.
-pub(super) struct Host {
+pub(super) struct HostFiles {
     pub(super) root: PathBuf,
 }
 
@@ -41,17 +41,17 @@ pub(super) fn warning(
     Diagnostic { level: Level::Warning, code, file, span, title, label: String::new(), help: Some(help), fix: None }
 }
 
-pub(super) fn resources(config: &Config) -> impl Iterator<Item = &ResourceSpec> {
+pub(super) fn all_resources(config: &Config) -> impl Iterator<Item = &ResourceSpec> {
     config.resources.groups.iter().flat_map(|group| &group.resources)
 }
 
-impl Host {
-    pub(super) fn local() -> Host {
-        Host::with_root(Path::new("/"))
+impl HostFiles {
+    pub(super) fn local() -> HostFiles {
+        HostFiles::with_root(Path::new("/"))
     }
 
-    pub(super) fn with_root(root: &Path) -> Host {
-        Host { root: root.to_owned() }
+    pub(super) fn with_root(root: &Path) -> HostFiles {
+        HostFiles { root: root.to_owned() }
     }
 
     pub(super) fn read_or_empty(&self, path: &str) -> String {
@@ -68,13 +68,13 @@ impl Host {
     /// owner.
     fn check_services(&self, sources: &Sources, config: &Config) -> Vec<Diagnostic> {
         let mut seen_agents = BTreeSet::new();
-        let scripts = resources(config)
+        let scripts = all_resources(config)
             .filter(|resource| resource.kind == ResourceKind::Script && seen_agents.insert(resource.agent.clone()));
         let mut warnings: Vec<Diagnostic> = scripts
             .filter_map(|resource| {
                 let disable_command =
                     service_names(&resource.agent).into_iter().find_map(|name| self.boot_disable_command(name))?;
-                let title = match self.root.join(GENERATOR).exists() {
+                let title = match self.root.join(GENERATOR_PATH).exists() {
                     true => {
                         format!(
                             "`{}` is also enabled at boot, but hearth-generator prevents that start",
@@ -122,7 +122,7 @@ impl Host {
             })
         };
 
-        let mounted = resources(config).filter_map(|resource| match &resource.kind {
+        let mounted = all_resources(config).filter_map(|resource| match &resource.kind {
             ResourceKind::Filesystem { device, directory, .. } if is_mounted_at_boot(device, directory) => {
                 Some((resource, directory))
             }
@@ -267,7 +267,7 @@ fn port_of(path: &HeartbeatPath) -> Option<u16> {
 
 /// Creates a fake root directory with these files (path and contents) and links (path and target).
 #[cfg(test)]
-pub(super) fn fake_host(files: &[(&str, &str)], links: &[(&str, &str)]) -> (tempfile::TempDir, Host) {
+pub(super) fn fake_host(files: &[(&str, &str)], links: &[(&str, &str)]) -> (tempfile::TempDir, HostFiles) {
     let directory = tempfile::tempdir().unwrap();
     let path = |name: &str| {
         let path = directory.path().join(name);
@@ -277,7 +277,7 @@ pub(super) fn fake_host(files: &[(&str, &str)], links: &[(&str, &str)]) -> (temp
     files.iter().for_each(|(name, text)| std::fs::write(path(name), text).unwrap());
     links.iter().for_each(|(name, target)| std::os::unix::fs::symlink(target, path(name)).unwrap());
     let root = directory.path().to_owned();
-    (directory, Host { root })
+    (directory, HostFiles { root })
 }
 
 #[cfg(test)]

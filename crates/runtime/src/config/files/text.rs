@@ -8,12 +8,12 @@ use std::path::Path;
 pub const MAX_FILE_BYTES: u64 = 1 << 20;
 /// The maximum number of lines in a configuration file.
 pub const MAX_LINES: usize = 10_000;
-/// The maximum number of bytes between two blanks. Heartbeat accepted lines of 5120 bytes.
+/// The maximum length of one word in bytes. For comparison, Heartbeat accepted lines of up to 5120 bytes.
 pub const MAX_WORD_BYTES: usize = 8192;
 
 /// The character encoding of a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Encoding {
+enum TextEncoding {
     Utf8,
     /// A single-byte encoding, or UTF-8 with comments in such an encoding.
     SingleByte,
@@ -24,7 +24,7 @@ enum Encoding {
 /// The encoding and line ending of a file, so that an edited version can be saved in the same format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct FileFormat {
-    encoding: Encoding,
+    encoding: TextEncoding,
     has_bom: bool,
     line_ending: &'static str,
 }
@@ -99,8 +99,10 @@ pub fn decode_text(bytes: &[u8]) -> Result<String, TextError> {
     let (encoding, bom_length) = detect_encoding(bytes);
     let body = &bytes[bom_length..];
     let text = match encoding {
-        Encoding::Utf8 => String::from_utf8_lossy(body).into_owned(),
-        Encoding::SingleByte => body.split_inclusive(|byte| *byte == b'\n').map(with_latin1_comment).collect(),
+        TextEncoding::Utf8 => String::from_utf8_lossy(body).into_owned(),
+        TextEncoding::SingleByte => {
+            body.split_inclusive(|byte| *byte == b'\n').map(decode_line_with_latin1_comment).collect()
+        }
         _ => char::decode_utf16(utf16_units(body, encoding))
             .map(|unit| unit.unwrap_or(char::REPLACEMENT_CHARACTER))
             .collect(),
@@ -113,7 +115,7 @@ pub fn decode_text(bytes: &[u8]) -> Result<String, TextError> {
     Ok(text)
 }
 
-fn with_latin1_comment(line: &[u8]) -> String {
+fn decode_line_with_latin1_comment(line: &[u8]) -> String {
     let begins_comment = |at: &usize| line[*at] == b'#' && (*at == 0 || line[at - 1].is_ascii_whitespace());
     let (code, comment) = line.split_at((0..line.len()).find(begins_comment).unwrap_or(line.len()));
     let latin1 = |_| comment.iter().map(|byte| char::from(*byte)).collect();
@@ -169,9 +171,9 @@ pub(crate) fn decode_for_edit(bytes: &[u8]) -> (String, FileFormat) {
     let (encoding, bom_length) = detect_encoding(bytes);
     let body = &bytes[bom_length..];
     let text: String = match encoding {
-        Encoding::Utf8 => String::from_utf8_lossy(body).into_owned(),
+        TextEncoding::Utf8 => String::from_utf8_lossy(body).into_owned(),
         // Map each byte to one character, so that encoding restores every byte.
-        Encoding::SingleByte => body.iter().map(|byte| char::from(*byte)).collect(),
+        TextEncoding::SingleByte => body.iter().map(|byte| char::from(*byte)).collect(),
         _ => char::decode_utf16(utf16_units(body, encoding))
             .map(|unit| unit.unwrap_or(char::REPLACEMENT_CHARACTER))
             .collect(),
@@ -194,20 +196,20 @@ impl FileFormat {
         let bom = if self.has_bom { "\u{feff}" } else { "" };
         let text = format!("{bom}{text}");
         match self.encoding {
-            Encoding::Utf8 => text.into_bytes(),
-            Encoding::SingleByte => text.chars().map(|character| u8::try_from(character).unwrap_or(b'?')).collect(),
-            Encoding::Utf16Little => text.encode_utf16().flat_map(u16::to_le_bytes).collect(),
-            Encoding::Utf16Big => text.encode_utf16().flat_map(u16::to_be_bytes).collect(),
+            TextEncoding::Utf8 => text.into_bytes(),
+            TextEncoding::SingleByte => text.chars().map(|character| u8::try_from(character).unwrap_or(b'?')).collect(),
+            TextEncoding::Utf16Little => text.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+            TextEncoding::Utf16Big => text.encode_utf16().flat_map(u16::to_be_bytes).collect(),
         }
     }
 }
 
 /// Returns the encoding and the length of the byte order mark in bytes.
-fn detect_encoding(bytes: &[u8]) -> (Encoding, usize) {
+fn detect_encoding(bytes: &[u8]) -> (TextEncoding, usize) {
     match bytes {
-        [0xef, 0xbb, 0xbf, ..] if std::str::from_utf8(bytes).is_ok() => return (Encoding::Utf8, 3),
-        [0xff, 0xfe, ..] => return (Encoding::Utf16Little, 2),
-        [0xfe, 0xff, ..] => return (Encoding::Utf16Big, 2),
+        [0xef, 0xbb, 0xbf, ..] if std::str::from_utf8(bytes).is_ok() => return (TextEncoding::Utf8, 3),
+        [0xff, 0xfe, ..] => return (TextEncoding::Utf16Little, 2),
+        [0xfe, 0xff, ..] => return (TextEncoding::Utf16Big, 2),
         _ => {}
     }
 
@@ -221,17 +223,17 @@ fn detect_encoding(bytes: &[u8]) -> (Encoding, usize) {
     let has_many_zeros = big.1 + little.1 > bytes.len() / 8;
     let is_utf16 = has_many_zeros && bytes.iter().rev().skip_while(|byte| **byte == 0).any(|byte| *byte == 0);
     let encoding = match () {
-        () if is_utf16 && little > big => Encoding::Utf16Little,
-        () if is_utf16 && big > little => Encoding::Utf16Big,
-        () if std::str::from_utf8(bytes).is_ok() => Encoding::Utf8,
-        () => Encoding::SingleByte,
+        () if is_utf16 && little > big => TextEncoding::Utf16Little,
+        () if is_utf16 && big > little => TextEncoding::Utf16Big,
+        () if std::str::from_utf8(bytes).is_ok() => TextEncoding::Utf8,
+        () => TextEncoding::SingleByte,
     };
     (encoding, 0)
 }
 
-fn utf16_units(bytes: &[u8], encoding: Encoding) -> impl Iterator<Item = u16> + '_ {
+fn utf16_units(bytes: &[u8], encoding: TextEncoding) -> impl Iterator<Item = u16> + '_ {
     bytes.chunks_exact(2).map(move |pair| match encoding {
-        Encoding::Utf16Big => u16::from_be_bytes([pair[0], pair[1]]),
+        TextEncoding::Utf16Big => u16::from_be_bytes([pair[0], pair[1]]),
         _ => u16::from_le_bytes([pair[0], pair[1]]),
     })
 }
@@ -286,10 +288,10 @@ mod tests {
         assert_eq!(decode_text(b"# B\xfcro\nnode \xe4 # f\xfcr\n").unwrap(), "# B\u{fc}ro\nnode \u{fffd} # f\u{fc}r\n");
     }
 
-    const CLEAN: &str = "# für alle\nnode alpha beta\nbcast eth0\n";
+    const SAMPLE_TEXT: &str = "# für alle\nnode alpha beta\nbcast eth0\n";
 
-    fn utf16(text: &str, little: bool, has_bom: bool) -> Vec<u8> {
-        let encoding = if little { Encoding::Utf16Little } else { Encoding::Utf16Big };
+    fn encode_utf16(text: &str, little: bool, has_bom: bool) -> Vec<u8> {
+        let encoding = if little { TextEncoding::Utf16Little } else { TextEncoding::Utf16Big };
         FileFormat { encoding, has_bom, line_ending: "\n" }.encode(text)
     }
 
@@ -297,27 +299,27 @@ mod tests {
     #[test]
     fn every_encoding_and_line_ending_decodes_to_the_same_text() {
         let variants = [
-            CLEAN.as_bytes().to_vec(),
-            format!("\u{feff}{CLEAN}").into_bytes(),
-            CLEAN.replace('\n', "\r\n").into_bytes(),
-            CLEAN.replace('\n', "\r").into_bytes(),
-            CLEAN.replace('\n', "\r\r\n").into_bytes(),
-            CLEAN.replace('\n', "\n\r").into_bytes(),
-            CLEAN.replace('\n', "\u{2028}").into_bytes(),
-            CLEAN.replace("\nb", "\n\u{feff}b").into_bytes(),
-            format!("{CLEAN}\u{1a}").into_bytes(),
-            utf16(CLEAN, true, true),
-            utf16(CLEAN, false, true),
-            utf16(CLEAN, true, false),
-            utf16(CLEAN, false, false),
+            SAMPLE_TEXT.as_bytes().to_vec(),
+            format!("\u{feff}{SAMPLE_TEXT}").into_bytes(),
+            SAMPLE_TEXT.replace('\n', "\r\n").into_bytes(),
+            SAMPLE_TEXT.replace('\n', "\r").into_bytes(),
+            SAMPLE_TEXT.replace('\n', "\r\r\n").into_bytes(),
+            SAMPLE_TEXT.replace('\n', "\n\r").into_bytes(),
+            SAMPLE_TEXT.replace('\n', "\u{2028}").into_bytes(),
+            SAMPLE_TEXT.replace("\nb", "\n\u{feff}b").into_bytes(),
+            format!("{SAMPLE_TEXT}\u{1a}").into_bytes(),
+            encode_utf16(SAMPLE_TEXT, true, true),
+            encode_utf16(SAMPLE_TEXT, false, true),
+            encode_utf16(SAMPLE_TEXT, true, false),
+            encode_utf16(SAMPLE_TEXT, false, false),
         ];
         for bytes in variants {
-            assert_eq!(decode_config(&bytes).as_deref(), Ok(CLEAN), "{bytes:?}");
+            assert_eq!(decode_config(&bytes).as_deref(), Ok(SAMPLE_TEXT), "{bytes:?}");
         }
 
         let asian = "# 一一一一一一一一一一\nnode alpha beta\n";
         assert_eq!(
-            decode_config(&utf16(asian, true, false)).as_deref(),
+            decode_config(&encode_utf16(asian, true, false)).as_deref(),
             Ok(asian),
             "a character may end with a zero byte"
         );
@@ -349,9 +351,13 @@ mod tests {
     #[test]
     fn an_edited_file_keeps_its_encoding_and_line_endings() {
         let latin = b"# f\xfcr\xa0alle\r\nnode alpha\r\n".to_vec();
-        let variants =
-            [latin, utf16(CLEAN, true, true), utf16("node a\r\n", false, true), b"node a\rnode b\r".to_vec()];
-        for bytes in variants.into_iter().chain([format!("\u{feff}{CLEAN}").into_bytes(), b"a\r\nb\n".to_vec()]) {
+        let variants = [
+            latin,
+            encode_utf16(SAMPLE_TEXT, true, true),
+            encode_utf16("node a\r\n", false, true),
+            b"node a\rnode b\r".to_vec(),
+        ];
+        for bytes in variants.into_iter().chain([format!("\u{feff}{SAMPLE_TEXT}").into_bytes(), b"a\r\nb\n".to_vec()]) {
             let (text, format) = decode_for_edit(&bytes);
             assert_eq!(format.encode(&text), bytes);
             assert!(format.encode(&format!("{text}node c\n")).len() > bytes.len());

@@ -1,7 +1,7 @@
 //! Inspects systemd units through their files: resolves aliases, detects masked units, and finds out what starts a unit
 //! at boot.
 
-use super::survey::{Host, resources, warning};
+use super::survey::{HostFiles, all_resources, warning};
 use hearth_agents::script::Scripts;
 use hearth_config::{Config, Diagnostic, Sources};
 use hearth_types::{AgentClass, NodeName, ResourceKind, ResourceSpec, ScriptName};
@@ -18,7 +18,7 @@ const UNIT_DIRECTORIES: [&str; 5] = [
 /// The kinds of unit that start the service of the same name.
 const ACTIVATOR_KINDS: [&str; 3] = ["socket", "timer", "path"];
 /// The maximum length of an alias chain that is followed.
-const MAX_ALIASES: usize = 16;
+const MAX_ALIAS_DEPTH: usize = 16;
 
 /// Returns the name with its type suffix. A name without a known suffix is a service.
 fn with_unit_suffix(name: &str) -> String {
@@ -50,19 +50,19 @@ fn unit_of<'a>(scripts: &Scripts, resource: &'a ResourceSpec) -> Option<(&'a str
         _ if resource.kind != ResourceKind::Script => None,
         ScriptName::Unit(name) => Some((name, false)),
         ScriptName::Ocf { .. } => None,
-        ScriptName::Plain(name) => match scripts.locate(name)? {
+        ScriptName::Plain(name) => match scripts.locate_agent(name)? {
             (AgentClass::Lsb, _) => Some((name, true)),
             (_, path) => path.iter().any(|part| part == "systemd").then_some((name, false)),
         },
     }
 }
 
-impl Host {
+impl HostFiles {
     /// Warns about problems with the configured units that would otherwise appear only at a takeover.
     pub(super) fn check_units(&self, sources: &Sources, config: &Config) -> Vec<Diagnostic> {
-        let scripts = super::environment::scripts(Path::new(&sources.directory), NodeName::new("check"));
+        let scripts = super::environment::script_locations(Path::new(&sources.directory), NodeName::new("check"));
         let (mut resource_by_unit, mut warnings) = (BTreeMap::new(), Vec::new());
-        for resource in resources(config) {
+        for resource in all_resources(config) {
             let Some((name, is_init_script)) = unit_of(&scripts, resource) else { continue };
             let (agent, unit) = (&resource.agent, self.canonical_name(name));
             let mut warn = |code, title, help| {
@@ -118,7 +118,7 @@ impl Host {
         let mut text = file.and_then(|path| super::read_text(&path).ok().flatten()).unwrap_or_default();
 
         let directories =
-            template.iter().map(String::as_str).chain([unit]).flat_map(|name| self.directories(name, ".d"));
+            template.iter().map(String::as_str).chain([unit]).flat_map(|name| self.config_directories(name, ".d"));
         let mut drop_ins = BTreeMap::new();
         for directory in directories {
             for name in self.list_directory(&directory).into_iter().filter(|name| name.ends_with(".conf")) {
@@ -130,7 +130,7 @@ impl Host {
     }
 
     /// Returns the directories such as `UNIT.d` or `UNIT.wants` that apply to a unit, under any of its names.
-    fn directories(&self, unit: &str, suffix: &str) -> Vec<String> {
+    fn config_directories(&self, unit: &str, suffix: &str) -> Vec<String> {
         let applies = |name: &String| name.strip_suffix(suffix).is_some_and(|name| self.canonical_name(name) == unit);
         let matching_in = |directory: &str| -> Vec<String> {
             self.list_directory(directory)
@@ -142,11 +142,12 @@ impl Host {
         UNIT_DIRECTORIES.into_iter().flat_map(matching_in).collect()
     }
 
-    /// Returns the units that a unit starts and that declare `PartOf=` it. Links that generators create are not seen.
-    pub(super) fn parts(&self, unit: &str) -> Vec<String> {
+    /// Returns the units that `unit` starts and that name it in their `PartOf=` setting. Links that systemd generators
+    /// create are not considered.
+    pub(super) fn dependent_units(&self, unit: &str) -> Vec<String> {
         let text = self.unit_text(unit);
         let declared = ["Wants", "Requires", "BindsTo"].into_iter().flat_map(|setting| setting_values(&text, setting));
-        let linked = [".wants", ".requires"].into_iter().flat_map(|suffix| self.directories(unit, suffix));
+        let linked = [".wants", ".requires"].into_iter().flat_map(|suffix| self.config_directories(unit, suffix));
         let started = declared
             .flat_map(str::split_whitespace)
             .map(str::to_owned)
@@ -170,7 +171,7 @@ impl Host {
     pub(super) fn resolve_unit(&self, name: &str) -> Option<String> {
         let name = with_unit_suffix(name);
         self.unit_file(&name).or_else(|| self.unit_file(&split_instance(&name)?.0))?;
-        std::iter::successors(Some(name), |name| self.alias_target(name)).take(MAX_ALIASES).last()
+        std::iter::successors(Some(name), |name| self.alias_target(name)).take(MAX_ALIAS_DEPTH).last()
     }
 
     /// Returns the unit that a name, or its template, is an alias of.
@@ -217,7 +218,7 @@ impl Host {
         let unit = self.resolve_unit(name);
         let wanted = self.canonical_name(name);
         // Some units start instances of a template, as Debian's postgresql.service does.
-        let others = self.wants("run/systemd/generator").filter(|(_, wants)| wants.contains(&wanted));
+        let others = self.wanted_units_in("run/systemd/generator").filter(|(_, wants)| wants.contains(&wanted));
         let found =
             self.find_enabled(&wanted).or_else(|| others.filter_map(|(other, _)| self.find_enabled(&other)).next());
         if let Some(found) = found {
@@ -241,13 +242,13 @@ impl Host {
         let (stem, kind) = unit.rsplit_once('.')?;
         let activators = ACTIVATOR_KINDS.iter().filter(|_| kind == "service").map(|kind| format!("{stem}.{kind}"));
         let names: Vec<String> = [unit.to_owned()].into_iter().chain(activators).collect();
-        self.wants("etc/systemd/system")
+        self.wanted_units_in("etc/systemd/system")
             .find_map(|(_, wants)| wants.into_iter().find(|name| names.contains(&self.canonical_name(name))))
     }
 
     /// Returns each unit that has a `.wants` or `.requires` directory below `directory`, with the units that are linked
     /// there.
-    fn wants(&self, directory: &'static str) -> impl Iterator<Item = (String, Vec<String>)> {
+    fn wanted_units_in(&self, directory: &'static str) -> impl Iterator<Item = (String, Vec<String>)> {
         let owner = |name: &str| name.strip_suffix(".wants").or(name.strip_suffix(".requires")).map(str::to_owned);
         let found = self.list_directory(directory).into_iter().filter_map(move |name| Some((owner(&name)?, name)));
         found.map(move |(owner, name)| (owner, self.list_directory(&format!("{directory}/{name}"))))

@@ -5,7 +5,7 @@ use crate::os::clock;
 use anyhow::{Context, bail};
 use hearth_control::{BalanceReply, BalanceRequest, BalanceView, RealServerState, RealServerView, VirtualServerView};
 use hearth_director::balance::VirtualServer;
-use hearth_director::{HealthState, Input, Target, WeightOverrides};
+use hearth_director::{HealthState, Input, RealServerSelector, WeightOverrides};
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
@@ -23,8 +23,8 @@ impl DirectorProcess {
         reply_tx: tokio::sync::oneshot::Sender<BalanceReply>,
     ) {
         let result = match request {
-            BalanceRequest::Activate => self.start().await,
-            BalanceRequest::Deactivate => self.stop().await,
+            BalanceRequest::Activate => self.activate().await,
+            BalanceRequest::Deactivate => self.deactivate().await,
             BalanceRequest::Reload => self.reload().await,
             BalanceRequest::Weight { server, weight } => self.set_weight(&server, weight),
             BalanceRequest::Clear => {
@@ -102,7 +102,7 @@ impl DirectorProcess {
     fn virtual_server_view(&self, server: &VirtualServer) -> VirtualServerView {
         let now = clock::now();
         let real = |real: &hearth_director::balance::RealServer| {
-            let (check_state, since, reason) = self.director.state(now, real);
+            let (check_state, since, reason) = self.director.server_state(now, real);
             let operator_weight = self.director.weight_override(real);
             let state = match check_state {
                 _ if operator_weight == Some(0) => RealServerState::Drained,
@@ -114,7 +114,7 @@ impl DirectorProcess {
             RealServerView {
                 address: real.address.to_string(),
                 method: real.method.to_string(),
-                weight: self.director.weight(real),
+                weight: self.director.effective_weight(real),
                 is_healthy: check_state == HealthState::Up,
                 state,
                 since_ms: since.as_millis() as u64,
@@ -133,8 +133,9 @@ impl DirectorProcess {
 }
 
 /// Parses `ADDRESS`, `ADDRESS:PORT` or `[ADDRESS]:PORT`.
-pub(in crate::director) fn parse_target(name: &str) -> Option<Target> {
-    let with_port = name.parse::<SocketAddr>().map(|address| Target { ip: address.ip(), port: Some(address.port()) });
-    let ip = || name.trim_matches(['[', ']']).parse().ok().map(|ip| Target { ip, port: None });
+pub(in crate::director) fn parse_target(name: &str) -> Option<RealServerSelector> {
+    let with_port =
+        name.parse::<SocketAddr>().map(|address| RealServerSelector { ip: address.ip(), port: Some(address.port()) });
+    let ip = || name.trim_matches(['[', ']']).parse().ok().map(|ip| RealServerSelector { ip, port: None });
     with_port.ok().or_else(ip)
 }

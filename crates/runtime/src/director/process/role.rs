@@ -4,11 +4,11 @@
 //! confirmed the stop. The role file and the list of installed services carry this across a crash.
 
 use super::DirectorProcess;
-use super::connections::Scans;
+use super::connections::ScanState;
 use crate::director::kernel;
 use anyhow::{Context, anyhow, bail};
-use hearth_director::balance::{Change, Service};
-use hearth_director::{Input, Role};
+use hearth_director::balance::{Service, TableChange};
+use hearth_director::{DirectorRole, Input};
 use hearth_lvs::Ipvs;
 use std::collections::BTreeSet;
 use std::io::{self, ErrorKind};
@@ -18,13 +18,13 @@ const RUN_DIRECTORY_ERROR: &str = "cannot write to the run directory";
 
 impl DirectorProcess {
     /// Handles a start command.
-    pub(super) async fn start(&mut self) -> anyhow::Result<String> {
+    pub(super) async fn activate(&mut self) -> anyhow::Result<String> {
         if self.config_error.is_some() {
             // A host name in the file may not have resolved when this process started.
             self.reload().await?;
         }
-        let result = self.install();
-        if !self.translated.is_empty() {
+        let result = self.install_services();
+        if !self.translated_pairs.is_empty() {
             // A FULLNAT connection is reset if its real server sends a packet before the translation is restored.
             self.wait_briefly_for_scan().await;
         }
@@ -32,27 +32,27 @@ impl DirectorProcess {
     }
 
     /// Handles a stop command.
-    pub(super) async fn stop(&mut self) -> anyhow::Result<String> {
-        if self.assigned_role == Some(Role::Active) {
+    pub(super) async fn deactivate(&mut self) -> anyhow::Result<String> {
+        if self.assigned_role == Some(DirectorRole::Active) {
             self.hand_over_connections().await;
         }
-        self.scans = Scans::default();
-        self.uninstall()
+        self.scans = ScanState::default();
+        self.uninstall_services()
     }
 
     /// Adds the virtual servers to the kernel's table.
-    pub(super) fn install(&mut self) -> anyhow::Result<String> {
+    pub(super) fn install_services(&mut self) -> anyhow::Result<String> {
         if let Some(reason) = &self.config_error {
             bail!("{reason}");
         }
 
         self.open_ipvs()?;
-        self.run_files.save_role(Role::Active).context(RUN_DIRECTORY_ERROR)?;
+        self.run_files.save_role(DirectorRole::Active).context(RUN_DIRECTORY_ERROR)?;
         self.is_active = true;
 
         self.prepare_owner(self.director.servers());
         (self.seen_addresses, self.addresses_missing_since) = (BTreeSet::new(), None);
-        self.apply_role(Role::Active)?;
+        self.apply_role(DirectorRole::Active)?;
         self.update_translation();
         self.start_takeover_scan();
 
@@ -67,19 +67,19 @@ impl DirectorProcess {
     }
 
     /// Removes the virtual servers from the kernel's table. Fails unless their absence is confirmed.
-    fn uninstall(&mut self) -> anyhow::Result<String> {
+    fn uninstall_services(&mut self) -> anyhow::Result<String> {
         match self.open_ipvs() {
             Err(error) if error.kind() != ErrorKind::Unsupported => return Err(error).context(TABLE_ERROR),
             _ => {}
         }
 
-        self.apply_role(Role::Standby)?;
+        self.apply_role(DirectorRole::Standby)?;
         self.update_translation();
         if !self.read_managed_services()?.is_empty() {
             return Err(self.kernel_error_or("virtual servers remain in the IPVS table"));
         }
 
-        self.run_files.save_role(Role::Standby).context(RUN_DIRECTORY_ERROR)?;
+        self.run_files.save_role(DirectorRole::Standby).context(RUN_DIRECTORY_ERROR)?;
         self.is_active = false;
         self.record_installed(BTreeSet::new());
         self.reconcile_sync_daemons();
@@ -93,8 +93,8 @@ impl DirectorProcess {
         Ok(())
     }
 
-    fn apply_role(&mut self, role: Role) -> anyhow::Result<()> {
-        self.director.inherit(self.installed.iter().copied());
+    fn apply_role(&mut self, role: DirectorRole) -> anyhow::Result<()> {
+        self.director.inherit_services(self.installed_services.iter().copied());
         self.check_table()?;
         self.handle_input(Input::Role(role));
         self.assigned_role = Some(role);
@@ -105,12 +105,15 @@ impl DirectorProcess {
     fn read_managed_services(&self) -> anyhow::Result<BTreeSet<Service>> {
         let Some(ipvs) = &self.ipvs else { return Ok(BTreeSet::new()) };
         let table = kernel::read_table(ipvs).context(TABLE_ERROR)?;
-        let is_unknown = self.is_active && self.installed.is_empty() && !table.is_empty();
+        let is_unknown = self.is_active && self.installed_services.is_empty() && !table.is_empty();
         if let Some(reason) = self.config_error.as_ref().filter(|_| is_unknown) {
             bail!("cannot identify this director's virtual servers until its file is fixed: {reason}");
         }
         let is_configured = |service: &Service| self.director.servers().iter().any(|server| server.service == *service);
-        Ok(table.into_keys().filter(|service| self.installed.contains(service) || is_configured(service)).collect())
+        Ok(table
+            .into_keys()
+            .filter(|service| self.installed_services.contains(service) || is_configured(service))
+            .collect())
     }
 
     fn kernel_error_or(&self, fallback: &str) -> anyhow::Error {
@@ -118,25 +121,25 @@ impl DirectorProcess {
     }
 
     /// Applies changes to the kernel's table.
-    pub(super) fn apply_changes(&mut self, changes: &[Change]) {
-        let added = changes.iter().filter(|change| matches!(change, Change::Add(..))).map(Change::service);
-        self.record_installed(self.installed.iter().copied().chain(added).collect());
+    pub(super) fn apply_changes(&mut self, changes: &[TableChange]) {
+        let added = changes.iter().filter(|change| matches!(change, TableChange::Add(..))).map(TableChange::service);
+        self.record_installed(self.installed_services.iter().copied().chain(added).collect());
 
         let Some(ipvs) = &self.ipvs else { return };
         self.kernel_error =
-            ipvs.apply(changes).err().map(|(change, error)| kernel::describe_rejection(&change, &error));
+            ipvs.apply_changes(changes).err().map(|(change, error)| kernel::describe_rejection(&change, &error));
         if let Some(reason) = &self.kernel_error {
             return tracing::error!("{reason}");
         }
 
-        let remains = |service: &Service| !changes.contains(&Change::Remove(*service));
-        self.record_installed(self.installed.iter().copied().filter(remains).collect());
+        let remains = |service: &Service| !changes.contains(&TableChange::Remove(*service));
+        self.record_installed(self.installed_services.iter().copied().filter(remains).collect());
     }
 
     fn record_installed(&mut self, services: BTreeSet<Service>) {
-        if services != self.installed {
-            self.installed = services;
-            if let Err(error) = self.run_files.save_services(&self.installed) {
+        if services != self.installed_services {
+            self.installed_services = services;
+            if let Err(error) = self.run_files.save_services(&self.installed_services) {
                 self.warn_once(format!("{RUN_DIRECTORY_ERROR}: {error}"));
             }
         }

@@ -7,7 +7,7 @@ use crate::os::clock;
 use anyhow::Context;
 use hearth_controller::{Input, Output};
 use hearth_net::MAX_UNMARKED_LIFETIME;
-use hearth_net::{AddressAgent, Gate, ScopedIp, Snapshot, TickOutcome};
+use hearth_net::{AddressAgent, Gate, NetworkSnapshot, ScopedIp, TickOutcome};
 use hearth_types::{AddressSpec, OpAction, ResourceId, ResourceSpec, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -16,10 +16,11 @@ use std::os::fd::{AsFd, BorrowedFd};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The maximum number of attempts for one tick. A tick that reaches the kernel too late opens nothing, and is repeated.
-const MAX_TICK_ATTEMPTS: usize = 3;
-/// The factor by which kernel lifetimes are longer while the gate is intact. They are then renewed when half has
-/// passed, which costs almost nothing even for hundreds of addresses (R-LEASE-11).
+/// The maximum number of attempts to renew the address gate. A renewal that reaches the kernel too late does not open
+/// the gate, so it is repeated.
+const MAX_GATE_RENEWAL_ATTEMPTS: usize = 3;
+/// The factor by which the kernel lifetimes of virtual IPs are extended while the address gate is intact. An extended
+/// lifetime is renewed only when half of it has passed, which is cheap even for hundreds of addresses (R-LEASE-11).
 const GATED_LIFETIME_FACTOR: u32 = 15;
 /// How long the gate stays open for an address after the command to stop it, so that responses to earlier requests
 /// still go out (R-TAKE-12).
@@ -27,22 +28,22 @@ const STOP_GRACE: Duration = Duration::from_millis(100);
 
 /// The operations of the address gate, which tests replace with a fake. Errors are messages for the operator.
 pub(crate) trait GateOps {
-    /// See [`Gate::check_integrity`].
+    /// Checks that the gate's nftables rules are unchanged. See [`Gate::check_integrity`].
     fn check_integrity(&mut self) -> anyhow::Result<()>;
     /// Makes the gate filter exactly these addresses on every interface. Returns notes about anything that could not be
     /// set up although the gate is installed.
     fn configure(&mut self, addresses: &[ScopedIp]) -> anyhow::Result<Vec<String>>;
-    /// See [`Gate::set_virtual_macs`].
+    /// Sets the virtual MAC interface of each address that has one. See [`Gate::set_virtual_macs`].
     fn set_virtual_macs(&mut self, virtual_macs: BTreeMap<ScopedIp, String>);
-    /// See [`Gate::tick`].
+    /// Renews the gate for `addresses`, for at most the `remaining` lease time. See [`Gate::tick`].
     fn tick(
         &mut self,
         addresses: &Arc<BTreeSet<ScopedIp>>,
         remaining: &dyn Fn() -> Duration,
     ) -> anyhow::Result<TickOutcome>;
-    /// See [`Gate::close_addresses`].
+    /// Blocks the traffic of `addresses` at once. See [`Gate::close_addresses`].
     fn close_addresses(&mut self, addresses: &[ScopedIp]) -> anyhow::Result<()>;
-    /// See [`Gate::set_lease`].
+    /// Adapts the gate to a new lease duration. See [`Gate::set_lease`].
     fn set_lease(&mut self, lease: Duration) -> anyhow::Result<()>;
 }
 
@@ -52,7 +53,7 @@ impl GateOps for Gate {
     }
 
     fn configure(&mut self, addresses: &[ScopedIp]) -> anyhow::Result<Vec<String>> {
-        let snapshot = Snapshot::read().context("interfaces cannot be read")?;
+        let snapshot = NetworkSnapshot::read().context("interfaces cannot be read")?;
         Ok(Gate::configure(self, addresses, &snapshot.gate_interfaces())?.notes)
     }
 
@@ -79,9 +80,9 @@ impl GateOps for Gate {
 
 /// The operations on this node's addresses, which tests replace with a fake. Errors are messages for the operator.
 pub(crate) trait AddressOps {
-    /// See [`AddressAgent::withdraw_all`].
+    /// Removes virtual IPs from this node, and returns the error messages. See [`AddressAgent::withdraw_all`].
     fn withdraw(&self, ips: &[ScopedIp]) -> Vec<String>;
-    /// See [`AddressAgent::renew_all`].
+    /// Renews the kernel lifetimes of `addresses`, and returns the error messages. See [`AddressAgent::renew_all`].
     fn renew(
         &self,
         addresses: &[&AddressSpec],
@@ -89,20 +90,25 @@ pub(crate) trait AddressOps {
         min_remaining: Duration,
         not_after: Timestamp,
     ) -> Vec<String>;
-    /// See [`AddressAgent::renew_queued`].
-    fn renew_queued(&self, lifetime: Duration, min_remaining: Duration, not_after: Timestamp) -> Option<Vec<String>>;
-    /// See [`AddressAgent::is_renewal_cheap`].
+    /// Repeats the last lifetime renewal for the same addresses. Returns `None` if a full renewal is needed instead.
+    fn repeat_last_renewal(
+        &self,
+        lifetime: Duration,
+        min_remaining: Duration,
+        not_after: Timestamp,
+    ) -> Option<Vec<String>>;
+    /// Returns true if the cost of a lifetime renewal does not depend on the number of addresses.
     fn is_renewal_cheap(&self) -> bool;
-    /// See [`AddressAgent::holds_routed`].
-    fn holds_routed(&self) -> bool;
-    /// See [`AddressAgent::foreign_addresses`].
-    fn foreign_addresses(&self, ips: &[ScopedIp]) -> io::Result<BTreeSet<ScopedIp>>;
-    /// See [`AddressAgent::loopback_addresses`].
+    /// Returns true if this node holds a routed virtual IP, which is configured on the loopback interface.
+    fn holds_routed_address(&self) -> bool;
+    /// Returns those of `ips` that belong to the node's own network configuration and are not managed by the cluster.
+    fn unmanaged_addresses(&self, ips: &[ScopedIp]) -> io::Result<BTreeSet<ScopedIp>>;
+    /// Returns those of `ips` that are configured on the loopback interface.
     fn loopback_addresses(&self, ips: &BTreeSet<ScopedIp>) -> io::Result<BTreeSet<ScopedIp>>;
-    /// See [`AddressAgent::awaiting_gate`].
-    fn awaiting_gate(&self) -> Vec<ScopedIp>;
-    /// See [`AddressAgent::enter_gate`].
-    fn enter_gate(&self, ips: &[ScopedIp]);
+    /// Returns the adopted addresses that the address gate does not filter yet.
+    fn addresses_awaiting_gate(&self) -> Vec<ScopedIp>;
+    /// Records that the address gate is open for these adopted addresses, so that it may start to filter them.
+    fn mark_as_gated(&self, ips: &[ScopedIp]);
 }
 
 impl AddressOps for AddressAgent {
@@ -120,32 +126,37 @@ impl AddressOps for AddressAgent {
         self.renew_all(addresses, lifetime, min_remaining, not_after)
     }
 
-    fn renew_queued(&self, lifetime: Duration, min_remaining: Duration, not_after: Timestamp) -> Option<Vec<String>> {
-        AddressAgent::renew_queued(self, lifetime, min_remaining, not_after)
+    fn repeat_last_renewal(
+        &self,
+        lifetime: Duration,
+        min_remaining: Duration,
+        not_after: Timestamp,
+    ) -> Option<Vec<String>> {
+        AddressAgent::repeat_last_renewal(self, lifetime, min_remaining, not_after)
     }
 
     fn is_renewal_cheap(&self) -> bool {
         AddressAgent::is_renewal_cheap(self)
     }
 
-    fn holds_routed(&self) -> bool {
-        AddressAgent::holds_routed(self)
+    fn holds_routed_address(&self) -> bool {
+        AddressAgent::holds_routed_address(self)
     }
 
-    fn foreign_addresses(&self, ips: &[ScopedIp]) -> io::Result<BTreeSet<ScopedIp>> {
-        AddressAgent::foreign_addresses(self, ips)
+    fn unmanaged_addresses(&self, ips: &[ScopedIp]) -> io::Result<BTreeSet<ScopedIp>> {
+        AddressAgent::unmanaged_addresses(self, ips)
     }
 
     fn loopback_addresses(&self, ips: &BTreeSet<ScopedIp>) -> io::Result<BTreeSet<ScopedIp>> {
         AddressAgent::loopback_addresses(self, ips)
     }
 
-    fn awaiting_gate(&self) -> Vec<ScopedIp> {
-        AddressAgent::awaiting_gate(self)
+    fn addresses_awaiting_gate(&self) -> Vec<ScopedIp> {
+        AddressAgent::addresses_awaiting_gate(self)
     }
 
-    fn enter_gate(&self, ips: &[ScopedIp]) {
-        AddressAgent::enter_gate(self, ips);
+    fn mark_as_gated(&self, ips: &[ScopedIp]) {
+        AddressAgent::mark_as_gated(self, ips);
     }
 }
 
@@ -171,25 +182,29 @@ pub(crate) struct Gatekeeper<D = Gate, A = AddressAgent> {
     last_renewal: Option<(ResourceSet, Duration, Timestamp)>,
     /// True if the resource ids of the last renewal still refer to the same addresses.
     is_renewal_current: bool,
-    /// The resources and addresses of the last tick.
-    last_tick: (ResourceSet, Arc<BTreeSet<ScopedIp>>),
-    /// The addresses that are stopping in an orderly way, each with the time until which ticks still include it.
-    stopping: BTreeMap<ResourceId, Timestamp>,
+    /// The resources and addresses for which the address gate was last renewed.
+    last_gate_renewal: (ResourceSet, Arc<BTreeSet<ScopedIp>>),
+    /// The addresses that are stopping in an orderly way, each with the time until which gate renewals still include
+    /// it.
+    stopping_addresses: BTreeMap<ResourceId, Timestamp>,
     /// The addresses that belong to the node's own network configuration. They are not gated, because closing them
     /// would take the node off its network.
-    foreign: BTreeSet<ScopedIp>,
+    unmanaged_ips: BTreeSet<ScopedIp>,
     /// The addresses that stay on loopback because this node is a real server as well as the director. Only the kernel
     /// lifetime removes them from the network.
-    ungated: BTreeSet<ScopedIp>,
-    /// The last attempt to build the gate could not list the addresses, and the next tick will repeat it.
-    is_outdated: bool,
+    ungated_ips: BTreeSet<ScopedIp>,
+    /// True if the last attempt to build the gate failed because this node's addresses could not be listed. The next
+    /// gate renewal tries again.
+    needs_rebuild: bool,
 }
 
 impl Gatekeeper {
-    /// Opens the gate if it is `wanted`. A kernel that does not support it is reported as an input.
+    /// Creates the gatekeeper, and opens the address gate if the configuration enables it. If the kernel does not
+    /// support the gate, the failure is reported as a controller input.
     ///
-    /// A gate that a killed daemon has left behind is used in any case until this daemon stops. That gate blocks every
-    /// address that gets no ticks, and an address that it blocks now may be in service on another node.
+    /// If a killed daemon has left a gate behind, that gate is used until this daemon stops, even if the configuration
+    /// disables it. Ignoring the gate would block every virtual IP, because nothing would renew it. Removing the gate
+    /// is unsafe, because an address that it blocks may be in service on another node.
     pub(crate) fn open(wanted: bool, lease: Duration, agent: Arc<AddressAgent>) -> Gatekeeper {
         let is_left_over = !wanted && Gate::is_installed();
         if is_left_over {
@@ -232,10 +247,10 @@ impl Gatekeeper {
 impl<D: GateOps, A: AddressOps> Gatekeeper<D, A> {
     fn new(gate: Option<D>, agent: Arc<A>, clock: fn() -> Timestamp) -> Self {
         let (resources, pending_inputs) = (BTreeMap::new(), Vec::new());
-        let (foreign, ungated) = (BTreeSet::new(), BTreeSet::new());
+        let (unmanaged_ips, ungated_ips) = (BTreeSet::new(), BTreeSet::new());
         let (is_configured, needs_check, is_intact, last_renewal, is_renewal_current) =
             (false, true, false, None, false);
-        let (last_tick, stopping) = Default::default();
+        let (last_gate_renewal, stopping_addresses) = Default::default();
         Gatekeeper {
             gate,
             agent,
@@ -247,18 +262,19 @@ impl<D: GateOps, A: AddressOps> Gatekeeper<D, A> {
             is_intact,
             last_renewal,
             is_renewal_current,
-            last_tick,
-            stopping,
-            foreign,
-            ungated,
-            is_outdated: false,
+            last_gate_renewal,
+            stopping_addresses,
+            unmanaged_ips,
+            ungated_ips,
+            needs_rebuild: false,
         }
     }
 
-    /// Starts using `gate` if there was none. The addresses that this node holds respond again after the next tick.
+    /// Starts using `gate` if there was none. The virtual IPs that this node holds respond again after the next gate
+    /// renewal.
     pub(crate) fn install_gate(&mut self, gate: D) -> Vec<Input> {
         self.gate.get_or_insert(gate);
-        self.rebuild()
+        self.rebuild_gate()
     }
 
     /// Records that [`Gatekeeper::as_fd`] has become readable.
@@ -271,14 +287,15 @@ impl<D: GateOps, A: AddressOps> Gatekeeper<D, A> {
         self.is_configured && self.needs_check && self.gate.is_some()
     }
 
-    /// Returns true if the cost of a tick and of a renewal does not depend on the number of addresses.
+    /// Returns true if the cost of renewing the gate and the address lifetimes does not depend on the number of
+    /// addresses.
     pub(crate) fn is_cheap_to_drive(&self) -> bool {
         !self.is_check_due() && self.agent.is_renewal_cheap()
     }
 
     /// Checks the gate if the ruleset has changed, and restores it if it is damaged. Returns the inputs for the
     /// controller.
-    pub(crate) fn check(&mut self) -> Vec<Input> {
+    pub(crate) fn check_gate(&mut self) -> Vec<Input> {
         let mut inputs = std::mem::take(&mut self.pending_inputs);
         if self.is_configured
             && std::mem::take(&mut self.needs_check)
@@ -286,7 +303,7 @@ impl<D: GateOps, A: AddressOps> Gatekeeper<D, A> {
             && let Err(error) = gate.check_integrity()
         {
             inputs.push(gate_failure(error));
-            let is_restored = gate.check_integrity().is_ok() && self.ungated.is_empty();
+            let is_restored = gate.check_integrity().is_ok() && self.ungated_ips.is_empty();
             if is_restored {
                 inputs.push(Input::GateChecked { is_intact: true, error: None });
             }
@@ -295,29 +312,30 @@ impl<D: GateOps, A: AddressOps> Gatekeeper<D, A> {
         inputs
     }
 
-    /// Records whether the gate is intact. If it has just broken, shortens the lifetimes before the peers learn of
-    /// that, so that the kernel soon removes every address that is not renewed.
+    /// Records whether the address gate is intact. If the gate has just broken, the kernel lifetimes of the virtual IPs
+    /// are the only protection that remains. They are therefore shortened at once, before the peers learn of the
+    /// failure and rely on the short lifetimes.
     fn set_intact(&mut self, is_intact: bool) {
         let was_intact = std::mem::replace(&mut self.is_intact, is_intact);
         if was_intact
             && !is_intact
             && let Some((resources, lifetime, not_after)) = self.last_renewal.take()
         {
-            self.renew(resources, lifetime, not_after);
+            self.renew_lifetimes(resources, lifetime, not_after);
         }
     }
 
     /// Makes the gate filter exactly the addresses of `resources`.
     pub(crate) fn configure(&mut self, resources: &[ResourceSpec]) -> Vec<Input> {
         self.resources = resources.iter().map(|spec| (spec.id.clone(), spec.clone())).collect();
-        self.last_tick = Default::default();
+        self.last_gate_renewal = Default::default();
         self.is_renewal_current = false;
-        self.rebuild()
+        self.rebuild_gate()
     }
 
     /// Rebuilds the gate after interfaces have been added or removed, so that it covers all of them.
     pub(crate) fn interfaces_changed(&mut self) {
-        let inputs = self.rebuild();
+        let inputs = self.rebuild_gate();
         self.pending_inputs.extend(inputs);
     }
 
@@ -330,34 +348,34 @@ impl<D: GateOps, A: AddressOps> Gatekeeper<D, A> {
 
     /// Installs the gate for the configured addresses, except the node's own, and returns its state as inputs for the
     /// controller.
-    fn rebuild(&mut self) -> Vec<Input> {
+    fn rebuild_gate(&mut self) -> Vec<Input> {
         let Some(gate) = &mut self.gate else { return Vec::new() };
         if self.resources.is_empty() && !self.is_configured {
             return Vec::new();
         }
 
         self.is_configured = true;
-        let mut addresses: Vec<_> = self.resources.values().filter_map(address).collect();
-        let foreign = self.agent.foreign_addresses(&addresses);
+        let mut addresses: Vec<_> = self.resources.values().filter_map(scoped_ip).collect();
+        let foreign = self.agent.unmanaged_addresses(&addresses);
         match foreign.and_then(|foreign| Ok((self.agent.loopback_addresses(&foreign)?, foreign))) {
-            Ok(found) => (self.ungated, self.foreign) = found,
+            Ok(found) => (self.ungated_ips, self.unmanaged_ips) = found,
             // Gating an address that may be the node's own could take the node off its network.
             Err(error) => {
                 self.set_intact(false);
-                self.is_outdated = true;
+                self.needs_rebuild = true;
                 return vec![gate_failure(format!("this node's addresses cannot be listed: {error}"))];
             }
         }
 
-        self.is_outdated = false;
-        addresses.retain(|ip| !self.foreign.contains(ip));
+        self.needs_rebuild = false;
+        addresses.retain(|ip| !self.unmanaged_ips.contains(ip));
         gate.set_virtual_macs(virtual_macs(&self.resources));
         let result = gate.configure(&addresses);
-        self.set_intact(result.is_ok() && self.ungated.is_empty());
+        self.set_intact(result.is_ok() && self.ungated_ips.is_empty());
 
         match result {
-            Ok(_) if !self.ungated.is_empty() => {
-                let ips: Vec<String> = self.ungated.iter().map(ScopedIp::to_string).collect();
+            Ok(_) if !self.ungated_ips.is_empty() => {
+                let ips: Vec<String> = self.ungated_ips.iter().map(ScopedIp::to_string).collect();
                 vec![gate_failure(format!(
                     "it does not cover {}, configured on lo as on a real server",
                     ips.join(", ")
@@ -377,48 +395,48 @@ impl<D: GateOps, A: AddressOps> Gatekeeper<D, A> {
         for output in outputs {
             if let Output::StartOp(request) = output
                 && request.action == OpAction::Stop
-                && self.last_tick.0.contains(&request.resource.id)
+                && self.last_gate_renewal.0.contains(&request.resource.id)
             {
-                self.stopping.insert(request.resource.id.clone(), (self.clock)() + STOP_GRACE);
+                self.stopping_addresses.insert(request.resource.id.clone(), (self.clock)() + STOP_GRACE);
             }
         }
     }
 
-    /// Lets the addresses of `resources` respond until `end` at the latest, however long this node is frozen before the
-    /// tick reaches the kernel.
-    pub(crate) fn tick(&mut self, resources: &ResourceSet, end: Timestamp) -> Vec<Input> {
-        let mut inputs = self.check();
+    /// Renews the address gate, so that the virtual IPs of `resources` respond until `end` at the latest. That limit
+    /// holds even if this node freezes before the renewal reaches the kernel.
+    pub(crate) fn renew_gate(&mut self, resources: &ResourceSet, end: Timestamp) -> Vec<Input> {
+        let mut inputs = self.check_gate();
         if self.gate.is_none() {
             return inputs;
         }
 
-        if !self.stopping.is_empty() {
+        if !self.stopping_addresses.is_empty() {
             let now = (self.clock)();
-            self.stopping.retain(|_, until| now < *until);
+            self.stopping_addresses.retain(|_, until| now < *until);
         }
-        let resources = match self.stopping.is_empty() {
+        let resources = match self.stopping_addresses.is_empty() {
             true => resources.clone(),
-            false => Arc::new(resources.iter().chain(self.stopping.keys()).cloned().collect()),
+            false => Arc::new(resources.iter().chain(self.stopping_addresses.keys()).cloned().collect()),
         };
-        if self.last_tick.0 != resources {
+        if self.last_gate_renewal.0 != resources {
             let addresses = self.addresses(&*resources).collect();
-            self.last_tick = (resources, Arc::new(addresses));
+            self.last_gate_renewal = (resources, Arc::new(addresses));
         }
 
         let has_adopted = self.open_for_adopted(end);
-        let is_served = |ip: &ScopedIp| self.last_tick.1.contains(ip);
-        let serves_foreign = || self.foreign.difference(&self.ungated).any(is_served);
-        if has_adopted || self.is_outdated || serves_foreign() {
-            // An address that was the node's own may be needed now. Either it has been removed since, or its start will
-            // report the conflict.
-            inputs.extend(self.rebuild());
+        let is_served = |ip: &ScopedIp| self.last_gate_renewal.1.contains(ip);
+        let serves_unmanaged = || self.unmanaged_ips.difference(&self.ungated_ips).any(is_served);
+        if has_adopted || self.needs_rebuild || serves_unmanaged() {
+            // A virtual IP that this node should serve may have been excluded as one of the node's own addresses.
+            // Either the address has been removed since and can now be gated, or its start will report the conflict.
+            inputs.extend(self.rebuild_gate());
         }
 
-        let ips = &self.last_tick.1;
+        let ips = &self.last_gate_renewal.1;
         let (Some(gate), false) = (&mut self.gate, ips.is_empty()) else { return inputs };
         let clock = self.clock;
         let remaining = || end.since(clock());
-        let mut attempts = (0..MAX_TICK_ATTEMPTS).map(|_| gate.tick(ips, &remaining));
+        let mut attempts = (0..MAX_GATE_RENEWAL_ATTEMPTS).map(|_| gate.tick(ips, &remaining));
         let outcome = attempts.find(|outcome| !matches!(outcome, Ok(TickOutcome::TooLate)));
         if let Some(Err(error)) = outcome {
             inputs.push(gate_failure(error));
@@ -429,27 +447,27 @@ impl<D: GateOps, A: AddressOps> Gatekeeper<D, A> {
 
     /// Opens the gate for adopted addresses before it filters them, so that no packet is lost. Returns true if it did.
     fn open_for_adopted(&mut self, end: Timestamp) -> bool {
-        let Some(gate) = self.gate.as_mut().filter(|_| !self.foreign.is_empty()) else { return false };
-        let mut adopted = self.agent.awaiting_gate();
-        adopted.retain(|ip| self.last_tick.1.contains(ip));
+        let Some(gate) = self.gate.as_mut().filter(|_| !self.unmanaged_ips.is_empty()) else { return false };
+        let mut adopted = self.agent.addresses_awaiting_gate();
+        adopted.retain(|ip| self.last_gate_renewal.1.contains(ip));
 
         let clock = self.clock;
         let is_open = !adopted.is_empty()
-            && matches!(gate.tick(&self.last_tick.1, &|| end.since(clock())), Ok(TickOutcome::Renewed(_)));
+            && matches!(gate.tick(&self.last_gate_renewal.1, &|| end.since(clock())), Ok(TickOutcome::Renewed(_)));
         if is_open {
-            self.agent.enter_gate(&adopted);
+            self.agent.mark_as_gated(&adopted);
         }
         is_open
     }
 
     fn addresses<'a>(&self, resources: impl IntoIterator<Item = &'a ResourceId>) -> impl Iterator<Item = ScopedIp> {
-        resources.into_iter().filter_map(|id| self.resources.get(id)).filter_map(address)
+        resources.into_iter().filter_map(|id| self.resources.get(id)).filter_map(scoped_ip)
     }
 
     /// Closes the gate for these resources, and removes their addresses.
     pub(crate) fn close_addresses(&mut self, resources: &[ResourceId]) {
-        self.stopping.retain(|id, _| !resources.contains(id));
-        self.last_tick = Default::default();
+        self.stopping_addresses.retain(|id, _| !resources.contains(id));
+        self.last_gate_renewal = Default::default();
         let ips: Vec<ScopedIp> = self.addresses(resources).collect();
         if ips.is_empty() {
             return;
@@ -463,18 +481,20 @@ impl<D: GateOps, A: AddressOps> Gatekeeper<D, A> {
         }
     }
 
-    /// Renews kernel lifetimes (R-LEASE-11).
-    pub(crate) fn renew(&mut self, resources: ResourceSet, lifetime: Duration, not_after: Timestamp) {
+    /// Renews the kernel lifetimes of the virtual IPs of `resources`. The lifetimes are longer while the address gate
+    /// is intact (R-LEASE-11).
+    pub(crate) fn renew_lifetimes(&mut self, resources: ResourceSet, lifetime: Duration, not_after: Timestamp) {
         // Before Linux 5.18, a restarted daemon recognises its addresses only by their short lifetime.
         let longer = (lifetime * GATED_LIFETIME_FACTOR).min(MAX_UNMARKED_LIFETIME).max(lifetime);
         // The gate drops packets, but only the end of its lifetime withdraws the route to an address on loopback.
-        let is_gate_sufficient = self.is_intact && !self.agent.holds_routed();
+        let is_gate_sufficient = self.is_intact && !self.agent.holds_routed_address();
         let (kernel_lifetime, min_remaining) =
             if is_gate_sufficient { (longer, longer / 2) } else { (lifetime, Duration::MAX) };
 
         let is_same =
             self.is_renewal_current && self.last_renewal.as_ref().is_some_and(|(previous, ..)| *previous == resources);
-        let repeated = is_same.then(|| self.agent.renew_queued(kernel_lifetime, min_remaining, not_after)).flatten();
+        let repeated =
+            is_same.then(|| self.agent.repeat_last_renewal(kernel_lifetime, min_remaining, not_after)).flatten();
         let errors = repeated.unwrap_or_else(|| {
             let specs = resources.iter().filter_map(|id| self.resources.get(id));
             let addresses: Vec<&AddressSpec> = specs.filter_map(ResourceSpec::address).collect();
@@ -490,7 +510,7 @@ fn gate_failure(error: impl std::fmt::Display) -> Input {
     Input::GateChecked { is_intact: false, error: Some(format!("{error:#}")) }
 }
 
-fn address(spec: &ResourceSpec) -> Option<ScopedIp> {
+fn scoped_ip(spec: &ResourceSpec) -> Option<ScopedIp> {
     spec.address().map(ScopedIp::from)
 }
 

@@ -16,12 +16,12 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The longest time for which one tick opens the gate.
-const MAX_TICK: Duration = Duration::from_millis(1400);
-const STEP: Duration = Duration::from_millis(200);
-const SLEEPS: &str = "(sleeps)";
-/// The end of a lease that outlasts one tick.
-const END: Timestamp = Timestamp(10_000 * 1_000_000);
+/// The longest time for which one renewal opens the address gate.
+const MAX_GATE_HOLD: Duration = Duration::from_millis(1400);
+const GATE_HOLD_STEP: Duration = Duration::from_millis(200);
+const FREEZE_MARKER: &str = "(sleeps)";
+/// The end of a lease that lasts longer than one gate renewal.
+const LEASE_END: Timestamp = Timestamp(10_000 * 1_000_000);
 
 thread_local! {
     static NOW: Cell<Timestamp> = const { Cell::new(Timestamp::ZERO) };
@@ -45,23 +45,23 @@ fn record_call(description: impl Into<String>) {
 struct FakeKernel {
     /// The number of checks that find the gate damaged.
     failing_checks: usize,
-    /// The number of ticks before which the node freezes until the lease has nearly ended.
-    sleeps: usize,
-    refuses: bool,
+    /// The number of gate renewals before which the node freezes until its lease has nearly expired.
+    freezes: usize,
+    rejects_calls: bool,
     has_notes: bool,
 }
 
 impl FakeKernel {
     fn call(&self, description: impl Into<String>) -> anyhow::Result<()> {
         record_call(description);
-        if self.refuses { bail!("refused") } else { Ok(()) }
+        if self.rejects_calls { bail!("refused") } else { Ok(()) }
     }
 }
 
 /// A gate that records its calls and behaves as the simulated kernel prescribes.
 struct FakeGate {
     behaviour: FakeKernel,
-    slept: Cell<usize>,
+    freeze_count: Cell<usize>,
 }
 
 impl GateOps for FakeGate {
@@ -82,16 +82,17 @@ impl GateOps for FakeGate {
     fn set_virtual_macs(&mut self, _: BTreeMap<ScopedIp, String>) {}
 
     fn tick(&mut self, _: &Arc<BTreeSet<ScopedIp>>, remaining: &dyn Fn() -> Duration) -> anyhow::Result<TickOutcome> {
-        let duration = STEP * (MAX_TICK.min(remaining()).as_millis() / STEP.as_millis()) as u32;
+        let duration =
+            GATE_HOLD_STEP * (MAX_GATE_HOLD.min(remaining()).as_millis() / GATE_HOLD_STEP.as_millis()) as u32;
         if duration.is_zero() {
             return Ok(TickOutcome::LeaseTooShort);
         }
 
-        let sleeps = self.slept.get() < self.behaviour.sleeps;
+        let sleeps = self.freeze_count.get() < self.behaviour.freezes;
         if sleeps {
-            NOW.set(Timestamp(END.0 - 700_000_000 / (1 << self.slept.get())));
-            self.slept.set(self.slept.get() + 1);
-            record_call(SLEEPS);
+            NOW.set(Timestamp(LEASE_END.0 - 700_000_000 / (1 << self.freeze_count.get())));
+            self.freeze_count.set(self.freeze_count.get() + 1);
+            record_call(FREEZE_MARKER);
         }
 
         self.behaviour.call(format!("mark {} ms", duration.as_millis()))?;
@@ -126,7 +127,7 @@ impl AddressOps for FakeAddresses {
         Vec::new()
     }
 
-    fn renew_queued(&self, _: Duration, min_remaining: Duration, _: Timestamp) -> Option<Vec<String>> {
+    fn repeat_last_renewal(&self, _: Duration, min_remaining: Duration, _: Timestamp) -> Option<Vec<String>> {
         (min_remaining < REMAINING_LIFETIME.get()).then(Vec::new)
     }
 
@@ -134,11 +135,11 @@ impl AddressOps for FakeAddresses {
         true
     }
 
-    fn holds_routed(&self) -> bool {
+    fn holds_routed_address(&self) -> bool {
         false
     }
 
-    fn foreign_addresses(&self, ips: &[ScopedIp]) -> std::io::Result<BTreeSet<ScopedIp>> {
+    fn unmanaged_addresses(&self, ips: &[ScopedIp]) -> std::io::Result<BTreeSet<ScopedIp>> {
         Ok(ips.iter().filter(|_| ON_LO.get()).copied().collect())
     }
 
@@ -146,11 +147,11 @@ impl AddressOps for FakeAddresses {
         Ok(ips.clone())
     }
 
-    fn awaiting_gate(&self) -> Vec<ScopedIp> {
+    fn addresses_awaiting_gate(&self) -> Vec<ScopedIp> {
         Vec::new()
     }
 
-    fn enter_gate(&self, _: &[ScopedIp]) {}
+    fn mark_as_gated(&self, _: &[ScopedIp]) {}
 }
 
 fn resource(id: &str, kind: ResourceKind) -> ResourceSpec {
@@ -160,11 +161,11 @@ fn resource(id: &str, kind: ResourceKind) -> ResourceSpec {
         agent: "IPaddr".into(),
         args: Vec::new(),
         kind,
-        owns: BTreeSet::new(),
+        exclusive_objects: BTreeSet::new(),
         timeouts: OpTimeouts::default(),
         monitor: None,
         on_stop_fail: OnStopFail::default(),
-        wire_check: true,
+        probe_before_add: true,
     }
 }
 
@@ -175,91 +176,94 @@ fn address(id: &str) -> ResourceSpec {
 }
 
 type TestGatekeeper = Gatekeeper<FakeGate, FakeAddresses>;
-type Prepare = fn(&mut TestGatekeeper);
-type Command = fn(&mut TestGatekeeper, FakeKernel) -> Vec<Input>;
+type PrepareFn = fn(&mut TestGatekeeper);
+type CommandFn = fn(&mut TestGatekeeper, FakeKernel) -> Vec<Input>;
 
 fn fake_gate(behaviour: FakeKernel) -> FakeGate {
-    FakeGate { behaviour, slept: Cell::new(0) }
+    FakeGate { behaviour, freeze_count: Cell::new(0) }
 }
 
-const ADDRESS: &str = "ip";
+const ADDRESS_ID: &str = "ip";
 
-fn ids() -> [ResourceId; 2] {
-    [ADDRESS.into(), "not known here".into()]
+fn resource_ids() -> [ResourceId; 2] {
+    [ADDRESS_ID.into(), "not known here".into()]
 }
 
 fn resource_set() -> ResourceSet {
-    Arc::new(ids().into())
+    Arc::new(resource_ids().into())
 }
 
-/// The description and preparation of each setup, and the number of entries of `KERNELS` with which it is tested.
-const SETUPS: [(&str, Option<Prepare>, usize); 3] = [
+/// The description and preparation of each setup, and the number of entries of `KERNEL_BEHAVIOURS` with which it is tested.
+const GATE_SETUPS: [(&str, Option<PrepareFn>, usize); 3] = [
     ("no gate (`gate no`, or the kernel has none), one address", None, 1),
     ("a gate that holds nothing yet", Some(|_| {}), 1),
     (
         "a gate, one address",
-        Some(|gatekeeper| drop(gatekeeper.configure(&[address(ADDRESS), resource("web", ResourceKind::Script)]))),
-        KERNELS.len(),
+        Some(|gatekeeper| drop(gatekeeper.configure(&[address(ADDRESS_ID), resource("web", ResourceKind::Script)]))),
+        KERNEL_BEHAVIOURS.len(),
     ),
 ];
 
-const KERNELS: [(&str, FakeKernel); 7] = [
-    ("", FakeKernel { failing_checks: 0, sleeps: 0, refuses: false, has_notes: false }),
+const KERNEL_BEHAVIOURS: [(&str, FakeKernel); 7] = [
+    ("", FakeKernel { failing_checks: 0, freezes: 0, rejects_calls: false, has_notes: false }),
     (
         "; it was changed, and is put back",
-        FakeKernel { failing_checks: 1, sleeps: 0, refuses: false, has_notes: false },
+        FakeKernel { failing_checks: 1, freezes: 0, rejects_calls: false, has_notes: false },
     ),
     (
         "; it was changed, and cannot be put back",
-        FakeKernel { failing_checks: 2, sleeps: 0, refuses: false, has_notes: false },
+        FakeKernel { failing_checks: 2, freezes: 0, rejects_calls: false, has_notes: false },
     ),
     (
         "; the machine sleeps before a mark",
-        FakeKernel { failing_checks: 0, sleeps: 1, refuses: false, has_notes: false },
+        FakeKernel { failing_checks: 0, freezes: 1, rejects_calls: false, has_notes: false },
     ),
     (
         "; the machine sleeps before every mark",
-        FakeKernel { failing_checks: 0, sleeps: 9, refuses: false, has_notes: false },
+        FakeKernel { failing_checks: 0, freezes: 9, rejects_calls: false, has_notes: false },
     ),
-    ("; the kernel refuses", FakeKernel { failing_checks: 0, sleeps: 0, refuses: true, has_notes: false }),
-    ("; not everything can be done", FakeKernel { failing_checks: 0, sleeps: 0, refuses: false, has_notes: true }),
+    ("; the kernel refuses", FakeKernel { failing_checks: 0, freezes: 0, rejects_calls: true, has_notes: false }),
+    (
+        "; not everything can be done",
+        FakeKernel { failing_checks: 0, freezes: 0, rejects_calls: false, has_notes: true },
+    ),
 ];
 
-const COMMANDS: [(&str, Command); 11] = [
-    ("hold an address", |gatekeeper, _| gatekeeper.configure(&[address(ADDRESS)])),
+const COMMANDS: [(&str, CommandFn); 11] = [
+    ("hold an address", |gatekeeper, _| gatekeeper.configure(&[address(ADDRESS_ID)])),
     ("hold nothing", |gatekeeper, _| gatekeeper.configure(&[])),
     ("interfaces changed, and a look", |gatekeeper, _| {
         gatekeeper.interfaces_changed();
-        gatekeeper.check()
+        gatekeeper.check_gate()
     }),
     ("look, nobody touched anything", |gatekeeper, _| {
         gatekeeper.needs_check = false;
-        gatekeeper.check()
+        gatekeeper.check_gate()
     }),
     ("look, somebody touched it", |gatekeeper, _| {
         gatekeeper.on_ruleset_changed();
-        gatekeeper.check()
+        gatekeeper.check_gate()
     }),
     ("tick", |gatekeeper, _| {
         gatekeeper.needs_check = false;
-        gatekeeper.tick(&resource_set(), END)
+        gatekeeper.renew_gate(&resource_set(), LEASE_END)
     }),
     ("tick, the right is nearly over", |gatekeeper, _| {
         gatekeeper.needs_check = false;
-        gatekeeper.tick(&resource_set(), now() + Duration::from_millis(300))
+        gatekeeper.renew_gate(&resource_set(), now() + Duration::from_millis(300))
     }),
     ("tick, the right is over", |gatekeeper, _| {
         gatekeeper.needs_check = false;
-        gatekeeper.tick(&resource_set(), Timestamp::ZERO)
+        gatekeeper.renew_gate(&resource_set(), Timestamp::ZERO)
     }),
     ("shut", |gatekeeper, _| {
-        gatekeeper.close_addresses(&ids());
+        gatekeeper.close_addresses(&resource_ids());
         Vec::new()
     }),
     ("another lease, and a look", |gatekeeper, _| {
         gatekeeper.needs_check = false;
         gatekeeper.set_lease(Duration::from_secs(3));
-        gatekeeper.check()
+        gatekeeper.check_gate()
     }),
     ("a gate after all", |gatekeeper, behaviour| gatekeeper.install_gate(fake_gate(behaviour))),
 ];
@@ -277,7 +281,7 @@ fn describe_input(input: &Input) -> String {
 
 /// Harm: with hundreds of addresses, the heartbeat thread does little else, and heartbeats are late.
 #[test]
-fn one_tick_covers_all_addresses() {
+fn one_gate_renewal_covers_all_addresses() {
     let mut gatekeeper: TestGatekeeper =
         Gatekeeper::new(Some(fake_gate(FakeKernel::default())), Arc::new(FakeAddresses), now);
     let all: Vec<ResourceSpec> = (0..500).map(|number| address(&format!("ip{number}"))).collect();
@@ -286,28 +290,29 @@ fn one_tick_covers_all_addresses() {
     gatekeeper.needs_check = false;
     CALLS.take();
 
-    assert!(gatekeeper.tick(&Arc::new(ids.iter().cloned().collect()), END).is_empty());
+    assert!(gatekeeper.renew_gate(&Arc::new(ids.iter().cloned().collect()), LEASE_END).is_empty());
     assert_eq!(CALLS.take(), ["mark 1400 ms"]);
     gatekeeper.close_addresses(&ids);
     assert_eq!(CALLS.take(), ["shut", "withdraw"]);
 }
 
-/// R-LEASE-11. Harm: the peers rely on the short lifetime as soon as they learn that there is no gate.
+/// Harm: the gate breaks and a virtual IP keeps its long lifetime, although the peers now rely on the short one
+/// (R-LEASE-11).
 #[test]
 fn lifetimes_are_shortened_when_the_gate_breaks() {
     let mut gatekeeper: TestGatekeeper =
         Gatekeeper::new(Some(fake_gate(FakeKernel::default())), Arc::new(FakeAddresses), now);
-    drop(gatekeeper.configure(&[address(ADDRESS)]));
+    drop(gatekeeper.configure(&[address(ADDRESS_ID)]));
     CALLS.take();
 
-    gatekeeper.renew(resource_set(), Duration::from_secs(2), END);
+    gatekeeper.renew_lifetimes(resource_set(), Duration::from_secs(2), LEASE_END);
     assert_eq!(CALLS.take(), ["lifetime 30 s"]);
 
-    gatekeeper.gate = Some(fake_gate(KERNELS[2].1));
+    gatekeeper.gate = Some(fake_gate(KERNEL_BEHAVIOURS[2].1));
     gatekeeper.on_ruleset_changed();
-    gatekeeper.check();
+    gatekeeper.check_gate();
     assert_eq!(CALLS.take(), ["look", "look", "lifetime 2 s"]);
-    gatekeeper.renew(resource_set(), Duration::from_secs(2), END);
+    gatekeeper.renew_lifetimes(resource_set(), Duration::from_secs(2), LEASE_END);
     assert_eq!(CALLS.take(), ["lifetime 2 s"]);
 }
 
@@ -318,16 +323,16 @@ fn an_address_of_a_real_server_has_a_short_lifetime_and_no_gate() {
     let mut gatekeeper: TestGatekeeper =
         Gatekeeper::new(Some(fake_gate(FakeKernel::default())), Arc::new(FakeAddresses), now);
     ON_LO.set(true);
-    let inputs = gatekeeper.configure(&[address(ADDRESS)]);
+    let inputs = gatekeeper.configure(&[address(ADDRESS_ID)]);
     assert!(matches!(inputs[..], [Input::GateChecked { is_intact: false, error: Some(_) }]));
     assert_eq!(CALLS.take(), ["hold 0 addresses"]);
 
-    gatekeeper.renew(resource_set(), Duration::from_secs(2), END);
+    gatekeeper.renew_lifetimes(resource_set(), Duration::from_secs(2), LEASE_END);
     assert_eq!(CALLS.take(), ["lifetime 2 s"]);
 
     gatekeeper.on_ruleset_changed();
-    gatekeeper.gate = Some(fake_gate(KERNELS[1].1));
-    let inputs = gatekeeper.check();
+    gatekeeper.gate = Some(fake_gate(KERNEL_BEHAVIOURS[1].1));
+    let inputs = gatekeeper.check_gate();
     assert!(
         matches!(inputs[..], [Input::GateChecked { is_intact: false, .. }]),
         "a restored gate still does not cover this address"
@@ -335,7 +340,7 @@ fn an_address_of_a_real_server_has_a_short_lifetime_and_no_gate() {
 
     CALLS.take();
     ON_LO.set(false);
-    assert!(matches!(gatekeeper.configure(&[address(ADDRESS)])[..], [Input::GateChecked { is_intact: true, .. }]));
+    assert!(matches!(gatekeeper.configure(&[address(ADDRESS_ID)])[..], [Input::GateChecked { is_intact: true, .. }]));
 }
 
 /// Harm: with `deadtime 60` on Linux 5.15, a restarted daemon mistakes its virtual IP for the node's own, and does not gate it.
@@ -343,9 +348,9 @@ fn an_address_of_a_real_server_has_a_short_lifetime_and_no_gate() {
 fn a_long_deadtime_keeps_the_lifetime_recognisable() {
     let mut gatekeeper: TestGatekeeper =
         Gatekeeper::new(Some(fake_gate(FakeKernel::default())), Arc::new(FakeAddresses), now);
-    drop(gatekeeper.configure(&[address(ADDRESS)]));
+    drop(gatekeeper.configure(&[address(ADDRESS_ID)]));
     CALLS.take();
-    gatekeeper.renew(resource_set(), Duration::from_secs(60), END);
+    gatekeeper.renew_lifetimes(resource_set(), Duration::from_secs(60), LEASE_END);
     assert_eq!(CALLS.take(), ["lifetime 600 s"]);
 }
 
@@ -354,26 +359,26 @@ fn a_long_deadtime_keeps_the_lifetime_recognisable() {
 fn lifetimes_with_enough_time_left_are_not_renewed() {
     let mut gatekeeper: TestGatekeeper =
         Gatekeeper::new(Some(fake_gate(FakeKernel::default())), Arc::new(FakeAddresses), now);
-    drop(gatekeeper.configure(&[address(ADDRESS)]));
+    drop(gatekeeper.configure(&[address(ADDRESS_ID)]));
     let (all, lifetime) = (resource_set(), Duration::from_secs(2));
     CALLS.take();
     REMAINING_LIFETIME.set(Duration::from_secs(16));
 
-    gatekeeper.renew(all.clone(), lifetime, END);
+    gatekeeper.renew_lifetimes(all.clone(), lifetime, LEASE_END);
     assert_eq!(CALLS.take(), ["lifetime 30 s"], "these addresses have not been renewed yet");
-    gatekeeper.renew(all.clone(), lifetime, END);
+    gatekeeper.renew_lifetimes(all.clone(), lifetime, LEASE_END);
     assert!(CALLS.take().is_empty());
-    gatekeeper.renew(all.clone(), lifetime * 2, END);
+    gatekeeper.renew_lifetimes(all.clone(), lifetime * 2, LEASE_END);
     assert_eq!(CALLS.take(), ["lifetime 60 s"], "the remaining lifetime is too short for the new lifetime");
 
     REMAINING_LIFETIME.set(Duration::from_secs(15));
-    gatekeeper.renew(all.clone(), lifetime, END);
+    gatekeeper.renew_lifetimes(all.clone(), lifetime, LEASE_END);
     assert_eq!(CALLS.take(), ["lifetime 30 s"], "half of the lifetime has passed");
 
     REMAINING_LIFETIME.set(Duration::from_secs(16));
-    drop(gatekeeper.configure(&[address(ADDRESS)]));
+    drop(gatekeeper.configure(&[address(ADDRESS_ID)]));
     CALLS.take();
-    gatekeeper.renew(all, lifetime, END);
+    gatekeeper.renew_lifetimes(all, lifetime, LEASE_END);
     assert_eq!(CALLS.take(), ["lifetime 30 s"], "the id may now refer to another address");
 }
 
@@ -387,8 +392,8 @@ fn an_orderly_stop_keeps_the_gate_open_for_the_last_responses() {
     let stop = Output::StartOp(OpRequest {
         id: OpId(1),
         action: OpAction::Stop,
-        resource: Arc::new(address(ADDRESS)),
-        timeout: MAX_TICK,
+        resource: Arc::new(address(ADDRESS_ID)),
+        timeout: MAX_GATE_HOLD,
         lifetime: None,
         not_after: None,
         options: Default::default(),
@@ -401,13 +406,13 @@ fn an_orderly_stop_keeps_the_gate_open_for_the_last_responses() {
         (
             &|gatekeeper| {
                 gatekeeper.note_pending_stops(std::slice::from_ref(&stop));
-                gatekeeper.close_addresses(&ids());
+                gatekeeper.close_addresses(&resource_ids());
             },
             false,
         ),
         (
             &|gatekeeper| {
-                gatekeeper.close_addresses(&ids());
+                gatekeeper.close_addresses(&resource_ids());
                 gatekeeper.note_pending_stops(std::slice::from_ref(&stop));
             },
             false,
@@ -415,28 +420,29 @@ fn an_orderly_stop_keeps_the_gate_open_for_the_last_responses() {
     ];
 
     NOW.set(Timestamp(1_000_000_000));
-    drop(gatekeeper.configure(&[address(ADDRESS), address("stays")]));
+    drop(gatekeeper.configure(&[address(ADDRESS_ID), address("stays")]));
     for (index, (step, is_open)) in cases.into_iter().enumerate() {
         if index != 1 {
-            gatekeeper.tick(&set_of(&[ADDRESS, "stays"]), END);
+            gatekeeper.renew_gate(&set_of(&[ADDRESS_ID, "stays"]), LEASE_END);
         }
         step(&mut gatekeeper);
-        gatekeeper.tick(&set_of(&["stays"]), END);
-        assert_eq!(gatekeeper.last_tick.0.contains(&ids()[0]), is_open, "case {index}");
+        gatekeeper.renew_gate(&set_of(&["stays"]), LEASE_END);
+        assert_eq!(gatekeeper.last_gate_renewal.0.contains(&resource_ids()[0]), is_open, "case {index}");
     }
     CALLS.take();
 }
 
-/// R-LEASE-8, R-LEASE-11, R-LEASE-13
+/// Compares the outcome of each command, for each gate setup and kernel behaviour, with the stored table (R-LEASE-8,
+/// R-LEASE-11, R-LEASE-13).
 #[test]
 fn every_gate_state_and_command_matches_the_table() {
     let mut cells = Cells::default();
-    for (setup, with_gate, kernels) in SETUPS {
-        for (kernel, behaviour) in KERNELS.iter().take(kernels) {
+    for (setup, with_gate, kernels) in GATE_SETUPS {
+        for (kernel, behaviour) in KERNEL_BEHAVIOURS.iter().take(kernels) {
             for (command, execute) in COMMANDS {
                 NOW.set(Timestamp(1_000_000_000));
                 let mut gatekeeper: TestGatekeeper = Gatekeeper::new(None, Arc::new(FakeAddresses), now);
-                drop(gatekeeper.configure(&[address(ADDRESS)]));
+                drop(gatekeeper.configure(&[address(ADDRESS_ID)]));
                 if let Some(prepare) = with_gate {
                     gatekeeper = Gatekeeper::new(Some(fake_gate(FakeKernel::default())), Arc::new(FakeAddresses), now);
                     prepare(&mut gatekeeper);
@@ -449,10 +455,10 @@ fn every_gate_state_and_command_matches_the_table() {
                 parts.extend(inputs.iter().map(describe_input));
 
                 let renewed = {
-                    gatekeeper.renew(resource_set(), Duration::from_secs(2), END);
+                    gatekeeper.renew_lifetimes(resource_set(), Duration::from_secs(2), LEASE_END);
                     CALLS.take()
                 };
-                let is_configured = gatekeeper.resources.contains_key(&ids()[0]);
+                let is_configured = gatekeeper.resources.contains_key(&resource_ids()[0]);
                 assert_eq!(!renewed.is_empty(), is_configured, "exactly the configured addresses are renewed");
 
                 let outcome = if parts.is_empty() { "-".to_owned() } else { parts.join(", ") };

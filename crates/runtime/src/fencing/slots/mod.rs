@@ -15,7 +15,7 @@ use crate::os::shared_disk::SharedDisk;
 use anyhow::{anyhow, bail};
 use hearth_config::{SLOT_IO_TIMEOUT, SLOT_READ_INTERVAL};
 use hearth_controller::{Input, SlotCommand, SlotRead};
-use hearth_slots::{DiskError, DiskFencer, Id, MailboxPoll, ResetSettings, WatchdogKind};
+use hearth_slots::{DiskError, DiskFencer, MailboxPoll, RandomId, ResetSettings, WatchdogKind};
 use hearth_types::{FenceId, FenceTask, NodeName, Timestamp};
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -35,21 +35,22 @@ pub(crate) struct PillRequest {
     pub(crate) last_seen_at: Option<Timestamp>,
 }
 
-/// A pill request that has not finished. Whoever first sets `answered` reports the result.
-struct PendingPill {
+/// A poison pill request that has not finished. The slot thread and the timeout task both try to set its flag, and only
+/// the first reports the result.
+struct PendingPillRequest {
     pill: PillRequest,
     started_at: Instant,
-    answered: Arc<AtomicBool>,
+    is_reported: Arc<AtomicBool>,
     /// The time by which the thread must respond. It is extended if the wait takes longer than the requested timeout.
     deadline: Arc<Mutex<Instant>>,
 }
 
-impl PendingPill {
+impl PendingPillRequest {
     fn deadline(&self) -> Instant {
         *self.deadline.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn extend(&self, deadline: Instant) {
+    fn extend_deadline(&self, deadline: Instant) {
         let mut current = self.deadline.lock().unwrap_or_else(PoisonError::into_inner);
         *current = deadline.max(*current);
     }
@@ -57,7 +58,7 @@ impl PendingPill {
 
 enum SlotJob {
     Configure(SlotCommand),
-    PillRequest(PendingPill),
+    PillRequest(PendingPillRequest),
 }
 
 /// The main thread's handle for the slot thread, which runs while a disk is configured.
@@ -103,13 +104,18 @@ impl SlotThread {
     /// Executes a pill request. A result is always reported, even if the disk hangs. Must be called inside the tokio
     /// runtime.
     pub(crate) fn send_pill(&self, request: PillRequest) {
-        let (answered, started_at) = (Arc::new(AtomicBool::new(false)), Instant::now());
+        let (is_reported, started_at) = (Arc::new(AtomicBool::new(false)), Instant::now());
         let deadline = Arc::new(Mutex::new(started_at + request.timeout));
         let (id, to_loop) = (request.id, self.to_loop.clone());
-        let (is_answered, shared_deadline) = (answered.clone(), deadline.clone());
+        let (is_answered, shared_deadline) = (is_reported.clone(), deadline.clone());
 
         if let Some((_, jobs, _)) = &self.running {
-            let _ = jobs.send(SlotJob::PillRequest(PendingPill { pill: request, started_at, answered, deadline }));
+            let _ = jobs.send(SlotJob::PillRequest(PendingPillRequest {
+                pill: request,
+                started_at,
+                is_reported,
+                deadline,
+            }));
         }
 
         tokio::spawn(async move {
@@ -154,7 +160,7 @@ fn spawn_worker(device: &str, local: NodeName, to_loop: LoopSender) -> io::Resul
 }
 
 /// Returns the kernel's id for this boot.
-fn boot_id() -> io::Result<Id> {
+fn boot_id() -> io::Result<RandomId> {
     let text = std::fs::read_to_string("/proc/sys/kernel/random/boot_id")?;
     let digits: Vec<u8> =
         text.chars().filter_map(|character| character.to_digit(16)).map(|digit| digit as u8).collect();
@@ -171,7 +177,7 @@ struct SlotWorker {
     disk: Option<SharedDisk>,
     fencer: DiskFencer,
     command: Option<SlotCommand>,
-    pending: BTreeMap<FenceId, PendingPill>,
+    pending: BTreeMap<FenceId, PendingPillRequest>,
     to_loop: LoopSender,
     /// Set when this thread's disk is no longer in use.
     should_stop: Arc<AtomicBool>,
@@ -190,7 +196,7 @@ impl SlotWorker {
                 Ok(SlotJob::PillRequest(pending)) => self.start_pill(pending),
                 Err(RecvTimeoutError::Timeout) => {
                     poll_at = Instant::now() + SLOT_READ_INTERVAL;
-                    self.poll();
+                    self.poll_slot();
                 }
                 Err(RecvTimeoutError::Disconnected) => return,
             }
@@ -198,7 +204,7 @@ impl SlotWorker {
         }
     }
 
-    fn poll(&mut self) {
+    fn poll_slot(&mut self) {
         let Some(command) = self.command.clone() else { return };
         let settings = ResetSettings {
             poll_timeout: command.timeout,
@@ -207,25 +213,28 @@ impl SlotWorker {
                 Some((_, false)) => WatchdogKind::Software,
                 Some((_, true)) => WatchdogKind::Hardware,
             },
-            timeout: command.watchdog.map_or(Duration::ZERO, |(timeout, _)| timeout),
+            reset_timeout: command.watchdog.map_or(Duration::ZERO, |(timeout, _)| timeout),
         };
 
         let result = open_once(&mut self.disk, &self.path)
             .and_then(|disk| self.fencer.poll(disk, &settings, clock::wall_now_ms(), clock::now));
         if result.is_err() {
-            // Reopen the device, because a storage path that has returned is a new device.
+            // Reopen the device, because a storage path that recovers appears as a new device.
             self.disk = None;
         }
 
         if self.should_stop.load(Ordering::Relaxed) {
             return;
         }
-        let read =
-            result.map(|MailboxPoll { began_at, pill }| SlotRead { began_at, timeout: settings.poll_timeout, pill });
+        let read = result.map(|MailboxPoll { began_at, pill: pill_sender }| SlotRead {
+            began_at,
+            timeout: settings.poll_timeout,
+            pill_sender,
+        });
         self.to_loop.send_input(Input::SlotRead(read.map_err(|error| error.to_string())));
     }
 
-    fn start_pill(&mut self, pending: PendingPill) {
+    fn start_pill(&mut self, pending: PendingPillRequest) {
         let (id, target, last_seen_at) = (pending.pill.id, pending.pill.target.clone(), pending.pill.last_seen_at);
         let is_fence = matches!(pending.pill.task, FenceTask::Off | FenceTask::Reboot);
         self.pending.insert(id, pending);
@@ -245,7 +254,7 @@ impl SlotWorker {
 
     /// Reports the requests that have finished or timed out.
     fn report_finished(&mut self) {
-        for (id, proof) in self.fencer.take_finished() {
+        for (id, proof) in self.fencer.take_finished_fences() {
             self.report_result(id, Ok(proof));
         }
 
@@ -253,20 +262,20 @@ impl SlotWorker {
         for id in self.pending.keys().copied().collect::<Vec<_>>() {
             let Some(pending) = self.pending.get(&id) else { continue };
             if let Some(at) = self.fencer.proven_at(id) {
-                // An abandoned pill would have to start over, so the deadline is never earlier than the expiry of the
-                // target's watchdog.
-                pending.extend(Instant::now() + at.since(now) + SLOT_IO_TIMEOUT);
+                // Extend the deadline until the target's watchdog must have expired. Giving up earlier would mean
+                // writing a new poison pill and waiting from the start again.
+                pending.extend_deadline(Instant::now() + at.since(now) + SLOT_IO_TIMEOUT);
             }
 
             let (pill, is_late) = (&pending.pill, Instant::now() >= pending.deadline());
             let checked =
-                (pill.task == FenceTask::Check).then(|| self.fencer.check(&pill.target, pill.last_seen_at, now));
+                (pill.task == FenceTask::Check).then(|| self.fencer.check_target(&pill.target, pill.last_seen_at, now));
             match checked {
                 // Wait for a peer that has only just begun to poll its slot.
                 Some(Err(_)) if !is_late => {}
                 Some(result) => self.report_result(id, result.map_err(|error| error.to_string())),
                 None if is_late => {
-                    let reason = self.fencer.abandon(id).unwrap_or_else(|| "the operation timed out".to_owned());
+                    let reason = self.fencer.abandon_fence(id).unwrap_or_else(|| "the operation timed out".to_owned());
                     self.report_result(id, Err(reason));
                 }
                 None => {}
@@ -276,7 +285,7 @@ impl SlotWorker {
 
     fn report_result(&mut self, id: FenceId, result: Result<String, String>) {
         let Some(pending) = self.pending.remove(&id) else { return };
-        if !pending.answered.swap(true, Ordering::Relaxed) {
+        if !pending.is_reported.swap(true, Ordering::Relaxed) {
             let duration = pending.started_at.elapsed();
             self.to_loop.send_input(Input::FenceFinished { id, result, duration });
         }
@@ -295,15 +304,15 @@ fn open_once<'a>(disk: &'a mut Option<SharedDisk>, path: &Path) -> Result<&'a mu
 ///
 /// # Errors
 /// Fails with a message for the operator if the disk is unusable, too small or not empty.
-pub fn init(path: &Path, owners: &[NodeName], force: bool) -> anyhow::Result<()> {
+pub fn initialise_disk(path: &Path, owners: &[NodeName], force: bool) -> anyhow::Result<()> {
     let mut disk = SharedDisk::open(path)?;
     let slots = hearth_slots::MAX_SLOTS;
-    let mut area = vec![0; hearth_slots::required_size(slots) as usize];
-    hearth_slots::Device::read(&mut disk, 0, &mut area)
-        .map_err(|reason| anyhow!("{reason}; {} KiB are needed", hearth_slots::required_size(slots) / 1024))?;
+    let mut area = vec![0; hearth_slots::required_disk_size(slots) as usize];
+    hearth_slots::BlockDevice::read(&mut disk, 0, &mut area)
+        .map_err(|reason| anyhow!("{reason}; {} KiB are needed", hearth_slots::required_disk_size(slots) / 1024))?;
 
     if !force && area.iter().any(|byte| *byte != 0) {
-        match hearth_slots::Header::decode(&area) {
+        match hearth_slots::DiskHeader::decode(&area) {
             Ok(_) => bail!("it already contains Hearth slots; `hearth disk show` lists them"),
             Err(_) => bail!("its first bytes contain other data"),
         }
@@ -319,7 +328,7 @@ pub fn init(path: &Path, owners: &[NodeName], force: bool) -> anyhow::Result<()>
 ///
 /// # Errors
 /// Fails with a message for the operator if the slot cannot be added.
-pub fn add(path: &Path, owner: &NodeName) -> Result<(), DiskError> {
+pub fn add_node_slot(path: &Path, owner: &NodeName) -> Result<(), DiskError> {
     hearth_slots::add_slot(&mut SharedDisk::open(path)?, owner)
 }
 
@@ -327,10 +336,11 @@ pub fn add(path: &Path, owner: &NodeName) -> Result<(), DiskError> {
 ///
 /// # Errors
 /// Fails with a message for the operator if the disk cannot be read or has no slots.
-pub fn show(path: &Path) -> Result<Vec<String>, DiskError> {
+pub fn describe_disk(path: &Path) -> Result<Vec<String>, DiskError> {
     let mut disk = SharedDisk::open(path)?;
     let contents = hearth_slots::read_disk(&mut disk)?;
-    let mut lines = vec![format!("{} slots, disk {}", contents.header.slots, hex(&contents.header.disk))];
+    let mut lines =
+        vec![format!("{} slots, disk {}", contents.header.slot_count, format_hex(&contents.header.disk_id))];
     let now = clock::wall_now_ms();
 
     for (number, slot) in contents.slots.iter().enumerate() {
@@ -343,7 +353,7 @@ pub fn show(path: &Path) -> Result<Vec<String>, DiskError> {
         };
         let Some(owner) = &status.owner else { continue };
 
-        let last_read = match status.boot {
+        let last_read = match status.boot_id {
             boot if boot == [0; 16] => "has never read its slot".to_owned(),
             _ => format!(
                 "read its slot {:.1} s ago (if the clocks agree), tolerates {:?} without a read, {}",
@@ -387,6 +397,6 @@ pub fn show(path: &Path) -> Result<Vec<String>, DiskError> {
     Ok(lines)
 }
 
-fn hex(id: &Id) -> String {
+fn format_hex(id: &RandomId) -> String {
     id.iter().map(|byte| format!("{byte:02x}")).collect()
 }

@@ -53,12 +53,12 @@ fn spawn_worker(
 ) -> io::Result<Sender<Option<TiebreakerCommand>>> {
     let (commands, command_rx) = mpsc::channel();
     std::thread::Builder::new().name("tiebreaker".into()).stack_size(crate::os::sys::STACK_SIZE).spawn(move || {
-        run(LockWorker::new(local, &first), &command_rx, &to_loop);
+        run_lock_worker(LockWorker::new(local, &first), &command_rx, &to_loop);
     })?;
     Ok(commands)
 }
 
-fn run(mut worker: LockWorker, commands: &Receiver<Option<TiebreakerCommand>>, to_loop: &LoopSender) {
+fn run_lock_worker(mut worker: LockWorker, commands: &Receiver<Option<TiebreakerCommand>>, to_loop: &LoopSender) {
     let (mut command, mut attempt_at): (Option<TiebreakerCommand>, Instant) = (None, Instant::now());
     loop {
         let wait = match command {
@@ -72,7 +72,7 @@ fn run(mut worker: LockWorker, commands: &Receiver<Option<TiebreakerCommand>>, t
             Err(RecvTimeoutError::Disconnected) => return,
             Err(RecvTimeoutError::Timeout) => {
                 let Some(command) = &command else { continue };
-                to_loop.send_input(Input::TiebreakerRead(worker.attempt(command)));
+                to_loop.send_input(Input::TiebreakerRead(worker.attempt_command(command)));
                 attempt_at = Instant::now() + command.interval;
             }
         }
@@ -90,25 +90,25 @@ struct LockWorker {
 
 impl LockWorker {
     fn new(local: NodeName, command: &TiebreakerCommand) -> LockWorker {
-        let lock = DiskLock::new(local.clone(), command.other.clone());
-        LockWorker { local, peer: command.other.clone(), path: PathBuf::from(&command.device), disk: None, lock }
+        let lock = DiskLock::new(local.clone(), command.peer.clone());
+        LockWorker { local, peer: command.peer.clone(), path: PathBuf::from(&command.device), disk: None, lock }
     }
 
-    /// Makes one attempt, which blocks for as long as the disk takes.
-    fn attempt(&mut self, command: &TiebreakerCommand) -> Result<TiebreakerResponse, String> {
-        if command.other != self.peer {
+    /// Makes one attempt to acquire, read or release the disk lock. Blocks for as long as the disk takes.
+    fn attempt_command(&mut self, command: &TiebreakerCommand) -> Result<TiebreakerResponse, String> {
+        if command.peer != self.peer {
             // The peer was replaced. A node that reads the wrong slot could take a lock that its peer holds.
             *self = LockWorker::new(self.local.clone(), command);
         }
 
-        let outcome = self.execute(&command.want).map_err(|error| error.to_string());
+        let outcome = self.execute(&command.desired_state).map_err(|error| error.to_string());
         if outcome.is_err() {
-            // Reopen the device, because a storage path that has returned is a new device.
+            // Reopen the device, because a storage path that recovers appears as a new device.
             self.disk = None;
         }
-        outcome.map(|LockOutcome { began_at, holder, .. }| TiebreakerResponse {
-            number: command.number,
-            began_at,
+        outcome.map(|LockOutcome { read_began_at, holder, .. }| TiebreakerResponse {
+            request_number: command.request_number,
+            read_began_at,
             holder,
         })
     }
@@ -135,20 +135,20 @@ mod tests {
         // Avoid /tmp, which may be a tmpfs: some kernels do not support direct I/O there.
         let file = tempfile::NamedTempFile::new_in(env!("CARGO_MANIFEST_DIR")).unwrap();
         file.as_file().set_len(1 << 20).unwrap();
-        super::super::init(file.path(), &["a", "b", "c"].map(NodeName::new), false).unwrap();
-        let command = |other: &str, want| TiebreakerCommand {
-            number: 1,
+        super::super::initialise_disk(file.path(), &["a", "b", "c"].map(NodeName::new), false).unwrap();
+        let command = |other: &str, desired_state| TiebreakerCommand {
+            request_number: 1,
             device: file.path().display().to_string(),
-            other: NodeName::new(other),
-            want,
+            peer: NodeName::new(other),
+            desired_state,
             interval: Duration::ZERO,
         };
         let hold = || DiskLockRequest::Hold { epoch: 1, peer_is_off: false };
 
         let mut a = LockWorker::new(NodeName::new("a"), &command("b", DiskLockRequest::Idle));
-        a.attempt(&command("b", DiskLockRequest::Idle)).unwrap();
+        a.attempt_command(&command("b", DiskLockRequest::Idle)).unwrap();
         let mut c = LockWorker::new(NodeName::new("c"), &command("a", hold()));
-        assert_eq!(c.attempt(&command("a", hold())).unwrap().holder, DiskLockHolder::Local);
-        assert_eq!(a.attempt(&command("c", hold())).unwrap().holder, DiskLockHolder::Peer);
+        assert_eq!(c.attempt_command(&command("a", hold())).unwrap().holder, DiskLockHolder::Local);
+        assert_eq!(a.attempt_command(&command("c", hold())).unwrap().holder, DiskLockHolder::Peer);
     }
 }

@@ -1,6 +1,6 @@
 //! A kernel watchdog: its device file and its attributes in sysfs.
 
-use super::Hardware;
+use super::WatchdogHardware;
 use crate::os::sys;
 use anyhow::{Context, anyhow, bail};
 use hearth_config::WatchdogDevice;
@@ -22,18 +22,18 @@ const PRETIMEOUT: u32 = 0x0200;
 const MAGIC_CHARACTER: &[u8] = b"V";
 
 /// A watchdog device, which is armed while its file is open.
-pub(super) struct Device {
+pub(super) struct KernelWatchdog {
     sysfs: PathBuf,
     file: Option<File>,
 }
 
-impl Default for Device {
-    fn default() -> Device {
-        Device { sysfs: PathBuf::from("/sys"), file: None }
+impl Default for KernelWatchdog {
+    fn default() -> KernelWatchdog {
+        KernelWatchdog { sysfs: PathBuf::from("/sys"), file: None }
     }
 }
 
-impl Hardware for Device {
+impl WatchdogHardware for KernelWatchdog {
     fn arm(&mut self, wanted: &WatchdogDevice) -> anyhow::Result<Watchdog> {
         let path = Path::new(&wanted.device);
         let directory = self.sysfs_directory(path)?;
@@ -56,7 +56,7 @@ impl Hardware for Device {
             _ => anyhow!(error).context("it cannot be opened"),
         })?;
 
-        match configure(&file, wanted.timeout, &directory) {
+        match configure_timeout(&file, wanted.timeout, &directory) {
             Ok(status) => {
                 self.file = Some(file);
                 Ok(status)
@@ -84,7 +84,7 @@ impl Hardware for Device {
     }
 }
 
-impl Device {
+impl KernelWatchdog {
     /// Returns the device's directory in sysfs.
     fn sysfs_directory(&self, path: &Path) -> anyhow::Result<PathBuf> {
         let metadata = stat(path).with_context(|| format!("{} cannot be found", path.display()))?;
@@ -106,7 +106,7 @@ impl Device {
 
 /// Requests the `wanted` timeout, and returns the settings that the driver reports afterwards, which are the ones that
 /// count.
-fn configure(file: &File, wanted: Duration, directory: &Path) -> anyhow::Result<Watchdog> {
+fn configure_timeout(file: &File, wanted: Duration, directory: &Path) -> anyhow::Result<Watchdog> {
     let (options, identity) = sys::watchdog_support(file).context("it does not respond as a watchdog")?;
     if options & MAGIC_CLOSE == 0 {
         bail!("its driver does not support magic close, so killing hearthd would disarm it; use another driver");
@@ -143,7 +143,7 @@ mod tests {
     use super::*;
 
     /// Creates a fake sysfs in which the null device is a watchdog.
-    fn sysfs(nowayout: &str) -> tempfile::TempDir {
+    fn fake_sysfs(nowayout: &str) -> tempfile::TempDir {
         let directory = tempfile::tempdir().unwrap();
         let class = directory.path().join("class/watchdog/watchdog7");
         std::fs::create_dir_all(&class).unwrap();
@@ -153,24 +153,24 @@ mod tests {
         directory
     }
 
-    fn arm(device: &str, sysfs: &Path) -> String {
+    fn arm_error(device: &str, sysfs: &Path) -> String {
         let wanted = WatchdogDevice { device: device.into(), timeout: Duration::from_secs(10) };
-        let error = Device { sysfs: sysfs.to_owned(), file: None }.arm(&wanted).unwrap_err();
+        let error = KernelWatchdog { sysfs: sysfs.to_owned(), file: None }.arm(&wanted).unwrap_err();
         format!("{error:#}")
     }
 
     #[test]
     fn a_nowayout_watchdog_is_not_opened() {
-        // R-LEASE-7
-        let error = arm("/dev/null", sysfs("1\n").path());
+        // Opening such a device would arm it permanently (R-LEASE-7).
+        let error = arm_error("/dev/null", fake_sysfs("1\n").path());
         assert!(error.contains("nowayout=0"), "{error}");
     }
 
     #[test]
     fn a_file_that_is_not_a_watchdog_is_rejected() {
-        assert!(arm("/dev/none", Path::new("/sys")).contains("cannot be found"));
-        assert!(arm("/proc/version", Path::new("/sys")).contains("is not a device"));
-        assert!(arm("/dev/null", Path::new("/sys")).contains("is not a watchdog"));
-        assert!(arm("/dev/null", sysfs("0\n").path()).contains("does not respond as a watchdog"));
+        assert!(arm_error("/dev/none", Path::new("/sys")).contains("cannot be found"));
+        assert!(arm_error("/proc/version", Path::new("/sys")).contains("is not a device"));
+        assert!(arm_error("/dev/null", Path::new("/sys")).contains("is not a watchdog"));
+        assert!(arm_error("/dev/null", fake_sysfs("0\n").path()).contains("does not respond as a watchdog"));
     }
 }

@@ -10,7 +10,7 @@ mod table;
 
 use crate::messages::LoopSender;
 use crate::os::clock;
-use device::Device;
+use device::KernelWatchdog;
 use hearth_config::WatchdogDevice;
 use hearth_controller::Input;
 use hearth_types::Timestamp;
@@ -30,7 +30,7 @@ enum WatchdogCommand {
 }
 
 /// A watchdog that can reset the node. Tests replace it with a fake.
-trait Hardware {
+trait WatchdogHardware {
     /// Opens the device, which arms it, and sets its timeout. Never opens a device that could not be disarmed again.
     fn arm(&mut self, wanted: &WatchdogDevice) -> anyhow::Result<Watchdog>;
     fn pet(&mut self) -> io::Result<()>;
@@ -71,7 +71,7 @@ impl WatchdogThread {
     }
 
     /// Waits briefly until the queued commands have been executed.
-    pub(crate) fn finish(self) {
+    pub(crate) fn wait_for_exit(self) {
         if let Some((commands, ended)) = self.running {
             drop(commands);
             // A hung driver must not keep the daemon from exiting.
@@ -98,7 +98,7 @@ fn spawn_worker(to_loop: LoopSender, realtime: Option<u8>) -> io::Result<(Sender
         }
 
         let mut worker =
-            WatchdogWorker::new(Device::default(), |status| to_loop.send_input(Input::WatchdogStatus(status)));
+            WatchdogWorker::new(KernelWatchdog::default(), |status| to_loop.send_input(Input::WatchdogStatus(status)));
         for command in command_rx {
             worker.handle_command(command, clock::now);
         }
@@ -116,7 +116,7 @@ struct WatchdogWorker<H, T> {
     retry_at: Timestamp,
 }
 
-impl<H: Hardware, T: FnMut(Result<Watchdog, String>)> WatchdogWorker<H, T> {
+impl<H: WatchdogHardware, T: FnMut(Result<Watchdog, String>)> WatchdogWorker<H, T> {
     fn new(hardware: H, report: T) -> Self {
         WatchdogWorker { hardware, report, armed: false, retry_at: Timestamp::ZERO }
     }
@@ -168,17 +168,17 @@ mod tests {
     #[derive(Clone, Default)]
     pub(super) struct FakeWatchdog {
         pub(super) calls: Rc<RefCell<Vec<&'static str>>>,
-        pub(super) refuses: Rc<Cell<bool>>,
+        pub(super) should_fail: Rc<Cell<bool>>,
     }
 
     impl FakeWatchdog {
         fn record_call(&self, call: &'static str) -> bool {
             self.calls.borrow_mut().push(call);
-            !self.refuses.get()
+            !self.should_fail.get()
         }
     }
 
-    impl Hardware for FakeWatchdog {
+    impl WatchdogHardware for FakeWatchdog {
         fn arm(&mut self, _: &WatchdogDevice) -> anyhow::Result<Watchdog> {
             let armed = Watchdog { driver: "paper".into(), timeout_ms: 10_000, nowayout: false };
             self.record_call("arm").then_some(armed).ok_or_else(|| anyhow::anyhow!("busy"))
@@ -197,13 +197,13 @@ mod tests {
         }
     }
 
-    pub(super) fn at(ms: u64) -> Timestamp {
+    pub(super) fn at_ms(ms: u64) -> Timestamp {
         Timestamp(ms * 1_000_000)
     }
 
-    pub(super) fn pet(not_after: u64) -> WatchdogCommand {
+    pub(super) fn pet_command(not_after: u64) -> WatchdogCommand {
         let device = WatchdogDevice { device: "/dev/watchdog".into(), timeout: Duration::from_secs(10) };
-        WatchdogCommand::Pet { device, not_after: at(not_after) }
+        WatchdogCommand::Pet { device, not_after: at_ms(not_after) }
     }
 
     #[test]
@@ -212,11 +212,11 @@ mod tests {
         // over.
         let hardware = FakeWatchdog::default();
         let mut worker = WatchdogWorker::new(hardware.clone(), |_| {});
-        worker.handle_command(pet(1400), || at(1500));
+        worker.handle_command(pet_command(1400), || at_ms(1500));
         assert!(hardware.calls.borrow().is_empty());
-        worker.handle_command(pet(1900), || at(1600));
-        worker.handle_command(pet(1900), || at(1900));
-        worker.handle_command(pet(1900), || at(1901));
+        worker.handle_command(pet_command(1900), || at_ms(1600));
+        worker.handle_command(pet_command(1900), || at_ms(1900));
+        worker.handle_command(pet_command(1900), || at_ms(1901));
         assert_eq!(*hardware.calls.borrow(), ["arm", "pet"]);
     }
 
@@ -224,14 +224,14 @@ mod tests {
     fn a_failed_watchdog_is_reported_and_rearmed_and_only_an_armed_one_is_closed() {
         let (hardware, reports) = (FakeWatchdog::default(), RefCell::new(Vec::new()));
         let mut worker = WatchdogWorker::new(hardware.clone(), |status| reports.borrow_mut().push(status.is_ok()));
-        worker.handle_command(WatchdogCommand::Close, || at(0));
-        worker.handle_command(pet(9000), || at(1000));
-        hardware.refuses.set(true);
-        worker.handle_command(pet(9000), || at(1100));
-        hardware.refuses.set(false);
-        worker.handle_command(pet(9000), || at(1200));
-        worker.handle_command(pet(9000), || at(6100));
-        worker.handle_command(WatchdogCommand::Close, || at(6200));
+        worker.handle_command(WatchdogCommand::Close, || at_ms(0));
+        worker.handle_command(pet_command(9000), || at_ms(1000));
+        hardware.should_fail.set(true);
+        worker.handle_command(pet_command(9000), || at_ms(1100));
+        hardware.should_fail.set(false);
+        worker.handle_command(pet_command(9000), || at_ms(1200));
+        worker.handle_command(pet_command(9000), || at_ms(6100));
+        worker.handle_command(WatchdogCommand::Close, || at_ms(6200));
         assert_eq!(*hardware.calls.borrow(), ["arm", "pet", "abandon", "arm", "close"]);
         assert_eq!(*reports.borrow(), [true, false, true]);
     }

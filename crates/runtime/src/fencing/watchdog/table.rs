@@ -1,7 +1,7 @@
 //! Table test of the watchdog thread: the outcome of every command for each state of the thread and response of the
 //! hardware.
 
-use super::tests::{FakeWatchdog, at, pet};
+use super::tests::{FakeWatchdog, at_ms, pet_command};
 use super::{WatchdogCommand, WatchdogWorker};
 use crate::table::{compare, decisions, flag, input};
 use std::cell::RefCell;
@@ -13,7 +13,7 @@ const STATES: [&str; 3] = ["never tried", "armed", "failed"];
 const COMMANDS: [&str; 2] = ["pet", "close"];
 const ELAPSED_SECONDS: [u64; 2] = [1, 6];
 
-/// R-LEASE-6, R-LEASE-7
+/// Compares the outcome of each watchdog command, for each thread state, with the stored table (R-LEASE-6, R-LEASE-7).
 #[test]
 fn every_watchdog_command_matches_the_table() {
     let inputs = [
@@ -29,20 +29,20 @@ fn every_watchdog_command_matches_the_table() {
         let (hardware, reports) = (FakeWatchdog::default(), RefCell::new(Vec::new()));
         let mut worker = WatchdogWorker::new(hardware.clone(), |status| reports.borrow_mut().push(status.map(|_| ())));
 
-        hardware.refuses.set(state == 2);
+        hardware.should_fail.set(state == 2);
         if state > 0 {
-            worker.handle_command(pet(ARMED_AT_MS), || at(ARMED_AT_MS));
+            worker.handle_command(pet_command(ARMED_AT_MS), || at_ms(ARMED_AT_MS));
         }
         hardware.calls.take();
         reports.take();
 
-        hardware.refuses.set(succeeds == 0);
+        hardware.should_fail.set(succeeds == 0);
         let now = ARMED_AT_MS + ELAPSED_SECONDS[elapsed] * 1000;
         let command = match command {
-            0 => pet(if has_lease_ended == 1 { now - 1 } else { now + 1000 }),
+            0 => pet_command(if has_lease_ended == 1 { now - 1 } else { now + 1000 }),
             _ => WatchdogCommand::Close,
         };
-        worker.handle_command(command, || at(now));
+        worker.handle_command(command, || at_ms(now));
 
         let calls = hardware.calls.take().into_iter().map(str::to_owned);
         let reports = reports.take().into_iter().map(|status| match status {

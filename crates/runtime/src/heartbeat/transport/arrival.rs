@@ -1,6 +1,6 @@
 //! A received packet, and the link to which it is attributed.
 
-use super::PathLine;
+use super::PathEntry;
 use hearth_config::HeartbeatPath;
 use hearth_types::{LinkId, Timestamp};
 use std::net::{IpAddr, SocketAddr};
@@ -11,13 +11,13 @@ use std::sync::Arc;
 pub(crate) struct LinkSet(pub(super) u64);
 
 impl LinkSet {
-    /// Returns the lines that carry packets to `destination`. Returns all lines if the destination is unknown or
-    /// matches none.
-    pub(super) fn carrying(lines: &[PathLine], destination: Option<IpAddr>) -> LinkSet {
+    /// Returns the links that carry packets addressed to `destination`. Returns all links of the port if the
+    /// destination is unknown or matches none.
+    pub(super) fn for_destination(lines: &[PathEntry], destination: Option<IpAddr>) -> LinkSet {
         let all = LinkSet(lines.iter().fold(0, |bits, line| bits | 1 << line.link.0));
         let Some(destination) = destination else { return all };
 
-        let carries = |line: &&PathLine| match (&line.config, destination) {
+        let carries = |line: &&PathEntry| match (&line.config, destination) {
             (HeartbeatPath::Mcast { group, .. }, IpAddr::V4(destination)) => destination == *group,
             (HeartbeatPath::Mcast6 { group, .. }, IpAddr::V6(destination)) => destination == *group,
             (HeartbeatPath::Bcast { .. }, IpAddr::V4(destination)) => destination.is_broadcast(),

@@ -1,7 +1,7 @@
 //! Heartbeats over a shared disk. A disk may hang for minutes, so a separate thread does the I/O. The core loop has
 //! only one end of a socket pair, which it uses like a network socket and which never blocks.
 
-use super::{Failure, LinkSet, PacketSource, ReceivedPacket};
+use super::{LinkSet, PacketSource, PortFailure, ReceivedPacket};
 use crate::os::clock;
 use crate::os::random::random_id;
 use crate::os::shared_disk::SharedDisk;
@@ -24,8 +24,8 @@ const MIN_POLL_INTERVAL: Duration = Duration::from_millis(10);
 const MAX_POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// The number of poll intervals for which a packet stays on the disk, because a poll may be late.
 const RETENTION_POLLS: u32 = 3;
-/// After this many keepalive intervals without a successful poll, silence on the disk is no evidence about the peers.
-/// This is less than half of the minimum deadtime.
+/// The number of keepalive intervals without a successful poll after which the disk counts as hung. Missing heartbeats
+/// on a hung disk do not show that a peer is dead. This time is less than half of the minimum deadtime.
 const HUNG_AFTER_KEEPALIVES: u64 = 3;
 /// The delay before a failed disk is reopened.
 const REOPEN_INTERVAL: Duration = Duration::from_secs(1);
@@ -33,19 +33,19 @@ const REOPEN_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_MESSAGE_BYTES: usize = 2048;
 
 /// The first byte of a message from the thread.
-const PACKET: u8 = 0;
-const FAILED: u8 = 1;
-const RECOVERED: u8 = 2;
+const MESSAGE_PACKET: u8 = 0;
+const MESSAGE_FAILED: u8 = 1;
+const MESSAGE_RECOVERED: u8 = 2;
 
 /// The state that the core loop and the disk thread share.
-struct Shared {
+struct DiskLinkState {
     keepalive: AtomicU64,
     /// The start of the last successful poll, in nanoseconds. Initially the time at which the link was opened.
     polled_at: AtomicU64,
     should_stop: AtomicBool,
 }
 
-impl Shared {
+impl DiskLinkState {
     fn poll_interval(&self) -> Duration {
         (Duration::from_nanos(self.keepalive.load(Ordering::Relaxed)) / POLLS_PER_KEEPALIVE)
             .clamp(MIN_POLL_INTERVAL, MAX_POLL_INTERVAL)
@@ -56,7 +56,7 @@ impl Shared {
 pub(super) struct DiskLink {
     device: Arc<str>,
     socket: UnixDatagram,
-    shared: Arc<Shared>,
+    shared: Arc<DiskLinkState>,
     /// The error that the thread last reported.
     error: Option<String>,
 }
@@ -74,7 +74,7 @@ impl DiskLink {
         let (socket, worker_socket) = UnixDatagram::pair().map_err(describe)?;
         socket.set_nonblocking(true).and_then(|()| worker_socket.set_nonblocking(true)).map_err(describe)?;
 
-        let shared = Arc::new(Shared {
+        let shared = Arc::new(DiskLinkState {
             keepalive: AtomicU64::new(keepalive.as_nanos() as u64),
             polled_at: AtomicU64::new(clock::now().0),
             should_stop: AtomicBool::new(false),
@@ -112,7 +112,7 @@ impl DiskLink {
         self.error.clone().or_else(|| is_hung.then(|| format!("{} is not responding", self.device)))
     }
 
-    pub(super) fn send(&mut self, now: Timestamp, packet: &[u8], topic: Option<u64>) -> Result<(), Failure> {
+    pub(super) fn send(&mut self, now: Timestamp, packet: &[u8], topic: Option<u64>) -> Result<(), PortFailure> {
         let mut message = Vec::with_capacity(packet.len() + 9);
         message.push(u8::from(topic.is_some()));
         message.extend_from_slice(&topic.unwrap_or_default().to_be_bytes());
@@ -123,9 +123,9 @@ impl DiskLink {
             // The thread is blocked on the disk. A newer heartbeat supersedes a lost one, and the channel retransmits
             // other packets.
             Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => {}
-            Err(error) => return Err(Failure::Closed(format!("{}: {error}", self.device))),
+            Err(error) => return Err(PortFailure::Closed(format!("{}: {error}", self.device))),
         }
-        self.error(now).map_or(Ok(()), |error| Err(Failure::Transient(error)))
+        self.error(now).map_or(Ok(()), |error| Err(PortFailure::Transient(error)))
     }
 
     pub(super) fn receive(
@@ -134,7 +134,7 @@ impl DiskLink {
         links: LinkSet,
         limit: usize,
         on_packet: &mut dyn FnMut(ReceivedPacket<'_>),
-    ) -> Result<bool, Failure> {
+    ) -> Result<bool, PortFailure> {
         let mut message = [0; MAX_MESSAGE_BYTES];
         for _ in 0..limit {
             let length = match self.socket.recv(&mut message) {
@@ -142,12 +142,12 @@ impl DiskLink {
                 Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => {
                     return Ok(false);
                 }
-                Err(error) => return Err(Failure::Closed(format!("{}: {error}", self.device))),
+                Err(error) => return Err(PortFailure::Closed(format!("{}: {error}", self.device))),
             };
 
             let Some((kind, bytes)) = message[..length].split_first() else { continue };
             match *kind {
-                PACKET => {
+                MESSAGE_PACKET => {
                     on_packet(ReceivedPacket {
                         bytes,
                         links,
@@ -155,10 +155,10 @@ impl DiskLink {
                         received_at: now,
                     });
                 }
-                FAILED => {
+                MESSAGE_FAILED => {
                     let error = format!("{}: {}", self.device, String::from_utf8_lossy(bytes));
                     self.error = Some(error.clone());
-                    return Err(Failure::Transient(error));
+                    return Err(PortFailure::Transient(error));
                 }
                 _ => self.error = None,
             }
@@ -173,7 +173,7 @@ struct DiskWorker {
     disk: Option<SharedDisk>,
     transport: DiskTransport,
     socket: UnixDatagram,
-    shared: Arc<Shared>,
+    shared: Arc<DiskLinkState>,
     /// True if the last state that was reported is an error.
     has_failed: bool,
 }
@@ -186,25 +186,25 @@ impl DiskWorker {
             self.transport.set_retention(interval * RETENTION_POLLS);
             let now = clock::now();
             let write_at = self.transport.next_write_at(now).filter(|_| !self.has_failed);
-            self.wait(write_at.map_or(poll_at, |at| at.min(poll_at)).since(now));
+            self.wait_for_outgoing(write_at.map_or(poll_at, |at| at.min(poll_at)).since(now));
             self.queue_outgoing();
 
             let result = self.write_and_poll(&mut poll_at, interval);
             if let Err(reason) = &result {
-                // Reopen the device, because a storage path that has returned is a new device.
+                // Reopen the device, because a storage path that recovers appears as a new device.
                 self.disk = None;
                 poll_at = clock::now() + REOPEN_INTERVAL;
                 if !self.has_failed {
-                    self.notify(FAILED, reason.to_string().as_bytes());
+                    self.notify_core_loop(MESSAGE_FAILED, reason.to_string().as_bytes());
                 }
             } else if self.has_failed && self.disk.is_some() {
-                self.notify(RECOVERED, &[]);
+                self.notify_core_loop(MESSAGE_RECOVERED, &[]);
             }
             self.has_failed = result.is_err() || (self.has_failed && self.disk.is_none());
         }
     }
 
-    fn wait(&self, timeout: Duration) {
+    fn wait_for_outgoing(&self, timeout: Duration) {
         let millis = u16::try_from(timeout.as_micros().div_ceil(1000)).unwrap_or(u16::MAX);
         // An interruption is harmless, because the caller checks what is due afterwards.
         let _ = poll(&mut [PollFd::new(self.socket.as_fd(), PollFlags::POLLIN)], PollTimeout::from(millis));
@@ -241,7 +241,7 @@ impl DiskWorker {
             let began_at = clock::now();
             *poll_at = began_at + interval;
             for packet in self.transport.poll(disk)? {
-                self.notify(PACKET, &packet);
+                self.notify_core_loop(MESSAGE_PACKET, &packet);
             }
             self.shared.polled_at.store(began_at.0, Ordering::Relaxed);
         }
@@ -249,7 +249,7 @@ impl DiskWorker {
     }
 
     /// Sends a message to the core loop. If the socket buffer is full, the message is lost, as on a network.
-    fn notify(&self, kind: u8, bytes: &[u8]) {
+    fn notify_core_loop(&self, kind: u8, bytes: &[u8]) {
         let message = [&[kind], bytes].concat();
         let _ = self.socket.send(&message);
     }
@@ -265,7 +265,7 @@ mod tests {
         let (socket, _never_read) = UnixDatagram::pair().unwrap();
         socket.set_nonblocking(true).unwrap();
         let (now, keepalive) = (clock::now(), Duration::from_millis(100));
-        let shared = Arc::new(Shared {
+        let shared = Arc::new(DiskLinkState {
             keepalive: AtomicU64::new(keepalive.as_nanos() as u64),
             polled_at: AtomicU64::new(now.0),
             should_stop: AtomicBool::new(false),
@@ -278,6 +278,6 @@ mod tests {
 
         let later = now + keepalive * 4;
         assert_eq!(link.error(later).as_deref(), Some("/dev/shared is not responding"));
-        assert!(matches!(link.send(later, &[1; 300], None), Err(Failure::Transient(_))));
+        assert!(matches!(link.send(later, &[1; 300], None), Err(PortFailure::Transient(_))));
     }
 }

@@ -49,13 +49,14 @@ struct DiskSettings {
 }
 
 /// One heartbeat line of ha.cf.
-struct PathLine {
+struct PathEntry {
     link: LinkId,
-    /// The first line of the same heartbeat path. The packets of all lines of that path carry this number.
+    /// The link number of the first ha.cf line of the same heartbeat path. Packets carry this number, whichever line of
+    /// the path sends them.
     path_id: LinkId,
     config: HeartbeatPath,
-    /// True for a ucast line that names an address of this node. Such a line carries nothing; it exists so that the
-    /// file can be identical on all nodes.
+    /// True for a ucast line of ha.cf that names an address of this node. No packets are sent for it. The line exists
+    /// so that ha.cf can be identical on all nodes.
     is_to_self: bool,
     /// The last packet sent, on lines where the kernel loops a copy back. The copy can then be dropped without decoding
     /// it. A socket filter would count each copy as a UDP error.
@@ -64,11 +65,11 @@ struct PathLine {
     error: Option<String>,
 }
 
-/// A UDP socket, serial device or shared disk, with the lines that use it.
+/// A UDP socket, serial device or shared disk, with the ha.cf lines that use it.
 struct Port {
-    lines: Vec<PathLine>,
+    lines: Vec<PathEntry>,
     transport: Option<Transport>,
-    /// The unique id of the current opening.
+    /// An id that is unique to each time the port is opened. The poller uses it to recognise a new socket.
     open_id: u64,
     /// True if there may be something to read.
     readable: bool,
@@ -85,7 +86,7 @@ pub(crate) struct HeartbeatPorts {
 }
 
 impl HeartbeatPorts {
-    /// Creates the ports for these lines, without opening them.
+    /// Creates the ports for these heartbeat paths, without opening them.
     pub(crate) fn new(paths: &[HeartbeatPath]) -> HeartbeatPorts {
         let mut ports: Vec<Port> = Vec::new();
         for (number, path) in paths.iter().enumerate() {
@@ -98,9 +99,9 @@ impl HeartbeatPorts {
             let last_looped_packet = loops_back.then(Vec::new);
             let path_id = LinkId(hearth_config::first_line_of_path(paths, number).unwrap_or(number) as u8);
             let link = LinkId(number as u8);
-            let line = PathLine { link, path_id, config: path.clone(), is_to_self: false, last_looped_packet, error };
+            let line = PathEntry { link, path_id, config: path.clone(), is_to_self: false, last_looped_packet, error };
 
-            match ports.iter_mut().find(|port| port.key() == key(path)) {
+            match ports.iter_mut().find(|port| port.key() == port_key(path)) {
                 Some(port) => port.lines.push(line),
                 None => ports.push(Port {
                     lines: vec![line],
@@ -135,8 +136,9 @@ impl HeartbeatPorts {
         }
     }
 
-    /// Replaces the lines. A port that still has a line stays open and loses no received packets. A port without lines
-    /// is closed. A new port is taken from `ready`, or else opened by the next [`HeartbeatPorts::reopen_ports`].
+    /// Applies a new list of heartbeat paths. A port that is still in use stays open and loses no received packets, and
+    /// an unused port is closed. A new port is taken from `ready`, or else opened by the next
+    /// [`HeartbeatPorts::reopen_ports`].
     pub(crate) fn reconfigure(&mut self, paths: &[HeartbeatPath], ready: Vec<PreparedPort>) {
         let disk_settings = self.disk_settings.clone();
         let mut old = std::mem::replace(self, HeartbeatPorts { disk_settings, ..HeartbeatPorts::new(paths) }).ports;
@@ -148,7 +150,7 @@ impl HeartbeatPorts {
             port.transport = old_port
                 .transport
                 .take()
-                .and_then(|mut transport| port.retune(&mut transport, old_port).is_ok().then_some(transport));
+                .and_then(|mut transport| port.adapt_transport(&mut transport, old_port).is_ok().then_some(transport));
             // The poller identifies a socket by this number, which `HeartbeatPorts::new` has reset.
             (port.open_id, port.retry_at) = (NEXT_OPEN_ID.fetch_add(1, Ordering::Relaxed), old_port.retry_at);
 
@@ -181,7 +183,7 @@ impl HeartbeatPorts {
                 let opened = port.open_now(&self.disk_settings);
                 let error = opened.err().map(|error| format!("{error:#}"));
                 port.retry_at = now + REOPEN_INTERVAL;
-                port.report_all(error.as_deref(), &mut changes);
+                port.report_all_lines(error.as_deref(), &mut changes);
             }
         }
         changes
@@ -207,7 +209,7 @@ impl HeartbeatPorts {
         if port.lines[line].is_to_self {
             // A send may have failed while this node lacked the address. Nothing else would clear that error.
             if port.transport.is_some() {
-                port.lines[line].report(None, changes);
+                port.lines[line].report_state(None, changes);
             }
             return;
         }
@@ -226,10 +228,10 @@ impl HeartbeatPorts {
         }
 
         match result {
-            // A send error on one line says nothing about the other lines of the same port.
-            Ok(()) => port.lines[line].report(None, changes),
-            Err(Failure::Transient(error)) => port.lines[line].report(Some(&error), changes),
-            Err(Failure::Closed(error)) => port.close(now, &error, changes),
+            // A send error affects only this link. The other links of the same port may still work.
+            Ok(()) => port.lines[line].report_state(None, changes),
+            Err(PortFailure::Transient(error)) => port.lines[line].report_state(Some(&error), changes),
+            Err(PortFailure::Closed(error)) => port.close(now, &error, changes),
         }
     }
 
@@ -249,7 +251,7 @@ impl HeartbeatPorts {
     pub(crate) fn flush_serial(&mut self, now: Timestamp, changes: &mut Vec<LinkChange>) {
         for port in &mut self.ports {
             if let Some(Transport::Serial(serial)) = &mut port.transport
-                && let Err(Failure::Closed(error)) = serial.flush(now)
+                && let Err(PortFailure::Closed(error)) = serial.flush(now)
             {
                 port.close(now, &error, changes);
             }
@@ -284,17 +286,20 @@ impl HeartbeatPorts {
 
             let result = match &mut port.transport {
                 None => continue,
-                Some(Transport::Udp(udp)) => {
-                    udp.receive(per_port_limit, &|to| LinkSet::carrying(lines, to), &mut self.buffer, &mut skip_looped)
-                }
+                Some(Transport::Udp(udp)) => udp.receive(
+                    per_port_limit,
+                    &|to| LinkSet::for_destination(lines, to),
+                    &mut self.buffer,
+                    &mut skip_looped,
+                ),
                 Some(Transport::Serial(serial)) => serial.receive(now, links, on_packet),
                 Some(Transport::Disk(disk)) => disk.receive(now, links, per_port_limit, on_packet),
             };
 
             match result {
                 Ok(is_full) => has_more |= is_full,
-                Err(Failure::Transient(error)) => port.report_all(Some(&error), changes),
-                Err(Failure::Closed(error)) => port.close(now, &error, changes),
+                Err(PortFailure::Transient(error)) => port.report_all_lines(Some(&error), changes),
+                Err(PortFailure::Closed(error)) => port.close(now, &error, changes),
             }
         }
 
@@ -329,7 +334,7 @@ impl HeartbeatPorts {
         }
     }
 
-    /// Returns the number of lines.
+    /// Returns the number of links, which is the number of heartbeat lines in ha.cf.
     pub(crate) fn link_count(&self) -> usize {
         self.ports.iter().map(|port| port.lines.len()).sum()
     }
@@ -358,7 +363,7 @@ pub(crate) fn prepare_ports(old: &[HeartbeatPath], new: &[HeartbeatPath]) -> any
     let HeartbeatPorts { ports, disk_settings, .. } = HeartbeatPorts::new(new);
     // A disk is opened later by its own thread, so it cannot fail here.
     for mut port in ports.into_iter().filter(|port| !matches!(port.lines[0].config, HeartbeatPath::Disk { .. })) {
-        if port.device_exists() && old.iter().all(|path| key(path) != port.key()) {
+        if port.device_exists() && old.iter().all(|path| port_key(path) != port.key()) {
             port.open_now(&disk_settings)?;
             port.lines.iter_mut().for_each(|line| line.error = None);
             ready.push(PreparedPort(port));
@@ -369,11 +374,11 @@ pub(crate) fn prepare_ports(old: &[HeartbeatPath], new: &[HeartbeatPath]) -> any
 
 impl Port {
     fn links(&self) -> LinkSet {
-        LinkSet::carrying(&self.lines, None)
+        LinkSet::for_destination(&self.lines, None)
     }
 
     fn key(&self) -> (&str, u16, bool) {
-        key(&self.lines[0].config)
+        port_key(&self.lines[0].config)
     }
 
     fn device_exists(&self) -> bool {
@@ -381,7 +386,7 @@ impl Port {
             HeartbeatPath::Serial { device, .. } | HeartbeatPath::Disk { device } => {
                 std::path::Path::new(device).exists()
             }
-            path => nix::net::if_::if_nametoindex(key(path).0).is_ok(),
+            path => nix::net::if_::if_nametoindex(port_key(path).0).is_ok(),
         }
     }
 
@@ -390,10 +395,10 @@ impl Port {
     }
 
     /// Adapts the open transport of another port with the same key to this port's lines.
-    fn retune(&self, transport: &mut Transport, old_port: &Port) -> std::io::Result<()> {
+    fn adapt_transport(&self, transport: &mut Transport, old_port: &Port) -> std::io::Result<()> {
         match (transport, &self.lines[0].config) {
             (Transport::Serial(serial), HeartbeatPath::Serial { baud, .. }) => serial.set_baud(*baud),
-            (Transport::Udp(udp), _) => udp.retune(&old_port.paths(), &self.paths()),
+            (Transport::Udp(udp), _) => udp.update_paths(&old_port.paths(), &self.paths()),
             (Transport::Serial(_) | Transport::Disk(_), _) => Ok(()),
         }
     }
@@ -414,16 +419,16 @@ impl Port {
     fn close(&mut self, now: Timestamp, error: &str, changes: &mut Vec<LinkChange>) {
         self.transport = None;
         self.retry_at = now + REOPEN_INTERVAL;
-        self.report_all(Some(error), changes);
+        self.report_all_lines(Some(error), changes);
     }
 
-    fn report_all(&mut self, error: Option<&str>, changes: &mut Vec<LinkChange>) {
-        self.lines.iter_mut().for_each(|line| line.report(error, changes));
+    fn report_all_lines(&mut self, error: Option<&str>, changes: &mut Vec<LinkChange>) {
+        self.lines.iter_mut().for_each(|line| line.report_state(error, changes));
     }
 }
 
-impl PathLine {
-    fn report(&mut self, error: Option<&str>, changes: &mut Vec<LinkChange>) {
+impl PathEntry {
+    fn report_state(&mut self, error: Option<&str>, changes: &mut Vec<LinkChange>) {
         if self.error.as_deref() != error {
             self.error = error.map(str::to_owned);
             changes.push((self.link, self.error.clone()));
@@ -432,14 +437,15 @@ impl PathLine {
 }
 
 /// The failure of an open port.
-pub(crate) enum Failure {
+pub(crate) enum PortFailure {
     /// The port stays open.
     Transient(String),
     /// The port must be reopened.
     Closed(String),
 }
 
-/// Returns all addresses of this node. Returns none if they cannot be read, so that every line carries packets.
+/// Returns all addresses of this node. If they cannot be read, the set is empty, so that no ucast line is skipped as
+/// pointing to this node.
 pub(crate) fn local_addresses() -> BTreeSet<IpAddr> {
     let Ok(interfaces) = nix::ifaddrs::getifaddrs() else { return BTreeSet::new() };
     let to_ip = |storage: nix::sys::socket::SockaddrStorage| {
@@ -451,7 +457,7 @@ pub(crate) fn local_addresses() -> BTreeSet<IpAddr> {
 
 /// Returns the key that lines must share to use the same port: the interface or device, the UDP port, and whether it is
 /// IPv6.
-fn key(path: &HeartbeatPath) -> (&str, u16, bool) {
+fn port_key(path: &HeartbeatPath) -> (&str, u16, bool) {
     match path {
         HeartbeatPath::Ucast { interface, peer, port } => (interface, *port, peer.is_ipv6()),
         HeartbeatPath::Bcast { interface, port } | HeartbeatPath::Mcast { interface, port, .. } => {

@@ -1,10 +1,10 @@
 //! Heartbeats over one serial line, with writes paced to its baud rate (R-WIRE-8).
 
-use super::{Failure, LinkSet, PacketSource, ReceivedPacket};
+use super::{LinkSet, PacketSource, PortFailure, ReceivedPacket};
 use crate::os::sys;
 use anyhow::{Context, anyhow};
 use hearth_types::Timestamp;
-use hearth_wire::{SerialReceiver, SerialSender, line_time};
+use hearth_wire::{SerialReceiver, SerialSender, serial_transmission_time};
 use nix::sys::termios::{self, BaudRate, ControlFlags, SetArg};
 use std::fs::{File, OpenOptions};
 use std::io::{self, ErrorKind, Read, Write};
@@ -20,7 +20,7 @@ pub(super) struct SerialLine {
     receiver: SerialReceiver,
     /// The frame that is being written. It is written completely before the next one is taken.
     frame: Vec<u8>,
-    written: usize,
+    bytes_written: usize,
     /// The time at which the line will have transmitted everything written so far. A pseudo terminal does not limit the
     /// rate by itself.
     free_at: Timestamp,
@@ -50,7 +50,7 @@ impl SerialLine {
             sender: SerialSender::new(),
             receiver: SerialReceiver::new(),
             frame: Vec::new(),
-            written: 0,
+            bytes_written: 0,
             free_at: Timestamp::ZERO,
         })
     }
@@ -74,7 +74,7 @@ impl SerialLine {
         (!self.frame.is_empty() || !self.sender.is_empty()).then_some(self.free_at)
     }
 
-    pub(super) fn send(&mut self, now: Timestamp, packet: &[u8], topic: Option<u64>) -> Result<(), Failure> {
+    pub(super) fn send(&mut self, now: Timestamp, packet: &[u8], topic: Option<u64>) -> Result<(), PortFailure> {
         // A packet is dropped if the queue is full. A newer heartbeat supersedes a lost one, and the channel
         // retransmits other packets.
         let _ = match topic {
@@ -84,26 +84,26 @@ impl SerialLine {
         self.flush(now)
     }
 
-    pub(super) fn flush(&mut self, now: Timestamp) -> Result<(), Failure> {
+    pub(super) fn flush(&mut self, now: Timestamp) -> Result<(), PortFailure> {
         while now >= self.free_at {
             if self.frame.is_empty() {
                 let Some(frame) = self.sender.next_frame() else { break };
-                (self.frame, self.written) = (frame, 0);
+                (self.frame, self.bytes_written) = (frame, 0);
             }
 
-            match self.file.write(&self.frame[self.written..]) {
+            match self.file.write(&self.frame[self.bytes_written..]) {
                 Ok(count) => {
-                    self.written += count;
-                    self.free_at = now + line_time(count, self.baud);
-                    if self.written == self.frame.len() {
+                    self.bytes_written += count;
+                    self.free_at = now + serial_transmission_time(count, self.baud);
+                    if self.bytes_written == self.frame.len() {
                         self.frame.clear();
                     }
                 }
                 Err(error) if error.kind() == ErrorKind::WouldBlock => {
-                    self.free_at = now + line_time(self.frame.len(), self.baud);
+                    self.free_at = now + serial_transmission_time(self.frame.len(), self.baud);
                 }
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
-                Err(error) => return Err(self.closed(&error.to_string())),
+                Err(error) => return Err(self.closed_error(&error.to_string())),
             }
         }
         Ok(())
@@ -114,10 +114,10 @@ impl SerialLine {
         now: Timestamp,
         links: LinkSet,
         on_packet: &mut dyn FnMut(ReceivedPacket<'_>),
-    ) -> Result<bool, Failure> {
+    ) -> Result<bool, PortFailure> {
         let mut buffer = [0; 4096];
         match self.file.read(&mut buffer) {
-            Ok(0) => Err(self.closed("the other end hung up")),
+            Ok(0) => Err(self.closed_error("the other end hung up")),
             Ok(count) => {
                 for bytes in self.receiver.push(&buffer[..count]) {
                     on_packet(ReceivedPacket {
@@ -130,12 +130,12 @@ impl SerialLine {
                 Ok(count == buffer.len())
             }
             Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => Ok(false),
-            Err(error) => Err(self.closed(&error.to_string())),
+            Err(error) => Err(self.closed_error(&error.to_string())),
         }
     }
 
-    fn closed(&self, reason: &str) -> Failure {
-        Failure::Closed(format!("{}: {reason}", self.device))
+    fn closed_error(&self, reason: &str) -> PortFailure {
+        PortFailure::Closed(format!("{}: {reason}", self.device))
     }
 }
 

@@ -1,6 +1,6 @@
 //! Heartbeats over one UDP socket on one interface.
 
-use super::{Failure, LinkSet, PacketSource, ReceivedPacket};
+use super::{LinkSet, PacketSource, PortFailure, ReceivedPacket};
 use crate::os::clock;
 use anyhow::anyhow;
 use hearth_config::HeartbeatPath;
@@ -29,7 +29,7 @@ const NO_INTERFACE: Option<NonZeroU32> = NonZeroU32::new(i32::MAX as u32);
 pub(super) struct UdpPort {
     socket: Socket,
     interface: String,
-    index: u32,
+    interface_index: u32,
     sources: SourceSelector,
 }
 
@@ -50,8 +50,8 @@ impl Default for ReceiveBuffer {
 impl UdpPort {
     /// Opens a socket for lines that share an interface, port and address family.
     pub(super) fn open(paths: &[&HeartbeatPath]) -> anyhow::Result<UdpPort> {
-        let (interface, port, is_ipv6) = super::key(paths[0]);
-        let index = if_nametoindex(interface).map_err(|_| anyhow!("there is no interface {interface}"))?;
+        let (interface, port, is_ipv6) = super::port_key(paths[0]);
+        let interface_index = if_nametoindex(interface).map_err(|_| anyhow!("there is no interface {interface}"))?;
         let describe = |error: io::Error| {
             let remedy = match error.kind() {
                 io::ErrorKind::AddrInUse => {
@@ -67,46 +67,47 @@ impl UdpPort {
         socket.bind(&SockAddr::from(SocketAddr::new(wildcard, port))).map_err(describe)?;
 
         for path in paths {
-            join_group(&socket, path, index)
-                .and_then(|()| set_multicast_options(&socket, path, index))
+            join_group(&socket, path, interface_index)
+                .and_then(|()| set_multicast_options(&socket, path, interface_index))
                 .map_err(describe)?;
         }
         request_destination_info(&socket, paths).map_err(describe)?;
-        Ok(UdpPort { socket, interface: interface.to_owned(), index, sources: SourceSelector::on(interface) })
+        Ok(UdpPort { socket, interface: interface.to_owned(), interface_index, sources: SourceSelector::on(interface) })
     }
 
-    /// Adapts the socket to other lines with the same key. Packets that wait in the socket are kept.
-    pub(super) fn retune(&self, old: &[&HeartbeatPath], new: &[&HeartbeatPath]) -> io::Result<()> {
+    /// Adapts the open socket to a new set of heartbeat paths on the same interface and port. Packets that are queued
+    /// in the socket are kept.
+    pub(super) fn update_paths(&self, old: &[&HeartbeatPath], new: &[&HeartbeatPath]) -> io::Result<()> {
         let is_among =
             |path: &HeartbeatPath, others: &[&HeartbeatPath]| others.iter().any(|other| path.is_same_path(other));
         for path in old.iter().filter(|path| !is_among(path, new)) {
-            leave_group(&self.socket, path, self.index)?;
+            leave_group(&self.socket, path, self.interface_index)?;
         }
         for path in new {
             if !is_among(path, old) {
-                join_group(&self.socket, path, self.index)?;
+                join_group(&self.socket, path, self.interface_index)?;
             }
-            set_multicast_options(&self.socket, path, self.index)?;
+            set_multicast_options(&self.socket, path, self.interface_index)?;
         }
         request_destination_info(&self.socket, new)
     }
 
     /// Returns true if the interface name still refers to the interface that the socket is bound to.
     pub(super) fn is_current(&self) -> bool {
-        if_nametoindex(self.interface.as_str()).is_ok_and(|index| index == self.index)
+        if_nametoindex(self.interface.as_str()).is_ok_and(|index| index == self.interface_index)
     }
 
     pub(super) fn socket(&self) -> BorrowedFd<'_> {
         self.socket.as_fd()
     }
 
-    pub(super) fn send(&mut self, path: &HeartbeatPath, packet: &[u8]) -> Result<(), Failure> {
+    pub(super) fn send(&mut self, path: &HeartbeatPath, packet: &[u8]) -> Result<(), PortFailure> {
         let destination = match path {
-            HeartbeatPath::Ucast { peer: IpAddr::V6(peer), port, .. } => self.scoped(*peer, *port),
+            HeartbeatPath::Ucast { peer: IpAddr::V6(peer), port, .. } => self.scoped_address(*peer, *port),
             HeartbeatPath::Ucast { peer, port, .. } => SocketAddr::new(*peer, *port),
             HeartbeatPath::Bcast { port, .. } => SocketAddr::new(IpAddr::V4(Ipv4Addr::BROADCAST), *port),
             HeartbeatPath::Mcast { group, port, .. } => SocketAddr::new(IpAddr::V4(*group), *port),
-            HeartbeatPath::Mcast6 { group, port, .. } => self.scoped(*group, *port),
+            HeartbeatPath::Mcast6 { group, port, .. } => self.scoped_address(*group, *port),
             HeartbeatPath::Serial { .. } | HeartbeatPath::Disk { .. } => return Ok(()),
         };
 
@@ -128,7 +129,7 @@ impl UdpPort {
         links: &dyn Fn(Option<IpAddr>) -> LinkSet,
         ReceiveBuffer { packet, control }: &mut ReceiveBuffer,
         on_packet: &mut dyn FnMut(ReceivedPacket<'_>),
-    ) -> Result<bool, Failure> {
+    ) -> Result<bool, PortFailure> {
         for _ in 0..limit {
             let mut slices = [IoSliceMut::new(packet)];
             let flags = MsgFlags::MSG_DONTWAIT;
@@ -154,18 +155,18 @@ impl UdpPort {
         Ok(true)
     }
 
-    fn scoped(&self, ip: Ipv6Addr, port: u16) -> SocketAddr {
+    fn scoped_address(&self, ip: Ipv6Addr, port: u16) -> SocketAddr {
         let needs_scope = ip.is_unicast_link_local() || ip.is_multicast();
-        SocketAddr::V6(SocketAddrV6::new(ip, port, 0, if needs_scope { self.index } else { 0 }))
+        SocketAddr::V6(SocketAddrV6::new(ip, port, 0, if needs_scope { self.interface_index } else { 0 }))
     }
 
-    fn classify_error(&self, error: io::Error) -> Result<(), Failure> {
+    fn classify_error(&self, error: io::Error) -> Result<(), PortFailure> {
         let text = format!("{}: {error}", self.interface);
         match error.raw_os_error() {
             // The kernel's buffer is full, or a peer has rejected an earlier packet. Neither is a fault of the path.
             Some(libc::EAGAIN | libc::ENOBUFS | libc::ECONNREFUSED) => Ok(()),
-            Some(libc::ENODEV | libc::EBADF | libc::ENXIO) => Err(Failure::Closed(text)),
-            _ => Err(Failure::Transient(text)),
+            Some(libc::ENODEV | libc::EBADF | libc::ENXIO) => Err(PortFailure::Closed(text)),
+            _ => Err(PortFailure::Transient(text)),
         }
     }
 }
@@ -218,7 +219,7 @@ fn create_socket(interface: &str, is_ipv6: bool) -> io::Result<Socket> {
 /// costs a route lookup.
 fn request_destination_info(socket: &Socket, paths: &[&HeartbeatPath]) -> io::Result<()> {
     let is_needed = paths.len() > 1 && !paths.iter().all(|path| matches!(path, HeartbeatPath::Ucast { .. }));
-    let is_ipv6 = paths.first().is_some_and(|path| super::key(path).2);
+    let is_ipv6 = paths.first().is_some_and(|path| super::port_key(path).2);
     if is_ipv6 {
         setsockopt(socket, Ipv6RecvPacketInfo, &is_needed)?;
     } else {
@@ -245,7 +246,8 @@ fn leave_group(socket: &Socket, path: &HeartbeatPath, index: u32) -> io::Result<
     }
 }
 
-/// Sets the TTL and loopback of multicast packets. The last line of a port decides for all its lines.
+/// Sets the TTL and loopback of multicast packets. If several heartbeat paths share the socket, the settings of the
+/// last one apply to all.
 fn set_multicast_options(socket: &Socket, path: &HeartbeatPath, index: u32) -> io::Result<()> {
     match path {
         HeartbeatPath::Mcast { ttl, loopback, .. } => {

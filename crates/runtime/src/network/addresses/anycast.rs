@@ -1,12 +1,12 @@
-//! Runs the checks of `everybody` lines, and changes their addresses in the kernel.
+//! Runs the health checks of anycast addresses (`everybody` lines), and adds or removes those addresses in the kernel.
 
-use super::{Context, Tasks};
+use super::{TaskContext, TaskSet};
 use futures_util::future::join_all;
 use hearth_agents::node_check;
 use hearth_config::Config;
 use hearth_controller::AddressReport;
 use hearth_duties::anycast::{self, AnycastLine, AnycastSettings, Loopback};
-use hearth_net::{AddressAgent, Snapshot};
+use hearth_net::{AddressAgent, NetworkSnapshot};
 use hearth_types::AddressSpec;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -20,8 +20,8 @@ use tokio::sync::mpsc;
 struct KernelLoopback(Arc<AddressAgent>);
 
 impl Loopback for KernelLoopback {
-    fn has(&self, address: &AddressSpec) -> bool {
-        Snapshot::read().is_ok_and(|snapshot| snapshot.find_address(address).next().is_some())
+    fn has_address(&self, address: &AddressSpec) -> bool {
+        NetworkSnapshot::read().is_ok_and(|snapshot| snapshot.find_address(address).next().is_some())
     }
 
     fn add(&mut self, address: &AddressSpec, lifetime: Duration) -> Result<(), String> {
@@ -37,18 +37,18 @@ impl Loopback for KernelLoopback {
 pub(super) struct AnycastTasks {
     kernel: Option<KernelLoopback>,
     selector: anycast::AnycastSelector,
-    tasks: Tasks<IpAddr, AnycastSettings>,
+    tasks: TaskSet<IpAddr, AnycastSettings>,
 }
 
 impl AnycastTasks {
     pub(super) fn new() -> AnycastTasks {
-        AnycastTasks { kernel: None, selector: anycast::AnycastSelector::default(), tasks: Tasks(BTreeMap::new()) }
+        AnycastTasks { kernel: None, selector: anycast::AnycastSelector::default(), tasks: TaskSet(BTreeMap::new()) }
     }
 
     /// Applies the configuration. Obsolete addresses are withdrawn before this returns, because the daemon may exit
     /// next.
-    pub(super) fn update(&mut self, context: &Context, config: &Config, is_draining: bool) {
-        let update = self.selector.update(config, is_draining);
+    pub(super) fn apply_config(&mut self, context: &TaskContext, config: &Config, is_draining: bool) {
+        let update = self.selector.compute_update(config, is_draining);
         update.reports.into_iter().for_each(|report| context.report(report));
         if update.lines.is_empty() && update.withdrawn.is_empty() && self.kernel.is_none() {
             return;
@@ -64,7 +64,7 @@ impl AnycastTasks {
         };
 
         self.tasks.reconcile(update.lines, |_, settings| {
-            tokio::spawn(serve(context.clone(), kernel.clone(), settings.clone()))
+            tokio::spawn(maintain_anycast_address(context.clone(), kernel.clone(), settings.clone()))
         });
         for error in update.withdrawn.iter().filter_map(|address| kernel.withdraw(address).err()) {
             tracing::warn!("{error}");
@@ -73,22 +73,22 @@ impl AnycastTasks {
 }
 
 /// Runs the checks of one `everybody` line and maintains its address until the future is dropped.
-async fn serve(context: Context, mut kernel: KernelLoopback, settings: AnycastSettings) {
+async fn maintain_anycast_address(context: TaskContext, mut kernel: KernelLoopback, settings: AnycastSettings) {
     let (sender, mut results) = mpsc::unbounded_channel();
     let checks = join_all(settings.line.checks.iter().enumerate().map(|(index, check)| {
         let sender = &sender;
         // The receiver lives as long as the checks.
         let report =
             move |result: anyhow::Result<()>| drop(sender.send((index, result.map_err(|error| format!("{error:#}")))));
-        node_check::watch(context.scripts.clone(), &check.attribute, check.schedule, report)
+        node_check::run_periodically(context.scripts.clone(), &check.attribute, check.schedule, report)
     }));
 
     let addresses = async {
         let mut line = AnycastLine::new(settings.clone());
         loop {
-            line.apply(&mut kernel).into_iter().for_each(|report| context.report(report));
+            line.sync_addresses(&mut kernel).into_iter().for_each(|report| context.report(report));
             if let Ok(Some((index, result))) = tokio::time::timeout(settings.renewal_period(), results.recv()).await {
-                line.on_check(index, result);
+                line.on_check_result(index, result);
             }
         }
     };

@@ -15,8 +15,8 @@ use crate::os::clock;
 use hearth_agents::script::Scripts;
 use hearth_config::Config;
 use hearth_controller::{AddressDuties, AddressReport, Input};
-use hearth_duties::anycast::lifetime;
-use hearth_duties::provider::{NewAddresses, ProviderClient, ProviderSettings, wanted_clients};
+use hearth_duties::anycast::address_lifetime;
+use hearth_duties::provider::{NewAddresses, ProviderClient, ProviderSettings, required_clients};
 use hearth_types::{OpRequest, ResourceId, Timestamp};
 use std::collections::BTreeMap;
 use std::io;
@@ -25,8 +25,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-/// The time at which this node's lease on its addresses ends. After a freeze, the tasks read it before the controller
-/// has noticed the freeze.
+/// The time at which this node's lease on its virtual IPs expires. The address tasks read this value directly, because
+/// after a freeze they may run before the controller has noticed that the lease has expired.
 #[derive(Clone, Default)]
 pub(crate) struct LeaseEnd(Arc<AtomicU64>);
 
@@ -42,14 +42,14 @@ impl LeaseEnd {
 
 /// The state that all tasks of this module share.
 #[derive(Clone)]
-struct Context {
+struct TaskContext {
     to_loop: LoopSender,
     scripts: watch::Receiver<Arc<Scripts>>,
     duties: watch::Receiver<AddressDuties>,
     lease: LeaseEnd,
 }
 
-impl Context {
+impl TaskContext {
     fn report(&self, report: AddressReport) {
         self.to_loop.send_input(Input::Address(report));
     }
@@ -59,25 +59,25 @@ impl Context {
     }
 }
 
-/// A task that ends when it is dropped.
-struct Task(JoinHandle<()>);
+/// A handle that aborts its tokio task when it is dropped.
+struct AbortOnDrop(JoinHandle<()>);
 
-impl Drop for Task {
+impl Drop for AbortOnDrop {
     fn drop(&mut self) {
         self.0.abort();
     }
 }
 
 /// Running tasks, each with the settings that it was started with.
-struct Tasks<K, S>(BTreeMap<K, (S, Task)>);
+struct TaskSet<K, S>(BTreeMap<K, (S, AbortOnDrop)>);
 
-impl<K: Ord, S: PartialEq> Tasks<K, S> {
+impl<K: Ord, S: PartialEq> TaskSet<K, S> {
     /// Starts and ends tasks so that exactly the `wanted` ones are running. A task whose settings are unchanged continues.
     fn reconcile(&mut self, wanted: BTreeMap<K, S>, start: impl Fn(&K, &S) -> JoinHandle<()>) {
         self.0.retain(|key, (settings, _)| wanted.get(key) == Some(settings));
         for (key, settings) in wanted {
             self.0.entry(key).or_insert_with_key(|key| {
-                let task = Task(start(key, &settings));
+                let task = AbortOnDrop(start(key, &settings));
                 (settings, task)
             });
         }
@@ -86,13 +86,13 @@ impl<K: Ord, S: PartialEq> Tasks<K, S> {
 
 /// The main thread's handle for the tasks of this module.
 pub(crate) struct Addresses {
-    context: Context,
+    context: TaskContext,
     scripts: watch::Sender<Arc<Scripts>>,
     duties: watch::Sender<AddressDuties>,
     new_addresses: NewAddresses,
     reset: reset::ResetHandle,
-    providers: Tasks<ResourceId, ProviderSettings>,
-    probes: Tasks<u16, probe::Settings>,
+    providers: TaskSet<ResourceId, ProviderSettings>,
+    probes: TaskSet<u16, probe::ProbePortSettings>,
     anycast: anycast::AnycastTasks,
 }
 
@@ -108,12 +108,12 @@ impl Addresses {
         let (scripts, duties) = (watch::Sender::new(Arc::new(scripts)), watch::Sender::default());
         Ok(Addresses {
             reset: reset::ResetHandle::start(inbox, to_loop.clone())?,
-            context: Context { to_loop, scripts: scripts.subscribe(), duties: duties.subscribe(), lease },
+            context: TaskContext { to_loop, scripts: scripts.subscribe(), duties: duties.subscribe(), lease },
             scripts,
             duties,
             new_addresses: NewAddresses::default(),
-            providers: Tasks(BTreeMap::new()),
-            probes: Tasks(BTreeMap::new()),
+            providers: TaskSet(BTreeMap::new()),
+            probes: TaskSet(BTreeMap::new()),
             anycast: anycast::AnycastTasks::new(),
         })
     }
@@ -125,34 +125,34 @@ impl Addresses {
 
     pub(crate) fn on_duties(&mut self, config: &Config, duties: AddressDuties) {
         self.duties.send_replace(duties);
-        self.update(config);
+        self.reconcile_tasks(config);
         self.new_addresses.on_duties(&self.duties.borrow());
     }
 
     pub(crate) fn reconfigure(&mut self, config: &Config, scripts: Scripts) {
         self.scripts.send_replace(Arc::new(scripts));
-        self.update(config);
+        self.reconcile_tasks(config);
     }
 
-    fn update(&mut self, config: &Config) {
+    fn reconcile_tasks(&mut self, config: &Config) {
         let (duties, addressing, context) = (self.duties.borrow(), &config.addressing, &self.context);
-        self.reset.update(config, &duties);
-        self.providers.reconcile(wanted_clients(config, &duties), |id, settings| {
+        self.reset.apply_duties(config, &duties);
+        self.providers.reconcile(required_clients(config, &duties), |id, settings| {
             let client = ProviderClient::new(id.clone(), settings.clone(), &self.new_addresses, &duties, clock::now());
             let (reset, ip) = (self.reset.clone(), settings.provider.address.ip);
-            tokio::spawn(provider::run(context.clone(), client, move || reset.repeat(ip)))
+            tokio::spawn(provider::run_provider_client(context.clone(), client, move || reset.repeat_acks(ip)))
         });
 
-        let probes = addressing.probes.iter().filter(|(_, group)| duties.probed.contains(*group));
+        let probes = addressing.probes.iter().filter(|(_, group)| duties.probe_port_groups.contains(*group));
         let probes = probes.map(|(port, group)| {
             let members = config.resources.group(group).into_iter().flat_map(|group| &group.resources);
             let is_leased = members.clone().any(|resource| resource.address().is_some());
-            (*port, probe::Settings { lifetime: lifetime(config), is_leased })
+            (*port, probe::ProbePortSettings { lifetime: address_lifetime(config), is_leased })
         });
         self.probes.reconcile(probes.collect(), |port, settings| {
-            tokio::spawn(probe::serve(context.clone(), *port, *settings))
+            tokio::spawn(probe::serve_probe_port(context.clone(), *port, *settings))
         });
 
-        self.anycast.update(context, config, duties.is_draining);
+        self.anycast.apply_config(context, config, duties.is_draining);
     }
 }

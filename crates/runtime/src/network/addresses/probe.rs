@@ -1,6 +1,6 @@
 //! Answers a load balancer's health probes on the port of `probe::` while the group is running here.
 
-use super::{Context, LeaseEnd};
+use super::{LeaseEnd, TaskContext};
 use hearth_controller::AddressReport;
 use hearth_net::PortGuard;
 use socket2::{Domain, Socket, Type};
@@ -11,7 +11,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 
-const RESPONSE: &[u8] = b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\nConnection: close\r\n\r\n";
+const HTTP_OK_RESPONSE: &[u8] = b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\nConnection: close\r\n\r\n";
 /// The maximum number of open connections. Further connections are closed at once, so that no client can exhaust the
 /// daemon's file descriptors.
 const MAX_CONNECTIONS: usize = 64;
@@ -25,18 +25,18 @@ const BIND_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 const ACCEPT_PAUSE: Duration = Duration::from_millis(1);
 
 #[derive(Clone, Copy, PartialEq)]
-pub(super) struct Settings {
+pub(super) struct ProbePortSettings {
     /// How long the port stays reachable after the daemon has frozen.
     pub(super) lifetime: Duration,
     /// Whether the group has a virtual IP, whose lease then also limits the port.
     pub(super) is_leased: bool,
 }
 
-/// Listens until the future is dropped.
-pub(super) async fn serve(context: Context, port: u16, settings: Settings) {
+/// Answers health probes on `port` until the future is dropped.
+pub(super) async fn serve_probe_port(context: TaskContext, port: u16, settings: ProbePortSettings) {
     let mut reported_error = None;
     let listener = loop {
-        match listen(port) {
+        match listen_on_all_addresses(port) {
             Ok(listener) => break listener,
             Err(error) if reported_error.replace(error.kind()) == Some(error.kind()) => {}
             Err(error) => context.report(AddressReport::Probe { port, error: Some(error.to_string()) }),
@@ -67,7 +67,7 @@ pub(super) async fn serve(context: Context, port: u16, settings: Settings) {
             Some(_) = connections.join_next() => {}
             accepted = listener.accept() => {
                 if let Ok((stream, _)) = accepted && connections.len() < MAX_CONNECTIONS {
-                    connections.spawn(tokio::time::timeout(CONNECTION_TIMEOUT, respond(stream, lease.cloned())));
+                    connections.spawn(tokio::time::timeout(CONNECTION_TIMEOUT, respond_to_probe(stream, lease.cloned())));
                 }
                 tokio::time::sleep(ACCEPT_PAUSE).await;
             }
@@ -76,7 +76,7 @@ pub(super) async fn serve(context: Context, port: u16, settings: Settings) {
 }
 
 /// Listens on all addresses of both families, or of IPv4 if the kernel has no IPv6.
-fn listen(port: u16) -> io::Result<TcpListener> {
+fn listen_on_all_addresses(port: u16) -> io::Result<TcpListener> {
     let (socket, wildcard) = match Socket::new(Domain::IPV6, Type::STREAM, None) {
         Ok(socket) => socket.set_only_v6(false).map(|()| (socket, Ipv6Addr::UNSPECIFIED.into()))?,
         Err(_) => (Socket::new(Domain::IPV4, Type::STREAM, None)?, Ipv4Addr::UNSPECIFIED.into()),
@@ -89,12 +89,12 @@ fn listen(port: u16) -> io::Result<TcpListener> {
     TcpListener::from_std(socket.into())
 }
 
-async fn respond(mut stream: TcpStream, lease: Option<LeaseEnd>) -> io::Result<()> {
+async fn respond_to_probe(mut stream: TcpStream, lease: Option<LeaseEnd>) -> io::Result<()> {
     if stream.read(&mut [0; 1024]).await? == 0 || lease.is_some_and(|lease| lease.has_passed()) {
         return Ok(());
     }
 
-    stream.write_all(RESPONSE).await?;
+    stream.write_all(HTTP_OK_RESPONSE).await?;
     stream.shutdown().await?;
     // Closing with unread bytes would reset the connection, and the response could be lost.
     tokio::io::copy(&mut stream.take(MAX_REQUEST_BYTES), &mut tokio::io::sink()).await.map(drop)

@@ -1,15 +1,16 @@
 //! Runs a provider's program whenever its [`ProviderClient`] has a call due.
 
-use super::Context;
+use super::TaskContext;
 use crate::os::clock;
-use hearth_agents::provider::Program;
+use hearth_agents::provider::ProviderProgram;
 use hearth_controller::{AddressReport, ProviderState};
 use hearth_duties::provider::{ProviderCall, ProviderClient};
 
-/// Runs until the future is dropped. Calls `on_assigned` whenever the address has arrived on this node.
-pub(super) async fn run(mut context: Context, mut client: ProviderClient, on_assigned: impl Fn()) {
+/// Makes the provider calls for one virtual IP until the future is dropped. Calls `on_assigned` whenever the provider
+/// has moved the address to this node.
+pub(super) async fn run_provider_client(mut context: TaskContext, mut client: ProviderClient, on_assigned: impl Fn()) {
     let provider = client.settings().provider.clone();
-    let program = Program { name: &provider.program, args: &provider.args, address: &provider.address };
+    let program = ProviderProgram { name: &provider.program, args: &provider.args, address: &provider.address };
     loop {
         for report in client.take_reports(clock::now()) {
             let has_arrived = matches!(report, AddressReport::Provider { state: ProviderState::Here, .. });
@@ -29,12 +30,12 @@ pub(super) async fn run(mut context: Context, mut client: ProviderClient, on_ass
         let call = client.next_call(&context.duties.borrow(), !context.lease.has_passed(), clock::now());
         match call {
             Some(ProviderCall::Where) => {
-                let result = program.locate(&scripts, provider.where_timeout).await;
-                client.on_where(result.map_err(|error| format!("{error:#}")), clock::now())
+                let result = program.locate_address(&scripts, provider.where_timeout).await;
+                client.on_query_result(result.map_err(|error| format!("{error:#}")), clock::now())
             }
             Some(ProviderCall::Take) => {
-                let result = program.assign(&scripts, provider.take_timeout).await;
-                client.on_take(result.map_err(|error| format!("{error:#}")), clock::now())
+                let result = program.assign_address(&scripts, provider.take_timeout).await;
+                client.on_request_result(result.map_err(|error| format!("{error:#}")), clock::now())
             }
             None => {}
         }

@@ -1,7 +1,7 @@
 //! Detects scripts that the configuration names and this node lacks. They are reported at once, so that no group is
 //! started here in vain, and again when they have been installed.
 
-use crate::config::files::System;
+use crate::config::files::LocalEnvironment;
 use crate::messages::LoopSender;
 use hearth_config::{Config, is_built_in};
 use hearth_controller::Input;
@@ -23,7 +23,7 @@ pub(super) struct MissingScripts {
 
 impl MissingScripts {
     /// Checks all scripts that this node may have to run, and repeats the check while any is missing.
-    pub(super) fn reconfigure(&mut self, config: &Config, system: System, to_loop: LoopSender) {
+    pub(super) fn reconfigure(&mut self, config: &Config, system: LocalEnvironment, to_loop: LoopSender) {
         if let Some(task) = self.task.take() {
             task.abort();
         }
@@ -33,7 +33,7 @@ impl MissingScripts {
             loop {
                 let (needed, system) = (needed.clone(), system.clone());
                 // The disk that holds the scripts may hang.
-                let result = tokio::task::spawn_blocking(move || find_missing(&needed, &system)).await;
+                let result = tokio::task::spawn_blocking(move || find_missing_scripts(&needed, &system)).await;
                 if result.map_or(true, |missing| report_changes(&reported, missing, &to_loop)) {
                     return;
                 }
@@ -47,7 +47,8 @@ impl MissingScripts {
 fn needed_scripts(config: &Config) -> Vec<(ResourceId, String)> {
     let (local, model) = (&config.cluster.local, &config.resources);
     let is_keyword = |name: &NodeName| name.is_nobody() && !config.cluster.nodes.contains(name);
-    let may_run = |group: &GroupSpec| group.preferred.contains(local) || !group.preferred.iter().any(is_keyword);
+    let may_run =
+        |group: &GroupSpec| group.preferred_nodes.contains(local) || !group.preferred_nodes.iter().any(is_keyword);
     let is_native = |resource: &ResourceSpec| {
         resource.is_check() || is_built_in(&resource.agent) || resource.virtual_mac().is_some()
     };
@@ -60,13 +61,13 @@ fn needed_scripts(config: &Config) -> Vec<(ResourceId, String)> {
         .collect()
 }
 
-fn find_missing(needed: &[(ResourceId, String)], system: &System) -> BTreeSet<ResourceId> {
+fn find_missing_scripts(needed: &[(ResourceId, String)], system: &LocalEnvironment) -> BTreeSet<ResourceId> {
     needed.iter().filter(|(_, agent)| system.is_script_missing(agent)).map(|(id, _)| id.clone()).collect()
 }
 
 /// Returns the resources that this node may have to run, and whose agent is not installed.
-pub(crate) fn missing_agents(config: &Config, system: &System) -> BTreeSet<ResourceId> {
-    find_missing(&needed_scripts(config), system)
+pub(crate) fn missing_agents(config: &Config, system: &LocalEnvironment) -> BTreeSet<ResourceId> {
+    find_missing_scripts(&needed_scripts(config), system)
 }
 
 /// Reports the changes since the last check. Returns true if nothing is missing.

@@ -5,15 +5,15 @@ mod virtual_macs;
 
 pub(crate) use missing_scripts::missing_agents;
 
-use crate::config::files::System;
+use crate::config::files::LocalEnvironment;
 use crate::messages::{LoopMessage, LoopSender};
 use crate::os::realtime;
 use hearth_config::{Config, HeartbeatPath};
 use hearth_controller::{AddressChange, Carrier, ForeignAddress, Input};
 use hearth_net::address::HeartbeatEndpoint;
 use hearth_net::{
-    AddressAgent, AddressLoss, AddressProber, Announcer, NetEvent, NetworkWatcher, ProbeEvent, ProbeTarget, Relay,
-    ScopedIp, Snapshot,
+    AddressAgent, AddressLoss, AddressProber, Announcer, NetEvent, NetworkSnapshot, NetworkWatcher, ProbeEvent,
+    ProbeTarget, Relay, ScopedIp,
 };
 use hearth_types::{AddressSpec, NodeName, ResourceId, ResourceKind, ResourceSpec};
 use missing_scripts::MissingScripts;
@@ -51,9 +51,9 @@ pub(crate) struct Network {
     needs_refresh: bool,
     refreshed_at: Instant,
     /// Whether the last attempt to list the addresses failed.
-    is_stale: bool,
+    is_address_list_stale: bool,
     /// The virtual IPs that something else has added on this node, as last reported.
-    foreign: BTreeMap<ResourceId, ForeignAddress>,
+    foreign_addresses: BTreeMap<ResourceId, ForeignAddress>,
     probed_addresses: Vec<ResourceId>,
     probed_peers: BTreeMap<NodeName, Vec<IpAddr>>,
     missing_scripts: MissingScripts,
@@ -90,8 +90,8 @@ impl Network {
             interfaces: BTreeMap::new(),
             needs_refresh: false,
             refreshed_at: Instant::now(),
-            is_stale: false,
-            foreign: BTreeMap::new(),
+            is_address_list_stale: false,
+            foreign_addresses: BTreeMap::new(),
             probed_addresses: Vec::new(),
             probed_peers: BTreeMap::new(),
             missing_scripts: MissingScripts::default(),
@@ -101,14 +101,15 @@ impl Network {
     }
 
     /// Looks for the resource scripts that `config` needs, and reports those that are missing on this node.
-    pub(crate) fn check_scripts(&mut self, config: &Config, system: System) {
+    pub(crate) fn check_scripts(&mut self, config: &Config, system: LocalEnvironment) {
         self.virtual_macs.set_scripted(system.has_virtual_mac_script(), &self.agent);
         self.missing_scripts.reconfigure(config, system, self.to_loop.clone());
     }
 
-    /// Adopts those of the given virtual IPs that are configured permanently on this node. The others stay foreign.
-    pub(crate) fn adopt(&mut self, resources: &[ResourceSpec], heartbeat_paths: &[HeartbeatPath]) {
-        let snapshot = match Snapshot::read() {
+    /// Adopts those of the given virtual IPs that are configured permanently on this node. The others are still treated
+    /// as addresses that another program has added.
+    pub(crate) fn adopt_addresses(&mut self, resources: &[ResourceSpec], heartbeat_paths: &[HeartbeatPath]) {
+        let snapshot = match NetworkSnapshot::read() {
             Ok(snapshot) => snapshot,
             Err(error) => return tracing::warn!("cannot adopt addresses, because they cannot be listed: {error}"),
         };
@@ -142,7 +143,7 @@ impl Network {
         self.addresses = resources.iter().filter_map(address).collect();
         self.virtual_macs.set_resources(resources, &self.agent);
         self.interfaces.retain(|id, _| self.addresses.contains_key(id));
-        self.prober.set_in_use(self.addresses.values().map(|address| address.ip).collect());
+        self.prober.set_virtual_ips(self.addresses.values().map(|address| address.ip).collect());
         self.refresh_interfaces();
         // The controller may have requested probes for these addresses before they were known here.
         if !self.probed_addresses.is_empty() {
@@ -165,9 +166,9 @@ impl Network {
 
     /// Announces virtual IPs to their networks. If an address has moved in the meantime, the address gate drops its
     /// announcement.
-    pub(crate) fn announce(&mut self, resources: &[ResourceId], burst: bool) {
+    pub(crate) fn announce_addresses(&mut self, resources: &[ResourceId], burst: bool) {
         // The kernel reports no change of the ARP settings, so the periodic announcement checks them.
-        self.restore_settings();
+        self.restore_virtual_mac_settings();
         for id in resources {
             let (Some(address), Some(Some(serving_interface))) = (self.addresses.get(id), self.interfaces.get(id))
             else {
@@ -200,8 +201,8 @@ impl Network {
             },
             () = tokio::time::sleep(delay), if self.needs_refresh => {
                 self.refresh_interfaces();
-                if self.is_stale && !self.needs_refresh {
-                    self.is_stale = false;
+                if self.is_address_list_stale && !self.needs_refresh {
+                    self.is_address_list_stale = false;
                     self.update_probe_targets();
                 }
             }
@@ -226,8 +227,8 @@ impl Network {
                 self.update_probe_targets();
             }
             NetEvent::AddressesChanged => self.needs_refresh = true,
-            NetEvent::SettingsChanged => self.restore_settings(),
-            NetEvent::Relocated { interface } => self.announce_on(&interface),
+            NetEvent::SettingsChanged => self.restore_virtual_mac_settings(),
+            NetEvent::Relocated { interface } => self.announce_on_interface(&interface),
             NetEvent::AddressLost { ip, loss } => self.report_address_change(
                 ip,
                 match loss {
@@ -242,17 +243,17 @@ impl Network {
     }
 
     /// Announces the addresses that this node is serving on an interface, or on a virtual MAC above it (R-TAKE-7).
-    fn announce_on(&mut self, interface: &String) {
+    fn announce_on_interface(&mut self, interface: &String) {
         let is_affected = |(id, address): &(&ResourceId, &AddressSpec)| {
             let serving_interface = self.interfaces.get(*id).and_then(Option::as_ref);
             let candidates = [serving_interface, address.interface.as_ref()];
             candidates.contains(&Some(interface)) && self.agent.is_serving(address)
         };
         let resources: Vec<ResourceId> = self.addresses.iter().filter(is_affected).map(|(id, _)| id.clone()).collect();
-        self.announce(&resources, true);
+        self.announce_addresses(&resources, true);
     }
 
-    fn restore_settings(&mut self) {
+    fn restore_virtual_mac_settings(&mut self) {
         let errors = self.agent.restore_virtual_mac_settings();
         for error in errors.iter().filter(|error| !self.setting_errors.contains(error)) {
             tracing::warn!("clients may not reach a virtual MAC: {error}");
@@ -281,21 +282,22 @@ impl Network {
         }
     }
 
-    /// Reads the local addresses, and reports changes to foreign addresses and to the interface of each virtual IP.
+    /// Reads the local addresses. Reports changes to the interface of each virtual IP, and to the virtual IPs that
+    /// another program has added on this node.
     fn refresh_interfaces(&mut self) {
         (self.needs_refresh, self.refreshed_at) = (false, Instant::now());
-        let snapshot = match Snapshot::read() {
+        let snapshot = match NetworkSnapshot::read() {
             Ok(snapshot) => snapshot,
-            Err(error) => return self.retry_later(&error),
+            Err(error) => return self.schedule_refresh_retry(&error),
         };
 
-        self.agent.forget_absent(&snapshot);
+        self.agent.forget_absent_adoptions(&snapshot);
         self.agent.review_precedence(&snapshot);
-        self.report_foreign(&snapshot);
+        self.report_foreign_addresses(&snapshot);
 
         let networks = snapshot.reduce_to_networks();
         for (resource, address) in &self.addresses {
-            let address = self.virtual_macs.on_network(address, &networks, &self.agent);
+            let address = self.virtual_macs.resolve_physical_interface(address, &networks, &self.agent);
             let interface =
                 address.ok().and_then(|address| networks.placement(&address).ok()).map(|(link, _)| link.name.clone());
             if self.interfaces.get(resource) != Some(&interface) {
@@ -305,37 +307,38 @@ impl Network {
         }
     }
 
-    /// Keeps the previous results and schedules another attempt: a list that cannot be read is not an empty list.
-    fn retry_later(&mut self, error: &io::Error) {
-        if !std::mem::replace(&mut self.is_stale, true) {
+    /// Schedules another attempt after the addresses could not be listed. The previous results are kept, because a
+    /// failed query does not mean that the addresses are gone.
+    fn schedule_refresh_retry(&mut self, error: &io::Error) {
+        if !std::mem::replace(&mut self.is_address_list_stale, true) {
             tracing::warn!("this node's addresses cannot be listed, retrying: {error}");
         }
         self.needs_refresh = true;
     }
 
-    fn report_foreign(&mut self, snapshot: &Snapshot) {
+    fn report_foreign_addresses(&mut self, snapshot: &NetworkSnapshot) {
         let snapshot = &self.agent.without_virtual_ips(snapshot);
         let find = |(resource, spec): (&ResourceId, &AddressSpec)| {
-            let (address, link) = self.agent.find_foreign(spec, snapshot)?;
+            let (address, link) = self.agent.find_unmanaged_address(spec, snapshot)?;
             let found = ForeignAddress { ip: address.ip, prefix: address.prefix, interface: link.name.clone() };
             Some((resource.clone(), found))
         };
         let foreign: BTreeMap<_, _> = self.addresses.iter().filter_map(find).collect();
-        if foreign != self.foreign {
-            self.foreign.clone_from(&foreign);
+        if foreign != self.foreign_addresses {
+            self.foreign_addresses.clone_from(&foreign);
             self.to_loop.send_input(Input::ForeignAddresses(foreign));
         }
     }
 
     fn update_probe_targets(&mut self) {
-        let snapshot = match Snapshot::read() {
+        let snapshot = match NetworkSnapshot::read() {
             Ok(snapshot) => snapshot,
             Err(error) => {
                 for resource in &self.probed_addresses {
                     self.to_loop
                         .send_input(Input::AddressProbeFailed { resource: resource.clone(), error: error.to_string() });
                 }
-                return self.retry_later(&error);
+                return self.schedule_refresh_retry(&error);
             }
         };
 
@@ -343,7 +346,7 @@ impl Network {
         for resource in &self.probed_addresses {
             let Some(address) = self.addresses.get(resource) else { continue };
             let virtual_mac = self.virtual_macs.for_address(address).map(|virtual_mac| virtual_mac.mac);
-            let address = self.virtual_macs.on_network(address, &networks, &self.agent);
+            let address = self.virtual_macs.resolve_physical_interface(address, &networks, &self.agent);
             let subject = ProbeSubject::Resource(resource.clone());
             match address.and_then(|address| Ok(ProbeTarget::for_virtual_ip(subject, &address, &networks)?)) {
                 Ok(target) => targets.push(ProbeTarget { virtual_mac, ..target }),

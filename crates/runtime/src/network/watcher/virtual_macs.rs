@@ -1,6 +1,6 @@
 //! Maps the addresses on virtual MACs to the interfaces that connect them to the network (R-LEASE-16).
 
-use hearth_net::{AddressAgent, Carrier, Snapshot};
+use hearth_net::{AddressAgent, Carrier, NetworkSnapshot};
 use hearth_types::{AddressSpec, ResourceSpec, VirtualMac};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -25,15 +25,16 @@ impl VirtualMacs {
         agent.set_virtual_macs(self.by_name.values().filter(|_| !is_scripted).cloned());
     }
 
-    /// Returns the address with the interface whose carrier counts and on which it is probed. For a virtual MAC this is
-    /// the parent, which a standby has too, unless an operator has set the virtual MAC itself down.
+    /// Returns `address` with the interface that is used for carrier detection and probes. For an address on a virtual
+    /// MAC, that is the parent interface, which also exists on a standby. If an operator has set the virtual MAC down,
+    /// the address is returned unchanged.
     ///
     /// # Errors
     /// Fails if the virtual MAC cannot be created on this node.
-    pub(super) fn on_network<'a>(
+    pub(super) fn resolve_physical_interface<'a>(
         &self,
         address: &'a AddressSpec,
-        snapshot: &Snapshot,
+        snapshot: &NetworkSnapshot,
         agent: &AddressAgent,
     ) -> anyhow::Result<Cow<'a, AddressSpec>> {
         match self.for_address(address) {
@@ -49,9 +50,10 @@ impl VirtualMacs {
 
     /// Returns true if `interface` is a virtual MAC that was only being created or deleted when it reported no carrier.
     pub(super) fn is_changing(&self, interface: &str) -> bool {
-        let has_no_carrier =
-            |snapshot: Snapshot| snapshot.link(interface).is_some() && snapshot.carrier(interface) == Carrier::Down;
-        self.by_name.contains_key(interface) && Snapshot::read().is_ok_and(|snapshot| !has_no_carrier(snapshot))
+        let has_no_carrier = |snapshot: NetworkSnapshot| {
+            snapshot.link(interface).is_some() && snapshot.carrier(interface) == Carrier::Down
+        };
+        self.by_name.contains_key(interface) && NetworkSnapshot::read().is_ok_and(|snapshot| !has_no_carrier(snapshot))
     }
 
     pub(super) fn for_address(&self, address: &AddressSpec) -> Option<&VirtualMac> {

@@ -10,7 +10,7 @@ mod tests;
 use crate::os::clock;
 use crate::secrets;
 use hearth_controller::{Controller, Input, Output, Start};
-use hearth_recording::{Checksum, Head, InitialState};
+use hearth_recording::{Checksum, InitialState, RecordingHead};
 use hearth_types::Timestamp;
 use ring::RingWriter;
 use std::io;
@@ -29,8 +29,8 @@ const QUEUE_CAPACITY: usize = 16;
 const FLUSH_AFTER: Duration = Duration::from_millis(500);
 /// The age at which a batch is flushed at the latest. A killed daemon loses no more than this.
 const FLUSH_DEADLINE: Duration = Duration::from_millis(900);
-/// After the controller has been copied for a checkpoint, the next copy waits this many times as long as the copy took.
-/// Copying thus takes at most 1 % of the time.
+/// The factor by which the pause between two checkpoints exceeds the time that copying the controller took. Copying
+/// thus takes at most 1 % of the time.
 const CHECKPOINT_PAUSE_FACTOR: u32 = 100;
 /// How long a clean shutdown waits for the last batch to be written.
 const FINISH_TIMEOUT: Duration = Duration::from_secs(1);
@@ -43,7 +43,7 @@ struct RecordedInput {
 
 enum WriterCommand {
     Batch(Vec<RecordedInput>),
-    /// This many inputs were dropped because the queue was full.
+    /// The number of inputs that were dropped because the queue was full.
     Lost(u64),
     /// Starts the next part of the recording with a snapshot of the controller.
     Checkpoint(Timestamp, Box<Controller>),
@@ -55,15 +55,15 @@ enum WriterCommand {
 /// The core loop's handle for the recording.
 pub(crate) struct Recorder {
     batch: Vec<RecordedInput>,
-    lost: u64,
+    lost_inputs: u64,
     commands: SyncSender<WriterCommand>,
     /// The number of commands that the writer has not received yet.
-    queued: Arc<AtomicUsize>,
-    /// Set by the writer when it wants to start the next part.
+    queued_commands: Arc<AtomicUsize>,
+    /// True if the writer wants a checkpoint, with which it starts the next file of the recording.
     wants_next_part: Arc<AtomicBool>,
     /// The earliest time for the next checkpoint.
     pause_until: Timestamp,
-    ended: Receiver<()>,
+    writer_exited: Receiver<()>,
     /// True if a resource name contains a password, so the recording must be encrypted.
     must_encrypt: Arc<AtomicBool>,
 }
@@ -75,27 +75,27 @@ impl Recorder {
     /// The directory or its first file cannot be created, or the thread cannot be started.
     pub(crate) fn start(directory: &Path, size: u64, start: &Start) -> io::Result<Recorder> {
         // The stored state may contain names that are no longer in any configuration file.
-        let texts = start.state.iter().chain(&start.log).chain(&start.volatile);
+        let texts = start.state.iter().chain(&start.log).chain(&start.boot_note_json);
         let words = texts.flat_map(|text| text.split('"')).filter(|word| word.contains("::"));
         let must_encrypt =
             Arc::new(AtomicBool::new(secrets::collect_config(&start.config) | secrets::collect_names(words)));
 
-        let head = Head {
+        let head = RecordingHead {
             version: start.version.clone(),
             node: start.config.cluster.local.clone(),
             incarnation: start.incarnation,
             inputs_before: 0,
             at: start.now,
             wall_ms: clock::wall_ms(start.now),
-            check: Checksum::default().value(),
-            begin: InitialState::Start(Box::new(start.clone())),
+            checksum: Checksum::default().value(),
+            initial_state: InitialState::Start(Box::new(start.clone())),
         };
 
-        let (wants_next_part, queued) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicUsize::new(0)));
+        let (wants_next_part, queued_commands) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicUsize::new(0)));
         let writer = RingWriter::open(directory, size, head, (wants_next_part.clone(), must_encrypt.clone()))?;
         let (commands, receiver) = mpsc::sync_channel(QUEUE_CAPACITY);
-        let queued_for_writer = queued.clone();
-        let (done, ended) = mpsc::channel();
+        let queued_for_writer = queued_commands.clone();
+        let (done, writer_exited) = mpsc::channel();
 
         let cluster = &start.config.cluster;
         let realtime = cluster.realtime.then_some(cluster.rtprio);
@@ -109,7 +109,16 @@ impl Recorder {
         )?;
 
         let pause_until = Timestamp::ZERO;
-        Ok(Recorder { batch: Vec::new(), lost: 0, commands, queued, wants_next_part, pause_until, ended, must_encrypt })
+        Ok(Recorder {
+            batch: Vec::new(),
+            lost_inputs: 0,
+            commands,
+            queued_commands,
+            wants_next_part,
+            pause_until,
+            writer_exited,
+            must_encrypt,
+        })
     }
 
     /// Takes a checkpoint if the writer wants one. Must be called before each input is passed to the controller.
@@ -130,14 +139,14 @@ impl Recorder {
 
     /// Flushes the batch if a checkpoint is due, and returns true if the queue has space for that checkpoint.
     ///
-    /// If the writer is lagging, the copy would be dropped and made again for every input, on a node that is already
-    /// overloaded.
+    /// Without the check for space, a lagging writer would cause the controller to be copied and discarded for every
+    /// input, on a node that is already overloaded.
     fn prepare_checkpoint(&mut self, now: Timestamp) -> bool {
         if !self.may_checkpoint(now) {
             return false;
         }
         self.flush();
-        self.lost == 0 && !self.is_full()
+        self.lost_inputs == 0 && !self.is_full()
     }
 
     /// Returns true if [`Recorder::checkpoint_if_due`] may copy the controller, which is expensive.
@@ -146,16 +155,16 @@ impl Recorder {
     }
 
     fn is_full(&self) -> bool {
-        self.queued.load(Ordering::Relaxed) >= QUEUE_CAPACITY
+        self.queued_commands.load(Ordering::Relaxed) >= QUEUE_CAPACITY
     }
 
     /// Queues a command for the writer. Returns false if the queue is full.
     fn try_send(&self, command: WriterCommand) -> bool {
         // Increment first, because the writer may decrement as soon as the command is queued.
-        self.queued.fetch_add(1, Ordering::Relaxed);
+        self.queued_commands.fetch_add(1, Ordering::Relaxed);
         let sent = self.commands.try_send(command);
         if sent.is_err() {
-            self.queued.fetch_sub(1, Ordering::Relaxed);
+            self.queued_commands.fetch_sub(1, Ordering::Relaxed);
         }
         // If the writer has ended, the recording is over and there is no loss to count.
         !matches!(sent, Err(TrySendError::Full(_)))
@@ -194,14 +203,14 @@ impl Recorder {
 
     /// Sends the last batch even if the queue is currently full, and waits briefly for it to be written.
     pub(crate) fn finish(self) {
-        let Recorder { batch, lost, commands, queued, ended, .. } = self;
-        let lost = (lost > 0).then_some(WriterCommand::Lost(lost));
+        let Recorder { batch, lost_inputs, commands, queued_commands, writer_exited, .. } = self;
+        let lost = (lost_inputs > 0).then_some(WriterCommand::Lost(lost_inputs));
         let remaining = lost.into_iter().chain([WriterCommand::Batch(batch), WriterCommand::End]);
 
         // Send from a separate thread, so that a hanging disk cannot keep the daemon from exiting.
         let send_remaining = move || {
             remaining.into_iter().try_for_each(|command| {
-                queued.fetch_add(1, Ordering::Relaxed);
+                queued_commands.fetch_add(1, Ordering::Relaxed);
                 commands.send(command)
             })
         };
@@ -211,22 +220,22 @@ impl Recorder {
             .spawn(send_remaining)
             .is_ok()
         {
-            let _ = ended.recv_timeout(FINISH_TIMEOUT);
+            let _ = writer_exited.recv_timeout(FINISH_TIMEOUT);
         }
     }
 
     /// Passes the batch to the writer, or counts it as lost if the queue is full. Earlier losses are reported first.
     fn flush(&mut self) {
-        if self.lost > 0 && self.try_send(WriterCommand::Lost(self.lost)) {
-            self.lost = 0;
+        if self.lost_inputs > 0 && self.try_send(WriterCommand::Lost(self.lost_inputs)) {
+            self.lost_inputs = 0;
         }
 
         // On an idle node the next batch has the same length, so it will not have to grow.
         let next = Vec::with_capacity(self.batch.len());
         let batch = std::mem::replace(&mut self.batch, next);
         let count = batch.len() as u64;
-        if self.lost > 0 || !self.try_send(WriterCommand::Batch(batch)) {
-            self.lost += count;
+        if self.lost_inputs > 0 || !self.try_send(WriterCommand::Batch(batch)) {
+            self.lost_inputs += count;
         }
     }
 }

@@ -3,7 +3,7 @@
 use super::{RecordedInput, WriterCommand};
 use crate::os::clock;
 use crate::persistence::vault::RecordingFile;
-use hearth_recording::{Head, InitialState, Writer};
+use hearth_recording::{InitialState, RecordingHead, RecordingWriter};
 use hearth_types::Timestamp;
 use std::fs::{DirBuilder, OpenOptions};
 use std::io;
@@ -13,23 +13,25 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::mpsc::Receiver;
 
-/// The number of parts in the ring. The oldest part is deleted as a whole.
-const PARTS: u64 = 8;
+/// The number of recording files (parts) in the ring. The oldest file is deleted as a whole.
+const FILES_PER_RING: u64 = 8;
 /// A wall clock that differs from its expected value by more than this has been stepped.
 const CLOCK_STEP_THRESHOLD_MS: u64 = 1000;
 
 /// The state of the writer thread: the ring of files.
 pub(super) struct RingWriter {
     directory: PathBuf,
-    size: u64,
-    head: Head,
-    pub(super) writer: Writer<RecordingFile>,
+    max_bytes: u64,
+    head: RecordingHead,
+    pub(super) writer: RecordingWriter<RecordingFile>,
     header_bytes: u64,
-    number: u64,
-    /// The number of inputs that were skipped because the current part was full and the next had not begun.
+    file_number: u64,
+    /// The number of inputs that were skipped because the current recording file was full and the next one had not been
+    /// started.
     skipped_inputs: u64,
-    next_part: Arc<AtomicBool>,
-    /// True if the next part has been requested. Its checkpoint may be queued behind batches for the current part.
+    wants_next_part: Arc<AtomicBool>,
+    /// True if the next recording file has been requested. Its checkpoint may be queued behind batches for the current
+    /// file.
     is_next_part_requested: bool,
     must_encrypt: Arc<AtomicBool>,
 }
@@ -37,24 +39,24 @@ pub(super) struct RingWriter {
 impl RingWriter {
     pub(super) fn open(
         directory: &Path,
-        size: u64,
-        head: Head,
-        (next_part, must_encrypt): (Arc<AtomicBool>, Arc<AtomicBool>),
+        max_bytes: u64,
+        head: RecordingHead,
+        (wants_next_part, must_encrypt): (Arc<AtomicBool>, Arc<AtomicBool>),
     ) -> io::Result<RingWriter> {
         DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
-        let number = list_parts(directory)?.last().map_or(1, |(number, _)| number + 1);
-        let writer = create_part(directory, size, number, &head, must_encrypt.load(Ordering::Relaxed))?;
+        let file_number = list_parts(directory)?.last().map_or(1, |(number, _)| number + 1);
+        let writer = create_part(directory, max_bytes, file_number, &head, must_encrypt.load(Ordering::Relaxed))?;
         let header_bytes = writer.bytes_written();
         let directory = directory.to_owned();
         Ok(RingWriter {
             directory,
-            size,
+            max_bytes,
             head,
             writer,
             header_bytes,
-            number,
+            file_number,
             skipped_inputs: 0,
-            next_part,
+            wants_next_part,
             is_next_part_requested: false,
             must_encrypt,
         })
@@ -104,16 +106,17 @@ impl RingWriter {
         }
 
         self.writer.flush()?;
-        if self.part_bytes() >= self.size / PARTS {
+        if self.part_bytes() >= self.max_bytes / FILES_PER_RING {
             self.request_next_part();
         }
         Ok(())
     }
 
-    /// Requests a checkpoint for the next part, at most once, because a second checkpoint would create an empty part.
+    /// Requests the checkpoint that starts the next recording file. The request is made only once, because a second
+    /// checkpoint would create an empty file.
     fn request_next_part(&mut self) {
         if !std::mem::replace(&mut self.is_next_part_requested, true) {
-            self.next_part.store(true, Ordering::Relaxed);
+            self.wants_next_part.store(true, Ordering::Relaxed);
         }
     }
 
@@ -122,14 +125,14 @@ impl RingWriter {
     }
 
     fn write_input(&mut self, recorded: &RecordedInput) -> io::Result<()> {
-        // From the first name that contains a password, inputs go into a new, encrypted part that only this node can
-        // read.
-        let needs_encrypted_part = self.must_encrypt.load(Ordering::Relaxed) && !self.writer.get_ref().is_sealed();
+        // Once a resource name contains a password, inputs go into a new, encrypted recording file that only this node
+        // can read.
+        let needs_encrypted_part = self.must_encrypt.load(Ordering::Relaxed) && !self.writer.get_ref().is_encrypted();
         if needs_encrypted_part {
             self.request_next_part();
         }
 
-        if self.skipped_inputs > 0 || needs_encrypted_part || self.part_bytes() >= 2 * self.size / PARTS {
+        if self.skipped_inputs > 0 || needs_encrypted_part || self.part_bytes() >= 2 * self.max_bytes / FILES_PER_RING {
             self.skipped_inputs += 1;
             return Ok(());
         }
@@ -145,14 +148,14 @@ impl RingWriter {
         self.head.at = at;
         self.head.wall_ms = clock::wall_ms(at);
         self.head.inputs_before = self.writer.input_count();
-        self.head.check = self.writer.checksum().value();
-        self.head.begin = InitialState::checkpoint(checkpoint);
+        self.head.checksum = self.writer.checksum().value();
+        self.head.initial_state = InitialState::checkpoint(checkpoint);
 
-        self.number += 1;
+        self.file_number += 1;
         self.writer = create_part(
             &self.directory,
-            self.size,
-            self.number,
+            self.max_bytes,
+            self.file_number,
             &self.head,
             self.must_encrypt.load(Ordering::Relaxed),
         )?;
@@ -173,18 +176,18 @@ impl RingWriter {
     }
 }
 
-/// Deletes old parts until there is space, and creates the part `number`.
+/// Deletes old recording files until there is space, and creates the file with the given `number`.
 fn create_part(
     directory: &Path,
     size: u64,
     number: u64,
-    head: &Head,
+    head: &RecordingHead,
     must_encrypt: bool,
-) -> io::Result<Writer<RecordingFile>> {
+) -> io::Result<RecordingWriter<RecordingFile>> {
     let mut old = list_parts(directory)?;
     let mut total_bytes: u64 = old.iter().map(|(_, bytes)| bytes).sum();
     old.reverse();
-    while total_bytes > size - 2 * (size / PARTS)
+    while total_bytes > size - 2 * (size / FILES_PER_RING)
         && let Some((oldest, bytes)) = old.pop()
     {
         std::fs::remove_file(part_path(directory, oldest))?;
@@ -192,14 +195,14 @@ fn create_part(
     }
 
     let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(part_path(directory, number))?;
-    Writer::new(RecordingFile::new(file, directory.parent().filter(|_| must_encrypt))?, head)
+    RecordingWriter::new(RecordingFile::new(file, directory.parent().filter(|_| must_encrypt))?, head)
 }
 
 pub(super) fn part_path(directory: &Path, number: u64) -> PathBuf {
     directory.join(format!("{number:08}.rec"))
 }
 
-/// Returns the number and size of each part, oldest first.
+/// Returns the number and size of each recording file, oldest first.
 pub(super) fn list_parts(directory: &Path) -> io::Result<Vec<(u64, u64)>> {
     let mut parts = Vec::new();
     for entry in std::fs::read_dir(directory)? {

@@ -7,13 +7,13 @@ use hearth_recording::Replay;
 use hearth_types::{Incarnation, NodeIdentity};
 use std::fs::OpenOptions;
 
-const SIZE: u64 = 64 << 10;
+const RING_BYTES: u64 = 64 << 10;
 
-fn start() -> Start {
-    start_with("")
+fn default_start() -> Start {
+    start_with_resources("")
 }
 
-fn start_with(haresources: &str) -> Start {
+fn start_with_resources(haresources: &str) -> Start {
     let sources = hearth_config::Sources {
         ha_cf: Some("ucast lo 203.0.113.7\nnode a b\nrealtime no\n".into()),
         haresources: Some(haresources.into()),
@@ -22,7 +22,8 @@ fn start_with(haresources: &str) -> Start {
         nodeinfo: Some("a".into()),
         ..Default::default()
     };
-    let parsed = hearth_config::parse(&sources, &crate::config::files::System::new(Path::new("/nonexistent")));
+    let parsed =
+        hearth_config::parse(&sources, &crate::config::files::LocalEnvironment::new(Path::new("/nonexistent")));
     Start {
         config: parsed.config.unwrap_or_else(|| panic!("{:?}", parsed.diagnostics)),
         fresh_identity: NodeIdentity(1),
@@ -30,8 +31,8 @@ fn start_with(haresources: &str) -> Start {
         seed: 3,
         state: None,
         log: Vec::new(),
-        volatile: None,
-        volatile_lease: None,
+        boot_note_json: None,
+        previous_lease_end: None,
         adopt: false,
         written_ago: None,
         now: clock::now(),
@@ -50,7 +51,7 @@ fn feed_inputs(recorder: &mut Recorder, controller: &mut Controller, mut now: Ti
         controller.handle(now, input.clone(), &mut out);
         recorder.record(now, input, &out);
         recorder.flush_if_due(now);
-        while recorder.lost > 0 {
+        while recorder.lost_inputs > 0 {
             std::thread::yield_now();
             recorder.flush();
         }
@@ -67,7 +68,7 @@ fn wait_for_part_request(recorder: &Recorder) {
     }
 }
 
-fn files(directory: &Path) -> Vec<Vec<u8>> {
+fn read_recording_files(directory: &Path) -> Vec<Vec<u8>> {
     let parts = list_parts(directory).unwrap();
     parts.iter().map(|(number, _)| std::fs::read(part_path(directory, *number)).unwrap()).collect()
 }
@@ -87,18 +88,18 @@ fn replay_summary(bytes: &[u8]) -> (u64, bool, u64) {
 fn the_ring_stays_within_its_size_and_every_part_can_be_replayed() {
     let directory = tempfile::tempdir().unwrap();
     let directory = directory.path().join("recording");
-    let start = start();
+    let start = default_start();
     let now = start.now;
     let mut controller = Controller::new(start.clone()).unwrap();
-    let mut recorder = Recorder::start(&directory, SIZE, &start).unwrap();
+    let mut recorder = Recorder::start(&directory, RING_BYTES, &start).unwrap();
 
     feed_inputs(&mut recorder, &mut controller, now, 20_000);
     recorder.finish();
 
     let numbers: Vec<u64> = list_parts(&directory).unwrap().into_iter().map(|(number, _)| number).collect();
     assert!(numbers.len() > 2 && numbers[0] > 3, "{numbers:?}");
-    let files = files(&directory);
-    assert!(files.iter().map(Vec::len).sum::<usize>() < SIZE as usize);
+    let files = read_recording_files(&directory);
+    assert!(files.iter().map(Vec::len).sum::<usize>() < RING_BYTES as usize);
     for file in &files {
         let (count, agrees, missing) = replay_summary(file);
         // A part can consist of a gap only, if the writer was behind when the part began.
@@ -111,34 +112,34 @@ fn the_ring_stays_within_its_size_and_every_part_can_be_replayed() {
     let mut replay = Replay::new(&whole).unwrap();
     while replay.step().unwrap().is_some() {}
     assert!(replay.has_ended() && !replay.is_truncated());
-    assert_eq!(replay.number(), 20_000);
+    assert_eq!(replay.input_number(), 20_000);
 
     // The next incarnation continues with the next part number.
-    Recorder::start(&directory, SIZE, &start).unwrap().finish();
+    Recorder::start(&directory, RING_BYTES, &start).unwrap().finish();
     assert_eq!(list_parts(&directory).unwrap().last().unwrap().0, numbers.last().unwrap() + 1);
 }
 
 #[test]
 fn inputs_older_than_a_second_survive_a_kill() {
     let directory = tempfile::tempdir().unwrap();
-    let start = start();
+    let start = default_start();
     let now = start.now;
     let mut controller = Controller::new(start.clone()).unwrap();
-    let mut recorder = Recorder::start(directory.path(), SIZE, &start).unwrap();
+    let mut recorder = Recorder::start(directory.path(), RING_BYTES, &start).unwrap();
     let end = feed_inputs(&mut recorder, &mut controller, now, 50);
     recorder.flush_if_due(end + FLUSH_DEADLINE);
     // A kill loses everything except the thread's last write, for which this test waits.
     assert!(recorder.batch.is_empty());
     recorder.finish();
-    assert_eq!(replay_summary(&files(directory.path()).concat()), (50, true, 0));
+    assert_eq!(replay_summary(&read_recording_files(directory.path()).concat()), (50, true, 0));
 }
 
 #[test]
 fn a_sync_before_a_reset_writes_the_inputs_and_never_waits_for_a_hung_writer() {
     let directory = tempfile::tempdir().unwrap();
-    let start = start();
+    let start = default_start();
     let mut controller = Controller::new(start.clone()).unwrap();
-    let mut recorder = Recorder::start(directory.path(), SIZE, &start).unwrap();
+    let mut recorder = Recorder::start(directory.path(), RING_BYTES, &start).unwrap();
     let now = feed_inputs(&mut recorder, &mut controller, start.now, 50);
 
     let (done, all_done) = mpsc::channel();
@@ -148,7 +149,7 @@ fn a_sync_before_a_reset_writes_the_inputs_and_never_waits_for_a_hung_writer() {
         Err(mpsc::RecvTimeoutError::Disconnected),
         "the recording was never synced"
     );
-    assert_eq!(replay_summary(&files(directory.path()).concat()), (50, true, 0));
+    assert_eq!(replay_summary(&read_recording_files(directory.path()).concat()), (50, true, 0));
 
     // Simulate a writer thread that hangs on the disk, so that its queue fills up.
     let (command_tx, command_rx) = mpsc::sync_channel(QUEUE_CAPACITY);
@@ -168,15 +169,15 @@ fn a_sync_before_a_reset_writes_the_inputs_and_never_waits_for_a_hung_writer() {
 fn a_recording_with_a_password_is_encrypted_and_can_be_replayed_locally() {
     let state = tempfile::tempdir().unwrap();
     let directory = state.path().join("recording");
-    let start = start_with("a db::--password=hidden-from-everybody\n");
+    let start = start_with_resources("a db::--password=hidden-from-everybody\n");
     let mut controller = Controller::new(start.clone()).unwrap();
-    let mut recorder = Recorder::start(&directory, SIZE * 64, &start).unwrap();
+    let mut recorder = Recorder::start(&directory, RING_BYTES * 64, &start).unwrap();
     feed_inputs(&mut recorder, &mut controller, start.now, 50);
     recorder.finish();
 
     let contains_password = |bytes: &[u8]| bytes.windows(6).any(|window| window == b"hidden");
     let decrypted = crate::persistence::vault::read_recording(&part_path(&directory, 1)).unwrap();
-    assert!(contains_password(&decrypted) && !contains_password(&files(&directory).concat()));
+    assert!(contains_password(&decrypted) && !contains_password(&read_recording_files(&directory).concat()));
     assert_eq!(replay_summary(&decrypted), (50, true, 0));
 }
 
@@ -184,9 +185,9 @@ fn a_recording_with_a_password_is_encrypted_and_can_be_replayed_locally() {
 fn the_first_password_starts_a_new_encrypted_part() {
     let state = tempfile::tempdir().unwrap();
     let directory = state.path().join("recording");
-    let start = start();
+    let start = default_start();
     let mut controller = Controller::new(start.clone()).unwrap();
-    let mut recorder = Recorder::start(&directory, SIZE * 64, &start).unwrap();
+    let mut recorder = Recorder::start(&directory, RING_BYTES * 64, &start).unwrap();
     let now = feed_inputs(&mut recorder, &mut controller, start.now, 10);
 
     let (done, synced) = mpsc::channel();
@@ -204,7 +205,7 @@ fn the_first_password_starts_a_new_encrypted_part() {
     recorder.finish();
 
     let encrypted: Vec<bool> =
-        files(&directory).iter().map(|file| !file.starts_with(hearth_recording::MAGIC)).collect();
+        read_recording_files(&directory).iter().map(|file| !file.starts_with(hearth_recording::MAGIC)).collect();
     assert_eq!(encrypted, [false, true]);
     let decrypted =
         [1, 2].map(|number| crate::persistence::vault::read_recording(&part_path(&directory, number)).unwrap());
@@ -214,22 +215,22 @@ fn the_first_password_starts_a_new_encrypted_part() {
 #[test]
 fn dropped_inputs_leave_a_gap_and_the_next_part_begins_with_a_checkpoint() {
     let directory = tempfile::tempdir().unwrap();
-    let start = start();
+    let start = default_start();
     let mut controller = Controller::new(start.clone()).unwrap();
-    let mut recorder = Recorder::start(directory.path(), SIZE, &start).unwrap();
+    let mut recorder = Recorder::start(directory.path(), RING_BYTES, &start).unwrap();
     let now = feed_inputs(&mut recorder, &mut controller, start.now, 10);
     recorder.flush();
 
     for _ in 0..7 {
         controller.handle(now, Input::Deadline, &mut Vec::new());
     }
-    recorder.lost = 7;
+    recorder.lost_inputs = 7;
     recorder.flush();
     wait_for_part_request(&recorder);
     feed_inputs(&mut recorder, &mut controller, now, 10);
     recorder.finish();
 
-    let files = files(directory.path());
+    let files = read_recording_files(directory.path());
     assert_eq!(files.len(), 2);
     assert_eq!(replay_summary(&files.concat()), (20, true, 7));
 }
@@ -237,19 +238,19 @@ fn dropped_inputs_leave_a_gap_and_the_next_part_begins_with_a_checkpoint() {
 #[test]
 fn a_slow_writer_does_not_cause_a_checkpoint_for_every_input() {
     let directory = tempfile::tempdir().unwrap();
-    let start = start();
+    let start = default_start();
     let controller = Controller::new(start.clone()).unwrap();
-    let mut recorder = Recorder::start(directory.path(), SIZE, &start).unwrap();
+    let mut recorder = Recorder::start(directory.path(), RING_BYTES, &start).unwrap();
 
     let (command_tx, command_rx) = mpsc::sync_channel(QUEUE_CAPACITY);
-    (recorder.commands, recorder.queued) = (command_tx, Arc::default());
+    (recorder.commands, recorder.queued_commands) = (command_tx, Arc::default());
     recorder.wants_next_part.store(true, Ordering::Relaxed);
     for _ in 0..QUEUE_CAPACITY {
         recorder.flush();
     }
 
     let receive = |recorder: &Recorder| {
-        recorder.queued.fetch_sub(1, Ordering::Relaxed);
+        recorder.queued_commands.fetch_sub(1, Ordering::Relaxed);
         command_rx.recv().unwrap()
     };
 
@@ -277,27 +278,27 @@ fn a_slow_writer_does_not_cause_a_checkpoint_for_every_input() {
 #[test]
 fn a_full_disk_ends_the_recording_and_nothing_else() {
     let directory = tempfile::tempdir().unwrap();
-    let start = start();
+    let start = default_start();
     let mut controller = Controller::new(start.clone()).unwrap();
-    let mut recorder = Recorder::start(directory.path(), SIZE, &start).unwrap();
+    let mut recorder = Recorder::start(directory.path(), RING_BYTES, &start).unwrap();
 
-    let head = Head {
+    let head = RecordingHead {
         version: String::new(),
         node: "a".into(),
         incarnation: Incarnation(2),
         inputs_before: 0,
         at: start.now,
         wall_ms: 0,
-        check: 0,
-        begin: InitialState::checkpoint(Vec::new()),
+        checksum: 0,
+        initial_state: InitialState::checkpoint(Vec::new()),
     };
-    let mut writer = RingWriter::open(directory.path(), SIZE, head, (Arc::default(), Arc::default())).unwrap();
+    let mut writer = RingWriter::open(directory.path(), RING_BYTES, head, (Arc::default(), Arc::default())).unwrap();
     let full = OpenOptions::new().write(true).open("/dev/full").unwrap();
     writer.writer = writer.writer.with_sink(RecordingFile::new(full, None).unwrap());
 
     let (command_tx, command_rx) = mpsc::sync_channel(QUEUE_CAPACITY);
     let queued = Arc::new(AtomicUsize::new(0));
-    recorder.queued = queued.clone();
+    recorder.queued_commands = queued.clone();
     let thread = std::thread::spawn(move || writer.run(command_rx, &queued));
     recorder.commands = command_tx;
 

@@ -7,10 +7,10 @@ use super::StoredState;
 use crate::os::spare::PADDING;
 
 /// The smallest unit that a disk writes atomically, in bytes.
-const SECTOR: usize = 512;
+const SECTOR_BYTES: usize = 512;
 /// The separator that follows the CRC, instead of a blank, if a line was appended in the same write as the line before
 /// it.
-const SAME_WRITE: char = '+';
+const SAME_WRITE_SEPARATOR: char = '+';
 
 /// Returns the parts of a state file before and after its padding.
 pub(super) fn encode_state(generation: u64, text: &str) -> (Vec<u8>, Vec<u8>) {
@@ -27,7 +27,7 @@ pub(super) fn encode_append(lines: &[String]) -> Vec<u8> {
     lines
         .iter()
         .enumerate()
-        .flat_map(|(index, text)| encode_line(text, if index == 0 { ' ' } else { SAME_WRITE }))
+        .flat_map(|(index, text)| encode_line(text, if index == 0 { ' ' } else { SAME_WRITE_SEPARATOR }))
         .collect()
 }
 
@@ -107,12 +107,15 @@ pub(super) fn parse_log(bytes: &[u8], generation: u64, stored: &mut StoredState)
 /// later write proves that the invalid line was durable once.
 fn is_damaged(remaining: &[u8]) -> bool {
     let is_unwritten = |sector: &[u8]| sector.iter().all(|byte| *byte == PADDING);
-    let gap =
-        if remaining.starts_with(&[PADDING]) { Some(0) } else { remaining.windows(SECTOR).position(is_unwritten) };
+    let gap = if remaining.starts_with(&[PADDING]) {
+        Some(0)
+    } else {
+        remaining.windows(SECTOR_BYTES).position(is_unwritten)
+    };
 
     let line_starts = remaining.iter().enumerate().filter(|(_, byte)| **byte == b'\n').map(|(at, _)| at + 1);
     let mut valid = line_starts.filter(|start| parse_line(&remaining[*start..]).is_some());
-    valid.any(|start| gap.is_none_or(|gap| start < gap) || char::from(remaining[start + 8]) != SAME_WRITE)
+    valid.any(|start| gap.is_none_or(|gap| start < gap) || char::from(remaining[start + 8]) != SAME_WRITE_SEPARATOR)
 }
 
 fn encode_line(text: &str, separator: char) -> Vec<u8> {

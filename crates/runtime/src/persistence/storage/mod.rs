@@ -30,9 +30,9 @@ pub(crate) use encryption::apply_wire_version;
 pub(crate) use restart::set_stopping;
 pub(crate) use worker::spawn_storage_thread;
 
-const STATE: &str = "state";
-const LOG: &str = "log";
-const SPARE: &str = "spare";
+const STATE_FILE: &str = "state";
+const LOG_FILE: &str = "log";
+const SPARE_FILE: &str = "spare";
 /// The space that is reserved for each of the three files, unless the state is large or the file system is tiny. The state file
 /// grows with the replicated log, which is cut at 1,000 entries of typically less than 1 KiB, or twice that when encrypted.
 const RESERVE_BYTES: u64 = 2 << 20;
@@ -43,7 +43,7 @@ const MAX_DAMAGED_COPIES: u32 = 8;
 
 /// Returns the time since the log was last written, by the wall clock. Must be called before the storage is opened.
 pub(crate) fn last_write_age(directory: &Path) -> Option<Duration> {
-    std::fs::metadata(directory.join(LOG)).ok()?.modified().ok()?.elapsed().ok()
+    std::fs::metadata(directory.join(LOG_FILE)).ok()?.modified().ok()?.elapsed().ok()
 }
 
 /// How long to wait for the lock. A daemon that is shutting down exits within this time after it has reported its stop.
@@ -86,16 +86,17 @@ pub enum StorageError {
 #[derive(Debug)]
 pub struct Storage {
     directory: PathBuf,
-    /// The log, and the offset of its padding; `None` until this generation has one.
+    /// The open log file, and the offset at which its padding begins. `None` until a log has been written for the
+    /// current generation of the state file.
     log: Option<(File, u64)>,
     generation: u64,
     /// The size in bytes of the largest content that this daemon has written, or tried to write, to either file.
-    largest: u64,
+    largest_content_bytes: u64,
     /// True if both files are entirely encrypted, false if they are entirely plain text; `None` until they have been
     /// checked.
-    sealed: Option<bool>,
+    is_encrypted: Option<bool>,
     /// The error of the first failed write. Nothing is written after it, because the contents of the disk are unknown.
-    failed: Option<WriteError>,
+    write_error: Option<WriteError>,
     _lock: nix::fcntl::Flock<File>,
 }
 
@@ -111,26 +112,37 @@ impl Storage {
         };
 
         std::fs::create_dir_all(directory).map_err(io_error(directory))?;
-        let lock = lock(directory)?;
+        let lock = lock_directory(directory)?;
         let (stored, generation, valid_len) = match read_stored(directory)? {
             Ok(contents) => contents,
             Err(damage) => {
-                let aside = set_aside(directory).map_err(io_error(directory))?;
+                let aside = move_damaged_files(directory).map_err(io_error(directory))?;
                 let damage = format!("{damage}; the files were moved to {}", aside.display());
                 (StoredState { damage: Some(damage), ..StoredState::default() }, 0, 0)
             }
         };
 
-        let path = directory.join(LOG);
+        let path = directory.join(LOG_FILE);
         let log = (valid_len > 0)
             .then(|| reopen_log(&path, valid_len as u64, stored.torn))
             .transpose()
             .map_err(io_error(&path))?;
         sync_directory(directory).map_err(io_error(directory))?;
 
-        let largest = stored.state.as_ref().map_or(0, String::len).max(valid_len) as u64;
+        let largest_content_bytes = stored.state.as_ref().map_or(0, String::len).max(valid_len) as u64;
         let directory = directory.to_owned();
-        Ok((Storage { directory, log, generation, largest, sealed: None, failed: None, _lock: lock }, stored))
+        Ok((
+            Storage {
+                directory,
+                log,
+                generation,
+                largest_content_bytes,
+                is_encrypted: None,
+                write_error: None,
+                _lock: lock,
+            },
+            stored,
+        ))
     }
 
     /// Durably writes `state`, which empties the log, and then appends the lines of `log`.
@@ -139,39 +151,39 @@ impl Storage {
     /// After one failure every further call fails, because the contents of a disk that has
     /// lost a write are unknown. When the disk accepts writes again, the whole daemon restarts.
     pub fn persist(&mut self, state: Option<&str>, log: &[String]) -> Result<(), WriteError> {
-        if let Some(error) = &self.failed {
+        if let Some(error) = &self.write_error {
             return Err(error.clone());
         }
-        self.write(state, log).map_err(|error| self.fail(error))
+        self.write(state, log).map_err(|error| self.record_failure(error))
     }
 
     /// Refuses all further writes, and returns the error that they will report.
-    fn fail(&mut self, cause: io::Error) -> WriteError {
+    fn record_failure(&mut self, cause: io::Error) -> WriteError {
         let error = WriteError { directory: self.directory.display().to_string(), cause: cause.into() };
-        self.failed.insert(error).clone()
+        self.write_error.insert(error).clone()
     }
 
     /// Reserves space for later writes, as far as it is available.
     ///
     /// # Errors
     /// There is not enough space for one more failover, or a file cannot be opened for writing.
-    fn reserve(&self) -> io::Result<()> {
-        let mut files = vec![spare::open(&self.directory.join(SPARE))?];
-        for name in [STATE, LOG] {
+    fn reserve_space(&self) -> io::Result<()> {
+        let mut files = vec![spare::open(&self.directory.join(SPARE_FILE))?];
+        for name in [STATE_FILE, LOG_FILE] {
             match OpenOptions::new().write(true).open(self.directory.join(name)) {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 file => files.push(file?),
             }
         }
 
-        let required = self.largest + self.largest / 2 + FAILOVER_BYTES;
-        files.iter().try_for_each(|file| spare::reserve(file, required))?;
+        let required = self.largest_content_bytes + self.largest_content_bytes / 2 + FAILOVER_BYTES;
+        files.iter().try_for_each(|file| spare::reserve_space(file, required))?;
 
         let space = nix::sys::statvfs::statvfs(&self.directory)?;
         let limit = space.blocks().saturating_mul(space.fragment_size()) / 8;
-        let wanted = RESERVE_BYTES.max(4 * self.largest).next_power_of_two().min(limit);
+        let preferred_bytes = RESERVE_BYTES.max(4 * self.largest_content_bytes).next_power_of_two().min(limit);
         // A failure is ignored: the required space is reserved, and the next call tries again.
-        let _ = files.iter().try_for_each(|file| spare::reserve(file, wanted));
+        let _ = files.iter().try_for_each(|file| spare::reserve_space(file, preferred_bytes));
         Ok(())
     }
 
@@ -181,12 +193,12 @@ impl Storage {
         sync_directory(&self.directory)?;
         access(&self.directory, AccessFlags::W_OK)?;
 
-        self.reserve()?;
+        self.reserve_space()?;
         if encryption::is_encryption_required() == Some(true) {
             vault::load_or_create_key(&self.directory)?;
         }
 
-        let mut spare = spare::open(&self.directory.join(SPARE))?;
+        let mut spare = spare::open(&self.directory.join(SPARE_FILE))?;
         spare.write_all(&[spare::PADDING; 512])?;
         spare.sync_all()
     }
@@ -195,10 +207,10 @@ impl Storage {
     /// requirement has changed.
     fn write(&mut self, state: Option<&str>, log: &[String]) -> io::Result<()> {
         let must_encrypt = encryption::is_encryption_required();
-        if let Some(sealed) = must_encrypt.filter(|_| must_encrypt != self.sealed) {
-            self.convert(sealed)?;
+        if let Some(sealed) = must_encrypt.filter(|_| must_encrypt != self.is_encrypted) {
+            self.convert_encryption(sealed)?;
         }
-        self.sealed = must_encrypt;
+        self.is_encrypted = must_encrypt;
 
         if must_encrypt != Some(true) {
             return self.write_raw(state, log);
@@ -218,7 +230,7 @@ impl Storage {
         let Some((log, end)) = &mut self.log else { return self.replace_log(lines) };
         if !lines.is_empty() {
             let bytes = format::encode_append(lines);
-            self.largest = self.largest.max(*end + bytes.len() as u64);
+            self.largest_content_bytes = self.largest_content_bytes.max(*end + bytes.len() as u64);
             log.write_all_at(&bytes, *end)?;
             log.sync_data()?;
             *end += bytes.len() as u64;
@@ -228,22 +240,22 @@ impl Storage {
 
     fn replace_state(&mut self, generation: u64, state: &str) -> io::Result<()> {
         let (head, body) = format::encode_state(generation, state);
-        self.replace(STATE, &head, &body).map(drop)
+        self.replace_file(STATE_FILE, &head, &body).map(drop)
     }
 
     fn replace_log(&mut self, lines: &[String]) -> io::Result<()> {
         let bytes = format::encode_log(self.generation, lines);
-        self.log = Some((self.replace(LOG, &bytes, &[])?, bytes.len() as u64));
+        self.log = Some((self.replace_file(LOG_FILE, &bytes, &[])?, bytes.len() as u64));
         Ok(())
     }
 
     /// Replaces a file atomically and durably, and returns it.
-    fn replace(&mut self, name: &str, head: &[u8], tail: &[u8]) -> io::Result<File> {
-        self.largest = self.largest.max((head.len() + tail.len()) as u64);
-        let path = self.directory.join(SPARE);
-        let file = spare::fill(&path, head, tail)?;
+    fn replace_file(&mut self, name: &str, head: &[u8], tail: &[u8]) -> io::Result<File> {
+        self.largest_content_bytes = self.largest_content_bytes.max((head.len() + tail.len()) as u64);
+        let path = self.directory.join(SPARE_FILE);
+        let file = spare::overwrite_padded(&path, head, tail)?;
         file.sync_data()?;
-        spare::swap(&path, &self.directory.join(name))?;
+        spare::swap_with_target(&path, &self.directory.join(name))?;
         sync_directory(&self.directory)?;
         Ok(file)
     }
@@ -273,14 +285,14 @@ fn read_stored(directory: &Path) -> Result<anyhow::Result<(StoredState, u64, usi
         let bytes = read_if_exists(&path);
         bytes.map_err(|error| StorageError::Io { path: path.display().to_string(), error })
     };
-    let (state, log) = (read_file(STATE)?, read_file(LOG)?.unwrap_or_default());
+    let (state, log) = (read_file(STATE_FILE)?, read_file(LOG_FILE)?.unwrap_or_default());
     let damaged = |name, detail: Damage| anyhow!("{} is damaged ({detail})", directory.join(name).display());
 
     let (mut stored, mut generation) = (StoredState::default(), 0);
     if let Some(state) = state {
         match parse_state(state) {
             Ok((number, text)) => (generation, stored.state) = (number, Some(text)),
-            Err(detail) => return Ok(Err(damaged(STATE, detail))),
+            Err(detail) => return Ok(Err(damaged(STATE_FILE, detail))),
         }
     }
     let valid_len = parse_log(&log, generation, &mut stored);
@@ -292,19 +304,19 @@ fn read_stored(directory: &Path) -> Result<anyhow::Result<(StoredState, u64, usi
         return Ok(Err(damaged("key", Damage::WrongKey)));
     };
     (stored.state, stored.log) = (state.flatten(), log);
-    Ok(valid_len.map(|valid_len| (stored, generation, valid_len)).map_err(|detail| damaged(LOG, detail)))
+    Ok(valid_len.map(|valid_len| (stored, generation, valid_len)).map_err(|detail| damaged(LOG_FILE, detail)))
 }
 
-/// Moves both files unchanged into a new subdirectory. A crash in between leaves only the log, whose state is then
-/// missing, so the next start sets the log aside too.
-fn set_aside(directory: &Path) -> io::Result<PathBuf> {
+/// Moves the damaged state and log files unchanged into a new subdirectory. A crash between the two moves leaves a log
+/// without its state, so the next start moves the log away too.
+fn move_damaged_files(directory: &Path) -> io::Result<PathBuf> {
     let candidate = |number| directory.join(format!("damaged-{number}"));
     // Overwrite the last copy, so that a disk that damages the files every day does not fill up with them.
     let number = (1..MAX_DAMAGED_COPIES).find(|number| !candidate(*number).exists()).unwrap_or(MAX_DAMAGED_COPIES);
     let aside = candidate(number);
     std::fs::create_dir_all(&aside)?;
 
-    for name in [STATE, LOG] {
+    for name in [STATE_FILE, LOG_FILE] {
         match std::fs::rename(directory.join(name), aside.join(name)) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             _ => {}
@@ -314,7 +326,7 @@ fn set_aside(directory: &Path) -> io::Result<PathBuf> {
     Ok(aside)
 }
 
-fn lock(directory: &Path) -> Result<nix::fcntl::Flock<File>, StorageError> {
+fn lock_directory(directory: &Path) -> Result<nix::fcntl::Flock<File>, StorageError> {
     let path = directory.join("lock");
     let display_path = path.display().to_string();
     let mut file = OpenOptions::new()

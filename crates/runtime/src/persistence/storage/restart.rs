@@ -16,7 +16,7 @@ pub(crate) fn set_stopping() {
 /// Replaces this process with a new instance of the same program, because after a lost write the state in memory
 /// differs from the state on disk (R-LEDGER-3). Services keep running, as when the daemon is killed and restarted at
 /// once (R-LEAVE-2). Returns only if the daemon is stopping or the restart fails.
-pub(super) fn restart() {
+pub(super) fn restart_daemon() {
     if IS_STOPPING.load(Ordering::Relaxed) {
         return;
     }

@@ -33,7 +33,7 @@ fn write_valid_state(directory: &Path) {
 fn r_ledger_3_a_torn_last_line_is_left_out() {
     let directory = tempfile::tempdir().unwrap();
     write_valid_state(directory.path());
-    let path = directory.path().join(LOG);
+    let path = directory.path().join(LOG_FILE);
     let before = std::fs::read(&path).unwrap().trim_ascii_end().to_vec();
     let second = [&before[..], b"\n", &format::encode_append(&lines(&["second"]))].concat();
 
@@ -46,7 +46,7 @@ fn r_ledger_3_a_torn_last_line_is_left_out() {
 
 /// Harm: both nodes lose power during a write whose sectors reach the disk out of order, and both discard their state.
 #[test]
-fn r_ledger_3_any_sectors_of_the_last_write_may_be_missing_but_none_of_an_earlier_one() {
+fn r_ledger_3_missing_sectors_are_tolerated_only_in_the_last_write() {
     let batch: Vec<String> = (0..8).map(|number| number.to_string().repeat(200)).collect();
     for (missing, has_later_write) in (1..16).flat_map(|mask| [(mask, false), (mask, true)]) {
         let directory = tempfile::tempdir().unwrap();
@@ -61,10 +61,10 @@ fn r_ledger_3_any_sectors_of_the_last_write_may_be_missing_but_none_of_an_earlie
         }
         drop(storage);
 
-        let mut bytes = std::fs::read(directory.path().join(LOG)).unwrap();
+        let mut bytes = std::fs::read(directory.path().join(LOG_FILE)).unwrap();
         let is_in_missing_sector = |offset: &usize| (missing >> (offset / 512)) & 1 == 1;
         (start..end).filter(is_in_missing_sector).for_each(|offset| bytes[offset] = spare::PADDING);
-        std::fs::write(directory.path().join(LOG), bytes).unwrap();
+        std::fs::write(directory.path().join(LOG_FILE), bytes).unwrap();
 
         let (mut storage, stored) = Storage::open(directory.path()).unwrap();
         assert_eq!(stored.damage.is_some(), has_later_write, "{missing:b}");
@@ -83,7 +83,7 @@ fn r_ledger_3_any_sectors_of_the_last_write_may_be_missing_but_none_of_an_earlie
 fn writes_tests_and_restarts_stay_within_the_reserved_files() {
     let directory = tempfile::tempdir().unwrap();
     let allocated = || {
-        let files = [STATE, LOG, SPARE].map(|name| directory.path().join(name).metadata().unwrap());
+        let files = [STATE_FILE, LOG_FILE, SPARE_FILE].map(|name| directory.path().join(name).metadata().unwrap());
         std::collections::BTreeMap::from(
             files.map(|metadata| (metadata.ino(), metadata.blocks() * 512 / RESERVE_BYTES)),
         )
@@ -112,11 +112,15 @@ fn writes_tests_and_restarts_stay_within_the_reserved_files() {
 fn r_ledger_3_damaged_files_are_set_aside_unchanged_and_the_node_starts_without_state() {
     type Damage = fn(&Path);
     let damages: [(&str, Damage, &str); 5] = [
-        ("state", |directory| append(&directory.join(STATE), b"x"), "its checksum does not match"),
-        ("state", |directory| std::fs::write(directory.join(STATE), [0xff, 0xfe, b'\n']).unwrap(), "it is not text"),
-        ("state", |directory| std::fs::write(directory.join(STATE), "").unwrap(), "it has no first line"),
-        ("log", |directory| flip_bit(&directory.join(LOG)), "line 2 does not match its checksum"),
-        ("log", |directory| std::fs::remove_file(directory.join(STATE)).unwrap(), "an old copy"),
+        ("state", |directory| append(&directory.join(STATE_FILE), b"x"), "its checksum does not match"),
+        (
+            "state",
+            |directory| std::fs::write(directory.join(STATE_FILE), [0xff, 0xfe, b'\n']).unwrap(),
+            "it is not text",
+        ),
+        ("state", |directory| std::fs::write(directory.join(STATE_FILE), "").unwrap(), "it has no first line"),
+        ("log", |directory| flip_bit(&directory.join(LOG_FILE)), "line 2 does not match its checksum"),
+        ("log", |directory| std::fs::remove_file(directory.join(STATE_FILE)).unwrap(), "an old copy"),
     ];
     for (name, damage, expected) in damages {
         let directory = tempfile::tempdir().unwrap();
@@ -126,14 +130,14 @@ fn r_ledger_3_damaged_files_are_set_aside_unchanged_and_the_node_starts_without_
         drop(storage);
 
         damage(directory.path());
-        let damaged_files = [STATE, LOG].map(|name| std::fs::read(directory.path().join(name)).ok());
+        let damaged_files = [STATE_FILE, LOG_FILE].map(|name| std::fs::read(directory.path().join(name)).ok());
 
         let (mut storage, stored) = Storage::open(directory.path()).unwrap();
         let message = stored.damage.clone().unwrap();
         assert!(message.contains(name) && message.contains(expected) && message.contains("damaged-1"), "{message}");
         assert_eq!(stored, StoredState { damage: Some(message), ..StoredState::default() });
         let aside = directory.path().join("damaged-1");
-        assert_eq!([STATE, LOG].map(|name| std::fs::read(aside.join(name)).ok()), damaged_files);
+        assert_eq!([STATE_FILE, LOG_FILE].map(|name| std::fs::read(aside.join(name)).ok()), damaged_files);
 
         storage.persist(Some("anew"), &lines(&["third"])).unwrap();
         drop(storage);
@@ -147,7 +151,7 @@ fn repeated_damage_does_not_fill_the_disk_with_copies() {
     let directory = tempfile::tempdir().unwrap();
     for _ in 0..MAX_DAMAGED_COPIES + 3 {
         write_valid_state(directory.path());
-        append(&directory.path().join(STATE), b"x");
+        append(&directory.path().join(STATE_FILE), b"x");
         assert!(Storage::open(directory.path()).unwrap().1.damage.is_some());
     }
     let names = std::fs::read_dir(directory.path()).unwrap().map(|entry| entry.unwrap().file_name());
@@ -176,7 +180,7 @@ fn a_password_in_a_name_encrypts_all_files_and_earlier_entries_stay_readable() {
     storage.write_raw(Some("old"), &lines(&["before"])).unwrap();
     secrets::collect_names(["db::--password=concealed"]);
     storage.persist(None, &lines(&["db::--password=concealed"])).unwrap();
-    for name in [STATE, LOG, SPARE] {
+    for name in [STATE_FILE, LOG_FILE, SPARE_FILE] {
         let written = std::fs::read_to_string(directory.path().join(name)).unwrap();
         assert!(!written.contains("concealed") && !written.contains("before"), "{name}");
     }
@@ -198,10 +202,10 @@ fn a_log_of_an_older_state_is_not_replayed() {
     let directory = tempfile::tempdir().unwrap();
     let (mut storage, _) = Storage::open(directory.path()).unwrap();
     storage.persist(Some("s"), &lines(&["old"])).unwrap();
-    let log = std::fs::read(directory.path().join(LOG)).unwrap();
+    let log = std::fs::read(directory.path().join(LOG_FILE)).unwrap();
     storage.persist(Some("t"), &[]).unwrap();
     drop(storage);
-    std::fs::write(directory.path().join(LOG), log).unwrap();
+    std::fs::write(directory.path().join(LOG_FILE), log).unwrap();
     let (_, stored) = Storage::open(directory.path()).unwrap();
     assert_eq!((stored.state.as_deref(), stored.log), (Some("t"), Vec::new()));
 }

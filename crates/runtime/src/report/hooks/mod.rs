@@ -1,23 +1,25 @@
-//! Calls the programs of `notify::`, one at a time and in the order of the changes, until each has accepted the true state.
+//! Calls the hook programs of `notify::`, one at a time and in the order of the state changes, until each hook has
+//! received the current state of its group.
 //!
-//! A state counts as delivered only when its call has succeeded. A call that has failed, or whose daemon has died, is repeated.
-//! A hook that has left the configuration is *retired*: it gets a last call, `STOP`, once its group is not running on this node.
+//! A state counts as delivered only when its call has succeeded. A call is repeated if it fails, or if the daemon dies
+//! during it. A hook that was removed from the configuration is called *retired*. It gets a last call, `STOP`, once its
+//! group is not running on this node.
 
 mod store;
 
 use crate::messages::LoopSender;
 use crate::os::clock;
-use hearth_agents::process::Leader;
+use hearth_agents::process::GroupLeader;
 use hearth_agents::script::Scripts;
 use hearth_config::Config;
-use hearth_controller::{HookState, Input, Notification};
+use hearth_controller::{HookNotification, HookState, Input};
 use hearth_duties::hooks::{HookChange, HookEntry, HookTable};
 use hearth_types::{ResourceId, Timestamp};
 use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::path::Path;
 use std::time::Duration;
-use store::{Call, Store};
+use store::{HookStore, RunningCall};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
@@ -26,14 +28,14 @@ const MAX_QUEUED_CHANGES: usize = 4096;
 /// How long the daemon waits for the last calls when it exits.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The environment of the calls.
-type Environment = Vec<(OsString, OsString)>;
-/// A change, and the new environment if the files were reloaded.
-type Message = (HookChange, Option<Environment>);
+/// The environment variables with which hook programs are called.
+type HookEnvironment = Vec<(OsString, OsString)>;
+/// A change for the hook worker, with the new environment if the configuration was reloaded.
+type HookMessage = (HookChange, Option<HookEnvironment>);
 
 /// The handle of the task that calls the hooks.
 pub(crate) struct Hooks {
-    changes: mpsc::UnboundedSender<Message>,
+    changes: mpsc::UnboundedSender<HookMessage>,
     worker: JoinHandle<()>,
 }
 
@@ -45,57 +47,60 @@ impl Hooks {
         scripts: &Scripts,
         to_loop: LoopSender,
     ) -> Hooks {
-        let (store, table, call) = Store::open(dirs, HookEntry::from_config(config));
+        let (store, table, call) = HookStore::open(dirs, HookEntry::from_config(config));
         let (changes, received) = mpsc::unbounded_channel();
-        let worker = Worker { table, store, environment: environment(scripts), to_loop };
+        let worker = HookWorker { table, store, environment: hook_environment(scripts), to_loop };
         Hooks { changes, worker: tokio::spawn(worker.run(call, received)) }
     }
 
-    /// Uses the hooks of reloaded files. Must be called before the controller gets those files.
+    /// Switches to the hooks of a reloaded configuration. Must be called before the controller receives that
+    /// configuration.
     pub(crate) fn reconfigure(&self, config: &Config, scripts: &Scripts) {
-        self.send(HookChange::Configured(HookEntry::from_config(config)), Some(environment(scripts)));
+        self.send(HookChange::Configured(HookEntry::from_config(config)), Some(hook_environment(scripts)));
     }
 
-    pub(crate) fn notify(&self, change: Notification) {
+    pub(crate) fn notify(&self, change: HookNotification) {
         self.send(HookChange::State(change), None);
     }
 
-    /// Handles [`hearth_controller::Output::MembersStopped`].
+    /// Records that the resources `members` have stopped on this node, as [`hearth_controller::Output::MembersStopped`]
+    /// reports.
     pub(crate) fn on_members_stopped(&self, members: BTreeSet<ResourceId>) {
         self.send(HookChange::Stopped(members), None);
     }
 
-    /// Waits for the last calls.
-    pub(crate) async fn finish(self) {
+    /// Waits at shutdown until the remaining hook calls have finished, at most for [`SHUTDOWN_TIMEOUT`].
+    pub(crate) async fn wait_for_last_calls(self) {
         drop(self.changes);
         if tokio::time::timeout(SHUTDOWN_TIMEOUT, self.worker).await.is_err() {
             tracing::warn!("hearthd is exiting before all programs of notify:: have been called");
         }
     }
 
-    fn send(&self, change: HookChange, environment: Option<Environment>) {
-        // The worker ends only after the sender has been dropped.
+    fn send(&self, change: HookChange, environment: Option<HookEnvironment>) {
+        // The send cannot fail, because the worker exits only after the sender has been dropped.
         let _ = self.changes.send((change, environment));
     }
 }
 
-fn environment(scripts: &Scripts) -> Environment {
+fn hook_environment(scripts: &Scripts) -> HookEnvironment {
     scripts.base_environment().into_iter().map(|(name, value)| (name.into(), value)).collect()
 }
 
-struct Worker {
+struct HookWorker {
     table: HookTable,
-    store: Store,
-    environment: Environment,
+    store: HookStore,
+    environment: HookEnvironment,
     to_loop: LoopSender,
 }
 
-impl Worker {
-    async fn run(mut self, inherited: Option<Call>, mut changes: mpsc::UnboundedReceiver<Message>) {
-        self.watch_retired();
-        if let Some(Call { pid, started, deadline }) = inherited {
-            // Otherwise the old call could end after the next one, and leave its outdated state behind.
-            Leader { pid, started }.wait_or_terminate(deadline.since(clock::now())).await;
+impl HookWorker {
+    async fn run(mut self, inherited: Option<RunningCall>, mut changes: mpsc::UnboundedReceiver<HookMessage>) {
+        self.watch_groups_of_removed_hooks();
+        if let Some(RunningCall { pid, started: start_time, deadline }) = inherited {
+            // Wait for the call that the previous daemon left running. Otherwise it could finish after the next call,
+            // and leave its outdated state in effect.
+            GroupLeader { pid, start_time }.wait_or_terminate(deadline.since(clock::now())).await;
         }
         self.store.save(&self.table, None);
 
@@ -104,55 +109,58 @@ impl Worker {
                 biased;
                 change = changes.recv() => change,
                 () = sleep_until(self.table.next_retry_at()) => {
-                    self.make_due_calls().await;
+                    self.call_due_hooks().await;
                     continue;
                 }
             };
             let Some(change) = change else { break };
-            self.apply(change);
+            self.apply_change(change);
 
             // A daemon that is exiting has time only for the final states.
             let is_outdated = changes.len() > if changes.is_closed() { 0 } else { MAX_QUEUED_CHANGES };
             if !is_outdated {
-                self.make_due_calls().await;
+                self.call_due_hooks().await;
             }
         }
         self.store.close().await;
     }
 
-    fn apply(&mut self, (change, environment): Message) {
-        // An adoption causes no call, so the table would not be saved otherwise.
+    fn apply_change(&mut self, (change, environment): HookMessage) {
+        // Save the table explicitly after an adoption. An adoption causes no hook call, which is what normally saves
+        // it.
         let is_adoption = matches!(&change, HookChange::State(change) if change.is_adopted);
-        self.table.apply(change);
+        self.table.apply_change(change);
         if is_adoption || environment.is_some() {
             self.store.save(&self.table, None);
         }
         if let Some(environment) = environment {
             self.environment = environment;
-            self.watch_retired();
+            self.watch_groups_of_removed_hooks();
         }
     }
 
-    fn watch_retired(&self) {
-        self.table.retired_members().for_each(|members| self.to_loop.send_input(Input::WatchMembers(members.clone())));
+    fn watch_groups_of_removed_hooks(&self) {
+        self.table
+            .members_of_removed_hooks()
+            .for_each(|members| self.to_loop.send_input(Input::WatchMembers(members.clone())));
     }
 
-    async fn make_due_calls(&mut self) {
+    async fn call_due_hooks(&mut self) {
         while let Some((index, state)) = self.table.next_call(clock::now()) {
             let entry = self.table.begin_call(index);
             self.store.save(&self.table, None);
-            let result = self.call(&entry, state).await;
+            let result = self.call_hook(&entry, state).await;
             let retry_after = self.table.end_call(index, result.is_ok(), clock::now());
             self.store.save(&self.table, None);
             if let Err(error) = result {
-                self.report(&entry, state, &format!("{error:#}"), retry_after);
+                self.report_failure(&entry, state, &format!("{error:#}"), retry_after);
             }
         }
     }
 
-    async fn call(&mut self, entry: &HookEntry, state: HookState) -> anyhow::Result<String> {
+    async fn call_hook(&mut self, entry: &HookEntry, state: HookState) -> anyhow::Result<String> {
         let hook = &entry.hook;
-        if entry.is_retired && !Path::new(&hook.program).exists() {
+        if entry.is_removed && !Path::new(&hook.program).exists() {
             tracing::info!(
                 "the removed hook {} is not called for {} STOP: its program is gone",
                 hook.program,
@@ -165,18 +173,19 @@ impl Worker {
         let args = hook.args.iter().map(OsString::from).chain(standard_args).collect();
         let (program, environment) = (Path::new(&hook.program), self.environment.clone());
         let deadline = clock::now() + hook.timeout;
-        let mut save_call =
-            |Leader { pid, started }| self.store.save(&self.table, Some(Call { pid, started, deadline }));
+        let mut save_call = |GroupLeader { pid, start_time }| {
+            self.store.save(&self.table, Some(RunningCall { pid, started: start_time, deadline }))
+        };
         hearth_agents::process::run_program(program, args, environment, hook.timeout, &mut save_call).await
     }
 
-    fn report(&self, entry: &HookEntry, state: HookState, reason: &str, retry_after: Option<Duration>) {
+    fn report_failure(&self, entry: &HookEntry, state: HookState, reason: &str, retry_after: Option<Duration>) {
         let (program, reason) = (entry.hook.program.clone(), crate::secrets::mask_external(reason));
         let text = format!("The hook {program} failed for {} {}: {reason}.", entry.name, state.as_str());
         match retry_after {
             Some(delay) if entry.failures > 0 => tracing::warn!("{text} It will be called again in {delay:?}."),
             Some(_) => {
-                // The controller may have ended already.
+                // Also log a failed `STOP` directly, because the controller may already have halted.
                 if state == HookState::Stop {
                     tracing::error!("{text}");
                 }

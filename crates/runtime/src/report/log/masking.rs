@@ -7,10 +7,11 @@ use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Subscriber};
 use tracing_subscriber::layer::{Context, Layer};
 
-/// A log destination that never receives a secret. The journal's layer has no writer that could be wrapped instead.
-pub(super) struct Masking<L>(pub(super) L);
+/// A logging layer that masks secrets before it passes an event to the wrapped layer. It wraps the layer because the
+/// journal's layer has no writer that could be wrapped instead.
+pub(super) struct MaskingLayer<L>(pub(super) L);
 
-impl<S: Subscriber, L: Layer<S>> Layer<S> for Masking<L> {
+impl<S: Subscriber, L: Layer<S>> Layer<S> for MaskingLayer<L> {
     fn on_event(&self, event: &Event<'_>, context: Context<'_, S>) {
         let metadata = event.metadata();
         let mut fields = MaskedFields { values: metadata.fields().iter().map(|_| None).collect(), has_secret: false };

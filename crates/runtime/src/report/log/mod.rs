@@ -5,7 +5,7 @@ mod masking;
 use anyhow::Context;
 use hearth_config::Logging;
 use hearth_controller::{Event, Severity};
-use masking::Masking;
+use masking::MaskingLayer;
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
@@ -21,7 +21,7 @@ use tracing_subscriber::util::SubscriberInitExt;
 
 /// The maximum number of lines per second. Further lines are counted, and the count is logged in one line.
 const MAX_LINES_PER_SECOND: u32 = 200;
-const WINDOW: Duration = Duration::from_secs(1);
+const RATE_LIMIT_WINDOW: Duration = Duration::from_secs(1);
 
 /// Writes to standard error, with secrets masked. Unlike `eprint!`, it does not panic if that is a file on a full disk.
 pub fn print_error(text: &str) {
@@ -108,7 +108,7 @@ impl Log {
                 (logs_all_levels || log.is_enabled(line.level())) && target.file().is_some()
             });
             layers.push(
-                Masking(tracing_subscriber::fmt::layer().with_ansi(false).with_target(false).with_writer(writer))
+                MaskingLayer(tracing_subscriber::fmt::layer().with_ansi(false).with_target(false).with_writer(writer))
                     .with_filter(filter.with_max_level_hint(LevelFilter::DEBUG))
                     .boxed(),
             );
@@ -121,10 +121,10 @@ impl Log {
         let journal = std::env::var_os("JOURNAL_STREAM").and_then(|_| tracing_journald::layer().ok());
         match journal {
             Some(journal) => {
-                layers.push(Masking(journal.with_syslog_identifier("hearthd".into())).with_filter(filter).boxed())
+                layers.push(MaskingLayer(journal.with_syslog_identifier("hearthd".into())).with_filter(filter).boxed())
             }
             None => layers.push(
-                Masking(
+                MaskingLayer(
                     tracing_subscriber::fmt::layer().with_target(false).with_ansi(false).with_writer(std::io::stderr),
                 )
                 .with_filter(filter)
@@ -167,7 +167,7 @@ struct RateLimit {
 impl RateLimit {
     /// Counts a line, and returns true if it may be written. Errors are never suppressed, because operators search for
     /// them afterwards.
-    fn admit(&mut self, severity: Severity) -> bool {
+    fn admit_line(&mut self, severity: Severity) -> bool {
         let is_admitted = self.written < MAX_LINES_PER_SECOND || severity == Severity::Error;
         self.written += u32::from(is_admitted);
         self.suppressed += u64::from(!is_admitted);
@@ -176,13 +176,13 @@ impl RateLimit {
 
     /// Returns the time at which suppressed lines must be reported, if there are any.
     fn report_due_at(&self) -> Option<Instant> {
-        (self.suppressed > 0).then(|| self.window_start + WINDOW)
+        (self.suppressed > 0).then(|| self.window_start + RATE_LIMIT_WINDOW)
     }
 
     /// Starts a new window if the current one has ended, and returns the number of lines that it suppressed. Otherwise
     /// returns 0.
     fn advance_window(&mut self, now: Instant) -> u64 {
-        if now < self.window_start + WINDOW {
+        if now < self.window_start + RATE_LIMIT_WINDOW {
             return 0;
         }
         (self.window_start, self.written) = (now, 0);
@@ -220,7 +220,7 @@ impl EventLog {
     /// Logs an event as one line, unless the rate limit has been reached.
     pub(crate) fn write(&mut self, event: &Event) {
         self.report_suppressed();
-        if !self.limit.admit(event.severity) {
+        if !self.limit.admit_line(event.severity) {
             return;
         }
 
@@ -249,17 +249,17 @@ mod tests {
     fn flood_is_limited_and_reported_and_hides_no_error() {
         let start = Instant::now();
         let mut limit = RateLimit { window_start: start, written: 0, suppressed: 0 };
-        let written = (0..10_000).filter(|_| limit.admit(Severity::Warning)).count();
+        let written = (0..10_000).filter(|_| limit.admit_line(Severity::Warning)).count();
         assert_eq!(written, MAX_LINES_PER_SECOND as usize);
-        assert!(limit.admit(Severity::Error));
+        assert!(limit.admit_line(Severity::Error));
         assert_eq!(
             limit.report_due_at(),
-            Some(start + WINDOW),
+            Some(start + RATE_LIMIT_WINDOW),
             "suppressed lines are reported even without a further event"
         );
-        assert_eq!(limit.advance_window(start + WINDOW / 2), 0);
-        assert_eq!(limit.advance_window(start + WINDOW), 10_000 - u64::from(MAX_LINES_PER_SECOND));
+        assert_eq!(limit.advance_window(start + RATE_LIMIT_WINDOW / 2), 0);
+        assert_eq!(limit.advance_window(start + RATE_LIMIT_WINDOW), 10_000 - u64::from(MAX_LINES_PER_SECOND));
         assert_eq!(limit.report_due_at(), None);
-        assert!(limit.admit(Severity::Debug));
+        assert!(limit.admit_line(Severity::Debug));
     }
 }

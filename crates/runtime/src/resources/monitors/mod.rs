@@ -6,7 +6,7 @@
 mod alarm;
 
 use crate::messages::LoopSender;
-use alarm::Alarm;
+use alarm::PreciseTimer;
 use hearth_agents::cancel::{Cancel, CancelHandle};
 use hearth_agents::runner::Agents;
 use hearth_controller::Input;
@@ -21,24 +21,24 @@ use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-/// How long the result of a recurring check can be reused for the operation that it triggers. No other operation has
-/// touched the resource in between.
-const RESULT_VALID_FOR: Duration = Duration::from_secs(1);
+/// How long the result of a recurring check stays valid. When a check finds a change, the controller requests the same
+/// check again. Within this time the result is reused, because no other operation has touched the resource in between.
+const RESULT_REUSE_WINDOW: Duration = Duration::from_secs(1);
 
 /// A shared handle to the recurring monitors of all resources.
 #[derive(Clone)]
-pub(crate) struct Monitors(Arc<Shared>);
+pub(crate) struct Monitors(Arc<MonitorsInner>);
 
-struct Shared {
+struct MonitorsInner {
     addresses: Arc<AddressAgent>,
     to_loop: LoopSender,
     started_at: Instant,
-    schedule: Mutex<Schedule>,
-    /// Notified when a check becomes due earlier than all others.
+    schedule: Mutex<MonitorSchedule>,
+    /// The notifier that wakes the monitor task when a check becomes due earlier than all others.
     rescheduled: Notify,
 }
 
-struct Schedule {
+struct MonitorSchedule {
     agents: Arc<Agents>,
     monitors: BTreeMap<ResourceId, Monitor>,
     queue: BTreeSet<(Instant, ResourceId)>,
@@ -47,9 +47,9 @@ struct Schedule {
 /// The recurring monitor of one resource.
 struct Monitor {
     request: OpRequest,
-    due: Instant,
+    due_at: Instant,
     /// The check that is in progress.
-    check: Option<(CancelHandle, JoinHandle<()>)>,
+    running_check: Option<(CancelHandle, JoinHandle<()>)>,
     /// The result that revealed a change, and its time. The monitor makes no further checks after it.
     changed_result: Option<(Instant, OpResult)>,
 }
@@ -59,11 +59,11 @@ struct Monitor {
 pub(crate) struct InterruptedMonitor(Option<Monitor>);
 
 impl InterruptedMonitor {
-    /// Cancels a check in progress, and waits for it to end. Returns the monitor's recent result if that answers
-    /// `request`.
+    /// Cancels a check in progress, and waits for it to finish. Returns the monitor's recent result if `request` asks
+    /// for the same check.
     pub(crate) async fn finish(self, request: &OpRequest) -> Option<OpResult> {
         let monitor = self.0?;
-        if let Some((handle, check)) = monitor.check {
+        if let Some((handle, check)) = monitor.running_check {
             handle.cancel();
             // This fails only if the check panicked, in which case it has ended too.
             let _ = check.await;
@@ -71,7 +71,7 @@ impl InterruptedMonitor {
 
         let (at, result) = monitor.changed_result?;
         let is_same_check = monitor.request.action == request.action && monitor.request.resource == request.resource;
-        (is_same_check && at.elapsed() < RESULT_VALID_FOR).then_some(OpResult { id: request.id, ..result })
+        (is_same_check && at.elapsed() < RESULT_REUSE_WINDOW).then_some(OpResult { id: request.id, ..result })
     }
 }
 
@@ -85,8 +85,8 @@ impl Monitors {
         addresses: Arc<AddressAgent>,
         to_loop: LoopSender,
     ) -> io::Result<Monitors> {
-        let schedule = Schedule { agents, monitors: BTreeMap::new(), queue: BTreeSet::new() };
-        let shared = Shared {
+        let schedule = MonitorSchedule { agents, monitors: BTreeMap::new(), queue: BTreeSet::new() };
+        let shared = MonitorsInner {
             addresses,
             to_loop,
             started_at: Instant::now(),
@@ -94,7 +94,7 @@ impl Monitors {
             rescheduled: Notify::new(),
         };
         let monitors = Monitors(Arc::new(shared));
-        tokio::spawn(monitors.clone().run(Alarm::new()?));
+        tokio::spawn(monitors.clone().run(PreciseTimer::new()?));
         Ok(monitors)
     }
 
@@ -103,7 +103,7 @@ impl Monitors {
         self.schedule().agents = agents;
     }
 
-    fn schedule(&self) -> MutexGuard<'_, Schedule> {
+    fn schedule(&self) -> MutexGuard<'_, MonitorSchedule> {
         self.0.schedule.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -112,7 +112,7 @@ impl Monitors {
         let mut schedule = self.schedule();
         let monitor = schedule.monitors.remove(resource);
         if let Some(monitor) = &monitor {
-            schedule.queue.remove(&(monitor.due, resource.clone()));
+            schedule.queue.remove(&(monitor.due_at, resource.clone()));
         }
         InterruptedMonitor(monitor)
     }
@@ -125,7 +125,7 @@ impl Monitors {
             .iter()
             .find(|(_, monitor)| monitor.request.id == operation)
             .map(|(id, _)| id.clone());
-        if let Some((handle, _)) = resource.and_then(|id| self.interrupt(&id).0?.check) {
+        if let Some((handle, _)) = resource.and_then(|id| self.interrupt(&id).0?.running_check) {
             handle.cancel();
         }
     }
@@ -142,18 +142,20 @@ impl Monitors {
         };
 
         let Some(period) = action.period(spec) else { return false };
-        let due = self.next_check_at(spec, period);
+        let due_at = self.next_check_at(spec, period);
         let timeout = spec.timeouts.monitor;
         let request = OpRequest { action, timeout, lifetime: None, not_after: None, ..finished.clone() };
 
         let mut schedule = self.schedule();
-        schedule.monitors.insert(spec.id.clone(), Monitor { request, due, check: None, changed_result: None });
-        self.enqueue(&mut schedule, due, &spec.id);
+        schedule
+            .monitors
+            .insert(spec.id.clone(), Monitor { request, due_at, running_check: None, changed_result: None });
+        self.enqueue_check(&mut schedule, due_at, &spec.id);
         true
     }
 
     /// Queues a check, and wakes the monitor task if the check is due before all others.
-    fn enqueue(&self, schedule: &mut Schedule, due: Instant, id: &ResourceId) {
+    fn enqueue_check(&self, schedule: &mut MonitorSchedule, due: Instant, id: &ResourceId) {
         let is_first = schedule.queue.first().is_none_or(|(at, _)| due < *at);
         schedule.queue.insert((due, id.clone()));
         if is_first {
@@ -175,12 +177,12 @@ impl Monitors {
         now + period / 2 + period / 128 * slot as u32
     }
 
-    async fn run(self, alarm: Alarm) {
+    async fn run(self, alarm: PreciseTimer) {
         loop {
             let next = self.schedule().queue.first().map(|(at, _)| *at);
             tokio::select! {
                 () = self.0.rescheduled.notified() => {}
-                () = alarm.wait(next.unwrap_or_else(Instant::now)), if next.is_some() => self.run_due_checks(),
+                () = alarm.wait_until(next.unwrap_or_else(Instant::now)), if next.is_some() => self.run_due_checks(),
             }
         }
     }
@@ -198,13 +200,13 @@ impl Monitors {
                 continue;
             }
 
-            let (handle, cancel) = Cancel::pair();
+            let (handle, cancel) = Cancel::with_handle();
             let (monitors, request) = (self.clone(), monitor.request.clone());
             let check = tokio::spawn(async move {
                 let result = agents.run(request, cancel).await;
                 monitors.on_result(&id, result);
             });
-            monitor.check = Some((handle, check));
+            monitor.running_check = Some((handle, check));
         }
 
         drop(schedule);
@@ -224,7 +226,7 @@ impl Monitors {
         let Some(monitor) = schedule.monitors.get_mut(id).filter(|monitor| monitor.request.id == result.id) else {
             return;
         };
-        monitor.check = None;
+        monitor.running_check = None;
 
         let spec = &monitor.request.resource;
         let has_changed = match monitor.request.action {
@@ -235,14 +237,14 @@ impl Monitors {
         if has_changed {
             monitor.changed_result = Some((Instant::now(), result));
             drop(schedule);
-            return self.0.to_loop.send_input(Input::ProcessEnded { resource: id.clone() });
+            return self.0.to_loop.send_input(Input::ProcessExited { resource: id.clone() });
         }
 
         let Some(period) = monitor.request.action.period(spec) else { return };
         let now = Instant::now();
-        monitor.due = if spec.address().is_some() { self.next_check_at(spec, period) } else { now + period };
-        let due = monitor.due;
-        self.enqueue(&mut schedule, due, id);
+        monitor.due_at = if spec.address().is_some() { self.next_check_at(spec, period) } else { now + period };
+        let due = monitor.due_at;
+        self.enqueue_check(&mut schedule, due, id);
     }
 }
 

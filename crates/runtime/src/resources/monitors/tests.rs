@@ -2,23 +2,23 @@
 //! every call.
 
 use super::*;
-use crate::messages::{LoopMessage, Mailbox, mailbox};
+use crate::messages::{LoopMessage, Mailbox, create_mailbox};
 use hearth_agents::script::Scripts;
 use hearth_types::{AgentClass, NodeName, OnStopFail, OpTimeouts, ResourceKind};
 use std::path::Path;
 use std::process::Command;
 
-/// The timeout for anything that must happen.
-const DEADLINE: Duration = Duration::from_secs(20);
+/// The time after which a test fails if an expected event has not happened.
+const TEST_TIMEOUT: Duration = Duration::from_secs(20);
 
-struct Fixture {
+struct MonitorFixture {
     directory: tempfile::TempDir,
     monitors: Monitors,
     mailbox: Mailbox,
 }
 
-impl Fixture {
-    fn new() -> Fixture {
+impl MonitorFixture {
+    fn new() -> MonitorFixture {
         let directory = tempfile::tempdir().unwrap();
         let (root, draft) = (directory.path().display(), directory.path().join("draft"));
         let status_check = format!("if [ -e {root}/runs ]; then echo running; else echo stopped; fi");
@@ -31,8 +31,8 @@ impl Fixture {
         let addresses = Arc::new(AddressAgent::new().unwrap());
         let scripts = Scripts::with_default_dirs(directory.path(), Path::new("/nowhere"), NodeName::new("a"));
         let agents = Arc::new(Agents::new(scripts, addresses.clone()));
-        let (to_loop, mailbox) = mailbox().unwrap();
-        Fixture { monitors: Monitors::start(agents, addresses, to_loop).unwrap(), directory, mailbox }
+        let (to_loop, mailbox) = create_mailbox().unwrap();
+        MonitorFixture { monitors: Monitors::start(agents, addresses, to_loop).unwrap(), directory, mailbox }
     }
 
     fn set_running(&self, is_running: bool) {
@@ -45,20 +45,22 @@ impl Fixture {
     }
 
     /// Lets the monitors run until `condition` holds.
-    async fn wait_until(&mut self, description: &str, mut condition: impl FnMut(&mut Fixture) -> bool) {
+    async fn wait_until(&mut self, description: &str, mut condition: impl FnMut(&mut MonitorFixture) -> bool) {
         let wait = async {
             while !condition(self) {
                 tokio::task::yield_now().await;
             }
         };
-        tokio::time::timeout(DEADLINE, wait).await.unwrap_or_else(|_| panic!("waited {DEADLINE:?} for: {description}"));
+        tokio::time::timeout(TEST_TIMEOUT, wait)
+            .await
+            .unwrap_or_else(|_| panic!("waited {TEST_TIMEOUT:?} for: {description}"));
     }
 
     /// Returns true if the next message to the core loop reports that the service has changed its state.
     fn is_change_reported(&mut self) -> bool {
         match self.mailbox.try_recv() {
             Some(LoopMessage::Input(input)) => {
-                matches!(*input, Input::ProcessEnded { resource } if resource.as_str() == "web")
+                matches!(*input, Input::ProcessExited { resource } if resource.as_str() == "web")
             }
             _ => false,
         }
@@ -72,11 +74,11 @@ fn request(id: u64, action: OpAction) -> OpRequest {
         agent: "web".into(),
         args: Vec::new(),
         kind: ResourceKind::Script,
-        owns: BTreeSet::new(),
+        exclusive_objects: BTreeSet::new(),
         timeouts: OpTimeouts::default(),
         monitor: Some(Duration::from_millis(20)),
         on_stop_fail: OnStopFail::Block,
-        wire_check: true,
+        probe_before_add: true,
     };
     let timeout = Duration::from_secs(10);
     OpRequest {
@@ -90,15 +92,15 @@ fn request(id: u64, action: OpAction) -> OpRequest {
     }
 }
 
-fn run(test: impl Future<Output = ()>) {
+fn run_async(test: impl Future<Output = ()>) {
     tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(test);
 }
 
 /// Harm: a service dies unnoticed; or hundreds of healthy services wake the core loop at every check.
 #[test]
-fn only_a_change_is_reported_and_its_result_is_reused() {
-    run(async {
-        let mut fixture = Fixture::new();
+fn only_state_changes_are_reported_and_the_monitor_result_is_reused() {
+    run_async(async {
+        let mut fixture = MonitorFixture::new();
         fixture.set_running(true);
         assert!(fixture.monitors.start_after(&request(1, OpAction::Start), &OpOutcome::Ok));
         fixture
@@ -109,7 +111,7 @@ fn only_a_change_is_reported_and_its_result_is_reused() {
             .await;
 
         fixture.set_running(false);
-        fixture.wait_until("the report that the service has ended", Fixture::is_change_reported).await;
+        fixture.wait_until("the report that the service has ended", MonitorFixture::is_change_reported).await;
         let calls_before = fixture.call_count();
 
         // The next monitor operation reuses the result that was just found.
@@ -124,21 +126,21 @@ fn only_a_change_is_reported_and_its_result_is_reused() {
 /// Harm: an operator manually starts a service that this node has stopped, and it runs on two nodes (R-TAKE-4).
 #[test]
 fn a_stopped_service_that_is_running_again_is_reported() {
-    run(async {
-        let mut fixture = Fixture::new();
+    run_async(async {
+        let mut fixture = MonitorFixture::new();
         assert!(fixture.monitors.start_after(&request(1, OpAction::Stop), &OpOutcome::Ok));
         fixture.wait_until("the first check", |fixture| fixture.call_count() > 0).await;
         assert!(!fixture.is_change_reported());
         fixture.set_running(true);
-        fixture.wait_until("the report that the service has started", Fixture::is_change_reported).await;
+        fixture.wait_until("the report that the service has started", MonitorFixture::is_change_reported).await;
     });
 }
 
-/// The controller handles a resource whose operation has failed.
+/// A resource whose operation has failed needs no recurring monitor, because the controller recovers it.
 #[test]
 fn a_failed_operation_starts_no_recurring_monitor() {
-    run(async {
-        let fixture = Fixture::new();
+    run_async(async {
+        let fixture = MonitorFixture::new();
         let failed = OpOutcome::Failed { code: Some(1), message: String::new() };
         for action in [OpAction::Start, OpAction::Stop, OpAction::Monitor] {
             assert!(!fixture.monitors.start_after(&request(1, action), &failed));

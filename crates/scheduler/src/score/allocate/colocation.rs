@@ -2,16 +2,16 @@
 //! into its own.
 
 use super::{Allocation, Allocator, NextRole, ScoreSource};
-use crate::score::arithmetic::{INFINITY, add, scale};
+use crate::score::arithmetic::{INFINITY, add_scores, scale_score};
 use crate::score::indexed::{ColocationEdge, ItemKind};
 use alloc::borrow::Cow;
 use alloc::vec;
 use alloc::vec::Vec;
 use hearth_model::Role;
 
-/// The marker for a node whose positive score a dependent has turned negative. It keeps the node out while scores are
-/// merged.
-const SUPPRESSED: i32 = -100 * INFINITY;
+/// The marker score for a node whose positive score would become negative because of a dependent. The node stays
+/// excluded while further scores are merged.
+const SUPPRESSED_SCORE: i32 = -100 * INFINITY;
 
 /// The options for merging the scores of colocated resources.
 #[derive(Clone, Copy)]
@@ -22,8 +22,8 @@ pub(super) struct MergeOptions {
     pub(super) only_positive: bool,
     /// True to merge the scores of primaries instead of those of dependents.
     pub(super) toward_primaries: bool,
-    /// True if an unmanaged dependent insists on its node. This is false where the scores of a clone as a whole are
-    /// merged, because those also choose the promoted instance.
+    /// True if an unmanaged dependent gives its current node an infinite score. This is false when the scores of a
+    /// whole clone are merged, because those scores also choose the promoted instance.
     pub(super) pins_unmanaged: bool,
 }
 
@@ -46,15 +46,15 @@ impl Allocator<'_> {
         let edge = self.edge(index);
         let is_traced = self.trace.is_some();
         let is_soft = edge.dependent_role == Some(Role::Promoted) || (-INFINITY < edge.weight && edge.weight < 0);
-        let before = (is_traced || is_soft).then(|| self.row(item).to_vec());
+        let before = (is_traced || is_soft).then(|| self.score_row(item).to_vec());
         self.colocate_with_primary(item, &edge);
 
         let Some(before) = before else { return };
-        if is_soft && !self.row(item).iter().any(|score| *score >= 0) {
-            self.row_mut(item).copy_from_slice(&before);
+        if is_soft && !self.score_row(item).iter().any(|score| *score >= 0) {
+            self.score_row_mut(item).copy_from_slice(&before);
         }
         if let (Some(constraint), true) = (edge.constraint, is_traced) {
-            let after = self.row(item).to_vec();
+            let after = self.score_row(item).to_vec();
             self.trace_changes(item, &after, &before, ScoreSource::Primary(constraint));
         }
     }
@@ -91,16 +91,17 @@ impl Allocator<'_> {
             return;
         }
 
-        let fits = |role: Option<Role>, next: NextRole| role.is_none_or(|role| next.is(role) == (edge.weight > 0));
+        let fits =
+            |role: Option<Role>, next: NextRole| role.is_none_or(|role| next.matches_role(role) == (edge.weight > 0));
         if !fits(edge.dependent_role, allocation.next_role) || !fits(edge.primary_role, primary.next_role) {
             return;
         }
 
         let (online, row) = (&self.facts.online, &mut self.score_rows[item * self.node_count..][..self.node_count]);
         let change = |node: usize, score: i32| match primary.node {
-            // A primary without a node lowers every score by as much as it would have raised one.
-            None if edge.weight > 0 => add(score, -edge.weight),
-            Some(primary_node) if primary_node == node && edge.weight < INFINITY => add(score, edge.weight),
+            // If the primary has no node, subtract the colocation's weight from the score of every node.
+            None if edge.weight > 0 => add_scores(score, -edge.weight),
+            Some(primary_node) if primary_node == node && edge.weight < INFINITY => add_scores(score, edge.weight),
             Some(primary_node) if primary_node != node && edge.weight >= INFINITY => -INFINITY,
             _ => score,
         };
@@ -119,7 +120,7 @@ impl Allocator<'_> {
             return;
         }
 
-        let mut row = self.row(item).to_vec();
+        let mut row = self.score_row(item).to_vec();
         // If only one node is allowed, preferences cannot change the choice.
         if !is_instance && row.iter().filter(|score| **score >= 0).count() < 2 {
             return;
@@ -131,7 +132,7 @@ impl Allocator<'_> {
             let edge = self.edge(index);
             self.merge_colocated_scores(item, edge.dependent, &mut row, edge.factor(), options, edge.constraint);
         }
-        self.row_mut(item).copy_from_slice(&row);
+        self.score_row_mut(item).copy_from_slice(&row);
     }
 
     /// Adds to `row` the scores of an item and of everything that is transitively colocated with it. Each
@@ -199,17 +200,17 @@ impl Allocator<'_> {
                 MergeStep::Leave(item, counted) => {
                     self.states[item].is_visiting = false;
                     if options.only_positive && counted {
-                        row.iter_mut().filter(|score| **score == SUPPRESSED).for_each(|score| *score = 1);
+                        row.iter_mut().filter(|score| **score == SUPPRESSED_SCORE).for_each(|score| *score = 1);
                     }
                 }
             }
         }
     }
 
-    /// Returns the scores that an item passes on. Through a mandatory colocation, an unmanaged primitive insists on its node,
-    /// because it cannot follow.
+    /// Returns the scores that an item passes on through a colocation. If the colocation is mandatory, an unmanaged
+    /// primitive gives its current node an infinite score, because it cannot move to follow its primary.
     fn propagated_scores(&self, item: usize, is_mandatory: bool) -> Cow<'_, [i32]> {
-        let (entry, mut row) = (self.item(item), Cow::Borrowed(self.row(item)));
+        let (entry, mut row) = (self.item(item), Cow::Borrowed(self.score_row(item)));
         let is_fixed = entry.kind == ItemKind::Primitive && self.indexed.unmanaged[entry.members.start];
         if let Some(node) = (is_fixed && is_mandatory).then(|| self.current_node(item)).flatten() {
             row.to_mut()[node] = INFINITY;
@@ -237,7 +238,7 @@ impl Allocator<'_> {
 
     /// Bans a node for an item, and records the cause in the trace.
     pub(crate) fn ban_node(&mut self, item: usize, node: usize, source: ScoreSource) {
-        self.row_mut(item)[node] = -INFINITY;
+        self.score_row_mut(item)[node] = -INFINITY;
         let unit = self.item(item).unit;
         self.trace_change(unit, node, -INFINITY, source);
     }
@@ -271,17 +272,17 @@ fn add_scaled_scores(row: &[i32], other_scores: &[i32], factor: f32, only_positi
     // nodes.
     if factor == 1.0 && !only_positive {
         for ((merged, score), other_score) in all {
-            *merged = add(*score, *other_score);
+            *merged = add_scores(*score, *other_score);
             best = best.max(*merged);
         }
         return best >= 0;
     }
 
     for ((merged, score), other_score) in all {
-        let sum = add(*score, scale(*other_score, factor));
+        let sum = add_scores(*score, scale_score(*other_score, factor));
         *merged = match only_positive && sum < 0 {
-            _ if *score == SUPPRESSED || (factor < 0.0 && *other_score < 0) => *score,
-            true if *score > 0 => SUPPRESSED,
+            _ if *score == SUPPRESSED_SCORE || (factor < 0.0 && *other_score < 0) => *score,
+            true if *score > 0 => SUPPRESSED_SCORE,
             true if *score == 0 => 0,
             _ => sum,
         };

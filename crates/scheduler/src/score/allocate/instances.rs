@@ -2,8 +2,8 @@
 
 use super::colocation::MergeOptions;
 use super::{Allocation, Allocator, ItemState};
-use crate::score::arithmetic::{INFINITY, add};
-use crate::score::indexed::{ColocationEdge, Colocations, Item, ItemKind};
+use crate::score::arithmetic::{INFINITY, add_scores};
+use crate::score::indexed::{ColocationEdge, Colocations, ItemKind, ScoredItem};
 use alloc::vec;
 use alloc::vec::Vec;
 use hearth_model::Role;
@@ -36,7 +36,7 @@ impl Allocator<'_> {
         let indexed = self.indexed;
         let unit = indexed.items[clone].unit;
         let unit_info = &indexed.units[unit];
-        let base_scores = self.row(clone).to_vec();
+        let base_scores = self.score_row(clone).to_vec();
         let mut row = base_scores.clone();
 
         let options =
@@ -44,7 +44,7 @@ impl Allocator<'_> {
         for edge in indexed.items[clone].colocations.as_primary.iter().map(|index| &indexed.edges[*index]) {
             self.merge_colocated_scores(clone, edge.dependent, &mut row, edge.factor(), options, edge.constraint);
         }
-        self.row_mut(clone).copy_from_slice(&row);
+        self.score_row_mut(clone).copy_from_slice(&row);
 
         let allowed = base_scores.iter().filter(|score| **score > -INFINITY).count();
         let is_symmetric = indexed.model.properties.symmetric != Some(false);
@@ -57,7 +57,7 @@ impl Allocator<'_> {
         self.create_instances(&mut batch, &base_scores);
         self.add_promotion_scores(&batch);
         self.sort_instances(&mut batch);
-        self.distribute(&mut batch, unit_info.clone_max.checked_div(available).unwrap_or(0).max(1));
+        self.distribute_instances(&mut batch, unit_info.clone_max.checked_div(available).unwrap_or(0).max(1));
         if unit_info.promotable {
             self.assign_roles(&mut batch);
         }
@@ -103,7 +103,7 @@ impl Allocator<'_> {
             let index = self.states.len();
             batch.order.push(index);
             let state = ItemState { promotion_priority: unit_info.priority, ..ItemState::default() };
-            let item = |kind, members, children, colocations| Item {
+            let item = |kind, members, children, colocations| ScoredItem {
                 kind,
                 unit: batch.unit,
                 group: None,
@@ -182,23 +182,23 @@ impl Allocator<'_> {
             let stickiness = self.indexed.primitives[member].stickiness;
             let row = &mut self.score_rows[(self.states.len() - 1) * self.node_count..];
             if stickiness > 0 {
-                row[node] = add(row[node], stickiness);
+                row[node] = add_scores(row[node], stickiness);
             }
         }
     }
 
     /// Sorts the instances, so that those that can stay on their node come first.
     fn sort_instances(&mut self, batch: &mut CloneBatch) {
-        let keys: Vec<_> = batch.order.iter().map(|instance| self.sort_key(batch, *instance)).collect();
+        let keys: Vec<_> = batch.order.iter().map(|instance| self.instance_sort_key(batch, *instance)).collect();
         let first = batch.order.first().copied().unwrap_or(0);
         let step = batch.order.get(1).map_or(1, |next| next - first);
         batch.order.sort_by_key(|instance| keys[(instance - first) / step]);
     }
 
     /// Returns the key by which instances are sorted.
-    pub(super) fn sort_key(&mut self, batch: &CloneBatch, instance: usize) -> (bool, i32, bool, i32) {
+    pub(super) fn instance_sort_key(&mut self, batch: &CloneBatch, instance: usize) -> (bool, i32, bool, i32) {
         let current_node = self.current_nodes[instance - self.indexed.items.len()];
-        let is_banned = current_node.is_some_and(|node| self.row(instance)[node] < 0);
+        let is_banned = current_node.is_some_and(|node| self.score_row(instance)[node] < 0);
         let priority = -self.states[instance].promotion_priority;
         let Some(current_node) = current_node.filter(|_| !is_banned) else { return (is_banned, priority, true, 0) };
         (false, priority, false, -self.colocation_score(batch.clone, current_node))
@@ -237,7 +237,7 @@ impl Allocator<'_> {
     }
 
     /// Keeps the instances that can stay on their nodes, and then places the others on any allowed node.
-    fn distribute(&mut self, batch: &mut CloneBatch, fair_share: usize) {
+    fn distribute_instances(&mut self, batch: &mut CloneBatch, fair_share: usize) {
         let unit_info = &self.indexed.units[batch.unit];
         let (mut placed, order) = (0, batch.order.clone());
         for instance in &order {
@@ -287,22 +287,23 @@ impl Allocator<'_> {
         link(first, &as_dependent, &[]);
         link(last, &[], &as_primary);
 
-        if preferred.is_some_and(|node| self.row(instance)[node] < 0) {
+        if preferred.is_some_and(|node| self.score_row(instance)[node] < 0) {
             return false;
         }
 
         let limit = indexed.units[batch.unit].clone_node_max;
         for node in 0..self.node_count {
-            if self.row(batch.clone)[node] < 0 || batch.count[node] >= limit {
-                (instance..children.end.max(instance + 1)).for_each(|item| self.row_mut(item)[node] = -INFINITY);
+            if self.score_row(batch.clone)[node] < 0 || batch.count[node] >= limit {
+                (instance..children.end.max(instance + 1)).for_each(|item| self.score_row_mut(item)[node] = -INFINITY);
             }
         }
 
-        let saved_scores = self.row(instance).to_vec();
+        let saved_scores = self.score_row(instance).to_vec();
         // An instance of a cloned group that prefers another node waits until the instances there have kept that node.
         // Pacemaker 2.1.5 does not do that, and then puts two instances on one node.
         let may_undo = preferred.is_some();
-        let rows: Vec<Vec<i32>> = children.clone().filter(|_| may_undo).map(|child| self.row(child).to_vec()).collect();
+        let rows: Vec<Vec<i32>> =
+            children.clone().filter(|_| may_undo).map(|child| self.score_row(child).to_vec()).collect();
         for item in self.members_of(instance) {
             if !self.states[item].is_placed {
                 for index in self.colocations(item).as_dependent.clone() {
@@ -319,13 +320,13 @@ impl Allocator<'_> {
         if let (Some(node), Some(preferred)) = (node, preferred)
             && node != preferred
         {
-            self.row_mut(instance).copy_from_slice(&saved_scores);
+            self.score_row_mut(instance).copy_from_slice(&saved_scores);
             if children.is_empty() {
                 self.unassign(instance);
             }
             for (child, row) in children.zip(rows) {
                 self.unassign(child);
-                self.row_mut(child).copy_from_slice(&row);
+                self.score_row_mut(child).copy_from_slice(&row);
                 (self.states[child].is_placed, self.states[child].allocation) = (false, Allocation::default());
                 self.states[instance].is_placed = false;
             }
@@ -365,7 +366,7 @@ impl Allocator<'_> {
             let nodes =
                 self.clone_allocations[unit].iter().filter_map(|allocations| common_allocation(allocations)?.node);
             let instance_nodes: Vec<usize> = nodes.collect();
-            let row = self.row_mut(item).iter_mut().enumerate();
+            let row = self.score_row_mut(item).iter_mut().enumerate();
             row.filter(|(node, _)| !instance_nodes.contains(node)).for_each(|(_, score)| *score = -INFINITY);
         } else {
             (0..self.clone_allocations[unit].len())
@@ -386,10 +387,10 @@ impl Allocator<'_> {
     /// Returns the clone instance on the item's assigned node or, if the item has none yet, the instance on the item's
     /// best node.
     pub(super) fn matching_instance(&self, item: usize, unit: usize, role: Option<Role>) -> Option<usize> {
-        let row = self.row(item);
+        let row = self.score_row(item);
         let usable_node = |allocations: &[Allocation]| {
             let allocation = common_allocation(allocations)
-                .filter(|allocation| role.is_none_or(|role| allocation.next_role.is(role)))?;
+                .filter(|allocation| role.is_none_or(|role| allocation.next_role.matches_role(role)))?;
             allocation.node.filter(|node| self.states[item].allocation.node.is_none_or(|assigned| assigned == *node))
         };
 
@@ -398,7 +399,7 @@ impl Allocator<'_> {
             .enumerate()
             .filter_map(|(instance, allocations)| Some((usable_node(allocations)?, instance)));
         let better = |best: (usize, usize), other: (usize, usize)| {
-            if self.precedes(row, other.0, best.0, None) { other } else { best }
+            if self.ranks_before(row, other.0, best.0, None) { other } else { best }
         };
         Some(candidates.reduce(better)?.1)
     }

@@ -3,7 +3,7 @@
 use super::colocation::MergeOptions;
 use super::instances::{CloneBatch, common_allocation};
 use super::{Allocation, Allocator, NextRole};
-use crate::score::arithmetic::{INFINITY, add};
+use crate::score::arithmetic::{INFINITY, add_scores};
 use crate::score::indexed::ColocationEdge;
 use alloc::vec::Vec;
 use hearth_model::Role;
@@ -11,7 +11,7 @@ use hearth_model::Role;
 impl Allocator<'_> {
     /// Adds the agents' positive promotion scores to the node scores of the instances.
     pub(super) fn add_promotion_scores(&mut self, batch: &CloneBatch) {
-        if !self.indexed.units[batch.unit].promotable || self.facts.roles_only.contains(&batch.unit) {
+        if !self.indexed.units[batch.unit].promotable || self.facts.role_only_clones.contains(&batch.unit) {
             return;
         }
         let current_nodes: Vec<usize> = self.current_nodes.iter().flatten().copied().collect();
@@ -23,10 +23,10 @@ impl Allocator<'_> {
                 let applies = current_node == Some(node) || current_node.is_none() || !current_nodes.contains(&node);
                 let agent_score = self
                     .agent_score(*instance, node)
-                    .filter(|score| *score > 0 && applies && self.row(*instance)[node] >= 0);
+                    .filter(|score| *score > 0 && applies && self.score_row(*instance)[node] >= 0);
                 if let Some(score) = agent_score {
-                    let row = self.row_mut(*instance);
-                    row[node] = add(row[node], score);
+                    let row = self.score_row_mut(*instance);
+                    row[node] = add_scores(row[node], score);
                     let state = &mut self.states[*instance];
                     state.promotion_priority = state.promotion_priority.max(score);
                 }
@@ -37,7 +37,7 @@ impl Allocator<'_> {
     /// Returns the sum of the promotion scores that the agents of an instance have set on a node.
     fn agent_score(&self, instance: usize, node: usize) -> Option<i32> {
         let members = self.item(instance).members.clone();
-        members.filter_map(|member| self.indexed.promotion_score(member, node)).reduce(add)
+        members.filter_map(|member| self.indexed.promotion_score(member, node)).reduce(add_scores)
     }
 
     /// Promotes the best instances, and marks the others as unpromoted or stopped.
@@ -46,7 +46,7 @@ impl Allocator<'_> {
         let unit_info = &indexed.units[batch.unit];
         let mut location_scores = alloc::vec![0; self.node_count];
         indexed.for_each_preference(&indexed.items[batch.clone].locations, true, |node, score, _| {
-            location_scores[node] = add(location_scores[node], score)
+            location_scores[node] = add_scores(location_scores[node], score)
         });
 
         let (ranks, unit) = (&self.facts.promotion_ranks, batch.unit);
@@ -57,7 +57,7 @@ impl Allocator<'_> {
             };
             let agent_score =
                 if unit_info.may_promote { self.agent_score(instance, node).unwrap_or(-1) } else { -INFINITY };
-            let priority = add(agent_score, location_scores[node]);
+            let priority = add_scores(agent_score, location_scores[node]);
             // Some agents score only the promoted instance, so a request overrides a finite negative score.
             let (_, is_requested) = rank_of(Some(node));
             self.states[instance].promotion_priority =
@@ -81,7 +81,8 @@ impl Allocator<'_> {
             unit_info.members.clone().any(is_promoted_there)
         };
 
-        // A node that can start nothing at the moment does not take the role from an instance that can keep it.
+        // An instance on a frozen node, which cannot start anything now, must not take the promoted role from an
+        // instance that can keep it.
         let can_stay = |instance: &usize| {
             was_promoted(self, *instance)
                 && self.instance_allocation(*instance).is_some()
@@ -100,7 +101,7 @@ impl Allocator<'_> {
                 && node.is_some_and(|node| self.facts.frozen_nodes.contains(&node));
             let rank = (is_deferred, rank_of(node).0);
             candidates.push((
-                (rank, -priority, deficit, !was_promoted(self, instance), self.sort_key(batch, instance)),
+                (rank, -priority, deficit, !was_promoted(self, instance), self.instance_sort_key(batch, instance)),
                 instance,
             ));
         }
@@ -142,7 +143,7 @@ impl Allocator<'_> {
     /// with the promoted role in either direction.
     fn promotion_priorities(&mut self, batch: &CloneBatch) -> Vec<i32> {
         let indexed = self.indexed;
-        let mut row = self.row(batch.clone).to_vec();
+        let mut row = self.score_row(batch.clone).to_vec();
         let nodes: Vec<Option<usize>> = batch
             .order
             .iter()
@@ -150,7 +151,7 @@ impl Allocator<'_> {
             .collect();
         for (instance, node) in batch.order.iter().zip(&nodes) {
             if let (Some(node), priority @ 0..) = (node, self.states[*instance].promotion_priority) {
-                row[*node] = add(row[*node], priority);
+                row[*node] = add_scores(row[*node], priority);
             }
         }
 
@@ -208,16 +209,16 @@ impl Allocator<'_> {
         let allocations = self.clone_allocations[unit]
             .iter()
             .filter_map(|members| common_allocation(members))
-            .filter(|allocation| allocation.next_role.is(role));
+            .filter(|allocation| allocation.next_role.matches_role(role));
         let role_nodes: Vec<(usize, i32)> =
             allocations.filter_map(|allocation| Some((allocation.node?, allocation.score))).collect();
-        let row = self.row_mut(item);
+        let row = self.score_row_mut(item);
         if edge.weight < INFINITY {
-            role_nodes.iter().for_each(|(node, _)| row[*node] = add(row[*node], edge.weight));
+            role_nodes.iter().for_each(|(node, _)| row[*node] = add_scores(row[*node], edge.weight));
         } else if (edge.dependent_role, role) != (Some(Role::Promoted), Role::Promoted) {
             for (node, score) in row.iter_mut().enumerate() {
                 let found = role_nodes.iter().find(|(candidate, _)| *candidate == node);
-                *score = found.map_or(-INFINITY, |(_, instance_score)| add(*score, *instance_score));
+                *score = found.map_or(-INFINITY, |(_, instance_score)| add_scores(*score, *instance_score));
             }
         }
     }
@@ -238,8 +239,8 @@ impl Allocator<'_> {
             if edge.weight >= INFINITY && role == Role::Promoted {
                 *priority = -INFINITY;
             }
-        } else if edge.primary_role.is_none_or(|role| primary.next_role.is(role)) {
-            *priority = add(if role == Role::Unpromoted { -edge.weight } else { edge.weight }, *priority);
+        } else if edge.primary_role.is_none_or(|role| primary.next_role.matches_role(role)) {
+            *priority = add_scores(if role == Role::Unpromoted { -edge.weight } else { edge.weight }, *priority);
         }
     }
 
@@ -254,7 +255,7 @@ impl Allocator<'_> {
         let has_instance = self.matching_instance(instance, unit, Some(role)).is_some();
         let priority = &mut self.states[instance].promotion_priority;
         if has_instance {
-            *priority = add(*priority, edge.weight);
+            *priority = add_scores(*priority, edge.weight);
         } else if edge.weight >= INFINITY {
             *priority = -INFINITY;
         }

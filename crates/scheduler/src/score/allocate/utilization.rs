@@ -9,14 +9,15 @@ use alloc::vec::Vec;
 use hearth_model::{PlacementStrategy, Role};
 
 impl Allocator<'_> {
-    /// Returns a sort key that puts the units with the most to lose first when capacity is short. It compares the score
-    /// of the current node and then that of each node, including the preferences of the unit's primaries.
+    /// Returns the key by which resources are sorted for allocation when capacity is short, so that those with the
+    /// highest scores go first. The key compares the score of the current node and then that of each node, including
+    /// the preferences of the resource's colocation primaries.
     pub(super) fn allocation_order_key(&mut self, unit: usize) -> Vec<i32> {
         let item = self.indexed.units[unit].item;
         let entry = &self.indexed.items[item];
         // For a group, the colocations of the last member are merged first.
         let first = if entry.kind == ItemKind::Group { entry.children.end - 1 } else { item };
-        let mut row = self.row(first).to_vec();
+        let mut row = self.score_row(first).to_vec();
 
         let options =
             MergeOptions { is_optional: true, only_positive: false, toward_primaries: true, pins_unmanaged: false };
@@ -58,7 +59,7 @@ impl Allocator<'_> {
             let (entry, colocations) = (self.item(item), self.colocations(item));
             stack.extend(entry.children.clone());
             let is_bound = |edge: &ColocationEdge, other: usize| {
-                let fits = |role: Option<Role>, next: NextRole| role.is_none_or(|role| next.is(role));
+                let fits = |role: Option<Role>, next: NextRole| role.is_none_or(|role| next.matches_role(role));
                 let next = |item: usize| self.states[item].allocation.next_role;
                 other != start
                     && edge.weight >= INFINITY
@@ -117,7 +118,7 @@ impl Allocator<'_> {
         }
 
         let fits = |needs: &[(usize, i64)], capacity: &[i64]| needs.iter().all(|(kind, need)| *need <= capacity[*kind]);
-        let allowed: Vec<usize> = (0..self.node_count).filter(|node| self.row(item)[*node] >= 0).collect();
+        let allowed: Vec<usize> = (0..self.node_count).filter(|node| self.score_row(item)[*node] >= 0).collect();
         let (mut required, mut most_free) = (self.total_utilization(&self.colocated_items(item)), None);
         if !allowed.iter().any(|node| fits(&required, &self.free_capacity[*node])) {
             required = self.indexed.primitives[self.item(item).members.start].utilization.clone();

@@ -2,11 +2,11 @@
 //!
 //! `HEARTH_SEEDS=FROM..TO` selects other seeds.
 
-use super::{NODES, cluster, converge, node, owner};
+use super::{NODES, cluster_from_crm, converge, node, owner_of};
 use crate::seeds::seeds;
 use crate::story::Scenario;
 use hearth_cib::{AttributeChange, AttributeOwner, Entry, MigrationStage};
-use hearth_crm::Level;
+use hearth_crm::CrmLevel;
 use hearth_scheduler::score::{Occupancy, ScoringEngine};
 use hearth_types::{GroupId, Instance, NodeName, ResourceId};
 use std::collections::BTreeMap;
@@ -77,7 +77,7 @@ fn random_config(rng: &mut Rng, nodes: &[&str], units: usize, kinds: &[&str]) ->
 }
 
 /// Sets or deletes a promotion score, as the agent of an instance does.
-fn set_score(scenario: &mut Scenario, resource: &str, host: &NodeName, value: Option<String>) {
+fn set_promotion_score(scenario: &mut Scenario, resource: &str, host: &NodeName, value: Option<String>) {
     let name = format!("master-{resource}");
     if scenario.cluster_state.attribute(host, &name) != value.as_deref() {
         let incarnation = scenario.cluster_state.nodes[host].incarnation;
@@ -88,7 +88,7 @@ fn set_score(scenario: &mut Scenario, resource: &str, host: &NodeName, value: Op
 }
 
 /// Returns the actions in progress, each with the report that ends it.
-fn pending(scenario: &Scenario) -> Vec<(ResourceId, NodeName, &'static str)> {
+fn pending_actions(scenario: &Scenario) -> Vec<(ResourceId, NodeName, &'static str)> {
     let state = &scenario.cluster_state;
     let report = |(id, host): &(ResourceId, NodeName)| {
         let kind = match state.migrations.get(id).map(|migration| (migration.stage, migration.from == *host)) {
@@ -106,19 +106,19 @@ fn pending(scenario: &Scenario) -> Vec<(ResourceId, NodeName, &'static str)> {
 }
 
 /// Completes one action. An instance of a promotable clone sets its score when it starts, and deletes it when it stops.
-fn complete(scenario: &mut Scenario, seed: u64, (id, host, kind): &(ResourceId, NodeName, &str)) {
+fn complete_action(scenario: &mut Scenario, seed: u64, (id, host, kind): &(ResourceId, NodeName, &str)) {
     let (name, instance) = Instance::split(id.as_str());
     let is_role = instance.is_promoted();
     if !is_role && scenario.cluster_state.model.resource(&format!("{name}:promoted").into()).is_some() {
         let hash = name.bytes().chain(host.as_str().bytes()).fold(seed, |hash, byte| hash * 31 + u64::from(byte));
         let score = Rng(hash).pick(&["10", "10", "100", "1000"]);
-        set_score(scenario, name, host, (*kind == "started").then(|| score.into()));
+        set_promotion_score(scenario, name, host, (*kind == "started").then(|| score.into()));
     }
     scenario.apply(&format!("report {host} {id} {kind}"));
 }
 
 /// Plans and completes actions in random order until nothing is left to do. Returns how often each group had to leave a node.
-fn run(scenario: &mut Scenario, rng: &mut Rng, seed: u64) -> Result<BTreeMap<GroupId, usize>, String> {
+fn run_until_settled(scenario: &mut Scenario, rng: &mut Rng, seed: u64) -> Result<BTreeMap<GroupId, usize>, String> {
     let (mut moves, mut log) = (BTreeMap::new(), String::new());
     for _ in 0..200 {
         let all = || scenario.cluster_state.model.groups.iter().map(|group| group.id.clone()).collect();
@@ -127,12 +127,12 @@ fn run(scenario: &mut Scenario, rng: &mut Rng, seed: u64) -> Result<BTreeMap<Gro
         for action in &actions {
             if let Entry::Unassign { group, .. } | Entry::Migrate { group, .. } = &action.entry {
                 *moves.entry(group.clone()).or_default() += 1;
-                write!(log, "{group} leaves {}; ", owner(scenario, group.as_str())).unwrap();
+                write!(log, "{group} leaves {}; ", owner_of(scenario, group.as_str())).unwrap();
             }
             scenario.commit(action.entry.clone());
         }
 
-        let pending = pending(scenario);
+        let pending = pending_actions(scenario);
         if actions.is_empty() && pending.is_empty() {
             let again = hearth_scheduler::plan(&scenario.cluster_state, &scenario.view).actions;
             return if again.is_empty() { Ok(moves) } else { Err(format!("a new DC would plan {again:?}")) };
@@ -141,7 +141,7 @@ fn run(scenario: &mut Scenario, rng: &mut Rng, seed: u64) -> Result<BTreeMap<Gro
             break;
         }
         for action in pending.iter().filter(|_| rng.below(2) == 0) {
-            complete(scenario, seed, action);
+            complete_action(scenario, seed, action);
         }
     }
 
@@ -153,7 +153,7 @@ fn run_seed(seed: u64, kinds: &[&str], max_moves: usize) -> Result<(), String> {
     let rng = &mut Rng(seed);
     let units = 2 + rng.below(5);
     let crm = random_config(rng, &NODES, units, kinds);
-    let mut scenario = cluster(&crm);
+    let mut scenario = cluster_from_crm(&crm);
 
     let (lost, other) = (rng.pick(&["b", "c"]), rng.pick(&NODES));
     let unit = scenario.cluster_state.model.groups[rng.below(units)].clone();
@@ -169,20 +169,20 @@ fn run_seed(seed: u64, kinds: &[&str], max_moves: usize) -> Result<(), String> {
         for line in &event {
             scenario.try_apply(line);
             if line.starts_with("lost") {
-                let (generation, upto) =
+                let (generation, up_to_index) =
                     (scenario.cluster_state.nodes[&node(lost)].generation, scenario.cluster_state.applied);
                 scenario.commit(Entry::Fenced {
                     node: node(lost),
                     generation,
                     confirmation: "off".into(),
-                    upto,
+                    up_to_index,
                     request: None,
                 });
             }
         }
 
         let context = |error: String| format!("seed {seed}, after {event:?}: {error}\n{crm}");
-        let moves = run(&mut scenario, rng, seed).map_err(context)?;
+        let moves = run_until_settled(&mut scenario, rng, seed).map_err(context)?;
         if moves.values().any(|count| *count > max_moves) {
             return Err(context(format!("needless moves: {moves:?}")));
         }
@@ -190,7 +190,7 @@ fn run_seed(seed: u64, kinds: &[&str], max_moves: usize) -> Result<(), String> {
     Ok(())
 }
 
-fn assert_all(failures: impl Iterator<Item = String>) {
+fn assert_no_failures(failures: impl Iterator<Item = String>) {
     let mut failures: Vec<String> = failures.collect();
     failures.sort_by_key(String::len);
     assert!(failures.is_empty(), "{} seeds fail:\n{}", failures.len(), failures[..failures.len().min(4)].join("\n"));
@@ -199,16 +199,18 @@ fn assert_all(failures: impl Iterator<Item = String>) {
 /// Harm: a group that has been stopped for a move is sent back, and the planner loops.
 #[test]
 fn one_event_moves_each_group_at_most_once() {
-    assert_all(seeds(0..150).filter_map(|seed| run_seed(seed, &["primitive", "vm", "group", "clone"], 1).err()));
+    assert_no_failures(
+        seeds(0..150).filter_map(|seed| run_seed(seed, &["primitive", "vm", "group", "clone"], 1).err()),
+    );
 }
 
 /// The planner cannot foresee promotion scores, so each score that appears may move a group again.
 #[test]
 fn promotable_clones_converge() {
-    // In the first four seeds, the rules let the score of an instance drive it from its node. In the next two, the
-    // score moves a predecessor.
+    // These fixed seeds are regression cases. In the first four, an instance's promotion score would move that instance
+    // off its node. In the other two, the score would move a predecessor.
     let seeds = [1762, 1916, 2066, 2181, 6401, 6637].into_iter().chain(seeds(0..150));
-    assert_all(seeds.filter_map(|seed| run_seed(seed, &["primitive", "group", "clone", "ms", "ms"], 4).err()));
+    assert_no_failures(seeds.filter_map(|seed| run_seed(seed, &["primitive", "group", "clone", "ms", "ms"], 4).err()));
 }
 
 #[test]
@@ -217,7 +219,7 @@ fn placing_a_large_cluster_again_changes_nothing() {
     let check = |seed: u64| {
         let crm = random_config(&mut Rng(seed), &nodes, 30, &["primitive", "primitive", "primitive", "group", "clone"]);
         let (model, diagnostics) = hearth_crm::read(&crm);
-        assert!(diagnostics.iter().all(|diagnostic| diagnostic.level != Level::Error), "{diagnostics:?}");
+        assert!(diagnostics.iter().all(|diagnostic| diagnostic.level != CrmLevel::Error), "{diagnostics:?}");
         let place = |positions: &[Occupancy], online: usize| {
             let mut engine = ScoringEngine::new(&model, nodes.map(String::from).to_vec());
             engine.set_positions(positions);
@@ -232,14 +234,14 @@ fn placing_a_large_cluster_again_changes_nothing() {
         let second = place(&first, 5);
         (place(&first, 6) != first || place(&second, 5) != second).then(|| format!("seed {seed}"))
     };
-    assert_all(seeds(0..30).filter_map(check));
+    assert_no_failures(seeds(0..30).filter_map(check));
 }
 
 /// Harm: a healthy virtual machine is stopped to balance the load, and then started on the same node.
 #[test]
-fn a_balanced_cluster_moves_only_what_a_leaving_node_ran() {
+fn balanced_placement_moves_only_the_resources_of_the_leaving_node() {
     let definitions = |name| format!("node {name} utilization cpu=4\nprimitive on-{name} Dummy utilization cpu=1\n");
-    let mut scenario = cluster(&(NODES.map(definitions).concat() + "property placement-strategy=balanced"));
+    let mut scenario = cluster_from_crm(&(NODES.map(definitions).concat() + "property placement-strategy=balanced"));
     converge(&mut scenario);
     scenario.apply("leaving a");
     assert_eq!(converge(&mut scenario), ["stop on-a", "start on-a on b"]);

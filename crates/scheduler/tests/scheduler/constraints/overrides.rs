@@ -1,13 +1,13 @@
 //! Tests how operator commands interact with the constraints of resources.crm.
 
-use crate::constraints::{SHOP, cluster, converge, owner};
+use crate::constraints::{SHOP_CRM, cluster_from_crm, converge, owner_of};
 use hearth_scheduler::Demand;
 
-const PINNED: &str = "primitive web Dummy\nlocation l web inf: a\nprimitive cache Dummy\nclone caches cache\n";
+const PINNED_WEB_CRM: &str = "primitive web Dummy\nlocation l web inf: a\nprimitive cache Dummy\nclone caches cache\n";
 
 #[test]
-fn a_standby_beats_a_mandatory_location_and_stops_clone_instances() {
-    let mut scenario = cluster(PINNED);
+fn node_standby_overrides_a_mandatory_location_and_stops_clone_instances() {
+    let mut scenario = cluster_from_crm(PINNED_WEB_CRM);
     converge(&mut scenario);
     scenario.apply("node standby a");
     assert_eq!(converge(&mut scenario), ["stop web, stop caches@a", "start web on b"]);
@@ -15,22 +15,22 @@ fn a_standby_beats_a_mandatory_location_and_stops_clone_instances() {
 
 /// Harm: `hearth standby` waits for a move that never comes.
 #[test]
-fn a_move_beats_a_mandatory_location_but_not_a_ban() {
-    let mut scenario = cluster(&format!("{PINNED}location ban web -inf: c"));
+fn operator_move_overrides_a_mandatory_location_but_not_a_ban() {
+    let mut scenario = cluster_from_crm(&format!("{PINNED_WEB_CRM}location ban web -inf: c"));
     converge(&mut scenario);
     scenario.apply("takeover web c");
     assert!(converge(&mut scenario).is_empty());
     scenario.apply("standby web a");
     converge(&mut scenario);
-    assert_eq!(owner(&scenario, "web"), "b");
+    assert_eq!(owner_of(&scenario, "web"), "b");
     scenario.apply("clear");
     converge(&mut scenario);
-    assert_eq!(owner(&scenario, "web"), "a");
+    assert_eq!(owner_of(&scenario, "web"), "a");
 }
 
 #[test]
 fn disabling_a_resource_disables_its_dependents_in_order() {
-    let mut scenario = cluster(SHOP);
+    let mut scenario = cluster_from_crm(SHOP_CRM);
     converge(&mut scenario);
     scenario.apply("resource stop db");
     assert_eq!(converge(&mut scenario), ["stop web", "stop vip", "limit data from db"]);
@@ -43,20 +43,21 @@ fn disabling_a_resource_disables_its_dependents_in_order() {
 
 #[test]
 fn a_restart_also_restarts_the_dependents_and_moves_nothing() {
-    let mut scenario = cluster(SHOP);
+    let mut scenario = cluster_from_crm(SHOP_CRM);
     converge(&mut scenario);
     scenario.apply("resource restart db");
     let stops = ["limit web from web", "limit vip from vip", "limit data from db"];
     assert_eq!(converge(&mut scenario), [stops, ["start data on b", "start vip on b", "start web on a"]].concat());
 }
 
-const SERVED: &str = "primitive cache Dummy\nclone caches cache\nprimitive app Dummy\nlocation l app 100: c\n\
+const APP_AFTER_CLONE_CRM: &str = "primitive cache Dummy\nclone caches cache\nprimitive app Dummy\nlocation l app 100: c\n\
                       order o Mandatory: caches app\n";
 
-/// Harm: a node never finishes its shutdown, because its instance waits for a dependent that others serve.
+/// Harm: a node never finishes its shutdown, because its clone instance waits for the stop of a dependent that the
+/// other instances still serve.
 #[test]
-fn an_instance_waits_for_a_remote_dependent_only_if_it_is_the_last() {
-    let mut scenario = cluster(&format!("{SERVED}location ban caches -inf: c"));
+fn only_the_last_clone_instance_waits_for_a_remote_dependent_to_stop() {
+    let mut scenario = cluster_from_crm(&format!("{APP_AFTER_CLONE_CRM}location ban caches -inf: c"));
     converge(&mut scenario);
     scenario.apply("node standby a");
     assert_eq!(converge(&mut scenario), ["stop caches@a"]);
@@ -67,11 +68,11 @@ fn an_instance_waits_for_a_remote_dependent_only_if_it_is_the_last() {
 /// Harm: `hearth clear` restarts a healthy service.
 #[test]
 fn a_returning_instance_does_not_stop_the_dependent_on_its_node() {
-    let mut scenario = cluster(SERVED);
+    let mut scenario = cluster_from_crm(APP_AFTER_CLONE_CRM);
     converge(&mut scenario);
     scenario.apply("report c cache@c start-failed");
     converge(&mut scenario);
-    assert_eq!(owner(&scenario, "app"), "c");
+    assert_eq!(owner_of(&scenario, "app"), "c");
     scenario.apply("clear");
     assert_eq!(converge(&mut scenario), ["start caches@c on c"]);
 }

@@ -8,7 +8,7 @@ use std::fmt::Write;
 
 /// Returns a resource whose kind follows from its id: `10.0.0.1` is an address, `/srv` is a file system, and anything
 /// else is a script.
-pub fn spec(id: &str) -> ResourceSpec {
+pub fn resource_spec(id: &str) -> ResourceSpec {
     let (kind, key) = match id.chars().next() {
         Some('0'..='9') => {
             let ip = id.split('@').next().and_then(|ip| ip.parse().ok()).expect("an address");
@@ -27,11 +27,11 @@ pub fn spec(id: &str) -> ResourceSpec {
         agent: id.into(),
         args: Vec::new(),
         kind,
-        owns: BTreeSet::from([key]),
+        exclusive_objects: BTreeSet::from([key]),
         timeouts: OpTimeouts::default(),
         monitor: None,
         on_stop_fail: OnStopFail::Block,
-        wire_check: true,
+        probe_before_add: true,
     }
 }
 
@@ -42,9 +42,9 @@ pub struct Scenario {
     pub planner: IncrementalPlanner,
     model: ResourceModel,
     nodes: Vec<NodeName>,
-    configured: bool,
-    requests: u64,
-    lenient: bool,
+    is_configured: bool,
+    request_count: u64,
+    allows_rejection: bool,
     rejection: Option<Rejection>,
 }
 
@@ -57,9 +57,9 @@ impl Default for Scenario {
             planner: IncrementalPlanner::default(),
             model: ResourceModel::default(),
             nodes: Vec::new(),
-            configured: false,
-            requests: 0,
-            lenient: false,
+            is_configured: false,
+            request_count: 0,
+            allows_rejection: false,
             rejection: None,
         }
     }
@@ -87,7 +87,7 @@ impl Scenario {
     pub fn commit(&mut self, entry: Entry) {
         let index = self.cluster_state.applied.next();
         if let Err(rejection) = self.cluster_state.apply(index, &entry) {
-            assert!(self.lenient, "{entry:?} refused: {rejection}");
+            assert!(self.allows_rejection, "{entry:?} refused: {rejection}");
             self.rejection = Some(rejection);
         }
     }
@@ -95,15 +95,15 @@ impl Scenario {
     /// Applies a line if the cluster state accepts it. Otherwise changes nothing and returns false.
     #[allow(dead_code, reason = "only the random tests apply lines that may be rejected")]
     pub fn try_apply(&mut self, line: &str) -> bool {
-        let (state, view, requests) = (self.cluster_state.clone(), self.view.clone(), self.requests);
+        let (state, view, request_count) = (self.cluster_state.clone(), self.view.clone(), self.request_count);
         self.rejection = None;
-        self.lenient = true;
+        self.allows_rejection = true;
         self.apply(line);
-        self.lenient = false;
+        self.allows_rejection = false;
 
         let accepted = self.rejection.is_none();
         if !accepted {
-            (self.cluster_state, self.view, self.requests) = (state, view, requests);
+            (self.cluster_state, self.view, self.request_count) = (state, view, request_count);
         }
         accepted
     }
@@ -112,7 +112,7 @@ impl Scenario {
     pub fn apply(&mut self, line: &str) {
         let tokens: Vec<&str> = line.split_whitespace().collect();
         let describes_config = matches!(tokens[0], "nodes" | "group" | "auto_failback" | "files");
-        if !describes_config && !self.configured {
+        if !describes_config && !self.is_configured {
             self.configure();
         }
 
@@ -123,9 +123,9 @@ impl Scenario {
             }
             ["files", "empty"] => self.model.groups.clear(),
             ["group", preferred, members @ ..] => {
-                let resources: Vec<ResourceSpec> = members.iter().map(|id| spec(id)).collect();
-                let preferred = preferred.split(',').map(NodeName::from).collect();
-                self.model.groups.push(GroupSpec { id: members[0].into(), preferred, resources });
+                let resources: Vec<ResourceSpec> = members.iter().map(|id| resource_spec(id)).collect();
+                let preferred_nodes = preferred.split(',').map(NodeName::from).collect();
+                self.model.groups.push(GroupSpec { id: members[0].into(), preferred_nodes, resources });
             }
             ["reload"] => self.configure(),
             ["alive", nodes @ ..] => self.view.alive = nodes.iter().map(|node| NodeName::from(*node)).collect(),
@@ -149,7 +149,7 @@ impl Scenario {
     }
 
     fn configure(&mut self) {
-        self.configured = true;
+        self.is_configured = true;
         let (model, nodes) = (self.model.clone(), self.nodes.clone());
         self.commit(Entry::Configure { model, digest: 1, nodes });
     }
@@ -185,10 +185,10 @@ impl Scenario {
                 let reason = "it is the preferred node".into();
                 self.commit(Entry::Assign { group: (*group).into(), node: (*node).into(), reason })
             }
-            ["pings", node, reached] => self.report_standing(node, None, Some(reached)),
+            ["pings", node, reached] => self.report_connectivity(node, None, Some(reached)),
             ["no-carrier" | "lacks", node, resources @ ..] => {
                 let unservable = resources.iter().map(|id| ResourceId::from(*id)).collect();
-                self.report_standing(node, Some(unservable), None)
+                self.report_connectivity(node, Some(unservable), None)
             }
             ["report", node, resource, kind, message @ ..] => self.report(node, resource, kind, &message.join(" ")),
             _ => self.apply_request(tokens),
@@ -196,10 +196,10 @@ impl Scenario {
     }
 
     fn apply_request(&mut self, tokens: &[&str]) {
-        self.requests += 1;
+        self.request_count += 1;
         let origin = NodeName::from("a");
         let incarnation = self.cluster_state.nodes[&origin].incarnation;
-        let request = RequestId { origin, incarnation, number: self.requests };
+        let request = RequestId { origin, incarnation, number: self.request_count };
 
         let all = self.cluster_state.model.groups.iter().map(|group| group.id.clone());
         let groups: Vec<GroupId> = match tokens.get(1) {
@@ -243,16 +243,16 @@ impl Scenario {
         self.commit(Entry::Probed { node: node.into(), incarnation });
     }
 
-    fn report_standing(&mut self, node: &str, unservable: Option<BTreeSet<ResourceId>>, pings: Option<&str>) {
+    fn report_connectivity(&mut self, node: &str, unservable: Option<BTreeSet<ResourceId>>, pings: Option<&str>) {
         let info = self.cluster_state.nodes[&NodeName::from(node)].clone();
         let parse = |text: &str| {
-            let (reached, configured) = text.split_once('/').expect("reached/configured");
-            (reached.parse().expect("a number"), configured.parse().expect("a number"))
+            let (reached, is_configured) = text.split_once('/').expect("reached/configured");
+            (reached.parse().expect("a number"), is_configured.parse().expect("a number"))
         };
-        let pings = pings.map_or(info.pings, parse);
+        let pings = pings.map_or(info.ping_counts, parse);
         self.commit(Entry::Connectivity {
             node: node.into(),
-            unservable: unservable.unwrap_or(info.unservable),
+            unservable: unservable.unwrap_or(info.unservable_resources),
             pings,
         });
     }
@@ -276,9 +276,17 @@ impl Scenario {
 
     fn commit_report(&mut self, node: NodeName, resource: ResourceId, kind: ReportKind) {
         let info = &self.cluster_state.nodes[&node];
-        let (incarnation, number, upto) =
-            (info.incarnation, info.reported + 1, AssignmentId(self.cluster_state.applied.0));
-        self.commit(Entry::Report(Report { node, incarnation, number, resource, upto, kind, wall_ms: None }));
+        let (incarnation, number, up_to_assignment) =
+            (info.incarnation, info.last_report_number + 1, AssignmentId(self.cluster_state.applied.0));
+        self.commit(Entry::Report(Report {
+            node,
+            incarnation,
+            number,
+            resource,
+            up_to_assignment,
+            kind,
+            wall_ms: None,
+        }));
     }
 
     /// Makes every live node report that it has successfully completed its pending operations.
@@ -325,7 +333,7 @@ pub fn format_plan(plan: &Plan, after: &ClusterState) -> String {
         let node = placement.node.as_ref().map_or("nowhere".to_string(), |node| format!("on {node}"));
         writeln!(text, "{} {node}: {}", placement.group, placement.reason).unwrap();
         for other in &placement.alternatives {
-            writeln!(text, "  not {}: {}", other.node, other.objection).unwrap();
+            writeln!(text, "  not {}: {}", other.node, other.rejection_reason).unwrap();
         }
         if let Some(blocked) = &placement.blocked {
             writeln!(text, "  blocked: {blocked}").unwrap();

@@ -9,11 +9,12 @@ use hearth_types::GroupSpec;
 use std::time::Duration;
 
 /// The time until a check or a ping node counts as failed, plus the time for a move.
-const MOVED_WITHIN: Duration = ms(4000);
-/// The two seconds until an address is overdue, plus the time for the standby's query and for a move.
-const OVERDUE_MOVED_WITHIN: Duration = ms(6000);
+const MOVE_TIMEOUT: Duration = ms(4000);
+/// The time within which a group must move if the provider does not assign its address. It covers the two seconds until
+/// the address is overdue, the standby's query to the provider, and the move.
+const OVERDUE_MOVE_TIMEOUT: Duration = ms(6000);
 
-pub(super) fn check(site: &Site, open: &mut OpenObligations) {
+pub(super) fn check_cluster_obligations(site: &Site, open: &mut OpenObligations) {
     let Some(state) = site.hosts[0].controller.as_ref().and_then(|controller| controller.cluster_state()) else {
         return;
     };
@@ -37,17 +38,17 @@ pub(super) fn check(site: &Site, open: &mut OpenObligations) {
         }
 
         if site.is_in_standby(0, owner) {
-            open.push((format!("standby: {} still runs {}", site.name(owner), group.id), MOVED_WITHIN));
+            open.push((format!("standby: {} still runs {}", site.name(owner), group.id), MOVE_TIMEOUT));
         }
         let others: Vec<usize> =
             site.nodes().filter(|node| *node != owner && !has_failures && is_candidate(site, group, *node)).collect();
         check_preferences(site, state, group, (owner, &others), open);
-        check_provider(site, group, (owner, if has_attributes(state) { &others } else { &[] }), open);
+        check_provider(site, group, (owner, if supports_node_attributes(state) { &others } else { &[] }), open);
     }
 }
 
 /// Returns true if the protocol version in use lets the DC see the results of checks and providers.
-fn has_attributes(state: &ClusterState) -> bool {
+fn supports_node_attributes(state: &ClusterState) -> bool {
     state.wire_version >= ATTRIBUTES_WIRE_VERSION
 }
 
@@ -61,7 +62,7 @@ fn is_candidate(site: &Site, group: &GroupSpec, node: usize) -> bool {
         && !site.is_in_standby(0, node)
         && site.passes_needs(node, &group.id)
         && !host.programs.provider_has_failed
-        && host.flaps == 0
+        && host.carrier_flaps == 0
         && !is_quarantined
 }
 
@@ -78,18 +79,20 @@ fn check_preferences(
         let host = &site.hosts[node];
         let checks = host.config.model.graph.checks().get(&group.id).into_iter().flatten();
         checks
-            .filter(|check| !check.is_required && !host.programs.failing_checks.contains_key(&check.attribute))
+            .filter(|node_check| {
+                !node_check.is_required && !host.programs.failing_checks.contains_key(&node_check.attribute)
+            })
             .count()
     };
 
     let name = site.name(owner);
     if !reaches(owner) && others.iter().any(|node| reaches(*node)) {
-        open.push((format!("ping: {} stays on {name}, which does not reach the ping node", group.id), MOVED_WITHIN));
+        open.push((format!("ping: {} stays on {name}, which does not reach the ping node", group.id), MOVE_TIMEOUT));
     }
     // An operator's move overrides the checks that were already failing.
     let is_better = |node: &usize| reaches(*node) >= reaches(owner) && passed(*node) > passed(owner);
-    if has_attributes(state) && !state.placements.contains_key(&group.id) && others.iter().any(is_better) {
-        open.push((format!("prefers: {} stays on {name}, where its check fails", group.id), MOVED_WITHIN));
+    if supports_node_attributes(state) && !state.placements.contains_key(&group.id) && others.iter().any(is_better) {
+        open.push((format!("prefers: {} stays on {name}, where its check fails", group.id), MOVE_TIMEOUT));
     }
 }
 
@@ -98,13 +101,14 @@ fn check_provider(site: &Site, group: &GroupSpec, (owner, others): (usize, &[usi
     for provider in group.resources.iter().filter_map(|spec| host.config.addressing.providers.get(&spec.id)) {
         let ip = provider.address.ip;
         match host.programs.provider {
-            _ if site.assigned.get(&ip) == Some(&owner) => {}
+            _ if site.provider_assignments.get(&ip) == Some(&owner) => {}
             ProgramMode::Works | ProgramMode::Slow => {
-                open.push((format!("provider: {ip} does not point at its owner {name}"), MOVED_WITHIN));
+                open.push((format!("provider: {ip} does not point at its owner {name}"), MOVE_TIMEOUT));
             }
-            // A provider that does not answer never moves a group, unless the address has not arrived since the start.
+            // A provider that does not respond is no reason to move a group, unless the address was never assigned to
+            // the owner after the group started.
             ProgramMode::ReadOnly if !others.is_empty() => {
-                open.push((format!("overdue: {ip} stays on {name}, which cannot request it"), OVERDUE_MOVED_WITHIN));
+                open.push((format!("overdue: {ip} stays on {name}, which cannot request it"), OVERDUE_MOVE_TIMEOUT));
             }
             ProgramMode::ReadOnly | ProgramMode::Fails => {}
         }
@@ -113,7 +117,7 @@ fn check_provider(site: &Site, group: &GroupSpec, (owner, others): (usize, &[usi
 
 /// Requires that every node has installed the latest version, and that the cluster runs its resources.
 fn check_versions(site: &Site, state: &ClusterState, open: &mut OpenObligations) {
-    let latest = state.versions.list.iter().rfind(|version| version.kind.is_installed());
+    let latest = state.versions.history.iter().rfind(|version| version.kind.is_installed());
     let Some(variant) = latest.and_then(|version| site.versions.get(&version.id)) else { return };
     // The files may be gone, or the cluster state may be older than them.
     if site.excuses.state_was_lost {
@@ -122,7 +126,7 @@ fn check_versions(site: &Site, state: &ClusterState, open: &mut OpenObligations)
 
     for (node, host) in site.hosts.iter().enumerate() {
         let timeout =
-            MOVED_WITHIN + host.installation.as_ref().map_or(Duration::ZERO, |installation| installation.pause);
+            MOVE_TIMEOUT + host.installation.as_ref().map_or(Duration::ZERO, |installation| installation.retry_delay);
         if host.variant != *variant {
             open.push((format!("apply: {} has not installed files {variant}", site.name(node)), timeout));
         }
@@ -131,6 +135,6 @@ fn check_versions(site: &Site, state: &ClusterState, open: &mut OpenObligations)
     let is_installed = site.hosts.iter().all(|host| host.variant == *variant);
     let controller = site.hosts[0].controller.as_ref();
     if is_installed && controller.is_some_and(|controller| controller.resource_digests().0 != state.digest) {
-        open.push((format!("apply: the cluster does not run the resources of files {variant}"), MOVED_WITHIN));
+        open.push((format!("apply: the cluster does not run the resources of files {variant}"), MOVE_TIMEOUT));
     }
 }

@@ -1,6 +1,6 @@
 //! The obligations that a node has with or without a quorum: required checks, hooks and anycast addresses.
 
-use super::{OpenObligations, is_sound};
+use super::{OpenObligations, is_node_healthy};
 use crate::layout::ms;
 use crate::site::Site;
 use hearth_config::Config;
@@ -8,14 +8,17 @@ use hearth_controller::{Controller, HookState};
 use hearth_types::GroupSpec;
 use std::time::Duration;
 
-/// The time for two failed runs of a check, a start in progress, and the stops of a group.
-const STOPPED_WITHIN: Duration = ms(2000);
-/// The time for two runs of a check, and a poll of the driver.
-const ANYCAST_WITHIN: Duration = ms(800);
-/// The time for a recurring monitor to find a dead resource, and for the slow hook calls that are queued.
-const CALLED_WITHIN: Duration = ms(4000);
+/// The time within which a group must stop after its required check begins to fail. It covers two failed checks, a
+/// start in progress, and the stops of the members.
+const FAILED_CHECK_STOP_TIMEOUT: Duration = ms(2000);
+/// The time within which an anycast address must be added or withdrawn. It covers two runs of its check and one poll of
+/// the driver.
+const ANYCAST_UPDATE_TIMEOUT: Duration = ms(800);
+/// The time within which a hook must be called. It covers a recurring monitor that detects a dead resource, and any
+/// slow hook calls in the queue.
+const HOOK_CALL_TIMEOUT: Duration = ms(4000);
 
-pub(super) fn check(site: &Site, node: usize, open: &mut OpenObligations) {
+pub(super) fn check_node_obligations(site: &Site, node: usize, open: &mut OpenObligations) {
     let (host, name) = (&site.hosts[node], site.name(node));
     if host.halted && host.powered {
         if host.kernel.anycast.values().any(|expires| *expires > site.now) {
@@ -25,14 +28,14 @@ pub(super) fn check(site: &Site, node: usize, open: &mut OpenObligations) {
     }
 
     let Some(controller) = host.controller.as_ref().filter(|_| host.is_responsive()) else { return };
-    if site.layout.witness == Some(node) || site.is_leaving(node) {
+    if site.layout.witness == Some(node) || site.is_shutting_down(node) {
         return;
     }
     check_anycast(site, node, controller, open);
 
     // While the cluster uses other files than this node, the node obeys the checks in the cluster's files.
     let (local, agreed) = controller.resource_digests();
-    if !is_sound(site, node) || agreed != Some(local) {
+    if !is_node_healthy(site, node) || agreed != Some(local) {
         return;
     }
     let config = controller.config();
@@ -41,7 +44,10 @@ pub(super) fn check(site: &Site, node: usize, open: &mut OpenObligations) {
     for group in config.resources.groups.iter().filter(is_reliable) {
         let runs_member = group.resources.iter().any(|spec| host.kernel.is_running(&spec.id));
         if !site.passes_needs(node, &group.id) && runs_member {
-            open.push((format!("needs: {name} runs {}, although its check fails", group.id), STOPPED_WITHIN));
+            open.push((
+                format!("needs: {name} runs {}, although its check fails", group.id),
+                FAILED_CHECK_STOP_TIMEOUT,
+            ));
         }
         check_hooks(site, node, config, group, open);
     }
@@ -55,7 +61,7 @@ fn check_anycast(site: &Site, node: usize, controller: &Controller, open: &mut O
         let ip = line.addresses[0].ip;
         if host.kernel.anycast.get(&ip).is_some_and(|expires| *expires > site.now) != is_wanted {
             let problem = if is_wanted { "lacks" } else { "must withdraw" };
-            open.push((format!("anycast: {} {problem} {ip}", site.name(node)), ANYCAST_WITHIN));
+            open.push((format!("anycast: {} {problem} {ip}", site.name(node)), ANYCAST_UPDATE_TIMEOUT));
         }
     }
 }
@@ -69,11 +75,11 @@ fn check_hooks(site: &Site, node: usize, config: &Config, group: &GroupSpec, ope
         return;
     }
 
-    let is_fit = site.passes_needs(node, &group.id) && host.carrier[0];
+    let can_host = site.passes_needs(node, &group.id) && host.carrier[0];
     let allowed: &[HookState] = match running {
-        0 if !is_fit => &[HookState::Fault],
+        0 if !can_host => &[HookState::Fault],
         // A link that has flapped counts as down for a while longer.
-        0 if host.flaps > 0 => &[HookState::Backup, HookState::Fault],
+        0 if host.carrier_flaps > 0 => &[HookState::Backup, HookState::Fault],
         0 => &[HookState::Backup],
         _ if running == group.resources.len() => &[HookState::Master],
         _ => return,
@@ -89,7 +95,7 @@ fn check_hooks(site: &Site, node: usize, config: &Config, group: &GroupSpec, ope
         if !is_right {
             open.push((
                 format!("hooks: {} on {name} was not called with {}", hook.program, allowed[0].as_str()),
-                CALLED_WITHIN,
+                HOOK_CALL_TIMEOUT,
             ));
         }
     }
@@ -99,7 +105,7 @@ fn check_hooks(site: &Site, node: usize, config: &Config, group: &GroupSpec, ope
     {
         let is_removed = hooks.iter().all(|hook| hook.program != *program);
         if is_removed && running == 0 && last_call.is_some_and(|state| state != HookState::Stop) {
-            open.push((format!("hooks: the removed {program} on {name} was not called with STOP"), CALLED_WITHIN));
+            open.push((format!("hooks: the removed {program} on {name} was not called with STOP"), HOOK_CALL_TIMEOUT));
         }
     }
 }

@@ -1,32 +1,32 @@
 //! The rules that must hold when an agent action begins: limits, orders and management.
 
-use super::edges::Edge;
-use super::{InstanceState, JournalChecker, Phase, Violation, ViolationKind};
+use super::edges::OrderEdge;
+use super::{InstancePhase, InstanceState, JournalChecker, Violation, ViolationKind};
 use crate::crm::design::{OrderKind, Role};
-use crate::crm::journal::{Action, Instance};
+use crate::crm::journal::{AgentAction, Instance};
 use crate::layout::ms;
 use std::time::Duration;
 
 /// The longest time from a daemon's decision to its action. The action may wait for a write to disk.
-const LOCAL_DELAY: Duration = ms(50);
+const LOCAL_ACTION_DELAY: Duration = ms(50);
 /// The longest time from a failed monitor until the other nodes know about it.
-const REMOTE_DELAY: Duration = ms(250);
+const FAILURE_PROPAGATION_DELAY: Duration = ms(250);
 /// The longest time from an edit until every node uses it.
-const EDIT_DELAY: Duration = ms(1000);
+const EDIT_PROPAGATION_DELAY: Duration = ms(1000);
 
 impl JournalChecker {
-    pub(super) fn check_action(&mut self, instance: &Instance, action: Action) {
+    pub(super) fn check_action(&mut self, instance: &Instance, action: AgentAction) {
         let description = format!("{} of {instance}", action.ocf_name(instance.role));
-        if let Some(other) = self.busy.get(&(instance.name.clone(), instance.node)) {
+        if let Some(other) = self.running_actions.get(&(instance.name.clone(), instance.node)) {
             self.add_violation(
                 ViolationKind::OverlappingActions,
                 format!("{description} begins while its {other} is running"),
             );
         }
 
-        let must_vacate = self.down.contains(&instance.node) || self.isolated.contains(&instance.node);
+        let must_vacate = self.down_nodes.contains(&instance.node) || self.isolated_nodes.contains(&instance.node);
         let is_managed = self.design.is_managed(&instance.name, instance.node);
-        if !(is_managed || (action == Action::Stop && must_vacate)) {
+        if !(is_managed || (action == AgentAction::Stop && must_vacate)) {
             self.add_violation(
                 ViolationKind::UnmanagedTouched,
                 format!("{description} begins although it is not managed"),
@@ -34,9 +34,11 @@ impl JournalChecker {
         }
 
         let violations = match action {
-            Action::Start => [self.check_limits(instance, &description), self.check_start(instance, &description)],
-            Action::Stop => [self.check_stop(instance, &description), self.check_optional_stop(instance, &description)],
-            Action::Reload => [None, None],
+            AgentAction::Start => [self.check_limits(instance, &description), self.check_start(instance, &description)],
+            AgentAction::Stop => {
+                [self.check_stop(instance, &description), self.check_optional_stop(instance, &description)]
+            }
+            AgentAction::Reload => [None, None],
         };
         let sequence = self.check_sequences(instance, action, &description);
         self.violations.extend(violations.into_iter().chain([sequence]).flatten());
@@ -44,8 +46,8 @@ impl JournalChecker {
 
     pub(super) fn check_monitor(&mut self, instance: &Instance) {
         let (name, node) = (&instance.name, instance.node);
-        let is_applied =
-            self.previous.is_in_maintenance(name, node) || self.now.since(self.activity.last_event_at) > EDIT_DELAY;
+        let is_applied = self.previous_design.is_in_maintenance(name, node)
+            || self.now.since(self.activity.last_event_at) > EDIT_PROPAGATION_DELAY;
         if self.design.is_in_maintenance(name, node) && is_applied {
             self.add_violation(
                 ViolationKind::UnmanagedTouched,
@@ -60,7 +62,7 @@ impl JournalChecker {
         };
         let (unit, _) = self.design.primitive(&instance.name)?;
         // A stateless service does not wait for a node that is cut off.
-        let may_overlap = |other: &Instance| unit.meta.stateless && self.isolated.contains(&other.node);
+        let may_overlap = |other: &Instance| unit.meta.stateless && self.isolated_nodes.contains(&other.node);
         let others = self
             .states
             .iter()
@@ -78,21 +80,21 @@ impl JournalChecker {
 
     /// Returns true if the daemon on `node` may believe that the predecessor is running.
     fn may_seem_up(&self, predecessor: &Instance, state: &InstanceState, node: usize) -> bool {
-        let delay = if predecessor.node == node { LOCAL_DELAY } else { REMOTE_DELAY };
+        let delay = if predecessor.node == node { LOCAL_ACTION_DELAY } else { FAILURE_PROPAGATION_DELAY };
         match state.phase {
-            Phase::Up | Phase::Uncertain | Phase::Lost(None) => true,
+            InstancePhase::Up | InstancePhase::Uncertain | InstancePhase::Lost(None) => true,
             // A failed start was never up.
-            Phase::Lost(Some(known_at)) => state.params.is_some() && self.now < known_at + delay,
-            Phase::Starting | Phase::Stopping => false,
+            InstancePhase::Lost(Some(known_at)) => state.params.is_some() && self.now < known_at + delay,
+            InstancePhase::Starting | InstancePhase::Stopping => false,
         }
     }
 
     fn check_start(&self, instance: &Instance, description: &str) -> Option<Violation> {
         let node = instance.node;
-        let is_violated = |edge: &&Edge| {
+        let is_violated = |edge: &&OrderEdge| {
             let seems_up =
                 self.predecessors(edge, node).any(|(predecessor, state)| self.may_seem_up(predecessor, state, node));
-            let is_starting = self.predecessors(edge, node).any(|(_, state)| state.phase == Phase::Starting);
+            let is_starting = self.predecessors(edge, node).any(|(_, state)| state.phase == InstancePhase::Starting);
             instance.is_instance_of(&edge.then) && !seems_up && (edge.kind != OrderKind::Optional || is_starting)
         };
 
@@ -103,11 +105,12 @@ impl JournalChecker {
     }
 
     /// Returns the mandatory edges of a starting instance whose predecessor is not really running.
-    pub(super) fn edges_without_predecessor(&self, instance: &Instance) -> Vec<Edge> {
+    pub(super) fn edges_without_predecessor(&self, instance: &Instance) -> Vec<OrderEdge> {
         let node = instance.node;
-        let is_broken = |edge: &&Edge| {
-            let runs =
-                self.predecessors(edge, node).any(|(_, state)| matches!(state.phase, Phase::Up | Phase::Uncertain));
+        let is_broken = |edge: &&OrderEdge| {
+            let runs = self
+                .predecessors(edge, node)
+                .any(|(_, state)| matches!(state.phase, InstancePhase::Up | InstancePhase::Uncertain));
             edge.kind == OrderKind::Mandatory && instance.is_instance_of(&edge.then) && !runs
         };
         self.binding_edges.iter().filter(is_broken).cloned().collect()
@@ -117,7 +120,7 @@ impl JournalChecker {
         // Stopping an instance that is already stopped, or has never come up, cannot harm a dependent.
         self.states.get(instance).filter(|state| state.is_active() || state.params.is_some())?;
 
-        let is_isolated = |node: usize| self.isolated.contains(&node);
+        let is_isolated = |node: usize| self.isolated_nodes.contains(&node);
         let loses_lease = self.outage.is_some() && is_isolated(instance.node) && self.design.nodes > 2;
         let mut stranded = Vec::new();
         for edge in self.binding_edges.iter().filter(|edge| instance.is_instance_of(&edge.first)) {
@@ -128,7 +131,7 @@ impl JournalChecker {
                     false
                 }
                 OrderKind::Mandatory => true,
-                OrderKind::Optional => loses_lease || self.states[dependent].phase == Phase::Stopping,
+                OrderKind::Optional => loses_lease || self.states[dependent].phase == InstancePhase::Stopping,
                 OrderKind::StartOnly => false,
             }));
         }
@@ -144,13 +147,14 @@ impl JournalChecker {
     /// Returns a violation if the daemon stops an instance and its optional predecessor at the same moment.
     fn check_optional_stop(&self, instance: &Instance, description: &str) -> Option<Violation> {
         let state = self.states.get(instance).filter(|state| state.is_active())?;
-        let optional = |edge: &&Edge| edge.kind == OrderKind::Optional && instance.is_instance_of(&edge.then);
-        let edges: Vec<&Edge> = self.binding_edges.iter().filter(optional).collect();
+        let optional = |edge: &&OrderEdge| edge.kind == OrderKind::Optional && instance.is_instance_of(&edge.then);
+        let edges: Vec<&OrderEdge> = self.binding_edges.iter().filter(optional).collect();
         let stop = self.activity.stops.iter().find(|stop| {
-            let is_last = |edge: &&Edge| {
+            let is_last = |edge: &&OrderEdge| {
                 stop.instance.is_instance_of(&edge.first) && !self.stranded_dependents(edge, &stop.instance).is_empty()
             };
-            // The planner moves a resource away from a failed one only after that failure is known. Its stop was not pending yet.
+            // The planner moves a resource away from a failed predecessor only after the failure is known. The
+            // dependent's stop was therefore not pending yet when the predecessor was cleaned up.
             let is_consequence = stop.is_cleanup && state.broken_edges.is_empty();
             stop.at == self.now && stop.instance.node == instance.node && !is_consequence && edges.iter().any(is_last)
         })?;

@@ -1,16 +1,16 @@
 //! The rule that every stop and demotion has a cause.
 
-use super::edges::Edge;
-use super::{Circumstance, JournalChecker, Phase, Violation, ViolationKind};
+use super::edges::OrderEdge;
+use super::{Circumstance, InstancePhase, JournalChecker, Violation, ViolationKind};
 use crate::act::{Act, FeatureAct};
-use crate::crm::design::{Constraint, Design, OrderKind, Role, Score};
-use crate::crm::event::{Edit, Event, Flag};
-use crate::crm::journal::{Action, Instance};
+use crate::crm::design::{Constraint, CrmDesign, OrderKind, Role, Score};
+use crate::crm::event::{DesignEdit, MetaFlag, PlanEvent};
+use crate::crm::journal::{AgentAction, Instance};
 use hearth_types::Timestamp;
 use std::collections::BTreeSet;
 
 /// A stickiness that outweighs every finite score that the generator draws.
-const STICKY: u32 = 10_000;
+const DOMINANT_STICKINESS: u32 = 10_000;
 
 /// The resources that the events of an episode allow to move.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -24,7 +24,7 @@ enum Mobility {
 
 /// A stop or demotion.
 #[derive(Debug)]
-pub(super) struct Stop {
+pub(super) struct RecordedStop {
     pub at: Timestamp,
     pub instance: Instance,
     /// True if the instance itself had failed, changed or become forbidden.
@@ -35,40 +35,46 @@ pub(super) struct Stop {
 
 /// The stops, starts and failures of the current episode.
 #[derive(Debug, Default)]
-pub(super) struct Activity {
+pub(super) struct EpisodeActivity {
     /// The time of the last event.
     pub last_event_at: Timestamp,
     /// True if the previous episode was an outage.
     pub follows_outage: bool,
-    pub failed: BTreeSet<Instance>,
-    pub stops: Vec<Stop>,
+    pub failed_instances: BTreeSet<Instance>,
+    pub stops: Vec<RecordedStop>,
     starts: Vec<(Timestamp, Instance)>,
     /// The starts that have succeeded, with the time of their end.
-    pub completed: Vec<(Timestamp, Instance)>,
-    events: usize,
+    pub completed_starts: Vec<(Timestamp, Instance)>,
+    event_count: usize,
     is_adoption: bool,
     mobility: Mobility,
 }
 
-impl Activity {
-    pub fn on_event(&mut self, now: Timestamp, event: &Event) {
-        let mobility_of = |edit: &Edit| match edit {
-            Edit::ReverseParams(_) | Edit::Interval(_) | Edit::Threshold(_) | Edit::Notify(_) => Mobility::None,
-            Edit::Set(_, Flag::Unmanaged | Flag::Maintenance, true) => Mobility::None,
-            Edit::MaintenanceMode(true) | Edit::NodeMaintenance(Some(_)) => Mobility::None,
-            Edit::Port(_) | Edit::Level(_) | Edit::Set(_, Flag::Stopped, true) => Mobility::Connected,
+impl EpisodeActivity {
+    pub fn on_event(&mut self, now: Timestamp, event: &PlanEvent) {
+        let mobility_of = |edit: &DesignEdit| match edit {
+            DesignEdit::ReverseParams(_)
+            | DesignEdit::Interval(_)
+            | DesignEdit::Threshold(_)
+            | DesignEdit::Notify(_) => Mobility::None,
+            DesignEdit::Set(_, MetaFlag::Unmanaged | MetaFlag::Maintenance, true) => Mobility::None,
+            DesignEdit::MaintenanceMode(true) | DesignEdit::NodeMaintenance(Some(_)) => Mobility::None,
+            DesignEdit::Port(_) | DesignEdit::Level(_) | DesignEdit::Set(_, MetaFlag::Stopped, true) => {
+                Mobility::Connected
+            }
             _ => Mobility::All,
         };
 
         let mobility = match event {
-            Event::Act(Act::Ping(..) | Act::Feature(_, FeatureAct::Move(..))) => Mobility::All,
-            Event::RestartDaemon(_) | Event::Adoption | Event::Act(_) => Mobility::None,
-            Event::Edit(edits) => edits.iter().map(mobility_of).max().unwrap_or_default(),
-            Event::Repair | Event::Return | Event::Outage(_) => Mobility::All,
+            PlanEvent::Act(Act::Ping(..) | Act::Feature(_, FeatureAct::Move(..))) => Mobility::All,
+            PlanEvent::RestartDaemon(_) | PlanEvent::Adoption | PlanEvent::Act(_) => Mobility::None,
+            PlanEvent::DesignEdit(edits) => edits.iter().map(mobility_of).max().unwrap_or_default(),
+            PlanEvent::Repair | PlanEvent::Return | PlanEvent::Outage(_) => Mobility::All,
             _ => Mobility::Connected,
         };
-        self.is_adoption |= matches!(event, Event::Adoption);
-        (self.last_event_at, self.events, self.mobility) = (now, self.events + 1, self.mobility.max(mobility));
+        self.is_adoption |= matches!(event, PlanEvent::Adoption);
+        (self.last_event_at, self.event_count, self.mobility) =
+            (now, self.event_count + 1, self.mobility.max(mobility));
     }
 }
 
@@ -84,15 +90,15 @@ impl JournalChecker {
             params.port != primitive.params.port || (params.level != primitive.params.level && !primitive.reloads)
         });
 
-        let is_required = !matches!(state.phase, Phase::Up | Phase::Starting)
+        let is_required = !matches!(state.phase, InstancePhase::Up | InstancePhase::Starting)
             || (needs_restart && instance.role == Role::Started)
             || state.must_restart
             || !state.broken_edges.is_empty()
-            || !self.design.permits(name, node)
-            || self.down.contains(&node)
-            || self.isolated.contains(&node);
+            || !self.design.permits_on_node(name, node)
+            || self.down_nodes.contains(&node)
+            || self.isolated_nodes.contains(&node);
 
-        self.activity.stops.push(Stop {
+        self.activity.stops.push(RecordedStop {
             at: self.now,
             instance: instance.clone(),
             is_required,
@@ -107,14 +113,14 @@ impl JournalChecker {
     pub(super) fn needless_stops(&self) -> Vec<Violation> {
         let activity = &self.activity;
         let required = activity.stops.iter().filter(|stop| stop.is_required).map(|stop| &stop.instance);
-        let mut explained: BTreeSet<&Instance> = activity.failed.iter().chain(required).collect();
+        let mut explained: BTreeSet<&Instance> = activity.failed_instances.iter().chain(required).collect();
         let primitives = explained.iter().filter_map(|instance| self.design.primitive(&instance.name));
         let units = primitives.map(|(unit, _)| unit.name.as_str());
-        let connected = self.design.connected(units.collect());
+        let connected = self.design.connected_resources(units.collect());
 
         let may_move = |instance: &Instance| match activity.mobility {
             Mobility::None => false,
-            Mobility::Connected if self.design.stickiness < STICKY => !connected.is_empty(),
+            Mobility::Connected if self.design.stickiness < DOMINANT_STICKINESS => !connected.is_empty(),
             Mobility::Connected => {
                 self.design.primitive(&instance.name).is_some_and(|(unit, _)| connected.contains(&unit.name.as_str()))
             }
@@ -128,8 +134,8 @@ impl JournalChecker {
         let started = activity.starts.iter().map(|(_, instance)| instance);
         let was_withheld = |instance: &&Instance| {
             let is_first_start = !activity.stops.iter().any(|stop| stop.instance == **instance);
-            !self.previous.is_enabled(&instance.name)
-                || (is_first_start && !self.previous.is_managed(&instance.name, instance.node))
+            !self.previous_design.is_enabled(&instance.name)
+                || (is_first_start && !self.previous_design.is_managed(&instance.name, instance.node))
         };
         explained.extend(started.filter(was_withheld));
 
@@ -139,21 +145,23 @@ impl JournalChecker {
             self.states
                 .keys()
                 .filter(is_managed)
-                .filter(|instance| !self.design.permits(&instance.name, instance.node)),
+                .filter(|instance| !self.design.permits_on_node(&instance.name, instance.node)),
         );
 
         let is_renumbered = |instance: &Instance| {
-            let limit = |design: &Design| design.primitive(&instance.name).map_or(0, |(unit, _)| unit.promoted_max());
-            let is_lowered = limit(&self.design) < limit(&self.previous);
+            let limit =
+                |design: &CrmDesign| design.primitive(&instance.name).map_or(0, |(unit, _)| unit.promoted_max());
+            let is_lowered = limit(&self.design) < limit(&self.previous_design);
             let is_adopted = activity.is_adoption && limit(&self.design) > 1;
             instance.role == Role::Promoted && (is_lowered || is_adopted) && !explained.contains(instance)
         };
-        let renumbered: Vec<&Stop> = activity.stops.iter().filter(|stop| is_renumbered(&stop.instance)).collect();
+        let renumbered: Vec<&RecordedStop> =
+            activity.stops.iter().filter(|stop| is_renumbered(&stop.instance)).collect();
         explained.extend(renumbered.iter().map(|stop| &stop.instance));
 
         let edges = self.restart_edges();
         let follows = |explained: &BTreeSet<&Instance>, dependent: &Instance| {
-            let serves = |edge: &Edge, predecessor: &Instance| {
+            let serves = |edge: &OrderEdge, predecessor: &Instance| {
                 predecessor.is_instance_of(&edge.first) && (!edge.same_node || predecessor.node == dependent.node)
             };
             edges.iter().any(|edge| {
@@ -166,8 +174,8 @@ impl JournalChecker {
             explained.insert(next);
         }
 
-        let violation = |stop: &Stop| {
-            let text = format!("{} of {} has no cause", Action::Stop.ocf_name(stop.instance.role), stop.instance);
+        let violation = |stop: &RecordedStop| {
+            let text = format!("{} of {} has no cause", AgentAction::Stop.ocf_name(stop.instance.role), stop.instance);
             Violation::new(stop.at, ViolationKind::NeedlessStop, text)
         };
         let needless = activity.stops.iter().filter(|stop| !explained.contains(&stop.instance)).map(violation);
@@ -177,19 +185,21 @@ impl JournalChecker {
         needless.chain(premature).chain(renumbered).collect()
     }
 
-    /// Returns the edges along which a restart may spread. A colocation with a promoted role counts as one, also through other
-    /// units, because a restarting instance has no promotion score.
-    fn restart_edges(&self) -> Vec<Edge> {
-        let mut edges: Vec<Edge> =
+    /// Returns the order edges along which a restart may propagate. A direct or indirect colocation with a promoted
+    /// role counts as such an edge, because an instance has no promotion score while it restarts.
+    fn restart_edges(&self) -> Vec<OrderEdge> {
+        let mut edges: Vec<OrderEdge> =
             self.edges.iter().filter(|edge| edge.kind == OrderKind::Mandatory).cloned().collect();
         for constraint in &self.design.constraints {
             let Constraint::Colocation(name, Score::Always, with) = constraint else { continue };
             let Some((unit, first)) = self.design.unit(name).zip(self.design.unit(&with.unit)) else { continue };
-            edges.extend(unit.members.iter().filter(|_| self.design.is_tied_to_promotion(with)).map(|member| Edge {
-                first: (first.members[0].name.clone(), with.role),
-                then: (member.name.clone(), Role::Started),
-                kind: OrderKind::Mandatory,
-                same_node: true,
+            edges.extend(unit.members.iter().filter(|_| self.design.is_tied_to_promotion(with)).map(|member| {
+                OrderEdge {
+                    first: (first.members[0].name.clone(), with.role),
+                    then: (member.name.clone(), Role::Started),
+                    kind: OrderKind::Mandatory,
+                    same_node: true,
+                }
             }));
         }
         edges
@@ -207,8 +217,8 @@ impl JournalChecker {
     }
 
     /// Returns true if the stop demotes an instance that was promoted while its successor was still starting.
-    fn undoes_early_promotion(&self, stop: &Stop) -> bool {
-        let Stop { instance, at, is_required, .. } = stop;
+    fn undoes_early_promotion(&self, stop: &RecordedStop) -> bool {
+        let RecordedStop { instance, at, is_required, .. } = stop;
         let starts = &self.activity.starts;
         let promotion = starts.iter().find(|(promoted_at, started)| started == instance && promoted_at < at);
         let Some((promoted_at, _)) = promotion.filter(|_| instance.role == Role::Promoted) else { return false };
@@ -217,11 +227,14 @@ impl JournalChecker {
             let has_ended =
                 |(at, other): &(Timestamp, Instance)| other == started && (started_at..promoted_at).contains(&at);
             let had_begun = started.name == instance.name && started.role == Role::Started && started_at <= promoted_at;
-            let was_starting = had_begun && !self.activity.completed.iter().any(has_ended);
+            let was_starting = had_begun && !self.activity.completed_starts.iter().any(has_ended);
             was_starting && started.node != instance.node && self.is_up(&started.name, Role::Promoted, started.node)
         };
 
         // A second event or a failure changes the scores, and with them the best instance.
-        self.activity.events == 1 && self.activity.failed.is_empty() && !is_required && starts.iter().any(takes_over)
+        self.activity.event_count == 1
+            && self.activity.failed_instances.is_empty()
+            && !is_required
+            && starts.iter().any(takes_over)
     }
 }

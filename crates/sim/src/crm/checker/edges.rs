@@ -1,16 +1,16 @@
 //! The requirements of a design, in terms of primitives: order edges, permitted nodes and management modes.
 
-use crate::crm::design::{Constraint, Design, OrderKind, Role, Score, Target, Unit};
+use crate::crm::design::{Constraint, ConstraintTarget, CrmDesign, OrderKind, Role, Score, TopLevelResource};
 use crate::crm::journal::Instance;
 
 /// A primitive in a role.
-pub type Vertex = (String, Role);
+pub type OrderVertex = (String, Role);
 
 /// An order between two vertices.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Edge {
-    pub first: Vertex,
-    pub then: Vertex,
+pub struct OrderEdge {
+    pub first: OrderVertex,
+    pub then: OrderVertex,
     pub kind: OrderKind,
     /// True if the dependent needs the predecessor on its own node. Otherwise an instance on any node will do.
     pub same_node: bool,
@@ -18,17 +18,17 @@ pub struct Edge {
 
 impl Instance {
     /// Returns true if this is an instance of the vertex.
-    pub fn is_instance_of(&self, (name, role): &Vertex) -> bool {
+    pub fn is_instance_of(&self, (name, role): &OrderVertex) -> bool {
         self.name == *name && self.role == *role
     }
 }
 
-impl Design {
+impl CrmDesign {
     /// Returns the edges that groups, roles and order constraints imply.
-    pub(super) fn edges(&self) -> Vec<Edge> {
+    pub(super) fn edges(&self) -> Vec<OrderEdge> {
         let mut edges = Vec::new();
-        let mut add = |first: Vertex, then: Vertex| {
-            edges.push(Edge { first, then, kind: OrderKind::Mandatory, same_node: true });
+        let mut add = |first: OrderVertex, then: OrderVertex| {
+            edges.push(OrderEdge { first, then, kind: OrderKind::Mandatory, same_node: true });
         };
 
         for unit in &self.units {
@@ -50,7 +50,7 @@ impl Design {
             let same_node =
                 interleaves || self.colocations(after).any(|colocation| colocation == (Score::Always, first));
             for predecessor in before.enabled_members() {
-                edges.extend(after.members.iter().map(|dependent| Edge {
+                edges.extend(after.members.iter().map(|dependent| OrderEdge {
                     first: (predecessor.name.clone(), first.role),
                     then: (dependent.name.clone(), then.role),
                     kind: *kind,
@@ -61,30 +61,34 @@ impl Design {
         edges
     }
 
-    /// Returns the colocations in which the unit is the dependent.
-    pub(super) fn colocations<'a>(&'a self, unit: &'a Unit) -> impl Iterator<Item = (Score, &'a Target)> {
+    /// Returns the colocations in which the resource is the dependent.
+    pub(super) fn colocations<'a>(
+        &'a self,
+        unit: &'a TopLevelResource,
+    ) -> impl Iterator<Item = (Score, &'a ConstraintTarget)> {
         self.constraints.iter().filter_map(|constraint| match constraint {
             Constraint::Colocation(name, score, with) if *name == unit.name => Some((*score, with)),
             _ => None,
         })
     }
 
-    /// Returns true for a promoted role, and for a unit that mandatory colocations tie to one.
-    pub(super) fn is_tied_to_promotion(&self, target: &Target) -> bool {
+    /// Returns true if the target is a promoted role, or if mandatory colocations tie it to a promoted role.
+    pub(super) fn is_tied_to_promotion(&self, target: &ConstraintTarget) -> bool {
         let is_tied = |(score, with)| score == Score::Always && self.is_tied_to_promotion(with);
         target.role == Role::Promoted || self.unit(&target.unit).is_some_and(|unit| self.colocations(unit).any(is_tied))
     }
 
-    /// Returns true if the primitive is configured, and `target-role=Stopped` is set neither on it, nor on an earlier
-    /// member, nor on its unit.
+    /// Returns true if the primitive is configured and enabled. `target-role=Stopped` disables it when set on the
+    /// primitive itself, on an earlier group member, or on the enclosing group or clone.
     pub(super) fn is_enabled(&self, name: &str) -> bool {
-        let enables =
-            |unit: &Unit| !unit.meta.stopped && unit.enabled_members().iter().any(|member| member.name == name);
+        let enables = |unit: &TopLevelResource| {
+            !unit.meta.stopped && unit.enabled_members().iter().any(|member| member.name == name)
+        };
         self.units.iter().any(enables)
     }
 
     /// Returns true if the primitive is enabled, and neither a location nor standby bans it from the node.
-    pub(super) fn permits(&self, name: &str, node: usize) -> bool {
+    pub(super) fn permits_on_node(&self, name: &str, node: usize) -> bool {
         let Some((unit, _)) = self.primitive(name) else { return false };
         let ban = Constraint::Location(unit.name.clone(), Score::Never, node);
         self.is_enabled(name) && self.standby != Some(node) && !self.constraints.contains(&ban)
@@ -104,8 +108,9 @@ impl Design {
         !is_set_on_resource && !self.is_in_maintenance(name, node)
     }
 
-    /// Returns the names of the units that a chain of constraints connects with one of `units`, including those.
-    pub(super) fn connected<'a>(&'a self, mut units: Vec<&'a str>) -> Vec<&'a str> {
+    /// Returns the names in `units`, plus those of all top-level resources that a chain of constraints connects to
+    /// them.
+    pub(super) fn connected_resources<'a>(&'a self, mut units: Vec<&'a str>) -> Vec<&'a str> {
         let joins = |units: &[&str], ends: &[&str; 2]| units.contains(&ends[0]) != units.contains(&ends[1]);
         while let Some(ends) = self.constraints.iter().map(Constraint::units).find(|ends| joins(&units, ends)) {
             units.extend(ends);

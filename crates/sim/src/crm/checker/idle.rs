@@ -1,7 +1,7 @@
 //! The rules for an idle cluster: everything that can run is running, and nothing else is.
 
-use super::{Circumstance, JournalChecker, Phase, Violation, ViolationKind};
-use crate::crm::design::{OrderKind, Primitive, Role, Score, Unit};
+use super::{Circumstance, InstancePhase, JournalChecker, Violation, ViolationKind};
+use crate::crm::design::{OrderKind, Primitive, Role, Score, TopLevelResource};
 use crate::crm::event::Outage;
 use crate::crm::journal::Instance;
 use crate::layout::name as node_name;
@@ -14,7 +14,7 @@ impl JournalChecker {
         let mut violations = Vec::new();
         for (instance, _) in self.states.iter().filter(|(_, state)| state.is_active()) {
             let has_no_majority = matches!(self.outage, Some(Outage::LostMajority(_)));
-            if has_no_majority || self.down.contains(&instance.node) {
+            if has_no_majority || self.down_nodes.contains(&instance.node) {
                 violations.push(Violation::new(
                     now,
                     ViolationKind::Misplaced,
@@ -27,14 +27,17 @@ impl JournalChecker {
             return violations;
         }
 
-        for (instance, _) in
-            self.states.iter().filter(|(instance, state)| state.is_active() && !self.is_frozen(&instance.name))
+        for (instance, _) in self
+            .states
+            .iter()
+            .filter(|(instance, state)| state.is_active() && !self.is_linked_to_unmanaged(&instance.name))
         {
             violations.extend(self.check_instance(instance, now));
         }
-        for (unit, member) in self.design.primitives().filter(|(_, member)| !self.is_frozen(&member.name)) {
-            violations.extend(self.check_count(unit, member, Role::Started, now));
-            violations.extend(self.check_count(unit, member, Role::Promoted, now));
+        for (unit, member) in self.design.primitives().filter(|(_, member)| !self.is_linked_to_unmanaged(&member.name))
+        {
+            violations.extend(self.check_instance_count(unit, member, Role::Started, now));
+            violations.extend(self.check_instance_count(unit, member, Role::Promoted, now));
         }
         violations.extend(statuses.iter().flat_map(|status| self.check_status(status, now)));
         violations
@@ -42,16 +45,16 @@ impl JournalChecker {
 
     /// Returns true if a resource that constraints connect with the primitive is unmanaged. Such a resource can block
     /// its dependents and its predecessors, so their placement is checked only when management resumes.
-    pub(super) fn is_frozen(&self, name: &str) -> bool {
+    pub(super) fn is_linked_to_unmanaged(&self, name: &str) -> bool {
         let design = &self.design;
         let Some((unit, _)) = design.primitive(name) else {
             return self.has_unmanaged();
         };
 
-        let connected = design.connected(vec![&unit.name]);
+        let connected = design.connected_resources(vec![&unit.name]);
         let is_unmanaged = |member: &Primitive| {
             let mut nodes = (0..design.nodes).filter(|node| design.node_in_maintenance != Some(*node));
-            self.held_by_node.contains(&member.name) || nodes.any(|node| !design.is_managed(&member.name, node))
+            self.in_node_maintenance.contains(&member.name) || nodes.any(|node| !design.is_managed(&member.name, node))
         };
         design.primitives().any(|(unit, member)| connected.contains(&unit.name.as_str()) && is_unmanaged(member))
     }
@@ -64,8 +67,9 @@ impl JournalChecker {
 
     /// Forgets the broken edges that [`JournalChecker::check_idle`] has reported, so that each is reported once.
     pub(super) fn forget_reported_edges(&mut self) {
-        let judged = self.states.keys().filter(|instance| self.outage.is_none() && !self.is_frozen(&instance.name));
-        for instance in judged.cloned().collect::<Vec<_>>() {
+        let checked =
+            self.states.keys().filter(|instance| self.outage.is_none() && !self.is_linked_to_unmanaged(&instance.name));
+        for instance in checked.cloned().collect::<Vec<_>>() {
             self.states.entry(instance).and_modify(|state| state.broken_edges.clear());
         }
     }
@@ -77,10 +81,10 @@ impl JournalChecker {
             return violation(ViolationKind::Misplaced, "is active although it was removed");
         };
 
-        if !self.design.permits(&instance.name, node) {
+        if !self.design.permits_on_node(&instance.name, node) {
             return violation(ViolationKind::Misplaced, "is active although it is disabled or banned there");
         }
-        if state.phase != Phase::Up {
+        if state.phase != InstancePhase::Up {
             return violation(ViolationKind::Restless, "was left in an unknown state");
         }
         if instance.role == Role::Started && state.params != Some(member.params) {
@@ -90,7 +94,8 @@ impl JournalChecker {
         for (score, with) in self.design.colocations(unit) {
             let head = &self.design.unit(&with.unit)?.members[0].name;
             let nodes = self.nodes_running(head, with.role);
-            // A colocation follows the placement. An order may still keep the other unit from starting.
+            // A colocation follows the planned placement of the other resource, even if an order keeps that resource
+            // from starting.
             let is_placed = !nodes.is_empty() || !self.design.is_enabled(head);
             let is_apart = score == Score::Always && is_placed && !nodes.contains(&node);
             let is_together = score == Score::Never && nodes.contains(&node);
@@ -102,7 +107,7 @@ impl JournalChecker {
         let mandatory =
             self.edges.iter().filter(|edge| edge.kind == OrderKind::Mandatory && instance.is_instance_of(&edge.then));
         for edge in mandatory {
-            if !self.predecessors(edge, node).any(|(_, state)| state.phase == Phase::Up) {
+            if !self.predecessors(edge, node).any(|(_, state)| state.phase == InstancePhase::Up) {
                 return violation(ViolationKind::NotRestarted, &format!("keeps running without {}", edge.first.0));
             }
         }
@@ -117,21 +122,22 @@ impl JournalChecker {
     /// Returns true if the primitive may be started on the node, apart from its orders and colocations.
     pub(super) fn is_available(&self, name: &str, node: usize) -> bool {
         let is_broken = self.unstartable.contains(&(name.to_owned(), node)) && !self.is_up(name, Role::Started, node);
-        self.design.permits(name, node)
+        self.design.permits_on_node(name, node)
             && self.design.is_managed(name, node)
-            && !self.down.contains(&node)
+            && !self.down_nodes.contains(&node)
             && !is_broken
     }
 
     /// Returns true if the primitive could take the role on the node while everything else stays where it is.
-    pub(super) fn could_run(&self, unit: &Unit, name: &str, role: Role, node: usize) -> bool {
+    pub(super) fn could_run(&self, unit: &TopLevelResource, name: &str, role: Role, node: usize) -> bool {
         let vertex = (name.to_owned(), role);
         let mut needed = self.edges.iter().filter(|edge| edge.then == vertex && edge.kind != OrderKind::Optional);
         let has_predecessors = needed.all(|edge| {
             // Whether a group with a disabled tail satisfies an order is not specified.
-            let is_fully_enabled =
-                |(first, _): (&Unit, _)| first == unit || first.enabled_members().len() == first.members.len();
-            let is_running = self.predecessors(edge, node).any(|(_, state)| state.phase == Phase::Up);
+            let is_fully_enabled = |(first, _): (&TopLevelResource, _)| {
+                first == unit || first.enabled_members().len() == first.members.len()
+            };
+            let is_running = self.predecessors(edge, node).any(|(_, state)| state.phase == InstancePhase::Up);
             is_running && self.design.primitive(&edge.first.0).is_some_and(is_fully_enabled)
         });
 
@@ -139,7 +145,7 @@ impl JournalChecker {
             let members = self.design.unit(&with.unit).map_or(&[][..], |other| &other.members);
             match score {
                 Score::Always => members.iter().all(|member| self.is_up(&member.name, with.role, node)),
-                // The other unit may be placed here and wait for a predecessor.
+                // The other resource may be placed on this node while it still waits for a predecessor.
                 Score::Never => {
                     let nodes = self.nodes_running(&members[0].name, with.role);
                     !nodes.contains(&node) && !nodes.is_empty()
@@ -152,7 +158,13 @@ impl JournalChecker {
     }
 
     /// Checks that the primitive has neither too many nor too few instances in the role.
-    fn check_count(&self, unit: &Unit, member: &Primitive, role: Role, now: Timestamp) -> Option<Violation> {
+    fn check_instance_count(
+        &self,
+        unit: &TopLevelResource,
+        member: &Primitive,
+        role: Role,
+        now: Timestamp,
+    ) -> Option<Violation> {
         let name = &member.name;
         let limit = match role {
             Role::Started => unit.clone.map_or(1, |clone| clone.max.unwrap_or(self.design.nodes)),

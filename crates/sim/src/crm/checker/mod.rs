@@ -10,13 +10,13 @@ mod idle;
 mod sequences;
 mod status;
 
-use super::design::{Design, OrderKind, Role};
-use super::event::{Event, Outage};
-use super::journal::{Action, ActionResult, Entry, Fact, Instance};
-use super::service::Params;
+use super::design::{CrmDesign, OrderKind, Role};
+use super::event::{Outage, PlanEvent};
+use super::journal::{ActionResult, AgentAction, Instance, JournalEntry, JournalFact};
+use super::service::ServiceParams;
 use crate::layout::{ms, name as node_name};
-use causes::Activity;
-use edges::{Edge, Vertex};
+use causes::EpisodeActivity;
+use edges::{OrderEdge, OrderVertex};
 use hearth_types::Timestamp;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -64,12 +64,13 @@ pub enum ViolationKind {
     Protocol,
 }
 
-/// A circumstance by which a known gap is recognised.
+/// A circumstance that identifies a violation as a known bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Circumstance {
     /// The node cannot run the whole of a cloned group.
     PartialClonedGroup,
-    /// `promoted-max` was lowered or several promoted instances were adopted, and one that stays promoted was demoted in between.
+    /// An instance that ends up promoted was demoted in between. This happens when `promoted-max` is lowered, or when
+    /// several promoted instances are adopted.
     RenumberedPromotion,
 }
 
@@ -102,7 +103,7 @@ impl fmt::Display for Violation {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-enum Phase {
+enum InstancePhase {
     Starting,
     Up,
     Stopping,
@@ -115,97 +116,97 @@ enum Phase {
 /// The state of an instance that is not cleanly stopped.
 #[derive(Clone, Debug)]
 struct InstanceState {
-    phase: Phase,
+    phase: InstancePhase,
     /// The time at which the last start or stop began.
     since: Timestamp,
-    params: Option<Params>,
+    params: Option<ServiceParams>,
     /// The mandatory edges whose predecessor went down while this instance was running.
-    broken_edges: Vec<Edge>,
+    broken_edges: Vec<OrderEdge>,
     /// True if an operator has requested a restart.
     must_restart: bool,
 }
 
 impl InstanceState {
     fn is_active(&self) -> bool {
-        !matches!(self.phase, Phase::Lost(_))
+        !matches!(self.phase, InstancePhase::Lost(_))
     }
 }
 
 /// Checks the agent actions of a run against a design.
 pub struct JournalChecker {
-    design: Design,
+    design: CrmDesign,
     /// The edges of `design`.
-    edges: Vec<Edge>,
+    edges: Vec<OrderEdge>,
     /// The edges that actions must respect. During an edit, the daemon may use either version of a changed edge.
-    binding_edges: Vec<Edge>,
+    binding_edges: Vec<OrderEdge>,
     /// The design at the beginning of the episode.
-    previous: Design,
+    previous_design: CrmDesign,
     now: Timestamp,
     states: BTreeMap<Instance, InstanceState>,
     /// The action that is running, by primitive and node.
-    busy: BTreeMap<(String, usize), &'static str>,
+    running_actions: BTreeMap<(String, usize), &'static str>,
     unstartable: BTreeSet<(String, usize)>,
     /// The primitives that were on the node with the attribute `maintenance` when that was set.
-    held_by_node: BTreeSet<String>,
+    in_node_maintenance: BTreeSet<String>,
     /// The nodes that have no power or are shutting down.
-    down: BTreeSet<usize>,
+    down_nodes: BTreeSet<usize>,
     /// The nodes that may lose their lease.
-    isolated: BTreeSet<usize>,
+    isolated_nodes: BTreeSet<usize>,
     outage: Option<Outage>,
-    activity: Activity,
+    activity: EpisodeActivity,
     violations: Vec<Violation>,
 }
 
 impl JournalChecker {
     /// Returns a checker for a cluster in which nothing is running.
-    pub fn new(design: Design) -> JournalChecker {
+    pub fn new(design: CrmDesign) -> JournalChecker {
         JournalChecker {
             edges: design.edges(),
             binding_edges: design.edges(),
-            previous: design.clone(),
+            previous_design: design.clone(),
             design,
             now: Timestamp::ZERO,
             states: BTreeMap::new(),
-            busy: BTreeMap::new(),
+            running_actions: BTreeMap::new(),
             unstartable: BTreeSet::new(),
-            held_by_node: BTreeSet::new(),
-            down: BTreeSet::new(),
-            isolated: BTreeSet::new(),
+            in_node_maintenance: BTreeSet::new(),
+            down_nodes: BTreeSet::new(),
+            isolated_nodes: BTreeSet::new(),
             outage: None,
-            activity: Activity::default(),
+            activity: EpisodeActivity::default(),
             violations: Vec::new(),
         }
     }
 
     /// Records an event that is about to happen.
-    pub fn on_event(&mut self, now: Timestamp, event: &Event) {
+    pub fn on_event(&mut self, now: Timestamp, event: &PlanEvent) {
         self.now = now;
         self.activity.on_event(now, event);
 
         let nodes = 0..self.design.nodes;
         match event {
-            Event::Stop(node) => _ = self.down.insert(*node),
-            Event::Repair => self.unstartable.clear(),
+            PlanEvent::Stop(node) => _ = self.down_nodes.insert(*node),
+            PlanEvent::Repair => self.unstartable.clear(),
             // The restart of a daemon clears the failures on its node, so their resources are tried there again.
-            Event::RestartDaemon(node) if self.unstartable.iter().any(|(_, broken_node)| broken_node == node) => {
-                self.activity.on_event(now, &Event::Repair);
+            PlanEvent::RestartDaemon(node) if self.unstartable.iter().any(|(_, broken_node)| broken_node == node) => {
+                self.activity.on_event(now, &PlanEvent::Repair);
             }
-            Event::Restart(name) => {
+            PlanEvent::Restart(name) => {
                 let instances = self
                     .states
                     .iter_mut()
                     .filter(|(instance, _)| instance.name == *name && instance.role == Role::Started);
                 instances.for_each(|(_, state)| state.must_restart = true);
             }
-            Event::Return => self.outage = None,
-            Event::Outage(outage) => {
+            PlanEvent::Return => self.outage = None,
+            PlanEvent::Outage(outage) => {
                 self.outage = Some(*outage);
                 match outage {
                     Outage::PowerFailure => {}
-                    Outage::Shutdown(..) | Outage::StopAll(_) => self.down.extend(nodes),
+                    Outage::Shutdown(..) | Outage::StopAll(_) => self.down_nodes.extend(nodes),
                     // Either node of a pair can win the race to fence the other.
-                    Outage::Partition(_) if nodes.len() == 2 => self.isolated.extend(nodes),
-                    Outage::Partition(node) | Outage::LostMajority(node) => _ = self.isolated.insert(*node),
+                    Outage::Partition(_) if nodes.len() == 2 => self.isolated_nodes.extend(nodes),
+                    Outage::Partition(node) | Outage::LostMajority(node) => _ = self.isolated_nodes.insert(*node),
                 }
             }
             _ => {}
@@ -218,16 +219,16 @@ impl JournalChecker {
     }
 
     /// Switches to an edited design. A removed resource keeps its edges until it has stopped.
-    pub fn reconfigure(&mut self, design: Design) {
+    pub fn reconfigure(&mut self, design: CrmDesign) {
         let edges = design.edges();
-        let is_new = |vertex: &Vertex| self.design.primitive(&vertex.0).is_none();
-        let is_removed = |vertex: &Vertex| design.primitive(&vertex.0).is_none();
+        let is_new = |vertex: &OrderVertex| self.design.primitive(&vertex.0).is_none();
+        let is_removed = |vertex: &OrderVertex| design.primitive(&vertex.0).is_none();
         self.binding_edges.retain(|edge| edges.contains(edge) || is_removed(&edge.then));
         self.binding_edges.extend(edges.iter().filter(|edge| is_new(&edge.then)).cloned());
 
         if design.node_in_maintenance != self.design.node_in_maintenance {
             let held = self.states.keys().filter(|instance| Some(instance.node) == design.node_in_maintenance);
-            self.held_by_node = held.map(|instance| instance.name.clone()).collect();
+            self.in_node_maintenance = held.map(|instance| instance.name.clone()).collect();
         }
 
         // An instance that has died while it was unmanaged is recovered now.
@@ -235,58 +236,61 @@ impl JournalChecker {
             design.is_managed(&instance.name, instance.node) && !self.design.is_managed(&instance.name, instance.node)
         };
         let dead = self.states.iter().filter(|(instance, state)| !state.is_active() && is_resumed(instance));
-        self.activity.failed.extend(dead.map(|(instance, _)| instance.clone()));
+        self.activity.failed_instances.extend(dead.map(|(instance, _)| instance.clone()));
         (self.design, self.edges) = (design, edges);
     }
 
     /// Returns true if an action is running on the service.
     pub fn is_busy(&self, name: &str, node: usize) -> bool {
-        self.busy.contains_key(&(name.to_owned(), node))
+        self.running_actions.contains_key(&(name.to_owned(), node))
     }
 
     /// Reads the next journal entry.
-    pub fn read_entry(&mut self, entry: &Entry) {
+    pub fn read_entry(&mut self, entry: &JournalEntry) {
         self.now = entry.at;
         match &entry.fact {
-            Fact::Began(instance, action) => self.begin_action(instance, *action),
-            Fact::Ended(instance, action, result) => self.end_action(instance, *action, *result),
-            Fact::Monitored(instance) => self.check_monitor(instance),
-            Fact::FoundStopped(instance) => {
+            JournalFact::Began(instance, action) => self.begin_action(instance, *action),
+            JournalFact::Ended(instance, action, result) => self.end_action(instance, *action, *result),
+            JournalFact::Monitored(instance) => self.check_monitor(instance),
+            JournalFact::FoundStopped(instance) => {
                 let lost = self
                     .states
                     .iter_mut()
                     .filter(|(other, _)| other.name == instance.name && other.node == instance.node);
-                for (_, state) in lost.filter(|(_, state)| state.phase == Phase::Lost(None)) {
-                    state.phase = Phase::Lost(Some(entry.at));
+                for (_, state) in lost.filter(|(_, state)| state.phase == InstancePhase::Lost(None)) {
+                    state.phase = InstancePhase::Lost(Some(entry.at));
                 }
             }
-            Fact::Crashed(instance) => {
+            JournalFact::Crashed(instance) => {
                 [Role::Promoted, Role::Started]
                     .into_iter()
                     .for_each(|role| self.mark_lost(&instance.in_role(role), None));
             }
-            Fact::PowerLost(node) => {
-                self.down.insert(*node);
-                self.busy.retain(|(_, other), _| other != node);
+            JournalFact::PowerLost(node) => {
+                self.down_nodes.insert(*node);
+                self.running_actions.retain(|(_, other), _| other != node);
                 let instances: Vec<Instance> =
                     self.states.keys().filter(|instance| instance.node == *node).cloned().collect();
                 instances.iter().for_each(|instance| self.mark_lost(instance, Some(entry.at + NODE_LOSS_KNOWN_AFTER)));
             }
-            Fact::DaemonKilled(node) => {
-                self.busy.retain(|(_, other), _| other != node);
+            JournalFact::DaemonKilled(node) => {
+                self.running_actions.retain(|(_, other), _| other != node);
                 for (_, state) in self.states.iter_mut().filter(|(instance, _)| instance.node == *node) {
-                    if matches!(state.phase, Phase::Starting | Phase::Stopping) {
-                        state.phase = Phase::Uncertain;
+                    if matches!(state.phase, InstancePhase::Starting | InstancePhase::Stopping) {
+                        state.phase = InstancePhase::Uncertain;
                     }
                 }
             }
-            Fact::DaemonStarted(node) => {
-                if self.down.remove(node) {
+            JournalFact::DaemonStarted(node) => {
+                if self.down_nodes.remove(node) {
                     self.states.retain(|instance, state| instance.node != *node || state.is_active());
                 }
             }
-            Fact::Fenced(node) => {
-                if !self.down.contains(node) && !self.isolated.contains(node) && !self.activity.follows_outage {
+            JournalFact::Fenced(node) => {
+                if !self.down_nodes.contains(node)
+                    && !self.isolated_nodes.contains(node)
+                    && !self.activity.follows_outage
+                {
                     self.add_violation(
                         ViolationKind::NeedlessStop,
                         format!("{} is fenced without a cause", node_name(*node)),
@@ -296,15 +300,15 @@ impl JournalChecker {
         }
     }
 
-    fn begin_action(&mut self, instance: &Instance, action: Action) {
+    fn begin_action(&mut self, instance: &Instance, action: AgentAction) {
         self.check_action(instance, action);
-        self.busy.insert((instance.name.clone(), instance.node), action.ocf_name(instance.role));
+        self.running_actions.insert((instance.name.clone(), instance.node), action.ocf_name(instance.role));
         match action {
-            Action::Start => {
+            AgentAction::Start => {
                 self.record_start(instance);
                 let broken_edges = self.edges_without_predecessor(instance);
                 let state = InstanceState {
-                    phase: Phase::Starting,
+                    phase: InstancePhase::Starting,
                     since: self.now,
                     params: None,
                     broken_edges,
@@ -312,39 +316,41 @@ impl JournalChecker {
                 };
                 self.states.insert(instance.clone(), state);
             }
-            Action::Stop => {
+            AgentAction::Stop => {
                 self.record_stop(instance);
                 if let Some(state) = self.states.get_mut(instance).filter(|state| state.is_active()) {
-                    (state.phase, state.since) = (Phase::Stopping, self.now);
+                    (state.phase, state.since) = (InstancePhase::Stopping, self.now);
                     self.break_edges(instance);
                 }
             }
-            Action::Reload => {}
+            AgentAction::Reload => {}
         }
     }
 
-    fn end_action(&mut self, instance: &Instance, action: Action, result: ActionResult) {
-        let was_busy = self.busy.remove(&(instance.name.clone(), instance.node)).is_some();
+    fn end_action(&mut self, instance: &Instance, action: AgentAction, result: ActionResult) {
+        let was_busy = self.running_actions.remove(&(instance.name.clone(), instance.node)).is_some();
         match (action, result, self.states.get_mut(instance)) {
-            (Action::Stop, ActionResult::Succeeded(_), _) if was_busy => {
+            (AgentAction::Stop, ActionResult::Succeeded(_), _) if was_busy => {
                 self.states.remove(instance);
                 self.states.remove(&instance.in_role(Role::Promoted));
             }
-            (Action::Stop, ActionResult::Succeeded(_), _) => self.mark_lost(instance, None),
-            (Action::Start, ActionResult::Succeeded(params), Some(state)) => {
+            (AgentAction::Stop, ActionResult::Succeeded(_), _) => self.mark_lost(instance, None),
+            (AgentAction::Start, ActionResult::Succeeded(params), Some(state)) => {
                 state.params = Some(params);
-                state.phase = Phase::Up;
-                self.activity.completed.push((self.now, instance.clone()));
+                state.phase = InstancePhase::Up;
+                self.activity.completed_starts.push((self.now, instance.clone()));
                 if !was_busy {
-                    self.activity.failed.insert(instance.clone());
+                    self.activity.failed_instances.insert(instance.clone());
                 }
             }
-            (Action::Reload, ActionResult::Succeeded(params), _) => {
+            (AgentAction::Reload, ActionResult::Succeeded(params), _) => {
                 let state = self.states.get_mut(&instance.in_role(Role::Started));
                 state.into_iter().for_each(|state| state.params = Some(params));
             }
-            (Action::Start, ActionResult::Failed, _) => self.mark_lost(instance, Some(self.now)),
-            (Action::Start | Action::Stop, _, Some(state)) if state.is_active() => state.phase = Phase::Uncertain,
+            (AgentAction::Start, ActionResult::Failed, _) => self.mark_lost(instance, Some(self.now)),
+            (AgentAction::Start | AgentAction::Stop, _, Some(state)) if state.is_active() => {
+                state.phase = InstancePhase::Uncertain
+            }
             _ => {}
         }
     }
@@ -354,18 +360,19 @@ impl JournalChecker {
     fn mark_lost(&mut self, instance: &Instance, known_at: Option<Timestamp>) {
         let Some(state) = self.states.get_mut(instance) else { return };
         let was_active = state.is_active();
-        if was_active || state.phase == Phase::Lost(None) {
-            state.phase = Phase::Lost(known_at);
+        if was_active || state.phase == InstancePhase::Lost(None) {
+            state.phase = InstancePhase::Lost(known_at);
         }
         if was_active {
-            self.activity.failed.insert(instance.clone());
+            self.activity.failed_instances.insert(instance.clone());
             self.break_edges(instance);
         }
     }
 
     /// Marks the dependents that have just lost their last predecessor. They must be stopped.
     fn break_edges(&mut self, predecessor: &Instance) {
-        let mandatory = |edge: &&Edge| edge.kind == OrderKind::Mandatory && predecessor.is_instance_of(&edge.first);
+        let mandatory =
+            |edge: &&OrderEdge| edge.kind == OrderKind::Mandatory && predecessor.is_instance_of(&edge.first);
         for edge in self.binding_edges.iter().filter(mandatory) {
             for dependent in self.stranded_dependents(edge, predecessor) {
                 self.states.entry(dependent).and_modify(|state| state.broken_edges.push(edge.clone()));
@@ -376,7 +383,7 @@ impl JournalChecker {
     /// Returns the instances of a vertex that can serve a dependent on `node`.
     fn predecessors<'a>(
         &'a self,
-        edge: &'a Edge,
+        edge: &'a OrderEdge,
         node: usize,
     ) -> impl Iterator<Item = (&'a Instance, &'a InstanceState)> {
         self.states.iter().filter(move |(instance, _)| {
@@ -385,9 +392,10 @@ impl JournalChecker {
     }
 
     /// Returns the active dependents that no running instance other than `predecessor` serves.
-    fn stranded_dependents(&self, edge: &Edge, predecessor: &Instance) -> Vec<Instance> {
-        let is_served =
-            |node| self.predecessors(edge, node).any(|(other, state)| other != predecessor && state.phase == Phase::Up);
+    fn stranded_dependents(&self, edge: &OrderEdge, predecessor: &Instance) -> Vec<Instance> {
+        let is_served = |node| {
+            self.predecessors(edge, node).any(|(other, state)| other != predecessor && state.phase == InstancePhase::Up)
+        };
         let dependents =
             self.states.iter().filter(|(dependent, state)| dependent.is_instance_of(&edge.then) && state.is_active());
         let affected = dependents.filter(|(dependent, _)| !edge.same_node || dependent.node == predecessor.node);
@@ -395,7 +403,9 @@ impl JournalChecker {
     }
 
     fn is_up(&self, name: &str, role: Role, node: usize) -> bool {
-        self.states.get(&Instance { name: name.to_owned(), role, node }).is_some_and(|state| state.phase == Phase::Up)
+        self.states
+            .get(&Instance { name: name.to_owned(), role, node })
+            .is_some_and(|state| state.phase == InstancePhase::Up)
     }
 
     /// Returns the nodes on which the primitive is running in the role.
@@ -412,13 +422,13 @@ impl JournalChecker {
         let mut violations = std::mem::take(&mut self.violations);
         violations.extend(self.needless_stops());
 
-        self.activity = Activity::default();
+        self.activity = EpisodeActivity::default();
         self.activity.follows_outage = self.outage.is_some();
         if self.outage.is_none() {
-            self.isolated.clear();
+            self.isolated_nodes.clear();
         }
         self.forget_reported_edges();
-        (self.previous, self.binding_edges) = (self.design.clone(), self.edges.clone());
+        (self.previous_design, self.binding_edges) = (self.design.clone(), self.edges.clone());
         violations
     }
 }

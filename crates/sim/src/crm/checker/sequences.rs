@@ -1,32 +1,41 @@
 //! The rules that keep an action from beginning during another one, on whichever node that runs.
 
-use super::{InstanceState, JournalChecker, Phase, Violation, ViolationKind};
-use crate::crm::design::{Constraint, Design, Role, Score, Unit};
-use crate::crm::journal::{Action, Instance};
+use super::{InstancePhase, InstanceState, JournalChecker, Violation, ViolationKind};
+use crate::crm::design::{Constraint, CrmDesign, Role, Score, TopLevelResource};
+use crate::crm::journal::{AgentAction, Instance};
 
-/// The unit whose action must have completed, the phase of that action, and whether only the instance on the same node
-/// counts.
-type Awaited<'a> = (&'a str, Phase, bool);
+/// An action that must complete first: the name of its resource, its phase, and whether only the instance on the same
+/// node counts.
+type AwaitedAction<'a> = (&'a str, InstancePhase, bool);
 
-impl Design {
-    /// Returns the action that a constraint makes the start or stop of a unit wait for.
-    fn awaited<'a>(&self, constraint: &'a Constraint, unit: &Unit, action: Action) -> Option<Awaited<'a>> {
-        let is_start = action == Action::Start;
+impl CrmDesign {
+    /// Returns the action for which the start or stop of a resource must wait because of `constraint`.
+    fn awaited_action<'a>(
+        &self,
+        constraint: &'a Constraint,
+        unit: &TopLevelResource,
+        action: AgentAction,
+    ) -> Option<AwaitedAction<'a>> {
+        let is_start = action == AgentAction::Start;
         let [first_unit, second_unit] = constraint.units();
         let other =
             if first_unit == unit.name { second_unit } else { (second_unit == unit.name).then_some(first_unit)? };
         match constraint {
             Constraint::Sequence(_, sequence, then) if sequence.stops_first == is_start => {
                 let applies = *then == unit.name || sequence.is_symmetrical;
-                applies.then_some((other, if is_start { Phase::Stopping } else { Phase::Starting }, false))
+                applies.then_some((
+                    other,
+                    if is_start { InstancePhase::Stopping } else { InstancePhase::Starting },
+                    false,
+                ))
             }
-            Constraint::Colocation(_, Score::Never, _) if is_start => Some((other, Phase::Stopping, true)),
+            Constraint::Colocation(_, Score::Never, _) if is_start => Some((other, InstancePhase::Stopping, true)),
             // Unless the two are tied to one node, all instances of the predecessor count.
             Constraint::Order(first, _, then) if is_start && then.unit == unit.name => {
                 let is_plain = first.role == Role::Started && then.role == Role::Started;
                 let interleaves = unit.clone.is_some_and(|clone| clone.interleave);
                 let is_tied = interleaves || self.colocations(unit).next().is_some();
-                (is_plain && !is_tied).then_some((other, Phase::Starting, false))
+                (is_plain && !is_tied).then_some((other, InstancePhase::Starting, false))
             }
             _ => None,
         }
@@ -34,26 +43,31 @@ impl Design {
 }
 
 impl JournalChecker {
-    pub(super) fn check_sequences(&self, instance: &Instance, action: Action, description: &str) -> Option<Violation> {
+    pub(super) fn check_sequences(
+        &self,
+        instance: &Instance,
+        action: AgentAction,
+        description: &str,
+    ) -> Option<Violation> {
         let (unit, _) = self.design.primitive(&instance.name)?;
-        // A unit begins to start with its first member, and to stop with its last.
+        // A group begins to start with its first member, and begins to stop with its last.
         let members = unit.enabled_members();
-        let leading = if action == Action::Start { members.first() } else { members.last() };
-        let is_cut_off = |node: usize| self.isolated.contains(&node);
-        if action == Action::Reload || instance.role != Role::Started || leading?.name != instance.name {
+        let leading = if action == AgentAction::Start { members.first() } else { members.last() };
+        let is_cut_off = |node: usize| self.isolated_nodes.contains(&node);
+        if action == AgentAction::Reload || instance.role != Role::Started || leading?.name != instance.name {
             return None;
         }
 
         // The cleanup after a failed start does not stop anything that was running.
         let has_never_run = |state: &InstanceState| !state.is_active() && state.params.is_none();
-        if action == Action::Stop && self.states.get(instance).is_some_and(has_never_run) {
+        if action == AgentAction::Stop && self.states.get(instance).is_some_and(has_never_run) {
             return None;
         }
 
         let binding =
-            self.design.constraints.iter().filter(|constraint| self.previous.constraints.contains(constraint));
+            self.design.constraints.iter().filter(|constraint| self.previous_design.constraints.contains(constraint));
         let mut waits =
-            binding.filter_map(|constraint| Some((constraint, self.design.awaited(constraint, unit, action)?)));
+            binding.filter_map(|constraint| Some((constraint, self.design.awaited_action(constraint, unit, action)?)));
         waits.find_map(|(constraint, awaited)| {
             let (name, phase, same_node) = awaited;
             let (other, _) = self.states.iter().find(|(other, state)| {

@@ -1,7 +1,7 @@
 //! The rule that status and health match what is really running.
 
-use super::{JournalChecker, Phase, Violation, ViolationKind};
-use crate::crm::design::{Role, Unit};
+use super::{InstancePhase, JournalChecker, Violation, ViolationKind};
+use crate::crm::design::{Role, TopLevelResource};
 use crate::layout::name as node_name;
 use hearth_control::{GroupView, Status};
 use hearth_types::Timestamp;
@@ -20,16 +20,16 @@ impl JournalChecker {
 
         let is_failed = status.health == "failed";
         let text = |fact: &str| format!("health `{}` although {fact}: {}", status.health, status.summary);
-        let down: Vec<&Unit> = self.design.units.iter().filter(|unit| self.lacks_instances(unit)).collect();
+        let down: Vec<&TopLevelResource> = self.design.units.iter().filter(|unit| self.lacks_instances(unit)).collect();
         if down.is_empty() && is_failed {
             violations.push(violation(ViolationKind::WrongHealth, text("every wanted resource is running")));
         }
 
         // Disabling a resource also disables what depends on it.
         let has_disabled_member =
-            |unit: &&Unit| unit.members.iter().any(|member| !self.design.is_enabled(&member.name));
+            |unit: &&TopLevelResource| unit.members.iter().any(|member| !self.design.is_enabled(&member.name));
         let disabled = self.design.units.iter().filter(has_disabled_member);
-        let excused = self.design.connected(disabled.map(|unit| unit.name.as_str()).collect());
+        let excused = self.design.connected_resources(disabled.map(|unit| unit.name.as_str()).collect());
         if let Some(unit) = down.iter().find(|unit| !excused.contains(&unit.name.as_str()) && status.health == "ok") {
             violations.push(violation(ViolationKind::WrongHealth, text(&format!("{} is down", unit.name))));
         }
@@ -52,9 +52,9 @@ impl JournalChecker {
                 errors.push(format!("{name} as {role:?} on {}, but it is not", node_name(*node)));
             }
         }
-        for (instance, _) in self.states.iter().filter(|(_, state)| state.phase == Phase::Up) {
+        for (instance, _) in self.states.iter().filter(|(_, state)| state.phase == InstancePhase::Up) {
             if !shown.contains(&(instance.name.as_str(), instance.role, instance.node))
-                && !self.is_frozen(&instance.name)
+                && !self.is_linked_to_unmanaged(&instance.name)
             {
                 errors.push(format!("nothing about the running {instance}"));
             }
@@ -88,9 +88,10 @@ impl JournalChecker {
         (0..self.design.nodes).filter(is_addressed).filter(runs_all).count() >= required
     }
 
-    /// Returns how many instances of the unit are wanted: for a clone, one per permitted online node up to `clone-max`. A node
-    /// is not permitted if the instance would need an instance of another clone there, and none is running.
-    fn wanted(&self, unit: &Unit) -> usize {
+    /// Returns how many instances of a resource should be running. A clone should have one on each permitted online
+    /// node, up to `clone-max`. A node does not count if the instance depends on another clone that is not running
+    /// there.
+    fn desired_instance_count(&self, unit: &TopLevelResource) -> usize {
         let Some(clone) = unit.clone else { return 1 };
         let head = &unit.members[0].name;
         let is_permitted = |node: &usize| {
@@ -98,14 +99,17 @@ impl JournalChecker {
             let fits = self.is_up(head, Role::Started, *node)
                 || is_unstartable
                 || self.could_run(unit, head, Role::Started, *node);
-            self.design.permits(head, *node) && !self.down.contains(node) && fits
+            self.design.permits_on_node(head, *node) && !self.down_nodes.contains(node) && fits
         };
         (0..self.design.nodes).filter(is_permitted).count().min(clone.max.unwrap_or(usize::MAX)).max(1)
     }
 
     /// Returns true if an enabled member has fewer instances, or fewer promoted ones, than are wanted.
-    fn lacks_instances(&self, unit: &Unit) -> bool {
-        let wanted = [(Role::Started, self.wanted(unit)), (Role::Promoted, self.wanted(unit).min(unit.promoted_max()))];
+    fn lacks_instances(&self, unit: &TopLevelResource) -> bool {
+        let wanted = [
+            (Role::Started, self.desired_instance_count(unit)),
+            (Role::Promoted, self.desired_instance_count(unit).min(unit.promoted_max())),
+        ];
         let mut enabled = unit.members.iter().filter(|member| self.design.is_enabled(&member.name));
         enabled.any(|member| {
             let is_below = |(role, count): &(Role, usize)| self.nodes_running(&member.name, *role).len() < *count;

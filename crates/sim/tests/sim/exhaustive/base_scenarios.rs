@@ -2,17 +2,17 @@
 
 use hearth_sim::layout::{Layout, address, group, ms, script};
 use hearth_sim::swarm::{Run, Step};
-use hearth_sim::{Act, World};
+use hearth_sim::{Act, Simulator};
 use std::time::Duration;
 
-/// A run that contains only the event after which it is named.
+/// A fault-free simulator run that contains one event, such as a takeover or a join.
 pub struct BaseScenario {
-    /// The event and the permit. This also seeds the sampling of cases.
+    /// The name of the scenario, made of the event and the permit. The name also seeds the sampling of cases.
     pub name: String,
     /// The complete run, including its setup.
     pub run: Run,
     /// The time at which the event begins, since the start of the run. Faults are injected from then on.
-    pub from: Duration,
+    pub faults_from: Duration,
 }
 
 /// The time after which both nodes are up and idle.
@@ -31,10 +31,10 @@ pub fn layout(tiebreaker: bool) -> Layout {
 }
 
 /// A list of actions, each with the time that passes after it.
-type Acts = Vec<(Act, Duration)>;
+type TimedActions = Vec<(Act, Duration)>;
 
 /// Returns the setup actions and the main actions of the named scenario.
-fn scenario_acts(name: &str) -> (Acts, Acts) {
+fn scenario_acts(name: &str) -> (TimedActions, TimedActions) {
     let power_off_peer = || vec![(Act::PowerOff(1), TAKEOVER_TIME)];
     match name {
         "takeover after power-off" => (Vec::new(), vec![(Act::PowerOff(0), TAKEOVER_TIME)]),
@@ -46,24 +46,24 @@ fn scenario_acts(name: &str) -> (Acts, Acts) {
     }
 }
 
-const NAMES: [&str; 6] =
+const SCENARIO_NAMES: [&str; 6] =
     ["takeover after power-off", "takeover after kill", "heal", "standby", "join", "join of an empty node"];
 
 /// Returns every scenario under each permit.
-pub fn all() -> Vec<BaseScenario> {
+pub fn all_scenarios() -> Vec<BaseScenario> {
     let mut scenarios = Vec::new();
     for (tiebreaker, permit) in [(false, "unfenced"), (true, "tiebreaker ping")] {
         // A node whose daemon was killed still reaches its ping nodes, so the tiebreaker does not decide against it.
-        for name in NAMES.into_iter().filter(|name| !(tiebreaker && *name == "takeover after kill")) {
+        for name in SCENARIO_NAMES.into_iter().filter(|name| !(tiebreaker && *name == "takeover after kill")) {
             let (setup, acts) = scenario_acts(name);
             let mut steps = vec![(Act::Start(0), Duration::ZERO), (Act::Start(1), STARTUP_TIME)];
             steps.extend(setup);
-            let from = steps.iter().map(|(_, then)| *then).sum();
+            let faults_from = steps.iter().map(|(_, then)| *then).sum();
             steps.extend(acts);
 
             let steps = steps.into_iter().map(|(act, wait)| Step { act, wait }).collect();
-            let run = Run { seed: 1, layout: layout(tiebreaker), steps, lost: Vec::new(), final_node_list: None };
-            scenarios.push(BaseScenario { name: format!("{name}, {permit}"), run, from });
+            let run = Run { seed: 1, layout: layout(tiebreaker), steps, lost_nodes: Vec::new(), final_node_list: None };
+            scenarios.push(BaseScenario { name: format!("{name}, {permit}"), run, faults_from });
         }
     }
     scenarios
@@ -71,7 +71,7 @@ pub fn all() -> Vec<BaseScenario> {
 
 /// Returns true if the scenario's event has completed, which shows that its steps really are those of a takeover, a
 /// join and so on.
-fn has_completed(name: &str, world: &World) -> bool {
+fn has_completed(name: &str, world: &Simulator) -> bool {
     let running_count = |node: usize| world.site.hosts[node].kernel.running.len();
     let voters = |node: usize| world.site.hosts[node].announced.as_ref().map(|stated| stated.voters);
     if name.starts_with("takeover") {
@@ -83,8 +83,8 @@ fn has_completed(name: &str, world: &World) -> bool {
 
 #[test]
 fn each_base_scenario_does_what_its_name_says() {
-    for scenario in all() {
-        let mut world = World::new(scenario.run.layout.clone(), scenario.run.seed, None);
+    for scenario in all_scenarios() {
+        let mut world = Simulator::new(scenario.run.layout.clone(), scenario.run.seed, None);
         for step in &scenario.run.steps {
             world.act(&step.act);
             world.run(step.wait);

@@ -1,8 +1,8 @@
 //! Enumerates the combinations of two faults for a scenario, and runs each distinct one once.
 
 use crate::exhaustive::base_scenarios::BaseScenario;
-use crate::exhaustive::faults::{Fault, Plan};
-use crate::exhaustive::walk::Walk;
+use crate::exhaustive::faults::{Fault, FaultPlan};
+use crate::exhaustive::walk::PlanCursor;
 use hearth_sim::{Rng, swarm};
 use std::collections::HashSet;
 use std::panic::AssertUnwindSafe;
@@ -16,15 +16,15 @@ const PROGRESS_INTERVAL: usize = 10;
 /// stay healthy for as long as a swarm run.
 const FULL_LENGTH_INTERVAL: u128 = 16;
 /// The maximum number of failures per scenario that are printed as soon as they are found.
-const MAX_PRINTED: usize = 20;
+const MAX_PRINTED_FAILURES: usize = 20;
 
 /// One test case: two faults, as indices into the list of all faults, and the times at which they occur.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Case {
+pub struct FaultCase {
     first_at: Duration,
-    first: usize,
+    first_fault: usize,
     second_at: Duration,
-    second: usize,
+    second_fault: usize,
 }
 
 /// The results of all cases of a scenario.
@@ -35,7 +35,7 @@ pub struct SearchResults {
     /// The number of cases that were skipped because they equal another case.
     pub duplicates: usize,
     /// The cases in which a checker reported a violation.
-    pub failed: Vec<Case>,
+    pub failed: Vec<FaultCase>,
 }
 
 /// The search through all cases of one scenario.
@@ -76,23 +76,24 @@ impl CaseSearch<'_> {
     }
 
     /// Returns the complete plan of a case: the scenario's actions and both faults.
-    pub fn plan(&self, case: &Case) -> Plan {
-        let faults = [(case.first_at, &self.faults[case.first]), (case.second_at, &self.faults[case.second])];
-        Plan::new(self.scenario, &faults)
+    pub fn plan(&self, case: &FaultCase) -> FaultPlan {
+        let faults =
+            [(case.first_at, &self.faults[case.first_fault]), (case.second_at, &self.faults[case.second_fault])];
+        FaultPlan::new(self.scenario, &faults)
     }
 
     /// Describes a case for a failure report.
-    pub fn describe(&self, case: &Case) -> String {
+    pub fn describe_case(&self, case: &FaultCase) -> String {
         let fault = |fault: usize| {
             let acts = self.faults[fault].iter().map(|(_, act)| act.text(&self.scenario.run.layout));
             acts.collect::<Vec<_>>().join(" and ")
         };
-        format!("{:?} {}, {:?} {}", case.first_at, fault(case.first), case.second_at, fault(case.second))
+        format!("{:?} {}, {:?} {}", case.first_at, fault(case.first_fault), case.second_at, fault(case.second_fault))
     }
 
     /// Returns the cases whose first fault occurs at `step`. The second fault occurs at the same step, or one, two,
     /// four, eight ... steps later. The cases are sorted, so those with a common prefix are adjacent.
-    fn cases(&self, step: usize) -> Vec<Case> {
+    fn cases(&self, step: usize) -> Vec<FaultCase> {
         let (steps, faults) = (&self.steps, self.faults.len());
         let later = (0..).map(|power| step + (1 << power)).take_while(|later| *later < steps.len());
         let second_times: Vec<Duration> = [step].into_iter().chain(later).map(|at| steps[at]).collect();
@@ -109,15 +110,15 @@ impl CaseSearch<'_> {
         }
 
         let case = |number: usize| {
-            let (first, remainder) = (number % faults, number / faults);
-            Case {
+            let (first_fault, remainder) = (number % faults, number / faults);
+            FaultCase {
                 first_at: steps[step],
-                first,
+                first_fault,
                 second_at: second_times[remainder / faults],
-                second: remainder % faults,
+                second_fault: remainder % faults,
             }
         };
-        let mut cases: Vec<Case> = numbers.into_iter().map(case).collect();
+        let mut cases: Vec<FaultCase> = numbers.into_iter().map(case).collect();
         cases.sort();
         cases
     }
@@ -129,7 +130,7 @@ impl CaseSearch<'_> {
         std::thread::scope(|scope| {
             for _ in 0..threads {
                 scope.spawn(|| {
-                    let mut trunk = Trunk::new(self);
+                    let mut trunk = FaultFreeRun::new(self);
                     loop {
                         let step = next.fetch_add(1, Ordering::Relaxed);
                         if step >= self.steps.len() {
@@ -159,15 +160,15 @@ impl CaseSearch<'_> {
         }
     }
 
-    fn record_outcome(&self, case: &Case, outcome: Outcome) {
+    fn record_outcome(&self, case: &FaultCase, outcome: CaseOutcome) {
         let mut results = lock(&self.results);
         results.cases += 1;
         match outcome {
-            Outcome::Passed => {}
-            Outcome::Duplicate => results.duplicates += 1,
-            Outcome::Failed => {
-                if results.failed.len() < MAX_PRINTED {
-                    println!("  failed: {}, {}", self.scenario.name, self.describe(case));
+            CaseOutcome::Passed => {}
+            CaseOutcome::Duplicate => results.duplicates += 1,
+            CaseOutcome::Failed => {
+                if results.failed.len() < MAX_PRINTED_FAILURES {
+                    println!("  failed: {}, {}", self.scenario.name, self.describe_case(case));
                 }
                 results.failed.push(*case);
             }
@@ -178,13 +179,13 @@ impl CaseSearch<'_> {
 /// Returns the times just before each step of a scenario, and one time after the last step.
 fn step_times(scenario: &BaseScenario) -> Vec<Duration> {
     let moments = swarm::event_times(&scenario.run);
-    let mut steps: Vec<Duration> = moments.into_iter().filter(|at| *at >= scenario.from).collect();
+    let mut steps: Vec<Duration> = moments.into_iter().filter(|at| *at >= scenario.faults_from).collect();
     steps.extend(steps.last().map(|at| *at + Duration::from_micros(1)));
     steps
 }
 
 /// The outcome of one case.
-enum Outcome {
+enum CaseOutcome {
     Passed,
     /// The case equals another one and was skipped.
     Duplicate,
@@ -192,24 +193,24 @@ enum Outcome {
 }
 
 /// The fault-free run of a scenario, from which the cases are forked.
-struct Trunk<'a> {
+struct FaultFreeRun<'a> {
     search: &'a CaseSearch<'a>,
-    walk: Walk,
-    plan: Plan,
+    walk: PlanCursor,
+    plan: FaultPlan,
 }
 
-/// A fork of the trunk into which the first fault has been injected.
-struct Branch {
-    first: usize,
+/// A copy of the fault-free run into which the first fault has been injected.
+struct FirstFaultFork {
+    first_fault: usize,
     /// The actions of the first fault that have an effect.
-    effect: Fault,
-    plan: Plan,
-    walk: Walk,
+    effective_acts: Fault,
+    plan: FaultPlan,
+    walk: PlanCursor,
 }
 
-impl<'a> Trunk<'a> {
-    fn new(search: &'a CaseSearch<'a>) -> Trunk<'a> {
-        Trunk { search, walk: Walk::begin(search.scenario), plan: Plan::new(search.scenario, &[]) }
+impl<'a> FaultFreeRun<'a> {
+    fn new(search: &'a CaseSearch<'a>) -> FaultFreeRun<'a> {
+        FaultFreeRun { search, walk: PlanCursor::begin(search.scenario), plan: FaultPlan::new(search.scenario, &[]) }
     }
 
     /// Runs all cases of a step. The step must be later than that of the previous call.
@@ -221,84 +222,92 @@ impl<'a> Trunk<'a> {
             let outcome = outcome.unwrap_or_else(|_| {
                 // The panic may have left the branch in an inconsistent state.
                 branch = None;
-                Outcome::Failed
+                CaseOutcome::Failed
             });
             self.search.record_outcome(&case, outcome);
         }
     }
 
-    fn run_case(&mut self, branch: &mut Option<Branch>, case: &Case) -> Outcome {
+    fn run_case(&mut self, branch: &mut Option<FirstFaultFork>, case: &FaultCase) -> CaseOutcome {
         let (search, scenario) = (self.search, self.search.scenario);
         let branch = match branch {
-            Some(branch) if branch.first == case.first => branch,
+            Some(branch) if branch.first_fault == case.first_fault => branch,
             _ => branch.insert(self.fork_branch(case)),
         };
 
         branch.walk.advance_to(&branch.plan, case.second_at, 1);
-        let (first_fault, second_fault) = (&search.faults[case.first], &search.faults[case.second]);
+        let (first_fault, second_fault) = (&search.faults[case.first_fault], &search.faults[case.second_fault]);
         let effect = branch.walk.effective_acts(second_fault, true);
-        let is_reduced = branch.effect.len() < first_fault.len() || effect.len() < second_fault.len();
-        let plan = Plan::new(scenario, &[(case.first_at, &branch.effect), (case.second_at, &effect)]);
+        let is_reduced = branch.effective_acts.len() < first_fault.len() || effect.len() < second_fault.len();
+        let plan = FaultPlan::new(scenario, &[(case.first_at, &branch.effective_acts), (case.second_at, &effect)]);
         let plan = plan.with_end_of(&search.plan(case));
 
         // The same actions in the same order at the same times give the same result.
-        if is_reduced && !lock(&search.reduced_plans).insert(plan.key(scenario)) {
-            return Outcome::Duplicate;
+        if is_reduced && !lock(&search.reduced_plans).insert(plan.deduplication_key(scenario)) {
+            return CaseOutcome::Duplicate;
         }
 
-        let case_number = case.second_at.as_nanos() + (case.first * search.faults.len() + case.second) as u128;
+        let case_number =
+            case.second_at.as_nanos() + (case.first_fault * search.faults.len() + case.second_fault) as u128;
         let quiet = scenario.run.layout.timing.deadtime;
         // Some cases run to full length, to detect violations that only appear late.
         let may_end_early = !case_number.is_multiple_of(FULL_LENGTH_INTERVAL);
-        let mut fails = |quiet| !branch.walk.fork().finish(&plan, &scenario.run, quiet).violations.is_empty();
+        let mut fails = |quiet| !branch.walk.fork().finish_and_check(&plan, &scenario.run, quiet).violations.is_empty();
         let failed = (!may_end_early || fails(Some(quiet))) && fails(None);
-        if failed { Outcome::Failed } else { Outcome::Passed }
+        if failed { CaseOutcome::Failed } else { CaseOutcome::Passed }
     }
 
-    fn fork_branch(&mut self, case: &Case) -> Branch {
-        let effect = self.walk.effective_acts(&self.search.faults[case.first], false);
-        let plan = Plan::new(self.search.scenario, &[(case.first_at, &effect)]);
-        Branch { first: case.first, effect, plan, walk: self.walk.fork() }
+    fn fork_branch(&mut self, case: &FaultCase) -> FirstFaultFork {
+        let effective_acts = self.walk.effective_acts(&self.search.faults[case.first_fault], false);
+        let plan = FaultPlan::new(self.search.scenario, &[(case.first_at, &effective_acts)]);
+        FirstFaultFork { first_fault: case.first_fault, effective_acts, plan, walk: self.walk.fork() }
     }
 }
 
 #[test]
 fn a_forked_world_equals_a_replay_from_the_start() {
-    let (scenarios, faults) = (crate::exhaustive::base_scenarios::all(), crate::exhaustive::faults::all());
+    let (scenarios, faults) =
+        (crate::exhaustive::base_scenarios::all_scenarios(), crate::exhaustive::faults::all_faults());
     let (mut compared, mut reduced) = (0, 0);
     for scenario in &scenarios {
         let search = CaseSearch::new(scenario, &faults, Some(3));
-        let mut trunk = Trunk::new(&search);
+        let mut trunk = FaultFreeRun::new(&search);
         trunk.walk.world.hash_outputs();
 
         for step in (0..search.step_count()).step_by(29) {
             trunk.walk.advance_to(&trunk.plan, search.steps[step], 0);
             let mut branch = trunk.fork_branch(&search.cases(step)[0]);
             for case in search.cases(step) {
-                if branch.first != case.first {
+                if branch.first_fault != case.first_fault {
                     branch = trunk.fork_branch(&case);
                 }
 
                 branch.walk.advance_to(&branch.plan, case.second_at, 1);
-                let effect = branch.walk.effective_acts(&faults[case.second], true);
-                let kept = [(case.first_at, &branch.effect), (case.second_at, &effect)];
+                let effect = branch.walk.effective_acts(&faults[case.second_fault], true);
+                let kept = [(case.first_at, &branch.effective_acts), (case.second_at, &effect)];
                 let full_plan = search.plan(&case);
-                let plan = Plan::new(scenario, &kept).with_end_of(&full_plan);
+                let plan = FaultPlan::new(scenario, &kept).with_end_of(&full_plan);
 
                 let replayed = swarm::run(&full_plan.to_run(scenario), None, true);
-                let forked = branch.walk.fork().finish(&plan, &scenario.run, None);
+                let forked = branch.walk.fork().finish_and_check(&plan, &scenario.run, None);
 
                 // A stop command that no daemon receives still uses up a request token, so later requests have
                 // different tokens and the traces differ.
                 let has_stop = |fault: &Fault| fault.iter().any(|(_, act)| matches!(act, hearth_sim::Act::Stop(_)));
-                let dropped_stop = has_stop(&faults[case.first]) != has_stop(&branch.effect)
-                    || has_stop(&faults[case.second]) != has_stop(&effect);
+                let dropped_stop = has_stop(&faults[case.first_fault]) != has_stop(&branch.effective_acts)
+                    || has_stop(&faults[case.second_fault]) != has_stop(&effect);
                 if !dropped_stop {
-                    assert_eq!(forked.trace, replayed.trace, "{}, {}", scenario.name, search.describe(&case));
+                    assert_eq!(forked.trace, replayed.trace, "{}, {}", scenario.name, search.describe_case(&case));
                     compared += 1;
-                    reduced += usize::from(plan.key(scenario) != full_plan.key(scenario));
+                    reduced += usize::from(plan.deduplication_key(scenario) != full_plan.deduplication_key(scenario));
                 }
-                assert_eq!(forked.violations, replayed.violations, "{}, {}", scenario.name, search.describe(&case));
+                assert_eq!(
+                    forked.violations,
+                    replayed.violations,
+                    "{}, {}",
+                    scenario.name,
+                    search.describe_case(&case)
+                );
             }
         }
     }

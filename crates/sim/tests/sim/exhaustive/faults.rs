@@ -13,7 +13,7 @@ const TIME_BEFORE_REPAIR: Duration = ms(1500);
 pub type Fault = Vec<(Duration, Act)>;
 
 /// Returns every fault that the search injects.
-pub fn all() -> Vec<Fault> {
+pub fn all_faults() -> Vec<Fault> {
     let now = Duration::ZERO;
     let mut faults = Vec::new();
     for node in [0, 1] {
@@ -40,7 +40,7 @@ pub fn all() -> Vec<Fault> {
 const SCENARIO_SOURCE: usize = usize::MAX;
 
 /// All actions of a case, in order.
-pub struct Plan {
+pub struct FaultPlan {
     /// Each action with its time since the start of the scenario and its source (the index of a fault, or
     /// `SCENARIO_SOURCE`).
     acts: Vec<(Duration, usize, Act)>,
@@ -48,9 +48,9 @@ pub struct Plan {
     end: Duration,
 }
 
-impl Plan {
+impl FaultPlan {
     /// Combines a scenario with faults, whose times count from the start of the scenario.
-    pub fn new(scenario: &BaseScenario, faults: &[(Duration, &Fault)]) -> Plan {
+    pub fn new(scenario: &BaseScenario, faults: &[(Duration, &Fault)]) -> FaultPlan {
         let mut acts: Vec<(Duration, usize, Act)> = Vec::new();
         for (source, (at, fault)) in faults.iter().enumerate() {
             acts.extend(fault.iter().map(|(delay, act)| (*at + *delay, source, act.clone())));
@@ -65,12 +65,12 @@ impl Plan {
 
         // The sort is stable.
         acts.sort_by_key(|(at, source, _)| (*at, *source));
-        Plan { acts, end: at.max(last + TIME_BEFORE_REPAIR) }
+        FaultPlan { acts, end: at.max(last + TIME_BEFORE_REPAIR) }
     }
 
     /// Returns this plan with the end time of `other`.
-    pub fn with_end_of(self, other: &Plan) -> Plan {
-        Plan { end: other.end, ..self }
+    pub fn with_end_of(self, other: &FaultPlan) -> FaultPlan {
+        FaultPlan { end: other.end, ..self }
     }
 
     /// Returns the action at index `played` if it comes before the actions of fault `source` at time `at`.
@@ -98,7 +98,7 @@ impl Plan {
 
     /// Returns a key for deduplication. Two plans of one scenario with equal keys perform the same actions at the same
     /// times and in the same order.
-    pub fn key(&self, scenario: &BaseScenario) -> String {
+    pub fn deduplication_key(&self, scenario: &BaseScenario) -> String {
         let mut key = format!("{}", self.end.as_nanos());
         for (at, _, act) in self.acts.iter().filter(|(_, source, _)| *source != SCENARIO_SOURCE) {
             key.push_str(&format!(", {} {}", at.as_nanos(), act.text(&scenario.run.layout)));

@@ -7,14 +7,14 @@ mod faults;
 mod regressions;
 mod walk;
 
-use cases::{Case, CaseSearch, SearchResults};
+use cases::{CaseSearch, FaultCase, SearchResults};
 use hearth_sim::{report, shrink, swarm};
 
 /// The number of cases sampled for each step in an ordinary test run. `HEARTH_EXHAUSTIVE=N` samples N cases, and
 /// `HEARTH_EXHAUSTIVE=all` runs every case.
 const CASES_PER_STEP: usize = 2;
 /// The maximum number of failures that are shrunk and reported.
-const MAX_REPORTED: usize = 3;
+const MAX_REPORTED_FAILURES: usize = 3;
 
 /// Returns the number of cases to run for each step, or `None` for all of them.
 fn cases_per_step() -> Option<usize> {
@@ -26,9 +26,9 @@ fn cases_per_step() -> Option<usize> {
 }
 
 /// Replays and shrinks a failed case, and returns a report of it.
-fn report_failure(search: &CaseSearch<'_>, case: &Case) -> String {
+fn report_failure(search: &CaseSearch<'_>, case: &FaultCase) -> String {
     let run = search.plan(case).to_run(search.scenario);
-    let verdict = swarm::evaluate(&run, None);
+    let verdict = swarm::play_catching_panics(&run, None);
     if verdict.violations.is_empty() {
         return "the case passes when replayed, so a forked world differs from its original".to_owned();
     }
@@ -39,7 +39,7 @@ fn report_failure(search: &CaseSearch<'_>, case: &Case) -> String {
 
 #[test]
 fn two_faults_at_any_step_leave_one_owner_and_a_cluster_that_heals() {
-    let (scenarios, faults) = (base_scenarios::all(), faults::all());
+    let (scenarios, faults) = (base_scenarios::all_scenarios(), faults::all_faults());
     let mut failures = Vec::new();
     let (mut total_cases, mut total_duplicates) = (0, 0);
     let name_filter = std::env::var("HEARTH_STORY").unwrap_or_default();
@@ -57,8 +57,8 @@ fn two_faults_at_any_step_leave_one_owner_and_a_cluster_that_heals() {
         total_duplicates += duplicates;
 
         for case in failed {
-            if failures.len() < MAX_REPORTED {
-                failures.push(format!("{name}, {}: {}", search.describe(&case), report_failure(&search, &case)));
+            if failures.len() < MAX_REPORTED_FAILURES {
+                failures.push(format!("{name}, {}: {}", search.describe_case(&case), report_failure(&search, &case)));
                 println!("{}", failures[failures.len() - 1]);
             }
         }

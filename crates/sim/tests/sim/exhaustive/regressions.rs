@@ -1,8 +1,9 @@
-//! Regression tests for the bugs that the exhaustive search found. Each is shrunk and named after its harm.
+//! Regression tests for the bugs that the exhaustive search found. Each test is a minimised failing case, and is named
+//! after the harm that it prevents.
 
 use crate::exhaustive::base_scenarios::layout;
 use hearth_sim::act::{parse, parse_duration};
-use hearth_sim::swarm::{Run, Step, evaluate};
+use hearth_sim::swarm::{Run, Step, play_catching_panics};
 use std::time::Duration;
 
 /// Plays a script with one action or wait (`run 25037us`) per line, and asserts that no checker reports a violation.
@@ -19,7 +20,8 @@ fn assert_no_violations(tiebreaker: bool, script: &str) {
         }
     }
 
-    let verdict = evaluate(&Run { seed: 1, layout, steps, lost: Vec::new(), final_node_list: None }, None);
+    let verdict =
+        play_catching_panics(&Run { seed: 1, layout, steps, lost_nodes: Vec::new(), final_node_list: None }, None);
     assert!(verdict.violations.is_empty(), "{:?}\n{}", verdict.violations, verdict.timeline);
 }
 

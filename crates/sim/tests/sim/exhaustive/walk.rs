@@ -1,40 +1,41 @@
-//! Steps a world through a plan. Cases with a common prefix fork the world, so the prefix is simulated only once.
+//! Advances a simulation through a fault plan. Cases with a common prefix copy the simulation, so that the prefix is
+//! simulated only once.
 
 use crate::exhaustive::base_scenarios::BaseScenario;
-use crate::exhaustive::faults::{Fault, Plan};
+use crate::exhaustive::faults::{Fault, FaultPlan};
 use hearth_sim::swarm::{self, Run};
-use hearth_sim::{Act, World};
+use hearth_sim::{Act, Simulator};
 use hearth_types::Timestamp;
 use std::time::Duration;
 
-/// A world and its position in a plan.
-pub struct Walk {
+/// A simulation and its current position in a fault plan.
+pub struct PlanCursor {
     /// The current state of the simulation.
-    pub world: World,
+    pub world: Simulator,
     started_at: Timestamp,
     /// The number of the plan's actions that have been performed.
-    played: usize,
+    performed_count: usize,
 }
 
-impl Walk {
-    /// Creates a walk at the start of a scenario.
-    pub fn begin(scenario: &BaseScenario) -> Walk {
-        let world = World::new(scenario.run.layout.clone(), scenario.run.seed, None);
-        Walk { started_at: world.site.now, world, played: 0 }
+impl PlanCursor {
+    /// Creates a simulation that is positioned at the start of a scenario.
+    pub fn begin(scenario: &BaseScenario) -> PlanCursor {
+        let world = Simulator::new(scenario.run.layout.clone(), scenario.run.seed, None);
+        PlanCursor { started_at: world.site.now, world, performed_count: 0 }
     }
 
     /// Advances to just before the actions of fault `source` at time `at`.
-    pub fn advance_to(&mut self, plan: &Plan, at: Duration, source: usize) {
-        while let Some((act_time, act)) = plan.next_before(self.played, at, source) {
-            self.act(act_time, act);
+    pub fn advance_to(&mut self, plan: &FaultPlan, at: Duration, source: usize) {
+        while let Some((act_time, act)) = plan.next_before(self.performed_count, at, source) {
+            self.perform_action(act_time, act);
         }
         self.world.run_before(self.started_at + at);
     }
 
-    fn act(&mut self, at: Duration, act: &Act) {
+    fn perform_action(&mut self, at: Duration, act: &Act) {
         self.run_until(at);
         self.world.act(act);
-        self.played += 1;
+        self.performed_count += 1;
     }
 
     fn run_until(&mut self, at: Duration) {
@@ -42,23 +43,23 @@ impl Walk {
     }
 
     /// Returns an independent copy. Clears the timeline first, so that the copy's timeline begins here.
-    pub fn fork(&mut self) -> Walk {
+    pub fn fork(&mut self) -> PlanCursor {
         self.world.site.timeline.clear();
         for host in &mut self.world.site.hosts {
             host.events.clear();
         }
         let world = self.world.fork().expect("these worlds can be forked: their epochs are short and recording is off");
-        Walk { world, ..*self }
+        PlanCursor { world, ..*self }
     }
 
     /// Plays the remainder of `plan` and repairs all faults, as at the end of `run`. The cluster passes once it has
     /// been healthy for as long as the swarm requires, or has been quiet for `quiet`.
-    pub fn finish(mut self, plan: &Plan, run: &Run, quiet: Option<Duration>) -> World {
-        for (at, act) in plan.remaining(self.played) {
-            self.act(at, act);
+    pub fn finish_and_check(mut self, plan: &FaultPlan, run: &Run, quiet: Option<Duration>) -> Simulator {
+        for (at, act) in plan.remaining(self.performed_count) {
+            self.perform_action(at, act);
         }
         self.run_until(plan.end());
-        swarm::finish(&mut self.world, run, quiet);
+        swarm::recover_and_check(&mut self.world, run, quiet);
         self.world
     }
 

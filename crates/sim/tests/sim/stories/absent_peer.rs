@@ -11,18 +11,18 @@ use hearth_types::FenceTask;
 use std::time::Duration;
 
 const INITDEAD: Duration = ms(20_000);
-/// Long enough for deadtime, a status query, a fence and a lease.
-const SOON: Duration = ms(2500);
+/// A timeout that covers deadtime, a power status query, a fencing operation and one lease.
+const FENCED_TAKEOVER_TIMEOUT: Duration = ms(2500);
 
-fn cluster_with_fencing(count: usize, supplies: PowerSupplies) -> Cluster {
-    Cluster::with_layout(count, vec![group(&["a"], vec![address(IP)])], |layout| {
+fn cluster_with_fencing(count: usize, supplies: PowerSupplies) -> TestCluster {
+    TestCluster::with_layout(count, vec![group(&["a"], vec![address(IP)])], |layout| {
         (layout.stonith, layout.unfenced, layout.supplies) = (true, false, supplies);
         (layout.fence_agents, layout.timing.initdead) = (true, INITDEAD);
     })
 }
 
 /// Cuts the power of a running three-node cluster, calls `meanwhile`, and restarts all nodes except the owner, a.
-fn restart_without_owner(supplies: PowerSupplies, meanwhile: impl FnOnce(&mut Cluster)) -> Cluster {
+fn restart_without_owner(supplies: PowerSupplies, meanwhile: impl FnOnce(&mut TestCluster)) -> TestCluster {
     let mut cluster = cluster_with_fencing(3, supplies).start_serving();
     (0..3).for_each(|node| cluster.power_off(node));
     meanwhile(&mut cluster);
@@ -41,7 +41,7 @@ fn a_node_that_its_fence_device_reports_as_off_is_not_waited_for() {
     restarted.start(B);
 
     for mut cluster in [first_start, restart_without_owner(PowerSupplies::One, |_| {}), restarted] {
-        cluster.wait_for(SOON, "the address is served", |cluster| cluster.owner().is_some());
+        cluster.wait_for(FENCED_TAKEOVER_TIMEOUT, "the address is served", |cluster| cluster.owner().is_some());
         assert!(cluster.has_event(B, "node-is-off"), "{}", cluster.report());
         cluster.assert_no_violations();
     }
@@ -50,12 +50,12 @@ fn a_node_that_its_fence_device_reports_as_off_is_not_waited_for() {
 /// Harm: a node is switched off or loses its resources because it boots more slowly than the others.
 #[test]
 fn a_node_that_may_be_booting_is_waited_for() {
-    let boots = |cluster: &mut Cluster| cluster.site.hosts[A].powered = true;
-    let one_supply = |cluster: &mut Cluster| {
+    let boots = |cluster: &mut TestCluster| cluster.site.hosts[A].powered = true;
+    let one_supply = |cluster: &mut TestCluster| {
         boots(cluster);
         cluster.site.hosts[A].strips[0].on = false;
     };
-    let no_answer = |cluster: &mut Cluster| cluster.act(&Act::Switch(A, SwitchMode::Fails));
+    let no_answer = |cluster: &mut TestCluster| cluster.act(&Act::Switch(A, SwitchMode::Fails));
 
     let clusters = [
         restart_without_owner(PowerSupplies::One, boots),
@@ -64,12 +64,12 @@ fn a_node_that_may_be_booting_is_waited_for() {
     ];
 
     for mut cluster in clusters {
-        let is_given_up = |cluster: &Cluster| {
+        let is_given_up = |cluster: &TestCluster| {
             cluster.owner().is_some() || (1..3).any(|node| cluster.has_event(node, "fence-ordered"))
         };
         cluster.run(INITDEAD - ms(100));
         assert!(!is_given_up(&cluster), "{}", cluster.report());
-        cluster.wait_for(SOON, "a is declared dead", is_given_up);
+        cluster.wait_for(FENCED_TAKEOVER_TIMEOUT, "a is declared dead", is_given_up);
         cluster.assert_no_violations();
     }
 }
@@ -90,7 +90,7 @@ fn only_the_node_of_a_pair_that_ran_last_starts_alone_and_without_delay() {
     assert_eq!(cluster.owner(), None, "{}", cluster.report());
 
     cluster.start(B);
-    cluster.wait_for(SOON, "b serves again", |cluster| cluster.owner() == Some(B));
+    cluster.wait_for(FENCED_TAKEOVER_TIMEOUT, "b serves again", |cluster| cluster.owner() == Some(B));
     cluster.assert_no_violations();
 }
 
@@ -106,12 +106,12 @@ fn a_node_that_needs_confirm_off_reports_it_at_once_and_accepts_it() {
     let Reply::Refused { reason, .. } = cluster.request_and_wait(B, confirm()) else { panic!("{}", cluster.report()) };
     assert!(reason.contains("may still be booting"), "{reason}");
 
-    cluster.run(SOON);
+    cluster.run(FENCED_TAKEOVER_TIMEOUT);
     let status = format!("{:?}", cluster.status(B));
     assert!(cluster.has_event(B, "node-is-off") && status.contains("`hearth node confirm-off a`"), "{status}");
 
     assert!(matches!(cluster.request_and_wait(B, confirm()), Reply::Done { .. }), "{}", cluster.report());
-    cluster.wait_for(SOON, "b serves", |cluster| cluster.owner() == Some(B));
+    cluster.wait_for(FENCED_TAKEOVER_TIMEOUT, "b serves", |cluster| cluster.owner() == Some(B));
     cluster.assert_no_violations();
 }
 

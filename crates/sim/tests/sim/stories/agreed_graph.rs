@@ -2,18 +2,18 @@
 
 use crate::stories::crm_cluster::layout;
 use hearth_sim::layout::ms;
-use hearth_sim::{Act, Site, World};
+use hearth_sim::{Act, Simulator, Site};
 use hearth_types::OpAction;
 
-const BEFORE: &str = "primitive disk ocf:heartbeat:Dummy\nprimitive web ocf:heartbeat:Dummy\n\
+const INITIAL_CRM: &str = "primitive disk ocf:heartbeat:Dummy\nprimitive web ocf:heartbeat:Dummy\n\
                       location l disk 100: a\nlocation m web 100: a\n";
 
 /// Harm: a DC with an outdated file fails a resource over to a node that the new configuration bans.
 #[test]
 fn constraints_hold_on_nodes_that_have_not_loaded_them() {
-    let mut layout = layout(BEFORE, 3);
-    let after = layout.add_crm(&format!("{BEFORE}location n disk -inf: b\ncolocation c inf: web disk\n"));
-    let mut world = World::settled(layout, 1, None);
+    let mut layout = layout(INITIAL_CRM, 3);
+    let after = layout.add_crm(&format!("{INITIAL_CRM}location n disk -inf: b\ncolocation c inf: web disk\n"));
+    let mut world = Simulator::with_healthy_cluster(layout, 1, None);
     world.run(ms(3000));
 
     world.act(&Act::Reload(0, after));
@@ -25,11 +25,11 @@ fn constraints_hold_on_nodes_that_have_not_loaded_them() {
 
 /// Harm: an application starts without its disk, because the state from before a power failure shows the disk as running.
 #[test]
-fn a_dependent_does_not_trust_an_unheard_node_when_the_quorum_returns() {
+fn a_dependent_resource_waits_for_a_fresh_report_when_quorum_returns() {
     let crm = "primitive disk ocf:heartbeat:Dummy\nprimitive web ocf:heartbeat:Dummy\n\
                location l disk 100: b\nlocation m web 100: c\norder o Mandatory: disk web\n";
     for seed in 0..6 {
-        let mut world = World::settled(layout(crm, 3), seed, None);
+        let mut world = Simulator::with_healthy_cluster(layout(crm, 3), seed, None);
         world.run(ms(3000));
 
         [0, 1].into_iter().for_each(|node| world.act(&Act::PowerOff(node)));

@@ -1,12 +1,12 @@
 //! A test harness with short methods to start a simulated cluster, inject faults and send requests. Its assertions use
-//! what the nodes really do, and all checkers.
+//! the real state of the simulated hosts and the results of all checkers.
 
 use hearth_control::{GroupSelector, Reply, Request, Status};
 use hearth_controller::{Event, Output};
 use hearth_sim::agent::AgentFault;
 pub use hearth_sim::layout::{address, group, ms, script};
 use hearth_sim::scenario::serves;
-use hearth_sim::{Act, Layout, World, timeline};
+use hearth_sim::{Act, Layout, Simulator, timeline};
 use hearth_types::{GroupSpec, NodeName, ResourceId, Timestamp};
 use hearth_wire::{Heartbeat, Message};
 use std::ops::{Deref, DerefMut};
@@ -16,7 +16,7 @@ use std::time::Duration;
 pub const A: usize = 0;
 pub const B: usize = 1;
 pub const C: usize = 2;
-pub const NAMES: [&str; 5] = ["a", "b", "c", "d", "e"];
+pub const NODE_NAMES: [&str; 5] = ["a", "b", "c", "d", "e"];
 
 /// The virtual IP that most tests observe.
 pub const IP: &str = "10.0.0.50";
@@ -30,52 +30,52 @@ const POLL_INTERVAL: Duration = ms(1);
 /// The maximum number of timeline lines in a failure report.
 const MAX_REPORT_LINES: usize = 250;
 
-pub struct Cluster {
-    world: World,
-    /// The total time with two owners of an address when the current watch began.
-    overlap_at_watch: Duration,
+pub struct TestCluster {
+    world: Simulator,
+    /// The total time for which an address had had two owners when the current measurement began.
+    overlap_baseline: Duration,
 }
 
-impl Deref for Cluster {
-    type Target = World;
+impl Deref for TestCluster {
+    type Target = Simulator;
 
-    fn deref(&self) -> &World {
+    fn deref(&self) -> &Simulator {
         &self.world
     }
 }
 
-impl DerefMut for Cluster {
-    fn deref_mut(&mut self) -> &mut World {
+impl DerefMut for TestCluster {
+    fn deref_mut(&mut self) -> &mut Simulator {
         &mut self.world
     }
 }
 
-impl Cluster {
+impl TestCluster {
     /// Creates a cluster of `count` nodes, all switched off. A pair has no protection, so either node continues when
     /// its peer is silent.
-    pub fn new(count: usize, groups: Vec<GroupSpec>) -> Cluster {
-        Cluster::with_layout(count, groups, |_| {})
+    pub fn new(count: usize, groups: Vec<GroupSpec>) -> TestCluster {
+        TestCluster::with_layout(count, groups, |_| {})
     }
 
-    /// Like [`Cluster::new`], but lets `configure` adjust the layout.
-    pub fn with_layout(count: usize, groups: Vec<GroupSpec>, configure: impl FnOnce(&mut Layout)) -> Cluster {
+    /// Like [`TestCluster::new`], but lets `configure` adjust the layout.
+    pub fn with_layout(count: usize, groups: Vec<GroupSpec>, configure: impl FnOnce(&mut Layout)) -> TestCluster {
         let mut layout = Layout::new(count);
         layout.timing.initdead = ms(2000);
         layout.variants = vec![groups];
         configure(&mut layout);
 
-        let mut world = World::new(layout, 1, None);
+        let mut world = Simulator::new(layout, 1, None);
         world.outputs = Some(Vec::new());
-        Cluster { world, overlap_at_watch: Duration::ZERO }
+        TestCluster { world, overlap_baseline: Duration::ZERO }
     }
 
-    /// Starts all nodes, waits until node a serves the address and the cluster is idle, and begins to watch the
-    /// address.
-    pub fn start_serving(mut self) -> Cluster {
+    /// Starts all nodes, waits until node a serves the address and the cluster is idle, and begins to measure the
+    /// outages of the address.
+    pub fn start_serving(mut self) -> TestCluster {
         self.start_all();
         self.wait_for(ms(1500), "a serves the address", |cluster| cluster.owner() == Some(A));
         self.run(ms(1500));
-        self.watch();
+        self.restart_measurement();
         self
     }
 
@@ -91,7 +91,7 @@ impl Cluster {
         self.site.nodes().for_each(|node| self.start(node));
     }
 
-    /// Kills only the daemon. Its resources keep running.
+    /// Kills the daemon of a node. The node's resources keep running.
     pub fn kill(&mut self, node: usize) {
         self.act(&Act::Kill(node));
     }
@@ -113,16 +113,16 @@ impl Cluster {
     }
 
     /// Pulls all cables of a node.
-    pub fn pull(&mut self, node: usize) {
+    pub fn pull_cables(&mut self, node: usize) {
         (0..2).for_each(|link| self.act(&Act::Pull { node, link }));
     }
 
-    pub fn plug(&mut self, node: usize) {
+    pub fn plug_cables(&mut self, node: usize) {
         (0..2).for_each(|link| self.act(&Act::Plug { node, link }));
     }
 
     /// Silently drops all packets between two nodes.
-    pub fn cut(&mut self, first: usize, second: usize) {
+    pub fn cut_links_between(&mut self, first: usize, second: usize) {
         for link in 0..self.site.layout.links.len() {
             self.act(&Act::Cut { from: first, to: second, link });
             self.act(&Act::Cut { from: second, to: first, link });
@@ -137,18 +137,18 @@ impl Cluster {
         self.act(&Act::Heal);
     }
 
-    /// Sets the flaw of a resource's agent on a node, or repairs the agent if `flaw` is `None`.
-    pub fn set_agent_flaw(&mut self, node: usize, resource: &str, fault: Option<AgentFault>) {
+    /// Injects a fault into a resource's agent on a node, or repairs the agent if `fault` is `None`.
+    pub fn set_agent_fault(&mut self, node: usize, resource: &str, fault: Option<AgentFault>) {
         self.act(&Act::Agent { node, resource: resource.to_owned(), fault });
     }
 
     /// Installs a daemon that supports wire versions up to `version`. It is used from the next start.
-    pub fn install(&mut self, node: usize, version: u8) {
+    pub fn install_version(&mut self, node: usize, version: u8) {
         self.act(&Act::InstallPackage(node, version));
     }
 
     /// Runs until `condition` holds. Panics with the timeline if that takes longer than `timeout`.
-    pub fn wait_for(&mut self, timeout: Duration, description: &str, condition: impl Fn(&Cluster) -> bool) {
+    pub fn wait_for(&mut self, timeout: Duration, description: &str, condition: impl Fn(&TestCluster) -> bool) {
         let end = self.site.now + timeout;
         while !condition(self) {
             assert!(self.site.now < end, "not within {timeout:?}: {description}\n{}", self.report());
@@ -175,28 +175,28 @@ impl Cluster {
     }
 
     /// Restarts the measurement of the address's outages and overlaps.
-    pub fn watch(&mut self) {
-        self.overlap_at_watch = self.overlap_time();
+    pub fn restart_measurement(&mut self) {
+        self.overlap_baseline = self.overlap_time();
         self.world.measure_gaps(IP);
     }
 
     /// Returns the nodes that run a resource. For an address, these are the nodes that answer for it.
-    pub fn servers(&self, resource: &str) -> Vec<usize> {
+    pub fn nodes_running(&self, resource: &str) -> Vec<usize> {
         self.site.nodes().filter(|node| serves(&self.site, *node, &ResourceId::from(resource))).collect()
     }
 
     /// Returns the first node that answers for [`IP`].
     pub fn owner(&self) -> Option<usize> {
-        self.servers(IP).first().copied()
+        self.nodes_running(IP).first().copied()
     }
 
-    /// Returns for how long two nodes have answered for one address since the watch began.
+    /// Returns the total time for which two nodes have answered for the same address since the measurement began.
     pub fn overlap(&self) -> Duration {
-        self.overlap_time().saturating_sub(self.overlap_at_watch)
+        self.overlap_time().saturating_sub(self.overlap_baseline)
     }
 
-    /// Asserts that there was no overlap and no outage longer than `max_gap_ms` since the watch began, and that no
-    /// checker has reported a violation.
+    /// Asserts that, since the measurement began, the address has never had two owners and no outage has exceeded
+    /// `max_gap_ms`. Also asserts that no checker has reported a violation.
     pub fn assert_max_gap(&self, max_gap_ms: u64) {
         assert_eq!(self.overlap(), Duration::ZERO, "two owners\n{}", self.report());
         assert!(self.longest_gap() <= ms(max_gap_ms), "a gap of {:?}\n{}", self.longest_gap(), self.report());
@@ -215,19 +215,19 @@ impl Cluster {
         assert!(self.violations.is_empty(), "{:?}\n{}", self.violations, self.report());
     }
 
-    pub fn runs(&self, node: usize, resource: &str) -> bool {
+    pub fn is_running(&self, node: usize, resource: &str) -> bool {
         self.site.hosts[node].kernel.is_running(&ResourceId::from(resource))
     }
 
     /// Returns the resources that are active on a node, including addresses.
-    pub fn running(&self, node: usize) -> Vec<&ResourceId> {
+    pub fn running_resources(&self, node: usize) -> Vec<&ResourceId> {
         self.site.hosts[node].kernel.running.keys().collect()
     }
 
     /// Returns the total number of resource starts and stops on a node.
     pub fn operation_count(&self, node: usize) -> u32 {
         let host = &self.site.hosts[node];
-        host.starts.values().sum::<u32>() + host.stops
+        host.start_counts.values().sum::<u32>() + host.stop_count
     }
 
     pub fn is_halted(&self, node: usize) -> bool {
@@ -276,7 +276,7 @@ impl Cluster {
     }
 
     /// Returns the last heartbeat that a node has sent.
-    pub fn heartbeat(&self, node: usize) -> Option<&Arc<Heartbeat>> {
+    pub fn last_heartbeat(&self, node: usize) -> Option<&Arc<Heartbeat>> {
         self.outputs_of(node).rev().find_map(|(_, output)| match output {
             Output::Send { message: Message::Heartbeat(heartbeat), .. } => Some(heartbeat),
             _ => None,

@@ -1,11 +1,11 @@
 //! Builds clusters that are configured by resources.crm.
 
 use hearth_sim::layout::{Layout, ms};
-use hearth_sim::{Mutant, World};
+use hearth_sim::{Mutant, Simulator};
 
 /// Returns a settled cluster with fencing that runs the resources in `crm`.
-pub fn cluster(crm: &str, nodes: usize, seed: u64, mutant: Option<Mutant>) -> World {
-    World::settled(layout(crm, nodes), seed, mutant)
+pub fn cluster(crm: &str, nodes: usize, seed: u64, mutant: Option<Mutant>) -> Simulator {
+    Simulator::with_healthy_cluster(layout(crm, nodes), seed, mutant)
 }
 
 /// Returns a layout with fencing for the resources in `crm`, with short timeouts and monitor intervals.

@@ -5,7 +5,7 @@
 
 use hearth_sim::check::health_problem;
 use hearth_sim::layout::{Layout, address, group, ms, script};
-use hearth_sim::{Act, World};
+use hearth_sim::{Act, Simulator};
 use std::time::Duration;
 
 /// Returns the number of nodes that `HEARTH_MACHINES` requests, or `default`.
@@ -19,7 +19,7 @@ fn failing_nodes(nodes: usize) -> impl Iterator<Item = usize> {
     [0, 2, 4].into_iter().chain((8..nodes).step_by(3))
 }
 
-fn start_cluster(nodes: usize, groups: usize) -> World {
+fn start_cluster(nodes: usize, groups: usize) -> Simulator {
     let mut layout = Layout::new(nodes);
     let timing = &mut layout.timing;
     (timing.keepalive, timing.warntime) = (ms(1000), ms(3000));
@@ -32,13 +32,13 @@ fn start_cluster(nodes: usize, groups: usize) -> World {
     });
     layout.variants = vec![std::iter::once(first).chain(others).collect()];
 
-    let mut world = World::new(layout, 1, None);
+    let mut world = Simulator::new(layout, 1, None);
     (0..nodes).for_each(|node| world.act(&Act::Start(node)));
     world
 }
 
 /// Runs until the cluster is healthy, and returns the number of inputs that this took.
-fn run_until_healthy(world: &mut World, timeout: Duration, phase: &str) -> u64 {
+fn run_until_healthy(world: &mut Simulator, timeout: Duration, phase: &str) -> u64 {
     let (from, before) = (world.site.now, world.inputs);
     while let Some(problem) = health_problem(&world.site) {
         assert!(world.site.now < from + timeout, "{phase}: {problem}, {:?}", world.violations);
@@ -65,7 +65,7 @@ fn many_nodes_form_a_cluster_and_survive_the_loss_of_a_third() {
     failing_nodes(nodes).for_each(|node| world.act(&Act::PowerOff(node)));
     run_until_healthy(&mut world, ms(15_000), "settled");
     world.run(ms(10_000));
-    world.finish();
+    world.run_final_checks();
     assert!(world.violations.is_empty(), "{:?}", world.violations);
 }
 
@@ -79,12 +79,13 @@ fn many_groups_survive_the_loss_of_a_third() {
 
     failing_nodes(nodes).for_each(|node| world.act(&Act::PowerOff(node)));
     run_until_healthy(&mut world, ms(60_000), "settled and restarted all groups");
-    world.finish();
+    world.run_final_checks();
     assert!(world.violations.is_empty(), "{:?}", world.violations);
 }
 
-/// Harm: a rack loses power, one node shortly after another. The votes of the first nodes are given away while the owner is
-/// already silent, and its failover has to wait until the new epoch is older than a lease (R-LEASE-12).
+/// Harm: the nodes of a rack lose power shortly after each other. The cluster replaces the first lost voters, which
+/// begins a new epoch, while the owner is already silent. The failover of the owner then has to wait until the new
+/// epoch is older than one lease (R-LEASE-12).
 #[test]
 fn a_change_of_voters_does_not_delay_the_failover_of_a_silent_owner() {
     const OWNER: usize = 2;
@@ -94,7 +95,7 @@ fn a_change_of_voters_does_not_delay_the_failover_of_a_silent_owner() {
             let mut layout = Layout::new(nodes);
             layout.variants = vec![vec![group(&["c"], vec![address("10.0.0.50")])]];
             let timing = layout.timing;
-            let mut world = World::new(layout, 1, None);
+            let mut world = Simulator::new(layout, 1, None);
             (0..nodes).for_each(|node| world.act(&Act::Start(node)));
             run_until_healthy(&mut world, ms(10_000), "formed");
             world.run(timing.deadtime * 2);
@@ -110,7 +111,7 @@ fn a_change_of_voters_does_not_delay_the_failover_of_a_silent_owner() {
             assert!(outage <= timing.deadtime + timing.keepalive * 2, "{nodes} nodes, {tenths}/10 apart: {outage:?}");
 
             run_until_healthy(&mut world, ms(10_000), "settled");
-            world.finish();
+            world.run_final_checks();
             assert!(world.violations.is_empty(), "{:?}", world.violations);
         }
     }

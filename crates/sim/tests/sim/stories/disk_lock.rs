@@ -1,10 +1,11 @@
-//! Tests of the lock on a shared disk (`tiebreaker disk`), checked against what really runs. In a full split, one node
-//! of the pair continues, and the other has stopped by then, whichever disk faults either node suffers.
+//! Tests of the lock on a shared disk (`tiebreaker disk`), checked against the resources that really run. When all
+//! heartbeat paths fail, one node of the pair continues, and the other must have stopped its resources by then. This
+//! must hold under any disk fault on either node.
 
 use crate::seeds::seeds;
 use hearth_sim::layout::{Layout, address, group, ms, script};
 use hearth_sim::shared_disk::PathMode;
-use hearth_sim::{Act, Mutant, Rng, World, timeline};
+use hearth_sim::{Act, Mutant, Rng, Simulator, timeline};
 use hearth_types::{ResourceId, Timestamp};
 use std::time::Duration;
 
@@ -13,7 +14,7 @@ const B: usize = 1;
 const ADDRESSES: [&str; 2] = ["10.0.0.50", "10.0.0.51"];
 
 /// Returns a pair in which each node owns an address. With a watchdog, each node also runs a script.
-fn pair(seed: u64, watchdog: Option<Duration>, mutant: Option<Mutant>) -> World {
+fn start_pair(seed: u64, watchdog: Option<Duration>, mutant: Option<Mutant>) -> Simulator {
     let mut layout = Layout::new(2);
     (layout.tiebreaker_disk, layout.watchdog, layout.drift) = (true, watchdog, mutant.is_none());
     let group_of = |node: &str, index: usize| {
@@ -22,19 +23,19 @@ fn pair(seed: u64, watchdog: Option<Duration>, mutant: Option<Mutant>) -> World 
     };
     layout.variants = vec![vec![group_of("a", 0), group_of("b", 1)]];
 
-    let world = World::settled(layout, seed, mutant);
+    let world = Simulator::with_healthy_cluster(layout, seed, mutant);
     for (node, id) in [A, B].into_iter().zip(ADDRESSES) {
         assert_eq!(world.site.running_on(&id.into()), [node], "seed {seed}");
     }
     world
 }
 
-fn has_two_owners(world: &World) -> bool {
+fn has_two_owners(world: &Simulator) -> bool {
     world.violations.iter().any(|violation| violation.checker == "one owner")
 }
 
 /// Returns the number of addresses that each node holds.
-fn address_counts(world: &World) -> [usize; 2] {
+fn address_counts(world: &Simulator) -> [usize; 2] {
     [A, B].map(|node| {
         ADDRESSES.iter().filter(|id| world.site.hosts[node].kernel.is_running(&ResourceId::from(**id))).count()
     })
@@ -43,7 +44,7 @@ fn address_counts(world: &World) -> [usize; 2] {
 #[test]
 fn after_a_split_one_node_takes_over_all_groups() {
     for seed in 0..20 {
-        let mut world = pair(seed, None, None);
+        let mut world = start_pair(seed, None, None);
         world.act(&Act::Split(vec![A]));
         world.run(ms(4000));
         assert_eq!(world.violations, [], "seed {seed}");
@@ -55,7 +56,7 @@ fn after_a_split_one_node_takes_over_all_groups() {
 
 #[test]
 fn a_lock_acquired_with_a_single_read_causes_two_owners() {
-    let mut world = pair(1, None, Some(Mutant::LocksAfterOneRead));
+    let mut world = start_pair(1, None, Some(Mutant::LocksAfterOneRead));
     world.act(&Act::Split(vec![A]));
     world.run(ms(4000));
     assert!(has_two_owners(&world), "the mutant was not detected: {:?}", world.violations);
@@ -64,7 +65,7 @@ fn a_lock_acquired_with_a_single_read_causes_two_owners() {
 #[test]
 fn a_disk_failure_does_not_affect_a_connected_pair() {
     for path in [PathMode::Hangs, PathMode::Broken] {
-        let mut world = pair(2, None, None);
+        let mut world = start_pair(2, None, None);
         [A, B].into_iter().for_each(|node| world.act(&Act::Path(node, path)));
         world.run(ms(20_000));
         assert_eq!(world.violations, []);
@@ -89,7 +90,7 @@ fn a_disk_failure_does_not_affect_a_connected_pair() {
 /// returns.
 #[test]
 fn a_node_confirmed_off_does_not_resume_with_its_old_lock() {
-    let mut world = pair(3, None, None);
+    let mut world = start_pair(3, None, None);
     world.act(&Act::PowerOff(A));
     world.run(ms(4000));
     assert_eq!(address_counts(&world), [0, 2]);
@@ -132,7 +133,7 @@ fn draw_fault(rng: &mut Rng) -> Vec<Act> {
 
 /// Plays the random faults of a seed, and returns a report if the run fails.
 fn failure_report(seed: u64, watchdog: Option<Duration>) -> Option<String> {
-    let (mut world, mut rng) = (pair(seed, watchdog, None), Rng::new(seed, "claims"));
+    let (mut world, mut rng) = (start_pair(seed, watchdog, None), Rng::new(seed, "claims"));
     let mut history = Vec::new();
     for _ in 0..14 {
         let acts = draw_fault(&mut rng);

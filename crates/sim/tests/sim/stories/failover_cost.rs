@@ -4,25 +4,26 @@ use crate::stories::crm_cluster::layout;
 use hearth_control::{AttributeScope, Request};
 use hearth_controller::Output;
 use hearth_sim::layout::{Layout, address, group, ms, script};
-use hearth_sim::{Act, World};
+use hearth_sim::{Act, Simulator};
 use hearth_wire::{Message, NEWEST_VERSION};
 
 /// The costs are summed over this many seeds, because timing decides which writes are merged.
-const SEEDS: u64 = 8;
+const SEED_COUNT: u64 = 8;
 
 /// The protocol version of release 9363d7e.
-const RELEASED: u8 = 5;
+const RELEASED_WIRE_VERSION: u8 = 5;
 
-const CRM: &str = "primitive vip IPaddr2 params ip=10.0.0.50 cidr_netmask=24 nic=eth0\n\
+const PLAIN_GROUP_CRM: &str = "primitive vip IPaddr2 params ip=10.0.0.50 cidr_netmask=24 nic=eth0\n\
     primitive web Dummy\ngroup site vip web\n";
 
-/// Log entries, messages other than heartbeats, and writes to disk.
-type Cost = [u64; 3];
+/// The numbers of log entries, of messages other than heartbeats, and of disk writes that a failover needs.
+type FailoverCost = [u64; 3];
 
-/// A name, a pair, what happens to its active node, and the cost in release 9363d7e.
-type Case = (&'static str, fn() -> Layout, fn(usize) -> Act, Cost);
+/// A test case: its name, the layout of the pair, the action on the active node, and the cost of the failover in
+/// release 9363d7e.
+type FailoverCase = (&'static str, fn() -> Layout, fn(usize) -> Act, FailoverCost);
 
-const CASES: [Case; 6] = [
+const FAILOVER_CASES: [FailoverCase; 6] = [
     ("haresources, power loss", haresources_pair, Act::PowerOff, [40, 0, 48]),
     ("haresources, standby", haresources_pair, Act::Standby, [56, 706, 224]),
     ("haresources, stop", haresources_pair, Act::Stop, [64, 446, 195]),
@@ -38,20 +39,24 @@ fn haresources_pair() -> Layout {
 }
 
 fn crm_pair() -> Layout {
-    layout(CRM, 2)
+    layout(PLAIN_GROUP_CRM, 2)
 }
 
 /// Returns the cost of the three seconds after the fault. `extra` runs on the standby at the moment of the fault.
-fn measure((name, pair, fault, _): Case, version: u8, extra: fn(&mut World, usize)) -> Cost {
-    let mut cost = Cost::default();
-    for seed in 0..SEEDS {
-        let mut world = World::new(pair(), seed, None);
+fn measure_failover(
+    (name, pair, fault, _): FailoverCase,
+    version: u8,
+    extra: fn(&mut Simulator, usize),
+) -> FailoverCost {
+    let mut cost = FailoverCost::default();
+    for seed in 0..SEED_COUNT {
+        let mut world = Simulator::new(pair(), seed, None);
         (0..2).for_each(|node| world.act(&Act::InstallPackage(node, version)));
         (0..2).for_each(|node| world.act(&Act::Start(node)));
         world.run(ms(5000));
 
         let active = world.site.running_on(&"web".into())[0];
-        let applied = |world: &World| world.site.status(1 - active).expect("the standby is running").applied;
+        let applied = |world: &Simulator| world.site.status(1 - active).expect("the standby is running").applied;
         let before = applied(&world);
         world.outputs = Some(Vec::new());
 
@@ -76,17 +81,20 @@ fn measure((name, pair, fault, _): Case, version: u8, extra: fn(&mut World, usiz
 /// Harm: support for constraints and clones slows down the failover of a pair that uses neither.
 #[test]
 fn the_failover_of_a_plain_pair_costs_no_more_than_in_the_last_release() {
-    let costs = CASES.map(|case| (case.0, measure(case, RELEASED, |_, _| {}), case.3));
-    let too_high = |(_, cost, limit): &(&str, Cost, Cost)| cost.iter().zip(limit).any(|(cost, limit)| cost > limit);
+    let costs = FAILOVER_CASES.map(|case| (case.0, measure_failover(case, RELEASED_WIRE_VERSION, |_, _| {}), case.3));
+    let too_high = |(_, cost, limit): &(&str, FailoverCost, FailoverCost)| {
+        cost.iter().zip(limit).any(|(cost, limit)| cost > limit)
+    };
     assert!(!costs.iter().any(too_high), "case, cost and limit: {costs:?}");
 }
 
-/// A newer version takes one more entry at the start, so the same seeds draw other network delays. Those decide how many
-/// acknowledgements are merged, so only entries and writes are comparable.
+/// Compares only log entries and disk writes. A newer protocol version commits one more entry at startup, so the same
+/// seeds draw different network delays. The delays decide how many acknowledgements are merged, so the message counts
+/// are not comparable.
 #[test]
 fn the_newest_protocol_version_needs_no_more_entries_or_writes() {
-    for case in CASES {
-        let [entries, _, writes] = measure(case, NEWEST_VERSION, |_, _| {});
+    for case in FAILOVER_CASES {
+        let [entries, _, writes] = measure_failover(case, NEWEST_VERSION, |_, _| {});
         let [max_entries, _, max_writes] = case.3;
         assert!(entries <= max_entries && writes <= max_writes, "{}: {entries} entries, {writes} writes", case.0);
     }
@@ -94,8 +102,8 @@ fn the_newest_protocol_version_needs_no_more_entries_or_writes() {
 
 #[test]
 fn one_more_log_entry_per_failover_exceeds_every_limit() {
-    let case = CASES[1];
-    let cost = measure(case, RELEASED, |world, node| {
+    let case = FAILOVER_CASES[1];
+    let cost = measure_failover(case, RELEASED_WIRE_VERSION, |world, node| {
         let of = AttributeScope::Run { node: world.site.name(node).to_owned() };
         world.request(node, Request::Attribute { of, name: "extra".into(), value: Some("1".into()), delay_ms: 0 });
     });

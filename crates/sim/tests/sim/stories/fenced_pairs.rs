@@ -5,23 +5,23 @@ use crate::seeds::seeds;
 use hearth_sim::act::SwitchMode;
 use hearth_sim::agent::AgentFault;
 use hearth_sim::layout::{Layout, PowerSupplies, filesystem, group, ms, us};
-use hearth_sim::{Act, Rng, World};
+use hearth_sim::{Act, Rng, Simulator};
 
-const DIRECTORIES: [&str; 2] = ["/srv", "/var"];
+const MOUNT_POINTS: [&str; 2] = ["/srv", "/var"];
 
 /// Returns a pair in which each node owns a file system. A node is fenced by a power switch, or by the power strips of
 /// its two supplies.
-fn cluster(seed: u64, rng: &mut Rng) -> World {
+fn start_fenced_pair(seed: u64, rng: &mut Rng) -> Simulator {
     let mut layout = Layout::new(2);
     let strips = rng.chance(300);
     layout.supplies = if strips { PowerSupplies::BothRequired } else { PowerSupplies::One };
     (layout.stonith, layout.drift, layout.fence_timeout) = (!strips, true, ms(6000));
     layout.watchdog = rng.chance(300).then_some(ms(3000));
     layout.variants = vec![vec![group(&["a"], vec![filesystem("/srv")]), group(&["b"], vec![filesystem("/var")])]];
-    World::settled(layout, seed, None)
+    Simulator::with_healthy_cluster(layout, seed, None)
 }
 
-fn set_agent_flaw(node: usize, directory: &str, fault: Option<AgentFault>) -> Act {
+fn set_agent_fault(node: usize, directory: &str, fault: Option<AgentFault>) -> Act {
     Act::Agent { node, resource: directory.to_owned(), fault }
 }
 
@@ -31,7 +31,7 @@ fn draw_fault(rng: &mut Rng) -> Vec<Act> {
     let node = rng.index(2);
     let other = 1 - node;
     let mode = modes[rng.index(modes.len())];
-    let directory = DIRECTORIES[rng.index(2)];
+    let directory = MOUNT_POINTS[rng.index(2)];
 
     match rng.index(19) {
         0 | 1 => vec![Act::Switch(node, mode), Act::Supply(node, rng.index(2), mode)],
@@ -43,12 +43,12 @@ fn draw_fault(rng: &mut Rng) -> Vec<Act> {
         9 => vec![Act::PowerCycle(node)],
         10 | 11 => vec![Act::Fence(node, other)],
         12 => vec![Act::Stop(node)],
-        13 => vec![set_agent_flaw(
+        13 => vec![set_agent_fault(
             node,
             directory,
             Some(if rng.chance(700) { AgentFault::FailStop } else { AgentFault::HangStop }),
         )],
-        14 => vec![set_agent_flaw(node, directory, None)],
+        14 => vec![set_agent_fault(node, directory, None)],
         15 => vec![Act::Standby(node)],
         16 => vec![Act::Failback(node)],
         _ => vec![Act::Heal, Act::Thaw(node), Act::Thaw(other), Act::Start(node), Act::Start(other)],
@@ -56,12 +56,12 @@ fn draw_fault(rng: &mut Rng) -> Vec<Act> {
 }
 
 /// Repairs every fault. Then an operator switches on the nodes that were left off, and clears the failures.
-fn repair_all(world: &mut World) {
+fn repair_all(world: &mut Simulator) {
     world.act(&Act::Heal);
     for node in world.site.nodes() {
         world.act(&Act::Switch(node, SwitchMode::Works));
         (0..2).for_each(|side| world.act(&Act::Supply(node, side, SwitchMode::Works)));
-        DIRECTORIES.iter().for_each(|directory| world.act(&set_agent_flaw(node, directory, None)));
+        MOUNT_POINTS.iter().for_each(|directory| world.act(&set_agent_fault(node, directory, None)));
         world.act(&Act::Thaw(node));
     }
 
@@ -77,7 +77,7 @@ fn repair_all(world: &mut World) {
 /// Plays the random faults of a seed, and returns a report if the run fails.
 fn failure_report(seed: u64) -> Option<String> {
     let mut rng = Rng::new(seed, "pairs");
-    let (mut world, mut history) = (cluster(seed, &mut rng), Vec::new());
+    let (mut world, mut history) = (start_fenced_pair(seed, &mut rng), Vec::new());
     for _ in 0..14 {
         let acts = draw_fault(&mut rng);
         acts.iter().for_each(|act| world.act(act));
@@ -107,7 +107,7 @@ fn a_node_that_has_left_does_not_fence_after_a_restart() {
         let mut layout = Layout::new(2);
         layout.stonith = true;
         layout.variants = vec![vec![group(&["a"], vec![filesystem("/srv")])]];
-        let mut world = World::settled(layout, step, None);
+        let mut world = Simulator::with_healthy_cluster(layout, step, None);
 
         world.act(&Act::Stop(1));
         world.run(us(100 * step));
@@ -122,12 +122,12 @@ fn a_node_that_has_left_does_not_fence_after_a_restart() {
 
 /// Freezes `a` until its disk key is removed, cuts it off, and restarts its daemon while the service is still running
 /// there. Then calls `meanwhile`. Returns the violations and the world.
-fn fence_by_disk_key(meanwhile: impl Fn(&mut World)) -> (Vec<String>, World) {
+fn fence_by_disk_key(meanwhile: impl Fn(&mut Simulator)) -> (Vec<String>, Simulator) {
     let mut layout = Layout::new(2);
     layout.stonith = true;
     layout.variants = vec![vec![group(&["a"], vec![filesystem("/srv")])]];
-    let mut world = World::new(layout, 1, None);
-    world.fence_by_keys();
+    let mut world = Simulator::new(layout, 1, None);
+    world.enable_disk_key_fencing();
 
     [Act::Start(0), Act::Start(1)].iter().for_each(|act| world.act(act));
     world.run(ms(5000));
@@ -143,8 +143,8 @@ fn fence_by_disk_key(meanwhile: impl Fn(&mut World)) -> (Vec<String>, World) {
     (world.violations.iter().map(|violation| violation.text.clone()).collect(), world)
 }
 
-/// R-PAIR-1: a node whose disk key was removed registers it again only when it runs nothing that could write alongside
-/// the next owner.
+/// A node whose disk key was removed may register it again only after it has stopped its resources. Otherwise it could
+/// write to the disk at the same time as the new owner (R-PAIR-1).
 #[test]
 fn a_fenced_node_does_not_register_its_key_while_it_runs_resources() {
     let (violations, mut world) = fence_by_disk_key(|_| ());

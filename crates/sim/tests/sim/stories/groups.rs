@@ -4,14 +4,14 @@
 use hearth_sim::load::{InputKind, LoadedPair};
 use std::time::Duration;
 
-const IDLE: Duration = Duration::from_secs(20);
+const IDLE_DURATION: Duration = Duration::from_secs(20);
 /// The maximum number of group evaluations that one input may cause, whatever the number of groups.
 const MAX_EVALUATIONS_PER_INPUT: u64 = 450;
 
 /// Runs until all groups are active on `node`, and returns the average number of evaluations per group.
-fn cost(crowd: &mut LoadedPair, groups: usize, node: usize, phase: &str) -> f64 {
+fn evaluations_per_group(crowd: &mut LoadedPair, groups: usize, node: usize, phase: &str) -> f64 {
     crowd.take_evaluations();
-    let duration = crowd.until_all_run_on(node, &mut |_, _, work| work());
+    let duration = crowd.run_until_all_started_on(node, &mut |_, _, work| work());
     let (evaluations, peak) = crowd.take_evaluations();
     let per_group = evaluations as f64 / groups as f64;
 
@@ -29,13 +29,13 @@ fn cost(crowd: &mut LoadedPair, groups: usize, node: usize, phase: &str) -> f64 
 fn the_cost_per_group_does_not_grow_with_the_number_of_groups() {
     let phases = |groups: usize| {
         let mut crowd = LoadedPair::new(groups - groups / 10, groups / 10);
-        let start = cost(&mut crowd, groups, 0, "start");
-        crowd.run(IDLE, &mut |_, _, work| work());
+        let start = evaluations_per_group(&mut crowd, groups, 0, "start");
+        crowd.run(IDLE_DURATION, &mut |_, _, work| work());
         crowd.standby(0);
-        let standby = cost(&mut crowd, groups, 1, "standby");
-        crowd.run(IDLE, &mut |_, _, work| work());
+        let standby = evaluations_per_group(&mut crowd, groups, 1, "standby");
+        crowd.run(IDLE_DURATION, &mut |_, _, work| work());
         crowd.power_off(1);
-        [start, standby, cost(&mut crowd, groups, 0, "power off")]
+        [start, standby, evaluations_per_group(&mut crowd, groups, 0, "power off")]
     };
 
     for (few, many) in phases(40).into_iter().zip(phases(400)) {
@@ -43,20 +43,20 @@ fn the_cost_per_group_does_not_grow_with_the_number_of_groups() {
     }
 }
 
-/// Harm: every address wakes its owner separately, so hundreds of them never let the daemon sleep.
+/// Harm: each virtual IP wakes the daemon with a separate timer, so a daemon with hundreds of addresses never sleeps.
 #[test]
 fn hundreds_of_idle_addresses_cause_no_more_wakeups_than_one() {
     let count_wakeups = |addresses: usize| {
         let mut crowd = LoadedPair::new(0, addresses);
-        cost(&mut crowd, addresses, 0, "start");
-        crowd.run(IDLE, &mut |_, _, work| work());
+        evaluations_per_group(&mut crowd, addresses, 0, "start");
+        crowd.run(IDLE_DURATION, &mut |_, _, work| work());
 
         let mut wakeups = 0;
-        crowd.run(IDLE * 6, &mut |node, kind, work| {
+        crowd.run(IDLE_DURATION * 6, &mut |node, kind, work| {
             wakeups += usize::from(node == 0 && kind != InputKind::Operation);
             work();
         });
-        println!("{addresses} addresses: {wakeups} wakes in {:?}", IDLE * 6);
+        println!("{addresses} addresses: {wakeups} wakes in {:?}", IDLE_DURATION * 6);
         wakeups
     };
 

@@ -7,8 +7,8 @@ use crate::seeds::seeds;
 use hearth_sim::act::SwitchMode;
 use hearth_sim::layout::{Layout, PowerSupplies, address, filesystem, group, ms, script};
 use hearth_sim::shared_disk::PathMode;
-use hearth_sim::swarm::{Run, draw, run_traced};
-use hearth_sim::{Act, Rng, World};
+use hearth_sim::swarm::{Run, draw_run, run_traced};
+use hearth_sim::{Act, Rng, Simulator};
 use std::time::Duration;
 
 /// Returns the first trace line that differs with and without the shortcut, and the lines before it.
@@ -22,7 +22,7 @@ fn first_difference(run: &Run) -> String {
 
 fn assert_same_traces(seeds: std::ops::Range<u64>, nodes: Option<usize>) {
     for seed in seeds {
-        let run = draw(seed, nodes);
+        let run = draw_run(seed, nodes);
         let (with_shortcut, without_shortcut) = (run_traced(&run, false, false).0, run_traced(&run, true, false).0);
         assert!(with_shortcut == without_shortcut, "seed {seed} of {nodes:?} nodes:\n{}", first_difference(&run));
     }
@@ -51,7 +51,7 @@ fn the_idle_shortcut_changes_no_output_with_non_voters() {
 }
 
 /// Returns a pair whose protection depends on the seed: a disk lock, poison pills, fence devices, or none.
-fn pair(seed: u64) -> World {
+fn start_pair(seed: u64) -> Simulator {
     let mut layout = Layout::new(2);
     match seed % 4 {
         0 => layout.tiebreaker_disk = true,
@@ -63,7 +63,7 @@ fn pair(seed: u64) -> World {
     let group_a = group(&["a"], vec![address("10.0.0.50"), script("web")]);
     layout.variants = vec![vec![group_a, group(&["b"], vec![filesystem("/srv")])]];
 
-    let mut world = World::new(layout, seed, None);
+    let mut world = Simulator::new(layout, seed, None);
     world.site.nodes().for_each(|node| world.act(&Act::Start(node)));
     world.run(ms(4000));
     world
@@ -93,18 +93,18 @@ fn draw_fault(rng: &mut Rng, kinds: usize) -> Vec<Act> {
 
 /// Injects `count` faults into a pair. Returns the first difference between an idle loop iteration and the same
 /// iteration on a copy of the daemon without the shortcut.
-fn find_difference(seed: u64, kinds: usize, count: usize, longest: Duration) -> Option<String> {
-    let (mut world, mut rng) = (pair(seed), Rng::new(seed, "rest"));
+fn find_difference(seed: u64, kinds: usize, count: usize, max_pause: Duration) -> Option<String> {
+    let (mut world, mut rng) = (start_pair(seed), Rng::new(seed, "rest"));
     world.compare_with_twins = true;
     for _ in 0..count {
         draw_fault(&mut rng, kinds).iter().for_each(|act| world.act(act));
-        world.run(rng.duration(ms(50), longest));
+        world.run(rng.duration(ms(50), max_pause));
     }
     world.violations.into_iter().find(|violation| violation.checker == "rest").map(|violation| violation.text)
 }
 
-/// Harm: skipped work is done later than it would have been, and no swarm run happens to show it. In seeds 2 and 13,
-/// for example, an election would be timed from the next loop iteration.
+/// Harm: the idle shortcut postpones work, and no swarm run happens to expose the delay. In seeds 2 and 13, for
+/// example, the election timer would start one loop iteration late.
 #[test]
 fn an_idle_iteration_leaves_the_same_state_as_a_full_one() {
     for seed in seeds(0..16) {

@@ -6,18 +6,18 @@ use hearth_controller::{Input, Output};
 use hearth_recording::{checkpoint, resume};
 use hearth_sim::check::health_problem;
 use hearth_sim::layout::ms;
-use hearth_sim::{Act, World};
+use hearth_sim::{Act, Simulator};
 
-const GROUPS: usize = 140;
+const GROUP_COUNT: usize = 140;
 
-fn start_cluster() -> World {
-    let crm: String = (0..GROUPS).map(|number| format!("primitive r{number} ocf:heartbeat:Dummy\n")).collect();
+fn start_cluster() -> Simulator {
+    let crm: String = (0..GROUP_COUNT).map(|number| format!("primitive r{number} ocf:heartbeat:Dummy\n")).collect();
     let mut world = cluster(&crm, 2, 1, None);
-    settle(&mut world);
+    run_until_healthy(&mut world);
     world
 }
 
-fn settle(world: &mut World) {
+fn run_until_healthy(world: &mut Simulator) {
     let end = world.site.now + ms(20_000);
     while let Some(problem) = health_problem(&world.site) {
         assert!(world.site.now < end, "{problem}");
@@ -26,7 +26,7 @@ fn settle(world: &mut World) {
     assert!(world.violations.is_empty(), "{:?}", world.violations);
 }
 
-fn count_outputs(world: &World, predicate: impl Fn(&Output) -> bool) -> usize {
+fn count_outputs(world: &Simulator, predicate: impl Fn(&Output) -> bool) -> usize {
     world.outputs.iter().flatten().filter(|(.., output)| predicate(output)).count()
 }
 
@@ -43,8 +43,8 @@ fn background_placement_handles_a_node_loss_during_a_standby() {
     world.act(&Act::PowerOff(1));
     world.run(ms(1000));
     world.act(&Act::Clear(0));
-    settle(&mut world);
-    assert_eq!(world.site.hosts[0].kernel.running.iter().count(), GROUPS);
+    run_until_healthy(&mut world);
+    assert_eq!(world.site.hosts[0].kernel.running.iter().count(), GROUP_COUNT);
 }
 
 /// Harm: status requests in a large cluster keep the heartbeat thread busy, or return a state that differs from the
@@ -59,7 +59,7 @@ fn the_status_built_in_the_background_equals_the_direct_status() {
 
     let Some(Output::ReplyLater { token: 7, reply, more: false }) = out.first() else { panic!("{out:?}") };
     let hearth_control::Reply::Status { status } = reply.get() else { panic!("{:?}", reply.get()) };
-    assert_eq!((status.groups.len(), &**status), (GROUPS, &expected));
+    assert_eq!((status.groups.len(), &**status), (GROUP_COUNT, &expected));
 }
 
 /// Harm: `hearth replay` from a checkpoint requests a placement that the daemon had computed long before, and diverges

@@ -5,16 +5,17 @@ use crate::table::{Cells, compare};
 use hearth_sim::act::SwitchMode;
 use hearth_sim::agent::AgentFault;
 use hearth_sim::layout::{Layout, address, group, ms, script};
-use hearth_sim::{Act, Site, World};
+use hearth_sim::{Act, Simulator, Site};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 const A: usize = 0;
 const B: usize = 1;
-/// Long enough for a takeover with fencing, a comparison of diverged epochs, a reset and its consequences.
-const SETTLED: Duration = ms(3000);
-/// The maximum wait for a transient state.
-const SOON: Duration = ms(2500);
+/// The time that the pair gets to settle after an event. It covers a takeover with fencing, a comparison of diverged
+/// epochs, and a reset with its consequences.
+const SETTLE_TIME: Duration = ms(3000);
+/// The maximum time to wait until node a reaches a transient state.
+const TRANSIENT_STATE_TIMEOUT: Duration = ms(2500);
 
 /// The permit that ha.cf gives one node of the pair.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,7 +30,7 @@ const PERMITS: [(Permit, &str); 3] =
 
 /// The initial states of node a, which form the rows of the table. [`state_name`] describes each.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum State {
+enum InitialState {
     FirstStart,
     Together,
     PeerLate,
@@ -43,38 +44,38 @@ enum State {
     AwaitingAdmission,
 }
 
-const STATES: [State; 11] = [
-    State::FirstStart,
-    State::Together,
-    State::PeerLate,
-    State::AwaitingPermit,
-    State::PeerWiped,
-    State::Alone,
-    State::PeerJoining,
-    State::Listening,
-    State::Diverged,
-    State::LostSplit,
-    State::AwaitingAdmission,
+const INITIAL_STATES: [InitialState; 11] = [
+    InitialState::FirstStart,
+    InitialState::Together,
+    InitialState::PeerLate,
+    InitialState::AwaitingPermit,
+    InitialState::PeerWiped,
+    InitialState::Alone,
+    InitialState::PeerJoining,
+    InitialState::Listening,
+    InitialState::Diverged,
+    InitialState::LostSplit,
+    InitialState::AwaitingAdmission,
 ];
 
 /// Returns the label of a state in the table.
-fn state_name(state: State) -> &'static str {
+fn state_name(state: InitialState) -> &'static str {
     match state {
-        State::FirstStart => "first start: no epoch, nobody was heard",
-        State::Together => "of two, b is heard",
-        State::PeerLate => "of two, b is late",
-        State::AwaitingPermit => "of two, b is dead, no permit",
-        State::PeerWiped => "of two, b came up without its state",
-        State::Alone => "alone, b is off",
-        State::PeerJoining => "alone, b asks to be let in",
-        State::Listening => "was alone before, and listens",
-        State::Diverged => "alone, and so is b: who goes on is being settled",
-        State::LostSplit => "gave up its epoch, and something does not stop",
-        State::AwaitingAdmission => "gave up its epoch, and b does not let it in",
+        InitialState::FirstStart => "first start: no epoch, nobody was heard",
+        InitialState::Together => "of two, b is heard",
+        InitialState::PeerLate => "of two, b is late",
+        InitialState::AwaitingPermit => "of two, b is dead, no permit",
+        InitialState::PeerWiped => "of two, b came up without its state",
+        InitialState::Alone => "alone, b is off",
+        InitialState::PeerJoining => "alone, b asks to be let in",
+        InitialState::Listening => "was alone before, and listens",
+        InitialState::Diverged => "alone, and so is b: who goes on is being settled",
+        InitialState::LostSplit => "gave up its epoch, and something does not stop",
+        InitialState::AwaitingAdmission => "gave up its epoch, and b does not let it in",
     }
 }
 
-fn apply_acts(world: &mut World, acts: &[Act]) {
+fn apply_acts(world: &mut Simulator, acts: &[Act]) {
     acts.iter().for_each(|act| world.act(act));
 }
 
@@ -83,7 +84,7 @@ fn controller_state(site: &Site) -> Option<serde_json::Value> {
 }
 
 /// Builds a pair in `state`. Returns `None` if that state is unreachable under `permit`.
-fn build_pair(permit: Permit, state: State) -> Option<World> {
+fn build_pair(permit: Permit, state: InitialState) -> Option<Simulator> {
     let mut layout = Layout::new(2);
     layout.timing.keepalive = ms(100);
     layout.variants = vec![vec![group(&["a"], vec![address("10.0.0.50"), script("web")])]];
@@ -91,8 +92,8 @@ fn build_pair(permit: Permit, state: State) -> Option<World> {
     layout.tiebreaker = permit == Permit::Ping;
     layout.stonith = permit == Permit::Fenced;
 
-    let mut world = World::new(layout, 1, None);
-    if state == State::FirstStart {
+    let mut world = Simulator::new(layout, 1, None);
+    if state == InitialState::FirstStart {
         world.act(&Act::Start(A));
         world.run(ms(300));
         return Some(world);
@@ -101,30 +102,30 @@ fn build_pair(permit: Permit, state: State) -> Option<World> {
     apply_acts(&mut world, &[Act::Start(A), Act::Start(B)]);
     world.run(ms(2500));
 
-    let deadline = |world: &World| world.site.now + SOON;
+    let deadline = |world: &Simulator| world.site.now + TRANSIENT_STATE_TIMEOUT;
     match state {
-        State::FirstStart | State::Together => {}
-        State::PeerLate => {
+        InitialState::FirstStart | InitialState::Together => {}
+        InitialState::PeerLate => {
             world.act(&Act::Split(vec![A]));
             world.run(ms(300));
         }
         // Without protection, a node never has to wait for a permit.
-        State::AwaitingPermit if permit == Permit::Unfenced => return None,
-        State::AwaitingPermit => {
+        InitialState::AwaitingPermit if permit == Permit::Unfenced => return None,
+        InitialState::AwaitingPermit => {
             apply_acts(&mut world, &[Act::Ping(A, false), Act::Switch(B, SwitchMode::Fails), Act::PowerOff(B)]);
             world.run(ms(1500));
         }
-        State::PeerWiped => {
+        InitialState::PeerWiped => {
             apply_acts(&mut world, &[Act::LoseState(B), Act::Start(B)]);
             let until = deadline(&world);
             let resigned =
                 |site: &Site| controller_state(site).is_some_and(|json| !json["epoch"]["resigned"].is_null());
             world.run_until(until, resigned).then_some(())?;
         }
-        State::Alone | State::PeerJoining | State::Listening => {
+        InitialState::Alone | InitialState::PeerJoining | InitialState::Listening => {
             world.act(&Act::PowerOff(B));
             world.run(ms(1800));
-            if state == State::PeerJoining {
+            if state == InitialState::PeerJoining {
                 world.act(&Act::Start(B));
                 let until = deadline(&world);
                 let has_join_request = |site: &Site| {
@@ -132,15 +133,15 @@ fn build_pair(permit: Permit, state: State) -> Option<World> {
                     json["epoch"]["joins"].as_object().is_some_and(|joins| !joins.is_empty())
                 };
                 world.run_until(until, has_join_request).then_some(())?;
-            } else if state == State::Listening {
+            } else if state == InitialState::Listening {
                 apply_acts(&mut world, &[Act::PowerOff(A), Act::Start(A)]);
                 world.run(ms(200));
             }
         }
-        State::Diverged | State::LostSplit | State::AwaitingAdmission => {
+        InitialState::Diverged | InitialState::LostSplit | InitialState::AwaitingAdmission => {
             // The node with the worse connectivity loses the comparison of epochs.
             apply_acts(&mut world, &[Act::Split(vec![A]), Act::Pull { node: A, link: 1 }]);
-            if state == State::LostSplit {
+            if state == InitialState::LostSplit {
                 let fault = Some(AgentFault::HangStop);
                 world.act(&Act::Agent { node: A, resource: "web".into(), fault });
             }
@@ -151,8 +152,8 @@ fn build_pair(permit: Permit, state: State) -> Option<World> {
             let is_reached = |site: &Site| {
                 let Some(json) = controller_state(site) else { return false };
                 match state {
-                    State::Diverged => !json["epoch"]["rival"].is_null(),
-                    State::LostSplit => !json["epoch"]["split"].is_null(),
+                    InitialState::Diverged => !json["epoch"]["rival"].is_null(),
+                    InitialState::LostSplit => !json["epoch"]["split"].is_null(),
                     _ => {
                         site.hosts[A].controller.as_ref().is_some_and(|controller| controller.cluster_state().is_none())
                     }
@@ -160,7 +161,7 @@ fn build_pair(permit: Permit, state: State) -> Option<World> {
             };
             world.run_until(until, is_reached).then_some(())?;
 
-            if state == State::AwaitingAdmission {
+            if state == InitialState::AwaitingAdmission {
                 apply_acts(&mut world, &[Act::Cut { from: A, to: B, link: 0 }, Act::Cut { from: A, to: B, link: 1 }]);
                 world.run(ms(300));
             }
@@ -170,7 +171,7 @@ fn build_pair(permit: Permit, state: State) -> Option<World> {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Event {
+enum InjectedEvent {
     Nothing,
     Heals,
     Splits,
@@ -190,76 +191,78 @@ enum Event {
     ConfirmOff,
 }
 
-const EVENTS: [Event; 17] = [
-    Event::Nothing,
-    Event::Heals,
-    Event::Splits,
-    Event::CablesPulled,
-    Event::PeerStarts,
-    Event::PeerOff,
-    Event::PeerKilled,
-    Event::PeerFrozen,
-    Event::PeerStateLost,
-    Event::Killed,
-    Event::PowerCycled,
-    Event::Frozen,
-    Event::StateLost,
-    Event::NoPing,
-    Event::Ping,
-    Event::Stop,
-    Event::ConfirmOff,
+const INJECTED_EVENTS: [InjectedEvent; 17] = [
+    InjectedEvent::Nothing,
+    InjectedEvent::Heals,
+    InjectedEvent::Splits,
+    InjectedEvent::CablesPulled,
+    InjectedEvent::PeerStarts,
+    InjectedEvent::PeerOff,
+    InjectedEvent::PeerKilled,
+    InjectedEvent::PeerFrozen,
+    InjectedEvent::PeerStateLost,
+    InjectedEvent::Killed,
+    InjectedEvent::PowerCycled,
+    InjectedEvent::Frozen,
+    InjectedEvent::StateLost,
+    InjectedEvent::NoPing,
+    InjectedEvent::Ping,
+    InjectedEvent::Stop,
+    InjectedEvent::ConfirmOff,
 ];
 
 /// Returns the label of an event in the table.
-fn event_name(event: Event) -> &'static str {
+fn event_name(event: InjectedEvent) -> &'static str {
     match event {
-        Event::Nothing => "nothing: time",
-        Event::Heals => "every link is good",
-        Event::Splits => "every link is cut",
-        Event::CablesPulled => "all its cables are pulled",
-        Event::PeerStarts => "b starts",
-        Event::PeerOff => "b loses its power",
-        Event::PeerKilled => "b's daemon is killed",
-        Event::PeerFrozen => "b is frozen",
-        Event::PeerStateLost => "b loses its state, and starts",
-        Event::Killed => "its daemon is killed, and starts",
-        Event::PowerCycled => "it loses its power, and starts",
-        Event::Frozen => "it is frozen for longer than deadtime",
-        Event::StateLost => "it loses its state, and starts",
-        Event::NoPing => "it reaches no ping target",
-        Event::Ping => "it reaches the ping target",
-        Event::Stop => "`hearth stop` on it",
-        Event::ConfirmOff => "`hearth node confirm-off b`",
+        InjectedEvent::Nothing => "nothing: time",
+        InjectedEvent::Heals => "every link is good",
+        InjectedEvent::Splits => "every link is cut",
+        InjectedEvent::CablesPulled => "all its cables are pulled",
+        InjectedEvent::PeerStarts => "b starts",
+        InjectedEvent::PeerOff => "b loses its power",
+        InjectedEvent::PeerKilled => "b's daemon is killed",
+        InjectedEvent::PeerFrozen => "b is frozen",
+        InjectedEvent::PeerStateLost => "b loses its state, and starts",
+        InjectedEvent::Killed => "its daemon is killed, and starts",
+        InjectedEvent::PowerCycled => "it loses its power, and starts",
+        InjectedEvent::Frozen => "it is frozen for longer than deadtime",
+        InjectedEvent::StateLost => "it loses its state, and starts",
+        InjectedEvent::NoPing => "it reaches no ping target",
+        InjectedEvent::Ping => "it reaches the ping target",
+        InjectedEvent::Stop => "`hearth stop` on it",
+        InjectedEvent::ConfirmOff => "`hearth node confirm-off b`",
     }
 }
 
-fn apply_event(world: &mut World, event: Event) {
+fn apply_event(world: &mut Simulator, event: InjectedEvent) {
     match event {
-        Event::Nothing => {}
-        Event::Heals => apply_acts(world, &[Act::Heal, Act::Plug { node: A, link: 1 }]),
-        Event::Splits => world.act(&Act::Split(vec![A])),
-        Event::CablesPulled => apply_acts(world, &[Act::Pull { node: A, link: 0 }, Act::Pull { node: A, link: 1 }]),
-        Event::PeerStarts => world.act(&Act::Start(B)),
-        Event::PeerOff => world.act(&Act::PowerOff(B)),
-        Event::PeerKilled => world.act(&Act::Kill(B)),
-        Event::PeerFrozen => world.act(&Act::Freeze(B)),
-        Event::PeerStateLost => apply_acts(world, &[Act::LoseState(B), Act::Start(B)]),
-        Event::Killed => apply_acts(world, &[Act::Kill(A), Act::Start(A)]),
-        Event::PowerCycled => apply_acts(world, &[Act::PowerOff(A), Act::Start(A)]),
-        Event::Frozen => {
+        InjectedEvent::Nothing => {}
+        InjectedEvent::Heals => apply_acts(world, &[Act::Heal, Act::Plug { node: A, link: 1 }]),
+        InjectedEvent::Splits => world.act(&Act::Split(vec![A])),
+        InjectedEvent::CablesPulled => {
+            apply_acts(world, &[Act::Pull { node: A, link: 0 }, Act::Pull { node: A, link: 1 }])
+        }
+        InjectedEvent::PeerStarts => world.act(&Act::Start(B)),
+        InjectedEvent::PeerOff => world.act(&Act::PowerOff(B)),
+        InjectedEvent::PeerKilled => world.act(&Act::Kill(B)),
+        InjectedEvent::PeerFrozen => world.act(&Act::Freeze(B)),
+        InjectedEvent::PeerStateLost => apply_acts(world, &[Act::LoseState(B), Act::Start(B)]),
+        InjectedEvent::Killed => apply_acts(world, &[Act::Kill(A), Act::Start(A)]),
+        InjectedEvent::PowerCycled => apply_acts(world, &[Act::PowerOff(A), Act::Start(A)]),
+        InjectedEvent::Frozen => {
             world.act(&Act::Freeze(A));
             world.run(ms(700));
             world.act(&Act::Thaw(A));
         }
-        Event::StateLost => apply_acts(world, &[Act::LoseState(A), Act::Start(A)]),
-        Event::NoPing => world.act(&Act::Ping(A, false)),
-        Event::Ping => world.act(&Act::Ping(A, true)),
-        Event::Stop => world.act(&Act::Stop(A)),
-        Event::ConfirmOff => world.act(&Act::ConfirmOff(A, B)),
+        InjectedEvent::StateLost => apply_acts(world, &[Act::LoseState(A), Act::Start(A)]),
+        InjectedEvent::NoPing => world.act(&Act::Ping(A, false)),
+        InjectedEvent::Ping => world.act(&Act::Ping(A, true)),
+        InjectedEvent::Stop => world.act(&Act::Stop(A)),
+        InjectedEvent::ConfirmOff => world.act(&Act::ConfirmOff(A, B)),
     }
 }
 
-/// The events that the table shows: those that begin or end a period without the peer.
+/// The daemon events that the table lists: those that begin or end a period in which the node runs without its peer.
 const SHOWN_EVENTS: [&str; 10] = [
     "permit",
     "resumed-alone",
@@ -274,7 +277,7 @@ const SHOWN_EVENTS: [&str; 10] = [
 ];
 
 /// Describes the current state of node a.
-fn describe_node(world: &World) -> String {
+fn describe_node(world: &Simulator) -> String {
     let host = &world.site.hosts[A];
     if !host.powered {
         return "off".into();
@@ -298,7 +301,7 @@ fn describe_node(world: &World) -> String {
 
 /// Describes the state of node a after an event. `since` holds the number of a's events and the total time with two
 /// owners, both from before the event.
-fn outcome(world: &World, since: (usize, Duration)) -> String {
+fn describe_outcome(world: &Simulator, since: (usize, Duration)) -> String {
     let shown: BTreeSet<&str> = SHOWN_EVENTS.into_iter().collect();
     let mut names: Vec<&str> = Vec::new();
     for event in world.site.hosts[A].events[since.0..].iter().map(|logged| logged.event.name.as_str()) {
@@ -317,19 +320,19 @@ fn outcome(world: &World, since: (usize, Duration)) -> String {
     text
 }
 
-fn table(permit: Permit, title: &str) -> String {
+fn build_table(permit: Permit, title: &str) -> String {
     let mut cells = Cells::default();
-    for state in STATES {
+    for state in INITIAL_STATES {
         let Some(before) = build_pair(permit, state) else { continue };
         let from = format!("{}: {}", state_name(state), describe_node(&before));
-        for event in EVENTS {
+        for event in INJECTED_EVENTS {
             let mut world = build_pair(permit, state).expect("the state was reachable before");
             let since = (world.site.hosts[A].events.len(), world.overlap_time());
 
             apply_event(&mut world, event);
-            world.run(SETTLED);
+            world.run(SETTLE_TIME);
             assert!(world.violations.is_empty(), "{permit:?} {state:?} {event:?}: {:?}", world.violations);
-            cells.note(&from, event_name(event), outcome(&world, since));
+            cells.note(&from, event_name(event), describe_outcome(&world, since));
         }
     }
     format!("Permitted by {title}: {}", cells.print(""))
@@ -339,7 +342,7 @@ fn table(permit: Permit, title: &str) -> String {
 fn every_state_and_event_of_a_lone_node_matches_the_table() {
     let texts: Vec<String> = std::thread::scope(|scope| {
         let tables: Vec<_> =
-            PERMITS.map(|(permit, title)| scope.spawn(move || table(permit, title))).into_iter().collect();
+            PERMITS.map(|(permit, title)| scope.spawn(move || build_table(permit, title))).into_iter().collect();
         tables.into_iter().map(|table| table.join().expect("a table")).collect()
     });
     let header = "Going alone and meeting again (crates/controller/src/epoch): one of two machines, a, in every state that it can be in\n\

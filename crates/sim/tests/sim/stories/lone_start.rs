@@ -8,14 +8,14 @@ use hearth_types::FenceTask;
 use std::time::Duration;
 
 const INITDEAD: Duration = ms(20_000);
-/// Long enough for deadtime, a status query, a fence and a lease.
-const SOON: Duration = ms(2500);
-/// [`SOON`] plus the interval between two status queries.
-const LATER: Duration = ms(7500);
+/// A timeout that covers deadtime, a power status query, a fencing operation and one lease.
+const FENCED_START_TIMEOUT: Duration = ms(2500);
+/// [`FENCED_START_TIMEOUT`] plus the interval between two power status queries.
+const REQUERY_START_TIMEOUT: Duration = ms(7500);
 
 /// Returns a pair in which a fenced node stays off.
-fn pair() -> Cluster {
-    let mut cluster = Cluster::with_layout(2, vec![group(&["a"], vec![address(IP)])], |layout| {
+fn fenced_pair() -> TestCluster {
+    let mut cluster = TestCluster::with_layout(2, vec![group(&["a"], vec![address(IP)])], |layout| {
         (layout.stonith, layout.unfenced, layout.fence_agents, layout.starts_without_peer) = (true, false, true, true);
         (layout.timing.initdead, layout.fence_timeout) = (INITDEAD, ms(10_000));
     });
@@ -24,8 +24,8 @@ fn pair() -> Cluster {
     cluster
 }
 
-fn after_a_power_failure() -> Cluster {
-    let mut cluster = pair().start_serving();
+fn pair_after_power_failure() -> TestCluster {
+    let mut cluster = fenced_pair().start_serving();
     [A, B].into_iter().for_each(|node| cluster.power_off(node));
     cluster
 }
@@ -34,11 +34,12 @@ fn after_a_power_failure() -> Cluster {
 #[test]
 fn either_node_starts_alone_if_its_peer_is_off_and_admits_it_later() {
     for (node, other) in [(A, B), (B, A)] {
-        for mut cluster in [pair(), after_a_power_failure()] {
+        for mut cluster in [fenced_pair(), pair_after_power_failure()] {
             cluster.start(node);
-            cluster.wait_for(SOON, "the node serves the address", |cluster| cluster.owner() == Some(node));
+            cluster
+                .wait_for(FENCED_START_TIMEOUT, "the node serves the address", |cluster| cluster.owner() == Some(node));
             cluster.start(other);
-            cluster.wait_for(LATER, "both vote", |cluster| cluster.voters(node).len() == 2);
+            cluster.wait_for(REQUERY_START_TIMEOUT, "both vote", |cluster| cluster.voters(node).len() == 2);
             assert_eq!(cluster.owner(), Some(node));
             cluster.assert_no_violations();
         }
@@ -48,7 +49,7 @@ fn either_node_starts_alone_if_its_peer_is_off_and_admits_it_later() {
 /// Harm: the fence device boots more slowly than the node, and is never queried again.
 #[test]
 fn the_device_is_queried_until_it_reports_off() {
-    let mut cluster = after_a_power_failure();
+    let mut cluster = pair_after_power_failure();
     cluster.act(&Act::Switch(A, SwitchMode::Fails));
     cluster.start(B);
     cluster.run(INITDEAD * 2);
@@ -56,20 +57,23 @@ fn the_device_is_queried_until_it_reports_off() {
     assert!(cluster.owner().is_none() && status.contains("no fence device reports it as off"), "{status}");
 
     cluster.act(&Act::Switch(A, SwitchMode::Works));
-    cluster.wait_for(LATER, "b serves", |cluster| cluster.owner() == Some(B));
+    cluster.wait_for(REQUERY_START_TIMEOUT, "b serves", |cluster| cluster.owner() == Some(B));
     cluster.assert_no_violations();
 }
 
-/// Harm: a device whose response takes longer than the query interval is never free for the fence. Or it is queried
-/// during the fence, and reports the node that it has rebooted as "on".
+/// Harm: a fence device that responds more slowly than the query interval is always busy with a status query, so the
+/// fencing command never runs. Or the device is queried during the fencing operation, and reports the node that it has
+/// just rebooted as "on".
 #[test]
 fn a_slow_device_gets_one_command_at_a_time() {
-    for mut cluster in [pair(), after_a_power_failure()] {
+    for mut cluster in [fenced_pair(), pair_after_power_failure()] {
         cluster.site.hosts[B].config.cluster.fencing.devices.iter_mut().for_each(|device| device.stays_off = false);
         cluster.act(&Act::Switch(A, SwitchMode::RespondsLate));
         cluster.outputs = Some(Vec::new());
         cluster.start(B);
-        cluster.wait_for(ms(5020) * 2 + SOON, "the address is served", |cluster| cluster.owner().is_some());
+        cluster.wait_for(ms(5020) * 2 + FENCED_START_TIMEOUT, "the address is served", |cluster| {
+            cluster.owner().is_some()
+        });
 
         let task = |(_, output): (_, &Output)| match output {
             Output::Fence { task: task @ (FenceTask::Status | FenceTask::Reboot), .. } => Some(*task),
@@ -84,7 +88,7 @@ fn a_slow_device_gets_one_command_at_a_time() {
 /// Harm: two nodes that boot with their link cut fence each other repeatedly.
 #[test]
 fn two_nodes_that_boot_disconnected_do_not_fence_each_other() {
-    let mut cluster = after_a_power_failure();
+    let mut cluster = pair_after_power_failure();
     cluster.split(&[A]);
     cluster.start_all();
     cluster.run(INITDEAD * 2);
@@ -96,15 +100,15 @@ fn two_nodes_that_boot_disconnected_do_not_fence_each_other() {
 #[test]
 fn a_node_that_ran_alone_resumes_only_if_its_peer_is_off() {
     let run_alone_in_turns = |queries_device: bool| {
-        let mut cluster = after_a_power_failure();
+        let mut cluster = pair_after_power_failure();
         cluster.split(&[A]);
         cluster.start(A);
-        cluster.wait_for(SOON, "a serves", |cluster| cluster.owner() == Some(A));
+        cluster.wait_for(FENCED_START_TIMEOUT, "a serves", |cluster| cluster.owner() == Some(A));
         cluster.run(ms(1000));
 
         cluster.power_off(A);
         cluster.start(B);
-        cluster.wait_for(SOON, "b serves", |cluster| cluster.owner() == Some(B));
+        cluster.wait_for(FENCED_START_TIMEOUT, "b serves", |cluster| cluster.owner() == Some(B));
 
         // The mutant: node a continues as it would without `wait_for_all no`.
         cluster.site.hosts[A].config.cluster.fencing.starts_alone = queries_device;
@@ -115,32 +119,32 @@ fn a_node_that_ran_alone_resumes_only_if_its_peer_is_off() {
 
     assert!(run_alone_in_turns(false).overlap() > Duration::ZERO, "the mutant was not detected");
     let mut cluster = run_alone_in_turns(true);
-    assert_eq!((cluster.servers(IP), cluster.overlap()), (vec![B], Duration::ZERO));
+    assert_eq!((cluster.nodes_running(IP), cluster.overlap()), (vec![B], Duration::ZERO));
     cluster.power_off(B);
-    cluster.wait_for(LATER, "a serves again", |cluster| cluster.owner() == Some(A));
+    cluster.wait_for(REQUERY_START_TIMEOUT, "a serves again", |cluster| cluster.owner() == Some(A));
     cluster.assert_no_violations();
 }
 
 /// Harm: the daemon of the lone owner is restarted while the fence device is dead, and the service stops.
 #[test]
 fn a_restarted_daemon_does_not_need_the_fence_device() {
-    let mut cluster = after_a_power_failure();
+    let mut cluster = pair_after_power_failure();
     cluster.start(B);
-    cluster.wait_for(SOON, "b serves", |cluster| cluster.owner() == Some(B));
+    cluster.wait_for(FENCED_START_TIMEOUT, "b serves", |cluster| cluster.owner() == Some(B));
     cluster.act(&Act::Switch(A, SwitchMode::Fails));
     cluster.run(ms(1000));
 
-    cluster.watch();
+    cluster.restart_measurement();
     cluster.kill(B);
     cluster.start(B);
-    cluster.run(LATER);
+    cluster.run(REQUERY_START_TIMEOUT);
     assert_eq!(cluster.owner(), Some(B), "{}", cluster.report());
     cluster.assert_max_gap(0);
 
-    // The same holds for a daemon that starts after the lease has expired.
+    // The service also returns without the fence device if the daemon starts after the lease has expired.
     cluster.kill(B);
     cluster.run(ms(3000));
     cluster.start(B);
-    cluster.wait_for(SOON, "b serves again", |cluster| cluster.owner() == Some(B));
+    cluster.wait_for(FENCED_START_TIMEOUT, "b serves again", |cluster| cluster.owner() == Some(B));
     cluster.assert_no_violations();
 }

@@ -1,10 +1,10 @@
-//! If a fence device falsely reports success, the checker excuses two owners of the resources that its node was
-//! running, but of no others.
+//! If a fence device falsely reports success, the resources of its target can get two owners. The checker must tolerate
+//! that for these resources, and must still report two owners of any other resource.
 
 use hearth_sim::act::SwitchMode;
 use hearth_sim::check::Violation;
 use hearth_sim::layout::{Layout, group, ms, script};
-use hearth_sim::{Act, World};
+use hearth_sim::{Act, Simulator};
 use hearth_types::ResourceId;
 
 const A: usize = 0;
@@ -12,11 +12,11 @@ const C: usize = 2;
 
 /// Returns three nodes, of which c runs `web` and a runs `db`. The daemon of c has been killed, and its fence device
 /// has falsely reported c as off.
-fn falsely_fenced_cluster() -> World {
+fn falsely_fenced_cluster() -> Simulator {
     let mut layout = Layout::new(3);
     layout.stonith = true;
     layout.variants = vec![vec![group(&["c"], vec![script("web")]), group(&["a"], vec![script("db")])]];
-    let mut world = World::new(layout, 1, None);
+    let mut world = Simulator::new(layout, 1, None);
     (A..=C).for_each(|node| world.act(&Act::Start(node)));
     world.run(ms(3000));
 
@@ -24,22 +24,22 @@ fn falsely_fenced_cluster() -> World {
     world.act(&Act::Kill(C));
     let runs_twice = |site: &hearth_sim::Site| site.running_on(&"web".into()).len() == 2;
     assert!(world.run_until(world.site.now + ms(5000), runs_twice), "web is taken over from c");
-    assert_eq!(texts(&world.violations), [""; 0]);
+    assert_eq!(violation_messages(&world.violations), [""; 0]);
     world
 }
 
-fn texts(violations: &[Violation]) -> Vec<String> {
+fn violation_messages(violations: &[Violation]) -> Vec<String> {
     violations.iter().map(|violation| violation.text.clone()).collect()
 }
 
 /// Makes a resource that runs on `from` also run on `to`, and returns the violations that are reported within 10 ms.
-fn duplicate_resource(world: &mut World, resource: &str, from: usize, to: usize) -> Vec<String> {
+fn duplicate_resource(world: &mut Simulator, resource: &str, from: usize, to: usize) -> Vec<String> {
     let id = ResourceId::from(resource);
     let active = world.site.hosts[from].kernel.running[&id].clone();
     world.site.hosts[to].kernel.running.insert(id, active);
     world.run(ms(10));
 
-    let mut messages = texts(&std::mem::take(&mut world.violations));
+    let mut messages = violation_messages(&std::mem::take(&mut world.violations));
     messages.dedup();
     messages
 }

@@ -1,45 +1,46 @@
 //! Commands and configuration changes survive every order of stopping and booting, and a healed split (R-LEDGER-10).
 
-use crate::stories::cluster::{A, B, C, Cluster, IP, address, group, ms, script};
+use crate::stories::cluster::{A, B, C, IP, TestCluster, address, group, ms, script};
 use hearth_control::{Reply, Request, ResourceAction};
 use hearth_controller::Controller;
 use hearth_sim::Act;
 use hearth_sim::act::FeatureAct;
-use hearth_sim::swarm::{draw, evaluate};
+use hearth_sim::swarm::{draw_run, play_catching_panics};
 
-/// A command, its withdrawal, and the description under which [`in_force`] lists it.
+/// An operator command, the request that withdraws it, and its description in the list of active commands.
 struct CommandPair {
-    give: Request,
+    issue: Request,
     withdraw: Request,
     description: &'static str,
 }
 
-fn resource(action: ResourceAction, name: &str) -> Request {
+fn resource_request(action: ResourceAction, name: &str) -> Request {
     Request::Resource { action, name: name.into(), wait: false }
 }
 
-fn maintenance(name: Option<&str>, on: bool) -> Request {
+fn maintenance_request(name: Option<&str>, on: bool) -> Request {
     Request::Maintenance { on, name: name.map(String::from), since: String::new(), since_ms: 0 }
 }
 
-fn standby(on: bool) -> Request {
+fn standby_request(on: bool) -> Request {
     Request::NodeStandby { node: Some("b".into()), on, force: true, wait: false }
 }
 
 fn stop_billing() -> CommandPair {
-    let (give, withdraw) = (resource(ResourceAction::Stop, "billing"), resource(ResourceAction::Start, "billing"));
-    CommandPair { give, withdraw, description: "resource stop billing" }
+    let (issue, withdraw) =
+        (resource_request(ResourceAction::Stop, "billing"), resource_request(ResourceAction::Start, "billing"));
+    CommandPair { issue, withdraw, description: "resource stop billing" }
 }
 
 fn command_pairs() -> [CommandPair; 5] {
     let maintained = |name, description| CommandPair {
-        give: maintenance(name, true),
-        withdraw: maintenance(name, false),
+        issue: maintenance_request(name, true),
+        withdraw: maintenance_request(name, false),
         description,
     };
     [
         stop_billing(),
-        CommandPair { give: standby(true), withdraw: standby(false), description: "node standby b" },
+        CommandPair { issue: standby_request(true), withdraw: standby_request(false), description: "node standby b" },
         maintained(None, "maintenance on"),
         maintained(Some("b"), "maintenance on b"),
         maintained(Some("billing"), "maintenance on billing"),
@@ -47,53 +48,59 @@ fn command_pairs() -> [CommandPair; 5] {
 }
 
 /// Returns a cluster whose variants 1 and 2 add the groups `mail` and `news`.
-fn cluster(nodes: usize) -> Cluster {
+fn start_cluster(nodes: usize) -> TestCluster {
     let with = |more: &[&str]| {
         let scripts = ["billing"].iter().chain(more).map(|name| group(&["a"], vec![script(name)]));
         [group(&["a"], vec![address(IP)])].into_iter().chain(scripts).collect::<Vec<_>>()
     };
-    Cluster::with_layout(nodes, with(&[]), |layout| layout.variants.extend([with(&["mail"]), with(&["news"])]))
+    TestCluster::with_layout(nodes, with(&[]), |layout| layout.variants.extend([with(&["mail"]), with(&["news"])]))
         .start_serving()
 }
 
-fn daemon(cluster: &Cluster, node: usize) -> &Controller {
+fn controller_of(cluster: &TestCluster, node: usize) -> &Controller {
     cluster.site.hosts[node].controller.as_ref().expect("a running daemon")
 }
 
-fn in_force(cluster: &Cluster, node: usize) -> Vec<String> {
-    daemon(cluster, node).cluster_state().unwrap().commands().keys().map(|command| command.describe(true)).collect()
+fn commands_in_force(cluster: &TestCluster, node: usize) -> Vec<String> {
+    controller_of(cluster, node)
+        .cluster_state()
+        .unwrap()
+        .persistent_commands()
+        .keys()
+        .map(|command| command.command_line(true))
+        .collect()
 }
 
 /// Returns the comments of the versions, without the initial files that the first `hearth apply` saves.
-fn history(cluster: &Cluster, node: usize) -> Vec<&str> {
-    let versions = &daemon(cluster, node).cluster_state().unwrap().versions.list;
+fn version_comments(cluster: &TestCluster, node: usize) -> Vec<&str> {
+    let versions = &controller_of(cluster, node).cluster_state().unwrap().versions.history;
     versions.iter().map(|version| version.comment.as_str()).filter(|comment| *comment != "files 0").collect()
 }
 
-fn command(cluster: &mut Cluster, node: usize, request: &Request) {
+fn run_command(cluster: &mut TestCluster, node: usize, request: &Request) {
     let reply = cluster.request_and_wait(node, request.clone());
     assert!(matches!(&reply, Reply::Done { text, .. } if !text.starts_with("Nothing")), "{request:?}: {reply:?}");
     cluster.run(ms(300));
 }
 
-fn apply(cluster: &mut Cluster, node: usize, variant: usize) {
+fn apply_variant(cluster: &mut TestCluster, node: usize, variant: usize) {
     cluster.act(&Act::Feature(node, FeatureAct::Apply(variant)));
     cluster.run(ms(1000));
 }
 
-fn shut_down(cluster: &mut Cluster, node: usize) {
+fn shut_down(cluster: &mut TestCluster, node: usize) {
     cluster.act(&Act::Stop(node));
     cluster.wait_for(ms(5000), "the daemon exits", |cluster| cluster.is_halted(node));
     cluster.power_off(node);
     cluster.run(ms(1500));
 }
 
-fn cut_power(cluster: &mut Cluster, node: usize) {
+fn cut_power(cluster: &mut TestCluster, node: usize) {
     cluster.power_off(node);
     cluster.run(ms(1500));
 }
 
-fn boot(cluster: &mut Cluster, node: usize) {
+fn boot_node(cluster: &mut TestCluster, node: usize) {
     cluster.start(node);
     cluster.run(ms(4000));
 }
@@ -106,12 +113,18 @@ enum Separation {
     Split,
 }
 
-/// Something that an operator does on a node while it is alone.
-type OperatorAction<'a> = &'a dyn Fn(&mut Cluster, usize);
+/// An action that an operator performs on a node while that node runs without its peer.
+type OperatorAction<'a> = &'a dyn Fn(&mut TestCluster, usize);
 
 impl Separation {
     /// Lets `first` run alone and then the other node, and brings them together again.
-    fn play(self, cluster: &mut Cluster, first: usize, on_first: OperatorAction<'_>, on_second: OperatorAction<'_>) {
+    fn play(
+        self,
+        cluster: &mut TestCluster,
+        first: usize,
+        on_first: OperatorAction<'_>,
+        on_second: OperatorAction<'_>,
+    ) {
         let second = 1 - first;
         let switch_off = match self {
             Separation::Shutdown => shut_down,
@@ -129,24 +142,25 @@ impl Separation {
         switch_off(cluster, second);
         on_first(cluster, first);
         switch_off(cluster, first);
-        boot(cluster, second);
+        boot_node(cluster, second);
         on_second(cluster, second);
-        boot(cluster, first);
+        boot_node(cluster, first);
     }
 }
 
-/// Plays every separation with either node first. After a split a wins, and otherwise the node that boots first.
+/// Calls `scenario` for every kind of separation, with either node running alone first. After a split, the epoch of
+/// node a wins the merge. Otherwise the epoch of the node that boots first wins.
 fn for_each_separation(scenario: impl Fn(Separation, usize)) {
     for separation in [Separation::Shutdown, Separation::PowerFailure, Separation::Split] {
         [A, B].into_iter().for_each(|first| scenario(separation, first));
     }
 }
 
-fn assert_commands_in_force(cluster: &Cluster, commands: &[&str], context: impl std::fmt::Debug) {
+fn assert_commands_in_force(cluster: &TestCluster, commands: &[&str], context: impl std::fmt::Debug) {
     for node in cluster.site.nodes() {
-        let state = daemon(cluster, node).cluster_state().unwrap();
-        assert!(state.nodes.values().all(|member| member.probed), "{context:?}\n{}", cluster.report());
-        assert_eq!(in_force(cluster, node), commands, "{context:?}\n{}", cluster.report());
+        let state = controller_of(cluster, node).cluster_state().unwrap();
+        assert!(state.nodes.values().all(|member| member.has_probed), "{context:?}\n{}", cluster.report());
+        assert_eq!(commands_in_force(cluster, node), commands, "{context:?}\n{}", cluster.report());
     }
     cluster.assert_no_violations();
 }
@@ -155,21 +169,24 @@ fn assert_commands_in_force(cluster: &Cluster, commands: &[&str], context: impl 
 #[test]
 fn a_node_that_boots_alone_obeys_the_commands_from_before_its_shutdown() {
     for pair in command_pairs() {
-        let mut cluster = cluster(2);
-        apply(&mut cluster, A, 1);
-        command(&mut cluster, A, &pair.give);
+        let mut cluster = start_cluster(2);
+        apply_variant(&mut cluster, A, 1);
+        run_command(&mut cluster, A, &pair.issue);
         shut_down(&mut cluster, B);
         shut_down(&mut cluster, A);
 
-        let starts = |cluster: &Cluster| cluster.site.hosts[B].starts.get(&"billing".into()).copied();
+        let starts = |cluster: &TestCluster| cluster.site.hosts[B].start_counts.get(&"billing".into()).copied();
         let before = starts(&cluster);
-        boot(&mut cluster, B);
-        assert_eq!((in_force(&cluster, B), history(&cluster, B)), (vec![pair.description.to_owned()], vec!["files 1"]));
+        boot_node(&mut cluster, B);
+        assert_eq!(
+            (commands_in_force(&cluster, B), version_comments(&cluster, B)),
+            (vec![pair.description.to_owned()], vec!["files 1"])
+        );
         assert_eq!(starts(&cluster), before, "{}\n{}", pair.description, cluster.report());
 
-        boot(&mut cluster, A);
+        boot_node(&mut cluster, A);
         assert_commands_in_force(&cluster, &[pair.description], pair.description);
-        assert_eq!(history(&cluster, A), ["files 1"]);
+        assert_eq!(version_comments(&cluster, A), ["files 1"]);
     }
 }
 
@@ -177,8 +194,8 @@ fn a_node_that_boots_alone_obeys_the_commands_from_before_its_shutdown() {
 fn a_command_that_only_one_side_knows_survives() {
     for_each_separation(|separation, first| {
         for pair in command_pairs() {
-            let mut cluster = cluster(2);
-            separation.play(&mut cluster, first, &|cluster, node| command(cluster, node, &pair.give), &|_, _| {});
+            let mut cluster = start_cluster(2);
+            separation.play(&mut cluster, first, &|cluster, node| run_command(cluster, node, &pair.issue), &|_, _| {});
             assert_commands_in_force(&cluster, &[pair.description], (separation, first));
         }
     });
@@ -188,9 +205,9 @@ fn a_command_that_only_one_side_knows_survives() {
 fn a_command_that_either_side_has_withdrawn_does_not_come_back() {
     for_each_separation(|separation, first| {
         for (pair, is_first) in command_pairs().iter().flat_map(|pair| [(pair, true), (pair, false)]) {
-            let mut cluster = cluster(2);
-            command(&mut cluster, A, &pair.give);
-            let withdraw: OperatorAction<'_> = &|cluster, node| command(cluster, node, &pair.withdraw);
+            let mut cluster = start_cluster(2);
+            run_command(&mut cluster, A, &pair.issue);
+            let withdraw: OperatorAction<'_> = &|cluster, node| run_command(cluster, node, &pair.withdraw);
             match is_first {
                 true => separation.play(&mut cluster, first, withdraw, &|_, _| {}),
                 false => separation.play(&mut cluster, first, &|_, _| {}, withdraw),
@@ -204,39 +221,42 @@ fn a_command_that_either_side_has_withdrawn_does_not_come_back() {
 #[test]
 fn of_two_contrary_commands_the_later_one_survives() {
     for_each_separation(|separation, first| {
-        let CommandPair { give, withdraw, description } = stop_billing();
-        let once: OperatorAction<'_> = &|cluster, node| command(cluster, node, &give);
+        let CommandPair { issue, withdraw, description } = stop_billing();
+        let once: OperatorAction<'_> = &|cluster, node| run_command(cluster, node, &issue);
         let and_back: OperatorAction<'_> =
-            &|cluster, node| [&give, &withdraw].iter().for_each(|request| command(cluster, node, request));
+            &|cluster, node| [&issue, &withdraw].iter().for_each(|request| run_command(cluster, node, request));
         for (earlier, later, commands) in [(once, and_back, vec![]), (and_back, once, vec![description])] {
-            let mut cluster = cluster(2);
+            let mut cluster = start_cluster(2);
             separation.play(&mut cluster, first, earlier, later);
             assert_commands_in_force(&cluster, &commands, (separation, first));
         }
     });
 }
 
-/// Harm: a node boots with a wrong clock, and its operator's command loses against one that it has replaced.
+/// Harm: a node's wall clock is wrong, so a command that was given on it seems older than the command that it replaced,
+/// and is lost in the merge.
 #[test]
 fn a_wrong_clock_does_not_undo_the_change_of_one_side() {
     for_each_separation(|separation, first| {
-        let (mut cluster, pair) = (cluster(2), stop_billing());
+        let (mut cluster, pair) = (start_cluster(2), stop_billing());
         cluster.act(&Act::StepClock(first, -86_400));
-        command(&mut cluster, A, &pair.give);
-        separation.play(&mut cluster, first, &|cluster, node| command(cluster, node, &pair.withdraw), &|_, _| {});
+        run_command(&mut cluster, A, &pair.issue);
+        separation.play(&mut cluster, first, &|cluster, node| run_command(cluster, node, &pair.withdraw), &|_, _| {});
         assert_commands_in_force(&cluster, &[], (separation, first));
     });
 }
 
-/// Harm: the end of the cluster's maintenance on one side also ends the maintenance that the other side has begun for a group.
+/// Harm: one side of a split ends the cluster-wide maintenance, and the merge also ends a separate maintenance that the
+/// other side has begun.
 #[test]
 fn different_commands_of_both_sides_are_combined() {
     for_each_separation(|separation, first| {
-        let mut cluster = cluster(2);
-        command(&mut cluster, A, &maintenance(None, true));
-        let end: OperatorAction<'_> = &|cluster, node| command(cluster, node, &maintenance(None, false));
-        separation
-            .play(&mut cluster, first, end, &|cluster, node| command(cluster, node, &maintenance(Some("b"), true)));
+        let mut cluster = start_cluster(2);
+        run_command(&mut cluster, A, &maintenance_request(None, true));
+        let end: OperatorAction<'_> = &|cluster, node| run_command(cluster, node, &maintenance_request(None, false));
+        separation.play(&mut cluster, first, end, &|cluster, node| {
+            run_command(cluster, node, &maintenance_request(Some("b"), true))
+        });
         assert_commands_in_force(&cluster, &["maintenance on b"], (separation, first));
     });
 }
@@ -245,32 +265,37 @@ fn different_commands_of_both_sides_are_combined() {
 #[test]
 fn a_version_that_only_one_side_has_applied_survives() {
     for_each_separation(|separation, first| {
-        let mut cluster = cluster(2);
+        let mut cluster = start_cluster(2);
         let add_mail: OperatorAction<'_> = &|cluster, node| {
-            apply(cluster, node, 1);
-            command(cluster, node, &resource(ResourceAction::Stop, "mail"));
+            apply_variant(cluster, node, 1);
+            run_command(cluster, node, &resource_request(ResourceAction::Stop, "mail"));
         };
-        apply(&mut cluster, A, 2);
+        apply_variant(&mut cluster, A, 2);
         separation.play(&mut cluster, first, add_mail, &|_, _| {});
 
         assert_commands_in_force(&cluster, &["resource stop mail"], (separation, first));
-        assert_eq!(history(&cluster, A), ["files 2", "files 1"], "{separation:?}, {first}\n{}", cluster.report());
+        assert_eq!(
+            version_comments(&cluster, A),
+            ["files 2", "files 1"],
+            "{separation:?}, {first}\n{}",
+            cluster.report()
+        );
         assert!(cluster.site.hosts.iter().all(|host| host.variant == 1), "{}", cluster.report());
-        assert_eq!(cluster.site.hosts[1 - first].starts.get(&"mail".into()), None, "{}", cluster.report());
-        assert_eq!(cluster.servers("news"), [0; 0]);
+        assert_eq!(cluster.site.hosts[1 - first].start_counts.get(&"mail".into()), None, "{}", cluster.report());
+        assert_eq!(cluster.nodes_running("news"), [0; 0]);
     });
 }
 
 #[test]
 fn a_reload_that_only_one_side_has_made_survives() {
     for_each_separation(|separation, first| {
-        let mut cluster = cluster(2);
+        let mut cluster = start_cluster(2);
         let reload: OperatorAction<'_> = &|cluster, node| {
             cluster.act(&Act::Reload(node, 1));
             cluster.run(ms(500));
         };
         separation.play(&mut cluster, first, reload, &|_, _| {});
-        assert_eq!(cluster.servers("mail").len(), 1, "{separation:?}, {first}\n{}", cluster.report());
+        assert_eq!(cluster.nodes_running("mail").len(), 1, "{separation:?}, {first}\n{}", cluster.report());
     });
 }
 
@@ -280,13 +305,13 @@ fn a_change_of_resources_crm_that_only_one_side_has_made_reaches_both_files() {
     let after = format!("{before}primitive mail ocf:heartbeat:Dummy\n");
     for_each_separation(|separation, first| {
         let mut cluster =
-            Cluster::with_layout(2, Vec::new(), |layout| _ = [before, &after].map(|text| layout.add_crm(text)));
+            TestCluster::with_layout(2, Vec::new(), |layout| _ = [before, &after].map(|text| layout.add_crm(text)));
         cluster.start_all();
         cluster.run(ms(3000));
 
         let load = Request::Rewrite { before: hearth_config::crm_digest(before), text: after.clone(), previous: None };
-        separation.play(&mut cluster, first, &|cluster, node| command(cluster, node, &load), &|_, _| {});
-        assert_eq!(cluster.servers("mail").len(), 1, "{separation:?}, {first}\n{}", cluster.report());
+        separation.play(&mut cluster, first, &|cluster, node| run_command(cluster, node, &load), &|_, _| {});
+        assert_eq!(cluster.nodes_running("mail").len(), 1, "{separation:?}, {first}\n{}", cluster.report());
         assert!(cluster.site.hosts.iter().all(|host| host.variant == 1), "{}", cluster.report());
     });
 }
@@ -294,29 +319,29 @@ fn a_change_of_resources_crm_that_only_one_side_has_made_reaches_both_files() {
 #[test]
 fn of_two_versions_one_is_set_aside_and_the_status_says_so() {
     for_each_separation(|separation, first| {
-        let mut cluster = cluster(2);
-        separation.play(&mut cluster, first, &|cluster, node| apply(cluster, node, 1), &|cluster, node| {
-            apply(cluster, node, 2)
+        let mut cluster = start_cluster(2);
+        separation.play(&mut cluster, first, &|cluster, node| apply_variant(cluster, node, 1), &|cluster, node| {
+            apply_variant(cluster, node, 2)
         });
 
         let kept = cluster.site.hosts[A].variant;
         let in_force = format!("files {kept}");
         let set_aside = format!("not in force after a conflict: files {}", 3 - kept);
         let is_noted =
-            |cluster: &Cluster, node| cluster.status(node).notes.iter().any(|note| note.contains("rollback 4"));
+            |cluster: &TestCluster, node| cluster.status(node).notes.iter().any(|note| note.contains("rollback 4"));
         for node in [A, B] {
             assert_eq!(
-                history(&cluster, node),
+                version_comments(&cluster, node),
                 [&in_force, &set_aside, "version 2 stays in force"],
                 "{}",
                 cluster.report()
             );
             assert!(cluster.site.hosts[node].variant == kept && is_noted(&cluster, node), "{}", cluster.report());
         }
-        assert_eq!(["mail", "news"].map(|name| cluster.servers(name).len()), [2 - kept, kept - 1]);
+        assert_eq!(["mail", "news"].map(|name| cluster.nodes_running(name).len()), [2 - kept, kept - 1]);
         assert!(cluster.has_event(A, "change-set-aside") != cluster.has_event(B, "change-set-aside"));
 
-        apply(&mut cluster, A, 3 - kept);
+        apply_variant(&mut cluster, A, 3 - kept);
         assert!(!is_noted(&cluster, A));
         cluster.assert_no_violations();
     });
@@ -326,24 +351,24 @@ fn of_two_versions_one_is_set_aside_and_the_status_says_so() {
 #[test]
 fn a_merge_can_be_interrupted_at_any_moment() {
     for delay in 0..40 {
-        let (mut cluster, pair) = (cluster(2), stop_billing());
+        let (mut cluster, pair) = (start_cluster(2), stop_billing());
         cut_power(&mut cluster, A);
-        command(&mut cluster, B, &pair.give);
+        run_command(&mut cluster, B, &pair.issue);
         cut_power(&mut cluster, B);
-        boot(&mut cluster, A);
+        boot_node(&mut cluster, A);
 
         cluster.start(B);
         cluster.wait_for(ms(5000), "b is admitted", |cluster| {
-            daemon(cluster, A).cluster_state().unwrap().is_admitted(&"b".into())
+            controller_of(cluster, A).cluster_state().unwrap().is_admitted(&"b".into())
         });
         cluster.run(ms(delay));
         cut_power(&mut cluster, B);
 
-        let is_merged = !in_force(&cluster, A).is_empty();
+        let is_merged = !commands_in_force(&cluster, A).is_empty();
         if is_merged {
-            command(&mut cluster, A, &pair.withdraw);
+            run_command(&mut cluster, A, &pair.withdraw);
         }
-        boot(&mut cluster, B);
+        boot_node(&mut cluster, B);
         let expected: &[&str] = if is_merged { &[] } else { &[pair.description] };
         assert_commands_in_force(&cluster, expected, delay);
     }
@@ -352,14 +377,14 @@ fn a_merge_can_be_interrupted_at_any_moment() {
 /// Harm: a reinstalled node boots first, and its empty state erases the commands and the history.
 #[test]
 fn a_node_without_a_state_learns_the_commands_and_the_history() {
-    let (mut cluster, pair) = (cluster(2), stop_billing());
-    apply(&mut cluster, A, 1);
-    command(&mut cluster, A, &pair.give);
+    let (mut cluster, pair) = (start_cluster(2), stop_billing());
+    apply_variant(&mut cluster, A, 1);
+    run_command(&mut cluster, A, &pair.issue);
     [A, B].into_iter().for_each(|node| cut_power(&mut cluster, node));
     cluster.lose_state(A);
-    [A, B].into_iter().for_each(|node| boot(&mut cluster, node));
+    [A, B].into_iter().for_each(|node| boot_node(&mut cluster, node));
     assert_commands_in_force(&cluster, &[pair.description], "reinstalled");
-    assert_eq!((history(&cluster, A), cluster.servers("billing")), (vec!["files 1"], vec![]));
+    assert_eq!((version_comments(&cluster, A), cluster.nodes_running("billing")), (vec!["files 1"], vec![]));
 }
 
 #[test]
@@ -368,23 +393,28 @@ fn three_nodes_keep_commands_and_withdrawals_in_every_boot_order() {
     for (order, switch_off) in
         orders.into_iter().flat_map(|order| [(order, shut_down as fn(&mut _, _)), (order, cut_power)])
     {
-        let (mut cluster, pair) = (cluster(3), stop_billing());
-        command(&mut cluster, A, &pair.give);
+        let (mut cluster, pair) = (start_cluster(3), stop_billing());
+        run_command(&mut cluster, A, &pair.issue);
         switch_off(&mut cluster, C);
-        command(&mut cluster, A, &pair.withdraw);
-        command(&mut cluster, A, &standby(true));
-        apply(&mut cluster, A, 1);
+        run_command(&mut cluster, A, &pair.withdraw);
+        run_command(&mut cluster, A, &standby_request(true));
+        apply_variant(&mut cluster, A, 1);
         [B, A].into_iter().for_each(|node| switch_off(&mut cluster, node));
 
-        order.into_iter().for_each(|node| boot(&mut cluster, node));
+        order.into_iter().for_each(|node| boot_node(&mut cluster, node));
         assert_commands_in_force(&cluster, &["node standby b"], order);
-        assert_eq!((history(&cluster, C), cluster.servers("mail").len()), (vec!["files 1"], 1), "{}", cluster.report());
+        assert_eq!(
+            (version_comments(&cluster, C), cluster.nodes_running("mail").len()),
+            (vec!["files 1"], 1),
+            "{}",
+            cluster.report()
+        );
     }
 }
 
 /// Harm: a node in standby starts resources after it has lost a split.
 #[test]
-fn a_standby_survives_the_faults_of_a_seed_that_once_lost_it() {
-    let verdict = evaluate(&draw(1136, None), None);
+fn a_node_stays_in_standby_after_losing_a_split() {
+    let verdict = play_catching_panics(&draw_run(1136, None), None);
     assert!(verdict.violations.is_empty(), "{:?}\n{}", verdict.violations, verdict.timeline);
 }

@@ -1,40 +1,40 @@
-//! R-TAKE-11: live migration of a virtual machine, with faults on either node during the move.
+//! Tests the live migration of a virtual machine, with faults on either node during the move (R-TAKE-11).
 
 use crate::stories::crm_cluster::cluster;
 use hearth_sim::layout::ms;
-use hearth_sim::{Act, Mutant, World};
+use hearth_sim::{Act, Mutant, Simulator};
 use hearth_types::ResourceId;
 
-const CRM: &str = "primitive vm ocf:heartbeat:VirtualDomain meta allow-migrate=true\n\
+const MIGRATABLE_VM_CRM: &str = "primitive vm ocf:heartbeat:VirtualDomain meta allow-migrate=true\n\
     primitive web ocf:heartbeat:apache\norder vm-first Mandatory: vm web\n";
 
-fn vm_host(world: &World) -> usize {
+fn vm_host(world: &Simulator) -> usize {
     let hosts = world.site.running_on(&"vm".into());
     assert_eq!(hosts.len(), 1, "the VM runs on {hosts:?}");
     hosts[0]
 }
 
-fn starts(world: &World, id: &str) -> u32 {
-    world.site.hosts.iter().filter_map(|host| host.starts.get(&ResourceId::from(id))).sum()
+fn start_count(world: &Simulator, id: &str) -> u32 {
+    world.site.hosts.iter().filter_map(|host| host.start_counts.get(&ResourceId::from(id))).sum()
 }
 
 #[test]
 fn a_planned_move_migrates_the_vm_without_a_restart() {
     for nodes in [2, 3] {
-        let mut world = cluster(CRM, nodes, 1, None);
+        let mut world = cluster(MIGRATABLE_VM_CRM, nodes, 1, None);
         world.run(ms(3000));
         let to = (vm_host(&world) + 1) % nodes;
         world.act(&Act::Takeover(to));
         world.run(ms(3000));
-        assert_eq!((vm_host(&world), starts(&world, "vm")), (to, 1), "{nodes} nodes");
+        assert_eq!((vm_host(&world), start_count(&world, "vm")), (to, 1), "{nodes} nodes");
         assert!(world.violations.is_empty(), "{:?}", world.violations);
     }
 }
 
 /// Starts a migration, injects the fault that the seed selects, and lets the cluster recover.
-fn play(seed: u64, mutant: Option<Mutant>) -> World {
+fn migrate_with_fault(seed: u64, mutant: Option<Mutant>) -> Simulator {
     let nodes = 2 + (seed % 2) as usize;
-    let mut world = cluster(CRM, nodes, seed, mutant);
+    let mut world = cluster(MIGRATABLE_VM_CRM, nodes, seed, mutant);
     world.run(ms(3000));
 
     let from = vm_host(&world);
@@ -65,7 +65,7 @@ fn play(seed: u64, mutant: Option<Mutant>) -> World {
 #[test]
 fn no_fault_during_a_migration_makes_the_vm_run_twice() {
     for seed in 0..24 {
-        let world = play(seed, None);
+        let world = migrate_with_fault(seed, None);
         assert!(world.violations.is_empty(), "seed {seed}: {:?}", world.violations);
         let agents_fail = seed.is_multiple_of(3);
         assert!(agents_fail || world.site.running_on(&"vm".into()).len() == 1, "seed {seed}: the VM was not recovered");
@@ -75,7 +75,7 @@ fn no_fault_during_a_migration_makes_the_vm_run_twice() {
 #[test]
 fn a_mutant_that_keeps_an_arrived_vm_is_detected() {
     let is_detected = |seed: u64| {
-        let world = play(seed, Some(Mutant::KeepsMigratedResources));
+        let world = migrate_with_fault(seed, Some(Mutant::KeepsMigratedResources));
         world.violations.iter().any(|violation| violation.checker == "one owner")
     };
     // These seeds make agents fail and move the VM back.

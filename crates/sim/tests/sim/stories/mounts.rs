@@ -3,16 +3,16 @@
 //! have mounted.
 
 use hearth_sim::Mutant;
-use hearth_sim::scenario::play;
+use hearth_sim::scenario::play_scenario;
 
-const PAIR: &str = "cluster a b\ngroup a 10.0.0.50 Filesystem::/dev/sdb1::/srv::ext4\nbegin\n";
+const PAIR_SCENARIO_SETUP: &str = "cluster a b\ngroup a 10.0.0.50 Filesystem::/dev/sdb1::/srv::ext4\nbegin\n";
 
 /// Asserts that the correct agent keeps the disk on one node, and that the checker detects two owners with the mutant.
 fn assert_mutant_mounts_twice(acts: &str, mutant: Mutant) {
-    let source = format!("{PAIR}{acts}");
-    assert_eq!(play(&source, None).failures, Vec::<String>::new());
+    let source = format!("{PAIR_SCENARIO_SETUP}{acts}");
+    assert_eq!(play_scenario(&source, None).failures, Vec::<String>::new());
 
-    let played = play(&source, Some(mutant));
+    let played = play_scenario(&source, Some(mutant));
     let is_double_mount = |failure: &String| failure.contains("/srv") && failure.contains("on a and b");
     assert!(played.failures.iter().any(is_double_mount), "{:?}\n{}", played.failures, played.text);
 }

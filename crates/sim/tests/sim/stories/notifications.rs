@@ -4,20 +4,20 @@ use crate::stories::crm_cluster::cluster;
 use hearth_control::{AttributeScope, Request};
 use hearth_sim::disk::DiskMode;
 use hearth_sim::layout::ms;
-use hearth_sim::{Act, Site, World, timeline};
+use hearth_sim::{Act, Simulator, Site, timeline};
 use hearth_types::{OpAction, Timestamp};
 
-const CRM: &str = "primitive db ocf:heartbeat:mariadb\nms dbs db meta notify=true\n\
+const NOTIFYING_CLONE_CRM: &str = "primitive db ocf:heartbeat:mariadb\nms dbs db meta notify=true\n\
     location anywhere dbs rule role=Promoted 1: defined #uname\n";
 
-const PROMOTED: &str = "db:promoted";
+const PROMOTED_ID: &str = "db:promoted";
 
 fn shared_scope() -> AttributeScope {
     AttributeScope::Set { set: "replication".to_owned() }
 }
 
 /// Makes the agent on `node` set a shared attribute, and delays both links so that the change is slow to commit.
-fn set_attribute_slowly(world: &mut World, node: usize, name: &str) {
+fn set_attribute_slowly(world: &mut Simulator, node: usize, name: &str) {
     world.act(&Act::Delay { link: 0, delay: ms(60) });
     world.act(&Act::Delay { link: 1, delay: ms(60) });
     let (name, value) = (name.to_owned(), Some("yes".to_owned()));
@@ -36,20 +36,20 @@ fn is_notified(site: &Site, node: usize, kind: &str, operation: &str) -> bool {
 }
 
 fn is_promoting(site: &Site, node: usize) -> bool {
-    site.hosts[node].ops.values().any(|op| op.action == OpAction::Start && op.spec.id.as_str() == PROMOTED)
+    site.hosts[node].ops.values().any(|op| op.action == OpAction::Start && op.spec.id.as_str() == PROMOTED_ID)
 }
 
-fn wait_for(world: &mut World, description: &str, condition: impl Fn(&Site) -> bool) {
+fn wait_for(world: &mut Simulator, description: &str, condition: impl Fn(&Site) -> bool) {
     let is_reached = world.run_until(world.site.now + ms(10_000), condition);
     assert!(is_reached, "timed out: {description}\n{}", timeline::format_events(&world.site, Timestamp::ZERO, false));
 }
 
 /// Starts to move the promoted role, and returns the world, the old node and the new node.
-fn begin_switchover(nodes: usize, seed: u64) -> (World, usize, usize) {
-    let mut world = cluster(CRM, nodes, seed, None);
+fn begin_switchover(nodes: usize, seed: u64) -> (Simulator, usize, usize) {
+    let mut world = cluster(NOTIFYING_CLONE_CRM, nodes, seed, None);
     world.run(ms(3000));
 
-    let old = world.site.running_on(&PROMOTED.into())[0];
+    let old = world.site.running_on(&PROMOTED_ID.into())[0];
     let new = (old + 1) % nodes;
     let to = Some(world.site.name(new).to_owned());
     world.request(old, Request::Move { name: Some("dbs:promoted".to_owned()), from: None, to, wait: false });
@@ -108,7 +108,7 @@ fn notified_nodes(site: &Site, node: usize, list: &str) -> String {
 /// Harm: RabbitMQ keeps a fenced member for ever, because no agent has stopped it.
 #[test]
 fn the_survivors_are_notified_of_the_stop_that_fencing_implies() {
-    let mut world = cluster(CRM, 3, 1, None);
+    let mut world = cluster(NOTIFYING_CLONE_CRM, 3, 1, None);
     world.run(ms(3000));
     world.act(&Act::PowerOff(2));
 
@@ -119,12 +119,13 @@ fn the_survivors_are_notified_of_the_stop_that_fencing_implies() {
     }
 }
 
-/// Harm: PAF takes the next promotion for a switchover from an instance that never was the primary, and refuses it.
+/// Harm: after a failed promotion, the PostgreSQL agent (PAF) mistakes the next promotion for a switchover from the
+/// failed instance. That instance never was the primary, so the agent refuses the promotion.
 #[test]
 fn the_promotion_after_a_failed_one_is_a_failover() {
     let (mut world, _, new) = begin_switchover(3, 1);
     let fault = Some(hearth_sim::agent::AgentFault::FailStart);
-    world.act(&Act::Agent { node: new, resource: PROMOTED.to_owned(), fault });
+    world.act(&Act::Agent { node: new, resource: PROMOTED_ID.to_owned(), fault });
 
     wait_for(&mut world, "the promotion begins", |site| is_promoting(site, new));
     wait_for(&mut world, "the failed instance is demoted", |site| is_notified(site, new, "pre", "demote"));

@@ -1,37 +1,37 @@
 //! `hearth node standby` and `hearth resource`, on groups of haresources.
 
-use crate::stories::cluster::{A, B, Cluster, IP, address, group, ms, script};
+use crate::stories::cluster::{A, B, IP, TestCluster, address, group, ms, script};
 use hearth_control::{GroupHealth, GroupSelector, Reply, Request, ResourceAction};
 use hearth_sim::Act;
 use hearth_sim::agent::AgentFault;
 
-fn pair() -> Cluster {
-    Cluster::new(2, vec![group(&["a"], vec![address(IP), script("db"), script("web")])]).start_serving()
+fn start_pair() -> TestCluster {
+    TestCluster::new(2, vec![group(&["a"], vec![address(IP), script("db"), script("web")])]).start_serving()
 }
 
-fn standby(node: &str, on: bool) -> Request {
+fn standby_request(node: &str, on: bool) -> Request {
     Request::NodeStandby { node: Some(node.into()), on, force: false, wait: true }
 }
 
-fn resource(action: ResourceAction, name: &str) -> Request {
+fn resource_request(action: ResourceAction, name: &str) -> Request {
     Request::Resource { action, name: name.into(), wait: true }
 }
 
 /// Runs a command on b, and asserts that the reply's debug form begins with `kind` and contains `text`.
-fn assert_reply(cluster: &mut Cluster, request: Request, kind: &str, text: &str) {
+fn assert_reply(cluster: &mut TestCluster, request: Request, kind: &str, text: &str) {
     let reply = format!("{:?}", cluster.request_and_wait(B, request));
     assert!(reply.starts_with(kind) && reply.contains(text), "{reply}\n{}", cluster.report());
 }
 
-fn running(cluster: &Cluster, node: usize) -> Vec<&str> {
-    cluster.running(node).into_iter().map(|id| id.as_str()).collect()
+fn running_ids(cluster: &TestCluster, node: usize) -> Vec<&str> {
+    cluster.running_resources(node).into_iter().map(|id| id.as_str()).collect()
 }
 
-fn starts(cluster: &Cluster, node: usize) -> Vec<u32> {
-    cluster.site.hosts[node].starts.values().copied().collect()
+fn start_counts(cluster: &TestCluster, node: usize) -> Vec<u32> {
+    cluster.site.hosts[node].start_counts.values().copied().collect()
 }
 
-fn power_cycle_both(cluster: &mut Cluster) {
+fn power_cycle_both(cluster: &mut TestCluster) {
     cluster.power_off(A);
     cluster.power_off(B);
     cluster.start_all();
@@ -41,12 +41,12 @@ fn power_cycle_both(cluster: &mut Cluster) {
 /// Harm: a node that is being worked on takes the service back after its reboot.
 #[test]
 fn a_standby_survives_reboots_until_the_node_is_set_online() {
-    let mut cluster = pair();
-    assert_reply(&mut cluster, standby("a", true), "Done", "a is in standby");
-    assert_eq!((running(&cluster, A), running(&cluster, B)), (vec![], vec![IP, "db", "web"]));
+    let mut cluster = start_pair();
+    assert_reply(&mut cluster, standby_request("a", true), "Done", "a is in standby");
+    assert_eq!((running_ids(&cluster, A), running_ids(&cluster, B)), (vec![], vec![IP, "db", "web"]));
 
     power_cycle_both(&mut cluster);
-    assert_eq!((running(&cluster, A), cluster.owner()), (vec![], Some(B)), "{}", cluster.report());
+    assert_eq!((running_ids(&cluster, A), cluster.owner()), (vec![], Some(B)), "{}", cluster.report());
     let status = cluster.status(A);
     assert!(status.nodes[A].standby && status.health == "degraded", "{status:?}");
     assert!(status.summary.contains("`hearth node online a`"), "{}", status.summary);
@@ -58,7 +58,7 @@ fn a_standby_survives_reboots_until_the_node_is_set_online() {
         "node online a",
     );
 
-    assert_reply(&mut cluster, standby("a", false), "Done", "a is online");
+    assert_reply(&mut cluster, standby_request("a", false), "Done", "a is online");
     let reply = cluster.request_and_wait(A, Request::Takeover { which: GroupSelector::All, wait: true });
     assert!(matches!(reply, Reply::Done { .. }));
     assert_eq!(cluster.owner(), Some(A));
@@ -67,10 +67,10 @@ fn a_standby_survives_reboots_until_the_node_is_set_online() {
 /// Harm: one command on the wrong node stops the service.
 #[test]
 fn the_last_available_node_goes_into_standby_only_by_force() {
-    let mut cluster = pair();
-    assert_reply(&mut cluster, standby("b", true), "Done", "b is in standby");
-    assert_reply(&mut cluster, standby("a", true), "Refused", "--force");
-    assert_reply(&mut cluster, standby("nowhere", true), "Refused", "unknown node");
+    let mut cluster = start_pair();
+    assert_reply(&mut cluster, standby_request("b", true), "Done", "b is in standby");
+    assert_reply(&mut cluster, standby_request("a", true), "Refused", "--force");
+    assert_reply(&mut cluster, standby_request("nowhere", true), "Refused", "unknown node");
 
     let forced = Request::NodeStandby { node: Some("a".into()), on: true, force: true, wait: true };
     assert_reply(&mut cluster, forced, "Done", "10.0.0.50 is not running: no node can run it");
@@ -79,60 +79,60 @@ fn the_last_available_node_goes_into_standby_only_by_force() {
 
 #[test]
 fn setting_a_node_online_clears_no_failure() {
-    let mut cluster = pair();
+    let mut cluster = start_pair();
     cluster.act(&Act::ResourceDies { node: A, resource: "web".into() });
     cluster.wait_for(ms(8000), "the failure", |cluster| !cluster.status(B).failures.is_empty());
-    assert_reply(&mut cluster, standby("b", true), "Done", "standby");
-    assert_reply(&mut cluster, standby("b", false), "Done", "online");
+    assert_reply(&mut cluster, standby_request("b", true), "Done", "standby");
+    assert_reply(&mut cluster, standby_request("b", false), "Done", "online");
     assert_eq!(cluster.status(B).failures.len(), 1);
 }
 
 /// Harm: a service that was stopped for a repair comes back with the next failover or reboot.
 #[test]
 fn a_disabled_member_and_its_successors_stay_stopped_without_a_fault() {
-    let mut cluster = pair();
-    assert_reply(&mut cluster, resource(ResourceAction::Stop, "db"), "Done", "Stopped and disabled: db");
-    assert_eq!(running(&cluster, A), [IP]);
+    let mut cluster = start_pair();
+    assert_reply(&mut cluster, resource_request(ResourceAction::Stop, "db"), "Done", "Stopped and disabled: db");
+    assert_eq!(running_ids(&cluster, A), [IP]);
     cluster.run(ms(100));
     cluster.assert_healthy();
     assert!(cluster.status(B).summary.ends_with("db is disabled."), "{}", cluster.status(B).summary);
-    assert_reply(&mut cluster, resource(ResourceAction::Start, "web"), "Refused", "resource start db");
+    assert_reply(&mut cluster, resource_request(ResourceAction::Start, "web"), "Refused", "resource start db");
 
     power_cycle_both(&mut cluster);
     cluster.power_off(A);
     cluster.wait_for(ms(3000), "the failover", |cluster| cluster.owner() == Some(B));
     cluster.run(ms(1000));
-    assert_eq!(running(&cluster, B), [IP]);
+    assert_eq!(running_ids(&cluster, B), [IP]);
 
-    assert_reply(&mut cluster, resource(ResourceAction::Start, "db"), "Done", "Started on b");
-    assert_eq!(running(&cluster, B), [IP, "db", "web"]);
+    assert_reply(&mut cluster, resource_request(ResourceAction::Start, "db"), "Done", "Started on b");
+    assert_eq!(running_ids(&cluster, B), [IP, "db", "web"]);
 }
 
 #[test]
 fn a_stopped_group_is_neither_running_nor_a_fault() {
-    let mut cluster = pair();
-    assert_reply(&mut cluster, resource(ResourceAction::Stop, IP), "Done", "Stopped");
+    let mut cluster = start_pair();
+    assert_reply(&mut cluster, resource_request(ResourceAction::Stop, IP), "Done", "Stopped");
     cluster.run(ms(100));
     cluster.assert_healthy();
     let status = cluster.status(A);
     assert_eq!((status.groups[0].state.as_str(), status.groups[0].health), ("stopped", Some(GroupHealth::Disabled)));
     assert!(status.summary.starts_with("No group is enabled"), "{}", status.summary);
 
-    assert_reply(&mut cluster, resource(ResourceAction::Restart, "db"), "Refused", "db is not running");
-    assert_reply(&mut cluster, resource(ResourceAction::Start, IP), "Done", "Started on a");
-    assert_eq!(running(&cluster, A), [IP, "db", "web"]);
+    assert_reply(&mut cluster, resource_request(ResourceAction::Restart, "db"), "Refused", "db is not running");
+    assert_reply(&mut cluster, resource_request(ResourceAction::Start, IP), "Done", "Started on a");
+    assert_eq!(running_ids(&cluster, A), [IP, "db", "web"]);
 }
 
 #[test]
 fn a_restart_affects_only_later_members_and_happens_once() {
-    let mut cluster = pair();
-    assert_reply(&mut cluster, resource(ResourceAction::Restart, "db"), "Done", "Restarted on a: db");
-    assert_eq!((starts(&cluster, A), running(&cluster, A)), (vec![1, 2, 2], vec![IP, "db", "web"]));
+    let mut cluster = start_pair();
+    assert_reply(&mut cluster, resource_request(ResourceAction::Restart, "db"), "Done", "Restarted on a: db");
+    assert_eq!((start_counts(&cluster, A), running_ids(&cluster, A)), (vec![1, 2, 2], vec![IP, "db", "web"]));
 
     cluster.kill(A);
     cluster.start(A);
     cluster.run(ms(3000));
-    assert_eq!(starts(&cluster, A), [1, 2, 2]);
+    assert_eq!(start_counts(&cluster, A), [1, 2, 2]);
     cluster.assert_max_gap(10);
     cluster.assert_healthy();
 }
@@ -140,24 +140,24 @@ fn a_restart_affects_only_later_members_and_happens_once() {
 /// Harm: the command reports success, or never ends, although the service is down or still running.
 #[test]
 fn a_start_or_stop_that_fails_is_reported() {
-    let mut cluster = pair();
-    assert_reply(&mut cluster, resource(ResourceAction::Stop, "web"), "Done", "Stopped");
-    [A, B].into_iter().for_each(|node| cluster.set_agent_flaw(node, "web", Some(AgentFault::FailStart)));
-    assert_reply(&mut cluster, resource(ResourceAction::Start, "web"), "Failed", "could not start web");
+    let mut cluster = start_pair();
+    assert_reply(&mut cluster, resource_request(ResourceAction::Stop, "web"), "Done", "Stopped");
+    [A, B].into_iter().for_each(|node| cluster.set_agent_fault(node, "web", Some(AgentFault::FailStart)));
+    assert_reply(&mut cluster, resource_request(ResourceAction::Start, "web"), "Failed", "could not start web");
 
-    let mut cluster = pair();
-    cluster.set_agent_flaw(A, "web", Some(AgentFault::FailStop));
-    assert_reply(&mut cluster, resource(ResourceAction::Stop, "db"), "Failed", "the stop of web failed on a");
-    assert!(cluster.runs(A, "db"));
+    let mut cluster = start_pair();
+    cluster.set_agent_fault(A, "web", Some(AgentFault::FailStop));
+    assert_reply(&mut cluster, resource_request(ResourceAction::Stop, "db"), "Failed", "the stop of web failed on a");
+    assert!(cluster.is_running(A, "db"));
 }
 
 #[test]
 fn commands_leave_a_group_in_maintenance_alone() {
-    let mut cluster = pair();
+    let mut cluster = start_pair();
     cluster.request_and_wait(A, Request::Maintenance { on: true, name: None, since: String::new(), since_ms: 0 });
     cluster.run(ms(100));
-    assert_reply(&mut cluster, resource(ResourceAction::Restart, "db"), "Refused", "in maintenance");
-    assert_reply(&mut cluster, standby("a", true), "Refused", "in maintenance");
+    assert_reply(&mut cluster, resource_request(ResourceAction::Restart, "db"), "Refused", "in maintenance");
+    assert_reply(&mut cluster, standby_request("a", true), "Refused", "in maintenance");
 }
 
 /// Harm: a running service that is added to the cluster during maintenance is stopped.
@@ -165,30 +165,35 @@ fn commands_leave_a_group_in_maintenance_alone() {
 fn a_resource_added_in_maintenance_keeps_running_where_it_is() {
     let old = vec![group(&["a"], vec![address(IP)])];
     let new = [old.clone(), vec![group(&["a"], vec![script("shop"), script("mail")])]].concat();
-    let mut cluster = Cluster::with_layout(2, old, |layout| layout.variants.push(new)).start_serving();
+    let mut cluster = TestCluster::with_layout(2, old, |layout| layout.variants.push(new)).start_serving();
     let maintenance = |on| Request::Maintenance { on, name: None, since: String::new(), since_ms: 0 };
 
     cluster.request_and_wait(A, maintenance(true));
     cluster.act(&Act::StartByHand { node: B, resource: "shop".into() });
     [A, B].into_iter().for_each(|node| cluster.act(&Act::Reload(node, 1)));
     cluster.run(ms(3000));
-    assert_eq!((running(&cluster, B), cluster.operation_count(B)), (vec!["shop"], 0), "{}", cluster.report());
+    assert_eq!((running_ids(&cluster, B), cluster.operation_count(B)), (vec!["shop"], 0), "{}", cluster.report());
 
     cluster.request_and_wait(A, maintenance(false));
     cluster.run(ms(3000));
-    assert_eq!((running(&cluster, B), cluster.operation_count(B)), (vec!["mail", "shop"], 1), "{}", cluster.report());
+    assert_eq!(
+        (running_ids(&cluster, B), cluster.operation_count(B)),
+        (vec!["mail", "shop"], 1),
+        "{}",
+        cluster.report()
+    );
 }
 
 /// Harm: after a power cut in maintenance, the standby reports a group as started that runs nowhere.
 #[test]
 fn a_group_that_stays_down_in_maintenance_is_blocked_on_every_node() {
-    let mut cluster = pair();
+    let mut cluster = start_pair();
     cluster.request_and_wait(A, Request::Maintenance { on: true, name: None, since: String::new(), since_ms: 0 });
     cluster.run(ms(500));
     [Act::PowerOff(A), Act::PowerOff(B), Act::Start(A), Act::Start(B)].iter().for_each(|act| cluster.act(act));
     cluster.run(ms(8000));
 
-    assert!(!cluster.runs(A, "db") && !cluster.runs(B, "db"));
+    assert!(!cluster.is_running(A, "db") && !cluster.is_running(B, "db"));
     for node in [A, B] {
         assert_eq!(cluster.status(node).groups[0].state, "blocked", "{}", cluster.report());
     }

@@ -1,17 +1,17 @@
-//! A group whose last member can start on no node.
+//! Tests of a group whose last resource fails to start on every node.
 
-use crate::stories::cluster::{A, B, Cluster, IP, address, group, ms, script};
+use crate::stories::cluster::{A, B, IP, TestCluster, address, group, ms, script};
 use hearth_sim::agent::AgentFault;
 use hearth_types::ResourceSpec;
 
 /// Returns a pair on which `report` has failed to start on both nodes, and the node that was tried last.
-fn pair_with_broken_member(head: Vec<ResourceSpec>) -> (Cluster, usize) {
+fn pair_with_broken_member(head: Vec<ResourceSpec>) -> (TestCluster, usize) {
     let groups = vec![group(&["a"], [head, vec![script("report")]].concat())];
-    let mut cluster = Cluster::with_layout(2, groups, |layout| {
+    let mut cluster = TestCluster::with_layout(2, groups, |layout| {
         (layout.timing.keepalive, layout.timing.warntime, layout.timing.deadtime) = (ms(500), ms(1000), ms(2000));
     });
 
-    [A, B].into_iter().for_each(|node| cluster.set_agent_flaw(node, "report", Some(AgentFault::FailStart)));
+    [A, B].into_iter().for_each(|node| cluster.set_agent_fault(node, "report", Some(AgentFault::FailStart)));
     cluster.start_all();
     cluster.run(ms(8000));
     assert_eq!((cluster.status(A).failures.len(), cluster.owner()), (2, Some(B)), "{}", cluster.report());
@@ -25,9 +25,9 @@ fn retries_happen_in_place_and_leave_the_healthy_members_running() {
     let operations_on_a = cluster.operation_count(A);
 
     cluster.run(ms(100_000));
-    cluster.set_agent_flaw(node, "report", None);
-    cluster.wait_for(ms(200_000), "a retry in place", |cluster| cluster.runs(node, "report"));
-    assert_eq!((cluster.operation_count(A), cluster.site.hosts[node].starts[&"db".into()]), (operations_on_a, 1));
+    cluster.set_agent_fault(node, "report", None);
+    cluster.wait_for(ms(200_000), "a retry in place", |cluster| cluster.is_running(node, "report"));
+    assert_eq!((cluster.operation_count(A), cluster.site.hosts[node].start_counts[&"db".into()]), (operations_on_a, 1));
 }
 
 #[test]
@@ -39,10 +39,11 @@ fn the_other_node_is_retried_after_an_hour() {
     assert_eq!((minutes("a"), minutes("b")), (Some(59), Some(0)));
 }
 
-/// Harm: an address with nothing behind it keeps a repaired service down for an hour.
+/// Harm: a group in which only the virtual IP is running is not retried on the other node, so a service that was
+/// repaired there stays down for an hour.
 #[test]
-fn an_address_alone_does_not_hold_the_group_back() {
+fn a_group_with_only_its_address_running_is_retried_on_the_other_node() {
     let (mut cluster, _) = pair_with_broken_member(vec![address(IP)]);
-    cluster.set_agent_flaw(A, "report", None);
-    cluster.wait_for(ms(20_000), "a retry on the other node", |cluster| cluster.runs(A, "report"));
+    cluster.set_agent_fault(A, "report", None);
+    cluster.wait_for(ms(20_000), "a retry on the other node", |cluster| cluster.is_running(A, "report"));
 }

@@ -4,44 +4,44 @@
 use hearth_sim::agent::AgentFault;
 use hearth_sim::layout::{Layout, address, group, ms, script};
 use hearth_sim::shared_disk::PathMode;
-use hearth_sim::{Act, Mutant, Rng, World};
+use hearth_sim::{Act, Mutant, Rng, Simulator};
 use hearth_types::ResourceId;
 
 const A: usize = 0;
 const B: usize = 1;
 
 /// Returns a pair with a shared disk. Node `a` owns an address and a script that fails to stop.
-fn pair(seed: u64, mutant: Option<Mutant>) -> World {
+fn start_pair(seed: u64, mutant: Option<Mutant>) -> Simulator {
     let mut layout = Layout::new(2);
     (layout.shared_disk, layout.watchdog, layout.fence_timeout) = (true, Some(ms(3000)), ms(10_000));
     layout.variants = vec![vec![group(&["a"], vec![address("10.0.0.50"), script("web")])]];
 
-    let mut world = World::settled(layout, seed, mutant);
+    let mut world = Simulator::with_healthy_cluster(layout, seed, mutant);
     assert_eq!(world.site.running_on(&"web".into()), [A]);
     world.act(&Act::Agent { node: A, resource: "web".into(), fault: Some(AgentFault::FailStop) });
     world
 }
 
-fn web() -> ResourceId {
+fn web_id() -> ResourceId {
     ResourceId::from("web")
 }
 
-/// Cuts the owner off and takes one of its carriers away, so that b fences first, after a delay of 10.5 s. Shortly
-/// before that, the owner's disk path changes to `path`.
-fn fence_owner(mutant: Option<Mutant>, path: PathMode) -> World {
-    let mut world = pair(1, mutant);
+/// Isolates the owner and pulls one of its cables, so that node b fences first, after a delay of 10.5 s. Shortly before
+/// the fencing, the owner's disk path changes to `path`.
+fn fence_owner(mutant: Option<Mutant>, path: PathMode) -> Simulator {
+    let mut world = start_pair(1, mutant);
     world.act(&Act::Split(vec![A]));
     world.act(&Act::Pull { node: A, link: 1 });
     world.run(ms(10_000));
 
     world.act(&Act::Path(A, path));
     let end = world.site.now + ms(25_000);
-    world.run_until(end, |site| site.hosts[B].kernel.is_running(&web()));
+    world.run_until(end, |site| site.hosts[B].kernel.is_running(&web_id()));
     world.run(ms(500));
     world
 }
 
-fn has_two_owners(world: &World) -> bool {
+fn has_two_owners(world: &Simulator) -> bool {
     world.violations.iter().any(|violation| violation.checker == "one owner")
 }
 
@@ -50,7 +50,7 @@ fn a_pill_counts_only_after_its_node_has_reset() {
     for path in [PathMode::Works, PathMode::Slow, PathMode::Hangs, PathMode::Broken] {
         let world = fence_owner(None, path);
         assert_eq!(world.violations, [], "{path:?}");
-        assert!(world.site.hosts[B].kernel.is_running(&web()), "{path:?}: nothing was taken over");
+        assert!(world.site.hosts[B].kernel.is_running(&web_id()), "{path:?}: nothing was taken over");
     }
 }
 
@@ -77,11 +77,11 @@ fn a_node_that_continues_without_reading_its_slot_causes_two_owners() {
 #[test]
 fn a_disk_failure_does_not_affect_a_connected_pair() {
     for path in [PathMode::Hangs, PathMode::Broken] {
-        let mut world = pair(2, None);
+        let mut world = start_pair(2, None);
         [A, B].into_iter().for_each(|node| world.act(&Act::Path(node, path)));
         world.run(ms(20_000));
         assert_eq!(world.violations, []);
-        assert!(world.site.hosts[A].kernel.is_running(&web()), "{path:?}");
+        assert!(world.site.hosts[A].kernel.is_running(&web_id()), "{path:?}");
     }
 }
 
@@ -102,7 +102,7 @@ fn draw_fault(rng: &mut Rng) -> Vec<Act> {
 #[test]
 fn random_faults_never_cause_two_owners() {
     for seed in 0..100 {
-        let (mut world, mut rng) = (pair(seed, None), Rng::new(seed, "pills"));
+        let (mut world, mut rng) = (start_pair(seed, None), Rng::new(seed, "pills"));
         for _ in 0..12 {
             draw_fault(&mut rng).iter().for_each(|act| world.act(act));
             world.run(rng.duration(ms(200), ms(9000)));

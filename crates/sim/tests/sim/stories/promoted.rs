@@ -4,17 +4,17 @@
 use crate::stories::crm_cluster::cluster;
 use hearth_control::{GroupSelector, Reply, Request};
 use hearth_sim::layout::ms;
-use hearth_sim::{Act, World};
+use hearth_sim::{Act, Simulator};
 
-const CRM: &str = "primitive db ocf:heartbeat:pgsql\nms dbs db\n\
+const PROMOTABLE_CLONE_CRM: &str = "primitive db ocf:heartbeat:pgsql\nms dbs db\n\
     primitive vip IPaddr2 params ip=10.0.0.50 cidr_netmask=24 nic=eth0\n\
     location anywhere dbs rule role=Promoted 1: defined #uname\n\
     colocation vip-with-promoted inf: vip dbs:Promoted\norder promoted-first Mandatory: dbs:promote vip:start\n";
 
-const PROMOTED: &str = "db:promoted";
+const PROMOTED_ID: &str = "db:promoted";
 
-fn holder(world: &World) -> usize {
-    let holders = world.site.running_on(&PROMOTED.into());
+fn promoted_node(world: &Simulator) -> usize {
+    let holders = world.site.running_on(&PROMOTED_ID.into());
     assert_eq!(holders.len(), 1, "promoted on {holders:?}");
     holders[0]
 }
@@ -23,9 +23,9 @@ fn holder(world: &World) -> usize {
 #[test]
 fn exactly_one_instance_is_promoted_after_a_fault() {
     for (nodes, seed) in (0..24).map(|seed| (2 + (seed % 2) as usize, seed)) {
-        let mut world = cluster(CRM, nodes, seed, None);
+        let mut world = cluster(PROMOTABLE_CLONE_CRM, nodes, seed, None);
         world.run(ms(3000));
-        let first = holder(&world);
+        let first = promoted_node(&world);
 
         match seed % 3 {
             0 => world.act(&Act::PowerOff(first)),
@@ -34,7 +34,7 @@ fn exactly_one_instance_is_promoted_after_a_fault() {
         }
         world.run(ms(20_000));
 
-        let current = holder(&world);
+        let current = promoted_node(&world);
         if seed % 3 == 0 {
             assert_ne!(current, first, "seed {seed}");
         }
@@ -46,20 +46,20 @@ fn exactly_one_instance_is_promoted_after_a_fault() {
 
 /// Harm: the promoted role has moved, but `hearth standby` keeps waiting for the clone instance, which stays.
 #[test]
-fn a_standby_ends_when_all_that_can_move_has_moved() {
-    let mut world = cluster(CRM, 2, 1, None);
+fn a_standby_command_completes_once_the_movable_resources_have_moved() {
+    let mut world = cluster(PROMOTABLE_CLONE_CRM, 2, 1, None);
     world.run(ms(3000));
-    let first = holder(&world);
+    let first = promoted_node(&world);
     world.request(first, Request::Standby { which: GroupSelector::All, wait: true });
     world.run(ms(2000));
-    assert_ne!(holder(&world), first);
+    assert_ne!(promoted_node(&world), first);
 
     let pending: Vec<_> = world.site.commands.values().filter(|command| !command.done).collect();
     assert!(pending.is_empty(), "{pending:?}");
 }
 
-/// Harm: a move is refused because of scores that are in no file. They come from an earlier move, which the refusal
-/// does not mention.
+/// Harm: a move is refused because of scores that appear in no configuration file. The scores come from an earlier
+/// move, and the refusal does not mention that move.
 #[test]
 fn a_move_blocked_by_an_earlier_move_names_that_move() {
     let crm = "primitive web Dummy\nprimitive db Dummy\nprimitive mail Dummy\ncolocation together inf: web db\n\

@@ -5,11 +5,11 @@
 use crate::seed_search::find_failing_seeds;
 use crate::seeds::seeds;
 use hearth_sim::layout::ms;
-use hearth_sim::swarm::{Run, draw};
+use hearth_sim::swarm::{Run, draw_run};
 
 fn assert_all_seeds_pass(count: u64, change: impl Fn(&mut Run) + Sync) {
     let changed = |seed| {
-        let mut run = draw(seed, None);
+        let mut run = draw_run(seed, None);
         change(&mut run);
         run
     };
@@ -25,13 +25,13 @@ fn assert_all_seeds_pass(count: u64, change: impl Fn(&mut Run) + Sync) {
     }
 }
 
-/// R-TAKE-4
+/// Checks that a resource never has two owners when its driver monitors it without recurring operations (R-TAKE-4).
 #[test]
 fn resources_monitored_by_their_driver_run_only_once() {
     assert_all_seeds_pass(60, |run| run.layout.driver_monitors = true);
 }
 
-/// R-LEASE-10, R-TAKE-6. Harm: the timeouts that are derived from deadtime become inconsistent when it is short.
+/// Harm: the timeouts that are derived from deadtime become inconsistent when deadtime is short (R-LEASE-10, R-TAKE-6).
 #[test]
 fn with_the_shortest_deadtime_there_are_never_two_owners() {
     assert_all_seeds_pass(24, |run| {

@@ -1,25 +1,26 @@
-//! The attributes in which a node publishes the faults that only it can see. Other releases read them, so they have a stored sample.
+//! Tests of the attributes in which a node publishes faults that only it can detect. Other releases read these
+//! attributes, so their values are compared with a stored sample.
 
-use crate::stories::cluster::{A, B, Cluster, IP};
+use crate::stories::cluster::{A, B, IP, TestCluster};
 use hearth_control::Request;
 use hearth_sim::layout::{Layout, LinkKind, address, group, ms};
 use hearth_sim::shared_disk::PathMode;
-use hearth_sim::{Act, World};
+use hearth_sim::{Act, Simulator};
 use std::collections::BTreeMap;
 
-const SAMPLE: &str = include_str!("../../../../../tests/cargo/stored/wire-6/readiness.json");
+const STORED_ATTRIBUTES_SAMPLE: &str = include_str!("../../../../../tests/cargo/stored/wire-6/readiness.json");
 
 /// Asserts that both nodes of a pair have an attribute of `node` in their cluster state, with the value in the sample.
-pub fn assert_published(world: &World, node: usize, name: &str) {
-    let sample: BTreeMap<String, String> = serde_json::from_str(SAMPLE).unwrap();
+pub fn assert_published(world: &Simulator, node: usize, name: &str) {
+    let sample: BTreeMap<String, String> = serde_json::from_str(STORED_ATTRIBUTES_SAMPLE).unwrap();
     for host in &world.site.hosts {
         let state = host.controller.as_ref().and_then(|controller| controller.cluster_state()).unwrap();
         assert_eq!(state.attribute(&world.site.name(node).into(), name), Some(sample[name].as_str()));
     }
 }
 
-fn pair(configure: impl FnOnce(&mut Layout)) -> Cluster {
-    let mut cluster = Cluster::with_layout(2, vec![group(&["a"], vec![address(IP)])], configure);
+fn start_pair(configure: impl FnOnce(&mut Layout)) -> TestCluster {
+    let mut cluster = TestCluster::with_layout(2, vec![group(&["a"], vec![address(IP)])], configure);
     cluster.start_all();
     cluster.wait_for(ms(20_000), "a serves the address", |cluster| cluster.owner() == Some(A));
     cluster.run(ms(3000));
@@ -28,7 +29,7 @@ fn pair(configure: impl FnOnce(&mut Layout)) -> Cluster {
 
 #[test]
 fn a_node_publishes_that_it_cannot_use_the_tiebreaker_disk() {
-    let mut cluster = pair(|layout| layout.tiebreaker_disk = true);
+    let mut cluster = start_pair(|layout| layout.tiebreaker_disk = true);
     cluster.act(&Act::Path(B, PathMode::Broken));
     cluster.run(ms(10_000));
     assert_published(&cluster, B, "cannot-lock-disk");
@@ -36,7 +37,7 @@ fn a_node_publishes_that_it_cannot_use_the_tiebreaker_disk() {
 
 #[test]
 fn a_node_publishes_over_a_serial_line_that_it_has_no_link() {
-    let mut cluster = pair(|layout| layout.links = vec![LinkKind::Network, LinkKind::Serial { baud: 115_200 }]);
+    let mut cluster = start_pair(|layout| layout.links = vec![LinkKind::Network, LinkKind::Serial { baud: 115_200 }]);
     cluster.act(&Act::Pull { node: B, link: 0 });
     cluster.run(ms(10_000));
     assert_published(&cluster, B, "no-carrier");
@@ -44,7 +45,7 @@ fn a_node_publishes_over_a_serial_line_that_it_has_no_link() {
 
 #[test]
 fn the_owner_publishes_why_it_cannot_start_a_group() {
-    let mut cluster = pair(|_| {});
+    let mut cluster = start_pair(|_| {});
     cluster.request_and_wait(A, Request::Maintenance { on: true, name: None, since: String::new(), since_ms: 0 });
     cluster.run(ms(500));
     [Act::PowerOff(A), Act::PowerOff(B), Act::Start(A), Act::Start(B)].iter().for_each(|act| cluster.act(act));

@@ -1,6 +1,6 @@
 //! `on-fail` and `multiple-active` of resources.crm, in whole clusters with fence devices.
 
-use crate::stories::cluster::{A, B, Cluster, ms};
+use crate::stories::cluster::{A, B, TestCluster, ms};
 use crate::stories::crm_cluster::layout;
 use hearth_control::Request;
 use hearth_sim::Act;
@@ -8,11 +8,12 @@ use hearth_sim::agent::AgentFault;
 use hearth_types::{FailureOptions, FailurePolicy, OnFail};
 use std::sync::Arc;
 
-/// Returns a cluster that has not started yet. `db` has these options; it and `web` prefer node a.
-fn configured(nodes: usize, options: &str) -> Cluster {
+/// Returns a cluster that has not started yet. The resource `db` has the given crm options, and both `db` and `web`
+/// prefer node a.
+fn configure_cluster(nodes: usize, options: &str) -> TestCluster {
     let crm =
         format!("primitive db Dummy {options}\nprimitive web Dummy\nlocation l1 db 10: a\nlocation l2 web 10: a\n");
-    Cluster::with_layout(nodes, Vec::new(), |setup| {
+    TestCluster::with_layout(nodes, Vec::new(), |setup| {
         *setup = layout(&crm, nodes);
         // The parser does not see the simulated fence devices, and reads `fence` as `standby`.
         if options.ends_with("on-fail=fence") {
@@ -28,20 +29,21 @@ fn configured(nodes: usize, options: &str) -> Cluster {
     })
 }
 
-fn started(nodes: usize, options: &str) -> Cluster {
-    let mut cluster = configured(nodes, options);
+fn start_cluster(nodes: usize, options: &str) -> TestCluster {
+    let mut cluster = configure_cluster(nodes, options);
     cluster.start_all();
-    cluster.wait_for(ms(20_000), "the first start", |cluster| cluster.runs(A, "db") && cluster.runs(A, "web"));
+    cluster
+        .wait_for(ms(20_000), "the first start", |cluster| cluster.is_running(A, "db") && cluster.is_running(A, "web"));
     cluster.run(ms(2000));
     cluster
 }
 
-/// Gives the agent of `db` on node a a flaw, triggers the flawed operation (by a crash or by a move), and waits for the
-/// recovery.
-fn broken(nodes: usize, options: &str, flaw: AgentFault) -> Cluster {
-    let mut cluster = started(nodes, options);
-    cluster.set_agent_flaw(A, "db", Some(flaw));
-    match flaw {
+/// Injects a fault into the agent of `db` on node a, triggers the faulty operation (by a crash or by a move), and waits
+/// for the recovery.
+fn cluster_after_failure(nodes: usize, options: &str, fault: AgentFault) -> TestCluster {
+    let mut cluster = start_cluster(nodes, options);
+    cluster.set_agent_fault(A, "db", Some(fault));
+    match fault {
         AgentFault::FailStart => cluster.act(&Act::ResourceDies { node: A, resource: "db".into() }),
         _ => {
             let request = Request::Move { name: Some("db".into()), from: None, to: Some("b".into()), wait: false };
@@ -52,16 +54,16 @@ fn broken(nodes: usize, options: &str, flaw: AgentFault) -> Cluster {
     cluster
 }
 
-fn is_fenced(cluster: &Cluster) -> bool {
+fn is_fenced(cluster: &TestCluster) -> bool {
     cluster.site.nodes().any(|node| cluster.has_event(node, "fence-for-stop") && cluster.has_event(node, "node-fenced"))
 }
 
-fn clear(cluster: &mut Cluster) {
+fn clear_failures(cluster: &mut TestCluster) {
     cluster.request_and_wait(B, Request::Clear { resource: Some("db".into()) });
     cluster.run(ms(8000));
 }
 
-fn assert_remedy_is_shown(cluster: &Cluster) {
+fn assert_remedy_is_shown(cluster: &TestCluster) {
     let status = cluster.status(B);
     let text = format!("{} {:?}", status.summary, status.groups);
     assert!(status.health != "ok" && text.contains("`hearth clear db`"), "{status:#?}");
@@ -70,14 +72,19 @@ fn assert_remedy_is_shown(cluster: &Cluster) {
 #[test]
 fn a_failed_start_stays_on_its_node_until_it_is_cleared() {
     for response in ["block", "stop"] {
-        let mut cluster = broken(2, &format!("op start on-fail={response}"), AgentFault::FailStart);
-        cluster.set_agent_flaw(A, "db", None);
+        let mut cluster = cluster_after_failure(2, &format!("op start on-fail={response}"), AgentFault::FailStart);
+        cluster.set_agent_fault(A, "db", None);
         cluster.run(ms(30_000));
-        assert_eq!((cluster.servers("db"), cluster.servers("web")), (vec![], vec![A]), "{}", cluster.report());
+        assert_eq!(
+            (cluster.nodes_running("db"), cluster.nodes_running("web")),
+            (vec![], vec![A]),
+            "{}",
+            cluster.report()
+        );
         assert_remedy_is_shown(&cluster);
 
-        clear(&mut cluster);
-        assert_eq!(cluster.servers("db"), [A], "{}", cluster.report());
+        clear_failures(&mut cluster);
+        assert_eq!(cluster.nodes_running("db"), [A], "{}", cluster.report());
     }
 }
 
@@ -85,48 +92,49 @@ fn a_failed_start_stays_on_its_node_until_it_is_cleared() {
 fn a_failed_start_moves_the_resource_or_evacuates_or_fences_its_node() {
     for (response, web, fenced) in [("restart", A, false), ("standby", B, false), ("fence", B, true)] {
         let nodes = if fenced { 3 } else { 2 };
-        let mut cluster = started(nodes, &format!("op start on-fail={response}"));
-        cluster.set_agent_flaw(A, "db", Some(AgentFault::FailStart));
+        let mut cluster = start_cluster(nodes, &format!("op start on-fail={response}"));
+        cluster.set_agent_fault(A, "db", Some(AgentFault::FailStart));
         cluster.act(&Act::ResourceDies { node: A, resource: "db".into() });
         cluster.wait_for(ms(30_000), response, |cluster| {
-            let db_has_moved = cluster.servers("db").iter().any(|node| *node != A);
-            let web_is_placed = cluster.servers("web").iter().any(|node| (*node == A) == (web == A));
+            let db_has_moved = cluster.nodes_running("db").iter().any(|node| *node != A);
+            let web_is_placed = cluster.nodes_running("web").iter().any(|node| (*node == A) == (web == A));
             db_has_moved && web_is_placed
         });
         assert_eq!(is_fenced(&cluster), fenced, "{}", cluster.report());
     }
 }
 
-/// Harm: the node stops everything and rejoins before its fence, and then keeps the resource down while it waits for that fence.
+/// Harm: the node stops all resources and rejoins before it is fenced. The resource then stays down, because the
+/// cluster still waits for the fencing.
 #[test]
 fn a_failed_monitor_fences_one_of_three_nodes() {
-    let mut cluster = started(3, "op monitor interval=2s on-fail=fence");
+    let mut cluster = start_cluster(3, "op monitor interval=2s on-fail=fence");
     cluster.act(&Act::ResourceDies { node: A, resource: "db".into() });
     cluster.wait_for(ms(30_000), "the fence", is_fenced);
-    cluster.wait_for(ms(30_000), "the takeover", |cluster| cluster.servers("db").len() == 1);
+    cluster.wait_for(ms(30_000), "the takeover", |cluster| cluster.nodes_running("db").len() == 1);
 }
 
 /// Harm: a node is powered off although the operator has ruled that out, or the database gets a second owner.
 #[test]
 fn a_failed_stop_fences_the_node_unless_on_fail_says_otherwise() {
     for nodes in [2, 3] {
-        assert!(is_fenced(&broken(nodes, "", AgentFault::FailStop)));
+        assert!(is_fenced(&cluster_after_failure(nodes, "", AgentFault::FailStop)));
 
-        let mut cluster = broken(nodes, "op stop on-fail=block", AgentFault::FailStop);
-        assert_eq!((is_fenced(&cluster), cluster.servers("db")), (false, vec![A]), "{}", cluster.report());
+        let mut cluster = cluster_after_failure(nodes, "op stop on-fail=block", AgentFault::FailStop);
+        assert_eq!((is_fenced(&cluster), cluster.nodes_running("db")), (false, vec![A]), "{}", cluster.report());
         assert_remedy_is_shown(&cluster);
 
-        cluster.set_agent_flaw(A, "db", None);
-        clear(&mut cluster);
-        assert_eq!(cluster.servers("db").len(), 1, "{}", cluster.report());
+        cluster.set_agent_fault(A, "db", None);
+        clear_failures(&mut cluster);
+        assert_eq!(cluster.nodes_running("db").len(), 1, "{}", cluster.report());
         cluster.assert_healthy();
     }
 }
 
 #[test]
 fn an_ignored_stop_failure_lets_the_resource_move_and_is_shown() {
-    let cluster = broken(2, "op stop on-fail=ignore", AgentFault::FailStop);
-    assert_eq!((is_fenced(&cluster), cluster.servers("db")), (false, vec![A, B]), "{}", cluster.report());
+    let cluster = cluster_after_failure(2, "op stop on-fail=ignore", AgentFault::FailStop);
+    assert_eq!((is_fenced(&cluster), cluster.nodes_running("db")), (false, vec![A, B]), "{}", cluster.report());
     assert!(cluster.status(B).failures.iter().any(|failure| failure.message.contains("may still be running")));
 }
 
@@ -135,16 +143,16 @@ fn a_second_instance_is_handled_as_multiple_active_says() {
     for (value, nodes, starts) in
         [("stop_unexpected", &[A][..], 1), ("stop_start", &[A], 2), ("stop_only", &[], 1), ("block", &[A, B], 1)]
     {
-        let mut cluster = started(2, &format!("meta multiple-active={value}"));
+        let mut cluster = start_cluster(2, &format!("meta multiple-active={value}"));
         cluster.act(&Act::StartByHand { node: B, resource: "db".into() });
         cluster.run(ms(70_000));
-        let found = (cluster.servers("db"), cluster.site.hosts[A].starts[&"db".into()]);
+        let found = (cluster.nodes_running("db"), cluster.site.hosts[A].start_counts[&"db".into()]);
         assert_eq!(found, (nodes.to_vec(), starts), "{value}\n{}", cluster.report());
 
         if nodes != [A] {
             assert_remedy_is_shown(&cluster);
-            clear(&mut cluster);
-            assert_eq!(cluster.servers("db"), [A], "{value}\n{}", cluster.report());
+            clear_failures(&mut cluster);
+            assert_eq!(cluster.nodes_running("db"), [A], "{value}\n{}", cluster.report());
             cluster.assert_healthy();
         }
     }
@@ -154,27 +162,27 @@ fn a_second_instance_is_handled_as_multiple_active_says() {
 #[test]
 fn an_instance_that_is_found_at_boot_counts_only_if_the_other_one_is_really_running() {
     for (rebooted, runs) in [(&[B][..], false), (&[A, B], true)] {
-        let mut cluster = started(2, "meta multiple-active=stop_only");
+        let mut cluster = start_cluster(2, "meta multiple-active=stop_only");
         rebooted.iter().for_each(|node| cluster.power_off(*node));
         cluster.run(ms(if runs { 1000 } else { 100 }));
         rebooted.iter().for_each(|node| cluster.start(*node));
         cluster.act(&Act::StartByHand { node: B, resource: "db".into() });
         cluster.run(ms(20_000));
-        assert_eq!(cluster.servers("db").is_empty(), !runs, "{rebooted:?}\n{}", cluster.report());
+        assert_eq!(cluster.nodes_running("db").is_empty(), !runs, "{rebooted:?}\n{}", cluster.report());
     }
 }
 
 /// Harm: a node ignores constraints that a newer release has written, and the status is healthy. Or it places nothing at all.
 #[test]
-fn an_outline_that_cannot_be_decoded_is_reported_and_does_not_halt_placement() {
-    let mut cluster = Cluster::with_layout(2, Vec::new(), |setup| {
+fn an_undecodable_stored_model_is_reported_and_does_not_halt_placement() {
+    let mut cluster = TestCluster::with_layout(2, Vec::new(), |setup| {
         *setup = layout("primitive db Dummy\nlocation l db 10: b\n", 2);
         let source = &mut Arc::make_mut(&mut setup.crm[0].config).source;
-        (source.text, source.digest) = (format!("{}affinity near db\n", source.text).into(), source.digest ^ 1);
+        (source.text, source.crm_digest) = (format!("{}affinity near db\n", source.text).into(), source.crm_digest ^ 1);
     });
 
     cluster.start_all();
-    cluster.wait_for(ms(20_000), "the first start", |cluster| cluster.runs(B, "db"));
+    cluster.wait_for(ms(20_000), "the first start", |cluster| cluster.is_running(B, "db"));
     cluster.run(ms(2000));
 
     let status = cluster.status(A);

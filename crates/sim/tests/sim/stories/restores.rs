@@ -3,7 +3,7 @@
 
 use hearth_sim::check::Violation;
 use hearth_sim::layout::{Layout, LinkKind, address, group, ms, script};
-use hearth_sim::{Act, World};
+use hearth_sim::{Act, Simulator};
 
 const A: usize = 0;
 const B: usize = 1;
@@ -15,11 +15,11 @@ type BootState = (Option<String>, Vec<String>, Option<String>);
 
 /// Switches c off and backs up a's disk. If `decided`, a and b then commit a change. Then both lose power, a's disk is
 /// restored, and a and c boot. Returns the world and the boot state of a and c.
-fn boot_after_restore(decided: bool) -> (World, [BootState; 2]) {
+fn boot_after_restore(decided: bool) -> (Simulator, [BootState; 2]) {
     let mut layout = Layout::new(3);
     layout.links = vec![LinkKind::Network];
     layout.variants = vec![vec![group(&["a"], vec![address(IP)])]];
-    let mut world = World::new(layout, 1, None);
+    let mut world = Simulator::new(layout, 1, None);
 
     (A..=C).for_each(|node| world.act(&Act::Start(node)));
     world.run(ms(3000));
@@ -52,9 +52,9 @@ fn violated_checkers(violations: &[Violation]) -> Vec<&str> {
     checkers
 }
 
-/// Shows why no implementation can do better. Nothing that a and c have stored or can receive distinguishes the two
-/// histories. In the history where nothing was lost they must continue, or three nodes could not survive the loss of
-/// one.
+/// Shows that no implementation can detect this rollback. Nodes a and c store and receive the same data whether or not
+/// a committed change was lost. If nothing was lost, they must continue, or a three-node cluster could not survive the
+/// loss of one node.
 #[test]
 fn two_of_three_nodes_cannot_detect_a_restored_disk_without_the_third() {
     let ((mut rolled_back_world, boot_state), (mut intact_world, other_boot_state)) =
@@ -97,11 +97,11 @@ fn a_restored_disk_is_detected_if_a_newer_node_returns_within_warntime() {
 
 /// Lets b fence a and run alone, and backs up b's disk. If `was_back`, a then returns and takes `db` over. Finally b
 /// boots from the backup, while a is up without a daemon. Returns the world and the boot state of b.
-fn boot_from_lone_backup(was_back: bool) -> (World, BootState) {
+fn boot_from_lone_backup(was_back: bool) -> (Simulator, BootState) {
     let mut layout = Layout::new(2);
     layout.stonith = true;
     layout.variants = vec![vec![group(&["a"], vec![script("db")])]];
-    let mut world = World::new(layout, 1, None);
+    let mut world = Simulator::new(layout, 1, None);
 
     (A..=B).for_each(|node| world.act(&Act::Start(node)));
     world.run(ms(3000));
@@ -126,8 +126,8 @@ fn boot_from_lone_backup(was_back: bool) -> (World, BootState) {
     (world, boot_state)
 }
 
-/// Shows why protocol section 8, item 1 has this exception. Node b stores and receives the same in both histories, and
-/// in one of them no other node runs the service.
+/// Shows why protocol section 8, item 1 makes an exception for a restored disk. Node b stores and receives the same
+/// data in both histories. In one of them no other node runs the service, so b has to start it.
 #[test]
 fn a_node_that_boots_alone_cannot_detect_its_restored_disk() {
     let ((rolled_back_world, boot_state), (stayed_alone, other_boot_state)) =

@@ -4,38 +4,40 @@ use crate::stories::crm_cluster::layout;
 use hearth_control::Request;
 use hearth_sim::agent::AgentFault;
 use hearth_sim::layout::ms;
-use hearth_sim::{Act, FeatureAct, Site, World, timeline};
+use hearth_sim::{Act, FeatureAct, Simulator, Site, timeline};
 use hearth_types::Timestamp;
 
-const GOOD: &str = "primitive disk ocf:heartbeat:Dummy\nprimitive web ocf:heartbeat:Dummy\ngroup shop disk web\n";
-const BAD: &str = "primitive disk ocf:heartbeat:Dummy\nprimitive wbe ocf:heartbeat:Dummy\ngroup shop disk wbe\n";
-const NODES: usize = 3;
+const WORKING_CRM: &str =
+    "primitive disk ocf:heartbeat:Dummy\nprimitive web ocf:heartbeat:Dummy\ngroup shop disk web\n";
+const BROKEN_CRM: &str = "primitive disk ocf:heartbeat:Dummy\nprimitive wbe ocf:heartbeat:Dummy\ngroup shop disk wbe\n";
+const NODE_COUNT: usize = 3;
 
 #[derive(Clone, Copy, Debug)]
-enum Command {
+enum ChangeCommand {
     Apply,
     Configure,
 }
 
-/// Returns a cluster that runs `GOOD`, in which `wbe` starts on no node, after node 1 has been given `text`.
-fn changed(seed: u64, command: Command, text: &str) -> World {
-    let mut layout = layout(GOOD, NODES);
+/// Returns a cluster that ran the working configuration until node 1 received the new configuration `text`. The
+/// resource `wbe` fails to start on every node.
+fn cluster_after_change(seed: u64, command: ChangeCommand, text: &str) -> Simulator {
+    let mut layout = layout(WORKING_CRM, NODE_COUNT);
     let variant = layout.add_crm(text);
-    let mut world = World::settled(layout, seed, None);
+    let mut world = Simulator::with_healthy_cluster(layout, seed, None);
     world.run(ms(3000));
-    (0..NODES)
+    (0..NODE_COUNT)
         .for_each(|node| world.act(&Act::Agent { node, resource: "wbe".into(), fault: Some(AgentFault::FailStart) }));
 
-    let (before, previous) = (hearth_config::crm_digest(GOOD), Some(GOOD.to_owned()));
+    let (before, previous) = (hearth_config::crm_digest(WORKING_CRM), Some(WORKING_CRM.to_owned()));
     match command {
-        Command::Apply => world.act(&Act::Feature(1, FeatureAct::Apply(variant))),
-        Command::Configure => _ = world.request(1, Request::Rewrite { before, text: text.to_owned(), previous }),
+        ChangeCommand::Apply => world.act(&Act::Feature(1, FeatureAct::Apply(variant))),
+        ChangeCommand::Configure => _ = world.request(1, Request::Rewrite { before, text: text.to_owned(), previous }),
     }
     world
 }
 
 #[track_caller]
-fn assert_served(World { site, .. }: &World, case: &str) {
+fn assert_served(Simulator { site, .. }: &Simulator, case: &str) {
     let report = || timeline::format_events(site, Timestamp::ZERO, false) + &timeline::format_state(site);
     assert_eq!(site.running_on(&"web".into()).len(), 1, "{case}\n{}", report());
 }
@@ -58,10 +60,10 @@ fn a_harmful_change_is_reverted_whichever_node_fails_meanwhile() {
     let mut reverts = 0;
     for (seed, delay_ms) in [(4, 150), (0, 0), (2, 20), (6, 1000), (9, 2400), (10, 2900)] {
         for (kind, fault) in faults.iter().enumerate() {
-            let commands = [Command::Apply, Command::Configure];
-            let cases = commands.into_iter().flat_map(|command| (0..NODES).map(move |node| (command, node)));
+            let commands = [ChangeCommand::Apply, ChangeCommand::Configure];
+            let cases = commands.into_iter().flat_map(|command| (0..NODE_COUNT).map(move |node| (command, node)));
             for (command, node) in cases {
-                let mut world = changed(seed, command, BAD);
+                let mut world = cluster_after_change(seed, command, BROKEN_CRM);
                 world.run(ms(delay_ms));
                 fault(node).iter().for_each(|act| world.act(act));
                 world.run(ms(12_000));
@@ -77,7 +79,7 @@ fn a_harmful_change_is_reverted_whichever_node_fails_meanwhile() {
                 reverts += usize::from(was_reverted(&world.site));
 
                 world.act(&Act::Heal);
-                (0..NODES).for_each(|node| world.act(&Act::Start(node)));
+                (0..NODE_COUNT).for_each(|node| world.act(&Act::Start(node)));
                 world.run(ms(8000));
                 assert_served(&world, &case);
                 assert!(world.site.hosts.iter().all(|host| host.variant == 0), "{case}: a node has the bad files");
@@ -90,14 +92,14 @@ fn a_harmful_change_is_reverted_whichever_node_fails_meanwhile() {
 /// Harm: a good change is taken back because of a resource that it adds, or because a node is lost at that moment.
 #[test]
 fn other_failures_revert_nothing() {
-    let added = format!("{GOOD}primitive wbe ocf:heartbeat:Dummy\n");
-    let renamed = GOOD.replace("web", "www");
-    for command in [Command::Apply, Command::Configure] {
-        let mut world = changed(1, command, &added);
+    let added = format!("{WORKING_CRM}primitive wbe ocf:heartbeat:Dummy\n");
+    let renamed = WORKING_CRM.replace("web", "www");
+    for command in [ChangeCommand::Apply, ChangeCommand::Configure] {
+        let mut world = cluster_after_change(1, command, &added);
         world.run(ms(8000));
         assert!(world.site.hosts.iter().all(|host| host.variant == 1) && !was_reverted(&world.site), "{command:?}");
 
-        let mut world = changed(2, command, &renamed);
+        let mut world = cluster_after_change(2, command, &renamed);
         let owner = world.site.running_on(&"web".into())[0];
         world.run_until(world.site.now + ms(5000), |site| site.running_on(&"web".into()).is_empty());
         world.act(&Act::PowerOff(owner));
@@ -111,10 +113,10 @@ fn other_failures_revert_nothing() {
 fn an_edited_address_is_released() {
     for owner in ["a", "b", "c"] {
         let good = format!("primitive web IPaddr2 params ip=10.0.0.7\nlocation home web 100: {owner}\n");
-        let mut layout = layout(&good, NODES);
+        let mut layout = layout(&good, NODE_COUNT);
         let bad = good.replace("10.0.0.7", "10.0.0.8");
         layout.add_crm(&bad);
-        let mut world = World::settled(layout, 1, None);
+        let mut world = Simulator::with_healthy_cluster(layout, 1, None);
         world.run(ms(3000));
 
         let before = hearth_config::crm_digest(&good);
@@ -131,13 +133,13 @@ fn an_edited_address_is_released() {
 fn a_slow_restart_with_new_parameters_is_awaited_on_every_node() {
     for owner in ["a", "b", "c"] {
         let good = format!("primitive web ocf:heartbeat:Dummy params port=1\nlocation home web 100: {owner}\n");
-        let mut layout = layout(&good, NODES);
+        let mut layout = layout(&good, NODE_COUNT);
         let bad = good.replace("port=1", "port=2");
         layout.add_crm(&bad);
-        let mut world = World::settled(layout, 1, None);
+        let mut world = Simulator::with_healthy_cluster(layout, 1, None);
         world.run(ms(3000));
 
-        (0..NODES).for_each(|node| {
+        (0..NODE_COUNT).for_each(|node| {
             world.act(&Act::Agent { node, resource: "web".into(), fault: Some(AgentFault::HangStart) })
         });
         let before = hearth_config::crm_digest(&good);

@@ -4,23 +4,23 @@
 use crate::seeds::seeds;
 use hearth_sim::act::SwitchMode;
 use hearth_sim::layout::{Layout, PowerSupplies, filesystem, group, ms};
-use hearth_sim::{Act, Rng, World};
+use hearth_sim::{Act, Rng, Simulator};
 
-const SIDES: usize = 2;
+const SUPPLY_COUNT: usize = 2;
 
 /// Returns a cluster of two or three nodes, of which a and b each own a file system.
-fn cluster(seed: u64, supplies: PowerSupplies) -> World {
+fn start_cluster(seed: u64, supplies: PowerSupplies) -> Simulator {
     let mut rng = Rng::new(seed, "supplied");
     let mut layout = Layout::new(2 + rng.index(2));
     (layout.supplies, layout.stonith, layout.drift) = (supplies, rng.chance(300), true);
     layout.fence_timeout = ms(6000);
     layout.variants = vec![vec![group(&["a"], vec![filesystem("/srv")]), group(&["b"], vec![filesystem("/var")])]];
-    World::settled(layout, seed, None)
+    Simulator::with_healthy_cluster(layout, seed, None)
 }
 
 /// Draws a random fault, repair or operator command.
 fn draw_fault(rng: &mut Rng, nodes: usize) -> Vec<Act> {
-    let (node, side) = (rng.index(nodes), rng.index(SIDES));
+    let (node, side) = (rng.index(nodes), rng.index(SUPPLY_COUNT));
     let other = (node + 1) % nodes;
     let modes = [SwitchMode::Works, SwitchMode::Works, SwitchMode::Slow, SwitchMode::RespondsLate, SwitchMode::Fails];
     match rng.index(12) {
@@ -35,13 +35,13 @@ fn draw_fault(rng: &mut Rng, nodes: usize) -> Vec<Act> {
     }
 }
 
-fn has_two_owners(world: &World) -> bool {
+fn has_two_owners(world: &Simulator) -> bool {
     world.violations.iter().any(|violation| violation.checker == "one owner")
 }
 
 /// Returns a cluster after 14 random faults, and a description of those faults.
-fn run_random_faults(seed: u64, supplies: PowerSupplies) -> (World, Vec<String>) {
-    let (mut world, mut rng, mut history) = (cluster(seed, supplies), Rng::new(seed, "supplies"), Vec::new());
+fn run_random_faults(seed: u64, supplies: PowerSupplies) -> (Simulator, Vec<String>) {
+    let (mut world, mut rng, mut history) = (start_cluster(seed, supplies), Rng::new(seed, "supplies"), Vec::new());
     let nodes = world.site.hosts.len();
     for _ in 0..14 {
         let acts = draw_fault(&mut rng, nodes);
@@ -59,7 +59,7 @@ fn failure_report(seed: u64) -> Option<String> {
     // Repair the strips and networks. Then an operator switches on the nodes that were left off.
     world.act(&Act::Heal);
     for node in world.site.nodes() {
-        (0..SIDES).for_each(|side| world.act(&Act::Supply(node, side, SwitchMode::Works)));
+        (0..SUPPLY_COUNT).for_each(|side| world.act(&Act::Supply(node, side, SwitchMode::Works)));
         world.act(&Act::Thaw(node));
     }
     world.run(ms(8000));

@@ -1,6 +1,6 @@
 //! Nodes with different deadtimes (R-LEASE-14). The address is not probed, so only the leases keep two owners apart.
 
-use crate::stories::cluster::{A, B, C, Cluster, IP};
+use crate::stories::cluster::{A, B, C, IP, TestCluster};
 use hearth_sim::Act;
 use hearth_sim::disk::DiskMode;
 use hearth_sim::layout::{Layout, address, group, ms};
@@ -8,26 +8,26 @@ use hearth_sim::shared_disk::PathMode;
 use hearth_types::ResourceSpec;
 use std::time::Duration;
 
-const SHORT: Duration = ms(500);
-const LONG: Duration = ms(5000);
+const SHORT_DEADTIME: Duration = ms(500);
+const LONG_DEADTIME: Duration = ms(5000);
 
 /// Returns a cluster in which `a` serves the address, and the nodes in `long` have the long deadtime.
-fn cluster(count: usize, long: &[usize], configure: impl FnOnce(&mut Layout)) -> Cluster {
-    let groups = vec![group(&["a"], vec![ResourceSpec { wire_check: false, ..address(IP) }])];
-    let mut cluster = Cluster::with_layout(count, groups, configure);
-    long.iter().for_each(|node| cluster.act(&Act::Deadtime(*node, LONG)));
+fn cluster(count: usize, long: &[usize], configure: impl FnOnce(&mut Layout)) -> TestCluster {
+    let groups = vec![group(&["a"], vec![ResourceSpec { probe_before_add: false, ..address(IP) }])];
+    let mut cluster = TestCluster::with_layout(count, groups, configure);
+    long.iter().for_each(|node| cluster.act(&Act::Deadtime(*node, LONG_DEADTIME)));
     cluster.start_serving()
 }
 
 /// Runs until another node serves the address, and then for as long as any lease of `a` can last.
-fn fails_over_within(cluster: &mut Cluster, limit: Duration) {
-    cluster.wait_for(limit, "another node serves", |cluster| cluster.servers(IP).iter().any(|node| *node != A));
-    cluster.run(LONG);
+fn assert_failover_within(cluster: &mut TestCluster, limit: Duration) {
+    cluster.wait_for(limit, "another node serves", |cluster| cluster.nodes_running(IP).iter().any(|node| *node != A));
+    cluster.run(LONG_DEADTIME);
     assert_eq!(cluster.overlap(), Duration::ZERO, "two owners\n{}", cluster.report());
     cluster.assert_no_violations();
 }
 
-fn restart_with(cluster: &mut Cluster, node: usize, deadtime: Duration) {
+fn restart_with_deadtime(cluster: &mut TestCluster, node: usize, deadtime: Duration) {
     cluster.kill(node);
     cluster.act(&Act::Deadtime(node, deadtime));
     cluster.start(node);
@@ -38,7 +38,7 @@ fn a_majority_waits_for_the_longer_lease_of_the_owner() {
     for gate in [true, false] {
         let mut cluster = cluster(3, &[A], |layout| layout.gate = gate);
         cluster.freeze(A);
-        fails_over_within(&mut cluster, LONG * 3);
+        assert_failover_within(&mut cluster, LONG_DEADTIME * 3);
     }
 }
 
@@ -47,31 +47,31 @@ fn a_standby_with_a_long_deadtime_does_not_delay_the_others() {
     let mut cluster = cluster(5, &[4], |_| {});
     assert_ne!(cluster.dc(), 4);
     cluster.power_off(A);
-    fails_over_within(&mut cluster, SHORT * 3);
+    assert_failover_within(&mut cluster, SHORT_DEADTIME * 3);
 }
 
 #[test]
 fn voters_that_restart_with_a_shorter_deadtime_remember_what_they_granted() {
     let mut cluster = cluster(3, &[A, B, C], |_| {});
     cluster.split(&[A]);
-    [B, C].into_iter().for_each(|node| restart_with(&mut cluster, node, SHORT));
+    [B, C].into_iter().for_each(|node| restart_with_deadtime(&mut cluster, node, SHORT_DEADTIME));
     // The new daemons do not know that the address is gated, so they also wait for its lifetime.
-    fails_over_within(&mut cluster, LONG * 3);
+    assert_failover_within(&mut cluster, LONG_DEADTIME * 3);
 }
 
 #[test]
 fn an_owner_cannot_lengthen_its_lease_while_it_is_cut_off() {
     let mut cluster = cluster(3, &[], |_| {});
     cluster.split(&[A]);
-    cluster.act(&Act::Deadtime(A, LONG));
-    fails_over_within(&mut cluster, SHORT * 3);
+    cluster.act(&Act::Deadtime(A, LONG_DEADTIME));
+    assert_failover_within(&mut cluster, SHORT_DEADTIME * 3);
 }
 
 #[test]
 fn a_longer_lease_is_not_granted_before_it_is_stored() {
     let mut cluster = cluster(3, &[], |_| {});
     [B, C].into_iter().for_each(|node| cluster.act(&Act::Disk(node, DiskMode::NeverCompletes)));
-    cluster.act(&Act::Deadtime(A, LONG));
+    cluster.act(&Act::Deadtime(A, LONG_DEADTIME));
     cluster.run(ms(200));
 
     cluster.split(&[A]);
@@ -80,32 +80,32 @@ fn a_longer_lease_is_not_granted_before_it_is_stored() {
         cluster.act(&Act::Disk(node, DiskMode::Fast));
         cluster.start(node);
     }
-    fails_over_within(&mut cluster, LONG * 3);
+    assert_failover_within(&mut cluster, LONG_DEADTIME * 3);
 }
 
 #[test]
 fn a_dc_that_never_received_the_longer_deadtime_learns_it_from_another_voter() {
     for deaf in [B, C] {
         let mut cluster = cluster(3, &[], |_| {});
-        cluster.cut(A, deaf);
+        cluster.cut_links_between(A, deaf);
         cluster.run(ms(1500));
-        cluster.act(&Act::Deadtime(A, LONG));
+        cluster.act(&Act::Deadtime(A, LONG_DEADTIME));
         cluster.run(ms(500));
 
         assert_eq!(cluster.owner(), Some(A));
         cluster.split(&[A]);
-        fails_over_within(&mut cluster, LONG * 2);
+        assert_failover_within(&mut cluster, LONG_DEADTIME * 2);
     }
 }
 
 #[test]
 fn a_shorter_deadtime_takes_effect_when_the_old_leases_have_ended() {
     let mut cluster = cluster(3, &[A, B, C], |_| {});
-    [A, B, C].into_iter().for_each(|node| restart_with(&mut cluster, node, SHORT));
-    cluster.run(LONG * 2);
+    [A, B, C].into_iter().for_each(|node| restart_with_deadtime(&mut cluster, node, SHORT_DEADTIME));
+    cluster.run(LONG_DEADTIME * 2);
     assert_eq!(cluster.owner(), Some(A));
     cluster.power_off(A);
-    fails_over_within(&mut cluster, SHORT * 3);
+    assert_failover_within(&mut cluster, SHORT_DEADTIME * 3);
 }
 
 #[test]
@@ -117,7 +117,7 @@ fn the_standby_of_a_pair_waits_for_the_longer_lease_of_a_frozen_owner() {
         cluster.act(&Act::Path(A, PathMode::Hangs));
         cluster.freeze(A);
         cluster.split(&[A]);
-        fails_over_within(&mut cluster, LONG * 2);
+        assert_failover_within(&mut cluster, LONG_DEADTIME * 2);
     }
 }
 
@@ -125,19 +125,20 @@ fn the_standby_of_a_pair_waits_for_the_longer_lease_of_a_frozen_owner() {
 fn a_thawed_owner_waits_until_the_longer_lease_of_its_successor_has_ended() {
     let mut cluster = cluster(2, &[B], |_| {});
     cluster.freeze(A);
-    cluster.wait_for(LONG * 2, "b serves", |cluster| cluster.servers(IP) == [B]);
+    cluster.wait_for(LONG_DEADTIME * 2, "b serves", |cluster| cluster.nodes_running(IP) == [B]);
 
     cluster.split(&[A]);
     cluster.freeze(B);
     cluster.thaw(A);
-    cluster.run(LONG * 2);
-    assert_eq!(cluster.servers(IP), [A], "{}", cluster.report());
+    cluster.run(LONG_DEADTIME * 2);
+    assert_eq!(cluster.nodes_running(IP), [A], "{}", cluster.report());
     assert_eq!(cluster.overlap(), Duration::ZERO, "two owners\n{}", cluster.report());
 }
 
 #[test]
 fn the_nodes_of_a_pair_do_not_switch_each_other_off() {
-    // The owner has the first turn. With its own deadtime, the standby would begin the second turn at about the same time.
+    // The owner has the first fencing time slot. If the standby used its own shorter deadtime, its slot would begin at
+    // about the same time.
     for deadtime in (1800..2300).step_by(50) {
         let mut cluster = cluster(2, &[], |layout| layout.stonith = true);
         cluster.act(&Act::Deadtime(A, ms(deadtime)));

@@ -3,19 +3,19 @@
 
 use crate::table::{aligned, compare};
 use hearth_sim::layout::{Layout, address, group, ms};
-use hearth_sim::{Act, World};
+use hearth_sim::{Act, Simulator};
 use hearth_types::ResourceId;
 use hearth_wire::NEWEST_VERSION;
 
 const IP: &str = "10.0.0.50";
-/// Longer than initdead, and than any reaction to a start.
-const SETTLED: std::time::Duration = ms(4000);
+/// The time that a cluster gets to settle. It is longer than initdead, and longer than any reaction to a daemon start.
+const SETTLE_TIME: std::time::Duration = ms(4000);
 
 /// The version before the newest one, and the newest one.
 const VERSIONS: [u8; 2] = [NEWEST_VERSION - 1, NEWEST_VERSION];
 
 /// Installs the newer version on the nodes in the bit mask `newer`, and the older version on the others.
-fn install(world: &mut World, nodes: usize, newer: u32) {
+fn install_versions(world: &mut Simulator, nodes: usize, newer: u32) {
     for node in 0..nodes {
         world.act(&Act::InstallPackage(node, VERSIONS[usize::from(newer & (1 << node) != 0)]));
     }
@@ -23,40 +23,40 @@ fn install(world: &mut World, nodes: usize, newer: u32) {
 
 /// Starts a cluster with the version mask `before`. If `after` is given, all nodes then lose power and boot with that
 /// mask.
-fn build_cluster(nodes: usize, before: u32, after: Option<u32>) -> World {
+fn build_cluster(nodes: usize, before: u32, after: Option<u32>) -> Simulator {
     let mut layout = Layout::new(nodes);
     layout.links.truncate(1);
     layout.timing.keepalive = ms(100);
     layout.variants = vec![vec![group(&["a"], vec![address(IP)])]];
     (layout.unfenced, layout.tiebreaker) = (nodes == 2, false);
 
-    let mut world = World::new(layout, 1, None);
-    install(&mut world, nodes, before);
+    let mut world = Simulator::new(layout, 1, None);
+    install_versions(&mut world, nodes, before);
     (0..nodes).for_each(|node| world.act(&Act::Start(node)));
-    world.run(SETTLED);
+    world.run(SETTLE_TIME);
 
     if let Some(after) = after {
         (0..nodes).for_each(|node| world.act(&Act::PowerOff(node)));
-        install(&mut world, nodes, after);
+        install_versions(&mut world, nodes, after);
         world.run(ms(500));
         (0..nodes).for_each(|node| world.act(&Act::Start(node)));
-        world.run(SETTLED);
+        world.run(SETTLE_TIME);
     }
     world
 }
 
-fn name(node: usize) -> String {
+fn node_name(node: usize) -> String {
     char::from(b'a' + node as u8).to_string()
 }
 
-fn names(nodes: impl Iterator<Item = usize>) -> String {
-    let names: Vec<String> = nodes.map(name).collect();
+fn format_node_names(nodes: impl Iterator<Item = usize>) -> String {
+    let names: Vec<String> = nodes.map(node_name).collect();
     if names.is_empty() { "nobody".into() } else { names.join(" ") }
 }
 
 /// Returns four cells: the wire version in use, the nodes with quorum, the nodes that those report as online, and the
 /// nodes that serve.
-fn observe(world: &World, nodes: usize) -> [String; 4] {
+fn observe_table_cells(world: &Simulator, nodes: usize) -> [String; 4] {
     let statuses: Vec<_> = (0..nodes).map(|node| world.site.status(node)).collect();
     let with_quorum = |node: &usize| statuses[*node].as_ref().is_some_and(|status| status.quorum);
     let quorate_status = (0..nodes).find(with_quorum).and_then(|node| statuses[node].as_ref());
@@ -67,7 +67,12 @@ fn observe(world: &World, nodes: usize) -> [String; 4] {
     assert!(serving.len() <= 1, "{serving:?} serve");
 
     let wire = quorate_status.and_then(|status| status.protocol_version).map_or("-".into(), |wire| wire.to_string());
-    [wire, names((0..nodes).filter(with_quorum)), names((0..nodes).filter(online)), names(serving.into_iter())]
+    [
+        wire,
+        format_node_names((0..nodes).filter(with_quorum)),
+        format_node_names((0..nodes).filter(online)),
+        format_node_names(serving.into_iter()),
+    ]
 }
 
 /// R-WIRE-6: the cluster upgrades by one version at a time, on all nodes together, and never downgrades by itself.
@@ -89,13 +94,16 @@ fn every_mix_of_two_wire_versions_matches_the_table() {
                 assert!(world.violations.is_empty(), "{nodes}, {before}, {newer:b}: {:?}", world.violations);
 
                 mixes += 1;
-                let newer = names((0..nodes).filter(|node| newer & (1 << node) != 0));
-                lines.push([[nodes.to_string(), before.into(), newer].as_slice(), &observe(&world, nodes)].concat());
+                let newer = format_node_names((0..nodes).filter(|node| newer & (1 << node) != 0));
+                lines.push(
+                    [[nodes.to_string(), before.into(), newer].as_slice(), &observe_table_cells(&world, nodes)]
+                        .concat(),
+                );
             }
         }
     }
-    compare("versions.txt", HEADER, &format!("{mixes} mixes\n\n{}", aligned(&lines)));
+    compare("versions.txt", TABLE_HEADER, &format!("{mixes} mixes\n\n{}", aligned(&lines)));
 }
 
-const HEADER: &str = "Who may change the record, and who serves, by who has the newer of two programs, one wire version apart. Whole\n\
+const TABLE_HEADER: &str = "Who may change the record, and who serves, by who has the newer of two programs, one wire version apart. Whole\n\
                     clusters in virtual time, 4 s later, all links whole. a is preferred; two machines are under permit unfenced.";

@@ -1,10 +1,10 @@
-//! Leases across epochs (R-LEASE-12): the majorities of two voter lists need not intersect. Five voters shrink to
-//! three. At every moment of that change, the owner is cut off together with the former voters while the others begin
-//! the next epoch.
+//! Tests leases across a change of epoch (R-LEASE-12). The majorities of the old and the new voter list need not
+//! intersect, so each could support a different owner. In these tests, five voters shrink to three. At varying moments
+//! of that change, the owner is cut off together with the former voters, while the other nodes begin the next epoch.
 
 use hearth_sim::check::Violation;
 use hearth_sim::layout::{Layout, address, group, ms, us};
-use hearth_sim::{Act, Mutant, Rng, Site, World};
+use hearth_sim::{Act, Mutant, Rng, Simulator, Site};
 
 const A: usize = 0;
 const B: usize = 1;
@@ -13,11 +13,11 @@ const D: usize = 3;
 const E: usize = 4;
 
 /// Returns five nodes on one network. Node c owns the address, and d and e have just been cut off.
-fn start_cluster(seed: u64, mutant: Option<Mutant>) -> World {
+fn start_cluster(seed: u64, mutant: Option<Mutant>) -> Simulator {
     let mut layout = Layout::new(5);
     layout.links.truncate(1);
     layout.variants = vec![vec![group(&["c"], vec![address("10.0.0.50")])]];
-    let mut world = World::new(layout, seed, mutant);
+    let mut world = Simulator::new(layout, seed, mutant);
 
     (A..=E).for_each(|node| world.act(&Act::Start(node)));
     world.run(ms(3000));
@@ -27,7 +27,7 @@ fn start_cluster(seed: u64, mutant: Option<Mutant>) -> World {
 }
 
 /// Connects the given pairs in both directions, and cuts all other connections.
-fn connect_only(world: &mut World, pairs: &[(usize, usize)]) {
+fn connect_only(world: &mut Simulator, pairs: &[(usize, usize)]) {
     world.act(&Act::Heal);
     for from in A..=E {
         for to in (A..=E).filter(|to| *to != from) {
@@ -42,35 +42,40 @@ fn is_stop_sign(line: &str) -> bool {
     line.contains("\"stop_sign\":{")
 }
 
-/// Runs until a, having lost d and e, writes the stop sign that makes a, b and c the next voters.
-fn run_until_stop_sign(world: &mut World) {
+/// Runs until node a, which has lost d and e, writes the stop sign: the log entry that ends the epoch and makes a, b
+/// and c the next voters.
+fn run_until_stop_sign(world: &mut Simulator) {
     let writes_stop_sign =
         |site: &Site| site.hosts[A].disk.writes.iter().any(|write| write.log.iter().any(|line| is_stop_sign(line)));
     assert!(world.run_until(world.site.now + ms(1500), writes_stop_sign), "the voters shrink");
 }
 
 /// Cuts the owner off from a and b, and reconnects it to d and e.
-fn move_owner_to_minority(world: &mut World) {
+fn move_owner_to_minority(world: &mut Simulator) {
     connect_only(world, &[(A, B), (C, D), (C, E), (D, E)]);
 }
 
 /// Plays a scenario, and returns the violations.
-fn violations(seed: u64, mutant: Option<Mutant>, play: impl Fn(&mut World, &mut Rng)) -> Vec<Violation> {
+fn collect_violations(seed: u64, mutant: Option<Mutant>, play: impl Fn(&mut Simulator, &mut Rng)) -> Vec<Violation> {
     let mut world = start_cluster(seed, mutant);
     play(&mut world, &mut Rng::new(seed, "switch"));
     world.run(ms(2500));
-    world.finish();
+    world.run_final_checks();
     world.violations
 }
 
 /// Returns the number of seeds whose run had two owners.
-fn count_double_owners(seeds: u64, mutant: Option<Mutant>, play: impl Fn(&mut World, &mut Rng) + Copy + Sync) -> usize {
+fn count_double_owners(
+    seeds: u64,
+    mutant: Option<Mutant>,
+    play: impl Fn(&mut Simulator, &mut Rng) + Copy + Sync,
+) -> usize {
     let threads = std::thread::available_parallelism().map_or(1, std::num::NonZero::get) as u64;
     std::thread::scope(|scope| {
         let count_from = |first: u64| {
             let seeds = (first..seeds).step_by(threads as usize);
             let has_two_owners = |seed: &u64| {
-                let found = violations(*seed, mutant, play);
+                let found = collect_violations(*seed, mutant, play);
                 found.iter().any(|violation| violation.checker == "one owner")
             };
             seeds.filter(has_two_owners).count()
@@ -81,16 +86,18 @@ fn count_double_owners(seeds: u64, mutant: Option<Mutant>, play: impl Fn(&mut Wo
 }
 
 /// The scenario in which c has accepted that a, b and c are the next voters, but does not learn that this was decided.
-fn owner_accepted(world: &mut World, rng: &mut Rng) {
+fn owner_accepts_new_voters(world: &mut Simulator, rng: &mut Rng) {
     run_until_stop_sign(world);
     world.run(us(rng.below(6_000)));
     move_owner_to_minority(world);
 }
 
-/// The scenario in which d accepts the new voter list, and c does not. Node d reaches a and b while c is with d and e.
-/// Once the stop sign is on its disk, d no longer receives from a and b, but they receive its acceptance, so the change
-/// is decided. Node c is left with d, or with d's earlier acknowledgements.
-fn another_accepted(world: &mut World, rng: &mut Rng) {
+/// Plays the scenario in which node d accepts the new voter list and the owner c does not.
+///
+/// Node d can reach a and b, while c can reach only d and e. Once the stop sign is on d's disk, d stops receiving from
+/// a and b. They still receive its acceptance, so the change is decided. The lease of c then depends on d's current or
+/// earlier acknowledgements.
+fn other_voter_accepts_new_voters(world: &mut Simulator, rng: &mut Rng) {
     run_until_stop_sign(world);
     move_owner_to_minority(world);
     world.run(ms(100) + us(rng.below(300_000)));
@@ -110,25 +117,27 @@ fn another_accepted(world: &mut World, rng: &mut Rng) {
 
 #[test]
 fn voter_lists_that_share_only_the_owner_cause_no_second_owner() {
-    // R-LEASE-12: the owner is bound by a stop sign that it has accepted itself.
-    assert_eq!(count_double_owners(100, None, owner_accepted), 0);
+    // The owner has accepted the stop sign itself, so its lease must also respect the next voters (R-LEASE-12).
+    assert_eq!(count_double_owners(100, None, owner_accepts_new_voters), 0);
 }
 
 #[test]
 fn a_voter_list_learned_from_an_acknowledgement_causes_no_second_owner() {
-    // R-LEASE-12: the owner is bound by the next voters that a voter has reported, and by the age of the epoch.
-    assert_eq!(count_double_owners(100, None, another_accepted), 0);
+    // The owner's lease is limited by the next voters that another voter has reported, and by the age of the epoch
+    // (R-LEASE-12).
+    assert_eq!(count_double_owners(100, None, other_voter_accepts_new_voters), 0);
 }
 
-/// Verifies that the two tests above hit the critical moments: without the rule, there are two owners.
+/// Verifies that the voter change scenarios hit the critical moments: if voters do not report the next voter list,
+/// there are two owners.
 #[test]
 fn not_reporting_the_next_voters_causes_two_owners() {
-    let detected = count_double_owners(60, Some(Mutant::ForgetsNextVoters), another_accepted);
+    let detected = count_double_owners(60, Some(Mutant::ForgetsNextVoters), other_voter_accepts_new_voters);
     assert!(detected > 0, "no run had two owners");
 }
 
 #[test]
-fn a_proof_that_ignores_the_age_of_its_epoch_causes_two_owners() {
-    let detected = count_double_owners(60, Some(Mutant::EpochsAreOld), another_accepted);
+fn ignoring_the_age_of_an_epoch_causes_two_owners() {
+    let detected = count_double_owners(60, Some(Mutant::EpochsAreOld), other_voter_accepts_new_voters);
     assert!(detected > 0, "no run had two owners");
 }

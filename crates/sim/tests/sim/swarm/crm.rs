@@ -1,24 +1,27 @@
 //! Random crm configurations under faults and live edits.
 
-use crate::seed_search::in_parallel;
+use crate::seed_search::search_seeds_in_parallel;
 use crate::seeds::seeds;
 use crate::swarm::known_failures::is_known_crm_failure;
-use crate::swarm::runs::nodes;
+use crate::swarm::runs::requested_node_count;
 use hearth_sim::Mutant;
-use hearth_sim::crm::{KNOWN_GAPS, Outcome, Plan, ViolationKind, draw, play, report, shrink};
+use hearth_sim::crm::{
+    CrmPlan, KNOWN_GAPS, PlanOutcome, ViolationKind, draw_plan, format_failure_report, play_plan, shrink_plan,
+};
 use std::collections::BTreeMap;
 use std::ops::Range;
 
 /// The seeds of an ordinary run.
-const SEEDS: Range<u64> = 0..60;
+const DEFAULT_SEEDS: Range<u64> = 0..60;
 
-/// The seeds in which each known gap and each mutant must be seen.
-const SAMPLE: Range<u64> = 0..200;
+/// The range of seeds in which every known checker exception (`KNOWN_GAPS`) must occur, and every mutant must be
+/// detected.
+const DETECTION_SEEDS: Range<u64> = 0..200;
 
 /// Writes the report and the daemons' events to a file, and returns its path.
-fn save(plan: &Plan, outcome: &Outcome) -> String {
+fn save_failure_report(plan: &CrmPlan, outcome: &PlanOutcome) -> String {
     let path = format!("{}/crm-seed-{}.txt", env!("CARGO_TARGET_TMPDIR"), plan.seed);
-    let text = format!("{}\nThe daemons' events:\n\n{}", report(plan, outcome), outcome.daemon_log);
+    let text = format!("{}\nThe daemons' events:\n\n{}", format_failure_report(plan, outcome), outcome.daemon_log);
     std::fs::write(&path, text).expect("the target directory is writable");
     path
 }
@@ -27,39 +30,43 @@ fn save(plan: &Plan, outcome: &Outcome) -> String {
 #[test]
 fn whatever_fails_or_is_edited_the_daemons_obey_the_crm_configuration() {
     let survey = std::env::var("HEARTH_SURVEY").is_ok();
-    let seeds = seeds(SEEDS);
+    let seeds = seeds(DEFAULT_SEEDS);
     println!("crm seeds {seeds:?}");
 
     let find_failure = |seed| {
-        let outcome = (!is_known_crm_failure(seed)).then(|| play(&draw(seed, nodes()), None));
+        let outcome = (!is_known_crm_failure(seed)).then(|| play_plan(&draw_plan(seed, requested_node_count()), None));
         outcome.filter(|outcome| outcome.failures().next().is_some())
     };
-    let failed: BTreeMap<u64, Outcome> = in_parallel(seeds, find_failure, if survey { usize::MAX } else { 1 });
+    let failed: BTreeMap<u64, PlanOutcome> =
+        search_seeds_in_parallel(seeds, find_failure, if survey { usize::MAX } else { 1 });
     let first_failures = || failed.iter().filter_map(|(seed, outcome)| Some((*seed, outcome.failures().next()?)));
 
     if survey {
         for (seed, violation) in first_failures() {
-            println!("{seed}: {violation} ({})", save(&draw(seed, nodes()), &failed[&seed]));
+            println!(
+                "{seed}: {violation} ({})",
+                save_failure_report(&draw_plan(seed, requested_node_count()), &failed[&seed])
+            );
         }
         assert!(failed.is_empty(), "{} seeds failed", failed.len());
     }
 
     if let Some((seed, violation)) = first_failures().next() {
-        let shrunk = shrink(&draw(seed, nodes()), violation.kind);
-        let outcome = play(&shrunk, None);
-        let size = nodes().map_or_else(String::new, |nodes| format!("HEARTH_NODES={nodes} "));
+        let shrunk = shrink_plan(&draw_plan(seed, requested_node_count()), violation.kind);
+        let outcome = play_plan(&shrunk, None);
+        let size = requested_node_count().map_or_else(String::new, |nodes| format!("HEARTH_NODES={nodes} "));
 
         panic!(
             "crm seed {seed}: {violation}\nTo repeat: {size}HEARTH_SEEDS={seed}..{} ./run swarm\n\n\
              The smallest failing run found:\n{}\nWith the daemons' events: {}",
             seed + 1,
-            report(&shrunk, &outcome),
-            save(&shrunk, &outcome)
+            format_failure_report(&shrunk, &outcome),
+            save_failure_report(&shrunk, &outcome)
         );
     }
 }
 
-/// Seeds that have shown a fault, each with its harm.
+/// The seeds that once exposed a bug, each with a description of that bug.
 const REGRESSIONS: [(u64, &str); 17] = [
     (56, "after a blackout, a node promotes its instance while the DC is withdrawing the role"),
     (78, "a primary is demoted when a node with a resource that is colocated with its clone enters maintenance"),
@@ -82,20 +89,20 @@ const REGRESSIONS: [(u64, &str); 17] = [
 
 #[test]
 fn no_fixed_seed_fails_again() {
-    let fails = |seed| play(&draw(seed, None), None).failures().next().is_some();
+    let fails = |seed| play_plan(&draw_plan(seed, None), None).failures().next().is_some();
     let failing_seeds: Vec<_> = REGRESSIONS.iter().filter(|(seed, _)| fails(*seed)).collect();
     assert!(failing_seeds.is_empty(), "{failing_seeds:#?}");
 }
 
-/// Seeds outside the sample that show a gap which is too rare for it.
-const RARE_GAPS: [u64; 3] = [245, 293, 372];
+/// Additional seeds for the entries of `KNOWN_GAPS` that are too rare to occur in the regular range of seeds.
+const RARE_GAP_SEEDS: [u64; 3] = [245, 293, 372];
 
-/// Harm: a gap that was closed stays on the list, and hides the same fault when it returns.
+/// Harm: a bug that has been fixed stays in `KNOWN_GAPS`, so the checker would not report the bug if it returned.
 #[test]
 fn every_known_gap_still_occurs() {
     let mut unseen: Vec<_> = KNOWN_GAPS.iter().collect();
-    for seed in RARE_GAPS.into_iter().chain(SAMPLE) {
-        let violations = play(&draw(seed, None), None).violations;
+    for seed in RARE_GAP_SEEDS.into_iter().chain(DETECTION_SEEDS) {
+        let violations = play_plan(&draw_plan(seed, None), None).violations;
         unseen.retain(|gap| violations.iter().all(|violation| violation.known_gap() != Some(gap)));
         if unseen.is_empty() {
             return;
@@ -104,7 +111,7 @@ fn every_known_gap_still_occurs() {
     panic!("remove these from KNOWN_GAPS in crates/sim/src/crm/gaps.rs: {unseen:#?}");
 }
 
-/// Each defect, and the violations that it must cause outside the known gaps.
+/// Each mutant, with the kinds of violation that it must cause. Violations that `KNOWN_GAPS` excuses do not count.
 const MUTANTS: [(Mutant, &[ViolationKind]); 13] = [
     (Mutant::StopLies, &[ViolationKind::RunsTwice]),
     (Mutant::PromotesTooMany, &[ViolationKind::TooManyPromoted]),
@@ -134,13 +141,13 @@ fn the_crm_checker_catches_every_mutant() {
     let mut missed = Vec::new();
     for (mutant, kinds) in MUTANTS {
         let mut unseen = kinds.to_vec();
-        for seed in SAMPLE {
-            let plan = draw(seed, None);
-            let outcome = play(&plan, Some(mutant));
+        for seed in DETECTION_SEEDS {
+            let plan = draw_plan(seed, None);
+            let outcome = play_plan(&plan, Some(mutant));
             let is_seen =
-                |outcome: &Outcome, kind: ViolationKind| outcome.failures().any(|violation| violation.kind == kind);
+                |outcome: &PlanOutcome, kind: ViolationKind| outcome.failures().any(|violation| violation.kind == kind);
             // A violation that also occurs without the mutant proves nothing.
-            unseen.retain(|kind| !is_seen(&outcome, *kind) || is_seen(&play(&plan, None), *kind));
+            unseen.retain(|kind| !is_seen(&outcome, *kind) || is_seen(&play_plan(&plan, None), *kind));
             if unseen.is_empty() {
                 println!("{mutant:?} is caught by seed {seed}");
                 break;

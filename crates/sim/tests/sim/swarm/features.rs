@@ -1,16 +1,18 @@
-//! Each optional feature has a deliberate bug, which both generators must catch.
+//! Each optional feature has a mutant with a deliberate bug. Both the random fault runs and the random crm
+//! configurations must detect it.
 
-use crate::seed_search::in_parallel;
-use hearth_sim::swarm::{draw_sparse, evaluate};
+use crate::seed_search::search_seeds_in_parallel;
+use hearth_sim::swarm::{draw_sparse, play_catching_panics};
 use hearth_sim::{Mutant, crm};
 
 /// The number of seeds in which a bug must be caught.
 const MAX_SEEDS: u64 = 400;
 
-/// A bug, a part of the violation that it must cause, and the first seed to try. Earlier seeds show nothing.
-type Case = (Mutant, &'static str, u64);
+/// A mutant, a substring of the violation that it must cause, and the first seed to try. Earlier seeds do not detect
+/// the mutant.
+type MutantCase = (Mutant, &'static str, u64);
 
-const FAULT_CASES: [Case; 16] = [
+const FAULT_CASES: [MutantCase; 16] = [
     (Mutant::IgnoresNeeds, "obligations: needs:", 2),
     (Mutant::IgnoresPrefers, "obligations: prefers:", 53),
     (Mutant::SkipsBackupHooks, "obligations: hooks:", 2),
@@ -29,7 +31,7 @@ const FAULT_CASES: [Case; 16] = [
     (Mutant::TicksTooLong, "invariant:", 0),
 ];
 
-const CRM_CASES: [Case; 15] = [
+const CRM_CASES: [MutantCase; 15] = [
     (Mutant::IgnoresNeeds, "obligations: needs:", 2),
     (Mutant::IgnoresPrefers, "obligations: prefers:", 53),
     (Mutant::SkipsBackupHooks, "obligations: hooks:", 2),
@@ -48,14 +50,14 @@ const CRM_CASES: [Case; 15] = [
 ];
 
 /// Requires, for each case, a seed that has the violation with the bug and has none without it.
-fn require_caught(cases: &[Case], violations: impl Fn(u64, Option<Mutant>) -> Vec<String> + Sync) {
+fn assert_mutants_detected(cases: &[MutantCase], violations: impl Fn(u64, Option<Mutant>) -> Vec<String> + Sync) {
     let mut missed = Vec::new();
     for &(mutant, expected, first) in cases {
         let catches = |seed| {
             let found = violations(seed, Some(mutant)).into_iter().find(|text| text.contains(expected));
             found.filter(|_| violations(seed, None).is_empty())
         };
-        match in_parallel(first..first + MAX_SEEDS, catches, 1).pop_first() {
+        match search_seeds_in_parallel(first..first + MAX_SEEDS, catches, 1).pop_first() {
             Some((seed, text)) => println!("{mutant:?} is caught by seed {seed}: {text}"),
             None => missed.push(mutant),
         }
@@ -66,15 +68,15 @@ fn require_caught(cases: &[Case], violations: impl Fn(u64, Option<Mutant>) -> Ve
 
 #[test]
 fn random_faults_catch_a_bug_in_every_feature() {
-    require_caught(&FAULT_CASES, |seed, mutant| {
-        let violations = evaluate(&draw_sparse(seed, None), mutant).violations;
+    assert_mutants_detected(&FAULT_CASES, |seed, mutant| {
+        let violations = play_catching_panics(&draw_sparse(seed, None), mutant).violations;
         violations.iter().map(|violation| format!("{}: {}", violation.checker, violation.text)).collect()
     });
 }
 
 #[test]
 fn random_crm_configurations_catch_a_bug_in_every_feature() {
-    require_caught(&CRM_CASES, |seed, mutant| {
-        crm::play(&crm::draw(seed, None), mutant).failures().map(ToString::to_string).collect()
+    assert_mutants_detected(&CRM_CASES, |seed, mutant| {
+        crm::play_plan(&crm::draw_plan(seed, None), mutant).failures().map(ToString::to_string).collect()
     });
 }

@@ -1,21 +1,21 @@
 //! The forecast of the status, compared with what really happens when each node loses power.
 
-use crate::seed_search::in_parallel;
+use crate::seed_search::search_seeds_in_parallel;
 use crate::seeds::seeds;
-use crate::swarm::runs::nodes;
+use crate::swarm::runs::requested_node_count;
 use hearth_control::{GroupView, LossView, Status};
 use hearth_sim::layout::ms;
-use hearth_sim::swarm::{draw, draw_sparse};
-use hearth_sim::{Act, FeatureAct, Rng, World, crm, timeline};
+use hearth_sim::swarm::{draw_run, draw_sparse};
+use hearth_sim::{Act, FeatureAct, Rng, Simulator, crm, timeline};
 use hearth_types::{Instance, Timestamp};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 /// The time that a cluster needs to settle, or to fail over.
-const SETTLED_WITHIN: Duration = ms(12_000);
+const SETTLE_TIME: Duration = ms(12_000);
 
-/// Returns true for an act whose lasting effect the nodes can observe. A power switch that will fail at its next use, an agent
-/// that will fail at its next start, and random packet loss are beyond any forecast.
+/// Returns true if the nodes can observe the lasting effect of an action. No forecast can predict random packet loss,
+/// or a power switch or agent that will fail at its next use.
 fn is_observable(act: &Act) -> bool {
     use FeatureAct::{Check, Move, NodeStandby};
     matches!(
@@ -38,10 +38,14 @@ fn is_observable(act: &Act) -> bool {
 }
 
 /// Returns a cluster of haresources after some of the faults and commands that a seed draws.
-fn with_haresources(seed: u64) -> World {
-    let mut run = if seed.is_multiple_of(2) { draw(seed, nodes()) } else { draw_sparse(seed, nodes()) };
+fn random_haresources_cluster(seed: u64) -> Simulator {
+    let mut run = if seed.is_multiple_of(2) {
+        draw_run(seed, requested_node_count())
+    } else {
+        draw_sparse(seed, requested_node_count())
+    };
     (run.layout.changing_node, run.layout.adds_node) = (None, false);
-    let mut world = World::new(run.layout, seed, None);
+    let mut world = Simulator::new(run.layout, seed, None);
     world.power_on_all();
     world.run(ms(4000));
 
@@ -54,11 +58,11 @@ fn with_haresources(seed: u64) -> World {
 }
 
 /// Returns a cluster of a drawn resources.crm, in which one node may be off or in standby.
-fn with_crm(seed: u64) -> World {
-    let design = crm::draw(seed, nodes()).design;
+fn random_crm_cluster(seed: u64) -> Simulator {
+    let design = crm::draw_plan(seed, requested_node_count()).design;
     let mut world = crm::new_world(&design.text(), design.nodes, seed, true, None);
     world.power_on_all();
-    world.run(SETTLED_WITHIN);
+    world.run(SETTLE_TIME);
 
     let node = seed as usize / 4 % design.nodes;
     match seed % 4 {
@@ -69,12 +73,12 @@ fn with_crm(seed: u64) -> World {
     world
 }
 
-fn statuses(world: &World) -> impl Iterator<Item = Status> {
+fn statuses(world: &Simulator) -> impl Iterator<Item = Status> {
     world.site.nodes().filter(|node| world.site.hosts[*node].is_responsive()).filter_map(|node| world.site.status(node))
 }
 
 /// Returns the node on which at least as many members of a group are running as in `before`.
-fn owner(world: &World, before: &Status, group: &GroupView) -> Option<String> {
+fn find_group_owner(world: &Simulator, before: &Status, group: &GroupView) -> Option<String> {
     let running = |status: &Status| {
         status.resources.iter().filter(|resource| resource.group == group.id && resource.state == "started").count()
     };
@@ -85,7 +89,7 @@ fn owner(world: &World, before: &Status, group: &GroupView) -> Option<String> {
 }
 
 /// Returns true if a group is part of a clone, and another part in the same role is running.
-fn is_covered_by_other_instance(world: &World, group: &GroupView) -> bool {
+fn is_covered_by_other_instance(world: &Simulator, group: &GroupView) -> bool {
     let is_other = |view: &GroupView| view.state == "started" && name_and_role(&view.id) == name_and_role(&group.id);
     name_and_role(&group.id).0 != group.id && statuses(world).any(|status| status.groups.iter().any(is_other))
 }
@@ -99,16 +103,16 @@ fn has_unscored_instance(status: &Status) -> bool {
         .any(|view| view.state != "started" && matches!(name_and_role(&view.id), (name, false) if is_promotable(name)))
 }
 
-/// Returns true if neither node is preferred for a group. The number of their groups then decides, and that depends on which group
-/// became free first.
+/// Returns true if a group prefers neither of the two nodes. The node with fewer groups then gets it, so the result
+/// depends on the order in which the groups were released.
 fn is_tie(group: &GroupView, nodes: [&Option<String>; 2]) -> bool {
     !group.preferred.is_empty()
         && nodes.iter().all(|node| node.as_ref().is_some_and(|node| !group.preferred.contains(node)))
 }
 
 /// Powers off each node in turn. Returns the first difference from the forecast, and counts the kinds of forecast that came true.
-fn compare(mut world: World, counts: &[AtomicUsize; 2]) -> Option<String> {
-    world.run(SETTLED_WITHIN);
+fn find_forecast_mismatch(mut world: Simulator, counts: &[AtomicUsize; 2]) -> Option<String> {
+    world.run(SETTLE_TIME);
     let views: Vec<Status> = statuses(&world).filter(|status| status.quorum && status.dc.is_some()).collect();
     let status = views.first()?;
 
@@ -119,7 +123,7 @@ fn compare(mut world: World, counts: &[AtomicUsize; 2]) -> Option<String> {
         return None;
     }
 
-    let failure_report = |world: &World, text: String| {
+    let failure_report = |world: &Simulator, text: String| {
         Some(format!(
             "{text}\n{}{}",
             timeline::format_events(&world.site, Timestamp::ZERO, false),
@@ -139,11 +143,11 @@ fn compare(mut world: World, counts: &[AtomicUsize; 2]) -> Option<String> {
         let mut after = world.fork()?;
         after.act(&Act::PowerOff(after.site.layout.node(lost)?));
         // A watchdog proves a node off only after twice its timeout, and a margin.
-        after.run(SETTLED_WITHIN + after.site.layout.reset_after().unwrap_or_default() * 3);
+        after.run(SETTLE_TIME + after.site.layout.watchdog_reset_delay().unwrap_or_default() * 3);
 
         for group in status.groups.iter().filter(|group| group.state == "started") {
             let loss = group.losses.iter().find(|loss| loss.node == *lost);
-            let actual = owner(&after, status, group);
+            let actual = find_group_owner(&after, status, group);
             // The manual names the two cases in which the node can differ. Even then, a promised failover must happen.
             let has_roles = status.groups.iter().any(|view| name_and_role(&view.id).1);
             let runs_on = |node: &Option<String>| {
@@ -172,10 +176,13 @@ fn compare(mut world: World, counts: &[AtomicUsize; 2]) -> Option<String> {
     None
 }
 
-fn require_true_forecasts(default_count: u64, build: fn(u64) -> World) {
+fn assert_forecasts_come_true(default_count: u64, build: fn(u64) -> Simulator) {
     let (survey, counts) = (std::env::var("HEARTH_SURVEY").is_ok(), Default::default());
-    let failed =
-        in_parallel(seeds(0..default_count), |seed| compare(build(seed), &counts), if survey { usize::MAX } else { 1 });
+    let failed = search_seeds_in_parallel(
+        seeds(0..default_count),
+        |seed| find_forecast_mismatch(build(seed), &counts),
+        if survey { usize::MAX } else { 1 },
+    );
 
     for (seed, text) in &failed {
         println!("{seed}: {}", if survey { text.lines().next().unwrap_or_default() } else { text });
@@ -190,12 +197,12 @@ fn require_true_forecasts(default_count: u64, build: fn(u64) -> World) {
 /// Harm: the status is healthy, a node dies, and nothing takes over.
 #[test]
 fn the_forecast_for_haresources_comes_true() {
-    require_true_forecasts(60, with_haresources);
+    assert_forecasts_come_true(60, random_haresources_cluster);
 }
 
 #[test]
 fn the_forecast_for_crm_comes_true() {
-    require_true_forecasts(30, with_crm);
+    assert_forecasts_come_true(30, random_crm_cluster);
 }
 
 /// Harm: only the standby knows that it cannot fence the owner.
@@ -204,12 +211,12 @@ fn a_failing_fence_device_degrades_the_status_of_every_node() {
     let mut world = crm::new_world("primitive web Dummy\nlocation home web 10: b", 2, 1, true, None);
     world.act(&Act::Switch(1, hearth_sim::act::SwitchMode::Fails));
     world.power_on_all();
-    world.run(SETTLED_WITHIN);
+    world.run(SETTLE_TIME);
 
     assert_eq!(statuses(&world).count(), 2);
     for status in statuses(&world) {
         assert_eq!(status.health, "degraded", "{}", status.summary);
-        assert!(status.groups[0].risk().is_some_and(|loss| loss.node == "b" && !loss.is_configured));
+        assert!(status.groups[0].unsurvivable_loss().is_some_and(|loss| loss.node == "b" && !loss.is_configured));
     }
     crate::stories::readiness::assert_published(&world, 0, "cannot-fence");
 }
@@ -217,8 +224,8 @@ fn a_failing_fence_device_degrades_the_status_of_every_node() {
 /// In this seed, the standby has lost both cables, and its heartbeats arrive only over the disk. It would not take
 /// over.
 #[test]
-fn a_standby_without_any_link_is_no_standby() {
-    assert_eq!(compare(with_haresources(1046), &Default::default()), None);
+fn a_node_without_any_link_does_not_count_as_a_standby() {
+    assert_eq!(find_forecast_mismatch(random_haresources_cluster(1046), &Default::default()), None);
 }
 
 /// Returns the configured name in the id of a group, and whether the group is a promoted role.

@@ -4,7 +4,7 @@
 
 use crate::swarm::regressions::with_script;
 use hearth_sim::crm;
-use hearth_sim::swarm::{draw, evaluate};
+use hearth_sim::swarm::{draw_run, play_catching_panics};
 
 /// Seeds of `crm::draw`, each with the fault that it shows.
 const CRM_FAILURES: [(u64, &str); 6] = [
@@ -23,13 +23,14 @@ pub fn is_known_crm_failure(seed: u64) -> bool {
 
 #[test]
 fn every_listed_seed_still_fails() {
-    let passes = |seed| crm::play(&crm::draw(seed, None), None).failures().next().is_none();
+    let passes = |seed| crm::play_plan(&crm::draw_plan(seed, None), None).failures().next().is_none();
     let passing: Vec<_> = CRM_FAILURES.iter().filter(|(seed, _)| passes(*seed)).collect();
     assert!(passing.is_empty(), "remove these from CRM_FAILURES: {passing:#?}");
 }
 
-/// An adopting daemon is killed before the cluster state has a configuration. The next one knows only the members that the
-/// first had found, and stops them before it learns of a later member.
+/// Reproduces an open bug. An adopting daemon is killed before the cluster state has a configuration. The next daemon
+/// knows only the group members that the first one had found, and stops them before it learns that a later member is
+/// running.
 #[test]
 fn found_resources_are_still_stopped_out_of_order() {
     let script = "adopt b
@@ -41,6 +42,6 @@ fn found_resources_are_still_stopped_out_of_order() {
          kill b
          start b
          run 1578496us";
-    let violations = evaluate(&with_script(draw(1361, None), script), None).violations;
+    let violations = play_catching_panics(&with_script(draw_run(1361, None), script), None).violations;
     assert!(violations.iter().any(|violation| violation.checker == "order"), "{violations:?}");
 }

@@ -1,13 +1,14 @@
 //! Tests of the checkers: each must detect a mutant that breaks its rule, within a given number of seeds.
 
-use crate::seed_search::{find_failing_seeds, in_parallel};
+use crate::seed_search::{find_failing_seeds, search_seeds_in_parallel};
 use hearth_sim::Mutant;
 use hearth_sim::swarm::{draw_sparse, draw_without_features};
 
-/// The mutants that only affect a majority of three or more nodes: a voter forgets, or a proof by time is wrong.
+/// The mutants that need three or more nodes, because they make a voter forget its state or break the timed proof that
+/// a lease has expired.
 const THREE_NODE_MUTANTS: [Mutant; 3] = [Mutant::IgnoresWriteCounters, Mutant::WatchdogIsLate, Mutant::ForgetsLastPet];
 
-/// The mutants that show soonest in a pair, where only the two clocks keep the owners apart.
+/// The mutants that are detected soonest in a pair, where only the timing of the two nodes prevents two owners.
 const PAIR_MUTANTS: [Mutant; 3] = [Mutant::ClockStops, Mutant::ClockDrifts, Mutant::FencesWithoutToken];
 
 /// The number of seeds in which a mutant must be detected.
@@ -16,8 +17,8 @@ const MAX_SEEDS: u64 = 300;
 /// The number of seeds that are run before the results are inspected.
 const BATCH_SIZE: u64 = 8;
 
-/// Each mutant, the checker that must detect it, and the first seed to try. Earlier seeds show nothing.
-const CASES: [(Mutant, &str, u64); 35] = [
+/// Each mutant, the checker that must detect it, and the first seed to try. Earlier seeds do not detect the mutant.
+const MUTANT_CASES: [(Mutant, &str, u64); 35] = [
     (Mutant::GateFailsOpen, "one owner", 64),
     (Mutant::StopLies, "one owner", 0),
     (Mutant::ProbesReportStopped, "one owner", 0),
@@ -58,7 +59,7 @@ const CASES: [(Mutant, &str, u64); 35] = [
 #[test]
 fn the_checkers_detect_every_mutant() {
     let mut missed = Vec::new();
-    for (mutant, checker, first_seed) in CASES {
+    for (mutant, checker, first_seed) in MUTANT_CASES {
         let mut detected_at = None;
         let mut reporting_checkers = std::collections::BTreeSet::new();
         let pair_size = PAIR_MUTANTS.contains(&mutant).then_some(2);
@@ -98,11 +99,11 @@ fn the_recovery_checkers_detect_their_mutants() {
         (Mutant::SwitchesActLate, "one survives"),
     ] {
         let detects = |seed| {
-            let verdict = hearth_sim::swarm::evaluate(&draw_sparse(seed, None), Some(mutant));
+            let verdict = hearth_sim::swarm::play_catching_panics(&draw_sparse(seed, None), Some(mutant));
             verdict.violations.iter().any(|violation| violation.checker == checker).then_some(())
         };
         assert!(
-            !in_parallel(0..MAX_SEEDS, detects, 1).is_empty(),
+            !search_seeds_in_parallel(0..MAX_SEEDS, detects, 1).is_empty(),
             "{mutant:?} is not detected by `{checker}` in {MAX_SEEDS} seeds"
         );
     }

@@ -4,18 +4,18 @@ use crate::seed_search::find_failing_seeds;
 use crate::seeds::seeds;
 use hearth_controller::Output;
 use hearth_recording::Replay;
-use hearth_sim::swarm::{Run, draw, draw_sparse, recordings, run};
+use hearth_sim::swarm::{Run, draw_run, draw_sparse, record_run, run};
 use hearth_sim::{report, shrink};
 use std::ops::Range;
 use std::path::Path;
 
 /// The number of seeds in an ordinary test run.
-const SEEDS: u64 = 600;
+const DEFAULT_SEED_COUNT: u64 = 600;
 /// The number of seeds for runs with few faults.
-const SPARSE_SEEDS: u64 = 200;
+const SPARSE_SEED_COUNT: u64 = 200;
 
 /// Returns the cluster size to which `HEARTH_NODES` restricts the runs, if it is set.
-pub fn nodes() -> Option<usize> {
+pub fn requested_node_count() -> Option<usize> {
     let text = std::env::var("HEARTH_NODES").ok()?;
     Some(text.parse().expect("HEARTH_NODES is a number"))
 }
@@ -31,18 +31,19 @@ fn git_commit() -> String {
 /// first.
 #[test]
 fn whatever_fails_there_are_never_two_owners_and_every_resource_recovers() {
-    require_clean(seeds(0..SEEDS), draw);
+    assert_seeds_pass(seeds(0..DEFAULT_SEED_COUNT), draw_run);
 }
 
 #[test]
 fn whatever_fails_alone_the_cluster_recovers_without_an_operator_and_restarts_nothing_needlessly() {
-    require_clean(seeds(0..SPARSE_SEEDS), draw_sparse);
+    assert_seeds_pass(seeds(0..SPARSE_SEED_COUNT), draw_sparse);
 }
 
-fn require_clean(seeds: Range<u64>, draw: fn(u64, Option<usize>) -> Run) {
+fn assert_seeds_pass(seeds: Range<u64>, draw: fn(u64, Option<usize>) -> Run) {
     let survey = std::env::var("HEARTH_SURVEY").is_ok();
     println!("seeds {seeds:?}");
-    let failed = find_failing_seeds(seeds, |seed| draw(seed, nodes()), None, if survey { usize::MAX } else { 1 });
+    let failed =
+        find_failing_seeds(seeds, |seed| draw(seed, requested_node_count()), None, if survey { usize::MAX } else { 1 });
 
     if survey {
         for (seed, verdict) in &failed {
@@ -51,9 +52,12 @@ fn require_clean(seeds: Range<u64>, draw: fn(u64, Option<usize>) -> Run) {
     }
 
     if let Some((seed, verdict)) = failed.first_key_value() {
-        let shrunk = shrink::shrink(&draw(*seed, nodes()), verdict);
+        let shrunk = shrink::shrink(&draw(*seed, requested_node_count()), verdict);
         let directory = save_recordings(*seed, &shrunk);
-        panic!("{}", report::format_failure(*seed, nodes(), &git_commit(), verdict, &shrunk, &directory));
+        panic!(
+            "{}",
+            report::format_failure(*seed, requested_node_count(), &git_commit(), verdict, &shrunk, &directory)
+        );
     }
 }
 
@@ -62,7 +66,7 @@ fn save_recordings(seed: u64, shrunk: &Run) -> String {
     let target = Path::new(env!("CARGO_TARGET_TMPDIR"));
     let directory = target.join(format!("seed-{seed}"));
     std::fs::create_dir_all(&directory).expect("the target directory is writable");
-    for recording in recordings(shrunk) {
+    for recording in record_run(shrunk) {
         std::fs::write(directory.join(format!("{}.rec", recording.name)), recording.bytes)
             .expect("the recording can be written");
     }
@@ -73,7 +77,7 @@ fn save_recordings(seed: u64, shrunk: &Run) -> String {
 fn a_simulated_daemons_recording_replays_identically() {
     // These seeds have two and three nodes, restarts during writes, and packets that must be ignored.
     for seed in [3, 4, 9, 14] {
-        let recordings = recordings(&draw(seed, None));
+        let recordings = record_run(&draw_run(seed, None));
         assert!(recordings.len() > 1, "seed {seed}: {} daemons were started", recordings.len());
         for recording in recordings {
             let mut replay = Replay::new(&recording.bytes).expect("the recording is readable");
@@ -82,7 +86,7 @@ fn a_simulated_daemons_recording_replays_identically() {
                 assert!(
                     step.matches_recording,
                     "seed {seed}, {}: different outputs at input {}",
-                    recording.name, step.number
+                    recording.name, step.input_number
                 );
                 events += step.outputs.iter().filter(|output| matches!(output, Output::Event(_))).count();
             }
@@ -97,8 +101,8 @@ fn a_simulated_daemons_recording_replays_identically() {
 fn the_same_seed_gives_the_same_trace() {
     // Protocol section 8, item 9: the trace covers every output, in order, with its time.
     for seed in [1, 5, 10, 12, 25] {
-        let first = run(&draw(seed, None), None, true);
-        let second = run(&draw(seed, None), None, true);
+        let first = run(&draw_run(seed, None), None, true);
+        let second = run(&draw_run(seed, None), None, true);
         assert!(first.trace.is_some_and(|trace| trace.outputs != trace.state), "seed {seed}");
         assert_eq!(first.trace, second.trace, "seed {seed}");
     }
@@ -107,7 +111,7 @@ fn the_same_seed_gives_the_same_trace() {
 #[test]
 fn drawn_actions_round_trip_through_text() {
     for seed in 0..200 {
-        let drawn = draw(seed, None);
+        let drawn = draw_run(seed, None);
         for step in &drawn.steps {
             let text = step.act.text(&drawn.layout);
             assert_eq!(hearth_sim::act::parse(&drawn.layout, &text), Ok(step.act.clone()), "seed {seed}: {text}");

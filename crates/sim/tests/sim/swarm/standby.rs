@@ -3,11 +3,11 @@
 use hearth_sim::agent::AgentFault;
 use hearth_sim::disk::DiskMode;
 use hearth_sim::layout::{address, group, ms, script};
-use hearth_sim::{Act, Layout, Rng, World, timeline};
+use hearth_sim::{Act, Layout, Rng, Simulator, timeline};
 use hearth_types::Timestamp;
 use std::time::Duration;
 
-const SEEDS: u64 = 60;
+const SEED_COUNT: u64 = 60;
 
 fn layout(tiebreaker: bool) -> Layout {
     let mut layout = Layout::new(2);
@@ -22,8 +22,8 @@ fn layout(tiebreaker: bool) -> Layout {
 
 #[test]
 fn no_fault_of_the_standby_affects_the_owner() {
-    for seed in 0..SEEDS {
-        let mut world = World::new(layout(seed % 3 == 1), seed, None);
+    for seed in 0..SEED_COUNT {
+        let mut world = Simulator::new(layout(seed % 3 == 1), seed, None);
         world.act(&Act::Start(0));
         world.act(&Act::Start(1));
         world.run(ms(2500));
@@ -31,7 +31,7 @@ fn no_fault_of_the_standby_affects_the_owner() {
         // Move all groups to A, so that B is only a standby.
         world.act(&Act::Takeover(0));
         world.run(ms(1500));
-        let stops = world.site.hosts[0].stops;
+        let stops = world.site.hosts[0].stop_count;
         world.measure_gaps("10.0.0.50");
 
         let mut rng = Rng::new(seed, "standby");
@@ -44,7 +44,7 @@ fn no_fault_of_the_standby_affects_the_owner() {
 
         let report = || timeline::format_events(&world.site, Timestamp::ZERO, false);
         assert_eq!(world.longest_gap(), Duration::ZERO, "seed {seed}: a gap\n{}", report());
-        assert_eq!(world.site.hosts[0].stops, stops, "seed {seed}: the owner stopped a resource\n{}", report());
+        assert_eq!(world.site.hosts[0].stop_count, stops, "seed {seed}: the owner stopped a resource\n{}", report());
         assert!(world.violations.is_empty(), "seed {seed}: {:?}\n{}", world.violations, report());
     }
 }

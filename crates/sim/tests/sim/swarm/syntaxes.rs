@@ -1,12 +1,12 @@
 //! A group of haresources and its translation to crm syntax must have the same owner after the same events.
 
-use crate::seed_search::in_parallel;
+use crate::seed_search::search_seeds_in_parallel;
 use crate::seeds::seeds;
 use hearth_sim::layout::{Layout, LinkKind, ms};
-use hearth_sim::{Act, FeatureAct, Mutant, Rng, World};
+use hearth_sim::{Act, FeatureAct, Mutant, Rng, Simulator};
 
-const CHECKS: [&str; 3] = ["needs::process:web", "prefers::process:cache", "prefers::carrier:eth7"];
-const EVENTS: usize = 8;
+const NODE_CHECKS: [&str; 3] = ["needs::process:web", "prefers::process:cache", "prefers::carrier:eth7"];
+const EVENT_COUNT: usize = 8;
 
 fn layout(nodes: usize) -> Layout {
     let mut layout = Layout::new(nodes);
@@ -17,12 +17,13 @@ fn layout(nodes: usize) -> Layout {
     layout
 }
 
-/// Returns the same cluster in both syntaxes. The line names every node, because the two break ties differently on purpose.
-fn twins(rng: &mut Rng, seed: u64, mutant: Option<Mutant>) -> [World; 2] {
+/// Returns the same cluster in both syntaxes. The haresources line lists every node, because the two syntaxes
+/// deliberately break ties between nodes differently.
+fn clusters_in_both_syntaxes(rng: &mut Rng, seed: u64, mutant: Option<Mutant>) -> [Simulator; 2] {
     let mut original = layout(*rng.pick(&[2, 3]));
     let nodes = *rng.pick(&["a,b,c", "b,c,a", "c,b,a"]);
     let nodes: Vec<&str> = nodes.split(',').filter(|name| original.node(name).is_some()).collect();
-    let checks: Vec<&str> = CHECKS.into_iter().filter(|_| *rng.pick(&[true, false])).collect();
+    let checks: Vec<&str> = NODE_CHECKS.into_iter().filter(|_| *rng.pick(&[true, false])).collect();
     original.auto_failback = *rng.pick(&[true, false]);
     let mut translated = original.clone();
 
@@ -32,10 +33,10 @@ fn twins(rng: &mut Rng, seed: u64, mutant: Option<Mutant>) -> [World; 2] {
     config.resources.auto_failback = original.config(0, 0).resources.auto_failback;
     translated.haresources = Some(String::new());
     translated.add_crm(&hearth_config::to_crm(&config));
-    [World::new(original, seed, None), World::new(translated, seed, mutant)]
+    [Simulator::new(original, seed, None), Simulator::new(translated, seed, mutant)]
 }
 
-fn draw_event(rng: &mut Rng, world: &World) -> Act {
+fn draw_event(rng: &mut Rng, world: &Simulator) -> Act {
     let all = world.site.final_nodes();
     let up: Vec<usize> = all.iter().copied().filter(|node| world.site.hosts[*node].is_responsive()).collect();
     let (node, operator, on) = (*rng.pick(&all), *rng.pick(&up), *rng.pick(&[true, false]));
@@ -46,7 +47,7 @@ fn draw_event(rng: &mut Rng, world: &World) -> Act {
         Act::Start(all.iter().sum::<usize>() - up.iter().sum::<usize>())
     };
 
-    let check = (*rng.pick(&CHECKS)).to_owned();
+    let check = (*rng.pick(&NODE_CHECKS)).to_owned();
     let events = [
         power,
         Act::Ping(node, on),
@@ -62,11 +63,11 @@ fn draw_event(rng: &mut Rng, world: &World) -> Act {
 /// Returns the events up to the first one after which the owners differ.
 fn first_difference(seed: u64, mutant: Option<Mutant>) -> Option<String> {
     let mut rng = Rng::new(seed, "twins");
-    let mut worlds = twins(&mut rng, seed, mutant);
+    let mut worlds = clusters_in_both_syntaxes(&mut rng, seed, mutant);
     let mut history = worlds[1].site.layout.crm[0].text.clone();
-    worlds.iter_mut().for_each(World::power_on_all);
+    worlds.iter_mut().for_each(Simulator::power_on_all);
 
-    for _ in 0..=EVENTS {
+    for _ in 0..=EVENT_COUNT {
         let owners = worlds.each_mut().map(|world| {
             world.run(ms(8000));
             world.site.running_on(&world.site.layout.variants[0][0].resources[0].id)
@@ -87,12 +88,12 @@ fn first_difference(seed: u64, mutant: Option<Mutant>) -> Option<String> {
 #[test]
 fn both_syntaxes_choose_the_same_owner() {
     let limit = if std::env::var("HEARTH_SURVEY").is_ok() { usize::MAX } else { 1 };
-    let failed = in_parallel(seeds(0..30), |seed| first_difference(seed, None), limit);
+    let failed = search_seeds_in_parallel(seeds(0..30), |seed| first_difference(seed, None), limit);
     failed.iter().for_each(|(seed, history)| println!("seed {seed}:\n{history}"));
     assert!(failed.is_empty(), "the owners differ for the seeds {:?}", failed.keys());
 }
 
 #[test]
-fn a_twin_that_ignores_its_checks_is_noticed() {
+fn a_crm_translation_that_ignores_its_node_checks_is_detected() {
     assert!((0..30).any(|seed| first_difference(seed, Some(Mutant::IgnoresNeeds)).is_some()));
 }

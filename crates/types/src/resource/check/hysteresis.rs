@@ -1,11 +1,11 @@
 //! The `rise` and `fall` counts of a node check.
 
-use super::Schedule;
+use super::CheckSchedule;
 
 /// The state of a check, which changes only after enough equal results in a row.
 #[derive(Clone, Debug)]
 pub struct Hysteresis {
-    schedule: Schedule,
+    schedule: CheckSchedule,
     passes: Option<bool>,
     /// The latest result, and how often it has occurred in a row.
     streak: (bool, u32),
@@ -13,12 +13,12 @@ pub struct Hysteresis {
 
 impl Hysteresis {
     /// Returns the state of a check that has not run yet.
-    pub fn new(schedule: Schedule) -> Hysteresis {
+    pub fn new(schedule: CheckSchedule) -> Hysteresis {
         Hysteresis { schedule, passes: None, streak: (true, 0) }
     }
 
     /// Records a result, and returns true if it changes the state. With `is_certain`, a single result is enough.
-    pub fn record(&mut self, passes: bool, is_certain: bool) -> bool {
+    pub fn record_result(&mut self, passes: bool, is_certain: bool) -> bool {
         self.streak = (passes, if self.streak.0 == passes { self.streak.1.saturating_add(1) } else { 1 });
         let needed = match (passes, self.passes) {
             (true, None) => 1,
@@ -40,10 +40,10 @@ mod tests {
     use alloc::string::String;
 
     /// Returns a character for each result: `P` or `F` where the state changes, and `.` otherwise.
-    fn changes(results: &str) -> String {
-        let schedule = Schedule { rise: 2, fall: 3, ..Schedule::default() };
+    fn state_changes(results: &str) -> String {
+        let schedule = CheckSchedule { rise: 2, fall: 3, ..CheckSchedule::default() };
         let mut state = Hysteresis::new(schedule);
-        let change = |result| match (state.record(result == '+', result == '!'), result) {
+        let change = |result| match (state.record_result(result == '+', result == '!'), result) {
             (false, _) => '.',
             (true, '+') => 'P',
             (true, _) => 'F',
@@ -52,10 +52,10 @@ mod tests {
     }
 
     #[test]
-    fn only_results_in_a_row_change_the_state() {
-        assert_eq!(changes("+--+---+-++"), "P.....F...P");
-        assert_eq!(changes("--+"), "..P", "a restarted daemon evicts nothing for one failure");
-        assert_eq!(changes("----+"), "..F..");
-        assert_eq!(changes("+!-++"), "PF..P", "an exit counts at once");
+    fn only_consecutive_results_change_the_check_state() {
+        assert_eq!(state_changes("+--+---+-++"), "P.....F...P");
+        assert_eq!(state_changes("--+"), "..P", "a restarted daemon evicts nothing for one failure");
+        assert_eq!(state_changes("----+"), "..F..");
+        assert_eq!(state_changes("+!-++"), "PF..P", "an exit counts at once");
     }
 }

@@ -1,10 +1,10 @@
-//! Translates the model's state for the product's `decide` and `Turns`.
+//! Translates the model's state into the inputs of the product's `decide_takeover` and `FenceTimeSlots`.
 
-use super::state::{Power, Saved, State};
-use super::world::{DEADTIME, LEASE, Protection, WATCHDOG, World};
+use super::state::{PairState, RunState, SavedState};
+use super::world::{DEADTIME_TICKS, LEASE_TICKS, PairModel, Protection, WATCHDOG_TICKS};
 use hearth_fencer::{
-    ClusterSize, DiskLock, HostProbe, LocalFault, OtherRules, PeerEvidence, Pings, Situation, TakeoverDecision,
-    TakeoverPolicy, TurnInputs, Turns, decide,
+    ClusterSize, DiskLock, FenceTimeSlots, HostProbe, LocalFault, PeerEvidence, PingResult, PolicyMismatch,
+    TakeoverDecision, TakeoverPolicy, TakeoverSituation, TimeSlotInputs, decide_takeover,
 };
 use hearth_types::Timestamp;
 use std::time::Duration;
@@ -12,77 +12,82 @@ use std::time::Duration;
 /// The current time. The state holds only ages, so any time that is later than all of them will do.
 const NOW: Timestamp = Timestamp(1_000_000_000_000);
 
-fn ticks(count: u8) -> Duration {
+fn ticks_to_duration(count: u8) -> Duration {
     Duration::from_secs(count.into())
 }
 
 /// Returns the end of a wait of `length` ticks that began `age` ticks ago.
-fn end_of(length: u8, age: u8) -> Timestamp {
-    NOW.before(ticks(age)) + ticks(length)
+fn end_of_wait(length: u8, age: u8) -> Timestamp {
+    NOW.saturating_sub(ticks_to_duration(age)) + ticks_to_duration(length)
 }
 
-/// Returns why `node` needs a decision, or `None` if it needs none.
-pub fn situation(state: &State, node: usize) -> Option<Situation> {
+/// Returns the situation in which `node` has to decide whether to continue without its peer, or `None` if there is
+/// nothing to decide.
+pub fn takeover_situation(state: &PairState, node: usize) -> Option<TakeoverSituation> {
     let local = &state.nodes[node];
     match local.saved {
-        _ if local.power != Power::Running => None,
-        Saved::Empty => Some(Situation::FirstStart),
-        Saved::Alone { is_cleared, .. } if local.daemon.is_confirmed => (!is_cleared).then_some(Situation::LostAgain),
-        Saved::Alone { has_heard_peer: false, .. } => Some(Situation::Reboot),
-        Saved::Alone { .. } | Saved::Paired(_) => Some(Situation::Survivor),
+        _ if local.power != RunState::Running => None,
+        SavedState::Empty => Some(TakeoverSituation::FirstStart),
+        SavedState::Alone { is_peer_cleared, .. } if local.daemon.is_confirmed => {
+            (!is_peer_cleared).then_some(TakeoverSituation::LostAgain)
+        }
+        SavedState::Alone { has_seen_peer: false, .. } => Some(TakeoverSituation::Reboot),
+        SavedState::Alone { .. } | SavedState::Paired(_) => Some(TakeoverSituation::Survivor),
     }
 }
 
-impl World {
-    /// Returns the product's decision for `node`, or `None` if it needs none.
-    pub(super) fn decision(&self, state: &State, node: usize) -> Option<TakeoverDecision> {
+impl PairModel {
+    /// Returns the product's takeover decision for `node`, or `None` if the node has nothing to decide.
+    pub(super) fn takeover_decision(&self, state: &PairState, node: usize) -> Option<TakeoverDecision> {
         let policy = TakeoverPolicy {
-            fencing: self.protection == Protection::Fencing,
+            has_fencing: self.protection == Protection::Fencing,
             tiebreaker_ping: self.protection == Protection::Ping,
-            tiebreaker_disk: self.has_lock(),
-            unfenced: self.protection != Protection::Manual,
+            tiebreaker_disk: self.uses_disk_lock(),
+            allows_unfenced: self.protection != Protection::Manual,
         };
-        Some(decide(policy, situation(state, node)?, &self.evidence(state, node), NOW))
+        Some(decide_takeover(policy, takeover_situation(state, node)?, &self.evidence(state, node), NOW))
     }
 
-    fn evidence(&self, state: &State, node: usize) -> PeerEvidence {
+    fn evidence(&self, state: &PairState, node: usize) -> PeerEvidence {
         let daemon = &state.nodes[node].daemon;
         let has_watchdog = self.protection == Protection::DiskLockAndWatchdog;
         PeerEvidence {
             local_fault: daemon.is_listening.then_some(LocalFault::Listening),
-            size: ClusterSize::Pair,
-            released: daemon.peer_has_released,
+            cluster_size: ClusterSize::Pair,
+            has_resigned: daemon.peer_has_released,
             // A heartbeat moves `lost_at`. Other signs of life can only delay a takeover, so safety must not need them.
             sign_of_life: None,
-            host: if daemon.host_answer > 0 {
-                HostProbe::Answering { until: end_of(daemon.host_answer, 0) }
+            host_probe: if daemon.host_reply_ticks > 0 {
+                HostProbe::Answering { until: end_of_wait(daemon.host_reply_ticks, 0) }
             } else {
                 HostProbe::Silent
             },
-            lost_at: end_of(DEADTIME + self.extra_wait(), daemon.silence),
-            fenced: daemon.peer_is_fenced,
-            other_rules: daemon.has_heard_epoch.then_some(OtherRules::NeedsNoLock),
-            pings: daemon.favoured_for.map_or(Pings::Minority, |age| Pings::Majority { stable_at: end_of(LEASE, age) }),
-            lock: daemon.favoured_for.map(|age| DiskLock {
-                lease_expires_at: end_of(LEASE + self.extra_wait(), age),
-                reset_at: has_watchdog.then(|| end_of(LEASE + self.extra_wait() + WATCHDOG, age)),
+            lost_at: end_of_wait(DEADTIME_TICKS + self.extra_wait(), daemon.peer_silence),
+            is_fenced: daemon.peer_is_fenced,
+            policy_mismatch: daemon.has_seen_peer_epoch.then_some(PolicyMismatch::NeedsNoLock),
+            pings: daemon
+                .tiebreaker_won_for
+                .map_or(PingResult::Minority, |age| PingResult::Majority { stable_at: end_of_wait(LEASE_TICKS, age) }),
+            disk_lock: daemon.tiebreaker_won_for.map(|age| DiskLock {
+                lease_expires_at: end_of_wait(LEASE_TICKS + self.extra_wait(), age),
+                reset_at: has_watchdog.then(|| end_of_wait(LEASE_TICKS + self.extra_wait() + WATCHDOG_TICKS, age)),
             }),
         }
     }
 
-    /// Returns true if the product's schedule lets `node` give a fence command now.
-    pub(super) fn has_turn(&self, state: &State, node: usize) -> bool {
+    /// Returns true if the product's fencing time slots allow `node` to send a fence command now.
+    pub(super) fn is_in_fence_slot(&self, state: &PairState, node: usize) -> bool {
         let local = &state.nodes[node];
-        let is_first = if let Saved::Paired(Some(owner)) = local.saved { owner == node } else { node == 0 };
-        let turns = Turns::new(TurnInputs {
-            origin: end_of(DEADTIME, local.daemon.since_contact),
-            local_turn: ticks(self.turn()),
-            peer_turn: ticks(self.turn()),
-            is_first,
-            // A node that is not connected has fewer of the same turns.
+        let has_first_slot = if let SavedState::Paired(Some(owner)) = local.saved { owner == node } else { node == 0 };
+        let slots = FenceTimeSlots::new(TimeSlotInputs {
+            origin: end_of_wait(DEADTIME_TICKS, local.daemon.since_contact),
+            local_slot_length: ticks_to_duration(self.fence_slot_length()),
+            peer_slot_length: ticks_to_duration(self.fence_slot_length()),
+            has_first_slot,
+            // A node that is not connected gets a subset of the same time slots, so this is the worst case.
             is_connected: true,
-            tolerance: ticks(LEASE),
+            start_window: ticks_to_duration(LEASE_TICKS),
         });
-        turns.next(NOW) == NOW
+        slots.next_start_time(NOW) == NOW
     }
 }

@@ -1,6 +1,8 @@
-//! A model of two nodes and one resource (protocol section 5). It calls the product's `decide` and `Turns`.
+//! A model of two nodes and one resource (protocol section 5). It calls the product's `decide_takeover` and
+//! `FenceTimeSlots`.
 //!
-//! Time passes in ticks. Heartbeats are exchanged at every tick, and any number of other steps may happen between two ticks.
+//! Time passes in discrete ticks. Heartbeats are exchanged at every tick, and any number of other steps may happen
+//! between two ticks.
 
 mod evidence;
 mod searches;
@@ -9,5 +11,5 @@ mod steps;
 mod tick;
 mod world;
 
-pub use searches::{Outcome, covered, exceptions, without_safeguards};
-pub use world::World;
+pub use searches::{PairSearchResult, covered_fault_searches, exception_searches, safeguard_searches};
+pub use world::PairModel;

@@ -1,10 +1,10 @@
 //! The state of two nodes. Every counter is bounded, so there are finitely many states.
 
-use super::world::Resource;
+use super::world::ResourceKind;
 
 /// Whether a node and its daemon are running.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub enum Power {
+pub enum RunState {
     #[default]
     Off,
     /// The node is on, and its daemon is not running.
@@ -16,7 +16,7 @@ pub enum Power {
 
 /// The cluster state on a node's disk.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub enum Saved {
+pub enum SavedState {
     #[default]
     Empty,
     /// An epoch of both nodes, and the node that the resource is assigned to.
@@ -24,9 +24,9 @@ pub enum Saved {
     /// An epoch of this node alone.
     Alone {
         /// True if a heartbeat of the peer has arrived since the epoch began.
-        has_heard_peer: bool,
+        has_seen_peer: bool,
         /// True if the resource can no longer be active on the peer.
-        is_cleared: bool,
+        is_peer_cleared: bool,
     },
 }
 
@@ -41,31 +41,33 @@ pub enum Network {
     DeadUplink(usize),
 }
 
-/// The memory of a daemon. It is lost when the daemon ends.
+/// The in-memory state of a daemon, which is lost when the daemon exits.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Daemon {
-    /// The peer or a permit has confirmed the saved state.
+pub struct DaemonMemory {
+    /// True if the peer or a permit has confirmed that the saved cluster state is current.
     pub is_confirmed: bool,
-    /// True if the daemon has had a gap, and has since neither received a heartbeat of its epoch nor listened for
-    /// deadtime.
+    /// True if the daemon was unable to receive for a while (it was frozen or had no carrier). The flag is cleared when
+    /// a heartbeat of its epoch arrives, or after it has listened for deadtime.
     pub is_listening: bool,
-    /// Ticks since the peer's last packet or this node's last gap, at most deadtime.
-    pub silence: u8,
-    /// Ticks since the last contact in both directions, or since the start. Whole periods of the turns are subtracted.
+    /// The ticks since the peer's last packet, or since this node was last unable to receive. The count is capped at
+    /// deadtime.
+    pub peer_silence: u8,
+    /// The ticks since the last contact in both directions, or since the daemon started. Whole cycles of fencing time
+    /// slots are subtracted to keep the value bounded.
     pub since_contact: u8,
     /// The consecutive ticks for which the daemon has been frozen, at most a lease.
     pub frozen_for: u8,
     pub has_had_contact: bool,
     /// True if the daemon has no state, and has seen that its peer is in an epoch.
-    pub has_heard_epoch: bool,
+    pub has_seen_peer_epoch: bool,
     /// With `tiebreaker ping`, the remaining ticks for which the last reply from the peer's kernel counts.
-    pub host_answer: u8,
+    pub host_reply_ticks: u8,
     pub peer_has_released: bool,
     pub peer_is_fenced: bool,
     /// True if the daemon's last fence command has failed.
     pub is_retrying: bool,
     /// The ticks for which the tiebreaker has favoured this node.
-    pub favoured_for: Option<u8>,
+    pub tiebreaker_won_for: Option<u8>,
 }
 
 /// A command to switch the peer off. The device carries it out even if its sender is gone.
@@ -80,73 +82,75 @@ pub struct FenceCommand {
     pub has_seen_contact: bool,
 }
 
-/// One node.
+/// The state of one node of the pair.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Node {
-    pub power: Power,
-    pub saved: Saved,
-    pub daemon: Daemon,
-    /// The resource was started, and has not been stopped.
-    pub runs: bool,
+    pub power: RunState,
+    pub saved: SavedState,
+    pub daemon: DaemonMemory,
+    /// True if the resource was started on this node and has not been stopped.
+    pub is_resource_running: bool,
     /// Ticks until the kernel closes the address gate.
     pub lease: u8,
     /// Ticks since the watchdog was petted.
-    pub unpetted: u8,
-    /// The right to fence, which lasts for one boot (R-PAIR-3).
+    pub ticks_since_pet: u8,
+    /// True if the node may fence its peer. The node loses this permission when it reboots (R-PAIR-3).
     pub may_fence: bool,
-    pub command: Option<FenceCommand>,
+    pub fence_command: Option<FenceCommand>,
 }
 
-/// Both nodes and the shared disk.
+/// The state of both nodes and of the shared disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct State {
+pub struct PairState {
     pub nodes: [Node; 2],
     /// The holder of the disk lock.
-    pub lock: Option<usize>,
+    pub lock_holder: Option<usize>,
     /// With `tiebreaker ping`, the node that has lost the ping nodes since the last contact.
-    pub cut_off: Option<usize>,
+    pub node_without_ping: Option<usize>,
 }
 
 impl Node {
     /// Returns true if the resource is in use on this node.
-    pub fn serves(&self, resource: Resource) -> bool {
-        self.runs && self.power != Power::GuestPaused && (resource == Resource::FileSystem || self.lease > 0)
+    pub fn serves(&self, resource: ResourceKind) -> bool {
+        self.is_resource_running
+            && self.power != RunState::GuestPaused
+            && (resource == ResourceKind::FileSystem || self.lease > 0)
     }
 
     pub fn is_alone(&self) -> bool {
-        matches!(self.saved, Saved::Alone { .. })
+        matches!(self.saved, SavedState::Alone { .. })
     }
 
-    pub fn end_daemon(&mut self) {
-        (self.power, self.daemon) = (Power::NoDaemon, Daemon::default());
-        self.command = self.command.map(|command| FenceCommand { is_outdated: true, ..command });
+    pub fn kill_daemon(&mut self) {
+        (self.power, self.daemon) = (RunState::NoDaemon, DaemonMemory::default());
+        self.fence_command = self.fence_command.map(|command| FenceCommand { is_outdated: true, ..command });
     }
 
     pub fn switch_off(&mut self) {
-        self.end_daemon();
-        *self = Node { saved: self.saved, command: self.command, ..Node::default() };
+        self.kill_daemon();
+        *self = Node { saved: self.saved, fence_command: self.fence_command, ..Node::default() };
     }
 }
 
-impl State {
+impl PairState {
     /// Returns two new nodes that are off.
-    pub fn both_off() -> State {
-        State { nodes: [Node::default(); 2], lock: None, cut_off: None }
+    pub fn both_off() -> PairState {
+        PairState { nodes: [Node::default(); 2], lock_holder: None, node_without_ping: None }
     }
 
     /// Returns true if the peer's heartbeats reach `node`.
-    pub fn receives(&self, network: Network, node: usize) -> bool {
+    pub fn receives_heartbeats(&self, network: Network, node: usize) -> bool {
         let is_open = network == Network::Up || network == Network::OneWay(node);
-        is_open && self.nodes[1 - node].power == Power::Running
+        is_open && self.nodes[1 - node].power == RunState::Running
     }
 
     /// Returns true if each daemon receives the other's heartbeats.
     pub fn is_connected(&self, network: Network) -> bool {
-        self.receives(network, 0) && self.receives(network, 1)
+        self.receives_heartbeats(network, 0) && self.receives_heartbeats(network, 1)
     }
 
-    /// Returns true if both nodes have the same state of an epoch of two.
+    /// Returns true if both nodes have saved the same cluster state, and both are voters in it.
     pub fn is_paired(&self) -> bool {
-        matches!(self.nodes[0].saved, Saved::Paired(_)) && self.nodes[0].saved == self.nodes[1].saved
+        matches!(self.nodes[0].saved, SavedState::Paired(_)) && self.nodes[0].saved == self.nodes[1].saved
     }
 }

@@ -1,30 +1,33 @@
 //! The effects of one tick: time passes, heartbeats arrive, and running daemons renew their leases.
 
-use super::state::{Network, Power, Saved, State};
-use super::world::{Claim, DEADTIME, Fault, LEASE, Protection, Safeguard, WATCHDOG, World};
+use super::state::{Network, PairState, RunState, SavedState};
+use super::world::{
+    DEADTIME_TICKS, Fault, LEASE_TICKS, PairModel, Protection, Safeguard, SafetyProperty, WATCHDOG_TICKS,
+};
 
-impl World {
+impl PairModel {
     /// Returns false if a fence device must first act or fail, because its timeout is about to end.
-    pub(super) fn can_tick(&self, state: &State) -> bool {
-        let limit = if self.allows(Fault::LateDevice) { 2 * self.turn() } else { self.fence_timeout };
-        state.nodes.iter().all(|node| node.command.is_none_or(|command| command.age + 1 < limit))
+    pub(super) fn can_tick(&self, state: &PairState) -> bool {
+        let limit =
+            if self.allows_fault(Fault::LateDevice) { 2 * self.fence_slot_length() } else { self.fence_timeout };
+        state.nodes.iter().all(|node| node.fence_command.is_none_or(|command| command.age + 1 < limit))
     }
 
-    pub(super) fn tick(&self, state: &mut State, network: Network) {
+    pub(super) fn tick(&self, state: &mut PairState, network: Network) {
         for node in 0..2 {
             self.pass_time(state, network, node);
         }
 
-        state.cut_off = match network {
+        state.node_without_ping = match network {
             Network::NoCarrier(node) | Network::DeadUplink(node) if self.protection == Protection::Ping => Some(node),
-            _ => state.cut_off.filter(|_| !state.is_connected(network)),
+            _ => state.node_without_ping.filter(|_| !state.is_connected(network)),
         };
 
         let sent = *state;
-        let is_running = |node: &usize| sent.nodes[*node].power == Power::Running;
+        let is_running = |node: &usize| sent.nodes[*node].power == RunState::Running;
         // After a short pause, the daemon reads its socket before it decides anything.
-        let reads = |node: &usize| is_running(node) || (1..LEASE).contains(&sent.nodes[*node].daemon.frozen_for);
-        for node in (0..2).filter(reads).filter(|node| sent.receives(network, *node)) {
+        let reads = |node: &usize| is_running(node) || (1..LEASE_TICKS).contains(&sent.nodes[*node].daemon.frozen_for);
+        for node in (0..2).filter(reads).filter(|node| sent.receives_heartbeats(network, *node)) {
             self.receive_heartbeat(state, network, node);
         }
 
@@ -34,131 +37,142 @@ impl World {
         }
     }
 
-    fn pass_time(&self, state: &mut State, network: Network, node: usize) {
+    fn pass_time(&self, state: &mut PairState, network: Network, node: usize) {
         let has_carrier = network != Network::NoCarrier(node);
-        let reaches_peer_host = network == Network::Up && state.nodes[1 - node].power != Power::Off;
+        let reaches_peer_host = network == Network::Up && state.nodes[1 - node].power != RunState::Off;
         let local = &mut state.nodes[node];
-        if let Some(command) = &mut local.command {
-            command.age += u8::from(self.claim == Claim::OneSurvives);
+        if let Some(command) = &mut local.fence_command {
+            command.age += u8::from(self.safety_property == SafetyProperty::OneSurvives);
         }
 
-        if matches!(local.power, Power::Off | Power::GuestPaused) {
+        if matches!(local.power, RunState::Off | RunState::GuestPaused) {
             return;
         }
 
         local.lease = local.lease.saturating_sub(1);
-        if self.protection == Protection::DiskLockAndWatchdog && local.runs {
-            local.unpetted += 1;
-            if local.unpetted > WATCHDOG {
+        if self.protection == Protection::DiskLockAndWatchdog && local.is_resource_running {
+            local.ticks_since_pet += 1;
+            if local.ticks_since_pet > WATCHDOG_TICKS {
                 return local.switch_off();
             }
         }
 
-        if local.power == Power::NoDaemon {
+        if local.power == RunState::NoDaemon {
             return;
         }
 
         let daemon = &mut local.daemon;
         let host_answers = reaches_peer_host && self.protection == Protection::Ping;
-        daemon.host_answer = if host_answers { LEASE } else { daemon.host_answer.saturating_sub(1) };
-        daemon.silence = (DEADTIME + self.extra_wait()).min(daemon.silence + 1);
+        daemon.host_reply_ticks = if host_answers { LEASE_TICKS } else { daemon.host_reply_ticks.saturating_sub(1) };
+        daemon.peer_silence = (DEADTIME_TICKS + self.extra_wait()).min(daemon.peer_silence + 1);
 
-        // Counting only where it can matter keeps the number of states down.
-        let can_fence = local.may_fence && (daemon.has_had_contact || self.allows(Fault::RestartInSplit));
-        if self.claim == Claim::OneSurvives && can_fence {
-            let period = 2 * self.turn();
+        // The time since the last contact is counted only where it can affect fencing, which reduces the number of
+        // states.
+        let can_fence = local.may_fence && (daemon.has_had_contact || self.allows_fault(Fault::RestartInSplit));
+        if self.safety_property == SafetyProperty::OneSurvives && can_fence {
+            let period = 2 * self.fence_slot_length();
             daemon.since_contact += 1;
-            if daemon.since_contact >= DEADTIME + 2 * period {
+            if daemon.since_contact >= DEADTIME_TICKS + 2 * period {
                 daemon.since_contact -= period;
             }
         }
 
-        daemon.frozen_for = if local.power == Power::Frozen { LEASE.min(daemon.frozen_for + 1) } else { 0 };
+        daemon.frozen_for = if local.power == RunState::Frozen { LEASE_TICKS.min(daemon.frozen_for + 1) } else { 0 };
         // Silence that a node could not have observed does not count against its peer (R-MEM-5, R-MEM-7).
-        if !has_carrier || daemon.frozen_for == LEASE {
-            (daemon.silence, daemon.favoured_for) = (0, None);
-            daemon.is_listening = self.keeps(Safeguard::Listening);
+        if !has_carrier || daemon.frozen_for == LEASE_TICKS {
+            (daemon.peer_silence, daemon.tiebreaker_won_for) = (0, None);
+            daemon.is_listening = self.enforces(Safeguard::Listening);
         }
-        daemon.is_listening &= daemon.silence < DEADTIME + self.extra_wait();
+        daemon.is_listening &= daemon.peer_silence < DEADTIME_TICKS + self.extra_wait();
     }
 
-    pub(super) fn receive_heartbeat(&self, state: &mut State, network: Network, node: usize) {
+    pub(super) fn receive_heartbeat(&self, state: &mut PairState, network: Network, node: usize) {
         let sent = *state;
         let (local, peer) = (&mut state.nodes[node], &sent.nodes[1 - node]);
-        local.daemon.silence = 0;
+        local.daemon.peer_silence = 0;
         local.daemon.is_retrying = false;
-        local.daemon.peer_is_fenced &= !self.keeps(Safeguard::PacketCancelsFence);
+        local.daemon.peer_is_fenced &= !self.enforces(Safeguard::PacketCancelsFence);
         local.daemon.peer_has_released = false;
 
-        if let Some(command) = &mut local.command {
+        if let Some(command) = &mut local.fence_command {
             command.is_outdated = true;
-            command.has_seen_contact |= sent.is_connected(network) && self.claim == Claim::OneSurvives;
+            command.has_seen_contact |=
+                sent.is_connected(network) && self.safety_property == SafetyProperty::OneSurvives;
         }
 
         match (&mut local.saved, peer.saved) {
-            (Saved::Alone { has_heard_peer, .. }, _) => *has_heard_peer = true,
-            (Saved::Empty, saved) => local.daemon.has_heard_epoch |= self.has_lock() && saved != Saved::Empty,
-            (Saved::Paired(_), Saved::Empty) => local.daemon.peer_has_released = sent.is_connected(network),
+            (SavedState::Alone { has_seen_peer, .. }, _) => *has_seen_peer = true,
+            (SavedState::Empty, saved) => {
+                local.daemon.has_seen_peer_epoch |= self.uses_disk_lock() && saved != SavedState::Empty
+            }
+            (SavedState::Paired(_), SavedState::Empty) => local.daemon.peer_has_released = sent.is_connected(network),
             // The peer has continued alone, so this node's epoch is over (R-LEDGER-6).
-            (Saved::Paired(_), Saved::Alone { .. }) => (local.daemon.is_confirmed, local.may_fence) = (false, false),
-            (Saved::Paired(_), Saved::Paired(_)) => {}
+            (SavedState::Paired(_), SavedState::Alone { .. }) => {
+                (local.daemon.is_confirmed, local.may_fence) = (false, false)
+            }
+            (SavedState::Paired(_), SavedState::Paired(_)) => {}
         }
 
         if !sent.is_connected(network) {
             return;
         }
         local.daemon.since_contact = 0;
-        local.daemon.has_had_contact = self.claim == Claim::OneSurvives;
+        local.daemon.has_had_contact = self.safety_property == SafetyProperty::OneSurvives;
         if sent.is_paired() {
             (local.daemon.is_confirmed, local.daemon.is_listening) = (true, false);
             local.may_fence = self.protection == Protection::Fencing;
         }
 
-        if state.lock == Some(node) && (sent.is_paired() || local.saved == Saved::Empty) {
-            state.lock = None;
+        if state.lock_holder == Some(node) && (sent.is_paired() || local.saved == SavedState::Empty) {
+            state.lock_holder = None;
         }
     }
 
-    fn query_tiebreaker(&self, state: &mut State, network: Network, node: usize) {
+    fn query_tiebreaker(&self, state: &mut PairState, network: Network, node: usize) {
         let local = &state.nodes[node];
-        let is_favoured = if self.has_lock() {
-            let is_needed =
-                local.is_alone() || local.daemon.silence >= DEADTIME || (local.runs && !state.is_connected(network));
-            let is_free = state.lock.is_none()
-                || (!self.keeps(Safeguard::PersistentLock) && state.nodes[1 - node].power != Power::Running);
+        let is_favoured = if self.uses_disk_lock() {
+            let is_needed = local.is_alone()
+                || local.daemon.peer_silence >= DEADTIME_TICKS
+                || (local.is_resource_running && !state.is_connected(network));
+            let is_free = state.lock_holder.is_none()
+                || (!self.enforces(Safeguard::PersistentLock) && state.nodes[1 - node].power != RunState::Running);
             if is_needed && is_free && network != Network::NoCarrier(node) {
-                state.lock = Some(node);
+                state.lock_holder = Some(node);
             }
-            state.lock == Some(node)
+            state.lock_holder == Some(node)
         } else {
             self.protection == Protection::Ping
                 && ![Network::NoCarrier(node), Network::DeadUplink(node)].contains(&network)
         };
 
-        let longest = if self.protection == Protection::DiskLockAndWatchdog { LEASE + WATCHDOG } else { LEASE };
+        let longest =
+            if self.protection == Protection::DiskLockAndWatchdog { LEASE_TICKS + WATCHDOG_TICKS } else { LEASE_TICKS };
         let longest = longest + self.extra_wait();
         let daemon = &mut state.nodes[node].daemon;
-        daemon.favoured_for = is_favoured.then(|| daemon.favoured_for.map_or(0, |age| longest.min(age + 1)));
+        daemon.tiebreaker_won_for =
+            is_favoured.then(|| daemon.tiebreaker_won_for.map_or(0, |age| longest.min(age + 1)));
     }
 
-    /// Applies the table at the beginning of protocol section 3.
-    fn renew_lease(&self, state: &mut State, network: Network, node: usize) {
+    /// Renews the node's lease if its protection allows that, following the table at the beginning of protocol section
+    /// 3.
+    fn renew_lease(&self, state: &mut PairState, network: Network, node: usize) {
         let is_acknowledged = state.is_connected(network) && state.is_paired();
         let has_carrier = network != Network::NoCarrier(node);
         let local = &mut state.nodes[node];
-        let has_tiebreaker = self.has_lock() || self.protection == Protection::Ping;
-        let is_entitled = local.is_alone() || !has_tiebreaker || is_acknowledged || local.daemon.favoured_for.is_some();
+        let has_tiebreaker = self.uses_disk_lock() || self.protection == Protection::Ping;
+        let is_entitled =
+            local.is_alone() || !has_tiebreaker || is_acknowledged || local.daemon.tiebreaker_won_for.is_some();
 
         if is_entitled && has_carrier && local.daemon.is_confirmed && !local.daemon.is_listening {
             local.lease = self.lease(node);
         } else if !is_entitled && local.lease == 0 && self.protection == Protection::Ping {
             // With only ping nodes as evidence, an expired lease is renewed only after the node has listened
             // (R-LEASE-5).
-            (local.daemon.silence, local.daemon.is_listening) = (0, self.keeps(Safeguard::Listening));
+            (local.daemon.peer_silence, local.daemon.is_listening) = (0, self.enforces(Safeguard::Listening));
         }
 
         if local.lease > 0 {
-            local.unpetted = 0;
+            local.ticks_since_pet = 0;
         }
     }
 }

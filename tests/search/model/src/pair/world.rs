@@ -1,13 +1,13 @@
 //! The parameters of one search.
 
 /// The lease, in ticks.
-pub const LEASE: u8 = 2;
+pub const LEASE_TICKS: u8 = 2;
 /// The deadtime, in ticks.
-pub const DEADTIME: u8 = 3;
+pub const DEADTIME_TICKS: u8 = 3;
 /// The time from the last pet of a watchdog to the reset, in ticks.
-pub const WATCHDOG: u8 = 2;
+pub const WATCHDOG_TICKS: u8 = 2;
 
-/// The settings of ha.cf.
+/// The protection against split-brain that ha.cf configures.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Protection {
     Fencing,
@@ -21,7 +21,7 @@ pub enum Protection {
 
 /// The kind of the resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Resource {
+pub enum ResourceKind {
     /// A virtual IP, which stops answering when the lease ends.
     Address,
     /// A file system, which stays in use until its stop has finished. That may take any time.
@@ -30,8 +30,9 @@ pub enum Resource {
 
 /// The property that a search checks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Claim {
-    /// The resource is never in use on both nodes. Fence commands are given and carried out at any time here.
+pub enum SafetyProperty {
+    /// The resource is never in use on both nodes. When this property is checked, fence commands may be sent and
+    /// executed at any time.
     OneOwner,
     /// Two fence commands are never under way at once.
     OneSurvives,
@@ -62,17 +63,19 @@ pub enum Fault {
     ConfirmOffLastOwner,
     /// [`Fault::DeadUplink`] at a node that is running alone.
     DeadUplinkWhileAlone,
-    /// A node continues by a release or a confirmation, and has not written the disk lock yet.
+    /// A node continues alone because its peer has resigned or was confirmed off, but has not written the disk lock
+    /// yet.
     LateLock,
     /// A fence device reports "off" for a node that is on.
     LyingDevice,
     /// A fence device acts after its timeout.
     LateDevice,
-    /// A restarted daemon fences without having heard its peer.
+    /// A restarted daemon fences its peer without ever having received a heartbeat from it.
     RestartInSplit,
     /// The nodes regain contact while a fence command is under way, and then lose it again.
     FlapDuringFence,
-    /// Only one node learns of an assignment, so they disagree on who has the first turn.
+    /// Only one node learns of an assignment, so the nodes disagree about which of them has the first fencing time
+    /// slot.
     SplitDuringMove,
 }
 
@@ -83,66 +86,66 @@ pub enum Safeguard {
     RightToFence,
     /// R-MEM-6: a packet of the peer cancels the confirmation that it was off.
     PacketCancelsFence,
-    /// R-MEM-5: after a gap, a node listens before it renews its lease.
+    /// R-MEM-5: a node that was unable to receive for a while listens for its peer before it renews its lease.
     Listening,
     /// R-TAKE-2: a file system waits for the peer's watchdog.
     WaitForReset,
     /// The disk lock stays with a node that is off.
     PersistentLock,
-    /// R-PAIR-2: a repeated command also waits for the node's turn.
+    /// R-PAIR-2: the retry of a failed fence command also waits for the node's fencing time slot.
     RetriesTakeTurns,
     /// R-LEASE-14: a takeover waits for the longer of the two deadtimes.
     LongestDeadtime,
 }
 
-/// One search.
+/// The parameters of one search of the two-node model.
 #[derive(Clone, Debug)]
-pub struct World {
+pub struct PairModel {
     /// The name of the search in the report.
     pub name: String,
-    pub(super) claim: Claim,
+    pub(super) safety_property: SafetyProperty,
     pub(super) protection: Protection,
-    pub(super) resource: Resource,
+    pub(super) resource: ResourceKind,
     pub(super) faults: Vec<Fault>,
-    pub(super) without: Option<Safeguard>,
+    pub(super) omitted_safeguard: Option<Safeguard>,
     /// A fence command takes effect or fails in less than this many ticks.
     pub(super) fence_timeout: u8,
-    /// The lease of node 0 is longer than [`LEASE`] by this many ticks. Both nodes have stored that.
-    pub(super) longer_by: u8,
+    /// The lease of node 0 is longer than [`LEASE_TICKS`] by this many ticks. Both nodes have stored that.
+    pub(super) extra_lease_ticks: u8,
 }
 
-impl World {
-    pub(super) fn allows(&self, fault: Fault) -> bool {
+impl PairModel {
+    pub(super) fn allows_fault(&self, fault: Fault) -> bool {
         self.faults.contains(&fault)
     }
 
-    pub(super) fn keeps(&self, safeguard: Safeguard) -> bool {
-        self.without != Some(safeguard)
+    pub(super) fn enforces(&self, safeguard: Safeguard) -> bool {
+        self.omitted_safeguard != Some(safeguard)
     }
 
-    pub(super) fn has_lock(&self) -> bool {
+    pub(super) fn uses_disk_lock(&self) -> bool {
         matches!(self.protection, Protection::DiskLock | Protection::DiskLockAndWatchdog)
     }
 
     /// Returns the length of a renewed lease. Where only fencing is checked, there are no leases and nothing is started.
     pub(super) fn lease(&self, node: usize) -> u8 {
-        let longer_by = if node == 0 { self.longer_by } else { 0 };
-        if self.claim == Claim::OneOwner { LEASE + longer_by } else { 0 }
+        let longer_by = if node == 0 { self.extra_lease_ticks } else { 0 };
+        if self.safety_property == SafetyProperty::OneOwner { LEASE_TICKS + longer_by } else { 0 }
     }
 
     /// Returns the ticks by which a takeover waits longer than the shorter timers require.
     pub(super) fn extra_wait(&self) -> u8 {
-        if self.keeps(Safeguard::LongestDeadtime) { self.longer_by } else { 0 }
+        if self.enforces(Safeguard::LongestDeadtime) { self.extra_lease_ticks } else { 0 }
     }
 
     /// Returns a search with far fewer states, in which nothing is ever paused.
-    pub fn without_pauses(mut self) -> World {
+    pub fn without_pauses(mut self) -> PairModel {
         self.faults.retain(|fault| ![Fault::Freeze, Fault::GuestPause].contains(fault));
         self
     }
 
-    /// Returns the length of one node's turn, in ticks.
-    pub(super) fn turn(&self) -> u8 {
-        self.fence_timeout + DEADTIME
+    /// Returns the length of one node's fencing time slot, in ticks.
+    pub(super) fn fence_slot_length(&self) -> u8 {
+        self.fence_timeout + DEADTIME_TICKS
     }
 }

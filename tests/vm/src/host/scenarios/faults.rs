@@ -1,11 +1,13 @@
 //! The fault that each scenario injects, and the outcome that it expects.
 
-use crate::host::event::{Event, EventKind};
+use crate::host::event::{EventKind, GuestEvent};
 use crate::host::expectations::{
     LATE_MARGIN, Measurements, STEP_TIMEOUT, expect_failover_after_watchdog, expect_fenced_failover, expect_no_fencing,
     expect_no_move, expect_no_reset, expect_no_restart, expect_watchdog_reset, find_event, inject_fault,
 };
-use crate::host::setup::{DEADTIME_S, INITDEAD_S, PILL_S, RESET_S, SELF_FENCE_S, Setup, WATCHDOG_S};
+use crate::host::setup::{
+    ASSUMED_RESET_S, ClusterSetup, DEADTIME_S, INITDEAD_S, PILL_TIMEOUT_S, SELF_FENCE_S, WATCHDOG_TIMEOUT_S,
+};
 use crate::host::testbed::Testbed;
 use anyhow::{bail, ensure};
 use std::time::{Duration, Instant};
@@ -29,7 +31,7 @@ pub(super) fn daemon_killed(testbed: &mut Testbed, measured: &mut Measurements) 
     expect_watchdog_reset(testbed, measured)
 }
 
-pub(super) fn daemon_stopped(testbed: &mut Testbed, measured: &mut Measurements) -> anyhow::Result<()> {
+pub(super) fn daemon_suspended(testbed: &mut Testbed, measured: &mut Measurements) -> anyhow::Result<()> {
     inject_fault(testbed, measured, "kill -STOP $(pidof hearthd)")?;
     expect_watchdog_reset(testbed, measured)
 }
@@ -37,15 +39,15 @@ pub(super) fn daemon_stopped(testbed: &mut Testbed, measured: &mut Measurements)
 /// R-LEASE-7: the new daemon takes over the armed watchdog, and leaves the running resources alone.
 pub(super) fn daemon_replaced(testbed: &mut Testbed, measured: &mut Measurements) -> anyhow::Result<()> {
     inject_fault(testbed, measured, "kill -9 $(pidof hearthd); hearthd </dev/null >/dev/null 2>&1 &")?;
-    testbed.observe_for(Duration::from_secs(WATCHDOG_S) + LATE_MARGIN)?;
+    testbed.observe_for(Duration::from_secs(WATCHDOG_TIMEOUT_S) + LATE_MARGIN)?;
     expect_no_move(testbed, measured)?;
     let gap = testbed.checker.longest_write_gap(measured.fault_at);
     ensure!(gap < Duration::from_secs(DEADTIME_S), "no node wrote for {gap:?}");
     Ok(())
 }
 
-/// R-LEAVE-1, R-LEASE-7: all resources move, the watchdog is disarmed, and the node is not reset while Hearth is
-/// stopped.
+/// Stops the owner's daemon cleanly. All resources must move and the watchdog must be disarmed, so that the node is not
+/// reset while Hearth is stopped (R-LEAVE-1, R-LEASE-7).
 pub(super) fn orderly_stop(testbed: &mut Testbed, measured: &mut Measurements) -> anyhow::Result<()> {
     let (owner, peer) = (measured.owner, 1 - measured.owner);
     inject_fault(testbed, measured, "kill $(pidof hearthd)")?;
@@ -59,7 +61,7 @@ pub(super) fn orderly_stop(testbed: &mut Testbed, measured: &mut Measurements) -
     })?;
     measured.next_mount = Some((peer, mounted_at - fault_at));
 
-    testbed.observe_for(Duration::from_secs(WATCHDOG_S) + LATE_MARGIN)?;
+    testbed.observe_for(Duration::from_secs(WATCHDOG_TIMEOUT_S) + LATE_MARGIN)?;
     expect_no_reset(testbed, measured)?;
     expect_no_fencing(testbed, measured)?;
 
@@ -69,7 +71,7 @@ pub(super) fn orderly_stop(testbed: &mut Testbed, measured: &mut Measurements) -
 }
 
 /// Freezes every process except init, which belongs to the harness.
-pub(super) fn all_frozen(testbed: &mut Testbed, measured: &mut Measurements) -> anyhow::Result<()> {
+pub(super) fn all_processes_frozen(testbed: &mut Testbed, measured: &mut Measurements) -> anyhow::Result<()> {
     inject_fault(testbed, measured, "freeze everything")?;
     expect_watchdog_reset(testbed, measured)
 }
@@ -88,13 +90,14 @@ pub(super) fn processor_frozen(testbed: &mut Testbed, measured: &mut Measurement
 }
 
 /// A hypervisor that pauses a guest also pauses its watchdog, so only a power switch allows a failover.
-pub(super) fn paused(testbed: &mut Testbed, measured: &mut Measurements) -> anyhow::Result<()> {
+pub(super) fn owner_paused(testbed: &mut Testbed, measured: &mut Measurements) -> anyhow::Result<()> {
     measured.fault_at = Instant::now();
     testbed.machines[measured.owner].set_paused(true)?;
     expect_fenced_failover(testbed, measured)
 }
 
-/// If the power switch fails, nothing moves, and the owner continues when it is resumed.
+/// Pauses the owner while the power switch is broken. Fencing fails, so no resource may move, and the owner must
+/// continue when it is resumed.
 pub(super) fn paused_and_resumed(testbed: &mut Testbed, measured: &mut Measurements) -> anyhow::Result<()> {
     measured.fault_at = Instant::now();
     let (fault_at, owner, peer) = (measured.fault_at, measured.owner, 1 - measured.owner);
@@ -164,7 +167,7 @@ pub(super) fn cable_pulled(testbed: &mut Testbed, measured: &mut Measurements) -
 
 /// R-MEM-7: the carrier of a VLAN on a bond is that of the active card. Pulling one cable has no effect, and pulling
 /// both moves the group.
-pub(super) fn bond_pulled(testbed: &mut Testbed, measured: &mut Measurements) -> anyhow::Result<()> {
+pub(super) fn bond_cables_pulled(testbed: &mut Testbed, measured: &mut Measurements) -> anyhow::Result<()> {
     measured.fault_at = Instant::now();
     testbed.machines[measured.owner].set_card_carrier(0, false)?;
     let stayed =
@@ -194,9 +197,10 @@ pub(super) fn bond_pulled(testbed: &mut Testbed, measured: &mut Measurements) ->
     expect_no_reset(testbed, measured)
 }
 
-/// R-MEM-7: if no node has a carrier, the address is withdrawn and the other resources stay where they are. In a pair
-/// with power switches only fencing could move them, and no node fences while the serial line works.
-pub(super) fn all_pulled(testbed: &mut Testbed, measured: &mut Measurements) -> anyhow::Result<()> {
+/// Pulls the network cables of both nodes. The virtual IP must be withdrawn, and the other resources must stay where
+/// they are (R-MEM-7). In a pair with power switches, only fencing could move those resources, and no node fences its
+/// peer while the serial line works.
+pub(super) fn all_cables_pulled(testbed: &mut Testbed, measured: &mut Measurements) -> anyhow::Result<()> {
     measured.fault_at = Instant::now();
     let (owner, peer) = (measured.owner, 1 - measured.owner);
     // Pull the peer's cable first, so that the owner finds no node to move the group to.
@@ -213,7 +217,8 @@ pub(super) fn all_pulled(testbed: &mut Testbed, measured: &mut Measurements) -> 
             status["resources"].as_array()?.iter().any(|resource| resource["state"] != "started").then_some(())
         })
     });
-    let observed = withdrawn.and_then(|()| testbed.observe_for(Duration::from_secs(2 * DEADTIME_S + WATCHDOG_S)));
+    let observed =
+        withdrawn.and_then(|()| testbed.observe_for(Duration::from_secs(2 * DEADTIME_S + WATCHDOG_TIMEOUT_S)));
 
     for machine in &testbed.machines {
         machine.set_carrier(true)?;
@@ -226,7 +231,7 @@ pub(super) fn all_pulled(testbed: &mut Testbed, measured: &mut Measurements) -> 
 /// A pair without a network. Its watchdog could never be disarmed, so Hearth reports that and does not arm it
 /// (R-LEASE-7).
 pub(super) fn serial_only(testbed: &mut Testbed, measured: &mut Measurements) -> anyhow::Result<()> {
-    for guest in 0..Setup::SERIAL.guest_count() {
+    for guest in 0..ClusterSetup::SERIAL_ONLY.guest_count() {
         testbed.wait_for_status(guest, "its watchdog is refused", STEP_TIMEOUT, |status| {
             let notes = status["notes"].as_array()?;
             notes.iter().any(|note| note.as_str().is_some_and(|note| note.contains("nowayout"))).then_some(())
@@ -243,8 +248,8 @@ pub(super) fn power_cut_with_witness(testbed: &mut Testbed, measured: &mut Measu
     testbed.machines[measured.owner].power_on()
 }
 
-/// R-TAKE-2: the watchdog does reset the owner before the peer takes over. The owner is kept off after the reset, so
-/// that only the watchdog proof can cause the failover.
+/// Crashes the owner's kernel, and checks that its watchdog resets it before the peer takes over (R-TAKE-2). The owner
+/// is kept off after the reset, so that the peer can take over only because the watchdog timeout has passed.
 pub(super) fn crashed_with_witness(testbed: &mut Testbed, measured: &mut Measurements) -> anyhow::Result<()> {
     measured.fault_at = Instant::now();
     let (fault_at, owner) = (measured.fault_at, measured.owner);
@@ -264,30 +269,30 @@ pub(super) fn crashed_with_witness(testbed: &mut Testbed, measured: &mut Measure
     testbed.machines[owner].power_on()
 }
 
-/// R-MEM-3, R-LEASE-6: the owner receives heartbeats, but its own are lost. It stops its resources in time and is not
-/// reset. The others cannot know that, so they wait for its watchdog timeout.
+/// Drops all frames that the owner sends, while it still receives heartbeats. The owner stops its resources in time and
+/// is not reset. The other nodes cannot know that, so they wait for its watchdog timeout (R-MEM-3, R-LEASE-6).
 pub(super) fn muted_with_witness(testbed: &mut Testbed, measured: &mut Measurements) -> anyhow::Result<()> {
     measured.fault_at = Instant::now();
-    testbed.network.mute(measured.owner, true);
+    testbed.network.set_muted(measured.owner, true);
     let moved = expect_failover_after_watchdog(testbed, measured);
-    testbed.network.mute(measured.owner, false);
+    testbed.network.set_muted(measured.owner, false);
     moved?;
     expect_no_reset(testbed, measured)
 }
 
 /// R-LEASE-6: a node without a watchdog that stops its resources in time is not reset. The file system is not mounted
 /// again until that node has reported the stop.
-pub(super) fn muted_and_stops(testbed: &mut Testbed, measured: &mut Measurements) -> anyhow::Result<()> {
+pub(super) fn muted_owner_stops_in_time(testbed: &mut Testbed, measured: &mut Measurements) -> anyhow::Result<()> {
     measured.fault_at = Instant::now();
     let (fault_at, owner) = (measured.fault_at, measured.owner);
-    testbed.network.mute(owner, true);
+    testbed.network.set_muted(owner, true);
     let stopped = testbed.wait_until("the owner unmounts the file system", STEP_TIMEOUT, |_, events| {
         find_event(events, fault_at, |event| event.guest == owner && event.kind == EventKind::Unmounted).map(drop)
     });
 
     let observed = stopped.and_then(|()| testbed.observe_for(Duration::from_secs(SELF_FENCE_S) + LATE_MARGIN));
     let early_mount = testbed.checker.first_mount_after(None, fault_at);
-    testbed.network.mute(owner, false);
+    testbed.network.set_muted(owner, false);
 
     observed?;
     ensure!(early_mount.is_none(), "the file system was mounted before the owner had reported its release");
@@ -295,17 +300,18 @@ pub(super) fn muted_and_stops(testbed: &mut Testbed, measured: &mut Measurements
     expect_no_reset(testbed, measured)
 }
 
-/// R-LEASE-6, R-TAKE-2: the owner resets itself when its time to stop has run out. The others cannot rely on that, so
-/// the resources move only after it has rebooted and reported that it runs nothing.
-pub(super) fn muted_and_hangs(testbed: &mut Testbed, measured: &mut Measurements) -> anyhow::Result<()> {
+/// Drops all frames that the owner sends, and makes its service hang on stop. The owner resets itself when the
+/// `self_fence` timeout expires. The other nodes cannot rely on that reset, so the resources move only after the owner
+/// has rebooted and reported that it runs nothing (R-LEASE-6, R-TAKE-2).
+pub(super) fn muted_owner_cannot_stop(testbed: &mut Testbed, measured: &mut Measurements) -> anyhow::Result<()> {
     inject_fault(testbed, measured, "touch /run/hangs")?;
     let (fault_at, owner) = (measured.fault_at, measured.owner);
-    testbed.network.mute(owner, true);
+    testbed.network.set_muted(owner, true);
     let reset_at = testbed.wait_until("the owner resets itself", STEP_TIMEOUT, |_, events| {
         find_event(events, fault_at, |event| event.guest == owner && event.kind == EventKind::Reset)
             .map(|event| event.at)
     });
-    testbed.network.mute(owner, false);
+    testbed.network.set_muted(owner, false);
 
     let reset_at = reset_at?;
     measured.reset_after = Some(reset_at - fault_at);
@@ -316,7 +322,7 @@ pub(super) fn muted_and_hangs(testbed: &mut Testbed, measured: &mut Measurements
         reset_at - fault_at
     );
     let latest = Duration::from_secs(DEADTIME_S + SELF_FENCE_S) + LATE_MARGIN;
-    measured.check_time("the reset", reset_at - fault_at, earliest..=latest);
+    measured.check_time_limit("the reset", reset_at - fault_at, earliest..=latest);
 
     let booted_at = testbed.wait_until("the owner boots", STEP_TIMEOUT, |_, events| {
         find_event(events, reset_at, |event| event.guest == owner && event.kind == EventKind::Booted)
@@ -363,7 +369,7 @@ pub(super) fn split_with_poison_pill(testbed: &mut Testbed, measured: &mut Measu
 
 fn expect_one_node_reset(testbed: &mut Testbed, measured: &mut Measurements) -> anyhow::Result<()> {
     let fault_at = measured.fault_at;
-    let is_reset = |event: &Event| event.kind == EventKind::Reset;
+    let is_reset = |event: &GuestEvent| event.kind == EventKind::Reset;
     let (loser, reset_at) = testbed.wait_until("a watchdog resets a node", STEP_TIMEOUT, |_, events| {
         find_event(events, fault_at, is_reset).map(|event| (event.guest, event.at))
     })?;
@@ -393,16 +399,16 @@ fn expect_one_node_reset(testbed: &mut Testbed, measured: &mut Measurements) -> 
     Ok(())
 }
 
-/// R-LEASE-7, R-TAKE-1: the watchdog resets the owner. The proof is that the owner has since rebooted, or that the
-/// poison pill is old enough.
+/// Crashes the owner's kernel, so that its watchdog resets it. The peer may take over once the owner has rebooted, or
+/// once the poison pill is old enough to prove the reset (R-LEASE-7, R-TAKE-1).
 pub(super) fn crashed_with_poison_pill(testbed: &mut Testbed, measured: &mut Measurements) -> anyhow::Result<()> {
     measured.fault_at = Instant::now();
     testbed.machines[measured.owner].spawn_command("echo c >/proc/sysrq-trigger")?;
     expect_watchdog_reset(testbed, measured)
 }
 
-/// R-TAKE-1: nothing can confirm that the owner is off. The proof rests on the timeouts that the owner published on the
-/// disk.
+/// Cuts the owner's power. No device can confirm that the owner is off, so the peer writes a poison pill and waits for
+/// the timeouts that the owner published on the disk (R-TAKE-1).
 pub(super) fn power_cut_with_poison_pill(testbed: &mut Testbed, measured: &mut Measurements) -> anyhow::Result<()> {
     measured.fault_at = Instant::now();
     let (fault_at, peer) = (measured.fault_at, 1 - measured.owner);
@@ -415,29 +421,30 @@ pub(super) fn power_cut_with_poison_pill(testbed: &mut Testbed, measured: &mut M
         checker.has_written(peer, mounted_at).then_some(())
     })?;
 
-    let earliest = Duration::from_secs(DEADTIME_S + RESET_S);
+    let earliest = Duration::from_secs(DEADTIME_S + ASSUMED_RESET_S);
     ensure!(
         mounted_at - fault_at >= earliest,
         "the peer mounted after {:?}, before the watchdog must have fired",
         mounted_at - fault_at
     );
-    // The node without resources fences second (R-PAIR-2). `timeout fence` includes the watchdog's timeout once, and
-    // the proof waits for it twice.
-    let fence = Duration::from_secs(PILL_S) + Duration::from_secs(RESET_S - WATCHDOG_S) * 21 / 20;
+    // The node without resources waits before it fences, so that the owner can fence first (R-PAIR-2). `timeout fence`
+    // covers one watchdog timeout, but the peer must wait for two, so the second one is added here.
+    let fence =
+        Duration::from_secs(PILL_TIMEOUT_S) + Duration::from_secs(ASSUMED_RESET_S - WATCHDOG_TIMEOUT_S) * 21 / 20;
     let latest = 2 * (Duration::from_secs(DEADTIME_S) + fence + LATE_MARGIN);
-    measured.check_time("the failover", mounted_at - fault_at, earliest..=latest);
+    measured.check_time_limit("the failover", mounted_at - fault_at, earliest..=latest);
 
     testbed.machines[measured.owner].power_on()
 }
 
-/// Only a power switch protects against a paused guest. Without one there are two owners, which the checker must
-/// detect. Hearth must report that afterwards, with the duration.
+/// Pauses the owner in a pair without power switches, which are the only protection against a paused guest. The result
+/// is two owners. The disk checker must detect this, and Hearth must report it afterwards, with the duration.
 pub(super) fn paused_without_fencing(testbed: &mut Testbed, measured: &mut Measurements) -> anyhow::Result<()> {
     cause_two_owners(testbed, measured)?;
     testbed.wait_until("only one owner is left", STEP_TIMEOUT, |checker, _| checker.owner().map(drop))?;
     let overlap = testbed.checker.double_mount_time(measured.fault_at, Instant::now());
     ensure!(
-        overlap > Duration::ZERO && testbed.checker.check(measured.fault_at).is_err(),
+        overlap > Duration::ZERO && testbed.checker.check_no_violations(measured.fault_at).is_err(),
         "the checker did not detect the two owners"
     );
 
@@ -454,7 +461,7 @@ pub(super) fn paused_without_fencing(testbed: &mut Testbed, measured: &mut Measu
 
 /// R-LEASE-6: a node that has lost its lease and cannot stop its resources is reset. The configured stop timeout of a
 /// minute would be too long.
-pub(super) fn resumed_and_hangs(testbed: &mut Testbed, measured: &mut Measurements) -> anyhow::Result<()> {
+pub(super) fn resumed_owner_cannot_stop(testbed: &mut Testbed, measured: &mut Measurements) -> anyhow::Result<()> {
     inject_fault(testbed, measured, "touch /run/hangs")?;
     let resumed_at = cause_two_owners(testbed, measured)?;
 
@@ -464,8 +471,8 @@ pub(super) fn resumed_and_hangs(testbed: &mut Testbed, measured: &mut Measuremen
             .map(|event| event.at)
     })?;
     measured.reset_after = Some(reset_at - resumed_at);
-    let latest = Duration::from_secs(WATCHDOG_S) + LATE_MARGIN;
-    measured.check_time("the watchdog reset", reset_at - resumed_at, Duration::ZERO..=latest);
+    let latest = Duration::from_secs(WATCHDOG_TIMEOUT_S) + LATE_MARGIN;
+    measured.check_time_limit("the watchdog reset", reset_at - resumed_at, Duration::ZERO..=latest);
     ensure!(testbed.checker.owner() == Some(1 - owner), "the peer is not the only owner");
     Ok(())
 }

@@ -1,17 +1,17 @@
 //! Cluster file systems: both nodes mount the disk and write, one loses power, and the other continues.
 
-use super::pair::{Pair, REJOIN_TIMEOUT, TIMEOUT, print_gap};
-use super::{Scenario, config_file, writer_primitive};
+use super::pair::{REJOIN_TIMEOUT, STEP_TIMEOUT, StoragePair, print_write_gap};
+use super::{StorageScenario, config_file, writer_primitive};
 use crate::host::debian::GuestFile;
-use crate::host::event::NAMES;
+use crate::host::event::GUEST_NAMES;
 use std::time::{Duration, Instant};
 
 /// OCFS2 on its own o2cb stack.
-pub const OCFS2: Scenario = Scenario {
+pub const OCFS2: StorageScenario = StorageScenario {
     name: "ocfs2",
     shared_disk: true,
-    at_boot: "/etc/init.d/o2cb start",
-    files: || {
+    boot_commands: "/etc/init.d/o2cb start",
+    config_files: || {
         let o2cb = "O2CB_ENABLED=true\nO2CB_BOOTCLUSTER=lab\nO2CB_HEARTBEAT_THRESHOLD=31\n";
         vec![
             config_file("/etc/ocfs2/cluster.conf", OCFS2_CONF),
@@ -19,25 +19,28 @@ pub const OCFS2: Scenario = Scenario {
             resources_file("ocfs2"),
         ]
     },
-    prepare: |pair| {
-        pair.run(0, "mkfs.ocfs2 -q --cluster-stack=o2cb --cluster-name=lab -N 2 -J size=4M /dev/vda").map(drop)
+    prepare_disks: |pair| {
+        pair.run_guest_command(0, "mkfs.ocfs2 -q --cluster-stack=o2cb --cluster-name=lab -N 2 -J size=4M /dev/vda")
+            .map(drop)
     },
     run_steps,
 };
 
 /// GFS2. Its lock manager needs a running corosync, and Hearth fences for it.
-pub const GFS2: Scenario = Scenario {
+pub const GFS2: StorageScenario = StorageScenario {
     name: "gfs2",
     shared_disk: true,
-    at_boot: GFS2_BOOT,
-    files: || {
+    boot_commands: GFS2_BOOT,
+    config_files: || {
         vec![
             config_file("/etc/corosync/corosync.conf", COROSYNC_CONF),
             config_file("/etc/dlm/dlm.conf", "fence_all /run/hearth/sbin/dlm-fence\n"),
             resources_file("gfs2"),
         ]
     },
-    prepare: |pair| pair.run(0, "mkfs.gfs2 -q -O -p lock_dlm -t lab:data -j 2 -J 8 /dev/vda").map(drop),
+    prepare_disks: |pair| {
+        pair.run_guest_command(0, "mkfs.gfs2 -q -O -p lock_dlm -t lab:data -j 2 -J 8 /dev/vda").map(drop)
+    },
     run_steps,
 };
 
@@ -98,18 +101,18 @@ clone everywhere shared meta interleave=true
     config_file("/etc/ha.d/resources.crm", &crm)
 }
 
-fn run_steps(pair: &mut Pair) -> anyhow::Result<()> {
+fn run_steps(pair: &mut StoragePair) -> anyhow::Result<()> {
     let (victim, survivor) = (0, 1);
     pair.owner = survivor;
-    wait_until_both_write(pair, TIMEOUT)?;
+    wait_until_both_write(pair, STEP_TIMEOUT)?;
 
     let began = pair.cut_power_and_wait_for_fencing(victim)?;
-    // The locks of the victim are released only after its journal has been replayed.
-    pair.wait_until("b can read the file of a", TIMEOUT, |pair| {
-        pair.run(survivor, "tail -n 1 /srv/a && touch /srv/new")
+    // The locks of the node that lost power are released only after its journal has been replayed.
+    pair.wait_until("b can read the file of a", STEP_TIMEOUT, |pair| {
+        pair.run_guest_command(survivor, "tail -n 1 /srv/a && touch /srv/new")
     })?;
-    pair.wait_for_write(survivor, Instant::now(), TIMEOUT)?;
-    print_gap("a lost power, b continued", &pair.testbed.guest_checkers[survivor], began);
+    pair.wait_for_write(survivor, Instant::now(), STEP_TIMEOUT)?;
+    print_write_gap("a lost power, b continued", &pair.testbed.guest_checkers[survivor], began);
     check_files(pair)?;
 
     pair.testbed.machines[victim].power_on()?;
@@ -118,16 +121,16 @@ fn run_steps(pair: &mut Pair) -> anyhow::Result<()> {
 }
 
 /// Waits for a new write from each node, and then for a healthy cluster.
-fn wait_until_both_write(pair: &mut Pair, timeout: Duration) -> anyhow::Result<()> {
+fn wait_until_both_write(pair: &mut StoragePair, timeout: Duration) -> anyhow::Result<()> {
     let since = Instant::now();
     (0..2).try_for_each(|guest| pair.wait_for_write(guest, since, timeout))?;
-    pair.wait_until_healthy(TIMEOUT, |_| Ok(()))
+    pair.wait_until_healthy(STEP_TIMEOUT, |_| Ok(()))
 }
 
-fn check_files(pair: &Pair) -> anyhow::Result<()> {
+fn check_files(pair: &StoragePair) -> anyhow::Result<()> {
     pair.testbed
         .guest_checkers
         .iter()
-        .zip(NAMES)
+        .zip(GUEST_NAMES)
         .try_for_each(|(checker, name)| pair.check_file(&format!("/srv/{name}"), checker))
 }

@@ -1,11 +1,13 @@
 //! Checks from periodic samples that two guests never held an exclusive resource together.
 
-use crate::host::event::{Event, EventKind, NAMES};
+use crate::host::event::{EventKind, GUEST_NAMES, GuestEvent};
 use anyhow::ensure;
 
-/// Verifies that some guest held `resource`, and that no guest held it both before and after a moment when the other
-/// did. A single stale sample does not count as an overlap, because the guests are not sampled at the same instant.
-pub fn check_exclusive(events: &[Event], resource: &str) -> anyhow::Result<()> {
+/// Verifies that some guest held `resource`, and that the two guests never held it at the same time.
+///
+/// The guests are not sampled at the same instant, so a single stale sample is not an overlap. An overlap is reported
+/// only if one guest held the resource both before and after a sample in which the other guest held it.
+pub fn check_exclusive(events: &[GuestEvent], resource: &str) -> anyhow::Result<()> {
     // For each guest, the index of its latest sample if that sample showed the resource.
     let mut holding: [Option<usize>; 2] = [None; 2];
     let mut ever_held = false;
@@ -17,7 +19,7 @@ pub fn check_exclusive(events: &[Event], resource: &str) -> anyhow::Result<()> {
         };
 
         let overlaps = holds && holding[event.guest].is_some() && holding[1 - event.guest] > holding[event.guest];
-        ensure!(!overlaps, "{} and {} were both `{resource}`", NAMES[0], NAMES[1]);
+        ensure!(!overlaps, "{} and {} were both `{resource}`", GUEST_NAMES[0], GUEST_NAMES[1]);
         holding[event.guest] = holds.then_some(index);
         ever_held |= holds;
     }
@@ -31,19 +33,22 @@ mod tests {
     use super::*;
     use std::time::Instant;
 
-    fn passes(samples: &[(usize, &str)]) -> bool {
+    fn passes_exclusivity_check(samples: &[(usize, &str)]) -> bool {
         let event = |&(guest, text): &(usize, &str)| {
             let kind = if text == "off" { EventKind::PoweredOff } else { EventKind::Holds(text.into()) };
-            Event { at: Instant::now(), guest, power_cycle: 0, kind }
+            GuestEvent { at: Instant::now(), guest, power_cycle: 0, kind }
         };
         check_exclusive(&samples.iter().map(event).collect::<Vec<_>>(), "primary").is_ok()
     }
 
     #[test]
     fn two_primaries_fail_the_check_and_a_handover_does_not() {
-        assert!(!passes(&[(0, "primary mounted"), (1, "primary"), (0, "primary")]));
-        assert!(passes(&[(0, "primary"), (1, "primary"), (0, ""), (1, "primary")]));
-        assert!(passes(&[(0, "primary"), (0, "off"), (1, "primary"), (1, "off"), (0, "primary")]));
-        assert!(!passes(&[(0, "mounted"), (1, "")]), "a probe that never sees the resource proves nothing");
+        assert!(!passes_exclusivity_check(&[(0, "primary mounted"), (1, "primary"), (0, "primary")]));
+        assert!(passes_exclusivity_check(&[(0, "primary"), (1, "primary"), (0, ""), (1, "primary")]));
+        assert!(passes_exclusivity_check(&[(0, "primary"), (0, "off"), (1, "primary"), (1, "off"), (0, "primary")]));
+        assert!(
+            !passes_exclusivity_check(&[(0, "mounted"), (1, "")]),
+            "a probe that never sees the resource proves nothing"
+        );
     }
 }

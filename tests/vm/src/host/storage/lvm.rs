@@ -1,28 +1,29 @@
 //! A volume group on a shared disk, protected by its LVM system ID. It holds a file system that is exported by NFS and a
 //! volume that is exported by iSCSI.
 
-use super::pair::Pair;
-use super::{Scenario, config_file, writer_primitive};
+use super::pair::StoragePair;
+use super::{StorageScenario, config_file, writer_primitive};
 use crate::host::debian::GuestFile;
 
-pub const SCENARIO: Scenario = Scenario {
+pub const SCENARIO: StorageScenario = StorageScenario {
     name: "lvm",
     shared_disk: true,
-    at_boot: "modprobe -a dm_mod nfsd; rpcbind -w; rpc.nfsd 2; rpc.mountd; tgtd",
-    files,
-    prepare,
+    boot_commands: "modprobe -a dm_mod nfsd; rpcbind -w; rpc.nfsd 2; rpc.mountd; tgtd",
+    config_files: lvm_config_files,
+    prepare_disks: prepare_volume_group,
     run_steps,
 };
 
 const IQN: &str = "iqn.2026-01.test:disk";
 
-/// Only the first line matters for the cluster. The others are needed because the guests have no udev.
+/// The guests' lvm.conf. Only its first line matters for the cluster. The other lines are needed because the guests
+/// have no udev.
 const LVM_CONF: &str = r#"global { system_id_source = "uname" }
 activation { udev_sync = 0 udev_rules = 0 }
 devices { obtain_device_list_from_udev = 0 }
 "#;
 
-fn files() -> Vec<GuestFile> {
+fn lvm_config_files() -> Vec<GuestFile> {
     let writer = writer_primitive("/srv/log");
     let crm = format!(
         "op_defaults timeout=600
@@ -43,20 +44,20 @@ group all volumes disk service nfs target lun address
     ]
 }
 
-fn prepare(pair: &Pair) -> anyhow::Result<()> {
-    pair.run(0, "vgcreate --setautoactivation n data /dev/vda")?;
-    pair.run(0, "lvcreate -n files -L 64M data && lvcreate -n lun -L 32M data")?;
-    pair.run(0, "mkfs.ext4 -q /dev/data/files && vgchange -an data").map(drop)
+fn prepare_volume_group(pair: &StoragePair) -> anyhow::Result<()> {
+    pair.run_guest_command(0, "vgcreate --setautoactivation n data /dev/vda")?;
+    pair.run_guest_command(0, "lvcreate -n files -L 64M data && lvcreate -n lun -L 32M data")?;
+    pair.run_guest_command(0, "mkfs.ext4 -q /dev/data/files && vgchange -an data").map(drop)
 }
 
-fn run_steps(pair: &mut Pair) -> anyhow::Result<()> {
+fn run_steps(pair: &mut StoragePair) -> anyhow::Result<()> {
     pair.move_and_fail_over(check_exports)?;
     pair.check_single_writer(&["mounted", "active"])
 }
 
 /// Verifies that the standby can read both exports over the network, and cannot activate the volume group itself.
-fn check_exports(pair: &Pair) -> anyhow::Result<()> {
-    pair.run(pair.standby(), "nfs-cat nfs://10.77.0.50/srv/log 2>/dev/null | grep -c ' [ab]$'")?;
-    pair.run(pair.standby(), "iscsi-ls -s iscsi://10.77.0.50 | grep 'Lun:1 .*DIRECT_ACCESS'")?;
-    pair.run(pair.standby(), "! lvchange -ay data").map(drop)
+fn check_exports(pair: &StoragePair) -> anyhow::Result<()> {
+    pair.run_guest_command(pair.standby(), "nfs-cat nfs://10.77.0.50/srv/log 2>/dev/null | grep -c ' [ab]$'")?;
+    pair.run_guest_command(pair.standby(), "iscsi-ls -s iscsi://10.77.0.50 | grep 'Lun:1 .*DIRECT_ACCESS'")?;
+    pair.run_guest_command(pair.standby(), "! lvchange -ay data").map(drop)
 }

@@ -9,24 +9,24 @@ mod pair;
 use super::debian::{self, GuestFile};
 use super::image::GuestImage;
 use anyhow::Context;
-use pair::Pair;
+use pair::StoragePair;
 use std::time::Instant;
 
 /// A storage scenario.
-struct Scenario {
+struct StorageScenario {
     name: &'static str,
     /// True if `/dev/vda` is the same disk in both guests.
     shared_disk: bool,
     /// Shell commands that run at every boot, before hearthd.
-    at_boot: &'static str,
+    boot_commands: &'static str,
     /// Returns the configuration files, which are the same on both nodes.
-    files: fn() -> Vec<GuestFile>,
+    config_files: fn() -> Vec<GuestFile>,
     /// Formats the disks, once, before hearthd starts.
-    prepare: fn(&Pair) -> anyhow::Result<()>,
-    run_steps: fn(&mut Pair) -> anyhow::Result<()>,
+    prepare_disks: fn(&StoragePair) -> anyhow::Result<()>,
+    run_steps: fn(&mut StoragePair) -> anyhow::Result<()>,
 }
 
-const SCENARIOS: [Scenario; 4] = [drbd::SCENARIO, lvm::SCENARIO, cluster_fs::OCFS2, cluster_fs::GFS2];
+const SCENARIOS: [StorageScenario; 4] = [drbd::SCENARIO, lvm::SCENARIO, cluster_fs::OCFS2, cluster_fs::GFS2];
 
 /// Runs the named scenarios, or all of them, and returns true if all passed.
 ///
@@ -38,7 +38,7 @@ pub fn run(image: &GuestImage, names: &[String]) -> anyhow::Result<bool> {
         let scenario = SCENARIOS.iter().find(|scenario| scenario.name == name);
         scenario.with_context(|| format!("unknown storage scenario `{name}`; choose from {known}"))
     };
-    let scenarios: Vec<&Scenario> = match names {
+    let scenarios: Vec<&StorageScenario> = match names {
         [] => SCENARIOS.iter().collect(),
         names => names.iter().map(find).collect::<Result<_, _>>()?,
     };
@@ -48,11 +48,11 @@ pub fn run(image: &GuestImage, names: &[String]) -> anyhow::Result<bool> {
     for scenario in scenarios {
         println!("--- {}", scenario.name);
         let began = Instant::now();
-        let mut pair = Pair::boot(image, &root_disk, scenario)?;
+        let mut pair = StoragePair::boot(image, &root_disk, scenario)?;
         match pair.start_cluster(scenario).and_then(|()| (scenario.run_steps)(&mut pair)) {
             Ok(()) => println!("{}: passed after {} s", scenario.name, began.elapsed().as_secs()),
             Err(error) => {
-                eprintln!("{}\n{}: FAILED: {error:#}", pair.describe(), scenario.name);
+                eprintln!("{}\n{}: FAILED: {error:#}", pair.failure_report(), scenario.name);
                 passed = false;
             }
         }
@@ -60,7 +60,7 @@ pub fn run(image: &GuestImage, names: &[String]) -> anyhow::Result<bool> {
     Ok(passed)
 }
 
-/// Returns a configuration file.
+/// Returns a guest file with mode 0o644 at the absolute `path`.
 fn config_file(path: &'static str, content: &str) -> GuestFile {
     (path, 0o644, content.into())
 }

@@ -2,7 +2,7 @@
 
 use super::{GroupHistory, Location};
 use hearth_control::{FailoverView, FailureView, GroupHealth, GroupView, NodeState, NodeView, Status};
-use hearth_types::output::brief_failure;
+use hearth_types::output::summarize_failure;
 use std::collections::BTreeMap;
 
 /// How long the report of a fault may lag behind the outage that it caused, in milliseconds.
@@ -20,14 +20,14 @@ enum CauseKind {
     Planned,
     /// The cluster decided to stop the group for another reason. This may still turn out to be a fault that is reported
     /// late.
-    Decided,
+    ClusterDecision,
     /// The outage has no explanation yet.
     Unknown,
 }
 
 /// The facts about the last outage of a group, apart from the text of its cause.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct Diagnosis {
+pub(super) struct OutageDiagnosis {
     /// The node on which the group was running; `None` if this daemon did not see that.
     node: Option<String>,
     kind: CauseKind,
@@ -37,22 +37,22 @@ pub(super) struct Diagnosis {
     mentions_recovery_failure: bool,
 }
 
-impl Diagnosis {
+impl OutageDiagnosis {
     pub(super) fn is_explained(&self) -> bool {
         self.kind != CauseKind::Unknown
     }
 }
 
-/// A status, with the failures that the previous one did not have.
-pub(super) struct Evidence<'a> {
+/// The evidence for the causes of outages: a status, and the failures that are new since the previous status.
+pub(super) struct OutageEvidence<'a> {
     status: &'a Status,
     /// The new failures by resource, oldest first. They are recognized by their counts, because the nodes' clocks may differ.
     new_failures: BTreeMap<&'a str, Vec<&'a FailureView>>,
 }
 
-impl<'a> Evidence<'a> {
-    /// Compares the failures in `status` with `known`, and updates `known`.
-    pub(super) fn collect(status: &'a Status, counts: &mut FailureCounts) -> Evidence<'a> {
+impl<'a> OutageEvidence<'a> {
+    /// Finds the failures in `status` that are new compared with `counts`, and updates `counts`.
+    pub(super) fn collect(status: &'a Status, counts: &mut FailureCounts) -> OutageEvidence<'a> {
         let (previous, mut new_failures) = (std::mem::take(counts), BTreeMap::<_, Vec<_>>::new());
         for failure in status.failures.iter().rev() {
             let key = (failure.resource.clone(), failure.node.clone(), failure.action.clone());
@@ -61,7 +61,7 @@ impl<'a> Evidence<'a> {
             }
             counts.insert(key, failure.count);
         }
-        Evidence { status, new_failures }
+        OutageEvidence { status, new_failures }
     }
 
     fn failures_of(&self, group: &GroupView) -> impl Iterator<Item = &'a FailureView> {
@@ -69,16 +69,16 @@ impl<'a> Evidence<'a> {
     }
 
     /// Returns the diagnosis and the cause for a group that has stopped running on `node`.
-    pub(super) fn diagnose(&self, group: &GroupView, node: Option<String>) -> (Diagnosis, String) {
+    pub(super) fn diagnose(&self, group: &GroupView, node: Option<String>) -> (OutageDiagnosis, String) {
         let view = self.status.nodes.iter().find(|view| Some(&view.name) == node.as_ref());
         let (kind, cause) = match view {
-            Some(view) => self.cause_on(group, view),
+            Some(view) => self.cause_on_node(group, view),
             None => (CauseKind::Unknown, "it was already down when this node joined the cluster".to_owned()),
         };
-        (Diagnosis { node, kind, noticed_ms: self.status.wall_ms, mentions_recovery_failure: false }, cause)
+        (OutageDiagnosis { node, kind, noticed_ms: self.status.wall_ms, mentions_recovery_failure: false }, cause)
     }
 
-    fn cause_on(&self, group: &GroupView, node: &NodeView) -> (CauseKind, String) {
+    fn cause_on_node(&self, group: &GroupView, node: &NodeView) -> (CauseKind, String) {
         let (name, internal) = (&node.name, &self.status.internal);
         let decision = internal.stop_reasons.get(&group.id);
         let failure = self.failures_of(group).find(|failure| failure.node == *name && failure.action == "monitor");
@@ -91,7 +91,7 @@ impl<'a> Evidence<'a> {
         } else if !node.online {
             (CauseKind::Fault, format!("{name} stopped responding"))
         } else if let Some(failure) = failure {
-            (CauseKind::Fault, describe(failure))
+            (CauseKind::Fault, describe_failure(failure))
         } else if node.standby {
             (CauseKind::Planned, format!("{name} was put into standby"))
         } else if is_moved {
@@ -99,10 +99,11 @@ impl<'a> Evidence<'a> {
                 CauseKind::Planned,
                 decision.map_or_else(|| "planned move".to_owned(), |by| format!("planned move ({by})")),
             )
-        } else if let Some(fault) = self.fault_of(group, node).filter(|_| group.health != Some(GroupHealth::Disabled)) {
+        } else if let Some(fault) = self.node_fault(group, node).filter(|_| group.health != Some(GroupHealth::Disabled))
+        {
             (CauseKind::Fault, fault)
         } else if let Some(reason) = decision {
-            (CauseKind::Decided, reason.clone())
+            (CauseKind::ClusterDecision, reason.clone())
         } else if internal.is_reconfigured {
             (CauseKind::Unknown, "it was restarted after a configuration change".to_owned())
         } else {
@@ -110,8 +111,9 @@ impl<'a> Evidence<'a> {
         }
     }
 
-    /// Returns the fault that makes an online node unfit for a group.
-    fn fault_of(&self, group: &GroupView, node: &NodeView) -> Option<String> {
+    /// Returns the fault, if any, that prevents an online node from running a group: a lost link, a failed check or
+    /// unreachable ping nodes.
+    fn node_fault(&self, group: &GroupView, node: &NodeView) -> Option<String> {
         let name = &node.name;
         if let Some(address) = group.resources.iter().find(|id| node.unservable.contains(id)) {
             return Some(format!("{name} lost the network link for {address}"));
@@ -132,22 +134,22 @@ impl<'a> Evidence<'a> {
 }
 
 /// Returns a clause such as `db failed to start on web1 (no such file)`.
-fn describe(failure: &FailureView) -> String {
+fn describe_failure(failure: &FailureView) -> String {
     let FailureView { resource, node, action, message, .. } = failure;
-    let reason = Some(brief_failure(message)).filter(|brief| !brief.is_empty()).map(|brief| format!(" ({brief})"));
+    let reason = Some(summarize_failure(message)).filter(|brief| !brief.is_empty()).map(|brief| format!(" ({brief})"));
     let verb = if action == "monitor" { String::new() } else { format!(" to {action}") };
     format!("{resource} failed{verb} on {node}{}", reason.unwrap_or_default())
 }
 
 impl GroupHistory {
     /// Adds new evidence to the last outage. Returns true if the outage changed.
-    pub(super) fn update_cause(&mut self, evidence: &Evidence<'_>, group: &GroupView) -> bool {
+    pub(super) fn update_cause(&mut self, evidence: &OutageEvidence<'_>, group: &GroupView) -> bool {
         let (Some(diagnosis), Some(outage)) = (&mut self.diagnosis, self.outages.last_mut()) else { return false };
         let before = outage.clone();
 
         let is_recent = evidence.status.wall_ms.saturating_sub(diagnosis.noticed_ms) < REPORT_DELAY_MS;
         if is_recent
-            && matches!(diagnosis.kind, CauseKind::Decided | CauseKind::Unknown)
+            && matches!(diagnosis.kind, CauseKind::ClusterDecision | CauseKind::Unknown)
             && !diagnosis.mentions_recovery_failure
         {
             let (new, cause) = evidence.diagnose(group, diagnosis.node.clone());
@@ -161,9 +163,10 @@ impl GroupHistory {
         if let Some(failure) = recovery_failure.filter(|_| !diagnosis.mentions_recovery_failure) {
             let failed_on_same_node = failure.action == "start" && Some(&failure.node) == diagnosis.node.as_ref();
             outage.cause = match diagnosis.kind {
-                // The decision may have been caused by this very failure.
-                CauseKind::Decided if failed_on_same_node => describe(failure),
-                _ => format!("{}, and then {}", outage.cause, describe(failure)),
+                // The cluster may have decided to stop the group because of this failure, so report the failure as the
+                // cause.
+                CauseKind::ClusterDecision if failed_on_same_node => describe_failure(failure),
+                _ => format!("{}, and then {}", outage.cause, describe_failure(failure)),
             };
             diagnosis.mentions_recovery_failure = true;
             if failed_on_same_node {

@@ -18,7 +18,7 @@ struct Failover<'a> {
 }
 
 impl<'a> Failover<'a> {
-    fn of(group: &'a GroupView, outage: &'a Outage) -> Option<Failover<'a>> {
+    fn from_outage(group: &'a GroupView, outage: &'a Outage) -> Option<Failover<'a>> {
         Some(Failover { group, nodes: outage.failover.as_ref()?, cause: &outage.cause, at_ms: outage.to_ms? })
     }
 
@@ -27,8 +27,9 @@ impl<'a> Failover<'a> {
         self.group.state == RunState::Started && self.group.node.as_ref() == Some(&self.nodes.to)
     }
 
-    /// Returns true for a day after the failover, and for as long as the failed node stays offline. During an outage, a
-    /// failover that is no longer in effect would only distract.
+    /// Returns true if the status should mention the failover: for a day, and for as long as the failed node stays
+    /// offline. If the group has since left the node that took it over, the failover is omitted during an outage, where
+    /// it would only distract.
     fn is_worth_reporting(&self, status: &Status) -> bool {
         let is_recent = status.wall_ms.saturating_sub(self.at_ms) < DAY_MS;
         let is_offline =
@@ -44,7 +45,7 @@ impl Availability {
     /// Returns the sentence about the latest failover, if it is worth reporting. `zone` is called only in that case.
     pub(super) fn describe_failover(&self, status: &Status, zone: impl FnOnce() -> TimeZone) -> Option<String> {
         let failovers = status.groups.iter().filter_map(|group| {
-            self.groups.get(&group.id)?.outages.iter().rev().find_map(|outage| Failover::of(group, outage))
+            self.groups.get(&group.id)?.outages.iter().rev().find_map(|outage| Failover::from_outage(group, outage))
         });
         let failovers: Vec<Failover<'_>> = failovers.collect();
 

@@ -8,14 +8,15 @@ use hearth_control::{AttributeScope, AttributeView, Request, Status};
 
 /// The attribute set in the cluster state that holds the outages, with one attribute for each group.
 const ATTRIBUTE_SET: &str = "hearth-outages";
-/// A peer dates an outage from the last heartbeat, which may precede this node's last observation by this much.
+/// The time in milliseconds by which a reported outage may begin before this node's last observation. A peer dates an
+/// outage from the last heartbeat that it received, which can be that much earlier.
 const START_TOLERANCE_MS: u64 = 5000;
 /// The maximum length of an attribute value.
 const MAX_ATTRIBUTE_LEN: usize = 1000;
-/// The maximum length of a cause within that value.
+/// The maximum number of characters of an outage's cause in an attribute value.
 const MAX_CAUSE_CHARS: usize = 120;
 /// The delay before an attribute is stored, so that the groups of one node, which fail together, are stored together.
-const DELAY_MS: u64 = 2000;
+const ATTRIBUTE_DELAY_MS: u64 = 2000;
 
 fn is_outage_attribute(attribute: &AttributeView) -> bool {
     matches!(&attribute.of, AttributeScope::Set { set } if set == ATTRIBUTE_SET)
@@ -34,7 +35,7 @@ impl Availability {
             let is_over = history.outages.last().is_some_and(|last| last.to_ms.is_some());
             if is_over && (history.has_correction || (is_dc && history.has_unreported_outage)) {
                 (history.has_correction, history.has_unreported_outage) = (false, false);
-                updates.push((group.clone(), Some(history.newest_as_json())));
+                updates.push((group.clone(), Some(history.recent_outages_json())));
             }
         }
 
@@ -50,7 +51,7 @@ impl Availability {
         let scope = || AttributeScope::Set { set: ATTRIBUTE_SET.to_owned() };
         updates
             .into_iter()
-            .map(|(name, value)| Request::Attribute { of: scope(), name, value, delay_ms: DELAY_MS })
+            .map(|(name, value)| Request::Attribute { of: scope(), name, value, delay_ms: ATTRIBUTE_DELAY_MS })
             .collect()
     }
 
@@ -64,12 +65,14 @@ impl Availability {
             let from_ms = from_ms.max(history.since_ms);
             let is_missed = |outage: &Outage| outage.from_ms < to_ms && outage.to_ms.is_some_and(|end| end > from_ms);
 
-            // An outage that this node saw to its end stays as it is, even if the missed one begins at that moment.
+            // Keep an outage that this node observed until its end, even if the missed outage begins at the same
+            // moment.
             let last_end = history.outages.iter().filter_map(|local| local.to_ms).filter(|end| *end <= from_ms).max();
             let earliest = last_end.map_or(0, |end| end.saturating_add(1));
 
             for outage in reported.into_iter().filter(is_missed) {
-                // The other node may have been off for longer, and this one saw the group running until `from_ms`.
+                // The reporting node may have been off for longer than this one, which saw the group running until
+                // `from_ms`. Move the start of such an outage to that time.
                 let is_too_early = outage.from_ms.saturating_add(START_TOLERANCE_MS) < from_ms;
                 let start = if is_too_early { from_ms } else { outage.from_ms };
                 let is_new = history.merge_outage(Outage { from_ms: start.max(earliest), ..outage });
@@ -83,7 +86,7 @@ impl Availability {
 
 impl GroupHistory {
     /// Serializes as many of the newest finished outages as fit into an attribute, oldest first.
-    fn newest_as_json(&self) -> String {
+    fn recent_outages_json(&self) -> String {
         let mut outages: Vec<Outage> = Vec::new();
         let mut text = String::new();
         for outage in self.outages.iter().rev().filter(|outage| outage.to_ms.is_some()) {
@@ -128,7 +131,7 @@ mod tests {
         assert_eq!(serde_json::to_string(&outages).unwrap(), json);
         let mut history = GroupHistory::default();
         assert!(history.merge_outage(outages[0].clone()));
-        assert_eq!(history.newest_as_json(), json);
+        assert_eq!(history.recent_outages_json(), json);
     }
 
     /// Harm: the last move before a power failure disappears from the history, because the blackout begins where it ends.

@@ -3,7 +3,7 @@
 use super::*;
 use hearth_control::{FailureView, NodeView};
 
-const HOUR: u64 = DAY_MS / 24;
+const HOUR_MS: u64 = DAY_MS / 24;
 const START_MS: u64 = 1_700_000_000_000;
 
 /// Returns a status at the given hour, with the group `web` on `node`. The node web1 is dead, and its last heartbeat
@@ -41,13 +41,13 @@ fn status_at(hour: u64, state: &str, node: &str) -> Status {
         watchdog: None,
         reason: None,
     };
-    Status { wall_ms: START_MS + hour * HOUR, groups: vec![group], nodes: vec![web1], ..Status::default() }
+    Status { wall_ms: START_MS + hour * HOUR_MS, groups: vec![group], nodes: vec![web1], ..Status::default() }
 }
 
-fn restarted(mut availability: Availability, hour: u64) -> Availability {
+fn after_restart(mut availability: Availability, hour: u64) -> Availability {
     let directory = tempfile::tempdir().unwrap();
-    let text = availability.to_json(START_MS + hour * HOUR);
-    save(directory.path(), &text, hour.is_multiple_of(2)).unwrap();
+    let text = availability.to_json(START_MS + hour * HOUR_MS);
+    save_history(directory.path(), &text, hour.is_multiple_of(2)).unwrap();
     Availability::open(directory.path())
 }
 
@@ -57,15 +57,15 @@ fn outage_keeps_its_duration_and_cause_across_a_restart() {
     assert!(!availability.observe(&status_at(0, "starting", "web1")), "nothing is counted before the group first runs");
     assert!(availability.observe(&status_at(0, "started", "web1")));
     assert!(availability.observe(&status_at(9, "blocked", "web1")));
-    let mut availability = restarted(availability, 9);
+    let mut availability = after_restart(availability, 9);
     availability.observe(&status_at(9, "starting", "web2"));
     assert!(availability.observe(&status_at(10, "started", "web2")));
-    let view = &availability.views(START_MS + 100 * HOUR)[0];
-    let took = HOUR + 60_000;
+    let view = &availability.views(START_MS + 100 * HOUR_MS)[0];
+    let took = HOUR_MS + 60_000;
     let cause = "web1 stopped responding".into();
-    let outage = OutageView { from_ms: START_MS + 10 * HOUR - took, took_ms: Some(took), cause, failover: None };
+    let outage = OutageView { from_ms: START_MS + 10 * HOUR_MS - took, took_ms: Some(took), cause, failover: None };
     assert_eq!(view.outages, [outage]);
-    assert_eq!((view.day, view.month), (1.0, 1.0 - took as f64 / (100 * HOUR) as f64));
+    assert_eq!((view.day, view.month), (1.0, 1.0 - took as f64 / (100 * HOUR_MS) as f64));
 }
 
 /// Harm: an upgrade discards the figures of a year.
@@ -73,7 +73,7 @@ fn outage_keeps_its_duration_and_cause_across_a_restart() {
 fn history_of_an_earlier_release_is_continued() {
     let stored = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/cargo/stored");
     let mut availability = Availability::open(&stored);
-    let view = &availability.views(START_MS + 10 * HOUR)[0];
+    let view = &availability.views(START_MS + 10 * HOUR_MS)[0];
     assert_eq!((&*view.group, view.since_ms), ("web", START_MS));
     let took: Vec<Option<u64>> = view.outages.iter().map(|outage| outage.took_ms).collect();
     assert_eq!(took, [None, Some(1500)]);
@@ -86,7 +86,7 @@ fn failover_counts_as_an_outage_since_the_last_heartbeat() {
     let mut availability = Availability::default();
     availability.observe(&status_at(0, "started", "web1"));
     assert!(availability.observe(&status_at(1, "started", "web2")));
-    assert_eq!(availability.views(START_MS + HOUR)[0].outages[0].took_ms, Some(60_000));
+    assert_eq!(availability.views(START_MS + HOUR_MS)[0].outages[0].took_ms, Some(60_000));
 }
 
 /// Harm: the side that stops after a split lists an outage that no client noticed, with the reason of an older move.
@@ -100,11 +100,11 @@ fn group_that_was_always_running_has_no_outage() {
     };
     availability.observe(&on(0, "web1"));
     availability.observe(&on(1, "web2"));
-    assert_eq!(availability.views(START_MS + HOUR)[0].outages, []);
+    assert_eq!(availability.views(START_MS + HOUR_MS)[0].outages, []);
 }
 
 /// Returns a status in which both nodes are online and the group has the member `db`.
-fn healthy(seconds: u64, state: &str, node: &str) -> Status {
+fn healthy_status(seconds: u64, state: &str, node: &str) -> Status {
     let mut status = status_at(0, state, node);
     status.wall_ms += seconds * 1000;
     status.groups[0].resources = vec!["db".into()];
@@ -129,7 +129,7 @@ fn with_failure(mut status: Status, action: &str, node: &str) -> Status {
 }
 
 /// Returns the cause of the last outage and the sentence about a failover after these statuses.
-fn diagnosed(statuses: &[Status]) -> (String, Option<String>) {
+fn cause_and_failover(statuses: &[Status]) -> (String, Option<String>) {
     let mut availability = Availability::default();
     for status in statuses {
         availability.observe(status);
@@ -165,9 +165,10 @@ fn an_outage_names_its_cause_and_only_a_fault_makes_a_failover() {
         (|status| status.internal.stop_reasons = [("web".into(), "failback".into())].into(), "failback", false),
     ];
     for (change, expected, is_failover) in cases {
-        let mut down = healthy(10, "stopping", "web1");
+        let mut down = healthy_status(10, "stopping", "web1");
         change(&mut down);
-        let (cause, failover) = diagnosed(&[healthy(0, "started", "web1"), down, healthy(20, "started", "web2")]);
+        let (cause, failover) =
+            cause_and_failover(&[healthy_status(0, "started", "web1"), down, healthy_status(20, "started", "web2")]);
         assert!(cause.starts_with(expected), "{cause}");
         let sentence = format!("Failed over from web1 to web2 at 22:13 UTC because {cause}.");
         assert_eq!(failover, is_failover.then_some(sentence));
@@ -177,38 +178,45 @@ fn an_outage_names_its_cause_and_only_a_fault_makes_a_failover() {
 /// Harm: a failure that was recovered just before is blamed for a planned move.
 #[test]
 fn an_earlier_failure_is_not_the_cause() {
-    let [up, mut down] = [healthy(0, "started", "web1"), healthy(5, "stopping", "web1")]
+    let [up, mut down] = [healthy_status(0, "started", "web1"), healthy_status(5, "stopping", "web1")]
         .map(|status| with_failure(status, "monitor", "web1"));
     down.nodes[0].standby = true;
-    assert_eq!(diagnosed(&[up, down]).0, "web1 was put into standby");
+    assert_eq!(cause_and_failover(&[up, down]).0, "web1 was put into standby");
 }
 
-/// Harm: the node sees its resource fail before the cluster state has the failure, and the cause stays unknown. Or the start
-/// then fails for hours, and the cause does not mention that.
+/// Harm: a resource fails before the failure reaches the cluster state, and the cause of the outage stays unknown. Or
+/// the restart then fails for hours, and the cause does not mention that.
 #[test]
 fn failures_that_are_reported_later_complete_the_cause() {
-    let crashed = |seconds| with_failure(healthy(seconds, "failed", "web1"), "monitor", "web1");
+    let crashed = |seconds| with_failure(healthy_status(seconds, "failed", "web1"), "monitor", "web1");
     let broken = with_failure(crashed(60), "start", "web1");
-    let (cause, failover) =
-        diagnosed(&[healthy(0, "started", "web1"), healthy(10, "failed", "web1"), crashed(11), broken]);
+    let (cause, failover) = cause_and_failover(&[
+        healthy_status(0, "started", "web1"),
+        healthy_status(10, "failed", "web1"),
+        crashed(11),
+        broken,
+    ]);
     assert_eq!(cause, "db failed on web1 (no licence), and then db failed to start on web1 (no licence)");
     assert_eq!(failover, None);
 }
 
-/// Harm: line 1 reports a failover for a year, or drops it while the failed node is still down.
+/// Harm: the first line of the status reports a failover for a year, or drops it while the failed node is still down.
 #[test]
 fn a_failover_is_reported_for_a_day_or_while_its_node_is_offline() {
-    let later =
-        |status: Status| diagnosed(&[status_at(0, "started", "web1"), status_at(1, "started", "web2"), status]).1;
+    let later = |status: Status| {
+        cause_and_failover(&[status_at(0, "started", "web1"), status_at(1, "started", "web2"), status]).1
+    };
     let sentence = later(status_at(72, "started", "web2")).unwrap();
     assert_eq!(sentence, "Failed over from web1 to web2 on Nov 14 at 23:13 UTC because web1 stopped responding.");
-    assert_eq!(later(healthy(72 * 3600, "started", "web2")), None);
-    assert!(later(healthy(7200, "started", "web1")).unwrap().starts_with("The last failover was from web1 to web2"));
+    assert_eq!(later(healthy_status(72 * 3600, "started", "web2")), None);
+    assert!(
+        later(healthy_status(7200, "started", "web1")).unwrap().starts_with("The last failover was from web1 to web2")
+    );
 }
 
-/// Lets web2 take over from web1 in the first hour. Returns the history of web2, and the status that web1 finds when it
-/// returns.
-fn taken_over() -> (Availability, Status) {
+/// Simulates a takeover from web1 by web2 in the first hour. Returns the history of web2, and the status that web1 sees
+/// when it returns.
+fn simulate_takeover() -> (Availability, Status) {
     let mut peer = Availability::default();
     peer.observe(&status_at(0, "started", "web1"));
     let mut after = status_at(1, "started", "web2");
@@ -228,13 +236,13 @@ fn taken_over() -> (Availability, Status) {
 /// Harm: the node that died reports for a year that its group was always available.
 #[test]
 fn outage_missed_while_off_is_learned_from_a_peer() {
-    let (peer, after_return) = taken_over();
+    let (peer, after_return) = simulate_takeover();
     let mut local = Availability::default();
     local.observe(&status_at(0, "started", "web1"));
-    let mut local = restarted(local, 0);
+    let mut local = after_restart(local, 0);
     assert!(local.observe(&after_return));
     assert_eq!(local.views(after_return.wall_ms), peer.views(after_return.wall_ms));
-    let mut local = restarted(local, 2);
+    let mut local = after_restart(local, 2);
     assert!(!local.observe(&after_return), "a known outage is not merged again");
     assert_eq!(local.views(after_return.wall_ms), peer.views(after_return.wall_ms));
 }
@@ -243,7 +251,7 @@ fn outage_missed_while_off_is_learned_from_a_peer() {
 /// resumed.
 #[test]
 fn outage_missed_while_frozen_is_learned_from_a_peer() {
-    let (peer, after_return) = taken_over();
+    let (peer, after_return) = simulate_takeover();
     let mut local = Availability::default();
     local.observe(&status_at(0, "started", "web1"));
     local.set_paused(true);
@@ -259,31 +267,32 @@ fn outage_missed_while_frozen_is_learned_from_a_peer() {
 fn group_that_is_down_after_a_restart_was_down_since_the_last_observation() {
     let mut availability = Availability::default();
     availability.observe(&status_at(0, "started", "web1"));
-    let mut availability = restarted(availability, 1);
+    let mut availability = after_restart(availability, 1);
     availability.observe(&status_at(3, "starting", "web1"));
     availability.observe(&status_at(4, "started", "web1"));
-    assert_eq!(availability.views(START_MS + 4 * HOUR)[0].year, 0.25);
+    assert_eq!(availability.views(START_MS + 4 * HOUR_MS)[0].year, 0.25);
     // Another node was running the group while this one was off.
-    let mut availability = restarted(availability, 4);
+    let mut availability = after_restart(availability, 4);
     availability.observe(&status_at(12, "started", "web2"));
-    assert_eq!(availability.views(START_MS + 12 * HOUR)[0].year, 0.75);
+    assert_eq!(availability.views(START_MS + 12 * HOUR_MS)[0].year, 0.75);
 }
 
-/// Harm: the group has started again before this node's first evaluation, and the blackout counts as served.
+/// Harm: the group has started again before this node's first evaluation, and a blackout of the cluster counts as
+/// uptime.
 #[test]
 fn a_group_that_was_started_after_this_node_joined_was_down_until_then() {
     let mut availability = Availability::default();
     availability.observe(&status_at(0, "started", "web1"));
-    let mut availability = restarted(availability, 1);
+    let mut availability = after_restart(availability, 1);
     let mut after_return = status_at(4, "started", "web1");
     after_return.internal.assigned_since_join.extend([after_return.groups[0].id.clone()]);
     availability.observe(&after_return);
-    assert_eq!(availability.views(START_MS + 4 * HOUR)[0].year, 0.25);
+    assert_eq!(availability.views(START_MS + 4 * HOUR_MS)[0].year, 0.25);
 }
 
 /// Harm: the node that stopped first boots alone, and counts the hours in which its peer was serving as an outage.
 #[test]
-fn a_node_that_booted_alone_learns_for_how_long_its_peer_had_served() {
+fn node_that_booted_alone_corrects_its_outage_from_its_peer() {
     let report = |from: &mut Availability, status: &Status| {
         let [Request::Attribute { of, name, value: Some(value), .. }] = &from.take_reports(status)[..] else {
             panic!("nothing is reported")
@@ -295,7 +304,7 @@ fn a_node_that_booted_alone_learns_for_how_long_its_peer_had_served() {
     let (mut first, mut last) = (Availability::default(), Availability::default());
     first.observe(&status_at(0, "started", "web2"));
     last.observe(&status_at(0, "started", "web2"));
-    let (mut first, mut last) = (restarted(first, 1), restarted(last, 5));
+    let (mut first, mut last) = (after_restart(first, 1), after_restart(last, 5));
 
     let alone = Status { dc: Some("web2".into()), local: "web2".into(), ..status_at(6, "started", "web2") };
     first.observe(&status_at(6, "starting", "web2"));
@@ -312,7 +321,7 @@ fn a_node_that_booted_alone_learns_for_how_long_its_peer_had_served() {
 /// Harm: two nodes show different durations, because one was frozen shortly after its last heartbeat.
 #[test]
 fn an_outage_keeps_the_start_that_the_peer_has_observed() {
-    let (peer, after_return) = taken_over();
+    let (peer, after_return) = simulate_takeover();
     let start = peer.views(after_return.wall_ms)[0].outages[0].from_ms;
     let mut local = Availability::default();
     local.observe(&status_at(0, "started", "web1"));
@@ -323,7 +332,8 @@ fn an_outage_keeps_the_start_that_the_peer_has_observed() {
     assert_eq!(local.views(after_return.wall_ms)[0].outages, peer.views(after_return.wall_ms)[0].outages);
 }
 
-/// Harm: an address is added at the front of a line, and the group's outages are forgotten.
+/// Harm: an address is added at the front of a haresources line, which changes the group's id, and its outages are
+/// forgotten.
 #[test]
 fn a_group_keeps_its_history_when_its_id_changes() {
     let status_at = |hour, state, id: &str| {
@@ -337,13 +347,13 @@ fn a_group_keeps_its_history_when_its_id_changes() {
     {
         availability.observe(&status_at(hour, state, id));
     }
-    let views = availability.views(START_MS + 4 * HOUR);
+    let views = availability.views(START_MS + 4 * HOUR_MS);
     assert_eq!((views.len(), views[0].group.as_str(), views[0].outages.len()), (1, "new", 1));
 }
 
 /// Harm: a restart of the cluster erases the history of an instance whose node comes up last.
 #[test]
-fn a_group_keeps_its_history_while_a_merge_may_bring_it_back() {
+fn absent_group_keeps_its_history_during_a_merge() {
     let mut availability = Availability::default();
     availability.observe(&status_at(1, "started", "a"));
     let mut without = Status { groups: Vec::new(), ..status_at(2, "started", "a") };
@@ -365,7 +375,7 @@ fn an_instance_that_is_not_needed_keeps_its_history_and_gains_no_outage() {
     {
         availability.observe(&status);
     }
-    let view = &availability.views(START_MS + 10 * HOUR)[0];
+    let view = &availability.views(START_MS + 10 * HOUR_MS)[0];
     assert_eq!(view.since_ms, START_MS);
-    assert_eq!(view.outages.iter().map(|outage| outage.took_ms).collect::<Vec<_>>(), [Some(HOUR)]);
+    assert_eq!(view.outages.iter().map(|outage| outage.took_ms).collect::<Vec<_>>(), [Some(HOUR_MS)]);
 }

@@ -12,14 +12,14 @@ use crate::os::clock;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use std::time::Instant;
 
-/// The timeout for anything that must happen.
-const DEADLINE: Duration = Duration::from_secs(5);
+/// The time after which a test fails if an expected event has not happened.
+const TEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// A packet that has not arrived after this time is sent again, as heartbeats are.
 const RESEND_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A copy of a received packet.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Received {
+struct CapturedPacket {
     bytes: Vec<u8>,
     link: LinkId,
     source: PacketSource,
@@ -35,7 +35,7 @@ fn open_ports(lines: &[HeartbeatPath]) -> HeartbeatPorts {
 }
 
 /// Sends a packet, and asserts that no link changes its state.
-fn send(ports: &mut HeartbeatPorts, link: u8, packet: &[u8]) {
+fn send_packet(ports: &mut HeartbeatPorts, link: u8, packet: &[u8]) {
     let mut changes = Vec::new();
     // The source address is selected by the routes of the sending thread.
     let namespace = ports.sockets().find_map(|(_, socket)| namespaces::namespace_of(socket));
@@ -48,7 +48,7 @@ fn poll_fds(ports: &HeartbeatPorts) -> Vec<PollFd<'_>> {
 }
 
 /// Waits up to `timeout` for a packet, and returns all packets that are available then.
-fn receive_within(ports: &mut HeartbeatPorts, timeout: Duration) -> Vec<Received> {
+fn receive_within(ports: &mut HeartbeatPorts, timeout: Duration) -> Vec<CapturedPacket> {
     let end = Instant::now() + timeout;
     let mut packets = Vec::new();
     while packets.is_empty() && Instant::now() < end {
@@ -59,12 +59,12 @@ fn receive_within(ports: &mut HeartbeatPorts, timeout: Duration) -> Vec<Received
     packets
 }
 
-fn receive_now(ports: &mut HeartbeatPorts) -> Vec<Received> {
+fn receive_now(ports: &mut HeartbeatPorts) -> Vec<CapturedPacket> {
     let (mut packets, mut changes) = (Vec::new(), Vec::new());
     loop {
         ports.set_readable(u64::MAX);
         ports.receive(clock::now(), 64, &mut changes, &mut |arrival| {
-            packets.push(Received {
+            packets.push(CapturedPacket {
                 bytes: arrival.bytes.to_vec(),
                 link: arrival.links.first(),
                 source: arrival.source,
@@ -78,11 +78,11 @@ fn receive_now(ports: &mut HeartbeatPorts) -> Vec<Received> {
 }
 
 /// Repeats a packet until it arrives, and returns the received copy.
-fn send_until_received(from: &mut HeartbeatPorts, link: u8, to: &mut HeartbeatPorts, packet: &[u8]) -> Received {
+fn send_until_received(from: &mut HeartbeatPorts, link: u8, to: &mut HeartbeatPorts, packet: &[u8]) -> CapturedPacket {
     let start = Instant::now();
     loop {
-        assert!(start.elapsed() < DEADLINE, "nothing was received from link {link} for {DEADLINE:?}");
-        send(from, link, packet);
+        assert!(start.elapsed() < TEST_TIMEOUT, "nothing was received from link {link} for {TEST_TIMEOUT:?}");
+        send_packet(from, link, packet);
         let found = receive_within(to, RESEND_INTERVAL).into_iter().find(|received| received.bytes == packet);
         if let Some(found) = found {
             return found;

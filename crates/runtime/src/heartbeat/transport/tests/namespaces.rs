@@ -1,6 +1,6 @@
-//! Simulates two nodes that are connected by veth pairs. The test's thread is one node, and [`Peer`] is the other.
+//! Simulates two nodes that are connected by veth pairs. The test's thread is one node, and [`PeerNamespace`] is the other.
 
-use super::DEADLINE;
+use super::TEST_TIMEOUT;
 use nix::sched::{CloneFlags, setns, unshare};
 use std::fs::File;
 use std::os::fd::BorrowedFd;
@@ -14,7 +14,7 @@ fn enter_namespace() {
     unshare(CloneFlags::CLONE_NEWNET).expect(
         "this test needs to make network namespaces: run it as root, or in a user namespace (unshare --user --map-root-user)",
     );
-    run("ip link set lo up");
+    run_command("ip link set lo up");
 }
 
 /// Returns the network namespace of a UDP socket, if a thread of this process is in it.
@@ -38,7 +38,7 @@ pub fn in_namespace(namespace: Option<File>, job: impl FnOnce()) {
 }
 
 /// Runs a command in this thread's namespace, and asserts that it succeeds.
-pub fn run(command: &str) {
+pub fn run_command(command: &str) {
     let mut args = command.split_whitespace();
     let output = Command::new(args.next().expect("a command")).args(args).output();
     let output = output.unwrap_or_else(|error| panic!("{command}: {error} (iproute2 is needed)"));
@@ -54,22 +54,22 @@ fn wait_until_ready(number: u8) {
         String::from_utf8_lossy(&output.stdout).contains("ff00::/8")
     };
     while !has_route() {
-        assert!(start.elapsed() < DEADLINE, "eth{number} has no multicast route");
+        assert!(start.elapsed() < TEST_TIMEOUT, "eth{number} has no multicast route");
     }
 }
 
-type Job = Box<dyn FnOnce() + Send>;
+type NamespaceJob = Box<dyn FnOnce() + Send>;
 
 /// A thread in a separate network namespace.
-pub struct Peer {
-    jobs: Option<mpsc::Sender<Job>>,
+pub struct PeerNamespace {
+    jobs: Option<mpsc::Sender<NamespaceJob>>,
     thread: Option<JoinHandle<()>>,
     thread_id: i32,
 }
 
-impl Peer {
-    fn new() -> Peer {
-        let (jobs, job_rx) = mpsc::channel::<Job>();
+impl PeerNamespace {
+    fn new() -> PeerNamespace {
+        let (jobs, job_rx) = mpsc::channel::<NamespaceJob>();
         let (id_tx, id_rx) = mpsc::channel();
         let thread = std::thread::spawn(move || {
             enter_namespace();
@@ -78,13 +78,13 @@ impl Peer {
                 job();
             }
         });
-        Peer { thread_id: id_rx.recv().expect("a namespace"), jobs: Some(jobs), thread: Some(thread) }
+        PeerNamespace { thread_id: id_rx.recv().expect("a namespace"), jobs: Some(jobs), thread: Some(thread) }
     }
 
     /// Runs `job` in the peer's namespace, and returns its result.
     pub fn run_inside<T: Send + 'static>(&self, job: impl FnOnce() -> T + Send + 'static) -> T {
         let (done, result) = mpsc::channel();
-        let job: Job = Box::new(move || drop(done.send(job())));
+        let job: NamespaceJob = Box::new(move || drop(done.send(job())));
         self.jobs.as_ref().expect("open until dropped").send(job).expect("the peer is running");
         result.recv().expect("the peer's job panicked")
     }
@@ -92,8 +92,8 @@ impl Peer {
     /// Creates a veth pair named `eth<N>` on both sides. The local side has 10.77.N.1 and fd77:N::1, and the peer has
     /// .2 and ::2.
     pub fn connect(&self, number: u8) {
-        run(&format!("ip link add eth{number} type veth peer name far{number}"));
-        run(&format!("ip link set far{number} netns {} name eth{number}", self.thread_id));
+        run_command(&format!("ip link add eth{number} type veth peer name far{number}"));
+        run_command(&format!("ip link set far{number} netns {} name eth{number}", self.thread_id));
         configure_interface(number, 1);
         self.run_inside(move || configure_interface(number, 2));
         wait_until_ready(number);
@@ -101,7 +101,7 @@ impl Peer {
     }
 }
 
-impl Drop for Peer {
+impl Drop for PeerNamespace {
     fn drop(&mut self) {
         self.jobs = None;
         if let Some(thread) = self.thread.take() {
@@ -111,18 +111,18 @@ impl Drop for Peer {
 }
 
 /// Enters a new namespace, and connects it to a new peer through `eth0`.
-pub fn connect_peer() -> Peer {
+pub fn connect_peer() -> PeerNamespace {
     enter_namespace();
-    let peer = Peer::new();
+    let peer = PeerNamespace::new();
     peer.connect(0);
     peer
 }
 
 /// Adds addresses without duplicate address detection, so that they can be used at once, and sets the interface up.
 fn configure_interface(number: u8, host: u32) {
-    run(&format!("ip link set eth{number} addrgenmode none"));
-    run(&format!("ip addr add 10.77.{number}.{host}/24 broadcast + dev eth{number}"));
-    run(&format!("ip addr add fd77:{number}::{host}/64 dev eth{number} nodad"));
-    run(&format!("ip addr add fe80::{host}/64 dev eth{number} nodad"));
-    run(&format!("ip link set eth{number} up"));
+    run_command(&format!("ip link set eth{number} addrgenmode none"));
+    run_command(&format!("ip addr add 10.77.{number}.{host}/24 broadcast + dev eth{number}"));
+    run_command(&format!("ip addr add fd77:{number}::{host}/64 dev eth{number} nodad"));
+    run_command(&format!("ip addr add fe80::{host}/64 dev eth{number} nodad"));
+    run_command(&format!("ip link set eth{number} up"));
 }

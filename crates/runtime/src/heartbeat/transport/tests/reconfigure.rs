@@ -1,11 +1,11 @@
 //! Tests of changing the heartbeat lines while ports are open.
 
-use super::namespaces::{connect_peer, run};
+use super::namespaces::{connect_peer, run_command};
 use super::udp::{bcast, eth, mcast, receive_until_end, ucast};
 use super::*;
 
 /// Changes the lines, and asserts that every new line opens without an error.
-fn reconfigure(ports: &mut HeartbeatPorts, old: &[HeartbeatPath], new: &[HeartbeatPath]) {
+fn change_paths(ports: &mut HeartbeatPorts, old: &[HeartbeatPath], new: &[HeartbeatPath]) {
     let ready = prepare_ports(old, new).unwrap();
     ports.reconfigure(new, ready);
     for (link, error) in ports.reopen_ports(clock::now(), false) {
@@ -15,7 +15,7 @@ fn reconfigure(ports: &mut HeartbeatPorts, old: &[HeartbeatPath], new: &[Heartbe
 
 #[test]
 #[ignore = "needs root: ./run test"]
-fn queued_packets_survive_a_change_of_the_lines() {
+fn queued_packets_survive_a_change_of_heartbeat_paths() {
     let peer = connect_peer();
     peer.connect(1);
     let (old, new) = ([ucast(0, "10.77.0.2"), bcast(1)], [bcast(1), ucast(1, "10.77.1.2")]);
@@ -24,20 +24,20 @@ fn queued_packets_survive_a_change_of_the_lines() {
 
     send_until_received(&mut far, 0, &mut near, b"first");
     while !receive_within(&mut near, RESEND_INTERVAL).is_empty() {}
-    send(&mut far, 0, b"before");
+    send_packet(&mut far, 0, b"before");
     // The packet is in the kernel's queue of a socket that must not be closed.
     let mut waiting: Vec<PollFd<'_>> = near.sockets().map(|(_, fd)| PollFd::new(fd, PollFlags::POLLIN)).collect();
     assert_eq!(poll(&mut waiting, PollTimeout::from(5000u16)), Ok(1));
 
-    reconfigure(&mut near, &old, &new);
+    change_paths(&mut near, &old, &new);
     assert_eq!(near.sockets().count(), 1, "eth0 is closed, eth1 was open already");
-    send(&mut far, 0, b"end");
+    send_packet(&mut far, 0, b"end");
 
     let texts: Vec<Vec<u8>> = {
         let start = Instant::now();
         let mut received: Vec<Vec<u8>> = Vec::new();
         while received.last().is_none_or(|last| last != b"end") {
-            assert!(start.elapsed() < DEADLINE, "{received:?}");
+            assert!(start.elapsed() < TEST_TIMEOUT, "{received:?}");
             received.extend(receive_within(&mut near, RESEND_INTERVAL).into_iter().map(|packet| packet.bytes));
         }
         received
@@ -55,22 +55,22 @@ fn an_open_port_joins_and_leaves_groups_and_an_unused_port_is_closed() {
     let mut near = open_ports(&[bcast(0)]);
     let mut far = peer.run_inside(|| open_ports(&[bcast(0), mcast()]));
 
-    reconfigure(&mut near, &[bcast(0)], &[mcast(), bcast(0)]);
+    change_paths(&mut near, &[bcast(0)], &[mcast(), bcast(0)]);
     assert_eq!(near.sockets().count(), 1);
 
     // The number of hops may change alone.
     let with_ttl =
         |ttl| HeartbeatPath::Mcast { interface: eth(0), group: [239, 7, 7, 7].into(), port: 694, ttl, loopback: false };
-    reconfigure(&mut near, &[mcast(), bcast(0)], &[with_ttl(2), bcast(0)]);
-    reconfigure(&mut near, &[with_ttl(2), bcast(0)], &[mcast(), bcast(0)]);
+    change_paths(&mut near, &[mcast(), bcast(0)], &[with_ttl(2), bcast(0)]);
+    change_paths(&mut near, &[with_ttl(2), bcast(0)], &[mcast(), bcast(0)]);
     send_until_received(&mut far, 1, &mut near, b"to the group");
     send_until_received(&mut near, 0, &mut far, b"from the group");
 
-    reconfigure(&mut near, &[mcast(), bcast(0)], &[ucast(0, "10.77.0.2")]);
+    change_paths(&mut near, &[mcast(), bcast(0)], &[ucast(0, "10.77.0.2")]);
     send_until_received(&mut near, 0, &mut far, b"as before");
     while !receive_within(&mut near, RESEND_INTERVAL).is_empty() {}
-    send(&mut far, 1, b"to nobody");
-    send(&mut far, 0, b"end");
+    send_packet(&mut far, 1, b"to nobody");
+    send_packet(&mut far, 0, b"end");
     assert_eq!(receive_until_end(&mut near, "2"), ["end"], "the port has left the group");
 
     near.reconfigure(&[], Vec::new());
@@ -94,9 +94,9 @@ fn a_port_that_cannot_be_opened_is_detected_before_anything_changes() {
     let missing = HeartbeatPath::Bcast { interface: eth(7), port: 694 };
     assert!(prepare_ports(&[], &[missing]).unwrap().is_empty(), "the port is opened when its interface appears");
 
-    reconfigure(&mut near, &[], &[bcast(1)]);
+    change_paths(&mut near, &[], &[bcast(1)]);
     // A port that is already open, or is being retried, must not be opened a second time.
-    run("ip link del eth1");
+    run_command("ip link del eth1");
     assert!(prepare_ports(&[bcast(1)], &[bcast(1)]).unwrap().is_empty());
 }
 
@@ -113,7 +113,7 @@ fn a_packet_belongs_to_the_receiving_port_whichever_link_its_header_names() {
 /// removed one, and refuses to remove it too.
 #[test]
 #[ignore = "needs root: ./run test"]
-fn a_packet_belongs_to_the_line_that_carried_it_even_if_the_files_differ() {
+fn packets_are_attributed_to_the_right_link_if_ha_cf_differs_between_nodes() {
     let peer = connect_peer();
     let mut near = open_ports(&[mcast(), bcast(0), ucast(0, "10.77.0.2")]);
     let mut far = peer.run_inside(|| open_ports(&[ucast(0, "10.77.0.1"), mcast(), bcast(0)]));

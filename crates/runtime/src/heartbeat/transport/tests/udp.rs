@@ -1,6 +1,6 @@
 //! Tests of UDP heartbeat paths between two network namespaces.
 
-use super::namespaces::{connect_peer, run};
+use super::namespaces::{connect_peer, run_command};
 use super::*;
 use std::net::{IpAddr, UdpSocket};
 use std::os::fd::AsFd;
@@ -33,7 +33,7 @@ fn mcast6() -> HeartbeatPath {
     }
 }
 
-fn source(packet: &Received) -> IpAddr {
+fn source_ip(packet: &CapturedPacket) -> IpAddr {
     match &packet.source {
         PacketSource::Address(address) => address.ip(),
         other => panic!("no address: {other:?}"),
@@ -42,10 +42,10 @@ fn source(packet: &Received) -> IpAddr {
 
 /// Returns the payloads that the host with the number `from` has sent over `eth0`. The kernel also loops broadcasts
 /// back to their sender, and the transport drops only the most recent one.
-fn texts(packets: &[Received], from: &str) -> Vec<String> {
+fn payloads_from(packets: &[CapturedPacket], from: &str) -> Vec<String> {
     let from: Vec<IpAddr> =
         ["10.77.0.", "fd77:0::", "fe80::"].map(|net| format!("{net}{from}").parse().unwrap()).into();
-    let from_peer = packets.iter().filter(|packet| from.contains(&source(packet)));
+    let from_peer = packets.iter().filter(|packet| from.contains(&source_ip(packet)));
     from_peer.map(|packet| String::from_utf8_lossy(&packet.bytes).into_owned()).collect()
 }
 
@@ -54,8 +54,8 @@ pub fn receive_until_end(ports: &mut HeartbeatPorts, from: &str) -> Vec<String> 
     let start = Instant::now();
     let mut packets = Vec::new();
     while packets.last().is_none_or(|last| last != "end") {
-        assert!(start.elapsed() < DEADLINE, "only {packets:?} arrived");
-        packets.extend(texts(&receive_within(ports, DEADLINE), from));
+        assert!(start.elapsed() < TEST_TIMEOUT, "only {packets:?} arrived");
+        packets.extend(payloads_from(&receive_within(ports, TEST_TIMEOUT), from));
     }
     packets
 }
@@ -70,8 +70,8 @@ fn assert_bidirectional(local: HeartbeatPath, remote: HeartbeatPath) {
     send_until_received(&mut far, 0, &mut near, b"from there");
 
     while !receive_within(&mut far, Duration::from_millis(1)).is_empty() {}
-    send(&mut near, 0, b"once");
-    send(&mut near, 0, b"end");
+    send_packet(&mut near, 0, b"once");
+    send_packet(&mut near, 0, b"end");
     assert_eq!(receive_until_end(&mut far, "1"), ["once", "end"]);
 }
 
@@ -120,9 +120,9 @@ fn a_looped_back_broadcast_is_dropped_without_decoding() {
     send_until_received(&mut near, 0, &mut far, b"to there");
     receive_now(&mut near);
 
-    let mut looped: Vec<Received> = Vec::new();
+    let mut looped: Vec<CapturedPacket> = Vec::new();
     for number in 0..20_u8 {
-        send(&mut near, 0, &[number]);
+        send_packet(&mut near, 0, &[number]);
         looped.extend(receive_now(&mut near));
     }
     assert!(looped.is_empty(), "{} of 20 came back", looped.len());
@@ -131,7 +131,7 @@ fn a_looped_back_broadcast_is_dropped_without_decoding() {
 
 #[test]
 #[ignore = "needs root: ./run test"]
-fn r_wire_7_all_kinds_on_one_interface_share_two_sockets_and_each_packet_comes_once() {
+fn r_wire_7_udp_paths_on_one_interface_share_two_sockets_without_duplicates() {
     let peer = connect_peer();
     let lines = |host: u8| {
         let v6 = format!("fd77:0::{host}");
@@ -146,15 +146,15 @@ fn r_wire_7_all_kinds_on_one_interface_share_two_sockets_and_each_packet_comes_o
     send_until_received(&mut near, 3, &mut far, b"v6 is there");
     for link in 0..5 {
         while !receive_within(&mut far, Duration::from_millis(1)).is_empty() {}
-        send(&mut near, link, link.to_string().as_bytes());
-        send(&mut near, link, b"end");
+        send_packet(&mut near, link, link.to_string().as_bytes());
+        send_packet(&mut near, link, b"end");
         assert_eq!(receive_until_end(&mut far, "1"), [link.to_string(), "end".to_owned()]);
     }
 }
 
 #[test]
 #[ignore = "needs root: ./run test"]
-fn r_wire_7_a_socket_on_another_interface_takes_no_packets_away() {
+fn r_wire_7_each_socket_receives_only_packets_of_its_interface() {
     let peer = connect_peer();
     peer.connect(1);
     let mut near = open_ports(&[ucast(0, "10.77.0.2"), ucast(1, "10.77.1.2"), bcast(1)]);
@@ -162,7 +162,7 @@ fn r_wire_7_a_socket_on_another_interface_takes_no_packets_away() {
     for link in [0, 1, 2, 0, 2, 1] {
         let found = send_until_received(&mut near, link, &mut far, &[link]);
         assert_eq!(found.link, LinkId(link), "the link is chosen by destination address, not only by port");
-        assert_eq!(source(&found), IpAddr::from([10, 77, link.min(1), 1]));
+        assert_eq!(source_ip(&found), IpAddr::from([10, 77, link.min(1), 1]));
     }
 }
 
@@ -192,33 +192,33 @@ fn r_wire_7_a_path_returns_with_its_interface_and_never_listens_on_loopback() {
         // The error is reported only once.
         assert_eq!(ports.reopen_ports(clock::now(), true), []);
         // The packet is dropped silently, because the error has been reported.
-        send(ports, 0, b"nowhere");
+        send_packet(ports, 0, b"nowhere");
         assert_not_on_loopback(ports);
     };
     let reopened = [(LinkId(0), None), (LinkId(1), None)];
 
-    run("ip link del eth0");
+    run_command("ip link del eth0");
     assert_closed(&mut near);
     peer.connect(0);
     assert_eq!(near.reopen_ports(clock::now(), true), reopened);
     let mut far = peer.run_inside(|| open_ports(&[bcast(0)]));
     send_until_received(&mut near, 0, &mut far, b"made again");
 
-    run("ip link set eth0 down");
-    run("ip link set eth0 name away0");
+    run_command("ip link set eth0 down");
+    run_command("ip link set eth0 name away0");
     assert_closed(&mut near);
-    run("ip link set away0 name eth0");
-    run("ip link set eth0 up");
+    run_command("ip link set away0 name eth0");
+    run_command("ip link set eth0 up");
     assert_eq!(near.reopen_ports(clock::now(), true), reopened);
     send_until_received(&mut near, 1, &mut far, b"its name is back");
 
     // Another interface takes the name between two checks. The socket follows the name.
     peer.connect(1);
-    run("ip link set eth0 down");
-    run("ip link set eth1 down");
-    run("ip link set eth0 name away0");
-    run("ip link set eth1 name eth0");
-    run("ip link set eth0 up");
+    run_command("ip link set eth0 down");
+    run_command("ip link set eth1 down");
+    run_command("ip link set eth0 name away0");
+    run_command("ip link set eth1 name eth0");
+    run_command("ip link set eth0 up");
     assert_eq!(near.reopen_ports(clock::now(), true), []);
     let mut other = peer.run_inside(|| open_ports(&[bcast(1)]));
     send_until_received(&mut near, 1, &mut other, b"on the new one");
@@ -234,24 +234,24 @@ fn r_wire_7_a_path_returns_with_its_interface_and_never_listens_on_loopback() {
 #[ignore = "needs root: ./run test"]
 fn r_wire_7_an_icmp_error_from_a_dead_peer_loses_no_packet_to_a_live_peer() {
     let peer = connect_peer();
-    run("ip addr add 10.77.0.11/24 dev eth0");
+    run_command("ip addr add 10.77.0.11/24 dev eth0");
     // The peer listens on one of its addresses. Packets to the other address cause an ICMP error.
     let live = peer.run_inside(|| {
-        run("ip addr add 10.77.0.3/24 dev eth0");
+        run_command("ip addr add 10.77.0.3/24 dev eth0");
         UdpSocket::bind(("10.77.0.2", PORT)).unwrap()
     });
-    live.set_read_timeout(Some(DEADLINE)).unwrap();
+    live.set_read_timeout(Some(TEST_TIMEOUT)).unwrap();
 
     // With `bcast`, the port has one socket, which receives every ICMP error.
     let mut ports = open_ports(&[ucast(0, "10.77.0.3"), ucast(0, "10.77.0.2"), bcast(0)]);
     for round in 0..3_u8 {
         let start = Instant::now();
         while !has_pending_error(&ports) {
-            assert!(start.elapsed() < DEADLINE, "no ICMP error arrives from the dead peer");
-            send(&mut ports, 0, b"to the dead");
+            assert!(start.elapsed() < TEST_TIMEOUT, "no ICMP error arrives from the dead peer");
+            send_packet(&mut ports, 0, b"to the dead");
         }
         // Send once, while the dead peer's error is pending.
-        send(&mut ports, 1, &[round]);
+        send_packet(&mut ports, 1, &[round]);
         let mut buffer = [0; 16];
         let length =
             live.recv(&mut buffer).expect("the live peer's packet was lost because of another peer's ICMP error");
@@ -274,13 +274,13 @@ fn r_wire_7_a_send_error_affects_only_its_own_line() {
     let mut changes = Vec::new();
     ports.send(clock::now(), LinkId(1), b"no route", None, &mut changes);
     assert!(matches!(&changes[..], [(LinkId(1), Some(_))]), "{changes:?}");
-    send(&mut ports, 0, b"there is one");
+    send_packet(&mut ports, 0, b"there is one");
 
     changes.clear();
     ports.send(clock::now(), LinkId(1), b"no route", None, &mut changes);
     assert_eq!(changes, [], "the error is reported only once");
 
-    run("ip -6 route add fd99::/16 dev eth0");
+    run_command("ip -6 route add fd99::/16 dev eth0");
     ports.send(clock::now(), LinkId(1), b"there is one", None, &mut changes);
     assert_eq!(changes, [(LinkId(1), None)]);
 }
@@ -299,13 +299,13 @@ fn r_wire_7_a_flood_on_one_interface_delays_neither_timers_nor_the_next_interfac
     for _ in 0..2 {
         while !receive_within(&mut near, Duration::from_millis(1)).is_empty() {}
         for _ in 0..500 {
-            send(&mut far, 0, &[0; 40]);
+            send_packet(&mut far, 0, &[0; 40]);
         }
-        send(&mut far, 1, b"true");
+        send_packet(&mut far, 1, b"true");
 
         let (start, mut is_received) = (Instant::now(), false);
         while !is_received {
-            assert!(start.elapsed() < DEADLINE, "the packet of the other interface does not arrive");
+            assert!(start.elapsed() < TEST_TIMEOUT, "the packet of the other interface does not arrive");
             let ready = is_readable(&near, 1);
             let (mut count, mut changes) = (0, Vec::new());
             near.set_readable(u64::MAX);

@@ -5,15 +5,15 @@
 //! client's address and the client's port. Ports are big-endian.
 
 use hearth_net::octets;
-use hearth_net::tcp::Connection;
+use hearth_net::tcp::TcpConnection;
 use std::net::IpAddr;
 
-const FORMAT: u8 = 1;
+const FORMAT_VERSION: u8 = 1;
 /// The maximum datagram length in bytes. A segment has 1,357 bytes, of which its other fields take up to 130.
-pub(super) const MAX_LENGTH: usize = 1200;
+pub(super) const MAX_DATAGRAM_BYTES: usize = 1200;
 
 /// A connection, and whether it is open.
-pub(super) type Entry = (Connection, bool);
+pub(super) type ConnectionEntry = (TcpConnection, bool);
 
 /// A datagram that is being filled.
 pub(super) struct Datagram {
@@ -24,13 +24,13 @@ pub(super) struct Datagram {
 
 impl Datagram {
     pub(super) fn new() -> Datagram {
-        Datagram { bytes: vec![FORMAT], section: None }
+        Datagram { bytes: vec![FORMAT_VERSION], section: None }
     }
 
     /// Appends an entry. Returns false, and appends nothing, if the datagram is full.
-    pub(super) fn push(&mut self, (connection, is_open): Entry) -> bool {
+    pub(super) fn push(&mut self, (connection, is_open): ConnectionEntry) -> bool {
         let (local, remote) = (octets(connection.local), octets(connection.remote));
-        if self.bytes.len() + 7 + local.len() + remote.len() > MAX_LENGTH {
+        if self.bytes.len() + 7 + local.len() + remote.len() > MAX_DATAGRAM_BYTES {
             return false;
         }
 
@@ -50,8 +50,8 @@ impl Datagram {
         true
     }
 
-    /// Returns the bytes, or `None` if there are no entries.
-    pub(super) fn finish(self) -> Option<Vec<u8>> {
+    /// Returns the encoded datagram, or `None` if it has no entries.
+    pub(super) fn into_bytes(self) -> Option<Vec<u8>> {
         self.section.map(|_| self.bytes)
     }
 }
@@ -71,8 +71,8 @@ fn read_ip(bytes: &mut &[u8], length: u8) -> Option<IpAddr> {
 }
 
 /// Returns the entries of a datagram, or `None` if it is malformed or has another format.
-pub(super) fn decode(bytes: &[u8]) -> Option<Vec<Entry>> {
-    let (mut remaining, mut entries) = (bytes.strip_prefix(&[FORMAT])?, Vec::new());
+pub(super) fn decode_entries(bytes: &[u8]) -> Option<Vec<ConnectionEntry>> {
+    let (mut remaining, mut entries) = (bytes.strip_prefix(&[FORMAT_VERSION])?, Vec::new());
     let bytes = &mut remaining;
     while !bytes.is_empty() {
         let [state @ (0 | 1), length, count] = read_bytes(bytes)? else { return None };
@@ -81,7 +81,7 @@ pub(super) fn decode(bytes: &[u8]) -> Option<Vec<Entry>> {
             let local_port = u16::from_be_bytes(read_bytes(bytes)?);
             let remote = read_ip(bytes, length)?;
             let remote_port = u16::from_be_bytes(read_bytes(bytes)?);
-            entries.push((Connection { local, local_port, remote, remote_port }, state == 1));
+            entries.push((TcpConnection { local, local_port, remote, remote_port }, state == 1));
         }
     }
     Some(entries)
@@ -93,9 +93,9 @@ mod tests {
     use hearth_types::{Incarnation, LinkId};
     use hearth_wire::{Message, Segment};
 
-    fn entry(local: &str, remote: &str, remote_port: u16, is_open: bool) -> Entry {
+    fn entry(local: &str, remote: &str, remote_port: u16, is_open: bool) -> ConnectionEntry {
         let (local, remote) = (local.parse().unwrap(), remote.parse().unwrap());
-        (Connection { local, local_port: 5432, remote, remote_port }, is_open)
+        (TcpConnection { local, local_port: 5432, remote, remote_port }, is_open)
     }
 
     /// Harm: during an upgrade, the next owner cannot read the list of the previous one.
@@ -113,15 +113,15 @@ mod tests {
             entry("2001:db8::50", "2001:db8::7", 40000, true),
         ];
 
-        assert_eq!(decode(&stored).unwrap(), entries);
+        assert_eq!(decode_entries(&stored).unwrap(), entries);
         let mut datagram = Datagram::new();
         assert!(entries.into_iter().all(|entry| datagram.push(entry)));
-        assert_eq!(datagram.finish().unwrap(), stored);
+        assert_eq!(datagram.into_bytes().unwrap(), stored);
 
         for length in 0..stored.len() {
-            assert!(decode(&stored[..length]).is_none_or(|part| entries.starts_with(&part)), "{length}");
+            assert!(decode_entries(&stored[..length]).is_none_or(|part| entries.starts_with(&part)), "{length}");
         }
-        assert_eq!(decode(&[&[FORMAT + 1], &stored[1..]].concat()), None);
+        assert_eq!(decode_entries(&[&[FORMAT_VERSION + 1], &stored[1..]].concat()), None);
     }
 
     /// Harm: a node with a long name sends no list.
@@ -129,14 +129,14 @@ mod tests {
     fn a_full_datagram_fits_a_packet() {
         let mut datagram = Datagram::new();
         let count = (0..).take_while(|port| datagram.push(entry("10.0.0.50", "10.0.0.7", *port, true))).count();
-        let bytes = datagram.finish().unwrap();
-        assert_eq!(decode(&bytes).unwrap().len(), count);
+        let bytes = datagram.into_bytes().unwrap();
+        assert_eq!(decode_entries(&bytes).unwrap().len(), count);
 
         let segment = Segment {
             incarnation: Incarnation(u64::MAX),
             ..crate::heartbeat::sender::list_segment("n".repeat(64).as_str().into(), bytes)
         };
-        let ring = crate::samples::ring("home", 1);
+        let ring = crate::samples::test_key_ring("home", 1);
         ring.seal(1, LinkId(0), &Message::Segment(segment.into()), &mut Vec::new()).unwrap();
     }
 }

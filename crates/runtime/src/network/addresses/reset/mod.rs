@@ -13,9 +13,9 @@ use crate::os::sys::STACK_SIZE;
 use hearth_config::Config;
 use hearth_controller::{AddressDuties, AddressRole};
 use hearth_types::ResourceId;
-use incoming::Incoming;
+use incoming::ClientResetter;
 use nix::sys::socket::{setsockopt, sockopt};
-use outgoing::Outgoing;
+use outgoing::ConnectionPublisher;
 use std::collections::BTreeMap;
 use std::io;
 use std::net::IpAddr;
@@ -25,7 +25,8 @@ use std::time::{Duration, Instant};
 
 /// The maximum number of connections that a node lists, stores or resets: about 8 MB for each of the three.
 const MAX_CONNECTIONS: usize = 1 << 17;
-/// The socket buffer size. It holds two seconds of datagrams, in case the thread gets no CPU time.
+/// The buffer size of the socket that leads to the client reset thread. It holds two seconds of datagrams, in case the
+/// thread gets no CPU time.
 const INBOX_BYTES: usize = 1 << 20;
 /// The pause between two datagrams, per heartbeat path that carries them, because the core loop sends every copy.
 const PAUSE_PER_PATH: Duration = Duration::from_millis(1);
@@ -64,7 +65,7 @@ struct ResetAddress {
 
 type AddressMap = BTreeMap<IpAddr, ResetAddress>;
 
-enum Command {
+enum ResetCommand {
     /// The complete set of addresses, and the pause between two datagrams.
     SetAddresses(AddressMap, Duration),
     /// The provider has moved this address here, so earlier ACKs may not have had any effect.
@@ -74,7 +75,7 @@ enum Command {
 /// The main thread's handle for the client reset thread.
 #[derive(Clone)]
 pub(super) struct ResetHandle {
-    commands: mpsc::Sender<Command>,
+    commands: mpsc::Sender<ResetCommand>,
     inbox: ListInbox,
 }
 
@@ -88,7 +89,7 @@ impl ResetHandle {
 
         let socket = tokio::net::UnixDatagram::from_std(inbox.daemon.try_clone()?)?;
         tokio::spawn(async move {
-            let mut buffer = vec![0; datagram::MAX_LENGTH];
+            let mut buffer = vec![0; datagram::MAX_DATAGRAM_BYTES];
             while let Ok(length) = socket.recv(&mut buffer).await {
                 to_loop.send(LoopMessage::ClientList(buffer[..length].to_vec()));
             }
@@ -96,7 +97,7 @@ impl ResetHandle {
         Ok(ResetHandle { commands, inbox: inbox.clone() })
     }
 
-    pub(super) fn update(&self, config: &Config, duties: &AddressDuties) {
+    pub(super) fn apply_duties(&self, config: &Config, duties: &AddressDuties) {
         let is_witness = config.resources.is_witness(&config.cluster.local);
         let configured = config.resources.resources().filter(|_| !is_witness).filter_map(|(_, resource)| {
             let (ip, role) = *duties.addresses.get(&resource.id)?;
@@ -106,22 +107,22 @@ impl ResetHandle {
         });
 
         let pause = (PAUSE_PER_PATH * config.cluster.heartbeat_paths.len() as u32).max(MIN_PAUSE);
-        self.send(Command::SetAddresses(configured.collect(), pause));
+        self.send(ResetCommand::SetAddresses(configured.collect(), pause));
     }
 
-    pub(super) fn repeat(&self, ip: IpAddr) {
-        self.send(Command::Repeat(ip));
+    pub(super) fn repeat_acks(&self, ip: IpAddr) {
+        self.send(ResetCommand::Repeat(ip));
     }
 
-    fn send(&self, command: Command) {
+    fn send(&self, command: ResetCommand) {
         // The thread ends only with the daemon.
         let _ = self.commands.send(command);
         self.inbox.deliver(&[]);
     }
 }
 
-fn run_thread(socket: &UnixDatagram, commands: &mpsc::Receiver<Command>, to_loop: &LoopSender) {
-    let (mut outgoing, mut incoming) = (Outgoing::new(Instant::now()), Incoming::default());
+fn run_thread(socket: &UnixDatagram, commands: &mpsc::Receiver<ResetCommand>, to_loop: &LoopSender) {
+    let (mut outgoing, mut incoming) = (ConnectionPublisher::new(Instant::now()), ClientResetter::default());
     let (mut addresses, mut pause) = (AddressMap::new(), MIN_PAUSE);
     let mut buffer = vec![0; hearth_wire::MAX_PAYLOAD];
     loop {
@@ -132,17 +133,17 @@ fn run_thread(socket: &UnixDatagram, commands: &mpsc::Receiver<Command>, to_loop
         let now = Instant::now();
         for command in commands.try_iter() {
             match command {
-                Command::SetAddresses(next, next_pause) => {
+                ResetCommand::SetAddresses(next, next_pause) => {
                     (addresses, pause) = (next, next_pause);
                     outgoing.set_addresses(&addresses, now);
                     incoming.set_addresses(&addresses, now);
                 }
-                Command::Repeat(ip) => incoming.repeat(ip, now),
+                ResetCommand::Repeat(ip) => incoming.repeat_acks(ip, now),
             }
         }
 
-        if let Some(entries) = datagram::decode(&buffer[..length]) {
-            incoming.receive(&entries, &addresses, now);
+        if let Some(entries) = datagram::decode_entries(&buffer[..length]) {
+            incoming.receive_entries(&entries, &addresses, now);
         }
         incoming.send_acks(&addresses, now);
         incoming.count_responses(&addresses, to_loop, now);

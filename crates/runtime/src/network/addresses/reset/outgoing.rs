@@ -1,38 +1,40 @@
 //! The owner's side: lists the connections, sends the changes, and destroys the sockets that a move leaves behind.
 
-use super::datagram::{Datagram, Entry};
+use super::datagram::{ConnectionEntry, Datagram};
 use super::{AddressMap, MAX_CONNECTIONS};
 use hearth_controller::AddressRole;
-use hearth_net::Snapshot;
-use hearth_net::tcp::{Connection, Sockets, connection_counters};
+use hearth_net::NetworkSnapshot;
+use hearth_net::tcp::{TcpConnection, TcpSocketTable, connection_counters};
 use std::collections::{BTreeSet, VecDeque};
 use std::io;
 use std::net::IpAddr;
 use std::ops::Bound;
 use std::time::{Duration, Instant};
 
-/// The time between two lists. It grows with the time that listing takes, to keep that below a tenth of a processor.
+/// The time between two listings of the TCP connections. The interval grows with the duration of a listing, so that
+/// listing uses less than a tenth of a CPU.
 const LIST_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_LIST_INTERVAL: Duration = Duration::from_secs(10);
 /// The shortest time between two lists, so that hundreds of addresses that move together cause few of them.
 const LIST_PAUSE: Duration = Duration::from_millis(20);
-/// The whole list is repeated for peers that have restarted or lost a datagram: at most this often, and a long one less often.
+/// The minimum time between two refreshes. A refresh resends the whole connection list for peers that have restarted or
+/// lost a datagram. Long lists are refreshed less often.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
 const REFRESH_PER_CONNECTION: Duration = Duration::from_micros(500);
 
-pub(super) struct Outgoing {
+pub(super) struct ConnectionPublisher {
     /// The addresses that this node holds.
-    held: BTreeSet<IpAddr>,
+    owned_ips: BTreeSet<IpAddr>,
     /// The addresses that this node has released since the last list.
-    released: BTreeSet<IpAddr>,
+    released_ips: BTreeSet<IpAddr>,
     /// The released addresses whose sockets will be destroyed once another node serves them.
-    abandoned: BTreeSet<IpAddr>,
-    listed: BTreeSet<Connection>,
+    abandoned_ips: BTreeSet<IpAddr>,
+    listed_connections: BTreeSet<TcpConnection>,
     /// The kernel's counters before the last list.
     counters: Option<[u64; 3]>,
-    changes: VecDeque<Entry>,
+    changes: VecDeque<ConnectionEntry>,
     /// The position at which the running refresh continues.
-    cursor: Option<Bound<Connection>>,
+    refresh_cursor: Option<Bound<TcpConnection>>,
     listed_at: Instant,
     list_at: Instant,
     refresh_at: Instant,
@@ -41,18 +43,19 @@ pub(super) struct Outgoing {
     warnings: BTreeSet<String>,
 }
 
-impl Outgoing {
-    pub(super) fn new(now: Instant) -> Outgoing {
-        let (held, released, abandoned, listed, counters, changes, cursor, warnings) = Default::default();
+impl ConnectionPublisher {
+    pub(super) fn new(now: Instant) -> ConnectionPublisher {
+        let (owned_ips, released_ips, abandoned_ips, listed_connections, counters, changes, refresh_cursor, warnings) =
+            Default::default();
         let (listed_at, list_at, refresh_at, send_at) = (now, now, now, now);
-        Outgoing {
-            held,
-            released,
-            abandoned,
-            listed,
+        ConnectionPublisher {
+            owned_ips,
+            released_ips,
+            abandoned_ips,
+            listed_connections,
             counters,
             changes,
-            cursor,
+            refresh_cursor,
             listed_at,
             list_at,
             refresh_at,
@@ -63,27 +66,27 @@ impl Outgoing {
 
     pub(super) fn set_addresses(&mut self, addresses: &AddressMap, now: Instant) {
         let held: BTreeSet<IpAddr> =
-            addresses.iter().filter(|(_, address)| address.role.is_here()).map(|(ip, _)| *ip).collect();
-        self.released.extend(self.held.difference(&held));
-        self.released.retain(|ip| !held.contains(ip) && addresses.contains_key(ip));
-        self.abandoned.retain(|ip| !held.contains(ip) && addresses.contains_key(ip));
-        if held != self.held {
+            addresses.iter().filter(|(_, address)| address.role.is_local_owner()).map(|(ip, _)| *ip).collect();
+        self.released_ips.extend(self.owned_ips.difference(&held));
+        self.released_ips.retain(|ip| !held.contains(ip) && addresses.contains_key(ip));
+        self.abandoned_ips.retain(|ip| !held.contains(ip) && addresses.contains_key(ip));
+        if held != self.owned_ips {
             self.counters = None;
         }
-        self.held = held;
+        self.owned_ips = held;
 
         let has_successor = |ip: &IpAddr| addresses[ip].role == AddressRole::Elsewhere;
-        if !self.released.is_empty() || self.abandoned.iter().any(has_successor) {
+        if !self.released_ips.is_empty() || self.abandoned_ips.iter().any(has_successor) {
             self.list_at = self.list_at.min(now.max(self.listed_at + LIST_PAUSE));
         }
-        if self.held.is_empty() && self.released.is_empty() {
-            self.listed.clear();
+        if self.owned_ips.is_empty() && self.released_ips.is_empty() {
+            self.listed_connections.clear();
         }
     }
 
     pub(super) fn next_deadline(&self) -> Option<Instant> {
-        let is_sending = !self.changes.is_empty() || self.cursor.is_some();
-        let is_idle = self.held.is_empty() && self.released.is_empty() && self.abandoned.is_empty();
+        let is_sending = !self.changes.is_empty() || self.refresh_cursor.is_some();
+        let is_idle = self.owned_ips.is_empty() && self.released_ips.is_empty() && self.abandoned_ips.is_empty();
         let list_at = (!is_idle).then_some(self.list_at);
         list_at.into_iter().chain(is_sending.then_some(self.send_at)).min()
     }
@@ -107,9 +110,9 @@ impl Outgoing {
         }
 
         let now = Instant::now();
-        if now >= self.refresh_at && self.cursor.is_none() && !self.listed.is_empty() {
-            self.cursor = Some(Bound::Unbounded);
-            self.refresh_at = now + REFRESH_INTERVAL.max(REFRESH_PER_CONNECTION * self.listed.len() as u32);
+        if now >= self.refresh_at && self.refresh_cursor.is_none() && !self.listed_connections.is_empty() {
+            self.refresh_cursor = Some(Bound::Unbounded);
+            self.refresh_at = now + REFRESH_INTERVAL.max(REFRESH_PER_CONNECTION * self.listed_connections.len() as u32);
         }
 
         if now < self.send_at {
@@ -126,28 +129,31 @@ impl Outgoing {
         while self.changes.front().is_some_and(|entry| datagram.push(*entry)) {
             self.changes.pop_front();
         }
-        if let Some(from) = self.cursor.filter(|_| self.changes.is_empty()) {
-            let first_unsent =
-                self.listed.range((from, Bound::Unbounded)).find(|connection| !datagram.push((**connection, true)));
-            self.cursor = first_unsent.map(|connection| Bound::Included(*connection));
+        if let Some(from) = self.refresh_cursor.filter(|_| self.changes.is_empty()) {
+            let first_unsent = self
+                .listed_connections
+                .range((from, Bound::Unbounded))
+                .find(|connection| !datagram.push((**connection, true)));
+            self.refresh_cursor = first_unsent.map(|connection| Bound::Included(*connection));
         }
-        datagram.finish()
+        datagram.into_bytes()
     }
 
     /// Lists the connections, unless they cannot have changed or the previous changes are still being sent.
     fn list_connections(&mut self) -> io::Result<()> {
         let counters = connection_counters();
         let is_unchanged = counters.is_some() && counters == self.counters;
-        if self.released.is_empty() && (self.held.is_empty() || is_unchanged || !self.changes.is_empty()) {
+        let can_skip = self.owned_ips.is_empty() || is_unchanged || !self.changes.is_empty();
+        if self.released_ips.is_empty() && can_skip {
             return Ok(());
         }
 
-        let released = std::mem::take(&mut self.released);
-        self.abandoned.extend(&released);
+        let released = std::mem::take(&mut self.released_ips);
+        self.abandoned_ips.extend(&released);
         let (mut current, mut is_truncated) = (BTreeSet::new(), false);
-        Sockets::open()?.list(|connection| {
+        TcpSocketTable::open()?.list_connections(|connection| {
             // A client on this node needs no ACK, because its own socket is destroyed.
-            if (self.held.contains(&connection.local) || released.contains(&connection.local))
+            if (self.owned_ips.contains(&connection.local) || released.contains(&connection.local))
                 && connection.remote != connection.local
             {
                 is_truncated |= current.len() >= MAX_CONNECTIONS;
@@ -166,21 +172,21 @@ impl Outgoing {
     }
 
     /// Queues the differences to the previous list, and the whole list of each `released` address.
-    fn queue_changes(&mut self, mut current: BTreeSet<Connection>, released: &BTreeSet<IpAddr>) {
-        let is_released = |connection: &&Connection| released.contains(&connection.local);
-        self.changes.extend(current.difference(&self.listed).map(|connection| (*connection, true)));
-        // A connection that ended after its address was removed has ended without its client's knowledge, so it is not
-        // reported as closed.
+    fn queue_changes(&mut self, mut current: BTreeSet<TcpConnection>, released: &BTreeSet<IpAddr>) {
+        let is_released = |connection: &&TcpConnection| released.contains(&connection.local);
+        self.changes.extend(current.difference(&self.listed_connections).map(|connection| (*connection, true)));
+        // If a connection closed after its address was removed, the client was never notified and still needs an ACK.
+        // Such a connection is therefore not reported as closed.
         self.changes.extend(
-            self.listed
+            self.listed_connections
                 .difference(&current)
                 .filter(|connection| !is_released(connection))
                 .map(|connection| (*connection, false)),
         );
-        self.changes.extend(self.listed.iter().filter(is_released).map(|connection| (*connection, true)));
+        self.changes.extend(self.listed_connections.iter().filter(is_released).map(|connection| (*connection, true)));
         self.changes.truncate(2 * MAX_CONNECTIONS);
         current.retain(|connection| !released.contains(&connection.local));
-        self.listed = current;
+        self.listed_connections = current;
     }
 
     /// Destroys the local sockets of released addresses that another node now serves.
@@ -190,16 +196,16 @@ impl Outgoing {
     fn destroy_abandoned(&mut self, addresses: &AddressMap) -> io::Result<()> {
         let has_successor =
             |ip: &IpAddr| addresses.get(ip).is_some_and(|address| address.role == AddressRole::Elsewhere);
-        let mut moved: BTreeSet<IpAddr> = self.abandoned.iter().copied().filter(has_successor).collect();
+        let mut moved: BTreeSet<IpAddr> = self.abandoned_ips.iter().copied().filter(has_successor).collect();
         if moved.is_empty() {
             return Ok(());
         }
 
-        self.abandoned.retain(|ip| !moved.contains(ip));
+        self.abandoned_ips.retain(|ip| !moved.contains(ip));
         // A real server of a load balancer still has the address on lo, and still serves these connections.
-        let snapshot = Snapshot::read()?;
+        let snapshot = NetworkSnapshot::read()?;
         moved.retain(|ip| snapshot.find_address(*ip).next().is_none());
-        let count = Sockets::open()?.destroy(|connection| moved.contains(&connection.local))?;
+        let count = TcpSocketTable::open()?.abort_connections(|connection| moved.contains(&connection.local))?;
         if count > 0 {
             tracing::info!("closed {count} local sockets of virtual IPs that have moved");
         }
@@ -215,41 +221,42 @@ impl Outgoing {
 
 #[cfg(test)]
 mod tests {
-    use super::super::datagram::decode;
+    use super::super::datagram::decode_entries;
     use super::*;
 
-    fn connections(ports: std::ops::Range<u16>) -> BTreeSet<Connection> {
+    fn connections(ports: std::ops::Range<u16>) -> BTreeSet<TcpConnection> {
         let (local, remote) = ([10, 0, 0, 50].into(), [10, 0, 0, 7].into());
-        ports.map(|remote_port| Connection { local, local_port: 80, remote, remote_port }).collect()
+        ports.map(|remote_port| TcpConnection { local, local_port: 80, remote, remote_port }).collect()
     }
 
     /// Returns the clients' ports of the connections that are sent as open, and of those that are sent as closed.
-    fn sent_ports(outgoing: &mut Outgoing) -> [Vec<u16>; 2] {
-        let entries: Vec<Entry> =
-            std::iter::from_fn(|| outgoing.fill_datagram()).flat_map(|datagram| decode(&datagram).unwrap()).collect();
+    fn sent_ports(outgoing: &mut ConnectionPublisher) -> [Vec<u16>; 2] {
+        let entries: Vec<ConnectionEntry> = std::iter::from_fn(|| outgoing.fill_datagram())
+            .flat_map(|datagram| decode_entries(&datagram).unwrap())
+            .collect();
         [true, false]
             .map(|state| entries.iter().filter(|entry| entry.1 == state).map(|entry| entry.0.remote_port).collect())
     }
 
     #[test]
     fn changes_are_sent_once_and_a_refresh_repeats_everything() {
-        let (mut outgoing, none) = (Outgoing::new(Instant::now()), BTreeSet::new());
+        let (mut outgoing, none) = (ConnectionPublisher::new(Instant::now()), BTreeSet::new());
         outgoing.queue_changes(connections(0..1000), &none);
         assert_eq!(sent_ports(&mut outgoing), [(0..1000).collect(), vec![]]);
         outgoing.queue_changes(connections(2..1001), &none);
         assert_eq!(sent_ports(&mut outgoing), [vec![1000], vec![0, 1]]);
-        outgoing.cursor = Some(Bound::Unbounded);
+        outgoing.refresh_cursor = Some(Bound::Unbounded);
         assert_eq!(sent_ports(&mut outgoing), [(2..1001).collect(), vec![]]);
     }
 
     /// Harm: a service that stops after its address has gone aborts its connections, and their clients are never reset.
     #[test]
     fn the_final_list_of_a_released_address_reports_no_connection_as_closed() {
-        let mut outgoing = Outgoing::new(Instant::now());
+        let mut outgoing = ConnectionPublisher::new(Instant::now());
         outgoing.queue_changes(connections(0..2), &BTreeSet::new());
         sent_ports(&mut outgoing);
         outgoing.queue_changes(connections(1..3), &[[10, 0, 0, 50].into()].into());
         assert_eq!(sent_ports(&mut outgoing), [vec![2, 0, 1], vec![]]);
-        assert!(outgoing.listed.is_empty());
+        assert!(outgoing.listed_connections.is_empty());
     }
 }

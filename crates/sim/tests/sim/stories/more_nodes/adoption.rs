@@ -3,10 +3,10 @@
 use crate::stories::cluster::*;
 use hearth_control::{Reply, Request};
 use hearth_sim::kernel::ActiveResource;
-use hearth_sim::{Layout, World};
+use hearth_sim::{Layout, Simulator};
 
 /// Lets resources run on a node before its daemon starts with `--adopt`.
-fn preset(world: &mut World, node: usize, ids: &[&str]) {
+fn mark_running_before_adoption(world: &mut Simulator, node: usize, ids: &[&str]) {
     let host = &mut world.site.hosts[node];
     let found = host.config.resources.resources().filter(|(_, spec)| ids.contains(&spec.id.as_str()));
     let found: Vec<_> =
@@ -18,9 +18,9 @@ fn preset(world: &mut World, node: usize, ids: &[&str]) {
 }
 
 /// Runs until `web` has at most one instance. The checkers would end the run for the duplicate that the test has set up.
-fn run_until_single(cluster: &mut Cluster) {
+fn run_until_single_instance(cluster: &mut TestCluster) {
     let end = cluster.site.now + ms(4000);
-    while cluster.servers("web").len() > 1 {
+    while cluster.nodes_running("web").len() > 1 {
         assert!(cluster.site.now < end, "{}", cluster.report());
         cluster.violations.clear();
         cluster.run(ms(1));
@@ -28,8 +28,8 @@ fn run_until_single(cluster: &mut Cluster) {
     cluster.violations.clear();
 }
 
-fn web_cluster(count: usize, configure: impl FnOnce(&mut Layout)) -> Cluster {
-    Cluster::with_layout(count, vec![group(&["a"], vec![address(IP), script("web"), script("cron")])], |layout| {
+fn web_cluster(count: usize, configure: impl FnOnce(&mut Layout)) -> TestCluster {
+    TestCluster::with_layout(count, vec![group(&["a"], vec![address(IP), script("web"), script("cron")])], |layout| {
         layout.auto_failback = true;
         configure(layout);
     })
@@ -40,11 +40,11 @@ fn web_cluster(count: usize, configure: impl FnOnce(&mut Layout)) -> Cluster {
 fn a_group_is_completed_where_it_runs_and_stays_until_failback() {
     for (count, has_tiebreaker) in [(2, false), (2, true), (3, false), (5, false)] {
         let mut cluster = web_cluster(count, |layout| layout.tiebreaker = has_tiebreaker);
-        preset(&mut cluster, B, &[IP, "web"]);
+        mark_running_before_adoption(&mut cluster, B, &[IP, "web"]);
         cluster.start_all();
         cluster.run(ms(3000));
 
-        assert!(cluster.owner() == Some(B) && cluster.runs(B, "cron"), "{}", cluster.report());
+        assert!(cluster.owner() == Some(B) && cluster.is_running(B, "cron"), "{}", cluster.report());
         assert_eq!((cluster.operation_count(A), cluster.operation_count(B)), (0, 1), "{}", cluster.report());
         assert!(cluster.status(A).notes.iter().any(|note| note.contains("until `hearth failback`")));
 
@@ -56,7 +56,7 @@ fn a_group_is_completed_where_it_runs_and_stays_until_failback() {
 #[test]
 fn a_node_that_waits_for_its_peer_survives_a_restart_and_is_not_reset() {
     let mut cluster = web_cluster(3, |layout| layout.watchdog = Some(ms(3000)));
-    preset(&mut cluster, B, &[IP, "web", "cron"]);
+    mark_running_before_adoption(&mut cluster, B, &[IP, "web", "cron"]);
     cluster.start(B);
     cluster.run(ms(1000));
     cluster.kill(B);
@@ -73,23 +73,29 @@ fn a_node_that_waits_for_its_peer_survives_a_restart_and_is_not_reset() {
 fn a_late_node_stops_a_resource_that_the_cluster_has_already_started() {
     let mut cluster = web_cluster(3, |_| {});
     [A, B].into_iter().for_each(|node| cluster.start(node));
-    cluster.wait_for(ms(6000), "a runs the group", |cluster| cluster.runs(A, "cron"));
+    cluster.wait_for(ms(6000), "a runs the group", |cluster| cluster.is_running(A, "cron"));
 
-    preset(&mut cluster, C, &["web"]);
+    mark_running_before_adoption(&mut cluster, C, &["web"]);
     cluster.start(C);
-    run_until_single(&mut cluster);
-    assert!(!cluster.runs(C, "web"), "{}", cluster.report());
-    cluster.wait_for(ms(4000), "a runs the group", |cluster| cluster.runs(A, "cron") && cluster.runs(A, "web"));
+    run_until_single_instance(&mut cluster);
+    assert!(!cluster.is_running(C, "web"), "{}", cluster.report());
+    cluster.wait_for(ms(4000), "a runs the group", |cluster| {
+        cluster.is_running(A, "cron") && cluster.is_running(A, "web")
+    });
 }
 
 #[test]
 fn a_service_that_is_found_twice_ends_up_running_once() {
     let mut cluster = web_cluster(2, |_| {});
-    [A, B].into_iter().for_each(|node| preset(&mut cluster, node, &["web"]));
+    [A, B].into_iter().for_each(|node| mark_running_before_adoption(&mut cluster, node, &["web"]));
     cluster.start_all();
-    run_until_single(&mut cluster);
+    run_until_single_instance(&mut cluster);
     cluster.run(ms(2000));
-    assert!(cluster.servers("web").len() == 1 && cluster.servers("cron").len() == 1, "{}", cluster.report());
+    assert!(
+        cluster.nodes_running("web").len() == 1 && cluster.nodes_running("cron").len() == 1,
+        "{}",
+        cluster.report()
+    );
 }
 
 #[test]
@@ -97,13 +103,13 @@ fn a_promoted_role_stays_against_a_location_score_until_failback() {
     let crm = "primitive db ocf:heartbeat:pgsql\nms dbs db\nprimitive app Dummy\n\
         location first dbs rule role=Promoted 100: #uname eq a\nlocation home app 100: a\n\
         colocation together inf: app dbs:Promoted\norder promoted-first Mandatory: dbs:promote app:start\n";
-    let mut world = World::new(crate::stories::crm_cluster::layout(crm, 2), 1, None);
-    preset(&mut world, A, &["db@a"]);
-    preset(&mut world, B, &["db@b", "db:promoted", "app"]);
+    let mut world = Simulator::new(crate::stories::crm_cluster::layout(crm, 2), 1, None);
+    mark_running_before_adoption(&mut world, A, &["db@a"]);
+    mark_running_before_adoption(&mut world, B, &["db@b", "db:promoted", "app"]);
 
-    [A, B].into_iter().for_each(|node| world.start(node));
+    [A, B].into_iter().for_each(|node| world.start_daemon(node));
     world.run(ms(4000));
-    assert!(world.site.hosts.iter().all(|host| host.starts.is_empty() && host.stops == 0));
+    assert!(world.site.hosts.iter().all(|host| host.start_counts.is_empty() && host.stop_count == 0));
 
     world.request(A, Request::Failback { wait: true });
     world.run(ms(4000));

@@ -7,13 +7,13 @@ use hearth_sim::disk::DiskMode;
 use hearth_sim::layout::us;
 
 /// Returns three running nodes, of which a serves the address.
-pub fn trio() -> Cluster {
-    Cluster::new(3, vec![group(&["a"], vec![address(IP)])]).start_serving()
+pub fn start_three_nodes() -> TestCluster {
+    TestCluster::new(3, vec![group(&["a"], vec![address(IP)])]).start_serving()
 }
 
 #[test]
 fn three_nodes_form_one_epoch_elect_a_dc_and_serve() {
-    let cluster = trio();
+    let cluster = start_three_nodes();
     cluster.assert_max_gap(0);
     for node in [A, B, C] {
         let status = cluster.status(node);
@@ -28,7 +28,7 @@ fn three_nodes_form_one_epoch_elect_a_dc_and_serve() {
 /// Harm: the last node of three suggests `confirm-off` for another node, although it would refuse that command.
 #[test]
 fn the_last_of_three_nodes_does_not_suggest_confirm_off() {
-    let mut cluster = Cluster::new(3, vec![group(&["a"], vec![address(IP), script("web")])]).start_serving();
+    let mut cluster = TestCluster::new(3, vec![group(&["a"], vec![address(IP), script("web")])]).start_serving();
     cluster.power_off(A);
     cluster.run(ms(3000));
     assert!(cluster.status(C).summary.contains("`hearth node confirm-off a`"), "{}", cluster.status(C).summary);
@@ -41,7 +41,7 @@ fn the_last_of_three_nodes_does_not_suggest_confirm_off() {
 
 #[test]
 fn a_planned_move_among_three_costs_milliseconds() {
-    let mut cluster = trio();
+    let mut cluster = start_three_nodes();
     let reply = cluster.request_and_wait(A, Request::Standby { which: GroupSelector::All, wait: true });
     assert!(matches!(reply, Reply::Done { .. }), "{reply:?}");
     assert_eq!(cluster.owner(), Some(B));
@@ -59,18 +59,18 @@ fn a_planned_move_among_three_costs_milliseconds() {
 #[test]
 fn the_address_fails_over_whether_or_not_its_owner_was_the_dc() {
     for dc_owns in [true, false] {
-        let mut cluster = trio();
+        let mut cluster = start_three_nodes();
         let dc = cluster.dc();
         let owner = if dc_owns { dc } else { (dc + 1) % 3 };
         cluster.move_to(owner);
-        cluster.watch();
+        cluster.restart_measurement();
 
         cluster.power_off(owner);
         cluster.wait_for(ms(700), "another node serves", |cluster| cluster.owner().is_some_and(|node| node != owner));
         cluster.run(ms(3000));
         cluster.assert_max_gap(545);
 
-        cluster.watch();
+        cluster.restart_measurement();
         cluster.start(owner);
         cluster.run(ms(4000));
         cluster.assert_max_gap(0);
@@ -82,11 +82,11 @@ fn the_address_fails_over_whether_or_not_its_owner_was_the_dc() {
 fn losing_the_dc_or_a_standby_does_not_affect_a_healthy_owner() {
     for fault in ["power", "kill", "freeze", "cut"] {
         for victim in [0, 1] {
-            let mut cluster = trio();
+            let mut cluster = start_three_nodes();
             let dc = cluster.dc();
             let owner = (dc + 1) % 3;
             cluster.move_to(owner);
-            cluster.watch();
+            cluster.restart_measurement();
 
             let victim = if victim == 0 { dc } else { (dc + 2) % 3 };
             match fault {
@@ -113,14 +113,15 @@ fn losing_the_dc_or_a_standby_does_not_affect_a_healthy_owner() {
 
 #[test]
 fn a_cut_between_two_of_three_nodes_moves_nothing_and_keeps_all_members() {
-    // R-LEASE-2, R-LEDGER-2
+    // The third node still reaches both others, so no node is declared lost and the log keeps working (R-LEASE-2,
+    // R-LEDGER-2).
     for (first, second) in [(A, B), (A, C), (B, C)] {
         for owner in [A, B, C] {
-            let mut cluster = trio();
+            let mut cluster = start_three_nodes();
             cluster.move_to(owner);
-            cluster.watch();
+            cluster.restart_measurement();
 
-            cluster.cut(first, second);
+            cluster.cut_links_between(first, second);
             cluster.run(ms(3000));
             assert_eq!(cluster.owner(), Some(owner), "{}", cluster.report());
             cluster.assert_max_gap(0);
@@ -142,19 +143,23 @@ fn a_cut_between_two_of_three_nodes_moves_nothing_and_keeps_all_members() {
 #[test]
 fn an_owner_that_is_cut_off_has_stopped_before_the_majority_starts() {
     for owner in [A, B, C] {
-        let mut cluster = trio();
+        let mut cluster = start_three_nodes();
         cluster.move_to(owner);
-        cluster.watch();
+        cluster.restart_measurement();
 
         cluster.split(&[owner]);
         cluster.wait_for(ms(700), "another node serves", |cluster| cluster.owner().is_some_and(|node| node != owner));
         cluster.run(ms(2000));
-        assert!(cluster.running(owner).is_empty(), "the isolated owner still runs resources\n{}", cluster.report());
+        assert!(
+            cluster.running_resources(owner).is_empty(),
+            "the isolated owner still runs resources\n{}",
+            cluster.report()
+        );
         cluster.assert_max_gap(545);
 
         let new_owner = cluster.owner();
         cluster.heal();
-        cluster.watch();
+        cluster.restart_measurement();
         cluster.run(ms(4000));
         cluster.assert_max_gap(0);
         assert_eq!(cluster.owner(), new_owner);
@@ -167,7 +172,7 @@ fn an_owner_that_is_cut_off_has_stopped_before_the_majority_starts() {
 /// it.
 #[test]
 fn a_stop_report_is_durable_on_its_sender_before_it_is_committed() {
-    let mut cluster = trio();
+    let mut cluster = start_three_nodes();
     for (node, to) in [(A, B), (B, C), (C, A)] {
         cluster.move_to(to);
         assert!(
@@ -190,12 +195,12 @@ fn a_stop_report_is_durable_on_its_sender_before_it_is_committed() {
 /// another node would start the resource, and after a power cut this node would start it too.
 #[test]
 fn a_stop_report_waits_for_a_slow_disk() {
-    let mut cluster = trio();
+    let mut cluster = start_three_nodes();
     for (node, to) in [(A, B), (B, C), (C, A)] {
         let takeover = Request::Takeover { which: GroupSelector::All, wait: false };
         let spent_before = cluster.disk_contents(node).matches("spent").count();
         cluster.request(to, takeover);
-        while !cluster.running(node).is_empty() {
+        while !cluster.running_resources(node).is_empty() {
             cluster.run(us(100));
         }
 

@@ -1,22 +1,23 @@
 //! Starting, joining, leaving and returning (protocol section 7), and their effect on the voters.
 
 use crate::stories::cluster::*;
-use crate::stories::more_nodes::every_fault::{assert_recovers, repair_all, three_groups};
-use crate::stories::more_nodes::faults::trio;
+use crate::stories::more_nodes::every_fault::{assert_recovers, cluster_with_three_groups, repair_all};
+use crate::stories::more_nodes::faults::start_three_nodes;
 use hearth_control::Request;
 
 #[test]
 fn two_of_three_nodes_start_after_initdead_and_the_third_joins_them() {
-    // R-JOIN-1, R-LEDGER-2
-    let mut cluster = Cluster::new(3, vec![group(&["a"], vec![address(IP)])]);
+    // A majority founds the cluster once initdead has passed, and the late node then becomes a voter (R-JOIN-1,
+    // R-LEDGER-2).
+    let mut cluster = TestCluster::new(3, vec![group(&["a"], vec![address(IP)])]);
     cluster.start(A);
     cluster.start(C);
-    cluster.watch();
+    cluster.restart_measurement();
     cluster.run(ms(1500));
     assert_eq!(cluster.owner(), None, "the cluster should wait for the third node to boot\n{}", cluster.report());
     cluster.wait_for(ms(2000), "a serves", |cluster| cluster.owner() == Some(A));
 
-    cluster.watch();
+    cluster.restart_measurement();
     cluster.start(B);
     cluster.run(ms(2500));
     for node in [A, B, C] {
@@ -32,26 +33,26 @@ fn two_of_three_nodes_start_after_initdead_and_the_third_joins_them() {
 
 #[test]
 fn a_lone_node_of_three_never_starts_anything() {
-    // R-LEDGER-4: no permit exists among three.
-    let mut cluster = Cluster::new(3, vec![group(&["a"], vec![address(IP)])]);
+    // In a three-node cluster, no permit lets a single node continue alone (R-LEDGER-4).
+    let mut cluster = TestCluster::new(3, vec![group(&["a"], vec![address(IP)])]);
     cluster.start(A);
-    cluster.watch();
+    cluster.restart_measurement();
     cluster.run(ms(8000));
     assert_eq!(cluster.owner(), None, "{}", cluster.report());
 
-    let mut cluster = trio();
+    let mut cluster = start_three_nodes();
     cluster.split(&[A]);
     cluster.run(ms(10_000));
-    assert!(cluster.running(A).is_empty(), "{}", cluster.report());
+    assert!(cluster.running_resources(A).is_empty(), "{}", cluster.report());
     assert!(!cluster.status(A).quorum);
 }
 
 #[test]
 fn the_cluster_recovers_from_a_power_cut_even_if_one_node_stays_off() {
-    // R-JOIN-2: nodes that have an epoch do not wait for initdead. The resources of the missing node are released by
-    // proof after initdead.
+    // Nodes that have a stored epoch do not wait for initdead (R-JOIN-2). The resources of the missing node are
+    // released only after initdead, once its lease has provably expired.
     for missing in [None, Some(A), Some(B), Some(C)] {
-        let mut cluster = trio();
+        let mut cluster = start_three_nodes();
         for node in [A, B, C] {
             cluster.power_off(node);
         }
@@ -73,9 +74,9 @@ fn the_cluster_recovers_from_a_power_cut_even_if_one_node_stays_off() {
 fn an_orderly_stop_hands_over_and_the_node_votes_again_when_it_returns() {
     // R-LEAVE-1: in a three-node cluster, a node that leaves remains a voter while it is absent.
     for node in [A, B, C] {
-        let mut cluster = trio();
+        let mut cluster = start_three_nodes();
         cluster.move_to(node);
-        cluster.watch();
+        cluster.restart_measurement();
 
         cluster.request(node, Request::Stop);
         cluster.wait_for(ms(1500), "the daemon has stopped", |cluster| cluster.is_halted(node));
@@ -85,7 +86,7 @@ fn an_orderly_stop_hands_over_and_the_node_votes_again_when_it_returns() {
         assert_eq!(cluster.voters(other).len(), 3);
         cluster.assert_max_gap(PLANNED_GAP_MS);
 
-        cluster.watch();
+        cluster.restart_measurement();
         cluster.start(node);
         cluster.run(ms(2500));
         cluster.assert_max_gap(0);
@@ -95,7 +96,7 @@ fn an_orderly_stop_hands_over_and_the_node_votes_again_when_it_returns() {
 
 #[test]
 fn a_rolling_stop_and_start_costs_only_planned_moves() {
-    let mut cluster = trio();
+    let mut cluster = start_three_nodes();
     for node in [A, B, C, A] {
         cluster.request(node, Request::Stop);
         cluster.wait_for(ms(2000), "the daemon has stopped", |cluster| cluster.is_halted(node));
@@ -108,8 +109,8 @@ fn a_rolling_stop_and_start_costs_only_planned_moves() {
 
 #[test]
 fn a_rolling_daemon_restart_causes_no_outage() {
-    // R-LEAVE-2, R-TAKE-4: the lease bridges the restart.
-    let mut cluster = trio();
+    // The lease outlasts the restart, so the new daemon finds the address running and keeps it (R-LEAVE-2, R-TAKE-4).
+    let mut cluster = start_three_nodes();
     for node in [A, B, C, A, C] {
         cluster.kill(node);
         cluster.run(ms(150));
@@ -124,14 +125,14 @@ fn a_rolling_daemon_restart_causes_no_outage() {
 
 #[test]
 fn a_node_that_lost_its_state_rejoins_as_a_new_voter() {
-    // R-LEDGER-3, R-JOIN-3
+    // A node without its stored state must not use its old vote. It joins under a new identity (R-LEDGER-3, R-JOIN-3).
     for node in [A, B, C] {
-        let mut cluster = three_groups(3);
+        let mut cluster = cluster_with_three_groups(3);
         cluster.power_off(node);
         cluster.run(ms(100));
         cluster.lose_state(node);
         cluster.start(node);
-        assert_recovers(&mut cluster, &format!("{} came up without its state", NAMES[node]));
+        assert_recovers(&mut cluster, &format!("{} came up without its state", NODE_NAMES[node]));
 
         cluster.run(ms(2500));
         assert_eq!(cluster.voters(node), ["a", "b", "c"], "{}", cluster.report());

@@ -1,26 +1,28 @@
 //! `hearth node add` and `hearth node remove`: one command on one node updates the files on all nodes.
 
 use crate::stories::cluster::*;
-use crate::stories::more_nodes::list_by_restart::{assert_converged, names, restart, set_node_list, start_cluster};
+use crate::stories::more_nodes::list_by_restart::{
+    assert_converged, first_node_names, restart_daemon, set_node_list, start_cluster,
+};
 use hearth_control::{Reply, Request};
 use hearth_types::NodeName;
 
-fn add(name: &str) -> Request {
+fn node_add_request(name: &str) -> Request {
     Request::NodeAdd { node: name.into(), ucast: Vec::new() }
 }
 
-fn remove(name: &str) -> Request {
+fn node_remove_request(name: &str) -> Request {
     Request::NodeRemove { node: name.into() }
 }
 
-fn assert_done(cluster: &mut Cluster, node: usize, request: Request) -> String {
+fn assert_done(cluster: &mut TestCluster, node: usize, request: Request) -> String {
     match cluster.request_and_wait(node, request) {
         Reply::Done { text, .. } => text,
         other => panic!("{other:?}\n{}", cluster.report()),
     }
 }
 
-fn assert_refused(cluster: &mut Cluster, node: usize, request: Request, expected: &str) {
+fn assert_refused(cluster: &mut TestCluster, node: usize, request: Request, expected: &str) {
     match cluster.request_and_wait(node, request) {
         Reply::Refused { reason, .. } => assert!(reason.contains(expected), "{expected}: {reason}"),
         other => panic!("{expected}: {other:?}"),
@@ -33,10 +35,10 @@ fn assert_refused(cluster: &mut Cluster, node: usize, request: Request, expected
 fn node_add_on_one_node_updates_all_nodes() {
     for (from, origin) in [(2, B), (3, A), (3, C)] {
         let mut cluster = start_cluster(4, from);
-        let text = assert_done(&mut cluster, origin, add(NAMES[from]));
-        assert!(text.contains(&format!("{} has been added to ha.cf on a, b", NAMES[from])), "{text}");
+        let text = assert_done(&mut cluster, origin, node_add_request(NODE_NAMES[from]));
+        assert!(text.contains(&format!("{} has been added to ha.cf on a, b", NODE_NAMES[from])), "{text}");
         for node in 0..from {
-            assert_eq!(cluster.configured_nodes(node), names(from + 1), "{from} {node}");
+            assert_eq!(cluster.configured_nodes(node), first_node_names(from + 1), "{from} {node}");
         }
 
         set_node_list(&mut cluster, from + 1);
@@ -58,15 +60,18 @@ fn node_remove_first_moves_the_resources_of_the_removed_node() {
         }
         assert_eq!(cluster.dc() == removed, is_dc, "{}", cluster.report());
 
-        cluster.watch();
+        cluster.restart_measurement();
         let origin = if removed == A { B } else { A };
-        let text = assert_done(&mut cluster, origin, remove(NAMES[removed]));
-        assert!(text.starts_with(&format!("{} has been removed; the remaining nodes are ", NAMES[removed])), "{text}");
+        let text = assert_done(&mut cluster, origin, node_remove_request(NODE_NAMES[removed]));
+        assert!(
+            text.starts_with(&format!("{} has been removed; the remaining nodes are ", NODE_NAMES[removed])),
+            "{text}"
+        );
         cluster.run(ms(2000));
 
         let remaining: Vec<usize> = (0..4).filter(|node| *node != removed).collect();
         for node in remaining {
-            assert!(!cluster.configured_nodes(node).contains(&NodeName::new(NAMES[removed])));
+            assert!(!cluster.configured_nodes(node).contains(&NodeName::new(NODE_NAMES[removed])));
             let status = cluster.status(node);
             let voter_count = status.epoch.map(|epoch| epoch.voters.len());
             assert_eq!(
@@ -78,7 +83,7 @@ fn node_remove_first_moves_the_resources_of_the_removed_node() {
             );
         }
 
-        assert!(cluster.is_halted(removed) && cluster.running(removed).is_empty());
+        assert!(cluster.is_halted(removed) && cluster.running_resources(removed).is_empty());
         // The outage is at most that of a planned move, and zero if the address did not move.
         let bound = if is_owner { ms(PLANNED_GAP_MS) } else { ms(0) };
         assert!(
@@ -92,13 +97,13 @@ fn node_remove_first_moves_the_resources_of_the_removed_node() {
 }
 
 /// Returns three nodes, with an address and a service on `owner`.
-fn trio(owner: usize, configure: impl FnOnce(&mut hearth_sim::Layout)) -> Cluster {
+fn start_three_nodes(owner: usize, configure: impl FnOnce(&mut hearth_sim::Layout)) -> TestCluster {
     let mut cluster =
-        Cluster::with_layout(3, vec![group(&[NAMES[owner]], vec![address(IP), script("web")])], configure);
+        TestCluster::with_layout(3, vec![group(&[NODE_NAMES[owner]], vec![address(IP), script("web")])], configure);
     cluster.start_all();
-    cluster.wait_for(ms(4000), "the owner serves", |cluster| cluster.runs(owner, "web"));
+    cluster.wait_for(ms(4000), "the owner serves", |cluster| cluster.is_running(owner, "web"));
     cluster.run(ms(1500));
-    cluster.watch();
+    cluster.restart_measurement();
     cluster
 }
 
@@ -106,14 +111,14 @@ fn trio(owner: usize, configure: impl FnOnce(&mut hearth_sim::Layout)) -> Cluste
 #[test]
 fn three_nodes_become_a_pair_without_an_outage_and_then_fail_over() {
     for (owner, removed, is_dead) in [(A, C, false), (B, C, false), (B, A, false), (A, C, true), (C, A, true)] {
-        let mut cluster = trio(owner, |_| {});
+        let mut cluster = start_three_nodes(owner, |_| {});
         let (other, operations_before) = (3 - owner - removed, cluster.operation_count(owner));
         if is_dead {
             cluster.power_off(removed);
             cluster.run(ms(2000));
         }
 
-        assert_done(&mut cluster, other, remove(NAMES[removed]));
+        assert_done(&mut cluster, other, node_remove_request(NODE_NAMES[removed]));
         cluster.run(ms(2000));
         assert_eq!(
             (cluster.voters(owner).len(), cluster.status(other).health.as_str()),
@@ -129,19 +134,20 @@ fn three_nodes_become_a_pair_without_an_outage_and_then_fail_over() {
         );
 
         cluster.power_off(owner);
-        cluster.wait_for(ms(2000), "the peer takes over", |cluster| cluster.runs(other, "web"));
+        cluster.wait_for(ms(2000), "the peer takes over", |cluster| cluster.is_running(other, "web"));
         cluster.assert_no_violations();
     }
 }
 
-/// R-LEDGER-4. Harm: during that change, one node follows the rules of a pair while another relies on a majority.
+/// Harm: while three nodes are becoming a pair, one node already follows the rules of a pair and another still relies
+/// on a majority (R-LEDGER-4).
 #[test]
 fn no_fault_while_three_nodes_become_a_pair_causes_two_owners() {
-    let faults: [fn(&mut Cluster); 5] = [
+    let faults: [fn(&mut TestCluster); 5] = [
         |cluster| cluster.split(&[A]),
         |cluster| cluster.split(&[B]),
         |cluster| cluster.power_off(A),
-        |cluster| restart(cluster, B),
+        |cluster| restart_daemon(cluster, B),
         |cluster| cluster.freeze(B),
     ];
     let coarse_moments = (0..900).step_by(75).map(ms);
@@ -151,8 +157,8 @@ fn no_fault_while_three_nodes_become_a_pair_causes_two_owners() {
     let cases = setups.flat_map(|(owner, fault)| moments.iter().map(move |moment| (owner, fault, *moment)));
 
     for (owner, fault, moment) in cases {
-        let mut cluster = trio(owner, |layout| (layout.stonith, layout.unfenced) = (true, false));
-        cluster.request(A, remove("c"));
+        let mut cluster = start_three_nodes(owner, |layout| (layout.stonith, layout.unfenced) = (true, false));
+        cluster.request(A, node_remove_request("c"));
         cluster.run(moment);
         fault(&mut cluster);
         cluster.run(ms(500));
@@ -173,13 +179,16 @@ fn no_fault_while_three_nodes_become_a_pair_causes_two_owners() {
 fn stopping_all_nodes_moves_nothing() {
     for (count, origin) in [(2, A), (2, B), (3, A), (3, B), (3, C), (5, C)] {
         let groups = [("a", "web"), ("b", "db")].map(|(node, name)| group(&[node], vec![script(name)]));
-        let mut cluster = Cluster::new(count, [vec![group(&["b"], vec![address(IP)])], groups.to_vec()].concat());
+        let mut cluster = TestCluster::new(count, [vec![group(&["b"], vec![address(IP)])], groups.to_vec()].concat());
         cluster.start_all();
-        cluster.wait_for(ms(4000), "all resources run", |cluster| cluster.runs(A, "web") && cluster.runs(B, "db"));
+        cluster.wait_for(ms(4000), "all resources run", |cluster| {
+            cluster.is_running(A, "web") && cluster.is_running(B, "db")
+        });
         cluster.run(ms(1500));
 
-        cluster.set_agent_flaw(B, "db", Some(hearth_sim::agent::AgentFault::Slow));
-        let starts = |cluster: &Cluster| cluster.site.hosts.iter().map(|host| host.starts.clone()).collect::<Vec<_>>();
+        cluster.set_agent_fault(B, "db", Some(hearth_sim::agent::AgentFault::Slow));
+        let starts =
+            |cluster: &TestCluster| cluster.site.hosts.iter().map(|host| host.start_counts.clone()).collect::<Vec<_>>();
         let before = starts(&cluster);
 
         let token = cluster.request(origin, Request::StopAll);
@@ -189,7 +198,7 @@ fn stopping_all_nodes_moves_nothing() {
             "{}",
             cluster.report()
         );
-        assert!((0..count).all(|node| cluster.running(node).is_empty()), "{}", cluster.report());
+        assert!((0..count).all(|node| cluster.running_resources(node).is_empty()), "{}", cluster.report());
 
         cluster.run(ms(1000));
         assert!((0..count).all(|node| cluster.is_halted(node)), "{}", cluster.report());
@@ -201,7 +210,7 @@ fn stopping_all_nodes_moves_nothing() {
 
         cluster.start_all();
         cluster.wait_for(ms(4000), "all resources run again", |cluster| {
-            cluster.runs(A, "web") && cluster.owner().is_some()
+            cluster.is_running(A, "web") && cluster.owner().is_some()
         });
         cluster.assert_no_violations();
     }
@@ -211,43 +220,50 @@ fn stopping_all_nodes_moves_nothing() {
 #[test]
 fn an_unsafe_change_of_the_node_list_is_refused() {
     let mut cluster = start_cluster(3, 3);
-    assert_refused(&mut cluster, A, remove("a"), "a is the local node");
-    assert_refused(&mut cluster, A, remove("x"), "unknown node x; the nodes are: a, b, c");
+    assert_refused(&mut cluster, A, node_remove_request("a"), "a is the local node");
+    assert_refused(&mut cluster, A, node_remove_request("x"), "unknown node x; the nodes are: a, b, c");
 
     let mut cluster = start_cluster(2, 2);
-    assert_refused(&mut cluster, A, remove("b"), "cannot be removed from a running two-node cluster");
+    assert_refused(&mut cluster, A, node_remove_request("b"), "cannot be removed from a running two-node cluster");
 
     let mut cluster = start_cluster(1, 1);
-    assert_refused(&mut cluster, A, remove("a"), "a is the local node");
+    assert_refused(&mut cluster, A, node_remove_request("a"), "a is the local node");
 
     // Another node is off, and would keep the old list in its ha.cf.
     let mut cluster = start_cluster(5, 4);
     cluster.power_off(C);
     cluster.run(ms(2000));
-    assert_refused(&mut cluster, A, remove("d"), "c is offline");
-    assert_refused(&mut cluster, A, add("e"), "c is offline");
-    assert!((0..2).all(|node| cluster.configured_nodes(node) == names(4)));
-    assert_done(&mut cluster, A, remove("c"));
+    assert_refused(&mut cluster, A, node_remove_request("d"), "c is offline");
+    assert_refused(&mut cluster, A, node_add_request("e"), "c is offline");
+    assert!((0..2).all(|node| cluster.configured_nodes(node) == first_node_names(4)));
+    assert_done(&mut cluster, A, node_remove_request("c"));
 
     // A lost node may still be running a resource.
-    let mut cluster = Cluster::new(4, vec![group(&["d"], vec![address(IP), script("web")])]);
+    let mut cluster = TestCluster::new(4, vec![group(&["d"], vec![address(IP), script("web")])]);
     (0..4).for_each(|node| cluster.start(node));
-    cluster.wait_for(ms(4000), "d serves", |cluster| cluster.runs(3, "web"));
+    cluster.wait_for(ms(4000), "d serves", |cluster| cluster.is_running(3, "web"));
     cluster.run(ms(1500));
     cluster.split(&[3]);
     cluster.run(ms(3000));
-    assert_refused(&mut cluster, A, remove("d"), "d is removed from ha.cf, but web may still be running there");
-    assert!((0..3).all(|node| cluster.configured_nodes(node) == names(4)));
+    assert_refused(
+        &mut cluster,
+        A,
+        node_remove_request("d"),
+        "d is removed from ha.cf, but web may still be running there",
+    );
+    assert!((0..3).all(|node| cluster.configured_nodes(node) == first_node_names(4)));
 }
 
 /// R-WIRE-6. Harm: the command waits for an old daemon that drops unknown messages, and fails half a minute later
 /// without a reason.
 #[test]
 fn a_command_that_an_old_daemon_does_not_support_is_refused_at_once() {
-    for (count, old, request) in [(3, C, add("d")), (4, C, remove("d")), (4, 3, remove("d"))] {
-        let mut cluster = Cluster::new(4, vec![group(&["a"], vec![address(IP)])]);
+    for (count, old, request) in
+        [(3, C, node_add_request("d")), (4, C, node_remove_request("d")), (4, 3, node_remove_request("d"))]
+    {
+        let mut cluster = TestCluster::new(4, vec![group(&["a"], vec![address(IP)])]);
         set_node_list(&mut cluster, count);
-        cluster.install(old, 3);
+        cluster.install_version(old, 3);
         (0..count).for_each(|node| cluster.start(node));
         cluster.run(ms(3000));
 
@@ -255,12 +271,12 @@ fn a_command_that_an_old_daemon_does_not_support_is_refused_at_once() {
         cluster.run(ms(20));
         match cluster.reply_for(token) {
             Some(Reply::Refused { reason, help, .. }) => {
-                assert!(reason.contains(&format!("hearthd on {} is too old", NAMES[old])), "{reason}");
+                assert!(reason.contains(&format!("hearthd on {} is too old", NODE_NAMES[old])), "{reason}");
                 assert!(help.as_deref().is_some_and(|remedy| remedy.contains("upgrade hearthd")), "{help:?}");
             }
             other => panic!("{other:?}\n{}", cluster.report()),
         }
-        assert!((0..count).all(|node| cluster.configured_nodes(node) == names(count)));
+        assert!((0..count).all(|node| cluster.configured_nodes(node) == first_node_names(count)));
     }
 }
 
@@ -272,13 +288,13 @@ fn a_command_can_be_repeated_after_a_daemon_was_killed_during_it() {
         for delay_ms in [0, 1, 2, 4, 5, 6, 7, 8, 100, 600, 800, 840, 850, 852, 854, 856, 858, 860, 864, 900] {
             for is_add in [true, false] {
                 let mut cluster = if is_add { start_cluster(4, 3) } else { start_cluster(4, 4) };
-                let request = || if is_add { add("d") } else { remove("d") };
+                let request = || if is_add { node_add_request("d") } else { node_remove_request("d") };
                 cluster.request(A, request());
                 cluster.run(ms(delay_ms));
-                restart(&mut cluster, victim);
+                restart_daemon(&mut cluster, victim);
                 cluster.run(ms(3000));
 
-                let lists = [names(3), names(4)];
+                let lists = [first_node_names(3), first_node_names(4)];
                 assert!(
                     (0..3).all(|node| lists.contains(&cluster.configured_nodes(node))),
                     "{victim} {delay_ms} {is_add}"
@@ -292,7 +308,7 @@ fn a_command_can_be_repeated_after_a_daemon_was_killed_during_it() {
                 }
                 let count = if is_add { 4 } else { 3 };
                 assert!(
-                    (0..3).all(|node| cluster.configured_nodes(node) == names(count)),
+                    (0..3).all(|node| cluster.configured_nodes(node) == first_node_names(count)),
                     "{victim} {delay_ms} {is_add}"
                 );
 

@@ -1,46 +1,48 @@
 //! Changes the node list while the daemons are running, with `hearth reload` on one node after another.
 
 use crate::stories::cluster::*;
-use crate::stories::more_nodes::list_by_restart::{assert_converged, restart, set_node_list, start_cluster, stop};
+use crate::stories::more_nodes::list_by_restart::{
+    assert_converged, restart_daemon, set_node_list, start_cluster, stop_daemon,
+};
 use hearth_control::{Reply, Request};
 use hearth_controller::Input;
 use hearth_sim::agent::AgentFault;
 use hearth_types::NodeName;
 
 /// Sets the node list in the files of `nodes` to exactly those nodes.
-fn list_only(cluster: &mut Cluster, nodes: &[usize]) {
-    let names: Vec<NodeName> = nodes.iter().map(|node| NodeName::new(NAMES[*node])).collect();
+fn list_only_nodes(cluster: &mut TestCluster, nodes: &[usize]) {
+    let names: Vec<NodeName> = nodes.iter().map(|node| NodeName::new(NODE_NAMES[*node])).collect();
     for node in nodes {
         cluster.site.hosts[*node].config.cluster.nodes.clone_from(&names);
     }
 }
 
 /// Makes a daemon reload its current files, or starts the daemon if it is not running.
-fn reload(cluster: &mut Cluster, node: usize) {
+fn reload_or_start(cluster: &mut TestCluster, node: usize) {
     if cluster.site.hosts[node].controller.is_none() {
         cluster.start(node);
     } else {
-        let objections = cluster.reload_files(node);
-        assert!(objections.is_empty(), "{node}: {objections:?}\n{}", cluster.report());
+        let refusals = cluster.reload_files(node);
+        assert!(refusals.is_empty(), "{node}: {refusals:?}\n{}", cluster.report());
     }
     cluster.run(ms(1500));
 }
 
-fn assert_refused(cluster: &mut Cluster, node: usize, expected: &str) {
-    let objections = cluster.reload_files(node);
+fn assert_refused(cluster: &mut TestCluster, node: usize, expected: &str) {
+    let refusals = cluster.reload_files(node);
     assert!(
-        objections.len() == 1 && objections[0].contains(expected),
-        "{node}: {expected}: {objections:?}\n{}",
+        refusals.len() == 1 && refusals[0].contains(expected),
+        "{node}: {expected}: {refusals:?}\n{}",
         cluster.report()
     );
 }
 
-fn total_operations(cluster: &Cluster) -> u32 {
+fn total_operations(cluster: &TestCluster) -> u32 {
     cluster.site.nodes().map(|node| cluster.operation_count(node)).sum()
 }
 
 /// Returns how often a resource configuration has been committed.
-fn configuration_count(cluster: &Cluster) -> usize {
+fn configuration_count(cluster: &TestCluster) -> usize {
     cluster.events(A).filter(|(_, event)| event.name == "configured").count()
 }
 
@@ -51,11 +53,11 @@ fn adding_a_node_causes_no_outage() {
         let mut cluster = start_cluster(4, 2);
         let before = total_operations(&cluster);
         set_node_list(&mut cluster, 3);
-        order.into_iter().for_each(|node| reload(&mut cluster, node));
+        order.into_iter().for_each(|node| reload_or_start(&mut cluster, node));
         assert_converged(&mut cluster, 3);
 
         set_node_list(&mut cluster, 4);
-        [A, 3, B, C].into_iter().for_each(|node| reload(&mut cluster, node));
+        [A, 3, B, C].into_iter().for_each(|node| reload_or_start(&mut cluster, node));
         assert_converged(&mut cluster, 4);
 
         assert_eq!(cluster.longest_gap(), ms(0), "{order:?}: a gap\n{}", cluster.report());
@@ -79,7 +81,7 @@ fn a_single_node_grows_to_two_or_three() {
     for count in [2, 3] {
         let mut cluster = start_cluster(3, 1);
         set_node_list(&mut cluster, count);
-        (0..count).for_each(|node| reload(&mut cluster, node));
+        (0..count).for_each(|node| reload_or_start(&mut cluster, node));
         assert_converged(&mut cluster, count);
         assert_eq!(cluster.longest_gap(), ms(0), "{count}: a gap\n{}", cluster.report());
     }
@@ -97,11 +99,11 @@ fn removing_a_node_causes_no_outage() {
             _ => (0..5).find(|node| *node != owner && *node != cluster.dc()).expect("five"),
         };
 
-        stop(&mut cluster, removed);
-        cluster.watch();
+        stop_daemon(&mut cluster, removed);
+        cluster.restart_measurement();
         let remaining: Vec<usize> = (0..5).filter(|node| *node != removed).collect();
-        list_only(&mut cluster, &remaining);
-        remaining.iter().for_each(|node| reload(&mut cluster, *node));
+        list_only_nodes(&mut cluster, &remaining);
+        remaining.iter().for_each(|node| reload_or_start(&mut cluster, *node));
         cluster.run(ms(3000));
 
         for node in &remaining {
@@ -125,9 +127,9 @@ fn removing_a_node_causes_no_outage() {
 #[test]
 fn the_majority_is_counted_by_the_new_list() {
     let mut cluster = start_cluster(4, 4);
-    stop(&mut cluster, 3);
+    stop_daemon(&mut cluster, 3);
     set_node_list(&mut cluster, 3);
-    [A, B, C].into_iter().for_each(|node| reload(&mut cluster, node));
+    [A, B, C].into_iter().for_each(|node| reload_or_start(&mut cluster, node));
     assert_converged(&mut cluster, 3);
 
     let owner = cluster.owner().expect("an owner");
@@ -136,7 +138,7 @@ fn the_majority_is_counted_by_the_new_list() {
 
     let mut cluster = start_cluster(4, 3);
     set_node_list(&mut cluster, 4);
-    (0..4).for_each(|node| reload(&mut cluster, node));
+    (0..4).for_each(|node| reload_or_start(&mut cluster, node));
     assert_converged(&mut cluster, 4);
 
     let owner = cluster.owner().expect("an owner");
@@ -155,7 +157,7 @@ fn the_majority_is_counted_by_the_new_list() {
 fn removing_a_running_owner_is_refused() {
     let mut cluster = start_cluster(4, 4);
     cluster.move_to(3);
-    cluster.watch();
+    cluster.restart_measurement();
     set_node_list(&mut cluster, 3);
 
     for node in [A, B, C] {
@@ -171,7 +173,7 @@ fn removing_a_running_owner_is_refused() {
     // Bypassing the check causes the outage that it prevents.
     for node in [A, B, C] {
         let config = cluster.site.hosts[node].config.clone();
-        cluster.feed(node, Input::Reconfigured(Box::new(config)));
+        cluster.feed_input(node, Input::Reconfigured(Box::new(config)));
     }
     cluster.run(ms(3000));
     assert!(cluster.longest_gap() > ms(300), "bypassing the check caused no outage\n{}", cluster.report());
@@ -181,16 +183,16 @@ fn removing_a_running_owner_is_refused() {
 /// R-TAKE-1, R-TAKE-2. Harm: the cluster forgets a node that is cut off and still runs a resource.
 #[test]
 fn removing_a_node_that_may_still_run_a_resource_is_refused() {
-    let mut cluster = Cluster::new(4, vec![group(&["d"], vec![address(IP), script("web")])]);
+    let mut cluster = TestCluster::new(4, vec![group(&["d"], vec![address(IP), script("web")])]);
     for node in 0..4 {
         cluster.start(node);
     }
-    cluster.watch();
+    cluster.restart_measurement();
     cluster.wait_for(ms(4000), "d serves", |cluster| cluster.owner() == Some(3));
     cluster.run(ms(1500));
 
     // A script that fails to stop is released only by the node's own report, or by proof that the node is off.
-    cluster.set_agent_flaw(3, "web", Some(AgentFault::FailStop));
+    cluster.set_agent_fault(3, "web", Some(AgentFault::FailStop));
     cluster.split(&[3]);
     cluster.run(ms(100));
 
@@ -205,7 +207,7 @@ fn removing_a_node_that_may_still_run_a_resource_is_refused() {
     let token = cluster.request(A, Request::ConfirmOff { node: "d".into() });
     cluster.wait_for(ms(3000), "the reply to confirm-off", |cluster| cluster.reply_for(token).is_some());
     assert!(matches!(cluster.reply_for(token), Some(Reply::Done { .. })), "{:?}", cluster.reply_for(token));
-    [A, B, C].into_iter().for_each(|node| reload(&mut cluster, node));
+    [A, B, C].into_iter().for_each(|node| reload_or_start(&mut cluster, node));
     assert_converged(&mut cluster, 3);
 }
 
@@ -219,15 +221,15 @@ fn changing_the_list_during_a_split_is_refused() {
         cluster.violations.clear();
 
         set_node_list(&mut cluster, count + 1);
-        let objection = if count == 2 { "b is offline" } else { "cannot change while this node has no quorum" };
-        assert_refused(&mut cluster, A, objection);
+        let refusal = if count == 2 { "b is offline" } else { "cannot change while this node has no quorum" };
+        assert_refused(&mut cluster, A, refusal);
         assert_refused(&mut cluster, B, "a is offline");
 
         cluster.heal();
         cluster.run(ms(3000));
         // Both nodes of an unprotected pair continue in a split, which is a known risk of that configuration.
         cluster.violations.clear();
-        (0..=count).for_each(|node| reload(&mut cluster, node));
+        (0..=count).for_each(|node| reload_or_start(&mut cluster, node));
         assert_converged(&mut cluster, count + 1);
     }
 }
@@ -239,25 +241,25 @@ fn the_list_converges_if_a_daemon_dies_between_two_reloads() {
         for (reloaded, victim) in [(0, A), (1, A), (1, B), (2, A), (2, B)] {
             let mut cluster = start_cluster(from.max(to), from);
             if to < from {
-                stop(&mut cluster, to);
+                stop_daemon(&mut cluster, to);
             }
-            cluster.watch();
+            cluster.restart_measurement();
 
             let old: Vec<_> = cluster.site.hosts.iter().map(|host| host.config.clone()).collect();
             set_node_list(&mut cluster, to);
             (0..reloaded).for_each(|node| {
-                let objections = cluster.reload_files(node);
-                assert!(objections.is_empty(), "{objections:?}");
+                let refusals = cluster.reload_files(node);
+                assert!(refusals.is_empty(), "{refusals:?}");
             });
 
             let new = cluster.site.hosts[victim].config.clone();
             if victim >= reloaded {
                 cluster.site.hosts[victim].config = old[victim].clone();
             }
-            restart(&mut cluster, victim);
+            restart_daemon(&mut cluster, victim);
             cluster.site.hosts[victim].config = new;
 
-            (0..to).for_each(|node| reload(&mut cluster, node));
+            (0..to).for_each(|node| reload_or_start(&mut cluster, node));
             assert_converged(&mut cluster, to);
             assert_eq!(cluster.longest_gap(), ms(0), "{from} {to} {reloaded} {victim}: a gap\n{}", cluster.report());
         }
@@ -270,12 +272,12 @@ fn the_list_converges_if_a_daemon_dies_between_two_reloads() {
 fn a_removed_node_that_returns_with_its_old_files_is_refused() {
     let mut cluster = start_cluster(4, 4);
     let old = cluster.site.hosts[3].config.clone();
-    stop(&mut cluster, 3);
+    stop_daemon(&mut cluster, 3);
     set_node_list(&mut cluster, 3);
-    [A, B, C].into_iter().for_each(|node| reload(&mut cluster, node));
+    [A, B, C].into_iter().for_each(|node| reload_or_start(&mut cluster, node));
     assert_converged(&mut cluster, 3);
 
-    cluster.watch();
+    cluster.restart_measurement();
     cluster.site.hosts[3].config = old;
     cluster.start(3);
     cluster.run(ms(6000));
@@ -294,13 +296,13 @@ fn a_removed_node_that_returns_with_its_old_files_is_refused() {
         "{:?}",
         status.notes
     );
-    assert_eq!((cluster.longest_gap(), cluster.running(3).len()), (ms(0), 0), "{}", cluster.report());
+    assert_eq!((cluster.longest_gap(), cluster.running_resources(3).len()), (ms(0), 0), "{}", cluster.report());
     assert_eq!(status.epoch.map(|epoch| epoch.voters.len()), Some(3));
 
     // Once it is listed again, the node joins like any other, although its peers have revoked a higher membership
     // generation of it.
     set_node_list(&mut cluster, 4);
-    (0..4).for_each(|node| reload(&mut cluster, node));
+    (0..4).for_each(|node| reload_or_start(&mut cluster, node));
     assert_converged(&mut cluster, 4);
     assert_eq!(cluster.longest_gap(), ms(0), "{}", cluster.report());
     assert!(!cluster.status(A).notes.iter().any(|note| note.contains("is not a member")));
@@ -320,11 +322,11 @@ fn a_node_that_was_lost_often_can_be_added_again() {
     cluster.power_off(3);
     cluster.run(ms(3000));
     set_node_list(&mut cluster, 3);
-    [A, B, C].into_iter().for_each(|node| reload(&mut cluster, node));
+    [A, B, C].into_iter().for_each(|node| reload_or_start(&mut cluster, node));
     assert_converged(&mut cluster, 3);
 
     set_node_list(&mut cluster, 4);
-    (0..4).for_each(|node| reload(&mut cluster, node));
+    (0..4).for_each(|node| reload_or_start(&mut cluster, node));
     assert_converged(&mut cluster, 4);
     cluster.move_to(3);
     assert_eq!(cluster.owner(), Some(3), "{}", cluster.report());

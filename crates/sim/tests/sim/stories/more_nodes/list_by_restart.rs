@@ -7,13 +7,13 @@ use hearth_sim::layout::us;
 use hearth_types::NodeName;
 
 /// Returns the names of the first `count` nodes.
-pub fn names(count: usize) -> Vec<NodeName> {
-    NAMES[..count].iter().copied().map(NodeName::new).collect()
+pub fn first_node_names(count: usize) -> Vec<NodeName> {
+    NODE_NAMES[..count].iter().copied().map(NodeName::new).collect()
 }
 
 /// Sets the node list in the files of the first `count` nodes to exactly those nodes.
-pub fn set_node_list(cluster: &mut Cluster, count: usize) {
-    let (names, permits) = (names(count), cluster.site.layout.permits(count));
+pub fn set_node_list(cluster: &mut TestCluster, count: usize) {
+    let (names, permits) = (first_node_names(count), cluster.site.layout.permits(count));
     for host in cluster.site.hosts.iter_mut().take(count) {
         host.config.cluster.nodes.clone_from(&names);
         host.config.cluster.permits = permits;
@@ -21,8 +21,8 @@ pub fn set_node_list(cluster: &mut Cluster, count: usize) {
 }
 
 /// Returns a site of `total` hosts, of which the first `count` form a cluster that serves the address.
-pub fn start_cluster(total: usize, count: usize) -> Cluster {
-    let mut cluster = Cluster::with_layout(total, vec![group(&["a"], vec![address(IP)])], |layout| {
+pub fn start_cluster(total: usize, count: usize) -> TestCluster {
+    let mut cluster = TestCluster::with_layout(total, vec![group(&["a"], vec![address(IP)])], |layout| {
         layout.adds_node = total == count + 1;
         layout.changing_node = layout.adds_node.then_some(count);
     });
@@ -31,18 +31,18 @@ pub fn start_cluster(total: usize, count: usize) -> Cluster {
     (0..count).for_each(|node| cluster.start(node));
     cluster.wait_for(ms(3000), "a node serves the address", |cluster| cluster.owner().is_some());
     cluster.run(ms(1500));
-    cluster.watch();
+    cluster.restart_measurement();
     cluster
 }
 
-pub fn stop(cluster: &mut Cluster, node: usize) {
+pub fn stop_daemon(cluster: &mut TestCluster, node: usize) {
     cluster.request(node, Request::Stop);
     cluster.run(ms(1500));
     assert!(cluster.site.hosts[node].controller.is_none(), "the daemon did not stop\n{}", cluster.report());
 }
 
 /// Kills a daemon and starts a new one, which reads the current files and adopts the running resources.
-pub fn restart(cluster: &mut Cluster, node: usize) {
+pub fn restart_daemon(cluster: &mut TestCluster, node: usize) {
     cluster.kill(node);
     cluster.run(ms(20));
     cluster.start(node);
@@ -51,7 +51,7 @@ pub fn restart(cluster: &mut Cluster, node: usize) {
 
 /// Runs for a while, and asserts that the first `count` nodes are healthy voters that agree on ha.cf and serve the
 /// address.
-pub fn assert_converged(cluster: &mut Cluster, count: usize) {
+pub fn assert_converged(cluster: &mut TestCluster, count: usize) {
     cluster.run(ms(8000));
     for node in 0..count {
         let status = cluster.status(node);
@@ -69,7 +69,7 @@ pub fn assert_converged(cluster: &mut Cluster, count: usize) {
 #[test]
 fn a_pair_that_was_shut_down_restarts_as_three_nodes() {
     let mut cluster = start_cluster(3, 2);
-    [A, B].into_iter().for_each(|node| stop(&mut cluster, node));
+    [A, B].into_iter().for_each(|node| stop_daemon(&mut cluster, node));
     set_node_list(&mut cluster, 3);
     (0..3).for_each(|node| cluster.start(node));
     assert_converged(&mut cluster, 3);
@@ -92,13 +92,13 @@ fn a_pair_becomes_three_and_three_become_four_without_a_gap() {
         let mut cluster = start_cluster(4, 2);
         set_node_list(&mut cluster, 3);
         for node in order {
-            restart(&mut cluster, node);
+            restart_daemon(&mut cluster, node);
         }
         assert_converged(&mut cluster, 3);
 
         set_node_list(&mut cluster, 4);
         for node in [A, 3, B, C] {
-            restart(&mut cluster, node);
+            restart_daemon(&mut cluster, node);
         }
         assert_converged(&mut cluster, 4);
         assert_eq!(cluster.longest_gap(), ms(0), "{order:?}: a gap\n{}", cluster.report());
@@ -111,7 +111,7 @@ fn the_cluster_recovers_if_a_node_dies_while_the_lists_differ() {
     for (restarted, victim) in [(A, A), (A, B), (B, A), (B, B)] {
         let mut cluster = start_cluster(3, 2);
         set_node_list(&mut cluster, 3);
-        restart(&mut cluster, restarted);
+        restart_daemon(&mut cluster, restarted);
 
         cluster.power_off(victim);
         cluster.run(ms(3000));
@@ -119,19 +119,20 @@ fn the_cluster_recovers_if_a_node_dies_while_the_lists_differ() {
         cluster.run(ms(3000));
 
         for node in [A, B, C] {
-            restart(&mut cluster, node);
+            restart_daemon(&mut cluster, node);
         }
         assert_converged(&mut cluster, 3);
     }
 }
 
-/// The same with a temporary split. Both nodes may have continued, as in any pair without a tiebreaker.
+/// Splits a pair temporarily while the node lists differ. Both nodes may continue during the split, as in any pair
+/// without a tiebreaker.
 #[test]
 fn a_split_while_the_lists_differ_heals() {
     for restarted in [A, B] {
         let mut cluster = start_cluster(3, 2);
         set_node_list(&mut cluster, 3);
-        restart(&mut cluster, restarted);
+        restart_daemon(&mut cluster, restarted);
 
         cluster.split(&[A]);
         cluster.run(ms(3000));
@@ -140,7 +141,7 @@ fn a_split_while_the_lists_differ_heals() {
 
         cluster.violations.clear();
         for node in [A, B, C] {
-            restart(&mut cluster, node);
+            restart_daemon(&mut cluster, node);
         }
         assert_converged(&mut cluster, 3);
     }
@@ -156,7 +157,7 @@ fn the_cluster_recovers_if_the_only_voter_of_a_new_list_loses_power() {
         cluster.run(ms(3000));
 
         set_node_list(&mut cluster, 3);
-        restart(&mut cluster, A);
+        restart_daemon(&mut cluster, A);
         [B, C].into_iter().for_each(|node| cluster.start(node));
         cluster.wait_for(ms(3000), "the list is agreed", |cluster| {
             let state = cluster.site.hosts[A].controller.as_ref().and_then(|controller| controller.cluster_state());
@@ -176,9 +177,9 @@ fn the_cluster_recovers_if_the_only_voter_of_a_new_list_loses_power() {
 fn five_become_four_and_four_become_three_without_a_gap() {
     let mut cluster = start_cluster(5, 5);
     for count in [4, 3] {
-        stop(&mut cluster, count);
+        stop_daemon(&mut cluster, count);
         set_node_list(&mut cluster, count);
-        (0..count).for_each(|node| restart(&mut cluster, node));
+        (0..count).for_each(|node| restart_daemon(&mut cluster, node));
         assert_converged(&mut cluster, count);
     }
     assert_eq!(cluster.longest_gap(), ms(0), "a gap\n{}", cluster.report());
@@ -213,7 +214,7 @@ fn editing_the_files_offline_does_not_turn_three_nodes_into_an_unfenced_pair() {
 #[test]
 fn three_nodes_that_were_stopped_and_wiped_restart_as_a_pair() {
     let mut cluster = start_cluster(3, 3);
-    [C, B, A].into_iter().for_each(|node| stop(&mut cluster, node));
+    [C, B, A].into_iter().for_each(|node| stop_daemon(&mut cluster, node));
     (0..3).for_each(|node| cluster.lose_state(node));
     set_node_list(&mut cluster, 2);
     (0..2).for_each(|node| cluster.start(node));

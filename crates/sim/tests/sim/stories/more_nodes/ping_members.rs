@@ -11,7 +11,7 @@ use std::net::IpAddr;
 /// node takes over. Or an old packet is replayed from the router's address, and the router stops counting.
 #[test]
 fn a_ping_node_whose_address_sends_heartbeats_is_ignored() {
-    let mut cluster = Cluster::new(3, Vec::new());
+    let mut cluster = TestCluster::new(3, Vec::new());
     let (router, peer_address) = (IpAddr::from([10, 0, 0, 254]), IpAddr::from([10, 0, 0, 2]));
     for host in &mut cluster.site.hosts {
         let target = |(name, address): (&str, IpAddr)| PingTarget { name: name.into(), addresses: vec![address] };
@@ -20,19 +20,19 @@ fn a_ping_node_whose_address_sends_heartbeats_is_ignored() {
 
     cluster.start_all();
     cluster.run(ms(1000));
-    let mut heartbeat = (**cluster.heartbeat(B).expect("b has sent a heartbeat")).clone();
+    let mut heartbeat = (**cluster.last_heartbeat(B).expect("b has sent a heartbeat")).clone();
     cluster.run(ms(200));
 
-    let mut receive_from = |cluster: &mut Cluster, address: IpAddr, newer: bool| {
+    let mut receive_from = |cluster: &mut TestCluster, address: IpAddr, newer: bool| {
         if newer {
-            heartbeat = (**cluster.heartbeat(B).expect("b has sent a heartbeat")).clone();
+            heartbeat = (**cluster.last_heartbeat(B).expect("b has sent a heartbeat")).clone();
             heartbeat.sequence += 1;
             heartbeat.number = heartbeat.number.next();
         }
         let message = Message::Heartbeat(heartbeat.clone().into());
         let received_at: Timestamp = cluster.site.hosts[A].local_time(cluster.site.now);
-        cluster.feed(A, Input::PeerAddress { node: "b".into(), address });
-        cluster.feed(A, Input::Packet { link: LinkId(0), message, size: 300, received_at });
+        cluster.feed_input(A, Input::PeerAddress { node: "b".into(), address });
+        cluster.feed_input(A, Input::Packet { link: LinkId(0), message, size: 300, received_at });
         cluster.status(A).pings.iter().map(|ping| ping.name.clone()).collect::<Vec<_>>()
     };
 

@@ -3,44 +3,44 @@
 
 use hearth_sim::agent::AgentFault;
 use hearth_sim::layout::{Layout, address, group, ms, script};
-use hearth_sim::{Act, Mutant, Site, World};
+use hearth_sim::{Act, Mutant, Simulator, Site};
 use hearth_types::{ResourceId, Timestamp};
 
 /// Returns a cluster of `nodes` nodes that has been running for three seconds.
-pub fn cluster(nodes: usize, mutant: Option<Mutant>, configure: impl FnOnce(&mut Layout)) -> World {
+pub fn cluster(nodes: usize, mutant: Option<Mutant>, configure: impl FnOnce(&mut Layout)) -> Simulator {
     let mut layout = Layout::new(nodes);
     layout.variants = vec![vec![group(&["a"], vec![address("10.0.0.50"), script("web")])]];
     configure(&mut layout);
 
-    let mut world = World::new(layout, 1, mutant);
+    let mut world = Simulator::new(layout, 1, mutant);
     (0..nodes).for_each(|node| world.act(&Act::Start(node)));
     world.run(ms(3000));
-    assert!(runs(&world, 0));
+    assert!(is_script_running(&world, 0));
     world
 }
 
 /// Returns true if the script is running on `node`.
-pub fn runs(world: &World, node: usize) -> bool {
+pub fn is_script_running(world: &Simulator, node: usize) -> bool {
     world.site.hosts[node].kernel.running.contains_key(&ResourceId::from("web"))
 }
 
 /// Pulls all cables of a node.
-pub fn isolate(world: &mut World, node: usize) {
+pub fn isolate(world: &mut Simulator, node: usize) {
     (0..2).for_each(|link| world.act(&Act::Pull { node, link }));
 }
 
 /// Makes every further stop of the script fail on `a`.
-pub fn break_stop(world: &mut World) {
+pub fn make_stop_fail(world: &mut Simulator) {
     world.act(&Act::Agent { node: 0, resource: "web".into(), fault: Some(AgentFault::FailStop) });
 }
 
 /// Lets `b` take over the script that `a` cannot stop, and lets `a` rejoin (R-LEDGER-6). Returns the time at which `a`
 /// thawed.
-pub fn supersede(world: &mut World) -> Timestamp {
-    break_stop(world);
+pub fn take_over_from_frozen_owner(world: &mut Simulator) -> Timestamp {
+    make_stop_fail(world);
     world.act(&Act::Freeze(0));
     world.run(ms(1000));
-    assert!(runs(world, 1), "nothing was taken over");
+    assert!(is_script_running(world, 1), "nothing was taken over");
 
     world.act(&Act::Thaw(0));
     let has_rejoined = |site: &Site| site.hosts[0].events.iter().any(|logged| logged.event.text.starts_with("Epoch 3"));

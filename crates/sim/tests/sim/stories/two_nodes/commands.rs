@@ -1,7 +1,7 @@
 //! Operator commands in a pair (moves and orderly stops), and faults that interrupt them.
 
 use crate::stories::cluster::*;
-use crate::stories::two_nodes::faults::pair;
+use crate::stories::two_nodes::faults::start_pair;
 use hearth_control::{GroupSelector, Reply, Request};
 use hearth_sim::agent::AgentFault;
 
@@ -10,7 +10,7 @@ const TAKEOVER: Request = Request::Takeover { which: GroupSelector::All, wait: t
 
 #[test]
 fn a_planned_move_costs_milliseconds_and_never_has_two_owners() {
-    let mut cluster = pair();
+    let mut cluster = start_pair();
     let reply = cluster.request_and_wait(A, STANDBY);
     assert!(matches!(reply, Reply::Done { .. }), "{reply:?}");
     assert_eq!(cluster.owner(), Some(B));
@@ -28,14 +28,14 @@ fn a_planned_move_costs_milliseconds_and_never_has_two_owners() {
 
 #[test]
 fn an_orderly_stop_hands_over_and_the_node_can_rejoin() {
-    let mut cluster = pair();
+    let mut cluster = start_pair();
     cluster.request(A, Request::Stop);
     cluster.wait_for(ms(1500), "a has stopped", |cluster| cluster.is_halted(A));
     cluster.run(ms(2000));
     assert_eq!(cluster.owner(), Some(B), "{}", cluster.report());
     cluster.assert_max_gap(PLANNED_GAP_MS);
 
-    cluster.watch();
+    cluster.restart_measurement();
     cluster.start(A);
     cluster.run(ms(3000));
     cluster.assert_max_gap(0);
@@ -46,17 +46,17 @@ fn an_orderly_stop_hands_over_and_the_node_can_rejoin() {
 
 #[test]
 fn a_failed_start_goes_to_the_next_node_and_a_failed_stop_blocks() {
-    let mut cluster = Cluster::new(2, vec![group(&["a"], vec![address(IP), script("web")])]);
-    cluster.set_agent_flaw(A, "web", Some(AgentFault::FailStart));
+    let mut cluster = TestCluster::new(2, vec![group(&["a"], vec![address(IP), script("web")])]);
+    cluster.set_agent_fault(A, "web", Some(AgentFault::FailStart));
     cluster.start_all();
-    let on_b = |cluster: &Cluster| cluster.owner() == Some(B) && cluster.runs(B, "web");
+    let on_b = |cluster: &TestCluster| cluster.owner() == Some(B) && cluster.is_running(B, "web");
     cluster.wait_for(ms(3000), "b has the group", on_b);
     cluster.run(ms(1000));
     cluster.assert_no_violations();
-    assert!(!cluster.runs(A, IP));
+    assert!(!cluster.is_running(A, IP));
 
-    cluster.set_agent_flaw(B, "web", Some(AgentFault::FailStop));
-    cluster.set_agent_flaw(A, "web", None);
+    cluster.set_agent_fault(B, "web", Some(AgentFault::FailStop));
+    cluster.set_agent_fault(A, "web", None);
     cluster.request(A, Request::Clear { resource: None });
     cluster.run(ms(500));
     let reply = cluster.request_and_wait(B, STANDBY);
@@ -67,7 +67,7 @@ fn a_failed_start_goes_to_the_next_node_and_a_failed_stop_blocks() {
 /// R-JOIN-3: the node returns within deadtime of its last packet, so its peer has never declared it dead.
 #[test]
 fn a_node_that_restarts_right_after_an_orderly_stop_rejoins() {
-    let mut cluster = pair();
+    let mut cluster = start_pair();
     cluster.request(A, Request::Stop);
     cluster.wait_for(ms(1500), "a has stopped", |cluster| cluster.is_halted(A));
 
@@ -81,7 +81,7 @@ fn a_node_that_restarts_right_after_an_orderly_stop_rejoins() {
 /// R-LEAVE-1, R-TAKE-1: only an admitted incarnation can report that its node runs nothing.
 #[test]
 fn a_daemon_stopped_before_its_admission_still_hands_over_and_exits() {
-    let mut cluster = pair();
+    let mut cluster = start_pair();
     cluster.power_off(A);
     cluster.run(ms(20));
     cluster.start(A);
@@ -90,10 +90,10 @@ fn a_daemon_stopped_before_its_admission_still_hands_over_and_exits() {
     cluster.wait_for(ms(1000), "b serves", |cluster| cluster.owner() == Some(B));
 }
 
-/// R-LEDGER-9
+/// A pending command must get a reply even if the node that it depends on dies (R-LEDGER-9).
 #[test]
 fn a_command_whose_target_dies_gets_a_reply_instead_of_hanging() {
-    let mut cluster = pair();
+    let mut cluster = start_pair();
     cluster.request_and_wait(A, STANDBY);
     cluster.power_off(A);
     cluster.run(ms(100));

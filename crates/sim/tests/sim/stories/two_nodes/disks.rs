@@ -1,20 +1,21 @@
 //! One node of a pair has a failed disk, or has lost its state.
 
 use crate::stories::cluster::*;
-use crate::stories::two_nodes::faults::pair;
+use crate::stories::two_nodes::faults::start_pair;
 use hearth_control::{GroupSelector, Reply, Request};
 use hearth_controller::Input;
 
 /// Reports a failed disk write to a node.
-fn fail_write(cluster: &mut Cluster, node: usize) {
-    cluster.feed(node, Input::PersistFailed { ticket: 1, error: "no space left on device".into() });
+fn fail_write(cluster: &mut TestCluster, node: usize) {
+    cluster.feed_input(node, Input::PersistFailed { ticket: 1, error: "no space left on device".into() });
 }
 
-/// R-LEDGER-3: the node must make no further promises, because its next incarnation would not remember them.
+/// A voter whose disk has failed must make no further Paxos promises, because it would forget them at its next restart
+/// (R-LEDGER-3).
 #[test]
 fn a_voter_with_a_failed_disk_stops_voting_and_recovers_after_a_restart() {
     for (failed, healthy) in [(A, B), (B, A)] {
-        let mut cluster = pair();
+        let mut cluster = start_pair();
         fail_write(&mut cluster, failed);
         let which = GroupSelector::All;
         let request =
@@ -37,10 +38,10 @@ fn a_voter_with_a_failed_disk_stops_voting_and_recovers_after_a_restart() {
     }
 }
 
-/// R-LEDGER-3, R-LEAVE-1
+/// An orderly shutdown must complete even if the node cannot write to its disk (R-LEDGER-3, R-LEAVE-1).
 #[test]
 fn a_node_with_a_failed_disk_can_still_shut_down_cleanly() {
-    let mut cluster = pair();
+    let mut cluster = start_pair();
     fail_write(&mut cluster, A);
     cluster.request(A, Request::Stop);
     cluster.wait_for(ms(2000), "a has stopped", |cluster| cluster.is_halted(A));
@@ -50,7 +51,7 @@ fn a_node_with_a_failed_disk_can_still_shut_down_cleanly() {
 
 #[test]
 fn a_node_that_lost_its_state_rejoins_as_a_new_voter() {
-    let mut cluster = pair();
+    let mut cluster = start_pair();
     cluster.power_off(B);
     cluster.run(ms(100));
     cluster.lose_state(B);

@@ -9,16 +9,16 @@ use hearth_types::ResourceId;
 const SERVICE: &str = "web";
 
 /// Leaves a service running on A that no daemon has started since the boot.
-fn leave_service_running(cluster: &mut Cluster) {
+fn leave_service_running(cluster: &mut TestCluster) {
     let active = ActiveResource { spec: script(SERVICE), expires: None };
     cluster.site.hosts[A].kernel.running.insert(ResourceId::from(SERVICE), active);
 }
 
-fn assert_clean_shutdown(cluster: &mut Cluster, case: &str) {
-    cluster.feed(A, Input::Shutdown { by: "SIGTERM".into() });
+fn assert_clean_shutdown(cluster: &mut TestCluster, case: &str) {
+    cluster.feed_input(A, Input::Shutdown { by: "SIGTERM".into() });
     cluster.wait_for(ms(20_000), case, |cluster| cluster.is_halted(A));
     assert!(cluster.has_event(A, "stopped"), "{case}\n{}", cluster.report());
-    let active = cluster.running(A);
+    let active = cluster.running_resources(A);
     assert!(active.is_empty(), "{case}: clean shutdown with {active:?} still running\n{}", cluster.report());
 }
 
@@ -27,7 +27,7 @@ fn r_leave_1_a_daemon_reports_stopped_only_after_probing() {
     for with_peer in [false, true] {
         for has_state in [false, true] {
             for delay_ms in [0, 1, 3, 10, 30, 100, 300, 1000, 3000] {
-                let mut cluster = Cluster::new(2, vec![group(&["a"], vec![script(SERVICE)])]);
+                let mut cluster = TestCluster::new(2, vec![group(&["a"], vec![script(SERVICE)])]);
                 if has_state {
                     cluster.start_all();
                     cluster.run(ms(3000));
@@ -51,11 +51,11 @@ fn r_leave_1_a_daemon_reports_stopped_only_after_probing() {
 
 #[test]
 fn r_leave_1_a_failed_stop_never_counts_as_a_clean_shutdown() {
-    let mut cluster = Cluster::new(2, vec![group(&["a"], vec![script(SERVICE)])]);
+    let mut cluster = TestCluster::new(2, vec![group(&["a"], vec![script(SERVICE)])]);
     leave_service_running(&mut cluster);
-    cluster.set_agent_flaw(A, SERVICE, Some(AgentFault::FailStop));
+    cluster.set_agent_fault(A, SERVICE, Some(AgentFault::FailStop));
     cluster.start(A);
-    cluster.feed(A, Input::Shutdown { by: "SIGTERM".into() });
+    cluster.feed_input(A, Input::Shutdown { by: "SIGTERM".into() });
     cluster.run(ms(20_000));
-    assert!(!cluster.is_halted(A) || cluster.running(A).is_empty(), "{}", cluster.report());
+    assert!(!cluster.is_halted(A) || cluster.running_resources(A).is_empty(), "{}", cluster.report());
 }

@@ -1,7 +1,7 @@
 //! Tests of a node that cannot receive packets, or receives packets that it cannot read (R-MEM-6).
 
 use crate::stories::cluster::*;
-use crate::stories::two_nodes::faults::pair;
+use crate::stories::two_nodes::faults::start_pair;
 use hearth_control::{Reply, Request};
 use hearth_controller::Input;
 use hearth_wire::PacketErrorKind;
@@ -11,34 +11,34 @@ const PEER_ADDRESS: [u8; 4] = [10, 0, 1, 2];
 const OUTSIDER_ADDRESS: [u8; 4] = [10, 0, 0, 99];
 
 /// Reports to `node` that a packet claiming to be from `sender` was rejected.
-fn reject_packet(cluster: &mut Cluster, node: usize, sender: &str, from: [u8; 4], reason: PacketErrorKind) {
+fn reject_packet(cluster: &mut TestCluster, node: usize, sender: &str, from: [u8; 4], reason: PacketErrorKind) {
     let address = Some(IpAddr::from(from));
-    cluster.feed(node, Input::PeerRefused { node: sender.into(), address, reason });
+    cluster.feed_input(node, Input::PeerRefused { node: sender.into(), address, reason });
 }
 
 /// Returns a pair with a database on a. Only b's own decision keeps it from starting the database too.
-fn with_database() -> Cluster {
-    let mut cluster = Cluster::new(2, vec![group(&["a"], vec![script("db")])]);
+fn pair_with_database() -> TestCluster {
+    let mut cluster = TestCluster::new(2, vec![group(&["a"], vec![script("db")])]);
     cluster.start_all();
     cluster.run(ms(3000));
-    assert!(cluster.runs(A, "db"), "{}", cluster.report());
+    assert!(cluster.is_running(A, "db"), "{}", cluster.report());
     cluster
 }
 
 #[test]
 fn r_mem_6_a_node_without_a_working_heartbeat_path_does_not_take_over() {
-    let mut cluster = with_database();
-    cluster.cut(A, B);
-    cluster.feed(B, Input::Listening(false));
+    let mut cluster = pair_with_database();
+    cluster.cut_links_between(A, B);
+    cluster.feed_input(B, Input::Listening(false));
     cluster.run(ms(5000));
-    assert!(cluster.running(B).is_empty(), "two databases\n{}", cluster.report());
+    assert!(cluster.running_resources(B).is_empty(), "two databases\n{}", cluster.report());
     assert!(cluster.has_event(B, "deaf"));
 
     // The silence while b could not receive does not count against its peer afterwards.
     cluster.heal();
-    cluster.feed(B, Input::Listening(true));
+    cluster.feed_input(B, Input::Listening(true));
     cluster.run(ms(3000));
-    assert!(cluster.running(B).is_empty() && !cluster.has_event(B, "permit"), "{}", cluster.report());
+    assert!(cluster.running_resources(B).is_empty() && !cluster.has_event(B, "permit"), "{}", cluster.report());
 }
 
 #[test]
@@ -50,8 +50,8 @@ fn r_mem_6_nodes_that_reject_each_others_packets_do_not_take_over() {
         PacketErrorKind::Version,
         PacketErrorKind::NotOurs,
     ] {
-        let mut cluster = Cluster::new(2, vec![group(&["a"], vec![script("db")])]);
-        cluster.cut(A, B);
+        let mut cluster = TestCluster::new(2, vec![group(&["a"], vec![script("db")])]);
+        cluster.cut_links_between(A, B);
         cluster.start_all();
         for _ in 0..100 {
             reject_packet(&mut cluster, A, "b", PEER_ADDRESS, reason);
@@ -59,7 +59,7 @@ fn r_mem_6_nodes_that_reject_each_others_packets_do_not_take_over() {
             cluster.run(ms(100));
         }
 
-        let runs = |cluster: &Cluster, node: usize| !cluster.running(node).is_empty();
+        let runs = |cluster: &TestCluster, node: usize| !cluster.running_resources(node).is_empty();
         assert!(!runs(&cluster, A) && !runs(&cluster, B), "{reason:?}: {}", cluster.report());
         assert!(cluster.has_event(A, "peer-refused") && cluster.has_event(B, "peer-refused"));
 
@@ -72,8 +72,8 @@ fn r_mem_6_nodes_that_reject_each_others_packets_do_not_take_over() {
 
 #[test]
 fn r_mem_6_invalid_packets_from_an_outsider_do_not_block_a_failover() {
-    let mut cluster = pair();
-    cluster.feed(B, Input::PeerAddress { node: "a".into(), address: PEER_ADDRESS.into() });
+    let mut cluster = start_pair();
+    cluster.feed_input(B, Input::PeerAddress { node: "a".into(), address: PEER_ADDRESS.into() });
     cluster.power_off(A);
     for _ in 0..6 {
         reject_packet(&mut cluster, B, "a", OUTSIDER_ADDRESS, PacketErrorKind::BadTag);
@@ -86,7 +86,7 @@ fn r_mem_6_invalid_packets_from_an_outsider_do_not_block_a_failover() {
 /// Harm: the owner reports its peer as offline, and the operator looks for the wrong fault.
 #[test]
 fn r_mem_6_the_summary_reports_a_peer_with_a_different_key_first() {
-    let mut cluster = pair();
+    let mut cluster = start_pair();
     cluster.kill(B);
     for _ in 0..20 {
         reject_packet(&mut cluster, A, "b", PEER_ADDRESS, PacketErrorKind::BadTag);
@@ -106,7 +106,7 @@ fn r_mem_6_the_summary_reports_a_peer_with_a_different_key_first() {
 /// Harm: the status dates a recent change to before the start of hearthd.
 #[test]
 fn a_new_epoch_is_reported_with_its_time() {
-    let mut cluster = pair();
+    let mut cluster = start_pair();
     cluster.power_off(B);
     cluster.run(ms(3000));
     cluster.start(B);

@@ -1,46 +1,47 @@
 //! Reloads changed files in a running pair, one node at a time.
 
 use crate::stories::cluster::*;
-use crate::stories::two_nodes::faults::pair;
+use crate::stories::two_nodes::faults::start_pair;
 use hearth_controller::Input;
 use hearth_sim::{Act, LinkKind};
 use hearth_types::LinkId;
 
 /// Sets a node's keepalive and deadtime (in milliseconds), reloads, and asserts that the reload is accepted.
-fn set_timing(cluster: &mut Cluster, node: usize, timing_ms: (u64, u64)) {
+fn set_timing(cluster: &mut TestCluster, node: usize, timing_ms: (u64, u64)) {
     assert_eq!(try_set_timing(cluster, node, timing_ms), Vec::<String>::new());
 }
 
-/// Sets a node's keepalive and deadtime, and reloads. Returns the objections, and restores the files if there are any.
-fn try_set_timing(cluster: &mut Cluster, node: usize, (keepalive, deadtime): (u64, u64)) -> Vec<String> {
+/// Sets a node's keepalive and deadtime, and reloads. If the reload is refused, restores the previous files and returns
+/// the reasons.
+fn try_set_timing(cluster: &mut TestCluster, node: usize, (keepalive, deadtime): (u64, u64)) -> Vec<String> {
     let before = cluster.site.hosts[node].config.clone();
     let timing = &mut cluster.site.hosts[node].config.cluster.timing;
     (timing.keepalive, timing.deadtime, timing.warntime) = (ms(keepalive), ms(deadtime), ms(deadtime / 2));
     (timing.initdead, timing.deadping) = (ms(4 * deadtime), ms(deadtime));
 
-    let objections = cluster.reload_files(node);
-    if !objections.is_empty() {
+    let refusals = cluster.reload_files(node);
+    if !refusals.is_empty() {
         cluster.site.hosts[node].config = before;
     }
-    objections
+    refusals
 }
 
-/// Configures heartbeat paths on the given networks, and reloads. Returns the objections, and restores the files if
-/// there are any.
-fn try_set_paths(cluster: &mut Cluster, node: usize, links: &[usize]) -> Vec<String> {
+/// Configures heartbeat paths on the given networks, and reloads. If the reload is refused, restores the previous files
+/// and returns the reasons.
+fn try_set_paths(cluster: &mut TestCluster, node: usize, links: &[usize]) -> Vec<String> {
     let paths = links.iter().map(|link| cluster.site.layout.heartbeat_path(node, *link)).collect();
     let before = std::mem::replace(&mut cluster.site.hosts[node].config.cluster.heartbeat_paths, paths);
-    let objections = cluster.reload_files(node);
-    if !objections.is_empty() {
+    let refusals = cluster.reload_files(node);
+    if !refusals.is_empty() {
         cluster.site.hosts[node].config.cluster.heartbeat_paths = before;
     }
-    objections
+    refusals
 }
 
 /// Returns a pair that uses the first two of four networks.
-fn pair_on_four_networks() -> Cluster {
+fn pair_on_four_networks() -> TestCluster {
     let groups = vec![group(&["a"], vec![address(IP)])];
-    let mut cluster = Cluster::with_layout(2, groups, |layout| layout.links = vec![LinkKind::Network; 4]);
+    let mut cluster = TestCluster::with_layout(2, groups, |layout| layout.links = vec![LinkKind::Network; 4]);
     for node in [A, B] {
         try_set_paths(&mut cluster, node, &[0, 1]);
     }
@@ -48,12 +49,12 @@ fn pair_on_four_networks() -> Cluster {
 }
 
 /// The orders in which the two nodes are reloaded: the owner first, or last.
-const ORDERS: [[usize; 2]; 2] = [[A, B], [B, A]];
+const RELOAD_ORDERS: [[usize; 2]; 2] = [[A, B], [B, A]];
 
 #[test]
 fn changing_the_timing_node_by_node_does_not_disturb_the_owner() {
-    for order in ORDERS {
-        let mut cluster = pair();
+    for order in RELOAD_ORDERS {
+        let mut cluster = start_pair();
         for timing_ms in [(200, 2000), (50, 500), (20, 200), (50, 500), (200, 2000), (50, 500)] {
             for node in order {
                 set_timing(&mut cluster, node, timing_ms);
@@ -75,14 +76,14 @@ fn timing_that_would_declare_a_healthy_peer_dead_is_refused() {
     let cases = [((200, 2000), (20, 200), "deadtime 500ms"), ((20, 200), (200, 2000), "keepalive 80ms")];
     for (before, after, expected) in cases {
         for node in [A, B] {
-            let mut cluster = pair();
+            let mut cluster = start_pair();
             for node in [A, B] {
                 set_timing(&mut cluster, node, before);
             }
             cluster.run(ms(4500));
 
-            let objections = try_set_timing(&mut cluster, node, after);
-            assert!(objections.iter().any(|objection| objection.contains(expected)), "{objections:?}");
+            let refusals = try_set_timing(&mut cluster, node, after);
+            assert!(refusals.iter().any(|refusal| refusal.contains(expected)), "{refusals:?}");
             // A shorter deadtime is accepted if the peer's heartbeats are frequent enough for it.
             if before == (200, 2000) {
                 set_timing(&mut cluster, node, (50, 500));
@@ -96,10 +97,10 @@ fn timing_that_would_declare_a_healthy_peer_dead_is_refused() {
 #[test]
 fn an_owner_that_freezes_between_two_reloads_is_not_taken_over_before_its_longer_lease_ends() {
     // R-LEASE-1: whichever node already has the new timing, it waits for its peer's lease.
-    for order in ORDERS {
+    for order in RELOAD_ORDERS {
         for (before, after) in [((50, 500), (200, 2000)), ((200, 2000), (50, 500))] {
             for settle_ms in [0, 1, 60, 250, 3000] {
-                let mut cluster = pair();
+                let mut cluster = start_pair();
                 for node in order {
                     set_timing(&mut cluster, node, before);
                 }
@@ -117,7 +118,7 @@ fn an_owner_that_freezes_between_two_reloads_is_not_taken_over_before_its_longer
 }
 
 /// Asserts that no node was reported as dead or late, that nothing moved, and that no working link was declared dead.
-fn assert_undisturbed(cluster: &Cluster) {
+fn assert_undisturbed(cluster: &TestCluster) {
     cluster.assert_max_gap(0);
     assert_eq!(cluster.owner(), Some(A));
     for node in [A, B] {
@@ -129,7 +130,7 @@ fn assert_undisturbed(cluster: &Cluster) {
 
 #[test]
 fn changing_heartbeat_paths_node_by_node_loses_no_node() {
-    for order in ORDERS {
+    for order in RELOAD_ORDERS {
         let mut cluster = pair_on_four_networks();
         // Add a third path, remove the first, reorder them, and go back. The second node follows within deadtime.
         for links in [&[0, 1, 2][..], &[1, 2], &[2, 1], &[2], &[0, 2], &[0, 1, 2], &[0, 1]] {
@@ -150,7 +151,7 @@ fn changing_heartbeat_paths_node_by_node_loses_no_node() {
 
 #[test]
 fn a_peer_that_is_reloaded_much_later_stays_reachable() {
-    for order in ORDERS {
+    for order in RELOAD_ORDERS {
         for (links, removed) in [(&[1][..], "eth0"), (&[0], "eth1"), (&[1, 0], ""), (&[2, 1], "eth0")] {
             let mut cluster = pair_on_four_networks();
             assert!(try_set_paths(&mut cluster, order[0], links).is_empty());
@@ -180,12 +181,12 @@ fn a_peer_that_is_reloaded_much_later_stays_reachable() {
 fn replacing_all_heartbeat_paths_at_once_is_refused() {
     for node in [A, B] {
         let mut cluster = pair_on_four_networks();
-        let objections = try_set_paths(&mut cluster, node, &[2, 3]);
+        let refusals = try_set_paths(&mut cluster, node, &[2, 3]);
         assert!(
-            objections.len() == 1 && objections[0].contains("would remove the last working heartbeat path"),
-            "{objections:?}"
+            refusals.len() == 1 && refusals[0].contains("would remove the last working heartbeat path"),
+            "{refusals:?}"
         );
-        assert!(objections[0].contains("beside the old ones"), "{objections:?}");
+        assert!(refusals[0].contains("beside the old ones"), "{refusals:?}");
 
         cluster.run(ms(2000));
         assert_undisturbed(&cluster);
@@ -238,8 +239,8 @@ fn a_one_way_heartbeat_path_cannot_become_the_only_one() {
     // Node b receives from a only on eth0, while a receives from b on both paths.
     cluster.act(&Act::Cut { from: A, to: B, link: 1 });
     cluster.run(ms(2000));
-    let objections = try_set_paths(&mut cluster, A, &[1]);
-    assert!(objections.len() == 1 && objections[0].contains("heartbeats on only 1 of its paths"), "{objections:?}");
+    let refusals = try_set_paths(&mut cluster, A, &[1]);
+    assert!(refusals.len() == 1 && refusals[0].contains("heartbeats on only 1 of its paths"), "{refusals:?}");
 
     // Node a cannot know which path works. Node b can, and a can follow once b has reloaded.
     assert!(try_set_paths(&mut cluster, B, &[1])[0].contains("would remove the last working heartbeat path"));
@@ -258,8 +259,8 @@ fn a_lone_owner_cannot_switch_to_paths_without_carrier() {
     cluster.power_off(B);
     cluster.act(&Act::Pull { node: A, link: 2 });
     cluster.run(ms(2000));
-    let objections = try_set_paths(&mut cluster, A, &[2]);
-    assert!(objections.len() == 1 && objections[0].contains("has a link"), "{objections:?}");
+    let refusals = try_set_paths(&mut cluster, A, &[2]);
+    assert!(refusals.len() == 1 && refusals[0].contains("has a link"), "{refusals:?}");
 
     // A dead peer cannot be lost by the change, and it may need other paths to return.
     assert!(try_set_paths(&mut cluster, A, &[3]).is_empty());
@@ -272,7 +273,7 @@ fn a_lone_owner_cannot_switch_to_paths_without_carrier() {
 fn an_error_stays_with_its_heartbeat_path_when_paths_are_reordered() {
     let mut cluster = pair_on_four_networks();
     let error = Some("no interface".to_owned());
-    cluster.feed(A, Input::LinkChanged { link: LinkId(1), error });
+    cluster.feed_input(A, Input::LinkChanged { link: LinkId(1), error });
     assert!(try_set_paths(&mut cluster, A, &[2, 0, 1]).is_empty());
 
     let status = cluster.status(A);

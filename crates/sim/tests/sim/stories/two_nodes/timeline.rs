@@ -1,13 +1,13 @@
 //! Clients that follow the timeline while other clients query it.
 
 use crate::stories::cluster::*;
-use crate::stories::two_nodes::faults::pair;
+use crate::stories::two_nodes::faults::start_pair;
 use hearth_control::{GroupSelector, Reply, Request};
 use hearth_controller::Output;
 use std::collections::BTreeMap;
 
 /// Returns how often each event id was sent to the request with `token`.
-fn delivery_counts(cluster: &Cluster, token: u64) -> BTreeMap<u64, usize> {
+fn delivery_counts(cluster: &TestCluster, token: u64) -> BTreeMap<u64, usize> {
     let mut counts = BTreeMap::new();
     for (_, output) in cluster.outputs_of(A) {
         let Output::Reply { token: to, reply, .. } = output else { continue };
@@ -24,7 +24,7 @@ fn delivery_counts(cluster: &Cluster, token: u64) -> BTreeMap<u64, usize> {
 /// event.
 #[test]
 fn a_timeline_follower_gets_each_event_once_despite_other_queries() {
-    let mut cluster = pair();
+    let mut cluster = start_pair();
     let timeline =
         |subject: Option<&str>, last, follow| Request::Timeline { last, subject: subject.map(str::to_owned), follow };
     let unfiltered = cluster.request(A, timeline(None, Some(0), true));

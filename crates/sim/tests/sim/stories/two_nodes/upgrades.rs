@@ -7,40 +7,40 @@ use hearth_sim::agent::AgentFault;
 use hearth_types::PermitKind;
 
 /// The wire version that a daemon supports unless it is limited to an older one.
-const NEWEST: u8 = hearth_types::NEWEST_WIRE_VERSION;
+const NEWEST_VERSION: u8 = hearth_types::NEWEST_WIRE_VERSION;
 
 /// Returns a running pair in which a owns the address. Each daemon supports versions up to its entry in `versions`.
-fn pair_at(versions: [u8; 2]) -> Cluster {
-    let mut cluster = Cluster::new(2, vec![group(&["a"], vec![address(IP)])]);
+fn pair_with_versions(versions: [u8; 2]) -> TestCluster {
+    let mut cluster = TestCluster::new(2, vec![group(&["a"], vec![address(IP)])]);
     for (node, version) in [A, B].into_iter().zip(versions) {
-        cluster.install(node, version);
+        cluster.install_version(node, version);
         cluster.start(node);
     }
     cluster.wait_for(ms(1500), "a serves the address", |cluster| cluster.owner() == Some(A));
     cluster.run(ms(1000));
-    cluster.watch();
+    cluster.restart_measurement();
     cluster
 }
 
 /// Replaces a daemon while its resources keep running (R-LEAVE-2).
-fn replace_daemon(cluster: &mut Cluster, node: usize, version: u8) {
+fn replace_daemon(cluster: &mut TestCluster, node: usize, version: u8) {
     cluster.kill(node);
     cluster.run(ms(60));
-    cluster.install(node, version);
+    cluster.install_version(node, version);
     cluster.start(node);
 }
 
-fn versions_in_use(cluster: &Cluster) -> [Option<u8>; 2] {
+fn versions_in_use(cluster: &TestCluster) -> [Option<u8>; 2] {
     [A, B].map(|node| cluster.site.status(node)?.protocol_version)
 }
 
 /// Returns true if either node has sent a packet of this version.
-fn was_sent(cluster: &Cluster, version: u8) -> bool {
+fn was_version_sent(cluster: &TestCluster, version: u8) -> bool {
     let has_version = |output: &Output| matches!(output, Output::Send { version: sent, .. } if *sent == version);
     [A, B].into_iter().any(|node| cluster.outputs_of(node).any(|(_, output)| has_version(output)))
 }
 
-fn total_operations(cluster: &Cluster) -> u32 {
+fn total_operations(cluster: &TestCluster) -> u32 {
     cluster.operation_count(A) + cluster.operation_count(B)
 }
 
@@ -48,15 +48,15 @@ fn total_operations(cluster: &Cluster) -> u32 {
 /// either permit name. It is stored under a name that an older peer can read.
 #[test]
 fn confirm_off_is_stored_under_a_permit_that_an_older_peer_can_read() {
-    let permit = |cluster: &Cluster| {
+    let permit = |cluster: &TestCluster| {
         let state = cluster.site.hosts[A].controller.as_ref().and_then(|controller| controller.cluster_state());
         (state.and_then(|state| state.permit), cluster.status(A).epoch.and_then(|epoch| epoch.permit))
     };
 
     for before in [None, Some(2), Some(3)] {
         let groups = vec![group(&["a"], vec![address(IP)])];
-        let mut cluster = Cluster::with_layout(2, groups, |layout| layout.unfenced = false);
-        [A, B].into_iter().for_each(|node| cluster.install(node, before.unwrap_or(3)));
+        let mut cluster = TestCluster::with_layout(2, groups, |layout| layout.unfenced = false);
+        [A, B].into_iter().for_each(|node| cluster.install_version(node, before.unwrap_or(3)));
         cluster.start(A);
 
         if before.is_some() {
@@ -80,7 +80,7 @@ fn confirm_off_is_stored_under_a_permit_that_an_older_peer_can_read() {
     }
 }
 
-fn status_contains(cluster: &Cluster, node: usize, text: &str) -> bool {
+fn status_contains(cluster: &TestCluster, node: usize, text: &str) -> bool {
     let status = cluster.status(node);
     let reasons = status.nodes.iter().filter_map(|node| node.reason.clone());
     let lines: Vec<String> = reasons.chain(status.notes).chain([status.summary]).collect();
@@ -94,47 +94,48 @@ fn status_contains(cluster: &Cluster, node: usize, text: &str) -> bool {
 #[test]
 fn a_rolling_upgrade_does_not_interrupt_the_service() {
     for order in [[A, B], [B, A]] {
-        let mut cluster = pair_at([2, 2]);
-        assert_eq!((versions_in_use(&cluster), was_sent(&cluster, NEWEST)), ([Some(2); 2], false));
+        let mut cluster = pair_with_versions([2, 2]);
+        assert_eq!((versions_in_use(&cluster), was_version_sent(&cluster, NEWEST_VERSION)), ([Some(2); 2], false));
 
         let before = total_operations(&cluster);
-        replace_daemon(&mut cluster, order[0], NEWEST);
+        replace_daemon(&mut cluster, order[0], NEWEST_VERSION);
         cluster.run(ms(3000));
         assert_eq!(
-            (versions_in_use(&cluster), was_sent(&cluster, NEWEST)),
+            (versions_in_use(&cluster), was_version_sent(&cluster, NEWEST_VERSION)),
             ([Some(2); 2], false),
             "{}",
             cluster.report()
         );
-        let other = NAMES[order[1]];
-        let text =
-            format!("this node supports {NEWEST}, which will be used as soon as {other} supports it (it supports 2)");
+        let other = NODE_NAMES[order[1]];
+        let text = format!(
+            "this node supports {NEWEST_VERSION}, which will be used as soon as {other} supports it (it supports 2)"
+        );
         assert!(status_contains(&cluster, order[0], &text), "{}", cluster.report());
 
-        replace_daemon(&mut cluster, order[1], NEWEST);
+        replace_daemon(&mut cluster, order[1], NEWEST_VERSION);
         cluster.wait_for(ms(20_000), "the newest version is in use", |cluster| {
-            versions_in_use(cluster) == [Some(NEWEST); 2]
+            versions_in_use(cluster) == [Some(NEWEST_VERSION); 2]
         });
         cluster.run(ms(3000));
-        assert!(was_sent(&cluster, NEWEST) && cluster.has_event(order[0], "wire-raised"));
+        assert!(was_version_sent(&cluster, NEWEST_VERSION) && cluster.has_event(order[0], "wire-raised"));
         assert_eq!(total_operations(&cluster), before, "something was stopped or started\n{}", cluster.report());
         assert_eq!((cluster.overlap(), cluster.longest_gap()), (ms(0), ms(0)), "{}", cluster.report());
 
         // Both nodes vote, so the pair survives the loss of either.
-        cluster.watch();
+        cluster.restart_measurement();
         cluster.power_off(A);
         cluster.wait_for(ms(700), "b serves", |cluster| cluster.owner() == Some(B));
     }
 }
 
-/// A command that needs the newer version is refused until the switch. No node lacks support that the refusal could
-/// name, so it states the remaining time.
+/// A command that needs the newer protocol version is refused until the cluster has switched to it. All nodes already
+/// support that version, so the refusal states the remaining time instead of naming a node.
 #[test]
 fn a_command_that_comes_too_soon_after_an_upgrade_is_refused_with_the_time_to_wait() {
     // `hearth node standby` needs version 6.
-    let mut cluster = pair_at([5; 2]);
+    let mut cluster = pair_with_versions([5; 2]);
     for node in [A, B] {
-        replace_daemon(&mut cluster, node, NEWEST);
+        replace_daemon(&mut cluster, node, NEWEST_VERSION);
         cluster.run(ms(3000));
     }
 
@@ -145,8 +146,9 @@ fn a_command_that_comes_too_soon_after_an_upgrade_is_refused_with_the_time_to_wa
     assert!(reply.starts_with("Some(Refused") && reply.contains("switch to it in 15 s"), "{reply}");
     assert!(status_contains(&cluster, B, "switch to it in 15 s"), "{}", cluster.report());
 
-    cluster
-        .wait_for(ms(16_000), "the newest version is in use", |cluster| versions_in_use(cluster) == [Some(NEWEST); 2]);
+    cluster.wait_for(ms(16_000), "the newest version is in use", |cluster| {
+        versions_in_use(cluster) == [Some(NEWEST_VERSION); 2]
+    });
     assert!(!status_contains(&cluster, A, "switch to it in 15 s"), "{}", cluster.report());
 
     let later = cluster.request(A, request());
@@ -157,7 +159,7 @@ fn a_command_that_comes_too_soon_after_an_upgrade_is_refused_with_the_time_to_wa
 
 #[test]
 fn a_downgrade_works_while_one_node_is_limited_to_the_older_version() {
-    let mut cluster = pair_at([2, 1]);
+    let mut cluster = pair_with_versions([2, 1]);
     cluster.run(ms(5000));
     assert_eq!(versions_in_use(&cluster), [Some(1); 2]);
     assert!(status_contains(&cluster, B, "ha.cf limits this node to protocol version 1"));
@@ -171,7 +173,7 @@ fn a_downgrade_works_while_one_node_is_limited_to_the_older_version() {
 
 #[test]
 fn a_downgraded_standby_is_refused_with_an_explanation() {
-    let mut cluster = pair_at([2, 2]);
+    let mut cluster = pair_with_versions([2, 2]);
     assert_eq!(versions_in_use(&cluster), [Some(2); 2], "{}", cluster.report());
 
     replace_daemon(&mut cluster, B, 1);
@@ -202,14 +204,14 @@ fn a_downgraded_standby_is_refused_with_an_explanation() {
     replace_daemon(&mut cluster, B, 2);
     cluster.wait_for(ms(3000), "b votes again", |cluster| versions_in_use(cluster) == [Some(2); 2]);
     cluster.run(ms(2000));
-    cluster.watch();
+    cluster.restart_measurement();
     cluster.power_off(A);
     cluster.wait_for(ms(700), "b serves", |cluster| cluster.owner() == Some(B));
 }
 
 #[test]
 fn a_downgraded_owner_hands_over_without_an_overlap() {
-    let mut cluster = pair_at([2, 2]);
+    let mut cluster = pair_with_versions([2, 2]);
     replace_daemon(&mut cluster, A, 1);
     cluster.wait_for(ms(1500), "b serves", |cluster| cluster.owner() == Some(B));
     cluster.run(ms(5000));
@@ -232,13 +234,13 @@ fn a_downgraded_owner_hands_over_without_an_overlap() {
 
 #[test]
 fn an_older_daemon_without_state_does_not_take_over() {
-    let mut cluster = pair_at([2, 2]);
+    let mut cluster = pair_with_versions([2, 2]);
     cluster.power_off(B);
     cluster.run(ms(2000));
-    cluster.watch();
+    cluster.restart_measurement();
 
     cluster.lose_state(B);
-    cluster.install(B, 1);
+    cluster.install_version(B, 1);
     cluster.start(B);
     cluster.run(ms(6000));
 
@@ -252,26 +254,28 @@ fn an_older_daemon_without_state_does_not_take_over() {
 #[test]
 fn a_script_that_a_refused_daemon_cannot_stop_is_not_started_on_its_peer() {
     for peer_continues_alone in [false, true] {
-        let mut cluster = Cluster::new(2, vec![group(&["a"], vec![address(IP), script("web")])]);
+        let mut cluster = TestCluster::new(2, vec![group(&["a"], vec![address(IP), script("web")])]);
         cluster.start_all();
-        cluster.wait_for(ms(3000), "a serves", |cluster| cluster.runs(A, "web"));
+        cluster.wait_for(ms(3000), "a serves", |cluster| cluster.is_running(A, "web"));
         cluster.run(ms(1000));
 
-        cluster.set_agent_flaw(A, "web", Some(AgentFault::FailStop));
+        cluster.set_agent_fault(A, "web", Some(AgentFault::FailStop));
         cluster.kill(A);
         // A daemon that is absent for this long has lost its vote when it returns.
         cluster.run(if peer_continues_alone { ms(25_000) } else { ms(60) });
-        let ran_on_peer = cluster.runs(B, "web");
+        let ran_on_peer = cluster.is_running(B, "web");
 
-        cluster.install(A, 1);
+        cluster.install_version(A, 1);
         cluster.start(A);
         cluster.run(ms(40_000));
-        assert!(cluster.runs(A, "web"), "{}", cluster.report());
-        assert_eq!(cluster.runs(B, "web"), ran_on_peer, "{}", cluster.report());
+        assert!(cluster.is_running(A, "web"), "{}", cluster.report());
+        assert_eq!(cluster.is_running(B, "web"), ran_on_peer, "{}", cluster.report());
 
         // The refused daemon reports the stop, which unblocks its peer.
-        cluster.set_agent_flaw(A, "web", None);
+        cluster.set_agent_fault(A, "web", None);
         cluster.request(A, Request::Clear { resource: None });
-        cluster.wait_for(ms(5000), "only b runs web", |cluster| cluster.runs(B, "web") && !cluster.runs(A, "web"));
+        cluster.wait_for(ms(5000), "only b runs web", |cluster| {
+            cluster.is_running(B, "web") && !cluster.is_running(A, "web")
+        });
     }
 }

@@ -73,7 +73,8 @@ fn a_split_that_heals_while_one_node_is_frozen_continues_for_its_peer() {
 
 #[test]
 fn a_split_that_heals_as_one_daemon_dies_continues_for_its_peer() {
-    // Protocol section 8, item 1.
+    // For the surviving node, the split never ends, because the peer's daemon dies as the network heals (protocol
+    // section 8, item 1).
     assert_passes(
         2_100_042_957,
         "start a
@@ -92,7 +93,7 @@ fn a_split_that_heals_as_one_daemon_dies_continues_for_its_peer() {
 
 #[test]
 fn packet_loss_just_before_a_split_counts_as_part_of_it() {
-    // Protocol section 8, item 1.
+    // The checker counts the packet loss that precedes a split as part of that split (protocol section 8, item 1).
     assert_passes(
         2_100_053_728,
         "start a
@@ -126,7 +127,8 @@ fn packet_loss_just_before_a_split_counts_as_part_of_it() {
 
 #[test]
 fn a_daemon_too_short_lived_to_be_noticed_does_not_end_a_silence() {
-    // R-WIRE-4
+    // A daemon's packets count only once they name the receiver's incarnation, and this daemon dies before that
+    // (R-WIRE-4).
     assert_passes(
         2_300_035_446,
         "start a
@@ -143,7 +145,7 @@ fn a_daemon_too_short_lived_to_be_noticed_does_not_end_a_silence() {
 
 #[test]
 fn unreadable_packets_from_an_unlisted_node_need_not_block_a_takeover() {
-    // R-MEM-6
+    // Only unreadable packets from a configured peer have to block a takeover (R-MEM-6).
     assert_passes(
         3_100_000_560,
         "list b a b c
@@ -164,7 +166,7 @@ fn unreadable_packets_from_an_unlisted_node_need_not_block_a_takeover() {
 
 #[test]
 fn a_late_duplicate_heartbeat_on_a_serial_line_does_not_end_a_silence() {
-    // R-WIRE-4
+    // A duplicate heartbeat is discarded, so it is no sign of life (R-WIRE-4).
     assert_passes(
         4_000_665_045,
         "start a
@@ -181,7 +183,7 @@ fn a_late_duplicate_heartbeat_on_a_serial_line_does_not_end_a_silence() {
 
 #[test]
 fn a_duplicate_of_one_of_two_running_voters_may_cost_the_majority() {
-    // R-LEDGER-3
+    // A voter whose name is used by a second host may lose its vote (R-LEDGER-3).
     assert_passes(
         4_100_403_339,
         "start a
@@ -199,7 +201,7 @@ fn a_duplicate_of_one_of_two_running_voters_may_cost_the_majority() {
 
 #[test]
 fn a_pair_that_is_left_with_only_a_serial_line_may_be_slow() {
-    // R-WIRE-8
+    // A serial line has little bandwidth, so decisions may take longer (R-WIRE-8).
     assert_passes(
         4_600_026_085,
         "deaf a on
@@ -211,7 +213,7 @@ fn a_pair_that_is_left_with_only_a_serial_line_may_be_slow() {
 
 #[test]
 fn the_sockets_of_a_frozen_daemon_hold_no_more_than_their_buffers() {
-    // R-MEM-5
+    // Packets that exceed the socket buffer of a frozen daemon are dropped (R-MEM-5).
     assert_passes(
         4_600_027_927,
         "start a
@@ -223,7 +225,7 @@ fn the_sockets_of_a_frozen_daemon_hold_no_more_than_their_buffers() {
 
 #[test]
 fn a_resource_that_failed_before_the_keys_differed_may_restart() {
-    // R-MEM-6
+    // The resource failed while the peer's packets were still readable, so its restart is allowed (R-MEM-6).
     assert_passes(
         4_102_097_351,
         "start a
@@ -244,7 +246,7 @@ fn a_resource_that_failed_before_the_keys_differed_may_restart() {
 
 #[test]
 fn an_address_that_is_active_in_a_split_may_be_restored_after_a_failed_monitor() {
-    // R-TAKE-7
+    // The address was already active during the split, so restoring it is no new takeover (R-TAKE-7).
     assert_passes(
         5_300_025_292,
         "start b
@@ -260,7 +262,7 @@ fn an_address_that_is_active_in_a_split_may_be_restored_after_a_failed_monitor()
 
 #[test]
 fn a_guest_paused_beyond_its_watchdog_may_still_run_unreported_resources() {
-    // R-LEASE-9
+    // A paused virtual machine also pauses its watchdog, which the protocol does not cover (R-LEASE-9).
     assert_passes(
         7_200_039_604,
         "start a
@@ -279,7 +281,7 @@ fn a_guest_paused_beyond_its_watchdog_may_still_run_unreported_resources() {
 
 #[test]
 fn restoring_a_lone_nodes_backup_beside_a_peer_without_a_daemon_is_excused() {
-    // R-MEM-8
+    // The restored node cannot detect the rollback while its peer sends no heartbeats (R-MEM-8).
     assert_passes(
         7_200_115_263,
         "start a
@@ -300,7 +302,8 @@ fn restoring_a_lone_nodes_backup_beside_a_peer_without_a_daemon_is_excused() {
 
 #[test]
 fn a_removed_address_added_by_hand_on_a_node_without_carrier_is_excused() {
-    // R-MEM-7
+    // An operator adds an unconfigured address on a node that has no carrier, which the checker must not report
+    // (R-MEM-7).
     assert_passes(
         7_200_173_781,
         "start b
@@ -320,7 +323,7 @@ fn a_removed_address_added_by_hand_on_a_node_without_carrier_is_excused() {
 
 #[test]
 fn a_start_that_times_out_after_its_daemon_died_need_not_count_as_a_failure() {
-    // R-TAKE-8
+    // No daemon observes the timeout of the start, so no failure has to be recorded (R-TAKE-8).
     assert_passes(
         7_300_199_931,
         "start b

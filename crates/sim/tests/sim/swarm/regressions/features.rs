@@ -1,23 +1,23 @@
 //! Regression tests for daemon bugs that seeds with optional features have found.
 
 use super::with_script;
-use hearth_sim::swarm::{Run, draw, draw_sparse, evaluate};
+use hearth_sim::swarm::{Run, draw_run, draw_sparse, play_catching_panics};
 
 #[track_caller]
 fn assert_passes(run: &Run) {
-    let verdict = evaluate(run, None);
+    let verdict = play_catching_panics(run, None);
     assert!(verdict.violations.is_empty(), "seed {}: {:?}\n{}", run.seed, verdict.violations, verdict.timeline);
 }
 
 #[test]
 fn a_thawed_node_notices_the_end_of_its_lease_at_once() {
-    assert_passes(&draw(9_106_360, None));
+    assert_passes(&draw_run(9_106_360, None));
 }
 
 #[test]
 fn the_dc_does_not_undo_new_files_and_restart_their_resources() {
     for seed in [9_101_067, 9_101_450, 9_109_893, 9_113_327, 9_117_319] {
-        assert_passes(&draw(seed, None));
+        assert_passes(&draw_run(seed, None));
     }
     assert_passes(&draw_sparse(9_107_646, None));
 }
@@ -29,13 +29,13 @@ fn a_restarted_non_voter_keeps_its_address() {
 
 #[test]
 fn standby_and_shutdown_remove_the_anycast_address_of_the_previous_daemon() {
-    assert_passes(&draw(9_110_354, None));
-    assert_passes(&draw(9_117_693, None));
+    assert_passes(&draw_run(9_110_354, None));
+    assert_passes(&draw_run(9_117_693, None));
 }
 
 #[test]
 fn a_group_is_not_adopted_repeatedly_during_a_shutdown() {
-    assert_passes(&draw(9_109_504, None));
+    assert_passes(&draw_run(9_109_504, None));
 }
 
 #[test]
@@ -46,17 +46,17 @@ fn a_group_is_not_adopted_repeatedly_on_a_witness() {
          start b
          by-hand b web
          run 1s";
-    assert_passes(&with_script(draw(9_404_204, None), script));
+    assert_passes(&with_script(draw_run(9_404_204, None), script));
 }
 
 #[test]
 fn a_standby_command_that_is_withdrawn_at_once_gets_a_reply() {
-    assert_passes(&draw(9_109_005, None));
+    assert_passes(&draw_run(9_109_005, None));
 }
 
 #[test]
 fn a_removed_hook_is_stopped_even_while_its_node_waits_to_join() {
-    assert_passes(&draw(9_105_326, None));
+    assert_passes(&draw_run(9_105_326, None));
 }
 
 #[test]
@@ -66,23 +66,23 @@ fn an_owner_keeps_its_lease_when_two_nodes_return_together() {
 
 #[test]
 fn a_database_is_not_started_while_a_late_non_voter_is_adopting_it() {
-    assert_passes(&draw(9_304_199, None));
+    assert_passes(&draw_run(9_304_199, None));
 }
 
 #[test]
 fn the_disk_lock_is_read_often_enough_for_a_lease_that_the_peer_has_shortened() {
-    assert_passes(&draw(9_310_611, None));
+    assert_passes(&draw_run(9_310_611, None));
 }
 
 /// The peer has raised its deadtime and is frozen. The address has just been adopted, so it has no lifetime that could expire.
 #[test]
 fn a_thawed_node_does_not_resume_an_address_that_its_peer_still_answers_for() {
-    assert_passes(&draw(9_305_091, None));
+    assert_passes(&draw_run(9_305_091, None));
 }
 
 /// Harm: a deadlock in which the node is admitted only once it runs nothing, but keeps its adopted resources until it
 /// is admitted.
 #[test]
 fn an_adopting_voter_that_has_lost_its_state_rejoins() {
-    assert_passes(&draw(9_404_204, None));
+    assert_passes(&draw_run(9_404_204, None));
 }

@@ -6,7 +6,7 @@ use hearth_sim::Mutant;
 
 #[test]
 fn no_cluster_is_founded_beside_a_lone_node_that_does_not_list_the_founder() {
-    // R-JOIN-1
+    // Node a runs alone with a list of two nodes. Nodes b and c must not found a second cluster (R-JOIN-1).
     assert_only_mutant_has_two_owners(
         Mutant::IgnoresOtherNodeLists,
         2_000_005_985,
@@ -24,7 +24,7 @@ fn no_cluster_is_founded_beside_a_lone_node_that_does_not_list_the_founder() {
 
 #[test]
 fn a_node_does_not_continue_alone_while_its_peer_founds_with_a_third() {
-    // R-JOIN-2
+    // Node b lists a third node, and may found a cluster with it. Node a must therefore not continue alone (R-JOIN-2).
     assert_only_mutant_has_two_owners(
         Mutant::IgnoresOtherNodeLists,
         4_000_148_307,
@@ -41,7 +41,7 @@ fn a_node_does_not_continue_alone_while_its_peer_founds_with_a_third() {
 
 #[test]
 fn a_node_does_not_continue_alone_if_an_unlisted_node_votes_with_its_peer() {
-    // R-JOIN-2
+    // Node c, which a does not list, forms a majority with b. Node a must therefore not continue alone (R-JOIN-2).
     assert_only_mutant_has_two_owners(
         Mutant::IgnoresOtherNodeLists,
         4_000_015_626,
@@ -59,7 +59,7 @@ fn a_node_does_not_continue_alone_if_an_unlisted_node_votes_with_its_peer() {
 
 #[test]
 fn a_restarted_daemon_remembers_that_its_peer_had_a_different_node_list() {
-    // R-JOIN-2
+    // The knowledge that the peer has a different node list must survive a daemon restart (R-JOIN-2).
     assert_only_mutant_has_two_owners(
         Mutant::IgnoresOtherNodeLists,
         4_000_167_137,
@@ -79,7 +79,7 @@ fn a_restarted_daemon_remembers_that_its_peer_had_a_different_node_list() {
 
 #[test]
 fn the_cluster_recovers_if_a_voter_loses_an_epoch_without_decided_entries() {
-    // R-JOIN-1
+    // Node b loses its state right after the first epoch was founded (R-JOIN-1).
     assert_only_mutant_fails(
         (Mutant::HidesStateLoss, &["liveness"]),
         4_100_053_728,
@@ -93,7 +93,7 @@ fn the_cluster_recovers_if_a_voter_loses_an_epoch_without_decided_entries() {
 
 #[test]
 fn the_first_cluster_state_uses_the_node_list_of_the_founders() {
-    // R-JOIN-1
+    // The node list in ha.cf changes while the first epoch is being founded (R-JOIN-1).
     assert_passes(
         4_102_159_816,
         "start a

@@ -11,7 +11,7 @@ mod unreadable_peer;
 
 use hearth_sim::Mutant;
 use hearth_sim::act::{parse, parse_duration};
-use hearth_sim::swarm::{Run, Step, draw_without_features, evaluate};
+use hearth_sim::swarm::{Run, Step, draw_without_features, play_catching_panics};
 use std::time::Duration;
 
 /// Returns the run of `seed` with the steps of `script`, which has one action or wait (`run 25037us`) per line.
@@ -37,17 +37,17 @@ pub fn with_script(mut run: Run, script: &str) -> Run {
 /// Asserts that the script causes no violation, with and without the seed's timing changes.
 fn assert_passes(seed: u64, script: &str) {
     for run in [scripted_run(seed, script), scripted_run(seed, script).without_timing_changes()] {
-        let verdict = evaluate(&run, None);
+        let verdict = play_catching_panics(&run, None);
         assert!(verdict.violations.is_empty(), "{:?}\n{}", verdict.violations, verdict.timeline);
     }
 }
 
-/// In the first seed, a node without addresses had not stored its lease. In the second, the stop came from an
-/// operator's takeover that a hung disk had delayed.
+/// Replays two seeds in which a healthy node stopped its database. In the first, a node without addresses had not
+/// stored its lease. In the second, a hung disk had delayed an operator's takeover command, which caused the stop.
 #[test]
 fn a_healthy_node_does_not_restart_its_database() {
     for seed in [7_020_102, 7_013_962] {
-        let verdict = evaluate(&draw_without_features(seed, None), None);
+        let verdict = play_catching_panics(&draw_without_features(seed, None), None);
         assert!(verdict.violations.is_empty(), "seed {seed}: {:?}\n{}", verdict.violations, verdict.timeline);
     }
 }
@@ -60,7 +60,8 @@ fn assert_only_mutant_has_two_owners(mutant: Mutant, seed: u64, script: &str) {
 /// Asserts that the script passes, and that with `mutant` one of `checkers` reports a violation.
 fn assert_only_mutant_fails((mutant, checkers): (Mutant, &[&str]), seed: u64, script: &str) {
     assert_passes(seed, script);
-    let violations = evaluate(&scripted_run(seed, script).without_timing_changes(), Some(mutant)).violations;
+    let violations =
+        play_catching_panics(&scripted_run(seed, script).without_timing_changes(), Some(mutant)).violations;
     let is_detected = violations.iter().any(|violation| checkers.contains(&violation.checker));
     assert!(is_detected, "{mutant:?} was not detected: {violations:?}");
 }

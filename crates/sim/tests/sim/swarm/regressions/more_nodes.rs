@@ -4,7 +4,7 @@ use super::assert_passes;
 
 #[test]
 fn a_node_refused_for_its_version_rejoins_after_its_disk_is_restored() {
-    // R-WIRE-6, R-LEDGER-3
+    // Node c supports only an old protocol version, and its disk is then restored from a backup (R-WIRE-6, R-LEDGER-3).
     assert_passes(
         49417,
         "start b
@@ -74,7 +74,7 @@ fn a_leaving_node_is_not_reassigned_the_resources_that_it_stops() {
 }
 
 #[test]
-fn an_address_that_a_probe_misses_stops_answering_before_the_next_gate_tick() {
+fn an_address_that_a_probe_misses_stops_answering_before_the_next_gate_renewal() {
     // R-MEM-7: the previous daemon had opened the gate for the address.
     assert_passes(
         9955005169,
@@ -178,7 +178,7 @@ fn a_majority_does_not_start_what_a_node_with_a_different_key_runs() {
 
 #[test]
 fn a_restarted_node_rejoins_although_the_dc_does_not_list_it() {
-    // R-LEDGER-2
+    // A member must be able to rejoin while the nodes have different node lists (R-LEDGER-2).
     assert_passes(
         1_005_001_899,
         "package d 4
@@ -198,7 +198,7 @@ fn a_restarted_node_rejoins_although_the_dc_does_not_list_it() {
 
 #[test]
 fn a_lost_node_rejoins_although_the_dc_does_not_list_it() {
-    // R-LEDGER-2
+    // A member that was declared lost must be able to rejoin while the nodes have different node lists (R-LEDGER-2).
     assert_passes(
         1_005_524_439,
         "clone b on
@@ -268,7 +268,8 @@ fn a_node_rebooted_by_a_slow_power_switch_is_tried_again() {
 
 #[test]
 fn requests_queued_behind_a_hung_disk_are_not_each_answered_with_the_log() {
-    // R-LEDGER-2
+    // Synchronisation requests pile up while the disk hangs. Answering each with the log would flood the network
+    // (R-LEDGER-2).
     assert_passes(
         6_000_069_764,
         "start a
@@ -285,7 +286,7 @@ fn requests_queued_behind_a_hung_disk_are_not_each_answered_with_the_log() {
 
 #[test]
 fn a_joining_node_does_not_ask_only_the_non_voter_that_it_noticed_first() {
-    // R-JOIN-3
+    // A joining node must send its join request to more members than the first one that it noticed (R-JOIN-3).
     assert_passes(
         6_900_012_199,
         "start a
@@ -317,7 +318,7 @@ fn a_joining_node_does_not_ask_only_the_non_voter_that_it_noticed_first() {
 
 #[test]
 fn a_new_dc_does_not_revive_the_outdated_report_of_a_refused_node() {
-    // R-WIRE-6
+    // Node c is refused because of its protocol version, and the DC changes afterwards (R-WIRE-6).
     assert_passes(
         7_100_355_589,
         "package a 2

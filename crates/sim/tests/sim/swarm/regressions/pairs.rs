@@ -137,7 +137,7 @@ fn a_node_that_reports_running_nothing_answers_for_no_address() {
 
 #[test]
 fn a_peer_with_an_unsupported_wire_version_is_not_declared_dead() {
-    // R-MEM-6
+    // Packets in an unsupported protocol version still show that the peer is alive (R-MEM-6).
     assert_passes(
         9300006785,
         "start a
@@ -297,7 +297,7 @@ fn a_thawed_owner_does_not_resume_its_address_beside_an_unreadable_peer() {
 
 #[test]
 fn a_thawed_owner_does_not_resume_its_address_before_its_peer_counts_as_silent() {
-    // R-MEM-6
+    // The peer's packets are unreadable after the thaw, but they show that it is alive (R-MEM-6).
     assert_passes(
         1_007_024_115,
         "start a
@@ -316,7 +316,7 @@ fn a_thawed_owner_does_not_resume_its_address_before_its_peer_counts_as_silent()
 
 #[test]
 fn a_cluster_state_from_a_restored_disk_still_accepts_a_stop_report() {
-    // R-TAKE-1
+    // A stop report must release its resource even after the cluster state was rolled back by a restore (R-TAKE-1).
     assert_passes(
         2_000_029_783,
         "start a
@@ -343,7 +343,7 @@ fn a_cluster_state_from_a_restored_disk_still_accepts_a_stop_report() {
 
 #[test]
 fn a_script_is_not_taken_early_from_a_node_that_had_not_yet_announced_its_watchdog() {
-    // R-MEM-1
+    // The daemon of b is killed before its heartbeats have announced its watchdog (R-MEM-1).
     assert_passes(
         4_100_386_670,
         "start a
@@ -356,7 +356,7 @@ fn a_script_is_not_taken_early_from_a_node_that_had_not_yet_announced_its_watchd
 
 #[test]
 fn a_long_disk_hang_does_not_end_in_a_burst_of_retransmissions() {
-    // R-LEDGER-8
+    // Retransmissions must not accumulate while the disk hangs (R-LEDGER-8).
     assert_passes(
         4_500_018_192,
         "start b

@@ -5,7 +5,8 @@ use hearth_sim::Mutant;
 
 #[test]
 fn a_deaf_new_daemon_does_not_reopen_the_gate_for_addresses_that_have_moved() {
-    // R-TAKE-6
+    // The new daemon receives no heartbeats, so only an address probe can show that the peer has the address
+    // (R-TAKE-6).
     assert_only_mutant_has_two_owners(
         Mutant::IgnoresProbeResponses,
         2_000_028_116,
@@ -24,7 +25,7 @@ fn a_deaf_new_daemon_does_not_reopen_the_gate_for_addresses_that_have_moved() {
 
 #[test]
 fn the_winner_of_a_split_does_not_start_what_a_voter_without_its_epoch_cannot_stop() {
-    // R-LEDGER-6
+    // Node b has abandoned its epoch, but its stop of `web` hangs (R-LEDGER-6).
     assert_passes(
         2_200_007_067,
         "start a
@@ -51,7 +52,7 @@ fn the_winner_of_a_split_does_not_start_what_a_voter_without_its_epoch_cannot_st
 
 #[test]
 fn a_sole_voter_adds_no_voter_until_the_excluded_peer_has_reported_its_resources() {
-    // R-MEM-8
+    // Node b was excluded from the epoch, and may still be running resources when the node list grows (R-MEM-8).
     assert_only_mutant_has_two_owners(
         Mutant::ProbesReportStopped,
         2_200_031_125,
@@ -70,7 +71,7 @@ fn a_sole_voter_adds_no_voter_until_the_excluded_peer_has_reported_its_resources
 
 #[test]
 fn a_leaving_node_that_cannot_stop_reports_which_resources_remain() {
-    // R-MEM-8
+    // The peer must learn exactly which resources the leaving node has failed to stop (R-MEM-8).
     assert_only_mutant_has_two_owners(
         Mutant::MisnamesResources,
         2_000_078_590,
@@ -90,7 +91,7 @@ fn a_leaving_node_that_cannot_stop_reports_which_resources_remain() {
 
 #[test]
 fn clearing_the_resources_of_a_dead_split_loser_does_not_repeat_and_block_starts() {
-    // R-LEDGER-6
+    // The resources of the node that lost the split must be released only once (R-LEDGER-6).
     assert_passes(
         4_100_824_545,
         "start b
@@ -114,7 +115,7 @@ fn clearing_the_resources_of_a_dead_split_loser_does_not_repeat_and_block_starts
 
 #[test]
 fn a_daemon_killed_right_after_its_first_pet_has_recorded_the_watchdog() {
-    // R-LEASE-7
+    // A watchdog must be recorded before it is armed, because the daemon may die immediately afterwards (R-LEASE-7).
     assert_passes(
         4_000_377_346,
         "start a
@@ -130,7 +131,7 @@ fn a_daemon_killed_right_after_its_first_pet_has_recorded_the_watchdog() {
 
 #[test]
 fn a_voter_that_abandoned_its_epoch_and_cannot_stop_does_not_block_all_services() {
-    // R-LEDGER-6
+    // Only the resource whose stop hangs may stay blocked (R-LEDGER-6).
     assert_passes(
         4_000_231_106,
         "start b
@@ -155,7 +156,7 @@ fn a_voter_that_abandoned_its_epoch_and_cannot_stop_does_not_block_all_services(
 
 #[test]
 fn an_owner_keeps_its_addresses_while_a_voter_without_an_epoch_cannot_stop() {
-    // R-LEDGER-6
+    // A failed stop on the node that has abandoned its epoch must not affect the owner's addresses (R-LEDGER-6).
     assert_passes(
         5_000_003_951,
         "start a
@@ -173,7 +174,7 @@ fn an_owner_keeps_its_addresses_while_a_voter_without_an_epoch_cannot_stop() {
 
 #[test]
 fn a_resource_that_a_wiped_voter_cannot_stop_is_not_started_elsewhere() {
-    // R-TAKE-1
+    // Node b has lost its state, but must still report the resource that it cannot stop (R-TAKE-1).
     assert_only_mutant_has_two_owners(
         Mutant::MisnamesResources,
         5_000_003_951,
@@ -189,7 +190,7 @@ fn a_resource_that_a_wiped_voter_cannot_stop_is_not_started_elsewhere() {
 
 #[test]
 fn an_outdated_node_does_not_mount_what_its_wiped_peer_still_has_mounted() {
-    // R-LEASE-5
+    // Node a loses its state while it still has the file system mounted (R-LEASE-5).
     assert_only_mutant_has_two_owners(
         Mutant::ProbesReportStopped,
         5_100_011_175,
@@ -207,7 +208,7 @@ fn an_outdated_node_does_not_mount_what_its_wiped_peer_still_has_mounted() {
 
 #[test]
 fn a_new_daemon_keeps_petting_the_watchdog_that_its_predecessor_armed() {
-    // R-LEASE-7
+    // The watchdog stays armed across a daemon restart, so the new daemon must pet it even without quorum (R-LEASE-7).
     assert_only_mutant_fails(
         (Mutant::ForgetsArmed, &["needless reset"]),
         6_000_069_764,
@@ -225,7 +226,7 @@ fn a_new_daemon_keeps_petting_the_watchdog_that_its_predecessor_armed() {
 
 #[test]
 fn a_stop_that_failed_before_the_nodes_admission_leads_to_fencing() {
-    // R-TAKE-8
+    // A failed stop requires fencing even if the node was not yet a member at that time (R-TAKE-8).
     assert_only_mutant_fails(
         (Mutant::NeverFencesFailedStop, &["unstopped"]),
         6_200_013_173,
@@ -241,7 +242,7 @@ fn a_stop_that_failed_before_the_nodes_admission_leads_to_fencing() {
 
 #[test]
 fn an_early_clear_does_not_cancel_the_fence_for_a_failed_stop() {
-    // R-TAKE-8
+    // `hearth clear` arrives before the fencing, while the resource is still running (R-TAKE-8).
     assert_only_mutant_fails(
         (Mutant::NeverFencesFailedStop, &["unstopped"]),
         6_200_013_173,
@@ -258,7 +259,8 @@ fn an_early_clear_does_not_cancel_the_fence_for_a_failed_stop() {
 
 #[test]
 fn a_restored_node_with_the_disk_lock_does_not_start_what_its_frozen_peer_runs() {
-    // R-PAIR-1
+    // The disk lock does not prove that the frozen peer is off, so the node must wait for the peer's watchdog
+    // (R-PAIR-1).
     assert_only_mutant_has_two_owners(
         Mutant::WatchdogIsLate,
         6_700_128_375,

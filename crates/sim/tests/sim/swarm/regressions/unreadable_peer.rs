@@ -5,7 +5,7 @@ use hearth_sim::Mutant;
 
 #[test]
 fn a_reconnected_owner_does_not_restart_its_database_beside_an_unreadable_peer() {
-    // R-MEM-6
+    // The peer has a wrong key and may have taken over, so its unreadable packets must block the start (R-MEM-6).
     assert_only_mutant_has_two_owners(
         Mutant::IgnoresRefused,
         2_100_090_545,
@@ -25,7 +25,7 @@ fn a_reconnected_owner_does_not_restart_its_database_beside_an_unreadable_peer()
 
 #[test]
 fn a_failed_start_is_not_retried_beside_an_unreadable_peer() {
-    // R-MEM-6
+    // The retry of a failed start is a new start, which the peer's unreadable packets must block (R-MEM-6).
     assert_only_mutant_has_two_owners(
         Mutant::IgnoresRefused,
         2_400_022_182,
@@ -45,7 +45,7 @@ fn a_failed_start_is_not_retried_beside_an_unreadable_peer() {
 
 #[test]
 fn a_sole_voter_probes_the_sender_of_rejected_packets() {
-    // R-MEM-6
+    // Rejected packets may come from a live peer, so their sender must be probed (R-MEM-6).
     assert_only_mutant_has_two_owners(
         Mutant::IgnoresRefused,
         3_000_007_757,
@@ -67,7 +67,7 @@ fn a_sole_voter_probes_the_sender_of_rejected_packets() {
 
 #[test]
 fn a_partly_started_group_is_not_completed_beside_an_unreadable_peer() {
-    // R-MEM-6
+    // The peer's unreadable packets must also block the start of the remaining members of a group (R-MEM-6).
     assert_only_mutant_has_two_owners(
         Mutant::IgnoresRefused,
         4_000_148_977,
@@ -90,7 +90,7 @@ fn a_partly_started_group_is_not_completed_beside_an_unreadable_peer() {
 
 #[test]
 fn a_start_delayed_by_a_slow_disk_is_dropped_beside_an_unreadable_peer() {
-    // R-MEM-6, R-LEDGER-3
+    // The peer's unreadable packets arrive while the start waits for a disk write (R-MEM-6, R-LEDGER-3).
     assert_only_mutant_has_two_owners(
         Mutant::IgnoresRefused,
         4_000_184_867,
@@ -110,7 +110,7 @@ fn a_start_delayed_by_a_slow_disk_is_dropped_beside_an_unreadable_peer() {
 
 #[test]
 fn rejected_packets_do_not_count_as_forged_before_their_sender_was_probed() {
-    // R-MEM-6
+    // Rejected packets count as a sign of life until their sender has been probed (R-MEM-6).
     assert_only_mutant_has_two_owners(
         Mutant::IgnoresRefused,
         4_500_010_205,
@@ -138,7 +138,7 @@ fn rejected_packets_do_not_count_as_forged_before_their_sender_was_probed() {
 
 #[test]
 fn a_deaf_node_does_not_start_a_resource_when_its_old_failure_expires() {
-    // R-MEM-6
+    // Node b cannot bind its port, so it cannot know whether its peer is running the resource (R-MEM-6).
     assert_only_mutant_has_two_owners(
         Mutant::HidesClosedPaths,
         6_500_124_102,
@@ -157,7 +157,8 @@ fn a_deaf_node_does_not_start_a_resource_when_its_old_failure_expires() {
 
 #[test]
 fn a_probe_that_waits_for_a_hung_disk_does_not_count_as_unanswered() {
-    // R-LEDGER-3
+    // A probe that is held back until a disk write completes has not been sent yet, so its timeout must not run
+    // (R-LEDGER-3).
     assert_only_mutant_has_two_owners(
         Mutant::DropsProbesDuringWrites,
         7_000_043_263,

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 /// A virtual IP that a node has although Hearth did not add it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ForeignAddress {
-    /// The address.
+    /// The virtual IP that the node has.
     pub ip: IpAddr,
     /// The prefix length on that node.
     pub prefix: u8,
@@ -21,7 +21,7 @@ pub struct ForeignAddress {
 
 impl ForeignAddress {
     /// Describes the conflict and its remedy, phrased to follow the name of `node`.
-    pub fn describe(&self, node: &NodeName) -> String {
+    pub fn describe_conflict(&self, node: &NodeName) -> String {
         let ForeignAddress { ip, prefix, interface } = self;
         format!(
             "already has {ip} on {interface}, and Hearth did not add it (run `ip addr del {ip}/{prefix} dev {interface}` on \
@@ -32,15 +32,20 @@ impl ForeignAddress {
 
 /// Returns why `node` must not add the address `id`, phrased to follow the node's name. A node that is serving the
 /// address keeps it.
-pub(crate) fn conflict(state: &ClusterState, view: &LiveView, id: &ResourceId, node: &NodeName) -> Option<String> {
-    let holders = view.foreign.get(id)?;
+pub(crate) fn address_conflict(
+    state: &ClusterState,
+    view: &LiveView,
+    id: &ResourceId,
+    node: &NodeName,
+) -> Option<String> {
+    let holders = view.foreign_addresses.get(id)?;
     let is_started = state.states.get(&(id.clone(), node.clone())) == Some(&ResourceState::Started);
     if is_started && state.assignment_for(id, node).is_some() {
         return None;
     }
 
     match holders.get(node) {
-        Some(address) => Some(address.describe(node)),
+        Some(address) => Some(address.describe_conflict(node)),
         None => {
             holders.iter().next().map(|(holder, address)| format!("must not add {} while {holder} has it", address.ip))
         }

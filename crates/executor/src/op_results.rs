@@ -9,16 +9,16 @@ use hearth_types::{OnFail, OpAction, OpOutcome, OpResult, ResourceId, Timestamp}
 
 use crate::changes::is_same_definition;
 use crate::executor::emit_event;
-use crate::local::{CANCEL_RETRY, DirtyReason, EARLY_ANNOUNCE_PERIOD, REPAIR_PERIOD, ResourcePhase, RunningOp};
-use crate::outcome::{failure_of, timed_out};
+use crate::local::{CANCEL_RETRY_DELAY, DirtyReason, EARLY_ANNOUNCE_PERIOD, REPAIR_PERIOD, ResourcePhase, RunningOp};
+use crate::outcome::{failure_of, timeout_message};
 use crate::reporting::align_announcement;
 use crate::{AddressChange, Executor, ExecutorOutput, ResourceEventKind};
 
-/// The interval between monitors of a resource that the driver monitors by itself. It is long because the driver
-/// reports any change at once.
+/// The interval between the executor's own monitors of a resource whose monitoring is delegated to the driver. It is
+/// long because the driver reports any change at once.
 const DELEGATED_MONITOR_PERIOD: Duration = Duration::from_secs(24 * 3600);
 /// The exit code with which an agent reports that its software is not installed, and therefore not running.
-const NOT_INSTALLED: i32 = 5;
+const EXIT_NOT_INSTALLED: i32 = 5;
 
 impl Executor {
     pub(crate) fn on_operation_finished(&mut self, now: Timestamp, result: OpResult, out: &mut Vec<ExecutorOutput>) {
@@ -28,12 +28,12 @@ impl Executor {
         self.notify_completed(&id, &op, &result, out);
 
         match op.action {
-            OpAction::Probe if result.outcome == OpOutcome::Ok && self.lookalike(&id).is_some() => {
+            OpAction::Probe if result.outcome == OpOutcome::Ok && self.find_removed_lookalike(&id).is_some() => {
                 self.on_probe_finished(now, &id, &op, OpOutcome::NotRunning, out);
             }
             OpAction::Probe => {
                 if result.outcome == OpOutcome::Ok {
-                    self.record_sighting(now, &id);
+                    self.record_unexpected_instance(now, &id);
                 }
                 self.on_probe_finished(now, &id, &op, result.outcome, out);
             }
@@ -43,7 +43,7 @@ impl Executor {
             }
             OpAction::Stop => {
                 self.on_stop_finished(now, &id, &op, &result, out);
-                self.release_successors(&op.spec);
+                self.wake_replacements(&op.spec);
             }
             OpAction::Monitor => {
                 self.on_monitor_finished(now, &id, &op, result.outcome.clone(), out);
@@ -72,14 +72,14 @@ impl Executor {
         outcome: OpOutcome,
         out: &mut Vec<ExecutorOutput>,
     ) {
-        let wanted = self.is_wanted(id);
+        let is_assigned = self.is_assigned_here(id);
         let outcome =
-            if outcome != OpOutcome::Cancelled && self.is_spare_role(id) { OpOutcome::NotRunning } else { outcome };
+            if outcome != OpOutcome::Cancelled && self.is_redundant_role(id) { OpOutcome::NotRunning } else { outcome };
         if self.resources.get(id).is_some_and(|resource| resource.state == ResourcePhase::Stopped) {
-            return self.on_recurring_probe_finished(now, id, &outcome, wanted, out);
+            return self.on_recurring_probe_finished(now, id, &outcome, is_assigned, out);
         }
 
-        let adoptable = self.adoptable.remove(id).map(|started| started.spec);
+        let adoptable = self.adoptable_resources.remove(id).map(|started| started.spec);
         let in_maintenance = self.is_in_maintenance(id) || self.is_only_monitored(id);
         let Some(resource) = self.resources.get_mut(id) else { return };
         let failure = match outcome {
@@ -91,10 +91,10 @@ impl Executor {
                 resource.started_spec = Some(if is_unchanged { resource.spec.clone() } else { running });
                 resource.state = ResourcePhase::Running;
                 resource.is_acquired = true;
-                resource.monitor_at = resource.first_monitor(id, now);
+                resource.monitor_at = resource.first_monitor_at(id, now);
                 resource.announce_at = resource.is_address().then_some(now);
 
-                return match (wanted, is_unchanged) {
+                return match (is_assigned, is_unchanged) {
                     (true, true) => emit_event(
                         out,
                         ResourceEventKind::Adopted,
@@ -121,21 +121,22 @@ impl Executor {
                     ),
                 };
             }
-            OpOutcome::NotRunning | OpOutcome::Failed { code: Some(NOT_INSTALLED), .. } => {
+            OpOutcome::NotRunning | OpOutcome::Failed { code: Some(EXIT_NOT_INSTALLED), .. } => {
                 resource.set_stopped();
-                // The resource is wanted, but has ended without Hearth. Later members of its group have lost their
-                // predecessor, and another node may have taken an address since.
-                resource.restarting = wanted && !resource.is_address();
-                resource.needs_conflict_probe |= wanted && resource.is_address();
-                resource.stopped_in_maintenance = wanted && in_maintenance;
+                // If the resource is assigned here, it has stopped outside Hearth's control. The later members of its
+                // group have then lost their predecessor. If it is an address, another node may have taken it over
+                // since.
+                resource.restarting = is_assigned && !resource.is_address();
+                resource.needs_conflict_probe |= is_assigned && resource.is_address();
+                resource.stopped_in_maintenance = is_assigned && in_maintenance;
                 return;
             }
             OpOutcome::Cancelled => {
-                resource.retry_at = now + CANCEL_RETRY;
+                resource.retry_at = now + CANCEL_RETRY_DELAY;
                 return;
             }
             OpOutcome::Failed { code, message } => (code, message),
-            OpOutcome::TimedOut { message } => (None, timed_out(&message)),
+            OpOutcome::TimedOut { message } => (None, timeout_message(&message)),
         };
 
         resource.state = ResourcePhase::Dirty(DirtyReason::Failed);
@@ -147,7 +148,7 @@ impl Executor {
             Some(id),
             &format!("the probe gave no result, so it may be running here: {message}"),
         );
-        self.outbox.push(id, op.upto, ReportKind::ProbeFailed { code, message });
+        self.outbox.push(id, op.applied_index, ReportKind::ProbeFailed { code, message });
     }
 
     /// Handles a recurring probe of a resource that should not be running. A probe without a result changes nothing,
@@ -157,13 +158,13 @@ impl Executor {
         now: Timestamp,
         id: &ResourceId,
         outcome: &OpOutcome,
-        wanted: bool,
+        is_assigned: bool,
         out: &mut Vec<ExecutorOutput>,
     ) {
         let is_unmanaged = self.is_only_monitored(id);
         let Some(resource) = self.resources.get_mut(id) else { return };
         resource.monitor_at = resource.probe_period().map(|period| now + period);
-        if *outcome != OpOutcome::Ok || (wanted && !is_unmanaged) {
+        if *outcome != OpOutcome::Ok || (is_assigned && !is_unmanaged) {
             return;
         }
 
@@ -173,8 +174,9 @@ impl Executor {
         resource.state = ResourcePhase::Running;
         resource.started_at = None;
         if is_unmanaged {
-            (resource.stopped_in_maintenance, resource.is_acquired, resource.monitor_at) =
-                (false, true, resource.first_monitor(id, now));
+            resource.stopped_in_maintenance = false;
+            resource.is_acquired = true;
+            resource.monitor_at = resource.first_monitor_at(id, now);
             return emit_event(
                 out,
                 ResourceEventKind::Adopted,
@@ -193,8 +195,9 @@ impl Executor {
         result: &OpResult,
         out: &mut Vec<ExecutorOutput>,
     ) {
-        // A start may succeed although it is no longer wanted. An address that is being given up must not be announced.
-        let is_wanted = self.has_lease && self.is_wanted(id);
+        // A start may succeed after the resource has lost its assignment or the lease. An address that will be removed
+        // again must not be announced.
+        let is_wanted = self.has_lease && self.is_assigned_here(id);
         let Some(resource) = self.resources.get_mut(id) else { return };
         let is_repair = resource.state == ResourcePhase::Missing;
         let elapsed_ms = result.duration.as_millis();
@@ -204,12 +207,13 @@ impl Executor {
                 resource.started_spec = Some(op.spec.clone());
                 resource.is_acquired = true;
                 resource.needs_conflict_probe = false;
-                (resource.restarting, resource.stopped_in_maintenance) = (false, false);
+                resource.restarting = false;
+                resource.stopped_in_maintenance = false;
                 resource.is_error_reported = false;
-                resource.monitor_at = resource.first_monitor(id, now);
+                resource.monitor_at = resource.first_monitor_at(id, now);
                 if resource.is_address() {
-                    (resource.announced, resource.announce_at) =
-                        (0, Some(align_announcement(now + EARLY_ANNOUNCE_PERIOD)));
+                    resource.announcement_count = 0;
+                    resource.announce_at = Some(align_announcement(now + EARLY_ANNOUNCE_PERIOD));
                     if is_wanted {
                         out.push(ExecutorOutput::Announce { resource: id.clone(), burst: true });
                     }
@@ -218,7 +222,7 @@ impl Executor {
                 let (kind, text) = match is_repair {
                     true => (
                         ResourceEventKind::AddressRepaired,
-                        format!("address restored in {elapsed_ms} ms (repairs so far: {})", resource.repairs),
+                        format!("address restored in {elapsed_ms} ms (repairs so far: {})", resource.repair_count),
                     ),
                     false => (ResourceEventKind::Started, format!("started in {elapsed_ms} ms")),
                 };
@@ -249,9 +253,10 @@ impl Executor {
             resource.started_spec = Some(op.spec.clone());
         }
 
-        // An agent that found the lease expired has done nothing. A script checks the lease before it begins, and an
-        // address also before its last step. A script that fails after that has really failed.
-        let lease_checked_at = if resource.is_address() { now } else { now.before(result.duration) };
+        // A start that failed because the lease had expired counts as cancelled, not as a resource failure. For a
+        // script, the lease is checked only before it begins, so an expiry during the script does not explain a
+        // failure. For an address, the lease is also checked before the last step.
+        let lease_checked_at = if resource.is_address() { now } else { now.saturating_sub(result.duration) };
         let is_too_late = op.not_after.is_some_and(|limit| lease_checked_at > limit);
         if op.cancelled || result.outcome == OpOutcome::Cancelled || is_too_late {
             // The effect of the start is unknown, so a stop must follow.
@@ -267,14 +272,14 @@ impl Executor {
                     Some(id),
                     &format!("could not be restored yet: {message}"),
                 );
-                self.outbox.push(id, op.upto, ReportKind::MonitorFailed { code, message });
+                self.outbox.push(id, op.applied_index, ReportKind::MonitorFailed { code, message });
             }
         } else {
             self.on_start_failed(now, op, elapsed_ms, (code, message), out);
         }
     }
 
-    /// Applies the `on-fail` response to a failed start or promotion that ran for `took` milliseconds.
+    /// Applies the `on-fail` response to a start or promotion that failed after `elapsed_ms` milliseconds.
     fn on_start_failed(
         &mut self,
         now: Timestamp,
@@ -284,7 +289,7 @@ impl Executor {
         out: &mut Vec<ExecutorOutput>,
     ) {
         let id = &op.spec.id;
-        let response = self.failure_policy.response(id, OpAction::Start);
+        let response = self.failure_policy.failure_response(id, OpAction::Start);
         emit_event(
             out,
             ResourceEventKind::StartFailed,
@@ -294,16 +299,18 @@ impl Executor {
 
         let is_reported = match response {
             OnFail::Block => self.report_failure(op, code, message.clone()),
-            // After a second failure the node has evidently not been fenced, so the resource moves.
+            // If the start fails a second time, the node has evidently not been fenced. The resource is then moved
+            // instead.
             OnFail::Fence => !self.has_failed(id, OpAction::Start) && self.report_failure(op, code, message.clone()),
             OnFail::Restart | OnFail::Demote | OnFail::Ignore | OnFail::Stop | OnFail::Standby => false,
         };
 
         let Some(resource) = self.resources.get_mut(id) else { return };
         if response == OnFail::Ignore {
-            (resource.state, resource.restarting, resource.stopped_in_maintenance) =
-                (ResourcePhase::Running, false, false);
-            resource.monitor_at = resource.first_monitor(id, now);
+            resource.state = ResourcePhase::Running;
+            resource.restarting = false;
+            resource.stopped_in_maintenance = false;
+            resource.monitor_at = resource.first_monitor_at(id, now);
         } else {
             resource.state = ResourcePhase::Dirty(if is_reported {
                 DirtyReason::Failed
@@ -346,18 +353,20 @@ impl Executor {
         }
 
         let (code, message) = match outcome {
-            OpOutcome::Ok => return resource.ignored = false,
+            OpOutcome::Ok => return resource.is_failure_ignored = false,
             OpOutcome::Cancelled => return,
             OpOutcome::NotRunning => (None, "it is not running".to_string()),
             OpOutcome::Failed { code, message } => (code, message),
-            OpOutcome::TimedOut { message } => (None, timed_out(&message)),
+            OpOutcome::TimedOut { message } => (None, timeout_message(&message)),
         };
 
-        // Meanwhile the kernel may have reported a change, or the resource may be about to stop.
+        // Ignore an outdated result. While the monitor ran, the kernel may have reported an address change, or a stop
+        // may have become due.
         if resource.state != ResourcePhase::Running || op.cancelled {
             return;
         }
-        if core::mem::replace(&mut resource.ignored, on_fail == OnFail::Ignore) && on_fail == OnFail::Ignore {
+        if core::mem::replace(&mut resource.is_failure_ignored, on_fail == OnFail::Ignore) && on_fail == OnFail::Ignore
+        {
             return;
         }
 
@@ -382,11 +391,12 @@ impl Executor {
             Some(id),
             &format!("monitor failed: {message}{}", describe_response(on_fail)),
         );
-        self.outbox.push(id, op.upto, ReportKind::MonitorFailed { code, message });
+        self.outbox.push(id, op.applied_index, ReportKind::MonitorFailed { code, message });
     }
 }
 
-/// Returns a suffix for a message that names a response other than the default.
+/// Returns the text to append to a failure message to describe the `on-fail` response. It is empty for the default
+/// response.
 fn describe_response(response: OnFail) -> String {
     let effect = match response {
         OnFail::Restart => return String::new(),

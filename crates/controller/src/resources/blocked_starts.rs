@@ -7,18 +7,18 @@ use hearth_types::{GroupSpec, ResourceId, Timestamp};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The prefix of the node attribute for a group. Its value is the cause.
-const PREFIX: &str = "start-blocked::";
+/// The prefix of the node attribute that marks a group's start as blocked. The attribute's value is the cause.
+const START_BLOCKED_PREFIX: &str = "start-blocked::";
 /// How long a start must be held up before it counts as blocked. Shorter waits are part of an ordinary failover.
-const BLOCKED_AFTER: Duration = Duration::from_secs(3);
+const START_BLOCKED_DELAY: Duration = Duration::from_secs(3);
 /// The most groups that one node publishes, because the cluster state holds only a few thousand attributes.
-const GROUPS_MAX: usize = 32;
-/// The most characters of a cause.
-const CAUSE_MAX: usize = 240;
+const MAX_BLOCKED_GROUPS: usize = 32;
+/// The maximum length, in characters, of the published cause of a blocked start.
+const MAX_CAUSE_CHARS: usize = 240;
 
 /// Returns why the owner of a group cannot start it.
 pub(crate) fn start_blocker<'a>(state: &'a ClusterState, group: &GroupSpec) -> Option<&'a str> {
-    state.attribute(&state.assignments.get(&group.id)?.node, &format!("{PREFIX}{}", group.id))
+    state.attribute(&state.assignments.get(&group.id)?.node, &format!("{START_BLOCKED_PREFIX}{}", group.id))
 }
 
 impl Resources {
@@ -32,28 +32,30 @@ impl Resources {
 
     /// Returns when the next start will count as blocked.
     pub(crate) fn blocked_deadline(&self, now: Timestamp) -> Option<Timestamp> {
-        self.blocked_since.values().map(|since| *since + BLOCKED_AFTER).filter(|at| *at > now).min()
+        self.blocked_since.values().map(|since| *since + START_BLOCKED_DELAY).filter(|at| *at > now).min()
     }
 
-    /// Keeps this node's attributes equal to its blocked starts.
+    /// Publishes the blocked starts on this node as node attributes, and removes the attributes of starts that are no
+    /// longer blocked.
     pub(crate) fn publish_blocked_starts(&mut self, cluster: &Cluster, state: &ClusterState, now: Timestamp) {
         self.blocked_since.retain(|id, _| state.spec(id).is_some());
-        let stored = state.attributes.transient_names(cluster.local()).filter(|name| name.starts_with(PREFIX));
+        let stored =
+            state.attributes.transient_names(cluster.local()).filter(|name| name.starts_with(START_BLOCKED_PREFIX));
         let mut values: BTreeMap<String, Option<String>> = stored.map(|name| (name.to_owned(), None)).collect();
 
-        // The members of a group wait for each other, so the first one has the cause.
-        let due = self.blocked_since.iter().filter(|(_, since)| now >= **since + BLOCKED_AFTER);
+        // Each member of a group waits for the previous one, so only the first blocked member has the real cause.
+        let due = self.blocked_since.iter().filter(|(_, since)| now >= **since + START_BLOCKED_DELAY);
         let mut blocked: Vec<_> =
-            due.filter_map(|(id, _)| Some((state.model.location(id)?, self.waiting.get(id)?))).collect();
+            due.filter_map(|(id, _)| Some((state.model.resource_position(id)?, self.wait_reasons.get(id)?))).collect();
         blocked.sort_unstable();
         blocked.dedup_by_key(|((group, _), _)| *group);
-        for ((group, _), cause) in blocked.into_iter().take(GROUPS_MAX) {
-            let name = format!("{PREFIX}{}", state.model.groups[group].id);
-            values.insert(name, Some(cause.chars().take(CAUSE_MAX).collect()));
+        for ((group, _), cause) in blocked.into_iter().take(MAX_BLOCKED_GROUPS) {
+            let name = format!("{START_BLOCKED_PREFIX}{}", state.model.groups[group].id);
+            values.insert(name, Some(cause.chars().take(MAX_CAUSE_CHARS).collect()));
         }
 
         for (name, value) in values {
-            self.attributes.set_local(cluster, now, &name, value);
+            self.attributes.set_local_attribute(cluster, now, &name, value);
         }
     }
 }

@@ -1,5 +1,5 @@
-//! Handles groups with a failure that waits for an operator (`on_fail stop`, `on_fail block`). When the node shuts down
-//! cleanly, no other node gets such a group, and the node gets it back when it returns.
+//! Handles groups with a failure that an operator must clear (`on_fail stop`, `on_fail block`). If the group's node
+//! shuts down cleanly, no other node gets the group. The node gets it back when it rejoins.
 
 use super::{NodeChoice, NodeObstacles, Planner, wait_reason};
 use crate::Cause;
@@ -17,8 +17,8 @@ pub(super) struct HoldingFailure {
 }
 
 impl Planner<'_> {
-    /// Returns the failure for which a group stays stopped while its node is shutting down, has shut down or has
-    /// rejoined. This does not apply to a lost node, because the node that takes over starts afresh.
+    /// Returns the failure that keeps a group stopped while its node is shutting down, has shut down or has rejoined.
+    /// Failures on a lost node are ignored, because the node that takes over starts the group without them.
     pub(super) fn holding_failure(&self, group: &GroupSpec, current: Option<&NodeName>) -> Option<HoldingFailure> {
         if self.view.model.failure_policy.is_empty() || self.cluster_state.failures.is_empty() {
             return None;
@@ -29,7 +29,7 @@ impl Planner<'_> {
             None => {
                 let requested = self.cluster_state.placements.get(&group.id);
                 matches!(member, MemberState::Left | MemberState::Admitted)
-                    && requested.is_none_or(|placement| placement.allows(name))
+                    && requested.is_none_or(|placement| placement.allows_node(name))
             }
         };
 
@@ -41,7 +41,7 @@ impl Planner<'_> {
     }
 
     /// Keeps a group with a holding failure from starting on any other node.
-    pub(super) fn keep_held(
+    pub(super) fn keep_held_group(
         &mut self,
         group: &GroupSpec,
         current: Option<&NodeName>,
@@ -61,7 +61,7 @@ impl Planner<'_> {
                     .start_group(group, &GroupTarget { node: Some(node), node_index: index, members, ..target });
             }
             let choice = NodeChoice { node, cause: Cause::Placed, reason: reason.clone() };
-            let rejection = wait_reason(self.assign(group, choice));
+            let rejection = wait_reason(self.assign_group(group, choice));
             return (reason.clone(), Some(rejection.unwrap_or(reason)));
         }
 
@@ -89,8 +89,9 @@ impl Planner<'_> {
         (reason.clone(), Some(rejection.unwrap_or(reason)))
     }
 
-    /// Returns a node that has just joined and may yet report a holding failure that the cluster state no longer has.
-    /// Returns `None` while any node is lost, because waiting could then delay a failover.
+    /// Returns a node that has just joined and is still probing its resources. That node may yet report a failure that
+    /// an operator must clear, and that the cluster state no longer records. Returns `None` while any node is lost,
+    /// because waiting could then delay a failover.
     pub(super) fn node_that_may_report_failure(&self, group: &GroupSpec) -> Option<NodeName> {
         let policy = &self.view.model.failure_policy;
         let can_hold = !policy.is_empty()
@@ -102,7 +103,7 @@ impl Planner<'_> {
 
         let is_probing = |name: &NodeName| self.view.alive.contains(name) && !self.view.leaving.contains(name);
         let joining =
-            nodes.find(|(name, node)| node.member == MemberState::Admitted && !node.probed && is_probing(name));
+            nodes.find(|(name, node)| node.member == MemberState::Admitted && !node.has_probed && is_probing(name));
         joining.map(|(name, _)| name.clone())
     }
 }

@@ -1,7 +1,8 @@
-//! Interfaces that an earlier resource of an address's own group may create (R-MEM-7).
+//! Tracks the network interfaces that an earlier resource in a virtual IP's group may create (R-MEM-7).
 //!
-//! Such an interface is missing on every standby, which must not keep the group away from there. Only a start shows whether
-//! the group really creates it. If the interface does not appear, the node counts as unable to serve the address.
+//! Such an interface is missing on every standby, and that must not prevent the group from moving there. Only a start
+//! shows whether the group really creates the interface. If the interface does not appear, the node counts as unable to
+//! serve the address.
 
 use super::Connectivity;
 use crate::Carrier;
@@ -11,11 +12,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// How long an interface may take to come up after the scripts before the address have started.
-const CREATION_TIMEOUT: Duration = Duration::from_secs(10);
+const INTERFACE_CREATION_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The state on this node of all scripts that precede an address in its group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Predecessors {
+pub(crate) enum PredecessorState {
     Stopped,
     Changing,
     Started,
@@ -47,8 +48,8 @@ impl AwaitedInterfaces {
     }
 
     /// Handles an interface that has disappeared. `is_served` is true if the address was running on it.
-    pub(crate) fn on_lost(&mut self, address: &ResourceId, predecessors: Predecessors, is_served: bool) {
-        let is_removed_by_group = self.created.contains(address) || predecessors == Predecessors::Changing;
+    pub(crate) fn on_interface_lost(&mut self, address: &ResourceId, predecessors: PredecessorState, is_served: bool) {
+        let is_removed_by_group = self.created.contains(address) || predecessors == PredecessorState::Changing;
         let state = if is_removed_by_group && !is_served {
             InterfaceState::Expected { deadline: None }
         } else {
@@ -75,12 +76,12 @@ impl Connectivity {
         missing.chain(self.awaited.states.keys()).cloned().collect()
     }
 
-    /// Advances the state of one address.
-    pub(crate) fn update_awaited(
+    /// Updates whether the interface of a virtual IP is expected to be created, has appeared, or is missing.
+    pub(crate) fn update_awaited_interface(
         &mut self,
         now: Timestamp,
         address: &ResourceId,
-        predecessors: Option<Predecessors>,
+        predecessors: Option<PredecessorState>,
         is_last_resort: bool,
     ) {
         let exists = self.address_interface(address).is_some();
@@ -90,22 +91,27 @@ impl Connectivity {
         let state = states.remove(address).unwrap_or(InterfaceState::Expected { deadline: None });
         let next = match (state, predecessors) {
             (_, None) => return,
-            (InterfaceState::Missing, _) | (_, Some(Predecessors::Stopped)) if exists => return,
+            (InterfaceState::Missing, _) | (_, Some(PredecessorState::Stopped)) if exists => return,
             (InterfaceState::Expected { .. }, _) if is_up => {
                 created.insert(address.clone());
-                // An interface that is created with every start has not been flapping.
+                // The group creates this interface at every start, so its appearance is not a flap and it need not
+                // settle.
                 self.kept_addresses.insert(address.clone());
                 return;
             }
-            (InterfaceState::Expected { deadline: Some(deadline) }, Some(Predecessors::Started)) if now >= deadline => {
+            (InterfaceState::Expected { deadline: Some(deadline) }, Some(PredecessorState::Started))
+                if now >= deadline =>
+            {
                 created.remove(address);
                 InterfaceState::Missing
             }
-            (InterfaceState::Expected { deadline }, Some(Predecessors::Started)) => {
-                InterfaceState::Expected { deadline: deadline.or(Some(now + CREATION_TIMEOUT)) }
+            (InterfaceState::Expected { deadline }, Some(PredecessorState::Started)) => {
+                InterfaceState::Expected { deadline: deadline.or(Some(now + INTERFACE_CREATION_TIMEOUT)) }
             }
             (InterfaceState::Expected { .. }, _) => InterfaceState::Expected { deadline: None },
-            (InterfaceState::Missing, Some(Predecessors::Stopped)) if is_last_resort || created.contains(address) => {
+            (InterfaceState::Missing, Some(PredecessorState::Stopped))
+                if is_last_resort || created.contains(address) =>
+            {
                 InterfaceState::Expected { deadline: None }
             }
             (InterfaceState::Missing, _) => InterfaceState::Missing,

@@ -4,15 +4,16 @@
 use alloc::format;
 use alloc::string::String;
 
-/// Returns the title and help of a diagnostic for an `agent` that does not exist on this node, or `None` if it is not
-/// in a known foreign syntax. `exists` returns true if there is a script with the given name.
-pub(crate) fn explain_foreign_agent(agent: &str, exists: impl Fn(&str) -> bool) -> Option<(String, String)> {
+/// Returns the title and help of a diagnostic for an `agent` that does not exist on this node. Returns `None` unless
+/// the name uses the syntax of Pacemaker or systemd. `exists` returns true if there is a script with the given name.
+pub(crate) fn explain_other_agent_syntax(agent: &str, exists: impl Fn(&str) -> bool) -> Option<(String, String)> {
     let (class, name) = match agent.split_once(':') {
         Some((class, name)) => (class, name.rsplit(':').next().unwrap_or(name)),
         None => ("systemd", agent.strip_suffix(".service")?),
     };
     let native = match name {
-        // These are looked up only when a parameter needs the real agent.
+        // An `ocf:heartbeat:` name reaches this point only if one of its parameters needs the external agent, so the
+        // built-in agent is no substitute.
         _ if agent.starts_with("ocf:heartbeat:") => None,
         "IPaddr" | "IPaddr2" => Some("write the address: 192.0.2.50/24/eth0"),
         "IPv6addr" => Some("write: IPv6addr::2001:db8::50/64/eth0"),
@@ -59,12 +60,12 @@ pub(crate) fn explain_foreign_agent(agent: &str, exists: impl Fn(&str) -> bool) 
 
 #[cfg(test)]
 mod tests {
-    use super::explain_foreign_agent;
+    use super::explain_other_agent_syntax;
 
     /// Harm: an operator uses another cluster manager's syntax, and gets the advice to make `resource.d/systemd:nginx`
     /// executable.
     #[test]
-    fn foreign_agent_names_get_a_working_suggestion() {
+    fn agent_names_in_other_syntaxes_get_a_working_suggestion() {
         for (agent, expected) in [
             ("heartbeat:Filesystem", "write: Filesystem::/dev/sdb1"),
             ("ocf:IPaddr2", "write the address"),
@@ -77,10 +78,10 @@ mod tests {
             ("systemd:openvpn@", "systemd:openvpn@main"),
             ("stonith:fence_ipmilan", "stonith_host"),
         ] {
-            let (_, help) = explain_foreign_agent(agent, |name| name == "apache").unwrap_or_default();
+            let (_, help) = explain_other_agent_syntax(agent, |name| name == "apache").unwrap_or_default();
             assert!(help.contains(expected), "{agent}: {help}");
         }
-        assert_eq!(explain_foreign_agent("apache", |_| true), None);
-        assert_eq!(explain_foreign_agent("web:1", |_| true), None);
+        assert_eq!(explain_other_agent_syntax("apache", |_| true), None);
+        assert_eq!(explain_other_agent_syntax("web:1", |_| true), None);
     }
 }

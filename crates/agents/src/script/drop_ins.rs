@@ -3,15 +3,15 @@
 //!
 //! A drop-in turns off the unit's own `Restart=`, which would hide failures. It also keeps systemd from stopping the unit at
 //! shutdown before hearthd has stopped the groups in their own order. Ordering the unit before `hearthd.service` would do that,
-//! but closes a cycle with `After=multi-user.target`. The unit is therefore ordered before [`GUARD`], whose stop waits for hearthd.
+//! but closes a cycle with `After=multi-user.target`. The unit is therefore ordered before [`GUARD_UNIT`], whose stop waits for hearthd.
 //! Nothing is ordered after the guard, so it cannot be part of a cycle.
 
 use super::Scripts;
-use super::bus::Job;
-use super::state::Unit;
-use super::systemd::Control;
+use super::bus::UnitJob;
+use super::state::UnitState;
+use super::systemd::SystemdClient;
 use crate::cancel::Cancel;
-use crate::process::Ending;
+use crate::process::Termination;
 use crate::process::reason::reason_suffix;
 use std::collections::BTreeSet;
 use std::fs;
@@ -23,11 +23,12 @@ use std::time::Duration;
 /// The directory below `/run` with an entry for each unit that `hearth-generator` no longer holds back.
 pub const RELEASED_UNITS: &str = "hearth/released";
 /// The unit of this daemon.
-pub(super) const DAEMON: &str = "hearthd.service";
+pub(super) const DAEMON_UNIT: &str = "hearthd.service";
 
-const GUARD: &str = "hearth-shutdown.service";
-/// The guard signals hearthd itself, because hearthd's own stop job may be queued behind a unit that waits for the guard.
-const GUARD_TEXT: &str = r#"# Written by hearthd; lasts until the next boot.
+const GUARD_UNIT: &str = "hearth-shutdown.service";
+/// The contents of the shutdown guard unit. The guard signals hearthd itself, because hearthd's own stop job may be
+/// queued behind a unit that waits for the guard.
+const GUARD_UNIT_TEXT: &str = r#"# Written by hearthd; lasts until the next boot.
 [Unit]
 Description=Keep cluster resources running until hearthd has stopped them
 DefaultDependencies=no
@@ -42,51 +43,51 @@ ExecStop=/bin/sh -c 'systemctl list-jobs hearthd.service | grep -qw stop || exit
     [ "$$pid" -gt 0 ] && kill "$$pid" || exit 0; \
     while kill -0 "$$pid" 2>/dev/null; do sleep 0.1; done'
 "#;
-const DROP_IN: &str = "50-hearth.conf";
+const DROP_IN_FILE: &str = "50-hearth.conf";
 /// Time that systemd has to reload its units.
 const RELOAD_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Units with a drop-in, as paths in the unit directory.
-struct Registry {
-    /// systemd has loaded their drop-ins.
-    held: BTreeSet<PathBuf>,
-    /// Their drop-ins are written, but not yet known to be loaded.
+struct DropInRegistry {
+    /// The units whose drop-ins systemd has loaded.
+    loaded: BTreeSet<PathBuf>,
+    /// The units whose drop-ins are written, but not yet known to be loaded.
     pending: BTreeSet<PathBuf>,
     /// Whether a file was written since the last reload began.
     needs_reload: bool,
 }
 
-fn registry() -> MutexGuard<'static, Registry> {
-    static REGISTRY: Mutex<Registry> =
-        Mutex::new(Registry { held: BTreeSet::new(), pending: BTreeSet::new(), needs_reload: false });
+fn registry() -> MutexGuard<'static, DropInRegistry> {
+    static REGISTRY: Mutex<DropInRegistry> =
+        Mutex::new(DropInRegistry { loaded: BTreeSet::new(), pending: BTreeSet::new(), needs_reload: false });
     REGISTRY.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Returns the names of all units that this daemon holds.
-pub(super) fn held_units(control: &Control) -> Vec<String> {
+/// Returns the names of all units whose drop-ins this daemon has installed.
+pub(super) fn managed_units(control: &SystemdClient) -> Vec<String> {
     let registry = registry();
-    let names = registry.held.iter().filter_map(|unit| unit.strip_prefix(&control.unit_dir).ok()?.to_str());
+    let names = registry.loaded.iter().filter_map(|unit| unit.strip_prefix(&control.unit_dir).ok()?.to_str());
     names.map(str::to_owned).collect()
 }
 
 /// Installs the drop-ins of a unit and its parts, unless the unit does not exist.
-pub(super) async fn hold(control: &Control, unit: &Unit) {
-    if unit.load == "loaded" {
-        hold_names(control, &[vec![unit.name.as_str()], unit.parts()].concat()).await;
+pub(super) async fn install_for_unit(control: &SystemdClient, unit: &UnitState) {
+    if unit.load_state == "loaded" {
+        install_or_warn(control, &[vec![unit.name.as_str()], unit.parts()].concat()).await;
     }
 }
 
 /// Keeps systemd from unmounting a file system of the cluster at shutdown, while the services that use it are still running.
-pub(crate) async fn hold_mount(scripts: &Scripts, directory: &Path, cancel: &Cancel) {
-    let Some(control) = Control::new(scripts, Duration::ZERO, cancel) else { return };
+pub(crate) async fn install_mount_drop_in(scripts: &Scripts, directory: &Path, cancel: &Cancel) {
+    let Some(control) = SystemdClient::new(scripts, Duration::ZERO, cancel) else { return };
     // The guard cannot wait for a daemon that systemd did not start.
-    if fs::read_to_string("/proc/self/cgroup").is_ok_and(|groups| groups.contains(DAEMON)) {
-        hold_names(&control, &[&mount_unit(directory)]).await;
+    if fs::read_to_string("/proc/self/cgroup").is_ok_and(|groups| groups.contains(DAEMON_UNIT)) {
+        install_or_warn(&control, &[&mount_unit(directory)]).await;
     }
 }
 
 /// Lets a unit and its parts start although `hearth-generator` is still holding them back.
-pub(super) fn release(control: &Control, unit: &Unit) {
+pub(super) fn release_boot_hold(control: &SystemdClient, unit: &UnitState) {
     for name in unit.parts().into_iter().chain([unit.name.as_str()]) {
         if let Err(error) = fs::create_dir_all(control.runtime_dir.join(RELEASED_UNITS).join(name)) {
             tracing::warn!("systemd may skip the start of {name} until the boot has finished: {error}");
@@ -94,24 +95,25 @@ pub(super) fn release(control: &Control, unit: &Unit) {
     }
 }
 
-/// Logs a failure, because the units run without drop-ins too. The next call tries again.
-async fn hold_names(control: &Control, names: &[&str]) {
-    if let Err(error) = install(control, names).await {
+/// Installs the drop-ins of the named units. A failure is only logged, because the units also run without drop-ins. The
+/// next call tries again.
+async fn install_or_warn(control: &SystemdClient, names: &[&str]) {
+    if let Err(error) = install_drop_ins(control, names).await {
         let names = names.join(", ");
         tracing::warn!("systemd may restart {names} by itself, or stop it too early at shutdown: {error}");
     }
 }
 
-async fn install(control: &Control, names: &[&str]) -> io::Result<()> {
+async fn install_drop_ins(control: &SystemdClient, names: &[&str]) -> io::Result<()> {
     static RELOADING: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
-    let is_held = || names.iter().all(|name| registry().held.contains(&control.unit_dir.join(name)));
+    let is_held = || names.iter().all(|name| registry().loaded.contains(&control.unit_dir.join(name)));
     if is_held() {
         return Ok(());
     }
 
-    write(&control.unit_dir.join(GUARD), GUARD_TEXT)?;
+    write_if_changed(&control.unit_dir.join(GUARD_UNIT), GUARD_UNIT_TEXT)?;
     for name in names {
-        write(&control.unit_dir.join(format!("{name}.d")).join(DROP_IN), &drop_in(name))?;
+        write_if_changed(&control.unit_dir.join(format!("{name}.d")).join(DROP_IN_FILE), &drop_in_text(name))?;
         registry().pending.insert(control.unit_dir.join(name));
     }
 
@@ -131,27 +133,27 @@ async fn install(control: &Control, names: &[&str]) -> io::Result<()> {
         return Err(error);
     }
 
-    let finished = control.run_job(Job::StartNow, &[GUARD], RELOAD_TIMEOUT).await?;
-    if finished.ending != Ending::Exited(0) {
-        return Err(io::Error::other(format!("{GUARD} did not start{}", reason_suffix(&finished))));
+    let finished = control.run_job(UnitJob::StartNow, &[GUARD_UNIT], RELOAD_TIMEOUT).await?;
+    if finished.termination != Termination::Exited(0) {
+        return Err(io::Error::other(format!("{GUARD_UNIT} did not start{}", reason_suffix(&finished))));
     }
 
     let mut registry = registry();
     registry.pending.retain(|path| !covered.contains(path));
-    registry.held.extend(covered);
+    registry.loaded.extend(covered);
     Ok(())
 }
 
-fn drop_in(unit: &str) -> String {
+fn drop_in_text(unit: &str) -> String {
     let service = if unit.ends_with(".service") { "[Service]\nRestart=no\n" } else { "" };
     format!(
         "# Written by hearthd, until the next boot: the cluster starts, monitors and stops this unit.\n\
-        [Unit]\nWants={GUARD}\nBefore={GUARD}\nStartLimitIntervalSec=0\n{service}"
+        [Unit]\nWants={GUARD_UNIT}\nBefore={GUARD_UNIT}\nStartLimitIntervalSec=0\n{service}"
     )
 }
 
 /// Writes a file unless it already has that text.
-fn write(path: &Path, text: &str) -> io::Result<()> {
+fn write_if_changed(path: &Path, text: &str) -> io::Result<()> {
     if !fs::read_to_string(path).is_ok_and(|old| old == text) {
         path.parent().map_or(Ok(()), fs::create_dir_all)?;
         fs::write(path, text)?;
