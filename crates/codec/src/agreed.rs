@@ -13,7 +13,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 /// release.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GraphSource {
-    /// The part of resources.crm that defines the graph, in crm syntax, as [`hearth_crm::outline`] extracts it.
+    /// The part of resources.crm that defines the graph, in crm syntax, as [`hearth_crm::placement_outline`] extracts it.
     pub text: Arc<str>,
     /// The digest of resources.crm.
     #[serde(rename = "digest")]

@@ -1,4 +1,4 @@
-//! The observations of one node of a pair about its peer. The controller collects them, and [`crate::decide`] evaluates
+//! The observations of one node of a pair about its peer. The controller collects them, and [`crate::decide_takeover`] evaluates
 //! them.
 
 use hearth_types::Timestamp;

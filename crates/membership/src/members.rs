@@ -186,13 +186,11 @@ impl Membership {
         }
 
         let is_returning = peer.replaced_incarnations.contains(&heartbeat.incarnation);
-        if !is_returning && peer.incarnation.is_some_and(|current| current != heartbeat.incarnation) {
-            if !peer.verify_challenge(heartbeat.incarnation, echoed, next_number) && names_local_incarnation {
-                // The new incarnation must answer a challenge first. It is not enough that its heartbeat names the
-                // local incarnation, because a replay from an earlier incarnation of the peer can do that too
-                // (R-WIRE-4).
-                return false;
-            }
+        let is_new = !is_returning && peer.incarnation.is_some_and(|current| current != heartbeat.incarnation);
+        if is_new && !peer.verify_challenge(heartbeat.incarnation, echoed, next_number) && names_local_incarnation {
+            // The new incarnation must answer a challenge first. It is not enough that its heartbeat names the
+            // local incarnation, because a replay from an earlier incarnation of the peer can do that too (R-WIRE-4).
+            return false;
         }
 
         if !names_local_incarnation && !peer.accept_without_echo(heartbeat) {

@@ -127,7 +127,7 @@ impl Gate {
         }
     }
 
-    /// Makes the gate filter exactly these addresses on these interfaces (see [`crate::Snapshot::gate_interfaces`]), in
+    /// Makes the gate filter exactly these addresses on these interfaces (see [`crate::NetworkSnapshot::gate_interfaces`]), in
     /// one transaction. Does not rebuild a gate that already matches.
     ///
     /// Takes over the table of a dead daemon. Open addresses stay open until their lease ends, and no other address

@@ -101,7 +101,7 @@ pub struct Report {
     /// The node's incarnation. Only reports of the admitted incarnation are accepted.
     pub incarnation: Incarnation,
     /// The report number, which starts at 1 in each incarnation. It must be one more than
-    /// [`crate::NodeState::reported`].
+    /// [`crate::NodeState::last_report_number`].
     pub number: u64,
     /// The resource that the report is about.
     pub resource: ResourceId,

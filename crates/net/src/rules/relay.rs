@@ -51,17 +51,20 @@ impl NftBatch {
         self.add_chain(&name, Some((INGRESS, RELAY_CHAIN_PRIORITY, interface)));
         for family in [V4, V6] {
             self.add_rule(&name, "established connections", |rule| {
-                rule.to_relayed_address(family).established_tcp().is_local_address(true).verdict(libc::NF_ACCEPT, None);
+                rule.match_relayed_address(family)
+                    .established_tcp()
+                    .is_local_address(true)
+                    .verdict(libc::NF_ACCEPT, None);
             });
             self.add_rule(&name, "requests for the next owner", |rule| {
-                rule.to_relayed_address(family).match_meta(libc::NFT_META_PKTTYPE as u32, &[HOST]).set_other_host();
+                rule.match_relayed_address(family).match_meta(libc::NFT_META_PKTTYPE as u32, &[HOST]).set_other_host();
             });
         }
     }
 }
 
 impl RuleBuilder {
-    fn to_relayed_address(&mut self, family: AddressFamilySets) -> &mut RuleBuilder {
+    fn match_relayed_address(&mut self, family: AddressFamilySets) -> &mut RuleBuilder {
         let rule =
             self.match_protocol(family.protocol).load_payload(NETWORK_HEADER, family.destination_offset, family.length);
         rule.lookup(RELAYED_SET(&family), false)

@@ -49,6 +49,8 @@ const FALLBACK_COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A real server, its load agent, and the result of querying that agent.
 type LoadReport = (SocketAddr, LoadAgent, anyhow::Result<ReportedLoad>);
+/// The result of a health check, with the reason if it failed.
+type CheckReport = (CheckId, Result<(), String>);
 
 struct DirectorProcess {
     directories: Directories,
@@ -56,7 +58,7 @@ struct DirectorProcess {
     run_files: RunFiles,
     director: Director,
     checker: Arc<HealthChecker>,
-    check_tx: mpsc::UnboundedSender<(CheckId, Result<(), String>)>,
+    check_tx: mpsc::UnboundedSender<CheckReport>,
     host_prober: HostProber,
     /// The channel for the responses of load agents.
     load_tx: mpsc::UnboundedSender<LoadReport>,
@@ -168,7 +170,7 @@ impl DirectorProcess {
         name: &str,
         run_files: RunFiles,
         sync_daemon: Option<SyncDaemon>,
-        (check_tx, load_tx): (mpsc::UnboundedSender<(CheckId, Result<(), String>)>, mpsc::UnboundedSender<LoadReport>),
+        (check_tx, load_tx): (mpsc::UnboundedSender<CheckReport>, mpsc::UnboundedSender<LoadReport>),
         host_prober: HostProber,
         reporter: EventReporter,
     ) -> DirectorProcess {

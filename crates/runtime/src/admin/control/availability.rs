@@ -111,7 +111,7 @@ impl ControlClients {
                     }
                     let is_due = std::mem::take(&mut availability.is_unsaved) || is_due;
                     (
-                        is_due.then(|| availability.to_json(clock::wall_ms(clock::now()))),
+                        is_due.then(|| availability.snapshot_json(clock::wall_ms(clock::now()))),
                         availability.take_reports(&status),
                     )
                 };
@@ -405,7 +405,7 @@ impl Availability {
     }
 
     /// Serializes the history, with `now_ms` as the time of the last observation.
-    pub(crate) fn to_json(&mut self, now_ms: u64) -> String {
+    pub(crate) fn snapshot_json(&mut self, now_ms: u64) -> String {
         self.seen_ms = self.seen_ms.max(now_ms);
         serde_json::to_string(self).unwrap_or_default()
     }

@@ -64,7 +64,7 @@ impl ConditionTracker {
                     send(false, text)
                 }
                 (ConditionFinding::Unknown, Some(previous)) if previous.is_confirmed => {
-                    drop(self.0.insert(condition, previous))
+                    self.0.insert(condition, previous);
                 }
                 _ => {}
             }

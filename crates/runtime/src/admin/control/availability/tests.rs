@@ -46,7 +46,7 @@ fn status_at(hour: u64, state: &str, node: &str) -> Status {
 
 fn after_restart(mut availability: Availability, hour: u64) -> Availability {
     let directory = tempfile::tempdir().unwrap();
-    let text = availability.to_json(START_MS + hour * HOUR_MS);
+    let text = availability.snapshot_json(START_MS + hour * HOUR_MS);
     save_history(directory.path(), &text, hour.is_multiple_of(2)).unwrap();
     Availability::open(directory.path())
 }
@@ -77,7 +77,7 @@ fn history_of_an_earlier_release_is_continued() {
     assert_eq!((&*view.group, view.since_ms), ("web", START_MS));
     let took: Vec<Option<u64>> = view.outages.iter().map(|outage| outage.took_ms).collect();
     assert_eq!(took, [None, Some(1500)]);
-    assert_eq!(availability.to_json(0), std::fs::read_to_string(stored.join(FILE_NAME)).unwrap());
+    assert_eq!(availability.snapshot_json(0), std::fs::read_to_string(stored.join(FILE_NAME)).unwrap());
 }
 
 /// Harm: a failover that completes between two observations is not counted.
