@@ -156,13 +156,13 @@ impl Paxos {
     fn instance(&self) -> &OmniPaxos<LogItem, EpochLog> {
         self.instance.get_or_init(|| {
             let replayed = Paxos::replay(self.init.clone(), self.history.clone().unwrap_or_default());
-            replayed.instance.into_inner().unwrap_or_else(|| unreachable!("what is made again lives"))
+            replayed.instance.into_inner().unwrap_or_else(|| unreachable!("a replayed instance exists"))
         })
     }
 
     fn instance_mut(&mut self) -> &mut OmniPaxos<LogItem, EpochLog> {
         self.instance();
-        self.instance.get_mut().unwrap_or_else(|| unreachable!("it was made a line before"))
+        self.instance.get_mut().unwrap_or_else(|| unreachable!("the instance has just been created"))
     }
 
     /// Returns the journal that the instance's log writes to.
@@ -350,7 +350,7 @@ impl Paxos {
 impl Clone for Paxos {
     /// Returns a second instance in the same state, with its own empty journal. The instance must be idle.
     fn clone(&self) -> Paxos {
-        let Some(history) = self.history.clone() else { unreachable!("whoever clones asks `is_at_rest` first") };
+        let Some(history) = self.history.clone() else { unreachable!("the caller must check `can_be_cloned` first") };
         let mut init = self.init.clone();
         init.log.set_journal(Journal::default());
         let journal = init.log.journal();

@@ -1,4 +1,4 @@
-//! The content of a report. Every file passes through [`ReportArchive::`], which masks secrets and then checks the result.
+//! The content of a report. Every file passes through [`ReportArchive::mask_and_pack`], which masks secrets and then checks the result.
 
 use super::recording::Recording;
 use crate::tar::TarBuilder;
