@@ -10,7 +10,7 @@ use crate::cluster::Cluster;
 use crate::dc::Dc;
 use crate::effects::Effects;
 use crate::effects::alert::AlertKind;
-use hearth_cib::{ClearSubject, Entry};
+use hearth_cib::{ATTRIBUTES_WIRE_VERSION, ClearSubject, Entry, MAX_ATTRIBUTE_BYTES};
 use hearth_scheduler::reason::Condition;
 use hearth_types::{NodeName, OpAction, PermitKind, ResourceId, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -19,6 +19,9 @@ use std::time::Duration;
 
 /// The period over which the losses of a node are counted to detect flapping.
 const FLAP_WINDOW: Duration = Duration::from_secs(3600);
+/// The attribute in which the DC publishes the quarantined nodes and the numbers of their losses, as in `b:4 c:3`.
+pub(crate) const QUARANTINES_ATTRIBUTE: &str = "quarantines";
+
 /// The number of losses within the window at which a node is quarantined.
 const QUARANTINE_THRESHOLD: usize = 3;
 /// The duration of a quarantine from the last loss. It doubles with each further loss.
@@ -132,15 +135,6 @@ pub(crate) fn runs_elsewhere(cluster: &Cluster, resource: &ResourceId, node: &No
 }
 
 impl FlapDamping {
-    /// Explains for the status why a node is quarantined, and for how long.
-    pub(crate) fn quarantine_reason(&self, cluster: &Cluster, node: &NodeName) -> Option<String> {
-        let (count, until) = self.active_quarantine(cluster.last_wake_at(), node)?;
-        let minutes_left = until.since(cluster.last_wake_at()).as_secs() / 60 + 1;
-        Some(format!(
-            "quarantined for another {minutes_left} min: it went down {count} times within an hour; `hearth release {node}` ends it"
-        ))
-    }
-
     /// Returns status notes about failures that have recurred after they expired.
     pub(crate) fn flap_notes(&self, cluster: &Cluster) -> Vec<String> {
         let Some(state) = cluster.cluster_state() else { return Vec::new() };
@@ -200,16 +194,61 @@ impl Dc {
         }
     }
 
+    /// Returns the quarantined nodes with the number of their recent losses.
+    ///
+    /// Only the DC's count has an effect, and another node may have missed losses while it was down. The other nodes
+    /// therefore read [`QUARANTINES_ATTRIBUTE`], so that the status is the same everywhere.
+    fn quarantines(&self, cluster: &Cluster) -> BTreeMap<NodeName, usize> {
+        let other_dc = cluster.replica().dc().filter(|dc| dc != cluster.local());
+        let state = cluster.cluster_state().filter(|state| state.wire_version >= ATTRIBUTES_WIRE_VERSION);
+        if let Some((dc, state)) = other_dc.zip(state) {
+            let entries = state.attribute(&dc, QUARANTINES_ATTRIBUTE).unwrap_or_default().split(' ');
+            let pairs = entries.filter_map(|entry| entry.rsplit_once(':'));
+            return pairs.filter_map(|(node, count)| Some((NodeName::new(node), count.parse().ok()?))).collect();
+        }
+
+        let with_count = |node: &NodeName| {
+            let (count, _) = self.flap_damping.active_quarantine(cluster.last_wake_at(), node)?;
+            Some((node.clone(), count))
+        };
+        self.flap_damping.losses.keys().filter_map(with_count).collect()
+    }
+
+    /// Returns this node's value of [`QUARANTINES_ATTRIBUTE`], or `None` if it is not the DC or no node is quarantined.
+    pub(crate) fn quarantines_attribute(&self, cluster: &Cluster) -> Option<String> {
+        if !cluster.is_dc() {
+            return None;
+        }
+
+        let mut value = String::new();
+        for (node, count) in self.quarantines(cluster) {
+            let entry = format!("{}{node}:{count}", if value.is_empty() { "" } else { " " });
+            if value.len() + entry.len() <= MAX_ATTRIBUTE_BYTES {
+                value += &entry;
+            }
+        }
+        (!value.is_empty()).then_some(value)
+    }
+
     /// Returns the quarantined nodes, each with a reason that can follow its name in a sentence.
     pub(crate) fn quarantined_nodes(&self, cluster: &Cluster) -> BTreeMap<NodeName, String> {
-        let text = |node: &NodeName| {
-            let (count, _) = self.flap_damping.active_quarantine(cluster.last_wake_at(), node)?;
-            Some((
-                node.clone(),
-                Condition::Quarantined.with_detail(format_args!("(lost {count} times within an hour)")),
-            ))
+        let reason = |count| Condition::Quarantined.with_detail(format_args!("(lost {count} times within an hour)"));
+        self.quarantines(cluster).into_iter().map(|(node, count)| (node, reason(count))).collect()
+    }
+
+    /// Explains for the status why a node is quarantined. The text includes the remaining time if this node has counted
+    /// the same losses as the DC.
+    pub(crate) fn quarantine_reason(&self, cluster: &Cluster, node: &NodeName) -> Option<String> {
+        let (count, now) = (*self.quarantines(cluster).get(node)?, cluster.last_wake_at());
+        let remaining = match self.flap_damping.active_quarantine(now, node) {
+            Some((local_count, until)) if local_count == count => {
+                format!(" for another {} min", until.since(now).as_secs() / 60 + 1)
+            }
+            _ => String::new(),
         };
-        self.flap_damping.losses.keys().filter_map(text).collect()
+        Some(format!(
+            "quarantined{remaining}: it went down {count} times within an hour; `hearth release {node}` ends it"
+        ))
     }
 }
 

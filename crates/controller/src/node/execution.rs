@@ -2,6 +2,7 @@
 
 use crate::admin::shutdown::{finish_shutdown, notify_peer_of_leave, request_leave};
 use crate::admin::stop_all::broadcast_stop;
+use crate::dc::flap_damping::QUARANTINES_ATTRIBUTE;
 use crate::epoch::resign::{peer_can_continue_alone, send_resignation, should_stop_for_peer};
 use crate::node::Node;
 use crate::report::addressing::{LOCAL_SETTINGS_ATTRIBUTE, local_settings};
@@ -85,6 +86,7 @@ impl Node {
 
         let attributes = self.resources.attributes_mut();
         attributes.set_local_attribute(cluster, now, RELOADING_ATTRIBUTE, is_reloading.then(|| "yes".to_owned()));
+        attributes.set_local_attribute(cluster, now, QUARANTINES_ATTRIBUTE, self.dc.quarantines_attribute(cluster));
         attributes.set_local_attribute(cluster, now, hearth_forecast::NO_CARRIER_ATTRIBUTE, no_carrier);
         attributes.set_local_attribute(
             cluster,

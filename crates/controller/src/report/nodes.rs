@@ -61,7 +61,7 @@ impl ReportContext<'_> {
         let reason = member.and_then(|node| node.unclean.as_ref()).map(|unclean| unclean.reason.clone());
         let local = *name == *self.cluster.local();
         let standby = cluster_state.is_some_and(|cluster_state| cluster_state.overrides.standby.contains_key(name));
-        let quarantined = self.dc.flap_damping().quarantine_reason(self.cluster, name).is_some();
+        let quarantined = self.dc.quarantine_reason(self.cluster, name).is_some();
         let witness = self.cluster.config().resources.is_witness(name);
 
         // The last report of a silent node may be outdated.
@@ -97,7 +97,7 @@ impl ReportContext<'_> {
                 watchdog: self.lease.watchdog().describe_watchdog(),
                 reason: reason
                     .or_else(|| self.epoch.wait_reason().filter(|_| !self.lease.confirmed()).map(str::to_owned))
-                    .or_else(|| self.dc.flap_damping().quarantine_reason(self.cluster, name))
+                    .or_else(|| self.dc.quarantine_reason(self.cluster, name))
                     .or_else(|| role_note(self.cluster, name)),
             };
         }
@@ -147,7 +147,7 @@ impl ReportContext<'_> {
                 .or(problem)
                 .or_else(|| self.cluster.peer_incompatibility(name))
                 .or_else(|| self.cluster.rolled_back_reason(name))
-                .or_else(|| self.dc.flap_damping().quarantine_reason(self.cluster, name))
+                .or_else(|| self.dc.quarantine_reason(self.cluster, name))
                 .or_else(|| role_note(self.cluster, name)),
         }
     }

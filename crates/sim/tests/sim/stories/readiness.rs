@@ -53,3 +53,24 @@ fn the_owner_publishes_why_it_cannot_start_a_group() {
 
     assert_published(&cluster, A, "start-blocked::10.0.0.50");
 }
+
+/// Harm: a node that has just restarted has not counted its own losses. Its status is healthy, while that of the DC
+/// reports a quarantine.
+#[test]
+fn every_node_reports_the_quarantine_that_the_dc_has_decided() {
+    let mut cluster = start_pair(|_| {});
+    for _ in 0..3 {
+        cluster.act(&Act::PowerOff(B));
+        cluster.run(ms(1500));
+        cluster.act(&Act::Start(B));
+        cluster.run(ms(1500));
+    }
+    let is_quarantined = |world: &Simulator| {
+        [A, B].map(|node| world.site.status(node).map(|status| (status.nodes[B].quarantined, status.health == "ok")))
+    };
+    assert_published(&cluster, A, "quarantines");
+    assert_eq!(is_quarantined(&cluster), [Some((true, false)); 2]);
+
+    cluster.run(ms(300_000));
+    assert_eq!(is_quarantined(&cluster), [Some((false, true)); 2], "the quarantine ends after five minutes");
+}
