@@ -1,6 +1,6 @@
 //! Reads the files of the repository, and scans Rust source.
 //!
-//! It uses only the standard library and starts no process, so that the result does not depend on where the sources are.
+//! This module uses only the standard library and starts no process, so that the result does not depend on where the sources are.
 
 use crate::root;
 use std::fs;

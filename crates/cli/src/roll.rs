@@ -161,7 +161,7 @@ mod tests {
     use std::os::unix::net::UnixListener;
     use std::sync::mpsc::{Receiver, channel};
 
-    /// Starts a mock director whose server 192.0.2.1 is drained. Returns the weights that it is told to set.
+    /// Starts a mock director whose server 192.0.2.1 is drained. Returns the weights that are requested from it.
     fn start_director(run_dir: &Path) -> Receiver<Option<u16>> {
         let real_server = |address: &str, state, weight| RealServerView {
             address: address.into(),

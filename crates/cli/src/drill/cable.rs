@@ -14,7 +14,7 @@ use hearth_runtime::{NetworkSnapshot, TrafficBlock, looks_like_virtual_ip};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-/// What a drill orders on the node whose cable it is.
+/// The part of a drill that runs on the node whose traffic is blocked.
 #[derive(Debug, Args)]
 pub(crate) struct WithdrawOptions {
     /// Interface to disconnect
