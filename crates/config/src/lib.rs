@@ -150,13 +150,7 @@ pub fn parse(sources: &Sources, environment: &dyn Environment) -> ParseResult {
         (addressing.attribute_count() > 0, 6, "assigned::, probe:: and `everybody`"),
         (crm.is_some_and(crm::has_extensions), 7, "the `hearth-` meta attributes of resources.crm"),
     ];
-    for (is_used, version, features) in versioned_features {
-        if is_used && file.cluster.wire_version < version {
-            let title = alloc::format!("{features} need protocol version {version}");
-            let remedy = "upgrade all nodes, and remove `wire_version`";
-            ha_cf_report.push(report::error("old-wire-version", None, title).help(remedy));
-        }
-    }
+    check_wire_version(file.cluster.wire_version, &versioned_features, &mut ha_cf_report);
 
     let report = if model.rules.is_empty() { &mut haresources_report } else { &mut crm_report };
     size::check_fits(&groups, crm, &mut source, &file.cluster.nodes, report);
@@ -187,4 +181,16 @@ pub fn parse(sources: &Sources, environment: &dyn Environment) -> ParseResult {
     let cluster = file.cluster;
     let config = Config { cluster, resources, model, source, mounts, names, hooks, addressing, keys };
     ParseResult { config: (!failed).then_some(config), diagnostics }
+}
+
+/// Reports the features in use that need a newer protocol version than `wire_version` allows. Each feature is given as
+/// whether it is in use, the first version that has it, and its description.
+fn check_wire_version(wire_version: u8, features: &[(bool, u8, &str)], report: &mut Report) {
+    for &(is_used, version, description) in features {
+        if is_used && wire_version < version {
+            let title = alloc::format!("{description} need protocol version {version}");
+            let remedy = "upgrade all nodes, and remove `wire_version`";
+            report.push(report::error("old-wire-version", None, title).help(remedy));
+        }
+    }
 }
