@@ -3,7 +3,6 @@
 use super::Planner;
 use crate::LiveView;
 use crate::management::management_mode;
-use crate::obstacles::find_obstacle;
 use crate::targets::{GroupTarget, missing_predecessor, propagate_stops};
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -118,10 +117,10 @@ impl Planner<'_> {
             self.nodes[index].group_count += 1;
         }
 
-        // The last remaining node gets a group even if it is quarantined or has had repeated failures, and gets part of
-        // a group if a member has failed there. Report that obstacle along with the destination.
-        let obstacle =
-            find_obstacle(&self.cluster_state, self.view, group, &node).filter(|_| moves && !group.is_instance());
+        // The last remaining node gets a group even if the group has failed there repeatedly, and gets part of a group
+        // if a member has failed there. Report that obstacle along with the destination. A quarantine is not reported,
+        // because it does not prevent the failover.
+        let obstacle = self.obstacle_on_node(group, &node).filter(|_| moves && !group.is_instance());
         Destination {
             blocker: obstacle.map(|obstacle| DestinationBlocker::Obstacle(node.clone(), obstacle.text)),
             node: Some(node),

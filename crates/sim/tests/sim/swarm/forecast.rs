@@ -228,6 +228,12 @@ fn a_node_without_any_link_does_not_count_as_a_standby() {
     assert_eq!(find_forecast_mismatch(random_haresources_cluster(1046), &Default::default()), None);
 }
 
+/// In this seed, the only standby is quarantined. It would still take over.
+#[test]
+fn a_quarantined_node_counts_as_a_standby() {
+    assert_eq!(find_forecast_mismatch(random_haresources_cluster(2412), &Default::default()), None);
+}
+
 /// Returns the configured name in the id of a group, and whether the group is a promoted role.
 fn name_and_role(id: &str) -> (&str, bool) {
     let (name, instance) = Instance::split(id);
