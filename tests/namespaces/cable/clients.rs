@@ -110,6 +110,8 @@ fn planned_move_resets_clients_after_the_whole_group_has_started() {
         testbed.observe_for(ms(200));
         assert_eq!(waiting.count_waiting(), 1000, "the service is not running yet");
 
+        // The old owner sends resets too when it destroys its sockets. They must not overtake the ACKs of b.
+        testbed.cluster.lab.pull_cables("a", &[Net::Service]).unwrap();
         std::fs::remove_file(slow_flag).unwrap();
         waiting.await_reset(&testbed);
         await_log(&testbed, "b", "reset 1000 client connections");
