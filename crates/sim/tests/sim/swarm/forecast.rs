@@ -143,7 +143,11 @@ fn find_forecast_mismatch(mut world: Simulator, counts: &[AtomicUsize; 2]) -> Op
         let mut after = world.fork()?;
         after.act(&Act::PowerOff(after.site.layout.node(lost)?));
         // A watchdog proves a node off only after twice its timeout, and a margin.
-        after.run(SETTLE_TIME + after.site.layout.watchdog_reset_delay().unwrap_or_default() * 3);
+        let watchdog_time = after.site.layout.watchdog_reset_delay().unwrap_or_default() * 3;
+        // A node without its ping nodes skips its first time slot for fencing, and waits for that of its peer.
+        let skips_time_slot = status.nodes.iter().any(|node| node.pings.is_some_and(|(reached, _)| reached == 0));
+        let fencing_time = after.site.layout.fence_timeout * if skips_time_slot { 3 } else { 0 };
+        after.run(SETTLE_TIME + watchdog_time + fencing_time);
 
         for group in status.groups.iter().filter(|group| group.state == "started") {
             let loss = group.losses.iter().find(|loss| loss.node == *lost);
@@ -232,6 +236,12 @@ fn a_node_without_any_link_does_not_count_as_a_standby() {
 #[test]
 fn a_quarantined_node_counts_as_a_standby() {
     assert_eq!(find_forecast_mismatch(random_haresources_cluster(2412), &Default::default()), None);
+}
+
+/// In this seed, no node reaches the ping node and fencing is slow, so the failover takes a long time.
+#[test]
+fn a_node_without_its_ping_nodes_fences_in_a_later_time_slot() {
+    assert_eq!(find_forecast_mismatch(random_haresources_cluster(3978), &Default::default()), None);
 }
 
 /// Returns the configured name in the id of a group, and whether the group is a promoted role.
