@@ -9,7 +9,7 @@ use std::os::unix::fs::PermissionsExt;
 const RELOADS: usize = 1000;
 /// The number of reloads between two changes of the files. The reloads in between find them unchanged.
 const RELOADS_PER_CHANGE: usize = 10;
-/// Reloads before the first measurement, so that allocator arenas and thread stacks exist.
+/// Reloads before the first measurement, so that thread stacks and caches exist.
 const WARM_UP_RELOADS: usize = 200;
 /// Descriptors, threads or tasks that running scripts and announcements may hold at one moment. A leak of one for each change of
 /// the files amounts to 80.
@@ -105,7 +105,7 @@ pub fn thousand_reloads() {
     install_script(&node, "alert", SUCCEEDING_SCRIPT);
     write_files(&node, 0);
 
-    node.start("daemon");
+    node.start_with_one_arena();
     wait_for("the absent peer is confirmed off", || {
         matches!(node.request(&Request::ConfirmOff { node: "beta".into() })?, Reply::Done { .. }).then_some(())
     });

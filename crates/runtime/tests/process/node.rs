@@ -74,6 +74,12 @@ impl TestNode {
         );
     }
 
+    /// Starts the daemon with a single malloc arena. Otherwise each thread that the pool happens to add brings an arena
+    /// of its own, whose memory looks like a leak.
+    pub fn start_with_one_arena(&mut self) {
+        self.spawn("daemon", "-", &[("MALLOC_ARENA_MAX", "1".as_ref())]);
+    }
+
     /// Starts the node with a state directory of `disk_size`, in the syntax of tmpfs. `-` means no limit.
     pub fn start_with(&mut self, mode: &str, disk_size: &str) {
         self.spawn(mode, disk_size, &[]);
