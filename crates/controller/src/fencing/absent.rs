@@ -99,7 +99,7 @@ impl Fencing {
     }
 
     /// Returns true if `node` may have started alone because its fence devices reported this node as off (R-PAIR-6).
-    /// That is impossible while this node has the right to fence. The right shows that this node has not been off since
+    /// Such a start is impossible while this node may fence. That permission shows that this node has not been off since
     /// its last contact with the peer, or since fencing the peer.
     pub(crate) fn may_have_started_alone(&self, cluster: &Cluster, node: &NodeName) -> bool {
         let is_off = self.is_peer_reported_off(cluster, node) || self.fencing_confirmation(cluster, node).is_some();
