@@ -78,7 +78,7 @@ impl Statement {
     pub(crate) fn consume_last(&self, keyword: &str) -> Option<&Statement> {
         let mut matching = self.children_named(keyword);
         let last = matching.next_back()?.consume();
-        matching.for_each(|earlier| earlier.add_finding(ImportVerdict::Dropped, "a later line overrides it"));
+        matching.for_each(|earlier| earlier.add_finding(ImportVerdict::Same, "a later line overrides it"));
         Some(last)
     }
 
@@ -87,7 +87,7 @@ impl Statement {
         let statement = self.consume_last(keyword)?;
         let value = statement.token(1).parse().ok();
         if value.is_none() {
-            statement.add_finding(ImportVerdict::Refused, format!("`{}` is not a valid value", statement.token(1)));
+            statement.add_finding(ImportVerdict::Impossible, format!("`{}` is not a valid value", statement.token(1)));
         }
         value
     }

@@ -67,13 +67,13 @@ pub fn translate(corosync: &Corosync, cib: &Cib<'_>, network: &NetworkLookup<'_>
     corosync.root.collect_findings(&explain_unused, &mut translation.findings);
 
     for (line, text) in &cib.problems {
-        translation.add_finding(ImportVerdict::Refused, format!("{}:{line}: {text}", cib.name));
+        translation.add_finding(ImportVerdict::Impossible, format!("{}:{line}: {text}", cib.name));
     }
 
     if uses_sbd(cib.crm_text) {
         let text = "sbd is not used. Remove it from the CIB, then prepare its disk with `hearth disk init` and add `stonith disk \
                     DEVICE` and `watchdog /dev/watchdog` to ha.cf; see hearth-shared-disk(7)";
-        translation.add_finding(ImportVerdict::Refused, text);
+        translation.add_finding(ImportVerdict::Impossible, text);
     }
 
     let crm = cib.crm_text.to_owned();
@@ -105,7 +105,7 @@ fn build_ha_cf(
         .map(Statement::consume)
         .collect();
     if nodes.is_empty() {
-        translation.add_finding(ImportVerdict::Refused, "corosync.conf has no nodelist");
+        translation.add_finding(ImportVerdict::Impossible, "corosync.conf has no nodelist");
     }
 
     let name = |node: &&Statement| {
@@ -114,7 +114,7 @@ fn build_ha_cf(
             .or_else(|| node.consume_last("ring0_addr"))
             .map_or("", |statement| statement.token(1));
         if name.is_empty() || name.parse::<IpAddr>().is_ok() {
-            node.add_finding(ImportVerdict::Refused, "add `name:` with the host name of this node");
+            node.add_finding(ImportVerdict::Impossible, "add `name:` with the host name of this node");
         }
         name.to_owned()
     };
@@ -131,7 +131,7 @@ fn build_ha_cf(
         let keyword = if address.is_some_and(|ip| ip.is_ipv6()) { "ucast6" } else { "ucast" };
         let device = address.and_then(network.interface).unwrap_or_else(|| {
             link.add_finding(
-                ImportVerdict::Warning,
+                ImportVerdict::Changed("corosync"),
                 "no interface of this machine is in its network, so eth0 is a guess; correct it in ha.cf",
             );
             "eth0".to_owned()
@@ -148,13 +148,13 @@ fn build_ha_cf(
         match setting.token(1) == "0" && nodes.len() == 2 && has_device {
             true => text.push_str("wait_for_all no\n"),
             false => setting
-                .add_finding(ImportVerdict::Dropped, "only a fenced pair waits for all nodes, and does so by default"),
+                .add_finding(ImportVerdict::Same, "only a fenced pair waits for all nodes, and does so by default"),
         }
     }
 
     for votes in nodes.iter().filter_map(|node| node.consume_last("quorum_votes")).filter(|votes| votes.token(1) != "1")
     {
-        votes.add_finding(ImportVerdict::Refused, "every node has one vote");
+        votes.add_finding(ImportVerdict::Impossible, "every node has one vote");
     }
     text
 }
@@ -162,19 +162,19 @@ fn build_ha_cf(
 fn explain_unused(statement: &Statement) -> (ImportVerdict, String) {
     let (verdict, reason) = match statement.keyword() {
         "device" => (
-            ImportVerdict::Warning,
+            ImportVerdict::Changed("corosync"),
             "qdevice is not used. Install Hearth on that machine, and add `witness NAME` to ha.cf",
         ),
         "crypto_cipher" | "secauth" if !["none", "off"].contains(&statement.token(1)) => (
-            ImportVerdict::Warning,
+            ImportVerdict::Changed("corosync"),
             "the new key only authenticates. To encrypt heartbeats, write `aes-siv` for `sha256` in authkeys",
         ),
         "auto_tie_breaker" | "last_man_standing" if statement.token(1) != "0" => {
-            (ImportVerdict::Warning, "ignored; see hearth-split-brain(7)")
+            (ImportVerdict::Changed("corosync"), "ignored; see hearth-split-brain(7)")
         }
-        "two_node" => (ImportVerdict::Dropped, "two nodes always follow the rules of a pair"),
-        "logging" => (ImportVerdict::Dropped, "Hearth logs to the journal"),
-        _ => (ImportVerdict::Dropped, "it only concerns Corosync"),
+        "two_node" => (ImportVerdict::Same, "two nodes always follow the rules of a pair"),
+        "logging" => (ImportVerdict::Same, "Hearth logs to the journal"),
+        _ => (ImportVerdict::Same, "it only concerns Corosync"),
     };
     (verdict, reason.to_owned())
 }

@@ -5,18 +5,21 @@ use hearth_config::spans::star_out_secrets;
 use hearth_display::{sanitize, sanitize_lines};
 use hearth_runtime::secrets;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
-/// The result of translating a line.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+/// The effect that the translation of a statement has on the running cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ImportVerdict {
+    /// The same behaviour, with nothing to explain. Only a verbose report lists the statement.
     Translated,
-    /// Hearth does not need the line.
-    Dropped,
-    /// Hearth will behave differently, or the line never had its apparent effect.
-    Warning,
-    /// The line cannot be translated.
-    Refused,
+    /// The same behaviour, with an explanation: Hearth does not need the statement, or it never had an effect.
+    Same,
+    /// The cluster will behave differently. The value names the kind of change for `hearth migrate --accept`. It is in
+    /// kebab case, and must not change, because scripts contain it.
+    Changed(&'static str),
+    /// Hearth cannot run this configuration.
+    Impossible,
 }
 
 /// One entry of the import report: the verdict on a statement, with its explanation.
@@ -26,6 +29,19 @@ pub(crate) struct ImportFinding {
     pub(crate) location: String,
     pub(crate) verdict: ImportVerdict,
     pub(crate) text: String,
+}
+
+impl ImportFinding {
+    fn change(&self) -> Option<&'static str> {
+        if let ImportVerdict::Changed(name) = self.verdict { Some(name) } else { None }
+    }
+
+    /// Returns the finding as a line of the report.
+    fn render(&self) -> String {
+        let name = self.change().map(|name| format!("[{name}] ")).unwrap_or_default();
+        let separator = if self.location.is_empty() || self.text.is_empty() { "" } else { ": " };
+        format!("  {name}{}{separator}{}\n", sanitize(&self.location), sanitize(&self.text))
+    }
 }
 
 /// A generated configuration file or script that belongs in /etc/ha.d.
@@ -81,7 +97,12 @@ impl ImportResult {
 
     /// Returns true if a line could not be translated. The files must not be used then.
     pub fn is_refused(&self) -> bool {
-        self.findings.iter().any(|finding| finding.verdict == ImportVerdict::Refused)
+        self.findings.iter().any(|finding| finding.verdict == ImportVerdict::Impossible)
+    }
+
+    /// Returns the names of the changes in behaviour.
+    pub fn changes(&self) -> BTreeSet<&'static str> {
+        self.findings.iter().filter_map(ImportFinding::change).collect()
     }
 
     /// Returns the preview of all files.
@@ -95,34 +116,32 @@ impl ImportResult {
         self.files.iter().map(file).chain(note).collect()
     }
 
-    /// Renders the import report. The findings are grouped by verdict, with the most serious last.
+    /// Renders the import report. The findings are grouped by verdict, with the most serious last, and the last line is
+    /// the verdict on the whole cluster.
     pub fn report_text(&self, is_verbose: bool) -> String {
-        let mut text = String::new();
-        let sections = [
-            (ImportVerdict::Translated, "Translated"),
-            (ImportVerdict::Dropped, "Not needed"),
-            (ImportVerdict::Warning, "Warnings"),
-            (ImportVerdict::Refused, "Refused"),
-        ];
+        let section = |heading: &str, belongs: fn(ImportVerdict) -> bool| {
+            let findings = self.findings.iter().filter(|finding| belongs(finding.verdict));
+            let lines: String = findings.map(ImportFinding::render).collect();
+            if lines.is_empty() { lines } else { format!("{heading}:\n{lines}\n") }
+        };
 
-        for (verdict, heading) in sections {
-            let findings: Vec<&ImportFinding> =
-                self.findings.iter().filter(|finding| finding.verdict == verdict).collect();
-            if findings.is_empty() {
-                continue;
+        let mut text = match self.findings.iter().filter(|finding| finding.verdict == ImportVerdict::Translated).count()
+        {
+            count if count > 0 && !is_verbose => {
+                format!("{count} statements were translated; --verbose lists them.\n\n")
             }
-            if verdict == ImportVerdict::Translated && !is_verbose {
-                let _ = writeln!(text, "{} statements were translated; --verbose lists them.\n", findings.len());
-                continue;
-            }
+            _ => section("Translated", |verdict| verdict == ImportVerdict::Translated),
+        };
+        text += &section("Same behaviour", |verdict| verdict == ImportVerdict::Same);
+        text += &section("Changed behaviour", |verdict| matches!(verdict, ImportVerdict::Changed(_)));
+        text += &section("Refused as impossible", |verdict| verdict == ImportVerdict::Impossible);
 
-            let _ = writeln!(text, "{heading}:");
-            for ImportFinding { location, text: reason, .. } in findings {
-                let separator = if location.is_empty() || reason.is_empty() { "" } else { ": " };
-                let _ = writeln!(text, "  {}{separator}{}", sanitize(location), sanitize(reason));
-            }
-            text.push('\n');
-        }
+        let changes = Vec::from_iter(self.changes());
+        let _ = match (self.is_refused(), changes.is_empty()) {
+            (true, _) => writeln!(text, "Verdict: impossible\n"),
+            (false, false) => writeln!(text, "Verdict: changed behaviour ({})\n", changes.join(", ")),
+            (false, true) => writeln!(text, "Verdict: same behaviour\n"),
+        };
         text
     }
 }

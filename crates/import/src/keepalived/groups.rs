@@ -52,9 +52,10 @@ pub(super) fn read_groups(node: &KeepalivedNode) -> Vec<VrrpGroup<'_>> {
         {
             match ungrouped.iter().position(|group| group.statement.token(1) == name) {
                 Some(index) => members.push(ungrouped.remove(index)),
-                None => {
-                    entry.add_finding(ImportVerdict::Warning, "there is no such instance, or it is in another group")
-                }
+                None => entry.add_finding(
+                    ImportVerdict::Changed("instances"),
+                    "there is no such instance, or it is in another group",
+                ),
             }
         }
         groups.extend(merge_sync_group(node, statement, members));
@@ -91,7 +92,7 @@ fn merge_sync_group<'a>(
     group.router_ids.sort_unstable();
     for track in group.tracked_checks.extract_if(.., |track| track.weight != 0 && !has_weights) {
         track.statement.add_finding(
-            ImportVerdict::Warning,
+            ImportVerdict::Changed("instances"),
             "keepalived ignores a weight in an instance of a sync group, so it is left out",
         );
     }
@@ -112,7 +113,7 @@ fn read_instance<'a>(node: &'a KeepalivedNode, statement: &'a Statement) -> Opti
     let (Some(device), Some(router_id)) =
         (device.filter(|setting| is_plain_argument(setting.token(1))), statement.consume_value("virtual_router_id"))
     else {
-        statement.add_finding(ImportVerdict::Refused, "it needs an interface and a virtual_router_id");
+        statement.add_finding(ImportVerdict::Impossible, "it needs an interface and a virtual_router_id");
         return None;
     };
 
@@ -125,7 +126,10 @@ fn read_instance<'a>(node: &'a KeepalivedNode, statement: &'a Statement) -> Opti
     // keepalived clears both settings for an instance that starts as master.
     let unless_master = |setting: &&Statement| {
         if is_master {
-            setting.add_finding(ImportVerdict::Warning, "keepalived ignores it with `state MASTER`, so it is left out");
+            setting.add_finding(
+                ImportVerdict::Changed("instances"),
+                "keepalived ignores it with `state MASTER`, so it is left out",
+            );
         }
         !is_master
     };
@@ -142,16 +146,17 @@ fn read_instance<'a>(node: &'a KeepalivedNode, statement: &'a Statement) -> Opti
     let mut tracked_checks = scripts::read_tracked_checks(node, statement, &watched);
 
     match statement.consume_last("dont_track_primary") {
-        Some(setting) if is_watched => {
-            setting.add_finding(ImportVerdict::Warning, "ignored: the group moves if its interface loses its link")
-        }
+        Some(setting) if is_watched => setting.add_finding(
+            ImportVerdict::Changed("instances"),
+            "ignored: the group moves if its interface loses its link",
+        ),
         None if !is_watched => tracked_checks.push(scripts::carrier_check(device, &interface, 0)),
         _ => {}
     }
 
     for track in tracked_checks.extract_if(.., |track| track.weight != 0 && priority == OWNER_PRIORITY) {
         track.statement.add_finding(
-            ImportVerdict::Warning,
+            ImportVerdict::Changed("instances"),
             "keepalived ignores a weight at priority 255, so it is left out. To use it, add needs::",
         );
     }
@@ -159,7 +164,7 @@ fn read_instance<'a>(node: &'a KeepalivedNode, statement: &'a Statement) -> Opti
     let peer = |entry: &Statement| {
         let address = entry.keyword().parse().ok();
         if address.is_none() {
-            entry.add_finding(ImportVerdict::Refused, "this is not an IP address");
+            entry.add_finding(ImportVerdict::Impossible, "this is not an IP address");
         }
         address
     };

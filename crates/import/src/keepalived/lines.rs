@@ -57,7 +57,7 @@ pub(super) fn check_and_hook_tokens(members: &[NodeGroup<'_>], extras: &mut Gene
             None => tracks.push(track),
             Some(existing) if (existing.weight, &existing.settings) != (track.weight, &track.settings) => {
                 track.statement.add_finding(
-                    ImportVerdict::Warning,
+                    ImportVerdict::Changed("checks"),
                     format!("its weight and times are taken from {}", members[0].node),
                 );
             }
@@ -88,9 +88,10 @@ pub(super) fn check_and_hook_tokens(members: &[NodeGroup<'_>], extras: &mut Gene
 
         let token = format!("{}::{check}", if track.weight == 0 { "needs" } else { "prefers" });
         if *extras.settings.entry(token.clone()).or_insert_with(|| track.settings.clone()) != track.settings {
-            track
-                .statement
-                .add_finding(ImportVerdict::Warning, "it is the same check as an earlier one, whose times are used");
+            track.statement.add_finding(
+                ImportVerdict::Changed("checks"),
+                "it is the same check as an earlier one, whose times are used",
+            );
         }
         if !tokens.contains(&token) {
             tokens.push(token);
@@ -119,7 +120,7 @@ fn ineffective_checks(members: &[NodeGroup<'_>], tracks: &[&TrackedCheck<'_>]) -
         );
         let same_tracks =
             members.iter().flat_map(|member| &member.group.tracked_checks).filter(|other| other.name == track.name);
-        same_tracks.for_each(|other| other.statement.add_finding(ImportVerdict::Warning, &text));
+        same_tracks.for_each(|other| other.statement.add_finding(ImportVerdict::Changed("checks"), &text));
         track.name.clone()
     };
 
@@ -132,7 +133,7 @@ fn ineffective_checks(members: &[NodeGroup<'_>], tracks: &[&TrackedCheck<'_>]) -
 
     if first.is_assumed || second.is_assumed {
         let text = "its weight is assumed to exceed the difference of the priorities";
-        weighted.iter().for_each(|track| track.statement.add_finding(ImportVerdict::Warning, text));
+        weighted.iter().for_each(|track| track.statement.add_finding(ImportVerdict::Changed("checks"), text));
         return Vec::new();
     }
 
@@ -152,7 +153,7 @@ fn ineffective_checks(members: &[NodeGroup<'_>], tracks: &[&TrackedCheck<'_>]) -
             "Hearth counts checks instead of adding weights: if {} fail, it chooses {hearth_choice}, and keepalived {keepalived_choice}",
             failures.join(", and ")
         );
-        first.group.statement.add_finding(ImportVerdict::Warning, text);
+        first.group.statement.add_finding(ImportVerdict::Changed("checks"), text);
     }
 
     let weak = weighted.iter().filter(|track| !weights.causes_failover(track.weight.clamp(-253, 253)));

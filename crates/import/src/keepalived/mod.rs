@@ -99,10 +99,10 @@ pub fn translate(nodes: &[KeepalivedNode]) -> Result<ImportResult, InvalidNodeLi
     for (node, local_groups) in nodes.iter().zip(&groups_by_node) {
         if node.is_assumed {
             let text = format!("{} is assumed to have the file of {}, with a lower priority", node.name, nodes[0].name);
-            translation.add_finding(ImportVerdict::Warning, text);
+            translation.add_finding(ImportVerdict::Changed("groups"), text);
         } else if local_groups.is_empty() {
             translation.add_finding(
-                ImportVerdict::Refused,
+                ImportVerdict::Impossible,
                 format!("{} has no vrrp_instance, so it is not part of a cluster", node.name),
             );
         }
@@ -153,7 +153,7 @@ fn build_haresources(
         .filter(|server| reference_servers.iter().all(|reference| reference.text != server.text))
     {
         server.statement.add_finding(
-            ImportVerdict::Refused,
+            ImportVerdict::Impossible,
             "it differs from the virtual servers of the first node; make them the same",
         );
     }
@@ -163,9 +163,10 @@ fn build_haresources(
             members[0].group.resources.addresses.iter().any(|(ip, _)| Some(*ip) == server.address)
         };
         merged_groups.iter().position(has_address).unwrap_or_else(|| {
-            server
-                .statement
-                .add_finding(ImportVerdict::Warning, "no instance has its address, so it runs with the first group");
+            server.statement.add_finding(
+                ImportVerdict::Changed("groups"),
+                "no instance has its address, so it runs with the first group",
+            );
             0
         })
     };
@@ -184,7 +185,7 @@ fn build_haresources(
                 "its addresses, interfaces or routes differ from those on {}; make them the same",
                 members[0].node
             );
-            other.group.statement.add_finding(ImportVerdict::Refused, reason);
+            other.group.statement.add_finding(ImportVerdict::Impossible, reason);
         }
 
         if let Some((ip, _)) = group
@@ -194,7 +195,7 @@ fn build_haresources(
             .find(|(ip, device)| !addresses.insert(resources::scoped_address(*ip, device)))
         {
             group.statement.add_finding(
-                ImportVerdict::Refused,
+                ImportVerdict::Impossible,
                 format!("{ip} also belongs to an instance with another virtual_router_id or sync group"),
             );
         }
@@ -221,10 +222,10 @@ fn build_haresources(
         tokens.extend(lines::check_and_hook_tokens(members, extras));
         if !has_resources && !tokens.iter().any(|token| token.starts_with("notify::")) {
             members.iter().for_each(|member| {
-                member
-                    .group
-                    .statement
-                    .add_finding(ImportVerdict::Warning, "it has no address and no notify script, and is left out")
+                member.group.statement.add_finding(
+                    ImportVerdict::Changed("groups"),
+                    "it has no address and no notify script, and is left out",
+                )
             });
             continue;
         }
@@ -262,14 +263,15 @@ fn build_ha_cf(
             "auto_failback is one setting for all groups. It is off, so this group returns only with `hearth failback`";
         failback_groups
             .iter()
-            .for_each(|members| members[0].group.statement.add_finding(ImportVerdict::Warning, reason));
+            .for_each(|members| members[0].group.statement.add_finding(ImportVerdict::Changed("groups"), reason));
     } else {
         let _ = writeln!(text, "auto_failback on{}", if delay > 0.0 { format!(" {delay}") } else { String::new() });
         for group in failback_groups.iter().map(|members| members[0].group).filter(|group| group.preempt_delay < delay)
         {
-            group
-                .statement
-                .add_finding(ImportVerdict::Warning, format!("all groups share the longest preempt_delay, {delay} s"));
+            group.statement.add_finding(
+                ImportVerdict::Changed("groups"),
+                format!("all groups share the longest preempt_delay, {delay} s"),
+            );
         }
     }
 
@@ -292,7 +294,7 @@ fn build_ha_cf(
             nodes.len().min(7) / 2 + 1,
             nodes.len()
         );
-        translation.add_finding(ImportVerdict::Warning, reason);
+        translation.add_finding(ImportVerdict::Changed("groups"), reason);
     }
     text
 }
@@ -317,7 +319,7 @@ fn heartbeat_paths(names: &[&str], merged_groups: &[Vec<NodeGroup<'_>>], transla
                 addresses.len(),
                 names.len()
             );
-            statement.add_finding(ImportVerdict::Refused, reason);
+            statement.add_finding(ImportVerdict::Impossible, reason);
         }
 
         let keyword = if addresses.first().is_some_and(IpAddr::is_ipv6) { "ucast6" } else { "ucast" };
@@ -330,7 +332,7 @@ fn heartbeat_paths(names: &[&str], merged_groups: &[Vec<NodeGroup<'_>>], transla
                 "the address of {0} on {interface} is in no file, so the name {0} must resolve to it",
                 names[0]
             );
-            translation.add_finding(ImportVerdict::Warning, reason);
+            translation.add_finding(ImportVerdict::Changed("groups"), reason);
         }
     }
     text

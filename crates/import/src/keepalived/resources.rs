@@ -40,7 +40,7 @@ pub(super) fn translate_resources(instance: &Statement, interface: &str, router_
         let mac = Some(statement.token(2)).filter(|mac| mac.matches(':').count() == 5).map(str::to_owned);
         let mac = mac.unwrap_or_else(|| format!("00:00:5e:00:{family:02x}:{router_id:02x}"));
         if !is_plain_argument(&name) || !is_plain_argument(&mac) {
-            statement.add_finding(ImportVerdict::Refused, "this is not a valid interface name or MAC address");
+            statement.add_finding(ImportVerdict::Impossible, "this is not a valid interface name or MAC address");
         }
         resources.tokens.push(format!("VirtualMAC::{name}::{interface}::{mac}"));
         name
@@ -53,13 +53,13 @@ pub(super) fn translate_resources(instance: &Statement, interface: &str, router_
                     scoped_address(*existing, existing_device) == scoped_address(ip, &device)
                 }) =>
             {
-                entry.add_finding(ImportVerdict::Dropped, "this address is listed twice");
+                entry.add_finding(ImportVerdict::Same, "this address is listed twice");
             }
             Ok((ip, device, token)) => {
                 resources.addresses.push((ip, device));
                 resources.tokens.push(token);
             }
-            Err(error) => entry.add_finding(ImportVerdict::Refused, format!("{error:#}")),
+            Err(error) => entry.add_finding(ImportVerdict::Impossible, format!("{error:#}")),
         }
     }
 
@@ -89,14 +89,14 @@ fn parse_address(entry: &Statement, default_device: &str) -> anyhow::Result<(IpA
             "brd" | "broadcast" => broadcast = tokens.next().filter(|text| text.parse::<IpAddr>().is_ok()),
             "scope" | "preferred_lft" => {
                 tokens.next();
-                entry.add_finding(ImportVerdict::Warning, format!("`{option}` is left out"));
+                entry.add_finding(ImportVerdict::Changed("address-options"), format!("`{option}` is left out"));
             }
             "no_track" => entry.add_finding(
-                ImportVerdict::Warning,
+                ImportVerdict::Changed("address-options"),
                 "`no_track` is left out: the group moves if this interface loses its link",
             ),
             "nodad" | "-nodad" | "home" | "noprefixroute" | "mngtmpaddr" | "track_group" => {
-                entry.add_finding(ImportVerdict::Warning, format!("`{option}` is left out"));
+                entry.add_finding(ImportVerdict::Changed("address-options"), format!("`{option}` is left out"));
             }
             _ => bail!("`{option}` is not supported"),
         }
@@ -114,7 +114,7 @@ fn parse_address(entry: &Statement, default_device: &str) -> anyhow::Result<(IpA
         .filter(|suffix| suffix.starts_with(':') && is_plain_argument(suffix));
     if suffix.is_none() && label.is_some_and(|label| label != device) {
         entry.add_finding(
-            ImportVerdict::Warning,
+            ImportVerdict::Changed("address-options"),
             format!("its label is left out, because it does not begin with `{device}:`"),
         );
     }
@@ -139,7 +139,7 @@ fn translate_route_or_rule(entry: &Statement, script: &str) -> Option<String> {
     let is_unsupported =
         |token: &str| !(is_plain_argument(token) || is_ipv6(token)) || ["or", "proto", "protocol"].contains(&token);
     if let Some(token) = tokens.iter().find(|token| is_unsupported(token)) {
-        entry.add_finding(ImportVerdict::Refused, format!("`{token}` is not supported"));
+        entry.add_finding(ImportVerdict::Impossible, format!("`{token}` is not supported"));
         return None;
     }
 

@@ -79,7 +79,7 @@ pub(super) fn read_tracked_checks<'a>(
                 node.root.children_named(kind).find(|candidate| candidate.token(1) == entry.keyword())
             else {
                 entry.add_finding(
-                    ImportVerdict::Warning,
+                    ImportVerdict::Changed("scripts"),
                     format!("there is no {kind} of this name, so keepalived ignores it too"),
                 );
                 continue;
@@ -95,10 +95,15 @@ pub(super) fn read_tracked_checks<'a>(
             let is_reversed = |statement: &Statement| statement.tokens.iter().any(|token| token == "reverse");
             match (track, weight.parse()) {
                 _ if is_reversed(entry) || defined_weight.is_some_and(is_reversed) => {
-                    entry.add_finding(ImportVerdict::Refused, "`reverse` is not supported; negate the script instead");
+                    entry.add_finding(
+                        ImportVerdict::Impossible,
+                        "`reverse` is not supported; negate the script instead",
+                    );
                 }
                 (Some(track), Ok(weight)) => tracks.push(TrackedCheck { weight, ..track }),
-                (_, Err(_)) => entry.add_finding(ImportVerdict::Refused, format!("`{weight}` is not a valid weight")),
+                (_, Err(_)) => {
+                    entry.add_finding(ImportVerdict::Impossible, format!("`{weight}` is not a valid weight"))
+                }
                 (None, _) => {}
             }
         }
@@ -106,7 +111,7 @@ pub(super) fn read_tracked_checks<'a>(
 
     for entry in block.consume_entries("track_interface") {
         if watched.contains(&entry.keyword()) {
-            entry.add_finding(ImportVerdict::Dropped, "Hearth watches the interface of every virtual IP");
+            entry.add_finding(ImportVerdict::Same, "Hearth watches the interface of every virtual IP");
         } else if is_plain_argument(entry.keyword()) {
             tracks.push(carrier_check(
                 entry,
@@ -114,7 +119,7 @@ pub(super) fn read_tracked_checks<'a>(
                 entry.token_after("weight").and_then(|text| text.parse().ok()).unwrap_or(0),
             ));
         } else {
-            entry.add_finding(ImportVerdict::Refused, "this is not a valid interface name");
+            entry.add_finding(ImportVerdict::Impossible, "this is not a valid interface name");
         }
     }
     tracks
@@ -140,7 +145,7 @@ fn process_check<'a>(entry: &'a Statement, definition: &'a Statement) -> Option<
         .filter(|setting| setting.tokens.len() == 2 && is_plain_argument(setting.token(1)))
     else {
         definition.add_finding(
-            ImportVerdict::Refused,
+            ImportVerdict::Impossible,
             "only one process name without arguments is supported; use a script with pgrep",
         );
         return None;
@@ -148,14 +153,14 @@ fn process_check<'a>(entry: &'a Statement, definition: &'a Statement) -> Option<
 
     if let Some(quorum) = definition.consume_last("quorum").filter(|setting| setting.token(1) != "1") {
         quorum.add_finding(
-            ImportVerdict::Refused,
+            ImportVerdict::Impossible,
             "Hearth only checks that one such process is running; use a script with pgrep -c",
         );
     }
     for delay in
         ["delay", "terminate_delay", "fork_delay"].into_iter().filter_map(|keyword| definition.consume_last(keyword))
     {
-        delay.add_finding(ImportVerdict::Warning, "ignored: the exit of the last process counts at once");
+        delay.add_finding(ImportVerdict::Changed("scripts"), "ignored: the exit of the last process counts at once");
     }
 
     let (name, settings) = (name.token(1), vec!["fall 1".to_owned(), "rise 1".to_owned()]);
@@ -177,7 +182,7 @@ fn script_check<'a>(
     definition: &'a Statement,
 ) -> Option<TrackedCheck<'a>> {
     let Some(statement) = definition.consume_last("script").filter(|statement| !statement.token(1).is_empty()) else {
-        definition.add_finding(ImportVerdict::Warning, "it has no script, so keepalived ignores it too");
+        definition.add_finding(ImportVerdict::Changed("scripts"), "it has no script, so keepalived ignores it too");
         return None;
     };
 
@@ -223,7 +228,7 @@ fn script_check<'a>(
 fn warn_about_command(node: &KeepalivedNode, statement: &Statement, command: &str) {
     if command.contains(['|', '&', '>', '<', ';']) {
         statement.add_finding(
-            ImportVerdict::Warning,
+            ImportVerdict::Changed("scripts"),
             "Hearth runs it with sh. keepalived 2 may have passed `|` and `>` as plain arguments",
         );
     }
@@ -235,7 +240,7 @@ fn warn_about_command(node: &KeepalivedNode, statement: &Statement, command: &st
     let arguments = command.split_once(' ').map(|(_, args)| args);
     if text.lines().chain(arguments).any(stops_keepalived) {
         statement.add_finding(
-            ImportVerdict::Warning,
+            ImportVerdict::Changed("scripts"),
             "it seems to stop keepalived to force a move. Change it to exit with 1 instead",
         );
     }
@@ -252,7 +257,7 @@ pub(super) fn notify_lines(node: &KeepalivedNode, block: &Statement, kind: &str)
         let user = Some(statement.token(2)).filter(|user| !user.is_empty());
         if let Some(user) = user {
             statement.add_finding(
-                ImportVerdict::Warning,
+                ImportVerdict::Changed("scripts"),
                 format!("`{user}` is read as a user, as keepalived does; quote a command with arguments"),
             );
         }

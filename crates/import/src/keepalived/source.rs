@@ -95,7 +95,7 @@ impl ConfReader<'_> {
                 self.handled_directives.push(Statement::with_finding(
                     &line,
                     &format!("@{host}"),
-                    ImportVerdict::Dropped,
+                    ImportVerdict::Same,
                     "it is for another node",
                 ));
                 return Ok(());
@@ -107,7 +107,7 @@ impl ConfReader<'_> {
         let definition = line.text.strip_prefix('$').and_then(|tail| tail.split_once('='));
         if let Some((name, value)) = definition.filter(|(name, _)| is_name(name.trim_end())) {
             let (verdict, reason) = match value.ends_with('\\') {
-                true => (ImportVerdict::Refused, "variables of several lines are not supported"),
+                true => (ImportVerdict::Impossible, "variables of several lines are not supported"),
                 false => (ImportVerdict::Translated, ""),
             };
             self.handled_directives.push(Statement::with_finding(&line, &format!("${name}"), verdict, reason));
@@ -127,7 +127,7 @@ impl ConfReader<'_> {
             self.handled_directives.push(Statement::with_finding(
                 &line,
                 keyword,
-                ImportVerdict::Refused,
+                ImportVerdict::Impossible,
                 "write out the lines that it generates",
             ));
         } else if keyword.strip_prefix("include").is_some_and(|kind| ["", "r", "m", "w", "b", "a"].contains(&kind)) {
@@ -148,8 +148,8 @@ impl ConfReader<'_> {
         let is_pattern = name_pattern.contains(&'*') && !pattern.to_string_lossy().contains(['[', '{']);
         let (verdict, reason) = match (names.is_empty(), is_pattern) {
             (false, _) => (ImportVerdict::Translated, String::new()),
-            (true, true) => (ImportVerdict::Warning, format!("no file matches {}", pattern.display())),
-            (true, false) => (ImportVerdict::Refused, format!("{} was not found", pattern.display())),
+            (true, true) => (ImportVerdict::Changed("include"), format!("no file matches {}", pattern.display())),
+            (true, false) => (ImportVerdict::Impossible, format!("{} was not found", pattern.display())),
         };
         self.handled_directives.push(Statement::with_finding(line, "include", verdict, &reason));
         names.iter().try_for_each(|name| self.read_file(&directory.join(name), depth + 1))

@@ -27,7 +27,7 @@ fn parse_endpoint(statement: &Statement, index: usize) -> Option<SocketAddr> {
     };
     let endpoint = statement.token(index).parse().ok().zip(port).map(|(ip, port)| SocketAddr::new(ip, port));
     if endpoint.is_none() {
-        statement.add_finding(ImportVerdict::Refused, "expected one IP address and a port");
+        statement.add_finding(ImportVerdict::Impossible, "expected one IP address and a port");
     }
     endpoint
 }
@@ -47,8 +47,10 @@ pub(super) fn read_virtual_servers(node: &KeepalivedNode) -> Vec<VirtualServer<'
         };
 
         if services.is_empty() {
-            statement
-                .add_finding(ImportVerdict::Warning, "its group is missing or empty, so keepalived ignores it too");
+            statement.add_finding(
+                ImportVerdict::Changed("virtual-servers"),
+                "its group is missing or empty, so keepalived ignores it too",
+            );
         }
 
         let body = section_body(statement);
@@ -67,7 +69,7 @@ pub(super) fn read_virtual_servers(node: &KeepalivedNode) -> Vec<VirtualServer<'
                 };
 
             if !["tcp", "udp", "fwm"].contains(&protocol.as_str()) {
-                statement.add_finding(ImportVerdict::Refused, format!("the protocol `{protocol}` is not supported"));
+                statement.add_finding(ImportVerdict::Impossible, format!("the protocol `{protocol}` is not supported"));
             }
             servers.push(VirtualServer {
                 statement,
@@ -84,7 +86,7 @@ fn forwarding_method(block: &Statement) -> Option<&'static str> {
     let method =
         [("NAT", "masq"), ("DR", "gate"), ("TUN", "ipip")].into_iter().find(|(name, _)| *name == statement.token(1));
     if method.is_none() || statement.tokens.len() > 2 {
-        statement.add_finding(ImportVerdict::Refused, "only NAT, DR and plain TUN are translated");
+        statement.add_finding(ImportVerdict::Impossible, "only NAT, DR and plain TUN are translated");
     }
     method.map(|(_, ldirectord_name)| ldirectord_name)
 }
@@ -133,7 +135,7 @@ fn section_body(statement: &Statement) -> String {
     if let Some((_, first)) = checks.first() {
         for (real_server, _) in checks.iter().filter(|(_, check)| check != first) {
             real_server.add_finding(
-                ImportVerdict::Warning,
+                ImportVerdict::Changed("virtual-servers"),
                 "its check differs from that of the first real server, which is used for all",
             );
         }
@@ -146,7 +148,9 @@ fn section_body(statement: &Statement) -> String {
 fn health_check_lines(real_server: &Statement, port: u16) -> String {
     let mut checks = real_server.children.iter().filter(|child| CHECK_KEYWORDS.contains(&child.keyword()));
     let Some(statement) = checks.next().map(Statement::consume) else { return "\tchecktype=on\n".to_owned() };
-    checks.for_each(|other| other.add_finding(ImportVerdict::Warning, "only the first check of a real server is used"));
+    checks.for_each(|other| {
+        other.add_finding(ImportVerdict::Changed("virtual-servers"), "only the first check of a real server is used")
+    });
 
     let mut text = match statement.keyword() {
         "TCP_CHECK" | "UDP_CHECK" => "\tchecktype=connect\n".to_owned(),
@@ -187,19 +191,21 @@ fn health_check_lines(real_server: &Statement, port: u16) -> String {
 fn url_lines(check: &Statement) -> String {
     let mut urls = check.children_named("url");
     let Some(url) = urls.next().map(Statement::consume) else { return String::new() };
-    urls.for_each(|other| other.add_finding(ImportVerdict::Warning, "only the first URL is checked"));
+    urls.for_each(|other| {
+        other.add_finding(ImportVerdict::Changed("virtual-servers"), "only the first URL is checked")
+    });
 
     if let Some(code) = url.consume_last("status_code") {
         match code.token(1).starts_with(['2', '3']) {
-            true => code.add_finding(ImportVerdict::Dropped, "every status from 200 to 399 passes"),
-            false => code.add_finding(ImportVerdict::Refused, "only a status from 200 to 399 can pass"),
+            true => code.add_finding(ImportVerdict::Same, "every status from 200 to 399 passes"),
+            false => code.add_finding(ImportVerdict::Impossible, "only a status from 200 to 399 can pass"),
         }
     }
 
     let setting = |keyword: &str, name: &str| {
         let statement = url.consume_last(keyword)?;
         if statement.token(1).contains(['"', '#']) {
-            statement.add_finding(ImportVerdict::Refused, "`\"` and `#` are not supported here");
+            statement.add_finding(ImportVerdict::Impossible, "`\"` and `#` are not supported here");
         }
         Some(format!("\t{name}=\"{}\"\n", statement.token(1)))
     };
