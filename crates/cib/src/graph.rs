@@ -10,6 +10,8 @@ use crate::{ClusterState, OVERRIDES_WIRE_VERSION, Rejection};
 /// The first wire version in which a new graph also marks promoted roles as possibly restarting. The other instances of
 /// the clone then wait for the demotion.
 const PROMOTED_OUTLOOK_WIRE_VERSION: u8 = 7;
+/// The first wire version in which all nodes understand the priorities in a graph.
+const PRIORITIES_WIRE_VERSION: u8 = 7;
 
 /// A node's forecast of what it will do with an instance. Other nodes need it for ordering, because it does not follow
 /// from the instance's assignment and state.
@@ -23,13 +25,18 @@ pub enum ActionForecast {
 }
 
 impl ClusterState {
+    /// Returns the first wire version in which all nodes can store a graph without losing part of it.
+    pub fn wire_version_for_graph(source: &GraphSource) -> u8 {
+        if source.priorities.is_empty() { OVERRIDES_WIRE_VERSION } else { PRIORITIES_WIRE_VERSION }
+    }
+
     /// Stores the resource graph of the configuration whose digest is `digest`.
     ///
     /// The new configuration may restart any instance. Each instance that is ordered with one on another node is
     /// therefore marked as possibly restarting, until its node has decided. Otherwise the node that decides first would
     /// act out of order.
     pub(crate) fn set_graph(&mut self, digest: u64, source: &GraphSource) -> Result<(), Rejection> {
-        self.require_wire_version(OVERRIDES_WIRE_VERSION)?;
+        self.require_wire_version(ClusterState::wire_version_for_graph(source))?;
         if digest != self.digest {
             return Err(Rejection::ConcurrentChange);
         }

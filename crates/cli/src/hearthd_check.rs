@@ -28,7 +28,9 @@ impl Environment for FullyInstalledNode<'_> {
 
     fn script(&self, name: &str) -> Option<(AgentClass, String)> {
         // A script with one of these names would override the haresources keyword.
-        let is_keyword = ["assigned", "check", "name", "needs", "notify", "prefers", "probe"].contains(&name);
+        let is_keyword =
+            ["assigned", "check", "name", "needs", "nopreempt", "notify", "prefers", "priority", "probe", "weight"]
+                .contains(&name);
         (!is_built_in(name) && !is_keyword).then(|| (AgentClass::Heartbeat, name.to_owned()))
     }
 

@@ -4,7 +4,7 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use core::fmt;
 use hearth_crm::CrmLevel;
-use hearth_model::graph::NodeChecks;
+use hearth_model::graph::{NodeChecks, Priorities};
 use hearth_model::{CompiledModel, Rules};
 use hearth_types::{FailurePolicy, FailureSettings};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -31,19 +31,25 @@ pub struct GraphSource {
     /// The delay before a failback, from `auto_failback on TIME`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failback_delay: Option<core::time::Duration>,
+    /// The priorities of the nodes for each group that has any.
+    #[serde(default, skip_serializing_if = "Priorities::is_empty")]
+    pub priorities: Priorities,
 }
 
 impl GraphSource {
     /// Returns true if the source adds nothing to the groups in the cluster state.
     pub fn is_empty(&self) -> bool {
-        self.text.is_empty() && self.node_checks.is_empty() && self.failback_delay.is_none()
+        self.text.is_empty()
+            && self.node_checks.is_empty()
+            && self.priorities.is_empty()
+            && self.failback_delay.is_none()
     }
 
-    /// Compiles `rules` into a model, and adds the node checks and the failback delay of this source.
+    /// Compiles `rules` into a model, and adds the node checks, the priorities and the failback delay of this source.
     pub fn compile(&self, rules: Rules, failing: FailurePolicy) -> CompiledModel {
         let model = CompiledModel::new(rules, failing);
         let graph = model.graph.with_checks(self.node_checks.clone()).with_failback_delay(self.failback_delay);
-        CompiledModel { graph, ..model }
+        CompiledModel { graph: graph.with_priorities(self.priorities.clone()), ..model }
     }
 }
 

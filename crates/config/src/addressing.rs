@@ -12,8 +12,8 @@ use hearth_model::graph::NodeCheck;
 use hearth_types::{AddressSpec, GroupId, GroupSpec, ResourceId};
 use serde::{Deserialize, Serialize};
 
-/// The settings of `reset_clients`, `assigned::`, `probe::` and `everybody`. They are not replicated: each node reads
-/// them from its own files.
+/// The settings of `interface`, `garp_refresh`, `reset_clients`, `assigned::`, `probe::` and `everybody`. They are not
+/// replicated: each node reads them from its own files.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Addressing {
@@ -25,6 +25,12 @@ pub struct Addressing {
     pub probes: BTreeMap<u16, GroupId>,
     /// The anycast addresses, with one entry for each haresources line that starts with `everybody`.
     pub anycast: Vec<AnycastConfig>,
+    /// The interfaces that have another name on this node than in the files.
+    #[serde(skip_serializing_if = "crate::InterfaceNames::is_empty")]
+    pub interface_names: crate::InterfaceNames,
+    /// The interval of additional announcements of the virtual IPs on this node.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub garp_refresh: Option<Duration>,
 }
 
 impl Addressing {

@@ -1,6 +1,6 @@
 //! Caches queries about the local node, so that a file that names an interface a thousand times causes only one query.
 
-use crate::{Environment, InterfaceFacts};
+use crate::{Environment, InterfaceFacts, InterfaceNames};
 use alloc::collections::BTreeMap;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
@@ -8,9 +8,11 @@ use core::cell::{OnceCell, RefCell};
 use core::net::IpAddr;
 use hearth_types::AgentClass;
 
-/// An [`Environment`] that caches interfaces, scripts, name lookups and local addresses.
+/// An [`Environment`] that caches interfaces, scripts, name lookups and local addresses. It finds an interface by the
+/// name that the files use.
 pub(crate) struct CachedEnvironment<'a> {
     inner: &'a dyn Environment,
+    names: &'a InterfaceNames,
     interfaces: OnceCell<BTreeMap<String, InterfaceFacts>>,
     scripts: OnceCell<Vec<String>>,
     addresses: RefCell<BTreeMap<String, Result<Vec<IpAddr>, String>>>,
@@ -18,9 +20,16 @@ pub(crate) struct CachedEnvironment<'a> {
 }
 
 impl<'a> CachedEnvironment<'a> {
-    pub(crate) fn new(inner: &'a dyn Environment) -> Self {
+    pub(crate) fn new(inner: &'a dyn Environment, names: &'a InterfaceNames) -> Self {
         let (interfaces, scripts) = (OnceCell::new(), OnceCell::new());
-        CachedEnvironment { inner, interfaces, scripts, addresses: RefCell::default(), is_local: RefCell::default() }
+        CachedEnvironment {
+            inner,
+            names,
+            interfaces,
+            scripts,
+            addresses: RefCell::default(),
+            is_local: RefCell::default(),
+        }
     }
 
     fn interface_map(&self) -> &BTreeMap<String, InterfaceFacts> {
@@ -37,7 +46,7 @@ impl Environment for CachedEnvironment<'_> {
     }
 
     fn interface(&self, name: &str) -> Option<InterfaceFacts> {
-        self.interface_map().get(name).cloned()
+        self.interface_map().get(self.names.local_name(name)).cloned()
     }
 
     fn interfaces(&self) -> Vec<String> {

@@ -170,6 +170,15 @@ fn resources_digest(model: &ResourceModel, rules: &Rules, graph: &crate::Graph, 
             [schedule.rise, schedule.fall].into_iter().for_each(|count| hash.write_number(count.into()));
         }
     }
+    for (group, nodes) in graph.priorities() {
+        for (node, priority) in nodes {
+            hash.write_texts([group.as_str(), node.as_str()].into_iter());
+            [priority.base, priority.preempts.into()].into_iter().for_each(|byte| hash.write_byte(byte));
+            for (check, weight) in &priority.weights {
+                hash.write_texts([check.as_str(), &weight.to_string()].into_iter());
+            }
+        }
+    }
     graph.failback_delay().into_iter().for_each(|delay| hash.write_duration(delay));
 
     hash_addressing(&mut hash, settings);
@@ -241,6 +250,13 @@ pub fn reload_refusals(old: &Config, new: &Config) -> Vec<String> {
             "`wire_version` cannot be lowered to {} by a reload, because the cluster may already use a newer version; \
              restart hearthd, and check `hearth status`",
             new.cluster.wire_version
+        ));
+    }
+
+    if old.addressing.interface_names != new.addressing.interface_names {
+        refusals.push(String::from(
+            "this node's names in `interface` cannot be changed by a reload, because running addresses would stay on \
+             the old interface; restart hearthd on this node (its groups move to the peer meanwhile)",
         ));
     }
 

@@ -10,6 +10,7 @@ mod mounts;
 mod native;
 mod observers;
 mod ocf;
+mod priorities;
 mod virtual_mac;
 
 use crate::characters::{report_lookalikes, report_unreadable};
@@ -224,6 +225,7 @@ impl<'a> ResourceReader<'a> {
         self.require_resource_before_check(&rest, &resources)?;
         self.add_alias(&id, &aliases);
         self.add_checks_and_hooks(&id, &observers);
+        self.add_priorities(&id, &preferred_nodes, &observers);
         self.add_addressing(&id, &addressing, &addresses);
         // Built-in virtual servers start first. A connection that reaches the address before its virtual server exists
         // would be refused.
@@ -456,7 +458,8 @@ impl<'a> ResourceReader<'a> {
         }
 
         let (before, after) = agent.split_once([':', '=']).unwrap_or((agent, ""));
-        let is_keyword = ["check", "name", "needs", "prefers", "notify", "assigned", "probe"].contains(&before);
+        let is_keyword = ["check", "name", "needs", "prefers", "notify", "assigned", "probe"].contains(&before)
+            || priorities::PRIORITY_KEYWORDS.contains(&before);
         if !after.is_empty() && (NATIVE_AGENTS.contains(&before) || is_keyword || exists(before)) {
             let title = format!("`{before}` must be separated from its arguments by `::`");
             let fix = if is_keyword { format!("{before}::{after}") } else { agent.replace(['=', ':'], "::") };

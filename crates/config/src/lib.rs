@@ -24,6 +24,7 @@ mod failure;
 mod fencing;
 mod ha_cf;
 mod haresources;
+mod interface_names;
 mod lex;
 mod name;
 mod other_syntax;
@@ -60,6 +61,7 @@ pub use failure::failure_policy;
 pub use haresources::{
     AgentParameterInfo, Handling, REPLACED_AGENTS, ReplacedAgent, has_virtual_mac_script, is_built_in, is_site_script,
 };
+pub use interface_names::InterfaceNames;
 pub use paths::{first_line_of_path, kept_paths};
 pub use secret::{
     Secrets, contains_secret, display_parameter, file_contains_secret, mask_secrets, redacted_copy, spans,
@@ -76,9 +78,11 @@ use report::Report;
 
 /// Parses the files and returns all diagnostics. The result includes a configuration only if no diagnostic is an error.
 pub fn parse(sources: &Sources, environment: &dyn Environment) -> ParseResult {
-    let environment = &cached_environment::CachedEnvironment::new(environment);
     let mut ha_cf_report = Report::new(FileKind::HaCf);
+    let (interface_names, named_nodes) = InterfaceNames::parse(sources, environment, &mut ha_cf_report);
+    let environment = &cached_environment::CachedEnvironment::new(environment, &interface_names);
     let mut file = ha_cf::parse(sources, environment, &mut ha_cf_report);
+    interface_names::report_unknown_nodes(named_nodes, &file.cluster.nodes, &mut ha_cf_report);
 
     let mut crm_report = Report::new(FileKind::Crm);
     let models = sources.crm.as_ref().map(|text| crm::parse(text, environment, &mut file, &mut crm_report));
@@ -113,7 +117,8 @@ pub fn parse(sources: &Sources, environment: &dyn Environment) -> ParseResult {
         rules = Rules::new(models.with_devices, crm_digest(text));
     }
 
-    let haresources::GroupExtensions { mut checks, hooks, mut addressing, .. } = observers;
+    let haresources::GroupExtensions { mut checks, priorities, hooks, mut addressing, .. } = observers;
+    addressing.garp_refresh = file.garp_refresh;
     // Tuning lines apply only to the groups of haresources, because a primitive has its own `op monitor`.
     tuning::apply_tunings(
         &file.tunings,
@@ -141,13 +146,14 @@ pub fn parse(sources: &Sources, environment: &dyn Environment) -> ParseResult {
     let failing =
         failure::build_policy(&file.failure_lines, (&groups, &names), from_crm, has_device, text, &mut ha_cf_report);
     let mut source = crm.map(|text| crm::graph_source(text, &rules, &failing, has_device)).unwrap_or_default();
-    (source.node_checks, source.failback_delay) = (checks, file.failback_delay);
+    (source.node_checks, source.priorities, source.failback_delay) = (checks, priorities, file.failback_delay);
     let model = source.compile(rules, failing);
 
     let uses_node_checks = !source.node_checks.is_empty() || file.failback_delay.is_some();
     let versioned_features = [
         (uses_node_checks, 6, "needs::, prefers:: and a delay of auto_failback"),
         (addressing.attribute_count() > 0, 6, "assigned::, probe:: and `everybody`"),
+        (!source.priorities.is_empty(), 7, "the priorities of haresources"),
         (crm.is_some_and(crm::has_extensions), 7, "the `hearth-` meta attributes of resources.crm"),
     ];
     check_wire_version(file.cluster.wire_version, &versioned_features, &mut ha_cf_report);
@@ -179,7 +185,8 @@ pub fn parse(sources: &Sources, environment: &dyn Environment) -> ParseResult {
 
     let resources = ResourceModel { groups, auto_failback: file.auto_failback, witnesses };
     let cluster = file.cluster;
-    let config = Config { cluster, resources, model, source, mounts, names, hooks, addressing, keys };
+    let mut config = Config { cluster, resources, model, source, mounts, names, hooks, addressing, keys };
+    interface_names.apply_to(&mut config);
     ParseResult { config: (!failed).then_some(config), diagnostics }
 }
 

@@ -11,6 +11,7 @@ mod discovery;
 mod operations;
 mod orders;
 mod prerequisites;
+mod priorities;
 mod stop_time;
 
 pub use crate::ordered::Action;
@@ -24,6 +25,7 @@ use serde::{Deserialize, Serialize};
 
 pub use checks::{FAILBACK_ATTRIBUTE, NodeCheck, NodeChecks};
 pub use operations::{Operation, Operations};
+pub use priorities::{NodePriority, Priorities};
 
 /// A resource in one role. Promotion is the start of the promoted vertex, and demotion is its stop.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -155,6 +157,8 @@ struct CompiledGraph {
     checks: NodeChecks,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     failback_delay: Option<core::time::Duration>,
+    #[serde(default, skip_serializing_if = "Priorities::is_empty")]
+    priorities: Priorities,
 }
 
 /// The resource graph. Cloning it is cheap, because the data is shared.

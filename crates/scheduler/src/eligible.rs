@@ -5,10 +5,11 @@
 
 use crate::LiveView;
 use crate::obstacles::check_results;
+use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use hearth_cib::{ClusterState, PlacementKind, RequestedPlacement};
-use hearth_model::graph::{FAILBACK_ATTRIBUTE, NodeCheck};
-use hearth_types::{GroupSpec, Index, NodeName};
+use hearth_model::graph::{FAILBACK_ATTRIBUTE, NodeCheck, NodePriority};
+use hearth_types::{AutoFailback, GroupSpec, Index, NodeName};
 
 /// The suitability of a node, apart from its score. A greater tier is better, and each field outweighs the later ones.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -20,7 +21,9 @@ pub(crate) struct NodeTier {
     reachable_pings: u16,
     /// The log index of the newest operator move that allows this node.
     operator_move: Option<Index>,
-    /// The number of `prefers::` checks that pass.
+    /// The priority of the node with its weights, or 0 for a group without `priority::`.
+    priority: u8,
+    /// The number of `prefers::` checks that pass, or 0 for a group with `priority::`.
     passed_checks: usize,
     /// False if a failback must wait until heartbeats pass on the node's service interface (R-MEM-7).
     has_open_port: bool,
@@ -40,6 +43,10 @@ pub(crate) enum TierDeficit {
     },
     /// The requested placement with this index allows only the other node.
     Request(Index),
+    Priority {
+        own: u8,
+        best: u8,
+    },
     Checks,
     BlockedPort,
     FailbackDelay,
@@ -67,6 +74,8 @@ impl NodeTier {
             Some(TierDeficit::Pings { reached: self.reachable_pings, best: other.reachable_pings })
         } else if self.operator_move != other.operator_move {
             other.operator_move.map(TierDeficit::Request)
+        } else if self.priority != other.priority {
+            Some(TierDeficit::Priority { own: self.priority, best: other.priority })
         } else if self.passed_checks != other.passed_checks {
             Some(TierDeficit::Checks)
         } else if self.has_open_port != other.has_open_port {
@@ -130,6 +139,9 @@ impl<'a> Eligibility<'a> {
         }
 
         let owners = || self.owners.iter().map(|owner| self.unconditional_tier(owner));
+        if let Some(owner) = self.owners.first().filter(|_| self.priorities().is_some()) {
+            tier.priority = self.priority_against_owner((node, tier), owner);
+        }
         if self.is_port_blocked(node) {
             tier.has_open_port =
                 !owners().any(|owner| NodeTier { requested_placement: tier.requested_placement, ..owner } == tier);
@@ -140,19 +152,52 @@ impl<'a> Eligibility<'a> {
         tier
     }
 
+    fn priorities(&self) -> Option<&'a BTreeMap<NodeName, NodePriority>> {
+        self.groups.iter().find_map(|group| self.view.model.graph.priorities().get(&group.id))
+    }
+
+    /// Returns the priority with which a node competes against the owner. A node that must not preempt is at best
+    /// equal to the owner, so the group stays.
+    fn priority_against_owner(&self, (node, tier): (&NodeName, NodeTier), owner: &NodeName) -> u8 {
+        let owner_tier = self.unconditional_tier(owner);
+        let higher_criteria = |tier: NodeTier| (tier.is_not_quarantined, tier.reachable_pings, tier.operator_move);
+        let preempts = |node: &NodeName| {
+            self.cluster_state.model.auto_failback == AutoFailback::On
+                && self.priorities().and_then(|nodes| nodes.get(node)).is_some_and(|priority| priority.preempts)
+        };
+
+        if higher_criteria(tier) != higher_criteria(owner_tier) {
+            tier.priority
+        } else if tier.requested_placement > owner_tier.requested_placement && !preempts(owner) {
+            // A failback or the return after a drill succeeds, unless the owner would take the group back.
+            owner_tier.priority
+        } else if preempts(node) && !self.is_port_blocked(node) && !self.is_failback_delayed(node) {
+            tier.priority
+        } else {
+            tier.priority.min(owner_tier.priority)
+        }
+    }
+
     fn unconditional_tier(&self, node: &NodeName) -> NodeTier {
         let is_owner = self.owners.contains(&node);
         let matching_requests = || self.requests.iter().filter(|request| request.allows_node(node));
         let results =
             self.groups.iter().flat_map(|group| check_results(self.cluster_state, self.view, (group, node), false));
+        // An unknown result must not evict a group, or a restart of the daemon would move it.
+        let results = results.map(|(check, result)| (check, result.unwrap_or(is_owner)));
+        let passes = |check: &str| results.clone().all(|(name, passes)| passes || name != check);
+        let (priority, passed_checks) = match self.priorities() {
+            Some(nodes) => (nodes.get(node).map_or(0, |priority| priority.effective(passes)), 0),
+            None => (0, results.filter(|(_, passes)| *passes).count()),
+        };
         NodeTier {
             reachable_pings: reachable_ping_count(self.cluster_state, node),
             operator_move: matching_requests()
                 .filter(|request| request.kind() == PlacementKind::Move)
                 .map(|request| request.index)
                 .max(),
-            // An unknown result must not evict a group, or a restart of the daemon would move it.
-            passed_checks: results.filter(|(_, result)| result.unwrap_or(is_owner)).count(),
+            priority,
+            passed_checks,
             has_open_port: true,
             requested_placement: matching_requests().map(|request| request.index).max(),
             is_failback_ready: true,

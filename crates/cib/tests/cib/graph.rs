@@ -69,3 +69,19 @@ fn a_graph_needs_wire_version_6() {
         Err(Rejection::VersionNotInUse { .. })
     ));
 }
+
+/// Harm: an older node stores the graph without its priorities, and chooses other owners once it is the DC.
+#[test]
+fn stored_priorities_are_read_and_need_all_nodes_to_know_them() {
+    let text = include_str!("../../../../tests/cargo/stored/wire-7/priorities.json");
+    let entry: Entry = serde_json::from_str(text).unwrap();
+    let Entry::Graph { source, .. } = &entry else { panic!("{entry:?}") };
+    assert!(ClusterState::wire_version_for_graph(source) > OVERRIDES_WIRE_VERSION);
+
+    let mut cluster = new_cluster();
+    cluster.0.wire_version = ClusterState::wire_version_for_graph(source);
+    cluster.apply_ok(entry);
+    let nodes = &cluster.0.graph.as_ref().unwrap().model().graph.priorities()[&"db".into()];
+    let found: Vec<_> = nodes.values().map(|node| (node.effective(|_| false), node.preempts)).collect();
+    assert_eq!(found, [(90, false), (100, true)]);
+}

@@ -54,7 +54,7 @@ pub(super) fn append_interpretation(
     }
 }
 
-/// Returns the node checks and hooks of a group, each with its effect.
+/// Returns the node checks, priorities and hooks of a group, each with its effect.
 pub(super) fn checks_and_hooks(config: &Config, group: &GroupSpec) -> Vec<(String, String)> {
     let checks = config.model.graph.checks().get(&group.id).into_iter().flatten().map(|check| {
         let CheckSchedule { interval, rise, fall, .. } = check.schedule;
@@ -65,7 +65,13 @@ pub(super) fn checks_and_hooks(config: &Config, group: &GroupSpec) -> Vec<(Strin
     let hooks = config.hooks.get(&group.id).into_iter().flatten();
     let hooks = hooks
         .map(|hook| (format!("notify::{}", hook.program), "called on each node when the state changes".to_owned()));
-    checks.chain(hooks).collect()
+    let priorities = config.model.graph.priorities().get(&group.id).into_iter().flatten().map(|(node, priority)| {
+        let (passing, failing) = (priority.effective(|_| true), priority.effective(|_| false));
+        let failing = if failing == passing { String::new() } else { format!(", or {failing} if all checks fail") };
+        let preemption = if priority.preempts { "" } else { "; does not preempt" };
+        (format!("priority of {node}"), format!("{passing}{failing}{preemption}"))
+    });
+    checks.chain(priorities).chain(hooks).collect()
 }
 
 fn describe_ping_target(target: &PingTarget) -> String {
@@ -97,8 +103,15 @@ pub(super) fn haresources_placement<'a>(config: &'a Config, group: &'a GroupSpec
     let nodes = node_order(config, group);
     let names: Vec<&str> = nodes.iter().map(|node| node.as_str()).collect();
 
+    let priorities = config.model.graph.priorities().get(&group.id);
+    let preempts = |node: &&NodeName| priorities.is_none_or(|all| all.get(*node).is_some_and(|own| own.preempts));
+    let is_on = config.resources.auto_failback == AutoFailback::On;
     let failback_text = match config.resources.auto_failback {
         _ if names.len() < 2 => "",
+        _ if priorities.is_some() && !(is_on && nodes.iter().any(preempts)) => {
+            "; stays on its owner even if another node has a higher priority"
+        }
+        _ if priorities.is_some() => "; moves to a preempting node that has a higher priority",
         AutoFailback::On => "; moves back when its preferred node is online again",
         AutoFailback::Off => "; does not move back when its preferred node returns",
     };
@@ -107,7 +120,7 @@ pub(super) fn haresources_placement<'a>(config: &'a Config, group: &'a GroupSpec
     let delay = delay.map(|delay| format!(" for {delay:?}")).unwrap_or_default();
 
     let text = format!("on {}{restriction_text}{failback_text}{delay}", names.join(", else "));
-    Placement { nodes, fails_back: config.resources.auto_failback == AutoFailback::On, text }
+    Placement { fails_back: is_on && nodes.first().is_some_and(preempts), nodes, text }
 }
 
 /// Returns a short description of what a resource is on this node.

@@ -24,7 +24,8 @@ pub fn to_crm(config: &Config) -> String {
     // reads the other fields itself.
     let Config { cluster: _, keys: _, model: _, source: _, mounts: _, hooks: _, names, resources, addressing } = config;
     let ResourceModel { groups, auto_failback, witnesses: _ } = resources;
-    let Addressing { without_reset: _, providers: _, probes: _, anycast } = addressing;
+    let Addressing { without_reset: _, providers: _, probes: _, interface_names: _, garp_refresh: _, anycast } =
+        addressing;
 
     let mut printer = CrmPrinter { config, ids: names.values().cloned().collect(), text: String::new() };
     groups.iter().for_each(|group| printer.print_group(group));
@@ -74,6 +75,10 @@ impl CrmPrinter<'_> {
     /// Prints a group with its members, and a location for each node that it prefers.
     fn print_group(&mut self, group: &GroupSpec) {
         let (config, GroupSpec { id, preferred_nodes, resources }) = (self.config, group);
+        if config.model.graph.priorities().contains_key(id) {
+            let _ = writeln!(self.text, "# {id}: `priority::` cannot be written in crm syntax; keep it in haresources");
+            return;
+        }
         let checks = config.model.graph.checks().get(id).into_iter().flatten().map(|check| check.attribute.clone());
         let hooks = config.hooks.get(id).into_iter().flatten().map(|hook| hook.haresources_token());
         let probes =

@@ -38,6 +38,8 @@ pub(crate) struct HaCf {
     pub(crate) auto_failback: AutoFailback,
     /// The delay from `auto_failback on TIME`.
     pub(crate) failback_delay: Option<Duration>,
+    /// The interval from `garp_refresh`.
+    pub(crate) garp_refresh: Option<Duration>,
     pub(crate) tunings: Vec<tuning::TuningLine>,
     pub(crate) wire_checks: Vec<(String, bool, Range<usize>)>,
     pub(crate) reset_clients: Vec<crate::addressing::ResetClientsLine>,
@@ -235,6 +237,7 @@ fn default_settings(local: NodeName) -> HaCf {
         defaults,
         auto_failback: AutoFailback::Off,
         failback_delay: None,
+        garp_refresh: None,
         tunings: Vec::new(),
         wire_checks: Vec::new(),
         reset_clients: Vec::new(),
@@ -416,6 +419,9 @@ impl HaCfReader<'_> {
             "auto_failback" | "gate" | "unfenced_takeover" | "wait_for_all" | "realtime" | "wire_check" => {
                 self.boolean_directive(name, value, list)
             }
+            // `InterfaceNames::parse` has read these lines.
+            "interface" => {}
+            "garp_refresh" => self.parse_garp_refresh(value, rest),
             "reset_clients" => self.parse_reset_clients(value, &rest[1..]),
             "stateless" => {
                 self.file.stateless.extend(rest.iter().map(|word| (word.text.to_owned(), word.span.clone())))

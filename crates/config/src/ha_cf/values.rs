@@ -253,6 +253,15 @@ impl HaCfReader<'_> {
         self.file.reset_clients.extend(subjects.map(|subject| crate::addressing::ResetClientsLine { is_on, subject }));
     }
 
+    pub(super) fn parse_garp_refresh(&mut self, value: &Word<'_>, words: &[Word<'_>]) {
+        let text = words.iter().map(|word| word.text).collect::<alloc::vec::Vec<_>>().join(" ");
+        let time = crate::duration::parse(&text).map(|(time, _)| time);
+        self.file.garp_refresh = time.filter(|time| (1..=3600).contains(&time.as_secs()));
+        if self.file.garp_refresh.is_none() {
+            self.report_bad_value(value, "garp_refresh must be a time from 1 s to 60 min");
+        }
+    }
+
     /// Parses `auto_failback on TIME`.
     pub(super) fn parse_failback_delay(&mut self, value: &Word<'_>, words: &[Word<'_>]) {
         let text = words.iter().map(|word| word.text).collect::<Vec<_>>().join(" ");

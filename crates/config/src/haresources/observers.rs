@@ -1,6 +1,7 @@
 //! `needs::`, `prefers::` and `notify::`: the words of a line that are not resources, and act on every node.
 
 use super::ResourceReader;
+use super::priorities::PRIORITY_KEYWORDS;
 use crate::Hook;
 use crate::lex::Word;
 use crate::report::{error, warning};
@@ -8,12 +9,12 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
-use hearth_model::graph::{NodeCheck, NodeChecks};
+use hearth_model::graph::{NodeCheck, NodeChecks, Priorities};
 use hearth_types::resource::check::{CHECK_KEYWORD, CheckSchedule, HealthCheck};
 use hearth_types::{AgentClass, GroupId, OnStopFail, ResourceKind, ResourceSpec};
 
 const NEEDS_KEYWORD: &str = "needs";
-const PREFERS_KEYWORD: &str = "prefers";
+pub(super) const PREFERS_KEYWORD: &str = "prefers";
 const NOTIFY_KEYWORD: &str = "notify";
 /// The maximum length of a check in bytes. Its text is used as the name of a node attribute.
 const MAX_CHECK_LEN: usize = 512;
@@ -25,6 +26,7 @@ const MAX_NODE_CHECKS: usize = 40;
 #[derive(Default)]
 pub(crate) struct GroupExtensions {
     pub(crate) checks: NodeChecks,
+    pub(crate) priorities: Priorities,
     pub(crate) hooks: BTreeMap<GroupId, Vec<Hook>>,
     pub(crate) addressing: crate::Addressing,
     check_names: BTreeSet<String>,
@@ -35,10 +37,13 @@ pub(super) fn keyword<'a>(word: &Word<'a>) -> &'a str {
 }
 
 impl ResourceReader<'_> {
-    /// Returns true for `needs::`, `prefers::` and `notify::`. A site's own script with such a name is still a
-    /// resource.
+    /// Returns true for `needs::`, `prefers::`, `notify::` and the words for priorities. A site's own script with such
+    /// a name is still a resource.
     pub(super) fn is_check_or_hook(&self, word: &Word<'_>) -> bool {
-        [NEEDS_KEYWORD, PREFERS_KEYWORD, NOTIFY_KEYWORD].contains(&keyword(word))
+        [NEEDS_KEYWORD, PREFERS_KEYWORD, NOTIFY_KEYWORD]
+            .iter()
+            .chain(&PRIORITY_KEYWORDS)
+            .any(|name| *name == keyword(word))
             && self.environment.script(keyword(word)).is_none()
     }
 
@@ -65,6 +70,7 @@ impl ResourceReader<'_> {
             self.warn_about_secret(word);
             match keyword(word) {
                 NOTIFY_KEYWORD => self.add_hook(group, word),
+                kind if PRIORITY_KEYWORDS.contains(&kind) => {}
                 kind => self.add_node_check(group, word, kind == NEEDS_KEYWORD),
             }
         }

@@ -106,3 +106,63 @@ fn an_alias_with_one_colon_is_corrected() {
         "{diagnostics:#?}"
     );
 }
+
+#[test]
+fn priorities_and_weights_are_read_for_each_node_and_change_the_digest() {
+    let line =
+        |words: &str| format!("alpha,beta 192.0.2.8/24/eth0 priority::alpha=101::beta=100 prefers::true {words}");
+    let config = |words: &str| valid_config(parse_files("", &line(words), None));
+    let one_sided = config("weight::beta=-7 nopreempt::ALPHA");
+    let nodes = one_sided.model.graph.priorities().values().next().unwrap().values();
+    let found: Vec<_> = nodes.map(|node| (node.effective(|_| false), node.preempts)).collect();
+    assert_eq!(found, [(101, false), (93, true)]);
+
+    let digest = |words: &str| hearth_config::config_digests(&config(words)).1;
+    assert_ne!(digest("weight::2"), digest("weight::3"));
+    assert_ne!(digest("weight::2"), digest("weight::2 nopreempt::beta"));
+}
+
+/// Harm: a mistyped priority is ignored, and the address stays on a node whose service is dead.
+#[test]
+fn priorities_that_cannot_take_effect_are_rejected() {
+    for words in [
+        "priority::alpha=0",
+        "priority::alpha=256",
+        "priority::gamma=100",
+        "priority::alpha=1::beta=2",
+        "priority::alpha=2::alpha=1",
+        "priority::alpha=2 priority::beta=1",
+        "priority::alpha=2 prefers::true",
+        "priority::alpha=2 needs::true weight::2",
+        "priority::alpha=2 prefers::true weight::254",
+        "priority::alpha=2 nopreempt::beta",
+        "prefers::true weight::2",
+    ] {
+        let parsed = parse_files("", &format!("alpha,beta 192.0.2.8/24/eth0 {words}"), None);
+        assert!(parsed.diagnostics.iter().any(|found| found.code == "bad-priority"), "{words}");
+    }
+    assert!(parse_files("wire_version 6", "alpha 192.0.2.8/24/eth0 priority::alpha=2", None).config.is_none());
+}
+
+#[test]
+fn an_interface_gets_its_local_name_everywhere_but_in_the_shared_resources() {
+    let line = "alpha 192.0.2.8/24/lan IProute::default::dev::lan check::carrier:lan";
+    let parse_on = |node: &str| parse_files(&format!("ucast lan 192.0.2.2\ninterface lan {node}=eth0"), line, None);
+    let parsed = parse_on("alpha");
+    assert!(parsed.diagnostics.iter().all(|found| found.code != "unknown-interface"), "{:#?}", parsed.diagnostics);
+    let (config, other) = (valid_config(parsed), valid_config(parse_on("beta")));
+    assert_eq!(config.resources, other.resources);
+    assert_eq!(hearth_config::config_digests(&config), hearth_config::config_digests(&other));
+    assert!(!format!("{:?}", config.cluster.heartbeat_paths).contains("lan"));
+    assert_eq!(hearth_config::reload_refusals(&other, &config).len(), 1);
+
+    let (names, mut specs) = (&config.addressing.interface_names, config.resources.groups[0].resources.clone());
+    specs.iter_mut().for_each(|spec| names.localize(spec));
+    assert_eq!(specs[0].address().unwrap().interface.as_deref(), Some("eth0"));
+    assert_eq!((specs[1].args[2].as_str(), specs[2].args[0].as_str()), ("eth0", "carrier:eth0"));
+    assert_eq!(names.local_check("needs::carrier:lan"), "needs::carrier:eth0");
+
+    for wrong in ["interface lan", "interface lan eth0", "interface lan alpha=", "interface lan beta=a beta=b"] {
+        assert!(parse_files(wrong, "", None).config.is_none(), "{wrong}");
+    }
+}

@@ -97,6 +97,7 @@ pub(crate) fn reply_if_already_listed(cluster: &Cluster, change: &NodeListChange
     let agreed = cluster.cluster_state().is_some_and(|state| state.node_order.contains(node));
     let paths = &cluster.config().cluster.heartbeat_paths;
     let has_path = |(interface, address): &(String, IpAddr)| {
+        let interface = cluster.config().addressing.interface_names.local_name(interface);
         paths.iter().any(|path| {
             matches!(path, HeartbeatPath::Ucast { interface: path_interface, peer, .. } if path_interface == interface && peer == address)
         })

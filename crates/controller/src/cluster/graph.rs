@@ -3,7 +3,7 @@
 
 use super::Cluster;
 use crate::cluster::unmanaged::UnmanagedReason;
-use hearth_cib::{ClusterState, Entry, OVERRIDES_WIRE_VERSION};
+use hearth_cib::{ClusterState, Entry};
 use hearth_codec::AgreedGraph;
 use hearth_model::graph::{Graph, MAINTENANCE_ATTRIBUTE, Management};
 use hearth_model::{CompiledModel, Rules};
@@ -66,7 +66,7 @@ impl Cluster {
     pub(super) fn graph_entry(&self, state: &ClusterState) -> Option<Entry> {
         let source = &self.config.source;
         let entry = || Entry::Graph { digest: self.digest.1, source: source.clone() };
-        (state.wire_version >= OVERRIDES_WIRE_VERSION && !source.is_empty()).then(entry)
+        (state.wire_version >= ClusterState::wire_version_for_graph(source) && !source.is_empty()).then(entry)
     }
 
     /// Returns the entry that stores this node's graph, if the cluster runs this node's resources but has no graph yet

@@ -68,12 +68,13 @@ fn adoption_steps(cluster: &Cluster, node: &NodeName) -> Vec<(GroupId, AdoptionS
 }
 
 /// Requests that `groups` stay on `node`. A group that prefers that node needs no pin, and neither does a clone
-/// instance.
+/// instance. A group with priorities stays on an owner of equal priority anyway.
 fn pin_groups(cluster: &mut Cluster, requests: &mut Requests, groups: &[GroupId], node: &NodeName) {
     let Some(state) = cluster.state_with_pending() else { return };
     let is_away =
         |id: &&GroupId| state.model.group(id).is_some_and(|group| group.preferred_nodes.first() != Some(node));
-    let groups: Vec<GroupId> = groups.iter().filter(is_away).cloned().collect();
+    let groups: Vec<GroupId> =
+        groups.iter().filter(is_away).filter(|id| !cluster.graph().priorities().contains_key(*id)).cloned().collect();
     if !groups.is_empty() {
         let request = requests.next_request(cluster);
         cluster.propose(Entry::Move {

@@ -49,7 +49,7 @@ pub struct HookNotification {
     pub hooks: Vec<hearth_config::Hook>,
     /// The new state.
     pub state: HookState,
-    /// This node's rank for the group, as a priority.
+    /// This node's priority for the group. Without `priority::`, it follows from the group's list of nodes.
     pub priority: usize,
     /// True if the state was adopted from another cluster manager, which has already called the hooks.
     pub is_adopted: bool,
@@ -103,7 +103,10 @@ impl Resources {
                 name: config.names.get(id).cloned().unwrap_or_else(|| id.to_string()),
                 hooks: hooks.clone(),
                 state,
-                priority: HIGHEST_HOOK_PRIORITY.saturating_sub(rank),
+                priority: self
+                    .node_checks
+                    .local_priority(cluster, id)
+                    .map_or(HIGHEST_HOOK_PRIORITY.saturating_sub(rank), usize::from),
                 is_adopted: previous.is_none() && cluster.adoptions().local.is_some(),
             })));
         }

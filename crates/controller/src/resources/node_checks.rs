@@ -88,6 +88,12 @@ impl NodeChecks {
         find(Some(false)).map(UnmetCheck::Failed).or_else(|| find(None).map(UnmetCheck::Pending))
     }
 
+    /// Returns this node's priority for a group that has priorities. A check without a result adds no weight.
+    pub(super) fn local_priority(&self, cluster: &Cluster, group: &GroupId) -> Option<u8> {
+        let priority = cluster.graph().priorities().get(group)?.get(cluster.local())?;
+        Some(priority.effective(|check| self.results.get(check).map_or(priority.weights[check] < 0, Result::is_ok)))
+    }
+
     /// Returns whether all required checks of a group pass here, or `None` while that is not known.
     pub(super) fn passes_required_checks(&self, cluster: &Cluster, group: &GroupId) -> Option<bool> {
         match self.first_unmet_check(cluster, group) {

@@ -71,9 +71,9 @@ impl Graph {
         self.0.failback_delay
     }
 
-    /// Returns true if the graph has neither resources nor node checks nor a failback delay.
+    /// Returns true if the graph has no resources, node checks, priorities or failback delay.
     pub fn is_default(&self) -> bool {
-        self.is_empty() && self.0.checks.is_empty() && self.0.failback_delay.is_none()
+        self.is_empty() && self.0.checks.is_empty() && self.0.priorities.is_empty() && self.0.failback_delay.is_none()
     }
 
     /// Returns the node checks of all groups.

@@ -57,6 +57,7 @@ impl CoreLoop {
             recorder.record(now, input, &out);
         }
 
+        localize_interfaces(&self.core.controller.config().addressing.interface_names, &mut out);
         self.are_duties_stale |= out.iter().any(AddressDuties::may_change_with);
         self.core.gate.note_pending_stops(&out);
         for output in out.drain(..) {
@@ -155,5 +156,18 @@ impl CoreLoop {
         }
         // Fails only when the main thread has ended, which ends the daemon.
         let _ = self.core.to_main.send(MainMessage::Output(Box::new(output)));
+    }
+}
+
+/// Gives the resources in the outputs the names that their interfaces have on this node.
+fn localize_interfaces(names: &hearth_config::InterfaceNames, outputs: &mut [Output]) {
+    for output in outputs.iter_mut().filter(|_| !names.is_empty()) {
+        match output {
+            Output::StartOp(request) => names.localize(std::sync::Arc::make_mut(&mut request.resource)),
+            Output::ConfigureGate { resources } | Output::AdoptAddresses { resources } => {
+                resources.iter_mut().for_each(|spec| names.localize(spec));
+            }
+            _ => {}
+        }
     }
 }

@@ -118,7 +118,11 @@ impl MainThread {
             addresses: Addresses::start(script_settings(&config, &dirs), to_loop.clone(), &client_lists, lease_end)?,
             alerts,
             hooks: Hooks::start(&dirs, &config, &script_settings(&config, &dirs), to_loop.clone()),
-            checks: NodeChecks::new(script_settings(&config, &dirs), to_loop.clone()),
+            checks: NodeChecks::new(
+                script_settings(&config, &dirs),
+                config.addressing.interface_names.clone(),
+                to_loop.clone(),
+            ),
             config,
             log,
             agent,
@@ -215,7 +219,7 @@ impl MainThread {
                 _ = interrupt.recv() => self.to_loop.send_input(Input::Shutdown { by: "SIGINT".into() }),
                 _ = watchdog_interval.tick() => notify_systemd(&[sd_notify::NotifyState::Watchdog]),
                 () = self.events.wait_for_suppression_report() => self.events.report_suppressed(),
-                () = self.network.handle_next_event() => {}
+                () = self.network.handle_next_event(self.config.addressing.garp_refresh) => {}
             }
         }
     }

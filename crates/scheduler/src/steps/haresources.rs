@@ -56,8 +56,10 @@ impl Planner<'_> {
 
     fn rank_candidate(&self, group: &GroupSpec, candidate: &Candidate, current: Option<&NodeName>) -> NodeRank {
         let is_current = Some(&candidate.node) == current;
-        // An operator's move suspends failback, even while it cannot be carried out.
+        // An operator's move suspends failback, even while it cannot be carried out. With priorities, the tier decides
+        // on a failback.
         let fails_back = self.cluster_state.model.auto_failback == AutoFailback::On
+            && !self.view.model.graph.priorities().contains_key(&group.id)
             && !self.cluster_state.placements.contains_key(&group.id);
 
         let preference = SCORE_PER_POSITION * (group.preferred_nodes.len() - candidate.rank) as i64;

@@ -14,7 +14,8 @@ use hearth_types::{GroupSpec, NodeName};
 /// group.
 const MAX_NAMED_NODES: usize = 4;
 
-/// Returns why a group moves to a node in a better tier, if the cause is the number of ping nodes or of passed checks.
+/// Returns why a group moves to a node in a better tier, if the cause is its priority, or the number of ping nodes or of
+/// passed checks.
 pub(super) fn tier_change_reason(
     (from, old): (&NodeName, NodeTier),
     (to, new): (&NodeName, NodeTier),
@@ -22,6 +23,9 @@ pub(super) fn tier_change_reason(
     match old.deficit(new)? {
         TierDeficit::Pings { reached, best } => {
             Some((Cause::Pings, conditions::ping_counts_reason(from, reached, to, best)))
+        }
+        TierDeficit::Priority { own, best } => {
+            Some((Cause::Wished, format!("its priority was {best} on {to}, and {own} on {from}")))
         }
         TierDeficit::Checks => Some((Cause::Wished, format!("more of its checks passed on {to} than on {from}"))),
         _ => None,
@@ -39,6 +43,9 @@ impl Planner<'_> {
                 conditions::obstacle_reason(&candidate.node, self.quarantine_reason(&candidate.node))
             }
             (None, Some(TierDeficit::Pings { .. })) => conditions::fewer_pings_reason(&candidate.node),
+            (None, Some(TierDeficit::Priority { .. })) => {
+                conditions::obstacle_reason(&candidate.node, "had a lower priority")
+            }
             (None, Some(TierDeficit::Checks)) => {
                 conditions::obstacle_reason(&candidate.node, "passed fewer of its checks")
             }
@@ -102,6 +109,9 @@ impl Planner<'_> {
                 let request = self.cluster_state.placements.values().find(|request| request.index == index);
                 return precedes(request.map_or("a move", |request| &request.by));
             }
+            Some(TierDeficit::Priority { own, best }) => {
+                return format!("could run it, but its priority of {own} is below {best}");
+            }
             Some(TierDeficit::Checks) => return "could run it, but passes fewer of its checks".into(),
             Some(TierDeficit::BlockedPort) => {
                 return format!("could run it{and_preferred}, but no heartbeats pass on its service interface");
@@ -123,6 +133,9 @@ impl Planner<'_> {
         match self.cluster_state.placements.get(&group.id) {
             Some(request) => precedes(&request.by),
             None if !is_assigned => "could run it".into(),
+            None if self.view.model.graph.priorities().contains_key(&group.id) => {
+                "could run it, but has the owner's priority or does not preempt".into()
+            }
             None if is_preferred => "could run it and is preferred, but auto_failback is off".into(),
             None => "could run it, but is not preferred".into(),
         }

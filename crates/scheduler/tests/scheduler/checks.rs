@@ -2,7 +2,7 @@
 
 use crate::story::Scenario;
 use hearth_cib::{AttributeChange, AttributeOwner, Entry, RequestId};
-use hearth_model::graph::{Graph, NodeCheck};
+use hearth_model::graph::{Graph, NodeCheck, NodePriority};
 use hearth_types::NodeName;
 
 fn cluster_with_check(is_required: bool) -> Scenario {
@@ -112,4 +112,34 @@ fn group_does_not_wait_for_check_results_under_an_old_protocol_version() {
         scenario.cluster_state.wire_version = hearth_cib::ATTRIBUTES_WIRE_VERSION - 1;
         assert_eq!(settle_and_get_owner(&mut scenario).as_deref(), Some("a"));
     }
+}
+
+/// Returns the owner after each of these steps: both checks pass; that of a fails; both fail; both pass again.
+fn owners_by_priority(bases: [u8; 2], weight: i16, preempts: [bool; 2]) -> String {
+    let mut scenario = cluster_with_check(false);
+    scenario.cluster_state.model.auto_failback = hearth_types::AutoFailback::On;
+    let node = |index: usize| {
+        let weights = [("proxy".into(), weight)].into();
+        (NodeName::from(["a", "b"][index]), NodePriority { base: bases[index], preempts: preempts[index], weights })
+    };
+    let priorities = [("web".into(), [node(0), node(1)].into())].into();
+    scenario.view.model.graph = scenario.view.model.graph.clone().with_priorities(priorities);
+
+    report_check_result(&mut scenario, "a", Some("yes"));
+    let mut owners = [("b", "yes"), ("a", "no"), ("b", "no")]
+        .map(|(node, result)| report_check_result(&mut scenario, node, Some(result)).unwrap())
+        .concat();
+    report_check_result(&mut scenario, "b", Some("yes"));
+    owners += &report_check_result(&mut scenario, "a", Some("yes")).unwrap();
+    owners
+}
+
+#[test]
+fn only_a_preempting_node_with_a_higher_priority_takes_the_group() {
+    assert_eq!(owners_by_priority([101, 100], 2, [true, true]), "abaa");
+    assert_eq!(owners_by_priority([110, 100], -10, [true, true]), "aaaa", "a tie moves nothing");
+    assert_eq!(owners_by_priority([100, 100], -5, [true, true]), "abbb");
+    assert_eq!(owners_by_priority([255, 254], -20, [true, true]), "aaaa");
+    assert_eq!(owners_by_priority([110, 100], -20, [false, true]), "abbb");
+    assert_eq!(owners_by_priority([110, 100], -20, [true, false]), "aaaa");
 }

@@ -203,6 +203,7 @@ fn is_failback_due(site: &Site, node: usize, group: &GroupSpec) -> bool {
     let state = host.controller.as_ref().and_then(|controller| controller.cluster_state());
     let is_pinned = state.is_some_and(|state| state.placements.contains_key(&group.id));
     site.layout.auto_failback
+        && !site.has_priorities(node, &group.id)
         && group.preferred_nodes.first() == Some(&site.layout.names[node])
         && site.passes_checks(node, &group.id)
         && !site.is_in_standby(node, node)

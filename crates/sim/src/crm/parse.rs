@@ -72,7 +72,8 @@ impl Environment for FullyInstalledHost {
     }
     fn script(&self, name: &str) -> Option<(AgentClass, String)> {
         // A script with one of these names would override the built-in keyword.
-        let is_built_in = ["assigned", "name", "needs", "notify", "prefers"].contains(&name);
+        let is_built_in =
+            ["assigned", "name", "needs", "nopreempt", "notify", "prefers", "priority", "weight"].contains(&name);
         (!is_built_in).then(|| (AgentClass::Heartbeat, name.into()))
     }
     fn scripts(&self) -> Vec<String> {

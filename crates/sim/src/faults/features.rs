@@ -37,6 +37,40 @@ pub struct Features {
     pub(crate) adoption: bool,
 }
 
+/// The words of haresources that rank the nodes of the group with the features.
+#[derive(Default)]
+struct Ranking {
+    nodes: String,
+    /// The `priority::` and `nopreempt::` words.
+    priorities: String,
+    /// The `weight::` of the `prefers::` check.
+    weight: String,
+}
+
+impl Ranking {
+    /// Returns priorities with ties, with 255, and with weights that are too weak to move the group. Returns `None`
+    /// for a run without priorities.
+    fn draw(run: &Run, features: &Features) -> Option<Ranking> {
+        let mut rng = Rng::new(run.seed, "priorities");
+        // Released versions do not know priorities, and the checker of adoptions does not expect a preemption.
+        let has_releases = run.steps.iter().any(|step| matches!(step.act, Act::InstallPackage(..)));
+        if !features.prefers || has_releases || (features.adoption && run.layout.auto_failback) || rng.chance(500) {
+            return None;
+        }
+
+        let names: Vec<&str> = run.layout.names.iter().map(|name| name.as_str()).collect();
+        let mut base = *rng.pick(&[255_u8, 250, 100, 100]);
+        let (mut priorities, mut nopreempt) = (vec!["priority".to_owned()], Vec::new());
+        for name in &names {
+            priorities.push(format!("{name}={base}"));
+            base = base.saturating_sub(*rng.pick(&[0, 1, 10])).max(1);
+            nopreempt.extend(rng.chance(250).then(|| format!(" nopreempt::{name}")));
+        }
+        let weight = format!("weight::{}", rng.pick(&[-200, -20, -1, 2, 20]));
+        Some(Ranking { nodes: names.join(","), priorities: priorities.join("::") + &nopreempt.concat(), weight })
+    }
+}
+
 impl Features {
     /// Returns the features of a seed, or `None` if it has none.
     pub(crate) fn draw(seed: u64) -> Option<Features> {
@@ -61,16 +95,24 @@ impl Features {
 
     /// Returns the haresources of a variant. Variant 1 replaces the hook, and variant 2 lacks the checks of the group.
     pub(crate) fn haresources(&self, variant: usize) -> String {
+        self.ranked_haresources(variant, &Ranking { nodes: "a".into(), ..Ranking::default() })
+    }
+
+    fn ranked_haresources(&self, variant: usize, ranking: &Ranking) -> String {
         let tokens = [
             (self.provider, "assigned::/bin/provider"),
             (self.needs && variant != 2, NEEDS_CHECK),
             (self.prefers && variant != 2, PREFERS_CHECK),
+            (self.prefers && variant != 2, &ranking.weight),
+            (true, &ranking.priorities),
             (self.hooks, if variant == 1 { "notify::/bin/other-hook" } else { "notify::/bin/hook" }),
         ];
-        let tokens: Vec<&str> =
-            tokens.into_iter().filter_map(|(is_enabled, token)| is_enabled.then_some(token)).collect();
+        let tokens: Vec<&str> = tokens
+            .into_iter()
+            .filter_map(|(is_enabled, token)| (is_enabled && !token.is_empty()).then_some(token))
+            .collect();
         let anycast = if self.anycast { format!("everybody 10.9.0.1/32/lo {ANYCAST_NEEDS}\n") } else { String::new() };
-        format!("a {FEATURE_GROUP_ADDRESS} {}\n{anycast}", tokens.join(" "))
+        format!("{} {FEATURE_GROUP_ADDRESS} {}\n{anycast}", ranking.nodes, tokens.join(" "))
     }
 
     /// Returns faults of a random node, each with the act that repairs it.
@@ -124,9 +166,12 @@ impl Features {
         (begin, end)
     }
 
-    fn apply_to_layout(&self, layout: &mut Layout) {
+    fn apply_to_layout(&self, layout: &mut Layout, ranking: Option<&Ranking>) {
         (layout.ping_nodes, layout.uses_hearth_apply) = (self.ping_nodes, self.uses_hearth_apply);
-        let parse = |variant| Arc::new(layout.parse_config(Some(&self.haresources(variant)), None));
+        let text = |variant| {
+            ranking.map_or_else(|| self.haresources(variant), |ranking| self.ranked_haresources(variant, ranking))
+        };
+        let parse = |variant| Arc::new(layout.parse_config(Some(&text(variant)), None));
         layout.duties = (0..layout.variants.len()).map(parse).collect();
         let resources = layout.variants.iter_mut().flatten().flat_map(|group| &mut group.resources);
         resources
@@ -139,7 +184,8 @@ impl Features {
 pub(crate) fn add_features(mut run: Run, is_sparse: bool) -> Run {
     // The commands and checkers for a changing list of nodes assume plain groups.
     let Some(features) = Features::draw(run.seed).filter(|_| run.layout.changing_node.is_none()) else { return run };
-    features.apply_to_layout(&mut run.layout);
+    let ranking = Ranking::draw(&run, &features);
+    features.apply_to_layout(&mut run.layout, ranking.as_ref());
     for step in &mut run.steps {
         match &mut step.act {
             Act::InstallPackage(_, version) => *version = FEATURES_WIRE_VERSION.max(*version),

@@ -20,6 +20,11 @@ impl Site {
         checks.all(|check| !host.programs.failing_checks.contains_key(&check.attribute))
     }
 
+    /// Returns true if a node's files rank the nodes of a group by priority.
+    pub(crate) fn has_priorities(&self, node: usize, group: &GroupId) -> bool {
+        self.hosts[node].config.model.graph.priorities().contains_key(group)
+    }
+
     /// Returns true if the cluster state of `observer` has `node` in standby.
     pub fn is_in_standby(&self, observer: usize, node: usize) -> bool {
         let host = &self.hosts[observer];

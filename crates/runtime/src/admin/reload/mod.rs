@@ -262,7 +262,9 @@ pub async fn try_new_checks(
 
     let scripts = &crate::config::setup::script_settings(new, dirs);
     let runs = checks.into_iter().map(|(name, timeout)| async move {
-        let error = hearth_agents::node_check::run_check_once(scripts, name, timeout.min(READ_TIMEOUT)).await.err()?;
+        let token = new.addressing.interface_names.local_check(name);
+        let error =
+            hearth_agents::node_check::run_check_once(scripts, &token, timeout.min(READ_TIMEOUT)).await.err()?;
         Some((name.to_owned(), crate::secrets::mask_external(&format!("{error:#}"))))
     });
     futures_util::future::join_all(runs.collect::<Vec<_>>()).await.into_iter().flatten().collect()

@@ -17,7 +17,8 @@ pub(super) fn unstartable_resources(config: &Config, system: &LocalEnvironment) 
     for group in &config.resources.groups {
         // A script may create the interface of a later address.
         let before_scripts = group.resources.iter().take_while(|spec| spec.kind != ResourceKind::Script);
-        for spec in before_scripts {
+        for mut spec in before_scripts.cloned() {
+            config.addressing.interface_names.localize(&mut spec);
             let Some((address, network)) = spec.address().zip(network.as_ref()) else { continue };
             let is_virtual = virtual_macs.iter().any(|mac| address.interface.as_deref() == Some(mac.name.as_str()));
             if !is_virtual && network.placement(address).is_err() {

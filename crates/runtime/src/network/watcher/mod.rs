@@ -50,6 +50,8 @@ pub(crate) struct Network {
     /// True if local addresses were added or removed since `interfaces` was last refreshed.
     needs_refresh: bool,
     refreshed_at: Instant,
+    /// The time of the last announcement for `garp_refresh`.
+    announced_at: Instant,
     /// Whether the last attempt to list the addresses failed.
     is_address_list_stale: bool,
     /// The virtual IPs that something else has added on this node, as last reported.
@@ -90,6 +92,7 @@ impl Network {
             interfaces: BTreeMap::new(),
             needs_refresh: false,
             refreshed_at: Instant::now(),
+            announced_at: Instant::now(),
             is_address_list_stale: false,
             foreign_addresses: BTreeMap::new(),
             probed_addresses: Vec::new(),
@@ -189,8 +192,10 @@ impl Network {
         }
     }
 
-    /// Waits for the next network event and reports it. Must be called in a loop.
-    pub(crate) async fn handle_next_event(&mut self) {
+    /// Waits for the next network event and reports it, or announces the served addresses every `garp_refresh`. Must be
+    /// called in a loop.
+    pub(crate) async fn handle_next_event(&mut self, garp_refresh: Option<Duration>) {
+        let announce_delay = garp_refresh.unwrap_or_default().saturating_sub(self.announced_at.elapsed());
         // Hundreds of addresses may be added or removed together, so one refresh covers many changes.
         let delay = MIN_REFRESH_INTERVAL.saturating_sub(self.refreshed_at.elapsed());
         tokio::select! {
@@ -199,6 +204,12 @@ impl Network {
                 Some(event) => self.handle_event(event).await,
                 None => self.resubscribe("it ended").await,
             },
+            () = tokio::time::sleep(announce_delay), if garp_refresh.is_some() => {
+                self.announced_at = Instant::now();
+                let served = self.addresses.iter().filter(|(_, address)| self.agent.is_serving(address));
+                let served: Vec<ResourceId> = served.map(|(id, _)| id.clone()).collect();
+                self.announce_addresses(&served, false);
+            }
             () = tokio::time::sleep(delay), if self.needs_refresh => {
                 self.refresh_interfaces();
                 if self.is_address_list_stale && !self.needs_refresh {

@@ -90,9 +90,22 @@ fn check_preferences(
         open.push((format!("ping: {} stays on {name}, which does not reach the ping node", group.id), MOVE_TIMEOUT));
     }
     // An operator's move overrides the checks that were already failing.
-    let is_better = |node: &usize| reaches(*node) >= reaches(owner) && passed(*node) > passed(owner);
+    let priority = |node: usize| {
+        let host = &site.hosts[node];
+        let priority = host.config.model.graph.priorities().get(&group.id)?.get(&site.layout.names[node])?;
+        let effective = priority.effective(|check| !host.programs.failing_checks.contains_key(check));
+        Some((effective, priority.preempts && site.layout.auto_failback))
+    };
+    let outranks_owner = |node: usize| match priority(node).zip(priority(owner)) {
+        Some(((own, preempts), (owners, _))) => preempts && own > owners,
+        None => passed(node) > passed(owner),
+    };
+    let is_better = |node: &usize| reaches(*node) >= reaches(owner) && outranks_owner(*node);
     if supports_node_attributes(state) && !state.placements.contains_key(&group.id) && others.iter().any(is_better) {
-        open.push((format!("prefers: {} stays on {name}, where its check fails", group.id), MOVE_TIMEOUT));
+        open.push((
+            format!("prefers: {} stays on {name}, although its checks or priority favour another node", group.id),
+            MOVE_TIMEOUT,
+        ));
     }
 }
 

@@ -101,8 +101,9 @@ impl ResetHandle {
         let is_witness = config.resources.is_witness(&config.cluster.local);
         let configured = config.resources.resources().filter(|_| !is_witness).filter_map(|(_, resource)| {
             let (ip, role) = *duties.addresses.get(&resource.id)?;
-            let address =
-                ResetAddress { id: resource.id.clone(), interface: resource.address()?.interface.clone(), role };
+            let local_name = |name: &String| config.addressing.interface_names.local_name(name).to_owned();
+            let interface = resource.address()?.interface.as_ref().map(local_name);
+            let address = ResetAddress { id: resource.id.clone(), interface, role };
             (!config.addressing.without_reset.contains(&resource.id)).then_some((ip, address))
         });
 
