@@ -1,5 +1,5 @@
-//! Parses the syntax of statements and `{ }` blocks that keepalived.conf and corosync.conf share. Each statement also
-//! collects the findings that the import reports about it.
+//! The statements and `{ }` blocks of keepalived.conf and corosync.conf, and the parser for the latter. Each statement
+//! also collects the findings that the import reports about it.
 
 use super::translation::{ImportFinding, ImportVerdict};
 use anyhow::{Context, anyhow};
@@ -10,6 +10,7 @@ use std::rc::Rc;
 const MAX_BLOCK_DEPTH: usize = 32;
 
 /// A line of a configuration file, after comments, includes and variables have been processed.
+#[derive(Clone)]
 pub(crate) struct SourceLine {
     pub(crate) file: Rc<str>,
     pub(crate) number: usize,
@@ -21,6 +22,8 @@ pub(crate) struct SourceLine {
 pub struct Statement {
     /// The keyword and its values, without quotes. Never empty.
     pub tokens: Vec<String>,
+    /// The line as written, for keepalived.conf without its comment and braces.
+    pub text: String,
     /// The statements in the block.
     pub children: Vec<Statement>,
     /// True if a block follows the tokens, even an empty one.
@@ -31,10 +34,14 @@ pub struct Statement {
 }
 
 impl Statement {
+    /// Creates a statement without a block.
+    pub(crate) fn new(line: &SourceLine, tokens: Vec<String>) -> Statement {
+        Statement { tokens, text: line.text.clone(), origin: format_origin(line), ..Statement::default() }
+    }
+
     /// Creates a statement that exists only to carry a finding into the report.
     pub(crate) fn with_finding(line: &SourceLine, keyword: &str, verdict: ImportVerdict, text: &str) -> Statement {
-        let statement =
-            Statement { tokens: vec![keyword.to_owned()], origin: format_origin(line), ..Statement::default() };
+        let statement = Statement::new(line, vec![keyword.to_owned()]);
         statement.add_finding(verdict, text);
         statement
     }
@@ -143,13 +150,13 @@ enum BlockToken {
     Close,
 }
 
-/// Splits a line into tokens. A character of `comment_chars` ends the line, unless it is inside a token or quotes.
-fn tokenize(text: &str, comment_chars: &[char]) -> Vec<BlockToken> {
+/// Splits a line into tokens. A `#` ends the line, unless it is inside a token or quotes.
+fn tokenize(text: &str) -> Vec<BlockToken> {
     let (mut tokens, mut chars) = (Vec::new(), text.chars().peekable());
     while let Some(first) = chars.next() {
         match first {
             _ if first.is_whitespace() => {}
-            _ if comment_chars.contains(&first) => break,
+            '#' => break,
             '{' => tokens.push(BlockToken::Open),
             '}' => tokens.push(BlockToken::Close),
             '"' | '\'' => {
@@ -171,24 +178,20 @@ fn tokenize(text: &str, comment_chars: &[char]) -> Vec<BlockToken> {
     tokens
 }
 
-/// Parses the lines of a file into a tree of statements.
+/// Parses the lines of corosync.conf into a tree of statements.
 ///
 /// # Errors
 /// Fails if the braces do not match. The message names the line.
-pub(crate) fn parse(lines: &[SourceLine], comment_chars: &[char]) -> anyhow::Result<Statement> {
+pub(crate) fn parse(lines: &[SourceLine]) -> anyhow::Result<Statement> {
     let (mut parents, mut block): (Vec<Statement>, Statement) = (Vec::new(), Statement::default());
     for line in lines {
         let mut is_in_statement = false;
-        for token in tokenize(&line.text, comment_chars) {
+        for token in tokenize(&line.text) {
             match token {
                 BlockToken::Text(token_text) => match block.children.last_mut().filter(|_| is_in_statement) {
                     Some(statement) => statement.tokens.push(token_text),
                     None => {
-                        block.children.push(Statement {
-                            tokens: vec![token_text],
-                            origin: format_origin(line),
-                            ..Statement::default()
-                        });
+                        block.children.push(Statement::new(line, vec![token_text]));
                         is_in_statement = true;
                     }
                 },

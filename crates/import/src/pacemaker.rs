@@ -45,7 +45,7 @@ impl Corosync {
             text: text.replacen(':', " ", 1),
         };
         let lines: Vec<SourceLine> = text.lines().enumerate().map(line).collect();
-        Ok(Corosync { root: blocks::parse(&lines, &['#'])? })
+        Ok(Corosync { root: blocks::parse(&lines)? })
     }
 }
 

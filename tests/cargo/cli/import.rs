@@ -11,7 +11,7 @@ const COROSYNC_CONF: &str = "totem {\n cluster_name: shop\n token: 5000\n}\nnode
     ring0_addr: 192.0.2.1\n }\n node {\n name: db2\n ring0_addr: 192.0.2.2\n }\n}\nquorum {\n two_node: 1\n}\n";
 
 /// Writes the files, runs `hearth import` in their directory, and returns its exit code and all output.
-fn run_import(directory: &Path, files: &[(&str, &str)], args: &[&str]) -> (Option<i32>, String) {
+pub(super) fn run_import(directory: &Path, files: &[(&str, &str)], args: &[&str]) -> (Option<i32>, String) {
     for (name, text) in files {
         std::fs::write(directory.join(name), text).unwrap();
     }
@@ -25,7 +25,7 @@ fn import_keepalived(directory: &Path, first: &str) -> (Option<i32>, String) {
     run_import(directory, &[("1.conf", &first), ("2.conf", &second)], &["keepalived", "lb1=1.conf", "lb2=2.conf"])
 }
 
-fn read_output(directory: &Path, name: &str) -> String {
+pub(super) fn read_output(directory: &Path, name: &str) -> String {
     std::fs::read_to_string(directory.join("new").join(name)).unwrap()
 }
 
@@ -38,8 +38,10 @@ fn priorities_checks_and_preempt_delay_are_translated_even_with_bom_and_crlf() {
 
         let (ha_cf, haresources) =
             (read_output(directory.path(), "ha.cf"), read_output(directory.path(), "haresources"));
-        assert!(haresources.contains("lb2,lb1 name::web 192.0.2.50/24/eth0 needs::process:haproxy"), "{haresources}");
-        for line in ["auto_failback on 30", "monitor 2 needs::process:haproxy", "fall 3 needs::process:haproxy"] {
+        let check = "needs::/etc/ha.d/keepalived/check-1";
+        let expected = format!("lb2,lb1 name::web 192.0.2.50/24/eth0 priority::lb2=110::lb1=90 {check}");
+        assert!(haresources.contains(&expected), "{haresources}");
+        for line in ["auto_failback on 30".to_owned(), format!("monitor 2 {check}"), format!("fall 3 {check}")] {
             assert!(ha_cf.lines().any(|actual| actual == line), "`{line}` is missing in {ha_cf}");
         }
         let key = std::fs::metadata(directory.path().join("new/authkeys")).unwrap();

@@ -1,49 +1,103 @@
-//! Supplies the verdict and the explanation for each keepalived statement that the translation has not used.
+//! keepalived's keywords: those that open a block or name a program, and the verdicts on those that are not translated.
 
 use crate::ImportVerdict::{self, Changed, Impossible, Same};
 use crate::blocks::Statement;
 
-/// Keywords with their verdict and its reason. A final `*` matches any suffix, and the first match wins.
+const TRACK_LISTS: &str = "track_interface track_script track_file track_process track_bfd";
+
+/// The keywords that open a block, after the keywords of the blocks in which they do so. The top level has none.
+const BLOCKS: &[(&str, &str)] = &[
+    (
+        "",
+        "global_defs static_ipaddress static_routes static_rules track_group garp_group linkbeat_interfaces \
+         interface_up_down_delays vrrp_script vrrp_track_process vrrp_track_file track_file vrrp_sync_group vrrp_instance \
+         bfd_instance virtual_server virtual_server_group SSL",
+    ),
+    ("global_defs", "notification_email"),
+    ("track_group vrrp_sync_group", "group"),
+    ("garp_group", "interfaces"),
+    ("vrrp_sync_group vrrp_instance", TRACK_LISTS),
+    (
+        "vrrp_instance",
+        "authentication unicast_peer virtual_ipaddress virtual_ipaddress_excluded virtual_routes virtual_rules",
+    ),
+    ("virtual_server", "real_server"),
+    (
+        "real_server",
+        "TCP_CHECK HTTP_GET SSL_GET SMTP_CHECK DNS_CHECK PING_CHECK UDP_CHECK MISC_CHECK FILE_CHECK BFD_CHECK",
+    ),
+    ("HTTP_GET SSL_GET", "url"),
+    ("SMTP_CHECK", "host"),
+];
+
+const PROGRAM_KEYWORDS: &str = "script notify notify_master notify_backup notify_fault notify_stop";
+
+/// The keywords that are translated wherever keepalived accepts them. One that remains is in the wrong block.
+const TRANSLATED_KEYWORDS: &str = "global_defs vrrp_instance vrrp_sync_group virtual_server real_server group state interface \
+    virtual_router_id priority advert_int nopreempt preempt_delay dont_track_primary use_vmac virtual_ipaddress \
+    virtual_ipaddress_excluded virtual_routes virtual_rules unicast_peer unicast_src_ip track_interface track_script \
+    track_process script interval timeout rise fall notify notify_master notify_backup notify_fault notify_stop auth_type \
+    auth_pass";
+
+/// Keywords with their verdict and its reason.
 const UNUSED_KEYWORDS: &[(&str, ImportVerdict, &str)] = &[
     ("authentication", Same, "Hearth authenticates heartbeats with a new key"),
-    ("garp_* vrrp_garp_* vrrp_gna_* gna_*", Same, "Hearth announces an address when it moves, and every minute"),
     (
-        "vrrp_script vrrp_track_process",
-        Changed("ignored-keyword"),
-        "nothing tracks it, so it has no effect and is left out",
+        "garp_master_delay garp_master_repeat garp_master_refresh garp_master_refresh_repeat garp_lower_prio_delay \
+         garp_lower_prio_repeat garp_group vrrp_garp_master_delay vrrp_garp_master_repeat vrrp_garp_master_refresh_repeat \
+         vrrp_garp_lower_prio_delay vrrp_garp_lower_prio_repeat vrrp_garp_interval vrrp_gna_interval vrrp_min_garp",
+        Same,
+        "Hearth announces an address for some seconds after it has moved, and then every minute",
     ),
+    (
+        "garp_extra_if vmac_garp_intvl vrrp_garp_extra_if vrrp_vmac_garp_intvl",
+        Changed("announcements"),
+        "ignored; `garp_refresh` in ha.cf repeats the announcements of all addresses",
+    ),
+    ("vrrp_script vrrp_track_process", Same, "nothing tracks it, so keepalived does not run it either"),
     ("vrrp_track_file track_file", Impossible, "not supported; track a script that reads the file"),
     ("track_bfd bfd_instance", Impossible, "Hearth does not support BFD"),
-    ("notify_fifo* vrrp_notify_fifo* lvs_notify_fifo*", Impossible, "not supported; use `notify` with a script"),
+    (
+        "notify_fifo notify_fifo_script vrrp_notify_fifo vrrp_notify_fifo_script lvs_notify_fifo lvs_notify_fifo_script",
+        Impossible,
+        "not supported; use `notify` with a script",
+    ),
     ("static_ipaddress static_routes static_rules", Impossible, "move them to the node's own network configuration"),
-    ("net_namespace* use_ipvlan vrf use_vmac_addr", Impossible, "not supported"),
+    ("net_namespace net_namespace_ipvs use_ipvlan vrf use_vmac_addr", Impossible, "not supported"),
     ("full_command param_match quorum_max", Impossible, "not supported; track a script with pgrep"),
     ("MISC_CHECK FILE_CHECK BFD_CHECK", Impossible, "not translated; afterwards use `checktype=external` in its place"),
     ("connect_ip bindto bind_if bind_port fwmark", Impossible, "a check always goes to the real server's own address"),
     (
         "digest",
-        Changed("ignored-keyword"),
+        Changed("virtual-servers"),
         "the page is not compared with a digest; add `receive=\"TEXT\"` to the virtual server",
     ),
     (
-        "quorum* hysteresis",
-        Changed("ignored-keyword"),
+        "quorum hysteresis",
+        Changed("virtual-servers"),
         "ignored: a virtual server works with any number of real servers",
     ),
-    ("notify_up notify_down", Changed("ignored-keyword"), "ignored; `alert` in ha.cf reports changes of real servers"),
     (
-        "notify_master_rx_lower_pri notify_deleted startup_script* shutdown_script*",
-        Changed("ignored-keyword"),
+        "notify_up notify_down quorum_up quorum_down",
+        Changed("ignored-script"),
+        "this script is not called; `alert` in ha.cf reports changes of real servers",
+    ),
+    (
+        "notify_master_rx_lower_pri notify_deleted startup_script shutdown_script",
+        Changed("ignored-script"),
         "this script is not called",
     ),
     (
-        "lvs_sync_daemon*",
-        Changed("ignored-keyword"),
+        "lvs_sync_daemon lvs_sync_daemon_interface",
+        Changed("virtual-servers"),
         "ignored; add LVSSyncDaemonSwap to haresources to keep connections in a failover",
     ),
     (
-        "sh-port sh-fallback mh-port mh-fallback flag-* uthreshold lthreshold lvs_timeouts",
-        Changed("ignored-keyword"),
+        "sh-port sh-fallback mh-port mh-fallback flag-1 flag-2 flag-3 hashed uthreshold lthreshold lvs_timeouts SSL \
+         persistence_engine sorry_server_inhibit sorry_server_lvs_method regex_no_match regex_options regex_min_offset \
+         regex_max_offset http_protocol enable_sni helo_name host type payload require_reply min_reply_length \
+         max_reply_length virtualhost connect_timeout connect_port",
+        Changed("virtual-servers"),
         "ignored",
     ),
     (
@@ -52,30 +106,74 @@ const UNUSED_KEYWORDS: &[(&str, ImportVerdict, &str)] = &[
         "mail goes through the local mail program",
     ),
     ("notification_email", Same, "no instance has smtp_alert"),
-    ("script_user user", Same, "no script needs it"),
-    ("enable_script_security", Same, "make sure that only root can write to the scripts"),
+    ("script_user enable_script_security user", Same, "no script needs it"),
     ("init_fail alpha omega warmup", Same, "a check counts only once it has a result"),
     ("delay_before_retry retry nb_get_retry", Same, "retries follow the check interval"),
-    ("preempt accept", Same, "Hearth does that by default"),
-    ("no_accept", Changed("ignored-keyword"), "ignored: the owner accepts packets for its virtual IPs"),
-    ("virtual_server_group", Same, "no virtual server uses it"),
-    ("nat_mask", Same, "keepalived 2 does not know it either"),
+    ("preempt accept", Same, "that is the default"),
     (
-        "router_id lvs_id vrrp_* version mcast_* unicast_* track_src_ip check_unicast_src strict_mode skip_check_adv_addr native_ipv6 \
-         vmac_xmit_base lower_prio_no_advert higher_prio_send_advert down_timer_adverts kernel_rx_buf_size old_unicast_checksum \
-         promote_secondaries linkbeat_* debug log_* max_auto_priority min_auto_priority_delay checker_* process_name* \
-         lvs_flush* dynamic_interfaces default_interface enable_snmp* enable_traps enable_dbus snmp_socket use_pid_dir umask \
-         ha_suspend no_email_faults smtp_alert*",
+        "no_accept vrrp_strict strict_mode",
+        Changed("accepts-packets"),
+        "keepalived may drop the packets to the virtual IPs with it, and Hearth accepts them",
+    ),
+    (
+        "track_src_ip unicast_fault_no_peer interface_up_down_delays linkbeat_interfaces linkbeat_use_polling",
+        Changed("link-tracking"),
+        "ignored: the group moves when the kernel reports that its interface has no link",
+    ),
+    (
+        "enable_snmp enable_snmp_vrrp enable_snmp_keepalived enable_snmp_rfc enable_snmp_rfcv2 enable_snmp_rfcv3 \
+         enable_snmp_checker enable_traps enable_dbus",
+        Changed("monitoring"),
+        "Hearth offers neither SNMP nor D-Bus; use its alerts and metrics",
+    ),
+    ("virtual_server_group", Same, "no virtual server uses it"),
+    ("nat_mask lvs_id", Same, "keepalived 2 does not know it either"),
+    (
+        "router_id instance version vrrp_version mcast_dst_ip vrrp_mcast_group4 vrrp_mcast_group6 mcast_src_ip unicast_ttl \
+         check_unicast_src vrrp_check_unicast_src skip_check_adv_addr vrrp_skip_check_adv_addr native_ipv6 vmac_xmit_base \
+         vmac_prefix lower_prio_no_advert vrrp_lower_prio_no_advert higher_prio_send_advert vrrp_higher_prio_send_advert \
+         kernel_rx_buf_size old_unicast_checksum promote_secondaries debug log_unknown_vrids log_all_failures \
+         checker_log_all_failures max_auto_priority min_auto_priority_delay vrrp_priority vrrp_no_swap vrrp_rt_priority \
+         vrrp_cpu_affinity vrrp_rlimit_rttime vrrp_rlimit_rtime checker_priority checker_no_swap checker_rt_priority \
+         checker_cpu_affinity checker_rlimit_rttime checker_rlimit_rtime process_names process_name vrrp_process_name \
+         checker_process_name lvs_process_name vrrp_iptables vrrp_ipsets nftables nftables_priority nftables_counters \
+         nftables_ifindex vrrp_netlink_cmd_rcv_bufs vrrp_netlink_cmd_rcv_bufs_force vrrp_netlink_monitor_rcv_bufs \
+         vrrp_netlink_monitor_rcv_bufs_force process_monitor_rcv_bufs process_monitor_rcv_bufs_force vrrp_rx_bufs_policy \
+         vrrp_rx_bufs_multiplier lvs_flush lvs_flush_on_stop lvs_flush_onstop dynamic_interfaces default_interface \
+         disable_local_igmp snmp_socket snmp_name dbus_service_name use_pid_dir child_wait_time umask include_check \
+         reload_check_config startup_script_timeout shutdown_script_timeout ha_suspend ip_family no_email_faults \
+         no_checker_emails smtp_alert smtp_alert_vrrp smtp_alert_checker",
         Same,
         "it only concerns keepalived or VRRP",
     ),
 ];
 
+fn lists(list: &str, keyword: &str) -> bool {
+    list.split(' ').any(|listed| listed == keyword)
+}
+
+/// Returns true if `keyword` opens a block within the block of `parent`.
+pub(super) fn opens_block(parent: &str, keyword: &str) -> bool {
+    BLOCKS.iter().any(|(parents, keywords)| lists(parents, parent) && lists(keywords, keyword))
+}
+
+/// Returns true if the value of a keyword is a check script or a notify script.
+pub(super) fn names_program(keyword: &str) -> bool {
+    lists(PROGRAM_KEYWORDS, keyword)
+}
+
+/// Returns the verdict on a statement that the translation has not used, with its explanation.
 pub(super) fn explain_unused(statement: &Statement) -> (ImportVerdict, String) {
     let keyword = statement.keyword();
-    let is_match =
-        |pattern: &str| pattern.strip_suffix('*').map_or(pattern == keyword, |prefix| keyword.starts_with(prefix));
-    let found = UNUSED_KEYWORDS.iter().find(|(patterns, ..)| patterns.split_whitespace().any(is_match));
-    let unknown = (Changed("ignored-keyword"), "unknown in this context, and ignored".to_owned());
-    found.map_or(unknown, |(_, verdict, reason)| (*verdict, (*reason).to_owned()))
+    let find = |keyword: &str| UNUSED_KEYWORDS.iter().find(|(keywords, ..)| lists(keywords, keyword));
+    let lowercase = keyword.to_ascii_lowercase();
+    let (verdict, reason) = match find(keyword) {
+        Some((_, verdict, reason)) => (*verdict, *reason),
+        None if lists(TRANSLATED_KEYWORDS, keyword) => (Same, "keepalived ignores it in this block; check the braces"),
+        None if lists(TRANSLATED_KEYWORDS, &lowercase) || find(&lowercase).is_some() => {
+            (Same, "keepalived ignores it too, because its keywords are case-sensitive")
+        }
+        None => (Changed("unknown-keyword"), "unknown in this block, and ignored"),
+    };
+    (verdict, reason.to_owned())
 }

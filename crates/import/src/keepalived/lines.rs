@@ -1,161 +1,203 @@
 //! Merges the definitions of one group on all nodes into a haresources line, with its scripts and its ha.cf settings.
 
+use super::checks::TrackedCheck;
 use super::groups::VrrpGroup;
-use super::scripts::{TrackedCheck, render_script, safe_file_name};
-use super::weights::WeightComparison;
+use super::programs::render_script;
+use super::stand_in;
 use crate::{ImportVerdict, OutputFile};
 use std::collections::BTreeMap;
+use std::fmt::Write as _;
 
-/// The directory of the generated scripts, below /etc/ha.d.
-const SCRIPT_DIR: &str = "keepalived";
+/// The start of a hook. It drops its arguments, because they name the group and a check could find them with `ps`.
+const HOOK_PREAMBLE: &str = r#"[ $# = 0 ] || exec env HOOK_STATE="$3" HOOK_PRIORITY="$4" "$0"
+state=$HOOK_STATE priority=$HOOK_PRIORITY
+"#;
 
 /// A group as one node's configuration defines it.
 #[derive(Clone, Copy)]
 pub(super) struct NodeGroup<'a> {
     pub(super) node: &'a str,
     pub(super) group: &'a VrrpGroup<'a>,
-    /// True if the node has no file of its own, so that its priority is unknown.
-    pub(super) is_assumed: bool,
+    /// The priority before weights. It is below that of `group` if the node has no file of its own.
+    pub(super) priority: u8,
 }
 
 /// The generated scripts and the ha.cf settings that the translated haresources needs.
-#[derive(Default)]
-pub(super) struct GeneratedExtras {
+pub(super) struct GeneratedExtras<'a> {
+    /// All nodes. Each of them runs every check, even for a group that it cannot own.
+    nodes: &'a [&'a str],
+    has_stand_in: bool,
+    /// True if some node preempts, so that ha.cf has `auto_failback on`.
+    pub(super) has_failback: bool,
     pub(super) scripts: Vec<OutputFile>,
+    /// The comments for haresources that state what each script is.
+    pub(super) legend: String,
     /// The settings of each check, by its name in haresources.
     pub(super) settings: BTreeMap<String, Vec<String>>,
 }
 
-impl GeneratedExtras {
-    /// Adds a script, and returns its path. If a different script already has that name, a number is appended.
-    fn add_script(&mut self, name: &str, text: String) -> String {
-        let candidates = (1..).map(|number| {
-            if number == 1 { format!("{SCRIPT_DIR}/{name}") } else { format!("{SCRIPT_DIR}/{name}-{number}") }
-        });
-        let mut free =
-            candidates.filter(|name| self.scripts.iter().all(|script| script.name != *name || script.text == text));
-        let name = free.next().unwrap_or_default();
-        if self.scripts.iter().all(|script| script.name != name) {
-            self.scripts.push(OutputFile::new(&name, text, 0o700));
+impl<'a> GeneratedExtras<'a> {
+    pub(super) fn new(nodes: &'a [&'a str], merged_groups: &[Vec<NodeGroup<'_>>]) -> GeneratedExtras<'a> {
+        let has_stand_in = merged_groups.iter().flatten().any(|member| member.group.needs_stand_in());
+        let mut extras = GeneratedExtras {
+            nodes,
+            has_stand_in,
+            has_failback: merged_groups.iter().any(|members| preempting_members(members).next().is_some()),
+            scripts: Vec::new(),
+            legend: String::new(),
+            settings: BTreeMap::new(),
+        };
+        if has_stand_in {
+            extras.scripts.extend(stand_in::files());
+            extras.settings.insert(stand_in::CHECK.to_owned(), vec!["fall 1".to_owned(), "rise 1".to_owned()]);
         }
+        extras
+    }
+
+    /// Returns the haresources tokens for the priorities, the checks and the notify hook of a group.
+    pub(super) fn tokens(&mut self, members: &[NodeGroup<'_>]) -> Vec<String> {
+        let priorities = members.iter().map(|member| format!("{}={}", member.node, member.priority));
+        let mut tokens = vec![format!("priority::{}", priorities.collect::<Vec<_>>().join("::"))];
+        let passive: Vec<&str> =
+            members.iter().filter(|member| !member.group.preempts).map(|member| member.node).collect();
+        tokens.extend((self.has_failback && !passive.is_empty()).then(|| format!("nopreempt::{}", passive.join("::"))));
+        tokens.extend(self.has_stand_in.then(|| stand_in::CHECK.to_owned()));
+
+        // A check is shared by the nodes that give it the same role and schedule.
+        let mut checks: Vec<BTreeMap<&str, &TrackedCheck<'_>>> = Vec::new();
+        for (node, check) in
+            members.iter().flat_map(|member| member.group.tracked_checks.iter().map(|check| (member.node, check)))
+        {
+            let is_same = |other: &&TrackedCheck<'_>| {
+                (other.kind, &other.name, other.weight == 0, &other.settings)
+                    == (check.kind, &check.name, check.weight == 0, &check.settings)
+            };
+            match checks.iter_mut().find(|by_node| by_node.values().all(is_same)) {
+                Some(by_node) => _ = by_node.entry(node).or_insert(check),
+                None => checks.push([(node, check)].into()),
+            }
+        }
+        for by_node in &checks {
+            let token = self.check_token(by_node, members.len(), &tokens);
+            tokens.extend(token);
+        }
+
+        tokens.extend(self.hook_token(members));
+        tokens
+    }
+
+    /// Returns the token of a check, with its weight. `earlier` holds the tokens that the line already has.
+    fn check_token(
+        &mut self,
+        by_node: &BTreeMap<&str, &TrackedCheck<'_>>,
+        member_count: usize,
+        earlier: &[String],
+    ) -> Option<String> {
+        let first = by_node.values().next()?;
+        let (is_everywhere, is_required) = (by_node.len() == member_count, first.weight == 0);
+        let kind = if is_required { "needs" } else { "prefers" };
+        let is_free = |token: &String| {
+            self.settings.get(token).is_none_or(|settings| *settings == first.settings)
+                && !earlier.iter().any(|other| other.split(' ').next() == Some(token))
+        };
+        let builtin = (first.builtin_check.as_ref())
+            .filter(|_| is_everywhere && by_node.values().all(|check| check.builtin_check == first.builtin_check))
+            .map(|check| format!("{kind}::{check}"))
+            .filter(is_free);
+        let token = builtin.unwrap_or_else(|| format!("{kind}::{}", self.add_check_script(first, by_node)));
+        self.settings.insert(token.clone(), first.settings.clone());
+
+        Some(match is_everywhere && by_node.values().all(|check| check.weight == first.weight) {
+            _ if is_required => token,
+            true => format!("{token} weight::{}", first.weight),
+            false => {
+                let weights = by_node.iter().map(|(node, check)| format!("{node}={}", check.weight));
+                format!("{token} weight::{}", weights.collect::<Vec<_>>().join("::"))
+            }
+        })
+    }
+
+    fn add_check_script(&mut self, first: &TrackedCheck<'_>, by_node: &BTreeMap<&str, &TrackedCheck<'_>>) -> String {
+        // A script that keepalived has disabled adds no positive weight, so it must count as failed.
+        let body = |node: &str| match by_node.get(node) {
+            Some(check) if check.weight > 0 => format!("skip_status=1\n{}\n", check.shell_line),
+            Some(check) => format!("{}\n", check.shell_line),
+            None => "exit 0\n".to_owned(),
+        };
+        let bodies: Vec<(&str, String)> = self.nodes.iter().map(|node| (*node, body(node))).collect();
+        let preamble = self.stand_in_line("echo 'keepalived.service is stopped' >&2 && exit 1");
+        self.add_script("check", &format!("the check {}", first.name), &preamble, &bodies)
+    }
+
+    fn hook_token(&mut self, members: &[NodeGroup<'_>]) -> Option<String> {
+        members.iter().find(|member| !member.group.notify_scripts.is_empty())?;
+        // keepalived ignores the exit status of a notify script, whereas Hearth would repeat a failed call.
+        let body = |node: &str| {
+            let scripts =
+                members.iter().filter(|member| member.node == node).flat_map(|member| &member.group.notify_scripts);
+            scripts.flat_map(|script| [script.shell_line.as_str(), "\n"]).chain(["exit 0\n"]).collect::<String>()
+        };
+        let bodies: Vec<(&str, String)> = self.nodes.iter().map(|node| (*node, body(node))).collect();
+        let preamble = HOOK_PREAMBLE.to_owned() + &self.stand_in_line("[ \"$state\" = FAULT ] && state=STOP");
+        let subject = format!("the notify scripts of {}", members[0].group.statement.token(1));
+        Some(format!("notify::{}", self.add_script("notify", &subject, &preamble, &bodies)))
+    }
+
+    /// Returns shell lines that run `command` if there is a stand-in and it is stopped.
+    fn stand_in_line(&self, command: &str) -> String {
+        let line = || format!("{}is_stand_in_stopped && {command}\n", stand_in::IS_STOPPED_FUNCTION);
+        self.has_stand_in.then(line).unwrap_or_default()
+    }
+
+    /// Adds a script unless the same one exists, and returns its path. The name is only a number, because a check such
+    /// as `pgrep nginx` would find a script that is named after its service.
+    fn add_script(&mut self, kind: &str, subject: &str, preamble: &str, bodies: &[(&str, String)]) -> String {
+        let text = render_script(&format!("Runs {subject} of keepalived.conf."), preamble, bodies);
+        if let Some(script) = self.scripts.iter().find(|script| script.text == text) {
+            return format!("/etc/ha.d/{}", script.name);
+        }
+
+        let prefix = format!("keepalived/{kind}-");
+        let name =
+            format!("{prefix}{}", self.scripts.iter().filter(|script| script.name.starts_with(&prefix)).count() + 1);
+        let _ = writeln!(self.legend, "# {name} runs {}.", hearth_display::sanitize(subject));
+        self.scripts.push(OutputFile::new(&name, text, 0o700));
         format!("/etc/ha.d/{name}")
     }
 }
 
-/// Returns true if keepalived moves the group back to its highest-priority node when that node returns. `members` must
-/// be sorted by descending priority.
-pub(super) fn fails_back(members: &[NodeGroup<'_>]) -> bool {
-    let is_lower = |second: &NodeGroup<'_>| second.is_assumed || second.group.priority < members[0].group.priority;
-    members[0].group.preempts && members.get(1).is_some_and(is_lower)
+fn has_weights(members: &[NodeGroup<'_>]) -> bool {
+    members.iter().flat_map(|member| &member.group.tracked_checks).any(|check| check.weight != 0)
 }
 
-/// Returns the haresources tokens for the checks and the notify hook of a group.
-pub(super) fn check_and_hook_tokens(members: &[NodeGroup<'_>], extras: &mut GeneratedExtras) -> Vec<String> {
-    let mut tracks: Vec<&TrackedCheck<'_>> = Vec::new();
-    for track in members.iter().flat_map(|member| &member.group.tracked_checks) {
-        match tracks.iter().find(|existing| existing.name == track.name) {
-            None => tracks.push(track),
-            Some(existing) if (existing.weight, &existing.settings) != (track.weight, &track.settings) => {
-                track.statement.add_finding(
-                    ImportVerdict::Changed("checks"),
-                    format!("its weight and times are taken from {}", members[0].node),
-                );
-            }
-            Some(_) => {}
-        }
-    }
-
-    let ineffective = ineffective_checks(members, &tracks);
-    let mut tokens = Vec::new();
-    for track in tracks.into_iter().filter(|track| !ineffective.contains(&track.name)) {
-        let per_node: Vec<Option<&TrackedCheck<'_>>> = members
-            .iter()
-            .map(|member| member.group.tracked_checks.iter().find(|other| other.name == track.name))
-            .collect();
-        let is_same_everywhere =
-            per_node.iter().all(|other| other.is_some_and(|other| other.builtin_check == track.builtin_check));
-        let native = track.builtin_check.clone().filter(|_| is_same_everywhere);
-        let check = native.unwrap_or_else(|| {
-            let body =
-                |track: &Option<&TrackedCheck<'_>>| format!("{}\n", track.map_or("true", |track| &track.shell_line));
-            let bodies: Vec<(&str, String)> =
-                members.iter().map(|member| member.node).zip(per_node.iter().map(body)).collect();
-            extras.add_script(
-                &safe_file_name(&track.name),
-                render_script(&format!("The check {} of keepalived.conf.", track.name), &bodies),
-            )
-        });
-
-        let token = format!("{}::{check}", if track.weight == 0 { "needs" } else { "prefers" });
-        if *extras.settings.entry(token.clone()).or_insert_with(|| track.settings.clone()) != track.settings {
-            track.statement.add_finding(
-                ImportVerdict::Changed("checks"),
-                "it is the same check as an earlier one, whose times are used",
-            );
-        }
-        if !tokens.contains(&token) {
-            tokens.push(token);
-        }
-    }
-
-    if members.iter().any(|member| !member.group.notify_script.is_empty()) {
-        let body = |member: &NodeGroup<'_>| format!("status=0\n{}exit $status\n", member.group.notify_script);
-        let bodies: Vec<(&str, String)> = members.iter().map(|member| (member.node, body(member))).collect();
-        let name = members[0].group.statement.token(1);
-        let text =
-            render_script(&format!("The notify scripts of {name} in keepalived.conf. $3 is the new state."), &bodies);
-        tokens.push(format!("notify::{}", extras.add_script(&format!("notify-{}", safe_file_name(name)), text)));
-    }
-    tokens
-}
-
-/// Returns the names of the weighted checks that never make keepalived move the group, and reports them.
-fn ineffective_checks(members: &[NodeGroup<'_>], tracks: &[&TrackedCheck<'_>]) -> Vec<String> {
-    let weighted: Vec<&TrackedCheck<'_>> = tracks.iter().copied().filter(|track| track.weight != 0).collect();
-    let ([first, second, ..], false) = (members, weighted.is_empty()) else { return Vec::new() };
-
-    let report_omitted = |track: &&TrackedCheck<'_>, reason: &str| {
-        let text = format!(
-            "{reason}, so keepalived does not move the group when it fails, and it is left out. To use it, add needs::"
-        );
-        let same_tracks =
-            members.iter().flat_map(|member| &member.group.tracked_checks).filter(|other| other.name == track.name);
-        same_tracks.for_each(|other| other.statement.add_finding(ImportVerdict::Changed("checks"), &text));
-        track.name.clone()
+/// Returns the members that may take the group from a working owner. `members` must be sorted by descending priority.
+pub(super) fn preempting_members<'a, 'b>(members: &'a [NodeGroup<'b>]) -> impl Iterator<Item = &'a NodeGroup<'b>> {
+    let can_be_higher = |member: &NodeGroup<'_>| {
+        members.len() > 1 && (has_weights(members) || members.iter().any(|other| other.priority < member.priority))
     };
+    members.iter().filter(move |member| member.group.preempts && can_be_higher(member))
+}
 
-    if !second.group.preempts {
-        return weighted
-            .iter()
-            .map(|track| report_omitted(track, "it has a weight, and the instance has nopreempt"))
-            .collect();
-    }
-
-    if first.is_assumed || second.is_assumed {
-        let text = "its weight is assumed to exceed the difference of the priorities";
-        weighted.iter().for_each(|track| track.statement.add_finding(ImportVerdict::Changed("checks"), text));
-        return Vec::new();
-    }
-
-    let weights: Vec<i32> = weighted.iter().map(|track| track.weight.clamp(-253, 253)).collect();
-    let weights =
-        WeightComparison { priorities: [first, second].map(|member| member.group.priority.into()), weights: &weights };
-    if let Some((failing, choice)) = weights.find_disagreement() {
-        let describe_failures = |(mask, member): (usize, &NodeGroup<'_>)| {
-            let names = weighted.iter().enumerate().filter(|(index, _)| *index < 64 && mask >> index & 1 == 1);
-            let names: Vec<&str> = names.map(|(_, track)| track.name.as_str()).collect();
-            (!names.is_empty()).then(|| format!("{} on {}", names.join(" and "), member.node))
+/// Reports the ways in which Hearth may elect another node than keepalived. `delay` is the cluster's failback delay.
+pub(super) fn report_election_changes(members: &[NodeGroup<'_>], delay: f64) {
+    for group in preempting_members(members).map(|member| member.group) {
+        let text = if group.preempt_delay < delay {
+            format!("all groups and nodes share the longest preempt_delay, {delay} s")
+        } else if delay > 0.0 && has_weights(members) {
+            "preempt_delay counts from a node's own recovery, so a failed check on the owner moves the group at once"
+                .into()
+        } else {
+            continue;
         };
-        let failures: Vec<String> = failing.into_iter().zip([first, second]).filter_map(describe_failures).collect();
-
-        let [keepalived_choice, hearth_choice] = [choice, 1 - choice].map(|index| members[index].node);
-        let text = format!(
-            "Hearth counts checks instead of adding weights: if {} fail, it chooses {hearth_choice}, and keepalived {keepalived_choice}",
-            failures.join(", and ")
-        );
-        first.group.statement.add_finding(ImportVerdict::Changed("checks"), text);
+        group.statement.add_finding(ImportVerdict::Changed("preempt-delay"), text);
     }
 
-    let weak = weighted.iter().filter(|track| !weights.causes_failover(track.weight.clamp(-253, 253)));
-    weak.map(|track| report_omitted(track, "its weight does not exceed the difference of the priorities")).collect()
+    for pair in members.windows(2) {
+        let instances = pair[0].group.instances.iter().zip(&pair[1].group.instances);
+        let orders: Vec<_> = instances.map(|(first, second)| first.priority.cmp(&second.priority)).collect();
+        if orders.iter().any(|order| *order != orders[0]) {
+            let text = "the priorities of its instances favour different nodes; those of the lowest router id are used";
+            pair[0].group.statement.add_finding(ImportVerdict::Changed("sync-group-priorities"), text);
+        }
+    }
 }

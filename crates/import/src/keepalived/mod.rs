@@ -1,18 +1,25 @@
 //! Translates the keepalived.conf of all nodes into one set of files.
 
+mod checks;
+mod glob;
 mod groups;
+mod interfaces;
 mod keywords;
 mod lines;
+mod programs;
 mod resources;
-mod scripts;
 mod source;
+mod stand_in;
 mod virtual_servers;
-mod weights;
+mod words;
 
 use super::blocks::Statement;
 use super::{FileSource, ImportResult, ImportVerdict, OutputFile};
 use groups::VrrpGroup;
+use interfaces::SharedNames;
 use lines::{GeneratedExtras, NodeGroup};
+use programs::CommandFacts;
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::net::IpAddr;
@@ -26,8 +33,8 @@ pub struct KeepalivedNode {
     /// True if no keepalived.conf was given for the node, so that it is assumed to have the first node's file with a
     /// lower priority.
     is_assumed: bool,
-    /// The check scripts that could be read, by path.
-    script_texts: BTreeMap<String, String>,
+    /// What is known about the commands of the check scripts and notify scripts.
+    commands: BTreeMap<String, CommandFacts>,
 }
 
 impl KeepalivedNode {
@@ -36,13 +43,13 @@ impl KeepalivedNode {
         let root = source::read(name, path, files)?;
         hearth_runtime::secrets::collect(|secrets| root.collect_secrets(secrets));
 
-        let commands = root.children_named("vrrp_script").flat_map(|script| script.children_named("script"));
-        let paths = commands
-            .filter_map(|statement| statement.token(1).split_whitespace().next())
-            .filter(|path| path.starts_with('/'));
-        let texts = paths.filter_map(|path| Some((path.to_owned(), files.read(Path::new(path)).ok()?)));
-        let script_texts = texts.filter(|(_, text)| text.starts_with("#!")).collect();
-        Ok(KeepalivedNode { name: name.to_owned(), root, is_assumed: false, script_texts })
+        let settings = root.children.iter().flat_map(|block| &block.children);
+        let commands: BTreeSet<&str> = settings
+            .filter(|setting| keywords::names_program(setting.keyword()))
+            .map(|setting| setting.token(1))
+            .collect();
+        let commands = commands.into_iter().map(|text| (text.to_owned(), CommandFacts::gather(text, files))).collect();
+        Ok(KeepalivedNode { name: name.to_owned(), root, is_assumed: false, commands })
     }
 
     /// Returns a node that is assumed to have the first node's file with a lower priority.
@@ -51,7 +58,7 @@ impl KeepalivedNode {
             name: name.to_owned(),
             root: Statement::default(),
             is_assumed: true,
-            script_texts: BTreeMap::new(),
+            commands: BTreeMap::new(),
         }
     }
 
@@ -68,12 +75,19 @@ impl KeepalivedNode {
         self.root.children_named("global_defs").map(Statement::consume)
     }
 
-    fn script_user(&self) -> Option<&str> {
-        self.global_defs()
-            .filter_map(|globals| globals.consume_last("script_user"))
-            .last()
-            .map(|statement| statement.token(1))
+    fn global_setting(&self, keyword: &str) -> Option<&Statement> {
+        self.global_defs().filter_map(|globals| globals.consume_last(keyword)).last()
     }
+}
+
+/// Returns the value of a setting if it is a positive number, such as a time in seconds.
+fn seconds(setting: &Statement) -> Option<f64> {
+    words::leading_number(setting.token(1)).filter(|seconds| *seconds > 0.0)
+}
+
+/// Returns a name that is safe as a file name and in haresources.
+fn safe_file_name(name: &str) -> String {
+    name.chars().map(|ch| if ch.is_ascii_alphanumeric() || ch == '-' { ch } else { '_' }).take(50).collect()
 }
 
 /// The error for a list of nodes that has an invalid or duplicate name, or whose first node has no file.
@@ -93,38 +107,16 @@ pub fn translate(nodes: &[KeepalivedNode]) -> Result<ImportResult, InvalidNodeLi
     }
 
     let mut translation = ImportResult::default();
-    let groups_by_node: Vec<Vec<VrrpGroup<'_>>> = nodes.iter().map(groups::read_groups).collect();
-    // Each entry holds the definitions of one group, one from every node that has the group.
-    let mut merged_groups: Vec<Vec<NodeGroup<'_>>> = Vec::new();
-    for (node, local_groups) in nodes.iter().zip(&groups_by_node) {
-        if node.is_assumed {
-            let text = format!("{} is assumed to have the file of {}, with a lower priority", node.name, nodes[0].name);
-            translation.add_finding(ImportVerdict::Changed("groups"), text);
-        } else if local_groups.is_empty() {
-            translation.add_finding(
-                ImportVerdict::Impossible,
-                format!("{} has no vrrp_instance, so it is not part of a cluster", node.name),
-            );
-        }
-        for group in if node.is_assumed { &groups_by_node[0] } else { local_groups } {
-            let member = NodeGroup { node: &node.name, group, is_assumed: node.is_assumed };
-            let is_same = |members: &&mut Vec<NodeGroup<'_>>| {
-                members[0].group.router_ids == group.router_ids && members.iter().all(|member| member.node != node.name)
-            };
-            match merged_groups.iter_mut().find(is_same) {
-                Some(members) => members.push(member),
-                None => merged_groups.push(vec![member]),
-            }
-        }
-    }
+    let shared_names = SharedNames::assign(nodes);
+    let groups_by_node: Vec<Vec<VrrpGroup<'_>>> =
+        nodes.iter().zip(&shared_names).map(|(node, names)| groups::read_groups(node, names)).collect();
+    let merged_groups = merge_groups(nodes, &groups_by_node, &mut translation);
 
-    for members in &mut merged_groups {
-        members.sort_by_key(|member| (member.is_assumed, std::cmp::Reverse(member.group.priority)));
-    }
-
-    let mut extras = GeneratedExtras::default();
+    let node_names: Vec<&str> = nodes.iter().map(|node| node.name.as_str()).collect();
+    let mut extras = GeneratedExtras::new(&node_names, &merged_groups);
     let (haresources, balancers) = build_haresources(nodes, &merged_groups, &mut extras);
-    let ha_cf = build_ha_cf(nodes, &merged_groups, &extras, &mut translation);
+    let mut ha_cf = build_ha_cf(nodes, &merged_groups, &extras, &mut translation);
+    ha_cf.extend(shared_names.iter().zip(&node_names).flat_map(|(names, node)| names.ha_cf_lines(node)));
     translation.files =
         vec![OutputFile::new("ha.cf", ha_cf, 0o644), OutputFile::new("haresources", haresources, 0o644)];
     translation.files.extend(balancers.into_iter().chain(extras.scripts));
@@ -138,11 +130,54 @@ pub fn translate(nodes: &[KeepalivedNode]) -> Result<ImportResult, InvalidNodeLi
     Ok(translation)
 }
 
+/// Returns the definitions of each group, one from every node that has the group, with the highest priority first.
+fn merge_groups<'a>(
+    nodes: &'a [KeepalivedNode],
+    groups_by_node: &'a [Vec<VrrpGroup<'a>>],
+    translation: &mut ImportResult,
+) -> Vec<Vec<NodeGroup<'a>>> {
+    let mut merged_groups: Vec<Vec<NodeGroup<'_>>> = Vec::new();
+    for (node, local_groups) in nodes.iter().zip(groups_by_node) {
+        if node.is_assumed {
+            let text = format!(
+                "{} is assumed to have the file of {}, with a priority that is 1 lower",
+                node.name, nodes[0].name
+            );
+            translation.add_finding(ImportVerdict::Changed("assumed-node"), text);
+        } else if local_groups.is_empty() {
+            let text = format!("{} has no vrrp_instance, so it is not part of a cluster", node.name);
+            translation.add_finding(ImportVerdict::Impossible, text);
+        }
+
+        for group in if node.is_assumed { &groups_by_node[0] } else { local_groups } {
+            let priority = (group.priority() - u8::from(node.is_assumed)).max(1);
+            let member = NodeGroup { node: &node.name, group, priority };
+            // Instances on different networks may share a router id, so one with a common address is preferred.
+            let candidates = merged_groups.iter_mut().filter(|members| {
+                members[0].group.has_same_routers(group) && members.iter().all(|member| member.node != node.name)
+            });
+            let is_disjoint = |other: &VrrpGroup<'_>| {
+                !other.resources.addresses.iter().any(|address| group.resources.addresses.contains(address))
+            };
+            match candidates.min_by_key(|members| is_disjoint(members[0].group)) {
+                Some(members) => members.push(member),
+                None => merged_groups.push(vec![member]),
+            }
+        }
+    }
+
+    // Between equal priorities, VRRP elects the higher address.
+    for members in &mut merged_groups {
+        members.sort_by_key(|member| Reverse((member.priority, member.group.instances[0].source)));
+    }
+    merged_groups
+}
+
 /// Returns the text of haresources, and the ldirectord files of the virtual servers.
 fn build_haresources(
     nodes: &[KeepalivedNode],
     merged_groups: &[Vec<NodeGroup<'_>>],
-    extras: &mut GeneratedExtras,
+    extras: &mut GeneratedExtras<'_>,
 ) -> (String, Vec<OutputFile>) {
     let servers: Vec<Vec<virtual_servers::VirtualServer<'_>>> =
         nodes.iter().map(virtual_servers::read_virtual_servers).collect();
@@ -164,7 +199,7 @@ fn build_haresources(
         };
         merged_groups.iter().position(has_address).unwrap_or_else(|| {
             server.statement.add_finding(
-                ImportVerdict::Changed("groups"),
+                ImportVerdict::Changed("virtual-servers"),
                 "no instance has its address, so it runs with the first group",
             );
             0
@@ -200,8 +235,7 @@ fn build_haresources(
             );
         }
 
-        let mut name = scripts::safe_file_name(group.statement.token(1));
-        name.truncate(50);
+        let mut name = safe_file_name(group.statement.token(1));
         while !name.starts_with(|ch: char| ch.is_ascii_alphabetic()) || !used_names.insert(name.to_lowercase()) {
             name = format!("vrrp-{name}");
         }
@@ -218,17 +252,12 @@ fn build_haresources(
             tokens.push(format!("ldirectord::lvs-{name}.cf"));
         }
 
-        let has_resources = tokens.len() > 1;
-        tokens.extend(lines::check_and_hook_tokens(members, extras));
-        if !has_resources && !tokens.iter().any(|token| token.starts_with("notify::")) {
-            members.iter().for_each(|member| {
-                member.group.statement.add_finding(
-                    ImportVerdict::Changed("groups"),
-                    "it has no address and no notify script, and is left out",
-                )
-            });
+        if tokens.len() == 1 && members.iter().all(|member| member.group.notify_scripts.is_empty()) {
+            let text = "it has no address and no notify script, and is left out with its checks";
+            group.statement.add_finding(ImportVerdict::Changed("empty-instance"), text);
             continue;
         }
+        tokens.extend(extras.tokens(members));
 
         let terminator = (members.len() < nodes.len()).then_some("nobody");
         let order: Vec<&str> = members.iter().map(|member| member.node).chain(terminator).collect();
@@ -236,44 +265,38 @@ fn build_haresources(
         let separator = if is_long { " \\\n\t" } else { " " };
         let _ = writeln!(text, "{} {}", order.join(","), tokens.join(separator));
     }
-    (text, files)
+    (extras.legend.clone() + &text, files)
 }
 
 fn build_ha_cf(
     nodes: &[KeepalivedNode],
     merged_groups: &[Vec<NodeGroup<'_>>],
-    extras: &GeneratedExtras,
+    extras: &GeneratedExtras<'_>,
     translation: &mut ImportResult,
 ) -> String {
     let names: Vec<&str> = nodes.iter().map(|node| node.name.as_str()).collect();
     let mut text = format!("node {}\n{}", names.join(" "), heartbeat_paths(&names, merged_groups, translation));
 
     let groups = || merged_groups.iter().flatten().map(|member| member.group);
-    let advert_interval =
-        groups().flat_map(|group| &group.instances).map(|instance| instance.advert_interval).fold(255.0, f64::min);
-    let _ = writeln!(text, "deadtime {}ms", (advert_interval * 3000.0).round().max(200.0));
+    let instances = || groups().flat_map(|group| &group.instances);
+    let dead_time = instances().map(|instance| instance.dead_time).fold(765.0, f64::min).max(0.2);
+    let _ = writeln!(text, "deadtime {}ms", (dead_time * 1000.0).round());
 
-    let failback_groups: Vec<&Vec<NodeGroup<'_>>> =
-        merged_groups.iter().filter(|members| lines::fails_back(members)).collect();
-    let delay = failback_groups.iter().map(|members| members[0].group.preempt_delay).fold(0.0, f64::max);
-    let has_sticky_group = merged_groups.iter().any(|members| members.len() > 1 && !lines::fails_back(members));
-    if has_sticky_group || failback_groups.is_empty() {
-        text.push_str("auto_failback off\n");
-        let reason =
-            "auto_failback is one setting for all groups. It is off, so this group returns only with `hearth failback`";
-        failback_groups
-            .iter()
-            .for_each(|members| members[0].group.statement.add_finding(ImportVerdict::Changed("groups"), reason));
-    } else {
-        let _ = writeln!(text, "auto_failback on{}", if delay > 0.0 { format!(" {delay}") } else { String::new() });
-        for group in failback_groups.iter().map(|members| members[0].group).filter(|group| group.preempt_delay < delay)
-        {
-            group.statement.add_finding(
-                ImportVerdict::Changed("groups"),
-                format!("all groups share the longest preempt_delay, {delay} s"),
-            );
-        }
-    }
+    let global_times = |keyword| nodes.iter().filter_map(move |node| node.global_setting(keyword)).filter_map(seconds);
+    let startup_delay = global_times("vrrp_startup_delay").reduce(f64::max);
+    text.extend(startup_delay.map(|delay| format!("initdead {}\n", (delay + dead_time).ceil())));
+    let refreshes = instances().filter_map(|instance| instance.statement.consume_last("garp_master_refresh"));
+    let refresh = refreshes.filter_map(seconds).chain(global_times("vrrp_garp_master_refresh")).reduce(f64::min);
+    text.extend(refresh.map(|interval| format!("garp_refresh {}\n", interval.ceil().min(3600.0))));
+
+    let preempting = merged_groups.iter().flat_map(|members| lines::preempting_members(members));
+    let delay = preempting.map(|member| member.group.preempt_delay).fold(0.0, f64::max);
+    merged_groups.iter().for_each(|members| lines::report_election_changes(members, delay));
+    let _ = match extras.has_failback {
+        true if delay > 0.0 => writeln!(text, "auto_failback on {delay}"),
+        true => writeln!(text, "auto_failback on"),
+        false => writeln!(text, "auto_failback off"),
+    };
 
     for (check, settings) in &extras.settings {
         text.extend(settings.iter().map(|setting| format!("{setting} {check}\n")));
@@ -332,7 +355,7 @@ fn heartbeat_paths(names: &[&str], merged_groups: &[Vec<NodeGroup<'_>>], transla
                 "the address of {0} on {interface} is in no file, so the name {0} must resolve to it",
                 names[0]
             );
-            translation.add_finding(ImportVerdict::Changed("groups"), reason);
+            translation.add_finding(ImportVerdict::Changed("unknown-address"), reason);
         }
     }
     text

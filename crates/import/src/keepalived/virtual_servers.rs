@@ -111,7 +111,7 @@ fn section_body(statement: &Statement) -> String {
         .consume_last("lb_algo")
         .or_else(|| statement.consume_last("lvs_sched"))
         .map_or("wlc", |setting| setting.token(1));
-    let _ = writeln!(text, "\tscheduler={}", super::scripts::safe_file_name(scheduler));
+    let _ = writeln!(text, "\tscheduler={}", super::safe_file_name(scheduler));
 
     if let Some(setting) = statement.consume_last("persistence_timeout") {
         let seconds =

@@ -117,7 +117,9 @@ fn group_does_not_wait_for_check_results_under_an_old_protocol_version() {
 /// Returns the owner after each of these steps: both checks pass; that of a fails; both fail; both pass again.
 fn owners_by_priority(bases: [u8; 2], weight: i16, preempts: [bool; 2]) -> String {
     let mut scenario = cluster_with_check(false);
-    scenario.cluster_state.model.auto_failback = hearth_types::AutoFailback::On;
+    let model = hearth_types::ResourceModel::clone(&scenario.cluster_state.model);
+    scenario.cluster_state.model =
+        hearth_types::ResourceModel { auto_failback: hearth_types::AutoFailback::On, ..model }.into();
     let node = |index: usize| {
         let weights = [("proxy".into(), weight)].into();
         (NodeName::from(["a", "b"][index]), NodePriority { base: bases[index], preempts: preempts[index], weights })
