@@ -42,6 +42,7 @@ alert /mnt/ha.d/resource.d/scribe https://chat.example.org/hooks/hush-webhook-5
 alert /mnt/ha.d/resource.d/post https://chat.example.org/hushalert
 stonith_host * /mnt/ha.d/resource.d/fence_parrot pcmk_host_list=a,b passwd=hushfence
 fall 1 prefers::/mnt/ha.d/resource.d/redis-cli::-a::hushprefers::ping
+timeout monitor 20s prefers::/mnt/ha.d/resource.d/redis-cli::-a::hushprefers::ping
 monitor 200ms
 monitor 200ms assigned
 logfile /mnt/log/file
@@ -115,8 +116,9 @@ fn no_output_contains_a_planted_secret() {
     for command in ["apply --dry-run --json -d", "apply --yes -d"] {
         outputs.push((format!("hearth {command}"), run_hearth(&testbed, "a", command)));
     }
+    // A check runs only after the resource before it has started.
     testbed.wait_for_status("a", "all groups are running", |status| {
-        status.groups.iter().filter(|group| group.node.is_some()).count() == 4
+        status.groups.iter().filter(|group| group.state == "started").count() == 4
     });
 
     for node in ["a", "b"] {
@@ -124,8 +126,9 @@ fn no_output_contains_a_planted_secret() {
     }
     for failure in ["check-failed", "hook-failed", "mysqladmin", "fence_parrot", "--token=*"] {
         let has_failed = |line: &str| line.contains(failure) && line.contains("parrot cannot use");
-        testbed
-            .wait_for_status("a", failure, |_| run_shell(&testbed, "a", "cat /mnt/log/debug").lines().any(has_failed));
+        // The failing checks may move a group before its own failure shows.
+        let is_logged = |node: &&str| run_shell(&testbed, node, "cat /mnt/log/debug").lines().any(has_failed);
+        testbed.wait_for_status("a", failure, |_| ["a", "b"].iter().any(is_logged));
     }
 
     for node in ["a", "b"] {
