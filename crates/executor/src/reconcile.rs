@@ -4,7 +4,7 @@ use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use hearth_cib::{ClusterState, MemberState};
+use hearth_cib::{ClusterState, MemberState, NodeState};
 use hearth_model::graph::Action;
 use hearth_types::{
     AssignmentId, MembershipGeneration, NodeName, OpAction, OpId, OpOptions, OpRequest, ResourceId, ResourceSpec,
@@ -296,14 +296,14 @@ impl Executor {
     ///
     /// A probe is always needed while one node of several is the sole voter. No report then proves that an address is
     /// free, even if this node stopped it itself, because another node may have taken it since. A probe is also needed
-    /// if a configured node has never joined, because that node may be serving the address under a cluster state of its
-    /// own.
+    /// until every configured node has joined and reported its resources, because such a node may be serving the address
+    /// under another cluster manager, or under a cluster state of its own.
     pub(crate) fn requires_conflict_probe(&self, id: &ResourceId, resource: &LocalResource) -> bool {
         let may_be_in_use = |state: &ClusterState| {
             let decides_alone = state.voters.len() == 1 && state.node_order.len() > 1;
             decides_alone
                 || state.needs_address_probe.contains(id)
-                || state.node_order.iter().any(|name| has_never_joined(state, name))
+                || state.node_order.iter().any(|name| has_never_reported(state, name))
         };
         resource.is_address()
             && resource.spec.probe_before_add
@@ -393,7 +393,11 @@ impl Executor {
     }
 }
 
-fn has_never_joined(state: &ClusterState, name: &NodeName) -> bool {
+fn has_never_reported(state: &ClusterState, name: &NodeName) -> bool {
+    let never_admitted = MembershipGeneration::default();
+    let is_in_first_probes = |node: &NodeState| {
+        node.generation == never_admitted.next() && node.member == MemberState::Admitted && !node.has_probed
+    };
     !state.model.is_witness(name)
-        && state.nodes.get(name).is_none_or(|node| node.generation == MembershipGeneration::default())
+        && state.nodes.get(name).is_none_or(|node| node.generation == never_admitted || is_in_first_probes(node))
 }

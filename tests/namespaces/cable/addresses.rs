@@ -68,7 +68,9 @@ fn expect_adoption_and_failover(testbed: Testbed, since: u64) {
     // A request that is still in flight would count as lost.
     testbed.observe_for(crate::testbed::DEADTIME);
     let stats = testbed.client.stats(since, end);
-    assert_eq!(stats.lost_requests, 0, "{stats:?}");
+    if stats.lost_requests > 0 {
+        testbed.fail(&format!("requests were lost: {stats:?}"));
+    }
     assert!(has_address(&testbed, "b", "10.77.0.50") && !has_address(&testbed, "a", "10.77.0.50"));
 
     // Only the gate can silence the address of a frozen node in time.

@@ -103,8 +103,7 @@ impl Cluster {
 
     /// Returns true while an adopting peer is a member but has not reported which resources it found running.
     ///
-    /// No resource may be started during that time. The network probes for virtual IPs ended when the peer joined
-    /// (R-TAKE-6), and the cluster state does not show the peer's addresses yet.
+    /// No resource may be started during that time, because the cluster state does not show the peer's resources yet.
     pub(crate) fn awaits_adopting_peer(&self) -> bool {
         let Some(state) = self.cluster_state() else { return false };
         let is_probing =

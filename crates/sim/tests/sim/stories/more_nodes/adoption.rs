@@ -3,7 +3,7 @@
 use crate::stories::cluster::*;
 use hearth_control::{Reply, Request};
 use hearth_sim::kernel::ActiveResource;
-use hearth_sim::{Layout, Simulator};
+use hearth_sim::{Act, Layout, Simulator};
 
 /// Lets resources run on a node before its daemon starts with `--adopt`.
 fn mark_running_before_adoption(world: &mut Simulator, node: usize, ids: &[&str]) {
@@ -82,6 +82,30 @@ fn a_late_node_stops_a_resource_that_the_cluster_has_already_started() {
     cluster.wait_for(ms(4000), "a runs the group", |cluster| {
         cluster.is_running(A, "cron") && cluster.is_running(A, "web")
     });
+}
+
+/// Harm: the DC admits the adopting node before its report has reached the node that is waiting for the address. That
+/// node then stops probing, and takes the address away.
+#[test]
+fn an_address_stays_on_a_late_node_whose_reports_are_delayed() {
+    for (waiting, other) in [(A, B), (B, A)] {
+        let groups = vec![group(&[NODE_NAMES[waiting]], vec![address(IP)])];
+        for delay in 0..30 {
+            // Without a gate, the simulated address answers before its daemon has started.
+            let mut cluster = TestCluster::with_layout(3, groups.clone(), |layout| layout.gate = false);
+            mark_running_before_adoption(&mut cluster, C, &[IP]);
+            cluster.site.hosts[C].powered = true;
+            [waiting, other].into_iter().for_each(|node| cluster.start(node));
+            cluster.run(ms(3000 + delay));
+
+            (0..2).for_each(|link| cluster.act(&Act::Loss { link, permille: 400 }));
+            cluster.start(C);
+            cluster.run(ms(100));
+            (0..2).for_each(|link| cluster.act(&Act::Loss { link, permille: 0 }));
+            cluster.run(ms(1000));
+            assert_eq!((cluster.owner(), cluster.operation_count(waiting)), (Some(C), 0), "{}", cluster.report());
+        }
+    }
 }
 
 #[test]
