@@ -16,6 +16,9 @@ use crate::{ChangeKind, ClusterState, FENCED_WIRE_VERSION, NodeState, Rejection,
 /// The maximum number of voters in an epoch (R-LEDGER-2).
 pub const MAX_VOTERS: usize = 7;
 
+/// The first wire version in which a majority can take over without fencing. An older daemon would reject the entry.
+const UNFENCED_MAJORITY_WIRE_VERSION: u8 = 7;
+
 impl MemberState {
     /// Returns a description of the state for messages.
     pub fn as_str(self) -> &'static str {
@@ -96,8 +99,9 @@ impl ClusterState {
         Ok(())
     }
 
-    /// Declares the peer of a pair lost, and clears the may-be-active flags that the permit covers (protocol section 5,
-    /// column "resources cleared"). This is allowed only with two nodes (R-LEDGER-4).
+    /// Declares a peer lost, and clears the may-be-active flags that the permit covers (protocol section 5, column
+    /// "resources cleared"). With more than two nodes, this needs a sole voter, or a peer that a majority has declared
+    /// lost (R-PAIR-7, R-PAIR-8).
     pub(crate) fn continue_without_peer(
         &mut self,
         name: &NodeName,
@@ -105,11 +109,16 @@ impl ClusterState {
         node_silent: bool,
     ) -> Result<(), Rejection> {
         self.check_permit_supported(permit)?;
-        self.node_mut(name)?;
-        if self.node_order.len() != 2 {
-            return Err(Rejection::NotAPair { count: self.node_order.len() });
+        let is_lost = self.node_mut(name)?.member == MemberState::Lost;
+        let count = self.node_order.len();
+        let is_by_majority = count > 2
+            && is_lost
+            && permit == PermitKind::Unfenced
+            && self.wire_version >= UNFENCED_MAJORITY_WIRE_VERSION;
+        if count != 2 && self.voters.len() != 1 && !is_by_majority {
+            return Err(Rejection::NotAPair { count });
         }
-        if self.voters.iter().any(|voter| &voter.name == name) {
+        if !is_by_majority && self.voters.iter().any(|voter| &voter.name == name) {
             return Err(Rejection::StillVoter { node: name.clone() });
         }
 

@@ -95,7 +95,7 @@ pub(crate) fn remove_node(socket: &Path, options: &NodeRemoveOptions) -> Result<
 /// Prints how the new node list will change failover. If the protection gets weaker and stdin is a terminal, asks for
 /// confirmation.
 fn confirm_change(socket: &Path, change: &NodeListChange, yes: bool) -> Result<(), CliError> {
-    let Some(old) = running_config(socket) else { return Ok(()) };
+    let Some((old, sources)) = running_config(socket) else { return Ok(()) };
     let mut new = old.clone();
     new.cluster.nodes = change.applied_to(&old.cluster.nodes);
     if new.cluster.nodes == old.cluster.nodes
@@ -104,11 +104,13 @@ fn confirm_change(socket: &Path, change: &NodeListChange, yes: bool) -> Result<(
         return Ok(());
     }
 
-    if new.cluster.nodes.len() == 2 && old.cluster.nodes.len() > 2 {
-        // The cluster shrinks to a pair. Only a pair uses permits, so apply its default: without a fence device, a node
-        // may take over unfenced.
-        new.cluster.permits.unfenced = !new.cluster.fencing.is_configured();
+    // Unless ha.cf sets it, `unfenced_takeover` is on in a pair without a fence device or a disk tiebreaker.
+    let (cluster, ha_cf) = (&mut new.cluster, sources.ha_cf.unwrap_or_default());
+    if !ha_cf.lines().any(|line| line.trim_start().starts_with("unfenced_takeover")) {
+        cluster.permits.unfenced =
+            cluster.nodes.len() <= 2 && !cluster.fencing.is_configured() && cluster.tiebreaker_disk.is_none();
     }
+    cluster.permits.without_majority &= cluster.nodes.len() > 2;
 
     let failover = compare_failover(&old, &new);
     write_stdout(&format_section("failover", &failover.lines))?;
@@ -118,12 +120,12 @@ fn confirm_change(socket: &Path, change: &NodeListChange, yes: bool) -> Result<(
     Ok(())
 }
 
-/// Returns the configuration that the local daemon is running. `None` if this user may not read it.
-fn running_config(socket: &Path) -> Option<Config> {
+/// Returns the configuration that the local daemon is running, and its files. `None` if this user may not read it.
+fn running_config(socket: &Path) -> Option<(Config, Sources)> {
     let directory = Path::new(crate::apply::DEFAULT_CONFIG_DIR);
     let mut sources: Sources = files::read_sources(directory).ok().filter(|sources| sources.ha_cf.is_some())?;
     if let Ok(Reply::Status { status }) = query(socket, &Request::Status, RESPONSE_TIMEOUT) {
         sources.nodeinfo = Some(status.local);
     }
-    hearth_config::parse(&sources, &files::LocalEnvironment::new(directory)).config
+    Some((hearth_config::parse(&sources, &files::LocalEnvironment::new(directory)).config?, sources))
 }

@@ -52,9 +52,7 @@ pub fn locate_resource(sources: &Sources, resource: &ResourceSpec) -> (FileKind,
 fn warn_unfenced_mounts(sources: &Sources, config: &Config, report: &mut Report) {
     let cluster = &config.cluster;
     let permits = &cluster.permits;
-    // With more than two nodes a majority decides, and only addresses move without proof that the old owner has
-    // stopped. In a pair without a permit, nothing moves.
-    let can_split_brain = cluster.nodes.len() == 2 && (permits.unfenced || permits.tiebreaker_ping);
+    let can_split_brain = permits.unfenced || permits.tiebreaker_ping;
     if cluster.fencing.is_configured() || !can_split_brain {
         return;
     }
@@ -67,21 +65,26 @@ fn warn_unfenced_mounts(sources: &Sources, config: &Config, report: &mut Report)
             continue;
         }
 
+        let is_pair = cluster.nodes.len() == 2;
+        let nodes = if is_pair { "BOTH NODES" } else { "TWO NODES" };
         let title =
-            format!("NOTHING PREVENTS BOTH NODES FROM MOUNTING {device} AT ONCE, which would destroy its file system");
+            format!("NOTHING PREVENTS {nodes} FROM MOUNTING {device} AT ONCE, which would destroy its file system");
         let label = match permits.tiebreaker_ping {
             true => "if they lose contact while both can reach the ping nodes",
+            false if !is_pair => "if its node is cut off or frozen, and does not unmount it in time",
             false => "if all heartbeat paths fail while both nodes are running",
         };
         let (file, span) = locate_resource(sources, resource);
         let diagnostic = warning("unfenced-disk", span, title).label(label);
-        report.push_for_file(
-            file,
-            diagnostic.help(
-                "configure fence devices (`stonith_host`, `stonith disk`), or `tiebreaker disk` with a watchdog \
-                on both nodes",
-            ),
-        );
+        let help = match is_pair {
+            true => {
+                "configure fence devices (`stonith_host`, `stonith disk`), or `tiebreaker disk` with a watchdog on both nodes"
+            }
+            false => {
+                "replace `unfenced_takeover yes` with fence devices (`stonith_host`, `stonith disk`) or a hardware watchdog"
+            }
+        };
+        report.push_for_file(file, diagnostic.help(help));
     }
 }
 

@@ -165,13 +165,15 @@ fn check_witnesses(file: &HaCf, report: &mut Report) {
     }
 }
 
-/// Rejects directives that only work in a pair.
-///
-/// With more than two nodes, fencing is the only permit. Otherwise, maintenance would turn three nodes into an unfenced
-/// pair (R-LEDGER-4). A serial line connects only two nodes.
+/// Rejects directives that only work in a pair, and selects the permits of a larger cluster. Those are off unless ha.cf
+/// enables them, or maintenance would turn three nodes into an unfenced pair (R-LEDGER-4).
 fn check_pair_only_directives(file: &mut HaCf, report: &mut Report) {
     let nodes = &file.cluster.nodes;
     if nodes.iter().collect::<BTreeSet<_>>().len() < 3 {
+        if let Some(span) = file.no_quorum_span.take() {
+            let title = "`quorum no` has no effect: only a cluster of three or more nodes needs a majority";
+            report.push(warning("only-of-three", span, title).help("remove the line"));
+        }
         return;
     }
 
@@ -182,16 +184,14 @@ fn check_pair_only_directives(file: &mut HaCf, report: &mut Report) {
         let title = "`tiebreaker` is only for two nodes; in this cluster, a majority of the nodes decides";
         refuse(span, title, "remove the line");
     }
-    if let Some(span) = file.unfenced_span.as_ref().filter(|_| file.cluster.permits.unfenced) {
-        let title = "`unfenced_takeover` is only for two nodes; in this cluster, a majority of the nodes decides";
-        refuse(span, title, "remove the line, or write: unfenced_takeover no");
-    }
     if let Some(span) = file.serial_spans.first() {
         let title = "a serial line connects only two nodes, and this cluster has more";
         refuse(span, title, "remove the line; use ucast, bcast or mcast on two networks");
     }
 
-    file.cluster.permits = Permits { tiebreaker_ping: false, unfenced: false };
+    let unfenced = file.cluster.permits.unfenced && file.unfenced_span.is_some();
+    file.cluster.permits =
+        Permits { tiebreaker_ping: false, unfenced, without_majority: file.no_quorum_span.is_some() };
     file.cluster.tiebreaker_disk = None;
 }
 

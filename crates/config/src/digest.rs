@@ -67,6 +67,9 @@ pub fn config_digests(config: &Config) -> (u64, u64) {
         // The path of the disk may differ between nodes.
         hash.write_text("tiebreaker disk");
     }
+    if cluster.permits.without_majority {
+        hash.write_text("quorum no");
+    }
     if cluster.fencing.starts_alone {
         hash.write_text("wait_for_all no");
     }

@@ -60,8 +60,12 @@ pub(crate) fn check_fence_devices(file: &mut HaCf, report: &mut Report) {
             node has been fenced";
         report.push(error("two-permits", span, title).help("remove the line"));
     }
+    if let Some(span) = file.no_quorum_span.take() {
+        let title = "`quorum no` cannot be combined with a fence device: only a majority of the nodes may fence";
+        report.push(error("two-permits", span, title).help("remove the line"));
+    }
 
-    file.cluster.permits = crate::Permits { tiebreaker_ping: false, unfenced: false };
+    file.cluster.permits = crate::Permits::default();
     file.cluster.tiebreaker_disk = None;
     let last_device = written.last().map(|device| (device.file, device.type_span.clone()));
     file.cluster.fencing.devices = written.into_iter().map(|written| written.device).collect();
@@ -234,7 +238,7 @@ pub(crate) fn check_tiebreaker_disk(file: &mut HaCf, report: &mut Report) {
             "`unfenced_takeover` cannot be combined with `tiebreaker disk`: a node without the disk lock runs nothing";
         report.push(error("two-permits", unfenced, title).help("remove the line"));
     }
-    file.cluster.permits = crate::Permits { tiebreaker_ping: false, unfenced: false };
+    file.cluster.permits = crate::Permits::default();
 
     let timing = &file.cluster.timing;
     if timing.lease() < TIEBREAKER_LEASE_MIN {

@@ -68,6 +68,7 @@ pub use secret::{
 };
 pub use size::fits_cluster_state;
 pub use source::*;
+pub use stateless::tolerates_split;
 pub use transition::{TransitionConfig, transition_config};
 pub use value::*;
 
@@ -139,6 +140,7 @@ pub fn parse(sources: &Sources, environment: &dyn Environment) -> ParseResult {
     addressing.without_reset = addressing::ips_without_reset(&file.reset_clients, (&groups, &names), &mut ha_cf_report);
     stateless::apply_directives((&mut groups, &names), &file.stateless, &mut ha_cf_report);
     stateless::apply_meta_attributes(&mut groups, rules.model(), &mut crm_report);
+    stateless::check_no_quorum(&groups, file.no_quorum_span.as_ref(), &mut ha_cf_report);
 
     let has_device = file.cluster.fencing.is_configured();
     let text = sources.ha_cf.as_deref().unwrap_or("");
@@ -149,14 +151,7 @@ pub fn parse(sources: &Sources, environment: &dyn Environment) -> ParseResult {
     (source.node_checks, source.priorities, source.failback_delay) = (checks, priorities, file.failback_delay);
     let model = source.compile(rules, failing);
 
-    let uses_node_checks = !source.node_checks.is_empty() || file.failback_delay.is_some();
-    let versioned_features = [
-        (uses_node_checks, 6, "needs::, prefers:: and a delay of auto_failback"),
-        (addressing.attribute_count() > 0, 6, "assigned::, probe:: and `everybody`"),
-        (!source.priorities.is_empty(), 7, "the priorities of haresources"),
-        (crm.is_some_and(crm::has_extensions), 7, "the `hearth-` meta attributes of resources.crm"),
-    ];
-    check_wire_version(file.cluster.wire_version, &versioned_features, &mut ha_cf_report);
+    check_wire_version(&file.cluster, &source, &addressing, crm, &mut ha_cf_report);
 
     let report = if model.rules.is_empty() { &mut haresources_report } else { &mut crm_report };
     size::check_fits(&groups, crm, &mut source, &file.cluster.nodes, report);
@@ -190,11 +185,26 @@ pub fn parse(sources: &Sources, environment: &dyn Environment) -> ParseResult {
     ParseResult { config: (!failed).then_some(config), diagnostics }
 }
 
-/// Reports the features in use that need a newer protocol version than `wire_version` allows. Each feature is given as
-/// whether it is in use, the first version that has it, and its description.
-fn check_wire_version(wire_version: u8, features: &[(bool, u8, &str)], report: &mut Report) {
-    for &(is_used, version, description) in features {
-        if is_used && wire_version < version {
+/// Reports the features in use that need a newer protocol version than `wire_version` allows.
+fn check_wire_version(
+    cluster: &ClusterConfig,
+    source: &hearth_codec::GraphSource,
+    addressing: &Addressing,
+    crm: Option<&str>,
+    report: &mut Report,
+) {
+    let uses_node_checks = !source.node_checks.is_empty() || source.failback_delay.is_some();
+    let is_unfenced_majority = cluster.nodes.len() > 2 && cluster.permits.unfenced;
+    let features = [
+        (uses_node_checks, 6, "needs::, prefers:: and a delay of auto_failback"),
+        (addressing.attribute_count() > 0, 6, "assigned::, probe:: and `everybody`"),
+        (!source.priorities.is_empty(), 7, "the priorities of haresources"),
+        (is_unfenced_majority, 7, "`unfenced_takeover yes` and three or more nodes"),
+        (crm.is_some_and(crm::has_extensions), 7, "the `hearth-` meta attributes of resources.crm"),
+    ];
+
+    for (is_used, version, description) in features {
+        if is_used && cluster.wire_version < version {
             let title = alloc::format!("{description} need protocol version {version}");
             let remedy = "upgrade all nodes, and remove `wire_version`";
             report.push(report::error("old-wire-version", None, title).help(remedy));

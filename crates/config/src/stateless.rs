@@ -68,3 +68,22 @@ fn not_stateless_error(name: &str, span: &Range<usize>) -> crate::Diagnostic {
              always have a single owner",
     )
 }
+
+/// Returns true if a resource shares no data with other nodes, so that it may run on both sides of a split: a virtual IP,
+/// a virtual server, or anything that owns nothing (R-PAIR-7).
+pub fn tolerates_split(resource: &ResourceSpec) -> bool {
+    resource.address().is_some() || resource.exclusive_objects.is_empty() || is_built_in(&resource.agent)
+}
+
+/// Rejects `quorum no`, whose value is at `span`, if a resource must not run on both sides of a split.
+pub(crate) fn check_no_quorum(groups: &[GroupSpec], span: Option<&Range<usize>>, report: &mut Report) {
+    let mut resources = groups.iter().flat_map(|group| &group.resources);
+    let Some((span, resource)) = span.zip(resources.find(|resource| !tolerates_split(resource))) else { return };
+
+    let title = format!("`quorum no` would let `{}` run on several nodes during a split", resource.id);
+    let help = match make_stateless(&mut resource.clone()) {
+        true => "remove the line; or, if that service writes to nothing shared, declare it `stateless`",
+        false => "remove the line: it is only for virtual IPs, routes, virtual servers and stateless services",
+    };
+    report.push(error("needs-quorum", span.clone(), title).help(help));
+}

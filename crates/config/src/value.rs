@@ -326,13 +326,17 @@ pub struct PingTarget {
     pub addresses: Vec<IpAddr>,
 }
 
-/// The permits with which one node of a pair may continue without its peer (protocol section 5).
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// The permits with which a node may continue without its peers (protocol section 5).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Permits {
     /// True if `tiebreaker ping` is set.
     pub tiebreaker_ping: bool,
-    /// The value of `unfenced_takeover`, true by default. It applies only if no tiebreaker is configured (R-PAIR-1).
+    /// The value of `unfenced_takeover`, true by default in a pair. It applies only if no tiebreaker is configured
+    /// (R-PAIR-1).
     pub unfenced: bool,
+    /// True with `quorum no` and three or more nodes (R-PAIR-7).
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub without_majority: bool,
 }
 
 /// The log destinations and level.

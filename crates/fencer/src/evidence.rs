@@ -1,4 +1,4 @@
-//! The observations of one node of a pair about its peer. The controller collects them, and [`crate::decide_takeover`] evaluates
+//! The observations of a node about its peer. The controller collects them, and [`crate::decide_takeover`] evaluates
 //! them.
 
 use hearth_types::Timestamp;
@@ -31,6 +31,24 @@ pub struct PeerEvidence {
     pub disk_lock: Option<DiskLock>,
 }
 
+impl PeerEvidence {
+    /// Returns the evidence about a peer that has been silent for long enough, and of which nothing else is known.
+    pub fn after_silence(cluster_size: ClusterSize) -> PeerEvidence {
+        PeerEvidence {
+            local_fault: None,
+            cluster_size,
+            has_resigned: false,
+            sign_of_life: None,
+            lost_at: Timestamp::ZERO,
+            is_fenced: false,
+            policy_mismatch: None,
+            pings: PingResult::Minority,
+            host_probe: HostProbe::NoAddress,
+            disk_lock: None,
+        }
+    }
+}
+
 /// A condition of this node that prevents a takeover.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LocalFault {
@@ -54,8 +72,12 @@ pub enum ClusterSize {
     Pair,
     /// The cluster state names two nodes, but ha.cf names either more than two or only this node.
     MoreConfigured,
-    /// The cluster state names more than two nodes.
+    /// The cluster state names more than two nodes, but ha.cf does not.
     MoreAgreed,
+    /// Both name more than two nodes, and this node has no majority. The peer stands for all absent nodes together.
+    Minority,
+    /// Both name more than two nodes, and this node is the DC. The peer is a lost node whose lease has expired.
+    Majority,
 }
 
 /// An observation that shows the peer to be alive (R-MEM-6).

@@ -1,9 +1,9 @@
-//! The takeover rule of a pair (protocol section 5):
+//! The takeover rule (protocol section 5):
 //!
 //! > A peer may be running every resource until there is evidence that it is not.
 //!
 //! [`decide_takeover`] is the only place that grants a permit. `tests/cargo/tables/takeover.txt` lists its result for
-//! every input, and the two-node model in tests/search/model calls it.
+//! every input, and the models in tests/search/model call it.
 
 use crate::evidence::{ClusterSize, HostProbe, LocalFault, PeerEvidence, PingResult, PolicyMismatch, SignOfLife};
 use hearth_types::{PermitKind, Timestamp};
@@ -17,8 +17,10 @@ pub struct TakeoverPolicy {
     pub tiebreaker_ping: bool,
     /// True with `tiebreaker disk`.
     pub tiebreaker_disk: bool,
-    /// True unless `unfenced_takeover` is `no`.
+    /// The value of `unfenced_takeover`.
     pub allows_unfenced: bool,
+    /// True with `quorum no`, provided that every resource may run on both sides of a split.
+    pub allows_minority: bool,
 }
 
 /// The reason why this node needs a takeover decision.
@@ -84,7 +86,7 @@ pub enum WaitReason {
     NoLock,
     /// This node holds the disk lock, but the peer's lease may not have expired yet.
     LeaseNotExpired,
-    /// `unfenced_takeover no` leaves the decision to an operator.
+    /// The configuration leaves the decision to an operator.
     Manual,
 }
 
@@ -127,7 +129,7 @@ pub fn decide_takeover(
     // A peer that has resigned need not be observed, so some local faults do not matter. Even a node that is shutting
     // down accepts the resignation, because the peer can take over only after this node has admitted it as a member.
     let accepts_resignation = matches!(peer.local_fault, None | Some(LocalFault::ShuttingDown | LocalFault::Isolated));
-    if peer.has_resigned && accepts_resignation && size != ClusterSize::MoreAgreed {
+    if peer.has_resigned && accepts_resignation && matches!(size, ClusterSize::Pair | ClusterSize::MoreConfigured) {
         return permit_decision(PermitEvidence::Released, PermitKind::Resigned, None);
     }
 
@@ -142,11 +144,20 @@ pub fn decide_takeover(
     if lost_at.is_some() {
         return wait_decision(WaitReason::NotLostYet, lost_at);
     }
-    if size != ClusterSize::Pair {
+    if matches!(size, ClusterSize::MoreConfigured | ClusterSize::MoreAgreed) {
         return wait_decision(WaitReason::NotAPair, None);
     }
     if peer.is_fenced {
         return permit_decision(PermitEvidence::Fenced, PermitKind::Fenced, None);
+    }
+
+    // A cluster of three or more has no tiebreaker, and only its DC fences. Silence is the only other evidence there.
+    if size != ClusterSize::Pair {
+        let is_allowed = policy.allows_minority || (policy.allows_unfenced && size == ClusterSize::Majority);
+        return match is_allowed && !policy.has_fencing {
+            true => permit_on_silence(PermitKind::Unfenced, peer.host_probe),
+            false => wait_decision(WaitReason::Manual, None),
+        };
     }
 
     // The remaining, weaker kinds of evidence are valid only if the peer follows the same takeover policy.

@@ -13,7 +13,7 @@ use hearth_fencer::TakeoverPolicy;
 ///
 /// `forecast` is `None` on a node that is not a working member of the cluster.
 pub fn protection_summary(config: &Config, forecast: Option<(&ClusterState, &Forecast)>) -> String {
-    let (settings, policy) = (&config.cluster, takeover_policy(&config.cluster));
+    let (settings, policy) = (&config.cluster, takeover_policy(&config.cluster, forecast.map(|(state, _)| state)));
     if settings.nodes.len() < 2 {
         return "Single node: no other node can take over if it fails.".into();
     }
@@ -24,6 +24,12 @@ pub fn protection_summary(config: &Config, forecast: Option<(&ClusterState, &For
             " If fencing fails, or if both nodes boot and only one comes up, run `hearth node confirm-off NODE`."
         }
         TakeoverPolicy { has_fencing: true, .. } => " If fencing fails, run `hearth node confirm-off NODE`.",
+        TakeoverPolicy { allows_minority: true, .. } => {
+            " With `quorum no`, nodes that lose contact all run everything until they meet again (split-brain)."
+        }
+        TakeoverPolicy { allows_unfenced: true, .. } if !is_pair => {
+            " With `unfenced_takeover yes`, a service that does not stop on a frozen or cut-off node runs twice."
+        }
         _ if !is_pair => "",
         TakeoverPolicy { tiebreaker_ping: true, .. } => {
             " If the nodes lose each other while both still reach the ping nodes, both may run everything until they meet \

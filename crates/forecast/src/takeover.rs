@@ -3,8 +3,8 @@
 use crate::readiness::{CANNOT_LOCK_ATTRIBUTE, NO_CARRIER_ATTRIBUTE, Watchdog, failing_device};
 use crate::{ForecastInputs, Risk};
 use alloc::boxed::Box;
-use hearth_cib::{ClusterState, Entry};
-use hearth_config::{ClusterConfig, HeartbeatPath};
+use hearth_cib::{ClusterState, Entry, Voter};
+use hearth_config::{ClusterConfig, HeartbeatPath, tolerates_split};
 use hearth_fencer::{
     BlockedResources, ClusterSize, DiskLock, HostProbe, LocalFault, PeerEvidence, PingResult, TakeoverDecision,
     TakeoverPolicy, TakeoverSituation, decide_takeover,
@@ -15,13 +15,20 @@ use hearth_types::{NEWEST_WIRE_VERSION, NodeName, Timestamp};
 const AFTER_TIMEOUTS: Timestamp = Timestamp(1);
 
 /// Returns the protection that ha.cf configures. A tiebreaker has no effect on a single node.
-pub fn takeover_policy(settings: &ClusterConfig) -> TakeoverPolicy {
+///
+/// `quorum no` has no effect while the cluster state has a resource that needs a majority. Such a resource can come from
+/// another node's files, or still be stopping after its removal.
+pub fn takeover_policy(settings: &ClusterConfig, state: Option<&ClusterState>) -> TakeoverPolicy {
+    let tolerates_splits = |state: &ClusterState| {
+        state.model.resources().map(|(_, spec)| spec).chain(state.orphaned_resources.values()).all(tolerates_split)
+    };
     let has_peer = settings.nodes.len() > 1;
     TakeoverPolicy {
         has_fencing: settings.fencing.is_configured(),
         tiebreaker_ping: has_peer && settings.permits.tiebreaker_ping,
         tiebreaker_disk: has_peer && settings.tiebreaker_disk.is_some(),
         allows_unfenced: settings.permits.unfenced,
+        allows_minority: settings.permits.without_majority && state.is_none_or(tolerates_splits),
     }
 }
 
@@ -71,7 +78,7 @@ impl ForecastInputs<'_> {
     }
 
     fn takeover_by_peer(&self, lost: &NodeName, peer: &NodeName) -> TakeoverOutcome {
-        let (policy, mut evidence) = (takeover_policy(self.settings), self.peer_evidence(lost, peer));
+        let (policy, mut evidence) = (takeover_policy(self.settings, None), self.peer_evidence(lost, peer));
         let blocked = |blocking_risk: Risk| TakeoverOutcome::Continues { after: None, blocking_risk };
 
         // With a tiebreaker, the peer keeps its lease only while the tiebreaker favours it.
@@ -118,31 +125,57 @@ impl ForecastInputs<'_> {
     /// Returns what `peer` would know once `lost` has been silent for long enough.
     fn peer_evidence(&self, lost: &NodeName, peer: &NodeName) -> PeerEvidence {
         let (reached, total) = self.cluster_state.nodes[peer].ping_counts;
-        let has_network = self
-            .settings
-            .heartbeat_paths
-            .iter()
-            .any(|path| !matches!(path, HeartbeatPath::Serial { .. } | HeartbeatPath::Disk { .. }));
         let reset_at = (self.watchdogs.get(lost) == Some(&Watchdog::Hardware)).then_some(Timestamp::ZERO);
         let lock = DiskLock { lease_expires_at: Timestamp::ZERO, reset_at };
         let isolated = self.cluster_state.attribute(peer, NO_CARRIER_ATTRIBUTE).map(|_| LocalFault::Isolated);
 
         PeerEvidence {
             local_fault: self.view.without_disk.contains(peer).then_some(LocalFault::CannotWrite).or(isolated),
-            cluster_size: ClusterSize::Pair,
-            has_resigned: false,
-            sign_of_life: None,
-            lost_at: Timestamp::ZERO,
-            is_fenced: false,
-            policy_mismatch: None,
             pings: if reached * 2 > total {
                 PingResult::Majority { stable_at: Timestamp::ZERO }
             } else {
                 PingResult::Minority
             },
-            host_probe: if has_network { HostProbe::Silent } else { HostProbe::NoAddress },
             disk_lock: self.cluster_state.attribute(peer, CANNOT_LOCK_ATTRIBUTE).is_none().then_some(lock),
+            ..self.evidence_after_power_loss(ClusterSize::Pair)
         }
+    }
+
+    fn evidence_after_power_loss(&self, size: ClusterSize) -> PeerEvidence {
+        let mut paths = self.settings.heartbeat_paths.iter();
+        let has_network = paths.any(|path| !matches!(path, HeartbeatPath::Serial { .. } | HeartbeatPath::Disk { .. }));
+        let host_probe = if has_network { HostProbe::Silent } else { HostProbe::NoAddress };
+        PeerEvidence { host_probe, ..PeerEvidence::after_silence(size) }
+    }
+
+    /// Returns the entry with which one side of a cluster of three or more would release the resources of `lost`, or
+    /// `None` if it would get no permit.
+    fn permit_entry(&self, side: ClusterSize, lost: &NodeName) -> Option<Entry> {
+        let policy = takeover_policy(self.settings, Some(self.cluster_state));
+        match decide_takeover(
+            policy,
+            TakeoverSituation::Survivor,
+            &self.evidence_after_power_loss(side),
+            AFTER_TIMEOUTS,
+        ) {
+            TakeoverDecision::Permit { kind, blocked_resources, .. } => {
+                Some(Entry::Forced { node: lost.clone(), permit: kind, node_silent: blocked_resources.is_none() })
+            }
+            _ => None,
+        }
+    }
+
+    /// Returns the outcome for the nodes that are left without a majority.
+    fn takeover_by_minority(&self, lost: &NodeName, survivor: Option<&NodeName>) -> TakeoverOutcome {
+        let Some((survivor, entry)) = survivor.zip(self.permit_entry(ClusterSize::Minority, lost)) else {
+            return TakeoverOutcome::Halts(Risk::NoQuorum);
+        };
+
+        let mut after = self.cluster_state.clone();
+        let voter = after.nodes[survivor].identity.map(|identity| Voter { name: survivor.clone(), identity });
+        after.voters = voter.into_iter().collect();
+        try_apply(&mut after, &entry);
+        TakeoverOutcome::Continues { after: Some(Box::new(after)), blocking_risk: Risk::NoProof }
     }
 
     fn takeover_by_majority(&self, lost: &NodeName) -> TakeoverOutcome {
@@ -152,7 +185,7 @@ impl ForecastInputs<'_> {
         };
         let voters = || state.voters.iter().map(|voter| &voter.name).filter(can_vote);
         if voters().count() < state.majority_size() {
-            return TakeoverOutcome::Halts(Risk::NoQuorum);
+            return self.takeover_by_minority(lost, state.nodes.keys().find(can_vote));
         }
 
         // Only the DC fences, and any voter may be the DC by then.
@@ -170,6 +203,9 @@ impl ForecastInputs<'_> {
         try_apply(&mut after, &Entry::Lost { node: node.clone(), generation });
         try_apply(&mut after, &Entry::LeaseExpired { node: node.clone(), generation, addresses });
         try_apply(&mut after, &Entry::WatchdogReset { node, generation });
+        if let Some(entry) = self.permit_entry(ClusterSize::Majority, lost) {
+            try_apply(&mut after, &entry);
+        }
 
         TakeoverOutcome::Continues {
             after: Some(Box::new(after)),

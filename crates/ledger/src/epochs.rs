@@ -97,8 +97,7 @@ impl ReplicatedLog {
         true
     }
 
-    /// Starts an epoch in which this node is the only voter (R-LEDGER-5). The node either leaves an epoch of two voters
-    /// or has no epoch yet. The caller must hold the permit.
+    /// Starts an epoch in which this node is the only voter (R-LEDGER-5). The caller must hold the permit.
     ///
     /// Every entry and stop-sign that this node has accepted is treated as decided. `entries` become the first entries
     /// of the new epoch.
@@ -122,6 +121,9 @@ impl ReplicatedLog {
                 if state.apply(state.applied.next(), &entry).is_err() {
                     return;
                 }
+                if permit == PermitKind::Unfenced && state.node_order.len() > 2 {
+                    self.disown_ancestors(&mut state);
+                }
                 state
             }
         };
@@ -133,6 +135,16 @@ impl ReplicatedLog {
         self.pending_invitation = None;
         for entry in entries {
             self.propose(entry);
+        }
+    }
+
+    /// Makes a forced epoch unrelated to the one that it ends. A majority may still be running in that epoch, and would
+    /// otherwise yield to this node and lose its changes (R-PAIR-7).
+    fn disown_ancestors(&mut self, state: &mut ClusterState) {
+        if let Some((parent, older)) = std::mem::take(&mut state.ancestors).split_first() {
+            // This node discards the entries that it has accepted there, so it must never vote there again.
+            self.durable.abandon_epoch(parent.clone(), older);
+            self.founding.abandoned_epochs.clone_from(&self.durable.abandoned_epochs);
         }
     }
 

@@ -251,12 +251,37 @@ pub(crate) fn update_excuses(site: &mut Site) {
     if site.is_pair() {
         update_pair_excuses(&mut excuses, site);
     } else {
-        (excuses.split_since, excuses.out_of_contact_since) = (None, None);
+        update_majority_excuses(&mut excuses, site);
     }
 
     expire_excuses(&mut excuses, site);
     expire_false_fences(&mut excuses, site);
     site.excuses = excuses;
+}
+
+/// Excuses two owners among three or more nodes, if ha.cf allows a takeover without a majority or without fencing.
+fn update_majority_excuses(excuses: &mut Excuses, site: &Site) {
+    let layout = &site.layout;
+    let powered = || site.nodes().filter(|node| site.hosts[*node].powered);
+    let is_split = || powered().any(|node| powered().any(|other| other != node && !site.can_communicate(node, other)));
+    let is_split = (layout.without_majority || layout.unfenced_majority) && is_split();
+    let has_silent_node = layout.unfenced_majority && powered().any(|node| !site.hosts[node].is_responsive());
+
+    let since = |before: Option<Timestamp>, holds: bool| before.or(Some(site.now)).filter(|_| holds);
+    excuses.split_since = since(excuses.split_since, is_split);
+    excuses.out_of_contact_since = since(excuses.out_of_contact_since, is_split || has_silent_node);
+
+    // A node that is already running without a majority does not wait for `deadtime` again.
+    let has_small_epoch =
+        || site.hosts.iter().any(|host| host.announced.as_ref().is_some_and(|it| (1..3).contains(&it.voters)));
+    let is_long = |since: Timestamp| site.now.since(since) > layout.timing.deadtime * 3 / 4;
+    if layout.without_majority && excuses.split_since.is_some_and(|since| is_long(since) || has_small_epoch()) {
+        excuses.episode += u64::from(!excuses.allows_two_addresses);
+        (excuses.allows_two_addresses, excuses.is_fully_observed) = (true, false);
+    }
+    if layout.unfenced_majority && excuses.out_of_contact_since.is_some_and(is_long) {
+        (excuses.allows_two_scripts, excuses.allows_two_mounts) = (true, true);
+    }
 }
 
 /// Excuses two owners in a pair that has been separated for long enough, if its protection lets both nodes continue.

@@ -138,7 +138,7 @@ fn recovery_blocker(site: &Site) -> Option<String> {
 }
 
 /// Runs `hearth node confirm-off` for the lost nodes that the cluster is waiting for, on a different node every second.
-/// The cluster waits if it has fence devices, or if it knows neither what ran on a lost node nor an address at which to
+/// The cluster waits if it has fence devices or no majority, or if it knows neither what ran on a lost node nor an address at which to
 /// probe it.
 fn confirm_lost_nodes_off(world: &mut Simulator, lost: &[usize], second: usize) {
     let hosts = &world.site.hosts;
@@ -149,7 +149,9 @@ fn confirm_lost_nodes_off(world: &mut Simulator, lost: &[usize], second: usize) 
         !world.site.layout.ucast && entry.is_some_and(|entry| entry.unclean.is_some() && entry.identity.is_none())
     };
     let is_off = |node: &&usize| !hosts[**node].powered && hosts[**node].pending_resets == 0;
-    let needs_confirmation = |node: &usize| world.site.layout.stonith || cannot_probe(*node);
+    let is_majority_lost =
+        !world.site.is_pair() && !world.site.layout.without_majority && lost.len() * 2 >= hosts.len();
+    let needs_confirmation = |node: &usize| world.site.layout.stonith || is_majority_lost || cannot_probe(*node);
     let unconfirmed: Vec<usize> = lost.iter().filter(is_off).copied().filter(needs_confirmation).collect();
     for node in unconfirmed {
         if world.site.hosts[operator_node].is_responsive() {
@@ -224,7 +226,8 @@ fn repair_all_faults(world: &mut Simulator, lost: &[usize]) {
 pub(crate) fn is_unrecoverable(world: &Simulator, run: &Run) -> bool {
     let hosts = &world.site.hosts;
     let states = || hosts.iter().filter_map(|host| host.controller.as_ref()?.cluster_state());
-    if world.site.is_pair() {
+    // An operator can continue without a majority that is off (R-PAIR-7).
+    if world.site.is_pair() || world.site.layout.without_majority || run.lost_nodes.len() * 2 >= hosts.len() {
         return false;
     }
 

@@ -74,8 +74,12 @@ pub struct Layout {
     pub pings_members: bool,
     /// True if ha.cf has `tiebreaker disk`. This overrides `tiebreaker` and `unfenced`.
     pub tiebreaker_disk: bool,
-    /// True if ha.cf has `unfenced_takeover`.
+    /// True if the ha.cf of a pair has `unfenced_takeover`.
     pub unfenced: bool,
+    /// True if an ha.cf with three or more nodes has `unfenced_takeover yes`.
+    pub unfenced_majority: bool,
+    /// True if an ha.cf with three or more nodes has `quorum no`.
+    pub without_majority: bool,
     /// True if each node's power switch is a fence device for the other nodes. No weaker protection is configured then.
     pub stonith: bool,
     /// True if the power switches and strips are driven by fence-agents programs, which can report whether a node is
@@ -160,6 +164,8 @@ impl Layout {
             pings_members: false,
             tiebreaker_disk: false,
             unfenced: true,
+            unfenced_majority: false,
+            without_majority: false,
             stonith: false,
             supplies: PowerSupplies::One,
             shared_disk: false,
@@ -195,12 +201,13 @@ impl Layout {
         self.names[..count].to_vec()
     }
 
-    /// Returns the permits in an ha.cf that lists `node_count` nodes. Only a pair can have any (R-LEDGER-4).
+    /// Returns the permits in an ha.cf that lists `node_count` nodes.
     pub fn permits(&self, node_count: usize) -> Permits {
         let allows_weak_permits = node_count <= 2 && !self.prevents_split_brain();
         Permits {
             tiebreaker_ping: allows_weak_permits && self.tiebreaker,
-            unfenced: allows_weak_permits && self.unfenced,
+            unfenced: if node_count > 2 { self.unfenced_majority } else { allows_weak_permits && self.unfenced },
+            without_majority: node_count > 2 && self.without_majority,
         }
     }
 

@@ -71,7 +71,8 @@ impl Simulator {
             if host.announced.as_ref() != Some(&announced) {
                 host.announced = Some(announced);
                 let state = host.controller.as_ref().and_then(|controller| controller.cluster_state());
-                let founding_state = state.filter(|state| state.ancestors.is_empty());
+                let founding_state =
+                    state.filter(|state| state.ancestors.is_empty() && (is_pair || state.permit.is_none()));
                 if let Some(epoch) = founding_state.map(|state| state.epoch.clone()) {
                     let is_first = *host.first_epoch.get_or_insert_with(|| epoch.clone()) == epoch;
                     let are_strangers = is_first && self.site.is_unaware_of_other_epochs(node, &epoch);

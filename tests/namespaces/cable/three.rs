@@ -1,7 +1,7 @@
 //! Three nodes: the majority continues, and the healthy nodes are not affected.
 
 use crate::testbed::{ADDRESS_LINE, DEADTIME, ECHO_PORT, MAX_GAP_WITHOUT_OUTAGE, Testbed, measure_fault, ms};
-use hearth_lab::{ConfigFiles, Direction, Net};
+use hearth_lab::{ConfigFiles, Direction, Net, now};
 
 /// Starts three nodes with an address on `a`. One of them can be a witness. `extra_ha_cf` is appended to ha.cf.
 pub fn start_three_nodes(witness: Option<&str>, extra_ha_cf: &str) -> Testbed {
@@ -93,4 +93,35 @@ fn loss_of_another_node_does_not_disturb_the_owner() {
             },
         );
     }
+}
+
+/// R-PAIR-7
+#[test]
+#[ignore = "needs root: ./run test"]
+fn the_last_node_serves_once_the_others_are_confirmed_off() {
+    let mut testbed = start_three_nodes(None, "");
+    for node in ["a", "b"] {
+        testbed.cluster.lab.power_off(node).unwrap();
+    }
+    testbed.wait_for_status("c", "the status names the command", |status| {
+        status.nodes.iter().filter(|node| node.online).count() == 1
+            && status.summary.contains("hearth node confirm-off")
+    });
+
+    for node in ["a", "b"] {
+        testbed.run_command("c", &["node", "confirm-off", node, "--yes"]);
+    }
+    testbed.wait_until_served_by("c", now());
+}
+
+/// R-PAIR-7
+#[test]
+#[ignore = "needs root: ./run test"]
+fn without_quorum_the_last_node_takes_the_address_over() {
+    let mut testbed = start_three_nodes(None, "quorum no\n");
+    for node in ["a", "b"] {
+        testbed.cluster.lab.power_off(node).unwrap();
+    }
+    testbed.wait_until_served_by("c", now());
+    testbed.wait_for_status("c", "the status states the risk", |status| status.protection.contains("`quorum no`"));
 }

@@ -199,17 +199,17 @@ fn a_permit_clears_only_what_the_protocol_allows() {
     }
 }
 
-/// A node may continue without its peer only if exactly two nodes are configured (R-LEDGER-4).
+/// With more than two nodes, a permit needs a sole voter or a decided loss (R-LEDGER-4, R-PAIR-7).
 #[test]
-fn a_permit_is_rejected_with_a_third_configured_node() {
+fn a_permit_for_a_member_of_three_is_rejected_unless_this_node_is_the_sole_voter() {
     let mut cluster = Cluster::new(&["web"]);
     let nodes = vec!["a".into(), "b".into(), "c".into()];
     cluster.apply_ok(Entry::Configure { model: test_model(&["web"]), digest: 2, nodes });
+    let permit = Entry::Forced { node: "b".into(), permit: PermitKind::Unfenced, node_silent: true };
+    cluster.assert_rejected("R-LEDGER-4", permit.clone());
+
     cluster.continue_alone();
-    cluster.assert_rejected(
-        "R-LEDGER-4",
-        Entry::Forced { node: "b".into(), permit: PermitKind::Unfenced, node_silent: true },
-    );
+    cluster.apply_ok(permit);
 }
 
 #[test]

@@ -121,6 +121,12 @@ fn partial_failover(cluster: &ClusterConfig, fault: Fault) -> Option<(GroupPredi
     let has_fencing = cluster.fencing.is_configured();
     let may_be_frozen = fault.may_be_frozen();
     match cluster.nodes.len() {
+        // R-PAIR-8: only file systems wait, and only while the old owner's kernel still responds.
+        3.. if cluster.permits.unfenced => may_be_frozen.then(|| {
+            let text = "no failover while that node still answers on the network; start hearthd there, or power it off";
+            (has_no_mounts as GroupPredicate, RemainingGroups::Wait(text.to_owned(), false))
+        }),
+        3.. if cluster.permits.without_majority => None,
         // R-TAKE-2: virtual IPs move after a timeout, but all other resources need proof that they have stopped.
         3.. if fault.may_be_powered_off() || may_be_frozen => Some((
             needs_no_fencing,

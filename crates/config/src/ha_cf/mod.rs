@@ -60,6 +60,8 @@ pub(crate) struct HaCf {
     pub(crate) tiebreaker_span: Option<Range<usize>>,
     /// The span of the `unfenced_takeover` value.
     pub(crate) unfenced_span: Option<Range<usize>>,
+    /// The span of the value of `quorum no`.
+    pub(crate) no_quorum_span: Option<Range<usize>>,
     /// The span of the `wait_for_all` value.
     pub(crate) wait_for_all_span: Option<Range<usize>>,
     /// The span of the `watchdog` device.
@@ -214,7 +216,7 @@ fn default_settings(local: NodeName) -> HaCf {
         heartbeat_paths: Vec::new(),
         ping_targets: Vec::new(),
         timing,
-        permits: Permits { tiebreaker_ping: false, unfenced: true },
+        permits: Permits { unfenced: true, ..Permits::default() },
         tiebreaker_disk: None,
         gate: true,
         realtime: true,
@@ -250,6 +252,7 @@ fn default_settings(local: NodeName) -> HaCf {
         from_nodeinfo: false,
         tiebreaker_span: None,
         unfenced_span: None,
+        no_quorum_span: None,
         wait_for_all_span: None,
         watchdog_span: None,
         self_fence_span: None,
@@ -416,7 +419,7 @@ impl HaCfReader<'_> {
                 self.file.auto_failback = AutoFailback::On;
                 self.report.push(note("legacy", value.span.clone(), "`auto_failback legacy` is treated as `on`"));
             }
-            "auto_failback" | "gate" | "unfenced_takeover" | "wait_for_all" | "realtime" | "wire_check" => {
+            "auto_failback" | "gate" | "unfenced_takeover" | "quorum" | "wait_for_all" | "realtime" | "wire_check" => {
                 self.boolean_directive(name, value, list)
             }
             // `InterfaceNames::parse` has read these lines.

@@ -237,6 +237,7 @@ impl HaCfReader<'_> {
                 self.file.cluster.permits.unfenced = on;
                 self.file.unfenced_span = Some(value.span.clone());
             }
+            ("quorum", _) => self.file.no_quorum_span = (!on).then(|| value.span.clone()),
             ("wait_for_all", _) => {
                 self.file.cluster.fencing.starts_alone = !on;
                 self.file.wait_for_all_span = Some(value.span.clone());

@@ -149,7 +149,7 @@ fn each_mistake_has_its_diagnostic_code() {
         ("tiebreaker ping now", "", KEYS, "extra-word"),
         ("tiebreaker disk /dev/sdb1\nunfenced_takeover yes", "", KEYS, "two-permits"),
         ("tiebreaker disk /dev/sdb1\ndeadtime 400ms", "", KEYS, "tiebreaker-too-late"),
-        ("node gamma\nunfenced_takeover yes", "", KEYS, "only-of-two"),
+        ("node gamma\nquorum no", "alpha Filesystem::/dev/sdb1::/srv::ext4", KEYS, "needs-quorum"),
         ("node gamma\nserial /dev/ttyS0", "", KEYS, "only-of-two"),
         ("node alpha", "", KEYS, "duplicate-node"),
         ("wire_check no nothing", "", KEYS, "unknown-resource"),

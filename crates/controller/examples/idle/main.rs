@@ -281,7 +281,7 @@ fn config(local: usize, count: usize) -> Config {
                 failure_timeout: None,
             },
             fencing: Default::default(),
-            permits: Permits { tiebreaker_ping: false, unfenced: true },
+            permits: Permits { unfenced: true, ..Permits::default() },
             tiebreaker_disk: None,
             gate: true,
             realtime: false,

@@ -41,7 +41,9 @@ impl Cluster {
             Some(seen) => seen.clone(),
             None => self.replica.peer_addresses(peer),
         };
-        self.configured_addresses().chain(seen).collect::<BTreeSet<IpAddr>>().into_iter().collect()
+        // With three or more nodes, the addresses in ha.cf include those of nodes that are alive.
+        let configured = self.configured_addresses().filter(|_| !self.has_three_or_more_nodes());
+        configured.chain(seen).collect::<BTreeSet<IpAddr>>().into_iter().collect()
     }
 
     /// Returns the source addresses of the nodes that are configured now but missing from `nodes`. Addresses that a

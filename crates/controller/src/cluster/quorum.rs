@@ -3,7 +3,7 @@
 
 use crate::cluster::Cluster;
 use hearth_cib::{ClusterState, NodeState, Voter};
-use hearth_types::{Index, NodeName};
+use hearth_types::{Index, MembershipGeneration, NodeName};
 use hearth_wire::Heartbeat;
 
 /// The rule by which a node may continue when its peers fall silent, according to the local ha.cf.
@@ -15,7 +15,7 @@ pub(crate) enum ClusterMode<'a> {
     Single,
     /// A pair with this peer. A node needs a permit to continue alone.
     Pair(&'a NodeName),
-    /// Three or more nodes, which need a majority of the voters. The only permit is `fenced`.
+    /// Three or more nodes, which need a majority of the voters.
     Majority,
 }
 
@@ -33,6 +33,30 @@ impl Cluster {
     /// Returns true if ha.cf lists three or more nodes.
     pub(crate) fn is_majority_mode(&self) -> bool {
         matches!(self.mode(), ClusterMode::Majority)
+    }
+
+    /// Returns true if ha.cf lists three or more nodes, and so does the agreed list if there is one.
+    pub(crate) fn has_three_or_more_nodes(&self) -> bool {
+        self.is_majority_mode() && self.cluster_state().is_none_or(|state| !matches!(state.node_order.len(), 1 | 2))
+    }
+
+    /// Returns true if this node may continue without a majority by itself (`quorum no`).
+    pub(crate) fn allows_minority(&self) -> bool {
+        hearth_forecast::takeover_policy(&self.config.cluster, self.cluster_state()).allows_minority
+    }
+
+    /// Returns true if this node, or a voter that is alive, has revoked that generation of `node` (R-LEASE-3).
+    pub(crate) fn is_revoked_by_any_voter(&self, node: &NodeName, generation: MembershipGeneration) -> bool {
+        self.replica.is_revoked(node, generation)
+            || self.count_voters(false, |heartbeat| {
+                let mut revoked = heartbeat.quorum_report.iter().flat_map(|statement| &statement.revoked);
+                revoked.any(|revocation| revocation.node == *node && revocation.generation >= generation)
+            }) > 0
+    }
+
+    /// Returns the other nodes that are not alive.
+    pub(crate) fn absent_nodes(&self) -> Vec<NodeName> {
+        self.other_nodes().filter(|name| !self.members.is_alive(name)).cloned().collect()
     }
 
     /// Returns the peer if ha.cf lists exactly two nodes.
@@ -201,9 +225,15 @@ impl Cluster {
     pub(crate) fn describe_missing_peers(&self) -> String {
         let other_nodes = self.config.cluster.nodes.iter().filter(|name| **name != self.local);
         let silent: Vec<&str> = other_nodes.filter(|name| !self.members.is_alive(name)).map(NodeName::as_str).collect();
-        match silent[..] {
-            [] => "the nodes are joining".to_owned(),
-            _ => format!("no heartbeat from {}; start hearthd there, or check the heartbeat links", silent.join(", ")),
-        }
+        let remedy = match silent[..] {
+            [] => return "the nodes are joining".to_owned(),
+            _ if !self.has_three_or_more_nodes() => String::new(),
+            [node] => {
+                format!(". If {node} is off and will stay off, run `hearth node confirm-off {node}` on this node")
+            }
+            _ => ". If they are off and will stay off, run `hearth node confirm-off NODE` on this node for each"
+                .to_owned(),
+        };
+        format!("no heartbeat from {}; start hearthd there, or check the heartbeat links{remedy}", silent.join(", "))
     }
 }

@@ -14,16 +14,8 @@ use crate::lease::{Lease, MAX_WATCHDOG_PING_DELAY};
 use crate::requests::Requests;
 use hearth_cib::{ClusterState, Entry, MIN_VOTERS_FOR_LEASES, MemberState, NodeState};
 use hearth_types::fence::reset::decode_reset_time;
-use hearth_types::{MembershipGeneration, NodeName, ResourceId, Timestamp, with_clock_drift};
+use hearth_types::{NodeName, ResourceId, Timestamp, with_clock_drift};
 use std::collections::BTreeSet;
-
-fn is_revoked_by_any_voter(cluster: &Cluster, node: &NodeName, generation: MembershipGeneration) -> bool {
-    cluster.replica().is_revoked(node, generation)
-        || cluster.count_voters(false, |heartbeat| {
-            let mut revoked = heartbeat.quorum_report.iter().flat_map(|statement| &statement.revoked);
-            revoked.any(|revocation| revocation.node == *node && revocation.generation >= generation)
-        }) > 0
-}
 
 /// Proposes all entries that are due for nodes that are gone.
 pub(crate) fn evaluate_losses(
@@ -50,7 +42,7 @@ pub(crate) fn evaluate_losses(
             None
         } else if lease.is_dead_for_majority(cluster, now, node) {
             Some(Entry::Lost { node: node.clone(), generation })
-        } else if settled && is_revoked_by_any_voter(cluster, node, generation) {
+        } else if settled && cluster.is_revoked_by_any_voter(node, generation) {
             // A `lost` entry was accepted and then overwritten. The voters that accepted it will never acknowledge that
             // generation again.
             Some(match cluster.is_alive_for_majority(node) {
@@ -69,6 +61,7 @@ pub(crate) fn evaluate_losses(
 
     propose_loss_after_failed_stop(cluster, requests, lease, fx, now);
     propose_expiry_proofs(cluster, epoch, fx, now);
+    epoch.release_unfenced_nodes(cluster, lease, fx, now);
     fencing.fence_lost_nodes(cluster, requests, lease, now);
     propose_resignations(cluster, epoch);
 }

@@ -10,6 +10,7 @@ use crate::effects::Effects;
 use crate::epoch::EpochState;
 use crate::epoch::blocking::address_conflict_remedy;
 use crate::epoch::proofs::address_holder_is_late;
+use crate::epoch::survivor::hosts_to_probe;
 use crate::lease::Lease;
 use crate::resources::Resources;
 use crate::{Output, Severity};
@@ -138,8 +139,11 @@ impl EpochState {
         let silent = cluster.pair_peer().filter(|peer| late || needs_host_probe(cluster, peer));
         // Rejected packets count only while their source address answers probes (R-MEM-6).
         let is_refused = |peer: &NodeName| cluster.members().rejected_packets(peer, now).is_some();
-        let peers: BTreeSet<NodeName> =
-            silent.or_else(|| cluster.any_pair_peer().filter(is_refused)).into_iter().collect();
+        let peers: BTreeSet<NodeName> = silent
+            .or_else(|| cluster.any_pair_peer().filter(is_refused))
+            .into_iter()
+            .chain(hosts_to_probe(cluster))
+            .collect();
         if peers != self.probed_peers {
             self.probed_peers.clone_from(&peers);
             self.peer_probed_since = (!peers.is_empty()).then_some(now);

@@ -19,7 +19,7 @@ use std::time::Duration;
 
 /// Returns the protection that ha.cf configures.
 pub(crate) fn takeover_policy(cluster: &Cluster) -> TakeoverPolicy {
-    hearth_forecast::takeover_policy(&cluster.config().cluster)
+    hearth_forecast::takeover_policy(&cluster.config().cluster, cluster.cluster_state())
 }
 
 impl EpochState {
@@ -92,7 +92,7 @@ impl EpochState {
         }
     }
 
-    fn host_probe(&self, cluster: &Cluster, peer: &NodeName, now: Timestamp) -> HostProbe {
+    pub(super) fn host_probe(&self, cluster: &Cluster, peer: &NodeName, now: Timestamp) -> HostProbe {
         let lease = cluster.config().cluster.timing.lease();
         match self.peer_replied_at.get(peer).map(|at| *at + lease) {
             Some(until) if now < until => HostProbe::Answering { until },
@@ -109,7 +109,7 @@ impl EpochState {
 }
 
 /// Returns the most serious fault of this node.
-fn local_fault(cluster: &Cluster, lease: &Lease) -> Option<LocalFault> {
+pub(super) fn local_fault(cluster: &Cluster, lease: &Lease) -> Option<LocalFault> {
     let faults = [
         (cluster.disk_error().is_some(), LocalFault::CannotWrite),
         (lease.is_suspended(), LocalFault::Listening),

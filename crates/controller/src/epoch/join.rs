@@ -14,7 +14,7 @@ use crate::epoch::voters::{alive_learners, may_found_epoch};
 use crate::epoch::{EpochState, WaitCondition};
 use crate::lease::Lease;
 use crate::resources::Resources;
-use hearth_cib::ClusterState;
+use hearth_cib::{ClusterState, MIN_VOTERS_FOR_LEASES};
 use hearth_ledger::{JoinRequest, LogMessage, is_learner_of};
 use hearth_types::{NodeName, PermitKind, ResourceId, Timestamp};
 use hearth_wire::{Heartbeat, NodeStatus};
@@ -268,8 +268,11 @@ impl EpochState {
 
     /// Returns true while this node waits for the snapshot of a newer epoch in which it has no vote. The voters send
     /// the snapshot to every such member.
-    pub(crate) fn awaits_snapshot(&mut self, cluster: &Cluster, now: Timestamp) -> bool {
-        let has_leases = cluster.is_majority_mode() && cluster.has_majority_leases();
+    pub(crate) fn awaits_snapshot(&mut self, cluster: &Cluster, now: Timestamp, heartbeat: &Heartbeat) -> bool {
+        // An epoch with fewer voters has no such members.
+        let has_leases = cluster.is_majority_mode()
+            && cluster.has_majority_leases()
+            && heartbeat.voters.len() >= MIN_VOTERS_FOR_LEASES;
         let since = *self.newer_epoch_seen_since.get_or_insert(now);
         has_leases && now.since(since) < cluster.config().cluster.timing.deadtime
     }

@@ -11,6 +11,7 @@ use crate::effects::Effects;
 use crate::effects::alert::AlertKind;
 use crate::epoch::EpochState;
 use crate::epoch::split_brain::ContinuingPeer;
+use crate::epoch::survivor::{has_just_met_voters, sender_has_majority};
 use crate::lease::Lease;
 use crate::resources::Resources;
 use hearth_cib::{ClusterState, Entry, Voter};
@@ -32,6 +33,12 @@ pub(crate) struct LostEpochs {
     /// The nodes that were seen in a diverged epoch, until they join the local one.
     #[serde(rename = "strangers")]
     pub diverged_nodes: BTreeSet<NodeName>,
+}
+
+/// Returns true if the sender has a majority in its diverged epoch, and has kept that epoch after it received this
+/// node's heartbeat.
+fn is_contending(cluster: &Cluster, heartbeat: &Heartbeat) -> bool {
+    heartbeat.reports_alive(cluster.local()) && sender_has_majority(cluster, heartbeat)
 }
 
 impl EpochState {
@@ -114,22 +121,24 @@ impl EpochState {
     }
 
     fn lost_voter_majority(&self, cluster: &Cluster, state: &ClusterState) -> Option<Vec<String>> {
-        let has_lost_state = |voter: &&Voter| {
-            let heartbeat =
-                cluster.members().peer(&voter.name).filter(|peer| peer.is_alive())?.last_heartbeat.as_ref()?;
-            let abandoned =
-                self.join_requests.get(&voter.name).is_some_and(|join| join.abandoned_epochs.contains(&state.epoch));
-            let relation = cluster.replica().epoch_relation(heartbeat.epoch.as_ref(), &heartbeat.ancestors);
-            let has_diverged = matches!(relation, EpochRelation::Diverged);
-            // A voter whose state was rolled back will also take a new identity, but may not have reported it yet.
-            let is_rejoining =
-                abandoned || heartbeat.identity != voter.identity || cluster.rolled_back_from(&voter.name).is_some();
-            Some(has_diverged || heartbeat.epoch.is_none() && is_rejoining)
-        };
-
-        let gone = state.voters.iter().filter(|voter| has_lost_state(voter).unwrap_or(false));
+        let gone = state.voters.iter().filter(|voter| self.has_left_epoch(cluster, state, voter));
         let gone: Vec<String> = gone.map(|voter| voter.name.to_string()).collect();
         ((state.voters.len() - gone.len()) * 2 <= state.voters.len()).then_some(gone)
+    }
+
+    /// Returns true if a voter is alive, but has lost or abandoned its state of this epoch.
+    pub(super) fn has_left_epoch(&self, cluster: &Cluster, state: &ClusterState, voter: &Voter) -> bool {
+        let peer = cluster.members().peer(&voter.name).filter(|peer| peer.is_alive());
+        let Some(heartbeat) = peer.and_then(|peer| peer.last_heartbeat.as_ref()) else { return false };
+        if heartbeat.epoch.is_some() {
+            let relation = cluster.replica().epoch_relation(heartbeat.epoch.as_ref(), &heartbeat.ancestors);
+            return relation == EpochRelation::Diverged;
+        }
+
+        let abandoned =
+            self.join_requests.get(&voter.name).is_some_and(|join| join.abandoned_epochs.contains(&state.epoch));
+        // A voter whose state was rolled back will also take a new identity, but may not have reported it yet.
+        abandoned || heartbeat.identity != voter.identity || cluster.rolled_back_from(&voter.name).is_some()
     }
 
     /// Abandons an epoch whose voters have lost their state before anything was decided. It holds nothing that an
@@ -153,12 +162,36 @@ impl EpochState {
         self.stop_and_leave_epoch(cluster, resources, lease, fx, now);
     }
 
-    /// Handles a diverged epoch that involves more than two nodes, which can arise only if voters have lost their
-    /// state.
+    /// Returns why the local epoch must yield to the diverged one in `heartbeat`, or `None` if it must not (R-LEDGER-6).
     ///
-    /// The epoch that can never have a majority again is abandoned. The nodes exchange no offers, because the surviving
-    /// epoch needs nothing from the other's voters. A sole voter also abandons its epoch for one with several voters,
-    /// because those voters are a majority of their node list.
+    /// The nodes exchange no offers. A side that is not serving yields at once. Between two sides that are, the one
+    /// with more voters continues.
+    fn reason_to_yield(&self, cluster: &Cluster, now: Timestamp, heartbeat: &Heartbeat) -> Option<String> {
+        let (state, peer_epoch) = cluster.cluster_state().zip(heartbeat.epoch.as_ref())?;
+        let epoch = &state.epoch;
+        if let Some(gone) = self.lost_voter_majority(cluster, state) {
+            return Some(format!(
+                "Most nodes ({}) have lost their saved cluster state (epoch {epoch})",
+                gone.join(", ")
+            ));
+        }
+        if !cluster.has_three_or_more_nodes() {
+            // The other node of this pair has formed a cluster with a third node. Both sides would otherwise wait for ever.
+            let is_outvoted = cluster.is_sole_voter() && heartbeat.voters.len() > 1;
+            return is_outvoted.then(|| format!("Only this node still has the old cluster state (epoch {epoch})"));
+        }
+
+        let is_outdated = peer_epoch.number > epoch.number && has_just_met_voters(cluster, now);
+        if sender_has_majority(cluster, heartbeat) && (is_outdated || self.lacks_majority(cluster, state)) {
+            return Some(format!("{} continued without this node", heartbeat.from));
+        }
+        let is_smaller = (state.voters.len(), epoch) < (heartbeat.voters.len(), peer_epoch);
+        (is_smaller && is_contending(cluster, heartbeat))
+            .then(|| "The other side of the split takes precedence".to_owned())
+    }
+
+    /// Handles a diverged epoch that involves more than two nodes. Either voters have lost their state, or a node has
+    /// continued without a majority (R-PAIR-7).
     pub(super) fn handle_diverged_multi_node(
         &mut self,
         cluster: &mut Cluster,
@@ -172,6 +205,25 @@ impl EpochState {
         let peer_epoch = heartbeat.epoch.as_ref().map(ToString::to_string).unwrap_or_default();
         let peer = &heartbeat.from;
 
+        let cause = self.reason_to_yield(cluster, now, heartbeat);
+
+        // With `quorum no`, every node that returns has a diverged epoch. That is a split only if both sides are serving.
+        let is_split = !cluster.allows_minority()
+            || if cause.is_some() {
+                !lease.held_addresses(resources).is_empty()
+            } else {
+                is_contending(cluster, heartbeat)
+            };
+        if !is_split {
+            if cause.is_some() {
+                let text =
+                    format!("{peer} continued without this node (epoch {peer_epoch}). This node is now rejoining.");
+                fx.events.record_cause(now, Severity::Info, "superseded", cluster.local().clone(), text);
+                self.stop_and_leave_epoch(cluster, resources, lease, fx, now);
+            }
+            return;
+        }
+
         if self.lost_epochs.split_reported_in.as_ref() != Some(&epoch) {
             self.lost_epochs.split_reported_in = Some(epoch.clone());
             let text = format!(
@@ -182,18 +234,7 @@ impl EpochState {
         }
 
         self.lost_epochs.diverged_nodes.insert(peer.clone());
-        // The local epoch is also abandoned in a pair whose other node has formed a cluster with a third node. Both
-        // sides would otherwise wait for ever.
-        let state = cluster.cluster_state();
-        let cause = match state.and_then(|state| self.lost_voter_majority(cluster, state)) {
-            Some(gone) => {
-                format!("Most nodes ({}) have lost their saved cluster state (epoch {epoch})", gone.join(", "))
-            }
-            None if cluster.is_sole_voter() && heartbeat.voters.len() > 1 => {
-                format!("Only this node still has the old cluster state (epoch {epoch})")
-            }
-            None => return,
-        };
+        let Some(cause) = cause else { return };
 
         let text = format!(
             "{cause}. This node is stopping its groups and joining the cluster that the other nodes have formed \

@@ -3,6 +3,7 @@
 //! | question | file |
 //! | --- | --- |
 //! | **May this node take over, or resume alone?** | `evidence`, `takeover`; the explanation is in `waiting` |
+//! | May a minority continue, or a majority take over without fencing? | `survivor` |
 //! | Does another host use an address that this node will add? | `address_probe`; explanation and override in `blocking` |
 //! | Has a lost node of a cluster of three or more stopped? | `proofs` |
 //! | How does a node join an epoch? | `join`, `refused`, `voters` |
@@ -20,6 +21,7 @@ pub(crate) mod refused;
 pub(crate) mod resign;
 pub(crate) mod rights;
 mod split_brain;
+mod survivor;
 mod takeover;
 pub(crate) mod voters;
 mod waiting;

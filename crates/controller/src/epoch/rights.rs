@@ -2,6 +2,7 @@
 
 use crate::cluster::Cluster;
 use crate::epoch::EpochState;
+use crate::epoch::survivor::awaits_possible_survivor;
 use crate::lease::rules::LeaseTerm;
 use crate::lease::{Lease, Participation};
 use hearth_executor::Permissions;
@@ -55,6 +56,7 @@ impl EpochState {
         let current = !cluster.has_majority_leases() || lease.is_state_current(now, cluster.lease());
         let settled = lease.participation() == Participation::Full
             && !self.awaits_peer_report(cluster, now)
+            && !awaits_possible_survivor(cluster, now)
             && !cluster.is_listening();
         let no_other_owner_suspected = lease.suspected_takeover(cluster, now).is_none()
             && self.unrecorded_split.is_none()

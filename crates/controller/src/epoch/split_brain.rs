@@ -116,7 +116,11 @@ impl EpochState {
         offer: DivergenceOffer,
         echo: Option<DivergenceOffer>,
     ) {
-        let Some(comparison) = self.epoch_comparison.as_mut().filter(|_| offer.node == *from) else { return };
+        let Some(comparison) =
+            self.epoch_comparison.as_mut().filter(|comparison| comparison.peer == *from && offer.node == *from)
+        else {
+            return;
+        };
         let echoed = echo.as_ref().is_some_and(|echo| echo.is_echo_of(&comparison.local_offer));
         let is_new = comparison.peer_offer.as_ref() != Some(&offer);
         if is_new || (echoed && !comparison.local_offer_echoed) {
@@ -192,8 +196,10 @@ impl EpochState {
             self.complete_join(cluster, heartbeat);
         }
 
-        if let Some(comparison) =
-            self.epoch_comparison.take().filter(|comparison| heartbeat.epoch.is_none() && !comparison.local_epoch_won)
+        if let Some(comparison) = self
+            .epoch_comparison
+            .take_if(|comparison| comparison.peer == heartbeat.from)
+            .filter(|comparison| heartbeat.epoch.is_none() && !comparison.local_epoch_won)
         {
             // The peer abandoned its epoch before its last message of the comparison arrived. Its resources may still
             // be running.
@@ -233,7 +239,7 @@ impl EpochState {
         if cluster.allow_exit(now) {
             return;
         }
-        if self.awaits_snapshot(cluster, now) {
+        if self.awaits_snapshot(cluster, now, heartbeat) {
             return;
         }
 
@@ -282,8 +288,12 @@ impl EpochState {
             return self.handle_diverged_multi_node(cluster, resources, lease, fx, now, heartbeat);
         }
 
-        let is_comparing =
-            self.epoch_comparison.as_ref().is_some_and(|comparison| comparison.local_offer.epoch == epoch);
+        // Among several sole voters, each compares with the one that has the lowest name, so two of them always choose
+        // each other.
+        let is_comparing = self
+            .epoch_comparison
+            .as_ref()
+            .is_some_and(|comparison| comparison.local_offer.epoch == epoch && comparison.peer <= heartbeat.from);
         if is_comparing {
             return;
         }
@@ -343,6 +353,15 @@ impl EpochState {
         fx: &mut Effects,
         now: Timestamp,
     ) {
+        // With three or more nodes, either side can gain a voter or vanish, which ends the comparison.
+        self.epoch_comparison.take_if(|comparison| {
+            let peer = cluster.members().peer(&comparison.peer).filter(|peer| peer.is_alive());
+            let is_alone = peer
+                .and_then(|peer| peer.last_heartbeat.as_ref())
+                .is_some_and(|last| involves_only_two_nodes(cluster, last));
+            cluster.has_three_or_more_nodes() && !is_alone
+        });
+
         let Some(comparison) = self.epoch_comparison.as_mut() else { return };
         let peer = comparison.peer.clone();
         if now.since(comparison.sent_at) >= RETRY_INTERVAL || comparison.sent_at == Timestamp::ZERO {
@@ -489,7 +508,7 @@ impl EpochState {
         // can allow that, for example if the local `ha.cf` lists more nodes.
         let has_diverged = has_diverged || lease.served_without_peers_until() > alone_since;
 
-        if cluster.has_majority_leases() {
+        if cluster.has_majority_leases() && !cluster.allows_minority() {
             // This node's lease ended before any of its resources could be taken over.
         } else if holds_resources && (has_diverged || lease.term().is_valid_at(now) && !lease.is_suspended()) {
             // If both nodes ran alone, this applies even without a lease, because the started resources may still be

@@ -15,12 +15,29 @@ use hearth_fencer::{TakeoverDecision, TakeoverSituation, decide_takeover};
 use hearth_types::{NodeName, PermitKind, ResourceId, Timestamp};
 
 /// A permit to continue without the peer.
-struct TakeoverPermit<'a> {
-    peer: &'a NodeName,
-    kind: PermitKind,
+pub(super) struct TakeoverPermit<'a> {
+    pub peer: &'a NodeName,
+    pub kind: PermitKind,
     /// True if the permit releases all resources of the peer, including file systems.
-    releases_all_resources: bool,
-    reason: String,
+    pub releases_all_resources: bool,
+    pub reason: String,
+}
+
+impl TakeoverPermit<'_> {
+    pub(super) fn to_entry(&self, cluster: &Cluster) -> Entry {
+        let permit = cluster.encode_permit(self.kind);
+        Entry::Forced { node: self.peer.clone(), permit, node_silent: self.releases_all_resources }
+    }
+
+    /// Returns the entry that records who has confirmed that the peer is off, if the permit is stored as `fenced`.
+    pub(super) fn confirmation_entry(&self, cluster: &Cluster, fencing: &Fencing) -> Option<Entry> {
+        let is_fenced = cluster.encode_permit(self.kind) == PermitKind::Fenced;
+        let confirmation = fencing.fencing_confirmation(cluster, self.peer).filter(|_| is_fenced)?.encode();
+        let peer_state = cluster.cluster_state().and_then(|state| state.nodes.get(self.peer));
+        let generation = peer_state.map(|node| node.generation).unwrap_or_default();
+        let up_to_index = fencing.applied_at_command(self.peer);
+        Some(Entry::Fenced { node: self.peer.clone(), generation, confirmation, up_to_index, request: None })
+    }
 }
 
 impl EpochState {
@@ -34,7 +51,9 @@ impl EpochState {
         fx: &mut Effects,
         now: Timestamp,
     ) -> bool {
-        let Some(situation) = self.takeover_situation(cluster, lease) else { return false };
+        let Some(situation) = self.takeover_situation(cluster, lease) else {
+            return self.evaluate_minority(cluster, lease, fencing, fx, now);
+        };
         let evidence = self.peer_evidence(cluster, lease, fencing, situation, now);
         let decision = decide_takeover(takeover_policy(cluster), situation, &evidence, now);
 
@@ -89,14 +108,9 @@ impl EpochState {
         permit: &TakeoverPermit<'_>,
     ) {
         let TakeoverPermit { peer, kind, reason, .. } = permit;
-        if cluster.replica().retained_wire_version().is_some_and(|version| !cluster.supports_version(version)) {
-            // The new epoch would inherit a version that this daemon does not support.
-            cluster.replica_mut().discard_retained();
-        }
+        discard_unsupported_changes(cluster);
 
-        let (stored_kind, forced) = (cluster.encode_permit(*kind), permit_entry(cluster, permit));
-        let weight =
-            cluster.cluster_state().map_or(0, |state| state.resources_active_on(cluster.local()).count() as u32);
+        let forced = permit.to_entry(cluster);
         let text = format!("Continuing without {peer} (permit: {kind}): {reason}.");
         fx.events.record_cause(now, Severity::Warning, "permit", *peer, text);
 
@@ -119,16 +133,8 @@ impl EpochState {
             entries.push(unclean(reason, running, heartbeat.map(|heartbeat| heartbeat.identity)));
         }
 
-        let confirmation = fencing.fencing_confirmation(cluster, peer).map(|confirmation| confirmation.encode());
-        if let Some(confirmation) = confirmation.filter(|_| stored_kind == PermitKind::Fenced) {
-            let peer_state = cluster.cluster_state().and_then(|state| state.nodes.get(*peer));
-            let generation = peer_state.map(|node| node.generation).unwrap_or_default();
-            let up_to_index = fencing.applied_at_command(peer);
-            entries.push(Entry::Fenced { node: (*peer).clone(), generation, confirmation, up_to_index, request: None });
-        }
-
-        cluster.replica_mut().force_epoch(stored_kind, weight, entries);
-        lease.set_confirmed();
+        entries.extend(permit.confirmation_entry(cluster, fencing));
+        force_epoch(cluster, lease, *kind, entries);
         self.peer_resigned_epoch = None;
     }
 
@@ -147,6 +153,22 @@ impl EpochState {
     }
 }
 
+/// Discards the changes that this node has retained from an epoch whose protocol version it does not support. A new
+/// epoch would inherit that version.
+pub(super) fn discard_unsupported_changes(cluster: &mut Cluster) {
+    if cluster.replica().retained_wire_version().is_some_and(|version| !cluster.supports_version(version)) {
+        cluster.replica_mut().discard_retained();
+    }
+}
+
+/// Founds an epoch in which this node is the only voter, and whose first entries are `entries`.
+pub(super) fn force_epoch(cluster: &mut Cluster, lease: &mut Lease, permit: PermitKind, entries: Vec<Entry>) {
+    let weight = cluster.cluster_state().map_or(0, |state| state.resources_active_on(cluster.local()).count() as u32);
+    let stored_permit = cluster.encode_permit(permit);
+    cluster.replica_mut().force_epoch(stored_permit, weight, entries);
+    lease.set_confirmed();
+}
+
 /// Continues the epoch in which this node ran alone before its restart (R-MEM-8, R-JOIN-2).
 fn resume_alone(cluster: &Cluster, lease: &mut Lease, fx: &mut Effects, now: Timestamp, reason: Option<String>) {
     let text = match reason {
@@ -161,15 +183,15 @@ fn resume_alone(cluster: &Cluster, lease: &mut Lease, fx: &mut Effects, now: Tim
 
 /// Proposes the permit within the current epoch, if that releases any resource of the lost peer for failover. Returns
 /// true if the permit was proposed.
-fn release_lost_peer_resources(
+pub(super) fn release_lost_peer_resources(
     cluster: &mut Cluster,
     fx: &mut Effects,
     now: Timestamp,
     permit: &TakeoverPermit<'_>,
 ) -> bool {
     let TakeoverPermit { peer, reason, .. } = permit;
-    let Some(state) = cluster.cluster_state() else { return false };
-    let (mut next, entry) = (state.clone(), permit_entry(cluster, permit));
+    let Some(state) = cluster.state_with_pending() else { return false };
+    let (mut next, entry) = (state.clone(), permit.to_entry(cluster));
     if next.apply(next.applied.next(), &entry).is_err()
         || next.resources_active_on(peer).count() >= state.resources_active_on(peer).count()
     {
@@ -185,11 +207,6 @@ fn release_lost_peer_resources(
     );
     cluster.propose(entry);
     true
-}
-
-fn permit_entry(cluster: &Cluster, permit: &TakeoverPermit<'_>) -> Entry {
-    let kind = cluster.encode_permit(permit.kind);
-    Entry::Forced { node: permit.peer.clone(), permit: kind, node_silent: permit.releases_all_resources }
 }
 
 /// Returns the resources that `permit` would not release for failover, assuming that the peer may have been running

@@ -155,15 +155,7 @@ impl Fencing {
             );
         }
 
-        let confirmation = format!("confirmed by {requester}");
-        fx.events.record_cause(
-            now,
-            Severity::Warning,
-            "confirmed-off",
-            &node,
-            format!("{node} is off: {confirmation}."),
-        );
-        self.operator_confirmations.insert(node.clone(), confirmation);
+        self.record_confirmation(fx, now, &node, requester);
         Reply::Done {
             text: format!("{node} is confirmed off; services will start without it."),
             took_ms: 0,
@@ -263,8 +255,15 @@ impl Fencing {
                 cluster.cluster_state().is_some_and(|state| state.resources_active_on(node).next().is_some());
             if cluster.is_sole_voter() && lease.confirmed() && !may_be_active {
                 let text = format!("{node} is confirmed off; this node continues without it.");
-                let reply = Reply::Done { text, took_ms: elapsed_ms(*since), notes: Vec::new() };
+                let warning =
+                    "Boot the other nodes only where they can reach this node, or they will start the services too.";
+                let notes = cluster.has_three_or_more_nodes().then(|| warning.to_owned()).into_iter().collect();
+                let reply = Reply::Done { text, took_ms: elapsed_ms(*since), notes };
                 fx.reply(*token, reply, false);
+            } else if cluster.has_three_or_more_nodes() && cluster.has_quorum() && lease.confirmed() {
+                let reason = "another node has returned, so the cluster has a majority again".to_owned();
+                let help = Some(format!("if `hearth status` is still waiting for {node}, repeat the command"));
+                fx.reply(*token, Reply::Failed { reason, help }, false);
             } else if self.operator_confirmations.contains_key(node) {
                 self.confirmation_requests.push(request);
             } else {
@@ -318,12 +317,46 @@ impl Fencing {
             return None;
         }
 
+        self.record_confirmation(fx, now, node, requester);
+        self.confirmation_requests.push((node.clone(), token, now));
+        Some(Ok(()))
+    }
+
+    /// Handles `hearth node confirm-off` on a node without a majority, which continues once every absent node is
+    /// confirmed (R-PAIR-7). An error is the immediate reply; otherwise the reply follows later.
+    pub(crate) fn confirm_off_in_minority(
+        &mut self,
+        cluster: &Cluster,
+        fx: &mut Effects,
+        now: Timestamp,
+        (token, node): (u64, &NodeName),
+        requester: &str,
+    ) -> Result<(), Reply> {
+        let alive_peers = cluster.members().peers().filter(|(_, peer)| peer.is_alive());
+        let mut heartbeats = alive_peers.filter_map(|(_, peer)| peer.last_heartbeat.as_ref());
+        if let Some(heartbeat) = heartbeats.find(|heartbeat| heartbeat.reports_alive(node)) {
+            let reason = format!("{node} is not off: {} is receiving its heartbeats", heartbeat.from);
+            return Err(refused(reason, Some("check the heartbeat links"), false));
+        }
+
+        self.record_confirmation(fx, now, node, requester);
+        let Some(next) = cluster.absent_nodes().into_iter().find(|absent| !self.is_confirmed_by_operator(absent))
+        else {
+            self.confirmation_requests.push((node.clone(), token, now));
+            return Ok(());
+        };
+        let text = format!(
+            "{node} is confirmed off. This node has no majority, so it continues only if {next} is off too: run `hearth \
+             node confirm-off {next}` on this node."
+        );
+        Err(Reply::Done { text, took_ms: 0, notes: Vec::new() })
+    }
+
+    fn record_confirmation(&mut self, fx: &mut Effects, now: Timestamp, node: &NodeName, requester: &str) {
         let confirmation = format!("confirmed by {requester}");
         let text = format!("{node} is off: {confirmation}.");
         fx.events.record_cause(now, Severity::Warning, "confirmed-off", node, text);
         self.operator_confirmations.insert(node.clone(), confirmation);
-        self.confirmation_requests.push((node.clone(), token, now));
-        Some(Ok(()))
     }
 
     /// Builds the request that records an operator's confirmation that a lost node is off, in a cluster of three or

@@ -85,6 +85,11 @@ impl Fencing {
         (!names.is_empty()).then_some(FenceConfirmation::Devices(names))
     }
 
+    /// Returns true if an operator has confirmed on this node that `node` is off.
+    pub(crate) fn is_confirmed_by_operator(&self, node: &NodeName) -> bool {
+        self.operator_confirmations.contains_key(node)
+    }
+
     /// Returns true if a command to switch the node off is under way, or has succeeded since its last packet. Such a node is
     /// not admitted, because it would lose power while it starts resources.
     pub(crate) fn is_switching_off(&self, cluster: &Cluster, node: &NodeName) -> bool {

@@ -60,7 +60,7 @@ impl Fencing {
         }
 
         let required = std::mem::take(&mut self.nodes_to_fence);
-        self.operator_confirmations.retain(|node, _| !cluster.members().is_alive(node));
+        self.operator_confirmations.retain(|node, _| !cluster.is_reachable(node));
         let (previous, fences) = (std::mem::take(&mut self.fences), &mut BTreeMap::new());
         for (node, target) in previous {
             let is_pending = required.contains(&node) && target.fence.confirmed().is_none();

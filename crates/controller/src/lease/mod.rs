@@ -370,6 +370,7 @@ impl Lease {
     ) -> LeaseInputs {
         let has_leases = state.is_some_and(ClusterState::has_leases);
         let peer = cluster.any_pair_peer();
+        let local = state.and_then(|state| state.nodes.get(cluster.local()));
         LeaseInputs {
             now,
             voters: state.map(|state| state.voters.len()),
@@ -383,9 +384,9 @@ impl Lease {
             // The previous daemon's lease covers the time until a peer first acknowledges a heartbeat of this daemon.
             inherited_lease_end: self.inherited_lease_end.filter(|_| !self.confirmed || !cluster.is_sole_voter()),
             majority_lease_end: if has_leases { cluster.majority_lease_end(now) } else { None },
-            is_declared_lost: state
-                .and_then(|state| state.nodes.get(cluster.local()))
-                .is_some_and(|node| node.member == MemberState::Lost),
+            needs_no_majority: cluster.allows_minority()
+                && local.is_some_and(|node| !cluster.is_revoked_by_any_voter(cluster.local(), node.generation)),
+            is_declared_lost: local.is_some_and(|node| node.member == MemberState::Lost),
             slot_lease_end: self.slot_lease_end(cluster, now),
             lease_duration: cluster.lease(),
         }
@@ -411,7 +412,7 @@ impl Lease {
         if listened_long_enough && !sees_unresolved_epoch(cluster) {
             self.suspects_takeover = cluster.describe_any_refused_peer(now).is_some();
             // The peer may have raised its deadtime meanwhile, so the addresses are probed before they answer again.
-            self.restored_without_peer |= cluster.any_pair_peer().is_some();
+            self.restored_without_peer |= cluster.any_pair_peer().is_some() || cluster.allows_minority();
             self.end_suspension(cluster, fx, now, "no heartbeat arrived from another node within deadtime");
         }
         self.suspects_takeover = self.suspects_takeover && cluster.describe_any_refused_peer(now).is_some();

@@ -30,6 +30,8 @@ pub(crate) struct LeaseInputs {
     pub inherited_lease_end: Option<Timestamp>,
     /// The end of the lease that a majority has granted, in an epoch of three or more voters (R-LEASE-1).
     pub majority_lease_end: Option<Timestamp>,
+    /// True if this node needs no majority: ha.cf has `quorum no`, and no voter has revoked the node (R-PAIR-7).
+    pub needs_no_majority: bool,
     /// True if the cluster state marks this node as lost, which ends a majority lease at once (R-MEM-6).
     pub is_declared_lost: bool,
     /// The time until which this node's slot on the shared disk lets it keep resources, or `None` if it has no slot.
@@ -96,7 +98,8 @@ fn term_without_slot(inputs: &LeaseInputs) -> LeaseTerm {
         Some(_) if !inputs.is_member => inherited,
         Some(1) if !inputs.peer_took_disk_lock => LeaseTerm::Unbound,
         Some(2) if !inputs.has_tiebreaker => LeaseTerm::Unbound,
-        Some(voters) if voters >= MIN_VOTERS_FOR_LEASES => {
+        Some(MIN_VOTERS_FOR_LEASES..) if inputs.needs_no_majority && !inputs.is_declared_lost => LeaseTerm::Unbound,
+        Some(MIN_VOTERS_FOR_LEASES..) => {
             // A lease that a majority granted to the previous daemon stays valid until its end. The new daemon needs
             // that time to reach a majority: with five voters, for example, contact with one peer is not enough.
             let end = inputs
@@ -144,6 +147,7 @@ mod tests {
             tiebreaker_lease_end: None,
             inherited_lease_end: None,
             majority_lease_end: None,
+            needs_no_majority: false,
             is_declared_lost: false,
             slot_lease_end: None,
             lease_duration: LEASE_DURATION,
@@ -176,6 +180,7 @@ mod tests {
             flag("tiebreaker"),
             flag("the claim is the other one's"),
             flag("lost"),
+            flag("quorum no"),
             input("lease", &["none", "over", "runs"]),
             input("peer vouched", &["never", "a lease ago", "since"]),
             input("targets favour", &["never", "before", "now"]),
@@ -191,6 +196,7 @@ mod tests {
                 tiebreaker,
                 superseded,
                 lost,
+                needs_no_majority,
                 lease,
                 acknowledged,
                 favoured,
@@ -198,7 +204,7 @@ mod tests {
                 slot,
             ] = chosen
             else {
-                unreachable!("eleven inputs")
+                unreachable!("twelve inputs")
             };
 
             let inputs = LeaseInputs {
@@ -214,6 +220,7 @@ mod tests {
                 tiebreaker_lease_end: moment(favoured, 1200),
                 inherited_lease_end: moment(inherited, 1300),
                 majority_lease_end: moment(lease, 1400),
+                needs_no_majority: needs_no_majority == 1,
                 is_declared_lost: lost == 1,
                 slot_lease_end: moment(slot, 1050),
                 lease_duration: LEASE_DURATION,

@@ -260,7 +260,10 @@ impl Node {
                 for (peer, _) in cluster.members().peers().filter(|(_, peer)| peer.is_alive()) {
                     self.agreement.send_to(cluster, peer, &message);
                 }
-                self.fencing.confirm_off(cluster, &self.lease, fx, now, (token, &node), (by, &overruled))
+                match self.epoch.is_in_minority(cluster, &self.lease) {
+                    true => Some(self.fencing.confirm_off_in_minority(cluster, fx, now, (token, &node), by)),
+                    false => self.fencing.confirm_off(cluster, &self.lease, fx, now, (token, &node), (by, &overruled)),
+                }
             }
             false => Some(self.fencing.request_manual_fence(cluster, fx, now, token, node.clone(), by)),
         };

@@ -12,8 +12,8 @@ const FENCING_ENABLED_NAMES: OptionNames = &["stonith-enabled", "fencing-enabled
 const FENCING_ACTION_NAMES: OptionNames = &["stonith-action", "fencing-action"];
 const WATCHDOG_TIMEOUT_NAMES: OptionNames = &["stonith-watchdog-timeout", "fencing-watchdog-timeout"];
 const STOP_REMOVED_NAMES: OptionNames = &["stop-orphan-resources", "stop-removed-resources"];
-const QUORUM_NOTE: &str = "with two nodes, the fence device, tiebreaker or `unfenced` in ha.cf decides which node continues; \
-                      with more, nodes without a majority stop their resources";
+const QUORUM_NOTE: &str = "with two nodes, the fence device, tiebreaker or `unfenced_takeover` in ha.cf decides which node continues; \
+                      with more, nodes without a majority stop their resources unless ha.cf has `quorum no`";
 const TIMERS_NOTE: &str = "`deadtime` and `initdead` in ha.cf set the cluster's timers";
 const NO_THROTTLE_NOTE: &str = "Hearth does not throttle actions by this limit";
 const ACTION_LIMIT_NAMES: OptionNames = &["batch-limit", "migration-limit", "node-action-limit"];

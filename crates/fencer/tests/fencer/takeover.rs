@@ -15,17 +15,23 @@ const HOST_ANSWER_EXPIRES_AT: Timestamp = Timestamp(1_003);
 const LEASE_EXPIRES_AT: Timestamp = Timestamp(1_004);
 const WATCHDOG_RESET_AT: Timestamp = Timestamp(1_005);
 
-const MANUAL_POLICY: TakeoverPolicy =
-    TakeoverPolicy { has_fencing: false, tiebreaker_ping: false, tiebreaker_disk: false, allows_unfenced: false };
+const MANUAL_POLICY: TakeoverPolicy = TakeoverPolicy {
+    has_fencing: false,
+    tiebreaker_ping: false,
+    tiebreaker_disk: false,
+    allows_unfenced: false,
+    allows_minority: false,
+};
 /// The takeover policies to test. Some also enable a weaker protection, to show that the decision never falls back to
 /// it.
-const POLICIES: [(&str, TakeoverPolicy); 6] = [
+const POLICIES: [(&str, TakeoverPolicy); 7] = [
     ("manual", MANUAL_POLICY),
     ("unfenced", TakeoverPolicy { allows_unfenced: true, ..MANUAL_POLICY }),
     ("ping", TakeoverPolicy { tiebreaker_ping: true, allows_unfenced: true, ..MANUAL_POLICY }),
     ("disk", TakeoverPolicy { tiebreaker_disk: true, ..MANUAL_POLICY }),
     ("fencing", TakeoverPolicy { has_fencing: true, allows_unfenced: true, ..MANUAL_POLICY }),
     ("fencing and ping", TakeoverPolicy { has_fencing: true, tiebreaker_ping: true, ..MANUAL_POLICY }),
+    ("quorum no", TakeoverPolicy { allows_minority: true, ..MANUAL_POLICY }),
 ];
 const SITUATIONS: [(&str, TakeoverSituation); 4] = [
     ("survivor", TakeoverSituation::Survivor),
@@ -41,10 +47,12 @@ const LOCAL_FAULTS: [(&str, Option<LocalFault>); 6] = [
     ("listening", Some(LocalFault::Listening)),
     ("too old", Some(LocalFault::VersionRefused)),
 ];
-const CLUSTER_SIZES: [(&str, ClusterSize); 3] = [
+const CLUSTER_SIZES: [(&str, ClusterSize); 5] = [
     ("two", ClusterSize::Pair),
     ("more in ha.cf", ClusterSize::MoreConfigured),
     ("more agreed", ClusterSize::MoreAgreed),
+    ("minority", ClusterSize::Minority),
+    ("majority", ClusterSize::Majority),
 ];
 const SIGNS_OF_LIFE: [(&str, Option<SignOfLife>); 4] = [
     ("none", None),
@@ -103,7 +111,8 @@ fn assert_takeover_rule(
     decision: TakeoverDecision,
 ) {
     let is_lost = peer.local_fault.is_none() && peer.sign_of_life.is_none() && peer.lost_at <= NOW;
-    let same_rules = is_lost && peer.policy_mismatch.is_none();
+    let size = if situation == TakeoverSituation::Reboot { ClusterSize::Pair } else { peer.cluster_size };
+    let same_rules = is_lost && peer.policy_mismatch.is_none() && size == ClusterSize::Pair;
     let holds = match decision {
         TakeoverDecision::Wait { until, .. } => until.is_none_or(|at| at > NOW),
         TakeoverDecision::Fence => same_rules && policy.has_fencing,
@@ -112,6 +121,14 @@ fn assert_takeover_rule(
         TakeoverDecision::Permit { evidence: PermitEvidence::Fenced, .. } => is_lost && peer.is_fenced,
         TakeoverDecision::Permit { evidence: PermitEvidence::Expired, .. } => {
             same_rules && !policy.has_fencing && peer.disk_lock.is_some_and(|lock| lock.lease_expires_at <= NOW)
+        }
+        TakeoverDecision::Permit { evidence: PermitEvidence::Assumed, .. } if size != ClusterSize::Pair => {
+            let is_configured = match size {
+                ClusterSize::Minority => policy.allows_minority,
+                ClusterSize::Majority => policy.allows_minority || policy.allows_unfenced,
+                _ => false,
+            };
+            is_lost && !policy.has_fencing && is_configured
         }
         TakeoverDecision::Permit { evidence: PermitEvidence::Assumed, kind, .. } => {
             let is_configured = match kind {
@@ -183,7 +200,7 @@ fn only_evidence_lets_a_node_continue_alone() {
         describe_decision(decision)
     });
 
-    let head = "Whether one node of a pair may continue alone (protocol section 5): every input of `fencer::decide`.\n\
+    let head = "Whether a node may continue without its peer (protocol section 5): every input of `fencer::decide_takeover`.\n\
                 The columns are the fields of `PeerEvidence` in crates/fencer/src/evidence.rs. lost: silent for deadtime.";
     compare("takeover.txt", head, &text);
 }

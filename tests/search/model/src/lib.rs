@@ -7,7 +7,7 @@
 //! that may occur. The output is a [`SearchResult`]: the number of states and, if there is one, the shortest trace to
 //! two owners, which [`format_trace`] prints. A search that finds no violation has visited every reachable state.
 //!
-//! [`pair`] is a separate model for two nodes.
+//! [`pair`] is a separate model for two nodes, and [`survivor`] one for a node without a majority.
 
 pub mod cluster_state;
 pub mod condition;
@@ -17,6 +17,7 @@ mod replicated_log;
 mod search;
 pub mod state;
 pub mod steps;
+pub mod survivor;
 mod trace;
 
 pub use condition::Condition;

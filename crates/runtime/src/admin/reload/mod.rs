@@ -433,7 +433,7 @@ pub(crate) fn describe_changes(old: &Config, new: &Config, review: &ConfigReview
         ("wait_for_all", before.fencing.starts_alone != after.fencing.starts_alone),
         ("wire_version", before.wire_version != after.wire_version),
         (
-            "tiebreaker and unfenced_takeover",
+            "tiebreaker, unfenced_takeover and quorum",
             (before.permits, &before.tiebreaker_disk) != (after.permits, &after.tiebreaker_disk),
         ),
         ("realtime and rtprio", (before.realtime, before.rtprio) != (after.realtime, after.rtprio)),

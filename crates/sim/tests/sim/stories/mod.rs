@@ -42,6 +42,7 @@ mod self_fence;
 mod slow_decisions;
 mod stateless;
 mod supplies;
+mod survivor;
 mod timers;
 mod two_nodes;
 mod versions;

@@ -44,6 +44,7 @@ impl PairModel {
             tiebreaker_ping: self.protection == Protection::Ping,
             tiebreaker_disk: self.uses_disk_lock(),
             allows_unfenced: self.protection != Protection::Manual,
+            allows_minority: false,
         };
         Some(decide_takeover(policy, takeover_situation(state, node)?, &self.evidence(state, node), NOW))
     }

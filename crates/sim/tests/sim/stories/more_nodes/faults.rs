@@ -25,9 +25,9 @@ fn three_nodes_form_one_epoch_elect_a_dc_and_serve() {
     }
 }
 
-/// Harm: the last node of three suggests `confirm-off` for another node, although it would refuse that command.
+/// Harm: the last node of three suggests `confirm-off` for only one of the two nodes that must be confirmed.
 #[test]
-fn the_last_of_three_nodes_does_not_suggest_confirm_off() {
+fn the_last_of_three_nodes_suggests_confirm_off_for_each_absent_node() {
     let mut cluster = TestCluster::new(3, vec![group(&["a"], vec![address(IP), script("web")])]).start_serving();
     cluster.power_off(A);
     cluster.run(ms(3000));
@@ -36,7 +36,7 @@ fn the_last_of_three_nodes_does_not_suggest_confirm_off() {
     cluster.power_off(B);
     cluster.run(ms(3000));
     let summary = cluster.status(C).summary;
-    assert!(summary.contains("no quorum") && !summary.contains("confirm-off"), "{summary}");
+    assert!(summary.contains("no quorum") && summary.contains("confirm-off NODE` on this node for each"), "{summary}");
 }
 
 #[test]
