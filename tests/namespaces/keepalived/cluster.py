@@ -3,11 +3,14 @@
 import select
 import shutil
 import socket
+import sys
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from deployment import CONFIG_DIRECTORY, Deployment
 from hosts import Call, Host, LabError, add_bridges, require, wait_until
+
+RTM_DELADDR = 21
 
 
 class ImportRefused(Exception):
@@ -34,11 +37,15 @@ class NodeState:
 class Cluster:
     def __init__(self, deployment: Deployment) -> None:
         self.deployment = deployment
+        # Either manager may poll a tracked process with pgrep, which is then no script of the configuration.
+        self.tracks_processes = deployment.has("vrrp_track_process")
         bridges = add_bridges(deployment.networks)
         # In the order of `deployment.nodes`, except that nodes with equal priorities may be swapped.
         self.hosts = [Host(deployment, node, bridges) for node in deployment.nodes]
         self.states = {host: NodeState() for host in self.hosts}
         self.watchers: list[socket.socket] = []
+        # True if an address has left a node since the last event, however briefly.
+        self.has_moved_addresses = False
         self.uses_keepalived_unit = True
         # True if the machine was too slow for the last event to happen as intended.
         self.is_disturbed = False
@@ -48,7 +55,7 @@ class Cluster:
         for host in self.hosts:
             if self.deployment.has("virtual_server"):
                 host.disk.remove_virtual_servers(self.deployment, host.node)
-            if self.deployment.has("vrrp_track_process"):
+            if self.tracks_processes:
                 host.disk.emulate_process_tracking(host.node)
             host.power_on()
 
@@ -104,18 +111,22 @@ class Cluster:
         self.is_disturbed = False
         self.observe()
         self.stop_watching()
+        self.has_moved_addresses = False
         self.watchers = [host.watch_addresses() for host in self.hosts if host.process]
         self.states = {host: replace(state, called=frozenset()) for host, state in self.states.items()}
 
-    def has_moved_addresses(self) -> bool:
-        """Returns true if an address has moved since the event began, however briefly."""
-        return bool(select.select(self.watchers, [], [], 0)[0])
+    def read_watchers(self) -> None:
+        for watcher in self.watchers:
+            while select.select([watcher], [], [], 0)[0]:
+                # Only a removal counts, because renewing the lifetime of an address looks like adding it.
+                self.has_moved_addresses |= int.from_bytes(watcher.recv(4096)[4:6], sys.byteorder) == RTM_DELADDR
 
     def stop_watching(self) -> None:
         while self.watchers:
             self.watchers.pop().close()
 
     def observe(self) -> list[NodeState]:
+        self.read_watchers()
         for host in self.hosts:
             if not host.process:
                 self.states[host] = NodeState()
@@ -124,7 +135,7 @@ class Cluster:
             for call in host.take_calls():
                 if key := self.hook_key(host, call):
                     state = replace(state, hooks=state.hooks | {key: call}, called=state.called | {key})
-                else:
+                elif not self.tracks_processes or call.command[0] != "pgrep":
                     state = replace(state, checks=state.checks | {call})
             self.states[host] = state
         return [self.states[host] for host in self.hosts]

@@ -37,19 +37,20 @@ def restart_service(cluster: Cluster) -> None:
     host, service = cluster.hosts[0], cluster.deployment.service
     stand_ins = cluster.deployment.stand_ins
     checks = [check for check in host.node.checks if stand_ins.get(Path(check.command[0]).name) != "true"]
-    outage = 0.2
+    outage = 0.0
     if checks:
         strictest = min(checks, key=lambda check: (check.interval * (check.fall - 1), check.interval))
         runs = count_calls(host, strictest)
         tolerated = strictest.interval * (strictest.fall - 1)
         if wait_until(lambda: count_calls(host, strictest) > runs, strictest.interval + 2, 0.03):
             time.sleep(0.15)
-            outage = max(outage, tolerated)
+            outage = tolerated
         else:
-            outage = max(outage, tolerated / 2)
+            outage = tolerated / 2
 
     before = [count_calls(host, check) for check in checks]
-    require(host.shell(f"systemctl stop {service}\nsleep {outage}\nsystemctl start {service}"))
+    stop = f"systemctl stop {service}\nsleep {outage}\n" if outage else ""
+    require(host.shell(f"{stop}systemctl restart {service}"))
     cluster.is_disturbed = any(count_calls(host, check) - runs >= check.fall for check, runs in zip(checks, before))
 
 

@@ -39,8 +39,16 @@ class LabError(Exception):
 
 def run(*command: str | Path, stdin: str = "") -> subprocess.CompletedProcess[str]:
     try:
+        # Linux divides the processors among sessions, and every service of every host has its own.
         return subprocess.run(
-            command, input=stdin, capture_output=True, text=True, errors="replace", timeout=COMMAND_TIMEOUT, check=False
+            command,
+            input=stdin,
+            capture_output=True,
+            text=True,
+            errors="replace",
+            timeout=COMMAND_TIMEOUT,
+            check=False,
+            start_new_session=True,
         )
     except subprocess.TimeoutExpired as error:
         raise LabError(str(error)) from error
@@ -172,7 +180,7 @@ class Host:
         return {ip for ip, index in self.deployment.virtual_ips.items() if ip in found and (self.has_link or index > 0)}
 
     def watch_addresses(self) -> socket.socket:
-        """Returns a socket that becomes readable when the host adds or removes an IPv4 address."""
+        """Returns a socket that receives the netlink messages about the host's IPv4 addresses."""
 
         def open_in_namespace() -> socket.socket:
             with open(f"/proc/{self.init}/ns/net") as namespace:

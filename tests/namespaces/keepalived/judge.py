@@ -33,11 +33,17 @@ class Result:
 def summarise(trial: Trial) -> Result:
     changes = named_changes(trial.report)
     result = Result(SAME, [])
-    for difference, (scene, event) in trial.differences.items():
-        change = find_explanation(changes, scene, difference)
+    for difference, events in trial.differences.items():
+        # A change that explains a difference in one scene does not excuse it in another.
+        explanations = {scene: find_explanation(changes, scene, difference) for scene in events}
+        scene = min(events, key=lambda scene: explanations[scene] is not None)
+        change, event = explanations[scene], events[scene]
         result.verdict = ANNOUNCED if change and result.verdict != DIFFERS else DIFFERS
         result.remarks.append(f"[{change}]" if change else f"{scene}: {difference.kind}")
         result.details.append(f"{f'[{change}] ' if change else ''}{event}: {difference.text}")
+    if trial.stalled_scenes:
+        result.verdict = DIFFERS if result.verdict == DIFFERS else NOT_JUDGED
+        result.remarks.append(f"the machine kept stalling in: {' '.join(trial.stalled_scenes)}")
     result.remarks += [f"[{change}] not seen" for change in changes if f"[{change}]" not in result.remarks]
     if trial.deployment.has("virtual_server"):
         result.remarks.append("without its virtual servers")
@@ -61,7 +67,7 @@ def judge(directory: Path, stand_ins: dict[str, str], options: argparse.Namespac
     except StartFailed as error:
         result = Result(DIFFERS, ["Hearth does not start"], [str(error)])
     except (LabError, OSError, ValueError) as error:
-        result = Result(NOT_JUDGED, [], [str(error)])
+        result = Result(NOT_JUDGED, [str(error).partition("\n")[0]], [str(error)])
     print(f"{directory.name}: {result.verdict}" + "".join(f"\n    {line}" for line in result.details))
     return result
 

@@ -32,9 +32,10 @@ class Trial:
         self.logs = logs
         self.names = [node.name for node in deployment.nodes]
         self.report = ""
-        # The scene and the event after which each difference was first seen.
-        self.differences: dict[Difference, tuple[str, str]] = {}
+        # For each difference, the scenes in which it was seen, and the first event in each.
+        self.differences: dict[Difference, dict[str, str]] = {}
         self.clusters: list[Cluster] = []
+        self.stalled_scenes: list[str] = []
         self.starts = 0
         self.state: list[NodeState] = []
         # The events of this scene that have changed each node.
@@ -45,7 +46,7 @@ class Trial:
             for scene, events in plan_scenes(self.deployment).items():
                 if not chosen or scene in chosen:
                     self.play_scene(scene, events)
-                if any(each.kind == "owner" and where == "start" for each, (where, _) in self.differences.items()):
+                if any(each.kind == "owner" and "start" in scenes for each, scenes in self.differences.items()):
                     break
         finally:
             self.remove_clusters()
@@ -68,7 +69,7 @@ class Trial:
             except Disturbed:
                 self.log("The machine has stalled, so the scene will be repeated.")
                 self.remove_clusters()
-        raise LabError(f"the machine stalled in {ATTEMPTS} attempts at the scene {scene}")
+        self.stalled_scenes.append(scene)
 
     def start_clusters(self) -> None:
         self.starts += 1
@@ -108,7 +109,7 @@ class Trial:
 
             if now - began >= event.duration and now - changed >= QUIET_TIME:
                 differences = self.compare_allowing_ties(*states)
-                has_moved = [cluster.has_moved_addresses() for cluster in self.clusters]
+                has_moved = [cluster.has_moved_addresses for cluster in self.clusters]
                 has_same_owners = all(each.kind != "owner" for each in differences)
                 if not event.allows_transients and has_same_owners and has_moved[0] != has_moved[1]:
                     manager = "keepalived" if has_moved[0] else "Hearth"
@@ -126,12 +127,14 @@ class Trial:
         self.log(f"{event.name}: last change after {changed - began:.0f} s")
         for manager, cluster in zip(("keepalived", "Hearth"), self.clusters):
             self.log_state(manager, cluster)
-        is_new = any(each not in self.differences and each.kind != "account" for each in differences)
+        is_new = any(
+            each.kind == "owner" or each.kind != "account" and each not in self.differences for each in differences
+        )
         if is_new and (has_stalled or any(cluster.is_disturbed for cluster in self.clusters)):
             raise Disturbed
         for difference in differences:
             self.log(f"  DIFFERENCE: {difference.text}")
-            self.differences.setdefault(difference, (scene, event.name))
+            self.differences.setdefault(difference, {}).setdefault(scene, event.name)
         self.state = states[0]
         addresses = [address for node in self.state for address in node.addresses]
         if scene == "start" and len(addresses) > len(set(addresses)):
