@@ -151,6 +151,12 @@ class Cluster:
         is_check = any(check.command[0] == program for check in self.deployment.checks)
         return "unknown hook" if is_hook and not is_check else None
 
+    def save_status(self) -> None:
+        """Adds the view of each Hearth node to its logs."""
+        for host in self.hosts:
+            if host.process:
+                host.shell("exec >/var/log/status 2>&1\nhearth status || true\nhearth status --json")
+
     def remove(self, logs: Path) -> None:
         self.stop_watching()
         logs.mkdir(parents=True, exist_ok=True)

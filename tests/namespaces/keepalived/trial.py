@@ -140,6 +140,7 @@ class Trial:
         if scene == "start" and len(addresses) > len(set(addresses)):
             raise LabError("these files give two owners under keepalived, so there is no behaviour to compare with")
         if any(difference.kind == "owner" for difference in differences):
+            self.clusters[1].save_status()
             self.remove_clusters()
         return bool(self.clusters)
 
