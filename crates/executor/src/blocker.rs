@@ -84,10 +84,15 @@ impl Executor {
         // If the resource is being restarted, its dependents must have stopped before it starts again.
         let is_stale =
             |other: &LocalResource, mandatory: bool| mandatory && other.in_model && self.is_stopping(other, evaluation);
-        blocker.or_else(|| self.find_dependent(resource, resource.restarting, is_stale).map(OrderBlocker::for_resource))
+        blocker.or_else(|| {
+            self.find_dependent(resource, evaluation, resource.restarting, is_stale).map(OrderBlocker::for_resource)
+        })
     }
 
     fn group_progress(&self, resource: &LocalResource, evaluation: &ResourceEvaluation) -> GroupProgress {
+        if !evaluation.follows_group_order(resource) {
+            return GroupProgress::default();
+        }
         evaluation
             .groups
             .get(&resource.group)
@@ -202,7 +207,7 @@ impl Executor {
             }
         };
 
-        let dependent = self.find_dependent(resource, true, delays_stop);
+        let dependent = self.find_dependent(resource, evaluation, true, delays_stop);
         dependent
             .or_else(|| self.edges_before(resource, Action::Stop).iter().find_map(edge_blocker))
             .map(OrderBlocker::for_resource)
@@ -217,12 +222,13 @@ impl Executor {
     fn find_dependent<'a>(
         &'a self,
         resource: &'a LocalResource,
+        evaluation: &ResourceEvaluation,
         is_deep: bool,
         matches: impl Fn(&LocalResource, bool) -> bool,
     ) -> Option<&'a LocalResource> {
         let mut seen: BTreeSet<&ResourceId> = BTreeSet::new();
         // Each resource is paired with whether the rest of its group still has to be searched.
-        let mut pending = vec![(resource, true)];
+        let mut pending = vec![(resource, evaluation.follows_group_order(resource))];
 
         while let Some((next, with_group)) = pending.pop() {
             let later =

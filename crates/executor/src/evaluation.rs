@@ -47,6 +47,8 @@ pub(crate) struct ResourceEvaluation {
     pub groups: BTreeMap<GroupId, GroupProgress>,
     /// A removed resource that must stop before the newly added resources may start.
     pub pending_removal: Option<ResourceId>,
+    /// The address that is joining the start or stop of its neighbour, and need not wait for the rest of its group.
+    pub address_in_run: Option<ResourceId>,
 }
 
 /// The members of a group that can block the starts and stops of other members, each with its position in the group.
@@ -61,6 +63,11 @@ pub(crate) struct GroupProgress {
 impl ResourceEvaluation {
     pub(crate) fn intent(&self, id: &ResourceId) -> ResourceIntent {
         self.intent.get(id).copied().unwrap_or(ResourceIntent::Stop)
+    }
+
+    /// Returns true if the resource has to wait for the other members of its group.
+    pub(crate) fn follows_group_order(&self, resource: &LocalResource) -> bool {
+        self.address_in_run.as_ref() != Some(&resource.spec.id)
     }
 
     pub(crate) fn must_stop(&self, id: &ResourceId) -> bool {
@@ -147,8 +154,14 @@ impl Executor {
 
         let member = self.cluster_state.as_ref().and_then(|state| local_member(state, &self.local, self.incarnation));
         let probing = !member.is_some_and(|node| node.has_probed) && self.has_unprobed_resources();
-        let mut evaluation =
-            ResourceEvaluation { intent, to_stop, probing, groups: BTreeMap::new(), pending_removal: None };
+        let mut evaluation = ResourceEvaluation {
+            intent,
+            to_stop,
+            probing,
+            groups: BTreeMap::new(),
+            pending_removal: None,
+            address_in_run: None,
+        };
         for resource in
             evaluation.intent.keys().filter_map(|id| self.resources.get(id)).filter(|resource| resource.position == 1)
         {

@@ -169,7 +169,45 @@ impl Executor {
 
     /// Handles one input, and appends the resulting outputs to `out` in order.
     pub fn handle(&mut self, now: Timestamp, input: ExecutorInput<'_>, out: &mut Vec<ExecutorOutput>) {
+        self.handle_all(now, [input], out);
+    }
+
+    /// Handles inputs in order. Consecutive results about addresses, which arrive by the hundred, share one evaluation.
+    pub fn handle_all<'a>(
+        &mut self,
+        now: Timestamp,
+        inputs: impl IntoIterator<Item = ExecutorInput<'a>>,
+        out: &mut Vec<ExecutorOutput>,
+    ) {
         self.now = now;
+        let mut needs_evaluation = false;
+        for input in inputs {
+            let can_wait = self.is_address_result(&input);
+            needs_evaluation |= self.apply_input(now, input, out);
+            if !can_wait && core::mem::take(&mut needs_evaluation) {
+                self.evaluate(now, out);
+            }
+        }
+        if needs_evaluation {
+            self.evaluate(now, out);
+        }
+    }
+
+    fn is_address_result(&self, input: &ExecutorInput<'_>) -> bool {
+        let is_address = |id: &ResourceId| self.resources.get(id).is_some_and(LocalResource::is_address);
+        match input {
+            ExecutorInput::OpFinished(result) => {
+                self.resource_of_operation(result.id).is_some_and(|id| is_address(&id))
+            }
+            ExecutorInput::MonitorDelegated { resource } | ExecutorInput::AddressProbed { resource, .. } => {
+                is_address(resource)
+            }
+            _ => false,
+        }
+    }
+
+    /// Records an input. Returns true if the resources must be evaluated.
+    fn apply_input(&mut self, now: Timestamp, input: ExecutorInput<'_>, out: &mut Vec<ExecutorOutput>) -> bool {
         match input {
             ExecutorInput::ClusterStateChanged(state) => self.update_cluster_state(state),
             ExecutorInput::Permissions(permissions) => {
@@ -177,7 +215,7 @@ impl Executor {
                 let is_renewal = self.permissions.is_renewed_by(&permissions, now);
                 self.permissions = permissions;
                 if is_renewal && self.next_deadline.is_none_or(|(due, _)| due > now) {
-                    return;
+                    return false;
                 }
             }
             ExecutorInput::Policy(policy) => self.policy = policy,
@@ -191,7 +229,7 @@ impl Executor {
                 self.context = context;
                 if self.defer_large_evaluation() {
                     self.next_deadline = self.earliest_deadline();
-                    return;
+                    return false;
                 }
             }
             ExecutorInput::UnmetChecks(unmet) => self.set_unmet_checks(unmet),
@@ -218,7 +256,7 @@ impl Executor {
                 if let Some(op) = self.resources.get_mut(&resource).and_then(|local| local.op.as_mut()) {
                     op.delegates_monitor = true;
                 }
-                return;
+                return false;
             }
             ExecutorInput::AddressProbed { resource, is_unused, answered_by } => {
                 self.mark_dirty(&resource);
@@ -237,7 +275,10 @@ impl Executor {
             ExecutorInput::Deadline => {}
             ExecutorInput::StopEverything => self.stop_everything = true,
         }
+        true
+    }
 
+    fn evaluate(&mut self, now: Timestamp, out: &mut Vec<ExecutorOutput>) {
         let had_lease = self.has_lease;
         let evaluated = self.reconcile(now, out);
         self.refresh_index(&evaluated);

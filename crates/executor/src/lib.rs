@@ -20,6 +20,7 @@
 
 extern crate alloc;
 
+mod address_runs;
 mod addresses;
 mod blocker;
 mod cancel;

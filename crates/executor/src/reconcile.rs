@@ -50,7 +50,7 @@ impl Executor {
 
         let ids = self.take_changed_resources(now);
         ids.iter().for_each(|id| self.skip_forbidden_probe(id));
-        let (ids, evaluation) = self.resolve_intents(ids);
+        let (ids, mut evaluation) = self.resolve_intents(ids);
         for id in &ids {
             self.cancel_obsolete_operation(id, &evaluation, out);
         }
@@ -60,6 +60,7 @@ impl Executor {
         for id in addresses.into_iter().chain(others) {
             self.stop_if_due(now, id, &evaluation, out);
         }
+        self.extend_address_runs(now, Action::Stop, &mut evaluation, out);
 
         let before_starts = out.len();
         for id in &ids {
@@ -70,6 +71,7 @@ impl Executor {
             self.monitor_if_due(now, id, &evaluation, out);
             self.reprobe_if_due(now, id, &evaluation, out);
         }
+        self.extend_address_runs(now, Action::Start, &mut evaluation, out);
 
         self.persist_started_resources(&ids, before_starts, out);
         self.report_changes(now, &ids, &evaluation, out);
@@ -80,7 +82,7 @@ impl Executor {
         !self.has_lease && self.resources.get(id).is_some_and(LocalResource::is_address)
     }
 
-    fn stop_if_due(
+    pub(crate) fn stop_if_due(
         &mut self,
         now: Timestamp,
         id: &ResourceId,
@@ -151,7 +153,7 @@ impl Executor {
         }
     }
 
-    fn start_if_due(
+    pub(crate) fn start_if_due(
         &mut self,
         now: Timestamp,
         id: &ResourceId,

@@ -2,7 +2,7 @@
 
 use crate::fixture::{ExecutorFixture, LOCAL_NODE};
 use hearth_executor::{AddressChange, ExecutorInput, ExecutorOutput, ResourceEventKind};
-use hearth_types::OpAction;
+use hearth_types::{OpAction, OpOutcome, OpResult};
 use std::time::Duration;
 
 /// An address that another program removes is restored at once, but at most once per second (R-TAKE-7).
@@ -94,4 +94,55 @@ fn a_missing_interface_does_not_count_as_a_failed_start() {
     fixture.run_until_idle();
     assert_eq!(fixture.cluster_state.failure_count(&"10.0.0.1".into(), &LOCAL_NODE.into(), OpAction::Start), 0);
     assert_eq!(fixture.running_ids(), ["10.0.0.1", "web"]);
+}
+
+#[test]
+fn consecutive_addresses_start_and_stop_together_and_in_order() {
+    let mut fixture = ExecutorFixture::probed(&["10.0.0.3 10.0.0.1 10.0.0.2 web 10.0.0.5 10.0.0.4"]);
+    let expect_and_finish = |fixture: &mut ExecutorFixture, steps: &[&[&str]]| {
+        for step in steps {
+            assert_eq!(fixture.pending_ops(), *step);
+            for (position, op) in step.iter().enumerate().rev() {
+                assert_eq!(fixture.pending_ops(), step[..=position], "the next member waits for all addresses");
+                fixture.finish_op(op, None);
+            }
+        }
+    };
+
+    fixture.assign("10.0.0.3");
+    let starts: [&[&str]; 3] =
+        [&["start 10.0.0.3", "start 10.0.0.1", "start 10.0.0.2"], &["start web"], &["start 10.0.0.5", "start 10.0.0.4"]];
+    expect_and_finish(&mut fixture, &starts);
+    fixture.deliver_reports();
+
+    fixture.unassign("10.0.0.3");
+    let stops: [&[&str]; 3] =
+        [&["stop 10.0.0.4", "stop 10.0.0.5"], &["stop web"], &["stop 10.0.0.2", "stop 10.0.0.1", "stop 10.0.0.3"]];
+    expect_and_finish(&mut fixture, &stops);
+}
+
+#[test]
+fn an_address_that_cannot_start_holds_back_the_addresses_after_it() {
+    let mut fixture = ExecutorFixture::probed(&["10.0.0.1 10.0.0.2 10.0.0.3"]);
+    fixture.handle(ExecutorInput::InterfaceChanged { resource: "10.0.0.2".into(), present: false });
+    fixture.assign("10.0.0.1");
+    assert_eq!(fixture.pending_ops(), ["start 10.0.0.1"]);
+    fixture.run_until_idle();
+    assert_eq!(fixture.running_ids(), ["10.0.0.1"]);
+}
+
+/// Harm: every result evaluates the whole group, so that a move takes quadratic time.
+#[test]
+fn the_results_of_many_addresses_share_one_evaluation() {
+    let members: Vec<String> = (1..=100).map(|host| format!("10.0.0.{host}")).collect();
+    let mut fixture = ExecutorFixture::probed(&[&members.join(" ")]);
+    fixture.assign("10.0.0.1");
+    assert_eq!(fixture.running_ops.len(), 100);
+
+    let result = |id| OpResult { id, outcome: OpOutcome::Ok, duration: Duration::ZERO, remark: None };
+    let results = fixture.running_ops.iter().map(|op| ExecutorInput::OpFinished(result(op.id)));
+    let (before, mut out) = (fixture.executor.evaluation_count(), Vec::new());
+    fixture.executor.handle_all(fixture.now, results, &mut out);
+    assert_eq!(fixture.executor.evaluation_count() - before, 1);
+    assert_eq!(out.iter().filter(|output| matches!(output, ExecutorOutput::Report(_))).count(), 100);
 }

@@ -10,8 +10,8 @@ use hearth_types::*;
 use proptest::prelude::*;
 use std::time::Duration;
 
-const TEST_GROUPS: [&str; 3] = ["10.0.0.1 /srv web", "10.0.0.2 db", "mail"];
-const TEST_ADDRESSES: [&str; 2] = ["10.0.0.1", "10.0.0.2"];
+const TEST_GROUPS: [&str; 3] = ["10.0.0.1 /srv web", "10.0.0.2 10.0.0.4 10.0.0.3 db", "mail"];
+const TEST_ADDRESSES: [&str; 4] = ["10.0.0.1", "10.0.0.2", "10.0.0.4", "10.0.0.3"];
 
 #[derive(Clone, Debug)]
 enum ScenarioStep {
@@ -39,8 +39,8 @@ fn arbitrary_step() -> impl Strategy<Value = ScenarioStep> {
         12 => any::<usize>().prop_map(ScenarioStep::Finish),
         4 => (any::<usize>(), 0..3u8).prop_map(|(index, kind)| ScenarioStep::Fail(index, kind)),
         2 => (0..5u8).prop_map(ScenarioStep::SetPermissions),
-        2 => (0..2usize, 0..4u8).prop_map(|(index, change)| ScenarioStep::ChangeAddress(index, change)),
-        2 => (0..2usize, any::<bool>()).prop_map(|(index, clear)| ScenarioStep::ConflictProbe(index, clear)),
+        2 => (0..TEST_ADDRESSES.len(), 0..4u8).prop_map(|(index, change)| ScenarioStep::ChangeAddress(index, change)),
+        2 => (0..TEST_ADDRESSES.len(), any::<bool>()).prop_map(|(index, clear)| ScenarioStep::ConflictProbe(index, clear)),
         2 => any::<usize>().prop_map(ScenarioStep::ServiceDies),
         4 => Just(ScenarioStep::DeliverReports),
         4 => Just(ScenarioStep::SyncState),

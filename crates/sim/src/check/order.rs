@@ -48,7 +48,9 @@ fn may_have_missed_failure(site: &Site, node: usize, id: &ResourceId) -> bool {
 }
 
 fn check_start(site: &Site, node: usize, spec: &ResourceSpec, reporter: &mut ViolationReporter<'_>) {
-    for predecessor in group_members_around(site, node, &spec.id).0 {
+    // Consecutive addresses start together.
+    let is_in_same_run = |other: &ResourceSpec| spec.address().is_some() && other.address().is_some();
+    for predecessor in group_members_around(site, node, &spec.id).0.into_iter().rev().skip_while(is_in_same_run) {
         if !site.hosts[node].kernel.is_running(&predecessor.id) && !may_have_missed_failure(site, node, &predecessor.id)
         {
             reporter.report(format!("{} starts {} before {}", site.name(node), spec.id, predecessor.id));
