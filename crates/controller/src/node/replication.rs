@@ -25,6 +25,22 @@ impl Node {
     pub(super) fn flush_log(&mut self, now: Timestamp) {
         let items = self.cluster.replica_mut().drain_all();
         self.apply_log_outputs(now, items);
+        self.fold_log_into_state();
+    }
+
+    /// Turns the last write of this input into a state file if an earlier write of this input is one. The driver then
+    /// writes only that file, and a takeover waits for two disk syncs instead of four.
+    fn fold_log_into_state(&mut self) {
+        let mut writes = self.fx.out.iter_mut().filter_map(|output| match output {
+            Output::Persist { state, log, .. } => Some((state, log)),
+            _ => None,
+        });
+        if let Some((state @ None, log)) = writes.next_back()
+            && writes.any(|(state, _)| state.is_some())
+            && let Some(state_file) = self.cluster.replica().drained_state_file()
+        {
+            (*state, *log) = (Some(state_file), Vec::new());
+        }
     }
 
     fn apply_log_outputs(&mut self, now: Timestamp, items: Vec<LogOutput>) -> bool {

@@ -42,15 +42,24 @@ impl ReplicatedLog {
             if self.needs_rewrite || self.journal_line_count > MAX_JOURNAL_LINES.max(groups) {
                 self.needs_rewrite = false;
                 self.journal_line_count = 0;
-                let durable = self.durable.clone();
-                // Serialising the durable state cannot fail.
-                let state_file = LazyText::new(move || serde_json::to_string(&durable).unwrap_or_default());
+                let state_file = self.state_file();
                 self.outputs.push(LogOutput::Persist { state: Some(state_file), lines: Vec::new(), write_counter });
             } else {
                 let lines = lines.iter().map(|line| serde_json::to_string(line).unwrap_or_default()).collect();
                 self.outputs.push(LogOutput::Persist { state: None, lines, write_counter });
             }
         }
+    }
+
+    fn state_file(&self) -> LazyText {
+        let durable = self.durable.clone();
+        // Serialising the durable state cannot fail.
+        LazyText::new(move || serde_json::to_string(&durable).unwrap_or_default())
+    }
+
+    /// Returns a state file with the effect of all writes that have been drained. Returns `None` if more are pending.
+    pub fn drained_state_file(&self) -> Option<LazyText> {
+        (!self.stopped && !self.has_output()).then(|| self.state_file())
     }
 
     fn flush_messages(&mut self) {

@@ -5,6 +5,7 @@ use hearth_control::{AttributeScope, Request};
 use hearth_controller::Output;
 use hearth_sim::layout::{Layout, address, group, ms, script};
 use hearth_sim::{Act, Simulator};
+use hearth_types::OpAction;
 use hearth_wire::{Message, NEWEST_VERSION};
 
 /// The costs are summed over this many seeds, because timing decides which writes are merged.
@@ -108,4 +109,31 @@ fn one_more_log_entry_per_failover_exceeds_every_limit() {
         world.request(node, Request::Attribute { of, name: "extra".into(), value: Some("1".into()), delay_ms: 0 });
     });
     assert!(cost.iter().zip(case.3).all(|(cost, limit)| *cost > limit), "{cost:?} against {:?}", case.3);
+}
+
+/// Harm: on a busy disk, every sync delays a takeover by up to a second. The daemon merges the writes of one input, and a
+/// state file alone costs two syncs.
+#[test]
+fn a_takeover_waits_for_one_state_file_and_no_other_write() {
+    for seed in 0..SEED_COUNT {
+        let mut world = Simulator::new(haresources_pair(), seed, None);
+        (0..2).for_each(|node| world.act(&Act::Start(node)));
+        world.run(ms(5000));
+        world.outputs = Some(Vec::new());
+        world.act(&Act::PowerOff(world.site.running_on(&"web".into())[0]));
+        world.run(ms(3000));
+
+        let outputs = world.outputs.take().unwrap();
+        let is_start = |output: &Output| matches!(output, Output::StartOp(request) if request.action == OpAction::Start);
+        let (started_at, ..) = outputs.iter().find(|(.., output)| is_start(output)).expect("the address is started");
+        let writes: Vec<_> = outputs
+            .iter()
+            .filter_map(|(at, _, output)| match output {
+                Output::Persist { state, log, .. } if at <= started_at => Some((at, state.is_some() && log.is_empty())),
+                _ => None,
+            })
+            .collect();
+        assert!(writes.iter().all(|(at, _)| *at == started_at), "seed {seed}: {writes:?}");
+        assert_eq!(writes.last(), Some(&(started_at, true)), "seed {seed}");
+    }
 }
