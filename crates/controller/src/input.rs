@@ -340,6 +340,14 @@ pub enum Input {
         /// The text of the alert.
         text: String,
     },
+    /// Several operations have finished. This input has the effect of an [`Input::Watched`] for each of `watched` and
+    /// an [`Input::OpFinished`] for each of `results`, but costs one evaluation and one message to the DC.
+    OpsFinished {
+        /// The resources that the driver now watches itself.
+        watched: Vec<ResourceId>,
+        /// The results, in the order in which the operations finished.
+        results: Vec<OpResult>,
+    },
 }
 
 /// The carrier state of a network interface.

@@ -30,10 +30,8 @@ pub(crate) fn input(input: &Input) -> String {
         Input::ProcessExited { resource } => format!("{resource} may have changed, or one of its processes has ended"),
         Input::Watched { resource } => format!("{resource} is watched from its current operation on"),
         Input::PingAnswered { target, .. } => format!("ping node {target} answered"),
-        Input::OpFinished(result) => match &result.outcome {
-            OpOutcome::Failed { message, .. } => format!("operation {} failed: {message}", result.id.0),
-            outcome => format!("operation {} ended: {outcome:?}", result.id.0),
-        },
+        Input::OpFinished(result) => describe_op_result(result),
+        Input::OpsFinished { results, .. } => results.iter().map(describe_op_result).collect::<Vec<_>>().join("; "),
         Input::FenceFinished { id, result: Ok(response), .. } => {
             format!("fence request {} succeeded: {response}", id.0)
         }
@@ -196,4 +194,11 @@ fn describe_output(output: &Output) -> Option<String> {
         Output::Halt { reason } => format!("exit: {reason}"),
         Output::Event(_) => return None,
     })
+}
+
+fn describe_op_result(result: &hearth_types::OpResult) -> String {
+    match &result.outcome {
+        OpOutcome::Failed { message, .. } => format!("operation {} failed: {message}", result.id.0),
+        outcome => format!("operation {} ended: {outcome:?}", result.id.0),
+    }
 }

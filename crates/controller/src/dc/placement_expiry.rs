@@ -43,8 +43,8 @@ impl Dc {
             state.placements.get(group).is_some_and(|placement| placement.index == *index)
         });
 
-        for (group, placement) in state.placements.iter() {
-            let Some(checks) = cluster.graph().checks().get(group).filter(|_| !accepted.contains_key(group)) else {
+        for (group, checks) in cluster.graph().checks() {
+            let Some(placement) = state.placements.get(group).filter(|_| !accepted.contains_key(group)) else {
                 continue;
             };
             let nodes = state.node_order.iter().filter(|node| placement.allows_node(node));

@@ -12,8 +12,8 @@ use crate::verifier::RELOADING_ATTRIBUTE;
 use crate::{Output, Severity};
 use hearth_cib::{Entry, ReportKind};
 use hearth_config::HeartbeatPath;
-use hearth_executor::{AddressChange, ExecutorInput, ExecutorOutput, Permissions};
-use hearth_types::{OpAction, ResourceId, Timestamp};
+use hearth_executor::{AddressChange, ExecutorInput, ExecutorOutput, OutgoingReport, Permissions};
+use hearth_types::{OpAction, OpResult, ResourceId, Timestamp};
 
 impl Node {
     /// Passes an input to the executor, and carries out the resulting outputs. The results of notify actions are
@@ -25,12 +25,37 @@ impl Node {
             return;
         }
 
-        let mut outputs = Vec::new();
-        self.resources.invalidate_stale_probes(&self.cluster, now, &mut outputs);
-        self.resources.executor_mut().handle(now, input, &mut outputs);
-        for output in outputs {
+        for output in self.call_executor(now, [input]) {
             self.handle_executor_output(now, output);
         }
+    }
+
+    /// Passes the results of several operations to the executor, and sends the resulting reports in one message.
+    pub(super) fn handle_op_results(&mut self, now: Timestamp, watched: Vec<ResourceId>, mut results: Vec<OpResult>) {
+        results.retain(|result| !self.resources.handle_notify_result(&self.cluster, &mut self.fx, now, result));
+        let delegated = watched.into_iter().map(|resource| ExecutorInput::MonitorDelegated { resource });
+
+        let mut entries = Vec::new();
+        for output in self.call_executor(now, delegated.chain(results.into_iter().map(ExecutorInput::OpFinished))) {
+            match output {
+                ExecutorOutput::Report(report) => entries.push(self.prepare_report(now, &report)),
+                output => self.handle_executor_output(now, output),
+            }
+        }
+        if !entries.is_empty() {
+            self.agreement.submit_entries(&mut self.cluster, entries);
+        }
+    }
+
+    fn call_executor<'a>(
+        &mut self,
+        now: Timestamp,
+        inputs: impl IntoIterator<Item = ExecutorInput<'a>>,
+    ) -> Vec<ExecutorOutput> {
+        let mut outputs = Vec::new();
+        self.resources.invalidate_stale_probes(&self.cluster, now, &mut outputs);
+        self.resources.executor_mut().handle_all(now, inputs, &mut outputs);
+        outputs
     }
 
     /// Gives the executor its policies and the resources that the previous daemon had started. Called once, before the
@@ -157,6 +182,7 @@ impl Node {
             self.send_to_executor(now, ExecutorInput::Permissions(permissions));
         }
         self.resources.end_finished_probes(&mut self.cluster, now);
+        let mut probe_results = Vec::new();
         for resource in self.resources.addresses_to_probe().clone() {
             if let Some((is_unused, answered_by)) = self.epoch.changed_probe_result(
                 &self.cluster,
@@ -165,7 +191,12 @@ impl Node {
                 &resource,
                 suspected_takeover.as_ref(),
             ) {
-                self.send_to_executor(now, ExecutorInput::AddressProbed { resource, is_unused, answered_by });
+                probe_results.push(ExecutorInput::AddressProbed { resource, is_unused, answered_by });
+            }
+        }
+        if !probe_results.is_empty() {
+            for output in self.call_executor(now, probe_results) {
+                self.handle_executor_output(now, output);
             }
         }
         if permissions_changed && suspected_takeover.is_some() {
@@ -210,19 +241,7 @@ impl Node {
                 self.fx.out.push(Output::StartOp(self.resources.with_notify_variables(&self.cluster, request)));
             }
             ExecutorOutput::Report(report) => {
-                let is_gone =
-                    matches!(report.kind, ReportKind::NotRunning) && self.lease.has_inherited_address(&report.resource);
-                if is_gone || self.resources.is_unexpected_address_loss(&report) {
-                    // The address is reported as gone, but that check may have been wrong. Close the gate, or the
-                    // address could keep answering here after another node has taken it over (R-MEM-7).
-                    self.fx.out.push(Output::CloseGate { resources: vec![report.resource.clone()] });
-                }
-
-                if self.cluster.persist_released_assignment(&report) {
-                    self.drain_log(now);
-                }
-                self.cluster.note_failure_time(now, &report);
-                let entry = self.cluster.report_entry(&report);
+                let entry = self.prepare_report(now, &report);
                 self.agreement.submit_entries(&mut self.cluster, vec![entry]);
             }
             ExecutorOutput::ProbesDone => {
@@ -262,6 +281,23 @@ impl Node {
             ExecutorOutput::CancelOp(id) => self.fx.out.push(Output::CancelOp(id)),
             ExecutorOutput::WithdrawAddresses(resources) => self.fx.out.push(Output::CloseGate { resources }),
         }
+    }
+
+    /// Does what must precede a report to the DC, and returns the report as a log entry.
+    fn prepare_report(&mut self, now: Timestamp, report: &OutgoingReport) -> Entry {
+        let is_gone =
+            matches!(report.kind, ReportKind::NotRunning) && self.lease.has_inherited_address(&report.resource);
+        if is_gone || self.resources.is_unexpected_address_loss(report) {
+            // The address is reported as gone, but that check may have been wrong. Close the gate, or the address
+            // could keep answering here after another node has taken it over (R-MEM-7).
+            self.fx.out.push(Output::CloseGate { resources: vec![report.resource.clone()] });
+        }
+
+        if self.cluster.persist_released_assignment(report) {
+            self.drain_log(now);
+        }
+        self.cluster.note_failure_time(now, report);
+        self.cluster.report_entry(report)
     }
 
     /// Evaluates the lease, withdraws the virtual IPs that this node may no longer serve, and renews the gate for the

@@ -114,7 +114,7 @@ impl Node {
         let is_probe_report = matches!(input, Input::AddressProbesSent { .. });
         // An operation with the expected result, such as a successful monitor, needs no more evaluation than a
         // deadline.
-        let is_routine = matches!(input, Input::Deadline | Input::OpFinished(_));
+        let is_routine = matches!(input, Input::Deadline | Input::OpFinished(_) | Input::OpsFinished { .. });
         let is_redundant = match input {
             Input::Packet { link, message, received_at, .. } => !self.handle_packet(now, link, message, received_at),
             Input::Watched { resource } => {
@@ -204,6 +204,7 @@ impl Node {
                 cluster.connectivity_mut().on_ping_reply(now, (&target, from), sent_at, lease);
             }
             Input::OpFinished(result) => self.send_to_executor(now, ExecutorInput::OpFinished(result)),
+            Input::OpsFinished { watched, results } => self.handle_op_results(now, watched, results),
             Input::FenceFinished { id, result, duration } => {
                 if !self.fencing.handle_status_result(cluster, fx, now, id, result.is_ok()) {
                     self.fencing.handle_fence_result(cluster, fx, now, id, result, duration);

@@ -13,7 +13,7 @@ use hearth_wire::{Message, PacketErrorKind, Segment};
 use proptest::prelude::*;
 use std::time::Duration;
 
-const LAST_CHECKED_KIND: usize = 49;
+const LAST_CHECKED_KIND: usize = 50;
 
 /// Returns the index of an input's kind in [`sample_inputs`]. A new kind must be added to both.
 fn kind_index(input: &Input) -> usize {
@@ -67,6 +67,7 @@ fn kind_index(input: &Input) -> usize {
         Input::DiskHung(_) => 46,
         Input::WatchMembers(_) => 47,
         Input::Condition { .. } => 48,
+        Input::OpsFinished { .. } => 49,
     }
 }
 
@@ -207,7 +208,7 @@ fn device_kinds(text: String, request_number: u64, flag: bool) -> Vec<Input> {
 }
 
 /// The inputs of `hearth apply`, checks and hooks, which follow those of [`device_kinds`].
-fn later_sample_inputs(reason: String, number: u64, payload: Vec<u8>) -> [Input; 9] {
+fn later_sample_inputs(reason: String, number: u64, payload: Vec<u8>) -> [Input; 10] {
     let config = hearth_config::Config { keys: Default::default(), ..crate::pair::config("a", "200ms") };
     [
         Input::Installed { config: Box::new(config), precedence: hearth_controller::ReloadPrecedence::Over(number) },
@@ -225,6 +226,15 @@ fn later_sample_inputs(reason: String, number: u64, payload: Vec<u8>) -> [Input;
             condition: hearth_controller::Condition::GroupDown("web".into()),
             holds: true,
             text: "down".into(),
+        },
+        Input::OpsFinished {
+            watched: vec!["web".into()],
+            results: vec![OpResult {
+                id: OpId(number),
+                outcome: OpOutcome::Ok,
+                duration: Duration::ZERO,
+                remark: None,
+            }],
         },
     ]
 }
