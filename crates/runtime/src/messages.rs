@@ -30,7 +30,7 @@ pub(crate) enum MainMessage {
     AboutToReset(String, mpsc::Sender<()>),
 }
 
-/// A failed write to the state directory. One failure is reported for every ticket that it affects.
+/// A failed write to the state directory.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("{directory} cannot be written: {cause}")]
 pub struct WriteError {
@@ -46,21 +46,14 @@ pub(crate) struct PersistRequest {
 }
 
 impl PersistRequest {
-    /// Merges consecutive writes into one that has the same effect on disk. Also returns the tickets of all of them.
-    pub(crate) fn merge(
-        mut first: PersistRequest,
-        later: impl Iterator<Item = PersistRequest>,
-    ) -> (Vec<u64>, PersistRequest) {
-        let mut tickets = vec![first.ticket];
-        for next in later {
-            tickets.push(next.ticket);
-            match next.state {
-                // A new state empties the log, so it supersedes all earlier writes.
-                Some(_) => first = next,
-                None => first.log.extend(next.log),
-            }
+    /// Merges this write and the next into one that has the same effect on disk. Its ticket covers both.
+    pub(crate) fn merge(mut self, next: PersistRequest) -> PersistRequest {
+        // A new state empties the log, so it supersedes all earlier writes.
+        if next.state.is_some() {
+            return next;
         }
-        (tickets, first)
+        self.log.extend(next.log);
+        PersistRequest { ticket: next.ticket, ..self }
     }
 }
 
@@ -98,7 +91,7 @@ pub(crate) enum LoopMessage {
     /// to refuse it.
     ReloadQuery(Box<ReloadQuery>),
     Reconfigured(Box<ReloadedConfig>),
-    /// The result of a write to the storage, with the ticket that identifies the write.
+    /// The result of all writes to the storage up to this ticket.
     Persisted(u64, Result<(), WriteError>),
 }
 
@@ -173,12 +166,9 @@ mod tests {
             log: vec![line.to_owned()],
         };
         let later = [write(2, None, "b"), write(3, Some("new"), "c"), write(4, None, "d")];
-        let (tickets, merged) = PersistRequest::merge(write(1, Some("old"), "a"), later.into_iter());
-        assert_eq!(
-            (tickets, merged.state.as_deref(), merged.log.concat()),
-            (vec![1, 2, 3, 4], Some("new"), "cd".into())
-        );
-        let (_, merged) = PersistRequest::merge(write(1, None, "a"), [write(2, None, "b")].into_iter());
+        let merged = later.into_iter().fold(write(1, Some("old"), "a"), PersistRequest::merge);
+        assert_eq!((merged.ticket, merged.state.as_deref(), merged.log.concat()), (4, Some("new"), "cd".into()));
+        let merged = write(1, None, "a").merge(write(2, None, "b"));
         assert_eq!((merged.state.as_deref(), merged.log.concat()), (None, "ab".into()));
     }
 }

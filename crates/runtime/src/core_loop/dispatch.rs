@@ -60,16 +60,29 @@ impl CoreLoop {
         localize_interfaces(&self.core.controller.config().addressing.interface_names, &mut out);
         self.are_duties_stale |= out.iter().any(AddressDuties::may_change_with);
         self.core.gate.note_pending_stops(&out);
+        self.dispatch_outputs(&mut out);
+        self.out = out;
+    }
+
+    /// Carries out the outputs of one input. Its writes reach the storage thread as one, so that they share their syncs.
+    fn dispatch_outputs(&mut self, out: &mut Vec<Output>) {
+        let mut remaining_writes = out.iter().filter(|output| matches!(output, Output::Persist { .. })).count();
+        let mut writes = Vec::new();
         for output in out.drain(..) {
             if let Output::Persist { ticket, state, log } = output {
                 self.barrier.begin_write(ticket);
-                // Fails only when the storage thread is gone, which ends the daemon anyway.
-                let _ = self.core.to_storage.send(PersistRequest { ticket, state, log });
+                writes.push(PersistRequest { ticket, state, log });
+                remaining_writes -= 1;
+                if remaining_writes == 0
+                    && let Some(merged) = writes.drain(..).reduce(PersistRequest::merge)
+                {
+                    // Fails only when the storage thread is gone, which ends the daemon anyway.
+                    let _ = self.core.to_storage.send(merged);
+                }
             } else if let Some(output) = self.barrier.offer(output) {
                 self.execute_output(output);
             }
         }
-        self.out = out;
     }
 
     pub(super) fn execute_output(&mut self, output: Output) {

@@ -8,10 +8,12 @@ mod dispatch;
 mod poller;
 pub(crate) mod priority;
 mod receive;
+mod results;
 pub(crate) mod threads;
 
 use crate::core_loop::poller::Poller;
 use crate::core_loop::priority::LoopPriority;
+use crate::core_loop::results::ResultBatch;
 use crate::fencing::gatekeeper::Gatekeeper;
 use crate::fencing::watchdog::WatchdogThread;
 use crate::heartbeat::peers::PeerAddresses;
@@ -281,8 +283,15 @@ impl CoreLoop {
             return false;
         }
         for _ in 0..MAX_MESSAGES_PER_ITERATION {
-            let Some(message) = self.core.mailbox.try_recv() else { return false };
-            self.handle_message(message);
+            let (results, next) = ResultBatch::collect(|| self.core.mailbox.try_recv());
+            let (is_full, is_empty) = (results.is_full(), next.is_none());
+            for input in results.into_inputs() {
+                self.feed_input(input);
+            }
+            next.into_iter().for_each(|message| self.handle_message(message));
+            if is_full || is_empty {
+                return is_full;
+            }
         }
         true
     }

@@ -32,7 +32,10 @@ impl Storage {
     /// Rewrites the state file and the log if any of their contents does not match `encrypted`.
     pub(super) fn convert_encryption(&mut self, encrypted: bool) -> io::Result<()> {
         let stored = self.read_stored()?;
-        if stored.state.iter().chain(&stored.log).any(|text| vault::is_encrypted(text) != encrypted) {
+        // A log of an older state is not read, but may not be encrypted either.
+        let has_obsolete_log = self.log.is_none() && stored.state.is_some();
+        if has_obsolete_log || stored.state.iter().chain(&stored.log).any(|text| vault::is_encrypted(text) != encrypted)
+        {
             let converted = |text: String| {
                 let plaintext =
                     vault::decrypt(&self.directory, text).ok_or_else(|| io::Error::other("its key has changed"))?;

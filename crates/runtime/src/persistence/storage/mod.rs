@@ -41,9 +41,10 @@ const FAILOVER_BYTES: u64 = 16 << 10;
 /// The maximum number of copies of damaged files that are kept.
 const MAX_DAMAGED_COPIES: u32 = 8;
 
-/// Returns the time since the log was last written, by the wall clock. Must be called before the storage is opened.
+/// Returns the time since the state or the log was last written, by the wall clock. Must be called before the storage is opened.
 pub(crate) fn last_write_age(directory: &Path) -> Option<Duration> {
-    std::fs::metadata(directory.join(LOG_FILE)).ok()?.modified().ok()?.elapsed().ok()
+    let modified_at = |name| std::fs::metadata(directory.join(name)).ok()?.modified().ok();
+    modified_at(STATE_FILE).max(modified_at(LOG_FILE))?.elapsed().ok()
 }
 
 /// How long to wait for the lock. A daemon that is shutting down exits within this time after it has reported its stop.
@@ -97,6 +98,8 @@ pub struct Storage {
     is_encrypted: Option<bool>,
     /// The error of the first failed write. Nothing is written after it, because the contents of the disk are unknown.
     write_error: Option<WriteError>,
+    /// The number of syncs that writes have waited for.
+    sync_count: u64,
     _lock: nix::fcntl::Flock<File>,
 }
 
@@ -139,6 +142,7 @@ impl Storage {
                 largest_content_bytes,
                 is_encrypted: None,
                 write_error: None,
+                sync_count: 0,
                 _lock: lock,
             },
             stored,
@@ -190,7 +194,9 @@ impl Storage {
     /// Tests whether the next write would succeed. Changes neither the state nor the log, and blocks while the disk hangs.
     fn test_write(&self) -> io::Result<()> {
         // After a failed swap, the directory on disk may still list the spare file as the state file.
-        sync_directory(&self.directory)?;
+        if self.write_error.is_some() {
+            sync_directory(&self.directory)?;
+        }
         access(&self.directory, AccessFlags::W_OK)?;
 
         self.reserve_space()?;
@@ -225,6 +231,10 @@ impl Storage {
         if let Some(state) = state {
             self.replace_state(self.generation + 1, state)?;
             (self.generation, self.log) = (self.generation + 1, None);
+            // The old log is obsolete now. Replacing it costs two more syncs, which a takeover should not wait for.
+            if lines.is_empty() {
+                return Ok(());
+            }
         }
 
         let Some((log, end)) = &mut self.log else { return self.replace_log(lines) };
@@ -233,6 +243,7 @@ impl Storage {
             self.largest_content_bytes = self.largest_content_bytes.max(*end + bytes.len() as u64);
             log.write_all_at(&bytes, *end)?;
             log.sync_data()?;
+            self.sync_count += 1;
             *end += bytes.len() as u64;
         }
         Ok(())
@@ -257,6 +268,7 @@ impl Storage {
         file.sync_data()?;
         spare::swap_with_target(&path, &self.directory.join(name))?;
         sync_directory(&self.directory)?;
+        self.sync_count += 2;
         Ok(file)
     }
 }

@@ -24,6 +24,25 @@ fn persisted_state_and_log_are_read_back() {
     assert_eq!((stored.log, stored.torn), (lines(&["a\nb", "", "c"]), false));
 }
 
+/// Harm: on a busy disk, every sync delays a takeover by up to a second.
+#[test]
+fn a_new_state_costs_two_syncs_and_any_number_of_lines_one() {
+    let directory = tempfile::tempdir().unwrap();
+    let (mut storage, _) = Storage::open(directory.path()).unwrap();
+    storage.write_raw(Some("old"), &lines(&["obsolete"])).unwrap();
+    let mut count_syncs = |state, log: &[String]| {
+        let before = storage.sync_count;
+        storage.write_raw(state, log).unwrap();
+        storage.sync_count - before
+    };
+    assert_eq!(count_syncs(None, &lines(&["line"; 1000])), 1);
+    assert_eq!(count_syncs(Some("new"), &[]), 2);
+
+    drop(storage);
+    let stored = Storage::open(directory.path()).unwrap().1;
+    assert_eq!(stored, StoredState { state: Some("new".into()), ..StoredState::default() });
+}
+
 fn write_valid_state(directory: &Path) {
     let (mut storage, _) = Storage::open(directory).unwrap();
     storage.persist(Some("s"), &lines(&["first"])).unwrap();

@@ -49,16 +49,20 @@ fn run_storage_loop(mut storage: Storage, writes: &Receiver<PersistRequest>, tes
         match writes.recv_timeout(test_at.saturating_duration_since(Instant::now())) {
             Ok(first) => {
                 // All queued writes are combined, so that a slow disk delays them only once.
-                let (tickets, merged) = PersistRequest::merge(first, writes.try_iter());
+                let merged = writes.try_iter().fold(first, PersistRequest::merge);
                 let result = storage.persist(merged.state.as_deref(), &merged.log);
                 is_failure_reported |= result.is_err();
-                tickets.into_iter().for_each(|ticket| to_loop.send(LoopMessage::Persisted(ticket, result.clone())));
+                to_loop.send(LoopMessage::Persisted(merged.ticket, result));
             }
             Err(RecvTimeoutError::Timeout) => {
                 // These sends cannot fail, because the thread that watches for hung tests exits only after the storage
                 // thread.
                 let _ = tests.send(());
-                let result = storage.test_write();
+                // This replaces a log that is older than the state, so that the next write only has to append.
+                let result = match storage.write_error {
+                    Some(_) => storage.test_write(),
+                    None => storage.write(None, &[]).and_then(|()| storage.test_write()),
+                };
                 let _ = tests.send(());
                 match result {
                     Ok(()) if storage.write_error.is_some() => restart_daemon(),
