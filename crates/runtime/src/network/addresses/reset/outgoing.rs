@@ -11,10 +11,13 @@ use std::net::IpAddr;
 use std::ops::Bound;
 use std::time::{Duration, Instant};
 
-/// The time between two listings of the TCP connections. The interval grows with the duration of a listing, so that
-/// listing uses less than a tenth of a CPU.
+/// The minimum time between two periodic listings of the TCP connections.
 const LIST_INTERVAL: Duration = Duration::from_secs(1);
-const MAX_LIST_INTERVAL: Duration = Duration::from_secs(10);
+/// The time that pays for each unit of CPU time of a listing. Listing therefore uses 1 % of a CPU on average, however
+/// many connections the node has.
+const LIST_COST_FACTOR: u32 = 100;
+/// The time that listings may borrow, so that a burst of new connections is listed without delay.
+const MAX_LIST_DEBT: Duration = Duration::from_secs(10);
 /// The shortest time between two lists, so that hundreds of addresses that move together cause few of them.
 const LIST_PAUSE: Duration = Duration::from_millis(20);
 /// The minimum time between two refreshes. A refresh resends the whole connection list for peers that have restarted or
@@ -37,6 +40,8 @@ pub(super) struct ConnectionPublisher {
     refresh_cursor: Option<Bound<TcpConnection>>,
     listed_at: Instant,
     list_at: Instant,
+    /// The time at which the CPU time of all listings so far is paid for.
+    paid_at: Instant,
     refresh_at: Instant,
     send_at: Instant,
     /// The warnings that were logged. Each is logged once.
@@ -58,6 +63,7 @@ impl ConnectionPublisher {
             refresh_cursor,
             listed_at,
             list_at,
+            paid_at: now,
             refresh_at,
             send_at,
             warnings,
@@ -96,12 +102,15 @@ impl ConnectionPublisher {
     pub(super) fn next_datagram(&mut self, addresses: &AddressMap, pause: Duration) -> Option<Vec<u8>> {
         let started_at = Instant::now();
         if started_at >= self.list_at {
+            let cpu_time_before = thread_cpu_time();
             if let Err(error) = self.list_connections() {
                 self.warn_once(format!(
                     "waiting clients will not be reset, because TCP sockets cannot be listed: {error}"
                 ));
             }
-            self.list_at = started_at + (started_at.elapsed() * 10).clamp(LIST_INTERVAL, MAX_LIST_INTERVAL);
+            let cpu_time = thread_cpu_time().saturating_sub(cpu_time_before);
+            self.paid_at = self.paid_at.max(started_at) + cpu_time * LIST_COST_FACTOR;
+            self.list_at = started_at + LIST_INTERVAL.max((self.paid_at - started_at).saturating_sub(MAX_LIST_DEBT));
             if let Err(error) = self.destroy_abandoned(addresses) {
                 self.warn_once(format!(
                     "the connections to a virtual IP that has moved cannot be closed on this node: {error}"
@@ -217,6 +226,10 @@ impl ConnectionPublisher {
             tracing::warn!("{text}");
         }
     }
+}
+
+fn thread_cpu_time() -> Duration {
+    nix::time::ClockId::CLOCK_THREAD_CPUTIME_ID.now().map(Duration::from).unwrap_or_default()
 }
 
 #[cfg(test)]
