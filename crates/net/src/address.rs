@@ -36,7 +36,7 @@ const READ_FAILED: &str = "the kernel's list of addresses cannot be read";
 #[derive(Debug)]
 pub struct AddressAgent {
     netlink: Netlink,
-    /// The socket that only renews lifetimes, so that [`super::NetworkWatcher`] can ignore its events.
+    /// The socket for routine renewals of lifetimes, whose events the cache ignores.
     renewal_socket: Netlink,
     held: HeldAddresses,
     /// Addresses that were due for renewal but were not found. Only a start adds them again.
@@ -57,7 +57,7 @@ impl AddressAgent {
     pub fn new() -> io::Result<AddressAgent> {
         let netlink = Netlink::open(SockProtocol::NetlinkRoute, 0)?;
         let renewal_socket = Netlink::open(SockProtocol::NetlinkRoute, 0)?;
-        let held = HeldAddresses::with_ports(netlink.port(), renewal_socket.port());
+        let held = HeldAddresses::default();
         let cache = Arc::new(InterfaceCache::ignoring_port(renewal_socket.port())?);
         let (absent, added, adopted, handover, renewal_queue, virtual_macs) = Default::default();
         Ok(AddressAgent {
@@ -79,7 +79,12 @@ impl AddressAgent {
         self.cache.clone()
     }
 
-    /// Returns a handle to the addresses that the agent holds, for [`super::NetworkWatcher::start`].
+    /// Returns the port of the netlink socket that adds and removes addresses.
+    pub(crate) fn setter_port(&self) -> u32 {
+        self.netlink.port()
+    }
+
+    /// Returns a handle to the addresses that the agent holds.
     pub fn held(&self) -> HeldAddresses {
         self.held.clone()
     }
@@ -91,7 +96,7 @@ impl AddressAgent {
         };
 
         let result = match request.action {
-            OpAction::Probe | OpAction::Monitor => self.snapshot(spec.ip).and_then(|snapshot| {
+            OpAction::Probe | OpAction::Monitor => self.snapshot_for(&[spec.into()]).and_then(|snapshot| {
                 self.probe_or_monitor(request.action, spec, target_interface_index(&snapshot, spec), &snapshot)
             }),
             OpAction::Start => self.start(spec, request.lifetime, request.not_after).map(|()| true),
@@ -104,9 +109,9 @@ impl AddressAgent {
     /// Runs probes and monitors against a single snapshot, so that hundreds cost little more than one. Returns the
     /// outcomes in the order of the requests.
     pub fn check_all(&self, requests: &[&OpRequest]) -> Vec<OpOutcome> {
-        // Pass an IPv6 address if there is one, because the cache cannot be used for IPv6.
-        let ips = requests.iter().filter_map(|request| Some(request.resource.address()?.ip));
-        let snapshot = match self.snapshot(ips.max_by_key(IpAddr::is_ipv6).unwrap_or(Ipv4Addr::UNSPECIFIED.into())) {
+        let ips: Vec<ScopedIp> =
+            requests.iter().filter_map(|request| Some(request.resource.address()?.into())).collect();
+        let snapshot = match self.snapshot_for(&ips) {
             Ok(snapshot) => snapshot,
             Err(error) => return vec![to_outcome(Err(error)); requests.len()],
         };
@@ -124,8 +129,43 @@ impl AddressAgent {
         requests.iter().map(check_request).collect()
     }
 
-    fn snapshot(&self, ip: IpAddr) -> Result<Arc<NetworkSnapshot>> {
-        self.cache.snapshot(ip).context(READ_FAILED)
+    /// Returns true if this node has the address, whichever program added it.
+    ///
+    /// # Errors
+    /// The addresses cannot be listed.
+    pub fn has_address(&self, spec: &AddressSpec) -> Result<bool> {
+        Ok(self.snapshot_for(&[spec.into()])?.find_address(spec).next().is_some())
+    }
+
+    fn snapshot(&self) -> Result<Arc<NetworkSnapshot>> {
+        self.cache.snapshot().context(READ_FAILED)
+    }
+
+    /// Returns a snapshot in which the absence of any of `ips` is certain. Two kinds of address can exist without an
+    /// event: a new IPv6 address, and a held one that a routine renewal has restored.
+    fn snapshot_for(&self, ips: &[ScopedIp]) -> Result<Arc<NetworkSnapshot>> {
+        let snapshot = self.snapshot()?;
+        let may_be_restored = |ip: &ScopedIp| {
+            let index = self.held.lock().get(ip).filter(|held| !held.is_lost).map(|held| held.index);
+            index.is_some_and(|index| snapshot.find_address(*ip).all(|(address, _)| address.index != index))
+        };
+        if ips.iter().any(may_be_restored) {
+            return self.cache.reload().context(READ_FAILED);
+        }
+
+        let is_absent_ipv6 = |ip: &&ScopedIp| ip.ip.is_ipv6() && snapshot.find_address(**ip).next().is_none();
+        let zone_index = |ip: &ScopedIp| {
+            let mut links = snapshot.links.values();
+            ip.zone.map_or(Some(0), |_| Some(links.find(|link| ip.applies_to_interface(&link.name))?.index))
+        };
+        let absent: Vec<_> =
+            ips.iter().filter(is_absent_ipv6).filter_map(|ip| Some((ip.ip, zone_index(ip)?))).collect();
+        if absent.is_empty() {
+            return Ok(snapshot);
+        }
+        drop(snapshot);
+        absent.into_iter().try_for_each(|(ip, index)| self.cache.query_ipv6_address(ip, index)).context(READ_FAILED)?;
+        self.snapshot()
     }
 
     /// Runs a probe or a monitor. A probe checks whether the address is present at all, and a monitor whether it is
@@ -193,7 +233,7 @@ impl AddressAgent {
     pub fn start(&self, spec: &AddressSpec, lifetime: Option<Duration>, not_after: Option<Timestamp>) -> Result<()> {
         self.handover.reclaim(spec.ip);
         self.restore_interface(spec)?;
-        let snapshot = self.snapshot(spec.ip)?;
+        let snapshot = self.snapshot_for(&[spec.into()])?;
         if let Some((address, holder)) = self.find_unmanaged_address(spec, &snapshot) {
             let (ip, prefix, name) = (spec.ip, address.prefix, &holder.name);
             bail!(
@@ -235,6 +275,10 @@ impl AddressAgent {
             spec.into(),
             HeldAddress { valid_until: lifetime.map(|duration| added_at + round_up_to_seconds(duration)), ..held },
         );
+        drop((entries, snapshot));
+        if spec.ip.is_ipv6() {
+            self.cache.query_ipv6_address(spec.ip, held.index).context(READ_FAILED)?;
+        }
         Ok(())
     }
 
@@ -268,13 +312,13 @@ impl AddressAgent {
     /// Removes the address from every interface. Returns true if it was present.
     pub fn withdraw(&self, ip: impl Into<ScopedIp>) -> Result<bool> {
         let ip = ip.into();
-        let snapshot = self.snapshot(ip.ip)?;
+        let snapshot = self.snapshot_for(&[ip])?;
         self.withdraw_with_snapshot(ip, &snapshot)
     }
 
     /// Removes several addresses, and returns an error message for each failure.
     pub fn withdraw_all(&self, ips: &[ScopedIp]) -> Vec<String> {
-        let errors = match read_snapshot() {
+        let errors = match self.snapshot_for(ips) {
             Ok(snapshot) => ips.iter().filter_map(|ip| self.withdraw_with_snapshot(*ip, &snapshot).err()).collect(),
             Err(error) => vec![error],
         };
@@ -283,7 +327,12 @@ impl AddressAgent {
 
     fn withdraw_with_snapshot(&self, ip: ScopedIp, snapshot: &NetworkSnapshot) -> Result<bool> {
         let ours: Vec<_> = snapshot.find_address(ip).filter(|(address, _)| self.is_managed_address(address)).collect();
-        self.held.lock_for_change().remove(&ip);
+        let held = self.held.lock_for_change().remove(&ip);
+        if let Some(held) = held.filter(|held| ours.iter().all(|(address, _)| address.index != held.index)) {
+            // A renewal may have restored the address since the snapshot was taken.
+            self.delete_address(&Address::new(held.index, ip.ip, held.prefix))
+                .with_context(|| format!("{ip} cannot be removed"))?;
+        }
 
         let mut was_present = false;
         for (address, link) in ours {
@@ -395,10 +444,6 @@ fn to_outcome(result: Result<bool>) -> OpOutcome {
 
 fn failed_outcome(message: String) -> OpOutcome {
     OpOutcome::Failed { code: None, message }
-}
-
-fn read_snapshot() -> Result<NetworkSnapshot> {
-    NetworkSnapshot::read().context(READ_FAILED)
 }
 
 fn round_up_to_seconds(duration: Duration) -> Duration {

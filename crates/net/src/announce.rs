@@ -44,7 +44,7 @@ impl Announcer {
     /// Fails if the address is not on the interface. Otherwise a node that froze during a burst would resume it after
     /// the thaw and, without an address gate, would divert clients from the new owner.
     pub fn announce(&self, interface: &str, ip: IpAddr) -> io::Result<()> {
-        let snapshot = self.cache.snapshot(ip)?;
+        let snapshot = self.cache.snapshot()?;
         let link = snapshot.link(interface).ok_or_else(|| {
             io::Error::new(
                 io::ErrorKind::NotFound,

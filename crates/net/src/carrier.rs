@@ -1,6 +1,7 @@
 //! Determines the carrier of an interface from the lowest physical port below it (R-MEM-7).
 
 use super::link::{Link, NetworkSnapshot};
+use std::collections::BTreeSet;
 
 /// The state of an interface's physical link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,6 +22,31 @@ impl NetworkSnapshot {
     /// Returns the carrier of the named interface, or `Down` if it does not exist.
     pub fn carrier(&self, name: &str) -> Carrier {
         self.link(name).map_or(Carrier::Down, |link| self.carrier_of(link, MAX_STACK_DEPTH))
+    }
+
+    /// Adds the indexes of `link` and of all interfaces below it to `indexes`.
+    pub(crate) fn collect_stack(&self, link: &Link, indexes: &mut BTreeSet<u32>) {
+        if indexes.insert(link.index) {
+            self.interfaces_below(link).for_each(|lower| self.collect_stack(lower, indexes));
+        }
+    }
+
+    /// Returns the physical port that gives `link` its carrier, or `None` if the carrier is not `Up`.
+    pub(crate) fn carrier_source<'a>(&'a self, link: &'a Link) -> Option<&'a Link> {
+        let has_carrier = |link: &&Link| self.carrier_of(link, MAX_STACK_DEPTH) == Carrier::Up;
+        let next = |link: &&'a Link| {
+            let active = link.active_port.and_then(|port| self.links.get(&port));
+            active.into_iter().chain(self.interfaces_below(link)).find(has_carrier)
+        };
+        std::iter::successors(Some(link).filter(has_carrier), next).take(MAX_STACK_DEPTH as usize).last()
+    }
+
+    /// Returns the ports of a bridge or bond, or the parent of an interface such as a VLAN.
+    fn interfaces_below<'a>(&'a self, link: &'a Link) -> impl Iterator<Item = &'a Link> {
+        let has_ports = matches!(link.kind.as_deref(), Some("bridge" | "team" | "bond"));
+        let ports = self.links.values().take_while(move |_| has_ports).filter(|port| port.master == Some(link.index));
+        let has_parent = !link.is_lower_in_other_netns && link.kind.as_deref() != Some("veth");
+        ports.chain(link.lower.filter(|_| has_parent).and_then(|lower| self.links.get(&lower)))
     }
 
     fn carrier_of(&self, link: &Link, depth: u32) -> Carrier {
@@ -100,6 +126,10 @@ mod tests {
         let vlan = Link { lower: Some(9), ..link(10, "br0.5", Some("vlan")) };
         let stack = snapshot(vec![vlan, bridge(), port(unplugged(link(2, "eth0", None)))]);
         assert_eq!(stack.carrier("br0.5"), Carrier::Down);
+        assert_eq!(stack.carrier_source(&stack.links[&10]), None);
+        let mut plugged = stack;
+        plugged.links.insert(4, port(link(4, "eth1", None)));
+        assert_eq!(plugged.carrier_source(&plugged.links[&10]), plugged.link("eth1"));
 
         let bond = Link { active_port: Some(2), ..link(9, "bond0", Some("bond")) };
         let ports = vec![bond, port(unplugged(link(2, "eth0", None))), port(link(3, "eth1", None))];

@@ -29,7 +29,7 @@ const OPEN_SET: rules::SetSelector = |family| family.open;
 /// The result of configuring the gate successfully.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct GateReport {
-    /// True if the rules had to be built.
+    /// True if all rules had to be built. A change of interfaces alone needs no rebuild.
     pub was_rebuilt: bool,
     /// Warnings for the operator about settings that could not be made, although the gate is installed.
     pub notes: Vec<String>,
@@ -139,19 +139,55 @@ impl Gate {
             virtual_macs.remove(interface);
         }
 
-        // A virtual MAC has its chains before it is created, so that creating it does not rebuild the gate.
-        let filtered = interfaces.iter().chain(&virtual_macs).cloned().collect();
-        let rules = GateRules { addresses, interfaces: filtered, virtual_macs, lease: self.rules.lease };
+        let is_unchanged = (&addresses, &virtual_macs) == (&self.rules.addresses, &self.rules.virtual_macs);
+        (self.rules.addresses, self.rules.virtual_macs) = (addresses, virtual_macs);
 
         let mut report = GateReport::default();
-        let is_unchanged = std::mem::replace(&mut self.rules, rules) == self.rules;
-        if !is_unchanged || self.expected_contents.is_none() || self.expected_contents != Some(self.read_tables()?) {
+        let is_intact = is_unchanged && self.expected_contents == Some(self.read_tables()?);
+        if !is_intact || self.change_interface_chains(interfaces).is_err() {
+            self.rules.interfaces = self.with_virtual_macs(interfaces);
             self.build_tables()?;
             report.was_rebuilt = true;
         }
         let errors = interfaces.iter().filter_map(|interface| enable_arp_ignore(interface).err());
         report.notes = errors.map(|error| format!("{error:#}")).collect();
         Ok(report)
+    }
+
+    /// Makes an installed gate filter exactly these interfaces. Only the chains of added and removed interfaces are
+    /// touched, and only the settings of those in `changed`.
+    ///
+    /// # Errors
+    /// Fails if the gate is not installed, or the kernel refuses a change. [`Gate::configure`] must then be called.
+    pub fn update_interfaces(&mut self, interfaces: &[String], changed: &BTreeSet<String>) -> Result<(), GateError> {
+        if self.expected_contents.is_none() {
+            return Err(missing_table_error().into());
+        }
+        self.change_interface_chains(interfaces)?;
+        for interface in interfaces.iter().filter(|interface| changed.contains(*interface)) {
+            if let Err(error) = enable_arp_ignore(interface) {
+                tracing::debug!("{error:#}");
+            }
+        }
+        Ok(())
+    }
+
+    fn change_interface_chains(&mut self, interfaces: &[String]) -> Result<(), GateError> {
+        let (old, new) = (&self.rules.interfaces, self.with_virtual_macs(interfaces));
+        // The hooks of the fallback gate apply to all interfaces.
+        if self.mode == GateMode::Protected && *old != new {
+            change_tables(&self.owner_socket, self.mode.tables(), |batch| {
+                old.difference(&new).for_each(|interface| batch.delete_interface_chains(interface));
+                new.difference(old).for_each(|interface| batch.add_interface_chains(&self.rules, interface));
+            })?;
+        }
+        self.rules.interfaces = new;
+        Ok(())
+    }
+
+    /// Returns the interfaces that need chains. A virtual MAC has its chains before it is created.
+    fn with_virtual_macs(&self, interfaces: &[String]) -> BTreeSet<String> {
+        interfaces.iter().chain(&self.rules.virtual_macs).cloned().collect()
     }
 
     /// Sets the lease duration, and rebuilds an installed gate at once if the duration has changed.
@@ -405,8 +441,13 @@ impl Gate {
         commit_batch(&self.owner_socket, batch)
     }
 
+    /// Returns the parts of the tables that another program could have changed. The kernel keeps other programs from
+    /// changing a protected table, so its thousands of rules are not read.
     fn read_tables(&self) -> io::Result<Vec<Vec<u8>>> {
-        listing::static_contents(&self.owner_socket, self.mode.tables())
+        match self.mode {
+            GateMode::Protected => listing::table_attributes(&self.owner_socket, self.mode.tables()[0]),
+            GateMode::Fallback => listing::static_contents(&self.owner_socket, self.mode.tables()),
+        }
     }
 }
 

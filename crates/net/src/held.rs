@@ -106,17 +106,9 @@ pub(crate) fn held_entry_on_interface(
 pub struct HeldAddresses {
     entries: Arc<Mutex<BTreeMap<ScopedIp, HeldAddress>>>,
     change_count: Arc<AtomicU64>,
-    /// The port of the netlink socket that only renews lifetimes.
-    pub(crate) renewal_port: Option<u32>,
-    /// The port of the netlink socket that adds and removes addresses.
-    pub(crate) setter_port: Option<u32>,
 }
 
 impl HeldAddresses {
-    pub(crate) fn with_ports(setter_port: u32, renewal_port: u32) -> HeldAddresses {
-        HeldAddresses { renewal_port: Some(renewal_port), setter_port: Some(setter_port), ..HeldAddresses::default() }
-    }
-
     /// Locks the entries for reading.
     pub(crate) fn lock(&self) -> impl Deref<Target = BTreeMap<ScopedIp, HeldAddress>> {
         self.lock_for_renewal()

@@ -1,157 +1,187 @@
-//! A cache of the kernel's interfaces and addresses that is kept current by netlink events. The cost of a lookup
-//! depends on the changes since the last one, and not on the number of addresses.
+//! The daemon's view of the kernel's interfaces and addresses, which netlink events keep current.
+//!
+//! The kernel queues an event before it acknowledges the request that caused it, and every lookup first applies the
+//! queued events. A lookup therefore sees every change that has completed, with three exceptions:
+//!
+//! * A new IPv6 address is reported later, or only once its interface has a carrier. See
+//!   [`InterfaceCache::query_ipv6_address`].
+//! * A change of carrier may be reported up to a second late. The address prober confirms the carrier itself.
+//! * Routine renewals of lifetimes are filtered out. Cached lifetimes are therefore outdated, and a renewal may have
+//!   restored an address that the cache lacks. The address agent allows for both.
 
-use super::link::NetworkSnapshot;
-use super::netlink::Netlink;
-use super::watch::LINK_AND_ADDRESS_GROUPS;
+use super::link::{Link, NetworkSnapshot};
+use super::netlink::{Netlink, NetlinkMessage};
+use super::packet::LOOPBACK_INDEX;
+use super::watch::ChangeTracker;
 use nix::sys::socket::SockProtocol;
 use std::io;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, PoisonError};
-use std::time::{Duration, Instant};
+use std::os::fd::{AsFd, OwnedFd};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use tokio::sync::Notify;
 
-/// The maximum time between two full reads of both lists, in case an event was missed.
-const FULL_READ_INTERVAL: Duration = Duration::from_secs(60);
+/// The netlink groups for links, IPv4 addresses and IPv6 addresses.
+const LINK_AND_ADDRESS_GROUPS: u32 = 0x1 | 0x10 | 0x100;
+/// The groups for changes of interface settings, `RTNLGRP_IPV4_NETCONF` and `RTNLGRP_IPV6_NETCONF`.
+const SETTINGS_GROUPS: u32 = 1 << 23 | 1 << 24;
 
-/// The cached interfaces and addresses. Any thread may use the cache except the heartbeat thread, which could block
-/// while another thread reads the lists.
+/// The cached interfaces and addresses. A lookup blocks while another thread reads the kernel's lists.
 #[derive(Debug)]
 pub struct InterfaceCache {
     events: Netlink,
-    cached: Mutex<Option<CachedSnapshot>>,
+    requests: Netlink,
+    state: Mutex<CacheState>,
+    /// Wakes the watcher after another reader has consumed the events that it was waiting for.
+    pub(crate) changed: Notify,
 }
 
-#[derive(Debug)]
-struct CachedSnapshot {
+#[derive(Debug, Default)]
+struct CacheState {
     snapshot: Arc<NetworkSnapshot>,
-    read_at: Instant,
+    /// False until the first dump, and from the loss of an event until the next dump has succeeded.
+    is_complete: bool,
+    dump_count: u64,
+    /// The changes that the watcher has not collected yet; `None` if there is no watcher.
+    tracker: Option<ChangeTracker>,
 }
 
 impl InterfaceCache {
-    /// Opens the event socket. The lists are read on first use.
+    /// Opens the sockets. The lists are read on first use.
     ///
     /// # Errors
-    /// Fails if the netlink socket cannot be opened.
+    /// Fails if a netlink socket cannot be opened.
     pub fn new() -> io::Result<InterfaceCache> {
         Ok(InterfaceCache {
-            events: Netlink::open(SockProtocol::NetlinkRoute, LINK_AND_ADDRESS_GROUPS)?,
-            cached: Mutex::default(),
+            events: Netlink::open(SockProtocol::NetlinkRoute, LINK_AND_ADDRESS_GROUPS | SETTINGS_GROUPS)?,
+            requests: Netlink::open(SockProtocol::NetlinkRoute, 0)?,
+            state: Mutex::default(),
+            changed: Notify::new(),
         })
     }
 
     /// Creates a cache that ignores the events caused by the netlink socket `port`, which renews lifetimes.
-    ///
-    /// # Errors
-    /// Fails if the netlink socket cannot be opened or filtered.
-    pub(super) fn ignoring_port(port: u32) -> io::Result<InterfaceCache> {
+    pub(crate) fn ignoring_port(port: u32) -> io::Result<InterfaceCache> {
         let cache = InterfaceCache::new()?;
         cache.events.ignore_port(port)?;
         Ok(cache)
     }
 
-    /// Returns the current interfaces and addresses, for looking up `ip`.
-    ///
-    /// For IPv4, the kernel queues an event before it acknowledges the request that caused it, so the cache is current.
-    /// A new IPv6 address is reported only later, so the lists are always read afresh if `ip` is IPv6. Cached lifetimes
-    /// and underlying interfaces are those of the latest event.
+    /// Returns the current interfaces and addresses. Drop the result soon, or the next event has to copy it.
     ///
     /// # Errors
-    /// Fails if netlink fails.
-    pub fn snapshot(&self, ip: IpAddr) -> io::Result<Arc<NetworkSnapshot>> {
-        if ip.is_ipv6() { NetworkSnapshot::read().map(Arc::new) } else { self.refresh() }
+    /// Fails if events were lost and the lists cannot be read. An outdated snapshot is never returned instead.
+    pub fn snapshot(&self) -> io::Result<Arc<NetworkSnapshot>> {
+        Ok(self.lock_current()?.snapshot.clone())
     }
 
-    fn refresh(&self) -> io::Result<Arc<NetworkSnapshot>> {
-        let mut cached = self.cached.lock().unwrap_or_else(PoisonError::into_inner);
-        if cached.as_ref().is_some_and(|cached| cached.read_at.elapsed() >= FULL_READ_INTERVAL) {
-            *cached = None;
-        }
+    /// Reads both lists from the kernel, for a caller that needs exact lifetimes or the exact order of the addresses.
+    ///
+    /// # Errors
+    /// Fails if the lists cannot be read.
+    pub fn reload(&self) -> io::Result<Arc<NetworkSnapshot>> {
+        let mut state = self.lock();
+        self.apply_events(&mut state)?;
+        self.dump_lists(&mut state)?;
+        Ok(state.snapshot.clone())
+    }
 
+    /// Returns how often the kernel's lists have been read, as a measure of the cache's cost.
+    pub fn dump_count(&self) -> u64 {
+        self.lock().dump_count
+    }
+
+    /// Queries the kernel for an IPv6 address that no event may have reported yet, and adds it to the cache if it exists.
+    /// An `index` of 0 matches any interface.
+    pub(crate) fn query_ipv6_address(&self, ip: IpAddr, index: u32) -> io::Result<()> {
+        // The lock is held, so that the response cannot be applied after the event of a later removal.
+        let mut state = self.lock_current()?;
+        if let Some(response) = crate::link::query_ipv6_address(&self.requests, ip, index)? {
+            state.apply_event(&response);
+            self.changed.notify_one();
+        }
+        Ok(())
+    }
+
+    /// Starts tracking changes, and returns a descriptor that becomes readable when the kernel queues an event.
+    pub(crate) fn start_tracking(&self, tracker: ChangeTracker) -> io::Result<OwnedFd> {
+        self.lock_current()?.tracker = Some(tracker);
+        self.events.as_fd().try_clone_to_owned()
+    }
+
+    /// Calls `action` with the tracker and the current snapshot. Returns the default if there is no watcher.
+    pub(crate) fn with_tracker<T: Default>(
+        &self,
+        action: impl FnOnce(&mut ChangeTracker, &NetworkSnapshot) -> T,
+    ) -> io::Result<T> {
+        let CacheState { tracker, snapshot, .. } = &mut *self.lock_current()?;
+        Ok(tracker.as_mut().map(|tracker| action(tracker, snapshot)).unwrap_or_default())
+    }
+
+    fn lock(&self) -> MutexGuard<'_, CacheState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn lock_current(&self) -> io::Result<MutexGuard<'_, CacheState>> {
+        let mut state = self.lock();
+        self.apply_events(&mut state)?;
+        if !state.is_complete {
+            self.dump_lists(&mut state)?;
+        }
+        Ok(state)
+    }
+
+    /// Empties the event queue. Once an event has been lost, the others are discarded.
+    fn apply_events(&self, state: &mut CacheState) -> io::Result<()> {
         loop {
             match self.events.receive() {
-                Ok(messages) if messages.is_empty() => break,
-                Ok(messages) => {
-                    if let Some(cached) = cached.as_mut() {
-                        let snapshot = Arc::make_mut(&mut cached.snapshot);
-                        messages.iter().for_each(|message| snapshot.apply_event(message));
+                Ok(messages) if messages.is_empty() => {
+                    if !state.tracker.as_mut().is_some_and(ChangeTracker::take_unfinished_change) {
+                        return Ok(());
+                    }
+                    // An interface that is being deleted is first reported as down. Any query waits for the kernel's
+                    // lock, so the remaining events of that operation are queued when it returns.
+                    Link::query(&self.requests, LOOPBACK_INDEX)?;
+                }
+                Ok(messages) if state.is_complete => {
+                    messages.iter().for_each(|message| state.apply_event(message));
+                    if state.tracker.as_ref().is_some_and(ChangeTracker::has_changes) {
+                        self.changed.notify_one();
                     }
                 }
-                // Events were lost, so the cache is invalid.
-                Err(error) if error.raw_os_error() == Some(libc::ENOBUFS) => *cached = None,
-                Err(error) => return Err(error),
+                Ok(_) => {}
+                Err(error) => {
+                    state.is_complete = false;
+                    if error.raw_os_error() != Some(libc::ENOBUFS) {
+                        return Err(error);
+                    }
+                }
             }
         }
+    }
 
-        if let Some(cached) = cached.as_ref() {
-            return Ok(cached.snapshot.clone());
+    /// Replaces the snapshot. Changes during the dump stay in the event queue, and the next lookup applies them again.
+    fn dump_lists(&self, state: &mut CacheState) -> io::Result<()> {
+        state.dump_count += 1;
+        // After a failure, the next lookup tries again.
+        let has_lost_events = !std::mem::take(&mut state.is_complete);
+        let old = std::mem::replace(&mut state.snapshot, Arc::new(NetworkSnapshot::read_with(&self.requests)?));
+        state.is_complete = true;
+        if let Some(tracker) = &mut state.tracker {
+            tracker.on_dump(&old, &state.snapshot, has_lost_events);
+            self.changed.notify_one();
         }
+        Ok(())
+    }
+}
 
-        // Changes made during the read stay in the event queue, and the next lookup applies them again.
-        let read_at = Instant::now();
-        let snapshot = Arc::new(NetworkSnapshot::read()?);
-        *cached = Some(CachedSnapshot { snapshot: snapshot.clone(), read_at });
-        Ok(snapshot)
+impl CacheState {
+    fn apply_event(&mut self, event: &NetlinkMessage) {
+        let change = Arc::make_mut(&mut self.snapshot).apply_event(event);
+        if let Some((tracker, change)) = self.tracker.as_mut().zip(change) {
+            tracker.on_change(change, event.port, &self.snapshot);
+        }
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// Harm: every start, stop and announcement reads all addresses, so moving hundreds of them takes quadratic time.
-    #[test]
-    #[ignore = "needs root: ./run test"]
-    fn cache_reads_the_lists_once_and_stays_current() {
-        nix::sched::unshare(nix::sched::CloneFlags::CLONE_NEWNET).expect("root, to make a network namespace");
-        let run = |command: &str| {
-            assert!(std::process::Command::new("ip").args(command.split(' ')).status().unwrap().success(), "{command}");
-        };
-        run("link add w0 type veth peer name w1");
-        let cache = InterfaceCache::new().unwrap();
-        let read_at = |cache: &InterfaceCache| cache.cached.lock().unwrap().as_ref().map(|cached| cached.read_at);
-        let v4 = IpAddr::from([10, 77, 0, 3]);
-        cache.snapshot(v4).unwrap();
-        let first = read_at(&cache);
-
-        let assert_matches_kernel = || {
-            let (from_cache, mut from_kernel) = (cache.snapshot(v4).unwrap(), NetworkSnapshot::read().unwrap());
-            let mut from_cache = NetworkSnapshot::clone(&from_cache);
-            for snapshot in [&mut from_cache, &mut from_kernel] {
-                snapshot.addresses.sort_by_key(|address| (address.index, address.ip));
-                snapshot.addresses.iter_mut().for_each(|address| address.valid_for = None);
-                snapshot.addresses.retain(|address| address.ip.is_ipv4());
-                snapshot.links.values_mut().for_each(|link| link.lower = None);
-            }
-            assert_eq!(from_cache, from_kernel);
-            from_cache.addresses.len()
-        };
-
-        for (command, addresses) in [
-            ("link set w0 up", 0),
-            ("addr add 10.77.0.1/24 dev w0", 1),
-            ("addr add 10.77.0.2/24 dev w0", 2),
-            ("addr change 10.77.0.2/24 dev w0 valid_lft 60 preferred_lft 60", 2),
-            ("link set w0 address 02:00:00:00:00:07", 2),
-            ("addr del 10.77.0.2/24 dev w0", 1),
-            ("link add w3 type veth peer name w4", 1),
-            ("link set w3 name w5", 1),
-            ("link del w5", 1),
-            ("addr flush dev w0", 0),
-        ] {
-            run(command);
-            assert_eq!(assert_matches_kernel(), addresses, "{command}");
-        }
-        assert_eq!(read_at(&cache), first);
-
-        run("addr add 10.77.0.3/24 dev w0");
-        run("link del w0");
-        assert!(cache.snapshot(v4).unwrap().find_address(v4).next().is_none());
-        assert_eq!(read_at(&cache), first);
-
-        run("link add w0 type veth peer name w1");
-        run("link set w0 up");
-        run("addr add fd77::1/64 dev w0 nodad");
-        let v6: IpAddr = "fd77::1".parse().unwrap();
-        assert!(cache.snapshot(v6).unwrap().find_address(v6).next().is_some());
-    }
-}
+mod tests;

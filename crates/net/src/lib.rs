@@ -37,7 +37,6 @@ pub use icmp::Pinger;
 pub use interface_cache::InterfaceCache;
 pub use link::{Address, Link, NetworkSnapshot, PlacementError};
 pub use marker::{MAX_UNMARKED_LIFETIME, looks_like_virtual_ip};
-pub(crate) use netlink::Netlink as Socket;
 pub use packet::checksum;
 pub use probe::{AddressProber, ECHO_RESPONDER, ProbeEvent, ProbeTarget};
 pub use relay::Relay;

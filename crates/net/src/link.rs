@@ -1,6 +1,6 @@
 //! The node's interfaces and addresses, as the kernel lists them.
 
-use super::netlink::{AttributeIter, Netlink, NetlinkMessage, parse_string_attribute, u16_at, u32_at};
+use super::netlink::{AttributeIter, MessageBuilder, Netlink, NetlinkMessage, parse_string_attribute, u16_at, u32_at};
 use crate::ScopedIp;
 use hearth_types::AddressSpec;
 use nix::sys::socket::SockProtocol;
@@ -44,6 +44,16 @@ pub struct Link {
 }
 
 impl Link {
+    /// Queries the kernel for one interface. Returns `None` if it does not exist.
+    pub(crate) fn query(netlink: &Netlink, index: u32) -> io::Result<Option<Link>> {
+        let mut header = [0; LINK_HEADER_LEN];
+        header[4..8].copy_from_slice(&index.to_ne_bytes());
+        match netlink.query(libc::RTM_GETLINK, &header, skip_statistics) {
+            Err(error) if error.raw_os_error() == Some(libc::ENODEV) => Ok(None),
+            response => Ok(Link::parse(&response?)),
+        }
+    }
+
     pub(crate) fn parse(message: &NetlinkMessage) -> Option<Link> {
         if *message.body.first()? != 0 {
             return None; // The message is a bridge's view of a port, not an interface.
@@ -125,6 +135,23 @@ impl Link {
     }
 }
 
+/// Lets the kernel omit the traffic counters of an interface, which are expensive to collect.
+fn skip_statistics(request: &mut MessageBuilder) {
+    const RTEXT_FILTER_SKIP_STATS: u32 = 1 << 3;
+    request.attribute(libc::IFLA_EXT_MASK, &RTEXT_FILTER_SKIP_STATS.to_ne_bytes());
+}
+
+/// Queries the kernel for one IPv6 address, on any interface if `index` is 0. The response has the form of an event.
+pub(crate) fn query_ipv6_address(netlink: &Netlink, ip: IpAddr, index: u32) -> io::Result<Option<NetlinkMessage>> {
+    let header = [[libc::AF_INET6 as u8, 0, 0, 0], index.to_ne_bytes()].concat();
+    let body = |request: &mut MessageBuilder| request.attribute(libc::IFA_ADDRESS, &crate::octets(ip));
+    match netlink.query(libc::RTM_GETADDR, &header, body) {
+        // A kernel without IPv6 does not support the request.
+        Err(error) if matches!(error.raw_os_error(), Some(libc::EADDRNOTAVAIL | libc::EOPNOTSUPP)) => Ok(None),
+        response => response.map(Some),
+    }
+}
+
 /// One address of an interface.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Address {
@@ -153,6 +180,11 @@ impl Address {
     /// Returns true if the kernel considers both to be the same address.
     fn is_same_address(&self, other: &Address) -> bool {
         (self.index, self.ip, self.prefix) == (other.index, other.ip, other.prefix)
+    }
+
+    /// Returns true for an IPv4 address that was added after another one of the same network and interface.
+    pub(crate) fn is_secondary(&self) -> bool {
+        self.ip.is_ipv4() && self.flags & libc::IFA_F_SECONDARY != 0
     }
 
     pub(crate) fn parse(message: &NetlinkMessage) -> Option<Address> {
@@ -184,6 +216,16 @@ fn parse_ip_bytes(bytes: &[u8]) -> Option<IpAddr> {
     }
 }
 
+/// The effect of one event on a [`NetworkSnapshot`].
+pub(crate) enum NetworkChange {
+    /// An interface was added, changed or deleted.
+    Link { index: u32, old: Option<Link> },
+    /// An address was added or removed, or its lifetime or flags were set.
+    Address { address: Address, is_added_or_removed: bool },
+    /// A setting of one interface has changed, or of all interfaces if `index` is `None`.
+    Settings { index: Option<u32> },
+}
+
 /// All interfaces and addresses at one moment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NetworkSnapshot {
@@ -194,13 +236,14 @@ pub struct NetworkSnapshot {
 }
 
 impl NetworkSnapshot {
-    /// Reads a snapshot from the kernel, which takes a few microseconds per interface. Fails if netlink fails.
+    /// Reads a snapshot from the kernel, which takes some ten microseconds per interface. Code that runs repeatedly uses
+    /// an [`crate::InterfaceCache`] instead. Fails if netlink fails.
     pub fn read() -> io::Result<NetworkSnapshot> {
         NetworkSnapshot::read_with(&Netlink::open(SockProtocol::NetlinkRoute, 0)?)
     }
 
     pub(crate) fn read_with(netlink: &Netlink) -> io::Result<NetworkSnapshot> {
-        let links = netlink.dump(libc::RTM_GETLINK, &[0; LINK_HEADER_LEN], |_| {})?;
+        let links = netlink.dump(libc::RTM_GETLINK, &[0; LINK_HEADER_LEN], skip_statistics)?;
         let addresses = netlink.dump(libc::RTM_GETADDR, &[0; ADDRESS_HEADER_LEN], |_| {})?;
         Ok(NetworkSnapshot {
             links: links.iter().filter_map(Link::parse).map(|link| (link.index, link)).collect(),
@@ -208,53 +251,63 @@ impl NetworkSnapshot {
         })
     }
 
-    /// Updates the snapshot with a link or address event.
-    pub(super) fn apply_event(&mut self, event: &NetlinkMessage) {
+    /// Updates the snapshot with an event. Returns `None` for an event of an unknown kind.
+    pub(super) fn apply_event(&mut self, event: &NetlinkMessage) -> Option<NetworkChange> {
+        const NETCONF_HEADER_LEN: usize = 4;
+        const NETCONFA_IFINDEX: u16 = 1;
         match event.kind {
             libc::RTM_NEWLINK => {
-                if let Some(link) = Link::parse(event) {
-                    self.links.insert(link.index, link);
-                }
+                let link = Link::parse(event)?;
+                Some(NetworkChange::Link { index: link.index, old: self.links.insert(link.index, link) })
             }
             libc::RTM_DELLINK => {
-                if let Some(link) = Link::parse(event) {
-                    self.links.remove(&link.index);
-                    self.addresses.retain(|address| address.index != link.index);
-                }
+                let index = Link::parse(event)?.index;
+                self.addresses.retain(|address| address.index != index);
+                Some(NetworkChange::Link { index, old: self.links.remove(&index) })
             }
             libc::RTM_NEWADDR => {
-                if let Some(address) = Address::parse(event) {
-                    self.upsert_address(address);
-                }
+                let address = Address::parse(event)?;
+                Some(NetworkChange::Address { is_added_or_removed: self.upsert_address(address.clone()), address })
             }
             libc::RTM_DELADDR => {
-                if let Some(address) = Address::parse(event) {
-                    self.remove_address(&address);
-                }
+                let address = Address::parse(event)?;
+                Some(NetworkChange::Address { is_added_or_removed: self.remove_address(&address), address })
             }
-            _ => {}
+            libc::RTM_NEWNETCONF => {
+                let (_, value) = event.attributes(NETCONF_HEADER_LEN).find(|(kind, _)| *kind == NETCONFA_IFINDEX)?;
+                // Negative indexes stand for `all` and `default`.
+                Some(NetworkChange::Settings { index: u32_at(value, 0).filter(|index| i32::try_from(*index).is_ok()) })
+            }
+            _ => None,
         }
     }
 
     /// Adds an address or updates the existing entry. Returns true if the address is new.
-    pub(super) fn upsert_address(&mut self, address: Address) -> bool {
-        match self.addresses.iter_mut().find(|existing| existing.is_same_address(&address)) {
-            Some(existing) => {
-                *existing = address;
-                false
+    ///
+    /// As in the kernel, an IPv4 address that is added as a primary address, or is promoted to one, precedes the secondary
+    /// addresses of its interface.
+    fn upsert_address(&mut self, address: Address) -> bool {
+        let existing = self.addresses.iter().position(|existing| existing.is_same_address(&address));
+        match existing {
+            Some(position) if self.addresses[position].is_secondary() == address.is_secondary() => {
+                self.addresses[position] = address;
+                return false;
             }
-            None => {
-                self.addresses.push(address);
-                true
-            }
+            Some(position) => drop(self.addresses.remove(position)),
+            None => {}
         }
+
+        let must_follow = |other: &Address| other.index == address.index && other.is_secondary();
+        let is_primary = address.ip.is_ipv4() && !address.is_secondary();
+        let position = is_primary.then(|| self.addresses.iter().position(must_follow)).flatten();
+        self.addresses.insert(position.unwrap_or(self.addresses.len()), address);
+        existing.is_none()
     }
 
     /// Removes an address, and returns true if it was present.
-    pub(super) fn remove_address(&mut self, address: &Address) -> bool {
-        let before = self.addresses.len();
-        self.addresses.retain(|existing| !existing.is_same_address(address));
-        self.addresses.len() != before
+    fn remove_address(&mut self, address: &Address) -> bool {
+        let position = self.addresses.iter().position(|existing| existing.is_same_address(address));
+        position.map(|position| self.addresses.remove(position)).is_some()
     }
 
     /// Returns a copy with at most two addresses of each network.
@@ -334,10 +387,10 @@ impl NetworkSnapshot {
             let longest = |link: &Link| {
                 networks.clone().filter(|address| address.index == link.index).map(|address| address.prefix).max()
             };
-            let network_prefix = longest(link).or_else(|| longest(self.macvlan_parent(link)?));
             let prefix = spec
                 .prefix
-                .or(network_prefix)
+                .or_else(|| longest(link))
+                .or_else(|| longest(self.macvlan_parent(link)?))
                 .ok_or_else(|| PlacementError::UnknownPrefix { interface: name.clone(), ip: spec.ip })?;
             return Ok((link, prefix));
         }
@@ -369,7 +422,7 @@ pub enum PlacementError {
     NoNetwork(IpAddr),
 }
 
-fn is_link_local(ip: IpAddr) -> bool {
+pub(crate) fn is_link_local(ip: IpAddr) -> bool {
     matches!(ip, IpAddr::V6(ip) if ip.is_unicast_link_local())
 }
 

@@ -35,6 +35,7 @@ const DUMP_INTERRUPTED: u16 = 0x10;
 const NESTED: u16 = 0x8000;
 const TYPE_MASK: u16 = 0x3fff;
 const HEADER_LEN: usize = 16;
+const FLAGS_OFFSET: usize = 6;
 /// The offset of the header field that holds the port of the socket whose request caused the message.
 const PORT_OFFSET: u32 = 12;
 const ERROR: u16 = libc::NLMSG_ERROR as u16;
@@ -44,6 +45,8 @@ const DONE: u16 = libc::NLMSG_DONE as u16;
 #[derive(Default)]
 pub struct MessageBuilder {
     bytes: Vec<u8>,
+    /// The offset of the last message.
+    last_start: usize,
 }
 
 impl MessageBuilder {
@@ -57,6 +60,7 @@ impl MessageBuilder {
         body: impl FnOnce(&mut MessageBuilder),
     ) {
         let start = self.bytes.len();
+        self.last_start = start;
         self.bytes.extend_from_slice(&0u32.to_ne_bytes());
         self.bytes.extend_from_slice(&kind.to_ne_bytes());
         self.bytes.extend_from_slice(&flags.to_ne_bytes());
@@ -68,6 +72,14 @@ impl MessageBuilder {
         body(self);
         let length = (self.bytes.len() - start) as u32;
         self.bytes[start..start + 4].copy_from_slice(&length.to_ne_bytes());
+    }
+
+    /// Makes the last message request an acknowledgement.
+    pub(crate) fn request_acknowledgement(&mut self) {
+        let offset = self.last_start + FLAGS_OFFSET;
+        if let Some(flags) = u16_at(&self.bytes, offset) {
+            self.bytes[offset..offset + 2].copy_from_slice(&(flags | ACK).to_ne_bytes());
+        }
     }
 
     /// Appends an attribute.
@@ -267,29 +279,55 @@ impl Netlink {
         }
     }
 
-    /// Sends messages that all request an acknowledgement, and waits for those numbered `first..=last`. Returns the
-    /// first refusal, if there is one.
+    /// Sends the messages numbered `first..=last`, of which at least the last requests an acknowledgement. The kernel
+    /// reports a refusal in any case, and responds in order. Returns the first refusal, if there is one.
     pub fn commit(&self, request: &[u8], first: u32, last: u32) -> Result<(), NetlinkRefusal> {
+        self.exchange(request, first, last, |_| {})
+    }
+
+    /// Requests a single object, and returns the response.
+    pub(crate) fn query(
+        &self,
+        kind: u16,
+        header: &[u8],
+        body: impl FnOnce(&mut MessageBuilder),
+    ) -> io::Result<NetlinkMessage> {
+        let (sequence, mut builder, mut response) = (self.next_sequence(), MessageBuilder::default(), None);
+        builder.message(kind, REQUEST | ACK, sequence, header, body);
+        self.exchange(builder.bytes(), sequence, sequence, |message| response = Some(message))
+            .map_err(|refusal| refusal.error)?;
+        response.ok_or_else(|| io::Error::other("the kernel acknowledged a netlink query without a response"))
+    }
+
+    fn exchange(
+        &self,
+        request: &[u8],
+        first: u32,
+        last: u32,
+        mut on_response: impl FnMut(NetlinkMessage),
+    ) -> Result<(), NetlinkRefusal> {
         let _guard = self.request_lock.lock().unwrap_or_else(PoisonError::into_inner);
         self.send(request).map_err(|error| NetlinkRefusal { sequence: first, error })?;
 
         let deadline = Instant::now() + RESPONSE_TIMEOUT;
-        let mut pending: std::collections::BTreeSet<u32> = (first..=last).collect();
-        let mut refused: Option<NetlinkRefusal> = None;
-        while !pending.is_empty() {
+        let (mut refused, mut is_complete) = (None, false);
+        while !is_complete {
             let messages = self.receive().map_err(|error| NetlinkRefusal { sequence: first, error })?;
             if messages.is_empty() {
-                if let Some(refusal) = refused {
+                if refused.is_some() {
                     // The kernel does not always acknowledge every message of a refused batch, so stop waiting.
-                    return Err(refusal);
+                    break;
                 }
                 self.wait_until_readable(deadline).map_err(|error| NetlinkRefusal { sequence: first, error })?;
             }
 
-            for message in messages {
-                let Some(code) = message.error() else { continue };
-                let is_expected = pending.remove(&message.sequence);
-                if code != 0 && is_expected && refused.is_none() {
+            for message in messages.into_iter().filter(|message| (first..=last).contains(&message.sequence)) {
+                let Some(code) = message.error() else {
+                    on_response(message);
+                    continue;
+                };
+                is_complete |= message.sequence == last;
+                if code != 0 && refused.is_none() {
                     let error = io::Error::from_raw_os_error(-code);
                     refused = Some(NetlinkRefusal { sequence: message.sequence, error });
                 }

@@ -7,6 +7,7 @@ mod responders;
 
 use super::carrier::Carrier;
 use super::icmp::Pinger;
+use super::interface_cache::InterfaceCache;
 use super::link::{Address, Link, NetworkSnapshot, PlacementError, network_contains};
 use super::marker::looks_like_virtual_ip;
 use super::netlink::Netlink;
@@ -189,11 +190,13 @@ impl<K: Clone + Ord + Send + 'static> AddressProber<K> {
     pub fn start() -> io::Result<(AddressProber<K>, mpsc::UnboundedReceiver<ProbeEvent<K>>)> {
         let (events, receiver) = mpsc::unbounded_channel();
         // Sending fails only if the receiver has been dropped.
-        Ok((AddressProber::with_callback(|| {}, move |event| drop(events.send(event)))?, receiver))
+        let cache = Arc::new(InterfaceCache::new()?);
+        Ok((AddressProber::with_callback(cache, || {}, move |event| drop(events.send(event)))?, receiver))
     }
 
     /// Starts the thread, which first calls `on_thread_start` and then `on_event` for each event.
     pub fn with_callback(
+        cache: Arc<InterfaceCache>,
         on_thread_start: impl FnOnce() + Send + 'static,
         on_event: impl Fn(ProbeEvent<K>) + Send + 'static,
     ) -> io::Result<AddressProber<K>> {
@@ -208,6 +211,7 @@ impl<K: Clone + Ord + Send + 'static> AddressProber<K> {
             stop: false,
         }));
         let worker = ProbeWorker {
+            cache,
             netlink: Netlink::open(SockProtocol::NetlinkRoute, 0)?,
             sender: packet::open_sender()?,
             random: File::open("/dev/urandom")?,
@@ -274,6 +278,7 @@ struct TargetState<K> {
 
 /// The state of the probing thread.
 struct ProbeWorker<K> {
+    cache: Arc<InterfaceCache>,
     netlink: Netlink,
     sender: Socket,
     random: File,
@@ -359,8 +364,24 @@ impl<K: Clone + Ord> ProbeWorker<K> {
         is_new
     }
 
+    /// Returns the interfaces, after confirming the carrier of those that are probed. The kernel reports the loss of a
+    /// carrier up to a second late, and silence on such an interface must not count as evidence (R-TAKE-6).
+    fn read_interfaces(&self) -> io::Result<Arc<NetworkSnapshot>> {
+        let snapshot = self.cache.snapshot()?;
+        let names: BTreeSet<&str> =
+            self.target_states.iter().filter_map(|state| state.target.interface.as_deref()).collect();
+        let ports: BTreeSet<u32> =
+            names.into_iter().filter_map(|name| Some(snapshot.carrier_source(snapshot.link(name)?)?.index)).collect();
+        for index in ports {
+            if !Link::query(&self.netlink, index)?.is_some_and(|port| port.has_lower_up()) {
+                return NetworkSnapshot::read_with(&self.netlink).map(Arc::new);
+            }
+        }
+        Ok(snapshot)
+    }
+
     fn send_round(&mut self) {
-        let snapshot = match NetworkSnapshot::read_with(&self.netlink) {
+        let snapshot = match self.read_interfaces() {
             Ok(snapshot) => snapshot,
             Err(error) => return self.report_failure(&format!("the list of interfaces cannot be read: {error}")),
         };

@@ -25,9 +25,6 @@ use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 use unread::SocketDrain;
 
-/// How long an address is relayed after its stop was only prepared. If the stop does not follow, its requests are
-/// handled locally again.
-pub(crate) const PREPARE_TIMEOUT: Duration = Duration::from_millis(50);
 /// The age beyond which a request is not forwarded, because the client has retried or given up.
 pub(crate) const MAX_REQUEST_AGE: Duration = Duration::from_millis(100);
 /// How long an address is relayed after its stop. By then all neighbours have learned its new location.
@@ -57,9 +54,8 @@ pub(crate) struct ServiceLocation {
 
 /// A command for the relay thread.
 pub(crate) enum RelayCommand {
-    /// Starts relaying an address. Without `done`, the stop is only being prepared. Otherwise `done` receives all
-    /// relayed addresses, which can then be stopped without further waiting.
-    Release { ip: IpAddr, location: ServiceLocation, done: Option<oneshot::Sender<BTreeSet<IpAddr>>> },
+    /// Starts relaying an address. `done` is notified once the address can be removed.
+    Release { ip: IpAddr, location: ServiceLocation, done: oneshot::Sender<()> },
     /// Stops relaying an address, so that its requests are handled locally again.
     Reclaim { ip: IpAddr, done: mpsc::Sender<()> },
 }
@@ -167,7 +163,7 @@ impl RelayWorker {
             if expired.len() == self.relayed.len() {
                 self.enter_idle();
             } else {
-                expired.into_iter().for_each(|ip| self.stop_relaying(ip));
+                self.stop_relaying(&expired);
             }
         }
     }
@@ -191,16 +187,16 @@ impl RelayWorker {
         let is_connected = loop {
             match commands.try_recv() {
                 Ok(RelayCommand::Release { ip, location, done }) => {
-                    let until = Instant::now() + if done.is_some() { RELAY_DURATION } else { PREPARE_TIMEOUT };
+                    let until = Instant::now() + RELAY_DURATION;
                     match self.relayed.get_mut(&ip) {
                         Some(relayed) => relayed.until = relayed.until.max(until),
                         None => drop(releases.insert(ip, (location, until))),
                     }
-                    waiters.extend(done);
+                    waiters.push(done);
                 }
                 Ok(RelayCommand::Reclaim { ip, done }) => {
                     releases.remove(&ip);
-                    self.stop_relaying(ip);
+                    self.stop_relaying(&[ip]);
                     // The caller may have stopped waiting.
                     let _ = done.send(());
                 }
@@ -215,7 +211,7 @@ impl RelayWorker {
             }
         }
         for done in waiters {
-            let _ = done.send(self.relayed.keys().copied().collect());
+            let _ = done.send(());
         }
         is_connected
     }
@@ -274,11 +270,17 @@ impl RelayWorker {
         Ok(ips)
     }
 
-    fn stop_relaying(&mut self, ip: IpAddr) {
-        let Some(relayed) = self.relayed.remove(&ip) else { return };
-        self.queued_bytes -= relayed.queue.iter().map(|request| request.bytes.len()).sum::<usize>();
+    fn stop_relaying(&mut self, ips: &[IpAddr]) {
+        let mut elements: Vec<ScopedIp> = Vec::new();
+        for (ip, relayed) in ips.iter().filter_map(|ip| self.relayed.remove_entry(ip)) {
+            self.queued_bytes -= relayed.queue.iter().map(|request| request.bytes.len()).sum::<usize>();
+            elements.push(ip.into());
+        }
+        if elements.is_empty() {
+            return;
+        }
         let mut batch = owned::begin_batch(&self.netlink, NETDEV, TABLE);
-        batch.remove_addresses(RELAYED_SET, &[ip.into()]);
+        batch.remove_addresses(RELAYED_SET, &elements);
         if let Err(error) = commit_batch(&self.netlink, batch) {
             tracing::debug!("{error}");
             self.remove_table();

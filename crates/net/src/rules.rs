@@ -10,7 +10,7 @@ pub mod saved;
 mod traffic_block;
 mod transaction;
 
-use super::netlink::{ACK, APPEND, CREATE, MessageBuilder, REQUEST};
+use super::netlink::{APPEND, CREATE, MessageBuilder, REQUEST};
 use crate::ScopedIp;
 use crate::scoped::pad_interface_name;
 use rule::RuleBuilder;
@@ -225,6 +225,8 @@ impl NftBatch {
     /// Ends the transaction. Returns its bytes, the sequence number of its first message, and a description of each
     /// message.
     pub fn finish(mut self) -> (Vec<u8>, u32, Vec<String>) {
+        // Acknowledgements of all messages would overflow the socket on a node with a thousand interfaces.
+        self.builder.request_acknowledgement();
         self.builder.message(BATCH_END, REQUEST, 0, &[0, 0, 0, 10], |_| {});
         (self.builder.bytes().to_vec(), self.first_sequence, self.steps)
     }
@@ -233,7 +235,7 @@ impl NftBatch {
         let sequence = self.first_sequence + self.steps.len() as u32;
         self.steps.push(step);
         let table = self.table.clone();
-        self.builder.message(kind, REQUEST | ACK | flags, sequence, &self.family, |message| {
+        self.builder.message(kind, REQUEST | flags, sequence, &self.family, |message| {
             message.text(TABLE_NAME, &table);
             body(message);
         });
@@ -259,6 +261,7 @@ impl NftBatch {
         self.add_message(DEL_TABLE, 0, "removing the old table".into(), |_| {});
     }
 
+    /// Deletes a chain and its rules.
     pub fn delete_chain(&mut self, name: &str) {
         self.add_message(DEL_CHAIN, 0, format!("removing the old chain {name}"), |message| {
             message.text(CHAIN_NAME, name)

@@ -3,7 +3,7 @@
 
 use socket2::SockAddr;
 use std::mem::size_of;
-use std::os::fd::AsRawFd;
+use std::os::fd::{AsRawFd, OwnedFd};
 use tokio::io::unix::AsyncFd;
 
 /// Returns the address of an AF_PACKET socket for one protocol on one interface. No dependency can build a
@@ -57,7 +57,7 @@ pub(crate) fn accept_mac(socket: &socket2::Socket, index: u32, mac: [u8; 6]) -> 
 }
 
 /// Registers a netlink socket with tokio.
-pub(crate) fn register_with_tokio(socket: crate::Socket) -> std::io::Result<AsyncFd<crate::Socket>> {
+pub(crate) fn register_with_tokio(socket: OwnedFd) -> std::io::Result<AsyncFd<OwnedFd>> {
     // SAFETY: the socket owns its descriptor, always names the same one, and lives as long as its registration.
     unsafe { Ok(AsyncFd::register(socket)?) }
 }

@@ -8,7 +8,6 @@ use hearth_net::Gate;
 use hearth_wire::KeyRing;
 use std::collections::BTreeSet;
 use std::io::{self, Read, Write};
-use std::net::IpAddr;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::net::UnixStream;
 use std::sync::{Arc, mpsc};
@@ -17,8 +16,6 @@ use std::sync::{Arc, mpsc};
 pub(crate) enum MainMessage {
     /// An output that the core loop does not carry out itself.
     Output(Box<Output>),
-    /// These virtual IPs are about to be stopped in quick succession.
-    PrepareHandover(Vec<IpAddr>),
     /// The address duties of this node have changed.
     Duties(Box<AddressDuties>),
     /// True if a resource may be active on this node. This message is sent whenever the value changes.
@@ -85,8 +82,10 @@ pub(crate) enum LoopMessage {
     Input(Box<Input>),
     /// A part of this node's connection list, for all peers.
     ClientList(Vec<u8>),
-    /// Network interfaces were added, removed or renamed.
+    /// An interface for heartbeats or virtual IPs was added, removed or changed.
     InterfacesChanged,
+    /// These interfaces, which only the address gate is concerned with, were added, removed or changed.
+    OtherInterfacesChanged(std::collections::BTreeSet<String>),
     /// A query whether a valid configuration would harm the running cluster. The response has one line for each reason
     /// to refuse it.
     ReloadQuery(Box<ReloadQuery>),

@@ -4,7 +4,7 @@
 use super::AddressAgent;
 use crate::link::{Link, NetworkSnapshot};
 use crate::probe::neighbour_source;
-use crate::relay::{MAX_REQUEST_AGE, PREPARE_TIMEOUT, RELAY_DURATION, Relay, RelayCommand, ServiceLocation};
+use crate::relay::{MAX_REQUEST_AGE, RELAY_DURATION, Relay, RelayCommand, ServiceLocation};
 use crate::{ProbeTarget, ScopedIp, packet};
 use hearth_types::{OpOutcome, OpRequest};
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,19 +23,9 @@ pub(super) struct Handover {
     node_ips: Mutex<BTreeSet<IpAddr>>,
     /// The time at which each address was released. The relay thread is not contacted about any other address.
     released_at_by_ip: Mutex<BTreeMap<IpAddr, Instant>>,
-    /// The prepared addresses whose stop does not have to wait for the relay any more.
-    ready: Mutex<BTreeSet<IpAddr>>,
 }
 
 impl Handover {
-    /// Returns true if the handover of the address was prepared very recently, and all earlier requests have been
-    /// answered. Clears that readiness, so it is reported only once.
-    fn take_readiness(&self, ip: IpAddr) -> bool {
-        let is_ready = self.ready.lock().unwrap_or_else(PoisonError::into_inner).remove(&ip);
-        let released_at_by_ip = self.released_at_by_ip.lock().unwrap_or_else(PoisonError::into_inner);
-        is_ready && released_at_by_ip.get(&ip).is_some_and(|released_at| released_at.elapsed() < PREPARE_TIMEOUT / 2)
-    }
-
     /// Stops relaying an address that has returned to this node or whose stop has failed, so that all its requests are
     /// handled locally.
     pub(super) fn reclaim(&self, ip: IpAddr) {
@@ -77,19 +67,6 @@ impl AddressAgent {
         }
     }
 
-    /// Prepares for these addresses to be stopped in quick succession, so that they share one wait for pending
-    /// requests.
-    pub fn prepare_handover(&self, ips: &[IpAddr]) {
-        let Some(relay) = self.handover.relay.get() else { return };
-        // The addresses may still be marked as ready from an earlier move.
-        self.handover.ready.lock().unwrap_or_else(PoisonError::into_inner).retain(|ip| !ips.contains(ip));
-        for (ip, location) in ips.iter().filter_map(|ip| Some((*ip, self.service_location(*ip)?))) {
-            self.handover.released_at_by_ip.lock().unwrap_or_else(PoisonError::into_inner).insert(ip, Instant::now());
-            relay.send(RelayCommand::Release { ip, location, done: None });
-        }
-        relay.wake();
-    }
-
     /// Waits until the requests for the most recently released address have had time to be forwarded. Call this before
     /// the process exits.
     pub async fn finish_relaying(&self) {
@@ -107,14 +84,11 @@ impl AddressAgent {
         if let Some((relay, location)) = self.handover.relay.get().zip(self.service_location(ip)) {
             let (done, done_receiver) = oneshot::channel();
             guard.0 = Some(&self.handover);
-            let is_ready = self.handover.take_readiness(ip);
             self.handover.released_at_by_ip.lock().unwrap_or_else(PoisonError::into_inner).insert(ip, Instant::now());
-            relay.send(RelayCommand::Release { ip, location, done: Some(done) });
+            relay.send(RelayCommand::Release { ip, location, done });
             relay.wake();
             // An error means that the relay thread has exited, so there is nothing to wait for.
-            if !is_ready && let Ok(ready) = done_receiver.await {
-                *self.handover.ready.lock().unwrap_or_else(PoisonError::into_inner) = ready;
-            }
+            let _ = done_receiver.await;
         }
 
         let outcome = AddressAgent::run(self, request);
@@ -126,7 +100,7 @@ impl AddressAgent {
 
     /// Returns where `ip` is being served, or `None` if its requests cannot be relayed.
     fn service_location(&self, ip: IpAddr) -> Option<ServiceLocation> {
-        let snapshot = self.interface_cache().snapshot(ip).ok()?;
+        let snapshot = self.cache.snapshot().ok()?;
         let (_, link) = snapshot
             .find_address(ip)
             .find(|(address, link)| self.is_managed_address(address) && !link.is_loopback())?;

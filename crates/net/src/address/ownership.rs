@@ -16,7 +16,7 @@ impl AddressAgent {
     /// # Errors
     /// The addresses cannot be listed.
     pub fn inherit_unmarked_addresses(&self) -> io::Result<()> {
-        let snapshot = NetworkSnapshot::read()?;
+        let snapshot = self.cache.reload()?;
         let scoped = |address: &Address| Some(ScopedIp::on(address.ip, &snapshot.links.get(&address.index)?.name));
         self.added()
             .extend(snapshot.addresses.iter().filter(|address| looks_like_virtual_ip(address)).filter_map(scoped));
@@ -73,7 +73,7 @@ impl AddressAgent {
     /// # Errors
     /// The addresses cannot be listed.
     pub fn unmanaged_addresses(&self, ips: &[ScopedIp]) -> io::Result<BTreeSet<ScopedIp>> {
-        let snapshot = NetworkSnapshot::read()?;
+        let snapshot = self.cache.snapshot()?;
         let awaiting = self.addresses_awaiting_gate();
         let is_foreign = |ip: &&ScopedIp| {
             awaiting.contains(ip) || snapshot.find_address(**ip).any(|(address, _)| !self.is_managed_address(address))
@@ -86,7 +86,7 @@ impl AddressAgent {
     /// # Errors
     /// The addresses cannot be listed.
     pub fn loopback_addresses(&self, ips: &BTreeSet<ScopedIp>) -> io::Result<BTreeSet<ScopedIp>> {
-        let snapshot = NetworkSnapshot::read()?;
+        let snapshot = self.cache.snapshot()?;
         let is_on_loopback = |ip: &&ScopedIp| snapshot.find_address(**ip).any(|(_, link)| link.is_loopback());
         Ok(ips.iter().filter(is_on_loopback).copied().collect())
     }

@@ -18,10 +18,10 @@ impl AddressAgent {
         let (ours, local): (Vec<_>, Vec<_>) = ipv4().partition(|(_, address)| self.is_managed_address(address));
 
         let precedes_local = |(position, address): &&(usize, &Address)| {
-            let is_hidden = |other: &Address| !is_secondary(other) || shares_network(address, other);
+            let is_hidden = |other: &Address| !other.is_secondary() || shares_network(address, other);
             let is_later =
                 |(other_position, other): &(usize, &Address)| other_position > position && other.index == address.index;
-            !is_secondary(address) && local.iter().any(|other| is_later(other) && is_hidden(other.1))
+            !address.is_secondary() && local.iter().any(|other| is_later(other) && is_hidden(other.1))
         };
         let primaries: Vec<&Address> = ours.iter().filter(precedes_local).map(|(_, address)| *address).collect();
 
@@ -97,10 +97,6 @@ fn overlapping_network<'a>(
         local.index == index && (network_contains(local, address.ip) || network_contains(address, local.ip))
     };
     local.filter(overlaps).min_by_key(|local| local.prefix).map(|local| (local.ip, local.prefix))
-}
-
-fn is_secondary(address: &Address) -> bool {
-    address.flags & libc::IFA_F_SECONDARY != 0
 }
 
 fn shares_network(address: &Address, other: &Address) -> bool {

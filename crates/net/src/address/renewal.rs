@@ -1,13 +1,14 @@
 //! Renews the kernel lifetimes of the local virtual IPs for as long as they may answer (R-LEASE-11).
 
-use super::{AddressAgent, add_or_replace_address, check_deadline, read_snapshot, round_up_to_seconds};
+use super::{AddressAgent, READ_FAILED, add_or_replace_address, check_deadline, round_up_to_seconds};
 use crate::ScopedIp;
 use crate::held::HeldAddress;
 use crate::link::NetworkSnapshot;
 use anyhow::{Context, Result, bail};
 use hearth_types::{AddressSpec, Timestamp};
 use std::collections::VecDeque;
-use std::sync::PoisonError;
+use std::io;
+use std::sync::{Arc, PoisonError};
 use std::time::{Duration, Instant};
 
 /// The maximum number of lifetimes that one call renews early, before they become urgent. Each renewal takes about 10
@@ -38,7 +39,7 @@ impl AddressAgent {
     ) -> Result<()> {
         let is_held = self.held.lock().contains_key(&spec.into());
         if !is_held {
-            self.hold_existing_address(spec, &read_snapshot()?)?;
+            self.hold_existing_address(spec, &*self.cache.reload().context(READ_FAILED)?)?;
         }
         // Count a change, because the renewal invalidates the order of the queue.
         drop(self.held.lock_for_change());
@@ -58,19 +59,18 @@ impl AddressAgent {
         let mut absent = self.absent.lock().unwrap_or_else(PoisonError::into_inner);
         let held = self.held.lock();
         let is_new = |spec: &&&AddressSpec| !held.contains_key(&(**spec).into()) && !absent.contains(&(**spec).into());
-        let unknown: Vec<_> = specs.iter().filter(is_new).collect();
+        let unknown: Vec<_> = specs.iter().filter(is_new).copied().collect();
         drop(held);
 
         // Search for each address only once, because those of a previous daemon are present from the start.
         if !unknown.is_empty()
-            && let Ok(snapshot) = NetworkSnapshot::read()
+            && let Ok(snapshot) = self.read_lifetimes(&unknown)
         {
-            absent.extend(
-                unknown
-                    .iter()
-                    .filter(|spec| self.hold_existing_address(spec, &snapshot).is_err())
-                    .map(|spec| ScopedIp::from(**spec)),
-            );
+            let is_absent = |spec: &&AddressSpec| {
+                let is_held = self.held.lock().contains_key(&(*spec).into());
+                !is_held && self.hold_existing_address(spec, &snapshot).is_err()
+            };
+            absent.extend(unknown.into_iter().filter(is_absent).map(ScopedIp::from));
         }
 
         let held = self.held.lock();
@@ -149,6 +149,15 @@ impl AddressAgent {
         errors
     }
 
+    /// Returns a snapshot with exact lifetimes if one of `specs` is present but not held. Usually they are all starting.
+    fn read_lifetimes(&self, specs: &[&AddressSpec]) -> io::Result<Arc<NetworkSnapshot>> {
+        let snapshot = self.cache.snapshot()?;
+        let is_inherited = |spec: &&AddressSpec| {
+            snapshot.find_address(*spec).next().is_some() && !self.held.lock().contains_key(&(*spec).into())
+        };
+        if specs.iter().any(is_inherited) { self.cache.reload() } else { Ok(snapshot) }
+    }
+
     /// Starts holding an address that a previous daemon added, or that was adopted.
     fn hold_existing_address(&self, spec: &AddressSpec, snapshot: &NetworkSnapshot) -> Result<()> {
         let mut occurrences = snapshot.find_address(spec);
@@ -190,10 +199,13 @@ impl AddressAgent {
         }
 
         check_deadline(ip.ip, Some(not_after))?;
+        // The cache must learn of a renewal that restores the address, or that gives it its first lifetime.
+        let is_routine = held.valid_until.is_some() && !held.needs_repair();
+        let socket = if is_routine { &self.renewal_socket } else { &self.netlink };
         let needs_re_add = std::mem::take(&mut held.is_misplaced);
         let renewed = match needs_re_add {
             true => self.re_add_as_last_address(ip.ip, held, lifetime),
-            false => add_or_replace_address(&self.renewal_socket, ip.ip, held, Some(lifetime)),
+            false => add_or_replace_address(socket, ip.ip, held, Some(lifetime)),
         };
         renewed.with_context(|| format!("the lifetime of {ip} cannot be renewed"))?;
 

@@ -1,6 +1,6 @@
 //! The native agent of `VirtualMAC`: a macvlan interface, and the kernel settings that it depends on (R-LEASE-16).
 
-use super::{AddressAgent, read_snapshot, to_outcome};
+use super::{AddressAgent, to_outcome};
 use crate::link::{LINK_HEADER_LEN, Link, NetworkSnapshot};
 use crate::netlink::{ACK, CREATE, MessageBuilder, Netlink, REQUEST};
 use crate::sysctl;
@@ -74,7 +74,7 @@ impl AddressAgent {
     pub(super) fn restore_interface(&self, address: &AddressSpec) -> Result<()> {
         let started = address.interface.as_ref().and_then(|name| self.virtual_macs().started.get(name).cloned());
         match started {
-            Some(spec) if self.snapshot(address.ip)?.link(&spec.name).is_none() => self.start_virtual_mac(&spec),
+            Some(spec) if self.snapshot()?.link(&spec.name).is_none() => self.start_virtual_mac(&spec),
             _ => Ok(()),
         }
     }
@@ -85,7 +85,7 @@ impl AddressAgent {
 
     fn start_virtual_mac(&self, spec: &VirtualMac) -> Result<()> {
         let VirtualMac { name, parent, .. } = spec;
-        let snapshot = read_snapshot()?;
+        let snapshot = self.snapshot()?;
         let lower = snapshot.link(parent).with_context(|| format!("this node has no interface {parent}"))?;
 
         match snapshot.link(name) {
@@ -111,7 +111,7 @@ impl AddressAgent {
 
     fn stop_virtual_mac(&self, spec: &VirtualMac) -> Result<()> {
         self.virtual_macs().started.retain(|_, started| started != spec);
-        if !read_snapshot()?.link(&spec.name).is_some_and(|link| is_virtual_mac_link(link, spec)) {
+        if !self.snapshot()?.link(&spec.name).is_some_and(|link| is_virtual_mac_link(link, spec)) {
             return Ok(());
         }
         match send_link_request(libc::RTM_DELLINK, 0, 0, &spec.name, |_| {}) {
@@ -123,7 +123,7 @@ impl AddressAgent {
     }
 
     fn inspect_virtual_mac(&self, action: OpAction, spec: &VirtualMac) -> Result<bool> {
-        let snapshot = read_snapshot()?;
+        let snapshot = self.snapshot()?;
         let Some(link) = snapshot.link(&spec.name).filter(|link| is_virtual_mac_link(link, spec)) else {
             return Ok(false);
         };

@@ -44,6 +44,15 @@ pub(super) fn static_contents(socket: &Netlink, tables: &[TableId]) -> io::Resul
     Ok(objects)
 }
 
+/// Returns the attributes that identify a table and its owner. The result is empty if the table does not exist.
+pub(super) fn table_attributes(socket: &Netlink, table: TableId) -> io::Result<Vec<Vec<u8>>> {
+    /// `NFTA_TABLE_USE`, which counts the table's chains and sets.
+    const OBJECT_COUNT: u16 = 3;
+    let tables = list_objects(socket, table, rules::GET_TABLE, None)?;
+    let attributes = tables.iter().flat_map(|table| AttributeIter(table)).filter(|(kind, _)| *kind != OBJECT_COUNT);
+    Ok(attributes.map(|(_, value)| value.to_vec()).collect())
+}
+
 /// Returns true if a list entry or an event is about the table.
 pub(super) fn concerns_table(message: &NetlinkMessage, (family, name): TableId) -> bool {
     message.body.first() == family.first()

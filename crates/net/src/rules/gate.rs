@@ -106,17 +106,7 @@ impl NftBatch {
         self.add_drop_rules();
 
         for interface in gate.interfaces.union(&gate.virtual_macs) {
-            for (direction, hook, priority) in [(INCOMING, INGRESS, -1000), (OUTGOING, EGRESS, 1000)] {
-                let name = format!("{}-{}", direction.chain, encode_identifier(interface));
-                self.add_chain(&name, Some((hook, priority, interface)));
-                if gate.virtual_macs.contains(interface) {
-                    self.add_virtual_mac_drop_rules(&name, direction, interface);
-                }
-                self.skip_other_addresses(&name, &gate.addresses, direction.address_offset(V4));
-                self.add_rule(&name, "its chains", |rule| {
-                    rule.verdict(libc::NFT_JUMP, Some(direction.chain));
-                });
-            }
+            self.add_interface_chains(gate, interface);
         }
 
         self.add_chain("tick", Some((EGRESS, -1001, "lo")));
@@ -126,6 +116,28 @@ impl NftBatch {
             let rule = rule.load_meta(libc::NFT_META_MARK as u32).bitwise(&MARK_PREFIX.to_ne_bytes(), &[0; 4]);
             rule.equals(&LEGACY_MARK.to_ne_bytes()).load_constant(FLAG_KEY).update_element(BYPASS_SET, HOUR);
         });
+    }
+
+    /// Adds the chains that attach the netdev table to an interface.
+    pub fn add_interface_chains(&mut self, gate: &GateRules, interface: &str) {
+        for (direction, hook, priority) in [(INCOMING, INGRESS, -1000), (OUTGOING, EGRESS, 1000)] {
+            let name = interface_chain_name(direction, interface);
+            self.add_chain(&name, Some((hook, priority, interface)));
+            if gate.virtual_macs.contains(interface) {
+                self.add_virtual_mac_drop_rules(&name, direction, interface);
+            }
+            self.skip_other_addresses(&name, &gate.addresses, direction.address_offset(V4));
+            self.add_rule(&name, "its chains", |rule| {
+                rule.verdict(libc::NFT_JUMP, Some(direction.chain));
+            });
+        }
+    }
+
+    /// Deletes the chains that [`NftBatch::add_interface_chains`] has added.
+    pub fn delete_interface_chains(&mut self, interface: &str) {
+        for direction in [INCOMING, OUTGOING] {
+            self.delete_chain(&interface_chain_name(direction, interface));
+        }
     }
 
     /// Lets IPv4 packets leave `chain` early unless the address at `offset` is leased. Most packets then pass one rule instead of
@@ -243,6 +255,10 @@ impl NftBatch {
             });
         }
     }
+}
+
+fn interface_chain_name(direction: Direction, interface: &str) -> String {
+    format!("{}-{}", direction.chain, encode_identifier(interface))
 }
 
 /// Returns the mask and first address of the smallest network that contains all IPv4 addresses in the set. Returns

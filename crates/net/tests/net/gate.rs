@@ -363,9 +363,10 @@ fn new_interfaces_get_chains_and_vanished_ones_do_no_harm() {
     gate.check_integrity().unwrap();
     gate.tick(&address_set([V4]), &|| LEASE).unwrap();
     run("ip link add three type veth peer name four");
-    assert!(gate.configure(&[scoped_ip(V4), scoped_ip(V6)], &interfaces()).unwrap().was_rebuilt);
+    assert!(!gate.configure(&[scoped_ip(V4), scoped_ip(V6)], &interfaces()).unwrap().was_rebuilt);
     run("ip link add one type veth peer name two");
-    assert!(gate.configure(&[scoped_ip(V4), scoped_ip(V6)], &interfaces()).unwrap().was_rebuilt);
+    gate.update_interfaces(&interfaces(), &["one".to_owned()].into()).unwrap();
+    gate.check_integrity().unwrap();
 
     let listed = std::process::Command::new("nft").args(["list", "ruleset", "netdev"]).output().unwrap();
     let listed = String::from_utf8(listed.stdout).unwrap();
@@ -374,6 +375,25 @@ fn new_interfaces_get_chains_and_vanished_ones_do_no_harm() {
     }
     // /proc/sys/net shows the network namespace of the calling thread.
     assert_eq!(std::fs::read_to_string("/proc/sys/net/ipv4/conf/one/arp_ignore").unwrap(), "1\n");
+}
+
+/// Harm: on a container host, the kernel's responses overflow the socket and the gate cannot be installed; or every new
+/// container replaces thousands of rules.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn a_new_interface_changes_only_its_own_chains_among_many() {
+    enter_namespace();
+    let mut names: Vec<String> = (0..1500).map(|number| format!("guest{number}")).collect();
+    let mut gate = Gate::open(LEASE).unwrap();
+    gate.configure(&[scoped_ip(V4)], &names).unwrap();
+
+    let events = hearth_net::netlink::Netlink::open(nix::sys::socket::SockProtocol::NetlinkNetFilter, 1 << 6).unwrap();
+    names[0] = "newcomer".into();
+    gate.update_interfaces(&names, &BTreeSet::new()).unwrap();
+    let batches = std::iter::from_fn(|| Some(events.receive().unwrap().len()).filter(|count| *count > 0));
+    // Two chains with three rules each are deleted, two are added, and one message ends the transaction.
+    assert!(batches.sum::<usize>() <= 17);
+    gate.check_integrity().unwrap();
 }
 
 const CHILD_ENV: &str = "HEARTH_TEST_OWNER";

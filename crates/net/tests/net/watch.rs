@@ -5,15 +5,15 @@ use crate::address::{now, spec};
 use crate::netns::{TIMEOUT, connect_pair, run};
 use hearth_net::{AddressAgent, AddressLoss, Carrier, NetEvent, NetworkWatcher};
 use std::time::Duration;
-use tokio::sync::mpsc::Receiver;
 
-async fn wait_for_event(events: &mut Receiver<NetEvent>, wanted: NetEvent) -> Vec<NetEvent> {
+/// Returns the events up to and including the batch that contains `wanted`.
+async fn wait_for_event(watcher: &mut NetworkWatcher, wanted: NetEvent) -> Vec<NetEvent> {
     let mut seen = Vec::new();
-    while seen.last() != Some(&wanted) {
-        let Ok(event) = tokio::time::timeout(TIMEOUT, events.recv()).await else {
+    while !seen.contains(&wanted) {
+        let Ok(events) = tokio::time::timeout(TIMEOUT, watcher.next_events()).await else {
             panic!("no {wanted:?}, only {seen:?}");
         };
-        seen.push(event.expect("the watcher should still be running"));
+        seen.extend(events.unwrap());
     }
     seen
 }
@@ -31,11 +31,10 @@ fn runtime() -> tokio::runtime::Runtime {
 fn carrier_is_reported_initially_and_on_every_change() {
     let peer = connect_pair();
     runtime().block_on(async {
-        let (snapshot, mut events) = NetworkWatcher::start(Default::default()).unwrap();
-        assert_eq!(snapshot.carrier("eth0"), Carrier::Up);
-        assert_eq!(snapshot.carrier("lo"), Carrier::Unknown);
-        let seen = wait_for_event(&mut events, carrier("lo", Carrier::Unknown)).await;
-        assert!(seen.contains(&carrier("eth0", Carrier::Up)), "{seen:?}");
+        let agent = AddressAgent::new().unwrap();
+        let mut events = NetworkWatcher::start(&agent).unwrap();
+        let initial = agent.interface_cache().watch_interfaces(["eth0", "lo", "br0", "mac0", "lan"]).unwrap();
+        assert_eq!(initial, [("eth0".to_owned(), Carrier::Up), ("lo".to_owned(), Carrier::Unknown)]);
         peer.run(|| run("ip link set far down"));
         wait_for_event(&mut events, carrier("eth0", Carrier::Down)).await;
         peer.run(|| run("ip link set far up"));
@@ -71,7 +70,7 @@ fn only_external_changes_to_held_addresses_are_reported() {
     let _peer = connect_pair();
     runtime().block_on(async {
         let agent = AddressAgent::new().unwrap();
-        let (_, mut events) = NetworkWatcher::start(agent.held()).unwrap();
+        let mut events = NetworkWatcher::start(&agent).unwrap();
         let second = Duration::from_secs(1);
         for (ip, prefix) in [("10.77.0.50", 24), ("fd77::50", 64)] {
             let spec = spec(ip);
@@ -112,5 +111,34 @@ fn only_external_changes_to_held_addresses_are_reported() {
         run("ip link del eth0");
         wait_for_event(&mut events, NetEvent::AddressLost { ip: spec.ip.into(), loss: AddressLoss::InterfaceGone })
             .await;
+    });
+}
+
+/// Harm: on a container host, every container that starts makes the daemon list all interfaces and evaluate its state.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn unrelated_interfaces_cost_no_dump_and_concern_only_the_gate() {
+    crate::netns::enter_namespace();
+    run("ip link add service type veth peer name far");
+    runtime().block_on(async {
+        let agent = AddressAgent::new().unwrap();
+        let (cache, mut watcher) = (agent.interface_cache(), NetworkWatcher::start(&agent).unwrap());
+        cache.watch_interfaces(["service"]).unwrap();
+        cache.watch_virtual_ips(["10.77.0.50", "fe80::50"].map(|ip| spec(ip).ip).into()).unwrap();
+
+        for number in 0..10 {
+            run(&format!("ip link add guest{number} up type veth peer name inside"));
+            run("ip link set inside up");
+            run(&format!("ip addr add 10.78.{number}.1/24 dev guest{number}"));
+            run(&format!("ip addr add fe80::1/64 dev guest{number} nodad"));
+            run(&format!("ip link del guest{number}"));
+        }
+        let events = watcher.next_events().await.unwrap();
+        assert!(matches!(&events[..], [NetEvent::OtherInterfacesChanged(names)] if names.len() >= 11), "{events:?}");
+
+        // The network of a virtual IP matters on any interface.
+        run("ip addr add 10.77.0.1/24 dev far");
+        wait_for_event(&mut watcher, NetEvent::AddressesChanged).await;
+        assert_eq!(cache.dump_count(), 1);
     });
 }

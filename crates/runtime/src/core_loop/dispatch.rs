@@ -5,8 +5,7 @@ use crate::messages::{MainMessage, PersistRequest};
 use crate::persistence::recorder::Recorder;
 use hearth_control::Request;
 use hearth_controller::{AddressDuties, Input, Output};
-use hearth_types::{OpAction, Timestamp};
-use std::net::IpAddr;
+use hearth_types::Timestamp;
 use std::sync::mpsc;
 use std::time::Duration;
 
@@ -146,27 +145,7 @@ impl CoreLoop {
         self.inputs.push_back(Input::SelfFenceStatus(Err(error)));
     }
 
-    /// Returns the virtual IPs that stop together if `output` stops one: that address and those directly before it in
-    /// its group, up to the first resource that is not an address.
-    ///
-    /// Returns `None` for a single address, or if the resource is still assigned to this node.
-    fn addresses_stopped_together(&self, output: &Output) -> Option<Vec<IpAddr>> {
-        let Output::StartOp(request) = output else { return None };
-        let (id, state) = (&request.resource.id, self.core.controller.cluster_state()?);
-        let (group, _) = state.model.resource(id).filter(|_| request.action == OpAction::Stop)?;
-        if state.assignment_for(id, self.core.peers.local()).is_some() {
-            return None;
-        }
-
-        let preceding = group.resources.iter().rev().skip_while(|spec| spec.id != *id);
-        let ips: Vec<IpAddr> = preceding.map_while(|spec| Some(spec.address()?.ip)).collect();
-        (ips.len() > 1).then_some(ips)
-    }
-
     fn forward_to_main(&mut self, output: Output) {
-        if let Some(ips) = self.addresses_stopped_together(&output) {
-            let _ = self.core.to_main.send(MainMessage::PrepareHandover(ips));
-        }
         // Fails only when the main thread has ended, which ends the daemon.
         let _ = self.core.to_main.send(MainMessage::Output(Box::new(output)));
     }

@@ -47,8 +47,7 @@ fn boot_note_text(message: &MainMessage) -> Option<&LazyText> {
             Output::WriteBootNote { text } => Some(text),
             _ => None,
         },
-        MainMessage::PrepareHandover(_)
-        | MainMessage::Duties(_)
+        MainMessage::Duties(_)
         | MainMessage::HoldsResources(_)
         | MainMessage::StateChanged
         | MainMessage::AboutToReset(..) => None,

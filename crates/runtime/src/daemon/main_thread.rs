@@ -17,7 +17,7 @@ use crate::fencing::slots::{PillRequest, SlotThread, TiebreakerThread};
 use crate::messages::{LoopMessage, LoopSender, MainMessage};
 use crate::network::addresses::{Addresses, LeaseEnd, ListInbox};
 use crate::network::pings;
-use crate::network::watcher::Network;
+use crate::network::watcher::{Network, watch_heartbeat_interfaces};
 use crate::persistence::history::EventHistory;
 use crate::report::alerts::AlertDispatcher;
 use crate::report::hooks::Hooks;
@@ -89,6 +89,7 @@ impl MainThread {
     ) -> io::Result<MainThread> {
         let realtime = config.cluster.realtime.then_some(config.cluster.rtprio);
         let mut network = Network::start(to_loop.clone(), agent.clone(), realtime)?;
+        watch_heartbeat_interfaces(&agent.interface_cache(), &config, &to_loop)?;
         network.check_scripts(&config, LocalEnvironment::new(&dirs.config));
         let ops = OperationRunner::new(build_agents(&config, &dirs, &agent, &to_loop), agent.clone(), to_loop.clone())?;
 
@@ -182,7 +183,6 @@ impl MainThread {
                     Some(messages) => for message in messages {
                         match message {
                             MainMessage::Output(output) => reason = self.execute_output(*output).or(reason),
-                            MainMessage::PrepareHandover(ips) => self.agent.prepare_handover(&ips),
                             MainMessage::Duties(duties) => self.addresses.on_duties(&self.config, *duties),
                             MainMessage::HoldsResources(holds) => self.suspend.set_inhibited(holds),
                             MainMessage::StateChanged => self.clients.notify_state_changed(),
@@ -335,7 +335,7 @@ impl MainThread {
         let (dirs, node, config) = (self.dirs.clone(), self.node.clone(), self.config.clone());
         let running = RunningConfig { dirs, node, config, sources: self.deploy.running_sources() };
         PendingReload {
-            task: tokio::spawn(LoadedConfig::load(running, self.to_loop.clone(), job)),
+            task: tokio::spawn(LoadedConfig::load(running, self.agent.interface_cache(), self.to_loop.clone(), job)),
             by,
             requester,
             started_at: Instant::now(),

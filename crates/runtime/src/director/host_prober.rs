@@ -4,10 +4,11 @@
 use crate::os::clock;
 use hearth_director::balance::VirtualServer;
 use hearth_director::{HostMonitor, Input, MAX_PROBED_HOSTS, PROBE_INTERVAL};
-use hearth_net::{AddressProber, NetworkSnapshot, ProbeEvent, ProbeTarget};
+use hearth_net::{AddressProber, InterfaceCache, ProbeEvent, ProbeTarget};
 use hearth_types::Timestamp;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
+use std::sync::Arc;
 use tokio::sync::mpsc;
 
 /// A probe event and the time at which it occurred.
@@ -15,7 +16,7 @@ pub(super) type TimedProbeEvent = (Timestamp, ProbeEvent<IpAddr>);
 
 pub(super) struct HostProber {
     /// The prober, or `None` if this process cannot send probes.
-    prober: Option<AddressProber<IpAddr>>,
+    prober: Option<(AddressProber<IpAddr>, Arc<InterfaceCache>)>,
     targets: Vec<ProbeTarget<IpAddr>>,
     hosts: HostMonitor,
 }
@@ -24,18 +25,22 @@ impl HostProber {
     /// Creates a prober without targets. Its events will be sent to `events`.
     pub(super) fn new(events: mpsc::UnboundedSender<TimedProbeEvent>) -> HostProber {
         // Sending fails only when the process is exiting.
-        let prober = AddressProber::with_callback(|| {}, move |event| drop(events.send((clock::now(), event))));
+        let on_event = move |event| drop(events.send((clock::now(), event)));
+        let prober = InterfaceCache::new()
+            .map(Arc::new)
+            .and_then(|cache| Ok((AddressProber::with_callback(cache.clone(), || {}, on_event)?, cache)));
         if let Err(error) = &prober {
             tracing::warn!("cannot send ARP probes, so only health checks will detect a dead host: {error}");
         }
-        let prober = prober.ok().inspect(|prober| prober.set_period(PROBE_INTERVAL));
+        let prober = prober.ok().inspect(|(prober, _)| prober.set_period(PROBE_INTERVAL));
         HostProber { prober, targets: Vec::new(), hosts: HostMonitor::default() }
     }
 
     /// Sets the probe targets to those hosts of `servers` that are currently neighbours of this node.
     pub(super) fn update_targets(&mut self, servers: &[VirtualServer]) {
         // If the kernel's network state cannot be read, the next periodic poll tries again.
-        let Some((prober, snapshot)) = self.prober.as_ref().zip(NetworkSnapshot::read().ok()) else { return };
+        let Some((prober, cache)) = &self.prober else { return };
+        let Ok(snapshot) = cache.snapshot() else { return };
 
         let hosts: BTreeSet<IpAddr> =
             servers.iter().flat_map(|server| &server.servers).map(|real| real.check.ip).collect();

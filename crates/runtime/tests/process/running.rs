@@ -226,7 +226,6 @@ pub fn reload_of_paths_and_gate() {
     // The new interface has no carrier yet.
     let moved = HA_CF.replace("bcast eth0", "bcast eth1");
     node.write("ha.cf", &moved);
-    wait_for("the missing carrier is detected", || node.log().contains("No link on eth1").then_some(()));
     assert!(reload_refused(&node).contains("none of the new heartbeat interfaces has a link"));
 
     let both = HA_CF.replace("bcast eth0", "bcast eth0 eth1");

@@ -156,7 +156,12 @@ impl LoadedConfig {
 
     /// Reads the files, and asks the core loop whether they would harm the running cluster. If not, and the job is to
     /// be committed, writes the job's edit to disk.
-    pub(crate) async fn load(running: RunningConfig, to_loop: LoopSender, job: ReloadJob) -> LoadResult {
+    pub(crate) async fn load(
+        running: RunningConfig,
+        interfaces: Arc<hearth_net::InterfaceCache>,
+        to_loop: LoopSender,
+        job: ReloadJob,
+    ) -> LoadResult {
         let failed = |error: &dyn std::fmt::Display| {
             DaemonError::Configuration(format!("reading the configuration failed: {error}"))
         };
@@ -191,6 +196,10 @@ impl LoadedConfig {
             failing.retain(|name, _| programs().all(|program| !name.contains(program)));
             loaded.file_check.failing_checks = failing;
         }
+
+        // The controller refuses new heartbeat paths that have no carrier, so it must learn of them first.
+        crate::network::watcher::watch_heartbeat_interfaces(&interfaces, &loaded.config, &to_loop)
+            .map_err(|error| failed(&error))?;
 
         let (reply_tx, reply_rx) = tokio::sync::oneshot::channel();
         let (removed_keys, missing_agents) =

@@ -4,10 +4,9 @@
 mod table;
 
 use crate::os::clock;
-use anyhow::Context;
 use hearth_controller::{Input, Output};
 use hearth_net::MAX_UNMARKED_LIFETIME;
-use hearth_net::{AddressAgent, Gate, NetworkSnapshot, ScopedIp, TickOutcome};
+use hearth_net::{AddressAgent, Gate, ScopedIp, TickOutcome};
 use hearth_types::{AddressSpec, OpAction, ResourceId, ResourceSpec, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -30,9 +29,11 @@ const STOP_GRACE: Duration = Duration::from_millis(100);
 pub(crate) trait GateOps {
     /// Checks that the gate's nftables rules are unchanged. See [`Gate::check_integrity`].
     fn check_integrity(&mut self) -> anyhow::Result<()>;
-    /// Makes the gate filter exactly these addresses on every interface. Returns notes about anything that could not be
+    /// Makes the gate filter exactly these addresses on these interfaces. Returns notes about anything that could not be
     /// set up although the gate is installed.
-    fn configure(&mut self, addresses: &[ScopedIp]) -> anyhow::Result<Vec<String>>;
+    fn configure(&mut self, addresses: &[ScopedIp], interfaces: &[String]) -> anyhow::Result<Vec<String>>;
+    /// Makes the installed gate filter exactly these interfaces. See [`Gate::update_interfaces`].
+    fn update_interfaces(&mut self, interfaces: &[String], changed: &BTreeSet<String>) -> anyhow::Result<()>;
     /// Sets the virtual MAC interface of each address that has one. See [`Gate::set_virtual_macs`].
     fn set_virtual_macs(&mut self, virtual_macs: BTreeMap<ScopedIp, String>);
     /// Renews the gate for `addresses`, for at most the `remaining` lease time. See [`Gate::tick`].
@@ -52,9 +53,12 @@ impl GateOps for Gate {
         Gate::check_integrity(self)
     }
 
-    fn configure(&mut self, addresses: &[ScopedIp]) -> anyhow::Result<Vec<String>> {
-        let snapshot = NetworkSnapshot::read().context("interfaces cannot be read")?;
-        Ok(Gate::configure(self, addresses, &snapshot.gate_interfaces())?.notes)
+    fn configure(&mut self, addresses: &[ScopedIp], interfaces: &[String]) -> anyhow::Result<Vec<String>> {
+        Ok(Gate::configure(self, addresses, interfaces)?.notes)
+    }
+
+    fn update_interfaces(&mut self, interfaces: &[String], changed: &BTreeSet<String>) -> anyhow::Result<()> {
+        Ok(Gate::update_interfaces(self, interfaces, changed)?)
     }
 
     fn set_virtual_macs(&mut self, virtual_macs: BTreeMap<ScopedIp, String>) {
@@ -105,6 +109,8 @@ pub(crate) trait AddressOps {
     fn unmanaged_addresses(&self, ips: &[ScopedIp]) -> io::Result<BTreeSet<ScopedIp>>;
     /// Returns those of `ips` that are configured on the loopback interface.
     fn loopback_addresses(&self, ips: &BTreeSet<ScopedIp>) -> io::Result<BTreeSet<ScopedIp>>;
+    /// Returns the interfaces that the address gate must filter.
+    fn gate_interfaces(&self) -> io::Result<Vec<String>>;
     /// Returns the adopted addresses that the address gate does not filter yet.
     fn addresses_awaiting_gate(&self) -> Vec<ScopedIp>;
     /// Records that the address gate is open for these adopted addresses, so that it may start to filter them.
@@ -149,6 +155,10 @@ impl AddressOps for AddressAgent {
 
     fn loopback_addresses(&self, ips: &BTreeSet<ScopedIp>) -> io::Result<BTreeSet<ScopedIp>> {
         AddressAgent::loopback_addresses(self, ips)
+    }
+
+    fn gate_interfaces(&self) -> io::Result<Vec<String>> {
+        Ok(self.interface_cache().snapshot()?.gate_interfaces())
     }
 
     fn addresses_awaiting_gate(&self) -> Vec<ScopedIp> {
@@ -339,6 +349,15 @@ impl<D: GateOps, A: AddressOps> Gatekeeper<D, A> {
         self.pending_inputs.extend(inputs);
     }
 
+    /// Extends the gate to interfaces that carry neither heartbeats nor virtual IPs. The controller is involved only if
+    /// that fails.
+    pub(crate) fn other_interfaces_changed(&mut self, changed: &BTreeSet<String>) {
+        let Some(gate) = self.gate.as_mut().filter(|_| self.is_configured) else { return };
+        if !self.agent.gate_interfaces().is_ok_and(|interfaces| gate.update_interfaces(&interfaces, changed).is_ok()) {
+            self.interfaces_changed();
+        }
+    }
+
     /// Applies a new lease duration to the gate.
     pub(crate) fn set_lease(&mut self, lease: Duration) {
         if let Some(Err(error)) = self.gate.as_mut().map(|gate| gate.set_lease(lease)) {
@@ -357,8 +376,11 @@ impl<D: GateOps, A: AddressOps> Gatekeeper<D, A> {
         self.is_configured = true;
         let mut addresses: Vec<_> = self.resources.values().filter_map(scoped_ip).collect();
         let foreign = self.agent.unmanaged_addresses(&addresses);
-        match foreign.and_then(|foreign| Ok((self.agent.loopback_addresses(&foreign)?, foreign))) {
-            Ok(found) => (self.ungated_ips, self.unmanaged_ips) = found,
+        let found = foreign
+            .and_then(|foreign| Ok((self.agent.loopback_addresses(&foreign)?, foreign, self.agent.gate_interfaces()?)));
+        let interfaces;
+        match found {
+            Ok(found) => (self.ungated_ips, self.unmanaged_ips, interfaces) = found,
             // Gating an address that may be the node's own could take the node off its network.
             Err(error) => {
                 self.set_intact(false);
@@ -370,7 +392,7 @@ impl<D: GateOps, A: AddressOps> Gatekeeper<D, A> {
         self.needs_rebuild = false;
         addresses.retain(|ip| !self.unmanaged_ips.contains(ip));
         gate.set_virtual_macs(virtual_macs(&self.resources));
-        let result = gate.configure(&addresses);
+        let result = gate.configure(&addresses, &interfaces);
         self.set_intact(result.is_ok() && self.ungated_ips.is_empty());
 
         match result {

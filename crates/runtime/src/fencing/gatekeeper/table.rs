@@ -74,9 +74,13 @@ impl GateOps for FakeGate {
         bail!("changed")
     }
 
-    fn configure(&mut self, addresses: &[ScopedIp]) -> anyhow::Result<Vec<String>> {
+    fn configure(&mut self, addresses: &[ScopedIp], _: &[String]) -> anyhow::Result<Vec<String>> {
         self.behaviour.call(format!("hold {} addresses", addresses.len()))?;
         Ok(self.behaviour.has_notes.then(|| "no arp_ignore".to_owned()).into_iter().collect())
+    }
+
+    fn update_interfaces(&mut self, _: &[String], _: &BTreeSet<String>) -> anyhow::Result<()> {
+        self.behaviour.call("update interfaces")
     }
 
     fn set_virtual_macs(&mut self, _: BTreeMap<ScopedIp, String>) {}
@@ -145,6 +149,10 @@ impl AddressOps for FakeAddresses {
 
     fn loopback_addresses(&self, ips: &BTreeSet<ScopedIp>) -> std::io::Result<BTreeSet<ScopedIp>> {
         Ok(ips.clone())
+    }
+
+    fn gate_interfaces(&self) -> std::io::Result<Vec<String>> {
+        Ok(Vec::new())
     }
 
     fn addresses_awaiting_gate(&self) -> Vec<ScopedIp> {
@@ -294,6 +302,23 @@ fn one_gate_renewal_covers_all_addresses() {
     assert_eq!(CALLS.take(), ["mark 1400 ms"]);
     gatekeeper.close_addresses(&ids);
     assert_eq!(CALLS.take(), ["shut", "withdraw"]);
+}
+
+/// Harm: every container that starts rebuilds the gate; or a new interface stays unfiltered without a warning.
+#[test]
+fn an_unrelated_interface_reaches_the_controller_only_if_it_cannot_be_filtered() {
+    let mut gatekeeper: TestGatekeeper =
+        Gatekeeper::new(Some(fake_gate(FakeKernel::default())), Arc::new(FakeAddresses), now);
+    drop(gatekeeper.configure(&[address(ADDRESS_ID)]));
+    CALLS.take();
+
+    gatekeeper.other_interfaces_changed(&BTreeSet::new());
+    assert_eq!(CALLS.take(), ["update interfaces"]);
+    assert!(gatekeeper.check_gate().is_empty());
+
+    gatekeeper.gate = Some(fake_gate(FakeKernel { rejects_calls: true, ..FakeKernel::default() }));
+    gatekeeper.other_interfaces_changed(&BTreeSet::new());
+    assert!(matches!(gatekeeper.check_gate()[..], [Input::GateChecked { is_intact: false, .. }]));
 }
 
 /// Harm: the gate breaks and a virtual IP keeps its long lifetime, although the peers now rely on the short one

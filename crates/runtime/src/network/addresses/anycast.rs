@@ -6,7 +6,7 @@ use hearth_agents::node_check;
 use hearth_config::Config;
 use hearth_controller::AddressReport;
 use hearth_duties::anycast::{self, AnycastLine, AnycastSettings, Loopback};
-use hearth_net::{AddressAgent, NetworkSnapshot};
+use hearth_net::AddressAgent;
 use hearth_types::AddressSpec;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -21,7 +21,7 @@ struct KernelLoopback(Arc<AddressAgent>);
 
 impl Loopback for KernelLoopback {
     fn has_address(&self, address: &AddressSpec) -> bool {
-        NetworkSnapshot::read().is_ok_and(|snapshot| snapshot.find_address(address).next().is_some())
+        self.0.has_address(address).unwrap_or(false)
     }
 
     fn add(&mut self, address: &AddressSpec, lifetime: Duration) -> Result<(), String> {

@@ -12,21 +12,21 @@ use hearth_config::{Config, HeartbeatPath};
 use hearth_controller::{AddressChange, Carrier, ForeignAddress, Input};
 use hearth_net::address::HeartbeatEndpoint;
 use hearth_net::{
-    AddressAgent, AddressLoss, AddressProber, Announcer, NetEvent, NetworkSnapshot, NetworkWatcher, ProbeEvent,
-    ProbeTarget, Relay, ScopedIp,
+    AddressAgent, AddressLoss, AddressProber, Announcer, InterfaceCache, NetEvent, NetworkSnapshot, NetworkWatcher,
+    ProbeEvent, ProbeTarget, Relay, ScopedIp,
 };
 use hearth_types::{AddressSpec, NodeName, ResourceId, ResourceKind, ResourceSpec};
 use missing_scripts::MissingScripts;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tokio::sync::mpsc;
 use virtual_macs::VirtualMacs;
 
-/// The delay before subscribing again to the kernel's network events after a failure.
-const RESUBSCRIBE_DELAY: Duration = Duration::from_millis(100);
+/// The minimum time between two updates of the address gate for interfaces that carry neither heartbeats nor virtual
+/// IPs. The kernel validates all chains for each update, and a container host changes such interfaces all the time.
+const MIN_GATE_UPDATE_INTERVAL: Duration = Duration::from_secs(1);
 /// The minimum time between two lookups of the interface of each virtual IP, unless the interfaces themselves have
 /// changed.
 const MIN_REFRESH_INTERVAL: Duration = Duration::from_millis(50);
@@ -43,7 +43,12 @@ pub(crate) struct Network {
     agent: Arc<AddressAgent>,
     announcer: Arc<Announcer>,
     prober: AddressProber<ProbeSubject>,
-    events: mpsc::Receiver<NetEvent>,
+    cache: Arc<InterfaceCache>,
+    watcher: NetworkWatcher,
+    /// The unwatched interfaces that have changed since the last update of the address gate.
+    other_interfaces: BTreeSet<String>,
+    /// The earliest time for the next such update.
+    gate_update_at: Instant,
     addresses: BTreeMap<ResourceId, AddressSpec>,
     /// The interface on which each virtual IP would be served; `None` if no interface fits.
     interfaces: BTreeMap<ResourceId, Option<String>>,
@@ -70,13 +75,14 @@ impl Network {
     /// # Errors
     /// A socket cannot be opened, because CAP_NET_ADMIN or CAP_NET_RAW is missing.
     pub(crate) fn start(to_loop: LoopSender, agent: Arc<AddressAgent>, realtime: Option<u8>) -> io::Result<Network> {
-        let (_, events) = NetworkWatcher::start(agent.held())?;
+        let (cache, watcher) = (agent.interface_cache(), NetworkWatcher::start(&agent)?);
         let sender = to_loop.clone();
         let prober = AddressProber::with_callback(
+            cache.clone(),
             move || realtime::set_helper_priority(realtime),
             move |event| report_probe_event(&sender, event),
         )?;
-        let announcer = Arc::new(Announcer::new(agent.interface_cache())?);
+        let announcer = Arc::new(Announcer::new(cache.clone())?);
         match Relay::start(move || realtime::set_helper_priority(realtime)) {
             Ok(relay) => agent.set_relay(relay),
             Err(error) => tracing::warn!("requests that arrive during a planned move will not be relayed: {error}"),
@@ -87,7 +93,10 @@ impl Network {
             agent,
             announcer,
             prober,
-            events,
+            cache,
+            watcher,
+            other_interfaces: BTreeSet::new(),
+            gate_update_at: Instant::now(),
             addresses: BTreeMap::new(),
             interfaces: BTreeMap::new(),
             needs_refresh: false,
@@ -112,7 +121,7 @@ impl Network {
     /// Adopts those of the given virtual IPs that are configured permanently on this node. The others are still treated
     /// as addresses that another program has added.
     pub(crate) fn adopt_addresses(&mut self, resources: &[ResourceSpec], heartbeat_paths: &[HeartbeatPath]) {
-        let snapshot = match NetworkSnapshot::read() {
+        let snapshot = match self.cache.reload() {
             Ok(snapshot) => snapshot,
             Err(error) => return tracing::warn!("cannot adopt addresses, because they cannot be listed: {error}"),
         };
@@ -200,9 +209,17 @@ impl Network {
         let delay = MIN_REFRESH_INTERVAL.saturating_sub(self.refreshed_at.elapsed());
         tokio::select! {
             biased;
-            event = self.events.recv() => match event {
-                Some(event) => self.handle_event(event).await,
-                None => self.resubscribe("it ended").await,
+            () = tokio::time::sleep_until(self.gate_update_at.into()), if !self.other_interfaces.is_empty() => {
+                self.gate_update_at = Instant::now() + MIN_GATE_UPDATE_INTERVAL;
+                self.to_loop.send(LoopMessage::OtherInterfacesChanged(std::mem::take(&mut self.other_interfaces)));
+                // A peer may be reachable through one of these interfaces.
+                if !self.probed_peers.is_empty() {
+                    self.update_probe_targets();
+                }
+            }
+            events = self.watcher.next_events() => match events {
+                Ok(events) => events.into_iter().for_each(|event| self.handle_event(event)),
+                Err(error) => self.schedule_refresh_retry(&error),
             },
             () = tokio::time::sleep(announce_delay), if garp_refresh.is_some() => {
                 self.announced_at = Instant::now();
@@ -220,18 +237,13 @@ impl Network {
         }
     }
 
-    async fn handle_event(&mut self, event: NetEvent) {
+    fn handle_event(&mut self, event: NetEvent) {
         match event {
             NetEvent::Carrier { interface, carrier: hearth_net::Carrier::Down }
-                if self.virtual_macs.is_changing(&interface) => {}
-            NetEvent::Carrier { interface, carrier } => {
-                let carrier = match carrier {
-                    hearth_net::Carrier::Up => Carrier::Up,
-                    hearth_net::Carrier::Down => Carrier::Down,
-                    hearth_net::Carrier::Unknown => Carrier::Unknown,
-                };
-                self.to_loop.send_input(Input::CarrierChanged { interface, carrier });
+                if self.cache.snapshot().is_ok_and(|snapshot| self.virtual_macs.is_changing(&interface, &snapshot)) => {
             }
+            NetEvent::Carrier { interface, carrier } => report_carrier(&self.to_loop, interface, carrier),
+            NetEvent::OtherInterfacesChanged(mut names) => self.other_interfaces.append(&mut names),
             NetEvent::InterfacesChanged => {
                 self.to_loop.send(LoopMessage::InterfacesChanged);
                 self.refresh_interfaces();
@@ -249,7 +261,6 @@ impl Network {
                 },
             ),
             NetEvent::LifetimeChanged { ip } => self.report_address_change(ip, AddressChange::LifetimeChanged),
-            NetEvent::Failed { error } => self.resubscribe(&error).await,
         }
     }
 
@@ -280,28 +291,22 @@ impl Network {
         }
     }
 
-    async fn resubscribe(&mut self, reason: &str) {
-        tracing::warn!("the kernel's network events were lost ({reason}); subscribing again");
-        tokio::time::sleep(RESUBSCRIBE_DELAY).await;
-        match NetworkWatcher::start(self.agent.held()) {
-            Ok((_, events)) => {
-                self.events = events;
-                self.to_loop.send(LoopMessage::InterfacesChanged);
-                self.refresh_interfaces();
-            }
-            Err(error) => tracing::error!("cannot subscribe to the kernel's network events: {error}"),
+    /// Reports changes to the interface of each virtual IP, and to the virtual IPs that another program has added on this
+    /// node.
+    fn refresh_interfaces(&mut self) {
+        (self.needs_refresh, self.refreshed_at) = (false, Instant::now());
+        if let Err(error) = self.try_refresh_interfaces() {
+            self.schedule_refresh_retry(&error);
         }
     }
 
-    /// Reads the local addresses. Reports changes to the interface of each virtual IP, and to the virtual IPs that
-    /// another program has added on this node.
-    fn refresh_interfaces(&mut self) {
-        (self.needs_refresh, self.refreshed_at) = (false, Instant::now());
-        let snapshot = match NetworkSnapshot::read() {
-            Ok(snapshot) => snapshot,
-            Err(error) => return self.schedule_refresh_retry(&error),
-        };
+    fn try_refresh_interfaces(&mut self) -> io::Result<()> {
+        // Watch before reading, so that no change in between is missed.
+        self.cache.watch_virtual_ips(self.addresses.values().map(|address| address.ip).collect())?;
+        let configured = self.addresses.values().filter_map(|address| address.interface.as_deref());
+        watch_interfaces(&self.cache, configured.chain(self.virtual_macs.interfaces()), &self.to_loop)?;
 
+        let snapshot = self.cache.snapshot()?;
         self.agent.forget_absent_adoptions(&snapshot);
         self.agent.review_precedence(&snapshot);
         self.report_foreign_addresses(&snapshot);
@@ -312,10 +317,12 @@ impl Network {
             let interface =
                 address.ok().and_then(|address| networks.placement(&address).ok()).map(|(link, _)| link.name.clone());
             if self.interfaces.get(resource) != Some(&interface) {
+                watch_interfaces(&self.cache, interface.as_deref(), &self.to_loop)?;
                 self.interfaces.insert(resource.clone(), interface.clone());
                 self.to_loop.send_input(Input::AddressInterface { resource: resource.clone(), interface });
             }
         }
+        Ok(())
     }
 
     /// Schedules another attempt after the addresses could not be listed. The previous results are kept, because a
@@ -342,7 +349,7 @@ impl Network {
     }
 
     fn update_probe_targets(&mut self) {
-        let snapshot = match NetworkSnapshot::read() {
+        let snapshot = match self.cache.snapshot() {
             Ok(snapshot) => snapshot,
             Err(error) => {
                 for resource in &self.probed_addresses {
@@ -376,6 +383,50 @@ impl Network {
 
         self.prober.set_targets(targets);
     }
+}
+
+/// Reports the carrier of the interfaces of the heartbeat paths in `config`, now and whenever it changes.
+///
+/// # Errors
+/// The interfaces cannot be listed.
+pub(crate) fn watch_heartbeat_interfaces(
+    cache: &InterfaceCache,
+    config: &Config,
+    to_loop: &LoopSender,
+) -> io::Result<()> {
+    let names = config.cluster.heartbeat_paths.iter().filter_map(|path| match path {
+        HeartbeatPath::Ucast { interface, .. }
+        | HeartbeatPath::Bcast { interface, .. }
+        | HeartbeatPath::Mcast { interface, .. }
+        | HeartbeatPath::Mcast6 { interface, .. } => Some(interface.as_str()),
+        HeartbeatPath::Serial { .. } | HeartbeatPath::Disk { .. } => None,
+    });
+    watch_interfaces(cache, names, to_loop)
+}
+
+fn watch_interfaces<'a>(
+    cache: &InterfaceCache,
+    names: impl IntoIterator<Item = &'a str>,
+    to_loop: &LoopSender,
+) -> io::Result<()> {
+    let carriers = cache.watch_interfaces(names)?;
+    if !carriers.is_empty() {
+        // The gate may not filter a new interface yet, and must do so before a virtual IP is started there.
+        to_loop.send(LoopMessage::InterfacesChanged);
+    }
+    for (interface, carrier) in carriers {
+        report_carrier(to_loop, interface, carrier);
+    }
+    Ok(())
+}
+
+fn report_carrier(to_loop: &LoopSender, interface: String, carrier: hearth_net::Carrier) {
+    let carrier = match carrier {
+        hearth_net::Carrier::Up => Carrier::Up,
+        hearth_net::Carrier::Down => Carrier::Down,
+        hearth_net::Carrier::Unknown => Carrier::Unknown,
+    };
+    to_loop.send_input(Input::CarrierChanged { interface, carrier });
 }
 
 /// Turns a probe event into an input for the controller. Runs on the prober's thread.

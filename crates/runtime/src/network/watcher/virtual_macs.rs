@@ -49,11 +49,14 @@ impl VirtualMacs {
     }
 
     /// Returns true if `interface` is a virtual MAC that was only being created or deleted when it reported no carrier.
-    pub(super) fn is_changing(&self, interface: &str) -> bool {
-        let has_no_carrier = |snapshot: NetworkSnapshot| {
-            snapshot.link(interface).is_some() && snapshot.carrier(interface) == Carrier::Down
-        };
-        self.by_name.contains_key(interface) && NetworkSnapshot::read().is_ok_and(|snapshot| !has_no_carrier(snapshot))
+    pub(super) fn is_changing(&self, interface: &str, snapshot: &NetworkSnapshot) -> bool {
+        let has_no_carrier = || snapshot.link(interface).is_some() && snapshot.carrier(interface) == Carrier::Down;
+        self.by_name.contains_key(interface) && !has_no_carrier()
+    }
+
+    /// Returns the names of the virtual MACs and of their parents.
+    pub(super) fn interfaces(&self) -> impl Iterator<Item = &str> {
+        self.by_name.values().flat_map(|spec| [spec.name.as_str(), spec.parent.as_str()])
     }
 
     pub(super) fn for_address(&self, address: &AddressSpec) -> Option<&VirtualMac> {
