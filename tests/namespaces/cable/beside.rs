@@ -4,6 +4,7 @@
 //! The tests wait for the other node to take the address over. The outage and any overlap of two owners are recorded,
 //! but never fail a test.
 
+mod busy_host;
 mod checks;
 mod clients;
 mod keepalived;

@@ -157,7 +157,8 @@ fn sum_over_threads(pid: i32, name: Option<&str>, file: &str, parse: impl Fn(&st
     threads.flatten().filter(has_name).filter_map(read).sum()
 }
 
-fn resident_kb(pid: i32) -> u64 {
+/// Returns the resident memory of a process in kB.
+pub fn resident_kb(pid: i32) -> u64 {
     let text = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
     let line = text.lines().find(|line| line.starts_with("VmRSS"));
     line.and_then(|line| line.split_whitespace().nth(1)?.parse().ok()).unwrap_or(0)

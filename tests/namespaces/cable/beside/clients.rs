@@ -58,7 +58,7 @@ fn waiting_clients_notice_a_failover() {
 }
 
 /// Leaves `count` connections in the backlogs of listeners on `a`, where they need no descriptors.
-fn open_idle_connections(testbed: &Testbed, count: usize) -> Vec<TcpListener> {
+pub fn open_idle_connections(testbed: &Testbed, count: usize) -> Vec<TcpListener> {
     let lab = &testbed.cluster.lab;
     let open = |_| {
         let listener = TcpListener::bind((Ipv4Addr::UNSPECIFIED, 0))?;

@@ -15,15 +15,15 @@ pub const KEEPALIVED: ComparedProduct = ComparedProduct {
 };
 
 fn start(cluster: &Cluster, name: &str) {
-    start_with_interval(cluster, name, "0.01", &[]);
+    launch_keepalived(cluster, name, "0.01", "", "");
 }
 
-/// Starts keepalived with an advert every `interval` seconds. The `extra` addresses move with the first one, but are
+/// Starts keepalived with its default of one advert per second. The `extra` addresses move with the first one, but are
 /// not listed in adverts, which can hold only a few.
-pub fn start_with_interval(cluster: &Cluster, name: &str, interval: &str, extra: &[String]) {
+pub fn start_with_defaults(cluster: &Cluster, name: &str, extra: &[String]) {
     let extra: String = extra.iter().map(|address| format!("    {address} dev eth0\n")).collect();
     let excluded = if extra.is_empty() { extra } else { format!("  virtual_ipaddress_excluded {{\n{extra}  }}\n") };
-    launch_keepalived(cluster, name, interval, "", &excluded);
+    launch_keepalived(cluster, name, "1", "", &excluded);
 }
 
 /// Starts keepalived with an advert every 200 ms, and a script that is tracked every second with `fall 2`.

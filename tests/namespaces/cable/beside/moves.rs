@@ -1,5 +1,5 @@
 //! Measures how the duration of a planned move grows with the number of addresses, and how long keepalived takes for
-//! the same move.
+//! the same move. Both use their default timers.
 //!
 //! A move lasts from the operator's command until the kernel of the other node has every address.
 //! `HEARTH_ADDRESSES=FEW,MANY` selects other sizes.
@@ -16,7 +16,7 @@ const TIMEOUT: Duration = Duration::from_secs(300);
 /// The margin over linear growth: ten times as many addresses may take twelve times as long.
 const LINEAR_GROWTH_MARGIN: f64 = 1.2;
 /// The largest size for the comparison. With 1,300 addresses in one instance, keepalived 2.2.7 does not add all of them.
-const KEEPALIVED_MAX_ADDRESSES: usize = 130;
+const KEEPALIVED_MAX_ADDRESSES: usize = 1200;
 
 fn address_counts(default_sizes: [usize; 2]) -> [usize; 2] {
     let Ok(text) = std::env::var("HEARTH_ADDRESSES") else { return default_sizes };
@@ -96,10 +96,10 @@ fn median_hearth_move_ms(count: usize, per_line: usize) -> f64 {
 fn median_keepalived_move_ms(count: usize) -> f64 {
     let run_once = |_| {
         let cluster = Cluster::new(&programs(), &host_disk_root(), &["a", "b"], &ConfigFiles::default()).unwrap();
-        keepalived::start_with_interval(&cluster, "a", "0.1", &addresses(count));
+        keepalived::start_with_defaults(&cluster, "a", &addresses(count));
         wait_for_addresses(&cluster, "a", count);
 
-        keepalived::start_with_interval(&cluster, "b", "0.1", &addresses(count));
+        keepalived::start_with_defaults(&cluster, "b", &addresses(count));
         let log = || std::fs::read_to_string(cluster.lab.host_dir("b").join("log/beside.log")).unwrap_or_default();
         let is_backup =
             wait_until(TIMEOUT, Duration::from_millis(100), || log().contains("BACKUP STATE").then_some(()));
@@ -124,23 +124,22 @@ fn measure_move_scaling(shape: &str, default_sizes: [usize; 2], per_line: fn(usi
         many_ms / few_ms,
         limit,
     );
-    if KEEPALIVED.is_installed() {
-        let (count, duration_ms) = if many <= KEEPALIVED_MAX_ADDRESSES { (many, many_ms) } else { (few, few_ms) };
-        let guard = format!("planned move, {shape}: ms for {count} addresses; the limit is keepalived's time");
-        record_limit_check(&guard, duration_ms, median_keepalived_move_ms(count).round());
+    for (count, duration_ms) in [(few, few_ms), (many, many_ms)] {
+        if KEEPALIVED.is_installed() && count <= KEEPALIVED_MAX_ADDRESSES {
+            let guard = format!("planned move, {shape}: ms for {count} addresses; the limit is keepalived's time");
+            record_limit_check(&guard, duration_ms, median_keepalived_move_ms(count).round());
+        }
     }
 }
 
 #[test]
 #[ignore = "needs root: ./run test"]
 fn one_address_per_line() {
-    measure_move_scaling("one address per line", [130, 1300], |_| 1);
+    measure_move_scaling("one address per line", [120, 1200], |_| 1);
 }
 
-/// This test uses fewer addresses, because the executor's work for one group grows with the square of the group's
-/// length.
 #[test]
 #[ignore = "needs root: ./run test"]
 fn all_addresses_in_one_line() {
-    measure_move_scaling("all in one line", [13, 130], |count| count);
+    measure_move_scaling("all in one line", [120, 1200], |count| count);
 }
