@@ -134,6 +134,9 @@ impl<'a> Eligibility<'a> {
     /// a current owner is as good as this node in all criteria that rank higher.
     pub(crate) fn tier(&self, node: &NodeName) -> NodeTier {
         let mut tier = self.unconditional_tier(node);
+        if self.is_return_unopposed(node, tier) {
+            return NodeTier { priority: NodePriority::FIXED, ..tier };
+        }
         if self.owners.contains(&node) {
             return tier;
         }
@@ -156,25 +159,38 @@ impl<'a> Eligibility<'a> {
         self.groups.iter().find_map(|group| self.view.model.graph.priorities().get(&group.id))
     }
 
+    /// Returns true if a node takes a group with priorities from an owner whose priority is lower.
+    fn preempts(&self, node: &NodeName) -> bool {
+        self.cluster_state.model.auto_failback == AutoFailback::On
+            && self.priorities().and_then(|nodes| nodes.get(node)).is_some_and(|priority| priority.preempts)
+    }
+
+    /// Returns true if a failback or the return after a drill requests this node for a group with priorities, and no
+    /// other node would take the group from it. This must not depend on the owner, because a moving group has none.
+    fn is_return_unopposed(&self, node: &NodeName, tier: NodeTier) -> bool {
+        let would_preempt = |other: &NodeName| {
+            self.cluster_state.is_admitted(other)
+                && self.preempts(other)
+                && self.priorities().is_some_and(|nodes| {
+                    let fails = |check: &str| {
+                        NodeCheck::parse_result(self.cluster_state.attribute(other, check)) == Some(false)
+                    };
+                    other != node && nodes[other].effective(|check| !fails(check)) > tier.priority
+                })
+        };
+        tier.requested_placement > tier.operator_move
+            && self.priorities().is_some_and(|nodes| !self.is_port_blocked(node) && !nodes.keys().any(would_preempt))
+    }
+
     /// Returns the priority with which a node competes against the owner. A node that must not preempt is at best
     /// equal to the owner, so the group stays.
     fn priority_against_owner(&self, (node, tier): (&NodeName, NodeTier), owner: &NodeName) -> u8 {
         let owner_tier = self.unconditional_tier(owner);
         let higher_criteria = |tier: NodeTier| (tier.is_not_quarantined, tier.reachable_pings, tier.operator_move);
-        let preempts = |node: &NodeName| {
-            self.cluster_state.model.auto_failback == AutoFailback::On
-                && self.priorities().and_then(|nodes| nodes.get(node)).is_some_and(|priority| priority.preempts)
-        };
-
-        if higher_criteria(tier) != higher_criteria(owner_tier) {
-            tier.priority
-        } else if tier.requested_placement > owner_tier.requested_placement && !preempts(owner) {
-            // A failback or the return after a drill succeeds, unless the owner would take the group back.
-            owner_tier.priority
-        } else if preempts(node) && !self.is_port_blocked(node) && !self.is_failback_delayed(node) {
-            tier.priority
-        } else {
-            tier.priority.min(owner_tier.priority)
+        let may_preempt = self.preempts(node) && !self.is_port_blocked(node) && !self.is_failback_delayed(node);
+        match may_preempt || higher_criteria(tier) != higher_criteria(owner_tier) {
+            true => tier.priority,
+            false => tier.priority.min(owner_tier.priority),
         }
     }
 

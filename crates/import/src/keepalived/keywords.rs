@@ -108,7 +108,7 @@ const UNUSED_KEYWORDS: &[(&str, ImportVerdict, &str)] = &[
     ("notification_email", Same, "no instance has smtp_alert"),
     ("script_user enable_script_security user", Same, "no script needs it"),
     ("init_fail alpha omega warmup", Same, "a check counts only once it has a result"),
-    ("delay_before_retry retry nb_get_retry", Same, "retries follow the check interval"),
+    ("delay_before_retry retry", Same, "retries follow the check interval"),
     ("preempt accept", Same, "that is the default"),
     (
         "no_accept vrrp_strict strict_mode",
@@ -127,7 +127,7 @@ const UNUSED_KEYWORDS: &[(&str, ImportVerdict, &str)] = &[
         "Hearth offers neither SNMP nor D-Bus; use its alerts and metrics",
     ),
     ("virtual_server_group", Same, "no virtual server uses it"),
-    ("nat_mask lvs_id", Same, "keepalived 2 does not know it either"),
+    ("nat_mask lvs_id nb_get_retry", Same, "keepalived 2 does not know it here either"),
     (
         "router_id instance version vrrp_version mcast_dst_ip vrrp_mcast_group4 vrrp_mcast_group6 mcast_src_ip unicast_ttl \
          check_unicast_src vrrp_check_unicast_src skip_check_adv_addr vrrp_skip_check_adv_addr native_ipv6 vmac_xmit_base \
@@ -142,7 +142,7 @@ const UNUSED_KEYWORDS: &[(&str, ImportVerdict, &str)] = &[
          vrrp_rx_bufs_multiplier lvs_flush lvs_flush_on_stop lvs_flush_onstop dynamic_interfaces default_interface \
          disable_local_igmp snmp_socket snmp_name dbus_service_name use_pid_dir child_wait_time umask include_check \
          reload_check_config startup_script_timeout shutdown_script_timeout ha_suspend ip_family no_email_faults \
-         no_checker_emails smtp_alert smtp_alert_vrrp smtp_alert_checker",
+         no_checker_emails notify_priority_changes vrrp_notify_priority_changes smtp_alert smtp_alert_vrrp smtp_alert_checker",
         Same,
         "it only concerns keepalived or VRRP",
     ),

@@ -152,7 +152,7 @@ impl<'a> GeneratedExtras<'a> {
     /// Adds a script unless the same one exists, and returns its path. The name is only a number, because a check such
     /// as `pgrep nginx` would find a script that is named after its service.
     fn add_script(&mut self, kind: &str, subject: &str, preamble: &str, bodies: &[(&str, String)]) -> String {
-        let text = render_script(&format!("Runs {subject} of keepalived.conf."), preamble, bodies);
+        let text = render_script(&format!("Runs {subject}, imported from keepalived.conf."), preamble, bodies);
         if let Some(script) = self.scripts.iter().find(|script| script.text == text) {
             return format!("/etc/ha.d/{}", script.name);
         }
@@ -192,7 +192,16 @@ pub(super) fn report_election_changes(members: &[NodeGroup<'_>], delay: f64) {
         group.statement.add_finding(ImportVerdict::Changed("preempt-delay"), text);
     }
 
-    for pair in members.windows(2) {
+    for pair in members.windows(2).filter(|pair| !std::ptr::eq(pair[0].group, pair[1].group)) {
+        let [first, second] = [0, 1].map(|index| &pair[index].group.instances[0]);
+        if first.source.is_some() && first.source == second.source && !first.peers.is_empty() {
+            let text = format!(
+                "{} has the same unicast_src_ip, so both nodes may be masters now. Hearth elects one",
+                pair[0].node
+            );
+            second.statement.add_finding(ImportVerdict::Changed("duplicate-source"), text);
+        }
+
         let instances = pair[0].group.instances.iter().zip(&pair[1].group.instances);
         let orders: Vec<_> = instances.map(|(first, second)| first.priority.cmp(&second.priority)).collect();
         if orders.iter().any(|order| *order != orders[0]) {

@@ -178,8 +178,8 @@ fn health_check_lines(real_server: &Statement, port: u16) -> String {
             .map(|check_port| format!("\tcheckport={check_port}\n")),
     );
     let timeout = statement.consume_value::<f64>("connect_timeout").unwrap_or(5.0).ceil().max(1.0);
-    let retries =
-        statement.consume_value::<u8>("retry").or_else(|| statement.consume_value("nb_get_retry")).unwrap_or(1);
+    let old_spelling = || statement.keyword().ends_with("_GET").then(|| statement.consume_value("nb_get_retry"))?;
+    let retries = statement.consume_value::<u8>("retry").or_else(old_spelling).unwrap_or(1);
     let _ = writeln!(
         text,
         "\tchecktimeout={timeout}\n\tnegotiatetimeout={timeout}\n\tfailurecount={}",

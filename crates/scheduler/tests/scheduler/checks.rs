@@ -114,8 +114,7 @@ fn group_does_not_wait_for_check_results_under_an_old_protocol_version() {
     }
 }
 
-/// Returns the owner after each of these steps: both checks pass; that of a fails; both fail; both pass again.
-fn owners_by_priority(bases: [u8; 2], weight: i16, preempts: [bool; 2]) -> String {
+fn cluster_with_priorities(bases: [u8; 2], weight: i16, preempts: [bool; 2]) -> Scenario {
     let mut scenario = cluster_with_check(false);
     let model = hearth_types::ResourceModel::clone(&scenario.cluster_state.model);
     scenario.cluster_state.model =
@@ -126,7 +125,12 @@ fn owners_by_priority(bases: [u8; 2], weight: i16, preempts: [bool; 2]) -> Strin
     };
     let priorities = [("web".into(), [node(0), node(1)].into())].into();
     scenario.view.model.graph = scenario.view.model.graph.clone().with_priorities(priorities);
+    scenario
+}
 
+/// Returns the owner after each of these steps: both checks pass; that of a fails; both fail; both pass again.
+fn owners_by_priority(bases: [u8; 2], weight: i16, preempts: [bool; 2]) -> String {
+    let mut scenario = cluster_with_priorities(bases, weight, preempts);
     report_check_result(&mut scenario, "a", Some("yes"));
     let mut owners = [("b", "yes"), ("a", "no"), ("b", "no")]
         .map(|(node, result)| report_check_result(&mut scenario, node, Some(result)).unwrap())
@@ -144,4 +148,21 @@ fn only_a_preempting_node_with_a_higher_priority_takes_the_group() {
     assert_eq!(owners_by_priority([255, 254], -20, [true, true]), "aaaa");
     assert_eq!(owners_by_priority([110, 100], -20, [false, true]), "abbb");
     assert_eq!(owners_by_priority([110, 100], -20, [true, false]), "aaaa");
+}
+
+/// Harm: the group stops for its return, starts on the node with the higher priority again, and so on for ever.
+#[test]
+fn a_drill_returns_to_a_lower_priority_unless_that_would_be_preempted() {
+    for (preempts, owner) in [(false, "b"), (true, "a")] {
+        let mut scenario = cluster_with_priorities([110, 100], -20, [preempts; 2]);
+        report_check_result(&mut scenario, "a", Some("yes"));
+        assert_eq!(report_check_result(&mut scenario, "b", Some("yes")).as_deref(), Some("a"));
+
+        let origin = NodeName::from("a");
+        let request = RequestId { incarnation: scenario.cluster_state.nodes[&origin].incarnation, origin, number: 1 };
+        let (groups, by) = (vec!["web".into()], "move by root as a drill".into());
+        scenario.commit(Entry::Move { request, groups, to: Some("b".into()), away_from: None, by });
+        assert_eq!(settle_and_get_owner(&mut scenario).as_deref(), Some(owner));
+        assert!(scenario.plan().actions.is_empty());
+    }
 }
