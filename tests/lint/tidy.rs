@@ -99,7 +99,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
         ],
     ),
     ("display", &["types", "control", "runtime"]),
-    ("import", &["types", "crm", "config", "runtime", "display"]),
+    ("import", &["types", "model", "crm", "config", "runtime", "display"]),
     ("web", &["control", "runtime", "display"]),
     ("hearth", &["cli", "runtime"]),
     (

@@ -176,6 +176,14 @@ impl CrmFile {
         self.line_starts.partition_point(|start| *start <= offset)
     }
 
+    /// Returns the line of the original file for a byte offset in [`CrmFile::crm_text`].
+    pub(crate) fn line_of_crm_offset(&self, offset: usize) -> usize {
+        self.line_of(match &self.source {
+            CrmSource::Crm(_) => offset,
+            CrmSource::Xml(translation) => translation.source_range(offset).start,
+        })
+    }
+
     /// Returns a line number and a message for each part of the file that hearthd would refuse or handle differently
     /// from Pacemaker.
     pub(crate) fn unsupported_by_hearthd(&self) -> Vec<(usize, String)> {
@@ -203,11 +211,8 @@ impl CrmFile {
         diagnostics.retain(|diagnostic| diagnostic.code != "unknown-node" || !self.model.nodes.is_empty());
 
         let located = diagnostics.into_iter().map(|diagnostic| {
-            let offset = diagnostic.span.map_or(0, |span| match &self.source {
-                CrmSource::Crm(_) => span.start,
-                CrmSource::Xml(translation) => translation.source_range(span.start).start,
-            });
-            (self.line_of(offset), append_help(&diagnostic.title, &diagnostic.help.unwrap_or_default()))
+            let line = diagnostic.span.map_or(1, |span| self.line_of_crm_offset(span.start));
+            (line, append_help(&diagnostic.title, &diagnostic.help.unwrap_or_default()))
         });
         let mut located: Vec<_> = located.collect();
         located.sort();
@@ -219,15 +224,11 @@ impl CrmFile {
         self.source.crm_text()
     }
 
-    /// Returns the errors of the file, the parts that the translation has omitted, and the parts that hearthd will not
-    /// run, each with its line.
+    /// Returns the errors of the file and the parts that the translation has omitted, each with its line.
     pub(crate) fn problems(&self) -> Vec<(usize, String)> {
         let errors = self.diagnostics.iter().filter(|(_, _, diagnostic)| diagnostic.level == CrmLevel::Error);
         let mut problems: Vec<(usize, String)> =
             errors.map(|(line, _, diagnostic)| (*line, diagnostic.title.clone())).collect();
-        if problems.is_empty() {
-            problems = self.check_diagnostics();
-        }
         problems.extend(self.untranslated_parts());
         problems
     }

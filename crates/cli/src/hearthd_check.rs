@@ -87,6 +87,22 @@ fn sources_with_dummy_key() -> Sources {
     Sources { authkeys, authkeys_mode: Some(0o600), ..Sources::default() }
 }
 
+/// Returns all diagnostics that `hearth check` has for a resources.crm in a cluster of these nodes.
+pub(crate) fn crm_diagnostics(text: &str, nodes: &[String]) -> Vec<Diagnostic> {
+    let sources = Sources {
+        ha_cf: Some(format!("node {}\nbcast eth0\n", nodes.join(" "))),
+        haresources: Some(String::new()),
+        crm: Some(text.to_owned()),
+        ..sources_with_dummy_key()
+    };
+    let node = FullyInstalledNode { name: nodes.first().map_or("", String::as_str) };
+
+    let mut diagnostics = parse(&sources, &node).diagnostics;
+    diagnostics.retain(|diagnostic| diagnostic.file == FileKind::Crm || diagnostic.level == Level::Error);
+    diagnostics.iter_mut().filter(|other| other.file != FileKind::Crm).for_each(|other| other.span = None);
+    diagnostics
+}
+
 /// Checks a resources.crm for a cluster of these nodes.
 pub(crate) fn check_resources_crm(text: &str, nodes: &[String]) -> CheckResult {
     let node_line = format!("node {}\n", nodes.join(" "));

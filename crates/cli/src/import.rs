@@ -3,9 +3,10 @@
 use crate::error::{CliError, Exit};
 use crate::output::write_stdout;
 use clap::{Args, Subcommand};
-use hearth_import::pacemaker::{self, Cib, Corosync, NetworkLookup};
+use hearth_import::pacemaker::{self, Cib, Corosync, NetworkLookup, NodeAddresses};
 use hearth_import::{FileSource, ImportResult, LocalFiles, OutputFile, keepalived};
 use std::io::Write as _;
+use std::net::IpAddr;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
@@ -51,8 +52,9 @@ pub(crate) fn run(command: &ImportCommand) -> Result<Exit, CliError> {
         }
         ImportCommand::Pacemaker { corosync, cib, output } => {
             let (name, text) = crate::crm_file::read_text(cib)?;
-            let interface = |address| pacemaker::interface_for(&hearth_runtime::NetworkSnapshot::read().ok()?, address);
-            let network = NetworkLookup { resolve: &pacemaker::resolve_host, interface: &interface };
+            let addresses = local_addresses().unwrap_or_default();
+            let nodes = [NodeAddresses { name: "", addresses: &addresses }];
+            let network = NetworkLookup { resolve: &pacemaker::resolve_host, nodes: &nodes };
             (translate_pacemaker(corosync, &mut LocalFiles, (&name, &text), &network)?, output)
         }
     };
@@ -73,7 +75,7 @@ pub(crate) fn run(command: &ImportCommand) -> Result<Exit, CliError> {
     }
 
     if let Some(directory) = &options.output {
-        write_files(directory, translation.files)?;
+        write_files(directory, translation)?;
         let directory = directory.display();
         write_stdout(&format!(
             "The files are in {directory}. Copy them to /etc/ha.d on every node, and run `hearth check`.\n"
@@ -108,7 +110,13 @@ pub(crate) fn translate_pacemaker(
 ) -> Result<ImportResult, CliError> {
     let corosync = Corosync::read(corosync, files).map_err(|error| CliError::from_error(Exit::Configuration, error))?;
     let file = crate::crm_file::parse_crm_file(name.to_owned(), cib)?;
-    let cib = Cib { name, crm_text: file.crm_text(), problems: file.problems() };
+    let cib = Cib {
+        name,
+        crm_text: file.crm_text(),
+        problems: file.problems(),
+        line_of: &|offset| file.line_of_crm_offset(offset),
+        check: crate::hearthd_check::crm_diagnostics,
+    };
     Ok(pacemaker::translate(&corosync, &cib, network))
 }
 
@@ -121,16 +129,27 @@ pub(crate) fn require_complete(translation: &ImportResult) -> Result<(), CliErro
     Ok(())
 }
 
-/// Returns an `authkeys` file with a new random key.
-pub(crate) fn new_authkeys() -> Result<OutputFile, CliError> {
+/// Returns the addresses of this machine, each with its prefix length and interface.
+pub(crate) fn local_addresses() -> std::io::Result<Vec<(IpAddr, u8, String)>> {
+    let network = hearth_runtime::NetworkSnapshot::read()?;
+    let addresses = network.addresses.iter();
+    Ok(addresses
+        .filter_map(|address| Some((address.ip, address.prefix, network.links.get(&address.index)?.name.clone())))
+        .collect())
+}
+
+/// Returns the `authkeys` file for a translation, with a new random key.
+pub(crate) fn new_authkeys(translation: &ImportResult) -> Result<OutputFile, CliError> {
     let bytes: [u8; 32] =
         hearth_runtime::random_bytes().map_err(|error| CliError::new(Exit::Error, error.to_string()))?;
     let key: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
-    Ok(OutputFile::new("authkeys", format!("auth 1\n1 sha256 {key}\n"), 0o600))
+    let method = if translation.needs_encryption { "aes-siv" } else { "sha256" };
+    Ok(OutputFile::new("authkeys", format!("auth 1\n1 {method} {key}\n"), 0o600))
 }
 
-fn write_files(directory: &Path, mut files: Vec<OutputFile>) -> Result<(), CliError> {
-    files.push(new_authkeys()?);
+fn write_files(directory: &Path, translation: ImportResult) -> Result<(), CliError> {
+    let authkeys = new_authkeys(&translation)?;
+    let files = [translation.files, vec![authkeys]].concat();
     let mut paths = files.iter().map(|file| directory.join(&file.name));
     if let Some(path) = paths.find(|path| path.symlink_metadata().is_ok()) {
         let error = CliError::new(Exit::Error, format!("{} exists already, so nothing was written", path.display()));

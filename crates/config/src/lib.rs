@@ -72,7 +72,7 @@ pub use stateless::tolerates_split;
 pub use transition::{TransitionConfig, transition_config};
 pub use value::*;
 
-pub use hearth_model::graph::Graph;
+pub use hearth_model::graph::{Graph, NodeCheck};
 pub use hearth_model::{CompiledModel, Rules};
 use hearth_types::ResourceModel;
 use report::Report;

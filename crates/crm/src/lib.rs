@@ -18,7 +18,7 @@ pub use assumptions::{Assumptions, assumed_attributes, fill_in_assumptions};
 pub use limitations::{Limitation, find_limitations};
 pub use options::{OptionContext, OptionLookup, OptionRow, OptionSupport, OptionValues, option_rows};
 pub use read::{
-    Definition, SHELL_COMMANDS, XmlTranslation, is_keyword, is_xml, placement_outline, read, split_definitions,
-    split_tokens, translate_xml,
+    Definition, SHELL_COMMANDS, XmlTranslation, find_ignored_words, is_keyword, is_xml, placement_outline, read,
+    split_definitions, split_tokens, translate_xml,
 };
 pub use report::{CrmDiagnostic, CrmLevel, LineIndex, UNSUPPORTED_OPTION_CODE, allows_start};

@@ -1,6 +1,5 @@
 //! Finds the parts of a valid configuration that hearthd does not implement.
 
-use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -19,6 +18,8 @@ pub struct Limitation {
     /// True if hearthd refuses the file because it cannot run it as intended. If false, hearthd runs the file with
     /// different behaviour.
     pub is_refused: bool,
+    /// The stable name of the difference from Pacemaker, or `None` if Pacemaker ignores the setting too.
+    pub change: Option<&'static str>,
 }
 
 /// Returns everything that hearthd would omit or do differently from the file, in file order.
@@ -37,6 +38,7 @@ pub fn find_limitations(model: &Model) -> Vec<Limitation> {
                 ),
                 help: "remove clone-node-max, or define one clone for each further instance",
                 is_refused: true,
+                change: Some("clone-node-max"),
             });
         }
     }
@@ -44,8 +46,10 @@ pub fn find_limitations(model: &Model) -> Vec<Limitation> {
     for (unit, member) in model.primitives().filter(|(_, member)| member.agent.class != "stonith") {
         let is_promotable = unit.clone.is_some() && unit.meta(&model.defaults).promotable == Some(true);
         limitations.extend(member.operations.iter().filter_map(|operation| {
+            let (help, change) = explain_misplaced_on_fail(operation, is_promotable)?;
             Some(Limitation {
-                help: explain_misplaced_on_fail(operation, is_promotable)?,
+                help,
+                change,
                 range: member.id.range.clone(),
                 title: format!("`{}`: the on-fail of its {} has no effect", member.id.text, operation.action),
                 is_refused: false,
@@ -65,6 +69,7 @@ pub fn find_limitations(model: &Model) -> Vec<Limitation> {
                 range: member.id.range.clone(),
                 title: format!("`{}`: monitors of the same role cannot differ in on-fail", member.id.text),
                 help: "the first on-fail that is written applies to all of them",
+                change: Some("on-fail"),
                 is_refused: false,
             });
         }
@@ -75,43 +80,29 @@ pub fn find_limitations(model: &Model) -> Vec<Limitation> {
                 range: member.id.range.clone(),
                 title: format!("`{}` will be moved by stop and start, not by live migration", member.id.text),
                 help: "live migration works only for an OCF primitive that is not in a group or clone",
+                change: Some("allow-migrate"),
                 is_refused: false,
             });
         }
     }
 
-    limitations.extend(static_promotion_scores(model));
     limitations.sort_by_key(|limitation| limitation.range.start);
     limitations
 }
 
-/// Reports the nodes that have a `master-RESOURCE` attribute for a promotable clone. An agent cannot withdraw a score
-/// that is written in the file, so obeying that score could promote an outdated instance.
-fn static_promotion_scores(model: &Model) -> impl Iterator<Item = Limitation> {
-    let promotable = model.units.iter().filter(|unit| unit.meta(&model.defaults).promotable == Some(true));
-    let names: BTreeSet<&str> = promotable.flat_map(|unit| &unit.members).map(|member| &*member.id.text).collect();
-
-    model.nodes.iter().filter_map(move |node| {
-        let is_score = |name: &str| Some(names.contains(name.strip_prefix("master-")?.split(':').next()?));
-        let (name, _) = node.attributes.iter().find(|(name, _)| is_score(name) == Some(true))?;
-        Some(Limitation {
-            range: node.name.range.clone(),
-            title: format!("the promotion score `{name}` of `{}` is ignored", node.name.text),
-            help: "only scores that the agent sets count; to prefer a node, write a location with role=Promoted",
-            is_refused: false,
-        })
-    })
-}
-
 /// Returns an explanation if an operation's `on-fail` does not apply to its action, so that the default is used.
-fn explain_misplaced_on_fail(operation: &Operation, is_promotable: bool) -> Option<&'static str> {
+/// The second value is [`Limitation::change`].
+fn explain_misplaced_on_fail(
+    operation: &Operation,
+    is_promotable: bool,
+) -> Option<(&'static str, Option<&'static str>)> {
     match (operation.action.as_str(), operation.on_fail?) {
         ("stop", OnFail::Stop | OnFail::Standby | OnFail::Demote) => {
-            Some("as in Pacemaker, a stop takes only fence, block, restart or ignore")
+            Some(("as in Pacemaker, a stop takes only fence, block, restart or ignore", None))
         }
         ("promote" | "monitor", OnFail::Demote) if is_promotable => None,
-        (_, OnFail::Demote) => Some("on-fail=demote applies to the promote and monitor of a promotable clone"),
+        (_, OnFail::Demote) => Some(("on-fail=demote applies to the promote and monitor of a promotable clone", None)),
         ("start" | "stop" | "promote" | "demote" | "monitor", _) | (_, OnFail::Restart) => None,
-        _ => Some("on-fail applies to start, stop, promote, demote and monitor"),
+        _ => Some(("on-fail applies to start, stop, promote, demote and monitor", Some("on-fail"))),
     }
 }

@@ -70,6 +70,8 @@ pub(crate) struct DiagnosticCollector {
     counts_by_code: BTreeMap<&'static str, (usize, Option<CrmDiagnostic>)>,
     /// The options that have already been reported as having no effect, each as its name and the text of its note.
     pub(crate) noted_options: BTreeSet<(&'static str, &'static str)>,
+    /// The options that Pacemaker ignores where they are written, and that a diagnostic objects to.
+    pub(crate) ignored_words: Vec<Range<usize>>,
 }
 
 impl DiagnosticCollector {

@@ -11,7 +11,7 @@ use hearth_cib::{AttributeChange, AttributeOwner, ClusterState, Entry, Rejection
 use hearth_config::Config;
 use hearth_executor::{Executor, ExecutorInput, ExecutorOutput, Permissions};
 use hearth_model::graph::{Graph, MAINTENANCE_ATTRIBUTE, Management};
-use hearth_scheduler::{IncrementalPlanner, LiveView};
+use hearth_scheduler::{IncrementalPlanner, LiveView, promotion_score};
 use hearth_types::{
     Incarnation, Index, Instance, NodeName, OnFail, OpAction, OpRequest, OpResult, ResourceId, ResourceSpec, Timestamp,
 };
@@ -328,7 +328,8 @@ impl<'a> VirtualCluster<'a> {
     /// Sets the promotion score that the agent of a promotable clone is expected to report when its instance starts.
     fn assume_score(&mut self, index: usize, spec: &ResourceSpec) {
         let name = spec.primitive();
-        let has_score = |node: &VirtualNode| self.cluster_state.promotion_score(name, &node.name).is_some();
+        let model = self.view.model.rules.model();
+        let has_score = |node: &VirtualNode| promotion_score(&self.cluster_state, model, name, &node.name).is_some();
         if spec.is_promoted_role()
             || self.cluster_state.model.resource(&Instance::Promoted(0).id(name)).is_none()
             || has_score(&self.nodes[index])

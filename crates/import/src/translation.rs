@@ -73,6 +73,8 @@ impl OutputFile {
 pub struct ImportResult {
     /// The files for /etc/ha.d, apart from `authkeys`.
     pub files: Vec<OutputFile>,
+    /// True if the old manager encrypts its messages, so that the new key must encrypt too.
+    pub needs_encryption: bool,
     pub(crate) findings: Vec<ImportFinding>,
 }
 

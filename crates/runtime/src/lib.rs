@@ -37,8 +37,9 @@ mod samples;
 mod table;
 
 #[doc(hidden)]
+pub use admin::control::migration::UNFINISHED_MIGRATION_FILE;
 pub use admin::deploy::receive_frames;
-pub use admin::reload::try_new_checks;
+pub use admin::reload::{try_checks, try_new_checks};
 pub use admin::versions::edit::{config_files, with_files};
 pub use admin::versions::referenced::find_referenced_files as referenced_files;
 pub use config::files;

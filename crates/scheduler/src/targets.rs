@@ -3,7 +3,7 @@
 
 pub(crate) mod confined;
 mod demand;
-mod facts;
+pub(crate) mod facts;
 mod failures;
 mod orders;
 mod tiers;

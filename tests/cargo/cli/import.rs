@@ -136,3 +136,62 @@ fn passwords_are_only_in_files_that_others_cannot_read() {
         }
     }
 }
+
+/// Imports a Pacemaker cluster, and returns the exit code, the output, and resources.crm if it was written.
+fn import_pacemaker(corosync_conf: &str, cib: &str) -> (Option<i32>, String, String) {
+    let directory = tempfile::tempdir().unwrap();
+    let files = [("corosync.conf", corosync_conf), ("cib", cib)];
+    let (code, output) = run_import(directory.path(), &files, &["pacemaker", "corosync.conf", "cib"]);
+    let written = ["ha.cf", "authkeys", "resources.crm"].map(|name| directory.path().join("new").join(name));
+    (code, output, written.iter().filter_map(|path| std::fs::read_to_string(path).ok()).collect())
+}
+
+/// Harm: a migration stops Corosync, and every node that has GFS2 mounted hangs.
+#[test]
+fn resources_that_need_corosync_are_impossible() {
+    for agent in ["ocf:pacemaker:controld", "systemd:dlm.service", "Filesystem params device=/dev/sdb directory=/srv fstype=gfs2"] {
+        let (code, output, _) = import_pacemaker(COROSYNC_CONF, &format!("primitive shop Dummy\nprimitive locks {agent}\n"));
+        assert!(code == Some(6) && output.contains("cib:2: `locks` needs Corosync"), "{output}");
+        assert!(output.contains("Verdict: impossible"), "{output}");
+    }
+}
+
+/// Harm: settings that never had an effect prevent the import, or begin to have one after it.
+#[test]
+fn what_pacemaker_ignores_is_left_out_and_the_state_of_agents_is_kept() {
+    let cib = "node db1 attributes master-db=1001\nnode db2\nnode retired\n\
+        primitive db pgsqlms params target-role=Stopped meta resource-stickines=5 op monitor interval=5 on_fail=block\n\
+        ms dbs db\nprimitive pdu stonith:fence_apc params pcmk_host_list=db1\nlocation apart pdu -inf: db1\n\
+        property stonith-enabled=false network-delay=3\nproperty replication: db_SOURCE=db1\n";
+    let (code, output, files) = import_pacemaker(COROSYNC_CONF, cib);
+    assert_eq!(code, Some(0), "{output}");
+    for word in ["retired", "target-role", "stickines", "on_fail", "pdu", "network-delay"] {
+        assert!(!files.contains(word), "`{word}` is in {files}");
+    }
+    for part in ["master-db=1001", "db_SOURCE=db1", "op monitor interval=5\n"] {
+        assert!(files.contains(part), "`{part}` is missing in {files}");
+    }
+    assert!(output.contains("cib:4: Pacemaker ignores `on_fail`"), "{output}");
+}
+
+/// Harm: the cluster reacts differently to its next failure, and the import did not report that.
+#[test]
+fn each_change_in_behaviour_has_a_name() {
+    let cib = "primitive shop Dummy op monitor interval=5 op migrate_to on-fail=block\n\
+        property stonith-enabled=false start-failure-is-fatal=false\n";
+    let (code, output, _) = import_pacemaker(COROSYNC_CONF, cib);
+    assert_eq!(code, Some(0), "{output}");
+    for change in ["[on-fail] cib:1:", "[start-failure-is-fatal] cib:2:", "[wait-for-all] ", "Verdict: changed behaviour ("] {
+        assert!(output.contains(change), "`{change}` is missing in {output}");
+    }
+}
+
+/// Harm: an unfenced cluster of three no longer fails over, or its heartbeats are no longer encrypted.
+#[test]
+fn unfenced_takeover_and_encryption_are_carried_over() {
+    let node = |number| format!("node {{\nname: db{number}\nring0_addr: 127.0.0.{number}\n}}\n");
+    let corosync_conf = format!("totem {{\ncrypto_cipher: aes256\n}}\nnodelist {{\n{}}}\n", [1, 2, 3].map(node).concat());
+    let (code, output, files) = import_pacemaker(&corosync_conf, "primitive shop Dummy\nproperty stonith-enabled=false\n");
+    assert_eq!(code, Some(0), "{output}");
+    assert!(files.contains("unfenced_takeover yes\n") && files.contains("1 aes-siv "), "{output}");
+}

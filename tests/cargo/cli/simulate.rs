@@ -99,7 +99,6 @@ fn file_that_check_rejects_is_not_reported_as_runnable() {
         ("primitive board stonith:fence_ipmilan", "pcmk_host_list"),
         ("fencing_topology n1: missing", "no fence device"),
         ("location l vip rule 5: #is_dc eq true", "#is_dc"),
-        ("node n3 attributes master-db=1001", "promotion score"),
     ] {
         let (stdout, stderr, code) =
             decode_output(&run_hearth(&["simulate", "--json"], format!("{SHOP_CRM_CONFIG}{lines}\n").as_bytes()));

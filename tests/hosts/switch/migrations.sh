@@ -194,9 +194,9 @@ pacemaker_state() {
 }
 is_promoted() { on "$1" sh -c 'grep -qix promoted /run/Stateful-*'; }
 
-scene_pacemaker() {
-    hosts "$@" web1 web2
-    local name before
+# Starts an empty, unfenced cluster on web1 and web2.
+start_pacemaker() {
+    local name
     for name in web1 web2; do
         put $name /etc/corosync/corosync.conf <<'CONF'
 totem {
@@ -229,6 +229,12 @@ CONF
         on $name systemctl enable --quiet --now corosync pacemaker
     done
     within 90 "Pacemaker has formed a cluster" on web1 crm_attribute --name stonith-enabled --update false
+}
+
+scene_pacemaker() {
+    hosts "$@" web1 web2
+    start_pacemaker
+    local before
     # The group prefers web1, and sticks to web2, where it is put first.
     on web1 crm_attribute --type rsc_defaults --name resource-stickiness --update 1000
     on web1 cibadmin --replace --scope resources --xml-text "<resources><group id=\"shop\">
@@ -248,12 +254,12 @@ CONF
     watch_owners $FIRST
     before=$(pacemaker_state)
     begin_pings $FIRST
-    desk migrate --yes web1 web2
+    desk migrate --yes --accept wait-for-all web1 web2
     [ "$before" = "$(pacemaker_state)" ] || fail "a process or a role has changed: $before -> $(pacemaker_state)"
     desk migrate --undo --yes web1 web2
     on web1 crm_resource --wait
     on web1 crm_mon -1 | grep -v '^$'
-    desk migrate --yes web1 web2 | tail -n 2
+    desk migrate --yes --accept wait-for-all web1 web2 | tail -n 2
     end_pings "two migrations and an undo"
     [ "$before" = "$(pacemaker_state)" ] || fail "a process or a role has changed: $before -> $(pacemaker_state)"
     switch_off web2

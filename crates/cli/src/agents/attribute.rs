@@ -122,14 +122,14 @@ fn run_attribute_command(socket: &Path, options: &ParsedOptions, default_lifetim
     }
 
     let found = find_attribute_value(&status.attributes, &scope, &name, options.has_option("set-name"));
+    // An empty value in the cluster state hides the initial value in resources.crm, which an agent has deleted.
+    let is_agent_state = configured::is_agent_state(&scope, &name);
+    let has_initial_value = || Ok::<_, ToolError>(configured::configured_attribute(&scope, &name)?.is_some());
     if options.has_option("delete") {
-        if found.is_none() {
-            return match configured::configured_attribute(&configured::read_model()?, &scope, &name) {
-                Some(_) => {
-                    Err(usage_error(format!("{name} is set in resources.crm; remove it with `hearth configure edit`")))
-                }
-                None => Ok(String::new()),
-            };
+        let replacement = (is_agent_state && has_initial_value()?).then_some("");
+        if found.is_none() && replacement.is_none() {
+            let refusal = format!("{name} is set in resources.crm; remove it with `hearth configure edit`");
+            return if has_initial_value()? { Err(usage_error(refusal)) } else { Ok(String::new()) };
         }
 
         let id = match &scope {
@@ -141,11 +141,15 @@ fn run_attribute_command(socket: &Path, options: &ParsedOptions, default_lifetim
                 format!("{section}-{}-{name}", node_id(&status, node))
             }
         };
-        set_attribute(socket, scope, &name, None, Duration::ZERO)?;
+        set_attribute(socket, scope, &name, replacement, Duration::ZERO)?;
         return Ok(format!("Deleted {section} attribute: id={id} name={name}\n"));
     }
 
-    let found = if found.is_some() { found } else { initial_attribute_value(&status, &scope, &name)? };
+    let found = match found {
+        Some(value) if value.is_empty() && is_agent_state && has_initial_value()? => None,
+        None => initial_attribute_value(&status, &scope, &name)?,
+        found => found,
+    };
     let value = found.or_else(|| options.value("default").map(str::to_owned));
     let value = value.ok_or_else(|| ToolError::new(NOT_FOUND_MESSAGE.to_owned(), EXIT_NO_SUCH_OBJECT))?;
     Ok(if options.has_option("quiet") {
@@ -177,7 +181,7 @@ fn initial_attribute_value(status: &Status, scope: &AttributeScope, name: &str) 
         (AttributeScope::Set { .. }, "cluster-name") => Some(status.cluster.clone()),
         (AttributeScope::Set { .. }, "stonith-enabled") if status.fencing.is_some() => Some("true".to_owned()),
         (AttributeScope::Set { .. }, "maintenance-mode") if in_maintenance => Some("true".to_owned()),
-        _ => configured::configured_attribute(&configured::read_model()?, scope, name),
+        _ => configured::configured_attribute(scope, name)?,
     })
 }
 

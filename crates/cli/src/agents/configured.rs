@@ -2,6 +2,7 @@
 
 use super::{EXIT_FAILED, ToolError};
 use hearth_control::AttributeScope;
+use hearth_crm::{OptionContext, OptionLookup};
 use hearth_model::{MetaAttributes, Model, TargetRole};
 use std::path::PathBuf;
 
@@ -12,27 +13,54 @@ pub(crate) fn agent_config_dir() -> Option<PathBuf> {
 
 /// Reads resources.crm. Without that file the model is empty.
 pub(super) fn read_model() -> Result<Model, ToolError> {
+    Ok(hearth_crm::read(&read_crm_text()?).0)
+}
+
+fn read_crm_text() -> Result<String, ToolError> {
     let path = agent_config_dir().unwrap_or_else(|| "/etc/ha.d".into()).join("resources.crm");
     let text = hearth_runtime::files::read_text(&path);
     let text = text.map_err(|error| ToolError::new(format!("cannot read {}: {error}", path.display()), EXIT_FAILED))?;
-    Ok(hearth_crm::read(&text.unwrap_or_default()).0)
+    Ok(text.unwrap_or_default())
 }
 
 /// Returns a permanent node attribute, a node's utilization or a cluster property.
-pub(super) fn configured_attribute(model: &Model, scope: &AttributeScope, name: &str) -> Option<String> {
+pub(super) fn configured_attribute(scope: &AttributeScope, name: &str) -> Result<Option<String>, ToolError> {
+    let text = read_crm_text()?;
+    let model = hearth_crm::read(&text).0;
     let node = |name: &str| model.nodes.iter().find(|node| node.name.text.eq_ignore_ascii_case(name));
     let properties = &model.properties;
-    match scope {
-        AttributeScope::Node { node: node_name } => lookup_value(&node(node_name)?.attributes, name),
-        AttributeScope::Capacity { node: node_name } => lookup_value(&node(node_name)?.capacity, name),
-        AttributeScope::Set { .. } => match name {
+    Ok(match scope {
+        AttributeScope::Node { node: host } => node(host).and_then(|node| lookup_value(&node.attributes, name)),
+        AttributeScope::Capacity { node: host } => node(host).and_then(|node| lookup_value(&node.capacity, name)),
+        AttributeScope::Set { set } => match name {
             "maintenance-mode" => to_text(properties.maintenance),
             "stop-all-resources" => to_text(properties.stop_all),
             "symmetric-cluster" => to_text(properties.symmetric),
+            _ if is_agent_state(scope, name) => agent_property(&text, set, name),
             _ => None,
         },
         AttributeScope::Run { .. } | AttributeScope::Private { .. } => None,
+    })
+}
+
+/// Returns true if agents keep their state in this attribute, so that the file holds only its initial value.
+pub(super) fn is_agent_state(scope: &AttributeScope, name: &str) -> bool {
+    match scope {
+        AttributeScope::Node { .. } => name.starts_with("master-"),
+        AttributeScope::Set { .. } => matches!(OptionContext::Property.lookup(name, ""), OptionLookup::UnknownName),
+        _ => false,
     }
+}
+
+/// Returns a property from the named set, or else from any set.
+fn agent_property(text: &str, set: &str, name: &str) -> Option<String> {
+    let mut sets = hearth_crm::split_definitions(text);
+    sets.retain(|definition| definition.tokens[0].eq_ignore_ascii_case("property"));
+    let is_named = |id: &String| id.trim_start_matches("$id=").trim_end_matches(':') == set;
+    sets.sort_by_key(|definition| !definition.tokens.get(1).is_some_and(is_named));
+
+    let mut tokens = sets.iter().flat_map(|definition| &definition.tokens);
+    tokens.find_map(|token| token.strip_prefix(name)?.strip_prefix('=')).map(str::to_owned)
 }
 
 /// Returns a meta attribute of a primitive, group or clone, including an inherited one.

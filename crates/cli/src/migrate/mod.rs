@@ -4,12 +4,14 @@
 //! A resource never has two owners, even if the command or a node fails at any step:
 //!
 //! * Before a manager is stopped on any node, it is prevented from starting on every node. A node that reboots then
-//!   runs nothing.
+//!   starts hearthd, which runs nothing until hearthd is running on all nodes.
 //! * Pacemaker and Hearth are stopped in maintenance mode, in which neither takes over any resource.
 //! * keepalived and Heartbeat have no maintenance mode. They are frozen on all nodes and then killed on all, well
 //!   within their dead time. If the kill command does not arrive in time, a node resumes its frozen daemon. If a node
 //!   receives no confirmation that all daemons were killed, it releases its resources.
 //! * Until all nodes have joined, `initdead` prevents hearthd from continuing without one of them.
+//! * A machine that shares an address by VRRP, but was not named, takes that address when keepalived ends on the named
+//!   nodes. The migration is then undone at once.
 
 mod node;
 mod plan;
@@ -26,6 +28,7 @@ use hearth_display::sanitize;
 use protocol::{HelperRequest, HelperResponse, MigrationStep, OldManager};
 use session::{NodeSessions, unexpected_response};
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
 /// The maximum time for the nodes to join and to adopt the resources.
@@ -43,7 +46,10 @@ pub(crate) struct MigrateOptions {
     /// Show the translation and the plan, but change nothing
     #[arg(long, short = 'n')]
     dry_run: bool,
-    /// Do not ask for confirmation
+    /// Accept these changes in behaviour, which the command lists with their names
+    #[arg(long, value_name = "NAME", value_delimiter = ',', conflicts_with = "undo")]
+    accept: Vec<String>,
+    /// Do not ask for confirmation. Changes in behaviour still need --accept
     #[arg(long, short)]
     yes: bool,
 }
@@ -124,11 +130,11 @@ fn migrate_cluster(
             return Ok(Exit::Success);
         }
     } else {
-        let plan = plan::make_plan(nodes, from).map_err(|error| error.help("nothing was changed"))?;
+        let plan = plan::make_plan(nodes, from, &options.accept).map_err(|error| error.help("nothing was changed"))?;
         if !confirm_migration(options)? {
             return Ok(Exit::Success);
         }
-        if let Err(error) = plan.prepare_nodes(nodes) {
+        if let Err(error) = plan.prepare_nodes(nodes, &options.accept) {
             let outcome = if nodes.call_all(&HelperRequest::Restore).is_ok() {
                 "nothing was changed"
             } else {
@@ -138,14 +144,35 @@ fn migrate_cluster(
         }
     }
 
-    let status = switch_to_hearth(nodes, from)
+    let outcome = switch_to_hearth(nodes, from)
         .map_err(|error| error.help("run the same command again to finish, or add --undo to go back"))?;
+    let status =
+        match outcome {
+            SwitchOutcome::Finished(status) => status,
+            SwitchOutcome::UnnamedSpeaker(source, address) => {
+                let text = format!("{source} also serves {address} with VRRP, but is not one of {}", nodes.names());
+                let error = CliError::new(Exit::Configuration, text);
+                return Err(match hand_back(nodes, from, true, true) {
+                    Ok(()) => error
+                        .help(format!("the migration was undone, and {from} is running again. Name that machine too")),
+                    Err(cause) => error
+                        .help(format!("two machines may have the address, and the undo failed: {cause}. Add --undo")),
+                });
+            }
+        };
     write_stdout(&format!("Hearth has taken over from {from} on {}.\n{}\n", nodes.names(), sanitize(&status.summary)))?;
     Ok(if status.health == Health::Failed { Exit::Error } else { Exit::Success })
 }
 
+/// The result of a switch in which no step has failed.
+enum SwitchOutcome {
+    Finished(Box<Status>),
+    /// The machine with the first address has advertised the second one, which is a virtual IP of the cluster.
+    UnnamedSpeaker(IpAddr, IpAddr),
+}
+
 /// Stops the old manager on all nodes, starts hearthd, and waits until hearthd has adopted the resources.
-fn switch_to_hearth(nodes: &mut NodeSessions, from: OldManager) -> Result<Box<Status>, CliError> {
+fn switch_to_hearth(nodes: &mut NodeSessions, from: OldManager) -> Result<SwitchOutcome, CliError> {
     nodes.call_all(&HelperRequest::Inhibit)?;
 
     if from == OldManager::Pacemaker {
@@ -164,6 +191,14 @@ fn switch_to_hearth(nodes: &mut NodeSessions, from: OldManager) -> Result<Box<St
     nodes.call_all(&HelperRequest::Adopt)?;
     let started_at = Instant::now();
     loop {
+        let mut is_listening = false;
+        for response in nodes.call_all(&HelperRequest::FindSpeaker)? {
+            match response {
+                HelperResponse::Speaker(source, address) => return Ok(SwitchOutcome::UnnamedSpeaker(source, address)),
+                other => is_listening |= matches!(other, HelperResponse::Listening),
+            }
+        }
+
         let statuses =
             nodes.call_all(&HelperRequest::Status)?.into_iter().map(expect_status).collect::<Result<Vec<_>, _>>()?;
         let is_settled = |status: &Status| {
@@ -173,16 +208,16 @@ fn switch_to_hearth(nodes: &mut NodeSessions, from: OldManager) -> Result<Box<St
         // Probes and the adoption itself can briefly appear as a failure.
         let is_overdue = started_at.elapsed() >= ADOPTION_TIMEOUT;
         match statuses.iter().find(|status| !is_settled(status) || (status.health == Health::Failed && !is_overdue)) {
-            None => break,
+            None if !is_listening => break,
             Some(waiting) if is_overdue => {
                 return Err(CliError::new(Exit::Error, format!("{}: {}", waiting.local, waiting.summary)));
             }
-            Some(_) => std::thread::sleep(POLL_INTERVAL),
+            _ => std::thread::sleep(POLL_INTERVAL),
         }
     }
 
     nodes.call_all(&HelperRequest::Finish)?;
-    expect_status(nodes.sessions[0].call(&HelperRequest::Status)?)
+    expect_status(nodes.sessions[0].call(&HelperRequest::Status)?).map(SwitchOutcome::Finished)
 }
 
 fn expect_status(response: HelperResponse) -> Result<Box<Status>, CliError> {
@@ -211,23 +246,26 @@ fn undo_migration(
         return Ok(Exit::Success);
     }
 
-    let mut run_steps = || {
-        if is_switched {
-            nodes.call_all(&HelperRequest::BeginUndo)?;
-            for node in &mut nodes.sessions {
-                node.call(&HelperRequest::HearthMaintenance)?;
-            }
-            nodes.call_all(&HelperRequest::KillHearthd)?;
-            nodes.call_all(&HelperRequest::Arm)?;
-            nodes.call_all(&HelperRequest::StartOld)?;
-        }
-        if from == OldManager::Pacemaker && last > MigrationStep::Prepared {
-            nodes.sessions[0].call(&HelperRequest::PacemakerMaintenance(false))?;
-        }
-        nodes.call_all(&HelperRequest::Restore)
-    };
-
-    run_steps().map_err(|error| error.help("run the same command again to finish"))?;
+    hand_back(nodes, from, is_switched, last > MigrationStep::Prepared)
+        .map_err(|error| error.help("run the same command again to finish"))?;
     write_stdout(&format!("{from} is running on {} again.\n", nodes.names()))?;
     Ok(Exit::Success)
+}
+
+/// Runs the steps of an undo. `is_switched` is true if the old manager has ended on any node, and `has_begun` if the
+/// migration has gone beyond writing Hearth's files.
+fn hand_back(nodes: &mut NodeSessions, from: OldManager, is_switched: bool, has_begun: bool) -> Result<(), CliError> {
+    if is_switched {
+        nodes.call_all(&HelperRequest::BeginUndo)?;
+        for node in &mut nodes.sessions {
+            node.call(&HelperRequest::HearthMaintenance)?;
+        }
+        nodes.call_all(&HelperRequest::KillHearthd)?;
+        nodes.call_all(&HelperRequest::Arm)?;
+        nodes.call_all(&HelperRequest::StartOld)?;
+    }
+    if from == OldManager::Pacemaker && has_begun {
+        nodes.sessions[0].call(&HelperRequest::PacemakerMaintenance(false))?;
+    }
+    nodes.call_all(&HelperRequest::Restore).map(drop)
 }

@@ -1,6 +1,8 @@
 //! Translates the old configuration, and checks that a migration or its undo can succeed before anything is changed.
 
-use super::protocol::{ConfigSummary, GroupSummary, HelperRequest, HelperResponse, NodeFacts, OldManager};
+use super::protocol::{
+    ConfigSummary, GroupSummary, HelperRequest, HelperResponse, NodeFacts, NodeObservation, OldManager,
+};
 use super::session::{NodeSessions, unexpected_response};
 use crate::error::{CliError, Exit};
 use crate::import::{new_authkeys, read_keepalived, require_complete, translate_keepalived, translate_pacemaker};
@@ -17,11 +19,17 @@ use std::time::Duration;
 /// resources before the daemons on all nodes have been stopped.
 const MIN_DEADTIME: Duration = Duration::from_millis(900);
 
+/// The name of the change by which a group without an address gets its owner anew.
+const NEW_ELECTION: &str = "new-election";
+/// The name of the change by which the planner disagrees with the old manager about a running group.
+const DIFFERENT_OWNER: &str = "different-owner";
+
 /// A migration plan that has been checked and shown to the operator.
 pub(super) struct MigrationPlan {
     from: OldManager,
     files: Vec<OutputFile>,
-    inspection: ConfigSummary,
+    /// The configuration as each node has parsed it. The summaries differ only in interface names and warnings.
+    inspections: Vec<ConfigSummary>,
 }
 
 fn refusal_error(text: String, help: &str) -> CliError {
@@ -37,23 +45,20 @@ fn has_address(facts: &NodeFacts, address: IpAddr) -> bool {
     facts.addresses.iter().any(|(held, _, interface)| *held == address && interface != "lo")
 }
 
-fn is_in_network(address: IpAddr, network: IpAddr, prefix: u8) -> bool {
-    let common_bits = match (address, network) {
-        (IpAddr::V4(a), IpAddr::V4(b)) => (a.to_bits() ^ b.to_bits()).leading_zeros(),
-        (IpAddr::V6(a), IpAddr::V6(b)) => (a.to_bits() ^ b.to_bits()).leading_zeros(),
-        _ => return false,
-    };
-    common_bits >= prefix.into()
-}
-
 /// Validates Hearth's files on all nodes, and checks that the command line names exactly the nodes of ha.cf.
-pub(super) fn require_all_nodes(nodes: &mut NodeSessions, files: &[OutputFile]) -> Result<ConfigSummary, CliError> {
+pub(super) fn require_all_nodes(
+    nodes: &mut NodeSessions,
+    files: &[OutputFile],
+) -> Result<Vec<ConfigSummary>, CliError> {
     let responses = nodes
         .call_all(&HelperRequest::Inspect(files.to_vec()))
         .map_err(|error| CliError { exit: Exit::Configuration, ..error })?;
-    let Some(HelperResponse::Inspection(inspection)) = responses.into_iter().next() else {
-        return Err(unexpected_response());
+    let expect_summary = |response| match response {
+        HelperResponse::Inspection(summary) => Ok(summary),
+        _ => Err(unexpected_response()),
     };
+    let inspections = responses.into_iter().map(expect_summary).collect::<Result<Vec<_>, _>>()?;
+    let inspection = &inspections[0];
 
     let given_names: BTreeSet<String> = nodes.facts.iter().map(|facts| facts.name.to_lowercase()).collect();
     let configured_names: BTreeSet<String> = inspection.nodes.iter().map(|name| name.to_lowercase()).collect();
@@ -69,7 +74,7 @@ pub(super) fn require_all_nodes(nodes: &mut NodeSessions, files: &[OutputFile]) 
         let help = "remove `watchdog` from ha.cf and restart the daemons one after the other; add it again afterwards";
         return Err(refusal_error("a watchdog would reset the nodes while the daemons are exchanged".to_owned(), help));
     }
-    Ok(inspection)
+    Ok(inspections)
 }
 
 fn translate_old_config(nodes: &mut NodeSessions, from: OldManager) -> Result<ImportResult, CliError> {
@@ -84,24 +89,28 @@ fn translate_old_config(nodes: &mut NodeSessions, from: OldManager) -> Result<Im
             let HelperResponse::Text(cib) = nodes.sessions[0].call(&HelperRequest::ReadCib)? else {
                 return Err(unexpected_response());
             };
-            let interface = |address| {
-                let mut local_addresses = nodes.facts[0].addresses.iter();
-                local_addresses
-                    .find(|(network, prefix, _)| is_in_network(address, *network, *prefix))
-                    .map(|(.., name)| name.clone())
-            };
+            let facts = nodes.facts.iter();
+            let machines: Vec<_> = facts.map(|facts| pacemaker::NodeAddresses { name: &facts.name, addresses: &facts.addresses }).collect();
             translate_pacemaker(
                 Path::new("/etc/corosync/corosync.conf"),
                 &mut nodes.sessions[0],
                 ("the CIB", &cib),
-                &pacemaker::NetworkLookup { resolve: &pacemaker::resolve_host, interface: &interface },
+                &pacemaker::NetworkLookup {
+                    resolve: &pacemaker::resolve_host,
+                    nodes: &machines,
+                },
             )
         }
     }
 }
 
 /// Translates and checks the configuration, and prints it with the plan.
-pub(super) fn make_plan(nodes: &mut NodeSessions, from: OldManager) -> Result<MigrationPlan, CliError> {
+/// Fails if a change in behaviour is not among the `accepted` names.
+pub(super) fn make_plan(
+    nodes: &mut NodeSessions,
+    from: OldManager,
+    accepted: &[String],
+) -> Result<MigrationPlan, CliError> {
     for facts in &nodes.facts {
         if !facts.running_managers.contains(&from) {
             return Err(refusal_error(format!("{from} is not running on {}", facts.name), "start it first"));
@@ -109,6 +118,10 @@ pub(super) fn make_plan(nodes: &mut NodeSessions, from: OldManager) -> Result<Mi
         if facts.runs_hearthd || facts.has_state {
             let help = "stop hearthd there and empty /var/lib/hearth: only a new node adopts running resources";
             return Err(refusal_error(format!("hearthd has been used on {}", facts.name), help));
+        }
+        if facts.runs_dlm && from == OldManager::Pacemaker {
+            let text = format!("the lock manager (dlm) is running on {}, and cannot work without Corosync", facts.name);
+            return Err(refusal_error(text, "stop dlm and everything that uses it; see hearth-storage(7)"));
         }
         if facts.has_ha_cf && from != OldManager::Heartbeat && facts.progress.is_none() {
             return Err(refusal_error(
@@ -122,9 +135,11 @@ pub(super) fn make_plan(nodes: &mut NodeSessions, from: OldManager) -> Result<Mi
     write_stdout(&(translation.files_text() + &translation.report_text(false)))?;
     require_complete(&translation)?;
 
-    let mut files = translation.files;
-    files.extend((from != OldManager::Heartbeat).then(new_authkeys).transpose()?);
-    let inspection = require_all_nodes(nodes, &files)?;
+    let mut changes = translation.changes();
+    let authkeys = (from != OldManager::Heartbeat).then(|| new_authkeys(&translation)).transpose()?;
+    let files: Vec<OutputFile> = translation.files.into_iter().chain(authkeys).collect();
+    let inspections = require_all_nodes(nodes, &files)?;
+    let inspection = &inspections[0];
     hearth_runtime::secrets::collect_names(inspection.groups.iter().map(|group| &group.name));
 
     if from != OldManager::Pacemaker && inspection.deadtime < MIN_DEADTIME {
@@ -137,6 +152,16 @@ pub(super) fn make_plan(nodes: &mut NodeSessions, from: OldManager) -> Result<Mi
     let mut text = sanitize_lines(inspection.warnings.trim_end());
     text.push_str(if text.is_empty() { "Plan:\n" } else { "\n\nPlan:\n" });
     for group in &inspection.groups {
+        if group.addresses.is_empty() && from == OldManager::Keepalived {
+            changes.insert(NEW_ELECTION);
+            let _ = writeln!(
+                text,
+                "  [{NEW_ELECTION}] {} has no address that shows its owner. Its hooks will be called with BACKUP on all \
+                 nodes, and then with MASTER on one.",
+                sanitize(&group.name)
+            );
+            continue;
+        }
         let _ = writeln!(text, "  {} stays {}.", sanitize(&group.name), describe_placement(&nodes.facts, group, from)?);
     }
     let _ = writeln!(
@@ -146,13 +171,27 @@ pub(super) fn make_plan(nodes: &mut NodeSessions, from: OldManager) -> Result<Mi
         nodes.names()
     );
     write_stdout(&text)?;
-    Ok(MigrationPlan { from, files, inspection })
+    require_accepted(changes, accepted)?;
+    Ok(MigrationPlan { from, files, inspections })
+}
+
+/// Fails unless the operator has accepted each of these changes by its name.
+fn require_accepted(changes: BTreeSet<&str>, accepted: &[String]) -> Result<(), CliError> {
+    let missing: Vec<&str> = changes.into_iter().filter(|change| accepted.iter().all(|name| name != change)).collect();
+    if missing.is_empty() {
+        return Ok(());
+    }
+    let help = format!(
+        "read the lines above that are marked with these names. To accept them, add --accept {}",
+        missing.join(",")
+    );
+    Err(refusal_error(format!("the cluster would behave differently: {}", missing.join(", ")), &help))
 }
 
 /// Describes where a group is running. Fails if the group cannot be adopted.
 fn describe_placement(nodes: &[NodeFacts], group: &GroupSummary, from: OldManager) -> Result<String, CliError> {
-    if let Some(member) = group.non_address_members.first().filter(|_| from == OldManager::Keepalived) {
-        let text = format!("{} has {member}, and only virtual IPs can be adopted from keepalived", group.name);
+    if let Some(member) = group.unadoptable_members.first().filter(|_| from == OldManager::Keepalived) {
+        let text = format!("{} has {member}, which cannot be adopted from keepalived", group.name);
         return Err(refusal_error(text, "switch with a short outage instead; see hearth-from-keepalived(7)"));
     }
 
@@ -164,44 +203,69 @@ fn describe_placement(nodes: &[NodeFacts], group: &GroupSummary, from: OldManage
         [] if group.addresses.is_empty() || from == OldManager::Pacemaker => Ok("as it is".to_owned()),
         _ => Err(refusal_error(
             format!("{} is not running completely on exactly one node", group.name),
-            "repair the cluster first",
+            "repair the cluster first. If another machine has the address, name that machine too",
         )),
     }
 }
 
 impl MigrationPlan {
-    /// Writes the files on all nodes, and tests the required checks and the heartbeat paths.
-    pub(super) fn prepare_nodes(&self, nodes: &mut NodeSessions) -> Result<(), CliError> {
+    /// Writes the files on all nodes, and tests the checks, the placement and the heartbeat paths.
+    pub(super) fn prepare_nodes(&self, nodes: &mut NodeSessions, accepted: &[String]) -> Result<(), CliError> {
         nodes.call_all(&HelperRequest::Prepare(self.from, self.files.clone()))?;
-        for (response, facts) in nodes.call_all(&HelperRequest::TryChecks)?.into_iter().zip(&nodes.facts) {
-            let HelperResponse::Failures(failures) = response else { return Err(unexpected_response()) };
-            let owned_groups = self
-                .inspection
-                .groups
-                .iter()
-                .filter(|group| group.addresses.iter().any(|address| has_address(facts, *address)));
-            if let Some((check, reason)) =
-                owned_groups.flat_map(|group| &group.required_checks).find_map(|check| failures.get_key_value(check))
-            {
-                let text = format!("{check} fails on {} ({reason}), so its group would not stay there", facts.name);
-                return Err(refusal_error(text, "run the check by hand there"));
-            }
+        let observations = self.run_checks(nodes)?;
+        // Heartbeat's files are not translated, and Heartbeat is still using the same paths and ports.
+        if self.from == OldManager::Heartbeat {
+            return Ok(());
         }
 
-        // The heartbeat paths need no test when migrating from Heartbeat, because Heartbeat is still using the same
-        // paths and ports.
-        if self.from == OldManager::Heartbeat { Ok(()) } else { self.test_heartbeat_paths(nodes) }
+        let HelperResponse::Names(differences) = nodes.sessions[0].call(&HelperRequest::CompareOwners(observations))?
+        else {
+            return Err(unexpected_response());
+        };
+        for difference in &differences {
+            write_stdout(&format!("[{DIFFERENT_OWNER}] {}.\n", sanitize(difference)))?;
+        }
+        if differences.is_empty() {
+            write_stdout(&format!("Hearth chooses the same nodes as {}.\n", self.from))?;
+        } else {
+            require_accepted([DIFFERENT_OWNER].into(), accepted)?;
+        }
+        self.test_heartbeat_paths(nodes)
+    }
+
+    /// Runs the checks on all nodes, and prints the failures. Fails if an owner does not pass a required check.
+    fn run_checks(&self, nodes: &mut NodeSessions) -> Result<Vec<NodeObservation>, CliError> {
+        let mut observations = Vec::new();
+        for (response, facts) in nodes.call_all(&HelperRequest::TryChecks)?.into_iter().zip(&nodes.facts) {
+            let HelperResponse::Failures(failed_checks) = response else { return Err(unexpected_response()) };
+            let addresses = facts.addresses.iter().map(|(address, ..)| *address);
+            let addresses: Vec<IpAddr> = addresses.filter(|address| has_address(facts, *address)).collect();
+            let is_owned = |group: &&GroupSummary| group.addresses.iter().any(|address| addresses.contains(address));
+            let owned_groups = || self.inspections[0].groups.iter().filter(is_owned);
+
+            for (check, reason) in &failed_checks {
+                let text = format!("{check} fails on {} ({reason})", facts.name);
+                if owned_groups().any(|group| group.required_checks.contains(check)) {
+                    return Err(refusal_error(
+                        text + ", so its group would not stay there",
+                        "run the check by hand there",
+                    ));
+                }
+                write_stdout(&format!("{}.\n", sanitize(&text)))?;
+            }
+            observations.push(NodeObservation { name: facts.name.clone(), addresses, failed_checks });
+        }
+        Ok(observations)
     }
 
     fn test_heartbeat_paths(&self, nodes: &mut NodeSessions) -> Result<(), CliError> {
-        let is_virtual =
-            |address: &IpAddr| self.inspection.groups.iter().any(|group| group.addresses.contains(address));
         let mut targets = Vec::new();
-        for (address, _, interface) in
-            nodes.facts.iter().flat_map(|facts| &facts.addresses).filter(|entry| !is_virtual(&entry.0))
-        {
-            let paths = self.inspection.paths.iter().filter(|(name, _)| name == interface);
-            targets.extend(paths.map(|(_, port)| SocketAddr::new(*address, *port)));
+        for (facts, inspection) in nodes.facts.iter().zip(&self.inspections) {
+            let is_virtual = |address: &IpAddr| inspection.groups.iter().any(|group| group.addresses.contains(address));
+            for (address, _, interface) in facts.addresses.iter().filter(|entry| !is_virtual(&entry.0)) {
+                let paths = inspection.paths.iter().filter(|(name, _)| name == interface);
+                targets.extend(paths.map(|(_, port)| SocketAddr::new(*address, *port)));
+            }
         }
 
         nodes.call_all(&HelperRequest::Listen)?;
@@ -221,7 +285,7 @@ impl MigrationPlan {
 
 /// Checks that the old manager can take over the resources where they are running now.
 pub(super) fn check_undo(nodes: &mut NodeSessions, from: OldManager) -> Result<(), CliError> {
-    let inspection = require_all_nodes(nodes, &[])?;
+    let inspection = require_all_nodes(nodes, &[])?.remove(0);
     if from != OldManager::Heartbeat {
         return Ok(());
     }

@@ -22,7 +22,7 @@ impl OldManager {
     pub(super) const ALL: [OldManager; 3] = [OldManager::Keepalived, OldManager::Heartbeat, OldManager::Pacemaker];
 
     /// Returns the manager's systemd units, in the order in which they are stopped.
-    pub(super) fn units(self) -> &'static [&'static str] {
+    pub(super) const fn units(self) -> &'static [&'static str] {
         match self {
             OldManager::Keepalived => &["keepalived.service"],
             OldManager::Heartbeat => &["heartbeat.service"],
@@ -63,6 +63,9 @@ pub(super) struct MigrationProgress {
     pub(super) files: Vec<String>,
     /// The path of keepalived.conf.
     pub(super) keepalived_conf: PathBuf,
+    /// True if the migration has enabled keepalived's unit for the stand-in, so that an undo must disable it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) has_enabled_unit: bool,
 }
 
 /// The state of a node, as its helper reports it.
@@ -75,6 +78,8 @@ pub(super) struct NodeFacts {
     #[serde(rename = "running")]
     pub(super) running_managers: Vec<OldManager>,
     pub(super) runs_hearthd: bool,
+    /// True if the lock manager is running as a systemd unit, outside Pacemaker's control.
+    pub(super) runs_dlm: bool,
     pub(super) has_ha_cf: bool,
     /// True if hearthd has saved state on this node.
     pub(super) has_state: bool,
@@ -101,12 +106,21 @@ pub(super) struct GroupSummary {
     pub(super) name: String,
     pub(super) preferred: Option<String>,
     pub(super) addresses: Vec<IpAddr>,
-    /// The ids of the group's resources that are not virtual IPs.
-    #[serde(rename = "others")]
-    pub(super) non_address_members: Vec<String>,
+    /// The ids of the group's resources that cannot be adopted from keepalived.
+    pub(super) unadoptable_members: Vec<String>,
     /// The checks that the group requires with `needs::`.
     #[serde(rename = "needs")]
     pub(super) required_checks: Vec<String>,
+}
+
+/// The facts about one node that decide which groups it should own.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct NodeObservation {
+    pub(super) name: String,
+    /// The addresses that the node is serving.
+    pub(super) addresses: Vec<IpAddr>,
+    /// The failing checks, each with the reason.
+    pub(super) failed_checks: BTreeMap<String, String>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -120,15 +134,17 @@ pub(super) enum HelperRequest {
     /// there.
     Inspect(Vec<OutputFile>),
     Prepare(OldManager, Vec<OutputFile>),
-    /// Runs every `needs::` check once.
+    /// Runs every node check once.
     TryChecks,
+    /// Describes each group for which the planner would not choose the present owner.
+    CompareOwners(Vec<NodeObservation>),
     /// Opens the heartbeat ports for a connectivity test.
     Listen,
     /// Sends this node's name to the given addresses, and returns the names that arrive. Stops waiting when the given
     /// number of names has arrived.
     #[serde(rename = "Greet")]
     ProbePaths(Vec<SocketAddr>, usize),
-    /// Prevents the old manager from starting again.
+    /// Prevents the old manager from starting again, and lets hearthd start at boot instead.
     Inhibit,
     /// Pauses the old daemon. The daemon is resumed unless [`HelperRequest::Kill`] follows in time.
     Freeze,
@@ -142,6 +158,8 @@ pub(super) enum HelperRequest {
     /// Starts hearthd so that it adopts the running resources.
     Adopt,
     Status,
+    /// Reports whether another machine has advertised a virtual IP with VRRP since [`HelperRequest::Adopt`].
+    FindSpeaker,
     Finish,
     /// Prevents hearthd from starting again.
     BeginUndo,
@@ -166,6 +184,10 @@ pub(super) enum HelperResponse {
     Inspection(ConfigSummary),
     /// The failing checks, each with the reason.
     Failures(BTreeMap<String, String>),
+    /// The address of a machine that speaks VRRP, and the virtual IP that it has advertised.
+    Speaker(IpAddr, IpAddr),
+    /// No speaker has been found, but one may still appear.
+    Listening,
     Status(Box<hearth_control::Status>),
     Failed(String),
 }

@@ -246,7 +246,7 @@ pub(super) static NODE_ATTRIBUTE_ROWS: &[OptionRow] = &[
     refused_row(Node, &["terminate", "shutdown"], Any, "remove it: the file cannot fence or shut down a node"),
     harmless_row(Node, &["resource-discovery-enabled"], Any, "it only applies to remote nodes"),
     obeyed_row(Node, &["#health*"], Any, "`red`, `yellow`, `green` or a score, for `node-health-strategy`"),
-    ignored_row(Node, &["master-*"], Any, "only promotion scores that agents set at run time count"),
+    obeyed_row(Node, &["master-*"], Any, "the promotion score, until the agent sets or deletes it"),
     harmless_row(Node, &["fail-count-*", "last-failure-*", "probe_complete"], Any, "Hearth keeps its own status"),
 ];
 

@@ -53,3 +53,11 @@ pub fn read(text: &str) -> (Model, alloc::vec::Vec<CrmDiagnostic>) {
 pub fn split_definitions(text: &str) -> alloc::vec::Vec<Definition> {
     lexer::lex_definitions(text, &mut DiagnosticCollector::default())
 }
+
+/// Returns the byte ranges of the options in a crm text that Pacemaker ignores, and that [`read`] objects to. Examples
+/// are a misspelt name, and a meta attribute among the parameters.
+pub fn find_ignored_words(text: &str) -> alloc::vec::Vec<core::ops::Range<usize>> {
+    let mut draft = DraftModel::new(text);
+    statements::read_definitions(&mut draft, split_definitions(text).iter().map(Definition::located_tokens).collect());
+    core::mem::take(&mut draft.report.ignored_words)
+}

@@ -289,6 +289,7 @@ fn check_parameters(draft: &mut DraftModel<'_>, primitive: &Primitive, parameter
         if name.contains('-')
             && !matches!(OptionContext::Clone.lookup(name, parameter.value), OptionLookup::UnknownName)
         {
+            draft.report.ignored_words.push(parameter.range.clone());
             let title = format!("`{name}` is a meta attribute, and has no effect as a parameter");
             draft.report.unsupported(UNSUPPORTED_OPTION_CODE, &parameter.range, title, "write `meta` before it");
         } else if matches!(class, "lsb" | "service") {
@@ -376,6 +377,7 @@ fn parse_group_or_clone(
             if section == "meta" || (is_meta && context == OptionContext::Clone) {
                 option.store_meta(context, &mut meta, &mut draft.report);
                 if section != "meta" {
+                    draft.report.ignored_words.push(option.range.clone());
                     let title =
                         format!("`{}` takes effect here, but Pacemaker 2 ignores it as a parameter", option.name);
                     draft.report.note("not-yet", &option.range, title, "write `meta` before it, or remove it");

@@ -98,6 +98,7 @@ impl Setting<'_> {
         let dashed = self.name.replace('_', "-");
         let is_known = !matches!(context.lookup(&dashed, self.value), OptionLookup::UnknownName);
         if is_known {
+            report.ignored_words.push(self.range.clone());
             let title = format!("`{}` is an obsolete spelling, which Pacemaker ignores too", self.name);
             report.unsupported(UNSUPPORTED_OPTION_CODE, &self.range, title, &format!("write `{dashed}`, or remove it"));
         }
@@ -110,6 +111,7 @@ impl Setting<'_> {
             return;
         }
         if let Some(suggestion) = self.closest_option(context) {
+            report.ignored_words.push(self.range.clone());
             let is_obeyed = |row: &OptionRow| {
                 row.names.contains(&suggestion) && matches!(row.support, OptionSupport::Obeyed { .. })
             };
@@ -179,10 +181,14 @@ impl Setting<'_> {
             OptionLookup::UnknownName if self.report_underscores(context, report) => {}
             // Agents keep their state in properties, such as `redis_REPL_INFO`.
             OptionLookup::UnknownName if self.name.contains('_') => {
-                let title = format!("`{}` has no effect: it is not a Pacemaker property", self.name);
-                report.note("agent-property", &self.range, title, "an agent that needs it sets it again");
+                let title = format!("`{}` is not a Pacemaker property; only agents read it", self.name);
+                report.note("agent-property", &self.range, title, "");
             }
-            OptionLookup::UnknownName if !report.count_if_suppressed("unknown-property") => {
+            OptionLookup::UnknownName => {
+                report.ignored_words.push(self.range.clone());
+                if report.count_if_suppressed("unknown-property") {
+                    return;
+                }
                 let suggestion =
                     self.closest_option(context).map(|suggestion| format!("; did you mean `{suggestion}`?"));
                 let title = format!("there is no property `{}`{}", self.name, suggestion.unwrap_or_default());

@@ -3,6 +3,7 @@
 use super::Planner;
 use crate::LiveView;
 use crate::management::management_mode;
+use crate::targets::facts::promotion_score;
 use crate::targets::{GroupTarget, missing_predecessor, propagate_stops};
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -145,7 +146,7 @@ impl Planner<'_> {
 
         let name = group.resources[0].primitive();
         let is_unscored = |node: &&NodeName| {
-            let score = self.cluster_state.promotion_score(name, node).and_then(hearth_model::Score::parse);
+            let score = promotion_score(&self.cluster_state, self.view.model.rules.model(), name, node);
             self.cluster_state.is_admitted(node)
                 && !self.cluster_state.model.is_witness(node)
                 && score.is_none_or(|score| score.value() < 0)

@@ -13,6 +13,19 @@ use hearth_model::graph::Management;
 use hearth_model::{Model, PlacementUnit, Score};
 use hearth_types::{FailurePolicy, GroupId, GroupSpec, Instance, NodeName, OnFail, ResourceSpec};
 
+/// Returns the promotion score of a primitive on a node, or `None` if its instance there must not be promoted.
+///
+/// A `master-` attribute in the file applies until the agent has set a value. Agents such as PAF's store in these
+/// attributes which node was the primary. An empty value from the agent withdraws the file's score.
+pub fn promotion_score(state: &ClusterState, model: &Model, primitive: &str, node: &NodeName) -> Option<Score> {
+    let configured = || {
+        let definition = model.nodes.iter().find(|entry| entry.name.text.eq_ignore_ascii_case(node.as_str()))?;
+        let is_score = |name: &str| name.strip_prefix("master-").and_then(|id| id.split(':').next()) == Some(primitive);
+        definition.attributes.iter().find(|(name, _)| is_score(name)).map(|(_, value)| value.as_str())
+    };
+    state.promotion_score(primitive, node).or_else(configured).filter(|value| !value.is_empty()).and_then(Score::parse)
+}
+
 /// The inputs of a placement. It maps the top-level resources of resources.crm to the groups of the cluster state.
 pub(crate) struct PlacementContext<'a> {
     pub(super) cluster_state: &'a ClusterState,
@@ -148,7 +161,7 @@ impl<'a> PlacementContext<'a> {
                 nodes.filter(|(_, node)| self.is_running_or_restarting(&self.group_on(unit, node), node))
             {
                 for name in unit.members.iter().map(|member| &member.id.text) {
-                    if let Some(score) = state.promotion_score(name, node).and_then(Score::parse) {
+                    if let Some(score) = promotion_score(state, self.model, name, node) {
                         engine.set_promotion_score(name, node_index, score);
                     }
                 }

@@ -31,8 +31,14 @@ pub(crate) fn translate_keepalived(first: &str, second: &str) -> Option<String> 
 /// Returns what `hearth import pacemaker` prints for this corosync.conf, or `None` if it cannot be parsed. No host name
 /// is resolved.
 pub(crate) fn translate_corosync(text: &str) -> Option<String> {
-    let network = pacemaker::NetworkLookup { resolve: &|host| host.parse().ok(), interface: &|_| None };
+    let network = pacemaker::NetworkLookup { resolve: &|host| host.parse().ok(), nodes: &[] };
     let corosync = pacemaker::Corosync::read(Path::new("corosync.conf"), &mut SingleTextSource(text)).ok()?;
-    let cib = pacemaker::Cib { name: "cib", crm_text: "primitive web systemd:nginx\n", problems: Vec::new() };
+    let cib = pacemaker::Cib {
+        name: "cib",
+        crm_text: "primitive web systemd:nginx\n",
+        problems: Vec::new(),
+        line_of: &|_| 1,
+        check: |_, _| Vec::new(),
+    };
     Some(render_output(&pacemaker::translate(&corosync, &cib, &network)))
 }

@@ -1,6 +1,6 @@
 //! The files that a migration writes on a node: its progress, Hearth's configuration, and systemd drop-ins.
 
-use super::{hearthd, old_manager, system};
+use super::{agent_state, handover, hearthd, old_manager, system};
 use crate::migrate::protocol::{ConfigSummary, GroupSummary, MigrationProgress, MigrationStep, OldManager};
 use anyhow::{Context, bail};
 use hearth_config::{Config, HeartbeatPath};
@@ -74,6 +74,17 @@ pub(super) fn advance_progress(step: MigrationStep) -> anyhow::Result<()> {
     save_progress(&MigrationProgress { step: step.max(progress.step), ..progress })
 }
 
+/// Lets the old manager's unit start at boot, and records that for an undo unless it was enabled before.
+pub(super) fn enable_old_unit() -> anyhow::Result<()> {
+    let progress = read_progress()?.context("no migration has begun here")?;
+    let unit = progress.from.units()[0];
+    if system::run_program(&["systemctl", "is-enabled", "--quiet", unit]).is_ok() {
+        return Ok(());
+    }
+    save_progress(&MigrationProgress { has_enabled_unit: true, ..progress })?;
+    system::run_program(&["systemctl", "enable", unit]).map(drop)
+}
+
 /// Parses the files in /etc/ha.d, with `new_files` replacing the files of the same names. Also returns the rendered
 /// warnings.
 pub(super) fn parse_config(new_files: &[OutputFile]) -> anyhow::Result<(Config, String)> {
@@ -103,6 +114,15 @@ pub(super) fn parse_config(new_files: &[OutputFile]) -> anyhow::Result<(Config, 
     Ok((config, rendered))
 }
 
+/// Parses the files in /etc/ha.d, and gives the resources the interface names of this node.
+pub(super) fn read_local_config() -> anyhow::Result<Config> {
+    let (mut config, _) = parse_config(&[])?;
+    for resource in config.resources.groups.iter_mut().flat_map(|group| &mut group.resources) {
+        config.addressing.interface_names.localize(resource);
+    }
+    Ok(config)
+}
+
 pub(super) fn summarize_config(new_files: &[OutputFile]) -> anyhow::Result<ConfigSummary> {
     let (config, warnings) = parse_config(new_files)?;
     let group = |group: &GroupSpec| {
@@ -111,10 +131,10 @@ pub(super) fn summarize_config(new_files: &[OutputFile]) -> anyhow::Result<Confi
             name: config.names.get(&group.id).cloned().unwrap_or_else(|| group.id.to_string()),
             preferred: group.preferred_nodes.first().map(ToString::to_string),
             addresses: group.resources.iter().filter_map(|resource| Some(resource.address()?.ip)).collect(),
-            non_address_members: group
+            unadoptable_members: group
                 .resources
                 .iter()
-                .filter(|resource| resource.address().is_none())
+                .filter(|resource| !handover::is_adoptable(resource))
                 .map(|resource| resource.id.to_string())
                 .collect(),
             required_checks: checks.filter(|check| check.is_required).map(|check| check.attribute.clone()).collect(),
@@ -155,6 +175,7 @@ pub(super) fn install_new_files(from: OldManager, new_files: &[OutputFile]) -> a
         step: MigrationStep::Prepared,
         files: names,
         keepalived_conf: old_manager::keepalived_conf()?,
+        has_enabled_unit: false,
     })?;
     new_files.iter().try_for_each(|file| write_file(&Path::new(CONFIG_DIR).join(&file.name), &file.text, file.mode))
 }
@@ -188,7 +209,14 @@ pub(super) fn wait_for_all_nodes(waits: bool) -> anyhow::Result<()> {
 pub(super) fn remove_migration_files() -> anyhow::Result<()> {
     let Some(progress) = read_progress()? else { return Ok(()) };
 
+    if progress.has_enabled_unit {
+        system::run_program(&["systemctl", "disable", progress.from.units()[0]])?;
+    }
+    if progress.step > MigrationStep::Prepared {
+        system::run_program(&["systemctl", "disable", hearthd::HEARTHD_UNIT])?;
+    }
     wait_for_all_nodes(false)?;
+    remove_if_exists(Path::new(hearthd::ADOPT_DROP_IN_PATH))?;
     progress
         .from
         .units()
@@ -207,6 +235,7 @@ pub(super) fn remove_migration_files() -> anyhow::Result<()> {
         ignore_missing(&path, result)?;
     }
 
+    agent_state::discard()?;
     remove_if_exists(Path::new(PROGRESS_FILE))
 }
 
@@ -231,6 +260,10 @@ mod tests {
         let progress: MigrationProgress =
             serde_json::from_str(include_str!("../../../../../tests/cargo/stored/migration.json")).unwrap();
         assert_eq!((progress.from, progress.step), (OldManager::Keepalived, MigrationStep::Done));
-        assert!(progress.files.contains(&"ha.cf".to_owned()));
+        assert!(progress.files.contains(&"ha.cf".to_owned()) && !progress.has_enabled_unit);
+
+        let progress: MigrationProgress =
+            serde_json::from_str(include_str!("../../../../../tests/cargo/stored/migration-2.json")).unwrap();
+        assert_eq!((progress.step, progress.has_enabled_unit), (MigrationStep::Retiring, true));
     }
 }

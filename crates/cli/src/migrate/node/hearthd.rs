@@ -2,15 +2,21 @@
 
 use super::{files, old_manager, system};
 use crate::connection::{RESPONSE_TIMEOUT, query};
-use crate::migrate::protocol::{MigrationStep, OldManager};
+use crate::migrate::protocol::MigrationStep;
 use anyhow::Context;
 use hearth_config::Config;
 use hearth_control::{Reply, Request, Status};
+use nix::sys::socket::{getsockopt, sockopt::PeerCredentials};
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::os::unix::net::UnixStream;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 pub(super) const HEARTHD_UNIT: &str = "hearthd.service";
+const RUN_DIR: &str = "/run/hearth";
+/// The drop-in with `--adopt` lasts only for this boot. After a reboot there is nothing to adopt, and the hooks must be
+/// called.
+pub(super) const ADOPT_DROP_IN_PATH: &str = "/run/systemd/system/hearthd.service.d/hearth-adoption.conf";
 const ADOPT_DROP_IN: &str = "[Service]\nEnvironment=HEARTHD_OPTIONS=--adopt\n";
 
 pub(super) fn daemon_status(socket: &Path) -> anyhow::Result<Status> {
@@ -24,37 +30,48 @@ fn send_command(socket: &Path, request: &Request) -> anyhow::Result<()> {
     }
 }
 
-/// Runs every required check once, and returns those that fail.
-pub(super) fn run_required_checks(config: &Config) -> anyhow::Result<BTreeMap<String, String>> {
+/// Returns the path of the file that makes the status report an unfinished migration.
+fn marker_path() -> PathBuf {
+    Path::new(RUN_DIR).join(hearth_runtime::UNFINISHED_MIGRATION_FILE)
+}
+
+/// Runs every node check once, and returns those that fail.
+pub(super) fn run_checks(config: &Config) -> anyhow::Result<BTreeMap<String, String>> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let directories = hearth_runtime::Directories {
         config: files::CONFIG_DIR.into(),
         state: files::STATE_DIR.into(),
-        run: "/run/hearth".into(),
+        run: RUN_DIR.into(),
     };
-    Ok(runtime.block_on(hearth_runtime::try_new_checks(&hearth_config::Graph::default(), &[], config, &directories)))
+    let checks = config.model.graph.checks().values().flatten().collect();
+    Ok(runtime.block_on(hearth_runtime::try_checks(checks, config, &directories)))
 }
 
-/// Starts hearthd with `--adopt`, unless it is already running.
-pub(super) fn start_with_adopt(from: OldManager) -> anyhow::Result<()> {
-    // Reset the old manager's systemd units, which are in the failed state after their daemon was killed.
-    let _ = system::run_program(&[&["systemctl", "reset-failed"], from.units()].concat());
-    if system::is_unit_active(HEARTHD_UNIT) {
-        return Ok(());
-    }
-
+/// Lets hearthd start at boot, so that the service returns even if the migration is never finished.
+///
+/// This is safe while the old manager is still running elsewhere: hearthd waits until it is running on all nodes.
+pub(super) fn enable_at_boot() -> anyhow::Result<()> {
     files::wait_for_all_nodes(true)?;
-    files::write_file(&files::drop_in_path(HEARTHD_UNIT), ADOPT_DROP_IN, 0o644)?;
+    let drop_in = format!("[Service]\nExecStartPre=-/bin/touch {}\n", marker_path().display());
+    files::write_file(&files::drop_in_path(HEARTHD_UNIT), &drop_in, 0o644)?;
+    system::run_program(&["systemctl", "enable", HEARTHD_UNIT]).map(drop)
+}
+
+/// Starts hearthd with `--adopt`.
+pub(super) fn start_with_adopt() -> anyhow::Result<()> {
+    files::write_file(Path::new(ADOPT_DROP_IN_PATH), ADOPT_DROP_IN, 0o644)?;
     system::run_program(&["systemctl", "daemon-reload"])?;
     system::run_program(&["systemctl", "start", HEARTHD_UNIT]).map(drop)
 }
 
-/// Enables hearthd at boot, and removes the settings that applied only during the migration.
+/// Removes the settings that applied only during the migration.
 pub(super) fn finish_migration(socket: &Path) -> anyhow::Result<()> {
-    files::remove_if_exists(&files::drop_in_path(HEARTHD_UNIT))?;
-    system::run_program(&["systemctl", "enable", HEARTHD_UNIT])?;
     files::wait_for_all_nodes(false)?;
     send_command(socket, &Request::Reload { force: false })?;
+    files::remove_if_exists(Path::new(ADOPT_DROP_IN_PATH))?;
+    files::remove_if_exists(&files::drop_in_path(HEARTHD_UNIT))?;
+    system::run_program(&["systemctl", "daemon-reload"])?;
+    files::remove_if_exists(&marker_path())?;
     files::advance_progress(MigrationStep::Done)
 }
 
@@ -65,6 +82,7 @@ pub(super) fn inhibit_hearthd() -> anyhow::Result<()> {
     }
 
     files::advance_progress(MigrationStep::Undoing)?;
+    files::write_file(&marker_path(), "", 0o644)?;
     files::write_file(
         &files::drop_in_path(HEARTHD_UNIT),
         &[files::NEVER_START_DROP_IN, files::KEEP_CHILDREN_DROP_IN].concat(),
@@ -98,6 +116,8 @@ pub(super) fn kill_and_keep_resources(socket: &Path, config: &Config) -> anyhow:
     let daemon = system::main_process(HEARTHD_UNIT)?;
     let is_serving = daemon.is_some() && daemon_status(socket)?.nodes.iter().any(|node| node.local && node.online);
     old_manager::signal_processes(daemon.as_slice(), nix::sys::signal::SIGKILL);
+    // The directors outlive the daemon, and would keep changing the virtual servers.
+    old_manager::signal_processes(&director_processes(), nix::sys::signal::SIGKILL);
 
     let network = system::network_snapshot()?;
     let addresses = config.resources.resources().filter_map(|(_, spec)| spec.address());
@@ -125,6 +145,14 @@ pub(super) fn kill_and_keep_resources(socket: &Path, config: &Config) -> anyhow:
     clean_up_state()
 }
 
+/// Returns the processes that are listening on the sockets of the directors.
+fn director_processes() -> Vec<i32> {
+    let entries = std::fs::read_dir(Path::new(RUN_DIR).join("director")).into_iter().flatten().filter_map(Result::ok);
+    let streams = entries.filter_map(|entry| UnixStream::connect(entry.path()).ok());
+    let peers = streams.filter_map(|stream| getsockopt(&stream, PeerCredentials).ok());
+    peers.map(|peer| peer.pid()).filter(|pid| *pid > 0).collect()
+}
+
 /// Moves the daemon's state to a backup, so that a later migration adopts the resources again. Also removes Hearth's
 /// runtime drop-ins from other units.
 fn clean_up_state() -> anyhow::Result<()> {
@@ -135,7 +163,7 @@ fn clean_up_state() -> anyhow::Result<()> {
         )?;
     }
 
-    files::ignore_missing(Path::new("/run/hearth"), std::fs::remove_dir_all("/run/hearth"))?;
+    files::ignore_missing(Path::new(RUN_DIR), std::fs::remove_dir_all(RUN_DIR))?;
     let units = std::fs::read_dir("/run/systemd/system").into_iter().flatten().filter_map(Result::ok);
     units
         .filter(|entry| entry.path().is_dir())

@@ -1,9 +1,14 @@
 //! `hearth migrate-node`: the helper that carries out the steps on one node. Every step may be repeated.
 
+mod agent_state;
 mod files;
+mod handover;
 mod hearthd;
 mod old_manager;
+mod owners;
+mod stand_in;
 mod system;
+mod vrrp;
 
 use super::protocol::{HelperRequest, HelperResponse, MigrationStep, OldManager};
 use crate::error::{CliError, Exit};
@@ -35,6 +40,9 @@ struct MigrationHelper<'a> {
     /// The configuration and the old manager, cached before the time-critical steps.
     cached_config: Option<(Config, OldManager)>,
     listeners: Vec<UdpSocket>,
+    vrrp: Option<vrrp::VrrpListener>,
+    /// True if this helper has killed a running old daemon, so that nothing has changed since that daemon's last action.
+    has_killed_daemon: bool,
 }
 
 /// Serves requests from stdin until stdin is closed.
@@ -46,7 +54,14 @@ pub(crate) fn serve_requests(socket: &Path) -> Result<Exit, CliError> {
     let (sender, lines) = channel();
     std::thread::spawn(move || std::io::stdin().lines().map_while(Result::ok).try_for_each(|line| sender.send(line)));
 
-    let mut helper = MigrationHelper { socket, pending_fallback: None, cached_config: None, listeners: Vec::new() };
+    let mut helper = MigrationHelper {
+        socket,
+        pending_fallback: None,
+        cached_config: None,
+        listeners: Vec::new(),
+        vrrp: None,
+        has_killed_daemon: false,
+    };
     loop {
         let line = match &helper.pending_fallback {
             Some((deadline, _)) => lines.recv_timeout(deadline.saturating_duration_since(Instant::now())),
@@ -90,7 +105,7 @@ impl MigrationHelper<'_> {
     fn config_and_manager(&mut self) -> anyhow::Result<&(Config, OldManager)> {
         let cached = match self.cached_config.take() {
             Some(cached) => cached,
-            None => (files::parse_config(&[])?.0, files::read_progress()?.context("no migration has begun here")?.from),
+            None => (files::read_local_config()?, files::read_progress()?.context("no migration has begun here")?.from),
         };
         Ok(self.cached_config.insert(cached))
     }
@@ -101,6 +116,49 @@ impl MigrationHelper<'_> {
         self.pending_fallback
             .take_if(|(deadline, _)| Instant::now() < *deadline)
             .context("the other nodes were too slow")
+    }
+
+    /// Starts hearthd so that it adopts what the old manager has left running, unless hearthd is already running.
+    fn adopt(&mut self) -> anyhow::Result<()> {
+        let (from, are_hooks_current) = (self.config_and_manager()?.1, self.has_killed_daemon);
+        let is_adopted = system::is_unit_active(hearthd::HEARTHD_UNIT);
+        if from == OldManager::Keepalived {
+            self.vrrp = Some(vrrp::VrrpListener::open(&old_manager::read_keepalived_conf()?.root)?);
+            stand_in::start()?;
+            if !is_adopted {
+                handover::pass_to_hearth(&self.config_and_manager()?.0, are_hooks_current)?;
+            }
+        }
+
+        // The old manager's units are in the failed state after their daemon was killed.
+        let _ = system::run_program(&[&["systemctl", "reset-failed"], from.units()].concat());
+        if is_adopted { Ok(()) } else { hearthd::start_with_adopt() }
+    }
+
+    fn find_speaker(&mut self) -> anyhow::Result<HelperResponse> {
+        let resources = self.config_and_manager()?.0.resources.resources();
+        let addresses: Vec<_> = resources.filter_map(|(_, spec)| Some(spec.address()?.ip)).collect();
+        let Some(listener) = &self.vrrp else { return Ok(HelperResponse::Done) };
+
+        // The time is read first, so that no advertisement arrives unnoticed between the two calls.
+        let without_speaker = if listener.is_complete() { HelperResponse::Done } else { HelperResponse::Listening };
+        let speaker = listener.find_speaker(&addresses);
+        Ok(speaker.map_or(without_speaker, |(source, address)| HelperResponse::Speaker(source, address)))
+    }
+
+    /// Kills hearthd, and prepares what it leaves running for the old manager.
+    fn leave(&mut self) -> anyhow::Result<()> {
+        let socket = self.socket;
+        let (config, from) = self.config_and_manager()?;
+        if *from == OldManager::Pacemaker {
+            agent_state::save(socket)?;
+        }
+        hearthd::kill_and_keep_resources(socket, config)?;
+        if *from == OldManager::Keepalived && !old_manager::is_running(*from) {
+            stand_in::stop()?;
+            handover::pass_to_keepalived(config)?;
+        }
+        Ok(())
     }
 
     fn handle(&mut self, request: HelperRequest) -> anyhow::Result<HelperResponse> {
@@ -115,8 +173,13 @@ impl MigrationHelper<'_> {
                 return files::summarize_config(&new_files).map(HelperResponse::Inspection);
             }
             HelperRequest::TryChecks => {
-                return hearthd::run_required_checks(&self.config_and_manager()?.0).map(HelperResponse::Failures);
+                return hearthd::run_checks(&self.config_and_manager()?.0).map(HelperResponse::Failures);
             }
+            HelperRequest::CompareOwners(nodes) => {
+                let (config, from) = self.config_and_manager()?;
+                return owners::find_differences(config, *from, &nodes).map(HelperResponse::Names);
+            }
+            HelperRequest::FindSpeaker => return self.find_speaker(),
             HelperRequest::ProbePaths(targets, count) => {
                 return Ok(HelperResponse::Names(system::probe_paths(
                     &std::mem::take(&mut self.listeners),
@@ -134,6 +197,7 @@ impl MigrationHelper<'_> {
             HelperRequest::Inhibit => {
                 files::advance_progress(MigrationStep::Retiring)?;
                 old_manager::inhibit_old_manager(self.config_and_manager()?.1)?;
+                hearthd::enable_at_boot()?;
             }
             // A peer takes over no earlier than two thirds of the dead time after this node stops sending. The fallback
             // deadlines below stay within that time.
@@ -150,6 +214,7 @@ impl MigrationHelper<'_> {
                     bail!("nothing is frozen");
                 };
                 old_manager::signal_processes(&processes, nix::sys::signal::SIGKILL);
+                self.has_killed_daemon = !processes.is_empty();
                 self.pending_fallback = Some((deadline + extension, Fallback::Release));
             }
             HelperRequest::Confirm => drop(self.take_pending_fallback()?),
@@ -160,17 +225,16 @@ impl MigrationHelper<'_> {
                 let unit = self.config_and_manager()?.1.units().get(index).context("there is no such unit")?;
                 system::run_program(&["systemctl", "stop", unit])?;
             }
-            HelperRequest::Adopt => hearthd::start_with_adopt(self.config_and_manager()?.1)?,
+            HelperRequest::Adopt => self.adopt()?,
             HelperRequest::Finish => hearthd::finish_migration(self.socket)?,
             HelperRequest::BeginUndo => hearthd::inhibit_hearthd()?,
             HelperRequest::HearthMaintenance => hearthd::begin_maintenance(self.socket)?,
-            HelperRequest::KillHearthd => hearthd::kill_and_keep_resources(self.socket, &self.config_and_manager()?.0)?,
+            HelperRequest::KillHearthd => self.leave()?,
             HelperRequest::Arm => {
                 let (config, from) = self.config_and_manager()?;
                 let deadline = Instant::now() + config.cluster.timing.deadtime / 3;
                 // A daemon that is already running manages its node's resources itself.
-                self.pending_fallback =
-                    (!system::is_unit_active(from.units()[0])).then_some((deadline, Fallback::Release));
+                self.pending_fallback = (!old_manager::is_running(*from)).then_some((deadline, Fallback::Release));
             }
             HelperRequest::StartOld => {
                 old_manager::start_old_manager(self.config_and_manager()?.1)?;

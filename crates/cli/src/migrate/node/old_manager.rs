@@ -1,7 +1,7 @@
 //! Stops and starts keepalived, Heartbeat and Pacemaker without disturbing their resources.
 
 use super::files::{KEEP_CHILDREN_DROP_IN, NEVER_START_DROP_IN};
-use super::{files, system};
+use super::{agent_state, files, handover, stand_in, system};
 use crate::migrate::protocol::OldManager;
 use anyhow::{Context, bail};
 use hearth_config::Config;
@@ -26,13 +26,29 @@ pub(super) fn keepalived_conf() -> anyhow::Result<PathBuf> {
     Ok(explicit_path.unwrap_or("/etc/keepalived/keepalived.conf").into())
 }
 
-/// Prevents the manager's units from starting, and prevents systemd from stopping their resources when the units end.
+/// Returns true if the manager itself is running on this node.
+pub(super) fn is_running(manager: OldManager) -> bool {
+    system::is_unit_active(manager.units()[0]) && !(manager == OldManager::Keepalived && stand_in::is_running())
+}
+
+/// Returns the parsed keepalived.conf from which the migration began.
+pub(super) fn read_keepalived_conf() -> anyhow::Result<keepalived::KeepalivedNode> {
+    let path = files::read_progress()?.context("no migration has begun here")?.keepalived_conf;
+    keepalived::KeepalivedNode::read(&system::host_name(), &path, &mut LocalFiles)
+}
+
+/// Prevents the manager from starting, and prevents systemd from stopping its resources when its units end.
 pub(super) fn inhibit_old_manager(from: OldManager) -> anyhow::Result<()> {
+    // A node that reboots during the migration needs the stand-in, which also keeps keepalived from starting.
+    let stand_in = if from == OldManager::Keepalived { stand_in::drop_in()? } else { None };
+    let no_start = stand_in.as_deref().unwrap_or(NEVER_START_DROP_IN);
     for unit in from.units() {
         // Pacemaker and Corosync are stopped in order, and need their own stop commands.
-        let text =
-            [NEVER_START_DROP_IN, if from == OldManager::Pacemaker { "" } else { KEEP_CHILDREN_DROP_IN }].concat();
+        let text = [no_start, if from == OldManager::Pacemaker { "" } else { KEEP_CHILDREN_DROP_IN }].concat();
         files::write_file(&files::drop_in_path(unit), &text, 0o644)?;
+    }
+    if stand_in.is_some() {
+        files::enable_old_unit()?;
     }
     system::run_program(&["systemctl", "daemon-reload"]).map(drop)
 }
@@ -40,6 +56,10 @@ pub(super) fn inhibit_old_manager(from: OldManager) -> anyhow::Result<()> {
 /// Returns the manager's own processes, with the main process last. They are selected by name, because the services
 /// that the manager has started are in the same control group.
 pub(super) fn manager_processes(from: OldManager) -> anyhow::Result<Vec<i32>> {
+    if from == OldManager::Keepalived && stand_in::is_running() {
+        return Ok(Vec::new());
+    }
+
     let names: &[&str] = if from == OldManager::Keepalived { &["keepalived"] } else { &["heartbeat", "ipfail"] };
     let unit = from.units()[0];
     let read = |pid: i32, file: &str| std::fs::read_to_string(format!("/proc/{pid}/{file}")).unwrap_or_default();
@@ -69,7 +89,7 @@ pub(super) fn signal_processes(processes: &[i32], signal: Signal) {
     }
 }
 
-/// Releases this node's resources on a best-effort basis: first the virtual IPs, then Heartbeat's services.
+/// Releases this node's resources on a best-effort basis: first the virtual IPs, then the rest of their groups.
 pub(super) fn release_resources(from: OldManager, config: &Config) {
     let Ok(network) = system::network_snapshot() else { return };
     let addresses = config.resources.resources().filter_map(|(_, spec)| spec.address());
@@ -85,8 +105,12 @@ pub(super) fn release_resources(from: OldManager, config: &Config) {
         ]);
     }
 
-    for group in config.resources.groups.iter().filter(|_| from == OldManager::Heartbeat) {
-        let _ = system::run_program(&["/usr/share/heartbeat/ResourceManager", "givegroup", group.id.as_str()]);
+    for group in &config.resources.groups {
+        if from == OldManager::Heartbeat {
+            let _ = system::run_program(&["/usr/share/heartbeat/ResourceManager", "givegroup", group.id.as_str()]);
+        } else if handover::is_held(group, &network) || group.resources.iter().all(|spec| spec.address().is_none()) {
+            handover::release_group(config, group);
+        }
     }
 }
 
@@ -95,7 +119,9 @@ pub(super) fn set_maintenance(is_on: bool, config: &Config) -> anyhow::Result<()
     let property = ["crm_attribute", "--type", "crm_config", "--name", "maintenance-mode"];
     if is_on {
         system::run_program(&[&property[..], &["--update", "true"]].concat())?;
-    } else if !system::wait_until(JOIN_TIMEOUT, || have_all_nodes_joined(config.cluster.nodes.len())) {
+    } else if system::wait_until(JOIN_TIMEOUT, || have_all_nodes_joined(config.cluster.nodes.len())) {
+        agent_state::restore()?;
+    } else {
         bail!("not all nodes have joined Pacemaker, which stays in maintenance mode");
     }
 
@@ -127,7 +153,7 @@ pub(super) fn start_old_manager(from: OldManager) -> anyhow::Result<()> {
     let (conf, unit) = (path.to_string_lossy(), from.units()[0]);
     let _ = system::run_program(&["umount", &conf]);
     if !system::is_unit_active(unit) {
-        let node = keepalived::KeepalivedNode::read(&system::host_name(), &path, &mut LocalFiles)?;
+        let node = read_keepalived_conf()?;
         let network = system::network_snapshot()?;
         let is_held = |address| network.find_address(address).any(|(_, link)| !link.is_loopback());
         let mut addresses = node.addresses();

@@ -1,6 +1,6 @@
 //! The helper's access to its host: programs, systemd, addresses and UDP ports.
 
-use super::files;
+use super::{files, old_manager};
 use crate::migrate::protocol::{NodeFacts, OldManager};
 use anyhow::{Context, anyhow, bail};
 use hearth_runtime::NetworkSnapshot;
@@ -11,14 +11,14 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
+pub(super) const SEARCH_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The time that the test of the heartbeat paths waits for all peers.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Runs a program, and returns its standard output. Fails if the program exits with an error.
 pub(super) fn run_program(argv: &[&str]) -> anyhow::Result<String> {
-    let path = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
-    let output = Command::new(argv[0]).args(&argv[1..]).env("PATH", path).stdin(Stdio::null()).output();
+    let output = Command::new(argv[0]).args(&argv[1..]).env("PATH", SEARCH_PATH).stdin(Stdio::null()).output();
     let output = output.with_context(|| format!("{} cannot be run", argv[0]))?;
     match output.status.success() {
         true => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
@@ -68,21 +68,17 @@ pub(super) fn collect_node_facts() -> anyhow::Result<NodeFacts> {
         bail!("this node does not run systemd");
     }
 
-    let network = network_snapshot()?;
-    let addresses = network
-        .addresses
-        .iter()
-        .filter_map(|address| Some((address.ip, address.prefix, network.links.get(&address.index)?.name.clone())));
     Ok(NodeFacts {
         version: env!("CARGO_PKG_VERSION").to_owned(),
         name: host_name(),
         progress: files::read_progress()?,
-        running_managers: OldManager::ALL.into_iter().filter(|manager| is_unit_active(manager.units()[0])).collect(),
+        running_managers: OldManager::ALL.into_iter().filter(|manager| old_manager::is_running(*manager)).collect(),
         runs_hearthd: is_unit_active(super::hearthd::HEARTHD_UNIT),
+        runs_dlm: is_unit_active("dlm.service"),
         has_ha_cf: Path::new(files::CONFIG_DIR).join("ha.cf").exists(),
         has_state: std::fs::read_dir(files::STATE_DIR).is_ok_and(|mut entries| entries.next().is_some()),
-        keepalived_conf: super::old_manager::keepalived_conf()?,
-        addresses: addresses.collect(),
+        keepalived_conf: old_manager::keepalived_conf()?,
+        addresses: crate::import::local_addresses().context("the addresses cannot be listed")?,
     })
 }
 

@@ -30,6 +30,7 @@ pub fn example_for(row: &OptionRow) -> Option<(&'static str, String)> {
             ),
         ),
         (OptionContext::Node, "#health*") => ("red", format!("{plain}\nproperty node-health-strategy=only-green")),
+        (OptionContext::Node, "master-*") => ("-5", format!("{plain}\nms c x")),
         (OptionContext::Clone, "clone-min") => ("3", format!("{plain}\nprimitive y Dummy\norder o Mandatory: c y")),
         (OptionContext::Clone, "clone-node-max") => ("2", format!("{plain} globally-unique=true clone-max=4")),
         _ => return None,

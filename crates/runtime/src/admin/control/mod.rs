@@ -5,6 +5,7 @@
 
 mod availability;
 mod conditions;
+pub(crate) mod migration;
 mod outage_histograms;
 mod state_disk;
 
@@ -137,6 +138,9 @@ impl ControlClients {
             status.commit = self.commit.map(str::to_owned);
             self.add_history(status);
             self.state_disk.add_warning(status);
+            if let Some([_, run_dir]) = self.state_disk.directories.get() {
+                migration::add_warning(run_dir, status);
+            }
         }
 
         let mut pending = self.pending_requests.lock().unwrap_or_else(PoisonError::into_inner);

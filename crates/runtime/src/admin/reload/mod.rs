@@ -265,11 +265,19 @@ pub async fn try_new_checks(
             .filter(move |check| old_checks.clone().all(|old_check| old_check.attribute != check.attribute))
     });
 
-    let checks = checks.map(|(_, check)| check).chain(anycast);
-    let checks: BTreeMap<&str, Duration> =
-        checks.map(|check| (check.attribute.as_str(), check.schedule.timeout)).collect();
+    try_checks(checks.map(|(_, check)| check).chain(anycast).collect(), new, dirs).await
+}
 
-    let scripts = &crate::config::setup::script_settings(new, dirs);
+/// Runs each of these checks once, and returns those that fail, with the reason.
+pub async fn try_checks(
+    checks: Vec<&hearth_config::NodeCheck>,
+    config: &Config,
+    dirs: &Directories,
+) -> BTreeMap<String, String> {
+    let checks: BTreeMap<&str, Duration> =
+        checks.into_iter().map(|check| (check.attribute.as_str(), check.schedule.timeout)).collect();
+
+    let scripts = &crate::config::setup::script_settings(config, dirs);
     let runs = checks.into_iter().map(|(name, timeout)| async move {
         let token = new.addressing.interface_names.local_check(name);
         let error =

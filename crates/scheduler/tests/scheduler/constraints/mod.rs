@@ -369,6 +369,24 @@ fn an_instance_without_a_score_is_promoted_on_request() {
     assert_eq!(owner_of(&scenario, "dbs:promoted"), "b");
 }
 
+/// Harm: after an import, no standby knows that it was the primary. Or the file's score outlives the agent's verdict,
+/// and an outdated instance is promoted.
+#[test]
+fn a_score_in_the_file_counts_until_the_agent_withdraws_it() {
+    let mut scenario = cluster_from_crm(
+        "node a attributes master-db=1000\nnode b attributes master-db=1001\nprimitive db pgsqlms\nms dbs db\n",
+    );
+    converge(&mut scenario);
+    assert_eq!(owner_of(&scenario, "dbs:promoted"), "b");
+
+    let (b, name, value) = (node("b"), "master-db".to_owned(), Some(String::new()));
+    let incarnation = scenario.cluster_state.nodes[&b].incarnation;
+    let changes = vec![AttributeChange { owner: AttributeOwner::Node(b.clone()), name, value }];
+    scenario.commit(Entry::Attributes { node: b, incarnation, number: 1, changes });
+    converge(&mut scenario);
+    assert_eq!(owner_of(&scenario, "dbs:promoted"), "a");
+}
+
 /// Harm: replicas reach their primary through the address that is colocated with it. If the address stops first, they
 /// miss its last transactions, and none of them can be promoted.
 #[test]
