@@ -149,8 +149,13 @@ fn import_pacemaker(corosync_conf: &str, cib: &str) -> (Option<i32>, String, Str
 /// Harm: a migration stops Corosync, and every node that has GFS2 mounted hangs.
 #[test]
 fn resources_that_need_corosync_are_impossible() {
-    for agent in ["ocf:pacemaker:controld", "systemd:dlm.service", "Filesystem params device=/dev/sdb directory=/srv fstype=gfs2"] {
-        let (code, output, _) = import_pacemaker(COROSYNC_CONF, &format!("primitive shop Dummy\nprimitive locks {agent}\n"));
+    for agent in [
+        "ocf:pacemaker:controld",
+        "systemd:dlm.service",
+        "Filesystem params device=/dev/sdb directory=/srv fstype=gfs2",
+    ] {
+        let (code, output, _) =
+            import_pacemaker(COROSYNC_CONF, &format!("primitive shop Dummy\nprimitive locks {agent}\n"));
         assert!(code == Some(6) && output.contains("cib:2: `locks` needs Corosync"), "{output}");
         assert!(output.contains("Verdict: impossible"), "{output}");
     }
@@ -181,7 +186,9 @@ fn each_change_in_behaviour_has_a_name() {
         property stonith-enabled=false start-failure-is-fatal=false\n";
     let (code, output, _) = import_pacemaker(COROSYNC_CONF, cib);
     assert_eq!(code, Some(0), "{output}");
-    for change in ["[on-fail] cib:1:", "[start-failure-is-fatal] cib:2:", "[wait-for-all] ", "Verdict: changed behaviour ("] {
+    for change in
+        ["[on-fail] cib:1:", "[start-failure-is-fatal] cib:2:", "[wait-for-all] ", "Verdict: changed behaviour ("]
+    {
         assert!(output.contains(change), "`{change}` is missing in {output}");
     }
 }
@@ -190,8 +197,10 @@ fn each_change_in_behaviour_has_a_name() {
 #[test]
 fn unfenced_takeover_and_encryption_are_carried_over() {
     let node = |number| format!("node {{\nname: db{number}\nring0_addr: 127.0.0.{number}\n}}\n");
-    let corosync_conf = format!("totem {{\ncrypto_cipher: aes256\n}}\nnodelist {{\n{}}}\n", [1, 2, 3].map(node).concat());
-    let (code, output, files) = import_pacemaker(&corosync_conf, "primitive shop Dummy\nproperty stonith-enabled=false\n");
+    let corosync_conf =
+        format!("totem {{\ncrypto_cipher: aes256\n}}\nnodelist {{\n{}}}\n", [1, 2, 3].map(node).concat());
+    let (code, output, files) =
+        import_pacemaker(&corosync_conf, "primitive shop Dummy\nproperty stonith-enabled=false\n");
     assert_eq!(code, Some(0), "{output}");
     assert!(files.contains("unfenced_takeover yes\n") && files.contains("1 aes-siv "), "{output}");
 }

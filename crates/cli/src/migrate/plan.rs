@@ -90,15 +90,14 @@ fn translate_old_config(nodes: &mut NodeSessions, from: OldManager) -> Result<Im
                 return Err(unexpected_response());
             };
             let facts = nodes.facts.iter();
-            let machines: Vec<_> = facts.map(|facts| pacemaker::NodeAddresses { name: &facts.name, addresses: &facts.addresses }).collect();
+            let machines: Vec<_> = facts
+                .map(|facts| pacemaker::NodeAddresses { name: &facts.name, addresses: &facts.addresses })
+                .collect();
             translate_pacemaker(
                 Path::new("/etc/corosync/corosync.conf"),
                 &mut nodes.sessions[0],
                 ("the CIB", &cib),
-                &pacemaker::NetworkLookup {
-                    resolve: &pacemaker::resolve_host,
-                    nodes: &machines,
-                },
+                &pacemaker::NetworkLookup { resolve: &pacemaker::resolve_host, nodes: &machines },
             )
         }
     }

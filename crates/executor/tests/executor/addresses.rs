@@ -110,8 +110,11 @@ fn consecutive_addresses_start_and_stop_together_and_in_order() {
     };
 
     fixture.assign("10.0.0.3");
-    let starts: [&[&str]; 3] =
-        [&["start 10.0.0.3", "start 10.0.0.1", "start 10.0.0.2"], &["start web"], &["start 10.0.0.5", "start 10.0.0.4"]];
+    let starts: [&[&str]; 3] = [
+        &["start 10.0.0.3", "start 10.0.0.1", "start 10.0.0.2"],
+        &["start web"],
+        &["start 10.0.0.5", "start 10.0.0.4"],
+    ];
     expect_and_finish(&mut fixture, &starts);
     fixture.deliver_reports();
 

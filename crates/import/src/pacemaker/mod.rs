@@ -251,7 +251,8 @@ mod tests {
 
     #[test]
     fn a_link_gets_a_common_name_if_its_interfaces_differ() {
-        let (first, second) = ([([10, 0, 0, 1].into(), 24, "eth1".into())], [([10, 0, 0, 2].into(), 24, "ens4".into())]);
+        let (first, second) =
+            ([([10, 0, 0, 1].into(), 24, "eth1".into())], [([10, 0, 0, 2].into(), 24, "ens4".into())]);
         let nodes = [NodeAddresses { name: "a", addresses: &first }, NodeAddresses { name: "b", addresses: &second }];
         let line = SourceLine { file: "corosync.conf".into(), number: 1, text: "ring0_addr 10.0.0.2".into() };
         let node = blocks::parse(&[line]).unwrap();

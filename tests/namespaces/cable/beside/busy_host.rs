@@ -87,7 +87,8 @@ impl Scene {
 
         let _listeners = self.has_connections.then(|| open_idle_connections(&testbed, size));
         for name in ["a", "b"] {
-            let (host, log) = (testbed.cluster.lab.host(name).unwrap(), testbed.cluster.lab.host_dir(name).join("log/load.log"));
+            let (host, log) =
+                (testbed.cluster.lab.host(name).unwrap(), testbed.cluster.lab.host_dir(name).join("log/load.log"));
             host.spawn_detached(&["bash", "-c", &with_size(self.load)], &[], &log).unwrap();
         }
         testbed.observe_for(SETTLE_TIME);
@@ -101,7 +102,8 @@ impl Scene {
         let resident_mb = pids().map(resident_kb).sum::<u64>() as f64 / 1024.0;
 
         let powered_off_at = testbed.cluster.lab.power_off("a").unwrap();
-        let first_response = || testbed.client.responses_since(powered_off_at).into_iter().find(|response| response.host == "b");
+        let first_response =
+            || testbed.client.responses_since(powered_off_at).into_iter().find(|response| response.host == "b");
         let response = wait_until(TIMEOUT, Duration::from_millis(50), first_response);
         let served_at = response.unwrap_or_else(|| panic!("{program} does not fail over")).received_at;
         Measurement { cpu_ms_per_s, resident_mb, failover_ms: millis(served_at - powered_off_at) }
@@ -125,7 +127,8 @@ fn containers() {
 #[ignore = "needs root: ./run test"]
 fn connections() {
     let load = "while true; do (: </dev/tcp/127.0.0.1/1) 2>/dev/null; sleep 0.2; done";
-    Scene { name: "connections", usual_size: 50_000, load, has_connections: true, max_cpu_ms_per_s: 15.0, ..QUIET }.compare();
+    Scene { name: "connections", usual_size: 50_000, load, has_connections: true, max_cpu_ms_per_s: 15.0, ..QUIET }
+        .compare();
 }
 
 /// The writers share the disk of the cluster state if `HEARTH_ON_DISK` is set.

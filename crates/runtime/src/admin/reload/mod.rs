@@ -279,7 +279,7 @@ pub async fn try_checks(
 
     let scripts = &crate::config::setup::script_settings(config, dirs);
     let runs = checks.into_iter().map(|(name, timeout)| async move {
-        let token = new.addressing.interface_names.local_check(name);
+        let token = config.addressing.interface_names.local_check(name);
         let error =
             hearth_agents::node_check::run_check_once(scripts, &token, timeout.min(READ_TIMEOUT)).await.err()?;
         Some((name.to_owned(), crate::secrets::mask_external(&format!("{error:#}"))))

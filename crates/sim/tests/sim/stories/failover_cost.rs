@@ -124,7 +124,8 @@ fn a_takeover_waits_for_one_state_file_and_no_other_write() {
         world.run(ms(3000));
 
         let outputs = world.outputs.take().unwrap();
-        let is_start = |output: &Output| matches!(output, Output::StartOp(request) if request.action == OpAction::Start);
+        let is_start =
+            |output: &Output| matches!(output, Output::StartOp(request) if request.action == OpAction::Start);
         let (started_at, ..) = outputs.iter().find(|(.., output)| is_start(output)).expect("the address is started");
         let writes: Vec<_> = outputs
             .iter()
