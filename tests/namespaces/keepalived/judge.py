@@ -16,6 +16,7 @@ from cluster import ImportRefused, StartFailed
 from compare import find_explanation, named_changes
 from deployment import Deployment
 from hosts import LabError, create_lab
+from stalls import StallCounter
 from trial import Trial
 
 SAME, ANNOUNCED, DIFFERS, REFUSED, NOT_JUDGED = "same", "differs, announced", "DIFFERS", "refused", "NOT JUDGED"
@@ -52,12 +53,12 @@ def summarise(trial: Trial) -> Result:
     return result
 
 
-def judge(directory: Path, stand_ins: dict[str, str], options: argparse.Namespace) -> Result:
+def judge(directory: Path, stand_ins: dict[str, str], options: argparse.Namespace, stalls: StallCounter) -> Result:
     logs = options.logs / directory.name
     shutil.rmtree(logs, ignore_errors=True)
     logs.mkdir(parents=True)
     try:
-        trial = Trial(Deployment(directory, stand_ins), logs)
+        trial = Trial(Deployment(directory, stand_ins), logs, stalls)
         trial.run(options.scene)
         result = summarise(trial)
     except ImportRefused as refusal:
@@ -102,8 +103,11 @@ def main() -> int:
         print(f"keepalived: {error}", file=sys.stderr)
         return 2
 
+    stalls = StallCounter()
+
     def judge_directory(directory: Path) -> Result:
-        return judge(directory, dict(stand_ins[directory.name]) if directory.name in stand_ins else {}, options)
+        section = dict(stand_ins[directory.name]) if directory.name in stand_ins else {}
+        return judge(directory, section, options, stalls)
 
     with ThreadPoolExecutor(options.jobs) as pool:
         results = list(pool.map(judge_directory, directories))

@@ -10,6 +10,7 @@ from compare import Difference, compare, describe, describe_owners
 from deployment import Deployment
 from events import Event, plan_scenes, start_time
 from hosts import LabError
+from stalls import StallCounter
 
 # All durations are in seconds.
 POLL_PERIOD = 0.4
@@ -17,8 +18,6 @@ POLL_PERIOD = 0.4
 QUIET_TIME = 2
 # How much longer than keepalived Hearth may take. This covers `initdead` at a lone boot.
 GRACE_TIME = 15
-# When a poll is this late, the daemons may have missed heartbeats too.
-STALL_TIME = 2
 ATTEMPTS = 3
 
 
@@ -27,7 +26,9 @@ class Disturbed(Exception):
 
 
 class Trial:
-    def __init__(self, deployment: Deployment, logs: Path) -> None:
+    def __init__(self, deployment: Deployment, logs: Path, stalls: StallCounter) -> None:
+        self.stalls = stalls
+        self.stalls_before_event = 0
         self.deployment = deployment
         self.logs = logs
         self.names = [node.name for node in deployment.nodes]
@@ -76,6 +77,7 @@ class Trial:
         self.state = [NodeState() for _ in self.names]
         self.clusters = [Cluster(self.deployment), Cluster(self.deployment)]
         keepalived, hearth = self.clusters
+        self.stalls_before_event = self.stalls.count(keepalived)
         self.report = hearth.install_hearth()
         (self.logs / "import").write_text(self.report)
         keepalived.start_keepalived()
@@ -87,6 +89,7 @@ class Trial:
         self.clusters = []
 
     def play(self, event: Event) -> None:
+        self.stalls_before_event = self.stalls.count(self.clusters[0])
         for index in event.nodes:
             self.histories[index].append(event.name)
         for cluster in self.clusters:
@@ -96,18 +99,20 @@ class Trial:
 
     def settle(self, scene: str, event: Event) -> bool:
         """Records the differences at rest. Returns false if the clusters have diverged, and removes them then."""
-        began = changed = polled = time.monotonic()
+        began = changed = time.monotonic()
         previous = None
-        has_stalled = False
+        stalls, extensions = self.stalls_before_event, 0
         while True:
             states = [cluster.observe() for cluster in self.clusters]
             now = time.monotonic()
-            has_stalled |= now - polled > STALL_TIME
-            polled = now
             if states != previous:
                 previous, changed = states, now
 
             if now - began >= event.duration and now - changed >= QUIET_TIME:
+                # After a stall, the clusters may be equal only because neither has reacted yet.
+                if (count := self.stalls.count(self.clusters[0])) > stalls and extensions < ATTEMPTS:
+                    stalls, extensions, began = count, extensions + 1, now
+                    continue
                 differences = self.compare_allowing_ties(*states)
                 has_moved = [cluster.has_moved_addresses for cluster in self.clusters]
                 has_same_owners = all(each.kind != "owner" for each in differences)
@@ -124,12 +129,13 @@ class Trial:
                 break
             time.sleep(POLL_PERIOD)
 
-        self.log(f"{event.name}: last change after {changed - began:.0f} s")
+        self.log(f"{event.name}: last change after {max(changed - began, 0):.0f} s")
         for manager, cluster in zip(("keepalived", "Hearth"), self.clusters):
             self.log_state(manager, cluster)
         is_new = any(
             each.kind == "owner" or each.kind != "account" and each not in self.differences for each in differences
         )
+        has_stalled = self.stalls.count(self.clusters[0]) > self.stalls_before_event
         if is_new and (has_stalled or any(cluster.is_disturbed for cluster in self.clusters)):
             raise Disturbed
         for difference in differences:
