@@ -22,8 +22,6 @@ pub(crate) struct SourceLine {
 pub struct Statement {
     /// The keyword and its values, without quotes. Never empty.
     pub tokens: Vec<String>,
-    /// The line as written, for keepalived.conf without its comment and braces.
-    pub text: String,
     /// The statements in the block.
     pub children: Vec<Statement>,
     /// True if a block follows the tokens, even an empty one.
@@ -36,7 +34,7 @@ pub struct Statement {
 impl Statement {
     /// Creates a statement without a block.
     pub(crate) fn new(line: &SourceLine, tokens: Vec<String>) -> Statement {
-        Statement { tokens, text: line.text.clone(), origin: format_origin(line), ..Statement::default() }
+        Statement { tokens, origin: format_origin(line), ..Statement::default() }
     }
 
     /// Creates a statement that exists only to carry a finding into the report.

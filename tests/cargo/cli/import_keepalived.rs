@@ -87,7 +87,7 @@ fn priorities_weights_and_interfaces_may_differ_between_nodes() {
     imported.assert_contains("haresources", &[line]);
     imported.assert_contains(
         "ha.cf",
-        &["interface eth0 two=enp1s0", "ucast eth0 198.51.100.2 ", "initdead 23", "garp_refresh 5"],
+        &["interface eth0 two=enp1s0", "ucast eth0 198.51.100.2 ", "initdead 23", "garp_refresh 5", "fall 4 prefers::"],
     );
     assert_eq!(imported.run("check-1", "one", &[]), (0, String::new()), "priority 255 does not run the script");
 }

@@ -9,9 +9,7 @@ use crate::ImportVerdict;
 use crate::blocks::Statement;
 
 /// The largest `rise` and `fall` of ha.cf.
-const MAX_COUNT: u32 = 1000;
-/// The interval of a process check with a delay, in seconds.
-const PROCESS_POLL_INTERVAL: f64 = 0.5;
+const MAX_COUNT: f64 = 1000.0;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum CheckKind {
@@ -34,8 +32,44 @@ pub(super) struct TrackedCheck<'a> {
     pub(super) needs_stand_in: bool,
     /// The weight, or 0 for a check that the owner must pass.
     pub(super) weight: i16,
-    /// The check's lines for ha.cf, without the name of the check.
-    pub(super) settings: Vec<String>,
+    pub(super) schedule: Schedule,
+}
+
+/// The timing of a check. Times are in seconds, and `fall` and `rise` are whole numbers.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) struct Schedule {
+    interval: f64,
+    fall: f64,
+    rise: f64,
+    timeout: Option<f64>,
+}
+
+impl Schedule {
+    /// The schedule of a check that follows a process at once.
+    pub(super) const IMMEDIATE: Schedule = Schedule { interval: 0.5, fall: 1.0, rise: 1.0, timeout: None };
+
+    /// Returns the lines of ha.cf for the check `token`.
+    pub(super) fn ha_cf_lines(self, token: &str) -> String {
+        let Schedule { interval, fall, rise, timeout } = self;
+        let timeout = timeout.map(|seconds| format!("timeout monitor {seconds} {token}\n")).unwrap_or_default();
+        format!("monitor {interval} {token}\nfall {fall} {token}\nrise {rise} {token}\n{timeout}")
+    }
+}
+
+impl TrackedCheck<'_> {
+    /// Raises `fall` for a check with a weight. A VRRP backup preempts only after the master's priority has been lower
+    /// for `dead_time` seconds, so a brief failure, such as a restart of the service, must not move the group.
+    pub(super) fn outlast(&mut self, dead_time: f64) {
+        let Schedule { interval, fall, rise, .. } = self.schedule;
+        let extra_failures = (dead_time / interval).floor() + 1.0 - rise;
+        if self.weight != 0 && extra_failures > 0.0 {
+            self.schedule.fall = (fall + extra_failures).min(MAX_COUNT);
+            // The built-in process check ignores `fall`.
+            self.builtin_check.take_if(|_| self.kind == CheckKind::Process);
+            let text = "its `fall` is raised, because keepalived moves nothing until a priority has been lower for three advertisements";
+            self.statement.add_finding(ImportVerdict::Same, text);
+        }
+    }
 }
 
 /// Returns the checks that a block tracks. `watched` lists the local interfaces that are tracked anyway.
@@ -106,7 +140,7 @@ pub(super) fn carrier_check<'a>(names: &SharedNames, statement: &'a Statement, i
         shell_line: format!("read -r carrier <{path} && [ \"$carrier\" = 1 ]"),
         needs_stand_in: false,
         weight: 0,
-        settings: ["monitor 100ms", "fall 1", "rise 1"].map(str::to_owned).into(),
+        schedule: Schedule { interval: 0.1, ..Schedule::IMMEDIATE },
     }
 }
 
@@ -115,11 +149,12 @@ fn positive_setting(definition: &Statement, keyword: &str) -> Option<f64> {
     leading_number(definition.consume_last(keyword)?.token(1)).filter(|number| *number >= 0.05)
 }
 
-fn count_setting(definition: &Statement, keyword: &str, count: f64) -> String {
-    if count > MAX_COUNT.into() {
-        definition.add_finding(ImportVerdict::Impossible, format!("`{keyword}` would exceed {MAX_COUNT} checks"));
+/// Returns `count` as a value for `rise` or `fall`, and reports one that is too large.
+fn checked_count(definition: &Statement, count: f64) -> f64 {
+    if count > MAX_COUNT {
+        definition.add_finding(ImportVerdict::Impossible, format!("a change may take at most {MAX_COUNT} checks"));
     }
-    format!("{keyword} {}", count.floor().max(1.0))
+    count.floor().max(1.0)
 }
 
 fn process_check<'a>(entry: &'a Statement, definition: &'a Statement) -> Option<TrackedCheck<'a>> {
@@ -137,9 +172,8 @@ fn process_check<'a>(entry: &'a Statement, definition: &'a Statement) -> Option<
     let delays = ["terminate_delay", "fork_delay"].map(|keyword| positive_setting(definition, keyword).or(delay));
     // The built-in check fails as soon as the last process exits, so a delay or a quorum needs polling.
     let is_builtin = quorum <= 1.0 && delays == [None, None];
-    let counts = ["fall", "rise"].into_iter().zip(delays).map(|(keyword, delay)| {
-        count_setting(definition, keyword, (delay.unwrap_or(0.0) / PROCESS_POLL_INTERVAL).ceil() + 1.0)
-    });
+    let interval = Schedule::IMMEDIATE.interval;
+    let [fall, rise] = delays.map(|delay| checked_count(definition, (delay.unwrap_or(0.0) / interval).ceil() + 1.0));
 
     // The brackets also keep the name out of the process list, where another check could find it.
     let pattern = name.chars().fold(String::new(), |pattern, ch| format!("{pattern}[{ch}]"));
@@ -151,7 +185,7 @@ fn process_check<'a>(entry: &'a Statement, definition: &'a Statement) -> Option<
         shell_line: format!("[ \"$(pgrep -c -x '{pattern}')\" -ge {quorum} ]"),
         needs_stand_in: false,
         weight: 0,
-        settings: counts.chain([format!("monitor {PROCESS_POLL_INTERVAL}")]).collect(),
+        schedule: Schedule { interval, fall, rise, timeout: None },
     })
 }
 
@@ -165,10 +199,10 @@ fn script_check<'a>(node: &KeepalivedNode, entry: &'a Statement, definition: &St
         statement.add_finding(ImportVerdict::Same, text);
     }
 
-    let mut settings = vec![format!("monitor {}", positive_setting(definition, "interval").unwrap_or(1.0))];
-    let count = |keyword| count_setting(definition, keyword, positive_setting(definition, keyword).unwrap_or(1.0));
-    settings.extend(["fall", "rise"].map(count));
-    settings.extend(positive_setting(definition, "timeout").map(|seconds| format!("timeout monitor {seconds}")));
+    let [interval, fall, rise] =
+        ["interval", "fall", "rise"].map(|keyword| positive_setting(definition, keyword).unwrap_or(1.0));
+    let [fall, rise] = [fall, rise].map(|count| checked_count(definition, count));
+    let schedule = Schedule { interval, fall, rise, timeout: positive_setting(definition, "timeout") };
 
     let account = definition.consume_last("user").map_or(&[][..], |setting| &setting.tokens[1..]);
     let program = read_program(node, definition, statement, account)?;
@@ -180,6 +214,6 @@ fn script_check<'a>(node: &KeepalivedNode, entry: &'a Statement, definition: &St
         shell_line: program.shell_line,
         needs_stand_in: program.needs_stand_in,
         weight: 0,
-        settings,
+        schedule,
     })
 }

@@ -85,6 +85,10 @@ pub(super) fn read_groups<'a>(node: &'a KeepalivedNode, names: &SharedNames) -> 
     }
 
     groups.append(&mut ungrouped);
+    for group in &mut groups {
+        let dead_time = group.instances[0].dead_time;
+        group.tracked_checks.iter_mut().for_each(|check| check.outlast(dead_time));
+    }
     groups
 }
 

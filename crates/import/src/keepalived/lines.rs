@@ -1,6 +1,6 @@
 //! Merges the definitions of one group on all nodes into a haresources line, with its scripts and its ha.cf settings.
 
-use super::checks::TrackedCheck;
+use super::checks::{Schedule, TrackedCheck};
 use super::groups::VrrpGroup;
 use super::programs::render_script;
 use super::stand_in;
@@ -32,8 +32,8 @@ pub(super) struct GeneratedExtras<'a> {
     pub(super) scripts: Vec<OutputFile>,
     /// The comments for haresources that state what each script is.
     pub(super) legend: String,
-    /// The settings of each check, by its name in haresources.
-    pub(super) settings: BTreeMap<String, Vec<String>>,
+    /// The schedule of each check, by its name in haresources.
+    pub(super) schedules: BTreeMap<String, Schedule>,
 }
 
 impl<'a> GeneratedExtras<'a> {
@@ -45,11 +45,11 @@ impl<'a> GeneratedExtras<'a> {
             has_failback: merged_groups.iter().any(|members| preempting_members(members).next().is_some()),
             scripts: Vec::new(),
             legend: String::new(),
-            settings: BTreeMap::new(),
+            schedules: BTreeMap::new(),
         };
         if has_stand_in {
             extras.scripts.extend(stand_in::files());
-            extras.settings.insert(stand_in::CHECK.to_owned(), vec!["fall 1".to_owned(), "rise 1".to_owned()]);
+            extras.schedules.insert(stand_in::CHECK.to_owned(), Schedule::IMMEDIATE);
         }
         extras
     }
@@ -69,8 +69,8 @@ impl<'a> GeneratedExtras<'a> {
             members.iter().flat_map(|member| member.group.tracked_checks.iter().map(|check| (member.node, check)))
         {
             let is_same = |other: &&TrackedCheck<'_>| {
-                (other.kind, &other.name, other.weight == 0, &other.settings)
-                    == (check.kind, &check.name, check.weight == 0, &check.settings)
+                (other.kind, &other.name, other.weight == 0, other.schedule)
+                    == (check.kind, &check.name, check.weight == 0, check.schedule)
             };
             match checks.iter_mut().find(|by_node| by_node.values().all(is_same)) {
                 Some(by_node) => _ = by_node.entry(node).or_insert(check),
@@ -97,7 +97,7 @@ impl<'a> GeneratedExtras<'a> {
         let (is_everywhere, is_required) = (by_node.len() == member_count, first.weight == 0);
         let kind = if is_required { "needs" } else { "prefers" };
         let is_free = |token: &String| {
-            self.settings.get(token).is_none_or(|settings| *settings == first.settings)
+            self.schedules.get(token).is_none_or(|schedule| *schedule == first.schedule)
                 && !earlier.iter().any(|other| other.split(' ').next() == Some(token))
         };
         let builtin = (first.builtin_check.as_ref())
@@ -105,7 +105,7 @@ impl<'a> GeneratedExtras<'a> {
             .map(|check| format!("{kind}::{check}"))
             .filter(is_free);
         let token = builtin.unwrap_or_else(|| format!("{kind}::{}", self.add_check_script(first, by_node)));
-        self.settings.insert(token.clone(), first.settings.clone());
+        self.schedules.insert(token.clone(), first.schedule);
 
         Some(match is_everywhere && by_node.values().all(|check| check.weight == first.weight) {
             _ if is_required => token,
@@ -126,6 +126,11 @@ impl<'a> GeneratedExtras<'a> {
         };
         let bodies: Vec<(&str, String)> = self.nodes.iter().map(|node| (*node, body(node))).collect();
         let preamble = self.stand_in_line("echo 'keepalived.service is stopped' >&2 && exit 1");
+        // The comment keeps groups with different schedules from sharing a script, for which ha.cf has only one.
+        let preamble = format!(
+            "# Imported with: {}\n{preamble}",
+            first.schedule.ha_cf_lines("").split_whitespace().collect::<Vec<_>>().join(" ")
+        );
         self.add_script("check", &format!("the check {}", first.name), &preamble, &bodies)
     }
 

@@ -298,9 +298,7 @@ fn build_ha_cf(
         false => writeln!(text, "auto_failback off"),
     };
 
-    for (check, settings) in &extras.settings {
-        text.extend(settings.iter().map(|setting| format!("{setting} {check}\n")));
-    }
+    text.extend(extras.schedules.iter().map(|(check, schedule)| schedule.ha_cf_lines(check)));
 
     let globals = || nodes.iter().flat_map(KeepalivedNode::global_defs);
     if globals().filter(|block| groups::sends_mail(block)).count() > 0 || groups().any(|group| group.sends_mail) {
