@@ -148,3 +148,14 @@ fn a_script_that_stops_keepalived_through_another_makes_the_groups_need_a_stand_
     let harmless = Imported::new(&conf, &files[..1]);
     assert!(!harmless.directory.path().join("new/keepalived/stand-in").exists());
 }
+
+/// Harm: the last of three nodes gives up the address that it served under keepalived.
+#[test]
+fn three_nodes_with_routes_and_hooks_need_no_majority() {
+    let directory = tempfile::tempdir().unwrap();
+    let hook_only = "vrrp_instance cloud {;;interface eth0;;virtual_router_id 2;;notify /bin/true;;}";
+    let conf = (instance(1, "use_vmac;;virtual_routes { 198.51.100.0/24 dev eth0 }") + hook_only).replace(";;", "\n");
+    let (code, report) = run_import(directory.path(), &[("k", &conf)], &["keepalived", "a=k", "b=k", "c=k"]);
+    assert!(code == Some(0) && report.contains("Verdict: same"), "{report}");
+    assert!(read_output(directory.path(), "ha.cf").contains("\nquorum no\n"));
+}

@@ -310,12 +310,10 @@ fn build_ha_cf(
     }
 
     if nodes.len() > 2 {
-        let reason = format!(
-            "{} of the {} nodes must be online. With keepalived the last node still served",
-            nodes.len().min(7) / 2 + 1,
-            nodes.len()
-        );
-        translation.add_finding(ImportVerdict::Changed("groups"), reason);
+        text.push_str("quorum no\n");
+        let reason =
+            "`quorum no` lets the last node serve, as with keepalived. In a split, every side may serve the addresses";
+        translation.add_finding(ImportVerdict::Same, reason);
     }
     text
 }
