@@ -49,23 +49,3 @@ impl Graph {
         &self.0.priorities
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn weights_are_summed_before_the_result_is_limited() {
-        let effective = |base, failing: &[&str]| {
-            let weights = [("bonus".into(), 50), ("penalty".into(), -120)].into();
-            NodePriority { base, preempts: true, weights }.effective(|check| !failing.contains(&check))
-        };
-        assert_eq!(effective(100, &[]), 150);
-        assert_eq!(effective(100, &["bonus"]), 100);
-        assert_eq!(effective(100, &["penalty"]), 30);
-        assert_eq!(effective(100, &["bonus", "penalty"]), 1);
-        assert_eq!(effective(250, &[]), 254);
-        assert_eq!(effective(250, &["penalty"]), 180);
-        assert_eq!(effective(255, &["bonus", "penalty"]), 255);
-    }
-}

@@ -166,3 +166,18 @@ fn a_drill_returns_to_a_lower_priority_unless_that_would_be_preempted() {
         assert!(scenario.plan().actions.is_empty());
     }
 }
+
+#[test]
+fn weights_are_summed_before_the_result_is_limited() {
+    let effective = |base, failing: &[&str]| {
+        let weights = [("bonus".into(), 50), ("penalty".into(), -120)].into();
+        NodePriority { base, preempts: true, weights }.effective(|check| !failing.contains(&check))
+    };
+    assert_eq!(effective(100, &[]), 150);
+    assert_eq!(effective(100, &["bonus"]), 100);
+    assert_eq!(effective(100, &["penalty"]), 30);
+    assert_eq!(effective(100, &["bonus", "penalty"]), 1);
+    assert_eq!(effective(250, &[]), 254);
+    assert_eq!(effective(250, &["penalty"]), 180);
+    assert_eq!(effective(255, &["bonus", "penalty"]), 255);
+}
