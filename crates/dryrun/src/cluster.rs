@@ -46,6 +46,8 @@ pub(crate) struct VirtualCluster<'a> {
     /// The promotion score of all other primitives, or `None` if they report none.
     pub(crate) default_score: Option<i32>,
     planner: IncrementalPlanner,
+    /// False while groups are being started on given nodes, which the planner must not change.
+    is_planning: bool,
     nodes: Vec<VirtualNode>,
     can_reload: CanReload<'a>,
     now: Timestamp,
@@ -65,6 +67,7 @@ impl<'a> VirtualCluster<'a> {
             promotion_scores: BTreeMap::new(),
             default_score: Some(ASSUMED_PROMOTION_SCORE),
             planner: IncrementalPlanner::default(),
+            is_planning: true,
             nodes: Vec::new(),
             can_reload,
             now: Timestamp::ZERO,
@@ -98,6 +101,23 @@ impl<'a> VirtualCluster<'a> {
             restart_only: false,
             not_after: None,
         }));
+    }
+
+    /// Loads a configuration, and starts each group on its node in `owners` without asking the planner.
+    pub(crate) fn start_on(&mut self, config: &Config, owners: &[Option<NodeName>]) -> Result<(), Rejection> {
+        self.is_planning = false;
+        self.handle(0, DryRunEvent::Configure(config))?;
+        // A promoted role can only start once its instance is running.
+        for is_role in [false, true] {
+            let groups = config.resources.groups.iter().zip(owners);
+            for (group, owner) in groups.filter(|(group, _)| group.resources[0].is_promoted_role() == is_role) {
+                let Some(node) = owner.clone() else { continue };
+                self.submit_entry(&Entry::Assign { group: group.id.clone(), node, reason: String::new() });
+            }
+            self.handle(0, DryRunEvent::Wait(Duration::ZERO))?;
+        }
+        (self.is_planning, self.last_seen_index) = (true, None);
+        Ok(())
     }
 
     /// Turns a node off, and records that it was lost and fenced.
@@ -276,6 +296,9 @@ impl<'a> VirtualCluster<'a> {
             self.fence_after_failures();
             self.broadcast(&ExecutorInput::ClusterStateChanged(&self.cluster_state.clone()));
 
+            if !self.is_planning {
+                continue;
+            }
             let all = || self.cluster_state.model.groups.iter().map(|group| group.id.clone()).collect();
             let affected = self.planner.advance(&self.cluster_state, &self.view).unwrap_or_else(all);
             for planned in self.planner.plan_for(&affected) {

@@ -20,10 +20,11 @@ use alloc::vec::Vec;
 use core::time::Duration;
 use hearth_cib::{ClusterState, Entry, Rejection};
 use hearth_config::Config;
+use hearth_model::graph::Management;
 use hearth_model::{CompiledModel, Rules};
 use hearth_scheduler::LiveView;
 use hearth_types::{
-    EpochName, FailurePolicy, Incarnation, NEWEST_WIRE_VERSION, NodeIdentity, NodeName, OpAction, OpRequest,
+    EpochName, FailurePolicy, GroupSpec, Incarnation, NEWEST_WIRE_VERSION, NodeIdentity, NodeName, OpAction, OpRequest,
     ResourceId, ResourceSpec,
 };
 use serde::Deserialize;
@@ -169,4 +170,35 @@ pub fn dry_run(
         cluster.handle(0, DryRunEvent::Wait(Duration::ZERO))?;
     }
     Ok(cluster.into_trace())
+}
+
+/// Predicts where the groups will be once Hearth manages a cluster in which they are running on `owners`.
+///
+/// `owners` and the result have an entry for each group, in the order of the configuration. `attributes` are the node
+/// attributes, each with its node and name. A check without an attribute passes, and agents set no further scores.
+///
+/// # Errors
+/// The cluster state refuses the configuration.
+pub fn predict_owners(
+    config: &Config,
+    owners: &[Option<NodeName>],
+    attributes: &[(NodeName, String, String)],
+) -> Result<Vec<Option<NodeName>>, Rejection> {
+    let mut cluster = cluster::VirtualCluster::new(&InitialState::empty(&config.cluster.nodes), &|_, _| false);
+    cluster.default_score = None;
+    cluster.start_on(config, owners)?;
+    for (node, name, value) in attributes {
+        cluster.set_attributes(node, [(name.clone(), value.clone())].into_iter());
+    }
+    cluster.handle(0, DryRunEvent::Wait(Duration::ZERO))?;
+
+    let graph = &config.model.graph;
+    let predict = |(group, owner): (&GroupSpec, &Option<NodeName>)| {
+        // The dry run could not start an unmanaged group, but Hearth will leave it where it is.
+        let is_unmanaged = group.resources.iter().any(|spec| graph.management(spec) != Management::Managed)
+            || owner.as_ref().is_some_and(|node| graph.is_node_in_maintenance(node, None));
+        let assigned = cluster.cluster_state.assignments.get(&group.id).map(|assignment| &assignment.node);
+        if is_unmanaged { owner.clone() } else { assigned.cloned() }
+    };
+    Ok(config.resources.groups.iter().zip(owners).map(predict).collect())
 }

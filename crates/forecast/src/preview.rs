@@ -11,7 +11,7 @@ use hearth_config::Config;
 use hearth_model::graph::{FAILBACK_ATTRIBUTE, NodeCheck};
 use hearth_scheduler::score::UnitExplanation;
 use hearth_scheduler::{Destination, LiveView, destinations, explain_scores};
-use hearth_types::{EpochName, GroupId, GroupSpec, NEWEST_WIRE_VERSION, NodeIdentity, NodeName};
+use hearth_types::{EpochName, GroupId, NEWEST_WIRE_VERSION, NodeIdentity, NodeName};
 
 /// A cluster whose nodes reach every ping node, pass every check, and report a promotion score for every instance.
 #[derive(Clone)]
@@ -70,25 +70,6 @@ impl<'a> HealthyPreview<'a> {
             self.view.alive.insert(node.clone());
         }
         self
-    }
-
-    /// Sets or deletes an attribute of an online node. No group moves until [`HealthyPreview::settled`] is called.
-    pub fn set_attribute(&mut self, node: &NodeName, name: &str, value: Option<String>) {
-        let Some(incarnation) = self.cluster_state.nodes.get(node).map(|info| info.incarnation) else { return };
-        let changes =
-            Vec::from([AttributeChange { owner: AttributeOwner::Transient(node.clone()), name: name.into(), value }]);
-        let number = self.cluster_state.attributes.last_update_number(node, incarnation) + 1;
-        try_apply(&mut self.cluster_state, &Entry::Attributes { node: node.clone(), incarnation, number, changes });
-    }
-
-    /// Puts the groups where they are running. `owners` has an entry for each group, in the order of the configuration.
-    pub fn set_owners(&mut self, owners: &[Option<NodeName>]) {
-        let destination = |(group, node): (&GroupSpec, &Option<NodeName>)| Destination {
-            node: node.clone(),
-            members: group.resources.len(),
-            blocker: None,
-        };
-        self.apply_destinations(&self.config.resources.groups.iter().zip(owners).map(destination).collect::<Vec<_>>());
     }
 
     /// Switches a node off. No group moves until [`HealthyPreview::settled`] is called.

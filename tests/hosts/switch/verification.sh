@@ -25,7 +25,7 @@ is_unfinished() { ! on "$1" hearth status --exit-code >"$LAB/status" && grep 'mi
 
 # refused PATTERN ARGUMENT...: the migration fails with this message, and leaves keepalived in charge.
 refused() {
-    ! desk migrate --yes "${@:2}" >"$LAB/out" 2>&1 || fail "the migration did not stop at: $1"
+    ! desk migrate --yes "${@:2}" >"$LAB/out" 2>&1 || fail "the migration did not stop at '$1': $(tail "$LAB/out")"
     grep -e "$1" "$LAB/out" || fail "the migration stopped for another reason: $(tail -n 3 "$LAB/out")"
     runs_only keepalived hearthd || fail "keepalived is not in charge"
     ! on web1 systemctl is-enabled --quiet hearthd || fail "hearthd would start at boot"
@@ -47,7 +47,7 @@ scene_keepalived_verified() {
 
     echo "a check with another result, unless that is accepted"
     # Like a check that the translation has broken, this one passes only under keepalived.
-    put web1 /etc/keepalived/fit 755 <<<$'#!/bin/sh\ngrep -q keepalived.service /proc/self/cgroup'
+    put web1 /etc/keepalived/fit 755 <<<$'#!/bin/sh\ngrep -q /keepaliv /proc/self/cgroup'
     refused 'running on web1, but Hearth would choose web2' web1 web2
     desk migrate --yes --accept different-owner web1 web2 | tail -n 2
     runs_only hearthd keepalived || fail "the accepted change has stopped the migration"

@@ -3,18 +3,16 @@
 use super::system;
 use crate::migrate::protocol::{NodeObservation, OldManager};
 use hearth_config::Config;
-use hearth_forecast::HealthyPreview;
-use hearth_model::graph::{FAILBACK_ATTRIBUTE, NodeCheck};
+use hearth_model::graph::NodeCheck;
 use hearth_types::{GroupSpec, NodeName, ResourceSpec};
-use std::collections::BTreeMap;
 
 /// The state of the running cluster.
 #[derive(Debug, Default)]
 struct ObservedCluster {
     /// The node of each group, in the order of the configuration.
     owners: Vec<Option<NodeName>>,
-    /// The node, name and value of each attribute that is not as in a healthy cluster. `None` deletes the attribute.
-    attributes: Vec<(NodeName, String, Option<String>)>,
+    /// The node, name and value of each node attribute. A check that passes needs none.
+    attributes: Vec<(NodeName, String, String)>,
 }
 
 /// Returns a sentence for each group that the planner would not leave as it is.
@@ -30,7 +28,7 @@ pub(super) fn find_differences(
     } else {
         observe_keepalived(config, nodes)
     };
-    Ok(compare_with_planner(config, &observed))
+    compare_with_planner(config, &observed)
 }
 
 fn observe_keepalived(config: &Config, nodes: &[NodeObservation]) -> ObservedCluster {
@@ -39,12 +37,11 @@ fn observe_keepalived(config: &Config, nodes: &[NodeObservation]) -> ObservedClu
         nodes.iter().find(|node| node.addresses.contains(&address.ip)).map(|node| NodeName::new(&node.name))
     };
 
+    // No node is marked as ready for a delayed failback, because keepalived may still be in its `preempt_delay`.
     let mut attributes = Vec::new();
     for node in nodes {
-        // keepalived may still be waiting for the end of its `preempt_delay`.
-        attributes.push((NodeName::new(&node.name), FAILBACK_ATTRIBUTE.to_owned(), None));
         attributes.extend(node.failed_checks.iter().map(|(check, reason)| {
-            (NodeName::new(&node.name), check.clone(), Some(NodeCheck::attribute_value(Err(reason))))
+            (NodeName::new(&node.name), check.clone(), NodeCheck::attribute_value(Err(reason)))
         }));
     }
     ObservedCluster { owners: config.resources.groups.iter().map(owner).collect(), attributes }
@@ -52,13 +49,7 @@ fn observe_keepalived(config: &Config, nodes: &[NodeObservation]) -> ObservedClu
 
 /// Reads the running instances and the node attributes from the XML output of `crm_mon`.
 fn observe_pacemaker(config: &Config, xml: &str) -> ObservedCluster {
-    // Only the scores that the agents have really set count.
-    let roles = config.resources.resources().map(|(_, spec)| spec).filter(|spec| spec.is_promoted_role());
-    let scores = roles.flat_map(|spec| {
-        config.cluster.nodes.iter().map(|node| (node.clone(), format!("master-{}", spec.primitive()), None))
-    });
-    let mut attributes: Vec<_> = scores.collect();
-
+    let mut attributes = Vec::new();
     // Each entry is a primitive, whether this is its promoted role, and its node.
     let mut instances: Vec<(&str, bool, NodeName)> = Vec::new();
     let (mut resource, mut node) = (None, NodeName::new(""));
@@ -73,8 +64,11 @@ fn observe_pacemaker(config: &Config, xml: &str) -> ObservedCluster {
                 instances.push((primitive, false, node.clone()));
                 instances.extend(["Promoted", "Master"].contains(&role).then(|| (primitive, true, node.clone())));
             }
-            Some("attribute") => attributes
-                .extend(value("name").map(|name| (node.clone(), name.to_owned(), value("value").map(str::to_owned)))),
+            Some("attribute") => attributes.extend(
+                value("name")
+                    .zip(value("value"))
+                    .map(|(name, value)| (node.clone(), name.to_owned(), value.to_owned())),
+            ),
             _ => {}
         }
     }
@@ -90,19 +84,15 @@ fn observe_pacemaker(config: &Config, xml: &str) -> ObservedCluster {
     ObservedCluster { owners: config.resources.groups.iter().map(owner).collect(), attributes }
 }
 
-fn compare_with_planner(config: &Config, observed: &ObservedCluster) -> Vec<String> {
-    let mut preview = HealthyPreview::offline(config, BTreeMap::new()).with_nodes(&config.cluster.nodes);
-    for (node, name, value) in &observed.attributes {
-        preview.set_attribute(node, name, value.clone());
-    }
-    preview.set_owners(&observed.owners);
-    let preview = preview.settled();
+fn compare_with_planner(config: &Config, observed: &ObservedCluster) -> anyhow::Result<Vec<String>> {
+    let predicted = hearth_dryrun::predict_owners(config, &observed.owners, &observed.attributes)
+        .map_err(|rejection| anyhow::anyhow!("the planner refuses the configuration: {rejection}"))?;
 
-    let describe = |(group, real): (&GroupSpec, &Option<NodeName>)| {
+    let describe = |(group, (real, chosen)): (&GroupSpec, (&Option<NodeName>, Option<NodeName>))| {
         let name = config.names.get(&group.id).cloned().unwrap_or_else(|| group.id.to_string());
         // keepalived does not show which node has a group without an address.
         let is_known = !config.model.rules.is_empty() || group.resources.iter().any(|spec| spec.address().is_some());
-        match (real.as_ref(), preview.node_of(&group.id)) {
+        match (real.as_ref(), chosen.as_ref()) {
             (Some(real), Some(chosen)) if real != chosen => {
                 Some(format!("{name} is running on {real}, but Hearth would choose {chosen}"))
             }
@@ -113,13 +103,14 @@ fn compare_with_planner(config: &Config, observed: &ObservedCluster) -> Vec<Stri
             _ => None,
         }
     };
-    config.resources.groups.iter().zip(&observed.owners).filter_map(describe).collect()
+    Ok(config.resources.groups.iter().zip(observed.owners.iter().zip(predicted)).filter_map(describe).collect())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use hearth_config::FileKind;
+    use std::collections::BTreeMap;
 
     fn parse(ha_cf: &str, haresources: &str, crm: Option<&str>) -> Config {
         let file = |kind| match kind {
@@ -142,7 +133,7 @@ mod tests {
                     (name == failing).then(|| ("prefers::process:nginx".to_owned(), "not running".to_owned())),
                 ),
             };
-            compare_with_planner(&config, &observe_keepalived(&config, &["a", "b"].map(observe))).join("; ")
+            compare_with_planner(&config, &observe_keepalived(&config, &["a", "b"].map(observe))).unwrap().join("; ")
         };
 
         assert_eq!(differences("auto_failback on", "a", "a"), "web is running on a, but Hearth would choose b");
@@ -163,7 +154,7 @@ mod tests {
                 <node_attributes><node name="a"><attribute name="master-db" value="{score_of_a}"/></node>
                 <node name="b"><attribute name="master-db" value="1001"/></node></node_attributes>"#
             );
-            compare_with_planner(&config, &observe_pacemaker(&config, &xml)).join("; ")
+            compare_with_planner(&config, &observe_pacemaker(&config, &xml)).unwrap().join("; ")
         };
 
         let running = r#"<resource id="job" role="Started"><node name="a"/></resource>"#;
