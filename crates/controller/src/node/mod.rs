@@ -427,7 +427,7 @@ impl Node {
 
         self.node_changes.advance_command(&self.cluster, &mut self.agreement, &mut self.fx, now);
         self.install_agreed_files(now);
-        self.resources.notify_hooks(&self.cluster, &mut self.fx, now);
+        self.resources.notify_hooks(&self.cluster, self.lease.confirmed(), &mut self.fx, now);
         self.advance_shutdown(now);
     }
 

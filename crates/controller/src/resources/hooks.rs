@@ -62,7 +62,7 @@ impl Resources {
     }
 
     /// Notifies the driver of each group whose state has changed.
-    pub(crate) fn notify_hooks(&mut self, cluster: &Cluster, fx: &mut Effects, now: Timestamp) {
+    pub(crate) fn notify_hooks(&mut self, cluster: &Cluster, is_confirmed: bool, fx: &mut Effects, now: Timestamp) {
         let config = cluster.config();
         let stopped: Vec<_> =
             self.watched_members.iter().filter(|members| self.are_members_stopped(members)).cloned().collect();
@@ -86,7 +86,8 @@ impl Resources {
                 true => self.removed_group_hook_state(group),
                 false => self.hook_state(cluster, group, now),
             };
-            let Some(state) = state else { continue };
+            // A stored assignment may be outdated, and another node may be MASTER by now.
+            let Some(state) = state.filter(|state| is_confirmed || *state != HookState::Master) else { continue };
 
             let previous = self.hook_states.insert(id.clone(), state);
             if previous == Some(state) {
