@@ -305,7 +305,7 @@ impl Executor {
             let decides_alone = state.voters.len() == 1 && state.node_order.len() > 1;
             decides_alone
                 || state.needs_address_probe.contains(id)
-                || state.node_order.iter().any(|name| has_never_reported(state, name))
+                || state.node_order.iter().any(|name| *name != self.local && has_never_reported(state, name))
         };
         resource.is_address()
             && resource.spec.probe_before_add

@@ -12,7 +12,7 @@ use crate::effects::Effects;
 use crate::effects::alert::AlertKind;
 use hearth_cib::{ATTRIBUTES_WIRE_VERSION, ClearSubject, Entry, MAX_ATTRIBUTE_BYTES};
 use hearth_scheduler::reason::Condition;
-use hearth_types::{NodeName, OpAction, PermitKind, ResourceId, Timestamp};
+use hearth_types::{MembershipGeneration, NodeName, OpAction, PermitKind, ResourceId, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -47,6 +47,9 @@ struct FailureRecurrence {
 pub(crate) struct FlapDamping {
     /// The times at which this node learned of each node's losses, oldest first.
     losses: BTreeMap<NodeName, Vec<Timestamp>>,
+    /// The membership generation of each node's last loss.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    lost_generations: BTreeMap<NodeName, MembershipGeneration>,
     #[serde(rename = "forgotten")]
     recurrences: Vec<FailureRecurrence>,
 }
@@ -73,6 +76,7 @@ impl FlapDamping {
     /// Forgets a node that has been removed from `ha.cf`.
     pub(crate) fn forget_node(&mut self, node: &NodeName) {
         self.losses.remove(node);
+        self.lost_generations.remove(node);
         self.recurrences.retain(|recurrence| recurrence.node != *node);
     }
 
@@ -162,7 +166,17 @@ impl Dc {
         match entry {
             Entry::Batch(entries) => entries.iter().for_each(|entry| self.count_flaps(cluster, fx, now, entry)),
             Entry::Forced { permit: PermitKind::Resigned, .. } => {}
-            Entry::Lost { node, .. } | Entry::Forced { node, .. } => self.count_loss(cluster, fx, now, &node.clone()),
+            Entry::Lost { node, generation } => {
+                self.flap_damping.lost_generations.insert(node.clone(), *generation);
+                self.count_loss(cluster, fx, now, node);
+            }
+            Entry::Forced { node, .. } => {
+                // A permit for a node that a majority has declared lost only releases its resources.
+                let generation = cluster.cluster_state().and_then(|state| Some(state.nodes.get(node)?.generation));
+                if generation.is_none() || self.flap_damping.lost_generations.get(node) != generation.as_ref() {
+                    self.count_loss(cluster, fx, now, node);
+                }
+            }
             Entry::FailureExpired { resource, node, .. } => {
                 self.flap_damping.record_failure_expiry(now, resource, node)
             }

@@ -255,7 +255,8 @@ impl EpochState {
     /// Marks the nodes that come from a diverged epoch as unclean. They may be running any resource until they report
     /// otherwise. Runs on the DC.
     pub(crate) fn propose_diverged_nodes_unclean(&mut self, cluster: &mut Cluster, fx: &mut Effects, now: Timestamp) {
-        if let Some(state) = cluster.cluster_state() {
+        // With `quorum no`, an epoch that a peer reported long ago is usually just a predecessor of the local one.
+        if let Some(state) = cluster.cluster_state().filter(|_| !cluster.allows_minority()) {
             // The local epoch may have been founded just as a node with another epoch was coming into contact.
             let is_diverged = |epoch: &EpochName| {
                 epoch.number <= state.epoch.number && *epoch != state.epoch && !state.ancestors.contains(epoch)

@@ -287,7 +287,12 @@ fn continue_without_majority(
     let present = members.filter(|(name, _)| cluster.members().is_alive(name));
     entries.extend(present.map(|(name, node)| Entry::Lost { node: name.clone(), generation: node.generation }));
 
-    for node in absent {
+    // A node that has already been declared lost, and runs nothing, needs no permit.
+    let is_settled = |node: &&NodeName| {
+        !cluster.replica().has_undecided_entries()
+            && state.is_some_and(|state| !state.is_admitted(node) && state.resources_active_on(node).next().is_none())
+    };
+    for node in absent.iter().filter(|node| !is_settled(node)) {
         let permit = TakeoverPermit { peer: node, kind, releases_all_resources: true, reason: String::new() };
         entries.push(permit.to_entry(cluster));
         entries.extend(permit.confirmation_entry(cluster, fencing));

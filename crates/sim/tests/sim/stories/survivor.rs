@@ -129,6 +129,19 @@ fn without_quorum_the_last_standby_takes_over_as_the_forecast_predicts() {
     cluster.assert_no_violations();
 }
 
+/// Harm: the last survivor counts an earlier loss again, and the quarantine then prevents a failback.
+#[test]
+fn without_quorum_a_node_that_was_lost_earlier_is_not_reported_again() {
+    let mut cluster = start_without_quorum(3);
+    for node in [A, B] {
+        cluster.power_off(node);
+        cluster.run(ms(3000));
+    }
+    let about_a =
+        |name: &str| cluster.events(C).filter(|(_, event)| event.name == name && event.subject == "a").count();
+    assert_eq!((about_a("node-lost"), about_a("node-unclean")), (1, 0), "{}", cluster.report());
+}
+
 /// Harm: the majority yields to the node that was cut off, and loses the commands that it was given meanwhile.
 #[test]
 fn without_quorum_the_majority_wins_a_split() {
