@@ -49,8 +49,8 @@ pub enum Input {
         #[serde(rename = "trouble")]
         error: Option<String>,
     },
-    /// The carrier of an interface, taken from its underlying physical ports (R-MEM-7). Sent for every interface at
-    /// startup and on each change.
+    /// The carrier of an interface, taken from its underlying physical ports (R-MEM-7). Sent once and then on each
+    /// change, for the interfaces of heartbeat paths and virtual IPs.
     CarrierChanged {
         /// The name of the interface.
         interface: String,
