@@ -105,6 +105,8 @@ fn median_keepalived_move_ms(count: usize) -> f64 {
             wait_until(TIMEOUT, Duration::from_millis(100), || log().contains("BACKUP STATE").then_some(()));
         assert!(is_backup.is_some(), "{}", log());
         wait_for_addresses(&cluster, "b", 0);
+        // A backup that has only just started would miss the owner's last advert, and wait for its timeout instead.
+        wait_until(Duration::from_secs(2), Duration::from_secs(1), || None::<()>);
 
         let started_at = now();
         cluster.lab.host("a").unwrap().run(&["sh", "-c", "kill $(cat /run/keepalived.pid)"]).unwrap();
