@@ -172,6 +172,19 @@ pub struct Address {
 }
 
 impl Address {
+    /// Reads all addresses from the kernel, without the far longer list of interfaces.
+    ///
+    /// # Errors
+    /// Fails if netlink fails.
+    pub fn read_all() -> io::Result<Vec<Address>> {
+        Address::read_all_with(&Netlink::open(SockProtocol::NetlinkRoute, 0)?)
+    }
+
+    fn read_all_with(netlink: &Netlink) -> io::Result<Vec<Address>> {
+        let messages = netlink.dump(libc::RTM_GETADDR, &[0; ADDRESS_HEADER_LEN], |_| {})?;
+        Ok(messages.iter().filter_map(Address::parse).collect())
+    }
+
     /// Creates a permanent address without flags.
     pub(crate) fn new(index: u32, ip: IpAddr, prefix: u8) -> Address {
         Address { index, ip, prefix, flags: 0, valid_for: None, label: None, protocol: None }
@@ -244,10 +257,9 @@ impl NetworkSnapshot {
 
     pub(crate) fn read_with(netlink: &Netlink) -> io::Result<NetworkSnapshot> {
         let links = netlink.dump(libc::RTM_GETLINK, &[0; LINK_HEADER_LEN], skip_statistics)?;
-        let addresses = netlink.dump(libc::RTM_GETADDR, &[0; ADDRESS_HEADER_LEN], |_| {})?;
         Ok(NetworkSnapshot {
             links: links.iter().filter_map(Link::parse).map(|link| (link.index, link)).collect(),
-            addresses: addresses.iter().filter_map(Address::parse).collect(),
+            addresses: Address::read_all_with(netlink)?,
         })
     }
 

@@ -10,13 +10,17 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, ToSocketAddrs};
 use std::os::unix::fs::{FileTypeExt, PermissionsExt};
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError};
 
-/// The local node as the parser sees it: its interfaces, scripts and files. Nothing is cached.
+/// The local node as the parser sees it: its interfaces, scripts and files.
 #[derive(Clone, Debug)]
 pub struct LocalEnvironment {
     scripts: Scripts,
     /// The files that are about to be installed, by absolute path, with their bytes and modes.
     pending_files: BTreeMap<PathBuf, (Vec<u8>, u32)>,
+    /// The result of the latest [`Environment::interfaces`]. Callers go on to query each name, and reading the whole list
+    /// again for each would take minutes on a host with thousands of interfaces.
+    listed_interfaces: Arc<Mutex<Option<BTreeMap<String, InterfaceFacts>>>>,
 }
 
 impl LocalEnvironment {
@@ -25,6 +29,7 @@ impl LocalEnvironment {
         LocalEnvironment {
             scripts: script_locations(directory, NodeName::new("check")),
             pending_files: BTreeMap::new(),
+            listed_interfaces: Arc::default(),
         }
     }
 
@@ -117,11 +122,15 @@ impl Environment for LocalEnvironment {
     }
 
     fn interface(&self, name: &str) -> Option<InterfaceFacts> {
-        read_interfaces().remove(name)
+        match &*self.listed_interfaces.lock().unwrap_or_else(PoisonError::into_inner) {
+            Some(listed) => listed.get(name).cloned(),
+            None => read_interfaces().remove(name),
+        }
     }
 
     fn interfaces(&self) -> Vec<String> {
-        read_interfaces().into_keys().collect()
+        let mut listed = self.listed_interfaces.lock().unwrap_or_else(PoisonError::into_inner);
+        listed.insert(read_interfaces()).keys().cloned().collect()
     }
 
     fn resolve(&self, host: &str) -> Result<Vec<IpAddr>, String> {
@@ -210,5 +219,22 @@ impl Environment for LocalEnvironment {
 
     fn is_local_address(&self, address: IpAddr) -> bool {
         read_interfaces().values().flat_map(|facts| &facts.addresses).any(|(local, _)| *local == address)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Harm: on a host with 5,000 interfaces, the daemon lists all of them 5,000 times before it starts.
+    #[test]
+    fn querying_the_listed_interfaces_does_not_read_them_again() {
+        let environment = LocalEnvironment::new(Path::new("/nonexistent"));
+        environment.interfaces();
+        environment.listed_interfaces.lock().unwrap().as_mut().unwrap().entry("only listed".into()).or_default();
+        assert!(environment.interface("only listed").is_some());
+
+        environment.interfaces();
+        assert!(environment.interface("only listed").is_none(), "a new listing replaces the old one");
     }
 }

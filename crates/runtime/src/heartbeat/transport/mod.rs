@@ -447,12 +447,7 @@ pub(crate) enum PortFailure {
 /// Returns all addresses of this node. If they cannot be read, the set is empty, so that no ucast line is skipped as
 /// pointing to this node.
 pub(crate) fn local_addresses() -> BTreeSet<IpAddr> {
-    let Ok(interfaces) = nix::ifaddrs::getifaddrs() else { return BTreeSet::new() };
-    let to_ip = |storage: nix::sys::socket::SockaddrStorage| {
-        let v4 = storage.as_sockaddr_in().map(|address| IpAddr::V4(address.ip()));
-        v4.or_else(|| storage.as_sockaddr_in6().map(|address| IpAddr::V6(address.ip())))
-    };
-    interfaces.filter_map(|interface| interface.address).filter_map(to_ip).collect()
+    hearth_net::Address::read_all().into_iter().flatten().map(|address| address.ip).collect()
 }
 
 /// Returns the key that lines must share to use the same port: the interface or device, the UDP port, and whether it is
