@@ -187,7 +187,7 @@ fn read_election_settings(node: &KeepalivedNode, statement: &Statement) -> (u8, 
     let preempts =
         statement.consume_last("nopreempt").filter(unless_master).is_none() || last_choice == Some("preempt");
     let delay = statement.consume_last("preempt_delay").filter(unless_master).filter(|_| preempts && !is_strict);
-    (priority, preempts, delay.and_then(|setting| super::seconds(setting)).unwrap_or(0.0))
+    (priority, preempts, delay.and_then(super::seconds).unwrap_or(0.0))
 }
 
 /// Parses an address of `unicast_peer` or `unicast_src_ip`. keepalived ignores a prefix length.

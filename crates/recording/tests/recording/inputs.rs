@@ -310,3 +310,12 @@ fn packet_error_kind_is_recorded_by_name() {
         assert_eq!(serde_json::to_value(kind).expect("a name"), kind.name());
     }
 }
+
+/// Harm: a renamed field makes the recordings of a move of many addresses unreadable.
+#[test]
+fn stored_results_of_several_operations_keep_their_form() {
+    let stored = include_str!("../../../../tests/cargo/stored/ops-finished.json").trim_end();
+    let input: Input = serde_json::from_str(stored).expect("a known input");
+    assert!(matches!(&input, Input::OpsFinished { results, .. } if results[0].id == OpId(7)), "{input:?}");
+    assert_eq!(serde_json::to_string(&input).expect("JSON"), stored);
+}
