@@ -119,7 +119,7 @@ impl InterfaceNames {
     }
 }
 
-/// Warns about the nodes of `interface` lines that ha.cf does not list. This is no error, so that a node can be removed.
+/// Warns about the nodes of `interface` lines that ha.cf does not list. This is not an error, so that a node can be removed.
 pub(crate) fn report_unknown_nodes(named: BTreeMap<NodeName, Range<usize>>, nodes: &[NodeName], report: &mut Report) {
     for (node, span) in named.into_iter().filter(|(node, _)| !nodes.contains(node)) {
         let diagnostic = warning("no-effect", span, format!("`{node}` is not a node, so this name has no effect"));

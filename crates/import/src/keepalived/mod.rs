@@ -33,7 +33,7 @@ pub struct KeepalivedNode {
     /// True if no keepalived.conf was given for the node, so that it is assumed to have the first node's file with a
     /// lower priority.
     is_assumed: bool,
-    /// What is known about the commands of the check scripts and notify scripts.
+    /// The known facts about the commands of the check scripts and notify scripts.
     commands: BTreeMap<String, CommandFacts>,
 }
 

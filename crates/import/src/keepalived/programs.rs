@@ -6,7 +6,7 @@ use crate::{FileSource, ImportVerdict};
 use std::fmt::Write as _;
 use std::path::Path;
 
-/// What a node's files reveal about a command.
+/// The facts that a node's files reveal about a command.
 #[derive(Clone, Copy, Default)]
 pub(super) struct CommandFacts {
     is_missing: bool,

@@ -46,11 +46,11 @@ impl<'a> CibTranslation<'a> {
         // Blanks keep the offsets of the remaining text, which the findings need for their line numbers.
         let text = translation.replace_removed(|part| " ".repeat(part.len()));
         translation.definitions = split_definitions(&text);
-        translation.judge_resources(&text, result);
+        translation.classify_resources(&text, result);
         sbd::report_steps(&translation, result);
         // Syntax errors would be reported a second time.
         if cib.problems.is_empty() && !nodes.is_empty() {
-            (cib.check)(&text, nodes).iter().for_each(|diagnostic| translation.judge_diagnostic(diagnostic, result));
+            (cib.check)(&text, nodes).iter().for_each(|diagnostic| translation.classify_diagnostic(diagnostic, result));
         }
         translation
     }
@@ -136,7 +136,7 @@ impl<'a> CibTranslation<'a> {
     }
 
     /// Reports the resources that need Corosync, and those that Hearth will handle differently.
-    fn judge_resources(&self, text: &str, result: &mut ImportResult) {
+    fn classify_resources(&self, text: &str, result: &mut ImportResult) {
         let model = hearth_crm::read(text).0;
         for (_, primitive) in model.primitives() {
             let agent = primitive.agent.name.trim_end_matches(".service");
@@ -164,7 +164,7 @@ impl<'a> CibTranslation<'a> {
     }
 
     /// Reports a diagnostic of `hearth check` if hearthd refuses the file, or ignores an option that Pacemaker obeys.
-    fn judge_diagnostic(&self, diagnostic: &Diagnostic, result: &mut ImportResult) {
+    fn classify_diagnostic(&self, diagnostic: &Diagnostic, result: &mut ImportResult) {
         let span = diagnostic.span.clone().unwrap_or_default();
         let verdict = if diagnostic.level == Level::Error || diagnostic.blocks_changes() {
             ImportVerdict::Impossible

@@ -22,7 +22,7 @@ pub fn gate_on_new_interfaces() {
     wait_for("the gate covers eth6", || rules().contains("\"eth6\"").then_some(()));
     node.run("ip link del eth6");
     wait_for("nothing is left of eth6", || (!rules().contains("\"eth6\"")).then_some(()));
-    assert!(!node.log().contains("eth5"), "the controller was told of an unrelated interface: {}", node.log());
+    assert!(!node.log().contains("eth5"), "an unrelated interface was reported to the controller: {}", node.log());
 
     // The heartbeat interface is removed and created again.
     node.run("ip link del eth0");

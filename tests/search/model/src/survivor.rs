@@ -93,11 +93,13 @@ impl State {
         is_voter(node) && others(node).any(is_in_contact)
     }
 
-    fn hear(&mut self, node: usize, sender: usize) {
-        let sender_epoch = self.nodes[sender].epoch;
+    /// Any heartbeat is a sign of life, but its contents count only if the sender has heard the receiver (R-WIRE-4).
+    fn receive_heartbeat(&mut self, node: usize, sender: usize) {
+        let (sender_epoch, is_fresh) = (self.nodes[sender].epoch, self.nodes[sender].silence[node] == 0);
         let local = &mut self.nodes[node];
-        (local.silence[sender], local.has_heard[sender], local.confirmed_off[sender]) = (0, true, false);
-        if sender_epoch == Epoch::Forced && local.epoch == Epoch::Original {
+        (local.silence[sender], local.confirmed_off[sender]) = (0, false);
+        local.has_heard[sender] |= is_fresh;
+        if is_fresh && sender_epoch == Epoch::Forced && local.epoch == Epoch::Original {
             local.epoch = Epoch::Abandoned;
         }
     }
@@ -184,7 +186,8 @@ impl SurvivorModel {
         for node in 0..NODES {
             for other in others(node) {
                 if state.can_talk(node, other) {
-                    state.hear(node, other);
+                    state.receive_heartbeat(other, node);
+                    state.receive_heartbeat(node, other);
                 } else if !state.nodes[node].is_off {
                     let silence = &mut state.nodes[node].silence[other];
                     *silence = (*silence + 1).min(DEADTIME_TICKS);
@@ -232,7 +235,7 @@ impl Model for SurvivorModel {
         let mut state = before.clone();
         match step {
             Step::Tick => Self::tick(&mut state),
-            Step::Hear(node, sender) => state.hear(node, sender),
+            Step::Hear(node, sender) => state.receive_heartbeat(node, sender),
             Step::PowerOff(node) => {
                 state.nodes[node] = Node { is_off: true, epoch: state.nodes[node].epoch, ..Node::default() }
             }
