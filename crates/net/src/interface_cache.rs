@@ -4,7 +4,7 @@
 //! queued events. A lookup therefore sees every change that has completed, with three exceptions:
 //!
 //! * A new IPv6 address is reported later, or only once its interface has a carrier. See
-//!   [`InterfaceCache::query_ipv6_address`].
+//!   `InterfaceCache::query_ipv6_address`.
 //! * A change of carrier may be reported up to a second late. The address prober confirms the carrier itself.
 //! * Routine renewals of lifetimes are filtered out. Cached lifetimes are therefore outdated, and a renewal may have
 //!   restored an address that the cache lacks. The address agent allows for both.
