@@ -231,6 +231,7 @@ impl ResourceHarness {
             },
             Entry::Admit { node: LOCAL_NODE.into(), identity: NodeIdentity(1), incarnation: INCARNATION },
             Entry::Admit { node: "b".into(), identity: NodeIdentity(2), incarnation: INCARNATION },
+            Entry::Probed { node: "b".into(), incarnation: INCARNATION },
         ];
         for entry in entries {
             state.apply(state.applied.next(), &entry).expect("the initial entries apply");
