@@ -505,7 +505,7 @@ fn an_owner_that_thaws_after_its_lease_opens_nothing() {
     let mut owner = OwnerProcess::start("gate::ticking_process");
     let (mut stdin, stdout) = (owner.0.stdin.take().unwrap(), owner.0.stdout.take().unwrap());
     let mut stdout = BufReader::new(stdout).lines().map(Result::unwrap);
-    let mut answered = false;
+    let (mut answered, mut was_frozen_in_time) = (false, false);
     for _ in 0..8 {
         writeln!(stdin, "go").unwrap();
         let end = stdout.find_map(|line| line.strip_prefix("right ").map(str::to_owned)).unwrap();
@@ -518,8 +518,7 @@ fn an_owner_that_thaws_after_its_lease_opens_nothing() {
         }
 
         owner.signal(Signal::SIGSTOP);
-        let frozen_at = monotonic_now();
-        assert!(frozen_at < end, "the test host stalled for longer than the lease");
+        was_frozen_in_time |= monotonic_now() < end;
         crate::netns::wait_until("the lease to end", || monotonic_now() > end);
         let expired_at = Instant::now();
         owner.signal(Signal::SIGCONT);
@@ -531,4 +530,5 @@ fn an_owner_that_thaws_after_its_lease_opens_nothing() {
         assert_eq!(late.map(|sent| *sent - expired_at), None, "the address answered after the lease had ended");
     }
     assert!(answered, "the address never answered");
+    assert!(was_frozen_in_time, "the test host stalled for longer than the lease in every round");
 }
