@@ -138,8 +138,8 @@ fn recovery_blocker(site: &Site) -> Option<String> {
 }
 
 /// Runs `hearth node confirm-off` for the lost nodes that the cluster is waiting for, on a different node every second.
-/// The cluster waits if it has fence devices or no majority, or if it knows neither what ran on a lost node nor an address at which to
-/// probe it.
+/// The cluster waits if it has fence devices or no majority, or if it knows neither what ran on a lost node nor an
+/// address at which to probe it.
 fn confirm_lost_nodes_off(world: &mut Simulator, lost: &[usize], second: usize) {
     let hosts = &world.site.hosts;
     let operator_node = second % hosts.len();

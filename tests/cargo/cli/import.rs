@@ -193,7 +193,7 @@ fn each_change_in_behaviour_has_a_name() {
     }
 }
 
-/// Harm: an unfenced cluster of three no longer fails over, or its heartbeats are no longer encrypted.
+/// Harm: an imported unfenced cluster of three does not fail over, or sends its heartbeats unencrypted.
 #[test]
 fn unfenced_takeover_and_encryption_are_carried_over() {
     let node = |number| format!("node {{\nname: db{number}\nring0_addr: 127.0.0.{number}\n}}\n");

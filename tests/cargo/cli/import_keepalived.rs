@@ -135,7 +135,7 @@ fn notify_scripts_get_keepaliveds_arguments_and_are_not_repeated() {
     assert_eq!(imported.run("notify-1", "two", &["INSTANCE", "all", "MASTER", "98"]), (0, calls));
 }
 
-/// Harm: the script that used to give up the address stops a unit that no longer matters.
+/// Harm: a script stops keepalived to give up the address, but the address stays because hearthd is serving it.
 #[test]
 fn a_script_that_stops_keepalived_through_another_makes_the_groups_need_a_stand_in() {
     let conf = with_check("", "script \"/bin/sh DIR/watch\"") + &instance(2, "");

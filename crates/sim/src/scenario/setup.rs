@@ -97,7 +97,6 @@ impl ScenarioSetup {
                 }
             }
             "unfenced_takeover" => layout.unfenced = parse_bool(argument()?)?,
-            "quorum" => layout.without_majority = !parse_bool(argument()?)?,
             "auto_failback" => layout.auto_failback = parse_bool(argument()?)?,
             "gate" => layout.gate = parse_bool(argument()?)?,
             "sealed" => layout.authenticates_packets = parse_bool(argument()?)?,
