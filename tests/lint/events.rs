@@ -1,4 +1,4 @@
-//! Generates the tables of docs/events.md from the events that the source code emits.
+//! Generates the tables of docs/reference/events.md from the events that the source code emits.
 //!
 //! Names and severities come from the code, and the descriptions are kept from the page. `UPDATE_GOLDEN=1` adds a row for a new
 //! event, and the test fails until that row has a description.
@@ -83,7 +83,7 @@ fn the_manual_describes_every_event() {
     let unknown: Vec<_> = literals.filter(|name| name.contains('-') && !is_known(name)).collect();
     assert!(unknown.is_empty(), "add these to INDIRECT_EVENTS or NOT_EVENTS: {unknown:?}");
 
-    let path = root.join("docs/events.md");
+    let path = root.join("docs/reference/events.md");
     let page = std::fs::read_to_string(&path).unwrap();
     let rows = page.lines().filter_map(|line| line.strip_prefix("| `")?.strip_suffix('|')?.split_once("` |"));
     let descriptions: BTreeMap<_, _> = rows.map(|(name, description)| (name, description.trim())).collect();
@@ -100,9 +100,9 @@ fn the_manual_describes_every_event() {
     if std::env::var_os("UPDATE_GOLDEN").is_some() {
         std::fs::write(&path, &generated).unwrap();
     } else {
-        assert!(page == generated, "docs/events.md is out of date: UPDATE_GOLDEN=1 rewrites it");
+        assert!(page == generated, "docs/reference/events.md is out of date: UPDATE_GOLDEN=1 rewrites it");
     }
 
     let undescribed: Vec<_> = events.keys().filter(|name| description(name).is_empty()).collect();
-    assert!(undescribed.is_empty(), "describe these events in docs/events.md: {undescribed:?}");
+    assert!(undescribed.is_empty(), "describe these events in docs/reference/events.md: {undescribed:?}");
 }

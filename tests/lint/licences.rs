@@ -30,8 +30,8 @@ const BANNED_CRATES: &[(&str, &str)] = &[
     ("aws-lc-sys", "no C library beyond libc"),
     ("libdbus-sys", "no C library beyond libc"),
     ("libudev-sys", "no C library beyond libc"),
-    ("postcard", "breaks when a field is added (docs/design.md)"),
-    ("bincode", "breaks when a field is added (docs/design.md)"),
+    ("postcard", "breaks when a field is added (docs/internals/design.md)"),
+    ("bincode", "breaks when a field is added (docs/internals/design.md)"),
 ];
 
 /// The manifests of the product and of the separate model workspace, each with a number of packages that its graph must

@@ -37,7 +37,7 @@ const NEEDS_ROOT: &str = "#[ignore = \"needs root: ./run test\"]";
 /// The attribute that leaves a test to `./run browser`.
 const NEEDS_BROWSER: &str = "#[ignore = \"needs Chromium: ./run browser\"]";
 
-/// The workspace crates that each crate may depend on, in the order of docs/architecture.md.
+/// The workspace crates that each crate may depend on, in the order of docs/internals/architecture.md.
 const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("types", &[]),
     ("model", &["types"]),
@@ -125,7 +125,8 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ),
 ];
 
-/// The top-level modules of the controller, in layers as in docs/architecture.md. A module may not use a later layer.
+/// The top-level modules of the controller, in layers as in docs/internals/architecture.md. A module may not use a
+/// later layer.
 const CONTROLLER_LAYERS: &[&[&str]] = &[
     &["effects", "background"],
     &["cluster"],
@@ -167,8 +168,8 @@ const NO_STD_CRATES: &[&str] = &[
 /// The crates that must be deterministic although they use the standard library.
 const DETERMINISTIC_CRATES: &[&str] = &["ledger", "controller", "duties", "recording", "sim"];
 
-/// The rules of docs/protocol.md that have no test, each with the reason. They must be exactly those marked "(later"
-/// there.
+/// The rules of docs/internals/protocol.md that have no test, each with the reason. They must be exactly those marked
+/// "(later" there.
 const UNIMPLEMENTED_RULES: &[(&str, &str)] = &[];
 
 #[test]
@@ -332,7 +333,8 @@ fn dependencies_point_one_way() {
         let used = sections.get("dependencies").into_iter().flatten();
         for other in used.filter_map(|other| other.strip_prefix("hearth-")) {
             if !allowed.contains(&other) {
-                violations.push(format!("{path}: {name} uses {other}, which docs/architecture.md does not allow"));
+                violations
+                    .push(format!("{path}: {name} uses {other}, which docs/internals/architecture.md does not allow"));
             }
         }
     }
@@ -341,7 +343,7 @@ fn dependencies_point_one_way() {
         ALLOWED_DEPENDENCIES.iter().map(|(name, _)| format!("crates/{name}/Cargo.toml")).collect();
     let manifests = files().into_iter().filter(|path| path.starts_with("crates/") && path.ends_with("/Cargo.toml"));
     for path in manifests.filter(|path| !listed.contains(path)) {
-        violations.push(format!("{path}: a crate that is in neither docs/architecture.md nor this test"));
+        violations.push(format!("{path}: a crate that is in neither docs/internals/architecture.md nor this test"));
     }
     assert_no_violations(violations);
 }
@@ -362,7 +364,7 @@ fn parts_of_the_controller_use_only_those_before_them() {
         let code = extract_code(&read(&path));
         let part = path[directory.len()..].split(['/', '.']).next().unwrap_or_default();
         let Some(layer) = layer_of(part) else {
-            violations.push(format!("{path}: a part that neither docs/architecture.md nor this test knows"));
+            violations.push(format!("{path}: a part that neither docs/internals/architecture.md nor this test knows"));
             continue;
         };
 
@@ -435,10 +437,10 @@ fn only_the_replica_changes_the_replicated_log() {
     assert_no_violations(violations);
 }
 
-/// Each row of the two walkthroughs in docs/architecture.md names a file and functions, which must exist.
+/// Each row of the two walkthroughs in docs/internals/architecture.md names a file and functions, which must exist.
 #[test]
 fn the_walkthroughs_name_existing_functions() {
-    let (page, mut violations, mut steps) = (read("docs/architecture.md"), Vec::new(), 0);
+    let (page, mut violations, mut steps) = (read("docs/internals/architecture.md"), Vec::new(), 0);
     let walk = page.split("## A heartbeat through the code").nth(1).expect("the walk");
 
     for line in walk.lines() {
@@ -454,7 +456,7 @@ fn the_walkthroughs_name_existing_functions() {
         let code = extract_code(&read(&path));
         let missing =
             functions.split("`, `").filter(|name| !find_word(&code, name).any(|at| code[..at].ends_with("fn ")));
-        violations.extend(missing.map(|name| format!("docs/architecture.md: {path} has no function {name}")));
+        violations.extend(missing.map(|name| format!("docs/internals/architecture.md: {path} has no function {name}")));
     }
 
     assert!(steps > 25, "too few steps were found in the walkthroughs");
@@ -463,7 +465,7 @@ fn the_walkthroughs_name_existing_functions() {
 
 #[test]
 fn every_dependency_is_justified_in_the_design() {
-    let text = read("docs/design.md");
+    let text = read("docs/internals/design.md");
     let reasons: BTreeSet<String> = text
         .lines()
         .filter_map(|line| line.strip_prefix("| ")?.split('|').next())
@@ -474,7 +476,7 @@ fn every_dependency_is_justified_in_the_design() {
     let used = sections["workspace.dependencies"].iter().filter(|name| !name.starts_with("hearth-"));
     let unjustified = used.filter(|name| !reasons.contains(*name));
     assert_no_violations(
-        unjustified.map(|name| format!("Cargo.toml: {name} has no reason in docs/design.md")).collect(),
+        unjustified.map(|name| format!("Cargo.toml: {name} has no reason in docs/internals/design.md")).collect(),
     );
 }
 
@@ -592,9 +594,10 @@ fn find_rule_ids(text: &str) -> BTreeMap<String, usize> {
     found
 }
 
-/// Returns the rules of docs/protocol.md, each with a flag that is true if it is marked as not yet implemented.
+/// Returns the rules of docs/internals/protocol.md, each with a flag that is true if it is marked as not yet
+/// implemented.
 fn protocol_rules() -> BTreeMap<String, bool> {
-    let text = read("docs/protocol.md");
+    let text = read("docs/internals/protocol.md");
     let rule_lines = text.lines().filter_map(|line| line.strip_prefix("* R-"));
     rule_lines
         .map(|line| {
@@ -607,7 +610,7 @@ fn protocol_rules() -> BTreeMap<String, bool> {
 #[test]
 fn every_built_requirement_has_a_test() {
     let clauses = protocol_rules();
-    assert!(clauses.len() > 40, "too few rules were found in docs/protocol.md");
+    assert!(clauses.len() > 40, "too few rules were found in docs/internals/protocol.md");
 
     let (mut tested, mut violations) = (BTreeSet::new(), Vec::new());
     for path in files().into_iter().filter(|path| path != "tests/lint/tidy.rs") {
@@ -621,7 +624,7 @@ fn every_built_requirement_has_a_test() {
 
         for (id, line) in find_rule_ids(&text) {
             if !clauses.contains_key(&id) {
-                violations.push(format!("{path}:{line}: {id} is not a rule of docs/protocol.md"));
+                violations.push(format!("{path}:{line}: {id} is not a rule of docs/internals/protocol.md"));
             }
         }
     }
@@ -629,8 +632,12 @@ fn every_built_requirement_has_a_test() {
     let listed: BTreeSet<String> = UNIMPLEMENTED_RULES.iter().map(|(id, _)| (*id).to_owned()).collect();
     for (id, later) in &clauses {
         match (later, listed.contains(id)) {
-            (true, false) => violations.push(format!("{id} is marked later in docs/protocol.md, but not in this test")),
-            (false, true) => violations.push(format!("{id} is built by docs/protocol.md, but later in this test")),
+            (true, false) => {
+                violations.push(format!("{id} is marked later in docs/internals/protocol.md, but not in this test"))
+            }
+            (false, true) => {
+                violations.push(format!("{id} is built by docs/internals/protocol.md, but later in this test"))
+            }
             (false, false) if !tested.contains(id) => violations.push(format!("{id} is built, and no test cites it")),
             _ => {}
         }

@@ -4,7 +4,7 @@ use hearth_display::{sanitize, sanitize_lines};
 use std::fmt::Write as _;
 use std::io::Write as _;
 
-/// Exit codes of `hearth` (docs/cli.md).
+/// Exit codes of `hearth` (docs/reference/cli.md).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub(crate) enum Exit {

@@ -6,7 +6,7 @@
 //! `crm_mon`, it behaves like that program.
 //!
 //! The tool reads its arguments, `HEARTH_SOCKET`, `NO_COLOR` and `TZ`. It prints text or JSON on stdout and errors on stderr,
-//! and exits with a code from docs/cli.md. Every error names a remedy. A closed pipe is not an error. Control
+//! and exits with a code from docs/reference/cli.md. Every error names a remedy. A closed pipe is not an error. Control
 //! characters from scripts and peers never reach the terminal.
 #![forbid(unsafe_code)]
 

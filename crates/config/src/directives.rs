@@ -158,9 +158,9 @@ mod tests {
 
     #[test]
     fn every_directive_is_documented() {
-        let text = include_str!("../../../docs/configuration.md");
+        let text = include_str!("../../../docs/reference/configuration.md");
         let is_documented = |name: &&&str| text.contains(&format!("`{name}`")) || text.contains(&format!("`{name} "));
         let missing: Vec<_> = DIRECTIVES.iter().filter(|name| !is_documented(name)).collect();
-        assert!(missing.is_empty(), "docs/configuration.md does not name {missing:?}");
+        assert!(missing.is_empty(), "docs/reference/configuration.md does not name {missing:?}");
     }
 }

@@ -7,8 +7,8 @@
 //! processes. Packets are authenticated before they arrive here.
 //!
 //! Good places to start reading are `node/mod.rs` (the order of processing), `hearth_fencer::decide_takeover` (whether this node
-//! may continue without its peer) and `lease/rules.rs` (whether it may keep its resources). docs/architecture.md
-//! follows a failover through the code.
+//! may continue without its peer) and `lease/rules.rs` (whether it may keep its resources).
+//! docs/internals/architecture.md follows a failover through the code.
 //!
 //! Invariants ([`InvariantChecker`] checks those of the cluster state, the lease and the executor):
 //! * A pause of this node is evaluated before anything else in an input (R-MEM-5).

@@ -170,7 +170,7 @@ pub fn decide_takeover(
     // (R-PAIR-3) and has no tiebreaker.
     //
     // The saved state cannot show that it is an old copy, or that an operator has since confirmed that this node is
-    // off. docs/split-brain.md documents that risk.
+    // off. docs/how-to/split-brain.md documents that risk.
     let has_tiebreaker = policy.tiebreaker_ping || policy.tiebreaker_disk;
     let peer_cannot_continue = !has_tiebreaker && (policy.has_fencing || !policy.allows_unfenced);
     if situation == TakeoverSituation::Reboot && peer_cannot_continue {

@@ -1,4 +1,5 @@
-//! Tracks the situations in which the protocol itself permits two owners (docs/protocol.md, section 8, item 1).
+//! Tracks the situations in which the protocol itself permits two owners (docs/internals/protocol.md, section 8, item
+//! 1).
 //!
 //! These *excuses* are a full split under `unfenced` or a ping tiebreaker, a paused virtual machine, a disk restored
 //! from a time when its node ran without its peer, a fence device that lies, and a resource that was started by hand.
@@ -307,7 +308,8 @@ fn update_pair_excuses(excuses: &mut Excuses, site: &Site) {
     let can_probe = together && site.reaches(0, 1, 0) && site.reaches(1, 0, 0);
     if let Some(since) = excuses.split_since.filter(|_| !can_probe) {
         for (node, host) in site.hosts.iter().enumerate() {
-            // A node that already runs without its peer no longer depends on a ping node (docs/protocol.md, section 3).
+            // A node that already runs without its peer no longer depends on a ping node (docs/internals/protocol.md,
+            // section 3).
             let alone = host.announced.as_ref().is_some_and(|announced| announced.voters == 1);
             excuses.reached_ping[node] |= alone || (host.pingable && host.carrier[0]);
         }

@@ -142,7 +142,7 @@ impl Simulator {
         self.recorder.take().map(Recorder::into_recordings).unwrap_or_default()
     }
 
-    /// Hashes every output from now on (docs/protocol.md, section 8, item 9).
+    /// Hashes every output from now on (docs/internals/protocol.md, section 8, item 9).
     pub fn hash_outputs(&mut self) {
         self.trace = Some(RunHashes::INITIAL);
     }

@@ -1,4 +1,4 @@
-//! Tests that `hearth check --json` prints the parsed configuration in the fields that docs/cli.md documents.
+//! Tests that `hearth check --json` prints the parsed configuration in the fields that docs/reference/cli.md documents.
 
 use serde_json::Value;
 use std::os::unix::fs::PermissionsExt;
@@ -77,10 +77,10 @@ fn invalid_configuration_is_marked_unusable_and_lists_its_errors() {
     assert_eq!(diagnostic["fix"], "deadtime", "{text}");
 }
 
-/// Checks that docs/cli.md lists every field of the `hearth check --json` output.
+/// Checks that docs/reference/cli.md lists every field of the `hearth check --json` output.
 #[test]
 fn every_field_is_documented() {
-    let manual = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/cli.md")).unwrap();
+    let manual = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/reference/cli.md")).unwrap();
     let section = manual.split("`hearth check --json` prints").nth(1).unwrap().split("\n\n`hearth").next().unwrap();
     let (value, text, _) = check_json("ping 127.0.0.1\n");
     for (name, member) in value.as_object().unwrap() {

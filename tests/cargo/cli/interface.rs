@@ -15,7 +15,7 @@ fn hearth_command(socket: &std::path::Path) -> Command {
 }
 
 fn read_cli_manual() -> String {
-    std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/cli.md")).unwrap()
+    std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/reference/cli.md")).unwrap()
 }
 
 /// The JSON path prefix of each struct in the status.
@@ -85,7 +85,7 @@ fn every_json_field_is_documented() {
     }
 
     assert!(checked > 50, "only {checked} fields were found");
-    assert!(missing.is_empty(), "not in docs/cli.md: {}", missing.join(", "));
+    assert!(missing.is_empty(), "not in docs/reference/cli.md: {}", missing.join(", "));
 }
 
 #[test]
@@ -198,7 +198,10 @@ fn manual_pages_are_written_for_every_command() {
             continue;
         }
         assert!(dir.path().join(format!("man1/hearth-{name}.1")).is_file(), "no page for {name}");
-        assert!(read_cli_manual().contains(&format!("hearth {name}")), "`hearth {name}` is not in docs/cli.md");
+        assert!(
+            read_cli_manual().contains(&format!("hearth {name}")),
+            "`hearth {name}` is not in docs/reference/cli.md"
+        );
         pages += 1;
     }
     assert!(pages >= 11, "{help}");

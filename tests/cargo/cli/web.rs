@@ -200,11 +200,11 @@ fn rules_dashboard_and_manual_use_only_existing_metrics() {
         names(&source[source.find("fn metrics").expect("the code")..source.find("#[cfg(test)]").expect("tests")]);
     assert!(metrics.len() > 10, "{metrics:?}");
 
-    for path in ["etc/prometheus/hearth.rules.yml", "etc/grafana/hearth.json", "docs/watching.md"] {
+    for path in ["etc/prometheus/hearth.rules.yml", "etc/grafana/hearth.json", "docs/how-to/monitoring.md"] {
         let unknown: Vec<_> = names(&read(path)).difference(&metrics).cloned().collect();
         assert!(unknown.is_empty(), "{path} uses the unknown metrics {unknown:?}");
     }
 
-    let undocumented: Vec<_> = metrics.difference(&names(&read("docs/watching.md"))).cloned().collect();
-    assert!(undocumented.is_empty(), "docs/watching.md does not mention {undocumented:?}");
+    let undocumented: Vec<_> = metrics.difference(&names(&read("docs/how-to/monitoring.md"))).cloned().collect();
+    assert!(undocumented.is_empty(), "docs/how-to/monitoring.md does not mention {undocumented:?}");
 }

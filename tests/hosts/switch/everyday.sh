@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# The everyday changes of docs/operations.md, on a cluster that `hearth setup` has made.
+# The everyday changes of docs/how-to/operations.md, on a cluster that `hearth setup` has made.
 
 # says HOST TEXT COMMAND: fails unless the output of the shell command contains the text.
 says() {

@@ -38,8 +38,8 @@ fn address_fails_over_when_two_of_five_nodes_lose_power() {
     });
 }
 
-/// docs/protocol.md, section 8, item 3: a minority of two that includes the owner stops its resources before the
-/// majority starts them.
+/// docs/internals/protocol.md, section 8, item 3: a minority of two that includes the owner stops its resources before
+/// the majority starts them.
 #[test]
 #[ignore = "needs root: ./run test"]
 fn address_fails_over_when_two_of_five_nodes_are_cut_off() {

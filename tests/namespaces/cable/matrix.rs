@@ -185,7 +185,7 @@ fn select_cases(names: &[&'static str], default_cases: &[NodeFaults]) -> Vec<Nod
 }
 
 /// Checks on three nodes that a majority serves, a minority is silent, and there are never two owners
-/// (docs/protocol.md, section 8, items 1 to 3; R-LEASE-4, R-LEDGER-4).
+/// (docs/internals/protocol.md, section 8, items 1 to 3; R-LEASE-4, R-LEDGER-4).
 #[test]
 #[ignore = "needs root: ./run test"]
 fn three_nodes_tolerate_single_and_double_faults() {

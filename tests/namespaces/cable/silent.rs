@@ -37,8 +37,8 @@ fn silent_heartbeat_network_causes_no_outage() {
     });
 }
 
-/// R-LEDGER-6, and docs/protocol.md, section 8, item 1: without a tiebreaker, two owners are possible. The reported
-/// overlap is at least as long as the real one.
+/// R-LEDGER-6, and docs/internals/protocol.md, section 8, item 1: without a tiebreaker, two owners are possible. The
+/// reported overlap is at least as long as the real one.
 #[test]
 #[ignore = "needs root: ./run test"]
 fn split_without_a_tiebreaker_heals_and_reports_the_overlap() {
@@ -103,8 +103,8 @@ fn reported_overlap_ms(testbed: &Testbed, name: &str) -> u64 {
     duration_ms.unwrap_or_else(|| testbed.fail(&format!("{name} reports no two owners")))
 }
 
-/// docs/protocol.md, section 5, `tiebreaker ping`: the node that reaches the ping node continues, and the other node
-/// stops first.
+/// docs/internals/protocol.md, section 5, `tiebreaker ping`: the node that reaches the ping node continues, and the
+/// other node stops first.
 #[test]
 #[ignore = "needs root: ./run test"]
 fn ping_tiebreaker_prevents_two_owners_in_a_split() {

@@ -1,4 +1,4 @@
-//! A fault of the standby has no effect on the service (docs/protocol.md, section 3).
+//! A fault of the standby has no effect on the service (docs/internals/protocol.md, section 3).
 
 use crate::testbed::{DEADTIME, MAX_GAP_WITHOUT_OUTAGE, Testbed, measure_fault};
 use hearth_lab::{Direction, Net};

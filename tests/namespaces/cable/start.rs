@@ -1,4 +1,4 @@
-//! Nodes start one after the other, at the same time, and after a power cut (docs/protocol.md, section 7).
+//! Nodes start one after the other, at the same time, and after a power cut (docs/internals/protocol.md, section 7).
 
 use crate::testbed::{
     ADDRESS_LINE, ECHO_PORT, MAX_GAP_WITHOUT_OUTAGE, Testbed, measure_fault, ms, record_samples, run_count,

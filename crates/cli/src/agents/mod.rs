@@ -1,6 +1,6 @@
 //! Emulates the Pacemaker tools that resource agents call to talk to the cluster. `hearthd` keeps a directory of links
 //! to this program, which is visible only to agents. The handlers that DRBD and dlm call are in the same directory.
-//! Options, output and exit codes follow Pacemaker; docs/cli.md lists what is omitted.
+//! Options, output and exit codes follow Pacemaker; docs/reference/cli.md lists what is omitted.
 
 mod attribute;
 pub(crate) mod configured;

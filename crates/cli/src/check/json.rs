@@ -1,5 +1,5 @@
-//! `hearth check --json`: the parsed configuration and its diagnostics, for programs. docs/cli.md describes the
-//! members.
+//! `hearth check --json`: the parsed configuration and its diagnostics, for programs. docs/reference/cli.md describes
+//! the members.
 
 use super::forecast::Forecast;
 use super::{fault, interpretation};

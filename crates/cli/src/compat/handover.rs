@@ -42,7 +42,7 @@ pub(crate) fn run_hb_standby(socket: &Path, arguments: &[String]) -> u8 {
 pub(crate) fn run_hb_takeover(socket: &Path, arguments: &[String]) -> u8 {
     send_handover_request("hb_takeover", TAKEOVER_HELP, socket, arguments, |scope, which| {
         // `failback` takes over the groups that prefer this node. Heartbeat's tool took all groups, by an oversight
-        // (docs/cli.md).
+        // (docs/reference/cli.md).
         let which = if scope == "failback" { GroupSelector::Local } else { which };
         (String::new(), Request::Takeover { which: invert_for_takeover(which), wait: false })
     })

@@ -1,5 +1,5 @@
 //! Emulates the tools of Heartbeat and Pacemaker, which are installed as links to this program. Scripts depend on their
-//! output and exit codes; docs/cli.md lists the differences from the originals.
+//! output and exit codes; docs/reference/cli.md lists the differences from the originals.
 
 pub(crate) mod cibadmin;
 pub(crate) mod cl_status;

@@ -9,6 +9,8 @@ pub(crate) struct ManualPage {
     pub(crate) name: &'static str,
     pub(crate) section: u8,
     summary: &'static str,
+    /// The path of the page below docs/. No two pages have the same file name.
+    path: &'static str,
     /// The heading of the section to use, or `None` for the whole page.
     heading: Option<&'static str>,
     text: &'static str,
@@ -19,79 +21,57 @@ const fn file_format_page(name: &'static str, summary: &'static str) -> ManualPa
         name,
         section: 5,
         summary,
+        path: "reference/configuration.md",
         heading: Some(name),
-        text: include_str!("../../../../docs/configuration.md"),
+        text: include_str!("../../../../docs/reference/configuration.md"),
     }
 }
 
-const fn guide_page(name: &'static str, summary: &'static str, text: &'static str) -> ManualPage {
-    ManualPage { name, section: 7, summary, heading: None, text }
+macro_rules! guide_page {
+    ($name:literal, $path:literal, $summary:literal) => {{
+        let text = include_str!(concat!("../../../../docs/", $path));
+        ManualPage { name: $name, section: 7, summary: $summary, path: $path, heading: None, text }
+    }};
 }
 
-/// All manual pages that are generated from docs/. The name of a guide is `hearth-` followed by the name of its file.
+/// All manual pages that are generated from docs/.
 pub(crate) const MANUALS: &[ManualPage] = &[
     file_format_page("ha.cf", "nodes, heartbeats and failover of a Hearth cluster"),
     file_format_page("haresources", "what a Hearth cluster runs"),
     file_format_page("authkeys", "keys of a Hearth cluster"),
     file_format_page("resources.crm", "fence devices of a Hearth cluster in crm syntax"),
-    guide_page("hearth-tutorial", "from two machines to a failover", include_str!("../../../../docs/tutorial.md")),
-    guide_page("hearth-concepts", "nodes, groups, leases and epochs", include_str!("../../../../docs/concepts.md")),
-    guide_page(
-        "hearth-security",
-        "authentication, encryption, permissions",
-        include_str!("../../../../docs/security.md"),
-    ),
-    guide_page("hearth-install", "requirements and files", include_str!("../../../../docs/install.md")),
-    guide_page("hearth-systems", "distributions and kernels", include_str!("../../../../docs/systems.md")),
-    guide_page("hearth-ansible", "installing and upgrading with Ansible", include_str!("../../../../docs/ansible.md")),
-    guide_page(
-        "hearth-network-tools",
-        "network managers, firewalls, SELinux",
-        include_str!("../../../../docs/network-tools.md"),
-    ),
-    guide_page("hearth-migration", "taking over a running cluster", include_str!("../../../../docs/migration.md")),
-    guide_page("hearth-from-keepalived", "coming from keepalived", include_str!("../../../../docs/from-keepalived.md")),
-    guide_page("hearth-from-pacemaker", "coming from Pacemaker", include_str!("../../../../docs/from-pacemaker.md")),
-    guide_page("hearth-from-heartbeat", "coming from Heartbeat", include_str!("../../../../docs/from-heartbeat.md")),
-    guide_page("hearth-recipes", "HAProxy, Patroni, conntrackd, Podman", include_str!("../../../../docs/recipes.md")),
-    guide_page("hearth-split-brain", "protection against two owners", include_str!("../../../../docs/split-brain.md")),
-    guide_page("hearth-fencing", "switching lost nodes off", include_str!("../../../../docs/fencing.md")),
-    guide_page("hearth-watchdog", "nodes that reset themselves", include_str!("../../../../docs/watchdog.md")),
-    guide_page(
-        "hearth-shared-disk",
-        "poison pill and disk tiebreaker",
-        include_str!("../../../../docs/shared-disk.md"),
-    ),
-    guide_page("hearth-services", "databases and web servers", include_str!("../../../../docs/services.md")),
-    guide_page("hearth-storage", "DRBD, LVM, NFS, iSCSI", include_str!("../../../../docs/storage.md")),
-    guide_page("hearth-load-balancing", "virtual servers (LVS)", include_str!("../../../../docs/load-balancing.md")),
-    guide_page(
-        "hearth-addresses",
-        "clouds, routed networks, waiting clients",
-        include_str!("../../../../docs/addresses.md"),
-    ),
-    guide_page(
-        "hearth-operations",
-        "moves, changes, upgrades, backups",
-        include_str!("../../../../docs/operations.md"),
-    ),
-    guide_page("hearth-troubleshooting", "symptoms and remedies", include_str!("../../../../docs/troubleshooting.md")),
-    guide_page("hearth-events", "what each event means", include_str!("../../../../docs/events.md")),
-    guide_page("hearth-test-your-cluster", "five tests", include_str!("../../../../docs/test-your-cluster.md")),
-    guide_page(
-        "hearth-watching",
-        "terminal, browser, Prometheus, load balancers",
-        include_str!("../../../../docs/watching.md"),
-    ),
-    guide_page("hearth-alerts", "mail and alert programs", include_str!("../../../../docs/alerts.md")),
-    guide_page("hearth-crm", "Pacemaker's crm syntax", include_str!("../../../../docs/crm.md")),
-    guide_page(
-        "hearth-crm-options",
-        "supported options of crm syntax",
-        include_str!("../../../../docs/crm-options.md"),
-    ),
-    guide_page("hearth-native-agents", "addresses and file systems", include_str!("../../../../docs/native-agents.md")),
-    guide_page("hearth-cli", "commands, exit codes, JSON", include_str!("../../../../docs/cli.md")),
+    guide_page!("hearth-tutorial", "tutorial/first-cluster.md", "from two machines to a failover"),
+    guide_page!("hearth-production-pair", "tutorial/production-pair.md", "a complete pair for production"),
+    guide_page!("hearth-concepts", "tutorial/concepts.md", "nodes, groups, leases and epochs"),
+    guide_page!("hearth-security", "how-to/security.md", "authentication, encryption, permissions"),
+    guide_page!("hearth-install", "how-to/install.md", "requirements and files"),
+    guide_page!("hearth-systems", "reference/systems.md", "distributions and kernels"),
+    guide_page!("hearth-ansible", "how-to/ansible.md", "installing and upgrading with Ansible"),
+    guide_page!("hearth-network-tools", "how-to/network-tools.md", "network managers, firewalls, SELinux"),
+    guide_page!("hearth-migration", "how-to/migration.md", "taking over a running cluster"),
+    guide_page!("hearth-from-keepalived", "how-to/from-keepalived.md", "coming from keepalived"),
+    guide_page!("hearth-from-pacemaker", "how-to/from-pacemaker.md", "coming from Pacemaker"),
+    guide_page!("hearth-from-heartbeat", "how-to/from-heartbeat.md", "coming from Heartbeat"),
+    guide_page!("hearth-split-brain", "how-to/split-brain.md", "protection against two owners"),
+    guide_page!("hearth-fencing", "how-to/fencing.md", "switching lost nodes off"),
+    guide_page!("hearth-watchdog", "how-to/watchdog.md", "nodes that reset themselves"),
+    guide_page!("hearth-shared-disk", "how-to/shared-disk.md", "poison pill and disk tiebreaker"),
+    guide_page!("hearth-services", "how-to/services.md", "proxies, databases, storage and containers"),
+    guide_page!("hearth-load-balancing", "how-to/load-balancing.md", "virtual servers (LVS)"),
+    guide_page!("hearth-addresses", "how-to/addresses.md", "clouds, routed networks, waiting clients"),
+    guide_page!("hearth-operations", "how-to/operations.md", "moves, changes, backups"),
+    guide_page!("hearth-procedures", "how-to/procedures.md", "patching, replacing a node, losing the majority"),
+    guide_page!("hearth-upgrade", "how-to/upgrade.md", "upgrades, downgrades and protocol versions"),
+    guide_page!("hearth-containers", "how-to/containers.md", "running Hearth in a container"),
+    guide_page!("hearth-troubleshooting", "how-to/troubleshooting.md", "symptoms and remedies"),
+    guide_page!("hearth-events", "reference/events.md", "what each event means"),
+    guide_page!("hearth-test-your-cluster", "tutorial/test-your-cluster.md", "five tests"),
+    guide_page!("hearth-watching", "how-to/monitoring.md", "terminal, browser, Prometheus, load balancers"),
+    guide_page!("hearth-alerts", "how-to/alerts.md", "mail and alert programs"),
+    guide_page!("hearth-crm", "reference/crm.md", "Pacemaker's crm syntax"),
+    guide_page!("hearth-crm-options", "reference/crm-options.md", "supported options of crm syntax"),
+    guide_page!("hearth-native-agents", "reference/native-agents.md", "addresses and file systems"),
+    guide_page!("hearth-cli", "reference/cli.md", "commands, exit codes, JSON"),
 ];
 
 impl ManualPage {
@@ -112,10 +92,9 @@ impl ManualPage {
     /// Returns the reference to the manual page for a link target, unless that is this page.
     fn link_reference(&self, target: &str) -> Option<String> {
         let (file, anchor) = target.split_once('#').unwrap_or((target, ""));
-        let stem = file.strip_suffix(".md")?;
-        let page = MANUALS.iter().find(|page| match page.heading {
-            Some(heading) => stem == "configuration" && (anchor.is_empty() || heading.replace('.', "") == anchor),
-            None => page.name.strip_prefix("hearth-") == Some(stem),
+        let page = MANUALS.iter().find(|page| {
+            page.path.rsplit('/').next() == file.rsplit('/').next()
+                && page.heading.is_none_or(|heading| anchor.is_empty() || heading.replace('.', "") == anchor)
         })?;
         (page.name != self.name).then(|| format!("{}({})", page.name, page.section))
     }

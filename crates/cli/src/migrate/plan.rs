@@ -120,7 +120,7 @@ pub(super) fn make_plan(
         }
         if facts.runs_dlm && from == OldManager::Pacemaker {
             let text = format!("the lock manager (dlm) is running on {}, and cannot work without Corosync", facts.name);
-            return Err(refusal_error(text, "stop dlm and everything that uses it; see hearth-storage(7)"));
+            return Err(refusal_error(text, "stop dlm and everything that uses it; see hearth-services(7)"));
         }
         if facts.has_ha_cf && from != OldManager::Heartbeat && facts.progress.is_none() {
             return Err(refusal_error(

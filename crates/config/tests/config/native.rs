@@ -216,7 +216,7 @@ fn the_digest_of_released_forms_does_not_change() {
 
 #[test]
 fn the_manual_lists_every_parameter_as_the_code_handles_it() {
-    let manual = include_str!("../../../../docs/native-agents.md");
+    let manual = include_str!("../../../../docs/reference/native-agents.md");
     for agent in REPLACED_AGENTS {
         let mut table = format!("### {}\n\n| parameter | handling | details |\n| --- | --- | --- |\n", agent.name);
         for parameter in agent.parameters {
@@ -228,6 +228,6 @@ fn the_manual_lists_every_parameter_as_the_code_handles_it() {
             };
             table += &format!("| `{}` | {handling} | {} |\n", parameter.name, parameter.detail).replace("  |", " |");
         }
-        assert!(manual.contains(&format!("{table}\n")), "docs/native-agents.md should contain:\n{table}");
+        assert!(manual.contains(&format!("{table}\n")), "docs/reference/native-agents.md should contain:\n{table}");
     }
 }

@@ -268,7 +268,7 @@ pub(crate) fn log_executor_event(
     let previous_cause = fx.events.set_cause(None);
     let cause = previous_cause.or_else(|| group_cause_event(cluster, fx, note.resource.as_ref()));
     // An action that was decided before this incarnation began is attributed to the newest event about this node
-    // (section 8 of docs/protocol.md).
+    // (section 8 of docs/internals/protocol.md).
     let cause = cause.or_else(|| fx.events.latest_event_of(cluster.local().as_str()));
     fx.events.set_cause(cause);
     fx.events.note(now, severity, name, subject, text);

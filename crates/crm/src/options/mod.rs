@@ -1,6 +1,7 @@
 //! The option table: every option of Pacemaker 2.1 and 3, and whether Hearth obeys it, ignores it with a note or a warning, or refuses it.
 //!
-//! The readers have no other list of option names, and the reference in docs/crm-options.md is generated from this table.
+//! The readers have no other list of option names, and the reference in docs/reference/crm-options.md is generated from
+//! this table.
 
 mod cluster;
 mod resources;

@@ -79,12 +79,12 @@ fn render_reference() -> String {
 
 #[test]
 fn the_manual_lists_every_option() {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/crm-options.md");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/crm-options.md");
     if std::env::var_os("UPDATE_GOLDEN").is_some() {
         return std::fs::write(path, render_reference()).unwrap();
     }
     let manual = std::fs::read_to_string(path).unwrap();
-    assert!(manual == render_reference(), "docs/crm-options.md is out of date: UPDATE_GOLDEN=1 rewrites it");
+    assert!(manual == render_reference(), "docs/reference/crm-options.md is out of date: UPDATE_GOLDEN=1 rewrites it");
 }
 
 /// Guards against a table row that refuses a value never applying, because an earlier row accepts the value.

@@ -145,7 +145,7 @@ impl<'a> CibTranslation<'a> {
             if COROSYNC_CLIENTS.contains(&agent) || primitive.params.iter().any(needs_locks) {
                 let text = format!(
                     "`{}` needs Corosync or its lock manager (dlm), and a migration stops Corosync. To run it under Hearth, \
-                     set the storage up again by hand; see hearth-storage(7)",
+                     set the storage up again by hand; see hearth-services(7)",
                     primitive.id.text
                 );
                 self.report(result, ImportVerdict::Impossible, primitive.id.range.start, &text);

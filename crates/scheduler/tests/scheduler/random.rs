@@ -74,7 +74,7 @@ fn converge(scenario: &mut Scenario) -> usize {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 300, failure_persistence: None, ..ProptestConfig::default() })]
 
-    /// Checks that one fault causes only a bounded number of moves (item 7 in section 8 of docs/protocol.md).
+    /// Checks that one fault causes only a bounded number of moves (item 7 in section 8 of docs/internals/protocol.md).
     #[test]
     fn a_fault_leads_to_a_bounded_number_of_moves(
         events in proptest::collection::vec((0..EVENTS.len(), any::<bool>()), 1..40),

@@ -1,5 +1,5 @@
 //! Checks that an epoch has only one list of voters, and that all nodes have the same cluster state at each index
-//! (docs/protocol.md, section 8, item 4).
+//! (docs/internals/protocol.md, section 8, item 4).
 
 use super::{Checker, Observation, ViolationReporter};
 use crate::act::Act;

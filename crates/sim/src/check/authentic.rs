@@ -1,4 +1,5 @@
-//! Checks that a replayed packet never changes a node's view of the cluster (docs/protocol.md, section 8, item 5).
+//! Checks that a replayed packet never changes a node's view of the cluster (docs/internals/protocol.md, section 8,
+//! item 5).
 
 use super::{Checker, Observation, ViolationReporter};
 use crate::site::Site;

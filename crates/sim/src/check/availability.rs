@@ -1,8 +1,8 @@
 //! Checks that a group runs, without an operator, whenever the nodes that are up could run it.
 //!
-//! This is required while those nodes are healthy apart from their cables and can communicate, and docs/split-brain.md
-//! promises a failover from the nodes that are down. Past failures may decide between several nodes, but must never
-//! exclude the last one (R-MEM-7).
+//! This is required while those nodes are healthy apart from their cables and can communicate, and
+//! docs/how-to/split-brain.md promises a failover from the nodes that are down. Past failures may decide between
+//! several nodes, but must never exclude the last one (R-MEM-7).
 
 use super::obligations::is_cluster_stable;
 use super::{Checker, Observation, ViolationReporter};
@@ -181,7 +181,8 @@ impl AvailabilityChecker {
     }
 }
 
-/// Returns true if the tables of docs/split-brain.md promise that the nodes that are `up` run `group` without the others.
+/// Returns true if the tables of docs/how-to/split-brain.md promise that the nodes that are `up` run `group` without
+/// the others.
 fn is_failover_promised(site: &Site, group: &GroupSpec, up: &[usize], down: &[usize]) -> bool {
     let layout = &site.layout;
     // Only for plain power switches can the simulator tell whether fencing would work.

@@ -1,4 +1,4 @@
-//! Checks that a pair has no fence loop (docs/protocol.md, section 8, item 7).
+//! Checks that a pair has no fence loop (docs/internals/protocol.md, section 8, item 7).
 //!
 //! A node that has received no packet from its peer since it booted may itself have been fenced, so it must not fence
 //! (R-PAIR-3). The exception is `wait_for_all no`, once a device has reported the peer as off (R-PAIR-6).

@@ -1,5 +1,5 @@
 //! Checks that an owner whose cables are all unplugged has stopped its resources, or was reset, before another node may
-//! start them (docs/protocol.md, section 8, item 3).
+//! start them (docs/internals/protocol.md, section 8, item 3).
 
 use super::{Checker, Observation, ViolationReporter};
 use crate::act::Act;

@@ -1,5 +1,5 @@
 //! Checks that after the faults have ended, every resource that can run is running exactly once and every command was
-//! answered (docs/protocol.md, section 8, item 8).
+//! answered (docs/internals/protocol.md, section 8, item 8).
 
 use crate::site::Site;
 use hearth_controller::Controller;

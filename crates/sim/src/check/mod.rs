@@ -1,5 +1,5 @@
-//! The invariants of docs/protocol.md, section 8, with one checker in each file. The checkers evaluate what kernels,
-//! agents and power switches really do.
+//! The invariants of docs/internals/protocol.md, section 8, with one checker in each file. The checkers evaluate what
+//! kernels, agents and power switches really do.
 
 mod adoption;
 mod agreement;

@@ -1,5 +1,5 @@
-//! Checks that each fault causes a bounded number of moves, so that no resource moves in circles (docs/protocol.md,
-//! section 8, item 7).
+//! Checks that each fault causes a bounded number of moves, so that no resource moves in circles
+//! (docs/internals/protocol.md, section 8, item 7).
 
 use super::{Checker, Observation, ViolationReporter};
 use crate::site::Site;

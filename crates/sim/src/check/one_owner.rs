@@ -1,5 +1,5 @@
-//! Checks that an exclusive resource never runs on two powered nodes at once (docs/protocol.md, section 8, item 1). An
-//! address has two owners if two nodes answer for it.
+//! Checks that an exclusive resource never runs on two powered nodes at once (docs/internals/protocol.md, section 8,
+//! item 1). An address has two owners if two nodes answer for it.
 
 use super::{Checker, ViolationReporter};
 use crate::site::Site;

@@ -1,5 +1,5 @@
 //! Checks that the members of a group start in order and stop in reverse order. At the end of a lease, all addresses
-//! stop first (docs/protocol.md, section 8, item 6).
+//! stop first (docs/internals/protocol.md, section 8, item 6).
 
 use super::{Checker, Observation, ViolationReporter};
 use crate::layout::ms;

@@ -1,5 +1,5 @@
 //! Checks that a takeover happens only after a confirmed stop, fencing, a permit or the expiry of the previous owner's
-//! lease (docs/protocol.md, section 8, item 2).
+//! lease (docs/internals/protocol.md, section 8, item 2).
 
 use super::restart::is_sole_voter;
 use super::{Checker, Observation, ViolationReporter};

@@ -9,7 +9,7 @@ use nix::sys::signal::Signal;
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
-const MANUAL: &str = include_str!("../../../../docs/addresses.md");
+const MANUAL: &str = include_str!("../../../../docs/how-to/addresses.md");
 const ADDRESS: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 53);
 /// The name of each node, and the prefix of its network.
 const NODES: [(&str, &str); 2] = [("a", "10.1.1."), ("b", "10.1.2.")];

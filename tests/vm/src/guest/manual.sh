@@ -1,4 +1,4 @@
-# The commands of docs/load-balancing.md as they stand there, for DR and for NAT; and FULLNAT, whose real servers need nothing.
+# The commands of docs/how-to/load-balancing.md as they stand there, for DR and for NAT; and FULLNAT, whose real servers need nothing.
 ip link set lo up
 for switch in outer inner; do ip link add $switch type bridge; ip link set $switch up; done
 for space in client w1 w2 n1 n2; do ip netns add $space; ip -n $space link set lo up; done

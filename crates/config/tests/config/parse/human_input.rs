@@ -391,7 +391,9 @@ fn surprising_behaviour_gets_a_warning() {
 fn every_key_in_the_documentation_is_recognised_as_public() {
     let root = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let mut texts = vec![root.join("README.md"), root.join("etc/authkeys")];
-    texts.extend(std::fs::read_dir(root.join("docs")).unwrap().map(|entry| entry.unwrap().path()));
+    for directory in ["docs/tutorial", "docs/how-to", "docs/reference"] {
+        texts.extend(std::fs::read_dir(root.join(directory)).unwrap().map(|entry| entry.unwrap().path()));
+    }
 
     let mut found = 0;
     for path in texts.into_iter().filter(|path| path.is_file()) {

@@ -1,4 +1,5 @@
-//! The searches: the faults that each protection covers, the exceptions that docs/split-brain.md lists, and the safeguards.
+//! The searches: the faults that each protection covers, the exceptions that docs/how-to/split-brain.md lists, and the
+//! safeguards.
 
 use super::evidence::takeover_situation;
 use super::state::PairState;
@@ -114,7 +115,7 @@ pub fn covered_fault_searches() -> Vec<(PairModel, &'static [&'static str])> {
     ]
 }
 
-/// Returns one search for each exception that docs/split-brain.md lists. Each search must find a violation.
+/// Returns one search for each exception that docs/how-to/split-brain.md lists. Each search must find a violation.
 pub fn exception_searches() -> Vec<PairModel> {
     let with = |world: PairModel, fault: Fault| PairModel {
         name: format!("{}, with {fault:?}", world.name),
