@@ -305,7 +305,9 @@ impl ReplicatedLog {
         let Some(paxos) = self.paxos.as_mut() else { return false };
         let accepted = paxos.append(LogItem(entry.into()));
         self.compact_if_needed();
-        self.apply_decided();
+        // No entry is decided before another voter has responded. The message stays in omnipaxos until the next drain, so
+        // that consecutive proposals share it, and cost the other voters one write.
+        self.flush_writes();
         accepted
     }
 

@@ -20,8 +20,13 @@ impl ReplicatedLog {
 
     /// Moves journal lines and messages to the output, the lines first.
     pub(crate) fn flush(&mut self) {
-        self.flush_lines(self.needs_rewrite || self.journal.must_be_durable());
+        self.flush_writes();
         self.flush_messages();
+    }
+
+    /// Moves the journal lines to the output if one of them must be durable.
+    pub(crate) fn flush_writes(&mut self) {
+        self.flush_lines(self.needs_rewrite || self.journal.must_be_durable());
     }
 
     fn flush_lines(&mut self, should_write: bool) {
