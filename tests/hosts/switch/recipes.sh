@@ -1,10 +1,10 @@
 # shellcheck shell=bash
-# The recipes of docs/how-to/recipes.md. Their lines of haresources and ha.cf are read from that page.
+# The recipes of docs/how-to/services.md. Their lines of haresources and ha.cf are read from that page.
 
 # recipe HEADING N: prints the Nth code block of a section, for the addresses of this lab.
 recipe() {
     awk -v heading="## $1" -v wanted="$2" '/^## / { inside = $0 == heading } inside && /^    / { if (!open) count++; open = 1
-        if (count == wanted) print substr($0, 5); next } { open = 0 }' "$(dirname "${BASH_SOURCE[0]}")/../../../docs/how-to/recipes.md" |
+        if (count == wanted) print substr($0, 5); next } { open = 0 }' "$(dirname "${BASH_SOURCE[0]}")/../../../docs/how-to/services.md" |
         sed 's/10\.0\.\([01]\)\./10.77.\1./g'
 }
 
