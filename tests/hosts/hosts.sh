@@ -51,6 +51,7 @@ install_hearth() {
 
 # begin BASE NAME...: starts them, eth0 10.77.0.N and eth1 10.77.1.N on two switches, and a client 10.77.0.100 beside them.
 # AT_END: what ends them and whatever else the caller made. DEVICES: what of this machine's /dev all of them reach, one a word.
+# SYSTEM_CALLS: those that the hosts need in addition to systemd-nspawn's default.
 begin() {
     local base=$1 name number=0 net
     shift
@@ -88,7 +89,7 @@ boot() {
         export SYSTEMD_LOG_LEVEL=warning SYSTEMD_NSPAWN_API_VFS_WRITABLE=network
         exec systemd-nspawn --quiet --directory="$LAB/$1/root" --machine="$TAG-$1" --hostname="$1" \
             --register=no --keep-unit --resolv-conf=off --capability=all --console=pipe ${DEVICES:+$(printf -- '--bind=%s ' $DEVICES)} \
-            --network-namespace-path="/run/netns/$TAG-$1" --boot
+            ${SYSTEM_CALLS:+--system-call-filter="$SYSTEM_CALLS"} --network-namespace-path="/run/netns/$TAG-$1" --boot
     ) </dev/null >>"$LAB/$1/console" 2>&1 &
     echo $! >"$LAB/$1/pid"
     disown

@@ -1,0 +1,16 @@
+# One Hearth node. Prepare the host first, as docs/how-to/containers.md (man hearth-containers) describes.
+services:
+  hearth:
+    image: localhost/hearth:0.3.0
+    container_name: hearth
+    network_mode: host
+    cap_drop: [ALL]
+    cap_add: [NET_ADMIN, NET_RAW, NET_BIND_SERVICE, SYS_NICE, IPC_LOCK]
+    volumes:
+      - /etc/ha.d:/etc/ha.d
+      - /var/lib/hearth:/var/lib/hearth
+      - /run/hearth:/run/hearth
+      - /run/resource-agents:/run/resource-agents
+    restart: always
+    # A stop moves the node's groups away first. This must be longer than their resources need to stop.
+    stop_grace_period: 2m
