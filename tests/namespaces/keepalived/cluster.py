@@ -8,7 +8,8 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from deployment import CONFIG_DIRECTORY, Deployment
-from hosts import Call, Host, LabError, add_bridges, require, wait_until
+from hosts import Call, Host
+from machine import LabError, add_bridges, require, wait_until
 
 RTM_DELADDR = 21
 

@@ -12,15 +12,13 @@ from deployment import (
     Statement,
     process_check,
 )
+from machine import REPOSITORY, SYSTEM_PATH, Disk
 
-REPOSITORY = Path(__file__).resolve().parents[3]
-SYSTEM_PATH = "/usr/sbin:/usr/bin:/sbin:/bin"
 CALLS = "/var/log/calls"
 # While this file exists, the service cannot start.
 BROKEN = "/run/broken"
 # While this prefix and a script's name form an existing file, that check fails.
 FAILING = "/run/failing-"
-TARGETS = ("multi-user", "network", "network-online", "basic", "sysinit", "shutdown")
 
 # Appends one line to CALLS. It uses only shell builtins, so that a check that searches the process list sees no
 # additional process.
@@ -39,7 +37,7 @@ record() {{
 }}
 service_runs() {{ [ -d /run/service ]; }}
 """
-RECORD_CALL = '. /opt/judge/recorder; record "$0" "$@"'
+RECORD_CALL = '. /opt/rig/recorder; record "$0" "$@"'
 
 
 def is_installed(program: str) -> bool:
@@ -48,49 +46,16 @@ def is_installed(program: str) -> bool:
     return directory in (".", *SYSTEM_PATH.split(":")) and shutil.which(program, path=SYSTEM_PATH) is not None
 
 
-class Disk:
-    """The root directory of a host: an overlay over the machine's, whose changes are kept in memory."""
-
-    def __init__(self, root: Path) -> None:
-        self.root = root
-
-    def path(self, name: str) -> Path:
-        """Returns the location of a host's file. Raises ValueError if `..` or a link leads out of the host."""
-        path = self.root / name.lstrip("/")
-        if not path.parent.resolve().is_relative_to(self.root) or path.name == "..":
-            raise ValueError(f"{name} is outside the host's disk")
-        return path
-
-    def replace(self, name: str) -> Path:
-        """Removes a file or directory, and returns its location."""
-        path = self.path(name)
-        if path.is_dir() and not path.is_symlink():
-            shutil.rmtree(path)
-        path.unlink(missing_ok=True)
-        path.parent.mkdir(parents=True, exist_ok=True)
-        return path
-
-    def write(self, name: str, text: str, mode: int = 0o644) -> None:
-        path = self.replace(name)
-        path.write_text(text)
-        path.chmod(mode)
-
-    def append(self, name: str, line: str) -> None:
-        self.write(name, f"{self.path(name).read_text()}{line}\n")
-
-    def enable(self, unit: str) -> None:
-        self.replace(f"/etc/systemd/system/multi-user.target.wants/{unit}.service").symlink_to(f"../{unit}.service")
+class KeepalivedDisk(Disk):
+    """The disk of a host that can run the cluster under either manager."""
 
     def install(self, deployment: Deployment, node: Node) -> None:
-        for name in ("/etc/systemd/system", "/etc/init.d", "/etc/ha.d", "/var/lib/hearth", CONFIG_DIRECTORY):
-            self.replace(name)
-        self.write("/etc/hostname", f"{node.name}\n")
+        self.replace(CONFIG_DIRECTORY)
         names = "".join(f"{address.ip} {name}\n" for name, address in deployment.addresses[0].items())
         self.write("/etc/hosts", f"127.0.0.1 localhost\n{names}")
         self.write("/etc/default/keepalived", "DAEMON_ARGS=--log-console\n")
-        self.replace("/opt/judge/programs").mkdir()
-        self.replace("/usr/bin/hearth").symlink_to("/opt/judge/programs/hearth")
-        self.replace("/usr/sbin/hearthd").symlink_to("/opt/judge/programs/hearthd")
+        self.replace("/usr/bin/hearth").symlink_to("/opt/rig/programs/hearth")
+        self.replace("/usr/sbin/hearthd").symlink_to("/opt/rig/programs/hearthd")
         shutil.copytree(REPOSITORY / "resources/heartbeat", self.replace("/usr/lib/hearth/resource.d"))
 
         for source in deployment.directory.rglob("*"):
@@ -104,18 +69,14 @@ class Disk:
         self.install_scripts(deployment)
 
     def install_units(self, service: str) -> None:
-        self.replace("/opt/judge/system-generators").mkdir()
-        for target in TARGETS:
-            self.write(f"/opt/judge/system/{target}.target", "[Unit]\nDefaultDependencies=no\n")
-        self.write("/opt/judge/system/keepalived.service", Path("/lib/systemd/system/keepalived.service").read_text())
-        self.write("/opt/judge/system/hearthd.service", (REPOSITORY / "etc/hearthd.service").read_text())
-        self.write("/opt/judge/system/service.d/log.conf", "[Service]\nStandardOutput=append:/var/log/%N.out\n")
+        self.write("/opt/rig/system/keepalived.service", Path("/lib/systemd/system/keepalived.service").read_text())
+        self.write("/opt/rig/system/hearthd.service", (REPOSITORY / "etc/hearthd.service").read_text())
 
-        shutil.copy("/bin/sleep", self.replace(f"/opt/judge/service/{service}"))
+        shutil.copy("/bin/sleep", self.replace(f"/opt/rig/service/{service}"))
         self.write(
             f"/etc/systemd/system/{service}.service",
             f"[Unit]\nBefore=keepalived.service hearthd.service\nAssertPathExists=!{BROKEN}\nStartLimitIntervalSec=0\n"
-            f"[Service]\nType=exec\nExecStart=/opt/judge/service/{service} infinity\nRuntimeDirectory=service\n",
+            f"[Service]\nType=exec\nExecStart=/opt/rig/service/{service} infinity\nRuntimeDirectory=service\n",
         )
         self.enable(service)
 
@@ -137,7 +98,7 @@ class Disk:
         return {row[0]: row for row in (line.split(":") for line in self.path(name).read_text().splitlines())}
 
     def install_scripts(self, deployment: Deployment) -> None:
-        self.write("/opt/judge/recorder", RECORDER)
+        self.write("/opt/rig/recorder", RECORDER)
         self.write(CALLS, "", 0o666)
         checks = {check.command[0] for check in deployment.checks}
         hooks = {command[0] for node in deployment.nodes for command in node.hooks if command}
@@ -146,8 +107,8 @@ class Disk:
             if installed := is_installed(program) and shutil.which(program, path=SYSTEM_PATH):
                 # These tools still do their work, but the events need to know when they run.
                 if name in (*PROCESS_TOOLS, "service"):
-                    shutil.copy(installed, self.replace(f"/opt/judge/tools/{name}"))
-                    self.write(installed, f'#!/bin/sh\n{RECORD_CALL}\nexec /opt/judge/tools/{name} "$@"\n', 0o755)
+                    shutil.copy(installed, self.replace(f"/opt/rig/tools/{name}"))
+                    self.write(installed, f'#!/bin/sh\n{RECORD_CALL}\nexec /opt/rig/tools/{name} "$@"\n', 0o755)
             elif program.startswith("/"):
                 body = deployment.stand_ins.get(name, "service_runs" if program in checks else "true")
                 self.install_script(program, body)

@@ -9,7 +9,8 @@ from pathlib import Path
 from cluster import Cluster
 from deployment import Check, Deployment
 from disk import BROKEN, FAILING, is_installed
-from hosts import Host, require, wait_until
+from hosts import Host
+from machine import require, wait_until
 
 
 @dataclass(frozen=True)

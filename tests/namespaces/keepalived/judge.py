@@ -15,7 +15,8 @@ from pathlib import Path
 from cluster import ImportRefused, StartFailed
 from compare import find_explanation, named_changes
 from deployment import Deployment
-from hosts import LabError, create_lab
+from hosts import create_lab
+from machine import LabError
 from stalls import StallCounter
 from trial import Trial
 

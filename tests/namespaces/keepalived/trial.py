@@ -9,7 +9,7 @@ from cluster import Cluster, NodeState
 from compare import Difference, compare, describe, describe_owners
 from deployment import Deployment
 from events import Event, plan_scenes, start_time
-from hosts import LabError
+from machine import LabError
 from stalls import StallCounter
 
 # All durations are in seconds.
