@@ -1,0 +1,297 @@
+"""Plays the commands of the manual's production pair, its tests and its procedures. Each scene gets new hosts."""
+
+import argparse
+import re
+import shutil
+import sys
+import time
+from collections.abc import Callable
+from pathlib import Path
+
+from machine import REPOSITORY, LabError
+from network import PACKAGES, Network, expect, prepare_lab
+from pages import Command, Page, Wrong
+
+BOTH = ("web1", "web2")
+PATCH = "Patch and reboot the nodes"
+REPLACE = "Replace a dead node"
+ADDRESS = "Change a node's address"
+MAJORITY = "Recover when the majority is gone"
+
+
+class Manual:
+    def __init__(self, directory: Path) -> None:
+        self.pair = Page(directory / "tutorial/production-pair.md")
+        self.tests = Page(directory / "tutorial/test-your-cluster.md")
+        self.procedures = Page(directory / "how-to/procedures.md")
+
+
+def install(network: Network, manual: Manual, *nodes: str) -> None:
+    network.play(manual.pair, "Install the software", 1, on=nodes)
+
+
+def build_pair(network: Network, manual: Manual) -> None:
+    install(network, manual, *BOTH)
+    network.play(manual.pair, "Write the configuration", 1, on=("web1",))
+    network.play(manual.pair, "Start the cluster", 1, 2, 3, on=BOTH)
+    network.expect_served("the start", "web1")
+
+
+def expect_mail(network: Network, *alerts: str) -> None:
+    for alert in alerts:
+        expect(f"a mail reports {alert}", lambda alert=alert: f"Subject: hearth: {alert} " in network.mail())
+
+
+def expect_no_mail(network: Network) -> None:
+    if network.mail():
+        raise Wrong(f"planned work has raised an alert:\n{network.mail()}")
+
+
+def expect_forecast(network: Network, owner: str, successor: str | None) -> None:
+    """Waits until the owner predicts this result of its own loss."""
+
+    def is_predicted() -> bool:
+        losses = [loss for group in network[owner].status().get("groups", []) for loss in group["losses"]]
+        return [loss["successor"] for loss in losses if loss["node"] == owner] == [successor]
+
+    expect(f"{owner} predicts a failover to {successor or 'no node'}", is_predicted)
+
+
+def expect_offline(network: Network, observer: str, *names: str) -> None:
+    """Waits until every heartbeat path to these nodes counts as dead."""
+
+    def are_silent() -> bool:
+        nodes = [node for node in network[observer].status().get("nodes", []) if node["name"] in names]
+        return bool(nodes) and all(link["state"] == "dead" for node in nodes for link in node["links"])
+
+    expect(f"{observer} has lost {' and '.join(names)}", are_silent)
+
+
+def fail_over(network: Network, owner: str, successor: str) -> None:
+    """Checks that the status is healthy and predicts a failover, and that this failover really happens."""
+    network.expect_healthy(owner, successor)
+    expect_forecast(network, owner, successor)
+    network[owner].power_off()
+    network.expect_served(f"{owner} loses power", owner, successor)
+
+
+def scene_pair(network: Network, manual: Manual) -> None:
+    network.play(manual.pair, "Test the alerts", 1)
+    if not all("Subject: hearth: test " in network[name].mail() for name in BOTH):
+        raise Wrong("a node has sent no test alert")
+    network.play(manual.pair, "Prove the failover", 1)
+    network.forget_responses()
+    fail_over(network, "web1", "web2")
+    network.play(manual.pair, "Prove the failover", 2)
+    expect_mail(network, "node-lost", "takeover")
+    network["web1"].power_on()
+    network.play(manual.pair, "Prove the failover", 3)
+    network.expect_served("the move back", "web2", "web1")
+
+    network.type("web1", "systemctl kill --signal=STOP nginx")
+    expect_mail(network, "resource-failed")
+    network.expect_served("nginx hangs", "web1")
+    network.type("web1", "hearth clear")
+    network.expect_healthy(*BOTH)
+    network.type("web1", "ip route add blackhole 10.77.0.1")
+    network.expect_served("web1 loses the router", "web1", "web2")
+
+
+def scene_tests(network: Network, manual: Manual) -> None:
+    web1, web2 = network["web1"], network["web2"]
+
+    def prepare(*served: str) -> None:
+        network.play(manual.tests, "Test your cluster", 1)
+        network.expect_served("before the test", *served)
+        expect_forecast(network, "web1", "web2")
+
+    prepare("web1")
+    network.play(manual.tests, "Stop the daemon", 1)
+    network.expect_served("test 1", "web1", "web2")
+
+    prepare("web2", "web1")
+    web1.set_link(False)
+    network.expect_served("test 2", "web1", "web2")
+    expect_forecast(network, "web2", None)
+    web1.set_link(True)
+
+    prepare("web2", "web1")
+    web1.power_off()
+    network.expect_served("test 3", "web1", "web2")
+    web1.power_on()
+
+    prepare("web2", "web1")
+    web1.power_off()
+    web2.power_off()
+    web2.power_on()
+    network.expect_served("test 3, when only web2 returns", "web1", "web2")
+    web1.power_on()
+
+    prepare("web2", "web1")
+    for cable in (1, 0):
+        web1.set_link(False, cable)
+    network.expect_served("test 4", "web1", "web2")
+    network.type("web1", "until ! systemctl --quiet is-active nginx; do sleep 0.2; done")
+    for cable in (1, 0):
+        web1.set_link(True, cable)
+
+    prepare("web2", "web1")
+    before = web1.type("cat /run/nginx.pid").stdout
+    network.play(manual.tests, "Kill the daemon", 1)
+    network.expect_healthy(*BOTH)
+    network.type("web1", "cat /run/nginx.pid", before)
+    network.expect_served("test 5", "web1")
+
+
+def exchange_names(text: str) -> str:
+    return re.sub("web[12]", lambda name: "web2" if name[0] == "web1" else "web1", text)
+
+
+def scene_patch(network: Network, manual: Manual) -> None:
+    network.play(manual.procedures, PATCH, 1, 2, 3, 4)
+    for number in (1, 2, 3):
+        for command in manual.procedures.block(PATCH, number):
+            host, text, *shown = map(exchange_names, (command.host or "", command.text, *command.shown))
+            network.execute(network[host], Command(host, text, shown))
+    network.expect_served("patching both nodes", "web1", "web2")
+    expect_no_mail(network)
+    fail_over(network, "web2", "web1")
+
+
+def scene_patch_goes_wrong(network: Network, manual: Manual) -> None:
+    network.play(manual.procedures, PATCH, 1, 2, 3)
+    network.type("web2", "echo nonsense >>/etc/nginx/nginx.conf")
+    network.type("web1", f"! {manual.procedures.block(PATCH, 4)[0].text}")
+    network.expect_served("the patched node cannot start nginx", "web1")
+    expect_forecast(network, "web1", None)
+    network.type("web2", "sed -i /nonsense/d /etc/nginx/nginx.conf; hearth clear")
+
+    network.play(manual.procedures, PATCH, 1)
+    expect_forecast(network, "web1", None)
+    network["web1"].power_off()
+    network.type("web2", "hearth list", "shop - stopped ...")
+    network.type("web2", "hearth node online web2")
+    network.expect_served("the owner dies while web2 is drained", "web1", "web2")
+    network["web1"].power_on()
+    fail_over(network, "web2", "web1")
+
+
+def scene_replace(network: Network, manual: Manual) -> None:
+    fail_over(network, "web1", "web2")
+    network.add("web1")
+    install(network, manual, "web1")
+    network.play(manual.procedures, REPLACE, 1)
+    network.expect_served("the new node joins", "web2")
+    network.play(manual.procedures, REPLACE, 2)
+    network.forget_responses()
+    fail_over(network, "web2", "web1")
+
+
+def change_addresses(network: Network, manual: Manual, last_byte: int) -> None:
+    network.play(manual.procedures, ADDRESS, 1)
+    network["web2"].addresses = {"eth0": f"10.77.0.{last_byte}/24", "eth1": f"10.78.0.{last_byte}/24"}
+    network.type("web2", "systemctl reboot")
+    # These hosts reboot within deadtime, which no real one does.
+    expect_offline(network, "web1", "web2")
+    network.play(manual.procedures, ADDRESS, 2)
+
+
+def scene_address(network: Network, manual: Manual) -> None:
+    change_addresses(network, manual, 21)
+    network.play(manual.procedures, ADDRESS, 3)
+    network.type("web2", "echo '# A later change.' >>/etc/ha.d/ha.cf; hearth apply; grep 10.78.0.21 /etc/ha.d/ha.cf")
+    network.expect_served("the change of address", "web1")
+    expect_no_mail(network)
+    fail_over(network, "web1", "web2")
+
+
+def scene_address_mistyped(network: Network, manual: Manual) -> None:
+    change_addresses(network, manual, 31)
+    network.type("web2", "systemctl enable --now hearthd")
+    network.type("web2", "hearth status", "...no heartbeats arrive from web1...")
+    network.type("web2", "systemctl stop hearthd; sed -i 's/0.21$/0.31/' /etc/ha.d/ha.cf")
+    network.play(manual.procedures, ADDRESS, 2, 3)
+    network.expect_served("the corrected change", "web1")
+    fail_over(network, "web1", "web2")
+
+
+def scene_majority(network: Network, manual: Manual) -> None:
+    network.add("web3")
+    install(network, manual, "web3")
+    network.type("web1", "echo 'stateless systemd:nginx' >>/etc/ha.d/ha.cf; hearth apply")
+    network.type("web1", "hearth node add web3 --ssh web3 --ucast eth0=10.77.0.12 --ucast eth1=10.78.0.12")
+    network.expect_healthy("web1", "web2", "web3")
+    network.type("web1", "hearth move shop web2")
+    network.expect_served("three nodes", "web1", "web2")
+
+    for name in ("web2", "web3"):
+        network[name].power_off()
+    expect_offline(network, "web1", "web2", "web3")
+    network.type("web1", "hearth status", "...hearth node confirm-off...")
+    if network.client.fetch():
+        raise Wrong("a node is serving without a majority")
+    network.play(manual.procedures, MAJORITY, 1)
+    network.expect_served("the survivor continues", "web2", "web1")
+
+    network["web2"].power_on()
+    network.type("web2", "hearth list", "shop web1 running ...")
+    expect_forecast(network, "web1", None)
+    network["web3"].power_on()
+    network.play(manual.procedures, MAJORITY, 2)
+    network.expect_served("the lost nodes return", "web1")
+    fail_over(network, "web1", "web2")
+
+
+SCENES: dict[str, Callable[[Network, Manual], None]] = {
+    "pair": scene_pair,
+    "tests": scene_tests,
+    "patch": scene_patch,
+    "patch-goes-wrong": scene_patch_goes_wrong,
+    "replace": scene_replace,
+    "address": scene_address,
+    "address-mistyped": scene_address_mistyped,
+    "majority": scene_majority,
+}
+
+
+def play(name: str, manual: Manual, logs: Path) -> bool:
+    """Returns true if the scene has passed."""
+    print(f"{name}:")
+    shutil.rmtree(logs, ignore_errors=True)
+    logs.mkdir(parents=True)
+    with (logs / "commands").open("w") as transcript:
+        network = Network(lambda text: print(text, file=transcript, flush=True))
+        try:
+            build_pair(network, manual)
+            SCENES[name](network, manual)
+        except (Wrong, LabError) as error:
+            print(f"WRONG: {error}\nThe commands and the logs are in {logs}.")
+            return False
+        finally:
+            network.remove(logs)
+    return True
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(prog="tests/namespaces/procedures/run", description=__doc__)
+    parser.add_argument("programs", type=Path, help="the directory with hearth and hearthd")
+    parser.add_argument("scenes", nargs="*", metavar="scene", help=f"{', '.join(SCENES)}; by default all")
+    parser.add_argument("--manual", type=Path, default=REPOSITORY / "docs", help="the directory of the manual")
+    options = parser.parse_intermixed_args()
+    if unknown := set(options.scenes) - SCENES.keys():
+        parser.error(f"there is no scene {', '.join(sorted(unknown))}")
+
+    began = time.monotonic()
+    manual = Manual(options.manual)
+    prepare_lab(options.programs)
+    failed = [name for name in options.scenes or SCENES if not play(name, manual, PACKAGES.with_name(name))]
+    if not failed and not options.scenes:
+        unplayed = [block for page in vars(manual).values() for block in page.unplayed()]
+        failed += [f"no scene plays {block}" for block in unplayed]
+    verdict = f"FAILED: {'; '.join(failed)}" if failed else "All scenes passed"
+    print(f"{verdict}. It took {time.monotonic() - began:.0f} s.")
+    return 1 if failed else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
