@@ -1,5 +1,5 @@
 # One Hearth node as a static pod. Prepare the host first, as docs/how-to/containers.md (man hearth-containers) describes.
-# It has no probes: a node that is not healthy needs an operator, and restarting it could remove the last copy of the address.
+# It has no probes, because the status covers the whole cluster: a probe would restart the working nodes when another one fails.
 apiVersion: v1
 kind: Pod
 metadata:
