@@ -10,9 +10,11 @@ pub mod labels;
 mod page;
 pub mod planned;
 mod printable;
+mod shell;
 pub mod status;
 pub mod table;
 pub mod timeline;
 
 pub use page::{OutputStyle, Page, Tone};
 pub use printable::{sanitize, sanitize_lines};
+pub use shell::shell_quote;

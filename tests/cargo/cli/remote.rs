@@ -82,7 +82,7 @@ fn run_with_fake_ssh(dir: &Path, script: &str, args: &[&str]) -> Output {
 fn only_the_node_option_of_hearth_is_removed_from_a_remote_command() {
     let dir = tempfile::tempdir().expect("a directory");
     for (typed, sent) in [
-        ("--node a lvs roll -- up --node=b --node c", "lvs roll -- up --node=b --node c"),
+        ("--node a lvs roll -- up --node=b --node c", "lvs roll -- up '--node=b' --node c"),
         ("lvs roll --node=a -- up --node", "lvs roll -- up --node"),
         ("configure add primitive p x --node b --yes", "configure add --yes primitive p x"),
         ("--node a configure add -- primitive p x --node b", "configure add -- primitive p x --node b"),

@@ -4,12 +4,12 @@
 use super::{Drill, SETTLE_TIMEOUT, StepOutcome};
 use crate::connection::RESPONSE_TIMEOUT;
 use crate::error::{CliError, Exit};
-use crate::remote::{SshHost, shell_quote};
+use crate::remote::SshHost;
 use crate::status::fetch_status;
 use anyhow::{Context, bail};
 use clap::Args;
 use hearth_control::{GroupView, Health, LinkState, Status};
-use hearth_display::sanitize;
+use hearth_display::{sanitize, shell_quote};
 use hearth_runtime::{NetworkSnapshot, TrafficBlock, looks_like_virtual_ip};
 use std::path::Path;
 use std::time::{Duration, Instant};

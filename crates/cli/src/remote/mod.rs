@@ -3,10 +3,9 @@
 pub(crate) mod fleet;
 
 use crate::error::{CliError, Exit};
-use hearth_display::sanitize;
+use hearth_display::{sanitize, shell_quote};
 use std::ffi::{OsStr, OsString};
 use std::io::{ErrorKind, IsTerminal, Write};
-use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::os::unix::process::CommandExt;
 use std::process::{Command, Stdio};
 
@@ -109,31 +108,12 @@ fn spawn_error(error: &std::io::Error) -> CliError {
     }
 }
 
-/// Quotes an argument so that the remote shell reads it back unchanged.
-pub(crate) fn shell_quote(argument: &OsStr) -> OsString {
-    let text = argument.to_string_lossy();
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_./:=@%+,".contains(c);
-    if !text.is_empty() && text.chars().all(is_plain) {
-        return argument.to_owned();
-    }
-
-    let parts: Vec<&[u8]> = argument.as_bytes().split(|byte| *byte == b'\'').collect();
-    OsString::from_vec([b"'", &parts.join(&br"'\''"[..])[..], b"'"].concat())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// Guards against shell injection, such as `hearth --node web2 why "a; reboot"` rebooting the remote node.
     #[test]
-    fn arguments_reach_the_remote_shell_unchanged() {
-        for (argument, expected) in
-            [("status", "status"), ("a; reboot", "'a; reboot'"), ("it's", "'it'\\''s'"), ("", "''")]
-        {
-            assert_eq!(shell_quote(OsStr::new(argument)), OsStr::new(expected));
-        }
+    fn host_name_cannot_become_an_option_of_ssh() {
         assert!(SshHost::new("-oProxyCommand=reboot").is_err() && SshHost::new("root@-oProxyCommand=reboot").is_err());
-        assert_eq!(shell_quote(OsStr::from_bytes(b"f\xfcr")).as_bytes(), b"'f\xfcr'");
     }
 }

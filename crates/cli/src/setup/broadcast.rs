@@ -2,7 +2,7 @@
 
 use super::survey::{Interface, SurveyedNode, netmask};
 use crate::error::CliError;
-use crate::remote::shell_quote;
+use hearth_display::shell_quote;
 use std::net::Ipv4Addr;
 
 /// The number of broadcast pings. All must arrive, so that an unrelated ping is not mistaken for them.

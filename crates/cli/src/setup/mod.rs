@@ -9,10 +9,10 @@ mod trial;
 
 use crate::error::{CliError, Exit};
 use crate::output::write_stdout;
-use crate::remote::{SshHost, shell_quote};
+use crate::remote::SshHost;
 use clap::Args;
 use files::{GeneratedFiles, generate_files};
-use hearth_display::sanitize;
+use hearth_display::{sanitize, shell_quote};
 use std::io::{BufRead, Read};
 use std::path::Path;
 use steps::CONFIG_DIR;

@@ -3,7 +3,7 @@
 
 use super::survey::SurveyedNode;
 use crate::error::CliError;
-use crate::remote::shell_quote;
+use hearth_display::shell_quote;
 
 pub(super) const CONFIG_DIR: &str = "/etc/ha.d";
 /// The configuration files of a cluster. `nodeinfo` is not among them, because it belongs to one node.

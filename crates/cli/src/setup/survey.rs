@@ -1,7 +1,8 @@
 //! Collects the facts about a host that is to become a node.
 
 use crate::error::{CliError, Exit};
-use crate::remote::{SshHost, shell_quote};
+use crate::remote::SshHost;
+use hearth_display::shell_quote;
 use std::net::Ipv4Addr;
 
 /// A shell script that prints one fact on each line. `ip` is installed on any host that can run hearthd.

@@ -2,11 +2,12 @@
 
 use super::KeepalivedNode;
 use super::interfaces::SharedNames;
-use super::programs::{read_program, shell_quote};
+use super::programs::read_program;
 use super::resources::is_plain_argument;
 use super::words::leading_number;
 use crate::ImportVerdict;
 use crate::blocks::Statement;
+use hearth_display::shell_quote;
 
 /// The largest `rise` and `fall` of ha.cf.
 const MAX_COUNT: f64 = 1000.0;
@@ -131,7 +132,7 @@ fn read_weight(entry: &Statement, defined: Option<&Statement>) -> i16 {
 /// Returns a check that tests whether a local interface has a carrier.
 pub(super) fn carrier_check<'a>(names: &SharedNames, statement: &'a Statement, interface: &str) -> TrackedCheck<'a> {
     let shared = names.shared_name(interface);
-    let path = shell_quote(&format!("/sys/class/net/{interface}/carrier"));
+    let path = shell_quote(format!("/sys/class/net/{interface}/carrier").as_ref()).display().to_string();
     TrackedCheck {
         statement,
         kind: CheckKind::Interface,

@@ -3,6 +3,7 @@
 use super::{KeepalivedNode, stand_in, words};
 use crate::blocks::Statement;
 use crate::{FileSource, ImportVerdict};
+use hearth_display::shell_quote;
 use std::fmt::Write as _;
 use std::path::Path;
 
@@ -34,12 +35,6 @@ pub(super) struct Program {
     pub(super) needs_stand_in: bool,
 }
 
-/// Quotes a word for sh, unless that is not necessary.
-pub(super) fn shell_quote(word: &str) -> String {
-    let is_plain = !word.is_empty() && word.chars().all(|ch| ch.is_ascii_alphanumeric() || "/._-:,+@%".contains(ch));
-    if is_plain { word.to_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }
-}
-
 /// Translates the command of `statement`, which belongs to the top-level `block`. `account` is the user and the group
 /// that are given for this command, if any. Returns `None` if keepalived cannot read the command.
 pub(super) fn read_program(
@@ -57,7 +52,7 @@ pub(super) fn read_program(
     let is_shell_syntax = |word: &String| ["|", "||", "&&", ";"].contains(&word.as_str()) || word.starts_with('>');
     let is_redirection = command[0].strip_prefix('<').is_some_and(|path| path.trim_start().starts_with('/'));
     if is_redirection {
-        let quoted = command[1..].iter().map(|word| shell_quote(word));
+        let quoted = command[1..].iter().map(|word| shell_quote(word.as_ref()).display().to_string());
         let line = std::iter::once(command[0].clone()).chain(quoted).collect::<Vec<_>>().join(" ");
         command = vec!["/bin/sh".to_owned(), "-c".to_owned(), line];
     } else if command.iter().any(is_shell_syntax) {
@@ -91,7 +86,7 @@ pub(super) fn read_program(
     let [user, group] = select_account(node, block, account);
     let rule = if security.is_empty() { "any" } else { "secure" };
     let words = ["run", user, group, rule].into_iter().chain(command.iter().map(String::as_str));
-    let shell_line = words.map(shell_quote).collect::<Vec<_>>().join(" ");
+    let shell_line = words.map(|word| shell_quote(word.as_ref()).display().to_string()).collect::<Vec<_>>().join(" ");
     Some(Program { shell_line, needs_stand_in: facts.needs_stand_in })
 }
 
@@ -146,7 +141,10 @@ pub(super) fn read_notify_scripts(node: &KeepalivedNode, block: &Statement, kind
             ..program
         }));
     }
-    let (name, priority) = (shell_quote(block.token(1)), if kind == "GROUP" { "0" } else { "\"$priority\"" });
+    let (name, priority) = (
+        shell_quote(block.token(1).as_ref()).display().to_string(),
+        if kind == "GROUP" { "0" } else { "\"$priority\"" },
+    );
     calls.extend(read("notify").map(|program| Program {
         shell_line: format!("({} {kind} {name} \"$state\" {priority})", program.shell_line),
         ..program
