@@ -124,7 +124,7 @@ function nodeLabel(node) {
     if (!node.online) {
         return node.shut_down ? ["idle", "shut down"] : ["bad", node.state === "dead" ? "offline" : "not a member"];
     }
-    return node.quarantined ? ["warn", "in quarantine"] : node.standby ? ["warn", "in standby"] : ["good", "online"];
+    return node.quarantined ? ["warn", "in quarantine"] : node.standby ? ["warn", "drained"] : ["good", "online"];
 }
 
 function card(title, [tone, state], isPaused, ...content) {
@@ -195,11 +195,11 @@ function nodeCard(status, node) {
         make("ul", "rows note", ...links),
         make("div", "actions",
             !node.witness && button(node.standby ? {
-                label: "End standby", args: ["node", "online", "--", name],
-                question: `End the standby of ${name}? Groups that prefer it may fail back, which interrupts them briefly.`,
+                label: "Bring online", args: ["node", "online", "--", name],
+                question: `Bring ${name} back online? Groups that prefer it may fail back, which interrupts them briefly.`,
             } : {
-                label: "Put in standby", risk: DISRUPTIVE, args: ["node", "standby", "--", name],
-                question: `Put ${name} in standby? Its groups will move away, and it will run nothing until you end the standby, even if the other nodes fail.`,
+                label: "Drain", risk: DISRUPTIVE, args: ["node", "standby", "--", name],
+                question: `Drain ${name}? Its groups will move away, and it will run nothing until you bring it online, even if the other nodes fail.`,
             }),
             maintenanceButton(status, name, name),
             isAwaited && button({

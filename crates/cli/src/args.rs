@@ -9,6 +9,19 @@ const AFTER_HELP: &str = "Exit codes: 0 success, 1 negative result, 2 error, 3 u
     no quorum, 6 configuration error.\nWhen called through a link named cl_status, hb_standby, hb_takeover or \
     crm_mon, hearth emulates that tool.";
 
+const MOVE_HELP: &str = "Examples:
+  hearth move shop           move the group shop to any other node
+  hearth move shop web2      move it to web2
+  hearth move --from web1    move everything off web1
+  hearth move --to web2      move everything to web2
+  hearth move --back         move every group back to its preferred node
+
+The command waits until the groups are running. They can still fail over to the node that they have left; `hearth node \
+    standby` keeps a node empty. `hearth clear` ends a move.";
+
+const CLEAR_HELP: &str = "Once the cause of a failure is fixed, clear it, so that Hearth may start the resource again \
+    where it failed. This also ends a move of the resource's group. The name of a node ends that node's quarantine.";
+
 /// Inspect and manage a Hearth cluster
 #[derive(Debug, Parser)]
 #[command(name = "hearth", version = crate::version())]
@@ -88,42 +101,44 @@ pub(crate) fn strip_host_option(mut arguments: Vec<OsString>) -> Vec<OsString> {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Show the state of the cluster, its nodes and its resources
+    /// Show what is running where, what is wrong, and what to do
     Status(crate::status::StatusOptions),
-    /// List the groups with their node, state and standby in a compact table
+    /// List the groups with their node, state and backup nodes in a compact table
     List(crate::list::ListOptions),
     /// Show a live full-screen view of the cluster, with keys for common commands
     Monitor,
-    /// Serve a status page, Prometheus metrics and health checks for load balancers; read-only
+    /// Serve a read-only status page, Prometheus metrics and checks for load balancers
     Web(crate::web::WebOptions),
-    /// Move groups away from this node, and wait until they are running on another one
+    /// Move groups away from this node; see `hearth move --from`
     Standby(crate::commands::MoveOptions),
-    /// Move groups to this node, and wait until they are running
+    /// Move groups to this node; see `hearth move --to`
     Takeover(crate::commands::MoveOptions),
-    /// Move a resource, group or promoted role to another node, and wait until it is running there
+    /// Move a group, or all groups, to another node or back
+    #[command(after_help = MOVE_HELP)]
     Move(crate::commands::MoveToOptions),
-    /// Move every group to its preferred node, and wait until all are running
+    /// Move every group to its preferred node; the same as `hearth move --back`
     Failback(crate::commands::WaitOptions),
     /// Show the cluster's events and their causes
     Timeline(crate::timeline::TimelineOptions),
-    /// Explain why a resource is running on its node, or why it is stopped
+    /// Explain why a resource is on its node, not on another, or stopped
     Why(crate::why::WhyOptions),
     /// Show where the resources of a file in crm syntax would run; needs no daemon
     Simulate(crate::simulate::SimulateOptions),
-    /// Explain why a resource from resources.crm is not running on a given node
+    /// Explain why a resource is not on a node; the same as `hearth why RESOURCE NODE`
     WhyNot(crate::simulate::WhyNotOptions),
     /// Show, change or translate the configuration in crm syntax; changes apply to all nodes
     #[command(subcommand)]
     Configure(ConfigureCommand),
-    /// Replay the inputs that hearthd recorded, and show its decisions; does not affect the cluster
+    /// Replay what hearthd recorded, and show its decisions; does not affect the cluster
     Replay(crate::replay::ReplayOptions),
-    /// Clear the failures of a resource once its cause is fixed, so that Hearth starts it again where it failed (cleanup)
+    /// Clear failures once they are fixed; end a move or a quarantine
+    #[command(after_help = CLEAR_HELP)]
     Clear(crate::commands::ClearOptions),
-    /// End the quarantine of a node that went down repeatedly, or clear the failures of a resource
+    /// End the quarantine of a node, or clear failures; see `hearth clear`
     Release(crate::commands::ReleaseOptions),
     /// Check the configuration files and explain them; starts nothing
     Check(crate::check::CheckOptions),
-    /// Check this node's configuration files on all nodes, show the plan, and install them everywhere
+    /// Show the plan for this node's files, and install them everywhere
     Apply(crate::apply::ApplyOptions),
     /// Return all nodes to an earlier version of the configuration
     Rollback(crate::apply::RollbackOptions),
@@ -132,7 +147,7 @@ pub(crate) enum Command {
     /// Change the key that authenticates heartbeats
     #[command(subcommand)]
     Key(crate::apply::KeyCommand),
-    /// Load changed configuration files on this node only; a file with errors changes nothing
+    /// Load changed files on this node only; a file with errors changes nothing
     Reload {
         /// Load the files even if they undo a newer change, or replace a running resource by one whose agent is missing here
         #[arg(long)]
@@ -140,7 +155,7 @@ pub(crate) enum Command {
     },
     /// List the resource and fence agents on this node, or show the parameters of one
     Agents(crate::catalog::AgentsOptions),
-    /// Fence (power off or reboot) a lost node now; `hearth fence test NODE` only tests its fence devices
+    /// Fence (power off or reboot) a lost node now, or only test its fence devices
     Fence(crate::commands::FenceOptions),
     /// Show virtual servers (LVS) and the state of their real servers, or drain a real server
     Lvs(crate::lvs::LvsOptions),
@@ -156,12 +171,12 @@ pub(crate) enum Command {
     /// Stop, start or restart a resource, group or clone without editing a file
     #[command(subcommand)]
     Resource(crate::commands::ResourceCommand),
-    /// Put a node into standby or back online, add or remove one, or confirm that a lost one is off
+    /// Drain, restore, add or remove a node, or confirm that it is off
     #[command(subcommand)]
     Node(NodeCommand),
-    /// Turn maintenance mode on or off
+    /// Suspend or resume monitoring and recovery; services keep running
     Maintenance(crate::commands::MaintenanceOptions),
-    /// Move a group away and back, and measure the interruption for its clients
+    /// Move a group away and back, and measure the interruption
     Drill(crate::drill::DrillOptions),
     /// The helper that `hearth drill --cable` runs on the node whose interface is disconnected
     #[command(hide = true)]
@@ -171,7 +186,7 @@ pub(crate) enum Command {
     /// Translate the configuration of keepalived or Pacemaker; changes nothing on the nodes
     #[command(subcommand)]
     Import(crate::import::ImportCommand),
-    /// Migrate a running cluster from keepalived, Heartbeat or Pacemaker without an outage, using ssh
+    /// Take over a running keepalived, Heartbeat or Pacemaker cluster, using ssh
     Migrate(crate::migrate::MigrateOptions),
     /// The helper that `hearth migrate` runs on each node
     #[command(hide = true)]
@@ -196,9 +211,9 @@ pub(crate) enum Command {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum NodeCommand {
-    /// Move everything off a node and keep it empty, also after a reboot, until `hearth node online`
+    /// Drain a node: move everything off it and keep it empty, also after a reboot, until `hearth node online`
     Standby(crate::commands::NodeStandbyOptions),
-    /// End the standby of a node
+    /// Let a drained node run resources again
     Online {
         /// The node [default: this one]
         node: Option<String>,

@@ -30,6 +30,7 @@ mod generate;
 #[path = "../../daemon/options.rs"]
 mod hearthd;
 mod hearthd_check;
+mod help;
 mod import;
 mod list;
 mod lvs;
@@ -53,7 +54,7 @@ mod web;
 mod why;
 
 use args::{Cli, Command};
-use clap::Parser;
+use clap::FromArgMatches;
 use clap::error::ErrorKind;
 use error::{CliError, Exit};
 use hearth_display::OutputStyle;
@@ -139,7 +140,12 @@ pub fn main(version: &'static str) -> ExitCode {
 fn run_hearth(arguments: Vec<OsString>, default_socket: PathBuf) -> ExitCode {
     let arguments = args::hoist_trailing_options(arguments);
     let words: Vec<String> = arguments.iter().skip(1).map(|argument| argument.to_string_lossy().into_owned()).collect();
-    let cli = match Cli::try_parse_from(arguments.iter()) {
+    if words == ["help", "--all"] {
+        return report_result(output::write_stdout(&help::full_help()).map(|_| Exit::Success));
+    }
+
+    let matches = help::command_with_short_help().try_get_matches_from(arguments.iter());
+    let cli = match matches.and_then(|matches| Cli::from_arg_matches(&matches)) {
         Ok(cli) => cli,
         Err(parse_error) => {
             let hint = match parse_error.kind() {
@@ -160,10 +166,14 @@ fn run_hearth(arguments: Vec<OsString>, default_socket: PathBuf) -> ExitCode {
     };
 
     let socket = cli.socket.unwrap_or(default_socket);
-    let result = match cli.host {
+    report_result(match cli.host {
         Some(host) => remote::exec_on_host(&host, &args::strip_host_option(arguments)[1..]),
         None => dispatch_command(cli.command, &socket),
-    };
+    })
+}
+
+/// Prints the error of a command, if there is one, and returns the exit code.
+fn report_result(result: Result<Exit, CliError>) -> ExitCode {
     match result {
         Ok(exit) => ExitCode::from(exit as u8),
         Err(error) => {

@@ -37,7 +37,7 @@ pub(crate) fn run(socket: &Path, options: &ListOptions, style: &OutputStyle) -> 
 
     let mut page = Page::new(style);
     let cells = rows.iter().map(|row| row.to_cells(status.wall_ms, style)).collect();
-    table::draw_table(&mut page, ["GROUP", "NODE", "STATE", "SINCE", "STANDBY READY"], cells);
+    table::draw_table(&mut page, ["GROUP", "NODE", "STATE", "SINCE", "BACKUP READY"], cells);
     write_stdout(page.text())?;
 
     // The table alone would not show that this node's view is out of date, or why the table is empty.

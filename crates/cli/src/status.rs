@@ -8,7 +8,7 @@ use clap::Args;
 use hearth_control::{Health, Reply, Request, Status};
 use hearth_display::OutputStyle;
 use hearth_display::status::directors::run_dir;
-use hearth_display::status::{StatusFilter, directors, status_text};
+use hearth_display::status::{StatusFilter, crm_mon_text, directors, status_text};
 use hearth_runtime::director::director_views;
 use std::path::{Path, PathBuf};
 
@@ -32,9 +32,9 @@ pub(crate) struct StatusOptions {
     /// File with the list of clusters [default: ~/.config/hearth/clusters, else /etc/ha.d/clusters]
     #[arg(long, value_name = "FILE", requires = "all_clusters")]
     pub(crate) clusters: Option<PathBuf>,
-    /// Omits the commit from the text, because scripts parse the output of `crm_mon`.
+    /// Prints the text in the layout of `crm_mon`.
     #[arg(skip)]
-    pub(crate) omits_commit: bool,
+    pub(crate) is_crm_mon: bool,
 }
 
 /// Shows the status once, or again at each change.
@@ -90,8 +90,8 @@ fn watch_status(socket: &Path, options: &StatusOptions, style: &OutputStyle) -> 
 
 fn render_status(status: &Status, options: &StatusOptions, style: &OutputStyle) -> Result<String, CliError> {
     let part = if options.failed { StatusFilter::Failed } else { StatusFilter::All };
-    if options.omits_commit && !options.json {
-        return Ok(status_text(&Status { commit: None, ..status.clone() }, part, style));
+    if options.is_crm_mon && !options.json {
+        return Ok(crm_mon_text(status, style));
     }
     if !options.json {
         return Ok(status_text(status, part, style));

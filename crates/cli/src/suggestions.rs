@@ -90,7 +90,7 @@ const ADVICE_BY_KEYWORDS: &[(&[&str], &str)] = &[
     (&["unban"], UNBAN_ADVICE),
     (&["move"], "`hearth move {}{ NODE}`"),
     (&["migrate"], "`hearth move {}{ NODE}`"),
-    (&["relocate"], "`hearth failback`"),
+    (&["relocate"], "`hearth move --back`"),
     (&["ban"], BAN_ADVICE),
     (&["cleanup"], "`hearth clear {}`"),
     (&["refresh"], "`hearth clear {}`"),
@@ -108,7 +108,7 @@ const ADVICE_BY_KEYWORDS: &[(&[&str], &str)] = &[
     (&["resource", "delete"], EDIT_ADVICE),
     (&["resource", "fail"], "`hearth resource restart {}`; only a monitor can mark a resource as failed"),
     (&["simulate"], "`hearth configure diff FILE` for the effect of a change, or `hearth simulate`"),
-    (&["scores"], "`hearth why-not NAME NODE`"),
+    (&["scores"], "`hearth why NAME NODE`"),
     (&["resource", "list"], "`hearth list`"),
     (&["resource"], "`hearth status`"),
     (&["history"], "`hearth timeline`"),
@@ -138,8 +138,8 @@ const ADVICE_BY_KEYWORDS: &[(&[&str], &str)] = &[
     (&["events"], "`hearth timeline`"),
     (&["log"], "`hearth timeline`, or `journalctl -u hearthd`"),
     (&["logs"], "`hearth timeline`, or `journalctl -u hearthd`"),
-    (&["failover"], "`hearth standby` on the node whose groups should move away"),
-    (&["switchover"], "`hearth standby` on the node whose groups should move away"),
+    (&["failover"], "`hearth move {}{ NODE}`"),
+    (&["switchover"], "`hearth move {}{ NODE}`"),
 ];
 
 /// Maps options of `crm_resource` and `stonith_admin` to the keywords of the advice table. Each row is (program,
@@ -328,7 +328,7 @@ mod tests {
             ("crm_verify -L", "`hearth check`"),
             ("alerts", "`hearth alert test`"),
             ("logs", "`hearth timeline`"),
-            ("failover web", "`hearth standby`"),
+            ("failover web", "`hearth move web`"),
             ("nodes", "`hearth status`"),
             ("explain web", "`hearth why web`"),
         ] {

@@ -4,24 +4,38 @@
 use crate::connection::{RESPONSE_TIMEOUT, query, reply_error};
 use crate::error::{CliError, Exit};
 use crate::output::write_stdout;
+use crate::simulate::{WhyNotOptions, run_why_not};
 use clap::Args;
 use hearth_control::{Explanation, Reply, Request};
 use hearth_display::labels::event_sentence;
 use hearth_display::timeline::{DetailFilter, TimelineRenderer};
 use hearth_display::{OutputStyle, Page, Tone, clock};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 #[derive(Debug, Args)]
 pub(crate) struct WhyOptions {
     /// Resource or group, or an unambiguous part of its name [default: the first group that is not running]
     pub(crate) resource: Option<String>,
-    /// Print the explanation as JSON
-    #[arg(long, short)]
+    /// Explain why the resource is not running on this node, with the scores of all nodes
+    pub(crate) node: Option<String>,
+    /// Print the explanation as JSON, which covers all nodes
+    #[arg(long, short, conflicts_with = "node")]
     pub(crate) json: bool,
+    /// With NODE: simulate this file, in crm syntax or XML, instead of querying hearthd; `-` is stdin
+    #[arg(long, short, value_name = "FILE", requires = "node")]
+    pub(crate) config: Option<PathBuf>,
+    /// With NODE: directory of resources.crm, for the line numbers of constraints
+    #[arg(long, short, value_name = "DIR", default_value = "/etc/ha.d", conflicts_with = "config")]
+    pub(crate) directory: PathBuf,
 }
 
 pub(crate) fn run(socket: &Path, options: &WhyOptions, style: &OutputStyle) -> Result<Exit, CliError> {
     let resource = options.resource.clone().map_or_else(|| default_group(socket), Ok)?;
+    if let Some(node) = options.node.clone() {
+        let (config, directory) = (options.config.clone(), options.directory.clone());
+        return run_why_not(socket, &WhyNotOptions { resource, node, config, directory }, style);
+    }
+
     let explanation = match query(socket, &Request::Why { resource }, RESPONSE_TIMEOUT)? {
         Reply::Why { why: explanation } => explanation,
         other => return Err(reply_error(&other)),

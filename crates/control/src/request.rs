@@ -52,7 +52,7 @@ pub enum Request {
     },
     /// Clears the failures of a resource, so that it may be started again where it failed.
     Clear {
-        /// The resource or group; `None` clears all failures.
+        /// The resource or group, or a node whose quarantine ends; `None` clears everything.
         resource: Option<String>,
     },
     /// Sets or deletes an attribute on behalf of an agent. The change is accepted at once, and committed when that is
@@ -152,7 +152,7 @@ pub enum Request {
     Move {
         /// The group, resource or clone; `None` moves everything that is running on `from`.
         name: Option<String>,
-        /// The source node; `None` is the local one.
+        /// The source node. `None` is the local one, or every other node if `to` is given.
         from: Option<String>,
         /// The destination; `None` allows any other node.
         to: Option<String>,

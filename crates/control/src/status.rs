@@ -21,11 +21,11 @@ pub use states::{Health, LinkState, NodeState, RunState};
 pub struct Status {
     /// The version of this format, which increases only when a field changes its meaning.
     pub schema: u32,
-    /// Line 1 of `hearth status`: whether clients are served, what happened, and what to do.
+    /// The opening of `hearth status`: whether clients are served, what is wrong, what to do, and the last failover.
     pub summary: String,
     /// The health of the cluster.
     pub health: Health,
-    /// Line 2 of `hearth status`: whether the groups would survive the loss of a node, and the remaining risk (R-PAIR-4).
+    /// Whether the groups would survive the loss of a node, and the remaining risk (R-PAIR-4).
     pub protection: String,
     /// The name of the reporting node.
     pub local: String,
@@ -40,6 +40,9 @@ pub struct Status {
     pub dc: Option<String>,
     /// True if the cluster state can be changed now.
     pub quorum: bool,
+    /// True if the daemon has just restarted, and cannot tell yet whether another node has taken over its groups.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub may_be_replaced: bool,
     /// The current epoch and its origin.
     pub epoch: Option<EpochStatus>,
     /// The log index of the last entry that was applied to the cluster state.

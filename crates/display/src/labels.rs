@@ -128,14 +128,14 @@ pub fn failure_text(failure: &FailureView) -> String {
     format!("{} failed on {}{times}: {}", failure.action, failure.node, failure.message)
 }
 
-/// Returns a label such as `online` or `in standby`.
+/// Returns a label such as `online` or `drained`.
 pub fn node_label(status: &Status, node: &NodeView) -> StateLabel {
     let (tone, text) = match node.state {
         _ if node.unclean => (Tone::Bad, "unclean, may still be running resources"),
         NodeState::Leaving if !node.shut_down => (Tone::Warn, "shutting down"),
         _ if node.cannot_write => (Tone::Bad, "cannot write its state"),
         _ if node.online && node.quarantined => (Tone::Warn, "in quarantine"),
-        _ if node.online && node.standby => (Tone::Warn, "in standby"),
+        _ if node.online && node.standby => (Tone::Warn, "drained"),
         _ if node.online => (Tone::Good, "online"),
         NodeState::Init | NodeState::Up | NodeState::Active => (Tone::Warn, "not a member"),
         _ if node.shut_down => (Tone::Dim, "shut down"),

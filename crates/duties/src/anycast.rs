@@ -86,7 +86,7 @@ impl AnycastSelector {
         // The previous daemon may have left an address that this one has never served.
         withdrawn.extend(drained.clone().map(|address| (address.ip, address.clone())));
         let report = |address: &AddressSpec| {
-            let reason = Some("it is in standby or shutting down".to_owned());
+            let reason = Some("it is drained or shutting down".to_owned());
             AddressReport::Anycast { ip: address.ip, reason, is_failure: false }
         };
         AnycastUpdate {

@@ -24,6 +24,7 @@ use alloc::vec::Vec;
 use hearth_cib::ClusterState;
 use hearth_config::ClusterConfig;
 use hearth_control::LossView;
+use hearth_scheduler::reason::render_condition;
 use hearth_scheduler::{Destination, DestinationBlocker, LiveView, confined_groups, destinations};
 use hearth_types::{GroupId, GroupSpec, NodeName};
 
@@ -219,7 +220,7 @@ impl LossOutcome<'_> {
             }
             Some(DestinationBlocker::Unscored(node)) => Risk::Unscored { node: node.clone() },
             Some(DestinationBlocker::Obstacle(node, text)) => {
-                Risk::StandbyObstacle { node: node.clone(), text: text.clone() }
+                Risk::StandbyObstacle { node: node.clone(), text: render_condition(text).into() }
             }
             _ => Risk::Constraints,
         })

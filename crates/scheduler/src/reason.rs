@@ -87,7 +87,7 @@ pub fn render_reason(stored: &str, has_ended: impl Fn(&ReasonClause<'_>) -> bool
     while !rest.is_empty() {
         if let Some(clause) = ReasonClause::parse(rest) {
             let (_, present, past) = CONDITION_SPELLINGS[clause.condition as usize];
-            text.extend([clause.subject, " ", if has_ended(&clause) { past } else { present[0] }]);
+            text.extend([clause.subject, " ", if has_ended(&clause) { past } else { render_condition(present[0]) }]);
             rest = clause.rest;
         }
 
@@ -96,6 +96,12 @@ pub fn render_reason(stored: &str, has_ended: impl Fn(&ReasonClause<'_>) -> bool
         rest = next;
     }
     text
+}
+
+/// Returns the wording for users of a condition without its subject. It differs from the stored spelling only for
+/// [`Condition::Standby`], and any other text is returned unchanged.
+pub fn render_condition(stored: &str) -> &str {
+    if CONDITION_SPELLINGS[Condition::Standby as usize].1.contains(&stored) { "is drained" } else { stored }
 }
 
 /// Each condition in the order of its declaration, with its stored spellings (the current one first) and its past tense.
@@ -133,7 +139,7 @@ const CONDITION_SPELLINGS: &[(Condition, &[&str], &str)] = &[
         ],
         "was still probing its resources",
     ),
-    (Condition::Standby, &["is in standby"], "was in standby"),
+    (Condition::Standby, &["is in standby"], "was drained"),
     (Condition::Quarantined, &["is quarantined"], "was quarantined"),
     (Condition::CheckFails, &["fails the check"], "failed the check"),
     (Condition::CheckPending, &["has no result of the check"], "had no result of the check"),

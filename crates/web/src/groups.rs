@@ -5,7 +5,7 @@ use crate::page::format_time;
 use hearth_control::{AvailabilityView, GroupView, ResourceView, RunState, Status};
 use hearth_display::clock::format_duration_ms;
 use hearth_display::labels::{group_label, group_members, resource_label};
-use hearth_display::status::{AvailabilityWindow, format_percent};
+use hearth_display::status::{AvailabilityWindow, format_percent, has_meaningful_ratio};
 
 /// The number of resources after which running resources are collapsed. A resource that is not running is always shown.
 const RESOURCES_SHOWN: usize = 6;
@@ -82,6 +82,13 @@ fn resource_list(status: &Status, resources: &[(usize, &ResourceView)]) -> Html 
 }
 
 fn availability_text(availability: &AvailabilityView, now_ms: u64) -> String {
+    if !has_meaningful_ratio(availability, now_ms) {
+        return match availability.outages.first() {
+            Some(outage) => format!("Last outage at {}", format_time(outage.from_ms, now_ms)),
+            None => format!("No outage since {}", format_time(availability.since_ms, now_ms)),
+        };
+    }
+
     let period = match AvailabilityWindow::Month.is_fully_observed(availability, now_ms) {
         true => "in the last 30 days".to_owned(),
         false => format!("since {}", format_time(availability.since_ms, now_ms)),

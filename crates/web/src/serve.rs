@@ -277,8 +277,8 @@ fn check_health(status: &Status) -> (StatusCode, String) {
     (code, format!("{}: {}", status.health, status.summary))
 }
 
-/// Returns 200 if the group is running on this node, 503 if it is not, and 404 if `name` does not identify exactly one
-/// group.
+/// Returns 200 if the group is running on this node, 503 if it is not or may have been taken over, and 404 if `name` does
+/// not identify exactly one group.
 fn check_owner(status: &Status, name: &str) -> (StatusCode, String) {
     let found = find_groups(status, name);
     let [group] = found[..] else {
@@ -288,6 +288,10 @@ fn check_owner(status: &Status, name: &str) -> (StatusCode, String) {
 
     let location = group.node.as_ref().map(|node| format!(" on {node}")).unwrap_or_default();
     let is_local_owner = group.state == RunState::Started && group.node.as_ref() == Some(&status.local);
+    if is_local_owner && status.may_be_replaced {
+        let text = format!("{} is still running here, but another node may have taken it over", group.id);
+        return (StatusCode::SERVICE_UNAVAILABLE, text);
+    }
     let code = if is_local_owner { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     (code, format!("{} is {}{location}", group.id, group.state))
 }

@@ -3,7 +3,7 @@
 
 use super::daemon::{MockBehavior, MockDaemon, load_reply, replies};
 use hearth_control::{Reply, Status};
-use std::io::{Read, Write};
+use std::io::Write;
 use std::os::unix::net::UnixListener;
 use std::os::unix::process::CommandExt;
 use std::process::{Command, Stdio};
@@ -179,32 +179,45 @@ fn confirm_off_is_refused_for_an_unknown_or_online_node() {
     }
 }
 
+/// Runs a command that needs no daemon, and returns its output.
+fn read_output(arguments: &[&str]) -> String {
+    let output = hearth_command("/nonexistent".as_ref()).args(arguments).output().unwrap();
+    assert_eq!(output.status.code(), Some(0), "{arguments:?}: {}", String::from_utf8_lossy(&output.stderr));
+    String::from_utf8(output.stdout).unwrap()
+}
+
+/// Returns the commands that `hearth help --all` describes.
+fn described_commands() -> Vec<String> {
+    let help = read_output(&["help", "--all"]);
+    let lines = help.split("Options:").next().unwrap().lines().filter(|line| line.starts_with("  "));
+    let names: Vec<String> = lines.map(|line| line.split_whitespace().next().unwrap().to_owned()).collect();
+    assert!(names.len() >= 40, "{help}");
+    names
+}
+
+#[test]
+fn help_fits_on_a_small_terminal_and_names_every_command() {
+    let (help, completions) = (read_output(&["--help"]), read_output(&["completions", "fish"]));
+    assert!(help.lines().count() < 24 && help.lines().all(|line| line.len() <= 80), "{help}");
+    for name in described_commands() {
+        assert!(help.split([' ', ',', '\n']).any(|word| word == name), "{name} is not in\n{help}");
+        assert!(completions.contains(&format!("-a \"{name}\"")), "{name} has no completion");
+    }
+}
+
 #[test]
 fn manual_pages_are_written_for_every_command() {
     let dir = tempfile::tempdir().unwrap();
     let output = hearth_command(dir.path()).arg("man").arg(dir.path()).output().unwrap();
     assert_eq!(output.status.code(), Some(0), "{}", String::from_utf8_lossy(&output.stderr));
 
-    let mut help = String::new();
-    let mut child = hearth_command(dir.path()).arg("--help").stdout(Stdio::piped()).spawn().unwrap();
-    child.stdout.take().unwrap().read_to_string(&mut help).unwrap();
-    assert!(child.wait().unwrap().success());
-
-    let commands = help.split("Commands:").nth(1).unwrap().split("Options:").next().unwrap();
-    let mut pages = 0;
-    for name in commands.lines().filter(|line| line.starts_with("  ") && !line.starts_with("   ")) {
-        let name = name.split_whitespace().next().unwrap();
-        if name == "help" {
-            continue;
-        }
+    for name in described_commands() {
         assert!(dir.path().join(format!("man1/hearth-{name}.1")).is_file(), "no page for {name}");
         assert!(
             read_cli_manual().contains(&format!("hearth {name}")),
             "`hearth {name}` is not in docs/reference/cli.md"
         );
-        pages += 1;
     }
-    assert!(pages >= 11, "{help}");
 
     for (page, expected) in [
         ("man8/hearthd.8", "Run the daemon as a child process"),

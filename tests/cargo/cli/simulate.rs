@@ -52,7 +52,8 @@ fn text_output_explains_the_placement() {
         assert!(stdout.contains(expected), "no `{expected}` in {stdout}");
     }
 
-    let (stdout, _, _) = decode_output(&run_hearth(&["why-not", "vip", "n2"], SHOP_CRM_CONFIG.as_bytes()));
+    let (stdout, _, _) = decode_output(&run_hearth(&["why", "vip", "n2"], SHOP_CRM_CONFIG.as_bytes()));
+    assert_eq!(decode_output(&run_hearth(&["why-not", "vip", "n2"], SHOP_CRM_CONFIG.as_bytes())).0, stdout);
     assert!(
         stdout.contains("vip is not running on n2") && stdout.contains("-inf colocation with (line 7)"),
         "{stdout}"

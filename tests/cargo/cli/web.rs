@@ -94,6 +94,11 @@ fn health_and_owner_checks_return_the_right_status_codes() {
     daemon.update_status(|status| status.groups[0].state = "started".into());
     assert_eq!(http_get(address, "/health").0, 200, "a degraded cluster in which all groups are running must pass");
 
+    daemon.update_status(|status| (status.quorum, status.may_be_replaced) = (false, true));
+    assert_eq!(http_get(address, "/owner/10.0.0.50").0, 503, "another node may have become the owner");
+    daemon.update_status(|status| status.may_be_replaced = false);
+    assert_eq!(http_get(address, "/owner/10.0.0.50").0, 200, "a node may rightly keep serving without quorum");
+
     daemon.update_status(|status| {
         status.health = "failed".into();
         status.groups[0].node = Some("web2".into());

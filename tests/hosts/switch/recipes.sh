@@ -42,7 +42,7 @@ scene_haproxy() {
     on lb1 systemctl stop haproxy
     within 2 "lb2 serves" answers_from 10.77.0.50 lb2
     on lb1 systemctl start haproxy
-    within 10 "lb1 is a standby" on lb2 sh -c '! hearth status | head -n 1 | grep "no standby"'
+    within 10 "lb1 is a standby" on lb2 sh -c '! hearth status | head -n 1 | grep "no backup node"'
     on lb2 systemctl kill --signal STOP haproxy
     within 8 "lb1 has replaced the hung proxy" answers_from 10.77.0.50 lb1
     on lb1 sh -c 'hearth status | head -n 1'

@@ -127,11 +127,11 @@ fn a_resource_is_stopped_started_and_restarted() {
 #[ignore = "needs Chromium: ./run browser"]
 fn a_node_is_put_in_standby_unless_it_is_the_last_one() {
     let session = CockpitSession::open();
-    session.run_and_wait("web2", "Put in standby", |status| {
+    session.run_and_wait("web2", "Drain", |status| {
         status.nodes[1].standby && group_owners(status) == [Some("web1"), Some("web1")]
     });
-    session.click_and_confirm("web1", "Put in standby", "bad");
-    session.run_and_wait("web2", "End standby", |status| status.nodes.iter().all(|node| !node.standby));
+    session.click_and_confirm("web1", "Drain", "bad");
+    session.run_and_wait("web2", "Bring online", |status| status.nodes.iter().all(|node| !node.standby));
 }
 
 #[test]
@@ -145,7 +145,7 @@ fn dangerous_buttons_are_red_and_a_confirmed_power_off_allows_the_failover() {
         ("web2", "Confirm power-off", "backgroundColor", true),
         ("web2", "Remove node", "backgroundColor", true),
         ("nginx", "Stop", "color", true),
-        ("web1", "Put in standby", "color", true),
+        ("web1", "Drain", "color", true),
         ("web1", "Begin maintenance", "color", false),
     ] {
         session.browser.wait_until(&format!(

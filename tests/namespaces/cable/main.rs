@@ -19,6 +19,7 @@ mod bug_check;
 mod cables;
 mod clients;
 mod clock;
+mod commands;
 mod configure;
 mod conform;
 mod crowd;

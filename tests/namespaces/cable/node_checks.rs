@@ -56,7 +56,7 @@ fn await_calls(testbed: &Testbed, node: &str, expected: &str) {
 fn the_address_follows_a_required_check() {
     let testbed = new_pair(&format!("10.77.0.50/24/eth0 needs::{HEALTH_CHECK}"), FAST_CHECK_CONFIG).start_all();
     let started_at = set_flag(&testbed, "b", "sick", true);
-    await_summary(&testbed, "a", "There is no standby: b fails the check needs::test");
+    await_summary(&testbed, "a", "There is no backup node: b fails the check needs::test");
     assert!(!testbed.cluster.run_hearth("a", &["standby"]).unwrap().status.success());
     assert!(!testbed.cluster.run_hearth("a", &["node", "standby"]).unwrap().status.success());
     set_flag(&testbed, "b", "sick", false);

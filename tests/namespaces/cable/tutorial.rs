@@ -153,7 +153,7 @@ fn tutorial_output_matches_real_daemons() {
     tutorial.cluster.start("web1").unwrap();
     tutorial.await_owner("web2", &NODES);
     tutorial.run_step("web2# hearth list");
-    tutorial.run_step("web2# hearth failback");
+    tutorial.run_step("web2# hearth move --back");
     tutorial.await_owner("web1", &NODES);
     assert_eq!(tutorial.remaining_steps.next(), None, "this step of the tutorial is not tested");
 }

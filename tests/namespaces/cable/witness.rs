@@ -208,7 +208,7 @@ fn witness_refuses_a_takeover_command() {
     ];
     for output in outputs {
         let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
-        let expected = ["c is a witness and cannot run resources", "on one of: a, b"];
+        let expected = ["c is a witness and cannot run resources", "with one of: a, b"];
         if output.status.success() || !expected.iter().all(|fragment| stderr.contains(fragment)) {
             testbed.fail(&format!("{}: {stderr}", output.status));
         }

@@ -97,7 +97,7 @@ fn describe_provider(config: &Config, provider: &ProviderConfig) -> String {
         _ => String::new(),
     };
     format!(
-        "{} is requested by {}; the provider's own delay adds to every move. The owner verifies it every {}, and standby \
+        "{} is requested by {}; the provider's own delay adds to every move. The owner verifies it every {}, and backup \
          nodes test their credentials every {}. If the provider does not answer, the service keeps running, but the address \
          cannot move. If the address has not arrived after {}, another node tries.{split}",
         provider.address.ip,

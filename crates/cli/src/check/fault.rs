@@ -137,7 +137,8 @@ fn partial_failover(cluster: &ClusterConfig, fault: Fault) -> Option<(GroupPredi
         // A pair without fencing (permit `unfenced`): if only hearthd has failed, the old owner's kernel still responds
         // and its file systems stay mounted.
         2 => {
-            let text = "no failover: that node still holds the disk lock; start hearthd there, or power it off";
+            let text =
+                "no failover: that node still has its file systems mounted; start hearthd there, or power it off";
             Some((has_no_mounts, RemainingGroups::Wait(text.to_owned(), false)))
         }
         _ => None,

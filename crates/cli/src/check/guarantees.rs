@@ -260,7 +260,7 @@ impl Fault {
     /// Returns the name in the text output of `hearth check`.
     pub(crate) fn label(self) -> &'static str {
         match self {
-            Fault::Planned => "standby, takeover, failback, clean shutdown",
+            Fault::Planned => "planned move or clean shutdown",
             Fault::ServiceOwnerLost => "owner lost (resources other than virtual IPs)",
             Fault::PartialStart => "start with some nodes missing",
             Fault::LoneStart => "start without the peer",

@@ -1,4 +1,4 @@
-//! Operator commands that the daemon carries out, such as standby, takeover, failback, clear, reload and stop.
+//! Operator commands that the daemon carries out, such as move, clear, reload and stop.
 
 mod options;
 
@@ -37,8 +37,16 @@ pub(crate) fn run_takeover(socket: &Path, options: &MoveOptions) -> Result<Exit,
 }
 
 pub(crate) fn run_move(socket: &Path, options: MoveToOptions) -> Result<Exit, CliError> {
-    let MoveToOptions { resource: name, node: to, from, wait } = options;
-    let from = from.filter(|node| !node.is_empty());
+    let MoveToOptions { resource: name, node, from, to, back, wait } = options;
+    if back {
+        return run_failback(socket, &wait);
+    }
+
+    let (from, to) = (from.filter(|node| !node.is_empty()), node.or(to));
+    if from.as_ref().zip(to.as_ref()).is_some_and(|(from, to)| from.eq_ignore_ascii_case(to)) {
+        let error = CliError::new(Exit::Usage, "--from and --to name the same node");
+        return Err(error.help("name another target, or omit --to"));
+    }
     run_command(socket, &Request::Move { name, from, to, wait: !wait.no_wait }, reply_timeout(&wait))
 }
 

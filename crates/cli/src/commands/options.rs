@@ -25,13 +25,19 @@ pub(crate) struct MoveOptions {
 #[derive(Debug, Args)]
 pub(crate) struct MoveToOptions {
     /// Resource, group or clone, or a part of its name
-    #[arg(value_name = "RESOURCE", required_unless_present = "from")]
+    #[arg(value_name = "RESOURCE", required_unless_present_any = ["from", "to", "back"])]
     pub(crate) resource: Option<String>,
     /// Target node [default: any other node]
     pub(crate) node: Option<String>,
     /// Move everything that is running on this node
     #[arg(long, value_name = "NODE", conflicts_with = "resource")]
     pub(crate) from: Option<String>,
+    /// Target node; without RESOURCE and --from, move the groups of all other nodes there
+    #[arg(long, value_name = "NODE", conflicts_with = "node")]
+    pub(crate) to: Option<String>,
+    /// Move every group back to its preferred node
+    #[arg(long, conflicts_with_all = ["resource", "from", "to"])]
+    pub(crate) back: bool,
     #[command(flatten)]
     pub(crate) wait: WaitOptions,
 }
@@ -131,6 +137,7 @@ pub(crate) struct ReleaseOptions {
 
 #[derive(Debug, Args)]
 pub(crate) struct ClearOptions {
-    /// Resource or group [default: all]
+    /// Resource or group, or a quarantined node [default: all]
+    #[arg(value_name = "RESOURCE|NODE")]
     pub(crate) resource: Option<String>,
 }

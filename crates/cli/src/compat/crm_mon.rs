@@ -128,7 +128,7 @@ pub(crate) fn run(socket: &Path, arguments: &[String]) -> u8 {
 fn show_status(socket: &Path, once: bool, by_node: bool, output_format: &OutputFormat) -> Result<Exit, CliError> {
     match output_format {
         OutputFormat::Text => {
-            let options = StatusOptions { watch: !once, omits_commit: true, ..StatusOptions::default() };
+            let options = StatusOptions { watch: !once, is_crm_mon: true, ..StatusOptions::default() };
             return status::run(socket, &options, &OutputStyle::for_stdout());
         }
         OutputFormat::Xml(request) => write_stdout(&status_xml::render_status(

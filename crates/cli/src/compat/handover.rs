@@ -15,8 +15,8 @@ usage: hb_standby [all|foreign|local|failback]
   foreign    groups that prefer another node
   failback   the same as foreign
 
-This command does not wait for the move; `hearth standby` waits and reports the result.
-Hearth emulates this Heartbeat tool; see also: hearth standby --help
+This command does not wait for the move; `hearth move` waits and reports the result.
+Hearth emulates this Heartbeat tool; see also: hearth move --help
 ";
 
 pub(super) const TAKEOVER_HELP: &str = "\
@@ -27,8 +27,8 @@ usage: hb_takeover [all|foreign|local|failback]
   foreign    groups that prefer another node
   failback   the same as local
 
-This command does not wait for the move; `hearth takeover` waits and reports the result.
-Hearth emulates this Heartbeat tool; see also: hearth takeover --help
+This command does not wait for the move; `hearth move` waits and reports the result.
+Hearth emulates this Heartbeat tool; see also: hearth move --help
 ";
 
 /// Runs `hb_standby [all|foreign|local|failback]`, and returns the exit code.

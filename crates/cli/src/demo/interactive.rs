@@ -42,7 +42,7 @@ pub(super) fn keep_running(demo: &DemoCluster, style: &OutputStyle) -> anyhow::R
         (format!("./{ALDER}.sh hearth status"), "show what is running where"),
         (format!("./{ALDER}.sh hearth timeline -n 20"), "show recent events and their causes"),
         (format!("./{ALDER}.sh hearth why web"), "explain the placement of the service"),
-        (format!("./{owner}.sh hearth standby"), "move the service away (also try takeover, failback, stop)"),
+        (format!("./{owner}.sh hearth move web"), "move the service to the other node"),
         (format!("./client.sh curl http://{SERVICE_IP}/"), "use the service"),
         (format!("./switch.sh ip link set {port} down"), "pull the service cable of birch (`up` puts it back)"),
         (format!("./{owner}.sh pkill -9 hearthd"), "kill hearthd and its supervisor"),

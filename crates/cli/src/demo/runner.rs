@@ -101,8 +101,8 @@ impl DemoCluster {
         Ok(started)
     }
 
-    pub(crate) fn run_command(&self, name: &str, command: &str) -> anyhow::Result<u64> {
-        Ok(self.cluster.run_command(name, &[command])?.0)
+    pub(crate) fn run_command(&self, name: &str, arguments: &[&str]) -> anyhow::Result<u64> {
+        Ok(self.cluster.run_command(name, arguments)?.0)
     }
 
     pub(crate) fn power_off(&mut self, name: &str) -> anyhow::Result<u64> {

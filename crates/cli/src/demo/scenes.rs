@@ -21,15 +21,15 @@ pub(crate) const DEMO_SCENARIOS: &[DemoScenario] = &[
         recovery: None,
     },
     DemoScenario {
-        title: "alder hands the service over (hearth standby)",
-        action: |demo| demo.run_command(ALDER, "standby"),
+        title: "alder hands the service over (hearth move)",
+        action: |demo| demo.run_command(ALDER, &["move", "--to", BIRCH]),
         owner: BIRCH,
         allowed_ms: MOVE_LIMIT_MS,
         recovery: None,
     },
     DemoScenario {
-        title: "alder takes the service back (hearth takeover)",
-        action: |demo| demo.run_command(ALDER, "takeover"),
+        title: "alder takes the service back (hearth move)",
+        action: |demo| demo.run_command(ALDER, &["move", "--to", ALDER]),
         owner: ALDER,
         allowed_ms: MOVE_LIMIT_MS,
         recovery: None,
@@ -86,7 +86,7 @@ pub(crate) const DEMO_SCENARIOS: &[DemoScenario] = &[
         recovery: Some(RecoveryStep { text: "birch is unfrozen", action: |demo| demo.lab().thaw(BIRCH) }),
     },
     DemoScenario {
-        title: "The power of birch, the standby, fails",
+        title: "The power of birch, the backup node, fails",
         action: |demo| demo.power_off(BIRCH),
         owner: ALDER,
         allowed_ms: NO_INTERRUPTION_MS,
@@ -94,7 +94,7 @@ pub(crate) const DEMO_SCENARIOS: &[DemoScenario] = &[
     },
     DemoScenario {
         title: "alder, the owner, is shut down cleanly (hearth stop)",
-        action: |demo| demo.run_command(ALDER, "stop"),
+        action: |demo| demo.run_command(ALDER, &["stop"]),
         owner: BIRCH,
         allowed_ms: MOVE_LIMIT_MS,
         recovery: Some(RecoveryStep { text: "alder is started again", action: |demo| demo.start_node(ALDER) }),

@@ -1,4 +1,4 @@
-//! The fence drill: really fences a standby. It measures how long the device takes, and checks that the cluster
+//! The fence drill: really fences a backup node. It measures how long the device takes, and checks that the cluster
 //! continues and that the node rejoins.
 
 use super::{Drill, SETTLE_TIMEOUT, StepOutcome};
@@ -58,7 +58,7 @@ impl IdleNode {
     /// Describes this step for the confirmation prompt.
     pub(super) fn describe_step(&self) -> String {
         format!(
-            " Finally, {0} will be fenced (switched off and on). Until it has booted, it is not available as a standby.",
+            " Finally, {0} will be fenced (switched off and on). Until it has booted, it is not available as a backup node.",
             self.0
         )
     }

@@ -308,7 +308,7 @@ pub(super) fn check_undo(nodes: &mut NodeSessions, from: OldManager) -> Result<(
             );
             return Err(refusal_error(
                 text,
-                "run `hearth failback` first. If the migration was interrupted, finish it before that",
+                "run `hearth move --back` first. If the migration was interrupted, finish it before that",
             ));
         }
     }

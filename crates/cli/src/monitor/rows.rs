@@ -3,7 +3,7 @@
 use super::screen::MonitorScreen;
 use hearth_control::{GroupView, Status, TimelineEvent};
 use hearth_display::labels::{self, StateLabel};
-use hearth_display::status::format_percent;
+use hearth_display::status::{format_percent, has_meaningful_ratio};
 use hearth_display::{Tone, clock, sanitize};
 use ratatui::style::{Color, Modifier, Style};
 use ratatui::text::{Line, Span};
@@ -68,6 +68,7 @@ pub(super) fn group_lines(
 
 fn availability_text(status: &Status, group: &GroupView) -> String {
     let availability = status.availability.iter().find(|availability| availability.group == group.id);
+    let availability = availability.filter(|availability| has_meaningful_ratio(availability, status.wall_ms));
     availability.map(|availability| format!("{} available", format_percent(availability.month))).unwrap_or_default()
 }
 

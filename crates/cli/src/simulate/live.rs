@@ -1,4 +1,4 @@
-//! `hearth why-not` for a running cluster. The daemon's planner supplies every reason and score.
+//! `hearth why RESOURCE NODE` for a running cluster. The daemon's planner supplies every reason and score.
 
 use super::WhyNotOptions;
 use crate::connection::{RESPONSE_TIMEOUT, query, reply_error};

@@ -1,4 +1,4 @@
-//! `hearth simulate` and `hearth why-not`. They show where hearthd would run the resources of a file in crm syntax, and
+//! `hearth simulate` and `hearth why RESOURCE NODE`. They show where hearthd would run the resources of a file in crm syntax, and
 //! why a resource is not running on a node, in such a file or in the running cluster.
 
 mod json;
@@ -33,15 +33,15 @@ pub(crate) struct SimulateOptions {
 #[derive(Debug, Args)]
 pub(crate) struct WhyNotOptions {
     /// A resource, group or clone
-    resource: String,
+    pub(crate) resource: String,
     /// The node on which the resource is not running
-    node: String,
+    pub(crate) node: String,
     /// Simulate this file, in crm syntax or XML, instead of querying hearthd; `-` is stdin
     #[arg(long, short, value_name = "FILE")]
-    config: Option<PathBuf>,
+    pub(crate) config: Option<PathBuf>,
     /// Directory of ha.cf
     #[arg(long, short, value_name = "DIR", default_value = "/etc/ha.d", conflicts_with = "config")]
-    directory: PathBuf,
+    pub(crate) directory: PathBuf,
 }
 
 /// The result of one simulated failure.

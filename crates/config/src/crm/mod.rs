@@ -137,7 +137,7 @@ impl DeviceReader<'_> {
             };
 
         let title = format!("`{name}` has no effect: it applies to the resources of this file, which has none");
-        let help = "define a resource first; for haresources, use ha.cf, `hearth maintenance` or `hearth standby`";
+        let help = "define a resource first; for haresources, use ha.cf, `hearth maintenance` or `hearth move`";
         self.report.push(make_diagnostic("crm-elsewhere", token.range.clone(), title).help(help));
     }
 

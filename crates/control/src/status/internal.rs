@@ -9,7 +9,7 @@ use alloc::vec::Vec;
 pub struct InternalStatus {
     /// The first part of the summary: whether clients are served.
     pub service: String,
-    /// The remaining sentences of the summary. The report of a failover goes before them.
+    /// The remaining sentences of the summary. The report of a failover goes after them.
     pub details: Vec<String>,
     /// The reason for each group that the cluster decided to stop or move within the last seconds, by group id.
     pub stop_reasons: BTreeMap<String, String>,

@@ -90,7 +90,7 @@ pub(crate) fn refused_as_witness(cluster: &Cluster) -> Option<Reply> {
     let model = &cluster.cluster_state().filter(|state| state.model.is_witness(cluster.local()))?.model;
     let candidates = cluster.config().cluster.nodes.iter().filter(|node| !model.is_witness(node));
     let candidates = candidates.map(NodeName::as_str).collect::<Vec<_>>().join(", ");
-    let help = format!("run `hearth takeover` on one of: {candidates}");
+    let help = format!("run `hearth move --to NODE` with one of: {candidates}");
     Some(refused(format!("{} is a witness and cannot run resources", *cluster.local()), Some(&help), false))
 }
 
@@ -288,9 +288,9 @@ pub(crate) fn move_request(
 ) -> Result<CommandProposal, Reply> {
     let MoveSpec { mut groups, to, away_from } = moves;
     if groups.is_empty() {
-        let text = match to {
-            Some(_) => "Nothing to do: no other node is running any of the requested groups.".to_owned(),
-            None => "Nothing to do: this node is not running any of the requested groups.".to_owned(),
+        let text = match away_from {
+            Some(from) => format!("Nothing to do: {from} is not running any of the requested groups."),
+            None => "Nothing to do: no other node is running any of the requested groups.".to_owned(),
         };
         return Err(Reply::Done { text, took_ms: 0, notes: Vec::new() });
     }

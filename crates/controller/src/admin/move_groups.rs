@@ -9,7 +9,8 @@ use hearth_cib::ClusterState;
 use hearth_control::Reply;
 use hearth_types::{GroupId, NodeName};
 
-/// Resolves the arguments: the named group, or all groups on `from`, and the destination if there is one.
+/// Resolves the arguments: the named group, or all groups on `from`, and the destination if there is one. A destination
+/// alone selects the groups of all other nodes.
 pub(crate) fn resolve_move(
     cluster: &Cluster,
     state: &ClusterState,
@@ -26,6 +27,12 @@ pub(crate) fn resolve_move(
 
     let node_of = |group: &GroupId| state.assignments.get(group).map(|assignment| assignment.node.clone());
     let Some(name) = name else {
+        if from.is_none() && to.is_some() {
+            let groups = state.model.groups.iter().filter(|group| !group.is_instance()).map(|group| group.id.clone());
+            let groups = groups.filter(|group| node_of(group).is_some_and(|node| Some(&node) != to.as_ref()));
+            return Ok(MoveSpec { groups: groups.collect(), to, away_from: None });
+        }
+
         let from = from.map(resolve_node).transpose()?.unwrap_or_else(|| cluster.local().clone());
         // A clone instance that is bound to its node cannot move.
         let is_bound = |group: &hearth_types::GroupSpec| group.preferred_nodes.last().is_some_and(NodeName::is_nobody);

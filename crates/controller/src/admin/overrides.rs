@@ -36,7 +36,7 @@ pub(crate) fn standby_command(
 ) -> Result<OverrideCommand, Reply> {
     let node = name.map_or_else(|| Ok(cluster.local().clone()), |name| super::resolve_node_name(state, name))?;
     if state.overrides.standby.contains_key(&node) == on {
-        return nothing_to_do(&format!("{node} is {} in standby", if on { "already" } else { "not" }));
+        return nothing_to_do(&format!("{node} is {} drained", if on { "already" } else { "not" }));
     }
     if !on {
         return Ok(OverrideCommand { change: Override::Online(node), groups: Vec::new() });

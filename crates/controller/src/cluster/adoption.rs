@@ -173,10 +173,10 @@ impl Cluster {
         match pinned[..] {
             [] => {}
             [group] => {
-                notes.push(format!("{group} was adopted, and stays where it was found until `hearth failback`."))
+                notes.push(format!("{group} was adopted, and stays where it was found until `hearth move --back`."))
             }
             _ => notes.push(format!(
-                "{} groups were adopted, and stay where they were found until `hearth failback`.",
+                "{} groups were adopted, and stay where they were found until `hearth move --back`.",
                 pinned.len()
             )),
         }

@@ -94,6 +94,7 @@ fn report_entry(cluster: &Cluster, fx: &mut Effects, now: Timestamp, entry: &Ent
             return report_assignment(fx, now, (group, label(group), node), reason, is_live);
         }
         Entry::Unassign { group, reason } => {
+            let reason = hearth_scheduler::reason::render_reason(reason, |_| false);
             (Severity::Info, "group-unassigned", group.to_string(), format!("Stopping {}: {reason}.", label(group)))
         }
         Entry::Limit { group, first_excluded, reason } => {

@@ -153,7 +153,7 @@ impl FlapDamping {
             let count = if *count == 1 { "once".to_owned() } else { format!("{count} times") };
             format!(
                 "{resource} keeps failing on {node} ({count} after an automatic retry), so the delay before \
-                 each retry is increasing. Fix the cause, then run `hearth release {resource}` to reset the delay."
+                 each retry is increasing. Fix the cause, then run `hearth clear {resource}` to reset the delay."
             )
         };
         self.recurrences.iter().filter(is_still_failing).map(text).collect()
@@ -200,7 +200,7 @@ impl Dc {
         if let Some((count, until)) = self.flap_damping.active_quarantine(now, node) {
             let text = format!(
                 "{node} is quarantined for {} min: it went down {count} times within an hour. It gets a group only if no other \
-                 node can run it. `hearth release {node}` ends the quarantine.",
+                 node can run it. `hearth clear {node}` ends the quarantine.",
                 until.since(now).as_secs() / 60
             );
             fx.events.note(now, Severity::Warning, "node-left-out", node, text.clone());
@@ -261,7 +261,7 @@ impl Dc {
             _ => String::new(),
         };
         Some(format!(
-            "quarantined{remaining}: it went down {count} times within an hour; `hearth release {node}` ends it"
+            "quarantined{remaining}: it went down {count} times within an hour; `hearth clear {node}` ends it"
         ))
     }
 }

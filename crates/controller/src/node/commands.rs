@@ -221,9 +221,19 @@ impl Node {
         self.submit_command(now, token, proposal);
     }
 
+    /// Handles `hearth clear [RESOURCE|NODE]`. A name that fits both means the node only while that is quarantined.
     fn command_clear(&mut self, now: Timestamp, token: u64, subject: Option<&str>, by: &str) {
-        let proposal = writable_state(&self.cluster, &self.lease, &self.epoch)
-            .and_then(|state| clear_request(&mut self.requests, &self.cluster, state, subject));
+        let node = subject.map(NodeName::new).filter(|node| self.cluster.config().cluster.nodes.contains(node));
+        if let Some(node) = node.as_ref().filter(|node| self.dc.quarantine_reason(&self.cluster, node).is_some()) {
+            return self.command_release(now, token, node.as_str(), by);
+        }
+
+        let proposal = writable_state(&self.cluster, &self.lease, &self.epoch).and_then(|state| {
+            clear_request(&mut self.requests, &self.cluster, state, subject).map_err(|refusal| {
+                let help = "name a group or resource, or omit the name to clear all failures";
+                node.map_or(refusal, |node| refused(format!("{node} is not quarantined"), Some(help), false))
+            })
+        });
         let scope = subject.map(|name| format!(" of {name}")).unwrap_or_default();
         self.submit_command(
             now,

@@ -72,5 +72,5 @@ pub(super) fn describe_first_risk(state: &ClusterState, status: &Status, forecas
 
     let suffix = if status.groups.len() > 1 { format!(" for {label}") } else { String::new() };
     let remedy = view.remedy.map(|remedy| format!(" {remedy}")).unwrap_or_default();
-    Some(format!("There is no standby{suffix}: {}.{remedy}", risk.reason(&loss.node)))
+    Some(format!("There is no backup node{suffix}: {}.{remedy}", risk.reason(&loss.node)))
 }

@@ -16,7 +16,7 @@ pub(crate) mod view;
 use crate::admin::maintenance::maintenance_views;
 use crate::cluster::Cluster;
 use crate::lease::disk_lock::peer_tiebreaker_warning;
-use crate::report::summary::Headline;
+use crate::report::summary::{Headline, describe_refused_packets};
 use crate::report::view::ReportContext;
 use hearth_cib::{ClusterState, Failure};
 use hearth_control::{EpochStatus, FailureView, InternalStatus, LastChange, PingView, Status};
@@ -69,11 +69,28 @@ fn assigned_since_join(cluster: &Cluster) -> BTreeSet<String> {
 }
 
 impl ReportContext<'_> {
-    /// Returns line 2 of the status, followed by the errors of this node's fence devices or tiebreaker (R-PAIR-4).
+    /// Returns the protection line of the status, followed by the errors of this node's fence devices or tiebreaker (R-PAIR-4).
     fn describe_protection(&self, now: Timestamp, forecast: Option<(&ClusterState, &Forecast)>) -> String {
         let sentence = hearth_forecast::protection_summary(self.cluster.config(), forecast);
         let error = self.fencing.device_warning(self.cluster, now).or_else(|| self.lease.disk_lock().warning());
         error.map_or(sentence.clone(), |error| format!("{sentence} {error}"))
+    }
+
+    /// Returns true if this daemon has just started, and another node may have taken over its groups in the meantime.
+    ///
+    /// A node of a pair can stay unconfirmed for a long time and rightly keep serving. That is the case if a takeover
+    /// needs a fence or an operator, or if the peer's packets are refused, which also holds back the peer (R-MEM-6).
+    fn may_be_replaced(&self, now: Timestamp) -> bool {
+        let (cluster, settings) = (self.cluster, &self.cluster.config().cluster);
+        let is_starting = now.since(cluster.members().started_at()) < settings.timing.initdead;
+        if self.lease.confirmed() || !is_starting || cluster.cluster_state().is_none() {
+            return false;
+        }
+
+        let policy = hearth_forecast::takeover_policy(settings, cluster.cluster_state());
+        let has_permit = policy.allows_unfenced || policy.tiebreaker_ping || policy.tiebreaker_disk;
+        let is_peer_free = has_permit && !policy.has_fencing && describe_refused_packets(cluster, now).is_none();
+        settings.nodes.len() > 2 || (settings.nodes.len() == 2 && is_peer_free)
     }
 
     /// Builds the status. Wall times are left as zero or as readings of the node's own clock, and the driver converts
@@ -96,6 +113,7 @@ impl ReportContext<'_> {
             version: self.cluster.version().to_owned(),
             dc: self.cluster.known_dc().map(|dc| dc.to_string()),
             quorum: self.cluster.has_quorum() && self.lease.confirmed(),
+            may_be_replaced: self.may_be_replaced(now),
             epoch: state.map(|state| EpochStatus {
                 name: state.epoch.to_string(),
                 voters: state.voters.iter().map(|voter| voter.name.to_string()).collect(),

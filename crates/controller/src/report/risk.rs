@@ -36,7 +36,7 @@ impl ReportContext<'_> {
             })
             .or_else(|| {
                 let (node, reason) = self.dc.quarantined_nodes(self.cluster).pop_first()?;
-                Some(format!("{node} {reason}. Run `hearth release {node}` to end the quarantine."))
+                Some(format!("{node} {reason}. Run `hearth clear {node}` to end the quarantine."))
             })
             .or_else(|| describe_first_risk(self.cluster.cluster_state()?, status, forecast))
             .or_else(|| describe_dead_links(status))
@@ -45,10 +45,10 @@ impl ReportContext<'_> {
         match problem {
             Some(problem) => Headline::new(Health::Degraded, format!("{running}.")).with_detail(problem),
             None => {
-                let standby = clause_about(&node_names(status, |node| node.standby), "in standby");
+                let drained = clause_about(&node_names(status, |node| node.standby), "drained");
                 Headline::new(Health::Ok, format!("{running} and every node is online."))
                     .with_detail(describe_unprotected_groups(status, forecast))
-                    .with_detail(standby.map(|clause| clause + "."))
+                    .with_detail(drained.map(|clause| clause + "."))
             }
         }
     }
@@ -103,7 +103,7 @@ impl ReportContext<'_> {
             node.online && !node.standby && !cluster_state.model.is_witness(&NodeName::new(&node.name))
         };
         let consequence = if node_names(status, can_run).len() < 2 {
-            ", so there is no standby"
+            ", so there is no backup node"
         } else if forecast.risks().any(|(.., risk)| *risk == Risk::NoQuorum) {
             ", so the cluster will lose quorum if another node fails"
         } else {

@@ -1,4 +1,4 @@
-//! The first line of `hearth status`: whether clients are served, then what happened, then what to do.
+//! The summary at the top of `hearth status`: whether clients are served, then what happened, then what to do.
 
 use crate::admin::maintenance::maintenance_notice;
 use crate::cluster::Cluster;
@@ -12,7 +12,7 @@ use std::time::Duration;
 /// The age after which refused packets no longer indicate a present problem.
 const RECENT_REFUSAL_AGE: Duration = Duration::from_secs(30);
 
-/// The first line of `hearth status`, split into its sentences.
+/// The summary of the status, split into its sentences.
 pub(super) struct Headline {
     /// The health of the cluster: `ok`, `degraded` or `failed`.
     pub health: Health,

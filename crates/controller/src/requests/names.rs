@@ -70,7 +70,9 @@ pub(crate) fn resolve_name<'a>(
             Err(refused(reason, Some("give more of its name"), false))
         }
         None if state.nodes.contains_key(&NodeName::new(name)) => {
-            let help = format!("to move everything off that node and keep it empty, run `hearth node standby {name}`");
+            let help = format!(
+                "`hearth move --from {name}` moves its groups away; `hearth node standby {name}` also keeps it empty"
+            );
             Err(refused(format!("`{name}` is a node, not a group or resource"), Some(&help), false))
         }
         None => {

@@ -70,7 +70,7 @@ fn success_message(state: &ClusterState, change: &Override) -> String {
     nodes.dedup();
     let nodes = nodes.join(", ");
     match change {
-        Override::Standby(node) => format!("{node} is in standby; `hearth node online {node}` ends that."),
+        Override::Standby(node) => format!("{node} is drained; `hearth node online {node}` ends that."),
         Override::Online(node) => format!("{node} is online and can run resources again."),
         Override::Disable(names) => format!("Stopped and disabled: {}.", names.join(", ")),
         Override::Enable(names) => format!("Started on {nodes}: {}.", names.join(", ")),

@@ -214,7 +214,7 @@ fn provider_change(ip: IpAddr, state: &ProviderState, previous: Option<&str>) ->
             (Some(ProviderStatus::Overdue.encode(error.as_deref())), Some((Severity::Error, "provider-overdue", text)))
         }
         ProviderState::Standby(None) => {
-            let text = format!("This node is a standby for {ip}, and no query to its provider has failed.");
+            let text = format!("This node is a backup node for {ip}, and no query to its provider has failed.");
             (None, previous.and(Some((Severity::Debug, "provider-standby", text))))
         }
         ProviderState::Standby(Some(error)) => {

@@ -308,7 +308,7 @@ pub(super) fn read_ticket(draft: &mut DraftModel<'_>, keyword: &Name, args: &[Na
         "not-here",
         &keyword.range,
         title,
-        "remove the line; `hearth standby` moves resources within one site",
+        "remove the line; `hearth move` moves resources within one site",
     );
     draft.add_constraint(id, Constraint::Ticket(id.clone(), resources), None);
 }

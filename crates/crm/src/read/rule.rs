@@ -205,7 +205,7 @@ fn parse_date_expression(
 
 /// Refuses a date rule, because placement never depends on a clock.
 fn refuse_date_rule(draft: &mut DraftModel<'_>, range: &Range<usize>) {
-    let help = "let cron run `hearth standby` or `hearth takeover`";
+    let help = "let cron run `hearth move`";
     draft.report.unsupported("date", range, "date and time rules are not supported", help);
 }
 

@@ -3,15 +3,16 @@
 mod availability;
 pub mod directors;
 mod fencing;
+mod headline;
 mod nodes;
 mod problems;
 mod resources;
 
-pub use availability::{AvailabilityWindow, format_percent};
+pub use availability::{AvailabilityWindow, format_percent, has_meaningful_ratio};
 
 use crate::clock;
 use crate::page::{OutputStyle, Page, Tone};
-use hearth_control::{GroupView, Health, Status};
+use hearth_control::{GroupView, Status};
 use hearth_types::lookup::{NameMatch, closest_matches};
 use std::net::IpAddr;
 
@@ -24,17 +25,24 @@ pub enum StatusFilter {
     Failed,
 }
 
-/// Renders the status as text. The first line is the summary, and the second is the forecast (R-PAIR-4).
+/// Renders the status as text. It begins with the summary and the forecast (R-PAIR-4), in short lines.
 pub fn status_text(status: &Status, filter: StatusFilter, style: &OutputStyle) -> String {
     let mut page = Page::new(style);
-    let tone = match status.health {
-        Health::Ok => Tone::Good,
-        Health::Degraded => Tone::Warn,
-        _ => Tone::Bad,
-    };
-    page.push_line(tone, &status.summary);
-    page.push_line(Tone::Dim, &status.protection);
+    headline::write_section(&mut page, status, filter);
+    render_sections(page, status, filter, style)
+}
 
+/// Renders the status for `crm_mon`. Scripts parse that output, so it has no commit, and the summary and the forecast
+/// take exactly one line each.
+pub fn crm_mon_text(status: &Status, style: &OutputStyle) -> String {
+    let mut page = Page::new(style);
+    page.push_line(headline::health_tone(status), &status.summary);
+    page.push_line(Tone::Dim, &status.protection);
+    render_sections(page, &Status { commit: None, ..status.clone() }, StatusFilter::All, style)
+}
+
+/// Appends everything below the headline, and returns the whole text.
+fn render_sections(mut page: Page, status: &Status, filter: StatusFilter, style: &OutputStyle) -> String {
     if filter == StatusFilter::All {
         write_summary(&mut page, status, style);
     }

@@ -61,7 +61,7 @@ impl fmt::Display for ScoreReason {
             ScoreReason::Outranked => f.write_str("another node takes precedence"),
             ScoreReason::Stickiness => f.write_str("stickiness (it is running there)"),
             ScoreReason::Failures => f.write_str("a failure or another obstacle on the node"),
-            ScoreReason::Offline => f.write_str("the node is offline or in standby"),
+            ScoreReason::Offline => f.write_str("the node is offline or drained"),
             ScoreReason::NotNamed => f.write_str("no location constraint names the node (symmetric-cluster=false)"),
             ScoreReason::ExclusiveLocation(name) => {
                 write!(f, "location {} names only other nodes (resource-discovery=exclusive)", name.text)

@@ -3,7 +3,7 @@
 use super::{Candidate, Planner, conditions};
 use crate::Cause;
 use crate::eligible::{NodeTier, TierDeficit};
-use crate::reason::Condition;
+use crate::reason::{Condition, render_condition};
 use crate::targets::GroupTarget;
 use alloc::format;
 use alloc::string::String;
@@ -94,7 +94,7 @@ impl Planner<'_> {
         rank: usize,
     ) -> String {
         if let Some(obstacle) = &candidate.obstacle {
-            return obstacle.text.clone();
+            return render_condition(&obstacle.text).into();
         }
 
         let precedes = |request: &str| format!("could run it, but {request} takes precedence");
@@ -157,7 +157,7 @@ impl Planner<'_> {
             return "disabled by target-role in resources.crm".into();
         }
         match self.list_obstacles(group) {
-            None => "resources.crm allows it on no node; `hearth why-not` shows the scores".into(),
+            None => "resources.crm allows it on no node; `hearth why RESOURCE NODE` shows the scores".into(),
             Some(obstacles) => format!("no node can run it: {obstacles}"),
         }
     }
@@ -172,7 +172,7 @@ impl Planner<'_> {
         if (1..candidates.len()).contains(&descriptions.len())
             && self.view.model.rules.has_unit(group.configured_name())
         {
-            descriptions.push("resources.crm excludes the other nodes (see `hearth why-not`)".into());
+            descriptions.push("resources.crm excludes the other nodes (see `hearth why RESOURCE NODE`)".into());
         }
         (!descriptions.is_empty()).then(|| descriptions.join("; "))
     }

@@ -5,7 +5,7 @@
 //! each plan entry by entry, and planning again must yield no action.
 
 use crate::story::{Scenario, format_plan};
-use hearth_scheduler::reason::{Condition, render_reason};
+use hearth_scheduler::reason::{Condition, render_condition, render_reason};
 use std::fs;
 use std::path::PathBuf;
 
@@ -118,7 +118,8 @@ fn every_stored_spelling_of_a_condition_is_recognised() {
     ];
     for (condition, spellings) in stored {
         for spelling in *spellings {
-            let (reason, present) = (format!("a {spelling} x"), format!("a {condition} x"));
+            let (reason, present) =
+                (format!("a {spelling} x"), format!("a {} x", render_condition(&condition.to_string())));
             assert_eq!(render_reason(&reason, |_| false), present);
             assert_ne!(render_reason(&reason, |clause| clause.condition == *condition), present);
         }
@@ -131,6 +132,7 @@ fn only_conditions_that_have_ended_are_in_the_past_tense() {
         ("it is preferred, and a is lost", "it is the preferred node, and a was down"),
         ("b is lost; a has no carrier for ip", "b is down; a had no link for ip"),
         ("a could not start db (error; a is lost)", "a could not start db (error; a is lost)"),
+        ("a is in standby; b is in standby", "a was drained; b is drained"),
         ("a is online", "a is online"),
     ] {
         assert_eq!(render_reason(stored, |clause| clause.subject == "a"), displayed);

@@ -74,7 +74,8 @@ impl ControlClients {
 
         if let Some(sentence) = availability.describe_failover(status, jiff::tz::TimeZone::system) {
             let details = status.internal.details.iter().map(String::as_str);
-            let sentences: Vec<&str> = [&*status.internal.service, &sentence].into_iter().chain(details).collect();
+            let sentences: Vec<&str> =
+                [&*status.internal.service].into_iter().chain(details).chain([&*sentence]).collect();
             status.summary = sentences.join(" ");
         }
     }

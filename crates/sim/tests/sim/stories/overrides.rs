@@ -42,7 +42,7 @@ fn power_cycle_both(cluster: &mut TestCluster) {
 #[test]
 fn a_standby_survives_reboots_until_the_node_is_set_online() {
     let mut cluster = start_pair();
-    assert_reply(&mut cluster, standby_request("a", true), "Done", "a is in standby");
+    assert_reply(&mut cluster, standby_request("a", true), "Done", "a is drained");
     assert_eq!((running_ids(&cluster, A), running_ids(&cluster, B)), (vec![], vec![IP, "db", "web"]));
 
     power_cycle_both(&mut cluster);
@@ -68,7 +68,7 @@ fn a_standby_survives_reboots_until_the_node_is_set_online() {
 #[test]
 fn the_last_available_node_goes_into_standby_only_by_force() {
     let mut cluster = start_pair();
-    assert_reply(&mut cluster, standby_request("b", true), "Done", "b is in standby");
+    assert_reply(&mut cluster, standby_request("b", true), "Done", "b is drained");
     assert_reply(&mut cluster, standby_request("a", true), "Refused", "--force");
     assert_reply(&mut cluster, standby_request("nowhere", true), "Refused", "unknown node");
 

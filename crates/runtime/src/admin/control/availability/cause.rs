@@ -93,7 +93,7 @@ impl<'a> OutageEvidence<'a> {
         } else if let Some(failure) = failure {
             (CauseKind::Fault, describe_failure(failure))
         } else if node.standby {
-            (CauseKind::Planned, format!("{name} was put into standby"))
+            (CauseKind::Planned, format!("{name} was drained"))
         } else if is_moved {
             (
                 CauseKind::Planned,

@@ -1,4 +1,4 @@
-//! Builds the sentence about the latest failover for the first line of the status.
+//! Builds the sentence about the latest failover for the summary of the status.
 
 use super::{Availability, DAY_MS, Outage};
 use hearth_control::{FailoverView, GroupView, RunState, Status};

@@ -160,7 +160,7 @@ fn an_outage_names_its_cause_and_only_a_fault_makes_a_failover() {
             "hearthd was stopped on web1",
             false,
         ),
-        (|status| status.nodes[0].standby = true, "web1 was put into standby", false),
+        (|status| status.nodes[0].standby = true, "web1 was drained", false),
         (|status| status.groups[0].requested_nodes = vec!["web2".into()], "planned move", false),
         (|status| status.internal.stop_reasons = [("web".into(), "failback".into())].into(), "failback", false),
     ];
@@ -181,7 +181,7 @@ fn an_earlier_failure_is_not_the_cause() {
     let [up, mut down] = [healthy_status(0, "started", "web1"), healthy_status(5, "stopping", "web1")]
         .map(|status| with_failure(status, "monitor", "web1"));
     down.nodes[0].standby = true;
-    assert_eq!(cause_and_failover(&[up, down]).0, "web1 was put into standby");
+    assert_eq!(cause_and_failover(&[up, down]).0, "web1 was drained");
 }
 
 /// Harm: a resource fails before the failure reaches the cluster state, and the cause of the outage stays unknown. Or

@@ -46,7 +46,7 @@ fn a_group_is_completed_where_it_runs_and_stays_until_failback() {
 
         assert!(cluster.owner() == Some(B) && cluster.is_running(B, "cron"), "{}", cluster.report());
         assert_eq!((cluster.operation_count(A), cluster.operation_count(B)), (0, 1), "{}", cluster.report());
-        assert!(cluster.status(A).notes.iter().any(|note| note.contains("until `hearth failback`")));
+        assert!(cluster.status(A).notes.iter().any(|note| note.contains("until `hearth move --back`")));
 
         assert!(matches!(cluster.request_and_wait(A, Request::Failback { wait: true }), Reply::Done { .. }));
         assert_eq!(cluster.owner(), Some(A));

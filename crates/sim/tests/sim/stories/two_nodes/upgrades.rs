@@ -154,7 +154,7 @@ fn a_command_that_comes_too_soon_after_an_upgrade_is_refused_with_the_time_to_wa
     let later = cluster.request(A, request());
     cluster.run(ms(100));
     let reply = format!("{:?}", cluster.reply_for(later));
-    assert!(reply.contains("b is in standby"), "{reply}");
+    assert!(reply.contains("b is drained"), "{reply}");
 }
 
 #[test]
@@ -191,7 +191,7 @@ fn a_downgraded_standby_is_refused_with_an_explanation() {
         "{}",
         cluster.report()
     );
-    assert!(status_contains(&cluster, A, "b is not a member yet, so there is no standby"), "{}", cluster.report());
+    assert!(status_contains(&cluster, A, "b is not a member yet, so there is no backup node"), "{}", cluster.report());
     assert!(status_contains(
         &cluster,
         B,

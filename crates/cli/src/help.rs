@@ -1,0 +1,74 @@
+//! `hearth --help` and `hearth help --all`: the commands, grouped by task.
+
+use crate::args::Cli;
+use clap::{Command, CommandFactory};
+use std::fmt::Write as _;
+
+/// The commands that an operator needs in the first month. The short help describes only these.
+const EVERYDAY_COMMANDS: &[&str] =
+    &["status", "why", "timeline", "check", "apply", "move", "clear", "node", "maintenance", "drill"];
+
+/// All other commands, by task.
+const COMMANDS_BY_TASK: &[(&str, &[&str])] = &[
+    ("Observe", &["list", "monitor", "web", "alert", "report", "replay"]),
+    ("Operate", &["resource", "stop", "fence", "lvs"]),
+    ("Configure", &["history", "rollback", "reload", "key", "agents", "configure", "simulate"]),
+    ("Set up", &["setup", "disk", "realserver", "demo", "man", "completions"]),
+    ("Migrate", &["import", "migrate"]),
+    ("Older forms", &["standby", "takeover", "failback", "release", "why-not"]),
+];
+
+const USAGE: &str = "Usage: hearth [--node HOST] [--socket PATH] COMMAND [OPTIONS]";
+
+/// The width of the column with the names of commands and tasks.
+const NAME_WIDTH: usize = 13;
+
+/// Returns the definition of the command line, with a help text that fits on a terminal of 80 columns and 24 lines.
+pub(crate) fn command_with_short_help() -> Command {
+    let cli = Cli::command();
+    let mut text = format!("{USAGE}\n{}\nMore commands:\n", describe_commands(&cli, "Everyday", EVERYDAY_COMMANDS));
+    for (task, names) in COMMANDS_BY_TASK {
+        let _ = writeln!(text, "  {:NAME_WIDTH$}{}", format!("{task}:"), names.join(", "));
+    }
+    text += "\nSee `hearth COMMAND --help` for options, and `hearth help --all` for the rest.\n";
+    cli.override_help(text)
+}
+
+/// Returns the help text that describes every command, the global options and the exit codes.
+pub(crate) fn full_help() -> String {
+    let cli = Cli::command();
+    let mut text = format!("{USAGE}\n{}", describe_commands(&cli, "Everyday", EVERYDAY_COMMANDS));
+    for (task, names) in COMMANDS_BY_TASK {
+        text += &describe_commands(&cli, task, names);
+    }
+    let options = cli.help_template("Options:\n{options}{after-help}").render_help();
+    format!("{text}\n{options}")
+}
+
+/// Returns an empty line, a heading, and one line for each command.
+fn describe_commands(cli: &Command, heading: &str, names: &[&str]) -> String {
+    let mut text = format!("\n{heading}:\n");
+    for name in names {
+        let about = cli.find_subcommand(name).and_then(Command::get_about).map(ToString::to_string);
+        let _ = writeln!(text, "  {name:NAME_WIDTH$}{}", about.unwrap_or_default());
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Harm: a new command is missing from the help, so nobody finds it.
+    #[test]
+    fn every_command_belongs_to_exactly_one_task() {
+        let cli = Cli::command();
+        let mut defined: Vec<&str> =
+            cli.get_subcommands().filter(|command| !command.is_hide_set()).map(Command::get_name).collect();
+        let mut grouped: Vec<&str> =
+            COMMANDS_BY_TASK.iter().flat_map(|(_, names)| *names).chain(EVERYDAY_COMMANDS).copied().collect();
+        defined.sort_unstable();
+        grouped.sort_unstable();
+        assert_eq!(grouped, defined);
+    }
+}
