@@ -35,6 +35,8 @@ pub struct ClientStats {
     pub requests: usize,
     /// The number of requests that were never answered.
     pub lost_requests: usize,
+    /// The most consecutive requests that were never answered. A late response, as on a busy machine, does not add to it.
+    pub longest_loss: usize,
     /// The number of responses from each host.
     pub responses_by_host: BTreeMap<String, usize>,
     /// The host that sent the last response.
@@ -115,8 +117,13 @@ impl Client {
         }
 
         let requests = log.request_times.iter().filter(|at| **at >= from && **at <= to);
-        stats.requests = requests.clone().count();
-        stats.lost_requests = requests.filter(|at| !answered.contains(*at)).count();
+        let mut loss = 0;
+        for is_lost in requests.map(|at| !answered.contains(at)) {
+            loss = if is_lost { loss + 1 } else { 0 };
+            stats.requests += 1;
+            stats.lost_requests += usize::from(is_lost);
+            stats.longest_loss = stats.longest_loss.max(loss);
+        }
         stats
     }
 
