@@ -12,13 +12,14 @@ mod moves;
 mod pacemaker;
 
 pub use keepalived::KEEPALIVED;
-use pacemaker::PACEMAKER;
+use keepalived::KEEPALIVED_DEFAULTS;
+use pacemaker::{PACEMAKER, PACEMAKER_SHORTEST};
 
-use crate::testbed::{ECHO_PORT, FailoverSample, TIMEOUT, Testbed, ms, record_samples_with_label};
+use crate::testbed::{ADDRESS_LINE, ECHO_PORT, FailoverSample, TIMEOUT, Testbed, ms, record_samples_with_label};
 use hearth_lab::{Cluster, ConfigFiles, now, wait_until};
 use std::time::Duration;
 
-/// Another product that can fail a virtual IP over.
+/// A product that can fail a virtual IP over.
 pub struct ComparedProduct {
     /// The name of the product and its timing settings.
     pub name: &'static str,
@@ -33,6 +34,23 @@ pub struct ComparedProduct {
     /// Starts the product on a host, configured so that `a` is the preferred owner.
     start: fn(&Cluster, &str),
 }
+
+/// Hearth with its default timers. `short.rs` measures its shortest ones.
+const HEARTH_DEFAULTS: ComparedProduct = ComparedProduct {
+    name: "Hearth, default timers",
+    programs: &[],
+    max_runs: 5,
+    startup_timeout: Duration::from_secs(20),
+    freeze_duration: ms(6000),
+    start: |cluster, name| {
+        let files = ConfigFiles { ha_cf: String::new(), haresources: ADDRESS_LINE.into(), ..ConfigFiles::default() };
+        cluster.write_config(name, &files).unwrap();
+        cluster.start(name).unwrap();
+    },
+};
+
+const PRODUCTS: [ComparedProduct; 5] =
+    [HEARTH_DEFAULTS, KEEPALIVED_DEFAULTS, PACEMAKER, KEEPALIVED, PACEMAKER_SHORTEST];
 
 impl ComparedProduct {
     /// Returns true if the product is installed on the test machine.
@@ -115,24 +133,12 @@ fn wait_until_served_by_b(testbed: &Testbed, since: u64) {
 
 #[test]
 #[ignore = "needs root: ./run test"]
-fn keepalived_owner_off() {
-    KEEPALIVED.measure_power_off(70);
+fn owner_off() {
+    (70..).zip(&PRODUCTS).for_each(|(row_number, product)| product.measure_power_off(row_number));
 }
 
 #[test]
 #[ignore = "needs root: ./run test"]
-fn keepalived_owner_frozen() {
-    KEEPALIVED.measure_freeze(71);
-}
-
-#[test]
-#[ignore = "needs root: ./run test"]
-fn pacemaker_owner_off() {
-    PACEMAKER.measure_power_off(80);
-}
-
-#[test]
-#[ignore = "needs root: ./run test"]
-fn pacemaker_owner_frozen() {
-    PACEMAKER.measure_freeze(81);
+fn owner_frozen() {
+    (80..).zip(&PRODUCTS).for_each(|(row_number, product)| product.measure_freeze(row_number));
 }

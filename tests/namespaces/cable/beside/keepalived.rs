@@ -14,6 +14,14 @@ pub const KEEPALIVED: ComparedProduct = ComparedProduct {
     start,
 };
 
+pub const KEEPALIVED_DEFAULTS: ComparedProduct = ComparedProduct {
+    name: "keepalived, default timers",
+    max_runs: 5,
+    freeze_duration: ms(6000),
+    start: |cluster, name| start_with_defaults(cluster, name, &[]),
+    ..KEEPALIVED
+};
+
 fn start(cluster: &Cluster, name: &str) {
     launch_keepalived(cluster, name, "0.01", "", "");
 }

@@ -1,4 +1,4 @@
-//! Starts Pacemaker on Corosync for the comparisons, with their default timing and without fencing.
+//! Starts Pacemaker on Corosync for the comparisons, without fencing.
 
 use super::ComparedProduct;
 use crate::testbed::ms;
@@ -7,12 +7,20 @@ use std::fmt::Write as _;
 use std::time::Duration;
 
 pub const PACEMAKER: ComparedProduct = ComparedProduct {
-    name: "Pacemaker, its usual times, no fencing",
+    name: "Pacemaker, default timers, no fencing",
     programs: &["corosync", "pacemakerd", "cibadmin", "crm_attribute"],
     max_runs: 3,
     startup_timeout: Duration::from_secs(90),
     freeze_duration: ms(10_000),
-    start,
+    start: |cluster, name| start(cluster, name, ""),
+};
+
+/// Corosync refuses a token timeout whose retransmissions would be less than 30 ms apart.
+pub const PACEMAKER_SHORTEST: ComparedProduct = ComparedProduct {
+    name: "Pacemaker, token 130 ms, no fencing",
+    freeze_duration: ms(3000),
+    start: |cluster, name| start(cluster, name, " token: 130\n"),
+    ..PACEMAKER
 };
 
 /// The script that starts both daemons. Their files go to a tmpfs that only this host sees, so that nothing is left
@@ -37,11 +45,12 @@ const VIP_PRIMITIVE_XML: &str = r#"<primitive id="web" class="ocf" provider="hea
 </primitive>"#;
 const LOCATION_XML: &str = r#"<rsc_location id="web-a" rsc="web" node="a" score="100"/>"#;
 
-fn corosync_conf(cluster: &Cluster) -> String {
-    let mut text = "totem {\n version: 2\n cluster_name: bench\n transport: knet\n crypto_cipher: none\n \
-                    crypto_hash: none\n}\nquorum {\n provider: corosync_votequorum\n two_node: 1\n wait_for_all: 0\n}\n\
-                    logging {\n to_stderr: yes\n to_syslog: no\n}\nnodelist {\n"
-        .to_owned();
+fn corosync_conf(cluster: &Cluster, timers: &str) -> String {
+    let mut text = format!(
+        "totem {{\n version: 2\n cluster_name: bench\n transport: knet\n crypto_cipher: none\n crypto_hash: none\n{timers}}}\n\
+         quorum {{\n provider: corosync_votequorum\n two_node: 1\n wait_for_all: 0\n}}\n\
+         logging {{\n to_stderr: yes\n to_syslog: no\n}}\nnodelist {{\n"
+    );
 
     for (index, name) in cluster.lab.host_names().iter().enumerate() {
         let address = |net| cluster.lab.address(name, net).unwrap();
@@ -56,9 +65,9 @@ fn corosync_conf(cluster: &Cluster) -> String {
     text + "}\n"
 }
 
-fn start(cluster: &Cluster, name: &str) {
+fn start(cluster: &Cluster, name: &str, timers: &str) {
     let (host_dir, host) = (cluster.lab.host_dir(name), cluster.lab.host(name).unwrap());
-    std::fs::write(host_dir.join("corosync.conf"), corosync_conf(cluster)).unwrap();
+    std::fs::write(host_dir.join("corosync.conf"), corosync_conf(cluster, timers)).unwrap();
     host.spawn_detached(&["sh", "-c", START_SCRIPT], &[], &host_dir.join("log/beside.log")).unwrap();
     if name != "b" {
         return;
