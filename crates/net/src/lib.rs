@@ -18,6 +18,7 @@ pub mod probe;
 pub mod tcp;
 pub mod watch;
 
+mod link_request;
 mod marker;
 mod onlink;
 mod packet;

@@ -1,12 +1,12 @@
 //! The native agent of `VirtualMAC`: a macvlan interface, and the kernel settings that it depends on (R-LEASE-16).
 
 use super::{AddressAgent, to_outcome};
-use crate::link::{LINK_HEADER_LEN, Link, NetworkSnapshot};
-use crate::netlink::{ACK, CREATE, MessageBuilder, Netlink, REQUEST};
+use crate::link::{Link, NetworkSnapshot};
+use crate::link_request::send_link_request;
+use crate::netlink::CREATE;
 use crate::sysctl;
 use anyhow::{Context, Result, anyhow, bail};
 use hearth_types::{AddressSpec, OpAction, OpOutcome, VirtualMac};
-use nix::sys::socket::SockProtocol;
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::{MutexGuard, PoisonError};
@@ -150,26 +150,6 @@ fn create_macvlan(spec: &VirtualMac, parent: u32) -> io::Result<()> {
             info.nest(libc::IFLA_INFO_DATA, |data| data.attribute(VEPA_MODE.0, &VEPA_MODE.1.to_ne_bytes()));
         });
     })
-}
-
-/// Sends a request for the interface `name`, and sets `interface_flags` on it. The socket is not shared, because a deletion
-/// would delay the operations on addresses.
-fn send_link_request(
-    kind: u16,
-    flags: u16,
-    interface_flags: u32,
-    name: &str,
-    body: impl FnOnce(&mut MessageBuilder),
-) -> io::Result<()> {
-    let netlink = Netlink::open(SockProtocol::NetlinkRoute, 0)?;
-    let mut header = [0; LINK_HEADER_LEN];
-    header[8..].copy_from_slice([interface_flags.to_ne_bytes(); 2].as_flattened());
-    let (sequence, mut builder) = (netlink.next_sequence(), MessageBuilder::default());
-    builder.message(kind, REQUEST | ACK | flags, sequence, &header, |message| {
-        message.text(libc::IFLA_IFNAME, name);
-        body(message);
-    });
-    netlink.commit(builder.bytes(), sequence, sequence).map_err(|refusal| refusal.error)
 }
 
 fn apply_sysctl_settings(VirtualMac { name, parent, .. }: &VirtualMac) -> Result<()> {
