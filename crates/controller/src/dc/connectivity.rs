@@ -35,10 +35,16 @@ impl Dc {
         }
 
         let Some(state) = cluster.state_with_pending() else { return };
+        let due_counts = |name, counts| (settled || are_first_and_equal(state, name, counts)).then_some(counts);
         let mut entries: Vec<Entry> = Vec::new();
-        entries.extend(connectivity_entry(state, cluster.local(), local.0.iter(), Some(local.1).filter(|_| settled)));
+        entries.extend(connectivity_entry(
+            state,
+            cluster.local(),
+            local.0.iter(),
+            due_counts(cluster.local(), local.1),
+        ));
         for (name, heartbeat) in heartbeats {
-            let pings = Some(heartbeat.ping_counts).filter(|_| settled);
+            let pings = due_counts(name, heartbeat.ping_counts);
             let unservable = expand_address_list(state, &heartbeat.unservable_resources);
             entries.extend(connectivity_entry(state, name, unservable.iter(), pings));
         }
@@ -47,6 +53,15 @@ impl Dc {
             cluster.propose(entry);
         }
     }
+}
+
+/// Returns true if these are the first ping counts of a node that has joined, and the other nodes have the same. They
+/// cannot move a group, and without them the node would seem to reach no ping node.
+fn are_first_and_equal(state: &ClusterState, name: &NodeName, counts: (u16, u16)) -> bool {
+    let mut recorded = state.nodes.values().map(|node| node.ping_counts).filter(|(_, total)| *total > 0).peekable();
+    state.nodes.get(name).is_some_and(|node| node.ping_counts.1 == 0)
+        && recorded.peek().is_some()
+        && recorded.all(|other| other == counts)
 }
 
 /// Returns the entry that updates a node's connectivity in the cluster state, if it has changed. `pings` is `None`

@@ -29,6 +29,7 @@ mod mounts;
 mod notifications;
 mod overrides;
 mod partial;
+mod ping_nodes;
 mod poison_pills;
 mod promoted;
 mod quorum;
