@@ -394,7 +394,8 @@ impl EpochState {
             // time. The overlap therefore counts from the earliest of three times: the start of either epoch, as far as
             // this node knows it, and the last contact.
             let peer_began = now.saturating_sub(Duration::from_millis(peer_offer.age_ms));
-            let began = self.epoch_began_at.min(peer_began);
+            // The start of an epoch that was restored from the disk is unknown.
+            let began = self.epoch_began_at.max(cluster.members().started_at()).min(peer_began);
             let alone_since = lease.last_contact_at().map_or(began, |contact| contact.min(began));
             let text =
                 format!("To end the split-brain, this node is stopping its groups; {peer} keeps its groups running.");

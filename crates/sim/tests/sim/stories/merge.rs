@@ -418,3 +418,22 @@ fn a_node_stays_in_standby_after_losing_a_split() {
     let verdict = play_catching_panics(&draw_run(1136, None), None);
     assert!(verdict.violations.is_empty(), "{:?}\n{}", verdict.violations, verdict.timeline);
 }
+
+/// Harm: a daemon that restarts into a diverged epoch reports the uptime of its host as the time with two owners.
+#[test]
+fn a_possible_overlap_is_no_longer_than_the_other_epoch() {
+    let mut cluster = TestCluster::new(2, vec![group(&["a"], vec![address(IP)])]).start_serving();
+    cluster.run(ms(60_000));
+    cluster.act(&Act::Stop(B));
+    cluster.run(ms(1000));
+    cluster.kill(A);
+    cluster.start(B);
+    cluster.wait_for(ms(10_000), "b serves alone", |cluster| cluster.owner() == Some(B));
+    cluster.start(A);
+    cluster.run(ms(3000));
+
+    let mut events = [A, B].into_iter().flat_map(|node| cluster.events(node));
+    let (_, event) = events.find(|(_, event)| event.name == "two-owners-possible").expect("the split is reported");
+    let overlap_ms: u64 = event.text.split(' ').find_map(|word| word.parse().ok()).unwrap();
+    assert!(overlap_ms < 10_000, "{}", event.text);
+}
