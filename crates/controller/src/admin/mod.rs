@@ -147,8 +147,12 @@ pub(crate) fn writable_state<'a>(
     }
 
     if !cluster.has_quorum() || !lease.confirmed() {
-        let cause = epoch.wait_reason().unwrap_or("the nodes are electing a coordinator (DC)");
-        let help = "running services are not affected; try again, or see `hearth status`";
+        let is_minority = cluster.is_majority_mode() && !cluster.is_majority(cluster.count_voters(true, |_| true));
+        let cause = epoch.wait_reason().unwrap_or(match is_minority {
+            true => "this node is not in contact with a majority of the nodes",
+            false => "the nodes are electing a coordinator (DC)",
+        });
+        let help = "`hearth status` shows what is running, and what to do if this lasts";
         return Err(refused(format!("nothing can be changed now: {cause}"), Some(help), true));
     }
     Ok(state)
