@@ -281,7 +281,9 @@ fn update_majority_excuses(excuses: &mut Excuses, site: &Site) {
         (excuses.allows_two_addresses, excuses.is_fully_observed) = (true, false);
     }
     if layout.unfenced_majority && excuses.out_of_contact_since.is_some_and(is_long) {
-        (excuses.allows_two_scripts, excuses.allows_two_mounts) = (true, true);
+        excuses.allows_two_scripts = true;
+        // File systems wait for as long as the lost node's kernel answers.
+        excuses.allows_two_mounts |= is_split || powered().any(|node| !site.hosts[node].is_kernel_running());
     }
 }
 

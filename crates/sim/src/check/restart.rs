@@ -212,7 +212,6 @@ fn has_majority(site: &Site, node: usize) -> bool {
 fn has_no_failure_or_failback(site: &Site, node: usize, group: &GroupSpec) -> bool {
     let has_failed = |id: &ResourceId| site.failed_agents.contains(id) || site.excuses.may_be_misreported(id);
     // The preferred node may fail again before the group has started there.
-    let may_fail_back = site.layout.auto_failback
-        && (group.preferred_nodes.first() != Some(&site.layout.names[node]) || site.has_priorities(node, &group.id));
+    let may_fail_back = site.layout.auto_failback && site.may_be_outranked(node, group);
     !may_fail_back && !group.resources.iter().any(|spec| has_failed(&spec.id))
 }

@@ -25,6 +25,16 @@ impl Site {
         self.hosts[node].config.model.graph.priorities().contains_key(group)
     }
 
+    /// Returns true if another node is preferred for a group, or can reach the priority of `node` through its checks.
+    pub(crate) fn may_be_outranked(&self, node: usize, group: &GroupSpec) -> bool {
+        let name = &self.layout.names[node];
+        let Some(priorities) = self.hosts[node].config.model.graph.priorities().get(&group.id) else {
+            return group.preferred_nodes.first() != Some(name);
+        };
+        let lowest = priorities.get(name).map_or(0, |priority| priority.effective(|_| false));
+        priorities.iter().any(|(other, priority)| other != name && priority.effective(|_| true) >= lowest)
+    }
+
     /// Returns true if the cluster state of `observer` has `node` in standby.
     pub fn is_in_standby(&self, observer: usize, node: usize) -> bool {
         let host = &self.hosts[observer];
