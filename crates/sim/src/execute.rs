@@ -332,10 +332,8 @@ impl Simulator {
             let needs_kill = self.site.hosts[node].agents.faults.get(&op.spec.id) == Some(&AgentFault::KillStop);
             let forced = needs_kill && op.action == OpAction::Stop && outcome == OpOutcome::Ok;
             let remark = forced.then(|| "its stop did nothing; KILL sent to it".to_owned());
-            if self.start_driver_monitor(node, key, &op, &outcome) {
-                self.feed_input(node, Input::Watched { resource: op.spec.id.clone() });
-            }
-            self.feed_input(node, Input::OpFinished(OpResult { id: op.id, outcome, duration, remark }));
+            let watched = self.start_driver_monitor(node, key, &op, &outcome).then(|| op.spec.id.clone());
+            self.report_result(node, OpResult { id: op.id, outcome, duration, remark }, watched);
         }
     }
 

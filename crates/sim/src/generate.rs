@@ -173,6 +173,7 @@ fn draw_layout(rng: &mut Rng, seed: u64, nodes: Option<usize>) -> Layout {
     layout.watchdog = rng.chance(150).then_some(WATCHDOG_TIMEOUT);
     layout.late_watchdog = Rng::new(seed, "late watchdogs").chance(300);
     layout.driver_monitors = Rng::new(seed, "watches").chance(500);
+    layout.batches_results = Rng::new(seed, "batches").chance(300);
     let mut aging = Rng::new(seed, "aging");
     layout.timing.failure_timeout = aging.chance(300).then(|| aging.duration(ms(1000), ms(6000)));
 

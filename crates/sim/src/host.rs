@@ -10,6 +10,7 @@ use crate::kernel::Kernel;
 use crate::rng::Rng;
 use crate::shared_disk::SharedDiskAccess;
 use crate::versions::{Installation, VersionStore};
+use crate::world::results::PendingResults;
 use hearth_config::Config;
 use hearth_control::{Reply, Status};
 use hearth_controller::{Controller, Event, Input, InvariantChecker, PersistBarrier};
@@ -79,6 +80,7 @@ pub struct Host {
     pub is_waking: bool,
     /// The inputs that have queued up while the daemon was frozen.
     pub backlog: VecDeque<Input>,
+    pub(crate) pending_results: PendingResults,
     /// The time at which the host was last thawed or resumed.
     pub thawed_at: Timestamp,
     /// The real time of the daemon's next deadline.
@@ -213,6 +215,7 @@ impl Host {
             absent_since: None,
             is_waking: false,
             backlog: VecDeque::new(),
+            pending_results: PendingResults::default(),
             thawed_at: Timestamp::ZERO,
             deadline: None,
             disk: Disk::default(),
@@ -313,7 +316,7 @@ impl Host {
     /// Discards the daemon and its memory. Pending writes are lost, and a write in progress may be torn.
     pub fn discard_daemon(&mut self) {
         self.controller = None;
-        (self.driver, self.installation, self.invariants) = Default::default();
+        (self.driver, self.installation, self.invariants, self.pending_results) = Default::default();
         self.frozen = false;
         self.is_waking = false;
         self.deadline = None;

@@ -116,6 +116,8 @@ pub struct Layout {
     pub drift: bool,
     /// True if drivers repeat monitors by themselves, so that the controller need not request each one.
     pub driver_monitors: bool,
+    /// True if results of operations that end at about the same time reach a daemon as one input.
+    pub batches_results: bool,
     /// The node that votes but runs no resources.
     pub witness: Option<usize>,
     /// The timeout after which an armed watchdog that is not petted resets its node; `None` if the nodes have no
@@ -181,6 +183,7 @@ impl Layout {
             authenticates_packets: false,
             drift: false,
             driver_monitors: false,
+            batches_results: false,
             fence_agents: false,
             starts_without_peer: false,
             witness: None,

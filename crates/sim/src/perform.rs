@@ -272,6 +272,7 @@ impl Simulator {
                     self.finish_operation(node, key);
                 }
             }
+            SimEvent::ResultsDue { node } => self.deliver_results(node),
             SimEvent::Duties { node, incarnation } => self.on_duties_timer(node, incarnation),
             SimEvent::AddressArrives { ip, node } => _ = self.site.provider_assignments.insert(ip, node),
             SimEvent::Install { node, incarnation } => self.attempt_installation(node, incarnation),

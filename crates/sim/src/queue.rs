@@ -29,6 +29,8 @@ pub enum SimEvent {
     WriteCompletes { node: usize, incarnation: u64 },
     /// An agent operation ends.
     OpDone { node: usize, key: u64 },
+    /// A daemon handles the results of operations that have queued up.
+    ResultsDue { node: usize },
     /// A driver runs the checks, hooks and calls to providers that are due.
     Duties { node: usize, incarnation: u64 },
     /// A provider carries out a node's request for an address.

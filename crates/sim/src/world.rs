@@ -1,6 +1,7 @@
 //! The simulation's main loop, which advances virtual time and dispatches the next event.
 
 mod iteration;
+pub(crate) mod results;
 
 use crate::act::Act;
 use crate::check::{self, Checkers, Observation, Violation};

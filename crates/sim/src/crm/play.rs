@@ -120,6 +120,7 @@ impl PlanPlayer<'_> {
     fn new(plan: &CrmPlan, mutant: Option<Mutant>) -> PlanPlayer<'_> {
         let text = plan.design.distorted_by(mutant).text();
         let mut layout = new_layout(plan.design.nodes, plan.driver_monitors);
+        layout.batches_results = Rng::new(plan.seed, "batches").chance(300);
         if let Some(features) = &plan.features {
             (layout.ping_nodes, layout.uses_hearth_apply) = (features.ping_nodes, features.uses_hearth_apply);
             (layout.haresources, layout.timing.deadping) = (Some(features.haresources(0)), layout.timing.deadtime);

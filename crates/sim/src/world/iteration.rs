@@ -17,6 +17,11 @@ impl Simulator {
     /// Passes an input to a node's daemon and executes the outputs. The input is queued while the daemon is frozen, and
     /// dropped if none is running.
     pub fn feed_input(&mut self, node: usize, input: Input) {
+        // Only packets and timers can overtake a result. All other inputs share its mailbox.
+        if !matches!(input, Input::Packet { .. } | Input::Deadline) {
+            self.deliver_results(node);
+        }
+
         let host = &mut self.site.hosts[node];
         let is_unfrozen = host.is_unfrozen();
         if host.controller.is_none() {
@@ -35,7 +40,7 @@ impl Simulator {
         let now = host.clock.to_local(self.site.now);
         let mut out = std::mem::take(&mut self.output_buffer);
         let is_periodic = is_periodic_input(&input);
-        let is_routine = is_periodic || matches!(input, Input::OpFinished(_));
+        let is_routine = is_periodic || matches!(input, Input::OpFinished(_) | Input::OpsFinished { .. });
         if let Some(recorder) = self.recorder.as_mut() {
             recorder.on_input(node, now, &input);
         }
