@@ -10,10 +10,10 @@ use crate::operation::format_duration;
 use crate::process::{self, Invocation, Termination, reason};
 use crate::script::Scripts;
 use anyhow::{Context, Result, anyhow, bail};
+use hearth_net::Link;
 use hearth_types::output::OUTPUT_SEPARATOR;
 use hearth_types::resource::check::{HealthCheck, Server};
 use hearth_types::{OpAction, OpOutcome, OpRequest, ResourceId};
-use nix::net::if_::InterfaceFlags;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -221,10 +221,9 @@ fn search_proc(name: &str) -> Result<libc::pid_t> {
 
 /// Succeeds if the interface is up and has a link.
 fn check_carrier(interface: &str) -> Result<()> {
-    let mut interfaces = nix::ifaddrs::getifaddrs().context("the interfaces cannot be listed")?;
-    let found = interfaces
-        .find(|entry| entry.interface_name == interface)
+    let link = Link::query_by_name(interface)
+        .with_context(|| format!("the interface {interface} cannot be queried"))?
         .with_context(|| format!("there is no interface {interface}"))?;
-    let has_link = found.flags.contains(InterfaceFlags::IFF_UP | InterfaceFlags::IFF_RUNNING);
+    let has_link = link.is_up() && link.flags & libc::IFF_RUNNING as u32 != 0;
     if has_link { Ok(()) } else { bail!("no link on {interface}") }
 }

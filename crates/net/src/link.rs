@@ -44,6 +44,18 @@ pub struct Link {
 }
 
 impl Link {
+    /// Queries the kernel for the interface with this name, without listing the others. Returns `None` if it does not
+    /// exist.
+    ///
+    /// # Errors
+    /// Fails if netlink fails.
+    pub fn query_by_name(name: &str) -> io::Result<Option<Link>> {
+        match nix::net::if_::if_nametoindex(name) {
+            Err(nix::errno::Errno::ENODEV) => Ok(None),
+            index => Link::query(&Netlink::open(SockProtocol::NetlinkRoute, 0)?, index?),
+        }
+    }
+
     /// Queries the kernel for one interface. Returns `None` if it does not exist.
     pub(crate) fn query(netlink: &Netlink, index: u32) -> io::Result<Option<Link>> {
         let mut header = [0; LINK_HEADER_LEN];

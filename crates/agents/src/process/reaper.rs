@@ -18,6 +18,8 @@ use tokio::signal::unix::{SignalKind, signal};
 
 /// The time between the two checks of a zombie that other code in this process may be waiting for.
 const REAP_DELAY: Duration = Duration::from_secs(1);
+/// The time in which a registered child is usually collected. A sweep that finds no zombie need not list all processes.
+const WAITER_DELAY: Duration = Duration::from_millis(5);
 
 static REGISTERED_PIDS: Mutex<BTreeSet<i32>> = Mutex::new(BTreeSet::new());
 
@@ -75,10 +77,8 @@ impl Reaper {
                 tokio::time::sleep(REAP_DELAY).await;
             }
             children.recv().await;
-            if !self.is_immediate {
-                // One sweep covers all children that exit at about the same time.
-                tokio::time::sleep(REAP_DELAY).await;
-            }
+            // One sweep covers all children that exit at about the same time.
+            tokio::time::sleep(if self.is_immediate { WAITER_DELAY } else { REAP_DELAY }).await;
         }
     }
 

@@ -109,7 +109,7 @@ impl MainThread {
             }
         });
 
-        let ping_task = spawn_pinger(&config, &to_loop);
+        let ping_task = spawn_pinger(&config, &agent, &to_loop);
         let slots = SlotThread::new(to_loop.clone(), config.cluster.local.clone());
         let disk_locks = TiebreakerThread::new(to_loop.clone(), config.cluster.local.clone());
         let alerts = AlertDispatcher::new(version, &script_settings(&config, &dirs), to_loop.clone());
@@ -432,7 +432,7 @@ impl MainThread {
         self.fence_metadata.retain_devices(&loaded.config.cluster.fencing.devices);
         self.ops.fence_tracker().retain_devices(&loaded.config.cluster.fencing.devices);
         self.ping_task.abort();
-        self.ping_task = spawn_pinger(&loaded.config, &self.to_loop);
+        self.ping_task = spawn_pinger(&loaded.config, &self.agent, &self.to_loop);
         self.network.check_scripts(&loaded.config, LocalEnvironment::new(&self.dirs.config));
 
         self.config = loaded.config.clone();
@@ -471,11 +471,11 @@ fn read_fence_timeouts(config: &Config, to_loop: &LoopSender) -> JoinHandle<()> 
     })
 }
 
-fn spawn_pinger(config: &Config, to_loop: &LoopSender) -> JoinHandle<()> {
+fn spawn_pinger(config: &Config, agent: &AddressAgent, to_loop: &LoopSender) -> JoinHandle<()> {
     let (targets, interval) = (config.cluster.ping_targets.clone(), config.cluster.timing.keepalive);
-    let to_loop = to_loop.clone();
+    let (cache, to_loop) = (agent.interface_cache(), to_loop.clone());
     tokio::spawn(async move {
-        if let Err(error) = pings::ping_targets(targets, interval, to_loop).await {
+        if let Err(error) = pings::ping_targets(targets, interval, &cache, to_loop).await {
             tracing::error!("cannot ping the ping nodes: {error}");
         }
     })

@@ -124,12 +124,7 @@ pub(super) fn open_sync_sender(ipvs: &Ipvs, sync: &SyncDaemon, scope: SyncScope)
 
 /// Returns all IP addresses of this node.
 pub(super) fn local_addresses() -> io::Result<BTreeSet<IpAddr>> {
-    let addresses = getifaddrs()?.filter_map(|entry| {
-        let address = entry.address?;
-        let ipv4 = address.as_sockaddr_in().map(|ipv4| IpAddr::V4(ipv4.ip()));
-        ipv4.or_else(|| address.as_sockaddr_in6().map(|ipv6| IpAddr::V6(ipv6.ip())))
-    });
-    Ok(addresses.collect())
+    Ok(hearth_net::Address::read_all()?.into_iter().map(|address| address.ip).collect())
 }
 
 /// Returns the message for a change that the kernel has rejected.

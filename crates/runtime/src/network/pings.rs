@@ -1,14 +1,13 @@
 //! Sends ICMP echo requests to the ping targets once per keepalive (R-MEM-9).
 
-use crate::heartbeat::transport::local_addresses;
 use crate::messages::LoopSender;
 use crate::os::clock;
 use crate::os::sys;
 use hearth_config::PingTarget;
 use hearth_controller::Input;
-use hearth_net::Pinger;
+use hearth_net::{InterfaceCache, Pinger};
 use hearth_types::Timestamp;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io;
 use std::net::IpAddr;
 use std::os::fd::OwnedFd;
@@ -22,7 +21,12 @@ const MAX_REPLY_INTERVALS: u32 = 64;
 ///
 /// # Errors
 /// The raw sockets cannot be opened.
-pub(crate) async fn ping_targets(targets: Vec<PingTarget>, interval: Duration, to_loop: LoopSender) -> io::Result<()> {
+pub(crate) async fn ping_targets(
+    targets: Vec<PingTarget>,
+    interval: Duration,
+    cache: &InterfaceCache,
+    to_loop: LoopSender,
+) -> io::Result<()> {
     if targets.is_empty() {
         return std::future::pending().await;
     }
@@ -35,21 +39,18 @@ pub(crate) async fn ping_targets(targets: Vec<PingTarget>, interval: Duration, t
     let mut sent: BTreeMap<u64, (Timestamp, IpAddr, String)> = BTreeMap::new();
     let mut ticker = tokio::time::interval(interval);
     ticker.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    let mut local_ips = BTreeSet::new();
+    let is_local =
+        |ip: IpAddr| cache.snapshot().is_ok_and(|snapshot| snapshot.addresses.iter().any(|local| local.ip == ip));
 
     loop {
         tokio::select! {
-            _ = ticker.tick() => {
-                // Keep the previous addresses if the new set is empty, which means that they could not be listed.
-                local_ips = Some(local_addresses()).filter(|found| !found.is_empty()).unwrap_or(local_ips);
-                send_requests(&pinger, &targets, interval, &mut sent);
-            }
+            _ = ticker.tick() => send_requests(&pinger, &targets, interval, &mut sent),
             () = wait_readable(&sockets) => {
                 for (from, payload) in pinger.receive() {
                     let Some((sent_at, to, target)) = sent.remove(&payload) else { continue };
                     // A node answers pings to its own addresses even if the network is down, and a target's address may
                     // have been added locally since the start.
-                    if to == from && !local_ips.contains(&from) {
+                    if to == from && !is_local(from) {
                         let in_group = targets.iter().any(|ping| ping.name == target && ping.addresses.len() > 1);
                         to_loop.send_input(Input::PingAnswered { target, sent_at, from: in_group.then_some(from) });
                     }

@@ -446,7 +446,7 @@ pub(crate) enum PortFailure {
 
 /// Returns all addresses of this node. If they cannot be read, the set is empty, so that no ucast line is skipped as
 /// pointing to this node.
-pub(crate) fn local_addresses() -> BTreeSet<IpAddr> {
+fn local_addresses() -> BTreeSet<IpAddr> {
     hearth_net::Address::read_all().into_iter().flatten().map(|address| address.ip).collect()
 }
 
