@@ -675,18 +675,3 @@ fn a_stop_sign_with_an_outdated_identity_does_not_hang_the_daemons() {
     let voter = state.voters.iter().find(|voter| voter.name == c);
     assert_eq!(voter.map(|voter| voter.identity), Some(NodeIdentity(999)), "c votes under its latest identity");
 }
-
-/// Harm: a move of many addresses costs the other voter a message, an evaluation and a disk write for every entry.
-#[test]
-fn consecutive_proposals_share_one_message() {
-    let mut cluster = TestCluster::with_founded_epoch([1, 1]);
-    let dc = cluster.dc();
-    let before = cluster.logs[dc].decided_index();
-    assert!((0..100).all(|_| cluster.logs[dc].propose(Entry::Noop)));
-    cluster.drain(dc);
-    assert_eq!(cluster.in_flight.len(), 1);
-
-    cluster.run_until_idle();
-    assert_eq!(cluster.logs[1 - dc].decided_index().0, before.0 + 100);
-    cluster.assert_same_state();
-}

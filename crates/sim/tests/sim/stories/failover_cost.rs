@@ -101,6 +101,19 @@ fn the_newest_protocol_version_needs_no_more_entries_or_writes() {
     }
 }
 
+/// Harm: a move of many addresses costs the peer a message, an evaluation and a disk write for every log entry.
+#[test]
+fn the_entries_of_a_large_move_share_their_messages_and_writes() {
+    let many_groups = || {
+        let mut layout = haresources_pair();
+        layout.variants[0].extend((100..160).map(|octet| group(&["a"], vec![address(&format!("10.0.0.{octet}"))])));
+        layout
+    };
+    let case: FailoverCase = ("many groups, standby", many_groups, Act::Standby, FailoverCost::default());
+    let [before, now] = [6, NEWEST_VERSION].map(|version| measure_failover(case, version, |_, _| {}));
+    assert!(now[0] <= before[0] && now[1] < before[1] * 3 / 4 && now[2] < before[2], "{now:?} against {before:?}");
+}
+
 #[test]
 fn one_more_log_entry_per_failover_exceeds_every_limit() {
     let case = FAILOVER_CASES[1];
