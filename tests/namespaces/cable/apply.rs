@@ -184,16 +184,14 @@ fn heartbeat_paths_and_timing_change_in_steps() {
 
     // No node has these addresses.
     let mistyped = |line: &str| if line.starts_with("ucast") { format!("{line}9\n") } else { format!("{line}\n") };
-    edit_config(&testbed, "a", "ha.cf", |text| {
-        text.lines().map(mistyped).collect::<String>().replacen("keepalive", "udpport 1695\nkeepalive", 1)
-    });
-    let edited = read_config(&testbed, "a", "ha.cf");
-    run_hearth(&testbed, "a", &["apply", "--yes"], 6);
-    assert_eq!(["a", "b"].map(|node| read_config(&testbed, node, "ha.cf")), [original.clone(), original]);
-    assert_eq!(
-        std::fs::read_to_string(testbed.cluster.lab.host_dir("a").join("state/versions/replaced/ha.cf")).unwrap(),
-        edited
-    );
+    for port in ["udpport 1695\n", ""] {
+        let edited = format!("{port}{}", original.lines().map(mistyped).collect::<String>());
+        edit_config(&testbed, "a", "ha.cf", |_| edited.clone());
+        assert!(run_hearth(&testbed, "a", &["apply", "--yes"], 6).contains("the old ones were restored"));
+        assert_eq!(["a", "b"].map(|node| read_config(&testbed, node, "ha.cf")), [original.as_str(); 2]);
+        let replaced = testbed.cluster.lab.host_dir("a").join("state/versions/replaced/ha.cf");
+        assert_eq!(std::fs::read_to_string(replaced).unwrap(), edited);
+    }
     assert_undisturbed(&testbed, since);
 }
 

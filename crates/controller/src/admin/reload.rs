@@ -2,10 +2,11 @@
 
 use crate::cluster::Cluster;
 use crate::lease::Lease;
-use hearth_config::{Config, kept_paths};
+use hearth_config::{Config, HeartbeatPath, first_line_of_path, kept_paths};
 use hearth_membership::PeerView;
 use hearth_types::{LinkId, NodeName, Timestamp};
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 use std::time::Duration;
 
 /// Returns the reason why a live peer could be lost if only the `kept` heartbeat paths remained.
@@ -51,6 +52,19 @@ fn path_change_refusal(
             removed.len()
         )
     })
+}
+
+/// Returns the `ucast` paths that keep all their lines to a peer's source `addresses`, and have at least one. They reach
+/// that peer whatever happens to their other lines.
+fn ucast_paths_kept_for(addresses: &[IpAddr], old: &[HeartbeatPath], new: &[HeartbeatPath]) -> Vec<LinkId> {
+    let is_to_peer =
+        |line: &HeartbeatPath| matches!(line, HeartbeatPath::Ucast { peer, .. } if addresses.contains(peer));
+    let is_kept = |first: &usize| {
+        let mut lines = old.iter().filter(|line| is_to_peer(line) && line.is_same_path(&old[*first])).peekable();
+        lines.peek().is_some() && lines.all(|line| new.contains(line))
+    };
+    let paths = (0..old.len()).filter(|position| first_line_of_path(old, *position) == Some(*position));
+    paths.filter(is_kept).map(|first| LinkId(first as u8)).collect()
 }
 
 /// Returns a refusal if the new `deadtime` or `keepalive` is incompatible with a peer's current timing. A healthy node
@@ -119,7 +133,10 @@ pub(crate) fn reload_refusals(lease: &Lease, cluster: &Cluster, now: Timestamp, 
 
     let stays = |name: &NodeName| config.cluster.nodes.contains(name);
     let alive = cluster.members().peers().filter(|(name, peer)| peer.is_alive() && stays(name));
-    refusals.extend(alive.filter_map(|(name, peer)| path_change_refusal(cluster, now, name, peer, &kept)));
+    refusals.extend(alive.filter_map(|(name, peer)| {
+        let kept = kept.iter().copied().chain(ucast_paths_kept_for(&cluster.addresses_of(name), old, new)).collect();
+        path_change_refusal(cluster, now, name, peer, &kept)
+    }));
     refusals
 }
 
