@@ -3,7 +3,7 @@
 use alloc::format;
 use alloc::string::String;
 use hearth_cib::ClusterState;
-use hearth_types::{GroupSpec, NodeName, OpAction};
+use hearth_types::{GroupSpec, NodeName, OpAction, ResourceKind, ResourceSpec};
 
 /// Why a group would be down or impaired after the loss of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -85,8 +85,12 @@ impl Risk {
 
     /// Returns a sentence that says how to remove the risk, if that is known.
     pub(crate) fn remedy(&self, state: &ClusterState, group: &GroupSpec, lost: &NodeName) -> Option<String> {
+        let is_file_system = |spec: &ResourceSpec| matches!(spec.kind, ResourceKind::Filesystem { .. });
         Some(match self {
             Risk::SingleNode | Risk::Confined | Risk::Manual | Risk::AgentElects | Risk::Unmanaged => return None,
+            Risk::NoProof if group.resources.iter().any(is_file_system) => {
+                "Configure a fence device or a hardware watchdog.".into()
+            }
             Risk::NoProof => {
                 "Configure a fence device or a hardware watchdog, or declare its services `stateless`.".into()
             }
