@@ -194,13 +194,7 @@ class Network:
         self.hosts[name] = host
         return host
 
-    def await_ping_counts(self, host: Host) -> None:
-        """Waits out the lease for which a node that has just started is refused as the target of a move."""
-        expect("all ping results are known", lambda: "reaches 0 ping" not in host.type("hearth why shop --json").stdout)
-
     def execute(self, host: Host, command: Command) -> None:
-        if re.search("hearth (move|drill)", command.text):
-            self.await_ping_counts(host)
         deadline = time.monotonic() + (DEADLINE if QUERY.match(command.text) else 0)
         is_reboot = command.text == "systemctl reboot"
         while True:
