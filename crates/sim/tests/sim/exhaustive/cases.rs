@@ -274,7 +274,7 @@ fn a_forked_world_equals_a_replay_from_the_start() {
         let mut trunk = FaultFreeRun::new(&search);
         trunk.walk.world.hash_outputs();
 
-        for step in (0..search.step_count()).step_by(29) {
+        for step in (0..search.step_count()).step_by(25) {
             trunk.walk.advance_to(&trunk.plan, search.steps[step], 0);
             let mut branch = trunk.fork_branch(&search.cases(step)[0]);
             for case in search.cases(step) {
