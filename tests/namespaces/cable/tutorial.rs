@@ -28,6 +28,11 @@ fn code_blocks<'a>(text: &'a str, language: &str) -> Vec<&'a str> {
     fenced.filter_map(|block| block.strip_prefix(language)?.strip_prefix('\n')).collect()
 }
 
+/// Returns the part of a step that the README shows. The availability of a cluster that is seconds old means nothing.
+fn readme_excerpt(step: &str) -> &str {
+    step.split_once("\nAvailability").map_or(step, |(excerpt, _)| excerpt)
+}
+
 /// Returns the lines of an output without the parts that differ between runs.
 fn normalise_output(command: &str, output: &str) -> Vec<String> {
     let is_stable = |word: &&str| {
@@ -77,10 +82,11 @@ impl Tutorial {
         let (host, command) = line.split_once("# ").unwrap();
         let output = self.run_shell(host, command);
         if std::env::var_os("UPDATE_GOLDEN").is_some() {
-            for page in CHECKED_PAGES.map(page_path) {
+            let (old, new) = (block.as_str(), &format!("{line}\n{output}"));
+            let replacements = [(old, new.as_str()), (readme_excerpt(old), readme_excerpt(new))];
+            for (page, (old, new)) in CHECKED_PAGES.map(page_path).into_iter().zip(replacements) {
                 let text = std::fs::read_to_string(&page).unwrap();
-                let updated = text.replacen(&format!("{block}```"), &format!("{line}\n{output}```"), 1);
-                std::fs::write(page, updated).unwrap();
+                std::fs::write(page, text.replacen(&format!("{old}```"), &format!("{new}```"), 1)).unwrap();
             }
         } else {
             assert!(
@@ -121,7 +127,8 @@ fn tutorial_output_matches_real_daemons() {
     let _slot = TestSlot::acquire();
     let [text, readme] = CHECKED_PAGES.map(|page| std::fs::read_to_string(page_path(page)).unwrap());
     let steps = code_blocks(&text, "console");
-    assert!(code_blocks(&readme, "console").iter().all(|block| steps.contains(block)), "README.md shows other output");
+    let is_excerpt = |block: &&str| steps.iter().any(|step| readme_excerpt(step) == *block);
+    assert!(code_blocks(&readme, "console").iter().all(is_excerpt), "README.md shows other output");
 
     let mut cluster = Cluster::new(&programs(), &host_disk_root(), &NODES, &ConfigFiles::default()).unwrap();
     cluster.set_env("TZ", "UTC".into());

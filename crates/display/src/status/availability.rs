@@ -41,7 +41,8 @@ impl AvailabilityWindow {
     }
 }
 
-/// Returns true if the group has been measured for a day. Before that, one short outage would dominate its ratio.
+/// Returns true if the group has been measured for a day. Before that, one short outage would dominate its ratio, so the
+/// ratio should not be shown without the start of the measurement.
 pub fn has_meaningful_ratio(availability: &AvailabilityView, now_ms: u64) -> bool {
     AvailabilityWindow::Day.is_fully_observed(availability, now_ms)
 }
@@ -52,19 +53,14 @@ pub(super) fn write_section(page: &mut Page, status: &Status, style: &OutputStyl
         return;
     }
 
-    let has_ratio = |availability: &AvailabilityView| has_meaningful_ratio(availability, status.wall_ms);
-    let shows_ratios = status.availability.iter().any(has_ratio);
-    page.push_heading(if shows_ratios { "Availability (day, 30 days, year):" } else { "Availability:" });
+    page.push_heading("Availability (day, 30 days, year):");
     let (mut with_outages, without_outages): (Vec<&AvailabilityView>, Vec<&AvailabilityView>) =
         status.availability.iter().partition(|availability| availability.year < 1.0);
     with_outages.sort_by(|a, b| a.year.total_cmp(&b.year));
     for availability in with_outages.iter().take(GROUPS_SHOWN) {
         let group = status.groups.iter().find(|group| group.id == availability.group);
         let label = group.map_or(&*availability.group, GroupView::label);
-        let ratios = match has_ratio(availability) {
-            true => format_ratios(availability, status, style),
-            false => "measured for less than a day".to_owned(),
-        };
+        let ratios = format_ratios(availability, status, style);
         let last_outage = format_last_outage(availability, style);
         page.push(&format!("  * {label}: {ratios}{last_outage}")).end_line();
     }
@@ -80,13 +76,11 @@ pub(super) fn write_section(page: &mut Page, status: &Status, style: &OutputStyl
 
     let unlisted = status.availability.len() - with_outages.len().min(GROUPS_SHOWN);
     if let Some(worst_unlisted) = with_outages.get(GROUPS_SHOWN) {
-        let ratio = has_ratio(worst_unlisted).then(|| format!(": {} or better", format_percent(worst_unlisted.year)));
-        page.push(&format!("  * {unlisted} more{}", ratio.unwrap_or_default())).end_line();
+        page.push(&format!("  * {unlisted} more: {} or better", format_percent(worst_unlisted.year))).end_line();
     } else if let Some(youngest) = without_outages.iter().max_by_key(|availability| availability.since_ms) {
         let subject = if with_outages.is_empty() && never_run.is_empty() { "all groups" } else { "all others" };
-        let ratio = if has_ratio(youngest) { "100 %" } else { "no outage" };
-        let since = since_suffix(AvailabilityWindow::Year, youngest, status, style);
-        page.push(&format!("  * {subject}: {ratio}{since}")).end_line();
+        page.push(&format!("  * {subject}: 100 %{}", since_suffix(AvailabilityWindow::Year, youngest, status, style)))
+            .end_line();
     }
 }
 
