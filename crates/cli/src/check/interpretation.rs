@@ -143,6 +143,9 @@ pub(crate) fn describe_resource(resource: &ResourceSpec, system: &LocalEnvironme
         {
             format!("virtual servers of {}", hearth_runtime::director::director_file_name(resource).unwrap_or_default())
         }
+        ResourceKind::Script if resource.is_check() => {
+            resource.configured_args().fold("built-in check".to_owned(), |text, argument| format!("{text} {argument}"))
+        }
         ResourceKind::Script => {
             // Of the primitives of resources.crm, only OCF agents and scripts of resource.d receive parameters.
             let receives_arguments = resource.id.as_str().contains("::") || resource.class != AgentClass::Lsb;
