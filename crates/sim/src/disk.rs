@@ -37,6 +37,8 @@ pub struct PendingWrite {
 pub struct Disk {
     /// The current behaviour of the disk.
     pub mode: DiskMode,
+    /// False if a fast disk never has an occasional slow write.
+    pub may_stall: bool,
     /// True if a write of the current daemon has failed.
     pub failed: bool,
     /// The contents of the state file.
@@ -66,6 +68,7 @@ impl Default for Disk {
     fn default() -> Disk {
         Disk {
             mode: DiskMode::Fast,
+            may_stall: true,
             failed: false,
             state: None,
             log: Vec::new(),
@@ -102,7 +105,7 @@ impl Disk {
         match self.mode {
             DiskMode::Slow => rng.duration(ms(20), ms(900)),
             DiskMode::Hangs => rng.duration(ms(4_000), ms(6_000)),
-            _ if rng.chance(20) => rng.duration(ms(2), ms(40)),
+            _ if self.may_stall && rng.chance(20) => rng.duration(ms(2), ms(40)),
             _ => rng.duration(us(50), ms(2)),
         }
     }

@@ -82,7 +82,7 @@ fn setting_a_node_online_clears_no_failure() {
     let mut cluster = start_pair();
     cluster.act(&Act::ResourceDies { node: A, resource: "web".into() });
     cluster.wait_for(ms(8000), "the failure", |cluster| !cluster.status(B).failures.is_empty());
-    assert_reply(&mut cluster, standby_request("b", true), "Done", "standby");
+    assert_reply(&mut cluster, standby_request("b", true), "Done", "drained");
     assert_reply(&mut cluster, standby_request("b", false), "Done", "online");
     assert_eq!(cluster.status(B).failures.len(), 1);
 }

@@ -94,9 +94,11 @@ fn a_group_may_create_the_interface_of_its_address() {
 
     set_interface(&mut cluster, A, false);
     cluster.wait_for(ms(1000), "the group stops for a lost interface", |cluster| !cluster.is_running(A, "vlan"));
-    cluster.wait_for(ms(1000), "the script creates it again", |cluster| cluster.is_running(A, "vlan"));
-    set_interface(&mut cluster, A, true);
-    cluster.wait_for(ms(500), "the address starts again", |cluster| cluster.is_running(A, IP));
+    cluster.wait_for(ms(1000), "the script creates it again", |cluster| !cluster.nodes_running("vlan").is_empty());
+    // Either node may get the group, because both lack the interface.
+    let node = cluster.nodes_running("vlan")[0];
+    set_interface(&mut cluster, node, true);
+    cluster.wait_for(ms(500), "the address starts again", |cluster| cluster.is_running(node, IP));
 }
 
 /// Harm: the group waits for ever on a node that lacks the interface, or moves back and forth between two such nodes.

@@ -97,6 +97,8 @@ fn an_orderly_stop_hands_over_and_the_node_votes_again_when_it_returns() {
 #[test]
 fn a_rolling_stop_and_start_costs_only_planned_moves() {
     let mut cluster = start_three_nodes();
+    // With three moves, two slow writes may coincide.
+    cluster.site.hosts.iter_mut().for_each(|host| host.disk.may_stall = false);
     for node in [A, B, C, A] {
         cluster.request(node, Request::Stop);
         cluster.wait_for(ms(2000), "the daemon has stopped", |cluster| cluster.is_halted(node));
@@ -104,7 +106,7 @@ fn a_rolling_stop_and_start_costs_only_planned_moves() {
         cluster.start(node);
         cluster.run(ms(2500));
     }
-    cluster.assert_max_gap(PLANNED_GAP_MS);
+    cluster.assert_max_gap(PLANNED_GAP_MS / 2);
 }
 
 #[test]
