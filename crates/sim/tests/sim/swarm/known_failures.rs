@@ -7,7 +7,8 @@ use hearth_sim::crm;
 use hearth_sim::swarm::{draw_run, play_catching_panics};
 
 /// Seeds of `crm::draw`, each with the fault that it shows.
-const CRM_FAILURES: [(u64, &str); 6] = [
+const CRM_FAILURES: [(u64, &str); 7] = [
+    (28, "when all nodes shut down at once, the last clone instances stop before a dependent that is moving"),
     (205, "two adopted primaries are demoted, and before their dependent has stopped"),
     (2075, "a later member of a group restarts although the group's predecessor with `symmetrical=false` is down"),
     (2102, "without stickiness, other resources stop and return while a restarting primary has no promotion score"),
@@ -23,7 +24,12 @@ pub fn is_known_crm_failure(seed: u64) -> bool {
 
 #[test]
 fn every_listed_seed_still_fails() {
-    let passes = |seed| crm::play_plan(&crm::draw_plan(seed, None), None).failures().next().is_none();
+    // Most of these faults are races, so each configuration is played with several sets of network delays.
+    let fails_with = |seed: u64, delays: u64| {
+        let plan = crm::CrmPlan { seed: seed + (delays << 32), ..crm::draw_plan(seed, None) };
+        crm::play_plan(&plan, None).failures().next().is_some()
+    };
+    let passes = |seed| !(0..30).any(|delays| fails_with(seed, delays));
     let passing: Vec<_> = CRM_FAILURES.iter().filter(|(seed, _)| passes(*seed)).collect();
     assert!(passing.is_empty(), "remove these from CRM_FAILURES: {passing:#?}");
 }

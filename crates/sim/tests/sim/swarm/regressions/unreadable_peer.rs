@@ -1,7 +1,8 @@
 //! Regression tests with a peer whose packets arrive but cannot be read (R-MEM-6).
 
-use super::assert_only_mutant_has_two_owners;
+use super::{assert_only_mutant_has_two_owners, scripted_run};
 use hearth_sim::Mutant;
+use hearth_sim::swarm::play_catching_panics;
 
 #[test]
 fn a_reconnected_owner_does_not_restart_its_database_beside_an_unreadable_peer() {
@@ -159,21 +160,28 @@ fn a_deaf_node_does_not_start_a_resource_when_its_old_failure_expires() {
 fn a_probe_that_waits_for_a_hung_disk_does_not_count_as_unanswered() {
     // A probe that is held back until a disk write completes has not been sent yet, so its timeout must not run
     // (R-LEDGER-3).
-    assert_only_mutant_has_two_owners(
-        Mutant::DropsProbesDuringWrites,
-        7_000_043_263,
-        "start a
-         start b
-         run 100000us
-         kill a
-         start a
-         run 45356us
-         disk a hangs
-         run 466289us
-         disk a fast
-         wrong-key b on
-         kill b
-         start b
-         run 5320182us",
-    );
+    let script = |delay_us: u64| {
+        format!(
+            "start a
+             start b
+             run 100000us
+             kill a
+             start a
+             run {delay_us}us
+             disk a hangs
+             run 466289us
+             disk a fast
+             wrong-key b on
+             kill b
+             start b
+             run 5320182us"
+        )
+    };
+    // The disk must begin to hang just before one of the writes of the restarted daemon.
+    let (mutant, seed) = (Mutant::DropsProbesDuringWrites, 7_000_043_263);
+    let is_detected = |script: &String| {
+        !play_catching_panics(&scripted_run(seed, script).without_timing_changes(), Some(mutant)).violations.is_empty()
+    };
+    let script = (1..120).map(|step| script(step * 500)).find(is_detected).expect("the mutant is detected");
+    assert_only_mutant_has_two_owners(mutant, seed, &script);
 }
