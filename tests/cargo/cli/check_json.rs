@@ -91,3 +91,27 @@ fn every_field_is_documented() {
         }
     }
 }
+
+/// Harm: the check promises a quick failover for an address whose database would wait for an operator.
+#[test]
+fn an_address_waits_with_the_service_that_it_depends_on() {
+    let dir = tempfile::tempdir().unwrap();
+    std::fs::create_dir(dir.path().join("resource.d")).unwrap();
+    write_file(&dir.path().join("resource.d"), "db", "#!/bin/sh\n# status\n", 0o755);
+    write_file(dir.path(), "ha.cf", HA_CF, 0o644);
+    write_file(dir.path(), "haresources", "", 0o644);
+    write_file(dir.path(), "authkeys", "auth 1\n1 sha256 a-key-that-is-long-enough-to-be-one\n", 0o600);
+    write_file(dir.path(), "nodeinfo", "h1\n", 0o644);
+    let resources = "primitive data heartbeat:db\n\
+        primitive dependent IPaddr2 params ip=127.0.0.50 cidr_netmask=8 nic=lo\n\
+        primitive independent IPaddr2 params ip=127.0.0.51 cidr_netmask=8 nic=lo\n\
+        order data-first Mandatory: data dependent\n";
+    write_file(dir.path(), "resources.crm", resources, 0o644);
+
+    let mut command = Command::new(env!("CARGO_BIN_EXE_hearth"));
+    let output = command.env_clear().args(["check", "--json", "-d"]).arg(dir.path()).output().unwrap();
+    let value: Value = serde_json::from_slice(&output.stdout).unwrap();
+    let mut faults = value["faults"].as_array().into_iter().flatten();
+    let served = faults.find(|row| row["fault"] == "owner powered off or cut off" && row["served"] == true);
+    assert_eq!(served.map(|row| &row["groups"]), Some(&serde_json::json!(["independent"])), "{value}");
+}

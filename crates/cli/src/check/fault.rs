@@ -48,8 +48,10 @@ pub(super) fn predict_fault_outcomes(config: &Config, forecast: &Forecast<'_>) -
     let mut faults = predict_interruptions(cluster);
     faults.retain(|(fault, _)| has_ping_nodes || *fault != Fault::PingNodesLost);
 
-    let mut results: Vec<FaultOutcome> =
-        faults.into_iter().flat_map(|(fault, interruption)| outcomes_for_fault(config, fault, interruption)).collect();
+    let mut results: Vec<FaultOutcome> = faults
+        .into_iter()
+        .flat_map(|(fault, interruption)| outcomes_for_fault(config, forecast, fault, interruption))
+        .collect();
     if forecast.risks().any(|(_, risk)| *risk == Risk::Manual) {
         let text = "no failover until an operator confirms that the node is off (hearth node confirm-off)".to_owned();
         let fault = Fault::OwnerOffFrozenOrCut;
@@ -89,13 +91,22 @@ fn separate_pinned_groups(config: &Config, forecast: &Forecast<'_>, outcomes: Ve
 
 /// Returns one outcome if the fault affects all groups alike, and otherwise one for the groups that move and one for
 /// the others.
-fn outcomes_for_fault(config: &Config, fault: Fault, interruption: String) -> Vec<FaultOutcome> {
+fn outcomes_for_fault(
+    config: &Config,
+    forecast: &Forecast<'_>,
+    fault: Fault,
+    interruption: String,
+) -> Vec<FaultOutcome> {
     let for_all_groups = |text| vec![FaultOutcome { fault, text, is_automatic: true, groups: Vec::new() }];
     let Some((moves, remaining)) = partial_failover(&config.cluster, fault) else {
         return for_all_groups(interruption);
     };
 
-    let (moving, staying): (Vec<_>, Vec<_>) = config.resources.groups.iter().partition(|group| moves(group));
+    // A group also waits if it depends on one that waits.
+    let waiting: BTreeSet<_> =
+        forecast.risks().filter(|(_, risk)| **risk == Risk::NoProof).map(|(group, _)| &group.id).collect();
+    let (moving, staying): (Vec<_>, Vec<_>) =
+        config.resources.groups.iter().partition(|group| moves(group) && !waiting.contains(&group.id));
     if staying.is_empty() {
         return for_all_groups(interruption);
     }
