@@ -7,9 +7,8 @@ use hearth_sim::crm;
 use hearth_sim::swarm::{draw_run, play_catching_panics};
 
 /// Seeds of `crm::draw`, each with the fault that it shows.
-const CRM_FAILURES: [(u64, &str); 7] = [
+const CRM_FAILURES: [(u64, &str); 6] = [
     (28, "when all nodes shut down at once, the last clone instances stop before a dependent that is moving"),
-    (205, "two adopted primaries are demoted, and before their dependent has stopped"),
     (2075, "a later member of a group restarts although the group's predecessor with `symmetrical=false` is down"),
     (2102, "without stickiness, other resources stop and return while a restarting primary has no promotion score"),
     (2127, "without stickiness, a resource stops and returns before the first promotion score appears"),

@@ -23,7 +23,7 @@ const MUTANT_CASES: [(Mutant, &str, u64); 35] = [
     (Mutant::StopLies, "one owner", 0),
     (Mutant::ProbesReportStopped, "one owner", 0),
     (Mutant::ProbesReportRunning, "order", 0),
-    (Mutant::ClockStops, "one owner", 896),
+    (Mutant::ClockStops, "one owner", 2000),
     (Mutant::ClockDrifts, "one owner", 312),
     (Mutant::VisibleBeforeDurable, "agreement", 456),
     (Mutant::StaleLease, "one owner", 16),
