@@ -26,7 +26,11 @@ fn start_slow_pair() -> Testbed {
     let keepalive = 2 * TIMEOUT.as_secs();
     let ha_cf = format!("keepalive {keepalive}s\ndeadtime {}s\n", 8 * keepalive);
     let files = ConfigFiles { ha_cf, haresources: ADDRESS_LINE.into(), ..ConfigFiles::default() };
-    Testbed::new_pair(files, ECHO_PORT).start_all()
+    let testbed = Testbed::new_pair(files, ECHO_PORT);
+    ["a", "b"].iter().for_each(|name| testbed.cluster.start(name).unwrap());
+    testbed.wait_for_status("a", "the pair is healthy", |status| status.health == "ok");
+    finish_move(&testbed, "a", testbed.run_command("a", &["takeover"]));
+    testbed
 }
 
 /// Returns the number of moves of each kind. One is not enough, because a heartbeat may happen to be due.
@@ -36,9 +40,13 @@ fn move_count() -> usize {
 
 /// Waits until the move that began at `from` has ended on `owner`, and returns its measurements.
 fn finish_move(testbed: &Testbed, owner: &str, from: u64) -> FailoverSample {
-    testbed.wait_until_served_by(owner, from);
-    testbed.wait_until_settled(owner);
-    let sample = testbed.sample(from, now());
+    if testbed.wait_until_served_by(owner, from) - from > TIMEOUT.as_nanos() as u64 {
+        testbed.fail("the command has waited for a timer");
+    }
+    testbed.wait_for_status(owner, "the move has ended", |status| {
+        status.groups.iter().all(|group| group.state == "started" && group.node.as_deref() == Some(owner))
+    });
+    let sample = testbed.sample(from, testbed.observe_for(ms(300)));
     if sample.ownership.overlap > 0 {
         testbed.fail(&format!("two owners: {:?}", sample.ownership));
     }
@@ -88,15 +96,14 @@ fn takeover_waits_for_no_timer() {
 #[test]
 #[ignore = "needs root: ./run test"]
 fn orderly_stop_waits_for_no_timer() {
-    let testbed = start_slow_pair();
-    let stop_owner = |run| {
-        let (owner, standby) = owner_and_standby(run);
-        let from = testbed.run_command(owner, &["stop"]);
-        testbed.wait_until_served_by(standby, from);
-        testbed
-            .wait_for_status(standby, "the old owner has left", |status| status.nodes.iter().any(|node| !node.online));
-        testbed.cluster.start(owner).unwrap();
-        finish_move(&testbed, standby, from)
+    // The daemon exits only after two more heartbeats, so each run has its own pair.
+    let stop_owner = |_| {
+        let testbed = start_slow_pair();
+        let (host, from) = (testbed.cluster.lab.host("a").unwrap(), now());
+        let supervisor =
+            host.processes().into_iter().filter(|process| process.name == "hearthd").min_by_key(|process| process.pid);
+        host.signal(&supervisor.unwrap(), Signal::SIGTERM).unwrap();
+        finish_move(&testbed, "b", from)
     };
     record_moves("04 orderly stop", (0..move_count()).map(stop_owner).collect());
 }
