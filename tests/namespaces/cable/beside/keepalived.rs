@@ -44,8 +44,9 @@ pub fn start_with_track_script(cluster: &Cluster, name: &str, script: &str) {
 /// it.
 fn launch_keepalived(cluster: &Cluster, name: &str, interval: &str, definitions: &str, settings: &str) {
     let priority = if name == "a" { 200 } else { 100 };
+    // With its default limit of 10 ms, the kernel kills a real-time keepalived that adds many addresses.
     let configuration = format!(
-        "global_defs {{\n  vrrp_version 3\n  vrrp_rt_priority 50\n}}\n{definitions}vrrp_instance web {{\n  state BACKUP\n  interface eth0\n  \
+        "global_defs {{\n  vrrp_version 3\n  vrrp_rt_priority 50\n  vrrp_rlimit_rttime 60000000\n}}\n{definitions}vrrp_instance web {{\n  state BACKUP\n  interface eth0\n  \
          virtual_router_id 50\n  priority {priority}\n  advert_int {interval}\n  virtual_ipaddress {{\n    10.77.0.50/24 dev eth0\n  \
          }}\n{settings}}}\n"
     );
