@@ -151,6 +151,7 @@ impl Gate {
         }
         let errors = interfaces.iter().filter_map(|interface| enable_arp_ignore(interface).err());
         report.notes = errors.map(|error| format!("{error:#}")).collect();
+        report.notes.extend(self.mode.slow_rebuild_warning(interfaces.len(), self.rules.lease));
         Ok(report)
     }
 

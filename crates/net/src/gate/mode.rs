@@ -18,6 +18,9 @@ pub(super) type TableId = (TableFamily, &'static str);
 pub(super) const ALL_GATE_TABLES: [TableId; 4] =
     [(NETDEV, OWNED_GATE_TABLE), (INET, fallback::TABLE), (ARP, fallback::TABLE), (NETDEV, SAVED_GATE_TABLE)];
 
+/// The time that a slow machine needs to rebuild the chains of one interface.
+const REBUILD_TIME_PER_INTERFACE: Duration = Duration::from_millis(1);
+
 /// The form of the address gate that a kernel supports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum GateMode {
@@ -57,6 +60,18 @@ impl GateMode {
                  blocked. hearthd restores the gate after `nft flush ruleset`",
             ),
         }
+    }
+
+    /// Returns a warning if a rebuild for this many interfaces may hold up the heartbeats for longer than a lease.
+    pub(super) fn slow_rebuild_warning(self, interfaces: usize, lease: Duration) -> Option<String> {
+        let rebuild_time = REBUILD_TIME_PER_INTERFACE.saturating_mul(u32::try_from(interfaces).unwrap_or(u32::MAX));
+        (self == GateMode::Protected && rebuild_time > lease).then(|| {
+            format!(
+                "this node has {interfaces} interfaces, so a change of the virtual IPs can hold up its heartbeats for \
+                 {rebuild_time:?} and cause a failover; set deadtime to at least {:?}",
+                rebuild_time * 2
+            )
+        })
     }
 
     pub(super) fn tables(self) -> &'static [TableId] {

@@ -25,6 +25,15 @@ fn the_refusal_of_a_whole_transaction_is_reported() {
     assert_eq!(refusal.error.raw_os_error(), Some(libc::EINVAL));
 }
 
+/// Harm: on a host with thousands of interfaces, a change of the configuration causes a failover without any warning.
+#[test]
+fn a_rebuild_that_may_outlast_the_lease_is_reported() {
+    let lease = Duration::from_millis(1600);
+    assert!(GateMode::Protected.slow_rebuild_warning(5000, lease).unwrap().ends_with("at least 10s"));
+    assert_eq!(GateMode::Protected.slow_rebuild_warning(500, lease), None);
+    assert_eq!(GateMode::Fallback.slow_rebuild_warning(5000, lease), None);
+}
+
 fn check_restore_and_upgrade(mode: GateMode, table: &str) {
     nix::sched::unshare(nix::sched::CloneFlags::CLONE_NEWNET).expect("root, to make a network namespace");
     let run = |command: &str| {
