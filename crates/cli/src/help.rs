@@ -3,6 +3,7 @@
 use crate::args::Cli;
 use clap::{Command, CommandFactory};
 use std::fmt::Write as _;
+use std::io::IsTerminal;
 
 /// The commands that an operator needs in the first month. The short help describes only these.
 const EVERYDAY_COMMANDS: &[&str] =
@@ -23,31 +24,37 @@ const USAGE: &str = "Usage: hearth [--node HOST] [--socket PATH] COMMAND [OPTION
 /// The width of the column with the names of commands and tasks.
 const NAME_WIDTH: usize = 13;
 
-/// Returns the definition of the command line, with a help text that fits on a terminal of 80 columns and 24 lines.
-pub(crate) fn command_with_short_help() -> Command {
+/// Returns the definition of the command line. Its help is short on a terminal, and complete for a program that reads it.
+pub(crate) fn command_with_help() -> Command {
     let cli = Cli::command();
-    let mut text = format!("{USAGE}\n{}\nMore commands:\n", describe_commands(&cli, "Everyday", EVERYDAY_COMMANDS));
+    let help = if std::io::stdout().is_terminal() { short_help(&cli) } else { full_help(&cli) };
+    cli.override_help(help)
+}
+
+/// Returns a help text that fits on a terminal of 80 columns and 24 lines.
+fn short_help(cli: &Command) -> String {
+    let mut text = format!("{USAGE}\n\nEveryday:\n{}\nMore commands:\n", describe_commands(cli, EVERYDAY_COMMANDS));
     for (task, names) in COMMANDS_BY_TASK {
         let _ = writeln!(text, "  {:NAME_WIDTH$}{}", format!("{task}:"), names.join(", "));
     }
-    text += "\nSee `hearth COMMAND --help` for options, and `hearth help --all` for the rest.\n";
-    cli.override_help(text)
+    text + "\nSee `hearth COMMAND --help` for options, and `hearth help --all` for the rest.\n"
 }
 
 /// Returns the help text that describes every command, the global options and the exit codes.
-pub(crate) fn full_help() -> String {
-    let cli = Cli::command();
-    let mut text = format!("{USAGE}\n{}", describe_commands(&cli, "Everyday", EVERYDAY_COMMANDS));
-    for (task, names) in COMMANDS_BY_TASK {
-        text += &describe_commands(&cli, task, names);
+///
+/// Scripts take the first word of each line below `Commands:`, so the tasks are written in the second column.
+pub(crate) fn full_help(cli: &Command) -> String {
+    let mut text = format!("{USAGE}\n\nCommands:\n");
+    for (task, names) in [("Everyday", EVERYDAY_COMMANDS)].iter().chain(COMMANDS_BY_TASK) {
+        let _ = write!(text, "  {:NAME_WIDTH$}--- {task} ---\n{}", "", describe_commands(cli, names));
     }
-    let options = cli.help_template("Options:\n{options}{after-help}").render_help();
+    let options = cli.clone().help_template("Options:\n{options}{after-help}").render_help();
     format!("{text}\n{options}")
 }
 
-/// Returns an empty line, a heading, and one line for each command.
-fn describe_commands(cli: &Command, heading: &str, names: &[&str]) -> String {
-    let mut text = format!("\n{heading}:\n");
+/// Returns one line for each command.
+fn describe_commands(cli: &Command, names: &[&str]) -> String {
+    let mut text = String::new();
     for name in names {
         let about = cli.find_subcommand(name).and_then(Command::get_about).map(ToString::to_string);
         let _ = writeln!(text, "  {name:NAME_WIDTH$}{}", about.unwrap_or_default());
@@ -58,6 +65,12 @@ fn describe_commands(cli: &Command, heading: &str, names: &[&str]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_short_help_fits_on_a_small_terminal() {
+        let help = short_help(&Cli::command());
+        assert!(help.lines().count() < 24 && help.lines().all(|line| line.len() <= 80), "{help}");
+    }
 
     /// Harm: a new command is missing from the help, so nobody finds it.
     #[test]

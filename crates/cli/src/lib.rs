@@ -54,8 +54,8 @@ mod web;
 mod why;
 
 use args::{Cli, Command};
-use clap::FromArgMatches;
 use clap::error::ErrorKind;
+use clap::{CommandFactory, FromArgMatches};
 use error::{CliError, Exit};
 use hearth_display::OutputStyle;
 use std::ffi::OsString;
@@ -141,10 +141,10 @@ fn run_hearth(arguments: Vec<OsString>, default_socket: PathBuf) -> ExitCode {
     let arguments = args::hoist_trailing_options(arguments);
     let words: Vec<String> = arguments.iter().skip(1).map(|argument| argument.to_string_lossy().into_owned()).collect();
     if words == ["help", "--all"] {
-        return report_result(output::write_stdout(&help::full_help()).map(|_| Exit::Success));
+        return report_result(output::write_stdout(&help::full_help(&Cli::command())).map(|_| Exit::Success));
     }
 
-    let matches = help::command_with_short_help().try_get_matches_from(arguments.iter());
+    let matches = help::command_with_help().try_get_matches_from(arguments.iter());
     let cli = match matches.and_then(|matches| Cli::from_arg_matches(&matches)) {
         Ok(cli) => cli,
         Err(parse_error) => {

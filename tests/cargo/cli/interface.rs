@@ -189,16 +189,17 @@ fn read_output(arguments: &[&str]) -> String {
 /// Returns the commands that `hearth help --all` describes.
 fn described_commands() -> Vec<String> {
     let help = read_output(&["help", "--all"]);
-    let lines = help.split("Options:").next().unwrap().lines().filter(|line| line.starts_with("  "));
+    let lines = help.split("Options:").next().unwrap().lines();
+    let lines = lines.filter(|line| line.starts_with("  ") && !line.starts_with("   "));
     let names: Vec<String> = lines.map(|line| line.split_whitespace().next().unwrap().to_owned()).collect();
     assert!(names.len() >= 40, "{help}");
     names
 }
 
 #[test]
-fn help_fits_on_a_small_terminal_and_names_every_command() {
+fn redirected_help_and_the_completions_name_every_command() {
     let (help, completions) = (read_output(&["--help"]), read_output(&["completions", "fish"]));
-    assert!(help.lines().count() < 24 && help.lines().all(|line| line.len() <= 80), "{help}");
+    assert!(help.contains("\nCommands:\n") && help.contains("--version"), "{help}");
     for name in described_commands() {
         assert!(help.split([' ', ',', '\n']).any(|word| word == name), "{name} is not in\n{help}");
         assert!(completions.contains(&format!("-a \"{name}\"")), "{name} has no completion");
