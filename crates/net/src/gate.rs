@@ -29,7 +29,7 @@ const OPEN_SET: rules::SetSelector = |family| family.open;
 /// The result of configuring the gate successfully.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct GateReport {
-    /// True if all rules had to be built. A change of interfaces alone needs no rebuild.
+    /// True if all chains had to be built, because the installed gate could not be updated.
     pub was_rebuilt: bool,
     /// Warnings for the operator about settings that could not be made, although the gate is installed.
     pub notes: Vec<String>,
@@ -127,8 +127,8 @@ impl Gate {
         }
     }
 
-    /// Makes the gate filter exactly these addresses on these interfaces (see [`crate::NetworkSnapshot::gate_interfaces`]), in
-    /// one transaction. Does not rebuild a gate that already matches.
+    /// Makes the gate filter exactly these addresses on these interfaces (see [`crate::NetworkSnapshot::gate_interfaces`]).
+    /// An intact gate is updated instead of rebuilt where possible.
     ///
     /// Takes over the table of a dead daemon. Open addresses stay open until their lease ends, and no other address
     /// opens in between.
@@ -139,12 +139,15 @@ impl Gate {
             virtual_macs.remove(interface);
         }
 
-        let is_unchanged = (&addresses, &virtual_macs) == (&self.rules.addresses, &self.rules.virtual_macs);
+        let is_reusable = virtual_macs == self.rules.virtual_macs && self.is_intact()?;
+        let has_same_addresses = addresses == self.rules.addresses;
         (self.rules.addresses, self.rules.virtual_macs) = (addresses, virtual_macs);
 
         let mut report = GateReport::default();
-        let is_intact = is_unchanged && self.expected_contents == Some(self.read_tables()?);
-        if !is_intact || self.change_interface_chains(interfaces).is_err() {
+        let is_updated = is_reusable
+            && (has_same_addresses || self.try_replace_shared_rules())
+            && self.change_interface_chains(interfaces).is_ok();
+        if !is_updated {
             self.rules.interfaces = self.with_virtual_macs(interfaces);
             self.build_tables()?;
             report.was_rebuilt = true;
@@ -173,6 +176,20 @@ impl Gate {
         Ok(())
     }
 
+    /// Returns true if the gate is installed, and its tables are as the latest build left them.
+    fn is_intact(&self) -> io::Result<bool> {
+        self.expected_contents.as_ref().map_or(Ok(false), |expected| Ok(*expected == self.read_tables()?))
+    }
+
+    /// Updates the addresses and the lease of an installed gate, in one transaction. Returns false if the gate must be
+    /// rebuilt instead. The fallback gate has no chains for interfaces, so its rebuild costs no more than an update.
+    fn try_replace_shared_rules(&self) -> bool {
+        let replace = |batch: &mut NftBatch| batch.replace_shared_rules(&self.rules);
+        self.mode == GateMode::Protected
+            && !self.is_bypassed
+            && change_tables(&self.owner_socket, self.mode.tables(), replace).is_ok()
+    }
+
     fn change_interface_chains(&mut self, interfaces: &[String]) -> Result<(), GateError> {
         let (old, new) = (&self.rules.interfaces, self.with_virtual_macs(interfaces));
         // The hooks of the fallback gate apply to all interfaces.
@@ -191,11 +208,11 @@ impl Gate {
         interfaces.iter().chain(&self.rules.virtual_macs).cloned().collect()
     }
 
-    /// Sets the lease duration, and rebuilds an installed gate at once if the duration has changed.
+    /// Sets the lease duration, and updates an installed gate at once if the duration has changed.
     pub fn set_lease(&mut self, lease: Duration) -> Result<(), GateError> {
         if self.rules.lease != lease {
             self.rules.lease = lease;
-            if self.expected_contents.is_some() {
+            if self.expected_contents.is_some() && !self.try_replace_shared_rules() {
                 self.build_tables()?;
             }
             // The mark of a renewal packet encodes the lease duration. Until the ticker has the new duration, it sends
@@ -317,9 +334,9 @@ impl Gate {
     /// tick at once. Call this before each tick, and when [`AsFd::as_fd`] becomes readable.
     pub fn check_integrity(&mut self) -> Result<()> {
         let is_modified = self.may_have_been_modified();
-        let Some(expected) = &self.expected_contents else {
+        if self.expected_contents.is_none() {
             bail!("the address gate is not installed: it was never created, or the kernel refused it");
-        };
+        }
         if !is_modified {
             return Ok(());
         }
@@ -327,9 +344,9 @@ impl Gate {
         if !self.is_bypassed {
             self.remove_other_tables();
         }
-        match self.read_tables() {
-            Ok(found) if found == *expected => return Ok(()),
-            Ok(_) => {}
+        match self.is_intact() {
+            Ok(true) => return Ok(()),
+            Ok(false) => {}
             Err(error) => bail!("the address gate cannot be read: {error}"),
         }
 

@@ -49,6 +49,7 @@ pub const GET_CHAIN: u16 = NFTABLES_SUBSYSTEM | 4;
 pub const DEL_CHAIN: u16 = NFTABLES_SUBSYSTEM | 5;
 pub const NEW_RULE: u16 = NFTABLES_SUBSYSTEM | 6;
 pub const GET_RULE: u16 = NFTABLES_SUBSYSTEM | 7;
+pub const DEL_RULE: u16 = NFTABLES_SUBSYSTEM | 8;
 pub const NEW_SET: u16 = NFTABLES_SUBSYSTEM | 9;
 pub const NEW_ELEMENT: u16 = NFTABLES_SUBSYSTEM | 12;
 pub const GET_ELEMENT: u16 = NFTABLES_SUBSYSTEM | 13;
@@ -58,6 +59,8 @@ pub const DEL_ELEMENT: u16 = NFTABLES_SUBSYSTEM | 14;
 pub const TABLE_NAME: u16 = 1;
 /// Second attribute of an element list: the set's name.
 pub const SET_NAME: u16 = 2;
+/// Second attribute of a rule: the chain's name.
+const RULE_CHAIN: u16 = 2;
 pub const CHAIN_NAME: u16 = 3;
 pub const CHAIN_HOOK: u16 = 4;
 const ELEMENT: u16 = 1;
@@ -268,6 +271,11 @@ impl NftBatch {
         });
     }
 
+    /// Deletes all rules of a chain.
+    fn flush_chain(&mut self, name: &str) {
+        self.add_message(DEL_RULE, 0, format!("emptying the chain {name}"), |message| message.text(RULE_CHAIN, name));
+    }
+
     fn create_set(&mut self, name: &str, key: KeyType, has_timeout: bool) {
         const TIMEOUT: u32 = 0x10;
         const DYNAMIC: u32 = 0x20;
@@ -379,7 +387,7 @@ impl NftBatch {
         let mut rule = RuleBuilder(MessageBuilder::default(), self.family);
         body(&mut rule);
         self.add_message(NEW_RULE, CREATE | APPEND, format!("its rule for {purpose}"), |message| {
-            message.text(2, chain);
+            message.text(RULE_CHAIN, chain);
             message.attribute(4 | 0x8000, rule.0.bytes());
         });
     }

@@ -10,15 +10,15 @@
 //!   set alive    { type mark; flags dynamic,timeout }       # 1, while the lease lasts
 //!   set ticks    { type ipv4_addr; flags dynamic,timeout }  # numbers of armed ticks
 //!   set bypass   { type mark; flags dynamic,timeout }       # 1, while another table is the gate
-//!   chain in  { ip daddr @leased4 SHUT fib daddr type local drop
+//!   chain in  { ip daddr != BLOCK return; ip daddr != @leased4 return
+//!               ip daddr @leased4 SHUT fib daddr type local drop
 //!               arp daddr ip @leased4 SHUT arp saddr ip != @leased4 drop }
-//!   chain out { ip saddr @leased4 SHUT fib saddr type local drop
+//!   chain out { ip saddr != BLOCK return; ip saddr != @leased4 return
+//!               ip saddr @leased4 SHUT fib saddr type local drop
 //!               ip saddr @leased4 SHUT meta skuid != 4294967295 drop
 //!               arp saddr ip @leased4 SHUT drop }
-//!   chain in-eth0  { type filter hook ingress device eth0 priority -1000;
-//!               ip daddr != BLOCK return; ip daddr != @leased4 return; jump in }
-//!   chain out-eth0 { type filter hook egress device eth0 priority 1000;
-//!               ip saddr != BLOCK return; ip saddr != @leased4 return; jump out }
+//!   chain in-eth0  { type filter hook ingress device eth0 priority -1000; jump in }
+//!   chain out-eth0 { type filter hook egress device eth0 priority 1000; jump out }
 //!   chain out-vmac { type filter hook egress device vmac priority 1000; oifname vmac SHUT drop; ... }
 //!   chain tick { type filter hook egress device lo priority -1001;
 //!               meta mark 0x4c000000|L<<4   update @ticks { ip saddr timeout L/16 } drop
@@ -30,6 +30,9 @@
 //! renewal of the gate (a *tick*) therefore costs the same for one address as for hundreds. BLOCK is the smallest
 //! network that contains all of @leased4. IPv6 has the same rules for IP. They also drop neighbour advertisements,
 //! whose source is the advertised address.
+//!
+//! The chains of an interface depend on neither the addresses nor the lease. A host may have thousands of them, and the
+//! kernel takes long enough to replace those that the heartbeats would be late.
 //!
 //! A tick consists of two marked packets, whose source address is the tick's number: the first arms the tick, and the
 //! second renews the gate. The renewal counts only if its number was armed at most a sixteenth of a lease earlier. The
@@ -90,9 +93,8 @@ impl NftBatch {
         for family in ADDRESS_FAMILIES {
             self.create_set(family.leased, family.key, false);
             self.create_set(family.open, family.key, false);
-            self.flush_set(family.leased);
         }
-        self.add_addresses(|family| family.leased, &gate.addresses.iter().copied().collect::<Vec<_>>());
+        self.set_leased_addresses(gate);
 
         match self.family {
             NETDEV => self.add_netdev_chains(gate),
@@ -100,16 +102,38 @@ impl NftBatch {
         }
     }
 
+    /// Adapts an existing netdev table to other addresses or another lease, and keeps the chains of its interfaces.
+    pub fn replace_shared_rules(&mut self, gate: &GateRules) {
+        self.set_leased_addresses(gate);
+        for chain in [INCOMING.chain, OUTGOING.chain, "tick"] {
+            self.flush_chain(chain);
+        }
+        self.add_shared_rules(gate);
+    }
+
+    fn set_leased_addresses(&mut self, gate: &GateRules) {
+        ADDRESS_FAMILIES.iter().for_each(|family| self.flush_set(family.leased));
+        self.add_addresses(|family| family.leased, &gate.addresses.iter().copied().collect::<Vec<_>>());
+    }
+
     fn add_netdev_chains(&mut self, gate: &GateRules) {
         self.add_chain(INCOMING.chain, None);
         self.add_chain(OUTGOING.chain, None);
-        self.add_drop_rules();
+        self.add_chain("tick", Some((EGRESS, -1001, "lo")));
+        self.add_shared_rules(gate);
 
         for interface in gate.interfaces.union(&gate.virtual_macs) {
             self.add_interface_chains(gate, interface);
         }
+    }
 
-        self.add_chain("tick", Some((EGRESS, -1001, "lo")));
+    /// Fills the chains of the netdev table that belong to no filtered interface.
+    fn add_shared_rules(&mut self, gate: &GateRules) {
+        for direction in [INCOMING, OUTGOING] {
+            self.skip_other_addresses(direction.chain, &gate.addresses, direction.address_offset(V4));
+        }
+        self.add_drop_rules();
+
         self.add_renewal_rules(gate.lease);
         // After a downgrade, the daemon builds its own gate and does not know this table, which would silence its addresses.
         self.add_rule("tick", "marks of earlier releases", |rule| {
@@ -126,7 +150,6 @@ impl NftBatch {
             if gate.virtual_macs.contains(interface) {
                 self.add_virtual_mac_drop_rules(&name, direction, interface);
             }
-            self.skip_other_addresses(&name, &gate.addresses, direction.address_offset(V4));
             self.add_rule(&name, "its chains", |rule| {
                 rule.verdict(libc::NFT_JUMP, Some(direction.chain));
             });

@@ -14,14 +14,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-const LEASE: Duration = Duration::from_millis(400);
+pub const LEASE: Duration = Duration::from_millis(400);
 /// The longest gate renewal that ends within a whole lease. One sixteenth of the lease is reserved for the delay of the
 /// renewal packet.
 const MAX_RENEWAL: Duration = Duration::from_millis(375);
-const V4: &str = "10.77.0.50";
-const V6: &str = "fd77::50";
+pub const V4: &str = "10.77.0.50";
+pub const V6: &str = "fd77::50";
 
-fn ip(text: &str) -> IpAddr {
+pub fn ip(text: &str) -> IpAddr {
     text.parse().unwrap()
 }
 
@@ -33,7 +33,7 @@ fn address_set<const N: usize>(addresses: [&str; N]) -> Arc<BTreeSet<ScopedIp>> 
     Arc::new(addresses.into_iter().map(scoped_ip).collect())
 }
 
-fn interfaces() -> Vec<String> {
+pub fn interfaces() -> Vec<String> {
     NetworkSnapshot::read().unwrap().gate_interfaces()
 }
 
@@ -48,7 +48,7 @@ fn install_gate() -> Gate {
 
 /// Adds the addresses to eth0, and gives the peer permanent neighbour entries for them. The peer would otherwise repeat
 /// its ARP or ND request only once a second.
-fn add_virtual_ips(peer: &PeerHost) {
+pub fn add_virtual_ips(peer: &PeerHost) {
     run(&format!("ip addr add {V4}/24 dev eth0"));
     run(&format!("ip addr add {V6}/64 dev eth0 nodad"));
     peer.run(|| {
@@ -375,25 +375,6 @@ fn new_interfaces_get_chains_and_vanished_ones_do_no_harm() {
     }
     // /proc/sys/net shows the network namespace of the calling thread.
     assert_eq!(std::fs::read_to_string("/proc/sys/net/ipv4/conf/one/arp_ignore").unwrap(), "1\n");
-}
-
-/// Harm: on a container host, the kernel's responses overflow the socket and the gate cannot be installed; or every new
-/// container replaces thousands of rules.
-#[test]
-#[ignore = "needs root: ./run test"]
-fn a_new_interface_changes_only_its_own_chains_among_many() {
-    enter_namespace();
-    let mut names: Vec<String> = (0..1500).map(|number| format!("guest{number}")).collect();
-    let mut gate = Gate::open(LEASE).unwrap();
-    gate.configure(&[scoped_ip(V4)], &names).unwrap();
-
-    let events = hearth_net::netlink::Netlink::open(nix::sys::socket::SockProtocol::NetlinkNetFilter, 1 << 6).unwrap();
-    names[0] = "newcomer".into();
-    gate.update_interfaces(&names, &BTreeSet::new()).unwrap();
-    let batches = std::iter::from_fn(|| Some(events.receive().unwrap().len()).filter(|count| *count > 0));
-    // Two chains with three rules each are deleted, two are added, and one message ends the transaction.
-    assert!(batches.sum::<usize>() <= 17);
-    gate.check_integrity().unwrap();
 }
 
 const CHILD_ENV: &str = "HEARTH_TEST_OWNER";

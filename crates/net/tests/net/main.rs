@@ -4,6 +4,7 @@
 mod address;
 mod foreign;
 mod gate;
+mod gate_updates;
 mod ipv6;
 mod netns;
 mod old_kernel;

@@ -28,6 +28,7 @@ fn run_tests(name: &str, flags: &[&str], selection: &[&str]) -> String {
 fn the_gate_and_the_relay_work_without_the_egress_hook_and_table_owners() {
     let tests = [
         "gate::",
+        "gate_updates::",
         "ipv6::",
         "relay::",
         "source::",

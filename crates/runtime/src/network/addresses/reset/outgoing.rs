@@ -3,7 +3,7 @@
 use super::datagram::{ConnectionEntry, Datagram};
 use super::{AddressMap, MAX_CONNECTIONS};
 use hearth_controller::AddressRole;
-use hearth_net::NetworkSnapshot;
+use hearth_net::Address;
 use hearth_net::tcp::{TcpConnection, TcpSocketTable, connection_counters};
 use std::collections::{BTreeSet, VecDeque};
 use std::io;
@@ -212,8 +212,9 @@ impl ConnectionPublisher {
 
         self.abandoned_ips.retain(|ip| !moved.contains(ip));
         // A real server of a load balancer still has the address on lo, and still serves these connections.
-        let snapshot = NetworkSnapshot::read()?;
-        moved.retain(|ip| snapshot.find_address(*ip).next().is_none());
+        for address in Address::read_all()? {
+            moved.remove(&address.ip);
+        }
         let count = TcpSocketTable::open()?.abort_connections(|connection| moved.contains(&connection.local))?;
         if count > 0 {
             tracing::info!("closed {count} local sockets of virtual IPs that have moved");
