@@ -3,7 +3,7 @@
 use crate::cluster::Cluster;
 use crate::dc::Dc;
 use crate::dc::flap_damping::{FlapDamping, runs_elsewhere};
-use hearth_cib::{Assignment, ClusterState, Entry, FAILURE_EXPIRY_WIRE_VERSION};
+use hearth_cib::{Assignment, ClusterState, Entry, FAILURE_EXPIRY_WIRE_VERSION, VerificationStage};
 use hearth_types::{FailureScope, GroupSpec, Index, NodeName, OpAction, ResourceId, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -156,6 +156,18 @@ fn has_failed_start(cluster: &Cluster, state: &ClusterState, group: &GroupSpec, 
     group.resources.iter().any(|member| state.is_banned_by_failed_start(&cluster.failure_policy(), &member.id, node))
 }
 
+/// Returns true if a start has failed since a configuration change that is still being verified or reverted (R-JOIN-7).
+///
+/// Such a failure must not expire. If starts fail slowly, the first node would otherwise be retried as soon as the last
+/// one has failed, so the group would never count as down, and the change would not be reverted.
+fn awaits_verification(cluster: &Cluster, resource: &ResourceId, node: &NodeName) -> bool {
+    let Some(state) = cluster.cluster_state() else { return false };
+    let Some(verification) = &state.versions.verification else { return false };
+    let failure = state.failures.get(&(resource.clone(), node.clone(), OpAction::Start));
+    verification.stage != VerificationStage::Installing
+        && failure.is_some_and(|failure| failure.index > verification.began_at_index)
+}
+
 impl FlapDamping {
     /// Returns the time after which a failure of `resource` on `node` expires.
     ///
@@ -168,6 +180,9 @@ impl FlapDamping {
         resource: &ResourceId,
         node: &NodeName,
     ) -> Option<Duration> {
+        if awaits_verification(cluster, resource, node) {
+            return None;
+        }
         if retry_would_interrupt(cluster, resource, node) {
             return failure_timeout(cluster, resource)
                 .or(max_retry_delay(cluster, resource, node).map(|_| DISRUPTIVE_RETRY_DELAY));

@@ -3,7 +3,7 @@
 use crate::stories::crm_cluster::layout;
 use hearth_control::Request;
 use hearth_sim::agent::AgentFault;
-use hearth_sim::layout::ms;
+use hearth_sim::layout::{Layout, address, group, ms, script};
 use hearth_sim::{Act, FeatureAct, Simulator, Site, timeline};
 use hearth_types::Timestamp;
 
@@ -87,6 +87,31 @@ fn a_harmful_change_is_reverted_whichever_node_fails_meanwhile() {
         }
     }
     assert!(reverts > 100, "only {reverts} changes were committed and reverted");
+}
+
+/// Harm: a start that fails only at its timeout, such as that of a mistyped check, is retried on one node after the
+/// other, and the service stays down because the group is always starting somewhere.
+#[test]
+fn a_slowly_failing_change_is_reverted_after_one_attempt_on_each_node() {
+    for failure_timeout in [None, Some(ms(3000))] {
+        let mut mistyped = script("wbe");
+        mistyped.timeouts.start = ms(20_000);
+        let mut layout = Layout::new(2);
+        layout.variants =
+            [script("web"), mistyped].map(|service| vec![group(&["a"], vec![address("10.0.0.50"), service])]).into();
+        layout.timing.failure_timeout = failure_timeout;
+        let mut world = Simulator::with_healthy_cluster(layout, 1, None);
+        world.run(ms(3000));
+
+        for node in 0..2 {
+            world.act(&Act::Agent { node, resource: "wbe".into(), fault: Some(AgentFault::HangStart) });
+        }
+        world.act(&Act::Feature(1, FeatureAct::Apply(1)));
+        world.run(ms(50_000));
+
+        assert_served(&world, &format!("failure_timeout {failure_timeout:?}"));
+        assert!(was_reverted(&world.site));
+    }
 }
 
 /// Harm: a good change is taken back because of a resource that it adds, or because a node is lost at that moment.
