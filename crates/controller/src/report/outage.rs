@@ -6,7 +6,7 @@ use crate::report::view::ReportContext;
 use hearth_cib::ClusterState;
 use hearth_control::{GroupHealth, GroupView, Health, ResourceView, RunState, Status};
 use hearth_scheduler::Plan;
-use hearth_types::{GroupSpec, Timestamp};
+use hearth_types::{GroupSpec, NodeName, Timestamp};
 
 /// Returns the state of a group that is not started, naming the members that are missing if others are running.
 fn describe_group_outage(group: &GroupView, status: &Status) -> String {
@@ -85,9 +85,18 @@ impl ReportContext<'_> {
         let others = clause_about(&others, "also down").map(|clause| format!("{clause}."));
         let is_any_running = status.groups.iter().any(|group| group.state == RunState::Started);
         let headline = Headline::new(health, service)
+            .with_detail(self.drained_node_remedy(cluster_state, spec))
             .with_detail(others)
             .with_detail(describe_running_count(status).filter(|_| is_any_running));
         Some(headline.with_detail(super::risk::describe_unwritable_nodes(status)))
+    }
+
+    /// Returns the command that ends the draining of a reachable node, if a group has no node.
+    fn drained_node_remedy(&self, cluster_state: &ClusterState, group: &GroupSpec) -> Option<String> {
+        let is_up = |node: &&NodeName| *node == self.cluster.local() || self.cluster.is_reachable(node);
+        let node = cluster_state.overrides.standby.keys().find(is_up)?;
+        let is_unassigned = !cluster_state.assignments.contains_key(&group.id);
+        is_unassigned.then(|| format!("{node} is drained: run `hearth node online {node}` to let it run resources."))
     }
 
     /// Returns the explanation for a group whose node is silent while no other node may take over. `label` names the group.

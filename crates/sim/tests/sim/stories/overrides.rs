@@ -64,6 +64,18 @@ fn a_standby_survives_reboots_until_the_node_is_set_online() {
     assert_eq!(cluster.owner(), Some(A));
 }
 
+/// Harm: the owner dies while its peer is drained, and the operator does not learn that one command ends the outage.
+#[test]
+fn an_outage_beside_a_drained_node_names_the_remedy() {
+    let mut cluster = start_pair();
+    assert_reply(&mut cluster, standby_request("b", true), "Done", "b is drained");
+    cluster.power_off(A);
+    cluster.run(ms(3000));
+
+    let status = cluster.status(B);
+    assert!(status.health == "failed" && status.summary.contains("`hearth node online b`"), "{}", status.summary);
+}
+
 /// Harm: one command on the wrong node stops the service.
 #[test]
 fn the_last_available_node_goes_into_standby_only_by_force() {
