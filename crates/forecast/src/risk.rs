@@ -128,7 +128,7 @@ fn standby_remedy(state: &ClusterState, group: &GroupSpec, node: &NodeName) -> O
         group.resources.iter().find(|member| info.unservable_resources.contains(&member.id))
     };
     Some(match state.nodes.get(node).and_then(unservable)?.address() {
-        None => "Install it there.".into(),
+        None => format!("Install or unmask it there; `hearth check` on {node} shows the cause."),
         Some(_) => format!("Check the cable and the switch port of {node}."),
     })
 }

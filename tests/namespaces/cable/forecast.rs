@@ -1,6 +1,7 @@
 //! The forecast and its alerts, for a group of resources.crm with a node check, a hook and a service check.
 
 use crate::testbed::{ECHO_PORT, TIMEOUT, Testbed};
+use hearth_control::Status;
 use hearth_lab::{ConfigFiles, now, wait_until};
 use std::time::Duration;
 
@@ -14,6 +15,8 @@ const HOOK_SCRIPT: &str = "#!/bin/sh\necho \"hook $*\" >>/mnt/ha.d/log\n";
 const ALERT_SCRIPT: &str = "#!/bin/sh\necho \"$HEARTH_alert_name: $HEARTH_alert_text\" >>/mnt/ha.d/log\n";
 /// The time for which a condition must last before its alert is sent.
 const ALERT_DELAY: Duration = Duration::from_secs(10);
+/// The interval at which a daemon looks for its agents.
+const AGENT_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Waits until a hook or alert on any node has logged a text.
 #[track_caller]
@@ -53,4 +56,35 @@ fn a_standby_that_fails_its_check_and_a_group_that_is_down_raise_alerts() {
     await_logged(&testbed, "group-down: shop is down");
     std::fs::remove_file(failure_flag("a")).unwrap();
     await_logged(&testbed, "group-up: shop is running again, on a.");
+}
+
+/// Harm: the status promises a failover to a node from which the service was removed after the daemon's start; or an
+/// agent that is missing during a package upgrade stops the running service.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn an_agent_that_disappears_changes_the_forecast_and_stops_nothing() {
+    let script = "#!/bin/sh\ncase $1 in start) touch /run/app ;; stop) rm -f /run/app ;;\n\
+                  *) [ -e /run/app ] && echo running || { echo stopped; exit 3; } ;; esac\n";
+    let crm = "primitive ip IPaddr2 params ip=10.77.0.50 cidr_netmask=24 nic=eth0\n\
+               primitive app heartbeat:app op monitor interval=600s\ngroup shop ip app\nlocation home shop 100: a\n";
+    let files =
+        ConfigFiles { crm: Some(crm.into()), scripts: vec![("app".into(), script.into())], ..ConfigFiles::default() };
+    let testbed = Testbed::new_pair(files, ECHO_PORT).start_all();
+
+    for lacking in [Some("b"), Some("a"), None] {
+        for node in ["a", "b"] {
+            let mode = if lacking == Some(node) { "644" } else { "755" };
+            testbed.cluster.lab.host(node).unwrap().run(&["chmod", mode, "/mnt/ha.d/resource.d/app"]).unwrap();
+        }
+        let is_noticed = |status: &Status| {
+            status.nodes.iter().all(|node| node.missing_agents.is_empty() != (lacking == Some(node.name.as_str())))
+        };
+        let status =
+            testbed.cluster.wait_for_status("a", AGENT_CHECK_INTERVAL + TIMEOUT, "the agents are checked", is_noticed);
+        let status = status.unwrap_or_else(|error| testbed.fail(&format!("{error:#}")));
+
+        assert_eq!(status.groups[0].unsurvivable_loss().is_some(), lacking == Some("b"), "{status:?}");
+        testbed.wait_until_settled("a");
+    }
+    testbed.wait_for_status("a", "nothing has failed", |status| status.health == "ok");
 }

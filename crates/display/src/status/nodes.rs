@@ -66,7 +66,7 @@ fn node_problems(node: &NodeView) -> Vec<String> {
     }
     if !node.missing_agents.is_empty() {
         lines.push(format!(
-            "{name}: {} is not installed, so groups that need it cannot run there",
+            "{name}: {} is not installed or is masked, so groups that need it cannot start there",
             node.missing_agents.join(", ")
         ));
     }

@@ -7,7 +7,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec;
 use alloc::vec::Vec;
 use hearth_model::{Constraint, Score};
-use hearth_types::{FailureScope, Instance, NodeName, OnFail, OpAction};
+use hearth_types::{FailureScope, Instance, NodeName, OnFail, OpAction, ResourceId};
 
 impl PlacementContext<'_> {
     /// Moves the resources with which a failed resource must be colocated, if more of the failed resource can then run
@@ -77,7 +77,13 @@ impl PlacementContext<'_> {
         let index_of = |name: &NodeName| self.cluster_state.node_order.iter().position(|node| node == name);
         for (index, node) in self.cluster_state.node_order.iter().enumerate() {
             let unservable = self.cluster_state.nodes.get(node).into_iter().flat_map(|node| &node.unservable_resources);
-            unservable.for_each(|id| engine.ban_resource(id.as_str(), index));
+            // A service keeps running if its agent disappears, because it could not be stopped without the agent.
+            let is_running_service = |id: &ResourceId| {
+                let is_service =
+                    self.cluster_state.model.resource(id).is_some_and(|(_, spec)| spec.address().is_none());
+                is_service && self.cluster_state.is_started(id, node)
+            };
+            unservable.filter(|id| !is_running_service(id)).for_each(|id| engine.ban_resource(id.as_str(), index));
             // A group that is already assigned stays, and its address waits for the conflict to end.
             let unassigned =
                 view.foreign_addresses.keys().filter(|id| self.cluster_state.assignment_for(id, node).is_none());

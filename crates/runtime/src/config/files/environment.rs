@@ -15,7 +15,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 /// The local node as the parser sees it: its interfaces, scripts and files.
 #[derive(Clone, Debug)]
 pub struct LocalEnvironment {
-    scripts: Scripts,
+    pub(super) scripts: Scripts,
     /// The files that are about to be installed, by absolute path, with their bytes and modes.
     pending_files: BTreeMap<PathBuf, (Vec<u8>, u32)>,
     /// The result of the latest [`Environment::interfaces`]. Callers go on to query each name, and reading the whole list

@@ -1,6 +1,7 @@
 //! Inspects systemd units through their files: resolves aliases, detects masked units, and finds out what starts a unit
 //! at boot.
 
+use super::environment::LocalEnvironment;
 use super::survey::{HostFiles, all_resources, warning};
 use hearth_agents::script::Scripts;
 use hearth_config::{Config, Diagnostic, Sources};
@@ -57,7 +58,27 @@ fn unit_of<'a>(scripts: &Scripts, resource: &'a ResourceSpec) -> Option<(&'a str
     }
 }
 
+impl LocalEnvironment {
+    /// Returns true if a resource cannot start on this node, because its systemd unit is masked.
+    pub(crate) fn is_blocked_by_mask(&self, resource: &ResourceSpec) -> bool {
+        let unit = unit_of(&self.scripts, resource).filter(|_| self.scripts.systemd_dir.is_dir());
+        unit.is_some_and(|(name, is_init_script)| {
+            let host = HostFiles::local();
+            host.is_masked(name) && (!is_init_script || host.obeys_mask(name))
+        })
+    }
+}
+
 impl HostFiles {
+    /// Returns true if an init script does nothing while its unit is masked. Debian's shell library enforces that, and a
+    /// script without the library may still work.
+    fn obeys_mask(&self, init_script: &str) -> bool {
+        let loads_library =
+            |line: &str| !line.trim_start().starts_with('#') && line.contains("/lib/lsb/init-functions");
+        self.root.join("lib/lsb/init-functions.d/40-systemd").exists()
+            && self.read_or_empty(&format!("etc/init.d/{init_script}")).lines().any(loads_library)
+    }
+
     /// Warns about problems with the configured units that would otherwise appear only at a takeover.
     pub(super) fn check_units(&self, sources: &Sources, config: &Config) -> Vec<Diagnostic> {
         let scripts = super::environment::script_locations(Path::new(&sources.directory), NodeName::new("check"));
@@ -316,6 +337,20 @@ mod tests {
             ["nginx", "nginx.service", "db", "none"].map(|name| host.is_masked(name)),
             [true, true, false, false]
         );
+    }
+
+    /// Harm: an init script that works despite a masked unit is never started.
+    #[test]
+    fn only_init_scripts_with_debians_library_obey_a_mask() {
+        let files = [
+            ("etc/init.d/nginx", ". /lib/lsb/init-functions\n"),
+            ("etc/init.d/own", "# . /lib/lsb/init-functions\n"),
+            ("lib/lsb/init-functions.d/40-systemd", ""),
+        ];
+        for (files, expected) in [(&files[..], [true, false]), (&files[..2], [false, false])] {
+            let (_root, host) = fake_host(files, &[]);
+            assert_eq!(["nginx", "own"].map(|name| host.obeys_mask(name)), expected);
+        }
     }
 
     /// Harm: a unit that the cluster knows by an alias is masked, enabled or listed twice, and `hearth check` is silent.
