@@ -67,7 +67,7 @@ impl GateMode {
         let rebuild_time = REBUILD_TIME_PER_INTERFACE.saturating_mul(u32::try_from(interfaces).unwrap_or(u32::MAX));
         (self == GateMode::Protected && rebuild_time > lease).then(|| {
             format!(
-                "this node has {interfaces} interfaces, so a change of the virtual IPs can hold up its heartbeats for \
+                "this node has {interfaces} interfaces, so a restart of hearthd can hold up its heartbeats for \
                  {rebuild_time:?} and cause a failover; set deadtime to at least {:?}",
                 rebuild_time * 2
             )

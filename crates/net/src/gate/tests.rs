@@ -25,7 +25,7 @@ fn the_refusal_of_a_whole_transaction_is_reported() {
     assert_eq!(refusal.error.raw_os_error(), Some(libc::EINVAL));
 }
 
-/// Harm: on a host with thousands of interfaces, a change of the configuration causes a failover without any warning.
+/// Harm: on a host with thousands of interfaces, a restart of the daemon causes a failover without any warning.
 #[test]
 fn a_rebuild_that_may_outlast_the_lease_is_reported() {
     let lease = Duration::from_millis(1600);
