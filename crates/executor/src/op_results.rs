@@ -28,7 +28,7 @@ impl Executor {
         self.notify_completed(&id, &op, &result, out);
 
         match op.action {
-            OpAction::Probe if result.outcome == OpOutcome::Ok && self.find_removed_lookalike(&id).is_some() => {
+            OpAction::Probe if result.outcome == OpOutcome::Ok && self.may_have_probed_removed_resource(&id) => {
                 self.on_probe_finished(now, &id, &op, OpOutcome::NotRunning, out);
             }
             OpAction::Probe => {

@@ -5,12 +5,16 @@
 
 use alloc::vec::Vec;
 use hearth_model::graph::Action;
-use hearth_types::{Instance, ResourceId, ResourceKind, ResourceSpec};
+use hearth_types::{Instance, OpAction, ResourceId, ResourceKind, ResourceSpec};
 
 use crate::Executor;
 use crate::blocker::OrderBlocker;
-use crate::evaluation::ResourceEvaluation;
-use crate::local::LocalResource;
+use crate::evaluation::{ResourceEvaluation, ResourceIntent};
+use crate::local::{LocalResource, ResourcePhase};
+
+fn is_service(spec: &ResourceSpec) -> bool {
+    spec.kind == ResourceKind::Script && !spec.is_check()
+}
 
 impl Executor {
     /// Returns the id that the same service has on this node after a primitive has become a clone, or the reverse.
@@ -36,7 +40,7 @@ impl Executor {
 
     /// Returns a removed resource that is still active and has the same agent as `id`. A probe of `id` could mistake
     /// that resource for `id` itself.
-    pub(crate) fn find_removed_lookalike(&self, id: &ResourceId) -> Option<ResourceId> {
+    fn find_removed_lookalike(&self, id: &ResourceId) -> Option<ResourceId> {
         let resource = self.resources.get(id)?;
         let recloned =
             self.id_after_clone_conversion(&resource.spec).filter(|old| self.active_removed_resource(old).is_some());
@@ -44,6 +48,22 @@ impl Executor {
             return recloned;
         }
         self.removed_resources().find(|old| old.spec.agent == resource.spec.agent).map(|old| old.spec.id.clone())
+    }
+
+    /// Returns true if a probe that has found `id` running may have seen a removed resource instead.
+    ///
+    /// Different agents can control the same service, such as an init script and its systemd unit. That is assumed only
+    /// for a service that will be started here anyway, so that a second instance of it is never overlooked.
+    pub(crate) fn may_have_probed_removed_resource(&self, id: &ResourceId) -> bool {
+        let replaces_service = |resource: &LocalResource| {
+            let has_stopped_during_probe = self.removed_resources().next().is_none();
+            resource.is_replacement
+                && resource.state == ResourcePhase::Unknown
+                && is_service(&resource.spec)
+                && self.intent_of(resource) == ResourceIntent::Run
+                && (has_stopped_during_probe || self.removed_resources().any(|old| is_service(&old.spec)))
+        };
+        self.find_removed_lookalike(id).is_some() || self.resources.get(id).is_some_and(replaces_service)
     }
 
     /// Returns a removed resource that is about to stop, and that new resources must wait for. Returns `None` if any
@@ -79,7 +99,9 @@ impl Executor {
         if self.resources.get(&stopped.id).is_none_or(|resource| !resource.in_model) {
             let is_pending = self.removed_resources().next().is_some();
             for (id, resource) in self.resources.iter_mut().filter(|(_, resource)| resource.is_replacement) {
-                resource.is_replacement = is_pending;
+                // The result of a probe that began before this stop may be outdated when it arrives.
+                resource.is_replacement =
+                    is_pending || (is_service(stopped) && resource.is_running_action(OpAction::Probe));
                 waiting.push(id.clone());
             }
         }

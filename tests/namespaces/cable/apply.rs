@@ -258,6 +258,28 @@ fn a_replacement_starts_after_the_old_resource_has_stopped() {
     testbed.wait_for_status("a", "nothing has failed", |status| status.health == "ok" && status.failures.is_empty());
 }
 
+/// Harm: another agent for the same service, such as the unit instead of the init script, finds the old instance
+/// running. The old agent then stops the service, and nothing starts it again.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn a_service_is_restarted_if_another_agent_takes_it_over() {
+    // The second agent reports its result only after the first has stopped the service.
+    let late_status = "#!/bin/sh\n/mnt/ha.d/resource.d/server \"$@\"; code=$?\n\
+                       [ $2 != status ] || while grep -qs one /mnt/ha.d/port; do sleep 0.5; done; exit $code\n";
+    for script in [SERVER_SCRIPT, late_status] {
+        let testbed = start_with_server();
+        let mut files = testbed.files.clone();
+        files.scripts.push(("renamed".into(), script.into()));
+        files.haresources = files.haresources.replace("server::one", "renamed::two");
+        testbed.cluster.write_config("a", &files).unwrap();
+
+        run_hearth(&testbed, "a", &["apply", "--yes"], 0);
+        assert_eq!(read_config(&testbed, "a", "port"), "two\n");
+        testbed
+            .wait_for_status("a", "nothing has failed", |status| status.health == "ok" && status.failures.is_empty());
+    }
+}
+
 /// Harm: a wrong argument leaves the service down until somebody finds the previous files.
 #[test]
 #[ignore = "needs root: ./run test"]
