@@ -10,6 +10,7 @@ use hearth_types::{OnFail, OpAction, OpOutcome, OpResult, ResourceId, Timestamp}
 use crate::changes::is_same_definition;
 use crate::executor::emit_event;
 use crate::local::{CANCEL_RETRY_DELAY, DirtyReason, EARLY_ANNOUNCE_PERIOD, REPAIR_PERIOD, ResourcePhase, RunningOp};
+use crate::outbox::local_member;
 use crate::outcome::{failure_of, timeout_message};
 use crate::reporting::align_announcement;
 use crate::{AddressChange, Executor, ExecutorOutput, ResourceEventKind};
@@ -62,6 +63,18 @@ impl Executor {
         }
     }
 
+    /// Returns true for a numbered instance or promoted role that a configuration change has added to this running node.
+    /// Its first start is not a restart, because its dependents have been served by the other instances.
+    fn is_added_instance(&self, id: &ResourceId) -> bool {
+        let member = self.cluster_state.as_ref().and_then(|state| local_member(state, &self.local, self.incarnation));
+        member.is_some_and(|node| node.has_probed)
+            && self.agreed_state(id).is_none()
+            && self
+                .resources
+                .get(id)
+                .is_some_and(|resource| resource.spec.is_promoted_role() || resource.spec.is_numbered())
+    }
+
     /// Handles the result of a probe. A resource that is running where it is assigned, with the same parameters, is
     /// adopted (R-TAKE-4).
     fn on_probe_finished(
@@ -80,6 +93,7 @@ impl Executor {
         }
 
         let adoptable = self.adoptable_resources.remove(id).map(|started| started.spec);
+        let is_added_instance = self.is_added_instance(id);
         let in_maintenance = self.is_in_maintenance(id) || self.is_only_monitored(id);
         let Some(resource) = self.resources.get_mut(id) else { return };
         let failure = match outcome {
@@ -126,7 +140,7 @@ impl Executor {
                 // If the resource is assigned here, it has stopped outside Hearth's control. The later members of its
                 // group have then lost their predecessor. If it is an address, another node may have taken it over
                 // since.
-                resource.restarting = is_assigned && !resource.is_address();
+                resource.restarting = is_assigned && !resource.is_address() && !is_added_instance;
                 resource.needs_conflict_probe |= is_assigned && resource.is_address();
                 resource.stopped_in_maintenance = is_assigned && in_maintenance;
                 return;

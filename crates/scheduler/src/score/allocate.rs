@@ -331,17 +331,22 @@ impl<'a> Allocator<'a> {
     fn choose_node(&mut self, item: usize, preferred: Option<usize>) {
         let entry = self.item(item);
         let (member, is_instance) = (entry.members.start, item >= self.indexed.items.len());
-        self.merge_dependent_scores(item, is_instance);
+        let current = self.current_node(item);
+        // Nothing can leave a frozen node. Planning such a move would only stop the dependents on other nodes.
+        let frozen = current.filter(|node| !is_instance && self.facts.frozen_nodes.contains(node));
+        if frozen.is_none() {
+            self.merge_dependent_scores(item, is_instance);
+        }
         if self.indexed.stopped[member] {
             self.score_row_mut(item).fill(-INFINITY);
         }
 
-        let current = self.current_node(item);
         if self.indexed.unmanaged[member] {
             self.assign(item, current, true);
         } else if !self.states[item].is_placed {
             let most_free = self.ban_full_nodes(item);
-            let best = self.best_node(item, current, preferred.or(most_free));
+            let kept = frozen.filter(|node| self.score_row(item)[*node] >= 0);
+            let best = kept.or_else(|| self.best_node(item, current, preferred.or(most_free)));
             self.assign(item, best, false);
         }
         self.states[item].in_progress = false;

@@ -175,7 +175,11 @@ impl PlacementContext<'_> {
 
             // A member that has just been disabled also waits for its dependents.
             let needed_members = pair.first.member.map_or(ALL_MEMBERS, |member| member + 1);
-            for id in if min_instances.is_empty() { awaited } else { &firsts }.iter().filter(|_| symmetrical) {
+            // Until a moving dependent has stopped, it relies on other instances than the one on its destination.
+            let assignment = self.cluster_state.assignments.get(&then);
+            let is_moving = assignment.is_some_and(|assignment| Some(&assignment.node) != node.as_ref());
+            let stopping_later = if min_instances.is_empty() && !is_moving { awaited } else { &firsts };
+            for id in stopping_later.iter().filter(|_| symmetrical) {
                 if let Some(first) = targets.get_mut(id) {
                     first.dependents.push(Dependent {
                         group: then.clone(),

@@ -57,11 +57,11 @@ impl TierRestriction {
         self.tiers[node].is_some_and(|tier| tier < self.lowest_tier)
     }
 
-    /// Returns true if a placement uses an excluded tier, or lacks a promotion that an operator may have requested.
+    /// Returns true if a placement uses an excluded tier, or lacks a resource or promotion whose node was requested.
     fn is_violated_by(&self, placements: &[UnitPlacement]) -> bool {
         self.subjects.iter().any(|TierSubject { unit, is_promoted }| {
             let nodes = if *is_promoted { &placements[*unit].promoted } else { &placements[*unit].nodes };
-            let is_missing = *is_promoted && nodes.is_empty() && self.lowest_tier.is_requested();
+            let is_missing = nodes.is_empty() && self.lowest_tier.is_requested();
             is_missing || nodes.iter().any(|node| self.is_excluded(*node))
         })
     }

@@ -67,7 +67,8 @@ fn whatever_fails_or_is_edited_the_daemons_obey_the_crm_configuration() {
 }
 
 /// The seeds that once exposed a bug, each with a description of that bug.
-const REGRESSIONS: [(u64, &str); 17] = [
+const REGRESSIONS: [(u64, &str); 21] = [
+    (28, "when all nodes shut down at once, the last clone instances stop before a dependent that is moving"),
     (56, "after a blackout, a node promotes its instance while the DC is withdrawing the role"),
     (78, "a primary is demoted when a node with a resource that is colocated with its clone enters maintenance"),
     (83, "a resource that moves after a failed start does not wait for its optional predecessor"),
@@ -84,7 +85,10 @@ const REGRESSIONS: [(u64, &str); 17] = [
     (1121, "an instance of an interleaved clone stays down although another node could run it"),
     (1204, "after a blackout, a clone never starts, because each node waits for the dependents on the other"),
     (1263, "a group runs on a node where the interleaved clone that it is colocated with cannot"),
+    (3127, "raising `promoted-max` restarts a dependent of the promoted role"),
     (3128, "after a failed restart, a group never moves, because an indirect dependent on its node is not stopped"),
+    (50093, "a group that an operator has moved stops with a predecessor whose order has `symmetrical=false`"),
+    (60118, "a restart of the daemon restarts a group on another node that prefers to run with a local one"),
 ];
 
 #[test]

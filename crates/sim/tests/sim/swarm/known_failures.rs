@@ -7,13 +7,14 @@ use hearth_sim::crm;
 use hearth_sim::swarm::{draw_run, play_catching_panics};
 
 /// Seeds of `crm::draw`, each with the fault that it shows.
-const CRM_FAILURES: [(u64, &str); 6] = [
-    (28, "when all nodes shut down at once, the last clone instances stop before a dependent that is moving"),
+const CRM_FAILURES: [(u64, &str); 7] = [
     (2075, "a later member of a group restarts although the group's predecessor with `symmetrical=false` is down"),
     (2102, "without stickiness, other resources stop and return while a restarting primary has no promotion score"),
     (2127, "without stickiness, a resource stops and returns before the first promotion score appears"),
-    (3127, "a resource is stopped without a cause"),
     (3147, "a stop does not wait for a start that is ordered before it"),
+    (60047, "after a blackout, a dependent starts briefly because its stopping predecessor is assigned again"),
+    (60206, "a resource restarts when the move that its failing dependent has caused is abandoned"),
+    (60286, "after a blackout, a start overlaps that of an optional predecessor which is about to move"),
 ];
 
 /// Returns true if a seed of `crm::draw` is known to fail.
