@@ -143,11 +143,14 @@ impl Browser {
 
 impl Drop for Browser {
     fn drop(&mut self) {
-        // On SIGTERM, the driver also terminates the browser.
-        let _ = nix::sys::signal::kill(
-            nix::unistd::Pid::from_raw(self.driver.id() as i32),
-            nix::sys::signal::Signal::SIGTERM,
-        );
+        // A signal ends only the driver. This request also closes the browser and deletes its profile.
+        if matches!(self.driver.try_wait(), Ok(None)) {
+            let mut stream = self.connect();
+            let _ = stream.set_read_timeout(Some(BROWSER_TIMEOUT));
+            let _ = stream.write_all(b"GET /shutdown HTTP/1.1\r\nHost: localhost\r\n\r\n");
+            let _ = stream.read_exact(&mut [0]);
+        }
+        let _ = self.driver.kill();
         let _ = self.driver.wait();
     }
 }
