@@ -38,6 +38,14 @@ fn valid_configuration_is_reported_with_its_timing_guarantees() {
     assert!(!text.contains("a-key-that-is-long"), "{text}");
 }
 
+/// Harm: a pair with a single network appears to have a redundant one.
+#[test]
+fn ucast_lines_on_one_interface_count_as_one_path() {
+    let dir = config_dir("ucast lo 198.51.100.1\nucast lo 198.51.100.2\nnode h1 h2\n");
+    let output = run_check(dir.path());
+    assert!(String::from_utf8_lossy(&output.stdout).contains("* 1 heartbeat path,"), "{output:?}");
+}
+
 /// Harm: a script without a `status` action is never monitored, and its author finds out only during an outage.
 #[test]
 fn script_without_status_action_is_reported() {

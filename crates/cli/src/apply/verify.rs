@@ -5,7 +5,7 @@ use super::cluster::{ClusterClient, poll_until_ok};
 use crate::connection::RESPONSE_TIMEOUT;
 use crate::error::CliError;
 use crate::output::write_stdout;
-use hearth_control::{GroupHealth, GroupView, RunState, Status};
+use hearth_control::{GroupHealth, GroupView, LinkState, LinkView, RunState, Status};
 use hearth_display::sanitize;
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -14,6 +14,8 @@ use std::time::{Duration, Instant};
 /// The time for which a group must stay down to count as failed. A group is briefly down between its start attempts on
 /// two nodes.
 const FAILURE_CONFIRMATION_TIME: Duration = Duration::from_secs(2);
+/// The time that a new heartbeat path gets to receive its first packets, before it is reported as down.
+const NEW_LINK_GRACE: Duration = Duration::from_secs(5);
 /// The delay before progress is shown, so that a quick change prints none.
 const PROGRESS_DELAY: Duration = Duration::from_secs(1);
 
@@ -42,6 +44,13 @@ impl<'a> ChangeObserver<'a> {
             status_before: crate::status::fetch_status(socket, RESPONSE_TIMEOUT)?,
             last_revert,
         })
+    }
+
+    /// Returns true if a heartbeat path that the change has added is not up yet.
+    fn has_new_dead_link(&self, status: &Status) -> bool {
+        let old_links = || self.status_before.nodes.iter().flat_map(|node| &node.links);
+        let is_new = |link: &LinkView| old_links().all(|old| old.name != link.name);
+        status.nodes.iter().flat_map(|node| &node.links).any(|link| link.state == LinkState::Dead && is_new(link))
     }
 
     /// Waits until the cluster has kept or reverted the change. If `planned` is given, also waits for the planned
@@ -76,6 +85,10 @@ impl<'a> ChangeObserver<'a> {
             let awaits_plan = planned.is_some() || revert.is_some();
             if history.is_verifying || (awaits_plan && (!history.is_settled || changing.is_some())) {
                 down_since = None;
+                return Ok(Err(status.summary));
+            }
+
+            if self.has_new_dead_link(&status) && started.elapsed() < NEW_LINK_GRACE.min(timeout / 2) {
                 return Ok(Err(status.summary));
             }
 

@@ -122,7 +122,7 @@ fn describe_config(
     page.push(&format!("  * {}, this is {}: [ {} ]{witness_text}", cluster.name, cluster.local, names(&nodes)))
         .end_line();
 
-    let paths = format_count(cluster.heartbeat_paths.len(), "heartbeat path");
+    let paths = format_count(count_paths(&cluster.heartbeat_paths), "heartbeat path");
     let pings = format_count(cluster.ping_targets.len(), "ping node");
     page.push(&format!("  * {paths}, {pings}, {}", format_count(config.resources.groups.len(), "group"))).end_line();
 
@@ -204,4 +204,9 @@ fn describe_config(
             .end_line();
     }
     page.text().to_owned()
+}
+
+/// Counts the heartbeat paths. The `ucast` lines of one interface and port form a single path.
+fn count_paths(lines: &[hearth_config::HeartbeatPath]) -> usize {
+    (0..lines.len()).filter(|index| hearth_config::first_line_of_path(lines, *index) == Some(*index)).count()
 }

@@ -144,7 +144,7 @@ fn describe_pauses(socket: &Path, config: &Config, trace: &DryRunTrace) -> Resul
     let mut paused: BTreeMap<&str, BTreeMap<(&str, bool), &str>> = BTreeMap::new();
     for (group, spec) in config.resources.resources().filter(|(_, spec)| restarted.contains(&spec.id)) {
         paused
-            .entry(group.configured_name())
+            .entry(config.names.get(&group.id).map_or(group.configured_name(), String::as_str))
             .or_default()
             .entry((spec.primitive(), spec.is_promoted_role()))
             .or_insert(spec.id.as_str());
