@@ -164,9 +164,9 @@ impl Executor {
     }
 
     fn stop_blocker(&self, resource: &LocalResource, evaluation: &ResourceEvaluation) -> Option<OrderBlocker> {
-        let must_stop_first = |(position, id): &(usize, ResourceId)| {
-            *position > resource.position
-                && self.resources.get(id).is_some_and(|later| self.is_due_to_stop(later, evaluation))
+        let must_stop_first = |(_, id): &(usize, ResourceId)| {
+            let later = self.resources.get(id).filter(|other| self.is_later_member(other, resource));
+            later.is_some_and(|later| self.is_due_to_stop(later, evaluation))
         };
         if let Some((_, id)) = self.group_progress(resource, evaluation).last_stopping.filter(must_stop_first) {
             return Some(OrderBlocker::Local(id));
@@ -231,8 +231,10 @@ impl Executor {
         let mut pending = vec![(resource, evaluation.follows_group_order(resource))];
 
         while let Some((next, with_group)) = pending.pop() {
-            let later =
-                self.group_members(next).take_while(|_| with_group).filter(|other| other.position > next.position);
+            let is_later = |other: &&LocalResource| self.is_later_member(other, next);
+            let later = self.group_members(next).take_while(|_| with_group).filter(is_later);
+            let later = later.chain(self.removed_dependents(next));
+            let later = later.chain(next.former_dependents.iter().filter_map(|id| self.resources.get(id)));
             let roles = self.promoted_roles_of(next).filter(|_| !next.spec.is_promoted_role());
             let is_order = |edge: &&Edge| edge.action == Action::Stop && edge.strength != EdgeStrength::Exclusive;
             let ordered = self.edges_before(next, Action::Stop).iter().filter(is_order).flat_map(|edge| {
@@ -271,13 +273,15 @@ impl Executor {
             })
         };
         self.instance_of_role(resource).is_some_and(|instance| instance.effect_on_dependents != DependentEffect::None)
+            || self.replaced_predecessor(resource).is_some()
             || self.edges_before(resource, Action::Start).iter().filter(|edge| edge.propagates).any(forces_stop)
     }
 
     /// Returns the resources in other groups that must stop whenever `resource` stops.
     pub(crate) fn dependents<'a>(&'a self, resource: &'a LocalResource) -> impl Iterator<Item = &'a LocalResource> {
         let ordered = self.graph.edges(&resource.spec).into_iter().flat_map(|edges| &edges.dependents);
-        ordered.flat_map(|vertex| self.local_instances(vertex)).chain(self.promoted_roles_of(resource))
+        let former = resource.former_dependents.iter().filter_map(|id| self.resources.get(id));
+        ordered.flat_map(|vertex| self.local_instances(vertex)).chain(self.promoted_roles_of(resource)).chain(former)
     }
 
     /// Returns the ordering edges to the actions that must complete before `action` may run on the resource.

@@ -46,6 +46,7 @@ impl Executor {
     /// Updates all definitions from the cluster state. An unchanged definition is kept, so the resource that runs under
     /// it is not touched.
     pub(crate) fn update_specs(&mut self, state: &ClusterState) {
+        self.record_former_dependents(state);
         self.resources.values_mut().for_each(|resource| resource.in_model = false);
         let is_reconfigured = self.probed_generation.is_some();
         let has_removed_resources =
@@ -59,6 +60,7 @@ impl Executor {
                 resource.needs_conflict_probe |= is_new && resource.is_address();
                 resource.is_replacement = has_removed_resources && (is_new || resource.is_replacement);
                 resource.in_model = true;
+                resource.former_dependents.clear();
                 resource.group = group.id.clone();
                 resource.position = position;
             }

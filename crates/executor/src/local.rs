@@ -188,6 +188,9 @@ pub(crate) struct LocalResource {
     /// node.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_replacement: bool,
+    /// For a resource that a change has replaced, the later members of its group, which must stop before it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub former_dependents: Vec<ResourceId>,
 }
 
 /// Returns true for a value that need not be stored.
@@ -234,6 +237,7 @@ impl LocalResource {
             monitors_due: Vec::new(),
             lacks_predecessor: false,
             is_replacement: false,
+            former_dependents: Vec::new(),
             effect_on_dependents: DependentEffect::None,
             is_stalled: false,
             reload_failed: false,

@@ -195,6 +195,16 @@ fn heartbeat_paths_and_timing_change_in_steps() {
     assert_undisturbed(&testbed, since);
 }
 
+/// Harm: the operator is sent to check the cable of a new path that is about to come up.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn a_new_heartbeat_path_is_not_reported_as_down() {
+    let testbed = Testbed::start_with_address("");
+    edit_config(&testbed, "a", "ha.cf", |text| text + "bcast eth1\n");
+    let output = run_hearth(&testbed, "a", &["apply", "--yes"], 0);
+    assert!(!output.contains("Check the cable"), "{output}");
+}
+
 /// R-WIRE-3. Harm: the rotation splits the cluster, or a key or a password ends up in a file that is sent to support.
 #[test]
 #[ignore = "needs root: ./run test"]
@@ -256,6 +266,28 @@ fn a_replacement_starts_after_the_old_resource_has_stopped() {
     run_hearth(&testbed, "a", &["apply", "--yes"], 0);
     assert_eq!(read_config(&testbed, "a", "port"), "two\n");
     testbed.wait_for_status("a", "nothing has failed", |status| status.health == "ok" && status.failures.is_empty());
+}
+
+/// Harm: an edit of a mount's options unmounts it underneath the service, which is killed.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn a_service_stops_before_its_edited_file_system() {
+    let script = "#!/bin/sh\ncase $1 in start) touch /run/db ;; stop) sleep 0.3; rm -f /run/db ;;\n\
+                  *) [ -e /run/db ] && echo running && exit; echo stopped; exit 3 ;; esac\n\
+                  echo $1 $(grep -c ' /mnt/data ' /proc/mounts) >>/mnt/ha.d/log\n";
+    let haresources = "a name::shop 10.77.0.50/24/eth0 Filesystem::tmpfs::/mnt/data::tmpfs::size=1m db\n".into();
+    let files = ConfigFiles { haresources, scripts: vec![("db".into(), script.into())], ..ConfigFiles::default() };
+    let testbed = Testbed::new_pair(files, crate::testbed::ECHO_PORT);
+    for node in ["a", "b"] {
+        testbed.cluster.lab.host(node).unwrap().run(&["mkdir", "-p", "/mnt/data"]).unwrap();
+    }
+    let testbed = testbed.start_all();
+
+    edit_config(&testbed, "a", "haresources", |text| text.replace("=1m", "=2m"));
+    let output = run_hearth(&testbed, "a", &["apply", "--yes"], 0);
+    let plan = ["1. stop db", "2. stop Filesystem", "3. start Filesystem", "4. start db", "pause     shop, "];
+    assert!(plan.iter().all(|line| output.contains(line)), "{output}");
+    assert_eq!(read_config(&testbed, "a", "log"), "start 1\nstop 1\nstart 1\n");
 }
 
 /// Harm: another agent for the same service, such as the unit instead of the init script, finds the old instance

@@ -14,5 +14,6 @@ mod on_fail;
 mod orders;
 mod random;
 mod remote;
+mod replacement;
 mod safety;
 mod waits;
