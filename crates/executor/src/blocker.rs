@@ -257,7 +257,7 @@ impl Executor {
     }
 
     /// Returns true if the resource must stop because a mandatory predecessor outside its group is stopping or
-    /// restarting.
+    /// restarting, or because an earlier member of its group is being replaced.
     pub(crate) fn is_losing_predecessor(&self, resource: &LocalResource) -> bool {
         let forces_stop = |edge: &Edge| {
             let instances = self.local_instances(&edge.other);
@@ -277,7 +277,8 @@ impl Executor {
             || self.edges_before(resource, Action::Start).iter().filter(|edge| edge.propagates).any(forces_stop)
     }
 
-    /// Returns the resources in other groups that must stop whenever `resource` stops.
+    /// Returns the resources in other groups that must stop whenever `resource` stops. For a replaced member, also
+    /// returns the members that followed it.
     pub(crate) fn dependents<'a>(&'a self, resource: &'a LocalResource) -> impl Iterator<Item = &'a LocalResource> {
         let ordered = self.graph.edges(&resource.spec).into_iter().flat_map(|edges| &edges.dependents);
         let former = resource.former_dependents.iter().filter_map(|id| self.resources.get(id));

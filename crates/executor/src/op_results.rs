@@ -64,7 +64,7 @@ impl Executor {
     }
 
     /// Returns true for a numbered instance or promoted role that a configuration change has added to this running node.
-    /// Its first start is not a restart, because its dependents have been served by the other instances.
+    /// Starting such an instance is not a restart, because the other instances have been serving the dependents.
     fn is_added_instance(&self, id: &ResourceId) -> bool {
         let member = self.cluster_state.as_ref().and_then(|state| local_member(state, &self.local, self.incarnation));
         member.is_some_and(|node| node.has_probed)
