@@ -172,9 +172,6 @@ impl ClusterState {
 
 /// Returns the end of a message, which is where agents report the error.
 fn truncate_message(message: &str) -> String {
-    let mut start = message.len().saturating_sub(MAX_MESSAGE_BYTES);
-    while !message.is_char_boundary(start) {
-        start += 1;
-    }
-    message[start..].to_string()
+    let mut starts = message.len().saturating_sub(MAX_MESSAGE_BYTES)..message.len();
+    starts.find_map(|start| message.get(start..)).unwrap_or_default().to_string()
 }

@@ -148,3 +148,31 @@ fn a_fence_makes_a_node_clean_only_from_its_wire_version_on() {
         assert_eq!(node_state(&cluster, "b").unclean.is_none(), is_clean);
     }
 }
+
+/// Harm: the old device of an edited resource is given away while it may still be in use, or is never released.
+#[test]
+fn old_objects_are_released_only_after_the_only_instance_has_restarted() {
+    for (version, has_restarted, is_also_on_peer, is_removed, is_released) in [
+        (VERIFICATION_WIRE_VERSION, true, false, false, true),
+        (VERIFICATION_WIRE_VERSION - 1, true, false, false, false),
+        (VERIFICATION_WIRE_VERSION, false, false, false, false),
+        (VERIFICATION_WIRE_VERSION, true, true, false, false),
+        (VERIFICATION_WIRE_VERSION, true, false, true, false),
+    ] {
+        let mut cluster = Cluster::new(&["one"]);
+        cluster.0.wire_version = version;
+        cluster.apply_ok(Cluster::assign("one", "a"));
+        if is_also_on_peer {
+            cluster.apply_report("b", "one", ReportKind::Running);
+        }
+
+        let mut model = test_model(&[if is_removed { "two" } else { "one" }]);
+        model.groups[0].resources[0].exclusive_objects = ["another device".to_owned()].into();
+        cluster.apply_ok(Entry::Configure { model, digest: 2, nodes: vec!["a".into(), "b".into()] });
+        if has_restarted {
+            cluster.apply_report("a", "one", ReportKind::Stale);
+        }
+        cluster.apply_report("a", "one", ReportKind::Started);
+        assert_eq!(cluster.0.orphaned_resources.is_empty(), is_released);
+    }
+}
