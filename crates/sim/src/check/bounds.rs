@@ -21,8 +21,11 @@ const INPUTS_PER_GROUP: u32 = 40;
 /// repeatedly. Requests are counted instead of completions, because a disk that recovers from a hang completes the
 /// writes of many seconds at once.
 const WRITES_PER_SECOND_MAX: u32 = 250;
-/// The writes that one joining node or one starting group causes. Many of them may come up within one second.
+/// The writes that one joining node or one starting group causes: three log entries, each of which is stored and then
+/// committed. Many of them may come up within one second.
 const WRITES_PER_ITEM: u32 = 6;
+/// The writes that the founding of a cluster adds: the election, the configuration, the protocol version and resent reports.
+const FOUNDING_WRITES: u32 = 50;
 /// The most lines in a log.
 const LOG_LINES_MAX: usize = 2000;
 /// The largest size of a state file.
@@ -105,7 +108,7 @@ impl Checker for BoundsChecker {
 
                 for _ in 0..*writes {
                     let writes = count_in_second(&mut self.writes, site.now, *node);
-                    let limit = WRITES_PER_SECOND_MAX.max(WRITES_PER_ITEM * (nodes + groups));
+                    let limit = WRITES_PER_SECOND_MAX.max(FOUNDING_WRITES + WRITES_PER_ITEM * (nodes + groups));
                     if should_report_excess(writes, limit) {
                         reporter.report(format!("{} requests {writes} writes within a second", site.name(*node)));
                     }
