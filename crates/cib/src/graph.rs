@@ -5,7 +5,7 @@ use hearth_model::graph::Action;
 use hearth_types::{NodeName, ResourceId};
 use serde::{Deserialize, Serialize};
 
-use crate::{ClusterState, OVERRIDES_WIRE_VERSION, Rejection};
+use crate::{ClusterState, OVERRIDES_WIRE_VERSION, Rejection, ResourceState};
 
 /// The first wire version in which a new graph also marks promoted roles as possibly restarting. The other instances of
 /// the clone then wait for the demotion.
@@ -84,7 +84,11 @@ impl ClusterState {
             (Some(ActionForecast::MayRestart), Action::Stop) => true,
             (Some(ActionForecast::MayRestart), Action::Start) => is_wanted,
             (None, Action::Stop) => !is_wanted,
-            (None, Action::Start) => is_wanted && !self.is_started(id, node),
+            (None, Action::Start) if is_wanted => !self.is_started(id, node),
+            // A start that has begun runs to its end, even if its assignment has been withdrawn.
+            (None, Action::Start) => {
+                matches!(self.states.get(&(id.clone(), node.clone())), None | Some(ResourceState::Stopped))
+            }
         }
     }
 }

@@ -119,7 +119,7 @@ pub enum ResourceState {
     Blocked,
     /// A probe has failed to determine the state.
     Unknown,
-    /// The resource is being restarted in place, so its dependents on other nodes must stop.
+    /// The resource is stopping or being restarted in place, so its dependents on other nodes must stop.
     Stale,
 }
 

@@ -53,7 +53,7 @@ impl Executor {
     ) -> Option<OrderBlocker> {
         let local = match action {
             Action::Start => self.start_blocker(resource, evaluation),
-            Action::Stop => self.stop_blocker(resource, evaluation),
+            Action::Stop => self.postponed_restart(resource).or_else(|| self.stop_blocker(resource, evaluation)),
         };
         local
             .or_else(|| self.remote_blocker(resource, evaluation))
@@ -128,7 +128,8 @@ impl Executor {
             }
             (EdgeStrength::Optional, _) => {
                 let will_start = |other: &&LocalResource| {
-                    self.evaluated_intent(other, evaluation) == ResourceIntent::Run && !other.is_stalled
+                    let is_due = self.evaluated_intent(other, evaluation) == ResourceIntent::Run && !other.is_stalled;
+                    is_due || other.is_running_action(OpAction::Start)
                 };
                 instances
                     .filter(will_start)
@@ -156,9 +157,13 @@ impl Executor {
         if instances.is_empty() || instances.iter().any(|other| self.is_stably_running(other, evaluation)) {
             return None;
         }
+        let keeps_running = |state: &ClusterState, id: &ResourceId, node: &NodeName| {
+            self.has_current_reports(state, node)
+                && (state.assignment_for(id, node).is_some() || !self.can_be_stopped(state, id, node))
+        };
         match instances.iter().find(|other| self.is_assigned_here(&other.spec.id)) {
             Some(other) => Some(OrderBlocker::for_resource(other)),
-            None if self.is_served_remotely(edge, |state, node| self.has_current_reports(state, node)) => None,
+            None if self.is_served_remotely(edge, keeps_running) => None,
             None => Some(OrderBlocker::Absent(edge.other.clone())),
         }
     }
@@ -268,7 +273,7 @@ impl Executor {
                 DependentEffect::None => false,
                 DependentEffect::Interrupts => true,
                 DependentEffect::Leaves => {
-                    !instances.iter().any(stays_active) && !self.is_served_remotely(edge, |_, _| true)
+                    !instances.iter().any(stays_active) && !self.is_served_remotely(edge, |_, _, _| true)
                 }
             })
         };
@@ -319,13 +324,17 @@ impl Executor {
     }
 
     /// Returns true if the predecessor in a start edge is running on another node, according to the cluster state. Only
-    /// nodes that satisfy `is_eligible` are considered.
-    fn is_served_remotely(&self, edge: &Edge, is_eligible: impl Fn(&ClusterState, &NodeName) -> bool) -> bool {
+    /// instances that satisfy `is_eligible` are considered.
+    fn is_served_remotely(
+        &self,
+        edge: &Edge,
+        is_eligible: impl Fn(&ClusterState, &ResourceId, &NodeName) -> bool,
+    ) -> bool {
         let Some(state) = self.cluster_state.as_ref().filter(|_| !edge.same_node) else { return false };
         let mut peers = state.node_order.iter().filter(|node| **node != self.local && state.is_admitted(node));
         peers.any(|node| {
             let is_running = |id: &ResourceId| state.active_flag(id, node).is_some() && state.is_started(id, node);
-            is_eligible(state, node) && self.instance_ids(&edge.other, node).iter().any(is_running)
+            self.instance_ids(&edge.other, node).iter().any(|id| is_running(id) && is_eligible(state, id, node))
         })
     }
 

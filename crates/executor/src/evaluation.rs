@@ -153,7 +153,8 @@ impl Executor {
         let to_stop = intent.iter().map(must_stop).collect();
 
         let member = self.cluster_state.as_ref().and_then(|state| local_member(state, &self.local, self.incarnation));
-        let probing = !member.is_some_and(|node| node.has_probed) && self.has_unprobed_resources();
+        let probing = !member.is_some_and(|node| node.has_probed)
+            && (self.has_unprobed_resources() || self.awaits_first_configuration());
         let mut evaluation = ResourceEvaluation {
             intent,
             to_stop,
@@ -173,13 +174,21 @@ impl Executor {
         (evaluation.intent.keys().cloned().collect(), evaluation)
     }
 
+    /// Returns true while a new cluster has no configuration. The resources that the previous daemon has found may be
+    /// only part of a group, so they cannot be stopped in order yet.
+    fn awaits_first_configuration(&self) -> bool {
+        let may_wait = self.has_lease && !self.stop_everything && !self.context.is_releasing;
+        may_wait && self.cluster_state.as_ref().is_some_and(|state| state.node_order.is_empty())
+    }
+
     /// Determines whether a resource should run, stop or be left alone. Also updates the resource's flags that do not
     /// depend on other resources.
     fn update_intent(&mut self, id: &ResourceId) -> Option<ResourceIntent> {
         self.track_incoming_migration(id);
         let resource = self.resources.get(id)?;
         let (intent, management) = (self.intent_of(resource), self.management_mode(resource));
-        let is_changed = self.can_apply_changes() && resource.needs_restart();
+        let is_changed =
+            self.can_apply_changes() && resource.needs_restart() && self.postponed_restart(resource).is_none();
         // A group that is stopped because a `needs::` check fails keeps its assignment until the DC decides otherwise.
         let is_banned = self.has_lease && self.is_banned_by_check(resource) && self.is_assigned_here(id);
         let is_unassigned = management == Management::Managed && !self.is_assigned_here(id);

@@ -24,7 +24,10 @@ impl Executor {
     pub fn displayed_state(&self, id: &ResourceId) -> LocalState {
         let awaits_operator = |resource: &LocalResource| match resource.reported_state() {
             LocalState::Started => {
-                self.is_blocked_by_failure(id) || (resource.is_failure_ignored && self.is_only_monitored(id))
+                let has_failed = |instance: &LocalResource| instance.reported_state() == LocalState::Failed;
+                self.is_blocked_by_failure(id)
+                    || (resource.is_failure_ignored && self.is_only_monitored(id))
+                    || (resource.is_stalled && self.instance_of_role(resource).is_some_and(has_failed))
             }
             LocalState::Stopped
                 if self.is_assigned_here(id)

@@ -105,8 +105,8 @@ impl Executor {
 
     /// Returns true if the stop of a resource should wait for a start on another node.
     ///
-    /// This applies only to the stop in a local restart, because the planner has already ordered the stops that it
-    /// decided. To avoid a deadlock, the stop does not wait if the remote start is itself waiting for it.
+    /// This also applies to a stop that the planner has decided, because the start may have been decided later. To
+    /// avoid a deadlock, the stop does not wait if the remote start may itself be waiting for it.
     fn may_await_start(
         &self,
         state: &ClusterState,
@@ -119,12 +119,13 @@ impl Executor {
                 Action::Start => self.is_assigned_here(&local.spec.id) && !self.is_stably_running(local, evaluation),
                 Action::Stop => self.is_due_to_stop(local, evaluation),
             };
-            self.local_instances(vertex).into_iter().any(is_due)
+            // A restart on another node may be waiting for a planned stop without having announced all of its steps.
+            !self.is_assigned_here(&resource.spec.id)
+                || self.local_instances(vertex).into_iter().any(is_due)
                 || self.find_expected_remote_action(state, vertex, action).is_some()
         };
         let local_stop = (Vertex::from_spec(&resource.spec), Action::Stop);
-        self.is_assigned_here(&resource.spec.id)
-            && !self.graph.prerequisites(&edge.other, Action::Start, is_pending).contains(&local_stop)
+        !self.graph.prerequisites(&edge.other, Action::Start, is_pending).contains(&local_stop)
     }
 
     /// Reports each resource's outlook (whether it may restart or is stalled), if it differs from the one in the
@@ -133,8 +134,7 @@ impl Executor {
         let mut has_doubts = None;
         for id in ids {
             let Some((resource, state)) = self.resources.get(id).zip(self.cluster_state.as_ref()) else { continue };
-            let is_observed = resource.spec.is_promoted_role()
-                || self.graph.edges(&resource.spec).is_some_and(|edges| edges.is_observed);
+            let is_observed = self.graph.is_observed(&resource.spec);
             let agreed = state.action_forecast(id, &self.local);
             let is_reported =
                 state.wire_version >= OVERRIDES_WIRE_VERSION && state.active_flag(id, &self.local).is_some();

@@ -12,7 +12,7 @@
 use alloc::format;
 use hearth_cib::{ClusterState, OVERRIDES_WIRE_VERSION, ResourceState};
 use hearth_model::graph::{MAINTENANCE_ATTRIBUTE, Management, Vertex};
-use hearth_types::{NodeName, ResourceId};
+use hearth_types::{NodeName, OpAction, ResourceId};
 
 use crate::Executor;
 use crate::blocker::OrderBlocker;
@@ -33,7 +33,7 @@ impl Executor {
         let (id, intent) = (&resource.spec.id, evaluation.intent(&resource.spec.id));
         let is_restarting = match resource.state {
             ResourcePhase::Running | ResourcePhase::Dirty(DirtyReason::Failed) => {
-                intent == ResourceIntent::Run && evaluation.must_stop(id)
+                intent == ResourceIntent::Run && evaluation.must_stop(id) && self.postponed_restart(resource).is_none()
             }
             // Restoring an address does not restart its dependents.
             ResourcePhase::Stopped if resource.is_address() && resource.has_run => false,
@@ -78,6 +78,21 @@ impl Executor {
         let delays_others = || is_awaited || self.promoted_roles_of(resource).next().is_some();
         self.restart_concerns_peers(resource, evaluation)
             || (delays_others() && self.is_restarting(resource, evaluation))
+    }
+
+    /// Returns true if a resource is stopping, and other nodes must no longer count it as started. The planner may assign
+    /// it here again before the stop has ended, and would then start its dependents.
+    pub(crate) fn should_report_stop(&self, state: &ClusterState, resource: &LocalResource) -> bool {
+        resource.is_running_action(OpAction::Stop)
+            && state.wire_version >= OVERRIDES_WIRE_VERSION
+            && state.active_flag(&resource.spec.id, &self.local).is_some()
+            && self.graph.edges(&resource.spec).is_some_and(|edges| edges.is_awaited_remotely)
+    }
+
+    /// Returns a mandatory dependent that is active on another node and cannot be stopped.
+    pub(crate) fn unstoppable_remote_dependent(&self, resource: &LocalResource) -> Option<ResourceId> {
+        let mut dependents = self.remote_dependents(self.cluster_state.as_ref()?, resource);
+        dependents.find(|other| !other.can_be_stopped && self.is_peer_responsive(other.node)).map(|other| other.id)
     }
 
     /// Returns what a local restart must wait for on other nodes, before the resource is stopped or started again.

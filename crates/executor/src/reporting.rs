@@ -213,7 +213,7 @@ impl Executor {
                 && !state.is_admitted(&self.local)
                 && !self.stop_everything;
             let Some(resource) = self.resources.get(id).filter(|_| !awaits_fence) else { continue };
-            let is_stale = self.should_report_restart(resource, evaluation);
+            let is_stale = self.should_report_restart(resource, evaluation) || self.should_report_stop(state, resource);
             let withholds_start = resource.withholds_start_report && self.has_unstopped_remote_dependent(resource);
             let Some(resource) = self.resources.get_mut(id) else { continue };
             resource.withholds_start_report = withholds_start;

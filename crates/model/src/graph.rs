@@ -233,6 +233,11 @@ impl Graph {
         self.role(spec).map(|(edges, _)| edges)
     }
 
+    /// Returns true if actions on other nodes may wait for a resource, so that its node announces its restarts.
+    pub fn is_observed(&self, spec: &ResourceSpec) -> bool {
+        spec.is_promoted_role() || self.edges(spec).is_some_and(|edges| edges.is_observed)
+    }
+
     /// Returns the operations of a resource, or `None` if the configuration does not name it.
     pub fn operations(&self, spec: &ResourceSpec) -> Option<&Operations> {
         self.role(spec).map(|(_, operations)| operations)

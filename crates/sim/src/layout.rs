@@ -118,6 +118,8 @@ pub struct Layout {
     pub driver_monitors: bool,
     /// True if results of operations that end at about the same time reach a daemon as one input.
     pub batches_results: bool,
+    /// True if OCF agents leave their promotion score in place when they stop.
+    pub keeps_promotion_scores: bool,
     /// The node that votes but runs no resources.
     pub witness: Option<usize>,
     /// The timeout after which an armed watchdog that is not petted resets its node; `None` if the nodes have no
@@ -184,6 +186,7 @@ impl Layout {
             drift: false,
             driver_monitors: false,
             batches_results: false,
+            keeps_promotion_scores: false,
             fence_agents: false,
             starts_without_peer: false,
             witness: None,

@@ -16,12 +16,15 @@ meta-data) echo '<resource-agent name="logged"><version>1.1</version><parameters
     <parameter name="level" reloadable="1"/></parameters><actions><action name="start"/><action name="stop"/>
     <action name="monitor"/><action name="reload-agent"/></actions></resource-agent>'; exit ;;
 monitor) echo "$OCF_CHECK_LEVEL" >>"/run/$name.levels"
-    [ -e "/run/$name.runs" ] || exit 7; [ ! -e "/run/$name.broken" ]; exit ;;
+    [ -e "/run/$name.runs" ] || exit 7; [ ! -e "/run/$name.promoted" ] || exit 8
+    [ ! -e "/run/$name.broken" ]; exit ;;
 esac
 echo "+$1 $name" >>/run/actions; echo "$(date +%s%N) +$1 $name" >>/run/times
 sleep 0.05
 case $1 in
 start) touch "/run/$name.runs" ;;
+promote) touch "/run/$name.promoted" ;;
+demote) rm -f "/run/$name.promoted" ;;
 stop) rm -f "/run/$name.runs" "/run/$name.broken" ;;
 esac
 echo "$(date +%s%N) -$1 $name" >>/run/times; echo "-$1 $name" >>/run/actions
@@ -97,6 +100,24 @@ fn order_holds_during_recovery_reconfiguration_and_shutdown() {
     testbed.run_command("b", &["stop"]);
     testbed.run_command("a", &["stop"]);
     expect_actions(&testbed, &RESTART_ACTIONS[..2]);
+}
+
+/// Harm: the restart of a volume waits for the replica on the other node to stop. The replica waits for a demotion that
+/// has long ended, so the database stays down.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn a_replicated_database_recovers_from_a_failure_of_its_predecessor() {
+    let text = ORDERED_RESOURCES_CRM
+        .replace("colocation together inf: database volume", "ms replicas database")
+        .replace("volume database", "volume replicas")
+        + "location primary replicas role=Promoted 100: a\n";
+    let testbed = Testbed::new_pair(ConfigFiles { crm: Some(text), ..ConfigFiles::default() }, ECHO_PORT);
+    start_all_with_agent(&testbed, "logged", LOGGING_AGENT_SCRIPT);
+    expect_actions(&testbed, &["start volume", "start database", "promote database"]);
+    wait_for(&testbed, "the replica", || path_on(&testbed, "b", "database.runs").exists());
+
+    std::fs::write(path_on_a(&testbed, "volume.broken"), "").unwrap();
+    expect_actions(&testbed, &[&["demote database"], &RESTART_ACTIONS[..], &["promote database"]].concat());
 }
 
 /// Harm: a database that an administrator has stopped for a repair is started again.

@@ -58,7 +58,7 @@ pub enum ReportKind {
         /// The steps that forced the stop, for operators.
         message: String,
     },
-    /// The resource is being restarted in place, and stays flagged as possibly active. Requires
+    /// The resource is stopping or being restarted in place, and stays flagged as possibly active. Requires
     /// [`crate::OVERRIDES_WIRE_VERSION`].
     Stale,
     /// The node's forecast of the resource's next action, for the ordering on other nodes. This changes neither the

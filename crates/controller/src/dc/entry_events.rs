@@ -222,6 +222,12 @@ fn report_resource_event(cluster: &Cluster, fx: &mut Effects, now: Timestamp, re
         ReportKind::Stopped => (Severity::Info, "resource-stopped", format!("{resource} has stopped on {node}.")),
         ReportKind::NotRunning | ReportKind::Unexpected { .. } => return,
         ReportKind::Outlook(_) => return,
+        // The stop of an unassigned resource is not a restart.
+        ReportKind::Stale
+            if cluster.cluster_state().is_some_and(|state| state.assignment_for(resource, node).is_none()) =>
+        {
+            return;
+        }
         ReportKind::Stale => {
             (Severity::Info, "resource-restarting", format!("{resource} is being restarted on {node}."))
         }

@@ -221,3 +221,43 @@ fn contradictory_orders_do_not_deadlock() {
     fixture.handle(ExecutorInput::StopEverything);
     assert_eq!(finish_ops_sequentially(&mut fixture), ["stop two", "stop one"]);
 }
+
+/// Harm: a healthy service is stopped for a restart that cannot happen until another service is managed again.
+#[test]
+fn a_change_stops_no_dependent_while_another_is_unmanaged() {
+    let (groups, orders) = (["disk", "one", "two"], "order a Mandatory: disk one\norder b Mandatory: disk two");
+    let mut fixture = running_with_graph(&groups, &format!("primitive two Dummy meta is-managed=false\n{orders}"));
+    let mut changed = resource_model(&groups);
+    changed.groups[0].resources[0].agent = "another".into();
+    fixture.configure_model(changed);
+    assert_eq!(fixture.run_and_take_actions(SETTLE_TIME), [""; 0]);
+    assert_eq!(fixture.wait_reason("disk").as_deref(), Some("it cannot restart while two is active"));
+
+    fixture.load_graph(orders);
+    let expected = ["stop one", "stop two", "stop disk", "start disk", "start one", "start two"];
+    assert_eq!(fixture.run_and_take_actions(SETTLE_TIME), expected);
+}
+
+#[test]
+fn an_asymmetrical_order_also_delays_the_restart_of_a_later_member() {
+    let text = "group g one two\norder o Mandatory: disk g symmetrical=false";
+    let mut fixture = running_with_graph(&["disk", "one two"], text);
+    fixture.unassign("disk");
+    assert_eq!(fixture.run_and_take_actions(SETTLE_TIME), ["stop disk"]);
+    fixture.fail_monitor("two");
+    assert_eq!(fixture.run_and_take_actions(SETTLE_TIME), ["stop two"]);
+    fixture.assign("disk");
+    assert_eq!(fixture.run_and_take_actions(SETTLE_TIME), ["start disk", "start two"]);
+}
+
+#[test]
+fn an_optional_order_waits_for_a_start_that_has_been_withdrawn() {
+    let mut fixture = ExecutorFixture::probed(&["one", "two"]);
+    fixture.load_graph("order o Optional: one two");
+    fixture.assign("one");
+    fixture.assign("two");
+    fixture.unassign("one");
+    assert_eq!(fixture.pending_ops(), ["start one"]);
+    fixture.run_until_idle();
+    assert_eq!(fixture.running_ids(), ["two"]);
+}

@@ -155,3 +155,61 @@ fn a_restart_waits_for_a_remote_start_unless_that_would_deadlock() {
         assert_eq!(fixture.run_and_take_actions(SETTLE_TIME), expected);
     }
 }
+
+/// Harm: the planner assigns a stopping disk to the same node again, and starts the application because the disk still
+/// counts as started.
+#[test]
+fn a_stopping_predecessor_does_not_count_as_started() {
+    let mut fixture = running_on_two_nodes("disk", "app", NEWEST_WIRE_VERSION);
+    apply_peer_report(&mut fixture, "app", ReportKind::Stopped);
+    fixture.unassign("disk");
+    fixture.deliver_reports();
+    assert_eq!(fixture.pending_ops(), ["stop disk"]);
+    assert_eq!(disk_state(&fixture), ResourceState::Stale);
+
+    fixture.assign("disk");
+    assert_eq!(fixture.run_and_take_actions(SETTLE_TIME), RESTART_ACTIONS);
+    assert_eq!(disk_state(&fixture), ResourceState::Started);
+}
+
+#[test]
+fn a_planned_stop_waits_for_a_remote_start_even_if_that_has_been_withdrawn() {
+    for is_withdrawn in [false, true] {
+        let mut fixture = running_on_two_nodes("disk", "app", NEWEST_WIRE_VERSION);
+        fixture.load_graph("order o Optional: app:start disk:stop symmetrical=false");
+        apply_peer_report(&mut fixture, "app", ReportKind::Stopped);
+        fixture.apply_entry(Entry::Assign { group: "app".into(), node: PEER_NODE.into(), reason: "test".into() });
+        if is_withdrawn {
+            fixture.unassign("app");
+        }
+        fixture.unassign("disk");
+        assert_eq!(fixture.run_and_take_actions(SETTLE_TIME), [""; 0]);
+        apply_peer_report(&mut fixture, "app", ReportKind::Started);
+        assert_eq!(fixture.run_and_take_actions(SETTLE_TIME), ["stop disk"]);
+    }
+}
+
+/// Harm: the report of a restart stops the managed dependents, although an unmanaged one prevents that restart.
+#[test]
+fn a_restart_is_not_announced_while_a_remote_dependent_is_unmanaged() {
+    let mut fixture = running_on_two_nodes("disk", "app", NEWEST_WIRE_VERSION);
+    fixture.load_graph(&format!("primitive app Dummy meta is-managed=false\n{ORDER_CONSTRAINT}"));
+    let mut changed = resource_model(&["disk", "app"]);
+    changed.groups[0].resources[0].agent = "another".into();
+    fixture.configure_model(changed);
+    assert_eq!(fixture.run_and_take_actions(SETTLE_TIME), [""; 0]);
+    assert_eq!(disk_state(&fixture), ResourceState::Started);
+
+    fixture.load_graph(ORDER_CONSTRAINT);
+    assert_eq!(fixture.run_and_take_actions(SETTLE_TIME), [""; 0]);
+    assert_eq!(disk_state(&fixture), ResourceState::Stale);
+}
+
+#[test]
+fn a_start_does_not_rely_on_a_remote_predecessor_that_is_about_to_stop() {
+    let mut fixture = running_on_two_nodes("app", "disk", NEWEST_WIRE_VERSION);
+    fixture.load_graph("order o Mandatory: disk app symmetrical=false");
+    fixture.unassign("disk");
+    fixture.fail_monitor("app");
+    assert_eq!(fixture.run_and_take_actions(SETTLE_TIME), ["stop app"]);
+}

@@ -212,9 +212,10 @@ impl<'a> OrderCompiler<'a> {
     ) {
         let (other, action) = (self.member_of(first, true), first.action);
         let edge = Edge { other, action, strength, same_node, propagates, awaits_peers };
-        // A mandatory order needs an edge only to the first member to act, because the other members wait for that one.
-        // Any other order needs an edge to every member, because it must also hold if only later members act.
-        let is_inherited = first.action == then.action && strength != EdgeStrength::Optional;
+        // If the whole group stops with its predecessor, only the first member to act needs an edge, because the others
+        // wait for that one. Any other order needs an edge to every member, because later members may act alone.
+        let may_outlive_predecessor = strength == EdgeStrength::Mandatory && action == Action::Start && !propagates;
+        let is_inherited = action == then.action && strength != EdgeStrength::Optional && !may_outlive_predecessor;
         let waiting = if is_inherited { vec![self.member_of(then, false)] } else { self.vertices(then) };
         self.waits.extend(waiting.into_iter().map(|vertex| (vertex, then.action, edge.clone())));
     }

@@ -33,11 +33,12 @@ impl Graph {
             stack.extend(other_role.then(|| (Vertex { promoted: !vertex.promoted, ..vertex.clone() }, action)));
 
             // Follow a mandatory stop edge even if this stop is not pending, because a stop must also wait for the
-            // dependents of a dependent that is already stopped.
+            // dependents of a dependent that is already stopped. Likewise, a vertex that seems to be running must
+            // restart if its predecessor does.
             let awaited = edges.awaited_by(action).iter().filter(|edge| match edge.strength {
                 EdgeStrength::Exclusive => false,
                 EdgeStrength::Mandatory if (action, edge.action) == (Action::Stop, Action::Stop) => true,
-                _ => is_pending,
+                _ => is_pending || edge.propagates,
             });
             stack.extend(awaited.map(|edge| (edge.other.clone(), edge.action)));
 

@@ -333,7 +333,7 @@ impl<'a> Allocator<'a> {
         let (member, is_instance) = (entry.members.start, item >= self.indexed.items.len());
         let current = self.current_node(item);
         // Nothing can leave a frozen node. Planning such a move would only stop the dependents on other nodes.
-        let frozen = current.filter(|node| !is_instance && self.facts.frozen_nodes.contains(node));
+        let frozen = current.filter(|node| self.facts.frozen_nodes.contains(node));
         if frozen.is_none() {
             self.merge_dependent_scores(item, is_instance);
         }

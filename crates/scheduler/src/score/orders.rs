@@ -46,7 +46,7 @@ pub(crate) struct OrderedPlacement<'a> {
     pub(crate) stop_reasons: Vec<Option<StopReason>>,
 }
 
-/// An instance of an interleaved clone that lacks a predecessor on its node.
+/// A clone instance that lacks a predecessor on its node.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct StrandedInstance {
     unit: usize,
@@ -181,6 +181,34 @@ impl OrderPass<'_, '_> {
         !order.symmetrical && order.choice.is_none() && (is_interleaved || indexed.members_of(order.then).all(stays))
     }
 
+    /// Applies an order with `symmetrical=false` whose predecessor is not running: the dependent's running instances stay,
+    /// and no others start. Returns false if the order is of another kind, or if no instance stays.
+    fn keep_only_current_instances(&mut self, order: &OrderedPair) -> bool {
+        let (unit, members) = (order.then.unit, self.allocator.indexed.units[order.then.unit].members.clone());
+        let current = &self.allocator.facts.active[members.start];
+        let (kept, new): (Vec<usize>, Vec<usize>) = self.running[members.start]
+            .iter()
+            .map(|(node, _)| *node)
+            .partition(|node| current.iter().any(|(other, _)| other == node));
+        if order.symmetrical || order.choice.is_some() || kept.is_empty() || new.is_empty() {
+            return false;
+        }
+
+        members.for_each(|member| self.running[member].retain(|(node, _)| kept.contains(node)));
+        self.strand_instances(order, new);
+        self.enqueue(unit);
+        true
+    }
+
+    /// Records that the dependent's instances on these nodes lack their predecessor.
+    fn strand_instances(&mut self, order: &OrderedPair, nodes: impl IntoIterator<Item = usize>) {
+        let (unit, predecessor) = (order.then.unit, order.first.unit);
+        for node in nodes {
+            self.allocator.trace_change(unit, node, -INFINITY, ScoreSource::Predecessor(predecessor));
+            self.stranded.insert(StrandedInstance { unit, node, predecessor });
+        }
+    }
+
     fn enqueue(&mut self, unit: usize) {
         if !core::mem::replace(&mut self.is_queued[unit], true) {
             self.queue.push(unit);
@@ -232,11 +260,7 @@ impl OrderPass<'_, '_> {
         }
 
         changed |= !lost.is_empty();
-        let (unit, predecessor) = (order.then.unit, order.first.unit);
-        for node in lost {
-            self.allocator.trace_change(unit, node, -INFINITY, ScoreSource::Predecessor(predecessor));
-            self.stranded.insert(StrandedInstance { unit, node, predecessor });
-        }
+        self.strand_instances(order, lost);
         if changed {
             self.enqueue(order.then.unit);
         }
@@ -261,7 +285,7 @@ impl OrderPass<'_, '_> {
                 self.enforce_interleave(&order);
             } else if order.then.promoted {
                 self.demote(order.then.unit);
-            } else {
+            } else if !self.keep_only_current_instances(&order) {
                 self.stop_members(order.then.unit, indexed.members_of(order.then), StopReason::Predecessor(unit));
             }
         }

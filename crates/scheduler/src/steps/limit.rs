@@ -81,7 +81,7 @@ impl Planner<'_> {
     ///
     /// The node then restarts the groups in the right order without the DC. A member limit from the DC would arrive
     /// after that restart, and would stop `group` a second time.
-    fn recovers_locally(&self, group: &GroupSpec) -> bool {
+    pub(super) fn recovers_locally(&self, group: &GroupSpec) -> bool {
         let node_of = |id: &GroupId| self.cluster_state.assignments.get(id).map(|assignment| &assignment.node);
         let Some(node) = node_of(&group.id) else { return false };
         let is_local = |id: &GroupId, needs: usize| {

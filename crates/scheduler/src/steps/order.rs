@@ -5,7 +5,7 @@ use crate::management::management_mode;
 use crate::obstacles::{NodeObstacles, Obstacle, obstacle_for_group};
 use crate::targets::{ALL_MEMBERS, Dependent, GroupTarget, missing_predecessor};
 use hearth_cib::ResourceState;
-use hearth_model::graph::Management;
+use hearth_model::graph::{Action, Management};
 use hearth_types::{GroupId, GroupSpec, NodeName, ResourceSpec};
 
 impl Planner<'_> {
@@ -116,15 +116,22 @@ impl Planner<'_> {
         role.instances.iter().find(|instance| self.is_group_starting(instance))
     }
 
-    /// Returns true if a group is starting, or is waiting only for groups that are starting. Waiting for such a group
-    /// is safe, because its start always finishes or fails.
+    /// Returns true if a group is starting or restarting, or is waiting only for groups that are. Waiting for such a
+    /// group is safe, because its start always finishes or fails.
     fn is_group_starting(&self, id: &GroupId) -> bool {
         let mut id = id;
         for _ in 0..self.targets.len() {
             let Some((group, target)) = self.cluster_state.model.group(id).zip(self.targets.get(id)) else {
                 return false;
             };
-            let Some(node) = target.node.as_ref().filter(|_| target.running < target.members) else { return false };
+            let Some(node) = target.node.as_ref() else { return false };
+            let is_restarting = |member: &ResourceSpec| {
+                self.cluster_state.overrides.restarting.contains(&member.id)
+                    && self.cluster_state.is_action_expected(Action::Stop, &member.id, node)
+            };
+            if target.running >= target.members && !group.resources.iter().any(is_restarting) {
+                return false;
+            }
 
             let has_failed = |member: &ResourceSpec| {
                 let state = self.cluster_state.states.get(&(member.id.clone(), node.clone()));

@@ -154,9 +154,17 @@ impl Planner<'_> {
                 .map_or(ALL_MEMBERS, |missing| missing.first_member);
             target.node.as_ref() != Some(node) || position >= target.members.min(served)
         };
-        self.cluster_state.assignment_for(&group.resources[position].id, node).is_none()
+        let member = &group.resources[position];
+        // A restart in place never clears the may-be-active flag. Its stop has ended when the node withdraws its forecast.
+        let has_stopped_for_restart = || {
+            self.view.model.graph.is_observed(member)
+                && !self.cluster_state.is_started(&member.id, node)
+                && self.cluster_state.action_forecast(&member.id, node).is_none()
+                && self.recovers_locally(group)
+        };
+        self.cluster_state.assignment_for(&member.id, node).is_none()
             || self.view.leaving.contains(node)
-            || self.targets.get(&group.id).is_some_and(leaves)
+            || (self.targets.get(&group.id).is_some_and(leaves) && !has_stopped_for_restart())
     }
 
     /// Returns the stops on a node that may be needed to free capacity for `member`.
@@ -210,10 +218,16 @@ impl Planner<'_> {
     }
 
     fn prerequisites(&self, vertex: &Vertex, action: Action) -> Vec<(Vertex, Action)> {
-        self.view
-            .model
-            .graph
-            .prerequisites(vertex, action, |vertex, action| !self.pending_actions(vertex, action).is_empty())
+        // A node expects an assigned instance to start, even if the plan is going to withdraw it.
+        let is_expected_to_start = |stop: &PendingAction<'_>| {
+            let (state, id) = (&self.cluster_state, &stop.spec.id);
+            state.assignment_for(id, stop.node).is_some() && !state.is_started(id, stop.node)
+        };
+        self.view.model.graph.prerequisites(vertex, action, |vertex, action| {
+            !self.pending_actions(vertex, action).is_empty()
+                || (action == Action::Start
+                    && self.pending_actions(vertex, Action::Stop).iter().any(is_expected_to_start))
+        })
     }
 
     /// Returns true if an action can complete while `group` keeps running. Waiting for an action that cannot do so

@@ -40,6 +40,7 @@ pub fn draw_plan(seed: u64, nodes: Option<usize>) -> CrmPlan {
         uses_load: rng.chance(700),
         driver_monitors: rng.chance(500),
         uses_overrides: rng.chance(500),
+        keeps_promotion_scores: rng.chance(400),
         features: None,
     };
     super::features::add_features_to_plan(&mut plan, &boundaries);

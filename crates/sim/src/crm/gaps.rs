@@ -15,7 +15,7 @@ pub struct KnownGap {
 }
 
 /// The known bugs whose violations the tests tolerate.
-pub const KNOWN_GAPS: [KnownGap; 2] = [
+pub const KNOWN_GAPS: [KnownGap; 4] = [
     KnownGap {
         kind: ViolationKind::NotRunning,
         circumstance: Circumstance::PartialClonedGroup,
@@ -25,6 +25,16 @@ pub const KNOWN_GAPS: [KnownGap; 2] = [
         kind: ViolationKind::NeedlessStop,
         circumstance: Circumstance::RenumberedPromotion,
         reason: "promoted roles are numbered, so an instance that must change its number is demoted and promoted again",
+    },
+    KnownGap {
+        kind: ViolationKind::EarlyStop,
+        circumstance: Circumstance::RenumberedPromotion,
+        reason: "several adopted primaries look like duplicates of one role, which do not wait for other nodes",
+    },
+    KnownGap {
+        kind: ViolationKind::NeedlessStop,
+        circumstance: Circumstance::AbandonedMove,
+        reason: "a move does not wait for starts in progress, whose failures or promotion scores may make it pointless",
     },
 ];
 

@@ -37,6 +37,8 @@ pub struct CrmPlan {
     pub driver_monitors: bool,
     /// True if `hearth resource stop` and `hearth node standby` replace the equivalent edits.
     pub uses_overrides: bool,
+    /// True if agents leave their promotion score in place when they stop, so that a restarting primary keeps its role.
+    pub keeps_promotion_scores: bool,
     /// The optional features. If they include `hearth apply`, it replaces the other ways to edit.
     pub features: Option<Features>,
 }
@@ -121,6 +123,7 @@ impl PlanPlayer<'_> {
         let text = plan.design.distorted_by(mutant).text();
         let mut layout = new_layout(plan.design.nodes, plan.driver_monitors);
         layout.batches_results = Rng::new(plan.seed, "batches").chance(300);
+        layout.keeps_promotion_scores = plan.keeps_promotion_scores;
         if let Some(features) = &plan.features {
             (layout.ping_nodes, layout.uses_hearth_apply) = (features.ping_nodes, features.uses_hearth_apply);
             (layout.haresources, layout.timing.deadping) = (Some(features.haresources(0)), layout.timing.deadtime);

@@ -200,7 +200,8 @@ impl Simulator {
         is_running
     }
 
-    /// Calls `crm_master` as an agent does after every action: a running instance has a score, a stopped one has none.
+    /// Calls `crm_master` as an agent does after every action: a running instance sets its score, and a stopped one
+    /// may delete it.
     fn set_promotion_score(&mut self, node: usize, spec: &ResourceSpec) {
         let Instance { name, .. } = instance_of(node, spec);
         let host = &mut self.site.hosts[node];
@@ -211,7 +212,7 @@ impl Simulator {
         let is_running = host.kernel.services.contains_key(&name);
         let scored = &mut host.agents.with_promotion_score;
         let was_scored = if is_running { !scored.insert(name.clone()) } else { scored.remove(&name) };
-        if !is_running && !was_scored {
+        if !is_running && (!was_scored || self.site.layout.keeps_promotion_scores) {
             return;
         }
 

@@ -148,6 +148,8 @@ impl Allocator<'_> {
     ) {
         let mut stack = vec![MergeStep::Enter(item, factor, options.is_optional, constraint)];
         let mut merged = vec![0; row.len()];
+        // An optional colocation must not become mandatory through the colocations behind it, such as those in a group.
+        let pins_unmanaged = options.pins_unmanaged && factor.abs() >= 1.0;
         while let Some(next) = stack.pop() {
             match next {
                 MergeStep::Enter(item, factor, is_optional, via) => {
@@ -167,7 +169,7 @@ impl Allocator<'_> {
 
                     let has_allowed_node = add_scaled_scores(
                         row,
-                        &self.propagated_scores(item, options.pins_unmanaged && factor.abs() >= 1.0),
+                        &self.propagated_scores(item, pins_unmanaged && factor.abs() >= 1.0),
                         factor,
                         options.only_positive,
                         &mut merged,

@@ -82,13 +82,13 @@ impl Allocator<'_> {
         };
 
         // An instance on a frozen node, which cannot start anything now, must not take the promoted role from an
-        // instance that can keep it.
+        // instance that can keep it. Nor can the role leave such a node, so a planned move would only stop its dependents.
         let can_stay = |instance: &usize| {
             was_promoted(self, *instance)
                 && self.instance_allocation(*instance).is_some()
                 && self.states[*instance].promotion_priority >= 0
         };
-        let has_primary = batch.order.iter().any(can_stay);
+        let primaries: Vec<usize> = batch.order.iter().copied().filter(can_stay).collect();
 
         // Sort the best candidate first. The key holds the negated priority.
         let mut candidates: Vec<_> = Vec::new();
@@ -96,10 +96,10 @@ impl Allocator<'_> {
             let node = self.instance_allocation(instance).and_then(|allocation| allocation.node);
             let deficit = node.and_then(|node| self.agent_score(instance, node)).map_or(1, |score| -score.min(0));
             let deficit = if rank_of(node).1 { deficit } else { 0 };
-            let is_deferred = has_primary
-                && !was_promoted(self, instance)
-                && node.is_some_and(|node| self.facts.frozen_nodes.contains(&node));
-            let rank = (is_deferred, rank_of(node).0);
+            let is_frozen = node.is_some_and(|node| self.facts.frozen_nodes.contains(&node));
+            let is_deferred = is_frozen && !primaries.is_empty() && !was_promoted(self, instance);
+            let is_kept = is_frozen && primaries.contains(&instance);
+            let rank = (!is_kept, is_deferred, rank_of(node).0);
             candidates.push((
                 (rank, -priority, deficit, !was_promoted(self, instance), self.instance_sort_key(batch, instance)),
                 instance,

@@ -1,14 +1,15 @@
 //! The rules that must hold when an agent action begins: limits, orders and management.
 
 use super::edges::OrderEdge;
-use super::{InstancePhase, InstanceState, JournalChecker, Violation, ViolationKind};
+use super::{Circumstance, InstancePhase, InstanceState, JournalChecker, Violation, ViolationKind};
 use crate::crm::design::{OrderKind, Role};
 use crate::crm::journal::{AgentAction, Instance};
 use crate::layout::ms;
+use hearth_types::Timestamp;
 use std::time::Duration;
 
 /// The longest time from a daemon's decision to its action. The action may wait for a write to disk.
-const LOCAL_ACTION_DELAY: Duration = ms(50);
+pub(super) const LOCAL_ACTION_DELAY: Duration = ms(50);
 /// The longest time from a failed monitor until the other nodes know about it.
 const FAILURE_PROPAGATION_DELAY: Duration = ms(250);
 /// The longest time from an edit until every node uses it.
@@ -89,12 +90,29 @@ impl JournalChecker {
         }
     }
 
+    /// Returns true if a start on another node has become possible only a moment ago, because another start has ended.
+    /// The daemon on `node` may have released its own action before it learnt of that.
+    pub(super) fn is_unforeseen_start(&self, other: &Instance, state: &InstanceState, node: usize) -> bool {
+        let has_enabled_it = |(at, completed): &(Timestamp, Instance)| {
+            let unit = |instance: &Instance| self.design.primitive(&instance.name).map(|(unit, _)| unit.name.as_str());
+            let connected = self.design.connected_resources(Vec::from_iter(unit(other)));
+            (*at..=*at + LOCAL_ACTION_DELAY).contains(&state.since)
+                && unit(completed).is_some_and(|unit| connected.contains(&unit))
+        };
+        state.phase == InstancePhase::Starting
+            && other.node != node
+            && self.now.since(state.since) < LOCAL_ACTION_DELAY
+            && self.activity.completed_starts.iter().any(has_enabled_it)
+    }
+
     fn check_start(&self, instance: &Instance, description: &str) -> Option<Violation> {
         let node = instance.node;
         let is_violated = |edge: &&OrderEdge| {
             let seems_up =
                 self.predecessors(edge, node).any(|(predecessor, state)| self.may_seem_up(predecessor, state, node));
-            let is_starting = self.predecessors(edge, node).any(|(_, state)| state.phase == InstancePhase::Starting);
+            let is_starting = self.predecessors(edge, node).any(|(predecessor, state)| {
+                state.phase == InstancePhase::Starting && !self.is_unforeseen_start(predecessor, state, node)
+            });
             instance.is_instance_of(&edge.then) && !seems_up && (edge.kind != OrderKind::Optional || is_starting)
         };
 
@@ -118,30 +136,42 @@ impl JournalChecker {
 
     fn check_stop(&self, instance: &Instance, description: &str) -> Option<Violation> {
         // Stopping an instance that is already stopped, or has never come up, cannot harm a dependent.
-        self.states.get(instance).filter(|state| state.is_active() || state.params.is_some())?;
+        self.states.get(instance).filter(|state| !state.has_never_run())?;
 
         let is_isolated = |node: usize| self.isolated_nodes.contains(&node);
         let loses_lease = self.outage.is_some() && is_isolated(instance.node) && self.design.nodes > 2;
         let mut stranded = Vec::new();
         for edge in self.binding_edges.iter().filter(|edge| instance.is_instance_of(&edge.first)) {
-            let dependents = self.stranded_dependents(edge, instance).into_iter();
+            // No daemon can know that another instance has died before a monitor has found out.
+            let seems_served = |dependent: &Instance| {
+                self.predecessors(edge, dependent.node).any(|(other, state)| {
+                    other != instance && !state.is_active() && self.may_seem_up(other, state, instance.node)
+                })
+            };
+            let dependents =
+                self.stranded_dependents(edge, instance).into_iter().filter(|dependent| !seems_served(dependent));
             stranded.extend(dependents.filter(|dependent| match edge.kind {
                 // A node without a lease cannot wait for other nodes, nor can they wait for it.
                 _ if dependent.node != instance.node && (is_isolated(instance.node) || is_isolated(dependent.node)) => {
                     false
                 }
-                OrderKind::Mandatory => true,
+                // A node that shuts down does not wait for an unmanaged resource on a node that stays.
+                OrderKind::Mandatory => {
+                    !self.down_nodes.contains(&instance.node)
+                        || dependent.node == instance.node
+                        || self.design.is_managed(&dependent.name, dependent.node)
+                }
                 OrderKind::Optional => loses_lease || self.states[dependent].phase == InstancePhase::Stopping,
                 OrderKind::StartOnly => false,
             }));
         }
 
         let dependent = stranded.first()?;
-        Some(Violation::new(
-            self.now,
-            ViolationKind::EarlyStop,
-            format!("{description} begins while {dependent} is active"),
-        ))
+        let has_several_roles = self.design.primitive(&instance.name).is_some_and(|(unit, _)| unit.promoted_max() > 1);
+        let is_renumbered = self.activity.is_adoption && instance.role == Role::Promoted && has_several_roles;
+        let text = format!("{description} begins while {dependent} is active");
+        let violation = Violation::new(self.now, ViolationKind::EarlyStop, text);
+        Some(violation.in_circumstance(Circumstance::RenumberedPromotion, is_renumbered))
     }
 
     /// Returns a violation if the daemon stops an instance and its optional predecessor at the same moment.

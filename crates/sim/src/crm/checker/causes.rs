@@ -1,5 +1,6 @@
 //! The rule that every stop and demotion has a cause.
 
+use super::actions::LOCAL_ACTION_DELAY;
 use super::edges::OrderEdge;
 use super::{Circumstance, InstancePhase, JournalChecker, Violation, ViolationKind};
 use crate::act::{Act, FeatureAct};
@@ -45,8 +46,10 @@ pub(super) struct EpisodeActivity {
     starts: Vec<(Timestamp, Instance)>,
     /// The starts that have succeeded, with the time of their end.
     pub completed_starts: Vec<(Timestamp, Instance)>,
+    /// The starts that have failed, with the time at which their cleanup ended.
+    pub failed_starts: Vec<(Timestamp, Instance)>,
     event_count: usize,
-    is_adoption: bool,
+    pub is_adoption: bool,
     mobility: Mobility,
 }
 
@@ -159,30 +162,75 @@ impl JournalChecker {
             activity.stops.iter().filter(|stop| is_renumbered(&stop.instance)).collect();
         explained.extend(renumbered.iter().map(|stop| &stop.instance));
 
-        let edges = self.restart_edges();
-        let follows = |explained: &BTreeSet<&Instance>, dependent: &Instance| {
-            let serves = |edge: &OrderEdge, predecessor: &Instance| {
-                predecessor.is_instance_of(&edge.first) && (!edge.same_node || predecessor.node == dependent.node)
-            };
-            edges.iter().any(|edge| {
-                dependent.is_instance_of(&edge.then) && explained.iter().any(|predecessor| serves(edge, predecessor))
-            })
+        self.add_dependents(&mut explained);
+
+        let is_abandoned = |stop: &&RecordedStop| {
+            !explained.contains(&stop.instance) && may_move(&stop.instance) && self.have_scores_changed_during(stop)
         };
-        // Dependents stop first, so the cause may be gone before an instance in the middle of a chain has to stop.
-        let chain = || stopped().chain(self.states.keys().filter(is_managed));
-        while let Some(next) = chain().find(|instance| !explained.contains(instance) && follows(&explained, instance)) {
-            explained.insert(next);
-        }
+        let mut abandoned = activity.stops.iter().filter(is_abandoned).map(|stop| &stop.instance).collect();
+        self.add_dependents(&mut abandoned);
 
         let violation = |stop: &RecordedStop| {
             let text = format!("{} of {} has no cause", AgentAction::Stop.ocf_name(stop.instance.role), stop.instance);
             Violation::new(stop.at, ViolationKind::NeedlessStop, text)
         };
-        let needless = activity.stops.iter().filter(|stop| !explained.contains(&stop.instance)).map(violation);
+        let needless = activity.stops.iter().filter(|stop| !explained.contains(&stop.instance)).map(|stop| {
+            violation(stop).in_circumstance(Circumstance::AbandonedMove, abandoned.contains(&stop.instance))
+        });
         let premature = activity.stops.iter().filter(|stop| self.undoes_early_promotion(stop)).map(violation);
         let renumbered =
             renumbered.into_iter().map(|stop| violation(stop).in_circumstance(Circumstance::RenumberedPromotion, true));
         needless.chain(premature).chain(renumbered).collect()
+    }
+
+    /// Adds the instances that have to stop together with those in the set.
+    fn add_dependents<'a>(&'a self, instances: &mut BTreeSet<&'a Instance>) {
+        let edges = self.restart_edges();
+        let follows = |instances: &BTreeSet<&Instance>, dependent: &Instance| {
+            let serves = |edge: &OrderEdge, predecessor: &Instance| {
+                predecessor.is_instance_of(&edge.first) && (!edge.same_node || predecessor.node == dependent.node)
+            };
+            edges.iter().any(|edge| {
+                dependent.is_instance_of(&edge.then) && instances.iter().any(|predecessor| serves(edge, predecessor))
+            })
+        };
+        // Dependents stop first, so the cause may be gone before an instance in the middle of a chain has to stop.
+        let is_managed = |instance: &&Instance| self.design.is_managed(&instance.name, instance.node);
+        let stopped = || self.activity.stops.iter().map(|stop| &stop.instance);
+        let chain = || stopped().chain(self.states.keys().filter(is_managed));
+        while let Some(next) = chain().find(|instance| !instances.contains(instance) && follows(instances, instance)) {
+            instances.insert(next);
+        }
+    }
+
+    /// Returns true if, between a stop and the next start of its instance, another resource that affects its placement
+    /// has failed to start, or has lost or gained a promotion score on which others depend.
+    fn have_scores_changed_during(&self, stop: &RecordedStop) -> bool {
+        let (activity, design) = (&self.activity, &self.design);
+        let restart = activity.starts.iter().find(|(at, started)| *started == stop.instance && *at > stop.at);
+        let Some(((restarted_at, _), (unit, _))) = restart.zip(design.primitive(&stop.instance.name)) else {
+            return false;
+        };
+
+        // Without stickiness, the number of resources on each node also decides.
+        let connected = design.connected_resources(vec![&unit.name]);
+        let relevant_unit = |(at, other): &(Timestamp, Instance)| {
+            let (other_unit, _) = design.primitive(&other.name).filter(|_| other.role == Role::Started)?;
+            let was_stopped = activity.stops.iter().any(|earlier| earlier.instance == *other && earlier.at <= stop.at);
+            let is_meanwhile = *at + LOCAL_ACTION_DELAY >= stop.at && (at <= restarted_at || was_stopped);
+            let has_influence = design.stickiness == 0 || connected.contains(&other_unit.name.as_str());
+            (is_meanwhile && has_influence && other_unit != unit).then_some(&other_unit.name)
+        };
+        let is_followed = |clone: &String| {
+            design.constraints.iter().any(|constraint| match constraint {
+                Constraint::Colocation(_, _, first) | Constraint::Order(first, OrderKind::Mandatory, _) => {
+                    first.unit == *clone && first.role == Role::Promoted
+                }
+                _ => false,
+            })
+        };
+        activity.failed_starts.iter().any(|start| relevant_unit(start).is_some())
+            || activity.completed_starts.iter().filter_map(relevant_unit).any(is_followed)
     }
 
     /// Returns the order edges along which a restart may propagate. A direct or indirect colocation with a promoted
@@ -190,6 +238,8 @@ impl JournalChecker {
     fn restart_edges(&self) -> Vec<OrderEdge> {
         let mut edges: Vec<OrderEdge> =
             self.edges.iter().filter(|edge| edge.kind == OrderKind::Mandatory).cloned().collect();
+        // A dependent that an edit has just tied to its predecessor also stops if that is still on another node.
+        edges.iter_mut().for_each(|edge| edge.same_node &= self.binding_edges.contains(edge));
         for constraint in &self.design.constraints {
             let Constraint::Colocation(name, Score::Always, with) = constraint else { continue };
             let Some((unit, first)) = self.design.unit(name).zip(self.design.unit(&with.unit)) else { continue };
@@ -216,7 +266,7 @@ impl JournalChecker {
         !self.is_up(&instance.name, instance.role, instance.node) || (is_limited && started_elsewhere)
     }
 
-    /// Returns true if the stop demotes an instance that was promoted while its successor was still starting.
+    /// Returns true if the stop demotes an instance that was promoted on a new node while its successor was still starting.
     fn undoes_early_promotion(&self, stop: &RecordedStop) -> bool {
         let RecordedStop { instance, at, is_required, .. } = stop;
         let starts = &self.activity.starts;
@@ -231,10 +281,12 @@ impl JournalChecker {
             was_starting && started.node != instance.node && self.is_up(&started.name, Role::Promoted, started.node)
         };
 
+        let is_new_node = !self.activity.stops.iter().any(|stop| stop.instance == *instance && stop.at < *promoted_at);
         // A second event or a failure changes the scores, and with them the best instance.
         self.activity.event_count == 1
             && self.activity.failed_instances.is_empty()
             && !is_required
+            && is_new_node
             && starts.iter().any(takes_over)
     }
 }

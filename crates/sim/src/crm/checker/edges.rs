@@ -61,6 +61,14 @@ impl CrmDesign {
         edges
     }
 
+    /// Returns true if a chain of orders leads from one top-level resource to another.
+    pub(super) fn is_ordered_before(&self, earlier: &str, later: &str) -> bool {
+        self.constraints.iter().any(|constraint| {
+            let Constraint::Order(first, _, then) = constraint else { return false };
+            first.unit == earlier && (then.unit == later || self.is_ordered_before(&then.unit, later))
+        })
+    }
+
     /// Returns the colocations in which the resource is the dependent.
     pub(super) fn colocations<'a>(
         &'a self,

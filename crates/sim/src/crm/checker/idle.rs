@@ -65,10 +65,18 @@ impl JournalChecker {
         design.primitives().any(|(_, member)| (0..design.nodes).any(|node| !design.is_managed(&member.name, node)))
     }
 
-    /// Forgets the broken edges that [`JournalChecker::check_idle`] has reported, so that each is reported once.
+    /// Forgets the broken edges that [`JournalChecker::check_idle`] has reported, so that each is reported once. An
+    /// unmanaged instance needs no later restart for a predecessor that has already recovered.
     pub(super) fn forget_reported_edges(&mut self) {
-        let checked =
-            self.states.keys().filter(|instance| self.outage.is_none() && !self.is_linked_to_unmanaged(&instance.name));
+        let has_outlasted = |instance: &Instance| {
+            let is_up =
+                |edge| self.predecessors(edge, instance.node).any(|(_, state)| state.phase == InstancePhase::Up);
+            !self.design.is_managed(&instance.name, instance.node)
+                && self.states[instance].broken_edges.iter().all(is_up)
+        };
+        let checked = self.states.keys().filter(|instance| {
+            self.outage.is_none() && (!self.is_linked_to_unmanaged(&instance.name) || has_outlasted(instance))
+        });
         for instance in checked.cloned().collect::<Vec<_>>() {
             self.states.entry(instance).and_modify(|state| state.broken_edges.clear());
         }

@@ -11,7 +11,7 @@ mod sequences;
 mod status;
 
 use super::design::{CrmDesign, OrderKind, Role};
-use super::event::{Outage, PlanEvent};
+use super::event::{DesignEdit, Outage, PlanEvent};
 use super::journal::{ActionResult, AgentAction, Instance, JournalEntry, JournalFact};
 use super::service::ServiceParams;
 use crate::layout::{ms, name as node_name};
@@ -72,6 +72,8 @@ pub(super) enum Circumstance {
     /// An instance that ends up promoted was demoted in between. This happens when `promoted-max` is lowered, or when
     /// several promoted instances are adopted.
     RenumberedPromotion,
+    /// The scores changed while the instance was stopping for a move, so it started on the same node again.
+    AbandonedMove,
 }
 
 /// A broken rule.
@@ -127,6 +129,11 @@ struct InstanceState {
 }
 
 impl InstanceState {
+    /// Returns true after a failed start.
+    fn has_never_run(&self) -> bool {
+        !self.is_active() && self.params.is_none()
+    }
+
     fn is_active(&self) -> bool {
         !matches!(self.phase, InstancePhase::Lost(_))
     }
@@ -191,6 +198,10 @@ impl JournalChecker {
             PlanEvent::RestartDaemon(node) if self.unstartable.iter().any(|(_, broken_node)| broken_node == node) => {
                 self.activity.on_event(now, &PlanEvent::Repair);
             }
+            // So does an edit of the failed resource.
+            PlanEvent::DesignEdit(edits) if edits.iter().any(|edit| self.changes_unstartable_resource(edit)) => {
+                self.activity.on_event(now, &PlanEvent::Repair);
+            }
             PlanEvent::Restart(name) => {
                 let instances = self
                     .states
@@ -211,6 +222,13 @@ impl JournalChecker {
             }
             _ => {}
         }
+    }
+
+    fn changes_unstartable_resource(&self, edit: &DesignEdit) -> bool {
+        let mut edited = self.design.clone();
+        edited.apply(edit);
+        let is_changed = |name: &str| edited.primitive(name) != self.design.primitive(name);
+        self.unstartable.iter().any(|(name, _)| is_changed(name))
     }
 
     /// Records that the primitive's start fails on the node.
@@ -331,7 +349,9 @@ impl JournalChecker {
         let was_busy = self.running_actions.remove(&(instance.name.clone(), instance.node)).is_some();
         match (action, result, self.states.get_mut(instance)) {
             (AgentAction::Stop, ActionResult::Succeeded(_), _) if was_busy => {
-                self.states.remove(instance);
+                if self.states.remove(instance).is_some_and(|state| state.has_never_run()) {
+                    self.activity.failed_starts.push((self.now, instance.clone()));
+                }
                 self.states.remove(&instance.in_role(Role::Promoted));
             }
             (AgentAction::Stop, ActionResult::Succeeded(_), _) => self.mark_lost(instance, None),

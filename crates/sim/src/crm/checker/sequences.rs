@@ -22,7 +22,11 @@ impl CrmDesign {
             if first_unit == unit.name { second_unit } else { (second_unit == unit.name).then_some(first_unit)? };
         match constraint {
             Constraint::Sequence(_, sequence, then) if sequence.stops_first == is_start => {
-                let applies = *then == unit.name || sequence.is_symmetrical;
+                // The start of one instance counts as waiting for everything that the other instances are waiting for.
+                let may_deadlock = !is_start
+                    && self.unit(other)?.clone.is_some()
+                    && (self.is_ordered_before(other, &unit.name) || self.is_ordered_before(&unit.name, other));
+                let applies = (*then == unit.name || sequence.is_symmetrical) && !may_deadlock;
                 applies.then_some((
                     other,
                     if is_start { InstancePhase::Stopping } else { InstancePhase::Starting },
@@ -59,8 +63,7 @@ impl JournalChecker {
         }
 
         // The cleanup after a failed start does not stop anything that was running.
-        let has_never_run = |state: &InstanceState| !state.is_active() && state.params.is_none();
-        if action == AgentAction::Stop && self.states.get(instance).is_some_and(has_never_run) {
+        if action == AgentAction::Stop && self.states.get(instance).is_some_and(InstanceState::has_never_run) {
             return None;
         }
 
@@ -75,6 +78,7 @@ impl JournalChecker {
                 (is_member && other.role == Role::Started && state.phase == phase)
                     && (!same_node || other.node == instance.node)
                     && self.design.is_managed(&other.name, other.node)
+                    && !self.is_unforeseen_start(other, state, instance.node)
                     && !is_cut_off(other.node)
                     && !is_cut_off(instance.node)
             })?;

@@ -94,8 +94,14 @@ impl JournalChecker {
     fn desired_instance_count(&self, unit: &TopLevelResource) -> usize {
         let Some(clone) = unit.clone else { return 1 };
         let head = &unit.members[0].name;
+        let connected = self.design.connected_resources(vec![&unit.name]);
+        let may_block = |name: &str| {
+            self.design.primitive(name).is_some_and(|(other, _)| {
+                connected.contains(&other.name.as_str()) && !self.design.is_ordered_before(&unit.name, &other.name)
+            })
+        };
         let is_permitted = |node: &usize| {
-            let is_unstartable = self.unstartable.iter().any(|(_, other)| other == node);
+            let is_unstartable = self.unstartable.iter().any(|(name, other)| other == node && may_block(name));
             let fits = self.is_up(head, Role::Started, *node)
                 || is_unstartable
                 || self.could_run(unit, head, Role::Started, *node);

@@ -67,7 +67,7 @@ fn whatever_fails_or_is_edited_the_daemons_obey_the_crm_configuration() {
 }
 
 /// The seeds that once exposed a bug, each with a description of that bug.
-const REGRESSIONS: [(u64, &str); 21] = [
+const REGRESSIONS: [(u64, &str); 33] = [
     (28, "when all nodes shut down at once, the last clone instances stop before a dependent that is moving"),
     (56, "after a blackout, a node promotes its instance while the DC is withdrawing the role"),
     (78, "a primary is demoted when a node with a resource that is colocated with its clone enters maintenance"),
@@ -85,21 +85,35 @@ const REGRESSIONS: [(u64, &str); 21] = [
     (1121, "an instance of an interleaved clone stays down although another node could run it"),
     (1204, "after a blackout, a clone never starts, because each node waits for the dependents on the other"),
     (1263, "a group runs on a node where the interleaved clone that it is colocated with cannot"),
+    (2075, "a later member of a group restarts although the group's predecessor with `symmetrical=false` is down"),
     (3127, "raising `promoted-max` restarts a dependent of the promoted role"),
     (3128, "after a failed restart, a group never moves, because an indirect dependent on its node is not stopped"),
+    (3147, "a planned stop does not wait for a start that is ordered before it"),
     (50093, "a group that an operator has moved stops with a predecessor whose order has `symmetrical=false`"),
+    (60047, "after a blackout, a dependent starts because its stopping predecessor is assigned again"),
     (60118, "a restart of the daemon restarts a group on another node that prefers to run with a local one"),
+    (70307, "a change stops a dependent although another one on a node in maintenance prevents the restart"),
+    (70364, "a change stops the dependents of a group although an unmanaged member prevents the restart"),
+    (70424, "a replica waits for ever for the demotion of a moved primary that is restarting with its predecessor"),
+    (70583, "a replica waits for ever for the demotion of an adopted primary that is restarting with its predecessor"),
+    (71169, "the stop of a failed instance waits for a start that is waiting for that instance"),
+    (71560, "a dead primary is shown as promoted while an unmanaged dependent prevents its demotion"),
+    (71625, "all instances of a clone stop because a new one lacks a predecessor with `symmetrical=false`"),
+    (72053, "a restart of the primary's daemon, or an unmanaged group that prefers it, restarts a dependent"),
+    (72104, "the maintenance of a node starts an instance beyond `clone-max`"),
 ];
 
 #[test]
 fn no_fixed_seed_fails_again() {
-    let fails = |seed| play_plan(&draw_plan(seed, None), None).failures().next().is_some();
+    // Several of these bugs show only if a restarting instance loses its promotion score.
+    let plan = |seed| CrmPlan { keeps_promotion_scores: false, ..draw_plan(seed, None) };
+    let fails = |seed| play_plan(&plan(seed), None).failures().next().is_some();
     let failing_seeds: Vec<_> = REGRESSIONS.iter().filter(|(seed, _)| fails(*seed)).collect();
     assert!(failing_seeds.is_empty(), "{failing_seeds:#?}");
 }
 
 /// Additional seeds for the entries of `KNOWN_GAPS` that are too rare to occur in the regular range of seeds.
-const RARE_GAP_SEEDS: [u64; 3] = [245, 293, 372];
+const RARE_GAP_SEEDS: [u64; 5] = [245, 293, 372, 2127, 70300];
 
 /// Harm: a bug that has been fixed stays in `KNOWN_GAPS`, so the checker would not report the bug if it returned.
 #[test]

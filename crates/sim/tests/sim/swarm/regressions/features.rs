@@ -86,3 +86,19 @@ fn a_thawed_node_does_not_resume_an_address_that_its_peer_still_answers_for() {
 fn an_adopting_voter_that_has_lost_its_state_rejoins() {
     assert_passes(&draw_run(9_404_204, None));
 }
+
+/// Harm: an adopting daemon is killed before the cluster state has a configuration. The next daemon knows only the group
+/// members that the first one had found, and stops them before it learns that a later member is running.
+#[test]
+fn resources_stop_in_order_after_an_interrupted_adoption() {
+    let script = "adopt b
+         found b 10.0.0.50
+         start a
+         run 5994us
+         start b
+         run 13730us
+         kill b
+         start b
+         run 1578496us";
+    assert_passes(&with_script(draw_run(1361, None), script));
+}
