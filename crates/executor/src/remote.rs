@@ -19,6 +19,10 @@ use crate::blocker::OrderBlocker;
 use crate::evaluation::{ResourceEvaluation, ResourceIntent};
 use crate::local::{DirtyReason, LocalResource, ResourcePhase};
 
+/// The first wire version in which a planned stop is reported when it begins. An older daemon would announce that report
+/// as a restart.
+const STOP_REPORT_WIRE_VERSION: u8 = 7;
+
 /// A dependent that may be active on another node.
 struct RemoteDependent<'a> {
     id: ResourceId,
@@ -84,7 +88,7 @@ impl Executor {
     /// it here again before the stop has ended, and would then start its dependents.
     pub(crate) fn should_report_stop(&self, state: &ClusterState, resource: &LocalResource) -> bool {
         resource.is_running_action(OpAction::Stop)
-            && state.wire_version >= OVERRIDES_WIRE_VERSION
+            && state.wire_version >= STOP_REPORT_WIRE_VERSION
             && state.active_flag(&resource.spec.id, &self.local).is_some()
             && self.graph.edges(&resource.spec).is_some_and(|edges| edges.is_awaited_remotely)
     }

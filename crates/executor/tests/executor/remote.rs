@@ -172,6 +172,17 @@ fn a_stopping_predecessor_does_not_count_as_started() {
     assert_eq!(disk_state(&fixture), ResourceState::Started);
 }
 
+/// Harm: during an upgrade, the older daemons tell the operator that a resource is being restarted although it is stopping.
+#[test]
+fn before_wire_version_7_a_planned_stop_is_reported_only_when_it_has_ended() {
+    let mut fixture = running_on_two_nodes("disk", "app", 6);
+    apply_peer_report(&mut fixture, "app", ReportKind::Stopped);
+    fixture.unassign("disk");
+    fixture.deliver_reports();
+    assert_eq!(fixture.pending_ops(), ["stop disk"]);
+    assert_eq!(disk_state(&fixture), ResourceState::Started);
+}
+
 #[test]
 fn a_planned_stop_waits_for_a_remote_start_even_if_that_has_been_withdrawn() {
     for is_withdrawn in [false, true] {
