@@ -1,14 +1,17 @@
 //! Parses durations in Pacemaker's notations.
 
 use core::time::Duration;
+use hearth_types::MAX_DURATION;
 
-/// Parses a duration such as `20s`, `5min`, `500ms`, `1h` or `PT5M`. A number without a unit means seconds.
+/// Parses a duration such as `20s`, `5min`, `500ms`, `1h` or `PT5M`. A number without a unit means seconds. The result
+/// is at most [`MAX_DURATION`].
 pub(crate) fn parse_duration(text: &str) -> Option<Duration> {
     let text = text.trim();
-    if let Some(parts) = text.strip_prefix(['P', 'p']) {
-        return parse_iso_duration(parts);
-    }
+    let duration = text.strip_prefix(['P', 'p']).map_or_else(|| parse_number_with_unit(text), parse_iso_duration)?;
+    Some(duration.min(MAX_DURATION))
+}
 
+fn parse_number_with_unit(text: &str) -> Option<Duration> {
     let digits = text.bytes().take_while(u8::is_ascii_digit).count();
     let number: u64 = text[..digits].parse().ok()?;
     let unit_ms = match text[digits..].trim().to_ascii_lowercase().as_str() {

@@ -120,6 +120,7 @@ pub struct FailureOptions {
     /// The number of failures on a node after which another node is preferred. Zero means no limit.
     pub threshold: Option<u32>,
     /// The time without a further failure after which a failure expires. Zero means that failures never expire.
+    #[serde(default, deserialize_with = "crate::time::bounded_option")]
     pub timeout: Option<Duration>,
 }
 

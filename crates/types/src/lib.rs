@@ -45,7 +45,7 @@ pub use resource::{
     ResourceSpec, ScriptName,
 };
 pub use table::{Table, TableSet};
-pub use time::{Timestamp, with_clock_drift};
+pub use time::{MAX_DURATION, Timestamp, with_clock_drift};
 pub use virtual_mac::{VirtualMac, VirtualMacError};
 
 /// The oldest wire version that this code reads and writes (R-WIRE-6).

@@ -126,16 +126,19 @@ pub enum OnStopFail {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OpTimeouts {
     /// The timeout of a start.
+    #[serde(deserialize_with = "crate::time::bounded")]
     pub start: Duration,
     /// The timeout of each stage of a stop.
+    #[serde(deserialize_with = "crate::time::bounded")]
     pub stop: Duration,
     /// The timeout of a monitor or probe.
+    #[serde(deserialize_with = "crate::time::bounded")]
     pub monitor: Duration,
     /// The timeout of a clone notification. `None` selects the monitor timeout.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "crate::time::bounded_option")]
     pub notify: Option<Duration>,
     /// The timeout of each half of a live migration. `None` selects the start timeout.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "crate::time::bounded_option")]
     pub migrate: Option<Duration>,
 }
 
@@ -166,6 +169,7 @@ pub struct ResourceSpec {
     /// The timeouts of the resource's operations.
     pub timeouts: OpTimeouts,
     /// The monitor interval, or `None` if the resource is not monitored.
+    #[serde(default, deserialize_with = "crate::time::bounded_option")]
     pub monitor: Option<Duration>,
     /// The response to a failed stop.
     pub on_stop_fail: OnStopFail,

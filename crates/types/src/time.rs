@@ -3,7 +3,11 @@
 use core::fmt;
 use core::ops::{Add, Sub};
 use core::time::Duration;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
+
+/// The longest timeout or interval of a resource: 100 years. A longer one from a file or a peer is reduced to this, which has
+/// the same effect, so that sums and multiples of durations cannot overflow.
+pub const MAX_DURATION: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
 
 /// A point in time, in nanoseconds on `CLOCK_BOOTTIME` (R-LEASE-9). That clock is monotonic, counts suspend and ignores
 /// wall time.
@@ -30,8 +34,23 @@ impl Timestamp {
     /// Returns this time minus `duration`, saturating at zero.
     #[inline]
     pub fn saturating_sub(self, duration: Duration) -> Timestamp {
-        Timestamp(self.0.saturating_sub(duration.as_nanos() as u64))
+        Timestamp(self.0.saturating_sub(saturating_nanos(duration)))
     }
+}
+
+#[inline]
+fn saturating_nanos(duration: Duration) -> u64 {
+    u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
+}
+
+/// Deserialises a duration, and limits it to [`MAX_DURATION`].
+pub(crate) fn bounded<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Duration, D::Error> {
+    Ok(Duration::deserialize(deserializer)?.min(MAX_DURATION))
+}
+
+/// Deserialises an optional duration, and limits it to [`MAX_DURATION`].
+pub(crate) fn bounded_option<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Duration>, D::Error> {
+    Ok(Option::<Duration>::deserialize(deserializer)?.map(|duration| duration.min(MAX_DURATION)))
 }
 
 /// Returns the longest time that `duration` can take on another node's clock. Clock rates differ by at most 5 %
@@ -44,7 +63,7 @@ impl Add<Duration> for Timestamp {
     type Output = Timestamp;
     #[inline]
     fn add(self, duration: Duration) -> Timestamp {
-        Timestamp(self.0.saturating_add(duration.as_nanos() as u64))
+        Timestamp(self.0.saturating_add(saturating_nanos(duration)))
     }
 }
 

@@ -120,6 +120,24 @@ fn a_replicated_database_recovers_from_a_failure_of_its_predecessor() {
     expect_actions(&testbed, &[&["demote database"], &RESTART_ACTIONS[..], &["promote database"]].concat());
 }
 
+/// Harm: a number that was meant as "never" overflows, and the daemons on all nodes panic.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn the_longest_durations_do_not_overflow() {
+    let never = "PT99999999999999999999S";
+    let text = format!(
+        "{ORDERED_RESOURCES_CRM}op_defaults timeout={never}\nrsc_defaults failure-timeout={never}\n\
+         primitive idle ocf:lab:logged op monitor interval={never} start-delay={never}\nlocation away idle inf: b\n"
+    );
+    let testbed = Testbed::new_pair(ConfigFiles { crm: Some(text), ..ConfigFiles::default() }, ECHO_PORT);
+    start_all_with_agent(&testbed, "logged", LOGGING_AGENT_SCRIPT);
+    expect_actions(&testbed, &RESTART_ACTIONS[2..]);
+    wait_for(&testbed, "the start of idle", || path_on(&testbed, "b", "idle.runs").exists());
+
+    std::fs::write(path_on_a(&testbed, "volume.broken"), "").unwrap();
+    expect_actions(&testbed, &RESTART_ACTIONS);
+}
+
 /// Harm: a database that an administrator has stopped for a repair is started again.
 #[test]
 #[ignore = "needs root: ./run test"]

@@ -51,8 +51,10 @@ pub enum HealthCheck<'a> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct CheckSchedule {
     /// The time between the starts of two runs.
+    #[serde(deserialize_with = "crate::time::bounded")]
     pub interval: Duration,
     /// The time after which a run of the check counts as failed.
+    #[serde(deserialize_with = "crate::time::bounded")]
     pub timeout: Duration,
     /// The number of successes after which a failed check passes again.
     pub rise: u32,
