@@ -1,8 +1,17 @@
 //! Feeds a channel arbitrary segments from a peer that has the key but violates the protocol (R-LEDGER-8).
 
+use crate::samples;
 use hearth_types::{Incarnation, NodeName, Timestamp};
 use hearth_wire::{Channel, MAX_MESSAGE, Message};
 use std::sync::Arc;
+
+pub(crate) fn seeds() -> Vec<Vec<u8>> {
+    let first_segments = |recording| {
+        let segments = samples::messages(recording).filter(|message| matches!(message, Message::Segment(_)));
+        segments.take(12).flat_map(|segment| minicbor::to_vec(segment).expect("writes to memory")).collect()
+    };
+    samples::RECORDINGS.iter().map(first_segments).collect()
+}
 
 pub(crate) fn run(bytes: &[u8]) {
     let (local, peer) = (NodeName::new("us"), NodeName::new("peer"));

@@ -4,7 +4,7 @@ use hearth_config::Sources;
 use hearth_control::{FileOperation, FileResult};
 use hearth_sim::crm::FullyInstalledHost;
 
-pub(crate) const SEEDS: &[&str] = &[
+const SEEDS: [&str; 4] = [
     concat!(
         r#"{"check":{"ha_cf":"node a b\nkeepalive 200ms\ndeadtime 2\nucast eth0 10.0.0.2\nping 10.0.0.254\n","#,
         r#""haresources":"a 10.0.0.50/24/eth0 Filesystem::/dev/sdb1::/srv::ext4 web needs::tcp::80\n","#,
@@ -14,6 +14,10 @@ pub(crate) const SEEDS: &[&str] = &[
     r#"{"keys":{"numbers":[1,2],"encrypts":false}}"#,
     "\u{1}call-id!0123456789abcdef0123456789abcdef\0\u{3}call-id!an encrypted request",
 ];
+
+pub(crate) fn seeds() -> Vec<Vec<u8>> {
+    SEEDS.map(Vec::from).into()
+}
 
 pub(crate) fn run(bytes: &[u8]) {
     let requests = hearth_runtime::receive_frames(bytes.split(|byte| *byte == 0));

@@ -1,6 +1,10 @@
 //! The keepalived.conf files of two nodes, separated by a zero byte, must be either translated or rejected.
 
-pub(crate) const SEEDS: &[&str] = &[include_str!("../seeds/keepalived.conf")];
+const SEED: &str = include_str!("../seeds/keepalived.conf");
+
+pub(crate) fn seeds() -> Vec<Vec<u8>> {
+    vec![SEED.into()]
+}
 
 pub(crate) fn run(bytes: &[u8]) {
     let text = String::from_utf8_lossy(bytes);
@@ -10,6 +14,6 @@ pub(crate) fn run(bytes: &[u8]) {
 
 #[test]
 fn the_seed_reaches_the_translation() {
-    let printed = crate::importers::translate_keepalived(SEEDS[0], SEEDS[0]).unwrap();
+    let printed = crate::importers::translate_keepalived(SEED, SEED).unwrap();
     assert!(printed.contains("10.0.0.50"), "{printed}");
 }

@@ -13,6 +13,7 @@ mod peer_message;
 mod recording;
 mod request;
 mod running_node;
+mod samples;
 mod serial_receive;
 mod shared_disk;
 mod state_file;
@@ -23,26 +24,26 @@ pub struct FuzzTarget {
     pub name: &'static str,
     /// Handles one input.
     pub run: fn(&[u8]),
-    /// Valid inputs from which the fuzzer starts.
-    pub seeds: &'static [&'static str],
+    /// Returns valid inputs from which the fuzzer starts. A target that applies its input as edits to a sample has none.
+    pub seeds: fn() -> Vec<Vec<u8>>,
 }
 
 /// All targets.
 pub const TARGETS: &[FuzzTarget] = &[
-    FuzzTarget { name: "channel_receive", run: channel_receive::run, seeds: &[] },
-    FuzzTarget { name: "corosync_conf", run: corosync_conf::run, seeds: corosync_conf::SEEDS },
-    FuzzTarget { name: "deploy_message", run: deploy_message::run, seeds: deploy_message::SEEDS },
-    FuzzTarget { name: "frame_open", run: frame_open::run, seeds: &[] },
-    FuzzTarget { name: "keepalived_conf", run: keepalived_conf::run, seeds: keepalived_conf::SEEDS },
-    FuzzTarget { name: "ledger_message", run: ledger_message::run, seeds: &[] },
-    FuzzTarget { name: "message_decode", run: message_decode::run, seeds: &[] },
-    FuzzTarget { name: "peer_message", run: peer_message::run, seeds: &[] },
-    FuzzTarget { name: "recording", run: recording::run, seeds: &[] },
-    FuzzTarget { name: "request", run: request::run, seeds: request::SEEDS },
-    FuzzTarget { name: "running_node", run: running_node::run, seeds: &[] },
-    FuzzTarget { name: "serial_receive", run: serial_receive::run, seeds: &[] },
-    FuzzTarget { name: "shared_disk", run: shared_disk::run, seeds: &[] },
-    FuzzTarget { name: "state_file", run: state_file::run, seeds: &[] },
+    FuzzTarget { name: "channel_receive", run: channel_receive::run, seeds: channel_receive::seeds },
+    FuzzTarget { name: "corosync_conf", run: corosync_conf::run, seeds: corosync_conf::seeds },
+    FuzzTarget { name: "deploy_message", run: deploy_message::run, seeds: deploy_message::seeds },
+    FuzzTarget { name: "frame_open", run: frame_open::run, seeds: frame_open::seeds },
+    FuzzTarget { name: "keepalived_conf", run: keepalived_conf::run, seeds: keepalived_conf::seeds },
+    FuzzTarget { name: "ledger_message", run: ledger_message::run, seeds: ledger_message::seeds },
+    FuzzTarget { name: "message_decode", run: message_decode::run, seeds: message_decode::seeds },
+    FuzzTarget { name: "peer_message", run: peer_message::run, seeds: peer_message::seeds },
+    FuzzTarget { name: "recording", run: recording::run, seeds: recording::seeds },
+    FuzzTarget { name: "request", run: request::run, seeds: request::seeds },
+    FuzzTarget { name: "running_node", run: running_node::run, seeds: Vec::new },
+    FuzzTarget { name: "serial_receive", run: serial_receive::run, seeds: serial_receive::seeds },
+    FuzzTarget { name: "shared_disk", run: shared_disk::run, seeds: Vec::new },
+    FuzzTarget { name: "state_file", run: state_file::run, seeds: Vec::new },
 ];
 
 /// Applies edits to `data`. Each edit has three bytes: a two-byte position and the new value. The values 0xfd to 0xff
@@ -65,11 +66,11 @@ fn apply_byte_edits(data: &mut Vec<u8>, edits: &[u8]) {
 #[test]
 fn every_target_survives_edited_seeds_and_short_inputs() {
     for target in TARGETS {
-        let mut rng = hearth_sim::Rng::new(1, target.name);
+        let (mut rng, seeds) = (hearth_sim::Rng::new(1, target.name), (target.seeds)());
         for round in 0..300 {
             let mut input: Vec<u8> = (0..3 * (round % 4)).map(|_| rng.below(256) as u8).collect();
-            if !target.seeds.is_empty() {
-                let edits = std::mem::replace(&mut input, rng.pick(target.seeds).as_bytes().to_vec());
+            if !seeds.is_empty() {
+                let edits = std::mem::replace(&mut input, rng.pick(&seeds).clone());
                 apply_byte_edits(&mut input, &edits);
             }
             (target.run)(&input);

@@ -1,27 +1,46 @@
-//! Any recording must be either read to its end or rejected. The input is tried as it is, and as the contents of blocks
-//! with valid checksums.
+//! Any recording must be either read to its end or rejected. Each input is tried as it is, and with corrected checksums.
 
+use crate::samples;
 use hearth_recording::{MAGIC, RecordingReader};
 
-fn read_recording(bytes: &[u8]) {
-    let Ok(mut reader) = RecordingReader::new(bytes) else { return };
-    let mut items = 0;
-    for item in reader.by_ref() {
-        items += 1;
-        assert!(items <= bytes.len(), "more records than bytes");
-        drop(item);
+/// The length of a block's header: the length of the content, and its checksum.
+const BLOCK_HEADER_LENGTH: usize = 8;
+
+/// Returns the head and the first inputs of each recording.
+pub(crate) fn seeds() -> Vec<Vec<u8>> {
+    let shorten = |recording: &hearth_sim::Recording| {
+        let head = samples::head(recording);
+        let mut writer = hearth_recording::RecordingWriter::new(Vec::new(), &head).expect("writes to memory");
+        for (at, input) in samples::inputs(recording).take(40) {
+            writer.write_input(at, &input, &[]).expect("writes to memory");
+        }
+        writer.flush().expect("writes to memory");
+        writer.into_inner()
+    };
+    samples::RECORDINGS.iter().map(shorten).collect()
+}
+
+fn with_valid_checksums(bytes: &[u8]) -> Vec<u8> {
+    let mut corrected = bytes.to_vec();
+    let mut rest = corrected.get_mut(MAGIC.len()..).unwrap_or_default();
+    while let Some((header, body)) = rest.split_first_chunk_mut::<BLOCK_HEADER_LENGTH>() {
+        let length = u32::from_le_bytes([header[0], header[1], header[2], header[3]]);
+        let Some((content, following)) = body.split_at_mut_checked(length as usize) else { break };
+        header[4..].copy_from_slice(&crc32fast::hash(content).to_le_bytes());
+        rest = following;
     }
-    assert!(reader.offset() <= bytes.len());
+    corrected
 }
 
 pub(crate) fn run(bytes: &[u8]) {
-    read_recording(bytes);
-
-    let mut framed = MAGIC.to_vec();
-    for block in bytes.split(|byte| *byte == 0xff) {
-        framed.extend((block.len() as u32).to_le_bytes());
-        framed.extend(crc32fast::hash(block).to_le_bytes());
-        framed.extend(block);
+    for recording in [bytes, &with_valid_checksums(bytes)] {
+        let Ok(mut reader) = RecordingReader::new(recording) else { continue };
+        assert!(reader.by_ref().take(recording.len() + 1).count() <= recording.len(), "more records than bytes");
+        assert!(reader.offset() <= recording.len());
     }
-    read_recording(&framed);
+}
+
+#[test]
+fn the_checksums_of_a_valid_recording_stay_the_same() {
+    assert!(seeds().iter().all(|seed| with_valid_checksums(seed) == *seed));
 }

@@ -1,8 +1,8 @@
 //! A running node receives an edited packet from a peer that has the key, and then continues with its recorded inputs.
 
+use crate::samples::RECORDINGS;
 use hearth_controller::{Controller, Input};
 use hearth_recording::Replay;
-use hearth_sim::swarm::{draw_sparse, record_run};
 use hearth_types::Timestamp;
 use hearth_wire::Message;
 use std::sync::Arc;
@@ -19,13 +19,13 @@ struct NodeSnapshot {
 }
 
 thread_local! {
-    static SNAPSHOTS: Vec<NodeSnapshot> = [(2, 2), (4, 3)].into_iter().flat_map(snapshots).collect();
+    static SNAPSHOTS: Vec<NodeSnapshot> = snapshots();
 }
 
-/// Returns snapshots of all daemons in one simulated run.
-fn snapshots((seed, nodes): (u64, usize)) -> Vec<NodeSnapshot> {
+/// Returns snapshots of all daemons in the simulated runs.
+fn snapshots() -> Vec<NodeSnapshot> {
     let mut snapshots: Vec<NodeSnapshot> = Vec::new();
-    for recording in record_run(&draw_sparse(seed, Some(nodes))) {
+    for recording in RECORDINGS.iter() {
         let mut replay = Replay::new(&recording.bytes).expect("a recording of the simulator");
         let (first, mut heartbeats) = (snapshots.len(), 0);
         loop {

@@ -2,6 +2,12 @@
 
 use hearth_wire::{MAX_PACKET, SerialReceiver, SerialSender};
 
+pub(crate) fn seeds() -> Vec<Vec<u8>> {
+    let mut sender = SerialSender::new();
+    sender.push_heartbeat((0..=u8::MAX).collect());
+    vec![std::iter::from_fn(|| sender.next_frame()).flatten().collect()]
+}
+
 pub(crate) fn run(bytes: &[u8]) {
     let mut receiver = SerialReceiver::new();
     for packet in receiver.push(bytes) {

@@ -1,60 +1,69 @@
-//! An edited state file and journal must be either restored or rejected with an error. On disk each line also has a
-//! checksum, so such input can only come from a manual edit or from another version.
+//! A daemon starts with an edited state file and journal, and then handles its recorded inputs. The files must be either
+//! restored or rejected with an error. On disk each line also has a checksum, so such input can only come from a manual
+//! edit or from another version.
 
-use hearth_cib::Entry;
-use hearth_ledger::{LogOutput, LogParams, Note, ReplicatedLog};
-use hearth_types::{MembershipGeneration, NodeIdentity, NodeName, PermitKind};
-use std::time::Duration;
+use crate::samples;
+use hearth_controller::{Controller, Input, Start};
+use hearth_recording::InitialState;
+use hearth_types::Timestamp;
 
-fn log_params() -> LogParams {
-    LogParams {
-        local: NodeName::new("us"),
-        fresh_identity: NodeIdentity(7),
-        nodes: vec![NodeName::new("us"), NodeName::new("peer")],
-        digest: 1,
-        retry_interval: Duration::from_secs(1),
-        seed: 1,
-    }
+/// The number of recorded inputs that follow the start.
+const FOLLOWING_INPUTS: usize = 40;
+
+/// A daemon that has started with a stored state.
+struct Restart {
+    start: Start,
+    /// The state file and the lines of the journal, separated by line breaks.
+    files: String,
+    inputs: Vec<(Timestamp, Input)>,
 }
 
-/// Returns a state file and its journal lines, as written by a node that has continued alone.
-fn sample_files() -> (String, Vec<String>) {
-    let mut log = ReplicatedLog::restore(log_params(), None, &[]).expect("a node without state");
-    log.force_epoch(PermitKind::Unfenced, vec![Entry::Noop]);
-    log.store_note(Note::HeardPeer(true));
-    log.propose(Entry::Lost { node: NodeName::new("peer"), generation: MembershipGeneration(1) });
+thread_local! {
+    static RESTARTS: Vec<Restart> = samples::RECORDINGS.iter().filter_map(restart_of).collect();
+}
 
-    let (mut state, mut lines) = (String::new(), Vec::new());
-    for output in log.drain_all() {
-        if let LogOutput::Persist { state: snapshot, lines: new_lines, .. } = output {
-            state = snapshot.map_or(state, |draft| draft.to_string());
-            lines.extend(new_lines);
-        }
+fn restart_of(recording: &hearth_sim::Recording) -> Option<Restart> {
+    let InitialState::Start(start) = samples::head(recording).initial_state else { return None };
+    let files = [&[start.state.clone()?], &start.log[..]].concat().join("\n");
+    Some(Restart { start: *start, files, inputs: samples::inputs(recording).take(FOLLOWING_INPUTS).collect() })
+}
+
+/// Returns true if the daemon has accepted the files.
+fn start_with(restart: &Restart, files: &str) -> bool {
+    let mut lines = files.split('\n').map(str::to_owned);
+    let start = Start { state: lines.next(), log: lines.collect(), ..restart.start.clone() };
+    let mut now = start.now;
+    let Ok(mut node) = Controller::new(start) else { return false };
+    for (at, input) in restart.inputs.iter().cloned() {
+        now = at;
+        node.handle(now, input, &mut Vec::new());
     }
-    (state, lines)
+    node.status(now);
+    true
 }
 
 pub(crate) fn run(bytes: &[u8]) {
-    let (state, lines) = sample_files();
-    let mut text = std::iter::once(state).chain(lines).collect::<Vec<_>>().join("\n").into_bytes();
-    crate::apply_byte_edits(&mut text, bytes);
-
-    let text = String::from_utf8_lossy(&text).into_owned();
-    let mut parts = text.split('\n').map(str::to_owned);
-    let state = parts.next();
-    let lines: Vec<String> = parts.collect();
-    if let Ok(mut log) = ReplicatedLog::restore(log_params(), state.as_deref(), &lines) {
-        log.tick();
-        log.drain_all();
-    }
+    let [choice, edits @ ..] = bytes else { return };
+    RESTARTS.with(|restarts| {
+        let restart = &restarts[usize::from(*choice) % restarts.len()];
+        let mut files = restart.files.clone().into_bytes();
+        crate::apply_byte_edits(&mut files, edits);
+        start_with(restart, &String::from_utf8_lossy(&files));
+    });
 }
 
 #[test]
-fn the_largest_number_at_any_position_causes_no_overflow() {
-    let (state, lines) = sample_files();
-    let length = state.len() + lines.iter().map(|line| line.len() + 1).sum::<usize>();
-    for position in 0..u16::try_from(length).unwrap() {
-        let [high, low] = position.to_be_bytes();
-        run(&[high, low, 0xfd]);
-    }
+fn the_largest_number_in_place_of_any_other_causes_no_overflow() {
+    RESTARTS.with(|restarts| {
+        assert!(restarts.len() > 2);
+        for restart in restarts {
+            let files = &restart.files;
+            assert!(start_with(restart, files));
+            let numbers = files.match_indices([':', '[', ',']).map(|(at, _)| files.split_at(at + 1));
+            for (before, rest) in numbers.filter(|(_, rest)| rest.starts_with(|digit: char| digit.is_ascii_digit())) {
+                let after = rest.trim_start_matches(|digit: char| digit.is_ascii_digit());
+                start_with(restart, &format!("{before}{}{after}", u64::MAX));
+            }
+        }
+    });
 }
