@@ -315,17 +315,21 @@ impl Requests {
     }
 }
 
-/// Returns the refusal for a command whose group, resource or node has since been removed from the configuration. The
-/// DC would never accept the command's entry.
+/// Returns the refusal for a command whose group, resource or node has since been removed from the configuration, or whose
+/// target node has been lost. The DC would accept the command's entry never, or long after the operator has given up.
 fn refuse_if_obsolete(cluster: &Cluster, entry: &Entry) -> Option<Reply> {
     let mut state = cluster.cluster_state()?.clone();
-    let name = match state.apply(state.applied.next(), entry).err()? {
-        Rejection::UnknownGroup { group } => group.to_string(),
-        Rejection::UnknownNode { node } => node.to_string(),
-        Rejection::UnknownResource { resource } => resource.to_string(),
+    let removed = |name: &dyn Display| format!("{name} was removed from the configuration");
+    let change = match state.apply(state.applied.next(), entry).err()? {
+        Rejection::UnknownGroup { group } => removed(&group),
+        Rejection::UnknownNode { node } => removed(&node),
+        Rejection::UnknownResource { resource } => removed(&resource),
+        Rejection::NotAdmitted { node, .. } | Rejection::NodeUnclean { node, .. } => {
+            format!("{node} became unavailable")
+        }
         _ => return None,
     };
-    let reason = format!("{name} was removed from the configuration before this command took effect");
+    let reason = format!("{change} before this command took effect");
     Some(refused(reason, Some("check `hearth status`, then run the command again"), false))
 }
 

@@ -102,3 +102,18 @@ fn resources_stop_in_order_after_an_interrupted_adoption() {
          run 1578496us";
     assert_passes(&with_script(draw_run(1361, None), script));
 }
+
+/// Harm: the target of a move is lost before the command reaches the DC. The command is never answered, and moves the
+/// group whenever that node returns.
+#[test]
+fn a_move_is_refused_if_its_target_is_lost_before_the_dc_receives_it() {
+    let script = "start b
+         start c
+         start d
+         run 2014584us
+         deaf b on
+         move c 10.0.0.51 d
+         lose-state d
+         run 380237us";
+    assert_passes(&with_script(draw_run(31_018_759, None), script));
+}
