@@ -238,8 +238,12 @@ impl JournalChecker {
     fn restart_edges(&self) -> Vec<OrderEdge> {
         let mut edges: Vec<OrderEdge> =
             self.edges.iter().filter(|edge| edge.kind == OrderKind::Mandatory).cloned().collect();
-        // A dependent that an edit has just tied to its predecessor also stops if that is still on another node.
-        edges.iter_mut().for_each(|edge| edge.same_node &= self.binding_edges.contains(edge));
+        // A dependent can be on another node than its predecessor despite a colocation: if an edit has just added that,
+        // or if the dependent was unmanaged. It then stops with the predecessor, unless another instance can serve it.
+        let is_cloned = |name: &str| self.design.primitive(name).is_some_and(|(unit, _)| unit.clone.is_some());
+        for edge in &mut edges {
+            edge.same_node &= is_cloned(&edge.first.0) && self.binding_edges.contains(edge);
+        }
         for constraint in &self.design.constraints {
             let Constraint::Colocation(name, Score::Always, with) = constraint else { continue };
             let Some((unit, first)) = self.design.unit(name).zip(self.design.unit(&with.unit)) else { continue };
