@@ -62,7 +62,9 @@ impl Executor {
     /// Returns true if a managed resource is running with outdated parameters that a reload may still apply.
     pub fn is_reloading(&self) -> bool {
         self.resources.iter().any(|(id, resource)| {
-            resource.has_outdated_definition() && resource.may_reload() && !self.is_blocked_by_failure(id)
+            let is_left_alone =
+                || self.intent_of(resource) == ResourceIntent::HandsOff || self.is_blocked_by_failure(id);
+            resource.has_outdated_definition() && resource.may_reload() && !resource.is_stalled && !is_left_alone()
         })
     }
 

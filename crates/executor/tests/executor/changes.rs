@@ -71,6 +71,21 @@ fn a_resource_that_cannot_be_reloaded_is_restarted_with_its_dependents() {
     );
 }
 
+/// Harm: the cluster waits for an hour for a reload that is not due. Meanwhile the command that made the change hangs, and
+/// an unrelated failure reverts that change.
+#[test]
+fn a_change_of_an_unmanaged_resource_does_not_count_as_a_reload_in_progress() {
+    for option in ["is-managed=false", "maintenance=true"] {
+        let mut fixture = running_with_graph(&format!("primitive one Dummy meta {option}"));
+        fixture.configure_model(model_with_args("port=2"));
+        assert_eq!(fixture.run_and_take_actions(SETTLE_TIME), NO_ACTIONS);
+        assert!(!fixture.executor.is_reloading(), "{option}");
+
+        fixture.load_graph("");
+        assert!(fixture.executor.is_reloading(), "{option}");
+    }
+}
+
 /// Harm: the cluster state arrives before the file that makes the changed resource unmanaged.
 #[test]
 fn a_changed_definition_waits_for_its_configuration_files() {

@@ -148,9 +148,12 @@ impl PlanRunner {
         format!("/proc/{}/root/run/{file}", self.cluster.lab.host(node).unwrap().pid()).into()
     }
 
-    /// Runs `hearth` and logs its output. A command may fail, for example if its resource cannot run anywhere.
+    /// Runs `hearth` and logs its output. A command may fail, for example if its resource cannot run anywhere, but it
+    /// must not hang.
     fn run_command(&self, node: &str, args: &[&str]) {
+        let began_at = now();
         let output = self.cluster.run_hearth(node, args).unwrap();
+        assert!(Duration::from_nanos(now() - began_at) < IDLE_TIMEOUT, "`hearth {}` hung: {output:?}", args.join(" "));
         for line in String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).lines() {
             self.append_to_log(&format!("==== {node}: {line}"));
         }
