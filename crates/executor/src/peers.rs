@@ -8,7 +8,7 @@
 
 use alloc::format;
 use hearth_cib::{ActionForecast, ClusterState, OVERRIDES_WIRE_VERSION, ReportKind, ResourceState};
-use hearth_model::graph::{Action, Edge, Management, Vertex};
+use hearth_model::graph::{Action, Edge, EdgeStrength, Management, Vertex};
 use hearth_types::{NodeName, ResourceId};
 
 use crate::Executor;
@@ -134,7 +134,7 @@ impl Executor {
         let mut has_doubts = None;
         for id in ids {
             let Some((resource, state)) = self.resources.get(id).zip(self.cluster_state.as_ref()) else { continue };
-            let is_observed = self.graph.is_observed(&resource.spec);
+            let is_observed = self.graph.is_observed(&resource.spec) || self.is_stalled_before_start(resource);
             let agreed = state.action_forecast(id, &self.local);
             let is_reported =
                 state.wire_version >= OVERRIDES_WIRE_VERSION && state.active_flag(id, &self.local).is_some();
@@ -154,6 +154,17 @@ impl Executor {
                 self.index.reevaluate_on_next_input(&group);
             }
         }
+    }
+
+    /// Returns true if a resource that needs a predecessor only to start (`symmetrical=false`) is stopped and cannot
+    /// start. Unless the planner learns of that, it leaves the resource on this node as if it were running.
+    fn is_stalled_before_start(&self, resource: &LocalResource) -> bool {
+        let is_needed_only_to_start = |edge: &Edge| {
+            (edge.action, edge.strength, edge.propagates) == (Action::Start, EdgeStrength::Mandatory, false)
+        };
+        resource.is_stalled
+            && resource.state == ResourcePhase::Stopped
+            && self.edges_before(resource, Action::Start).iter().any(is_needed_only_to_start)
     }
 
     fn compute_outlook(

@@ -193,16 +193,16 @@ impl IncrementalPlanner {
         Planner::new(state, view).run_for(groups, Some(&self.targets))
     }
 
-    /// Returns true if the cached placement is still valid: only the states of resources have changed, and none of them
-    /// belongs to a promotable clone.
+    /// Returns true if the cached placement is still valid: only the states of resources have changed, and the
+    /// placement depends on none of them.
     fn is_placement_valid(&self, state: &ClusterState, affected: &BTreeSet<GroupId>) -> bool {
         let Some((previous, _)) = &self.inputs else { return false };
-        let has_roles = |id: &GroupId| self.targets.get(id).is_some_and(|target| target.is_promotable);
+        let affects_placement = |id: &GroupId| self.targets.get(id).is_some_and(GroupTarget::state_affects_placement);
         state.assignments == previous.assignments
             && state.placements == previous.placements
             && state.failures == previous.failures
             && state.attributes == previous.attributes
-            && !affected.iter().any(has_roles)
+            && !affected.iter().any(affects_placement)
     }
 
     /// Installs a new placement, and returns the groups whose target has changed.

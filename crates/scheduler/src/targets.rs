@@ -93,6 +93,13 @@ impl GroupTarget {
         });
     }
 
+    /// Returns true if the placement depends on whether the group is running. That holds for a promotable clone, and for
+    /// a group that needs a predecessor only to start.
+    pub(crate) fn state_affects_placement(&self) -> bool {
+        self.is_promotable
+            || self.predecessors.iter().any(|predecessor| predecessor.is_mandatory && !predecessor.propagates)
+    }
+
     /// Returns why the node with this index is in a lower tier than the chosen one.
     pub(crate) fn tier_deficit(&self, node_index: usize) -> Option<TierDeficit> {
         let tier = |node_index: usize| *self.tiers.get(node_index)?;

@@ -27,6 +27,9 @@ pub(crate) struct PlacementFacts {
     pub(crate) frozen_nodes: BTreeSet<usize>,
     /// The nodes on which each primitive is running, sorted by node.
     pub(crate) active: Vec<ActiveNodes>,
+    /// The entries of `active` that are only assigned: the primitive is stopped there and cannot start. Each consists of
+    /// the primitive, the node, and whether it concerns the promoted role.
+    pub(crate) stalled: BTreeSet<(usize, usize, bool)>,
     /// The pairs of a primitive and a node on which it is banned, for example because of failures.
     pub(crate) banned: BTreeSet<(usize, usize)>,
     /// The pairs of a top-level resource and a node that is excluded for it because other nodes are in a better tier.

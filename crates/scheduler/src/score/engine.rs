@@ -51,6 +51,7 @@ impl<'a> ScoringEngine<'a> {
             online,
             frozen_nodes: BTreeSet::new(),
             active,
+            stalled: BTreeSet::new(),
             banned,
             outranked,
             promotion_ranks,
@@ -74,6 +75,13 @@ impl<'a> ScoringEngine<'a> {
             let mut running: ActiveNodes = all.map(|node| (*node, promoted.contains(node))).collect();
             running.sort_unstable();
             self.facts.active[unit_info.members.clone()].fill(running);
+        }
+    }
+
+    /// Records that a resource, or its promoted role, is assigned to a node but is stopped there and cannot start.
+    pub fn set_stalled(&mut self, resource: &str, node: usize, promoted: bool) {
+        if let Some(index) = self.members.get(resource) {
+            self.facts.stalled.insert((*index, node, promoted));
         }
     }
 

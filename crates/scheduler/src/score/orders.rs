@@ -166,16 +166,23 @@ impl OrderPass<'_, '_> {
         order.choice.is_some() && others.any(|other| self.is_running(other.first))
     }
 
+    /// Returns the instances of an order's dependent that may stay without the predecessor. With `symmetrical=false`,
+    /// these are the ones that do not have to start.
+    fn exempt_instances(&self, order: &OrderedPair) -> ActiveNodes {
+        let (facts, member) = (self.allocator.facts, self.allocator.indexed.members_of(order.then).start);
+        let is_up = |node: usize, promoted: bool| !facts.stalled.contains(&(member, node, promoted));
+        let running = facts.active[member].iter().filter(|(node, _)| !order.symmetrical && is_up(*node, false));
+        running.map(|(node, promoted)| (*node, *promoted && is_up(*node, true))).collect()
+    }
+
     /// Returns true if an order with `symmetrical=false` does not apply, because the dependent stays where it is
     /// running. Interleaved clones are exempt too, because each instance depends only on its own node.
     fn is_order_exempt(&self, order: &OrderedPair) -> bool {
         let indexed = self.allocator.indexed;
         let (first, then) = (&indexed.units[order.first.unit], &indexed.units[order.then.unit]);
-        let current_nodes = &self.allocator.facts.active;
+        let exempt = self.exempt_instances(order);
         let stays = |member: usize| {
-            self.running[member]
-                .iter()
-                .all(|(node, _)| current_nodes[member].iter().any(|(current, _)| current == node))
+            self.running[member].iter().all(|(node, _)| exempt.iter().any(|(current, _)| current == node))
         };
         let is_interleaved = first.is_clone && then.is_clone && then.interleave && first.min_instances == 0;
         !order.symmetrical && order.choice.is_none() && (is_interleaved || indexed.members_of(order.then).all(stays))
@@ -185,12 +192,12 @@ impl OrderPass<'_, '_> {
     /// and no others start. Returns false if the order is of another kind, or if no instance stays.
     fn keep_only_current_instances(&mut self, order: &OrderedPair) -> bool {
         let (unit, members) = (order.then.unit, self.allocator.indexed.units[order.then.unit].members.clone());
-        let current = &self.allocator.facts.active[members.start];
+        let exempt = self.exempt_instances(order);
         let (kept, new): (Vec<usize>, Vec<usize>) = self.running[members.start]
             .iter()
             .map(|(node, _)| *node)
-            .partition(|node| current.iter().any(|(other, _)| other == node));
-        if order.symmetrical || order.choice.is_some() || kept.is_empty() || new.is_empty() {
+            .partition(|node| exempt.iter().any(|(other, _)| other == node));
+        if order.choice.is_some() || kept.is_empty() || new.is_empty() {
             return false;
         }
 
@@ -246,9 +253,9 @@ impl OrderPass<'_, '_> {
         // An instance that waits only with its promotion may run on a node with a predecessor in any role.
         let instance_nodes = self.running_nodes(order.first.unit, order.first.promoted && !order.then.promoted);
 
+        let exempt = self.exempt_instances(order);
         let (mut lost, mut changed) = (BTreeSet::new(), false);
         for member in then.members.clone() {
-            let exempt = if order.symmetrical { &[] } else { &self.allocator.facts.active[member][..] };
             self.running[member].retain_mut(|(node, promoted)| {
                 let is_demoted = *promoted && !predecessor_nodes.contains(node) && !exempt.contains(&(*node, true));
                 changed |= is_demoted;

@@ -8,7 +8,7 @@ use crate::score::{Occupancy, ScoringEngine, UnitPlacement};
 use alloc::string::ToString;
 use alloc::vec;
 use alloc::vec::Vec;
-use hearth_cib::{ClusterState, ResourceState};
+use hearth_cib::{ActionForecast, ClusterState, ResourceState};
 use hearth_model::graph::Management;
 use hearth_model::{Model, PlacementUnit, Score};
 use hearth_types::{FailurePolicy, GroupId, GroupSpec, Instance, NodeName, OnFail, ResourceSpec};
@@ -145,6 +145,7 @@ impl<'a> PlacementContext<'a> {
         let names: Vec<_> = state.node_order.iter().map(ToString::to_string).collect();
         let mut engine = ScoringEngine::new(self.model, names);
         engine.set_positions(&self.positions);
+        self.set_stalled_instances(&mut engine);
         engine.restrict_promotion_scores(&self.assumptions.role_only_clones);
         for (unit, nodes) in &self.assumptions.pinned_units {
             (0..state.node_order.len())
@@ -178,6 +179,17 @@ impl<'a> PlacementContext<'a> {
 
         state.overrides.disabled.keys().for_each(|name| engine.disable_resource(name));
         engine
+    }
+
+    fn set_stalled_instances(&self, engine: &mut ScoringEngine<'_>) {
+        let state = self.cluster_state;
+        for (key, _) in state.action_forecasts.iter().filter(|(_, forecast)| **forecast == ActionForecast::Stalled) {
+            let is_stopped = matches!(state.states.get(key), None | Some(ResourceState::Stopped));
+            let node_index = state.node_order.iter().position(|node| *node == key.1);
+            if let Some((spec, node_index)) = state.spec(&key.0).zip(node_index).filter(|_| is_stopped) {
+                engine.set_stalled(spec.primitive(), node_index, spec.is_promoted_role());
+            }
+        }
     }
 
     /// Returns an engine with all inputs for a placement.

@@ -67,7 +67,7 @@ fn whatever_fails_or_is_edited_the_daemons_obey_the_crm_configuration() {
 }
 
 /// The seeds that once exposed a bug, each with a description of that bug.
-const REGRESSIONS: [(u64, &str); 34] = [
+const REGRESSIONS: [(u64, &str); 35] = [
     (28, "when all nodes shut down at once, the last clone instances stop before a dependent that is moving"),
     (56, "after a blackout, a node promotes its instance while the DC is withdrawing the role"),
     (78, "a primary is demoted when a node with a resource that is colocated with its clone enters maintenance"),
@@ -102,6 +102,7 @@ const REGRESSIONS: [(u64, &str); 34] = [
     (72053, "a restart of the primary's daemon, or an unmanaged group that prefers it, restarts a dependent"),
     (72104, "the maintenance of a node starts an instance beyond `clone-max`"),
     (800_116, "the checker finds no cause for the stop of a colocated dependent whose predecessor is on another node"),
+    (810_817, "with `symmetrical=false`, a restarted instance waits on a node that its predecessor has left"),
 ];
 
 #[test]

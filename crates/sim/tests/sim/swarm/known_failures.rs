@@ -5,7 +5,7 @@
 use hearth_sim::crm;
 
 /// Seeds of `crm::draw`, each with the fault that it shows.
-const CRM_FAILURES: [(u64, &str); 10] = [
+const CRM_FAILURES: [(u64, &str); 9] = [
     (60286, "after a blackout, a start overlaps that of an optional predecessor which is about to move"),
     (70649, "a later member starts during the withdrawn start of an optional predecessor on another node"),
     (71242, "a dependent is not restarted if a new instance starts before the death of the only other one is detected"),
@@ -17,10 +17,6 @@ const CRM_FAILURES: [(u64, &str); 10] = [
     (810_023, "a group is not restarted after its predecessor if an unmanaged dependent has delayed its stop"),
     (810_083, "adopting several primaries restarts the dependent of one that is not demoted in the end"),
     (810_540, "the dependents of a clone stop although a node in maintenance keeps the clone running"),
-    (
-        810_817,
-        "with `symmetrical=false`, a restarted instance waits on a node that its interleaved predecessor has left",
-    ),
     (810_946, "after a blackout, a start overlaps that of an optional predecessor whose group has an unmanaged member"),
 ];
 
