@@ -57,9 +57,7 @@ impl Simulator {
                 if host.clock.to_local(now) <= not_after {
                     for resource in resources.iter() {
                         let expires = self.address_expiry_time(node, lifetime);
-                        if let Some(active) = self.site.hosts[node].kernel.running.get_mut(resource) {
-                            active.expires = Some(expires);
-                        }
+                        self.site.hosts[node].kernel.running.set_expiry(resource, expires);
                     }
                 }
             }

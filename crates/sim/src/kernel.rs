@@ -14,7 +14,7 @@ pub struct ActiveResource {
     pub expires: Option<Timestamp>,
 }
 
-/// The active resources of a node. Every mutable access is counted, so that results derived from the map can be cached.
+/// The active resources of a node. Mutable accesses are counted, so that results derived from the keys can be cached.
 #[derive(Clone, Debug, Default)]
 pub struct RunningResources {
     active: BTreeMap<ResourceId, ActiveResource>,
@@ -22,9 +22,16 @@ pub struct RunningResources {
 }
 
 impl RunningResources {
-    /// Returns the number of mutable accesses so far. The contents are unchanged while this number is unchanged.
+    /// Returns the number of mutable accesses so far. The keys are unchanged while this number is unchanged.
     pub fn change_count(&self) -> u64 {
         self.change_count
+    }
+
+    /// Renews the lifetime of an address, if it is configured. This does not count as a change.
+    pub fn set_expiry(&mut self, address: &ResourceId, expires: Timestamp) {
+        if let Some(active) = self.active.get_mut(address) {
+            active.expires = Some(expires);
+        }
     }
 }
 
