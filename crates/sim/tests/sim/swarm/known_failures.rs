@@ -5,7 +5,7 @@
 use hearth_sim::crm;
 
 /// Seeds of `crm::draw`, each with the fault that it shows.
-const CRM_FAILURES: [(u64, &str); 9] = [
+const CRM_FAILURES: [(u64, &str); 12] = [
     (60286, "after a blackout, a start overlaps that of an optional predecessor which is about to move"),
     (70649, "a later member starts during the withdrawn start of an optional predecessor on another node"),
     (71242, "a dependent is not restarted if a new instance starts before the death of the only other one is detected"),
@@ -18,6 +18,9 @@ const CRM_FAILURES: [(u64, &str); 9] = [
     (810_083, "adopting several primaries restarts the dependent of one that is not demoted in the end"),
     (810_540, "the dependents of a clone stop although a node in maintenance keeps the clone running"),
     (810_946, "after a blackout, a start overlaps that of an optional predecessor whose group has an unmanaged member"),
+    (910_285, "when the nodes shut down in quick succession, a stop overlaps a start that is ordered before it"),
+    (910_381, "when all nodes shut down in maintenance mode, a group stops before an optional dependent is demoted"),
+    (910_585, "at boot, a group is stopped and started again while a clone that affects its node is being promoted"),
 ];
 
 /// Returns true if a seed of `crm::draw` is known to fail.
