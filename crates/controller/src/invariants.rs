@@ -4,10 +4,6 @@ use crate::{Controller, Output};
 use hearth_types::invariant::Violation;
 use hearth_types::{EpochName, Index, invariant};
 
-/// The number of groups that may be checked for each group that the executor evaluates. A check visits all groups, so it
-/// follows every evaluation only in a cluster with fewer groups than this.
-const MAX_GROUPS_PER_EVALUATION: u64 = 128;
-
 /// A checker for the invariants of one [`Controller`]. A check is cheap unless the input has changed the cluster state
 /// or a resource.
 #[derive(Clone, Debug, Default)]
@@ -35,9 +31,7 @@ impl InvariantChecker {
                 executor.check_operation(request)?;
             }
         }
-        let groups = controller.cluster_state().map_or(0, |state| state.model.groups.len() as u64);
-        if executor.evaluation_count().abs_diff(self.evaluations) > groups / MAX_GROUPS_PER_EVALUATION {
-            self.evaluations = executor.evaluation_count();
+        if std::mem::replace(&mut self.evaluations, executor.evaluation_count()) != executor.evaluation_count() {
             executor.check_invariants()?;
         }
         Ok(())
