@@ -20,7 +20,8 @@ const PRIORITIES_WIRE_VERSION: u8 = 7;
 pub enum ActionForecast {
     /// The node will restart the instance, or does not know yet whether it must.
     MayRestart,
-    /// The instance will neither start nor stop soon, so optional order constraints do not wait for it.
+    /// The instance will neither start nor stop soon, so optional order constraints do not wait for it. If it is
+    /// stopped, an order with `symmetrical=false` does not keep it on its node.
     Stalled,
 }
 

@@ -27,8 +27,8 @@ pub(crate) struct PlacementFacts {
     pub(crate) frozen_nodes: BTreeSet<usize>,
     /// The nodes on which each primitive is running, sorted by node.
     pub(crate) active: Vec<ActiveNodes>,
-    /// The entries of `active` that are only assigned: the primitive is stopped there and cannot start. Each consists of
-    /// the primitive, the node, and whether it concerns the promoted role.
+    /// The instances in `active` that are stopped and cannot start. Each entry has the primitive, the node, and true if
+    /// only the promoted role is meant.
     pub(crate) stalled: BTreeSet<(usize, usize, bool)>,
     /// The pairs of a primitive and a node on which it is banned, for example because of failures.
     pub(crate) banned: BTreeSet<(usize, usize)>,
