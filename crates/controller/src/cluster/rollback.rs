@@ -181,8 +181,9 @@ impl Cluster {
             peers.iter().for_each(|peer| self.replica.reconnected(peer));
         }
 
+        // One-way contact suffices: a peer that is notified takes a new identity before the contact becomes two-way.
         let is_rolled_back = |peer: &PeerView| {
-            peer.is_alive()
+            peer.is_receiving()
                 && peer.last_heartbeat.as_ref().is_some_and(|heartbeat| self.rolled_back_counter(heartbeat).is_some())
         };
         let rolled_back = self.members.peers().filter(|(_, peer)| is_rolled_back(peer)).map(|(name, _)| name);

@@ -136,3 +136,34 @@ fn a_node_that_boots_alone_cannot_detect_its_restored_disk() {
     assert_eq!(stayed_alone.site.running_on(&"db".into()), [B]);
     assert_eq!(rolled_back_world.site.running_on(&"db".into()), [A, B]);
 }
+
+/// Harm: only the restored node reports the rollback, so the alerts and the timeline of its peer do not show it. If the
+/// restored node receives a heartbeat before its own arrive, the contact is still one-way when the peer notifies it.
+#[test]
+fn the_peer_reports_a_restored_disk_whichever_heartbeat_arrives_first() {
+    for (downtime, muted_for) in [(0, 0), (0, 100), (450, 0), (450, 100), (1000, 0), (1000, 100)] {
+        let mut layout = Layout::new(2);
+        layout.links = vec![LinkKind::Network];
+        layout.variants = vec![vec![group(&["a"], vec![address(IP)])]];
+        let mut world = Simulator::new(layout, 1, None);
+        (A..=B).for_each(|node| world.act(&Act::Start(node)));
+        world.run(ms(3000));
+        for act in [Act::Backup(B), Act::Standby(A), Act::Takeover(A)] {
+            world.act(&act);
+            world.run(ms(1000));
+        }
+
+        [Act::PowerOff(B), Act::Restore(B)].iter().for_each(|act| world.act(act));
+        world.run(ms(downtime));
+        [Act::Cut { from: B, to: A, link: 0 }, Act::Start(B)].iter().for_each(|act| world.act(act));
+        world.run(ms(muted_for));
+        world.act(&Act::Heal);
+        world.run(ms(3000));
+
+        let count =
+            |node: usize, name| world.site.hosts[node].events.iter().filter(|logged| logged.event.name == name).count();
+        let reports = (count(B, "state-rolled-back"), count(A, "node-rolled-back"));
+        assert_eq!(reports, (1, 1), "b was off for {downtime} ms and muted for {muted_for} ms");
+        assert_eq!(violated_checkers(&world.violations), [""; 0], "{:?}", world.violations);
+    }
+}
