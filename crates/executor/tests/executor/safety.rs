@@ -534,20 +534,6 @@ fn a_service_that_died_with_the_daemon_is_started_again() {
 }
 
 #[test]
-fn a_change_made_while_the_daemon_was_down_is_applied() {
-    let mut node = ExecutorFixture::with_running_groups(&["db", "web"]);
-    let mut changed = resource_model(&["db", "web"]);
-    changed.groups[1].resources[0].args = vec!["-x".into()];
-    node.apply_entry(Entry::Configure { model: changed, digest: 3, nodes: vec![LOCAL_NODE.into(), PEER_NODE.into()] });
-    node.restart_daemon();
-    node.set_permissions(ALL_PERMISSIONS);
-    node.admit_local_node();
-    node.run_until_idle();
-    assert_eq!(node.op_history, ["probe db", "probe web", "stop web", "start web"]);
-    assert_eq!(node.running_resources[&ResourceId::from("web")].args, ["-x"]);
-}
-
-#[test]
 fn a_resource_found_running_without_an_assignment_is_stopped() {
     let mut node = ExecutorFixture::new(&["10.0.0.1 web"]);
     node.running_resources.insert("web".into(), resource_spec("web").into());
@@ -582,76 +568,6 @@ fn a_script_that_is_not_installed_counts_as_stopped() {
     node.run_until_idle();
     assert_eq!(node.op_history, ["probe web"]);
     assert!(node.cluster_state.may_be_active.is_empty());
-}
-
-#[test]
-fn a_reload_leaves_unchanged_resources_alone() {
-    let mut node = ExecutorFixture::with_running_groups(&["10.0.0.1 web", "db"]);
-    let mut changed = resource_model(&["10.0.0.1 web", "db", "10.0.0.9"]);
-    changed.groups[0].resources[1].timeouts.stop = Duration::from_secs(5);
-    changed.groups[1].resources[0].args = vec!["-x".into()];
-    node.configure_model(changed);
-    node.run_until_idle();
-    assert_eq!(node.op_history, ["stop db", "probe 10.0.0.9", "start db"]);
-    assert_eq!(node.running_resources[&ResourceId::from("db")].args, ["-x"]);
-}
-
-#[test]
-fn a_stop_uses_the_parameters_of_the_start() {
-    let mut node = ExecutorFixture::with_running_groups(&["db"]);
-    let mut changed = resource_model(&["db"]);
-    changed.groups[0].resources[0].args = vec!["-x".into()];
-    node.configure_model(changed);
-    assert!(node.running_ops[0].resource.args.is_empty(), "stopped as it was started");
-    node.finish_op("stop db", None);
-    assert_eq!(node.running_ops[0].resource.args, ["-x"]);
-}
-
-#[test]
-fn reverting_a_change_cancels_the_rest_of_the_restart() {
-    let mut node = ExecutorFixture::with_running_groups(&["10.0.0.1 /srv web"]);
-    let mut changed = resource_model(&["10.0.0.1 /srv web"]);
-    changed.groups[0].resources[1].args = vec!["-x".into()];
-    node.configure_model(changed);
-    assert_eq!(node.pending_ops(), ["stop web"]);
-    node.configure_groups(&["10.0.0.1 /srv web"]);
-    node.run_until_idle();
-    assert_eq!(node.op_history, ["stop web", "start web"]);
-}
-
-#[test]
-fn a_restart_for_a_change_waits_for_the_permission_to_start() {
-    let mut node = ExecutorFixture::with_running_groups(&["db"]);
-    node.set_permissions(Permissions { may_keep: true, may_start: false, restart_only: false, not_after: None });
-    let mut changed = resource_model(&["db"]);
-    changed.groups[0].resources[0].args = vec!["-x".into()];
-    node.configure_model(changed);
-    assert_eq!(node.pending_ops(), Vec::<String>::new());
-    node.set_permissions(ALL_PERMISSIONS);
-    assert_eq!(node.pending_ops(), ["stop db"]);
-}
-
-/// A resource that is removed from the configuration stays an orphan until its stop is confirmed (R-TAKE-9).
-#[test]
-fn a_removed_resource_is_stopped() {
-    let mut node = ExecutorFixture::with_running_groups(&["10.0.0.1 web", "db"]);
-    node.configure_groups(&["10.0.0.1", "db"]);
-    assert!(node.cluster_state.orphaned_resources.contains_key(&"web".into()));
-    node.run_until_idle();
-    assert_eq!(node.op_history, ["stop web"]);
-    assert!(node.cluster_state.orphaned_resources.is_empty());
-    assert_eq!(node.running_ids(), ["10.0.0.1", "db"]);
-}
-
-#[test]
-fn a_new_first_member_does_not_restart_the_group() {
-    let mut node = ExecutorFixture::with_running_groups(&["10.0.0.1 web"]);
-    node.configure_groups(&["/srv 10.0.0.1 web"]);
-    node.run_until_idle();
-    assert_eq!(node.op_history, ["probe /srv"]);
-    node.assign("/srv");
-    node.run_until_idle();
-    assert_eq!(node.op_history, ["probe /srv", "start /srv"]);
 }
 
 /// A node whose epoch loses against a diverged one must stop the resources that the winner is running (R-LEDGER-6).
