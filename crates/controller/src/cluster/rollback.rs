@@ -181,7 +181,7 @@ impl Cluster {
             peers.iter().for_each(|peer| self.replica.reconnected(peer));
         }
 
-        // One-way contact suffices: a peer that is notified takes a new identity before the contact becomes two-way.
+        // One-way contact suffices, because a notified peer may take a new identity before the contact is two-way.
         let is_rolled_back = |peer: &PeerView| {
             peer.is_receiving()
                 && peer.last_heartbeat.as_ref().is_some_and(|heartbeat| self.rolled_back_counter(heartbeat).is_some())

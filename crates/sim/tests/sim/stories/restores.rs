@@ -137,8 +137,8 @@ fn a_node_that_boots_alone_cannot_detect_its_restored_disk() {
     assert_eq!(rolled_back_world.site.running_on(&"db".into()), [A, B]);
 }
 
-/// Harm: only the restored node reports the rollback, so the alerts and the timeline of its peer do not show it. If the
-/// restored node receives a heartbeat before its own arrive, the contact is still one-way when the peer notifies it.
+/// Harm: only the restored node reports the rollback, so the timeline of its peer does not show it. If the restored node
+/// receives a heartbeat before its own arrive, the contact can still be one-way when the peer notifies it.
 #[test]
 fn the_peer_reports_a_restored_disk_whichever_heartbeat_arrives_first() {
     for (downtime, muted_for) in [(0, 0), (0, 100), (450, 0), (450, 100), (1000, 0), (1000, 100)] {
