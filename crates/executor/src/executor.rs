@@ -373,11 +373,11 @@ impl Executor {
         }
 
         if !is_same_lineage {
-            // A diverged epoch has won (R-LEDGER-6). The reports sent to the old epoch never reached it, and the ids of
-            // the released assignments are meaningless in it.
+            // A diverged epoch has won (R-LEDGER-6). The reports sent to the old epoch never reached it, and the log
+            // indices of the old epoch are meaningless in it.
             self.outbox.reset();
             self.probed_generation = None;
-            self.resources.values_mut().for_each(|resource| resource.released_assignment = AssignmentId(0));
+            self.resources.values_mut().for_each(LocalResource::forget_log_indices);
         }
 
         for id in self.outbox.remove_confirmed(state, &self.local, self.incarnation) {

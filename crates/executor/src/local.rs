@@ -278,6 +278,15 @@ impl LocalResource {
         }
     }
 
+    /// Resets every log index that this resource has stored, so that none covers an assignment of another log.
+    pub(crate) fn forget_log_indices(&mut self) {
+        self.released_assignment = AssignmentId(0);
+        self.last_stop_index = AssignmentId(0);
+        if let Some(op) = &mut self.op {
+            op.applied_index = AssignmentId(0);
+        }
+    }
+
     /// Records that the resource is confirmed to be stopped on this node.
     pub(crate) fn set_stopped(&mut self) {
         self.state = ResourcePhase::Stopped;

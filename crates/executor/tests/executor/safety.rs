@@ -650,6 +650,32 @@ fn a_possibly_active_resource_is_reported_to_a_new_cluster_state() {
     assert!(node.cluster_state.active_flag(&"web".into(), &LOCAL_NODE.into()).is_some());
 }
 
+/// Harm: the result of an operation carries a log index of the abandoned epoch. It sets a flag that no stop can clear
+/// until the new log is as long as the old one, so the resource cannot start on another node.
+#[test]
+fn an_operation_from_an_abandoned_epoch_leaves_no_flag_behind() {
+    let mut node = ExecutorFixture::new(&["web"]);
+    let mut founded = node.cluster_state.clone();
+    founded.epoch = EpochName { number: 1, founder: PEER_NODE.into(), nonce: 9 };
+    for number in 0..20 {
+        let entry =
+            Entry::Connectivity { node: LOCAL_NODE.into(), unservable: Default::default(), pings: (number, 20) };
+        node.cluster_state.apply(node.cluster_state.applied.next(), &entry).unwrap();
+    }
+    node.set_permissions(ALL_PERMISSIONS);
+    node.sync_state();
+    assert_eq!(node.pending_ops(), ["probe web"]);
+
+    node.cluster_state = founded;
+    node.sync_state();
+    node.finish_op("probe web", timeout_outcome());
+    node.deliver_reports();
+    assert_eq!(node.cluster_state.check_invariants(), Ok(()));
+    node.run_until_idle();
+    assert_eq!(node.op_history, ["probe web", "stop web"]);
+    assert!(node.cluster_state.may_be_active.is_empty());
+}
+
 /// A node that is shutting down stops all its resources and reports the stops (R-LEAVE-1).
 #[test]
 fn a_leaving_node_stops_all_resources() {
