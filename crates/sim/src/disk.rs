@@ -85,10 +85,14 @@ impl Default for Disk {
 }
 
 impl Disk {
-    /// Returns true if writes complete promptly. A write that began while the disk hung stays slow after the repair.
+    /// Returns true if writes succeed and complete promptly.
     pub(crate) fn is_healthy(&self, now: Timestamp) -> bool {
-        let hangs = self.is_writing && now.since(self.began_at) > ms(100);
-        self.mode == DiskMode::Fast && !self.failed && !hangs
+        !self.failed && !self.is_slow(now)
+    }
+
+    /// Returns true if writes may be delayed. A write that began while the disk hung stays slow after the repair.
+    pub(crate) fn is_slow(&self, now: Timestamp) -> bool {
+        self.mode != DiskMode::Fast || (self.is_writing && now.since(self.began_at) > ms(100))
     }
 
     /// Makes the data durable. A new state file truncates the log.

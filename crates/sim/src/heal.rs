@@ -1,6 +1,6 @@
 //! Repairs every fault, and requires the cluster to recover. The simulated operator does only what the manual asks for:
 //! `hearth clear` for an agent that has really failed, `hearth reload` or `apply` for files that were changed, `node
-//! online` after a standby, and `confirm-off` for a node that stays off.
+//! online` after a standby, `confirm-off` for a node that stays off, and a restart without `--adopt` for a former member.
 
 use crate::act::{Act, FeatureAct, SwitchMode};
 use crate::check;
@@ -12,6 +12,7 @@ use crate::site::Site;
 use crate::swarm::{RECOVERY_TIMEOUT, Run};
 use crate::world::Simulator;
 use hearth_control::Request;
+use hearth_controller::ClusterState;
 use hearth_types::{GroupSpec, NodeName, ResourceId};
 use hearth_wire::NEWEST_VERSION;
 use std::collections::BTreeSet;
@@ -68,6 +69,7 @@ pub(crate) fn repair_and_await_recovery(
         }
         if step % 10 == 7 && step > UNATTENDED_STEPS {
             confirm_lost_nodes_off(world, lost, step / 10);
+            restart_former_members(world);
         }
 
         let node = step / 10 % world.site.hosts.len();
@@ -82,6 +84,25 @@ pub(crate) fn repair_and_await_recovery(
         }
     }
     Err(recovery_blocker(&world.site).unwrap_or_else(|| "the cluster was healthy only briefly".to_owned()))
+}
+
+/// Restarts a daemon without `--adopt` if its node was a member without a vote and has lost its state. Such a node cannot
+/// tell that it must not adopt anything.
+fn restart_former_members(world: &mut Simulator) {
+    for node in world.site.nodes() {
+        let (host, name) = (&world.site.hosts[node], &world.site.layout.names[node]);
+        let has_no_state = host.controller.as_ref().is_some_and(|controller| controller.cluster_state().is_none());
+        let mut states = world.site.hosts.iter().filter_map(|host| host.controller.as_ref()?.cluster_state());
+        let was_non_voter = |state: &ClusterState| {
+            state.nodes.get(name).is_some_and(|node| node.generation.0 > 0)
+                && state.voters.iter().all(|voter| voter.name != *name)
+        };
+        if world.site.excuses.state_was_lost && host.adopts && has_no_state && states.any(was_non_voter) {
+            world.site.hosts[node].adopts = false;
+            world.act(&Act::Kill(node));
+            world.act(&Act::Start(node));
+        }
+    }
 }
 
 /// Runs `hearth clear` on `node` for each resource whose agent has failed or lied, and that the cluster counts as failed.

@@ -123,11 +123,11 @@ fn is_configured_everywhere(site: &Site, resource: &ResourceId) -> bool {
     site.nodes().all(is_configured_on) && !site.excuses.may_be_misreported(resource)
 }
 
-/// Returns true if all nodes are healthy, connected and in one epoch, and a node other than a witness could fence
-/// `stuck`.
+/// Returns true if all nodes are healthy, connected and in one epoch, and a node that is neither a witness nor in
+/// standby could take over from `stuck`.
 fn can_be_fenced(site: &Site, stuck: usize) -> bool {
     let others = || site.nodes().filter(|node| *node != stuck);
-    let has_standby = others().any(|node| site.layout.witness != Some(node));
+    let has_backup = others().any(|node| site.layout.witness != Some(node) && !site.is_in_standby(stuck, node));
     let epoch = |node: usize| site.hosts[node].announced.as_ref().and_then(|announced| announced.epoch.as_ref());
     let is_member = |node: usize| site.hosts[node].announced.as_ref().is_some_and(|announced| announced.is_member);
 
@@ -144,5 +144,5 @@ fn can_be_fenced(site: &Site, stuck: usize) -> bool {
     let share_epoch = site.nodes().all(|node| is_healthy(node) && epoch(node) == epoch(stuck));
     let are_connected = || others().all(|node| site.can_communicate(node, stuck) && is_member(node));
     let has_fixed_node_list = site.final_node_list.is_none() && site.layout.changing_node.is_none();
-    has_standby && share_epoch && are_connected() && !site.excuses.is_active() && has_fixed_node_list
+    has_backup && share_epoch && are_connected() && !site.excuses.is_active() && has_fixed_node_list
 }

@@ -3,7 +3,6 @@
 
 use super::{Checker, Observation, ViolationReporter};
 use crate::act::{Act, SwitchMode};
-use crate::disk::DiskMode;
 use crate::site::Site;
 use hearth_types::Timestamp;
 
@@ -70,7 +69,7 @@ impl MutualFencingChecker {
         }
 
         let is_late = |host: &&crate::host::Host| {
-            host.switch == SwitchMode::Slow || host.disk.mode != DiskMode::Fast || !host.is_unfrozen()
+            host.switch == SwitchMode::Slow || host.disk.is_slow(site.now) || !host.is_unfrozen()
         };
         self.is_excused |= incarnations != self.incarnations || hosts.iter().any(is_late);
     }

@@ -117,3 +117,19 @@ fn a_move_is_refused_if_its_target_is_lost_before_the_dc_receives_it() {
          run 380237us";
     assert_passes(&with_script(draw_run(31_018_759, None), script));
 }
+
+#[test]
+fn a_probe_from_before_the_detection_of_a_restored_disk_leaves_no_flag_behind() {
+    assert_passes(&draw_run(12_326_417, None));
+}
+
+/// These seeds reach limits that the manual states.
+#[test]
+fn the_checkers_allow_what_the_manual_allows() {
+    // A write outlasts the repair of its disk and delays a fence command, so the nodes switch each other off.
+    assert_passes(&draw_run(12_317_703, None));
+    // A failed stop causes no fence, because the only other node is in standby.
+    assert_passes(&draw_run(12_318_728, None));
+    // A former member without a vote has lost its state, and joins only after a restart without `--adopt`.
+    assert_passes(&draw_run(12_324_399, None));
+}
