@@ -5,7 +5,7 @@ use crate::testbed::{ADDRESS, ADDRESS_LINE, ECHO_PORT, host_disk_root, ms, progr
 use hearth_control::Status;
 use hearth_lab::{Client, Cluster, ConfigFiles, Observer, StallMeter, millis, now, wait_until};
 use std::net::SocketAddr;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// The number of nodes in the default run. Seven of them are voters.
 const SMALL_CLUSTER: usize = 9;
@@ -17,7 +17,7 @@ const LARGEST_CLUSTER: usize = 32;
 const LOST_IN_LARGEST_CLUSTER: [usize; 10] = [0, 2, 5, 8, 11, 14, 17, 20, 26, 31];
 /// The time within which the cluster must form. The timeouts are generous, because so many daemons overload the test
 /// machine.
-const FORMATION_TIMEOUT: Duration = Duration::from_secs(60);
+pub const FORMATION_TIMEOUT: Duration = Duration::from_secs(60);
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The default `deadtime` of two seconds.
@@ -38,27 +38,9 @@ pub fn config_files() -> ConfigFiles {
     }
 }
 
-/// Starts the daemons, and waits until they have formed a cluster. Returns the owner of the address.
-///
-/// The nodes of the small cluster start together, and every further node starts when the previous one has joined. While
-/// nodes are joining, each of 32 daemons receives about 1,000 heartbeats a second. On two shared processors, that load
-/// starves the threads that write the state, and so prolongs itself. The simulator starts all nodes at once.
-pub fn form_cluster(cluster: &Cluster, names: &[String]) -> String {
-    let start = Instant::now();
-    let remaining = || FORMATION_TIMEOUT.saturating_sub(start.elapsed());
-    for (index, name) in names.iter().enumerate() {
-        cluster.start(name).unwrap();
-        if index >= SMALL_CLUSTER {
-            let has_joined = |status: &Status| status.nodes.iter().filter(|node| node.online).count() > index;
-            cluster.wait_for_status(name, remaining(), "the node has joined", has_joined).unwrap();
-        }
-    }
-    wait_for_agreement(cluster, names, names, remaining(), "all nodes form a cluster")
-}
-
 /// Waits until each of `nodes` reports that exactly `nodes` are online, with the same epoch, quorum and all groups
 /// started. Returns the owner of the address.
-fn wait_for_agreement(
+pub fn wait_for_agreement(
     cluster: &Cluster,
     all_nodes: &[String],
     nodes: &[String],
@@ -114,11 +96,12 @@ fn large_cluster_survives_the_loss_of_a_third_of_its_nodes() {
     let client = Client::start(cluster.lab.client(), SocketAddr::new(ADDRESS.into(), ECHO_PORT), ms(10)).unwrap();
     let observer = Observer::start(&cluster.lab, ADDRESS, ECHO_PORT, ms(50)).unwrap();
 
+    let from = now();
     for name in &names {
         cluster.start_echo_service(name, ECHO_PORT).unwrap();
+        cluster.start(name).unwrap();
     }
-    let from = now();
-    let owner = form_cluster(&cluster, &names);
+    let owner = wait_for_agreement(&cluster, &names, &names, FORMATION_TIMEOUT, "all nodes form a cluster");
     let formation_time = now() - from;
     let status = cluster.status(&owner).unwrap();
     assert_eq!(status.epoch.map(|epoch| epoch.voters.len()), Some(7));

@@ -1,7 +1,7 @@
 //! Measures the cost of an idle node relative to the bytes that it receives, for growing clusters and for faster serial
 //! lines. `HEARTH_CROWDS=4,8,16,32` selects the cluster sizes, as `./run bench` does.
 
-use crate::crowd::{config_files, form_cluster, node_name};
+use crate::crowd::{FORMATION_TIMEOUT, config_files, node_name, wait_for_agreement};
 use crate::figures::record_growth;
 use crate::idle::{count_wakeups, cpu_ns};
 use crate::slots::TestSlot;
@@ -76,7 +76,8 @@ fn cpu_time_per_byte_does_not_grow_with_the_number_of_nodes() {
         let names: Vec<String> = (0..count.parse().expect("HEARTH_CROWDS has numbers")).map(node_name).collect();
         let hosts: Vec<&str> = names.iter().map(String::as_str).collect();
         let cluster = Cluster::new(&programs(), &host_disk_root(), &hosts, &config_files()).unwrap();
-        form_cluster(&cluster, &names);
+        names.iter().for_each(|name| cluster.start(name).unwrap());
+        wait_for_agreement(&cluster, &names, &names, FORMATION_TIMEOUT, "all nodes form a cluster");
         cost_per_byte(&format!("one of {count:>2} nodes"), &cluster, &names, network_bytes_received).0
     };
 
