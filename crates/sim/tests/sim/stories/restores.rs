@@ -13,17 +13,21 @@ const IP: &str = "10.0.0.50";
 /// The state with which a node boots: its state file, the log that follows it, and its notes in /run.
 type BootState = (Option<String>, Vec<String>, Option<String>);
 
-/// Switches c off and backs up a's disk. If `decided`, a and b then commit a change. Then both lose power, a's disk is
-/// restored, and a and c boot. Returns the world and the boot state of a and c.
-fn boot_after_restore(decided: bool) -> (Simulator, [BootState; 2]) {
-    let mut layout = Layout::new(3);
+/// Returns a running cluster with one network and one virtual IP, which prefers a.
+fn start_cluster(nodes: usize) -> Simulator {
+    let mut layout = Layout::new(nodes);
     layout.links = vec![LinkKind::Network];
     layout.variants = vec![vec![group(&["a"], vec![address(IP)])]];
     let mut world = Simulator::new(layout, 1, None);
-
-    (A..=C).for_each(|node| world.act(&Act::Start(node)));
+    (0..nodes).for_each(|node| world.act(&Act::Start(node)));
     world.run(ms(3000));
+    world
+}
 
+/// Switches c off and backs up a's disk. If `decided`, a and b then commit a change. Then both lose power, a's disk is
+/// restored, and a and c boot. Returns the world and the boot state of a and c.
+fn boot_after_restore(decided: bool) -> (Simulator, [BootState; 2]) {
+    let mut world = start_cluster(3);
     world.act(&Act::PowerOff(C));
     world.run(ms(1000));
     world.act(&Act::Backup(A));
@@ -142,12 +146,7 @@ fn a_node_that_boots_alone_cannot_detect_its_restored_disk() {
 #[test]
 fn the_peer_reports_a_restored_disk_whichever_heartbeat_arrives_first() {
     for (downtime, muted_for) in [(0, 0), (0, 100), (450, 0), (450, 100), (1000, 0), (1000, 100)] {
-        let mut layout = Layout::new(2);
-        layout.links = vec![LinkKind::Network];
-        layout.variants = vec![vec![group(&["a"], vec![address(IP)])]];
-        let mut world = Simulator::new(layout, 1, None);
-        (A..=B).for_each(|node| world.act(&Act::Start(node)));
-        world.run(ms(3000));
+        let mut world = start_cluster(2);
         for act in [Act::Backup(B), Act::Standby(A), Act::Takeover(A)] {
             world.act(&act);
             world.run(ms(1000));

@@ -1,4 +1,4 @@
-//! Seeds that show faults which are not fixed yet. The other tests skip them.
+//! Seeds that show faults which are not fixed yet. The other tests skip the crm seeds.
 //!
 //! The test fails when a listed seed passes, so the list can only shrink.
 
