@@ -13,7 +13,7 @@ import socket
 import subprocess
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -116,8 +116,13 @@ class Machine:
     # The host has booted when this file exists.
     boot_marker = "/run/systemd/private"
 
-    def __init__(self, name: str, number: int, addresses: dict[str, str], bridges: list[str]) -> None:
-        """`number` ends the MAC addresses, and `addresses` has the address and prefix length of each interface."""
+    def __init__(
+        self, name: str, number: int, addresses: dict[str, str], bridges: list[str], layers: Sequence[Path] = ()
+    ) -> None:
+        """`number` ends the MAC addresses, and `addresses` has the address and prefix length of each interface.
+
+        The files in the directories `layers` are added to the machine's.
+        """
         self.name = name
         self.number = number
         self.addresses = addresses
@@ -129,10 +134,13 @@ class Machine:
         self.cgroup = CGROUP
         self.ports: list[str] = []
         self.has_link = True
+        # The device files of the machine that the host gets, by their names in its /dev.
+        self.devices: dict[str, str] = {}
 
         for directory in ("root", "upper", "work"):
             (self.directory / directory).mkdir(parents=True)
-        options = f"lowerdir=/,upperdir={self.directory}/upper,workdir={self.directory}/work"
+        lower = ":".join([*map(str, layers), "/"])
+        options = f"lowerdir={lower},upperdir={self.directory}/upper,workdir={self.directory}/work"
         require(run("mount", "-t", "overlay", "-o", options, "overlay", self.disk.root))
         self.disk.install_base(name)
 
@@ -141,10 +149,11 @@ class Machine:
         self.cgroup = CGROUP / name
         self.cgroup.mkdir()
         self.ports = [f"{name}-{network}" for network in range(len(self.addresses))]
-        self.has_link = True
+        self.has_link = self.has_carrier_at_boot(0)
         namespaces = "unshare --mount --net --pid --uts --ipc --cgroup --fork --kill-child"
         command = ["sh", "-c", f'echo 0 >"$0" && exec {namespaces} "$@"', str(self.cgroup / "cgroup.procs")]
         command += [str(Path(__file__).with_name("boot")), self.name, str(self.disk.root), str(PROGRAMS)]
+        command += [f"{name}={path}" for name, path in self.devices.items()]
 
         with BOOTS, (self.directory / "boot.log").open("w") as log:
             process = subprocess.Popen(
@@ -167,13 +176,17 @@ class Machine:
         except OSError:
             return False
 
+    def has_carrier_at_boot(self, network: int) -> bool:
+        return True
+
     def connect(self) -> str:
         """Connects the host to the bridges, and returns the commands that configure its interfaces."""
         outside, inside = "", "link set lo up\n"
         for network, (port, interface) in enumerate(zip(self.ports, self.addresses)):
             mac = f"02:00:00:00:{network:02x}:{self.number:02x}"
             outside += f"link add {port} type veth peer name {interface} address {mac} netns {self.init}\n"
-            outside += f"link set {port} master {self.bridges[network]} up\n"
+            state = "up" if self.has_carrier_at_boot(network) else "down"
+            outside += f"link set {port} master {self.bridges[network]} {state}\n"
             inside += f"address add {self.addresses[interface]} brd + dev {interface}\n"
             inside += f"link set {interface} up\n"
         require(run("ip", "-batch", "-", stdin=outside))
@@ -240,6 +253,10 @@ def add_bridges(count: int) -> list[str]:
     commands = "".join(f"link add {name} up type bridge mcast_snooping 0\n" for name in names)
     require(run("ip", "-batch", "-", stdin=commands))
     return names
+
+
+def remove_bridges(names: list[str]) -> None:
+    require(run("ip", "-batch", "-", stdin="".join(f"link delete {name}\n" for name in names)))
 
 
 def mount_lab() -> None:

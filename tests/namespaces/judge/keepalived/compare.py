@@ -1,27 +1,10 @@
-"""Finds the differences between two observations, and decides whether the import has announced them."""
+"""Compares the owners and the script calls under keepalived and under Hearth."""
 
-import re
 import shlex
-from dataclasses import dataclass
 
-from cluster import NodeState
-from disk import is_installed
-from hosts import Call
-
-# The differences that each named change of the import explains, as patterns for `SCENE KIND`. A name that is missing
-# here explains nothing, so that an unrelated warning cannot excuse a difference.
-EXPLANATIONS = {
-    "link-tracking": "link (owner|hook)",
-    "sync-group-priorities": ".* (owner|priority)",
-    "unread-script": "(restart|service) (owner|hook)",
-}
-
-
-@dataclass(frozen=True)
-class Difference:
-    # One of owner, move, check, account, hook and priority. README.md explains them.
-    kind: str
-    text: str
+from keepalived.calls import Call, NodeState
+from keepalived.disk import is_installed
+from model import Difference
 
 
 def describe(call: Call | None) -> str:
@@ -89,14 +72,3 @@ def compare_hooks(name: str, has_moved: bool, theirs: NodeState, ours: NodeState
         elif key in theirs.called - ours.called and has_moved:
             differences.append(Difference("hook", f"on {name}, only keepalived called {describe(expected)} again"))
     return differences
-
-
-def named_changes(report: str) -> list[str]:
-    verdict = re.search(r"^Verdict: changed behaviour \((.*)\)", report, re.MULTILINE)
-    return verdict[1].split(", ") if verdict else []
-
-
-def find_explanation(changes: list[str], scene: str, difference: Difference) -> str | None:
-    """Returns the named change that explains a difference."""
-    subject = f"{scene} {difference.kind}"
-    return next((name for name in changes if name in EXPLANATIONS and re.fullmatch(EXPLANATIONS[name], subject)), None)

@@ -1,16 +1,21 @@
 """Notices when the machine is too slow for a difference to prove anything."""
 
-import re
+import os
 import threading
 import time
-
-from cluster import Cluster
+from contextlib import suppress
+from pathlib import Path
 
 # When a timer is late by this many seconds, the daemons may have missed heartbeats too.
 STALL_TIME = 2
 PERIOD = 0.2
-# keepalived logs these when a script that only records its call has timed out, or when it was not scheduled itself.
-STALL_MESSAGE = re.compile(rb"timed_out|is already running|timer expired")
+
+
+def raise_priority() -> None:
+    """Keeps busy hosts from delaying the clients. Linux divides the processors among sessions, if it has autogroups."""
+    with suppress(OSError):
+        os.setsid()
+        Path("/proc/self/autogroup").write_text("-10")
 
 
 class StallCounter(threading.Thread):
@@ -25,8 +30,3 @@ class StallCounter(threading.Thread):
             time.sleep(PERIOD)
             previous, woke_at = woke_at, time.monotonic()
             self.late_timers += woke_at - previous > PERIOD + STALL_TIME
-
-    def count(self, keepalived: Cluster) -> int:
-        """Returns a number that grows with every stall that the judge or keepalived has noticed."""
-        logs = [host.disk.path("/var/log/keepalived.out") for host in keepalived.hosts]
-        return self.late_timers + sum(len(STALL_MESSAGE.findall(log.read_bytes())) for log in logs if log.exists())

@@ -4,7 +4,7 @@ import re
 import shutil
 from pathlib import Path
 
-from deployment import (
+from keepalived.deployment import (
     CONFIG_DIRECTORY,
     PROCESS_TOOLS,
     Deployment,
@@ -12,7 +12,7 @@ from deployment import (
     Statement,
     process_check,
 )
-from machine import REPOSITORY, SYSTEM_PATH, Disk
+from machine import SYSTEM_PATH, Disk
 
 CALLS = "/var/log/calls"
 # While this file exists, the service cannot start.
@@ -51,12 +51,7 @@ class KeepalivedDisk(Disk):
 
     def install(self, deployment: Deployment, node: Node) -> None:
         self.replace(CONFIG_DIRECTORY)
-        names = "".join(f"{address.ip} {name}\n" for name, address in deployment.addresses[0].items())
-        self.write("/etc/hosts", f"127.0.0.1 localhost\n{names}")
         self.write("/etc/default/keepalived", "DAEMON_ARGS=--log-console\n")
-        self.replace("/usr/bin/hearth").symlink_to("/opt/rig/programs/hearth")
-        self.replace("/usr/sbin/hearthd").symlink_to("/opt/rig/programs/hearthd")
-        shutil.copytree(REPOSITORY / "resources/heartbeat", self.replace("/usr/lib/hearth/resource.d"))
 
         for source in deployment.directory.rglob("*"):
             if source.is_file():
@@ -64,19 +59,18 @@ class KeepalivedDisk(Disk):
                 self.write(name, source.read_text(errors="replace"), 0o755 if source.stat().st_mode & 0o100 else 0o644)
         self.write(f"{CONFIG_DIRECTORY}/keepalived.conf", self.path(f"{CONFIG_DIRECTORY}/{node.name}.conf").read_text())
 
-        self.install_units(deployment.service)
+        self.install_service(deployment.service)
         self.install_accounts(deployment)
         self.install_scripts(deployment)
 
-    def install_units(self, service: str) -> None:
-        self.write("/opt/rig/system/keepalived.service", Path("/lib/systemd/system/keepalived.service").read_text())
-        self.write("/opt/rig/system/hearthd.service", (REPOSITORY / "etc/hearthd.service").read_text())
-
-        shutil.copy("/bin/sleep", self.replace(f"/opt/rig/service/{service}"))
+    def install_service(self, service: str) -> None:
+        # The process gets the name of this link.
+        self.replace(f"/opt/rig/service/{service}").symlink_to("/usr/bin/python3")
         self.write(
             f"/etc/systemd/system/{service}.service",
-            f"[Unit]\nBefore=keepalived.service hearthd.service\nAssertPathExists=!{BROKEN}\nStartLimitIntervalSec=0\n"
-            f"[Service]\nType=exec\nExecStart=/opt/rig/service/{service} infinity\nRuntimeDirectory=service\n",
+            "[Unit]\nBefore=keepalived.service hearthd.service booted.service\n"
+            f"AssertPathExists=!{BROKEN}\nStartLimitIntervalSec=0\n[Service]\nType=exec\n"
+            f"ExecStart=/opt/rig/service/{service} -IS /opt/rig/server 80\nRuntimeDirectory=service\n",
         )
         self.enable(service)
 

@@ -1,0 +1,103 @@
+"""Faults that are planted on Hearth's hosts, and the kind of difference that the judge must find for each."""
+
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from cluster import Cluster
+from heartbeat.pair import FIRST, Pair
+from keepalived.manager import OWN_CLUSTERS, read_sites
+from machine import require
+from model import Site
+
+SCRIPT = "/etc/ha.d/resource.d/shop"
+ORDINARY = {
+    "cabling": "switch",
+    "layout": "passive",
+    "failback": "off",
+    "guard": "bare",
+    "timers": "short",
+    "directory": "resource.d",
+    "status": "correct",
+    "actions": "correct",
+}
+
+
+@dataclass(frozen=True)
+class Mutant:
+    name: str
+    site: Site
+    scene: str
+    # Empty for a control, in which the judge must find nothing.
+    kind: str
+    mutate: Callable[[Cluster], None] = lambda _: None
+
+
+def run_on(script: str, *nodes: int) -> Callable[[Cluster], None]:
+    def mutate(cluster: Cluster) -> None:
+        for node in nodes:
+            require(cluster.hosts[node].shell(script))
+
+    return mutate
+
+
+def configure(line: str) -> Callable[[Cluster], None]:
+    """Replaces the lines of ha.cf with the same directive."""
+    return run_on(f"sed -i '/^{line.split()[0]} /d' /etc/ha.d/ha.cf\necho '{line}' >>/etc/ha.d/ha.cf", 0, 1)
+
+
+def drop_packets(cluster: Cluster) -> None:
+    """Lets the second node hold the address and answer ARP, but never respond to the client."""
+    client = cluster.site.client[0].split("/")[0]
+    run_on(f"ip rule add to {client} ipproto tcp blackhole", 1)(cluster)
+
+
+def after_start(node: int, commands: str) -> Callable[[Cluster], None]:
+    """Runs commands on a node when the first event after the start begins."""
+    waiter = f"until [ -e /var/lib/used ]; do sleep 0.5; done; sleep 1; {commands}"
+    return run_on(f"({waiter}) </dev/null >/dev/null 2>&1 &", node)
+
+
+def claim_an_excuse(cluster: Cluster) -> None:
+    """Prints every name that the judge knows, although none of them explains a node that drops packets."""
+    drop_packets(cluster)
+    cluster.report += "".join(f"[{name}]\n" for name in cluster.manager.excuses)
+
+
+def heartbeat_mutants() -> list[Mutant]:
+    def pair(delay: int | None = None, **values: str) -> Pair:
+        return Pair("mutant", ORDINARY | values, [], delay)
+
+    repeat = f"for _ in 1 2 3 4 5 6 7; do {SCRIPT.replace('shop', 'renew-shop')} start; done"
+    second_address = f"ip address add {FIRST.address}/32 dev eth0"
+    return [
+        Mutant("control", pair(), "power-owner", ""),
+        Mutant("slow-control", pair(8, actions="slow"), "stop-owner", ""),
+        Mutant("drops-packets", pair(), "power-owner", "unserved", drop_packets),
+        Mutant("wrong-excuse", pair(), "power-owner", "unserved", claim_an_excuse),
+        Mutant("late-takeover", pair(), "power-owner", "outage", configure("deadtime 9")),
+        Mutant("second-service", pair(), "stop-backup", "copies", after_start(1, f"sleep 2; {SCRIPT} start")),
+        Mutant("second-address", pair(), "stop-backup", "copies", after_start(1, f"sleep 2; {second_address}")),
+        Mutant("killed-start", pair(8, actions="slow"), "stop-owner", "killed", configure("timeout start 3")),
+        Mutant("killed-stop", pair(8, actions="slow"), "stop-owner", "killed", configure("timeout stop 3")),
+        Mutant("needless-restart", pair(), "stop-backup", "restart", after_start(0, f"{SCRIPT} stop; {SCRIPT} start")),
+        Mutant("called-too-often", pair(actions="any-argument"), "stop-backup", "harm", after_start(0, repeat)),
+    ]
+
+
+def keepalived_mutants() -> list[Mutant]:
+    site = next(site for site in read_sites(OWN_CLUSTERS) if site.name == "pidof")
+    return [
+        Mutant("control", site, "power", ""),
+        Mutant("drops-packets", site, "power", "unserved", drop_packets),
+        Mutant("late-takeover", site, "power", "outage", configure("deadtime 9")),
+        Mutant(
+            "other-owner",
+            site,
+            "link",
+            "owner",
+            run_on("sed -i 's/h1/hx/g; s/h2/h1/g; s/hx/h2/g' /etc/ha.d/haresources", 0, 1),
+        ),
+    ]
+
+
+MUTANTS = {"heartbeat": heartbeat_mutants, "keepalived": keepalived_mutants}
