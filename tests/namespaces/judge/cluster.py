@@ -12,7 +12,7 @@ from typing import Any
 
 from client import Client, Requester, Tally
 from devices import SerialCable
-from hosts import RESET_REQUEST, SERIAL_DEVICE, Host
+from hosts import RESET_REQUEST, SERIAL_DEVICE, SLOW_MARKER, Host
 from machine import add_bridges, remove_bridges, require
 from model import Manager, Observation, Site, StartFailed
 
@@ -175,6 +175,14 @@ class Cluster:
 
     def servers(self) -> dict[str, str]:
         return {requester.target.address: requester.server() for requester in self.requesters}
+
+    def set_slow(self, is_slow: bool) -> None:
+        for host in self.hosts:
+            marker = host.disk.path(SLOW_MARKER)
+            if is_slow:
+                marker.touch()
+            else:
+                marker.unlink(missing_ok=True)
 
     def begin_event(self) -> None:
         self.began = time.monotonic()

@@ -23,12 +23,12 @@ class Diary:
         with self.lock:
             # In this order, an operation that ends between the two steps does not look killed.
             exited = [pid for pid in self.operations if not is_alive(pid)]
-            self.read()
+            self.read(is_alive)
             for pid in exited:
                 if operation := self.operations.pop(pid, None):
                     self.killed.add(f"the {operation[1]} of {operation[0]}")
 
-    def read(self) -> None:
+    def read(self, is_alive: Callable[[str], bool]) -> None:
         if self.path.stat().st_size == self.bytes_read:
             return
         with self.path.open("rb") as file:
@@ -38,7 +38,8 @@ class Diary:
             self.bytes_read += len(line) + 1
             _, pid, service, kind, text = [*line.decode().split(" ", 4), ""][:5]
             if kind == "begin":
-                if any(other == service and action != text for other, action in self.operations.values()):
+                others = [other for other, each in self.operations.items() if each[0] == service and each[1] != text]
+                if any(map(is_alive, others)):
                     self.harms.add(f"{service} was started and stopped at the same time")
                 self.operations[pid] = (service, text)
             elif kind == "end":
@@ -50,7 +51,7 @@ class Diary:
         """Cuts the power, and drops the operations that this interrupts, because the manager has not killed them."""
         with self.lock:
             cut_power()
-            self.read()
+            self.read(lambda _: False)
             self.operations.clear()
 
     def take(self) -> tuple[set[str], set[str]]:

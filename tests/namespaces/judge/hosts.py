@@ -20,6 +20,8 @@ HEARTH_LAYER = LAB / "hearth"
 DATA_DIRECTORY = "/srv/data"
 DISK_DEVICE = "sdb1"
 SERIAL_DEVICE = "ttyS0"
+# While this file exists, slow services take their time.
+SLOW_MARKER = "/var/lib/slow"
 # A host creates this file to have its power cycled.
 RESET_REQUEST = "/run/reset"
 

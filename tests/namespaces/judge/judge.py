@@ -51,9 +51,8 @@ def judge(trial: Trial, may_reuse: bool) -> Result:
             else:
                 result.add(WORSE, f"{scene}: {finding.difference.kind}", detail)
                 result.kinds.add(finding.difference.kind)
-        if outcome.is_disturbed:
-            result.add(NOT_JUDGED, f"{scene}: the machine kept stalling")
-        result.remarks += outcome.remarks
+        if outcome.doubt:
+            result.add(NOT_JUDGED, f"{scene}: {outcome.doubt}", outcome.doubt)
     except ImportRefused as refusal:
         reasons = re.search(r"^Refused.*\n((?:  .*\n)+)", str(refusal), re.MULTILINE)
         result.add(REFUSED, "", *(line.strip() for line in (reasons[1] if reasons else str(refusal)).splitlines()))
@@ -61,7 +60,10 @@ def judge(trial: Trial, may_reuse: bool) -> Result:
         result.add(WORSE, "Hearth does not start", str(error))
     except (LabError, OSError, ValueError) as error:
         result.add(NOT_JUDGED, f"{scene}: {str(error).splitlines()[0]}", str(error))
-    print(f"{trial.site.name} {scene}: {result.verdict}" + "".join(f"\n    {line}" for line in result.details))
+    print(
+        f"{trial.logs.parent.name} {trial.logs.name}: {result.verdict}"
+        + "".join(f"\n    {line}" for line in result.details)
+    )
     return result
 
 
@@ -150,7 +152,7 @@ def parse_options() -> argparse.Namespace:
     add("--list", action="store_true", help="only prints the sites and their scenes")
     add("--mutants", action="store_true", help="sabotages Hearth's hosts, and checks that the judge notices")
     add("--reuse", action="store_true", help="uses the recordings of the old manager from earlier runs")
-    add("--jobs", type=int, default=32, help="how many scenes run at once (32)")
+    add("--jobs", type=int, default=24, help="how many scenes run at once (24)")
     add("--logs", type=Path, help="default: target/judge/MANAGER")
     options = parser.parse_intermixed_args()
     options.logs = options.logs or TARGET / options.manager

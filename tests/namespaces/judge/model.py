@@ -112,6 +112,8 @@ class Site(ABC):
     has_power_switch = False
     # True if the first interface is a port of the bridge br0, which has the address.
     has_bridge = False
+    # False if the old manager may hold an address without serving it, as a firewall rule in the files can cause.
+    must_serve = True
     # How many seconds a scene takes, roughly. The longest scenes begin first.
     cost: float = 0
     remarks: tuple[str, ...] = ()
@@ -148,7 +150,7 @@ class Manager(ABC):
     manual: str
     # A name that is missing here explains nothing, so that an unrelated warning cannot excuse a difference.
     excuses: dict[str, Excuse]
-    # How many seconds the manager may need beyond the duration of an event.
+    # For how many seconds the manager may appear idle before it restores a service.
     patience: float = 0
 
     @abstractmethod

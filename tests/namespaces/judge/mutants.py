@@ -5,6 +5,7 @@ from dataclasses import dataclass
 
 from cluster import Cluster
 from heartbeat.pair import FIRST, Pair
+from hosts import SLOW_MARKER
 from keepalived.manager import OWN_CLUSTERS, read_sites
 from machine import require
 from model import Site
@@ -53,7 +54,7 @@ def drop_packets(cluster: Cluster) -> None:
 
 def after_start(node: int, commands: str) -> Callable[[Cluster], None]:
     """Runs commands on a node when the first event after the start begins."""
-    waiter = f"until [ -e /var/lib/used ]; do sleep 0.5; done; sleep 1; {commands}"
+    waiter = f"until [ -e {SLOW_MARKER} ]; do sleep 0.5; done; sleep 1; {commands}"
     return run_on(f"({waiter}) </dev/null >/dev/null 2>&1 &", node)
 
 

@@ -45,11 +45,8 @@ class Finding:
 @dataclass
 class Outcome:
     findings: list[Finding] = field(default_factory=list)
-    # The differences that Hearth has named for the site.
-    names: list[str] = field(default_factory=list)
-    remarks: list[str] = field(default_factory=list)
-    # True if a stall of the machine may have caused or hidden a difference.
-    is_disturbed: bool = False
+    # Why the result proves nothing, or "".
+    doubt: str = ""
 
 
 def hash_sources(manager: Manager) -> bytes:
@@ -74,17 +71,19 @@ class Trial:
     # The old manager's observations so far, one for each event.
     reference: list[Observation] = field(default_factory=list)
     has_reference_ended: bool = False
+    has_recorded: bool = False
+    is_reference_doubtful: bool = False
     is_abandoned: bool = False
 
     def run(self, may_reuse: bool) -> Outcome:
-        """Plays the scene, and repeats it on new hosts if a stall has made the result doubtful."""
+        """Plays the scene, and repeats it on new hosts if the result is doubtful."""
         shutil.rmtree(self.logs, ignore_errors=True)
         key = hashlib.sha256(self.sources + f"{self.site.description} {self.scene}".encode()).hexdigest()
         recording = TARGET / "recordings" / key
         for attempt in range(1, ATTEMPTS + 1):
-            is_reused = may_reuse and attempt == 1 and recording.exists()
+            is_reused = (may_reuse or self.has_recorded) and not self.is_reference_doubtful and recording.exists()
             self.reference = pickle.loads(recording.read_bytes()) if is_reused else []
-            self.has_reference_ended, self.is_abandoned = is_reused, False
+            self.has_reference_ended, self.is_reference_doubtful = is_reused, False
             with ThreadPoolExecutor(1) as pool:
                 reference = None if is_reused else pool.submit(self.play_reference, attempt, recording)
                 try:
@@ -96,7 +95,7 @@ class Trial:
                     raise
                 if reference:
                     reference.result()
-            if not outcome.is_disturbed:
+            if not outcome.doubt:
                 break
         return outcome
 
@@ -111,14 +110,15 @@ class Trial:
             if not any(observation.is_disturbed for observation in self.reference):
                 recording.parent.mkdir(exist_ok=True)
                 recording.write_bytes(pickle.dumps(self.reference))
+                self.has_recorded = True
         finally:
             self.has_reference_ended = True
             if cluster:
                 cluster.remove()
 
-    def is_reference_done(self, event: Event, observation: Observation, overtime: float) -> bool:
+    def is_reference_done(self, event: Event, observation: Observation, quiet_time: float) -> bool:
         is_served = all(observation.servers.values())
-        return is_served or event.kind == "blackout" or overtime >= self.manager.patience or self.is_abandoned
+        return is_served or event.kind == "blackout" or quiet_time >= self.manager.patience or self.is_abandoned
 
     def play_hearth(self, attempt: int) -> Outcome:
         cluster = Cluster(self.manager, self.site, self.logs / f"{attempt}-hearth", is_hearth=True)
@@ -135,44 +135,45 @@ class Trial:
         for index, event in enumerate(events):
             ours = self.play(cluster, event, partial(self.is_hearth_done, cluster, events[: index + 1]))
             theirs = self.reference[index]
-            if index == 0:
-                self.check_start(theirs, ours, outcome)
+            if index == 0 and not (self.has_started(theirs) and (event.kind != "prepare" or self.has_started(ours))):
+                # Heartbeat's nodes can miss each other's first requests, and then start nothing.
+                self.is_reference_doubtful = True
+                return Outcome(doubt=f"{self.manager.title} does not serve after its start")
             differences = self.compare_details(cluster, events[: index + 1], ours)
             if event.kind != "prepare":
                 differences += find_worse(self.manager.title, event, theirs, ours, ahead)
             ahead |= {address for address, server in ours.servers.items() if server and not theirs.servers[address]}
 
-            outcome.names = named_changes(self.manager, cluster.report)
+            names = named_changes(self.manager, cluster.report)
             is_disturbed |= theirs.is_disturbed or ours.is_disturbed
             for difference in differences:
-                excuse = find_excuse(self.manager, outcome.names, self.scene, event, difference)
+                excuse = find_excuse(self.manager, names, self.scene, event, difference)
                 cluster.log(f"DIFFERENCE: {difference.text}")
                 if not excuse and (is_disturbed or difference.is_doubtful):
-                    outcome.is_disturbed = True
+                    outcome.doubt = f"the machine was too slow to confirm that {difference.text}"
+                    self.is_reference_doubtful |= difference.is_doubtful
                 else:
                     outcome.findings.append(Finding(self.scene, event.name, difference, excuse))
             if differences:
                 cluster.save_status()
             # With another owner, the following events would not hit the same roles.
-            if any(difference.kind == "owner" for difference in differences):
+            has_diverged = any(difference.kind == "owner" for difference in differences)
+            if has_diverged or outcome.doubt or any(not finding.excuse for finding in outcome.findings):
                 break
-        # A certain difference needs no repetition.
-        outcome.is_disturbed &= all(finding.excuse for finding in outcome.findings)
+        if not all(finding.excuse for finding in outcome.findings):
+            # A certain difference needs no repetition.
+            outcome.doubt = ""
         return outcome
 
-    def check_start(self, theirs: Observation, ours: Observation, outcome: Outcome) -> None:
-        title = self.manager.title
-        if not all(theirs.servers.values()):
-            outcome.remarks.append(f"{title} does not serve after the start")
-        if not theirs.copies:
-            raise LabError(f"{title} has started nothing, so there is no behaviour to compare with")
+    def has_started(self, observation: Observation) -> bool:
+        return all(observation.servers.values()) if self.site.must_serve else bool(observation.copies)
 
     def compare_details(self, cluster: Cluster, events: list[Event], ours: Observation) -> list[Difference]:
         expected = [observation.details for observation in self.reference[: len(events)]]
         return self.site.compare(cluster, events, expected, ours.details)
 
     def is_hearth_done(
-        self, cluster: Cluster, events: list[Event], event: Event, ours: Observation, overtime: float
+        self, cluster: Cluster, events: list[Event], event: Event, ours: Observation, quiet_time: float
     ) -> bool:
         """Returns true when Hearth has been observed for as long as the old manager, and has caught up or cannot."""
         has_ended = self.has_reference_ended
@@ -194,6 +195,8 @@ class Trial:
         """Plays an event, and waits until the cluster is at rest and `is_done` accepts its state."""
         stalls = first_stalls = self.count_stalls(cluster)
         cluster.log(event.name)
+        # A slow service takes its time only where that is the test, and not at the first start or in the repair.
+        cluster.set_slow(event.kind not in ("start", "prepare", "return", "reconnect"))
         cluster.begin_event()
         event.play(cluster)
 
@@ -210,15 +213,12 @@ class Trial:
             if is_at_rest and (count := self.count_stalls(cluster)) > stalls and stalls < first_stalls + ATTEMPTS:
                 # After a stall, the cluster may be quiet only because it has not reacted yet.
                 stalls, began = count, now
-            elif (is_at_rest or overtime >= REST_DEADLINE) and is_done(event, observation, overtime):
+            elif (is_at_rest or overtime >= REST_DEADLINE) and is_done(event, observation, now - changed):
                 break
 
         if not is_at_rest:
             observation.harms.add("the cluster did not come to rest")
         observation.is_disturbed |= self.count_stalls(cluster) > first_stalls
-        if event.kind in ("start", "prepare"):
-            for host in cluster.hosts:
-                host.disk.write("/var/lib/used", "")
         for address, server in observation.servers.items():
             outage, delay = observation.outages[address], observation.delays[address]
             times = f"{outage:.1f} s, of which {delay:.1f} s without a processor"

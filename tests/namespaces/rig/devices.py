@@ -34,14 +34,20 @@ class SerialCable:
         source, destination = self.ends[end][0], self.ends[1 - end][0]
         poller = select.poll()
         poller.register(source, select.POLLIN)
+        free_at = 0.0
         while not self.is_closed:
             try:
-                data = os.read(source, 256) if poller.poll(1000) else b""
-                time.sleep(len(data) / BYTES_PER_SECOND)
-                if data and self.is_connected:
+                # Bytes that are already waiting follow the previous ones, so a late wake-up does not slow the line.
+                if not poller.poll(0):
+                    poller.poll(1000)
+                    free_at = time.monotonic()
+                data = os.read(source, 512)
+                free_at += len(data) / BYTES_PER_SECOND
+                time.sleep(max(free_at - time.monotonic(), 0))
+                if self.is_connected:
                     os.write(destination, data)
             except BlockingIOError:
-                # Nothing reads the other end, so its buffer overflows.
+                # There was nothing to read, or the other end is not reading and its buffer overflows.
                 pass
 
     def reset(self, end: int) -> None:

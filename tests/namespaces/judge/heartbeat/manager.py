@@ -18,7 +18,7 @@ class Heartbeat(Manager):
     title = "Heartbeat"
     manual = "docs/reference/configuration.md"
     excuses = EXCUSES
-    patience = 20
+    patience = 32
 
     def sites(self, options: argparse.Namespace) -> list[Site]:
         if options.directory:

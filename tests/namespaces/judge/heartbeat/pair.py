@@ -112,7 +112,8 @@ class Pair(Site):
         return {
             "passive": f"h1 {first} {service}\n",
             "groups": f"h1 {first} {service}\nh2 {second} wiki\n",
-            "address": f"h1 {FIRST.address}\n",
+            # Heartbeat cannot find a bridge by itself.
+            "address": f"h1 {first if self.has_bridge else FIRST.address}\n",
             "disk": f"h1 {first} {disk} {service}\n",
             "reversed": f"h1 {disk} {service} {first}\n",
         }[self.values["layout"]]

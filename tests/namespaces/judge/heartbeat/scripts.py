@@ -12,8 +12,8 @@ STATUS = {
     "usage": 'echo "Usage: $0 {start|stop}"; exit 1',
     "zero": "if is_running; then echo running; else echo stopped; fi",
     "ok": None,
-    # A shell error, once the service has run on this node.
-    "breaks": f'[ ! -e "/run/$NAME.pid" ] || . "/etc/default/$NAME-removed"; {REPORT}',
+    # A shell error, from six seconds after the start.
+    "breaks": f'[ -z "$(find /run -maxdepth 1 -name "$NAME.pid" -mmin +0.1)" ] || . /etc/default/gone; {REPORT}',
 }
 RESTART = 'systemctl restart "$NAME" || note harm was given up by systemd'
 # The branches for `start` and `stop`.
@@ -50,6 +50,9 @@ class Service:
 
     def install(self, disk: Disk) -> None:
         header = f"NAME={self.name} PORT={self.port} DATA={self.data} DELAY={self.delay}\n. /opt/rig/functions\n"
+        if self.actions == "any-argument":
+            # This script never stops its service, so unmounting the disk has to.
+            header += "export MAY_BE_KILLED=yes\n"
         start, stop = ACTIONS[self.actions]
         branches = {"start": start, "stop": stop, "status": STATUS[self.status]}
         branches["*"] = RESTART if self.actions == "any-argument" else None

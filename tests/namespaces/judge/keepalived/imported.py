@@ -22,6 +22,8 @@ REMARKS = {
 
 
 class ImportedSite(Site):
+    must_serve = False
+
     def __init__(self, deployment: Deployment) -> None:
         self.deployment = deployment
         self.name = deployment.name
