@@ -94,6 +94,12 @@ def judge_sites(manager: Manager, sites: list[Site], options: argparse.Namespace
     if not trials:
         raise ValueError("no site and scene match the selection; --list shows them")
 
+    if options.record:
+        with ThreadPoolExecutor(options.jobs) as pool:
+            list(pool.map(Trial.record, trials))
+        print(f"{sum(trial.recording().exists() for trial in trials)} of {len(trials)} scenes are recorded.")
+        return 0
+
     results: dict[Site, Result] = {}
     for trial, result in zip(trials, judge_all(trials, options)):
         total = results.setdefault(trial.site, Result(remarks=list(trial.site.remarks)))
@@ -126,10 +132,10 @@ def judge_mutants(manager: Manager, options: argparse.Namespace) -> int:
     ]
     rows, misses = [("mutant", "expected", "found", "result")], 0
     for mutant, result in zip(mutants, judge_all(trials, options)):
-        is_right = mutant.kind in result.kinds if mutant.kind else result.verdict == NO_WORSE
+        is_right = mutant.expected in (*result.kinds, result.verdict)
         misses += not is_right
         found = " ".join(sorted(result.kinds)) or result.verdict
-        rows.append((mutant.name, mutant.kind or NO_WORSE, found, "right" if is_right else "WRONG"))
+        rows.append((mutant.name, mutant.expected, found, "right" if is_right else "WRONG"))
     print_table(rows)
     print(f"\nThe judge was right about {len(mutants) - misses} of {len(mutants)}.")
     return 1 if misses else 0
@@ -152,6 +158,7 @@ def parse_options() -> argparse.Namespace:
     add("--list", action="store_true", help="only prints the sites and their scenes")
     add("--mutants", action="store_true", help="sabotages Hearth's hosts, and checks that the judge notices")
     add("--reuse", action="store_true", help="uses the recordings of the old manager from earlier runs")
+    add("--record", action="store_true", help="plays only the old manager, for a later --reuse")
     add("--jobs", type=int, default=24, help="how many scenes run at once (24)")
     add("--logs", type=Path, help="default: target/judge/MANAGER")
     options = parser.parse_intermixed_args()

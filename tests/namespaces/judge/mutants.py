@@ -28,8 +28,8 @@ class Mutant:
     name: str
     site: Site
     scene: str
-    # Empty for a control, in which the judge must find nothing.
-    kind: str
+    # The kind of a difference that nothing may excuse, or the verdict of a control.
+    expected: str
     mutate: Callable[[Cluster], None] = lambda _: None
 
 
@@ -58,10 +58,14 @@ def after_start(node: int, commands: str) -> Callable[[Cluster], None]:
     return run_on(f"({waiter}) </dev/null >/dev/null 2>&1 &", node)
 
 
-def claim_an_excuse(cluster: Cluster) -> None:
-    """Prints every name that the judge knows, although none of them explains a node that drops packets."""
-    drop_packets(cluster)
-    cluster.report += "".join(f"[{name}]\n" for name in cluster.manager.excuses)
+def with_excuses(mutate: Callable[[Cluster], None]) -> Callable[[Cluster], None]:
+    """Also reports every name that the judge knows."""
+
+    def mutate_and_report(cluster: Cluster) -> None:
+        mutate(cluster)
+        cluster.report += "".join(f"[{name}]\n" for name in cluster.manager.excuses)
+
+    return mutate_and_report
 
 
 def heartbeat_mutants() -> list[Mutant]:
@@ -71,10 +75,10 @@ def heartbeat_mutants() -> list[Mutant]:
     repeat = f"for _ in 1 2 3 4 5 6 7; do {SCRIPT.replace('shop', 'renew-shop')} start; done"
     second_address = f"ip address add {FIRST.address}/32 dev eth0"
     return [
-        Mutant("control", pair(), "power-owner", ""),
-        Mutant("slow-control", pair(8, actions="slow"), "stop-owner", ""),
+        Mutant("control", pair(), "power-owner", "no worse"),
+        Mutant("slow-control", pair(8, actions="slow"), "stop-owner", "no worse"),
         Mutant("drops-packets", pair(), "power-owner", "unserved", drop_packets),
-        Mutant("wrong-excuse", pair(), "power-owner", "unserved", claim_an_excuse),
+        Mutant("wrong-excuse", pair(), "power-owner", "unserved", with_excuses(drop_packets)),
         Mutant("late-takeover", pair(), "power-owner", "outage", configure("deadtime 9")),
         Mutant("second-service", pair(), "stop-backup", "copies", after_start(1, f"sleep 2; {SCRIPT} start")),
         Mutant("second-address", pair(), "stop-backup", "copies", after_start(1, f"sleep 2; {second_address}")),
@@ -87,17 +91,14 @@ def heartbeat_mutants() -> list[Mutant]:
 
 def keepalived_mutants() -> list[Mutant]:
     site = next(site for site in read_sites(OWN_CLUSTERS) if site.name == "pidof")
+    swap_nodes = run_on("sed -i 's/h1/hx/g; s/h2/h1/g; s/hx/h2/g' /etc/ha.d/haresources", 0, 1)
     return [
-        Mutant("control", site, "power", ""),
+        Mutant("control", site, "power", "no worse"),
         Mutant("drops-packets", site, "power", "unserved", drop_packets),
+        Mutant("wrong-excuse", site, "power", "unserved", with_excuses(drop_packets)),
         Mutant("late-takeover", site, "power", "outage", configure("deadtime 9")),
-        Mutant(
-            "other-owner",
-            site,
-            "link",
-            "owner",
-            run_on("sed -i 's/h1/hx/g; s/h2/h1/g; s/hx/h2/g' /etc/ha.d/haresources", 0, 1),
-        ),
+        Mutant("other-owner", site, "link", "owner", swap_nodes),
+        Mutant("named-control", site, "link", "named", with_excuses(swap_nodes)),
     ]
 
 

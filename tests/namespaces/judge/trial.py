@@ -75,11 +75,20 @@ class Trial:
     is_reference_doubtful: bool = False
     is_abandoned: bool = False
 
+    def recording(self) -> Path:
+        key = hashlib.sha256(self.sources + f"{self.site.description} {self.scene}".encode()).hexdigest()
+        return TARGET / "recordings" / key
+
+    def record(self) -> None:
+        """Plays the scene only under the old manager, unless it has been recorded."""
+        if not self.recording().exists():
+            self.play_reference(1, self.recording())
+
     def run(self, may_reuse: bool) -> Outcome:
         """Plays the scene, and repeats it on new hosts if the result is doubtful."""
-        shutil.rmtree(self.logs, ignore_errors=True)
-        key = hashlib.sha256(self.sources + f"{self.site.description} {self.scene}".encode()).hexdigest()
-        recording = TARGET / "recordings" / key
+        recording = self.recording()
+        for old in self.logs.glob("*-hearth" if may_reuse and recording.exists() else "*"):
+            shutil.rmtree(old)
         for attempt in range(1, ATTEMPTS + 1):
             is_reused = (may_reuse or self.has_recorded) and not self.is_reference_doubtful and recording.exists()
             self.reference = pickle.loads(recording.read_bytes()) if is_reused else []
@@ -100,14 +109,15 @@ class Trial:
         return outcome
 
     def play_reference(self, attempt: int, recording: Path) -> None:
-        cluster = None
+        cluster, logs = None, self.logs / f"{attempt}-{self.manager.name}"
+        shutil.rmtree(logs, ignore_errors=True)
         try:
-            cluster = Cluster(self.manager, self.site, self.logs / f"{attempt}-{self.manager.name}", is_hearth=False)
+            cluster = Cluster(self.manager, self.site, logs, is_hearth=False)
             for event in self.site.scenes()[self.scene]:
                 if self.is_abandoned:
                     return
                 self.reference.append(self.play(cluster, event, self.is_reference_done))
-            if not any(observation.is_disturbed for observation in self.reference):
+            if self.has_started(self.reference[0]) and not any(each.is_disturbed for each in self.reference):
                 recording.parent.mkdir(exist_ok=True)
                 recording.write_bytes(pickle.dumps(self.reference))
                 self.has_recorded = True

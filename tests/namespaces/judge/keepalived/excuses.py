@@ -3,7 +3,7 @@
 from model import Excuse
 
 EXCUSES = {
-    "link-tracking": Excuse(r"link \S+ (owner|hook)"),
-    "sync-group-priorities": Excuse(r".* (owner|priority)"),
-    "unread-script": Excuse(r"(restart|service) \S+ (owner|hook|unserved)"),
+    "link-tracking": Excuse("link (cables|reconnect) (owner|hook)"),
+    "sync-group-priorities": Excuse(".* (owner|priority)"),
+    "unread-script": Excuse("(restart|service) (restart|check) (owner|hook|unserved)"),
 }
