@@ -61,7 +61,7 @@ pub enum LocalFault {
     VersionRefused,
     /// This node is shutting down.
     ShuttingDown,
-    /// None of this node's heartbeat paths has carrier (R-MEM-7).
+    /// This node has no open heartbeat path, or neither its heartbeat nor its service interfaces have carrier (R-MEM-7).
     Isolated,
 }
 

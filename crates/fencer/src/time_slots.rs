@@ -20,8 +20,8 @@ pub struct TimeSlotInputs {
     pub peer_slot_length: Duration,
     /// True if this node has the first time slot. The peer must compute the opposite value.
     pub has_first_slot: bool,
-    /// True if all of this node's interfaces have carrier and it reaches most ping nodes. Otherwise it skips its first
-    /// time slot, so that a healthy peer fences first.
+    /// True if the interfaces of all virtual IPs have carrier and this node reaches most ping nodes. Otherwise it skips
+    /// its first time slot, so that a healthy peer fences first.
     pub is_connected: bool,
     /// The time after the beginning of a slot within which a fencing attempt may start. This time plus the difference
     /// between the two nodes' origins must not exceed `deadtime`.

@@ -43,7 +43,9 @@ impl Lab {
     fn set_link_state(&self, name: &str, nets: &[Net], state: &str) -> anyhow::Result<u64> {
         let mut commands = String::new();
         for net in nets {
-            writeln!(commands, "link set {} {state}", self.switch_port(name, *net)?)?;
+            for end in self.far_end(name, *net).filter(|peer| self.is_powered_on(peer)).into_iter().chain([name]) {
+                writeln!(commands, "link set {} {state}", self.switch_port(end, *net)?)?;
+            }
         }
         let at = crate::now();
         self.switch().run_ip_batch(&commands, false)?;

@@ -51,6 +51,7 @@ pub struct Lab {
     hosts: Vec<Host>,
     client: Namespaces,
     ping_target: Namespaces,
+    has_direct_cable: bool,
     /// The match expressions of the nftables rules by which the switch drops packets.
     pub(crate) drop_rules: Mutex<BTreeSet<String>>,
     // Dropped after the hosts, because the switch's init process removes the lab's directory, which the hosts use until
@@ -103,12 +104,33 @@ impl Lab {
 
         let hosts = options.hosts.iter().map(|name| Host { name: name.clone(), namespaces: None }).collect();
         let helper = options.helper.clone();
-        let mut lab = Self { helper, hosts, client, ping_target, drop_rules: Mutex::default(), switch, root_dir };
+        let drop_rules = Mutex::default();
+        let mut lab =
+            Self { helper, hosts, client, ping_target, has_direct_cable: false, drop_rules, switch, root_dir };
         lab.install_drop_rules()?;
         for name in &options.hosts {
             lab.power_on(name)?;
         }
         Ok(lab)
+    }
+
+    /// Makes the heartbeat network of a pair behave like a direct cable. Both ends then lose their carrier when either
+    /// host is off, or when the cable is pulled.
+    ///
+    /// # Errors
+    /// Fails unless the lab has two hosts, and both are on.
+    pub fn use_direct_cable(&mut self) -> anyhow::Result<()> {
+        if self.hosts.len() != 2 || self.hosts.iter().any(|host| host.namespaces.is_none()) {
+            bail!("a direct cable needs two machines that are on");
+        }
+        self.has_direct_cable = true;
+        Ok(())
+    }
+
+    /// Returns the name of the host at the other end of a host's cable, if that is the direct cable.
+    pub(crate) fn far_end(&self, name: &str, net: Net) -> Option<&str> {
+        let mut names = self.hosts.iter().map(|host| host.name.as_str());
+        names.find(|other| *other != name).filter(|_| self.has_direct_cable && net == Net::Heartbeat)
     }
 
     /// Powers a host on, with new processes, interfaces, /run and boot id. The host's directory keeps its contents.
@@ -134,6 +156,11 @@ impl Lab {
         for net in Net::ALL {
             self.add_interface(name, net)?;
         }
+        match self.far_end(name, Net::Heartbeat) {
+            Some(peer) if self.is_powered_on(peer) => _ = self.reconnect_cables(name, &[Net::Heartbeat])?,
+            Some(_) => _ = self.pull_cables(name, &[Net::Heartbeat])?,
+            None => {}
+        }
         Ok(())
     }
 
@@ -152,6 +179,9 @@ impl Lab {
         // its loss would notify its peers and hand its addresses over.
         self.switch.run_ip_batch(&format!("link set {} down\nlink set {} down\n", ports[1], ports[0]), true)?;
         namespaces.kill();
+        if let Some(peer) = self.far_end(name, Net::Heartbeat).filter(|peer| self.is_powered_on(peer)) {
+            self.pull_cables(peer, &[Net::Heartbeat])?;
+        }
         // The kernel destroys the host's ends of the veth pairs asynchronously, but the port names may be needed again
         // sooner.
         self.switch.run_ip_batch(&format!("link del {}\nlink del {}\n", ports[0], ports[1]), true)?;

@@ -284,7 +284,7 @@ impl Membership {
     /// peer's daemon is running, so the peer does not count as lost for `duration`, even without heartbeats.
     pub fn on_virtual_ip_answered(&mut self, now: Timestamp, node: &NodeName, duration: Duration) {
         if let Some(peer) = self.peers.get_mut(node) {
-            peer.serves_until = now + duration;
+            peer.serves_until = peer.serves_until.max(now + duration);
         }
     }
 

@@ -243,7 +243,8 @@ fn parse_ip_bytes(bytes: &[u8]) -> Option<IpAddr> {
     }
 }
 
-pub(crate) fn is_link_local(ip: IpAddr) -> bool {
+/// Returns true if `ip` is valid only on its own link.
+pub fn is_link_local(ip: IpAddr) -> bool {
     matches!(ip, IpAddr::V6(ip) if ip.is_unicast_link_local())
 }
 

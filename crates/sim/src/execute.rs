@@ -392,9 +392,12 @@ impl Simulator {
         for peer in peers {
             let is_connected =
                 |link| self.site.probe_passes(node, peer, link) && self.site.probe_passes(peer, node, link);
-            if (0..self.site.layout.links.len()).any(is_connected) && !self.drops_packet(0) {
+            // A node knows only the addresses from which its peer sends heartbeats.
+            if self.site.layout.heartbeat_links().any(is_connected) && !self.drops_packet(0) {
                 let name = self.site.layout.names[peer].clone();
-                let hardware = self.site.probe_passes(node, peer, 0).then(|| mac_address(peer));
+                let is_on_service_network =
+                    self.site.layout.service_heartbeats && self.site.probe_passes(node, peer, 0);
+                let hardware = is_on_service_network.then(|| mac_address(peer));
                 self.feed_input(node, Input::PeerAnswered { node: name, is_echo: hardware.is_none(), hardware });
             }
         }

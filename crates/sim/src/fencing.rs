@@ -6,7 +6,6 @@ use crate::check::Observation;
 use crate::excuse;
 use crate::layout::{POWER_SUPPLY_SIDES, ms};
 use crate::mutant::Mutant;
-use crate::power::BOOT_TIME;
 use crate::queue::SimEvent;
 use crate::world::Simulator;
 use hearth_config::{FenceDevice, FenceKind};
@@ -279,7 +278,7 @@ impl Simulator {
         } else if !all_off && host.is_unpowered_by_strips {
             host.is_unpowered_by_strips = false;
             host.pending_resets += 1;
-            self.schedule(BOOT_TIME, SimEvent::Boot { node });
+            self.schedule_boot(node);
         }
     }
 }

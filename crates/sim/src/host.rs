@@ -126,7 +126,9 @@ pub struct Host {
     pub ops: BTreeMap<u64, RunningOp>,
     /// For each link, true if the interface has a carrier.
     pub carrier: Vec<bool>,
-    /// The number of times that a carrier has returned.
+    /// For each link, true if this host's end of the cable is plugged in.
+    pub plugged: Vec<bool>,
+    /// The number of times that a cable was plugged back in.
     pub carrier_flaps: u32,
     /// True if a firewall drops the heartbeats that arrive over networks.
     pub drops_heartbeats: bool,
@@ -237,6 +239,7 @@ impl Host {
             leaving_incarnation: None,
             ops: BTreeMap::new(),
             carrier: vec![true; links],
+            plugged: vec![true; links],
             carrier_flaps: 0,
             drops_heartbeats: false,
             port_taken: false,

@@ -31,6 +31,9 @@ pub(crate) fn name(node: usize) -> NodeName {
 /// The names of a node's two power supplies.
 pub const POWER_SUPPLY_SIDES: [&str; 2] = ["left", "right"];
 
+/// The link that [`Layout::direct_cable`] turns into a direct cable.
+pub const DIRECT_CABLE: usize = 1;
+
 /// The kind of a link that connects all nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LinkKind {
@@ -62,6 +65,10 @@ pub struct Layout {
     pub names: Vec<NodeName>,
     /// The links between the nodes. The first one is the service network, which clients use.
     pub links: Vec<LinkKind>,
+    /// True if link 1 is a cable between the two nodes of a pair. It has a carrier only while both ends have power.
+    pub direct_cable: bool,
+    /// True if ha.cf has a heartbeat path on the service network.
+    pub service_heartbeats: bool,
     /// True if the networks are configured as `ucast` (pairs only) instead of `bcast`.
     pub ucast: bool,
     /// The timers of ha.cf.
@@ -152,6 +159,8 @@ impl Layout {
         Layout {
             names,
             links: vec![LinkKind::Network, LinkKind::Network],
+            direct_cable: false,
+            service_heartbeats: true,
             ucast: nodes == 2,
             timing: Timing {
                 keepalive: ms(50),
@@ -248,6 +257,16 @@ impl Layout {
     /// Returns the IP address of a node on a link.
     pub fn address(&self, node: usize, link: usize) -> IpAddr {
         IpAddr::V4(Ipv4Addr::new(10, 0, link as u8, 1 + node as u8))
+    }
+
+    /// Returns the links on which ha.cf initially has a heartbeat path.
+    pub fn heartbeat_links(&self) -> std::ops::Range<usize> {
+        usize::from(!self.service_heartbeats)..self.links.len()
+    }
+
+    /// Returns true if `link` is the direct cable.
+    pub fn is_direct_cable(&self, link: usize) -> bool {
+        self.direct_cable && link == DIRECT_CABLE
     }
 
     /// Returns the link of each of a node's heartbeat paths, in the same order.
@@ -349,7 +368,7 @@ impl Layout {
                 permits: self.permits(nodes.len()),
                 tiebreaker_disk: self.tiebreaker_device(nodes.len()),
                 nodes,
-                heartbeat_paths: (0..self.links.len()).map(|link| self.heartbeat_path(node, link)).collect(),
+                heartbeat_paths: self.heartbeat_links().map(|link| self.heartbeat_path(node, link)).collect(),
                 ping_targets: self.ping_targets(node),
                 timing: self.timing,
                 fencing: self.fencing(),

@@ -18,6 +18,7 @@
 pub mod act;
 pub mod agent;
 pub mod benchmark;
+mod cables;
 pub mod check;
 pub mod clock;
 mod config_files;

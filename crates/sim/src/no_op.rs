@@ -32,7 +32,7 @@ impl Simulator {
                 host(node).controller.is_none() && is_empty && self.site.excuses.state_was_lost
             }
             Act::ResourceDies { node, resource } => !host(node).kernel.is_running(&ResourceId::from(resource.as_str())),
-            Act::Pull { node, link } => !host(node).carrier[*link],
+            Act::Pull { node, link } => !host(node).plugged[*link],
             Act::Cut { from, to, link } => is_cut(*from, *to, *link),
             Act::Split(side) => {
                 let links = 0..self.site.layout.links.len();

@@ -119,8 +119,8 @@ impl Simulator {
                     self.set_port_taken(node, false);
                 }
             }
-            Act::Pull { node, link } => self.set_carrier(*node, *link, false),
-            Act::Plug { node, link } => self.set_carrier(*node, *link, true),
+            Act::Pull { node, link } => self.set_plugged(*node, *link, false),
+            Act::Plug { node, link } => self.set_plugged(*node, *link, true),
             Act::Loss { link, permille } => network.quality[*link].loss = *permille,
             Act::Delay { link, delay } => network.quality[*link].delay = *delay,
             Act::Garble { link, permille } => {
@@ -223,18 +223,6 @@ impl Simulator {
         (disk.state, disk.log, disk.is_restored) = (state, log, true);
     }
 
-    fn set_carrier(&mut self, node: usize, link: usize, up: bool) {
-        let host = &mut self.site.hosts[node];
-        if host.carrier[link] == up {
-            return;
-        }
-        host.carrier[link] = up;
-        host.carrier_flaps += u32::from(up);
-        if up || self.site.mutant != Some(Mutant::HidesCarrier) {
-            self.report_carrier(node, link);
-        }
-    }
-
     fn set_duplicate(&mut self, node: usize, exists: bool) {
         let bit = 1 << node;
         if exists && self.duplicated_nodes & bit == 0 {
@@ -316,6 +304,7 @@ impl Simulator {
                 self.site.hosts[node].pending_resets -= 1;
                 self.start_daemon(node);
             }
+            SimEvent::BootFlap { node, is_up } => self.on_boot_flap(node, is_up),
             SimEvent::Wake { node, incarnation } => self.process_backlog(node, incarnation),
             SimEvent::RepeatRequest { node, request, remaining } => {
                 self.request(node, request.clone());

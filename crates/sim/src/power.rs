@@ -13,7 +13,7 @@ use hearth_types::Timestamp;
 use std::time::Duration;
 
 /// The time from power-on to the start of the daemon.
-pub(crate) const BOOT_TIME: Duration = ms(800);
+const BOOT_TIME: Duration = ms(800);
 
 /// The time that a thawed daemon needs to reach its backlog.
 const WAKE_DELAY: Duration = us(50);
@@ -72,6 +72,7 @@ impl Simulator {
         host.stored_lease_end = None;
         host.reset_at = None;
         host.slot.poisoned = false;
+        self.update_direct_cable();
     }
 
     /// Powers a host on. Does nothing if it already has power.
@@ -90,6 +91,13 @@ impl Simulator {
         if has_watchdog {
             self.schedule(WATCHDOG_INTERVAL, SimEvent::Watchdog { node });
         }
+        self.update_direct_cable();
+    }
+
+    /// Lets a host boot whose power has just returned.
+    pub(crate) fn schedule_boot(&mut self, node: usize) {
+        self.schedule(BOOT_TIME, SimEvent::Boot { node });
+        self.schedule_boot_flaps(node);
     }
 
     pub(crate) fn power_cycle(&mut self, node: usize) {
@@ -105,7 +113,7 @@ impl Simulator {
     pub(crate) fn on_power_cycled(&mut self, node: usize) {
         self.add_to_timeline(format!("{} is switched off and on", self.site.name(node)));
         self.power_off(node);
-        self.schedule(BOOT_TIME, SimEvent::Boot { node });
+        self.schedule_boot(node);
     }
 
     /// Resets the host if its armed watchdog has expired. The watchdog's timer stops while the virtual machine is
@@ -138,7 +146,7 @@ impl Simulator {
     fn reboot(&mut self, node: usize) {
         self.power_off(node);
         self.site.hosts[node].pending_resets += 1;
-        self.schedule(BOOT_TIME, SimEvent::Boot { node });
+        self.schedule_boot(node);
     }
 
     /// Pets the watchdog, unless the node's clock has passed `not_after`.

@@ -79,6 +79,8 @@ pub enum SimEvent {
     WriteResourcesFile { node: usize, incarnation: u64, id: u64, variant: usize },
     /// A node that was reset has booted.
     Boot { node: usize },
+    /// A booting node raises or drops the link of the direct cable.
+    BootFlap { node: usize, is_up: bool },
     /// A daemon's planning thread has finished.
     Planned { node: usize, incarnation: u64, number: u64 },
     /// A thawed daemon begins to process its backlog.

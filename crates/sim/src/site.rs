@@ -235,7 +235,9 @@ impl Site {
     pub fn carries_heartbeats(&self, from: usize, to: usize, link: usize) -> bool {
         let (sender, receiver) = (&self.hosts[from], &self.hosts[to]);
         let blocked = receiver.drops_heartbeats || sender.port_taken || receiver.port_taken;
-        self.reaches(from, to, link) && !(blocked && self.layout.links[link] == LinkKind::Network)
+        self.layout.heartbeat_links().contains(&link)
+            && self.reaches(from, to, link)
+            && !(blocked && self.layout.links[link] == LinkKind::Network)
     }
 
     /// Returns true if heartbeats get through in both directions, and both nodes have the same key.

@@ -1,6 +1,7 @@
 //! Random testing. A seed determines a cluster, its configuration and its faults. After the faults, everything is
 //! repaired, and the cluster must recover within a time limit.
 
+pub use crate::faults::direct_cable::draw as draw_direct_cable;
 pub use crate::faults::sparse::draw as draw_sparse;
 pub use crate::generate::{draw_run, draw_without_features};
 

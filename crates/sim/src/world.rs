@@ -14,7 +14,7 @@ use crate::rng::Rng;
 use crate::site::{OperatorCommand, Site};
 use fnv::FnvHasher;
 use hearth_control::Request;
-use hearth_controller::{Carrier, Controller, Input, Output, Start};
+use hearth_controller::{Controller, Input, Output, Start};
 use hearth_types::{Incarnation, LinkId, NodeIdentity, ResourceId, Timestamp};
 use hearth_wire::Message;
 use std::fmt::Write as _;
@@ -291,12 +291,6 @@ impl Simulator {
         let (clock, now) = (&self.site.hosts[node].clock, self.site.now);
         let boot_ms = WALL_CLOCK_ORIGIN_MS + clock.wall_ms(now) - (clock.to_local(now).0 / 1_000_000) as i64;
         self.feed_input(node, Input::WallClock { boot_ms: boot_ms.max(0) as u64 });
-    }
-
-    pub(crate) fn report_carrier(&mut self, node: usize, link: usize) {
-        let Some(interface) = self.site.layout.interface(link) else { return };
-        let carrier = if self.site.hosts[node].carrier[link] { Carrier::Up } else { Carrier::Down };
-        self.feed_input(node, Input::CarrierChanged { interface, carrier });
     }
 
     /// Reports the interface of every virtual IP to a node's daemon.

@@ -24,6 +24,7 @@ mod configure;
 mod conform;
 mod crowd;
 mod daemon;
+mod direct_cable;
 mod disk;
 mod disk_heartbeat;
 mod disk_lock;

@@ -125,8 +125,7 @@ pub(crate) fn reload_refusals(lease: &Lease, cluster: &Cluster, now: Timestamp, 
     let kept: BTreeSet<LinkId> = kept_paths(old, new, &gone).into_keys().map(|index| LinkId(index as u8)).collect();
     if cluster.connectivity().links_have_carrier() && !cluster.connectivity().would_have_carrier(&config.cluster) {
         refusals.push(
-            "none of the new heartbeat interfaces has a link, so this node would be cut off and stop its groups; plug \
-             them in first"
+            "none of the new heartbeat interfaces has a link, so this node would be cut off; plug them in first"
                 .to_owned(),
         );
     }

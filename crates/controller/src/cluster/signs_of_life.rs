@@ -3,12 +3,14 @@
 
 use crate::Severity;
 use crate::cluster::Cluster;
+use crate::cluster::connectivity::Connectivity;
 use crate::effects::Effects;
 use hearth_config::HeartbeatPath;
 use hearth_control::Request;
 use hearth_types::{NodeName, PermitKind, Timestamp};
 use hearth_wire::PacketErrorKind;
 use std::net::IpAddr;
+use std::time::Duration;
 
 /// Evidence that a peer is alive although none of its heartbeats is accepted.
 pub(crate) struct IndirectSignOfLife {
@@ -57,6 +59,45 @@ impl Cluster {
         self.members.peers().find_map(|(name, _)| self.describe_refused_peer(now, name))
     }
 
+    /// Describes the sign of life of a peer that may have taken over while this node was paused or cut off. A probe reply
+    /// counts only if the peer needs neither a fence, the disk lock nor an operator to take over.
+    pub(crate) fn describe_possible_successor(&self, now: Timestamp) -> Option<String> {
+        let settings = &self.config.cluster;
+        let is_guarded = settings.fencing.is_configured() || settings.tiebreaker_disk.is_some();
+        let trusts_silence = !is_guarded && (settings.permits.unfenced || settings.permits.tiebreaker_ping);
+        self.describe_any_refused_peer(now)
+            .or_else(|| self.any_sign_of_life(now).filter(|_| trusts_silence).map(|sign| sign.text))
+    }
+
+    /// Returns the time for which a reply for one of the peer's virtual IPs counts as a sign of life.
+    ///
+    /// While the heartbeat cable is dark, the replies take the place of heartbeats, and the peer's host cannot be
+    /// probed. An owner that then loses its service link too needs the usual `deadtime` to stop its resources.
+    pub(crate) fn address_reply_lifetime(&self, peer: &NodeName) -> Duration {
+        match self.connectivity.dark_heartbeat_interfaces() {
+            Some(_) => self.longest_deadtime(peer),
+            None => self.quiet_period(),
+        }
+    }
+
+    /// Runs `change` on the connectivity. If the silence of the peers was no evidence before and now is, their timers
+    /// restart.
+    ///
+    /// In a pair, a dark heartbeat cable does not interrupt the observation. The carrier of a direct cable comes and
+    /// goes while the peer boots, which must not delay the takeover.
+    pub(crate) fn change_connectivity<T>(&mut self, now: Timestamp, change: impl FnOnce(&mut Connectivity) -> T) -> T {
+        let is_observing = |cluster: &Cluster| match cluster.has_three_or_more_nodes() {
+            true => cluster.connectivity.links_have_carrier(),
+            false => cluster.connectivity.can_observe_peers(),
+        };
+        let was_observing = is_observing(self);
+        let result = change(&mut self.connectivity);
+        if !was_observing && is_observing(self) {
+            self.members.restart_silence_timers(now);
+        }
+        result
+    }
+
     /// Returns true if a peer may have continued alone without this node noticing. That requires that its packets are
     /// refused or this node cannot receive any, and that neither a majority rule nor a fence device prevents it.
     pub(crate) fn may_peer_run_unnoticed(&self, now: Timestamp) -> bool {
@@ -83,7 +124,6 @@ impl Cluster {
             return None;
         }
 
-        let port = self.heartbeat_port();
         let evidence = self
             .connectivity
             .probes
@@ -91,6 +131,16 @@ impl Cluster {
             .as_ref()
             .map(|evidence| format!(" ({evidence})"))
             .unwrap_or_default();
+        if let Some(interfaces) = self.connectivity.dark_heartbeat_interfaces() {
+            let names = Vec::from_iter(interfaces.iter().map(String::as_str)).join(" and ");
+            let text = format!(
+                "there is no link on {names}, so no heartbeats arrive, but a virtual IP is still in use{evidence}: \
+                 {peer} is probably alive. Check the heartbeat cable; {remedy}"
+            );
+            return Some(IndirectSignOfLife { text, is_refused: false });
+        }
+
+        let port = self.heartbeat_port();
         let observation = match self.last_heard_at(peer) {
             Some(_) => {
                 format!(
@@ -125,8 +175,7 @@ impl Cluster {
 
     /// Handles [`crate::Input::Listening`], which reports whether any heartbeat path is open.
     pub(crate) fn handle_listening_change(&mut self, fx: &mut Effects, now: Timestamp, is_listening: bool) {
-        let could_receive = self.connectivity.links_have_carrier();
-        self.connectivity.set_listening(is_listening);
+        self.change_connectivity(now, |connectivity| connectivity.set_listening(is_listening));
 
         match self.no_open_path_reason() {
             Some(reason) => fx.events.record_cause(
@@ -141,11 +190,6 @@ impl Cluster {
                 fx.events.record_cause(now, Severity::Info, "listening", self.local.clone(), text)
             }
         };
-
-        if !could_receive && self.connectivity.links_have_carrier() {
-            // Silence while this node could not receive anything is no evidence against a peer.
-            self.members.restart_silence_timers(now);
-        }
         fx.heartbeat_now = true;
     }
 

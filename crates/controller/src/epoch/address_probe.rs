@@ -118,7 +118,10 @@ impl EpochState {
         self.ignored_responders.retain(|node, _| !cluster.members().is_alive(node));
 
         // A decision that is waiting for a slow write is re-evaluated when the write completes, so probing continues.
-        let has_taken_over = cluster.is_sole_voter() && lease.confirmed() && !cluster.is_blocked_by_disk();
+        let has_taken_over = cluster.is_sole_voter()
+            && lease.confirmed()
+            && !cluster.is_blocked_by_disk()
+            && !lease.may_have_been_replaced();
         let late = peer_is_late(cluster, now) && !has_taken_over;
         let needed = resources.addresses_to_probe();
         let wanted: Cow<'_, BTreeSet<ResourceId>> = match late {

@@ -53,7 +53,10 @@ impl WaitCondition {
             }
             WaitReason::Local(LocalFault::VersionRefused) => cluster.local_incompatibility()?,
             WaitReason::Local(LocalFault::Isolated) => {
-                "no interface of this node has a link; plug in its cables".to_owned()
+                return Some(WaitCondition::with_remedy(format!(
+                    "no interface of this node has a link; plug in its cables, or if {peer} is off, run `hearth node \
+                     confirm-off {peer}`"
+                )));
             }
             WaitReason::NotAPair => "the nodes in ha.cf here differ from the members of the cluster".to_owned(),
             WaitReason::Alive(SignOfLife::Heartbeat) => {

@@ -158,7 +158,7 @@ impl Fencing {
         let is_reported_off = |cluster: &Cluster| cluster.members().peer(node).is_some_and(|peer| peer.is_reported_off);
         let was_reported_off = is_reported_off(cluster);
         if query.pending_commands.is_empty() || !is_off {
-            cluster.members_mut().set_reported_off(node, is_off);
+            cluster.members_mut().set_reported_off(node, is_off || self.operator_confirmations.contains_key(node));
         }
 
         if is_reported_off(cluster)

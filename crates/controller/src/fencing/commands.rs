@@ -185,19 +185,25 @@ impl Fencing {
     }
 }
 
-/// Resolves `name` to a peer that has been silent for long enough to count as lost, or returns a refusal. With
-/// `ignore_signs_of_life`, only heartbeats count (R-MEM-6).
+/// Resolves `name` to a peer that has been silent for long enough to count as lost, or returns a refusal.
+///
+/// `is_confirmed_off` is true if an operator knows that the peer is off. Only heartbeats contradict that: signs of life
+/// (R-MEM-6) and this node's own links do not matter, and a node without quorum does not wait for `initdead`.
 pub(crate) fn resolve_silent_peer(
     lease: &Lease,
     cluster: &Cluster,
     now: Timestamp,
     name: &str,
-    ignore_signs_of_life: bool,
+    is_confirmed_off: bool,
 ) -> Result<NodeName, Reply> {
     let (node, members) = (resolve_peer(cluster, name)?, cluster.members());
-    let lost_at = if ignore_signs_of_life { members.silence_deadline(&node) } else { members.lost_at(&node) };
     let never_seen = members.peer(&node).is_some_and(|peer| peer.liveness == Liveness::NeverSeen);
-    if never_seen && now < members.silence_deadline(&node) {
+    let silent_at = match is_confirmed_off && never_seen && !cluster.has_quorum() {
+        true => members.silent_since(&node) + cluster.config().cluster.timing.deadtime,
+        false => members.silence_deadline(&node),
+    };
+    let lost_at = if is_confirmed_off { silent_at } else { members.lost_at(&node) };
+    if never_seen && now < silent_at {
         let reason = format!("{node} has sent no heartbeat since this node started, and may still be booting");
         let help = format!("try again in {} s", lost_at.since(now).as_millis().div_ceil(1000));
         return Err(refused(reason, Some(&help), false));
@@ -208,10 +214,10 @@ pub(crate) fn resolve_silent_peer(
         return Err(refused(format!("{node} is not off: it is still sending heartbeats"), Some(&help), false));
     }
 
-    if lease.is_cut_off(cluster) {
-        let help = "plug in a heartbeat link first";
+    if !is_confirmed_off && lease.is_cut_off(cluster) {
+        let help = format!("plug in a cable first; if {node} is off, run `hearth node confirm-off {node}`");
         let reason = format!("no interface of this node has a link, so it cannot tell whether {node} is off");
-        return Err(refused(reason, Some(help), false));
+        return Err(refused(reason, Some(&help), false));
     }
     Ok(node)
 }

@@ -188,7 +188,7 @@ pub(super) fn fencing_time_slots(
         local_slot_length: settings.fencing.head_start(local, peer, pill_delay) + deadtime,
         peer_slot_length: peer_fence_time + deadtime,
         has_first_slot: local_weight > peer_weight || (local_weight == peer_weight && local < peer),
-        is_connected: cluster.connectivity().all_links_have_carrier() && (total == 0 || reached * 2 > total),
+        is_connected: !cluster.connectivity().has_dark_address_interface() && (total == 0 || reached * 2 > total),
         start_window: cluster.longest_lease(peer),
     }))
 }

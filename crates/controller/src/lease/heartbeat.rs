@@ -126,15 +126,10 @@ impl Lease {
         carrier: Carrier,
     ) {
         let grace = cluster.config().cluster.timing.carrier_grace;
-        let had_carrier = cluster.connectivity().links_have_carrier();
-        if !cluster.connectivity_mut().on_carrier_changed(now, interface, carrier, grace) {
+        if !cluster.change_connectivity(now, |it| it.on_carrier_changed(now, interface, carrier, grace)) {
             return;
         }
 
-        if !had_carrier && cluster.connectivity().links_have_carrier() {
-            // Silence while no path had a carrier is no evidence against a peer, so the timers restart.
-            cluster.members_mut().restart_silence_timers(now);
-        }
         if carrier == Carrier::Up {
             let local_resources = self.assigned_or_held_resources(cluster, resources);
             cluster.connectivity_mut().on_carrier_restored(interface, |resource| local_resources.contains(resource));

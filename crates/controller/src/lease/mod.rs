@@ -8,6 +8,7 @@ pub(crate) mod fence_slot;
 pub(crate) mod gate;
 pub(crate) mod heartbeat;
 mod invariants;
+mod isolation;
 pub(crate) mod liveness;
 pub(crate) mod participation;
 pub(crate) mod peer_reset;
@@ -20,7 +21,6 @@ pub(crate) mod watchdog;
 pub(crate) use boot_note::BootNote;
 pub(crate) use participation::Participation;
 
-use crate::Severity;
 use crate::cluster::Cluster;
 use crate::effects::Effects;
 use crate::lease::disk_lock::DiskLock;
@@ -64,6 +64,9 @@ pub(crate) struct Lease {
     inherited_lease_end: Option<Timestamp>,
     term: LeaseTerm,
     isolated: bool,
+    /// True if an operator has confirmed a peer as off while this node was cut off, and it has been cut off ever since.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_isolation_overruled: bool,
     /// The addresses whose interface has had no carrier for the duration of a lease.
     #[serde(rename = "dark")]
     carrierless_addresses: BTreeSet<ResourceId>,
@@ -95,7 +98,7 @@ pub(crate) struct Lease {
     #[serde(default)]
     #[serde(rename = "idle_before")]
     idle_time_before_start: Option<Duration>,
-    /// True if a peer whose packets are being rejected may have taken over while this node was paused.
+    /// True if a peer that shows a sign of life may have taken over while this node was paused or isolated.
     #[serde(default)]
     #[serde(rename = "doubts")]
     suspects_takeover: bool,
@@ -217,6 +220,7 @@ impl Lease {
             inherited_lease_end,
             term: LeaseTerm::No,
             isolated: false,
+            is_isolation_overruled: false,
             carrierless_addresses: BTreeSet::new(),
             next_gate_tick_at: Timestamp::ZERO,
             gate_tick_requested: false,
@@ -250,12 +254,6 @@ impl Lease {
         }
     }
 
-    /// Returns true if this node has no carrier on which it could receive heartbeats. The silence of its peers is then
-    /// no evidence that they are dead (R-MEM-7).
-    pub(crate) fn is_cut_off(&self, cluster: &Cluster) -> bool {
-        self.isolated || !cluster.connectivity().links_have_carrier()
-    }
-
     fn inherited_specs(&self) -> impl Iterator<Item = &ResourceSpec> {
         self.inherited_resources.iter().map(|resource| &resource.spec)
     }
@@ -263,10 +261,6 @@ impl Lease {
     /// Returns true if `resource` is an address that the previous daemon had started.
     pub(crate) fn has_inherited_address(&self, resource: &ResourceId) -> bool {
         self.inherited_specs().any(|spec| spec.id == *resource && spec.address().is_some())
-    }
-
-    pub(crate) fn is_isolated(&self) -> bool {
-        self.isolated
     }
 
     /// Returns the time at which the lease ends or the address gate must be renewed, whichever is earlier. Past times
@@ -309,13 +303,14 @@ impl Lease {
         }
     }
 
-    /// Describes the peer whose packets are being rejected, if that peer may have taken over while this node was paused
-    /// or cut off (R-MEM-6).
+    /// Returns true if this node was paused or cut off, and has not yet ruled out that a peer took over meanwhile.
+    pub(crate) fn may_have_been_replaced(&self) -> bool {
+        self.suspects_takeover || self.is_suspended()
+    }
+
+    /// Describes the sign of life of a peer that may have taken over while this node was paused or cut off (R-MEM-6).
     pub(crate) fn suspected_takeover(&self, cluster: &Cluster, now: Timestamp) -> Option<String> {
-        if !self.suspects_takeover && !self.is_suspended() {
-            return None;
-        }
-        cluster.describe_any_refused_peer(now)
+        self.may_have_been_replaced().then(|| cluster.describe_possible_successor(now))?
     }
 
     /// Returns the addresses that are running on this node, and the resources that the cluster state assigns to it.
@@ -402,20 +397,18 @@ impl Lease {
         now: Timestamp,
     ) -> (Arc<BTreeSet<ResourceId>>, Vec<ResourceId>) {
         let timing = cluster.config().cluster.timing;
-        let lease = timing.lease();
-
         let listened_long_enough = self.suspended.is_some_and(|suspension| {
             // The peer may have taken over and then frozen, with a lease that is longer than the local one (R-LEASE-14).
             let deadtime = cluster.any_pair_peer().map_or(timing.deadtime, |peer| cluster.longest_deadtime(&peer));
             now.since(suspension.since) >= deadtime
         });
         if listened_long_enough && !sees_unresolved_epoch(cluster) {
-            self.suspects_takeover = cluster.describe_any_refused_peer(now).is_some();
+            self.suspects_takeover = true;
             // The peer may have raised its deadtime meanwhile, so the addresses are probed before they answer again.
             self.restored_without_peer |= cluster.any_pair_peer().is_some() || cluster.allows_minority();
             self.end_suspension(cluster, fx, now, "no heartbeat arrived from another node within deadtime");
         }
-        self.suspects_takeover = self.suspects_takeover && cluster.describe_any_refused_peer(now).is_some();
+        self.suspects_takeover = self.suspects_takeover && cluster.describe_possible_successor(now).is_some();
 
         let holding = resources.executor().may_have_active_resources();
         if holding || self.holds_resources {
@@ -427,28 +420,11 @@ impl Lease {
         }
 
         let held = self.held_addresses(resources);
-        // Heartbeats over a serial line or a disk continue without a carrier, so recent contact means that this node is
-        // not isolated. The contact must be within one lease: a peer still counts as alive after the lease has ended,
-        // when everything must already stop.
-        let has_recent_contact =
-            cluster.members().peers().any(|(_, peer)| peer.is_alive() && now.since(peer.last_received_at) < lease);
-        let isolated = !has_recent_contact && cluster.connectivity().is_isolated(now, &held, lease);
-        if isolated != self.isolated {
-            self.isolated = isolated;
-            if isolated {
-                let text = "No interface of this node has a link, so the node is stopping its groups.".to_owned();
-                fx.events.record_cause(now, Severity::Error, "isolated", cluster.local().clone(), text);
-            } else {
-                let text = "An interface of this node has a link again.".to_owned();
-                fx.events.record_cause(now, Severity::Info, "isolated-ended", cluster.local().clone(), text);
-                // This node has stopped its resources, so another node may be running them by now (R-LEASE-5).
-                self.begin_suspension(cluster, fx, now);
-            }
-        }
+        self.evaluate_isolation(cluster, resources, fx, now, &held);
 
         let state = cluster.cluster_state().filter(|_| self.confirmed);
         let had_lease = self.term != LeaseTerm::No;
-        let inputs = self.lease_inputs(cluster, now, isolated, state);
+        let inputs = self.lease_inputs(cluster, now, self.isolated, state);
         self.term = rules::lease_term(&inputs);
         if had_lease && self.term == LeaseTerm::No {
             self.last_change_at = now;

@@ -264,6 +264,9 @@ impl Node {
 
         let result = match is_off {
             true => {
+                self.lease.overrule_isolation(&self.cluster);
+                self.cluster.members_mut().set_reported_off(&node, true);
+                let cluster = &self.cluster;
                 let overruled = self.epoch.overrule_replies(cluster, fx, now, &node, by);
                 // The node that is waiting for an address may be another one.
                 let message = PeerMessage::ConfirmedOff { node: node.clone(), by: by.to_owned() };
@@ -275,7 +278,7 @@ impl Node {
                     false => self.fencing.confirm_off(cluster, &self.lease, fx, now, (token, &node), (by, &overruled)),
                 }
             }
-            false => Some(self.fencing.request_manual_fence(cluster, fx, now, token, node.clone(), by)),
+            false => Some(self.fencing.request_manual_fence(&self.cluster, fx, now, token, node.clone(), by)),
         };
 
         match result {

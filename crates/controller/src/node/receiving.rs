@@ -324,16 +324,20 @@ impl Node {
         // interface.
         let is_flagged =
             || self.cluster.cluster_state().is_some_and(|state| state.active_flag(resource, &peer).is_some());
-        let may_be_peer = !self.lease.confirmed()
-            || (self.cluster.connectivity().probes.is_hardware_of(&peer, hardware) && is_flagged());
+        // The peer's hardware address is known only on the networks that carry its heartbeats.
+        let connectivity = self.cluster.connectivity();
+        let fits_hardware =
+            !connectivity.carries_heartbeats(resource) || connectivity.probes.is_hardware_of(&peer, hardware);
+        let may_be_peer =
+            !self.lease.confirmed() || (fits_hardware && (self.lease.may_have_been_replaced() || is_flagged()));
         if may_be_peer && self.fencing.fencing_confirmation(&self.cluster, &peer).is_none() {
             if !self.cluster.members().is_silent_but_serving(&peer, now) {
                 self.cluster.connectivity_mut().probes.serving_evidence =
                     Some(describe_probe_reply(Some(hardware), is_echo));
             }
             // The peer's address gate closes at the end of its lease, so only a running daemon can keep replying.
-            let quiet_period = self.cluster.quiet_period();
-            self.cluster.members_mut().on_virtual_ip_answered(now, &peer, quiet_period);
+            let lifetime = self.cluster.address_reply_lifetime(&peer);
+            self.cluster.members_mut().on_virtual_ip_answered(now, &peer, lifetime);
         }
     }
 }

@@ -19,8 +19,8 @@ impl Membership {
         self.network_up_since.map_or(deadline, |since| deadline.min(since + self.params.deadtime))
     }
 
-    /// Records the power state that a peer's fence devices report. If the peer is off and has never been seen, it
-    /// cannot be booting, so it counts as lost after `deadtime` instead of `initdead`.
+    /// Records the power state that a peer's fence devices or an operator report. If the peer is off and has never been
+    /// seen, it cannot be booting, so it counts as lost after `deadtime` instead of `initdead`.
     pub fn set_reported_off(&mut self, node: &NodeName, is_off: bool) {
         if let Some(peer) = self.peers.get_mut(node) {
             peer.is_reported_off = is_off && peer.liveness == Liveness::NeverSeen;

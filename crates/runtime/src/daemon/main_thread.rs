@@ -90,7 +90,7 @@ impl MainThread {
         let realtime = config.cluster.realtime.then_some(config.cluster.rtprio);
         let mut network = Network::start(to_loop.clone(), agent.clone(), realtime)?;
         watch_heartbeat_interfaces(&agent.interface_cache(), &config, &to_loop)?;
-        network.check_scripts(&config, LocalEnvironment::new(&dirs.config));
+        network.reconfigure(&config, LocalEnvironment::new(&dirs.config));
         let ops = OperationRunner::new(build_agents(&config, &dirs, &agent, &to_loop), agent.clone(), to_loop.clone())?;
 
         let clients = ControlClients::new(commit);
@@ -433,7 +433,7 @@ impl MainThread {
         self.ops.fence_tracker().retain_devices(&loaded.config.cluster.fencing.devices);
         self.ping_task.abort();
         self.ping_task = spawn_pinger(&loaded.config, &self.agent, &self.to_loop);
-        self.network.check_scripts(&loaded.config, LocalEnvironment::new(&self.dirs.config));
+        self.network.reconfigure(&loaded.config, LocalEnvironment::new(&self.dirs.config));
 
         self.config = loaded.config.clone();
         crate::director::reload_directors(&self.dirs);

@@ -83,6 +83,8 @@ impl ScenarioSetup {
                     return Err(scenario_error("to_come: must name the last node"));
                 }
             }
+            "direct_cable" => layout.direct_cable = parse_bool(argument()?)?,
+            "service_heartbeats" => layout.service_heartbeats = parse_bool(argument()?)?,
             "ucast" => layout.ucast = parse_bool(argument()?)?,
             "tiebreaker" if arguments == ["disk"] => layout.tiebreaker_disk = true,
             "tiebreaker" => layout.tiebreaker = parse_bool(argument()?)?,

@@ -4,6 +4,7 @@
 mod address_interfaces;
 mod address_probes;
 mod awaited_interfaces;
+mod isolation;
 pub(crate) mod scripts;
 #[cfg(test)]
 mod table;
@@ -16,7 +17,7 @@ use address_interfaces::AddressInterfaces;
 use address_probes::AddressProbes;
 use awaited_interfaces::AwaitedInterfaces;
 pub(crate) use awaited_interfaces::PredecessorState;
-use hearth_config::{ClusterConfig, Config, HeartbeatPath};
+use hearth_config::{Config, HeartbeatPath};
 use hearth_types::{NodeName, ResourceId, Timestamp};
 use scripts::InstalledScripts;
 use serde::{Deserialize, Serialize};
@@ -356,38 +357,6 @@ impl Connectivity {
         self.majority_since.filter(|_| has_majority).map_or(Duration::ZERO, |since| now.since(since))
     }
 
-    /// Returns true if heartbeats can be received: a heartbeat path is open, and the interface of some path has carrier
-    /// or provides no evidence.
-    pub(crate) fn links_have_carrier(&self) -> bool {
-        !self.has_no_open_path && self.any_carrier(&self.path_interfaces)
-    }
-
-    /// Returns true if any heartbeat path is open.
-    pub(crate) fn is_listening(&self) -> bool {
-        !self.has_no_open_path
-    }
-
-    /// Records whether any heartbeat path is open.
-    pub(crate) fn set_listening(&mut self, is_listening: bool) {
-        self.has_no_open_path = !is_listening;
-    }
-
-    /// Returns true if no interface of a heartbeat path is known to have lost its carrier.
-    pub(crate) fn all_links_have_carrier(&self) -> bool {
-        let mut ports = self.path_interfaces.iter().filter_map(|name| self.ports.get(name));
-        ports.all(|port| port.carrier != Carrier::Down)
-    }
-
-    /// Returns true if any heartbeat path of `config` would have carrier.
-    pub(crate) fn would_have_carrier(&self, config: &ClusterConfig) -> bool {
-        self.any_carrier(&config.heartbeat_paths.iter().filter_map(interface_of).collect())
-    }
-
-    fn any_carrier(&self, interfaces: &BTreeSet<String>) -> bool {
-        let mut ports = interfaces.iter().map(|name| self.ports.get(name));
-        interfaces.is_empty() || ports.any(|port| port.is_none_or(|port| port.carrier != Carrier::Down))
-    }
-
     /// Returns true if a port has had carrier for long enough to count as restored.
     fn is_carrier_settled(port: &CarrierHistory, now: Timestamp) -> bool {
         let settled = port.flaps.last().is_none_or(|restored_at| now.since(*restored_at) >= Self::settle_delay(port));
@@ -443,37 +412,6 @@ impl Connectivity {
             .interfaces()
             .filter(|(name, _)| name.is_some_and(|name| self.has_lost_carrier(name, now, duration)));
         down_interfaces.flat_map(|(_, resources)| resources).cloned().collect()
-    }
-
-    /// Returns the ports of the heartbeat paths and of the addresses in `held`. A port may appear more than once.
-    fn relevant_ports<'a>(&'a self, held: &'a BTreeSet<ResourceId>) -> impl Iterator<Item = &'a CarrierHistory> {
-        let interfaces = held.iter().filter_map(|resource| self.address_interface(resource));
-        self.path_interfaces.iter().map(String::as_str).chain(interfaces).filter_map(|name| self.ports.get(name))
-    }
-
-    /// Returns true if no interface of a heartbeat path or of an address in `held` has had carrier for `duration`
-    /// (R-MEM-7). An interface that provides no evidence is ignored.
-    pub(crate) fn is_isolated(&self, now: Timestamp, held: &BTreeSet<ResourceId>, duration: Duration) -> bool {
-        let mut is_any_down = false;
-        for port in self.relevant_ports(held) {
-            match port.carrier {
-                Carrier::Up => return false,
-                Carrier::Down if now.since(port.since) >= duration => is_any_down = true,
-                Carrier::Down => return false,
-                Carrier::Unknown => {}
-            }
-        }
-        is_any_down
-    }
-
-    /// Returns true if any interface of a heartbeat path or of an address in `held` has not lost its carrier.
-    pub(crate) fn has_carrier(&self, held: &BTreeSet<ResourceId>) -> bool {
-        self.relevant_ports(held).any(|port| port.carrier != Carrier::Down)
-    }
-
-    /// Returns the number of heartbeat interfaces that have carrier.
-    pub(crate) fn carrier_count(&self) -> u32 {
-        self.relevant_ports(&BTreeSet::new()).filter(|port| port.carrier == Carrier::Up).count() as u32
     }
 
     /// Returns the number of ping targets that answered a request sent within `duration`, and the total number of

@@ -1,5 +1,6 @@
 //! Watches interfaces and addresses, probes for and announces virtual IPs, and reports missing resource scripts.
 
+mod client_interfaces;
 mod missing_scripts;
 mod virtual_macs;
 
@@ -52,6 +53,9 @@ pub(crate) struct Network {
     addresses: BTreeMap<ResourceId, AddressSpec>,
     /// The interface on which each virtual IP would be served; `None` if no interface fits.
     interfaces: BTreeMap<ResourceId, Option<String>>,
+    /// True if other interfaces may have to be watched in place of those of the virtual IPs. They are chosen only once for
+    /// each configuration, because a network manager removes the default route when its interface loses the carrier.
+    may_need_client_interfaces: bool,
     /// True if local addresses were added or removed since `interfaces` was last refreshed.
     needs_refresh: bool,
     refreshed_at: Instant,
@@ -99,6 +103,7 @@ impl Network {
             gate_update_at: Instant::now(),
             addresses: BTreeMap::new(),
             interfaces: BTreeMap::new(),
+            may_need_client_interfaces: false,
             needs_refresh: false,
             refreshed_at: Instant::now(),
             announced_at: Instant::now(),
@@ -112,8 +117,11 @@ impl Network {
         })
     }
 
-    /// Looks for the resource scripts that `config` needs, and reports those that are missing on this node.
-    pub(crate) fn check_scripts(&mut self, config: &Config, system: LocalEnvironment) {
+    /// Adapts to `config`, and reports the resource scripts that are missing on this node.
+    pub(crate) fn reconfigure(&mut self, config: &Config, system: LocalEnvironment) {
+        if config.resources.resources().all(|(_, spec)| spec.address().is_none()) {
+            (self.may_need_client_interfaces, self.needs_refresh) = (true, true);
+        }
         self.virtual_macs.set_scripted(system.has_virtual_mac_script(), &self.agent);
         self.missing_scripts.reconfigure(config, system, self.to_loop.clone());
     }
@@ -156,6 +164,7 @@ impl Network {
         self.virtual_macs.set_resources(resources, &self.agent);
         self.interfaces.retain(|id, _| self.addresses.contains_key(id));
         self.prober.set_virtual_ips(self.addresses.values().map(|address| address.ip).collect());
+        self.may_need_client_interfaces = true;
         self.refresh_interfaces();
         // The controller may have requested probes for these addresses before they were known here.
         if !self.probed_addresses.is_empty() {
@@ -321,6 +330,15 @@ impl Network {
                 self.interfaces.insert(resource.clone(), interface.clone());
                 self.to_loop.send_input(Input::AddressInterface { resource: resource.clone(), interface });
             }
+        }
+
+        let is_virtual = |name: &Option<String>| {
+            name.as_ref().is_some_and(|name| snapshot.carrier(name) == hearth_net::Carrier::Unknown)
+        };
+        if self.may_need_client_interfaces && self.interfaces.values().all(is_virtual) {
+            let names = client_interfaces::client_interfaces(&snapshot);
+            watch_interfaces(&self.cache, names.iter().map(String::as_str), &self.to_loop)?;
+            self.may_need_client_interfaces = names.is_empty();
         }
         Ok(())
     }

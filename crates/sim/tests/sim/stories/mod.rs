@@ -12,6 +12,7 @@ mod agreed_graph;
 mod clock;
 mod crowd;
 mod databases;
+mod direct_cable;
 mod disk_lock;
 mod failover_cost;
 mod fenced_pairs;

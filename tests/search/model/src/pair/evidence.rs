@@ -56,7 +56,8 @@ impl PairModel {
             local_fault: daemon.is_listening.then_some(LocalFault::Listening),
             cluster_size: ClusterSize::Pair,
             has_resigned: daemon.peer_has_released,
-            // A heartbeat moves `lost_at`. Other signs of life can only delay a takeover, so safety must not need them.
+            // A heartbeat moves `lost_at`, and so does a probe reply while the cable is dark. Other signs of life can
+            // only delay a takeover, so safety must not need them.
             sign_of_life: None,
             host_probe: if daemon.host_reply_ticks > 0 {
                 HostProbe::Answering { until: end_of_wait(daemon.host_reply_ticks, 0) }

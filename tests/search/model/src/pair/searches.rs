@@ -76,7 +76,7 @@ fn unfenced_search() -> PairModel {
     one_owner_search(
         Protection::Unfenced,
         ResourceKind::Address,
-        &[Fault::RestoredAloneState, Fault::ConfirmOffLastOwner],
+        &[Fault::RestoredAloneState, Fault::ConfirmOffLastOwner, Fault::PulledCable],
     )
 }
 
@@ -106,7 +106,7 @@ pub fn covered_fault_searches() -> Vec<(PairModel, &'static [&'static str])> {
         (disk_lock_search(Protection::DiskLock, ResourceKind::Address), &["tiebreaker", "resigned"]),
         (disk_lock_search(Protection::DiskLock, ResourceKind::FileSystem), &["tiebreaker", "lost again"]),
         (disk_lock_search(Protection::DiskLockAndWatchdog, ResourceKind::FileSystem), &["watchdog", "lost again"]),
-        (ping_search(&[Fault::CarrierLoss, Fault::DeadUplink]), &["tiebreaker", "resigned"]),
+        (ping_search(&[Fault::CarrierLoss, Fault::DeadUplink, Fault::PulledCable]), &["tiebreaker", "resigned"]),
         (ping_search(&[Fault::Freeze]), &["tiebreaker", "resigned"]),
         (unfenced_search(), &["unfenced", "resigned"]),
         (with_unequal_timers(unfenced_search()), &["unfenced"]),
@@ -125,6 +125,7 @@ pub fn exception_searches() -> Vec<PairModel> {
 
     vec![
         with(unfenced_search(), Fault::Split),
+        with(unfenced_search(), Fault::PulledCableWithoutOwner),
         with(ping_search(&[]), Fault::Split),
         with(ping_search(&[]), Fault::DeadUplinkWhileAlone),
         with(disk_lock_search(Protection::DiskLock, ResourceKind::Address), Fault::GuestPause),
@@ -156,6 +157,8 @@ pub fn safeguard_searches() -> Vec<PairModel> {
         without(fencing_search(), Safeguard::RightToFence),
         without(fencing_search(), Safeguard::PacketCancelsFence),
         without(unfenced_search(), Safeguard::Listening),
+        without(unfenced_search(), Safeguard::RepliesReplaceHeartbeats),
+        without(unfenced_search(), Safeguard::RepliesProlongListening),
         without(disk_lock_search(Protection::DiskLockAndWatchdog, ResourceKind::FileSystem), Safeguard::WaitForReset),
         without(disk_lock_search(Protection::DiskLock, ResourceKind::Address), Safeguard::PersistentLock),
         without(one_survivor_search(), Safeguard::RetriesTakeTurns),

@@ -39,6 +39,8 @@ pub enum Network {
     OneWay(usize),
     NoCarrier(usize),
     DeadUplink(usize),
+    /// The direct cable that carries the heartbeats has no carrier at either end. The service network works.
+    DarkCable,
 }
 
 /// The in-memory state of a daemon, which is lost when the daemon exits.
@@ -49,8 +51,8 @@ pub struct DaemonMemory {
     /// True if the daemon was unable to receive for a while (it was frozen or had no carrier). The flag is cleared when
     /// a heartbeat of its epoch arrives, or after it has listened for deadtime.
     pub is_listening: bool,
-    /// The ticks since the peer's last packet, or since this node was last unable to receive. The count is capped at
-    /// deadtime.
+    /// The ticks since the peer's last packet or probe reply, or since this node was last unable to receive. The count
+    /// is capped at deadtime.
     pub peer_silence: u8,
     /// The ticks since the last contact in both directions, or since the daemon started. Whole cycles of fencing time
     /// slots are subtracted to keep the value bounded.

@@ -47,6 +47,9 @@ impl PairModel {
         let can_tick = self.can_tick(state);
         add(can_tick, Step::Tick(Network::Up));
         add(can_tick && self.allows_fault(Fault::Split), Step::Tick(Network::Split));
+        let has_owner = state.nodes.iter().any(|node| node.power == RunState::Running && node.serves(self.resource));
+        let pulled_cable = if has_owner { Fault::PulledCable } else { Fault::PulledCableWithoutOwner };
+        add(can_tick && self.allows_fault(pulled_cable), Step::Tick(Network::DarkCable));
 
         let is_up_to_date =
             state.nodes.iter().all(|node| node.daemon.peer_silence == 0 && node.daemon.since_contact == 0);

@@ -2,7 +2,7 @@
 
 use super::state::{Network, PairState, RunState, SavedState};
 use super::world::{
-    DEADTIME_TICKS, Fault, LEASE_TICKS, PairModel, Protection, Safeguard, SafetyProperty, WATCHDOG_TICKS,
+    DEADTIME_TICKS, Fault, LEASE_TICKS, PairModel, Protection, ResourceKind, Safeguard, SafetyProperty, WATCHDOG_TICKS,
 };
 
 impl PairModel {
@@ -14,6 +14,7 @@ impl PairModel {
     }
 
     pub(super) fn tick(&self, state: &mut PairState, network: Network) {
+        let before = *state;
         for node in 0..2 {
             self.pass_time(state, network, node);
         }
@@ -30,11 +31,23 @@ impl PairModel {
         for node in (0..2).filter(reads).filter(|node| sent.receives_heartbeats(network, *node)) {
             self.receive_heartbeat(state, network, node);
         }
+        for node in (0..2).filter(reads).filter(|node| self.receives_reply(&before, network, *node)) {
+            let daemon = &mut state.nodes[node].daemon;
+            daemon.peer_silence = 0;
+            daemon.is_listening |= before.nodes[node].daemon.is_listening;
+        }
 
         for node in (0..2).filter(is_running) {
             self.query_tiebreaker(state, network, node);
             self.renew_lease(state, network, node);
         }
+    }
+
+    /// Returns true if `node` counts a probe reply for the peer's address in place of a heartbeat.
+    fn receives_reply(&self, state: &PairState, network: Network, node: usize) -> bool {
+        let is_counted = self.enforces(Safeguard::RepliesReplaceHeartbeats)
+            && (!state.nodes[node].daemon.is_listening || self.enforces(Safeguard::RepliesProlongListening));
+        network == Network::DarkCable && state.nodes[1 - node].serves(ResourceKind::Address) && is_counted
     }
 
     fn pass_time(&self, state: &mut PairState, network: Network, node: usize) {

@@ -51,6 +51,10 @@ pub enum Fault {
     CarrierLoss,
     /// A node keeps its carrier, but reaches neither the peer nor the ping nodes.
     DeadUplink,
+    /// The direct cable is pulled while a daemon is serving the address.
+    PulledCable,
+    /// The direct cable is pulled at any time, so both nodes may find the address unused at once.
+    PulledCableWithoutOwner,
     /// Heartbeats are lost in one or both directions.
     Split,
     /// An operator truthfully confirms that a node is off.
@@ -88,6 +92,10 @@ pub enum Safeguard {
     PacketCancelsFence,
     /// R-MEM-5: a node that was unable to receive for a while listens for its peer before it renews its lease.
     Listening,
+    /// R-MEM-7: while the heartbeat cable is dark, a probe reply for the address counts like a heartbeat.
+    RepliesReplaceHeartbeats,
+    /// R-MEM-7: that also holds for a node that is listening, and so cannot know that the peer has the address.
+    RepliesProlongListening,
     /// R-TAKE-2: a file system waits for the peer's watchdog.
     WaitForReset,
     /// The disk lock stays with a node that is off.
