@@ -167,6 +167,22 @@ pub async fn query_metadata(program: &Path, timeout: Duration) -> Result<AgentMe
         .map_err(|reason| finished.exit_code("metadata", timeout).err().unwrap_or(reason))
 }
 
+/// Returns the names of the parameters of a cluster-glue plugin, in the plugin's order.
+///
+/// # Errors
+/// The plugin fails, or prints no name.
+pub async fn query_parameter_names(plugin: &Path, timeout: Duration) -> Result<Vec<String>> {
+    let (program, args) = glue::command_line(plugin, "getconfignames", "");
+    let invocation = Invocation { program, args, env: fence_environment(), stdin: None, timeout, grace: SIGTERM_GRACE };
+    let finished = run_fence_program(invocation).await?;
+    let names: Vec<String> = finished.stdout.split_whitespace().map(str::to_owned).collect();
+    match finished.exit_code("getconfignames", timeout)? {
+        0 if names.is_empty() => bail!("getconfignames printed no name"),
+        0 => Ok(names),
+        code => bail!("getconfignames exited with {code}"),
+    }
+}
+
 /// Returns true if the program mentions `metadata` or imports the fence-agents library. A script that was written for a
 /// single switch may treat every unknown action as a power-off command, so it is never queried.
 pub fn supports_metadata(program: &Path) -> bool {

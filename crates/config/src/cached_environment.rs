@@ -8,8 +8,8 @@ use core::cell::{OnceCell, RefCell};
 use core::net::IpAddr;
 use hearth_types::AgentClass;
 
-/// An [`Environment`] that caches interfaces, scripts, name lookups and local addresses. It finds an interface by the
-/// name that the files use.
+/// An [`Environment`] that caches interfaces, scripts, name lookups, local addresses and the parameters of plugins. It
+/// finds an interface by the name that the files use.
 pub(crate) struct CachedEnvironment<'a> {
     inner: &'a dyn Environment,
     names: &'a InterfaceNames,
@@ -17,6 +17,7 @@ pub(crate) struct CachedEnvironment<'a> {
     scripts: OnceCell<Vec<String>>,
     addresses: RefCell<BTreeMap<String, Result<Vec<IpAddr>, String>>>,
     is_local: RefCell<BTreeMap<IpAddr, bool>>,
+    fence_parameters: RefCell<BTreeMap<String, Result<Vec<String>, String>>>,
 }
 
 impl<'a> CachedEnvironment<'a> {
@@ -29,6 +30,7 @@ impl<'a> CachedEnvironment<'a> {
             scripts,
             addresses: RefCell::default(),
             is_local: RefCell::default(),
+            fence_parameters: RefCell::default(),
         }
     }
 
@@ -76,6 +78,11 @@ impl Environment for CachedEnvironment<'_> {
 
     fn fence_program(&self, kind: &str) -> Option<String> {
         self.inner.fence_program(kind)
+    }
+
+    fn fence_parameter_names(&self, program: &str) -> Result<Vec<String>, String> {
+        let mut cached = self.fence_parameters.borrow_mut();
+        cached.entry(program.to_string()).or_insert_with(|| self.inner.fence_parameter_names(program)).clone()
     }
 
     fn program_error(&self, path: &str) -> Option<String> {

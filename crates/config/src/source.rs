@@ -68,6 +68,11 @@ pub trait Environment {
     /// Returns the path of a fence program, given its type (`fence_NAME`, `external/NAME`) or its full path. Returns
     /// `None` if it is missing or not executable.
     fn fence_program(&self, kind: &str) -> Option<String>;
+    /// Returns the names of the parameters of a cluster-glue plugin, in the order in which Heartbeat expects their values.
+    /// `program` is a result of [`Environment::fence_program`]. The error is the reason, as a phrase.
+    fn fence_parameter_names(&self, _program: &str) -> Result<Vec<String>, String> {
+        Err("it cannot be run here".into())
+    }
     /// Returns why a program cannot be run, as a phrase. A name without a slash is looked up in the default `PATH` of agents.
     fn program_error(&self, path: &str) -> Option<String>;
     /// Reads another file that the configuration refers to, or returns the reason why it cannot be read.

@@ -17,6 +17,7 @@ pub(super) fn command_line(plugin: &Path, action: &str, host: &str) -> (PathBuf,
     let action_args: &[&str] = match action {
         "status" => &["-E", "-S"],
         "gethosts" => &["-E", "-l"],
+        "getconfignames" => &["-n"],
         _ => &["-E", "-T", action, host],
     };
 

@@ -2,6 +2,7 @@
 
 mod alert;
 mod fence_type;
+mod fence_values;
 mod heartbeat_paths;
 mod legacy;
 mod mistakes;

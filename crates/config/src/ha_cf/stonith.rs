@@ -2,6 +2,7 @@
 
 use super::HaCfReader;
 use super::fence_type::{controls_single_host, fence_program};
+use super::fence_values::is_value_list;
 use crate::address::explain_bad_ipv4;
 use crate::characters::{find_invisible, report_unreadable};
 use crate::duration;
@@ -72,20 +73,13 @@ impl HaCfReader<'_> {
         };
 
         let Some(program) = fence_program(self.environment, kind, self.report) else { return };
-        let mut list: Vec<FenceParam> = Vec::new();
-        for word in params {
-            let Some((key, value)) = word.text.split_once('=').filter(|(key, _)| !key.is_empty()) else {
-                let help = "write NAME=VALUE without spaces around `=`, and quote a value that contains spaces; `man \
-                    TYPE` and `TYPE -o metadata` list the names";
-                return self
-                    .report
-                    .push(error("bad-stonith", word.span.clone(), "expected a parameter here").help(help));
-            };
-            let Some(value) = quotes::parse_quoted_value(value) else {
-                return self.report.push(open_quotes_error(key, word.span.clone()));
-            };
-            list.push((key.to_owned(), value, word.span.clone()));
-        }
+        let span = span_of_words(params, kind);
+        let text = if params.is_empty() { "" } else { &line[span.start - start..span.end - start] };
+        let list = match is_value_list(kind.text, program.1, text) {
+            true => self.name_values((kind, &program.0), text, span),
+            false => self.parse_named_values(params),
+        };
+        let Some(list) = list else { return };
 
         let last = &words[words.len() - 1];
         if line[last.span.end - start..].starts_with('#') {
@@ -97,7 +91,27 @@ impl HaCfReader<'_> {
         self.add_device(kind, program, (user, Some(host.span.clone())), list);
     }
 
-    /// Parses `stonith`. Every node can use the device, and its parameters are in a file, one per line.
+    /// Parses words of the form `NAME=VALUE`, or returns `None` after reporting an error.
+    fn parse_named_values(&mut self, params: &[Word<'_>]) -> Option<Vec<FenceParam>> {
+        let mut list: Vec<FenceParam> = Vec::new();
+        for word in params {
+            let Some((key, value)) = word.text.split_once('=').filter(|(key, _)| !key.is_empty()) else {
+                let help = "write NAME=VALUE without spaces around `=`, and quote a value that contains spaces; `man \
+                    TYPE` and `TYPE -o metadata` list the names";
+                self.report.push(error("bad-stonith", word.span.clone(), "expected a parameter here").help(help));
+                return None;
+            };
+            let Some(value) = quotes::parse_quoted_value(value) else {
+                self.report.push(open_quotes_error(key, word.span.clone()));
+                return None;
+            };
+            list.push((key.to_owned(), value, word.span.clone()));
+        }
+        Some(list)
+    }
+
+    /// Parses `stonith`. Every node can use the device, and its parameters are in a file: one `NAME=VALUE` per line, or
+    /// all values in the first line.
     pub(super) fn parse_stonith(&mut self, name: &Word<'_>, words: &[Word<'_>]) {
         let [kind, file] = words else {
             let diagnostic = error("bad-stonith", span_of_words(words, name), "`stonith` needs a type and a file");
@@ -118,7 +132,7 @@ impl HaCfReader<'_> {
             }
         };
 
-        let mut list: Vec<FenceParam> = Vec::new();
+        let (mut list, mut has_all_values): (Vec<FenceParam>, bool) = (Vec::new(), false);
         for (number, line) in text.lines().map(str::trim).enumerate() {
             if line.is_empty() || line.starts_with('#') {
                 continue;
@@ -129,14 +143,26 @@ impl HaCfReader<'_> {
                 error("bad-stonith", file.span.clone(), format!("{location} {reason}")).help(help.to_string())
             };
 
+            if line.contains(char::REPLACEMENT_CHARACTER) || find_invisible(line).is_some() {
+                let reason = "contains an invisible character, or is not valid UTF-8";
+                return self.report.push(line_error(reason, "delete the line and retype it"));
+            }
+            if has_all_values {
+                let title = format!("{location} has no effect: only the first list of values is read");
+                self.report
+                    .push(warning("no-effect", file.span.clone(), title).help("use `stonith_host` for each device"));
+                break;
+            }
+            if list.is_empty() && is_value_list(kind.text, program.1, line) {
+                let Some(values) = self.name_values((kind, &program.0), line, file.span.clone()) else { return };
+                (list, has_all_values) = (values, true);
+                continue;
+            }
+
             let (key, value) = line.split_once('=').unwrap_or(("", ""));
             let (key, value) = (key.trim(), value.trim());
             if key.is_empty() || key.contains(char::is_whitespace) {
                 return self.report.push(line_error("is not a parameter", "write one NAME=VALUE per line"));
-            }
-            if line.contains(char::REPLACEMENT_CHARACTER) || find_invisible(line).is_some() {
-                let reason = "contains an invisible character, or is not valid UTF-8";
-                return self.report.push(line_error(reason, "delete the line and retype it"));
             }
             let Some(value) = quotes::parse_quoted_value(value) else {
                 return self

@@ -102,7 +102,10 @@ impl Secrets {
     }
 
     /// Adds the secrets in a file of `NAME = VALUE` lines, such as the parameters of a fence device or ldirectord.cf.
+    /// Any word of a line without names may be a password.
     pub fn add_parameter_file(&mut self, text: &str) {
+        let is_value_list = |line: &&str| line.split_whitespace().take(2).all(|word| !word.contains(['=', '#']));
+        text.lines().filter(is_value_list).flat_map(str::split_whitespace).for_each(|word| self.add_suspect(word, ""));
         text.lines().for_each(|line| self.add_line(line.trim_start_matches(['#', ' ', '\t'])));
     }
 

@@ -18,8 +18,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// The node that the section `environment` describes, with one fact per line: `host NAME`, `interface NAME
-/// ADDRESS/LENGTH...`, `name NAME ADDRESS...`, `script NAME CLASS`, `device PATH`, `fence TYPE`, `program PATH`,
-/// `no-program PATH REASON...`, `file PATH LINE...`, `mode OCTAL`, `nodeinfo NAME`.
+/// ADDRESS/LENGTH...`, `name NAME ADDRESS...`, `script NAME CLASS`, `device PATH`, `fence TYPE PARAMETER...`, `program PATH`,
+/// `no-program PATH REASON...`, `file PATH LINE...`, `mode OCTAL`, `nodeinfo NAME`. A `+` joins two words of a file.
 #[derive(Debug, Default)]
 struct FakeEnvironment {
     host: String,
@@ -27,7 +27,7 @@ struct FakeEnvironment {
     names: BTreeMap<String, Vec<IpAddr>>,
     scripts: BTreeMap<String, AgentClass>,
     devices: Vec<String>,
-    fences: Vec<String>,
+    fences: BTreeMap<String, Vec<String>>,
     programs: BTreeMap<String, Option<String>>,
     files: BTreeMap<String, String>,
     mode: u32,
@@ -54,9 +54,11 @@ impl FakeEnvironment {
                 ["no-program", path, reason @ ..] => {
                     drop(environment.programs.insert((*path).into(), Some(reason.join(" "))))
                 }
-                ["fence", kind] => environment.fences.push((*kind).into()),
+                ["fence", kind, names @ ..] => {
+                    environment.fences.insert((*kind).into(), names.iter().map(|name| (*name).into()).collect());
+                }
                 ["file", path, lines @ ..] => {
-                    environment.files.insert((*path).into(), lines.join("\n"));
+                    environment.files.insert((*path).into(), lines.join("\n").replace("\n+\n", " "));
                 }
                 ["device", path] => environment.devices.push((*path).into()),
                 ["mode", octal] => environment.mode = u32::from_str_radix(octal, 8).unwrap(),
@@ -112,7 +114,12 @@ impl Environment for FakeEnvironment {
     }
 
     fn fence_program(&self, kind: &str) -> Option<String> {
-        self.fences.iter().any(|fence| fence == kind).then(|| format!("/usr/sbin/{kind}"))
+        self.fences.contains_key(kind).then(|| format!("/usr/sbin/{kind}"))
+    }
+
+    fn fence_parameter_names(&self, program: &str) -> Result<Vec<String>, String> {
+        let names = self.fences.get(program.trim_start_matches("/usr/sbin/")).filter(|names| !names.is_empty());
+        names.cloned().ok_or_else(|| "getconfignames printed no name".into())
     }
 
     fn program_error(&self, path: &str) -> Option<String> {

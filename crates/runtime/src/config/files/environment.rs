@@ -11,6 +11,10 @@ use std::net::{IpAddr, ToSocketAddrs};
 use std::os::unix::fs::{FileTypeExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+/// The time in which a plugin must print the names of its parameters. It does not contact its device for that.
+const PLUGIN_QUERY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The local node as the parser sees it: its interfaces, scripts and files.
 #[derive(Clone, Debug)]
@@ -176,6 +180,16 @@ impl Environment for LocalEnvironment {
             .into_iter()
             .chain(candidates)
             .find(|path| is_executable(Path::new(path)) || self.is_pending_program(Path::new(path)))
+    }
+
+    fn fence_parameter_names(&self, program: &str) -> Result<Vec<String>, String> {
+        let query = || {
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+            runtime.block_on(hearth_agents::fence::query_parameter_names(Path::new(program), PLUGIN_QUERY_TIMEOUT))
+        };
+        // The caller may be running on another runtime, inside which `block_on` would panic.
+        let result = std::thread::scope(|scope| scope.spawn(query).join());
+        result.map_err(|_| "the query was aborted".to_owned())?.map_err(|error| format!("{error:#}"))
     }
 
     fn program_error(&self, path: &str) -> Option<String> {
