@@ -284,7 +284,11 @@ fn build_ha_cf(
 
     let global_times = |keyword| nodes.iter().filter_map(move |node| node.global_setting(keyword)).filter_map(seconds);
     let startup_delay = global_times("vrrp_startup_delay").reduce(f64::max);
-    text.extend(startup_delay.map(|delay| format!("initdead {}\n", (delay + dead_time).ceil())));
+    // A keepalived that starts alone waits no longer than one that loses its peer.
+    let _ = match startup_delay {
+        Some(delay) => writeln!(text, "initdead {}", (delay + dead_time).ceil()),
+        None => writeln!(text, "initdead {}ms", (dead_time * 1000.0).round()),
+    };
     let refreshes = instances().filter_map(|instance| instance.statement.consume_last("garp_master_refresh"));
     let refresh = refreshes.filter_map(seconds).chain(global_times("vrrp_garp_master_refresh")).reduce(f64::min);
     text.extend(refresh.map(|interval| format!("garp_refresh {}\n", interval.ceil().min(3600.0))));
