@@ -163,7 +163,7 @@ fn three_nodes_with_routes_and_hooks_need_no_majority() {
 /// Harm: a node that boots alone serves after the default of 10 s, and under keepalived after 3.6 s.
 #[test]
 fn a_node_that_boots_alone_waits_no_longer_than_under_keepalived() {
-    let imported = Imported::new(&[("k.conf", &instance(1, ""))]);
+    let imported = Imported::new(&instance(1, ""), &[]);
     let ha_cf = read_output(imported.directory.path(), "ha.cf");
     let value = |directive: &str| ha_cf.lines().find_map(|line| line.strip_prefix(directive));
     assert!(value("initdead").is_some() && value("initdead") == value("deadtime"), "{ha_cf}");
