@@ -3,7 +3,7 @@
 import re
 
 from machine import REPOSITORY
-from model import Difference, Event, Manager, Observation
+from model import Difference, Event, Excuse, Manager, Observation
 
 # By how many seconds an outage may be longer.
 TOLERANCE = 1
@@ -46,12 +46,7 @@ def compare_outages(title: str, event: Event, address: str, theirs: Observation,
     return [Difference("outage", text, excess, is_doubtful=excess - ours.delays[address] <= limit)]
 
 
-def named_changes(manager: Manager, report: str) -> list[str]:
-    """Returns the names that Hearth has printed in brackets, and that begin a row of a table in the manual."""
+def named_excuses(manager: Manager, report: str) -> dict[str, Excuse]:
+    """Returns the excuses whose name Hearth has printed in brackets, and begins a row of a table in the manual."""
     rows = re.findall(r"^\| `([a-z-]+)` \|", (REPOSITORY / manager.manual).read_text(), re.MULTILINE)
-    return [name for name in dict.fromkeys(re.findall(r"\[([a-z-]+)\]", report)) if name in rows]
-
-
-def find_excuse(manager: Manager, names: list[str], scene: str, event: Event, difference: Difference) -> str | None:
-    excuses = manager.excuses
-    return next((name for name in names if name in excuses and excuses[name].covers(scene, event, difference)), None)
+    return {name: excuse for name, excuse in manager.excuses.items() if f"[{name}]" in report and name in rows}

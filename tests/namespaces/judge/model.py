@@ -84,12 +84,12 @@ class Excuse:
     """The effect that a named difference explains: a pattern for `SCENE EVENT-KIND DIFFERENCE-KIND`."""
 
     pattern: str
-    # The longest additional outage, in seconds.
-    excess: float = 0
+    # Returns the longest additional outage on a site, in seconds.
+    excess: Callable[[Any], float] = lambda _: 0
 
-    def covers(self, scene: str, event: Event, difference: Difference) -> bool:
+    def covers(self, site: Site, scene: str, event: Event, difference: Difference) -> bool:
         subject = f"{scene} {event.kind} {difference.kind}"
-        return re.fullmatch(self.pattern, subject) is not None and difference.excess <= self.excess
+        return re.fullmatch(self.pattern, subject) is not None and difference.excess <= self.excess(site)
 
 
 class Site(ABC):

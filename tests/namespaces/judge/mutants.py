@@ -80,6 +80,7 @@ def heartbeat_mutants() -> list[Mutant]:
         Mutant("drops-packets", pair(), "power-owner", "unserved", drop_packets),
         Mutant("wrong-excuse", pair(), "power-owner", "unserved", with_excuses(drop_packets)),
         Mutant("late-takeover", pair(), "power-owner", "outage", configure("deadtime 9")),
+        Mutant("too-late-for-its-excuse", pair(), "power-owner", "outage", with_excuses(configure("deadtime 40"))),
         Mutant("second-service", pair(), "stop-backup", "copies", after_start(1, f"sleep 2; {SCRIPT} start")),
         Mutant("second-address", pair(), "stop-backup", "copies", after_start(1, f"sleep 2; {second_address}")),
         Mutant("killed-start", pair(8, actions="slow"), "stop-owner", "killed", configure("timeout start 3")),

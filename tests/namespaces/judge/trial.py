@@ -15,7 +15,7 @@ from functools import partial
 from pathlib import Path
 
 from cluster import Cluster
-from compare import find_excuse, find_worse, named_changes
+from compare import find_worse, named_excuses
 from hosts import TARGET
 from machine import LabError
 from model import Difference, Event, Manager, Observation, Site
@@ -154,10 +154,11 @@ class Trial:
                 differences += find_worse(self.manager.title, event, theirs, ours, ahead)
             ahead |= {address for address, server in ours.servers.items() if server and not theirs.servers[address]}
 
-            names = named_changes(self.manager, cluster.report)
+            excuses = named_excuses(self.manager, cluster.report)
             is_disturbed |= theirs.is_disturbed or ours.is_disturbed
             for difference in differences:
-                excuse = find_excuse(self.manager, names, self.scene, event, difference)
+                case = (self.site, self.scene, event, difference)
+                excuse = next((name for name, each in excuses.items() if each.covers(*case)), None)
                 cluster.log(f"DIFFERENCE: {difference.text}")
                 if not excuse and (is_disturbed or difference.is_doubtful):
                     outcome.doubt = f"the machine was too slow to confirm that {difference.text}"

@@ -1,5 +1,14 @@
 """The effects that the named differences from Heartbeat explain."""
 
+from compare import TOLERANCE
 from model import Excuse
 
-EXCUSES: dict[str, Excuse] = {}
+# The seconds that Heartbeat needs to serve when both nodes start together.
+JOINT_START = 12
+
+EXCUSES = {
+    # One turn, after a fault that needs a fence.
+    "fence-turn": Excuse(r"\S+ (power|cables) outage", lambda site: site.fence_turn() + TOLERANCE),
+    # The wait, and its end when the other node has booted.
+    "wait-for-all": Excuse(r"blackout-\S+ (lone-boot unserved|return outage)", lambda _: JOINT_START),
+}

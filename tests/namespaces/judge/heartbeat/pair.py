@@ -14,8 +14,8 @@ POWER_SWITCH_FILE = "/etc/ha.d/power-switch.cf"
 FIRST, SECOND = Target("192.0.2.80", 80), Target("192.0.2.81", 81)
 # keepalive, deadtime and initdead, in milliseconds.
 TIMERS = {"short": (500, 4000, 10000), "long": (1000, 12000, 30000)}
-# Hearth's nodes take turns to fence, so the effects of a fault may begin this many seconds later.
-FENCE_TURN = 25
+# The seconds for which a node of Hearth lets its peer fence first, in addition to deadtime.
+FENCE_TURN = 20
 
 
 class Pair(Site):
@@ -47,13 +47,16 @@ class Pair(Site):
         self.services = tuple(script.name for script in self.scripts)
         self.cost = 4 * (delay or 0) + 3 * self.timing().takeover
 
+    def fence_turn(self) -> float:
+        return FENCE_TURN + TIMERS[self.values["timers"]][1] / 1000
+
     def timing(self) -> Timing:
         keepalive, deadtime, initdead = (milliseconds / 1000 for milliseconds in TIMERS[self.values["timers"]])
         # Heartbeat waits for 10 s when both nodes start together, and restarts both after a split.
         return Timing(
             start=16,
             handover=6,
-            takeover=deadtime + 4 + 8 * ("ping" in self.values["guard"]) + FENCE_TURN * self.has_power_switch,
+            takeover=deadtime + 4 + 8 * ("ping" in self.values["guard"]) + (FENCE_TURN + 5) * self.has_power_switch,
             rejoin=14,
             reconnect=deadtime + 20,
             lone_boot=initdead + 4,
