@@ -1,5 +1,6 @@
 //! Operations on resources whose script is not installed on this node.
 
+use super::record::{ServiceRecord, record_path};
 use super::{NOT_INSTALLED, Scripts};
 use crate::process::ProcessTracker;
 use crate::process::procfs::format_list;
@@ -32,8 +33,18 @@ pub(super) async fn run(
     scripts: &Scripts,
     processes: &ProcessTracker,
     request: &OpRequest,
+    record: &ServiceRecord,
     message: String,
 ) -> io::Result<OpOutcome> {
+    if record.is_started {
+        let path = record_path(scripts, &request.resource.id);
+        let remedy = format!("restore the script, or stop the service by hand and remove {}", path.display());
+        return Ok(OpOutcome::Failed {
+            code: None,
+            message: format!("{message}; the service was started here: {remedy}"),
+        });
+    }
+
     let remaining = processes.live_processes().await?;
     if remaining.is_empty() {
         match request.action {

@@ -2,12 +2,13 @@
 
 mod absent;
 mod bus;
-mod distrust;
 mod drop_ins;
 mod environment;
 mod file;
 mod find;
 mod ocf;
+mod query;
+mod record;
 mod reload;
 mod role;
 mod service;
@@ -31,27 +32,20 @@ pub use stop::MAX_STOP_OVERRUN;
 
 use crate::cancel::Cancel;
 use crate::operation::format_duration;
-use crate::process::procfs::{self, format_list};
+use crate::process::procfs;
 use crate::process::{self, Invocation, ProcessResult, ProcessTracker, ProcessWatch, Termination};
-use distrust::UnreliableStatus;
 use hearth_types::output::{OUTPUT_SEPARATOR, REPEATED_REASON_PREFIX, extract_failure_reason};
 use hearth_types::{OpAction, OpOutcome, OpRequest, ResourceSpec, ScriptName};
-use service::{SystemdService, UnitSnapshot};
-use state::UnitState;
-use status::{StatusResponse, StatusVerdict};
+use record::ServiceRecord;
+use service::SystemdService;
 use std::collections::BTreeMap;
 use std::io;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// The time that a script's process group has to exit after SIGTERM.
 const SIGTERM_GRACE: Duration = Duration::from_secs(3);
 /// The OCF exit code for "not installed", which is the closest match for a missing script.
 const NOT_INSTALLED: i32 = 5;
-/// The OCF exit code for parameters that are invalid on this node.
-const INVALID_PARAMETERS: i32 = 2;
-
-/// The maximum number of status calls in one monitor, if systemd changes the unit while the script is running.
-const STATUS_ATTEMPTS: u32 = 3;
 
 /// The program or unit that runs a resource on this node.
 enum Agent {
@@ -118,7 +112,8 @@ struct ScriptOperation<'a> {
     request: &'a OpRequest,
     script: ScriptFile,
     processes: ProcessTracker,
-    distrust: Option<UnreliableStatus>,
+    /// The record of the service when the operation began.
+    record: ServiceRecord,
     /// The systemd unit of an init script.
     service: Option<SystemdService>,
 }
@@ -151,41 +146,73 @@ async fn dispatch(
     remark: &mut Option<String>,
 ) -> io::Result<OpOutcome> {
     let resource = &request.resource;
-    let processes = scripts.process_tracker(&resource.id);
-    let agent = find_agent(scripts, resource, request.timeout, cancel).await?;
+    let mut agent = find_agent(scripts, resource, request.timeout, cancel).await?;
+    if let Some(path) = ServiceRecord::load(scripts, &resource.id)?.script
+        && is_substitute(&agent, &path)
+    {
+        // The substitute may know nothing of the service, and would then confirm a stop that has not happened.
+        let probe = OpRequest { action: OpAction::Probe, ..request.clone() };
+        if Box::pin(run_agent(scripts, agent, &probe, cancel, &mut None)).await? == OpOutcome::Ok {
+            agent = find_agent(scripts, resource, request.timeout, cancel).await?;
+        } else {
+            agent = Agent::NoScript(anyhow::anyhow!("{} is missing or not executable", path.display()));
+        }
+    }
     if matches!(request.action, OpAction::Start | OpAction::MigrateFrom) {
         absent::record_start(scripts, &resource.id, !matches!(agent, Agent::NoScript(_)));
     }
+    run_agent(scripts, agent, request, cancel, remark).await
+}
 
+/// Returns true if the agent has only the name in common with the script at `path`, which started the service.
+fn is_substitute(agent: &Agent, path: &std::path::Path) -> bool {
+    match agent {
+        Agent::Script(script) => script.path != path,
+        Agent::Unit(_) => true,
+        Agent::NoUnit(_) | Agent::NoScript(_) => false,
+    }
+}
+
+async fn run_agent(
+    scripts: &Scripts,
+    agent: Agent,
+    request: &OpRequest,
+    cancel: &Cancel,
+    remark: &mut Option<String>,
+) -> io::Result<OpOutcome> {
+    let instance = role::instance_request(request, &scripts.node);
+    let id = &instance.as_ref().unwrap_or(request).resource.id;
+    let (processes, record) = (scripts.process_tracker(id), ServiceRecord::load(scripts, id)?);
     let script = match agent {
         Agent::Script(script) => script,
-        Agent::Unit(service) => return unit::run(&service, request, remark).await,
+        Agent::Unit(service) => return unit::run(scripts, &service, request, &record, remark).await,
         Agent::NoUnit(error) => return Ok(unit::not_installed_outcome(format!("{error:#}"))),
-        Agent::NoScript(error) => return absent::run(scripts, &processes, request, format!("{error:#}")).await,
+        Agent::NoScript(error) => {
+            return absent::run(scripts, &processes, request, &record, format!("{error:#}")).await;
+        }
     };
 
-    let extended = ocf::extend_timeout(scripts, request, &script).await;
+    let request = instance.as_ref().unwrap_or(request);
+    let extended = ocf::extend_timeout(scripts, request, &script, instance.is_some()).await;
     let request = extended.as_ref().unwrap_or(request);
-    if let Some(instance) = role::instance_request(request, &scripts.node) {
-        let processes = scripts.process_tracker(&instance.resource.id);
-        let operation =
-            ScriptOperation { scripts, request: &instance, script, processes, distrust: None, service: None };
+    let service = SystemdService::for_init_script(scripts, &script, request.timeout, cancel);
+    let operation = ScriptOperation { scripts, request, script, processes, record, service };
+    if instance.is_some() {
         return operation.mask_probe_failure(role::run(&operation, cancel, remark).await).await;
     }
 
-    let service = SystemdService::for_init_script(scripts, &script, request.timeout, cancel);
-    let mut operation = ScriptOperation { scripts, request, script, processes, distrust: None, service };
-    operation.distrust = UnreliableStatus::load(&operation)?;
-    match request.action {
-        OpAction::Probe => operation.probe(cancel).await,
-        OpAction::Monitor => operation.monitor(cancel).await,
-        OpAction::Start => start::run(&operation, cancel, remark).await,
-        OpAction::Stop => stop::run(&operation, cancel, remark).await,
-        OpAction::Notify => Ok(operation.notify(cancel).await),
-        OpAction::MigrateTo => Ok(operation.run_action("migrate_to", cancel).await),
-        OpAction::MigrateFrom => Ok(operation.run_action("migrate_from", cancel).await),
-        OpAction::Reload => Ok(reload::run(&operation, cancel).await),
-    }
+    let outcome = match request.action {
+        OpAction::Probe => operation.probe(cancel).await?,
+        OpAction::Monitor => operation.monitor(cancel).await?,
+        OpAction::Start => start::run(&operation, cancel, remark).await?,
+        OpAction::Stop => stop::run(&operation, cancel, remark).await?,
+        OpAction::Notify => operation.notify(cancel).await,
+        OpAction::MigrateTo => operation.run_action("migrate_to", cancel).await,
+        OpAction::MigrateFrom => operation.run_action("migrate_from", cancel).await,
+        OpAction::Reload => reload::run(&operation, cancel).await,
+    };
+    operation.record_outcome(&outcome).await?;
+    Ok(outcome)
 }
 
 /// Returns a watch on the main processes of a running service, or `None` if no process is known.
@@ -266,196 +293,6 @@ impl ScriptOperation<'_> {
             (CallingConvention::Ocf, "status") => "monitor",
             _ => action,
         }
-    }
-
-    /// Infers whether the resource is running from its processes or its last operation, because its status action is
-    /// unreliable.
-    async fn infer_state(&self, distrust: UnreliableStatus) -> io::Result<OpOutcome> {
-        let is_running = (distrust.started && !distrust.has_processes) || self.has_processes().await?;
-        Ok(if is_running { OpOutcome::Ok } else { OpOutcome::NotRunning })
-    }
-
-    /// Returns whether the resource is running, by its status and by what systemd reports about its unit.
-    async fn probe(&self, cancel: &Cancel) -> io::Result<OpOutcome> {
-        let outcome = match self.distrust {
-            Some(distrust) => self.infer_state(distrust).await?,
-            None => self.mask_probe_failure(self.probe_status(cancel).await?).await?,
-        };
-
-        let is_conclusive = matches!(outcome, OpOutcome::Ok | OpOutcome::NotRunning);
-        let Some(service) = self.service.as_ref().filter(|_| is_conclusive) else { return Ok(outcome) };
-        let snapshot = match service.snapshot().await {
-            Err(_) if outcome == OpOutcome::Ok => return Ok(outcome),
-            snapshot => snapshot?,
-        };
-
-        // A status that calls systemctl reports "stopped" during a restart, and when systemctl fails.
-        let is_running = |unit: &UnitState| unit.is_running_service() || (unit.has_job && unit.has_been_active);
-        let is_running = outcome == OpOutcome::Ok || snapshot.all().any(is_running);
-        service.adopt(&snapshot.unit, is_running).await?;
-        if is_running {
-            return Ok(OpOutcome::Ok);
-        }
-
-        let leftovers = snapshot.all().map(UnitState::leftover_processes).collect::<io::Result<Vec<_>>>()?.concat();
-        Ok(self.stopped_outcome(&leftovers))
-    }
-
-    /// Returns whether the resource is running, by the script's status and by the processes that exist.
-    async fn probe_status(&self, cancel: &Cancel) -> io::Result<OpOutcome> {
-        let response = match self.query_status(self.request.timeout, cancel).await {
-            Ok((response, _)) if response.verdict == StatusVerdict::Running => response,
-            Ok((response, finished)) if response.verdict == StatusVerdict::Unknown => {
-                return Ok(self.failure_outcome("status", finished.termination, &finished));
-            }
-            Ok(_) => return Ok(self.stopped_outcome(&self.processes.cgroup_members().await?)),
-            Err(outcome) => return Ok(outcome),
-        };
-
-        if self.script.convention == CallingConvention::Ocf || self.has_processes().await.unwrap_or(true) {
-            return Ok(OpOutcome::Ok);
-        }
-        // Some scripts always exit with 0 and print nothing, so such a status alone does not prove that the service is
-        // running. This node has not started the service, and a needless stop could disrupt it on its real owner.
-        let unproven = self.script.convention == CallingConvention::Lsb
-            && response.is_silent()
-            && !self.has_similar_process().await?;
-        Ok(if unproven || self.is_masked().await? { OpOutcome::NotRunning } else { OpOutcome::Ok })
-    }
-
-    /// Turns a probe that failed because the resource cannot run on this node into "stopped", unless the resource has processes.
-    async fn mask_probe_failure(&self, outcome: OpOutcome) -> io::Result<OpOutcome> {
-        let is_probe = self.request.action == OpAction::Probe;
-        let cannot_run_here = |code| {
-            code == NOT_INSTALLED || (code == INVALID_PARAMETERS && self.script.convention == CallingConvention::Ocf)
-        };
-        Ok(match outcome {
-            OpOutcome::Failed { code: Some(code), message } if is_probe && cannot_run_here(code) => {
-                if self.has_processes().await? {
-                    OpOutcome::Failed { code: None, message: format!("{message}; the service is still running") }
-                } else {
-                    tracing::debug!(resource = %self.request.resource.id, "counts as stopped: {message}");
-                    OpOutcome::NotRunning
-                }
-            }
-            outcome => outcome,
-        })
-    }
-
-    /// Returns the outcome of a probe whose status did not report "running", given the processes that remain.
-    fn stopped_outcome(&self, remaining: &[procfs::ProcessStat]) -> OpOutcome {
-        if remaining.is_empty() {
-            return OpOutcome::NotRunning;
-        }
-        let message = format!(
-            "{} does not report the service as running, but its processes still exist: {}",
-            self.status_command(),
-            format_list(remaining)
-        );
-        OpOutcome::Failed { code: None, message }
-    }
-
-    /// Returns true if the resource has processes, or its systemd unit is not down.
-    async fn has_processes(&self) -> io::Result<bool> {
-        if !self.processes.cgroup_members().await?.is_empty() || !self.processes.live_processes().await?.is_empty() {
-            return Ok(true);
-        }
-        match &self.service {
-            Some(service) => Ok(!service.query_unit().await?.is_down()),
-            None => Ok(false),
-        }
-    }
-
-    /// Returns true if the service may have been started outside the cluster: a process has its name, or is listed in a
-    /// pid file of that name.
-    async fn has_similar_process(&self) -> io::Result<bool> {
-        let agent = self.request.resource.agent.clone();
-        procfs::scan_in_background(move || procfs::is_running_by_name(&agent)).await
-    }
-
-    /// Returns true if the unit is masked and down. systemd then starts nothing, although the init script reports
-    /// success.
-    async fn is_masked(&self) -> io::Result<bool> {
-        let Some(service) = &self.service else { return Ok(false) };
-        let unit = service.query_unit().await?;
-        Ok(unit.load_state == "masked" && unit.is_down())
-    }
-
-    fn status_command(&self) -> String {
-        format!("`{} {}`", self.script.path.display(), self.action_name("status"))
-    }
-
-    /// Returns whether the resource is still running. For an init script, systemd's view of its unit and parts counts too.
-    async fn monitor(&self, cancel: &Cancel) -> io::Result<OpOutcome> {
-        let deadline = Instant::now() + self.request.timeout;
-        let (mut timeout, mut attempts) = (self.request.timeout, 1);
-        loop {
-            let started_at = state::monotonic_now();
-            let outcome = match self.distrust {
-                Some(distrust) => self.infer_state(distrust).await?,
-                None => self.status_outcome(timeout, cancel).await,
-            };
-
-            let Some(service) = &self.service else { return Ok(outcome) };
-            let snapshot = match service.snapshot_after_restart(self.request).await {
-                Ok(Some(snapshot)) => snapshot,
-                Ok(None) => return Ok(OpOutcome::Ok),
-                // The script has responded, and an unresponsive systemd is no reason to restart a service.
-                Err(_) if outcome == OpOutcome::Ok && !cancel.is_cancelled() => return Ok(outcome),
-                Err(error) => return Err(error),
-            };
-
-            timeout = deadline.saturating_duration_since(Instant::now());
-            let is_stale = snapshot.all().any(|unit| unit.changed_at >= started_at);
-            if !is_stale || attempts == STATUS_ATTEMPTS || timeout.is_zero() {
-                let failure = self.describe_failed_part(&snapshot).filter(|_| outcome == OpOutcome::Ok);
-                return Ok(failure.map_or(outcome, |message| OpOutcome::Failed { code: None, message }));
-            }
-            attempts += 1;
-        }
-    }
-
-    /// Describes a failed part of the script's unit, if no other part is active. A unit that only starts others, as Debian's
-    /// postgresql.service, stays active when they fail.
-    fn describe_failed_part(&self, UnitSnapshot { unit, parts }: &UnitSnapshot) -> Option<String> {
-        let has_no_active_part = unit.is_active() && !parts.iter().any(UnitState::is_active);
-        let part = parts.iter().find(|part| has_no_active_part && part.state == "failed" && !part.has_job)?;
-        Some(format!("{}, which {} starts, {}", part.name, self.request.resource.agent, part.describe_exit()))
-    }
-
-    /// Returns whether the resource is running, by the script's status alone.
-    async fn status_outcome(&self, timeout: Duration, cancel: &Cancel) -> OpOutcome {
-        match self.query_status(timeout, cancel).await {
-            Ok((response, finished)) => match response.verdict {
-                StatusVerdict::Running => OpOutcome::Ok,
-                StatusVerdict::Stopped | StatusVerdict::Unclear => self.not_running_outcome(&finished),
-                // A status call that was killed or could not check proves nothing about the resource.
-                StatusVerdict::Unknown => self.failure_outcome("status", finished.termination, &finished),
-            },
-            Err(outcome) => outcome,
-        }
-    }
-
-    /// Returns the outcome for a stopped resource. A monitor includes the OCF agent's exit reason, which tells the
-    /// operator why the service died.
-    fn not_running_outcome(&self, finished: &ProcessResult) -> OpOutcome {
-        let reason = ocf::exit_reason(&finished.output).filter(|_| self.request.action == OpAction::Monitor);
-        match reason {
-            Some(reason) => OpOutcome::Failed {
-                code: Some(status::OCF_NOT_RUNNING),
-                message: format!("the service is not running: {reason}"),
-            },
-            None => OpOutcome::NotRunning,
-        }
-    }
-
-    async fn query_status(
-        &self,
-        timeout: Duration,
-        cancel: &Cancel,
-    ) -> Result<(StatusResponse, ProcessResult), OpOutcome> {
-        let finished = self.invoke("status", timeout, cancel).await?;
-        Ok((StatusResponse::new(self.script.convention, &finished), finished))
     }
 
     /// Returns the outcome of a stop action that ran to completion.

@@ -126,11 +126,16 @@ fn instance_name(id: &str, kind: &str) -> String {
 
 /// Returns the request with the timeout that the agent suggests, if that is longer and the request has the default
 /// timeout.
-pub(super) async fn extend_timeout(scripts: &Scripts, request: &OpRequest, script: &ScriptFile) -> Option<OpRequest> {
+pub(super) async fn extend_timeout(
+    scripts: &Scripts,
+    request: &OpRequest,
+    script: &ScriptFile,
+    is_role: bool,
+) -> Option<OpRequest> {
     let default = OpTimeouts::default();
     let (default, action) = match request.action {
-        OpAction::Start if request.resource.is_promoted_role() => (default.start, "promote"),
-        OpAction::Stop if request.resource.is_promoted_role() => (default.stop, "demote"),
+        OpAction::Start if is_role => (default.start, "promote"),
+        OpAction::Stop if is_role => (default.stop, "demote"),
         OpAction::Start => (default.start, "start"),
         OpAction::Stop => (default.stop, "stop"),
         OpAction::Probe | OpAction::Monitor => (default.monitor, "monitor"),

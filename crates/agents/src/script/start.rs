@@ -1,8 +1,8 @@
 //! Starts a script resource, and verifies that the service is running afterwards.
 
 use super::ScriptOperation;
-use super::distrust::UnreliableStatus;
 use super::file::CallingConvention;
+use super::record::{ServiceRecord, StatusQuality};
 use super::status::StatusVerdict;
 use crate::cancel::Cancel;
 use crate::process::{ProcessResult, Termination};
@@ -35,7 +35,7 @@ pub(super) async fn run(
     let deadline = Instant::now() + operation.request.timeout;
     let remaining = || deadline.saturating_duration_since(Instant::now());
 
-    let distrusted = operation.distrust.is_some();
+    let distrusted = !operation.record.is_status_usable();
     let mut was_reported_running = false;
     if operation.script.convention == CallingConvention::Heartbeat || distrusted {
         // As in Heartbeat, a service that is reported as running is not started again. Old scripts rely on that.
@@ -103,7 +103,8 @@ async fn explain_failure(
 /// Records that the service is started, and that its status reports "running" in every case.
 async fn distrust_running_status(operation: &ScriptOperation<'_>, reason: &str) -> io::Result<()> {
     let has_processes = operation.has_processes().await?;
-    UnreliableStatus { started: true, has_processes, always_running: true }.save(operation, reason);
+    let record = ServiceRecord { is_started: true, has_processes, status: StatusQuality::AlwaysRunning, script: None };
+    operation.distrust_status(record, reason);
     Ok(())
 }
 
@@ -145,13 +146,14 @@ async fn verify_start(operation: &ScriptOperation<'_>, deadline: Instant, cancel
                     return Ok(OpOutcome::Ok);
                 }
             }
-            UnreliableStatus::clear(operation);
+            ServiceRecord { is_started: true, ..ServiceRecord::default() }
+                .store(operation.scripts, &operation.request.resource.id);
             return Ok(OpOutcome::Ok);
         }
 
         let has_processes = operation.has_processes().await?;
         let limit = match (response.verdict, has_processes) {
-            _ if operation.distrust.is_some() => Duration::ZERO,
+            _ if !operation.record.is_status_usable() => Duration::ZERO,
             (StatusVerdict::Stopped, true) => STATUS_DELAY_WITH_PROCESSES,
             (StatusVerdict::Stopped, false) => STATUS_DELAY,
             _ => UNCLEAR_STATUS_DELAY,
@@ -185,8 +187,8 @@ fn ineffective_start_outcome(reason: &str) -> OpOutcome {
 
 /// Accepts a start that only the script's own status contradicts, and records that the status is unreliable.
 fn distrust_stopped_status(operation: &ScriptOperation<'_>, has_processes: bool, report: String) -> OpOutcome {
-    UnreliableStatus { started: true, has_processes, always_running: false }
-        .save(operation, &format!("right after the start it {report}"));
+    let record = ServiceRecord { is_started: true, has_processes, status: StatusQuality::NeverRunning, script: None };
+    operation.distrust_status(record, &format!("right after the start it {report}"));
     OpOutcome::Ok
 }
 

@@ -1,7 +1,9 @@
 //! The state of a systemd unit, as its properties describe it.
 
+use super::record::ServiceRecord;
 use crate::process::cgroup::Cgroup;
 use crate::process::procfs::{self, ProcessStat};
+use hearth_types::OpOutcome;
 use nix::time::{ClockId, clock_gettime};
 use std::io;
 use std::time::Duration;
@@ -178,6 +180,19 @@ impl UnitState {
             Some(cgroup) => Cgroup::members_at(&cgroup).map(procfs::without_protected),
             None => Ok(Vec::new()),
         }
+    }
+
+    /// Returns a failure if the unit of a started service without processes has failed. Only its `ExecStop=` can end such a
+    /// service, and systemd counts the unit as down even if that command has failed.
+    pub(super) fn failed_stop(&self, record: &ServiceRecord) -> Option<OpOutcome> {
+        let UnitState { name, result, .. } = self;
+        (self.state == "failed" && self.has_been_active && record.is_untraceable()).then(|| OpOutcome::Failed {
+            code: None,
+            message: format!(
+                "may still be active: the stop command of {name} has failed ({result}); stop the service by hand, then \
+                 run `systemctl reset-failed {name}`"
+            ),
+        })
     }
 
     /// Describes how the unit exited. The text is meant to follow the unit's name in a message.

@@ -12,6 +12,8 @@ const MAX_QUOTED_CHARS: usize = 80;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct StatusResponse {
     pub verdict: StatusVerdict,
+    /// True if the verdict is "stopped", and a script that has failed could not have given this response.
+    pub is_explicit: bool,
     /// The first non-empty line of the output.
     text: String,
 }
@@ -25,32 +27,44 @@ pub(super) enum StatusVerdict {
     Stopped,
     /// The output reports neither state: it is empty, a usage text, or in another language.
     Unclear,
-    /// The script failed before it could determine the state.
+    /// The shell could not run the script to its end: a file or command is missing, or the syntax is invalid.
+    Broken,
+    /// The script was killed, or reports that it cannot determine the state.
     Unknown,
 }
 
 impl StatusResponse {
     pub(super) fn new(convention: CallingConvention, finished: &ProcessResult) -> StatusResponse {
+        let (stdout, output) = (&finished.stdout, &finished.output);
         let verdict = match (convention, finished.termination) {
             (_, Termination::Signalled(_) | Termination::TimedOut { .. } | Termination::Cancelled) => {
                 StatusVerdict::Unknown
             }
             (CallingConvention::Ocf, Termination::Exited(code)) => evaluate_ocf_code(code),
+            (CallingConvention::Heartbeat, _) if output_reports_running(stdout) => StatusVerdict::Running,
+            (CallingConvention::Heartbeat, _) if output_reports_stopped(stdout) => StatusVerdict::Stopped,
+            (_, Termination::Exited(code)) if is_shell_error(code, output) && !output_reports_stopped(stdout) => {
+                StatusVerdict::Broken
+            }
             (CallingConvention::Lsb, Termination::Exited(code)) => match evaluate_lsb_code(code) {
                 Some(true) => StatusVerdict::Running,
-                Some(false) if is_usage_text(&finished.output) => StatusVerdict::Unclear,
+                Some(false) if is_usage_text(output) => StatusVerdict::Unclear,
                 Some(false) => StatusVerdict::Stopped,
                 None => StatusVerdict::Unknown,
             },
-            _ if output_reports_running(&finished.stdout) => StatusVerdict::Running,
-            _ if output_reports_stopped(&finished.stdout) => StatusVerdict::Stopped,
-            // 4 is "unknown" in LSB. From 126 on, a shell could not run a command, or the command was killed.
-            (_, Termination::Exited(4 | 126..)) if !is_usage_text(&finished.output) => StatusVerdict::Unknown,
+            // 4 is "unknown" in LSB. From 128 on, a command was killed.
+            (_, Termination::Exited(4 | 128..)) if !is_usage_text(output) => StatusVerdict::Unknown,
             _ => StatusVerdict::Unclear,
         };
+        // The LSB codes 1 and 2 are also those of any failed command. A script that cannot find the command for its test
+        // usually reports "stopped".
+        let is_explicit = verdict == StatusVerdict::Stopped
+            && (convention == CallingConvention::Ocf
+                || ((finished.termination == Termination::Exited(3) || output_reports_stopped(stdout))
+                    && !output.lines().any(is_missing_command)));
 
         let text = finished.output.lines().map(str::trim).find(|line| !line.is_empty()).unwrap_or_default();
-        StatusResponse { verdict, text: text.chars().take(MAX_QUOTED_CHARS).collect() }
+        StatusResponse { verdict, is_explicit, text: text.chars().take(MAX_QUOTED_CHARS).collect() }
     }
 
     /// Returns true if the script printed nothing, so that only its exit code counts.
@@ -91,6 +105,21 @@ fn output_reports_stopped(stdout: &str) -> bool {
     let text = stdout.to_ascii_lowercase();
     !is_usage_text(stdout)
         && ["not running", "stopped", "inactive", "dead", "down"].iter().any(|keyword| text.contains(keyword))
+}
+
+/// Returns true if a script has failed with an error of its shell, in the wording of dash, bash or BusyBox.
+fn is_shell_error(code: i32, output: &str) -> bool {
+    const ERRORS: [&str; 6] =
+        [": .: ", "yntax error", "unexpected EOF", "unbound variable", "parameter not set", "bad interpreter"];
+    let is_error = |line: &str| {
+        let is_missing_file = line.contains(": line ") && line.ends_with("No such file or directory");
+        is_missing_file || is_missing_command(line) || ERRORS.iter().any(|error| line.contains(error))
+    };
+    matches!(code, 126 | 127) || (matches!(code, 1 | 2) && output.lines().any(is_error))
+}
+
+fn is_missing_command(line: &str) -> bool {
+    line.ends_with(": not found") || line.ends_with(": command not found")
 }
 
 /// Returns true for a usage text, which a script without a `status` action prints.
@@ -173,8 +202,19 @@ mod tests {
     /// Harm: the tool that a status calls is missing or crashes, and the running service counts as stopped.
     #[test]
     fn a_status_that_could_not_check_is_unknown() {
-        for (code, text) in [(127, "dbctl: not found"), (137, "Killed"), (255, ""), (4, "no idea")] {
+        for (code, text) in [(137, "Killed"), (255, ""), (4, "no idea")] {
             assert_eq!(verdict_of(CallingConvention::Heartbeat, code, text), StatusVerdict::Unknown, "{code}");
+        }
+        let shell_errors = [
+            (127, "dbctl: not found"),
+            (2, "/etc/init.d/db: 2: .: cannot open /etc/default/db: No such file"),
+            (1, "/etc/init.d/db: line 2: /etc/default/db: No such file or directory"),
+            (2, "/etc/init.d/db: 9: Syntax error: end of file unexpected"),
+        ];
+        for (code, text) in shell_errors {
+            for convention in [CallingConvention::Heartbeat, CallingConvention::Lsb] {
+                assert_eq!(verdict_of(convention, code, text), StatusVerdict::Broken, "{text}");
+            }
         }
         assert_eq!(verdict_of(CallingConvention::Heartbeat, 255, "stopped"), StatusVerdict::Stopped);
     }

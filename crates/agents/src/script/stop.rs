@@ -1,13 +1,14 @@
 //! The escalation stages of a script resource's stop (R-TAKE-8).
 
-use super::ScriptOperation;
-use super::distrust::UnreliableStatus;
 use super::drop_ins;
 use super::file::CallingConvention;
+use super::record::{ServiceRecord, StatusQuality};
 use super::service::{self, StopSet};
 use super::state::UnitState;
+use super::status::StatusVerdict;
 use super::systemd::SystemdClient;
 use super::triggers;
+use super::{NOT_INSTALLED, ScriptOperation};
 use crate::cancel::Cancel;
 use crate::operation::format_duration;
 use crate::process::ProcessResult;
@@ -63,14 +64,27 @@ pub(super) async fn run(
     cancel: &Cancel,
     remark: &mut Option<String>,
 ) -> io::Result<OpOutcome> {
-    match prepare_stop(operation).await? {
+    let outcome = match prepare_stop(operation).await? {
         Some(units) => {
-            units
-                .with_deadlock_prevention(Box::pin(stop_with_escalation(operation, Some(&units), cancel, remark)))
-                .await
+            let stop = stop_with_escalation(operation, Some(&units), cancel, remark);
+            units.with_deadlock_prevention(Box::pin(stop)).await?
         }
-        None => stop_with_escalation(operation, None, cancel, remark).await,
+        None => stop_with_escalation(operation, None, cancel, remark).await?,
+    };
+    if outcome != OpOutcome::Ok {
+        return Ok(outcome);
     }
+
+    if let Some(service) = operation.service.as_ref().filter(|_| operation.record.is_untraceable())
+        && let Some(failure) = service.query_unit().await?.failed_stop(&operation.record)
+    {
+        return Ok(failure);
+    }
+    operation.processes.remove_cgroup().await;
+    // The stop may have changed the record.
+    let (scripts, id) = (operation.scripts, &operation.request.resource.id);
+    ServiceRecord::load(scripts, id)?.store_stopped(scripts, id);
+    Ok(OpOutcome::Ok)
 }
 
 async fn stop_with_escalation(
@@ -80,13 +94,7 @@ async fn stop_with_escalation(
     remark: &mut Option<String>,
 ) -> io::Result<OpOutcome> {
     let mut stages = match stop_with_retries(operation, units, cancel).await? {
-        StopActionResult::Done(outcome) => {
-            if outcome == OpOutcome::Ok {
-                operation.processes.remove_cgroup().await;
-                record_stopped(operation);
-            }
-            return Ok(outcome);
-        }
+        StopActionResult::Done(outcome) => return Ok(outcome),
         StopActionResult::Failed(stage) => vec![stage],
     };
 
@@ -106,8 +114,6 @@ async fn stop_with_escalation(
     let timeout = operation.request.resource.timeouts.monitor.min(FINAL_STATUS_TIMEOUT);
     let final_status = match status_after_failed_stop(operation, timeout, cancel).await {
         OpOutcome::NotRunning if leftovers.is_empty() => {
-            operation.processes.remove_cgroup().await;
-            record_stopped(operation);
             *remark = Some(stages.join("; "));
             return Ok(OpOutcome::Ok);
         }
@@ -272,7 +278,7 @@ async fn wait_for_exit(
     }
 
     // An OCF agent's exit code 0 already confirms that nothing is running, and an unreliable status proves nothing.
-    let skip_status = operation.distrust.is_some() || operation.script.convention == CallingConvention::Ocf;
+    let skip_status = !operation.record.is_status_usable() || operation.script.convention == CallingConvention::Ocf;
     Ok(StopActionResult::Done(if skip_status {
         OpOutcome::Ok
     } else {
@@ -280,24 +286,23 @@ async fn wait_for_exit(
     }))
 }
 
-/// Returns whether the resource is running after a failed stop.
+/// Returns whether the resource is running after a failed stop. The caller checks for remaining processes.
 ///
-/// If the status action is unreliable and no processes are known, the state is reported as unknown. Trusting the status
-/// would let another node start the service while it may still be running here.
+/// A started service counts as stopped only if its status reports that explicitly, or if its processes were known.
+/// Otherwise another node would start the service while it may still be running here.
 async fn status_after_failed_stop(operation: &ScriptOperation<'_>, timeout: Duration, cancel: &Cancel) -> OpOutcome {
-    match operation.distrust {
-        None => operation.status_outcome(timeout, cancel).await,
-        Some(distrust) if distrust.started && !distrust.has_processes => {
-            OpOutcome::Failed { code: None, message: "the status action is known to be unreliable".to_owned() }
-        }
-        Some(_) => OpOutcome::NotRunning,
+    let record = &operation.record;
+    if !record.is_status_usable() {
+        let message = format!("the script has no usable status action; {}", operation.describe_remedy());
+        return if record.is_untraceable() { OpOutcome::Failed { code: None, message } } else { OpOutcome::NotRunning };
     }
-}
-
-/// Records that a resource with an unreliable status is stopped. The status stays distrusted.
-fn record_stopped(operation: &ScriptOperation<'_>) {
-    if let Some(distrust) = operation.distrust {
-        UnreliableStatus { started: false, ..distrust }.store(operation);
+    match operation.query_status(timeout, cancel).await {
+        Ok((response, _)) if response.verdict == StatusVerdict::Running => OpOutcome::Ok,
+        Ok((response, _)) if operation.is_stopped_by(&response) => OpOutcome::NotRunning,
+        Ok((_, finished)) => operation.unconfirmed_outcome(&finished),
+        // A script that cannot be executed has not started anything either.
+        Err(OpOutcome::Failed { code: Some(NOT_INSTALLED), .. }) if !record.is_started => OpOutcome::NotRunning,
+        Err(outcome) => outcome,
     }
 }
 
@@ -314,9 +319,8 @@ async fn verify_status_after_stop(operation: &ScriptOperation<'_>, deadline: Ins
             _ => return OpOutcome::Ok,
         }
         if Instant::now() + backoff >= wait_until {
-            let distrust = UnreliableStatus { started: false, has_processes: false, always_running: true };
-            distrust.save(
-                operation,
+            operation.distrust_status(
+                ServiceRecord { status: StatusQuality::AlwaysRunning, ..ServiceRecord::default() },
                 "right after the stop it reported the service as running, although no process was left",
             );
             return OpOutcome::Ok;

@@ -1,6 +1,7 @@
 //! Operations on a resource that is a systemd unit.
 
 use super::bus::UnitJob;
+use super::record::ServiceRecord;
 use super::service::{self, StopSet, SystemdService, UnitSnapshot};
 use super::state::UnitState;
 use super::systemd::SystemdClient;
@@ -63,17 +64,41 @@ struct UnitOperation<'a> {
 /// # Errors
 /// The state of the unit is unknown, or the operation was cancelled.
 pub(super) async fn run(
+    scripts: &Scripts,
     service: &SystemdService,
     request: &OpRequest,
+    record: &ServiceRecord,
     remark: &mut Option<String>,
 ) -> io::Result<OpOutcome> {
     let operation = UnitOperation { service, control: &service.control, request };
-    match request.action {
-        OpAction::Probe | OpAction::Monitor => operation.check_state().await,
-        OpAction::Start => operation.start().await,
-        OpAction::Stop => operation.stop(remark).await,
-        _ => Ok(OpOutcome::Ok),
+    let outcome = match request.action {
+        OpAction::Probe | OpAction::Monitor => operation.check_state().await?,
+        OpAction::Start => operation.start().await?,
+        OpAction::Stop => operation.stop(remark).await?,
+        _ => OpOutcome::Ok,
+    };
+
+    let id = &request.resource.id;
+    match (request.action, &outcome) {
+        // The state of a unit with processes needs no record.
+        (OpAction::Start | OpAction::Probe, OpOutcome::Ok) => {
+            let is_started = service.snapshot().await.is_ok_and(|snapshot| {
+                snapshot.unit.name.ends_with(".service") && !snapshot.all().any(UnitState::is_running_service)
+            });
+            ServiceRecord { is_started, ..ServiceRecord::default() }.store(scripts, id);
+        }
+        // A record that names a script belongs to a service that this unit has not run.
+        _ if !record.is_started || record.script.is_some() => {}
+        (OpAction::Stop, OpOutcome::Ok)
+        | (OpAction::Probe, OpOutcome::NotRunning | OpOutcome::Failed { code: Some(NOT_INSTALLED), .. }) => {
+            match service.query_unit().await?.failed_stop(record) {
+                Some(failure) => return Ok(failure),
+                None => record.store_stopped(scripts, id),
+            }
+        }
+        _ => {}
     }
+    Ok(outcome)
 }
 
 /// Returns the outcome for a resource that is not installed on this node.

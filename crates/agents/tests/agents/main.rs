@@ -6,6 +6,7 @@ mod namespaces;
 mod support;
 
 mod adoption;
+mod broken_scripts;
 mod busy;
 mod checks;
 mod disks;

@@ -69,7 +69,7 @@ async fn exit_codes_follow_ocf_and_are_reported_with_the_exit_reason() {
     let site = TestSite::new();
     site.write_ocf_agent("coded", "echo 'ocf-exit-reason:disk is full' >&2; echo more; exit $(cat \"$SITE/code\")");
     let running = [0, 8, 190, 191].map(|code| (code, Some(true)));
-    let stopped = [2, 5, 7].map(|code| (code, Some(false)));
+    let stopped = [7, 2, 5].map(|code| (code, Some(false)));
     for (code, running) in running.into_iter().chain(stopped).chain([1, 3, 4, 6, 9].map(|code| (code, None))) {
         fs::write(site.file("code"), code.to_string()).expect("a code");
         match (site.run(agent_request(OpAction::Probe, "coded", &[])).await, running) {

@@ -283,7 +283,7 @@ async fn a_start_without_a_script_leaves_nothing_to_stop() {
     site.write_script("late", PLAIN_SCRIPT);
     assert_eq!(run(OpAction::Start).await, OpOutcome::Ok);
     std::fs::remove_file(site.file("../resource.d/late")).expect("the script");
-    assert!(is_missing(run(OpAction::Stop).await), "the service was started, and its script is gone");
+    assert!(failure_message(run(OpAction::Stop).await).contains("the service was started here"));
 }
 
 #[tokio::test]
