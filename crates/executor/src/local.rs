@@ -42,6 +42,18 @@ pub(crate) enum DirtyReason {
     Migrated,
 }
 
+/// The state that an adopting node presumes for a resource whose agent has no usable status.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Presumption {
+    /// The agent has reported the state, or has not been called yet.
+    #[default]
+    None,
+    /// No other member of the group has been found running.
+    Stopped,
+    /// Another member of the group is running. The next probe passes that on to the agent.
+    Running,
+}
+
 /// An operation in progress.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct RunningOp {
@@ -191,6 +203,8 @@ pub(crate) struct LocalResource {
     /// For a resource that a change has replaced, the later members of its group, which must stop before it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub former_dependents: Vec<ResourceId>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub presumption: Presumption,
 }
 
 /// Returns true for a value that need not be stored.
@@ -244,6 +258,7 @@ impl LocalResource {
             withholds_start_report: false,
             ends_with_instance: false,
             unexpected_instance: None,
+            presumption: Presumption::None,
         }
     }
 

@@ -10,7 +10,7 @@ use hearth_types::{MultipleActive, OnFail, OpAction, OpOutcome, ResourceId};
 use crate::blocker::OrderBlocker;
 use crate::evaluation::ResourceIntent;
 use crate::executor::emit_event;
-use crate::local::{LocalResource, ResourcePhase, RunningOp};
+use crate::local::{LocalResource, Presumption, ResourcePhase, RunningOp};
 use crate::outcome::failure_of;
 use crate::{Executor, ExecutorOutput, ResourceEventKind};
 
@@ -45,6 +45,40 @@ impl Executor {
             && resource.started_at.is_none()
             && resource.can_be_left_untouched();
         self.context.is_adopting && was_found && !resource.is_address() && !self.stop_everything
+    }
+
+    /// Handles the first probe of `id`. `lacks_status` is true if its agent could not determine the state.
+    ///
+    /// An adopting node presumes that such a resource is running if another member of its group is. Otherwise it would
+    /// be started again, which can interrupt the service, and the later members would be restarted.
+    pub(crate) fn presume_members_running(&mut self, id: &ResourceId, lacks_status: bool) {
+        let is_adopting = self.context.is_adopting;
+        let Some(resource) = self.resources.get_mut(id) else { return };
+        let is_open = is_adopting && lacks_status && resource.presumption == Presumption::None;
+        resource.presumption = if is_open { Presumption::Stopped } else { Presumption::None };
+        if !is_adopting {
+            return;
+        }
+
+        let group = resource.group.clone();
+        let members: Vec<ResourceId> = self.members_of_group(&group).cloned().collect();
+        // A check may pass on any node, because it can reach the service through the network.
+        let is_running = |member: &LocalResource| member.state == ResourcePhase::Running && !member.spec.is_check();
+        if !members.iter().filter_map(|id| self.resources.get(id)).any(is_running) {
+            return;
+        }
+        for id in &members {
+            let is_presumed_stopped = |member: &&mut LocalResource| {
+                member.presumption == Presumption::Stopped
+                    && member.state == ResourcePhase::Stopped
+                    && member.op.is_none()
+            };
+            if let Some(member) = self.resources.get_mut(id).filter(is_presumed_stopped) {
+                (member.state, member.presumption) = (ResourcePhase::Unknown, Presumption::Running);
+                (member.restarting, member.stopped_in_maintenance) = (false, false);
+                self.mark_dirty(id);
+            }
+        }
     }
 
     /// Returns true if `hearth maintenance` has paused the management of the resource. That includes a resource that is

@@ -36,7 +36,11 @@ impl Executor {
                 if result.outcome == OpOutcome::Ok {
                     self.record_unexpected_instance(now, &id);
                 }
+                let is_first = self.resources.get(&id).is_some_and(|resource| resource.state == ResourcePhase::Unknown);
                 self.on_probe_finished(now, &id, &op, result.outcome, out);
+                if is_first {
+                    self.presume_members_running(&id, result.remark.is_some());
+                }
             }
             OpAction::Start => {
                 self.on_start_finished(now, &id, &op, &result, out);

@@ -15,7 +15,7 @@ use crate::blocker::OrderBlocker;
 use crate::changes::changed_parameters;
 use crate::evaluation::{ResourceEvaluation, ResourceIntent};
 use crate::executor::emit_event;
-use crate::local::{DirtyReason, LocalResource, ResourcePhase, RunningOp};
+use crate::local::{DirtyReason, LocalResource, Presumption, ResourcePhase, RunningOp};
 use crate::migration::MigrationRole;
 use crate::outbox::local_member;
 use crate::{Executor, ExecutorOutput, ExecutorTimer, ResourceEventKind};
@@ -347,6 +347,7 @@ impl Executor {
                 variables: resource.operations.variables(settings),
                 changed_parameters: reloaded.map(|running| changed_parameters(running, &spec)).unwrap_or_default(),
                 explicit_monitors: !resource.operations.explicit_monitors().is_empty(),
+                presumes_running: action == OpAction::Probe && resource.presumption == Presumption::Running,
             };
             // The next input evaluates the effect on the other members of the group.
             self.index.mark_dirty(&resource.group);

@@ -49,6 +49,7 @@ pub use fencing::devices::preview_fencing as foreseen_fences;
 pub use fencing::slots;
 pub use fencing::timeouts::read_fence_timeouts;
 pub use hearth_agents::http;
+pub use hearth_agents::script::{ActionSupport, CallingConvention, ScriptSource};
 pub use hearth_net::looks_like_virtual_ip;
 pub use hearth_net::{Gate, GateError, GateMode, NetworkSnapshot, TrafficBlock};
 pub use os::clock;

@@ -110,6 +110,9 @@ pub struct OpOptions {
     /// True if the executor schedules every monitor of this resource. The runtime must then not repeat monitors
     /// automatically.
     pub explicit_monitors: bool,
+    /// For [`OpAction::Probe`]: true if the resource counts as running unless its agent can determine its state.
+    #[serde(skip_serializing_if = "core::ops::Not::not")]
+    pub presumes_running: bool,
 }
 
 impl OpOptions {
@@ -153,7 +156,8 @@ pub struct OpResult {
     /// The time that the operation took.
     #[serde(rename = "took")]
     pub duration: Duration,
-    /// A note for the operator about a successful operation, for example that a stop needed SIGTERM or SIGKILL.
+    /// A note for the operator about a successful operation, for example that a stop needed SIGTERM or SIGKILL. A probe
+    /// has a remark only if it reports [`OpOutcome::NotRunning`] for lack of a usable status.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub remark: Option<String>,
 }

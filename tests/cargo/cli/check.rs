@@ -52,7 +52,9 @@ fn script_without_status_action_is_reported() {
     let dir = config_dir(HA_CF);
     let scripts = dir.path().join("resource.d");
     std::fs::create_dir(&scripts).unwrap();
-    for (name, text) in [("mute", "case $1 in start) ;; esac"), ("good", "case $1 in status) echo running ;; esac")] {
+    for (name, text) in
+        [("mute", "case $1 in start) ;; esac"), ("good", "case $1 in status) pgrep db && echo running ;; esac")]
+    {
         std::fs::write(scripts.join(name), format!("#!/bin/sh\n{text}\n")).unwrap();
         std::fs::set_permissions(scripts.join(name), PermissionsExt::from_mode(0o755)).unwrap();
     }

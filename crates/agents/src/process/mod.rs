@@ -29,6 +29,7 @@ use nix::unistd::Pid;
 use reason::reason_suffix;
 use std::ffi::OsString;
 use std::io::Write;
+use std::os::fd::OwnedFd;
 use std::os::unix::process::ExitStatusExt;
 use std::path::PathBuf;
 use std::pin::Pin;
@@ -223,13 +224,27 @@ async fn cancelled(mut cancel: Cancel) {
 
 fn spawn(
     invocation: &Invocation,
-    stdout: std::os::fd::OwnedFd,
-    stderr: std::os::fd::OwnedFd,
+    stdout: OwnedFd,
+    stderr: OwnedFd,
 ) -> std::io::Result<(Child, reaper::ChildRegistration)> {
-    let mut command = Command::new(&invocation.program);
-    command.args(&invocation.args).stdin(prefilled_stdin(invocation.stdin.as_deref())?).stdout(stdout).stderr(stderr);
-    configure_command(&mut command, invocation);
-    reaper::spawn_registered(&mut command)
+    let launch = |mut command: Command, stdout: OwnedFd, stderr: OwnedFd| {
+        command
+            .args(&invocation.args)
+            .stdin(prefilled_stdin(invocation.stdin.as_deref())?)
+            .stdout(stdout)
+            .stderr(stderr);
+        configure_command(&mut command, invocation);
+        reaper::spawn_registered(&mut command)
+    };
+    match launch(Command::new(&invocation.program), stdout.try_clone()?, stderr.try_clone()?) {
+        // Leave a file without `#!` to the shell, as the launcher of a service does. The shell still refuses a binary file.
+        Err(error) if error.raw_os_error() == Some(libc::ENOEXEC) => {
+            let mut shell = Command::new("/bin/sh");
+            shell.args(["-c", r#"exec "$0" "$@""#]).arg(&invocation.program);
+            launch(shell, stdout, stderr)
+        }
+        result => result,
+    }
 }
 
 /// Sets the environment, working directory and process group of a child.

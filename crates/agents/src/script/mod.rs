@@ -12,6 +12,7 @@ mod record;
 mod reload;
 mod role;
 mod service;
+mod source;
 mod start;
 mod state;
 mod status;
@@ -28,6 +29,7 @@ pub use file::{CallingConvention, ScriptFile};
 pub use ocf::query_metadata;
 pub use reload::reload_action;
 pub(crate) use reload::{is_run_by_ocf_agent, reload_unsupported_outcome};
+pub use source::{ActionSupport, ScriptSource};
 pub use stop::MAX_STOP_OVERRUN;
 
 use crate::cancel::Cancel;
@@ -36,7 +38,7 @@ use crate::process::procfs;
 use crate::process::{self, Invocation, ProcessResult, ProcessTracker, ProcessWatch, Termination};
 use hearth_types::output::{OUTPUT_SEPARATOR, REPEATED_REASON_PREFIX, extract_failure_reason};
 use hearth_types::{OpAction, OpOutcome, OpRequest, ResourceSpec, ScriptName};
-use record::ServiceRecord;
+use record::{ServiceRecord, StatusQuality};
 use service::SystemdService;
 use std::collections::BTreeMap;
 use std::io;
@@ -111,6 +113,7 @@ struct ScriptOperation<'a> {
     scripts: &'a Scripts,
     request: &'a OpRequest,
     script: ScriptFile,
+    source: ScriptSource,
     processes: ProcessTracker,
     /// The record of the service when the operation began.
     record: ServiceRecord,
@@ -182,7 +185,7 @@ async fn run_agent(
 ) -> io::Result<OpOutcome> {
     let instance = role::instance_request(request, &scripts.node);
     let id = &instance.as_ref().unwrap_or(request).resource.id;
-    let (processes, record) = (scripts.process_tracker(id), ServiceRecord::load(scripts, id)?);
+    let (processes, mut record) = (scripts.process_tracker(id), ServiceRecord::load(scripts, id)?);
     let script = match agent {
         Agent::Script(script) => script,
         Agent::Unit(service) => return unit::run(scripts, &service, request, &record, remark).await,
@@ -192,17 +195,29 @@ async fn run_agent(
         }
     };
 
+    let argument_count = script_arguments(&request.resource, script.convention).len();
+    let source = ScriptSource::read(&script.path, script.convention, argument_count);
+    if record.is_started && record.is_status_usable() {
+        // The script had a status when it started the service. An emptied script would report a successful stop.
+        if source.actions == ActionSupport::None {
+            let message = format!("{} no longer has a stop action", script.path.display());
+            return absent::run(scripts, &processes, request, &record, message).await;
+        }
+    } else if source.actions != ActionSupport::Status && record.is_status_usable() {
+        record.status = StatusQuality::Silent;
+    }
+
     let request = instance.as_ref().unwrap_or(request);
     let extended = ocf::extend_timeout(scripts, request, &script, instance.is_some()).await;
     let request = extended.as_ref().unwrap_or(request);
     let service = SystemdService::for_init_script(scripts, &script, request.timeout, cancel);
-    let operation = ScriptOperation { scripts, request, script, processes, record, service };
+    let operation = ScriptOperation { scripts, request, script, source, processes, record, service };
     if instance.is_some() {
         return operation.mask_probe_failure(role::run(&operation, cancel, remark).await).await;
     }
 
     let outcome = match request.action {
-        OpAction::Probe => operation.probe(cancel).await?,
+        OpAction::Probe => operation.probe(cancel, remark).await?,
         OpAction::Monitor => operation.monitor(cancel).await?,
         OpAction::Start => start::run(&operation, cancel, remark).await?,
         OpAction::Stop => stop::run(&operation, cancel, remark).await?,
@@ -357,7 +372,6 @@ fn output_suffix(output: &str) -> String {
 /// reported as a generic failure, not as "not installed".
 fn spawn_failure_outcome(error: &process::SpawnError) -> OpOutcome {
     let (code, hint) = match error.cause.raw_os_error() {
-        Some(libc::ENOEXEC) => (Some(NOT_INSTALLED), "; its first line must name its interpreter, as #!/bin/sh does"),
         Some(libc::ENOENT) => (Some(NOT_INSTALLED), "; the interpreter that its first line names is not installed"),
         Some(libc::EACCES) => (Some(NOT_INSTALLED), ""),
         _ => (None, ""),

@@ -31,7 +31,8 @@ impl ScriptOperation<'_> {
             (OpAction::Start | OpAction::MigrateFrom | OpAction::Probe, OpOutcome::Ok) => {
                 // A start may have changed the record.
                 let record = ServiceRecord::load(scripts, id)?;
-                if record.is_status_usable() {
+                let is_inferred = self.request.action == OpAction::Probe && !self.record.is_status_usable();
+                if record.is_status_usable() && !is_inferred {
                     let is_site_script = self.script.convention == CallingConvention::Heartbeat;
                     let script = is_site_script.then(|| self.script.path.clone());
                     let has_processes = self.has_own_processes().await.unwrap_or_default();
@@ -92,8 +93,25 @@ impl ScriptOperation<'_> {
         format!("repair the script, or stop the service by hand and remove {}", record.display())
     }
 
+    /// Returns whether the resource is running. Sets `remark` if it only counts as stopped for lack of a usable status.
+    pub(super) async fn probe(&self, cancel: &Cancel, remark: &mut Option<String>) -> io::Result<OpOutcome> {
+        let (scripts, id) = (self.scripts, &self.request.resource.id);
+        if self.request.options.presumes_running && !self.record.is_status_usable() {
+            let record = ServiceRecord { is_started: true, status: StatusQuality::NeverRunning, ..Default::default() };
+            self.distrust_status(record, "it does not report the state of the adopted service");
+            return Ok(OpOutcome::Ok);
+        }
+
+        let outcome = self.probe_script_and_unit(cancel).await?;
+        let is_usable = self.record.is_status_usable() && ServiceRecord::load(scripts, id)?.is_status_usable();
+        if outcome == OpOutcome::NotRunning && !is_usable {
+            *remark = Some(format!("{} does not report the state of the service", self.status_command()));
+        }
+        Ok(outcome)
+    }
+
     /// Returns whether the resource is running, by its status and by what systemd reports about its unit.
-    pub(super) async fn probe(&self, cancel: &Cancel) -> io::Result<OpOutcome> {
+    async fn probe_script_and_unit(&self, cancel: &Cancel) -> io::Result<OpOutcome> {
         let outcome = match self.record.is_status_usable() {
             true => self.mask_probe_failure(self.probe_status(cancel).await?).await?,
             false => self.infer_state().await?,
@@ -132,7 +150,15 @@ impl ScriptOperation<'_> {
             Ok((response, finished)) if !self.is_stopped_by(&response) => {
                 return Ok(self.unconfirmed_outcome(&finished));
             }
-            Ok(_) => return Ok(self.stopped_outcome(&self.processes.cgroup_members().await?)),
+            Ok((response, finished)) => {
+                let outcome = self.stopped_outcome(&self.processes.cgroup_members().await?);
+                let may_report_running = self.source.prints_running && !status::is_usage_text(&finished.output);
+                if response.verdict == StatusVerdict::Unclear && !may_report_running && outcome == OpOutcome::NotRunning
+                {
+                    self.suspend_status(StatusQuality::Silent);
+                }
+                return Ok(outcome);
+            }
             Err(outcome) => return Ok(outcome),
         };
 
@@ -144,7 +170,21 @@ impl ScriptOperation<'_> {
         let unproven = self.script.convention == CallingConvention::Lsb
             && response.is_silent()
             && !self.has_similar_process().await?;
-        Ok(if unproven || self.is_masked().await? { OpOutcome::NotRunning } else { OpOutcome::Ok })
+        if self.is_masked().await? {
+            return Ok(OpOutcome::NotRunning);
+        }
+        if unproven && !self.record.is_started {
+            self.suspend_status(StatusQuality::AlwaysRunning);
+            return Ok(OpOutcome::NotRunning);
+        }
+        Ok(OpOutcome::Ok)
+    }
+
+    /// Ends the recurring calls of a status that says nothing, because the script may take them for a start.
+    fn suspend_status(&self, status: StatusQuality) {
+        if !self.record.is_started {
+            ServiceRecord { status, ..ServiceRecord::default() }.store(self.scripts, &self.request.resource.id);
+        }
     }
 
     /// Turns a probe that failed because the resource cannot run on this node into "stopped", unless the resource was

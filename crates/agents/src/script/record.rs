@@ -34,6 +34,8 @@ pub(super) enum StatusQuality {
     Trusted,
     /// The status was correct after the start, and now ends in a shell error.
     Broken,
+    /// The status says nothing about the stopped service. It is not called again before the next start.
+    Silent,
     /// The status reports "running" for a stopped service.
     AlwaysRunning,
     /// The status fails to report a running service.
@@ -41,9 +43,10 @@ pub(super) enum StatusQuality {
 }
 
 /// The stored names of the qualities.
-const QUALITY_NAMES: [(StatusQuality, &str); 4] = [
+const QUALITY_NAMES: [(StatusQuality, &str); 5] = [
     (StatusQuality::Trusted, "trusted"),
     (StatusQuality::Broken, "broken"),
+    (StatusQuality::Silent, "silent"),
     (StatusQuality::AlwaysRunning, "affirms"),
     (StatusQuality::NeverRunning, "denies"),
 ];
@@ -146,6 +149,7 @@ mod tests {
             ("started processes denies\n", true, true, StatusQuality::NeverRunning, None),
             ("stopped orders affirms\n", false, false, StatusQuality::AlwaysRunning, None),
             ("started orders trusted\n/etc/ha.d/resource.d/lun\n", true, false, StatusQuality::Trusted, Some("lun")),
+            ("stopped orders silent\n", false, false, StatusQuality::Silent, None),
             ("started processes broken\n", true, true, StatusQuality::Broken, None),
         ];
         for (text, is_started, has_processes, status, name) in samples {

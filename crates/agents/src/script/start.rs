@@ -1,9 +1,9 @@
 //! Starts a script resource, and verifies that the service is running afterwards.
 
-use super::ScriptOperation;
 use super::file::CallingConvention;
 use super::record::{ServiceRecord, StatusQuality};
 use super::status::StatusVerdict;
+use super::{ActionSupport, ScriptOperation};
 use crate::cancel::Cancel;
 use crate::process::{ProcessResult, Termination};
 use hearth_types::OpOutcome;
@@ -15,8 +15,8 @@ const STATUS_DELAY: Duration = Duration::from_secs(3);
 /// The time that the status may take to report "running" after a start, if the service has processes. A database may
 /// have to replay its journal first.
 const STATUS_DELAY_WITH_PROCESSES: Duration = Duration::from_secs(15);
-/// The time for which a status is polled that reports neither "running" nor "stopped".
-const UNCLEAR_STATUS_DELAY: Duration = Duration::from_millis(500);
+/// The time that a start's background commands have to finish, if the service can only be monitored by its processes.
+const BACKGROUND_COMMAND_GRACE: Duration = Duration::from_millis(500);
 /// The delay before the second status call. Each later delay is twice as long.
 const INITIAL_BACKOFF: Duration = Duration::from_millis(50);
 /// The reason and remedy for a masked unit.
@@ -35,14 +35,26 @@ pub(super) async fn run(
     let deadline = Instant::now() + operation.request.timeout;
     let remaining = || deadline.saturating_duration_since(Instant::now());
 
-    let distrusted = !operation.record.is_status_usable();
-    let mut was_reported_running = false;
-    if operation.script.convention == CallingConvention::Heartbeat || distrusted {
-        // As in Heartbeat, a service that is reported as running is not started again. Old scripts rely on that.
-        match operation.status_outcome(remaining(), cancel).await {
-            OpOutcome::Ok if distrusted => was_reported_running = true,
-            OpOutcome::NotRunning | OpOutcome::Failed { .. } => {}
-            other => return Ok(other),
+    let has_status = operation.source.actions == ActionSupport::Status;
+    let mut useless_status = (!has_status).then_some(StatusQuality::NeverRunning);
+    let checks_first = match operation.record.status {
+        StatusQuality::Trusted | StatusQuality::Broken => operation.script.convention == CallingConvention::Heartbeat,
+        StatusQuality::Silent => false,
+        StatusQuality::AlwaysRunning | StatusQuality::NeverRunning => true,
+    };
+    if has_status && checks_first {
+        match (operation.query_status(remaining(), cancel).await, operation.record.status) {
+            (Ok((response, _)), status) => match (response.verdict, status) {
+                (StatusVerdict::Running, StatusQuality::AlwaysRunning) => useless_status = Some(status),
+                // As in Heartbeat, a service that is reported as running is not started again. Old scripts rely on that.
+                (StatusVerdict::Running, _) => return Ok(trust_status(operation)),
+                (StatusVerdict::Unclear, StatusQuality::NeverRunning) if !operation.source.prints_running => {
+                    useless_status = Some(status);
+                }
+                _ => {}
+            },
+            (Err(OpOutcome::Failed { .. }), _) => {}
+            (Err(outcome), _) => return Ok(outcome),
         }
     }
 
@@ -58,11 +70,18 @@ pub(super) async fn run(
     match finished.termination {
         Termination::Exited(0) => {}
         // A status call executes the script without the wrapper shell, so the kernel reports the exact reason.
-        Termination::Exited(code) if SHELL_CANNOT_RUN_CODES.contains(&code) => {
+        Termination::Exited(code) if has_status && SHELL_CANNOT_RUN_CODES.contains(&code) => {
             match operation.invoke("status", remaining(), cancel).await {
                 Err(outcome @ OpOutcome::Failed { .. }) => return Ok(outcome),
                 _ => return Ok(operation.failure_outcome("start", finished.termination, &finished)),
             }
+        }
+        // The status was not called first, and some scripts fail if their service is already running.
+        _ if has_status
+            && operation.record.status == StatusQuality::Silent
+            && operation.status_outcome(remaining(), cancel).await == OpOutcome::Ok =>
+        {
+            return Ok(trust_status(operation));
         }
         _ => return Ok(explain_failure(operation, started_at, &finished).await),
     }
@@ -77,12 +96,11 @@ pub(super) async fn run(
         return Ok(OpOutcome::Ok);
     }
 
-    let outcome = verify_start(operation, deadline, cancel).await?;
-    if outcome == OpOutcome::Ok && was_reported_running {
-        distrust_running_status(operation, "it reported the service as running both before and after the start")
-            .await?;
+    match useless_status {
+        Some(_) if operation.is_masked().await? => Ok(ineffective_start_outcome(MASKED_REMEDY)),
+        Some(status) => accept_unconfirmed_start(operation, status, "its result does not depend on the service").await,
+        None => verify_start(operation, deadline, cancel).await,
     }
-    Ok(outcome)
 }
 
 /// Returns the outcome of a failed start. An init script that only calls systemd does not know the reason, but the journal does.
@@ -100,15 +118,29 @@ async fn explain_failure(
     outcome
 }
 
-/// Records that the service is started, and that its status reports "running" in every case.
-async fn distrust_running_status(operation: &ScriptOperation<'_>, reason: &str) -> io::Result<()> {
-    let has_processes = operation.has_processes().await?;
-    let record = ServiceRecord { is_started: true, has_processes, status: StatusQuality::AlwaysRunning, script: None };
-    operation.distrust_status(record, reason);
-    Ok(())
+/// Records that the status has confirmed the start.
+fn trust_status(operation: &ScriptOperation<'_>) -> OpOutcome {
+    ServiceRecord { is_started: true, ..ServiceRecord::default() }
+        .store(operation.scripts, &operation.request.resource.id);
+    OpOutcome::Ok
 }
 
-/// Polls the status until it confirms the start. If it does not, the service's processes decide.
+/// Accepts a start that the status cannot confirm, and records whether the service can be monitored by its processes.
+async fn accept_unconfirmed_start(
+    operation: &ScriptOperation<'_>,
+    status: StatusQuality,
+    reason: &str,
+) -> io::Result<OpOutcome> {
+    // The exit of a command such as `arping &` must not count as a crash of the service.
+    if !operation.processes.service_processes().await?.is_empty() {
+        tokio::time::sleep(BACKGROUND_COMMAND_GRACE).await;
+    }
+    let has_processes = operation.has_processes().await?;
+    operation.distrust_status(ServiceRecord { is_started: true, has_processes, status, script: None }, reason);
+    Ok(OpOutcome::Ok)
+}
+
+/// Polls the status while it reports "stopped". If it does not confirm the start, the service's processes decide.
 async fn verify_start(operation: &ScriptOperation<'_>, deadline: Instant, cancel: &Cancel) -> io::Result<OpOutcome> {
     let started_at = Instant::now();
     let mut backoff = INITIAL_BACKOFF;
@@ -119,11 +151,8 @@ async fn verify_start(operation: &ScriptOperation<'_>, deadline: Instant, cancel
             Err(OpOutcome::Cancelled) => return Ok(OpOutcome::Cancelled),
             // The start action succeeded, and nothing more can be determined.
             Err(_) => {
-                return Ok(distrust_stopped_status(
-                    operation,
-                    operation.has_processes().await?,
-                    "did not respond".to_owned(),
-                ));
+                let reason = "right after the start it did not respond";
+                return accept_unconfirmed_start(operation, StatusQuality::NeverRunning, reason).await;
             }
         };
 
@@ -138,35 +167,28 @@ async fn verify_start(operation: &ScriptOperation<'_>, deadline: Instant, cancel
                     return Ok(ineffective_start_outcome(MASKED_REMEDY));
                 }
                 if operation.script.convention == CallingConvention::Lsb && response.is_silent() {
-                    distrust_running_status(
-                        operation,
-                        "it exits with 0 without output, and nothing shows that the service is running",
-                    )
-                    .await?;
-                    return Ok(OpOutcome::Ok);
+                    let reason = "it exits with 0 without output, and nothing shows that the service is running";
+                    return accept_unconfirmed_start(operation, StatusQuality::AlwaysRunning, reason).await;
                 }
             }
-            ServiceRecord { is_started: true, ..ServiceRecord::default() }
-                .store(operation.scripts, &operation.request.resource.id);
-            return Ok(OpOutcome::Ok);
+            return Ok(trust_status(operation));
         }
 
         let has_processes = operation.has_processes().await?;
-        let limit = match (response.verdict, has_processes) {
-            _ if !operation.record.is_status_usable() => Duration::ZERO,
-            (StatusVerdict::Stopped, true) => STATUS_DELAY_WITH_PROCESSES,
-            (StatusVerdict::Stopped, false) => STATUS_DELAY,
-            _ => UNCLEAR_STATUS_DELAY,
+        let limit = match has_processes {
+            _ if response.verdict != StatusVerdict::Stopped => Duration::ZERO,
+            true if operation.record.status == StatusQuality::NeverRunning => Duration::ZERO,
+            true => STATUS_DELAY_WITH_PROCESSES,
+            false => STATUS_DELAY,
         };
         if started_at.elapsed() >= limit || remaining <= backoff * 2 {
             let report = format!("reported {}", response.quoted_output());
-            return Ok(match (response.verdict, has_processes) {
-                (StatusVerdict::Stopped, false) => ineffective_start_outcome(&format!(
-                    "{} {report}, and the service has no processes",
-                    operation.status_command()
-                )),
-                _ => distrust_stopped_status(operation, has_processes, report),
-            });
+            if response.verdict == StatusVerdict::Stopped && !has_processes {
+                let command = operation.status_command();
+                return Ok(ineffective_start_outcome(&format!("{command} {report}, and the service has no processes")));
+            }
+            let reason = format!("right after the start it {report}");
+            return accept_unconfirmed_start(operation, StatusQuality::NeverRunning, &reason).await;
         }
 
         let mut cancelled = cancel.clone();
@@ -183,13 +205,6 @@ fn ineffective_start_outcome(reason: &str) -> OpOutcome {
         code: None,
         message: format!("start reported success, but the service is not running: {reason}"),
     }
-}
-
-/// Accepts a start that only the script's own status contradicts, and records that the status is unreliable.
-fn distrust_stopped_status(operation: &ScriptOperation<'_>, has_processes: bool, report: String) -> OpOutcome {
-    let record = ServiceRecord { is_started: true, has_processes, status: StatusQuality::NeverRunning, script: None };
-    operation.distrust_status(record, &format!("right after the start it {report}"));
-    OpOutcome::Ok
 }
 
 /// Returns the first three warnings in the output of a successful action.

@@ -47,6 +47,8 @@ impl StatusResponse {
                 StatusVerdict::Broken
             }
             (CallingConvention::Lsb, Termination::Exited(code)) => match evaluate_lsb_code(code) {
+                // The output of a running service may mention its memory usage.
+                Some(true) if output.trim_start().to_ascii_lowercase().starts_with("usage:") => StatusVerdict::Unclear,
                 Some(true) => StatusVerdict::Running,
                 Some(false) if is_usage_text(output) => StatusVerdict::Unclear,
                 Some(false) => StatusVerdict::Stopped,
@@ -112,18 +114,18 @@ fn is_shell_error(code: i32, output: &str) -> bool {
     const ERRORS: [&str; 6] =
         [": .: ", "yntax error", "unexpected EOF", "unbound variable", "parameter not set", "bad interpreter"];
     let is_error = |line: &str| {
-        let is_missing_file = line.contains(": line ") && line.ends_with("No such file or directory");
+        let is_missing_file = line.contains(": line ") && line.contains("No such file or directory");
         is_missing_file || is_missing_command(line) || ERRORS.iter().any(|error| line.contains(error))
     };
     matches!(code, 126 | 127) || (matches!(code, 1 | 2) && output.lines().any(is_error))
 }
 
 fn is_missing_command(line: &str) -> bool {
-    line.ends_with(": not found") || line.ends_with(": command not found")
+    line.contains(": not found") || line.contains(": command not found")
 }
 
 /// Returns true for a usage text, which a script without a `status` action prints.
-fn is_usage_text(output: &str) -> bool {
+pub(super) fn is_usage_text(output: &str) -> bool {
     output.to_ascii_lowercase().contains("usage")
 }
 

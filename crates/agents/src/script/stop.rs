@@ -8,7 +8,7 @@ use super::state::UnitState;
 use super::status::StatusVerdict;
 use super::systemd::SystemdClient;
 use super::triggers;
-use super::{NOT_INSTALLED, ScriptOperation};
+use super::{ActionSupport, NOT_INSTALLED, ScriptOperation};
 use crate::cancel::Cancel;
 use crate::operation::format_duration;
 use crate::process::ProcessResult;
@@ -210,7 +210,8 @@ async fn stop_with_retries(
         }
 
         let remaining = deadline.saturating_duration_since(Instant::now());
-        if attempts >= MAX_STOP_ATTEMPTS || remaining <= backoff * 2 {
+        if attempts >= MAX_STOP_ATTEMPTS || operation.source.actions == ActionSupport::None || remaining <= backoff * 2
+        {
             let tried = if attempts == 1 { "once".to_string() } else { format!("{attempts} times") };
             return Ok(StopActionResult::Failed(format!(
                 "stop was tried {tried} within {}: {why}",
@@ -292,6 +293,10 @@ async fn wait_for_exit(
 /// Otherwise another node would start the service while it may still be running here.
 async fn status_after_failed_stop(operation: &ScriptOperation<'_>, timeout: Duration, cancel: &Cancel) -> OpOutcome {
     let record = &operation.record;
+    // A script that ignores its action has no stop that could fail.
+    if operation.source.actions == ActionSupport::None {
+        return OpOutcome::NotRunning;
+    }
     if !record.is_status_usable() {
         let message = format!("the script has no usable status action; {}", operation.describe_remedy());
         return if record.is_untraceable() { OpOutcome::Failed { code: None, message } } else { OpOutcome::NotRunning };

@@ -8,6 +8,7 @@ mod support;
 mod adoption;
 mod broken_scripts;
 mod busy;
+mod calls;
 mod checks;
 mod disks;
 mod fence;

@@ -36,7 +36,7 @@ async fn run_behind_blocked_call(site: &TestSite, request: OpRequest) -> OpOutco
     eventually("the first call is held", || site.file("held").exists()).await;
     // An operation of another resource completes meanwhile, which gives an overlapping call the time to begin.
     let release = async {
-        site.write_script("other", "echo running");
+        site.write_script("other", "[ $1 = status ] || exit 0; echo running");
         assert_eq!(site.run(heartbeat_request(OpAction::Monitor, "other", &[])).await, OpOutcome::Ok);
         fs::write(site.file("release"), "").expect("a file");
     };

@@ -51,7 +51,7 @@ async fn heartbeat_status_depends_on_the_output_and_not_on_the_exit_code() {
 #[tokio::test]
 async fn lsb_status_depends_on_the_exit_code() {
     let site = TestSite::new();
-    site.write_init_script("coded", "echo 'apache2 is running'; exit $(cat \"$SITE/code\")");
+    site.write_init_script("coded", "[ $1 = status ] || exit 0; echo 'apache2 is running'; exit $(cat \"$SITE/code\")");
     for (code, running) in
         [(0, Some(true)), (1, Some(false)), (2, Some(false)), (3, Some(false)), (4, None), (150, None)]
     {
@@ -72,8 +72,8 @@ async fn lsb_status_depends_on_the_exit_code() {
 async fn scripts_are_found_in_search_order_or_reported_as_missing() {
     let site = TestSite::new();
     site.write_init_script("both", "exit 0");
-    site.write_script("both", "echo running");
-    site.write_script("Delay", "echo running from the site");
+    site.write_script("both", "[ $1 = status ] || exit 0; echo running");
+    site.write_script("Delay", "[ $1 = status ] || exit 0; echo running from the site");
     assert_eq!(
         site.run(heartbeat_request(OpAction::Monitor, "Delay", &[])).await,
         OpOutcome::Ok,
@@ -103,7 +103,10 @@ async fn environment_is_clean_and_has_the_heartbeat_variables() {
         .clone()
         .with_env(&[("COLOUR".to_string(), "blue sky".to_string())].into())
         .with_logging(1, None, None, Some("local0"));
-    site.write_script("environment", "env >\"$SITE/env\"; . \"$HA_FUNCS\" && ocf_log info sourced; echo OK");
+    site.write_script(
+        "environment",
+        "[ $1 = status ] || exit 0; env >\"$SITE/env\"; . \"$HA_FUNCS\" && ocf_log info sourced; echo OK",
+    );
     site.run(heartbeat_request(OpAction::Probe, "environment", &[])).await;
 
     let env = site.read_file("env");
@@ -388,7 +391,7 @@ fn the_shipped_sample_does_not_hide_an_init_script() {
 #[tokio::test]
 async fn script_receives_only_the_numbered_parameters_of_a_primitive() {
     let site = TestSite::new();
-    let body = "echo \"$*\" >\"$SITE/called\"; exit 3";
+    let body = "echo \"$*\" >\"$SITE/called\"; case $* in *status) test -e \"$SITE/on\" || exit 3 ;; esac";
     site.write_init_script("mailer", body);
     site.write_script("sorter", body);
     for (agent, called) in [("mailer", "status\n"), ("sorter", "in a=b status\n")] {

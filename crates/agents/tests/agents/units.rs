@@ -145,7 +145,7 @@ async fn init_script_fails_once_all_parts_of_its_unit_are_down() {
         ("db@a.service", killed),
         ("db@b.service", "ActiveState=active"),
     ]);
-    site.write_init_script("db", "exit 0");
+    site.write_init_script("db", "[ $1 != status ] || echo active");
     assert_eq!(site.run(lsb_request(OpAction::Monitor, "db")).await, OpOutcome::Ok, "one part is still active");
     fs::write(site.file("db@b.service"), "LoadState=loaded\nActiveState=inactive\n").expect("a unit");
     for action in [OpAction::Monitor, OpAction::Start] {

@@ -91,7 +91,7 @@ async fn uninstalled_service_with_processes_does_not_count_as_stopped() {
     let site = TestSite::new();
     site.write_init_script(
         "db",
-        "case $1 in start) setsid sleep 600 >/dev/null 2>&1 & ;; status) echo running ;; esac",
+        "case $1 in start) setsid sleep 600 >/dev/null 2>&1 & ;; status) kill -0 $$ && echo running ;; esac",
     );
     assert_eq!(site.run(lsb_request(OpAction::Start, "db")).await, OpOutcome::Ok);
     site.write_init_script("db", "exit 5");

@@ -2,26 +2,28 @@
 
 use hearth_config::{Config, Environment};
 use hearth_runtime::director::is_built_in;
+use hearth_runtime::{ActionSupport, CallingConvention, ScriptSource};
 use hearth_types::{AgentClass, ResourceKind, ScriptName};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 /// Returns one line for each script without a `status` action, and for each name that is not a script or is ambiguous.
 pub(super) fn describe_scripts(directory: &Path, config: &Config, system: &impl Environment) -> Vec<String> {
     let scripts = config.resources.resources().filter(|(_, spec)| matches!(spec.kind, ResourceKind::Script));
     let external = scripts.filter(|(_, spec)| !is_built_in(directory, spec));
-    let names: BTreeSet<&str> = external.map(|(_, spec)| spec.agent.as_str()).collect();
-    let ambiguous = describe_ambiguous_names(&names, system);
+    let argument_counts: BTreeMap<&str, usize> =
+        external.map(|(_, spec)| (spec.agent.as_str(), spec.args.len())).collect();
+    let ambiguous = describe_ambiguous_names(&argument_counts.keys().copied().collect(), system);
 
-    let without_status = names.into_iter().filter_map(|name| {
+    let without_status = argument_counts.into_iter().filter_map(|(name, argument_count)| {
         // An OCF agent is monitored by its `monitor` action, and a unit by systemd.
-        let (_, path) = system.script(name).filter(|_| ScriptName::parse(name) == ScriptName::Plain(name))?;
-        if path.contains("/ocf/resource.d/") {
+        let (class, path) = system.script(name).filter(|_| ScriptName::parse(name) == ScriptName::Plain(name))?;
+        if path.contains("/ocf/resource.d/") || path.contains("/systemd/") {
             return None;
         }
-        let text = system.read_file(&path).ok()?;
-        (!may_support_status(&text)).then(|| {
-            format!("{path} has no `status` action, so a crash will go unnoticed. Add one that prints `running` or `stopped`")
+        let convention = if class == AgentClass::Lsb { CallingConvention::Lsb } else { CallingConvention::Heartbeat };
+        (ScriptSource::read(Path::new(&path), convention, argument_count).actions != ActionSupport::Status).then(|| {
+            format!("{path} has no `status` action that checks the service, so a crash may go unnoticed. Add one that prints `running` or `stopped`")
         })
     });
     without_status.chain(ambiguous).collect()
@@ -51,24 +53,4 @@ fn describe_ambiguous_names(names: &BTreeSet<&str>, system: &impl Environment) -
         Some(format!("{name} is the {kind} {path}{alternatives}"))
     });
     lines.collect()
-}
-
-/// Returns true if a program may support `status`: it is not a script, it contains that word, or it delegates to
-/// another file.
-fn may_support_status(text: &str) -> bool {
-    let delegates = |line: &str| line.starts_with(". ") || line.starts_with("source ") || line.starts_with("exec ");
-    !text.starts_with("#!") || text.contains("status") || text.lines().any(|line| delegates(line.trim_start()))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::may_support_status;
-
-    #[test]
-    fn only_a_script_that_cannot_support_status_is_reported() {
-        assert!(!may_support_status("#!/bin/sh\ncase $1 in start) db ;; stop) pkill db ;; esac\n"));
-        for text in ["#!/bin/sh\ncase $1 in status) ;; esac", "#!/bin/sh\n  . /lib/lsb/init-functions\n", "\u{7f}ELF"] {
-            assert!(may_support_status(text), "{text}");
-        }
-    }
 }

@@ -3,6 +3,7 @@
 mod fixture;
 
 mod addresses;
+mod adoption;
 mod cancel;
 mod changes;
 mod checks;

@@ -101,7 +101,9 @@ fn remove_objects(group: &GroupSpec) {
 fn notify_backup(config: &Config, group: &GroupSpec) {
     let name = config.names.get(&group.id).cloned().unwrap_or_else(|| group.id.to_string());
     for hook in config.hooks.get(&group.id).into_iter().flatten() {
-        let mut command = Command::new(&hook.program);
+        // The shell also runs a hook without `#!`, as hearthd does.
+        let mut command = Command::new("/bin/sh");
+        command.args(["-c", r#"exec "$0" "$@""#]).arg(&hook.program);
         command.args(&hook.args).args(["INSTANCE", &name, "BACKUP", "0"]).env("PATH", system::SEARCH_PATH);
         let Ok(mut child) = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn() else {
             continue;

@@ -22,7 +22,11 @@ impl MonitorFixture {
         let directory = tempfile::tempdir().unwrap();
         let (root, draft) = (directory.path().display(), directory.path().join("draft"));
         let status_check = format!("if [ -e {root}/runs ]; then echo running; else echo stopped; fi");
-        std::fs::write(&draft, format!("#!/bin/sh\necho asked >>{root}/asked\n{status_check}\n")).unwrap();
+        std::fs::write(
+            &draft,
+            format!("#!/bin/sh\n[ $1 = status ] || exit 0\necho asked >>{root}/asked\n{status_check}\n"),
+        )
+        .unwrap();
         // Another process creates the script. A child that this process starts while it has the file open for writing
         // would inherit the descriptor, and the kernel would then refuse to execute the script.
         let make = format!("cd {root} && mkdir resource.d && cp draft resource.d/web && chmod 755 resource.d/web");
