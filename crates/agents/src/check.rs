@@ -48,7 +48,7 @@ pub(crate) async fn run(scripts: &Scripts, request: &OpRequest, cancel: &mut Can
                 Err(error) => failure_outcome(format!("{}: {error}", marker.display())),
             },
             OpAction::Monitor => monitor(scripts, &check, request.timeout).await,
-            OpAction::Start => start(scripts, &check, request.timeout, &marker).await,
+            OpAction::Start => start(scripts, &check, request, &marker).await,
             OpAction::Stop => match fs::remove_file(&marker) {
                 Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
                     failure_outcome(format!("{}: {error}", marker.display()))
@@ -87,14 +87,19 @@ async fn monitor(scripts: &Scripts, check: &HealthCheck<'_>, timeout: Duration) 
         .map_or_else(|error| failure_outcome(format!("{error:#}")), |()| OpOutcome::Ok)
 }
 
-async fn start(scripts: &Scripts, check: &HealthCheck<'_>, timeout: Duration, marker: &Path) -> OpOutcome {
+async fn start(scripts: &Scripts, check: &HealthCheck<'_>, request: &OpRequest, marker: &Path) -> OpOutcome {
+    let timeout = scripts.time_limit(request, Duration::ZERO);
     let deadline = Instant::now() + timeout;
     let mut backoff = INITIAL_BACKOFF;
     loop {
         let remaining = deadline.saturating_duration_since(Instant::now());
         let Err(reason) = attempt_check(scripts, check, remaining.min(ATTEMPT_TIMEOUT)).await else { break };
         if Instant::now() + backoff >= deadline {
-            return failure_outcome(format!("the check did not pass within {}: {reason:#}", format_duration(timeout)));
+            return failure_outcome(format!(
+                "the check did not pass within {}{}: {reason:#}",
+                format_duration(timeout),
+                crate::time_limit::timeout_advice(request)
+            ));
         }
         tokio::time::sleep(backoff).await;
         backoff = (backoff * 2).min(MAX_BACKOFF);

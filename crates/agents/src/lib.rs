@@ -34,3 +34,4 @@ mod queue;
 pub mod runner;
 pub mod script;
 mod sys;
+mod time_limit;

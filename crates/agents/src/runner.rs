@@ -8,6 +8,7 @@ use crate::exit_watch::{ExitCallback, ExitWatcher};
 use crate::filesystem;
 use crate::queue::OperationQueue;
 use crate::script::{self, Scripts};
+use crate::time_limit::LONG_LIMIT;
 use hearth_net::AddressAgent;
 use hearth_types::{
     AgentClass, MountPolicy, OpAction, OpOutcome, OpRequest, OpResult, ResourceKind, ResourceModel, ScriptName,
@@ -66,8 +67,9 @@ impl Agents {
         Agents { exit_watcher: previous.exit_watcher.clone(), ..self }
     }
 
-    /// Runs one operation. Always returns, at the latest after `request.timeout`, plus the grace period of a script
-    /// that must be killed, plus, for a stop, the escalation stages of R-TAKE-8 ([`script::MAX_STOP_OVERRUN`]).
+    /// Runs one operation. Always returns, at the latest after its time limit, plus the grace period of a script
+    /// that must be killed, plus, for a stop, the escalation stages of R-TAKE-8 ([`script::MAX_STOP_OVERRUN`]). The
+    /// limit is `request.timeout`, but a start or planned stop may outlast a timeout that is only the default.
     ///
     /// A start whose `not_after` has passed fails without doing anything (R-LEASE-5). Any number of operations may run
     /// concurrently. Operations on the same script resource wait for each other, and the wait counts neither towards
@@ -110,6 +112,7 @@ impl Agents {
         if let Some(exit_watcher) = exit_watcher.filter(|_| !skip_monitor) {
             exit_watcher.after_operation(request, &outcome, &self.scripts);
         }
+        self.scripts.record_duration(request, &outcome, started_at.elapsed());
         OpResult { id: request.id, outcome, duration: started_at.elapsed(), remark }
     }
 
@@ -169,7 +172,10 @@ impl Agents {
             (ResourceKind::Filesystem { device, directory, fstype, options }, _) => {
                 let policy = self.mounts.get(directory).copied();
                 let mount = filesystem::Mount { policy, ..filesystem::Mount::new(device, directory, fstype, options) };
-                filesystem::run(&mount, request.action, request.timeout, cancel, remark).await
+                // A mount may have to check the file system or replay its journal.
+                let is_start = request.action == OpAction::Start;
+                let timeout = if is_start { self.scripts.time_limit(request, LONG_LIMIT) } else { request.timeout };
+                filesystem::run(&mount, request.action, timeout, cancel, remark).await
             }
             (ResourceKind::Script, _) if request.resource.is_check() => {
                 check::run(&self.scripts, request, cancel).await

@@ -121,7 +121,7 @@ pub fn parse(sources: &Sources, environment: &dyn Environment) -> ParseResult {
     let haresources::GroupExtensions { mut checks, priorities, hooks, mut addressing, .. } = observers;
     addressing.garp_refresh = file.garp_refresh;
     // Tuning lines apply only to the groups of haresources, because a primitive has its own `op monitor`.
-    tuning::apply_tunings(
+    let mut configured_timeouts = tuning::apply_tunings(
         &file.tunings,
         (&mut groups[..haresources_count], &names),
         &mut checks,
@@ -179,8 +179,10 @@ pub fn parse(sources: &Sources, environment: &dyn Environment) -> ParseResult {
     let failed = diagnostics.iter().any(|diagnostic| diagnostic.level == Level::Error);
 
     let resources = ResourceModel { groups, auto_failback: file.auto_failback, witnesses };
+    configured_timeouts.extend(tuning::shared_and_crm_timeouts(&resources, &model.graph, &file.configured_timeouts));
     let cluster = file.cluster;
-    let mut config = Config { cluster, resources, model, source, mounts, names, hooks, addressing, keys };
+    let mut config =
+        Config { cluster, resources, model, source, mounts, configured_timeouts, names, hooks, addressing, keys };
     interface_names.apply_to(&mut config);
     ParseResult { config: (!failed).then_some(config), diagnostics }
 }

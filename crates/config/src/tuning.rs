@@ -1,4 +1,4 @@
-//! The lines of ha.cf that tune single resources and node checks: `monitor`, `timeout monitor`, `rise`, `fall` and `wire_check`.
+//! The lines of ha.cf that tune single resources and node checks: `monitor`, `timeout`, `rise`, `fall` and `wire_check`.
 
 use crate::duration;
 use crate::lex::{Word, parse_boolean, span_of_words};
@@ -11,8 +11,8 @@ use alloc::vec::Vec;
 use core::ops::Range;
 use core::time::Duration;
 use hearth_model::graph::NodeChecks;
-use hearth_types::GroupSpec;
 use hearth_types::lookup::NameMatch;
+use hearth_types::{GroupSpec, OpAction, ResourceId};
 
 /// The largest `rise` and `fall`.
 const MAX_RISE_OR_FALL: u32 = 1000;
@@ -31,7 +31,8 @@ pub(crate) struct TuningLine {
 enum TuningSetting {
     /// The monitor interval, or `None` if monitoring is switched off.
     Interval(Option<Duration>),
-    Timeout(Duration),
+    /// The timeout of a start, stop or monitor.
+    Timeout(OpAction, Duration),
     Rise(u32),
     Fall(u32),
 }
@@ -40,20 +41,27 @@ fn join_words(words: &[Word<'_>]) -> String {
     words.iter().map(|word| word.text).collect::<Vec<_>>().join(" ")
 }
 
-/// Returns true if a line is a tuning line. Without a name, `monitor` and `timeout monitor` set the default for all
+/// Returns the action of a `timeout` line that may name a resource.
+fn timeout_action(word: &Word<'_>) -> Option<OpAction> {
+    let actions = [OpAction::Start, OpAction::Stop, OpAction::Monitor];
+    actions.into_iter().find(|action| word.text.eq_ignore_ascii_case(&action.to_string()))
+}
+
+/// Returns true if a line is a tuning line. Without a name, `monitor` and `timeout` set the default for all
 /// resources instead.
 pub(crate) fn is_tuning(directive: &str, values: &[Word<'_>]) -> bool {
     let has_name = |values: &[Word<'_>]| values.len() > 1 && duration::parse(&join_words(values)).is_none();
     match (directive, values) {
         ("rise" | "fall", _) => true,
         ("monitor", _) => has_name(values),
-        ("timeout", [operation, rest @ ..]) => operation.text.eq_ignore_ascii_case("monitor") && has_name(rest),
+        ("timeout", [operation, rest @ ..]) => timeout_action(operation).is_some() && has_name(rest),
         _ => false,
     }
 }
 
 /// Parses a line for which [`is_tuning`] is true, or reports why it is invalid.
 pub(crate) fn parse_line(name: &Word<'_>, values: &[Word<'_>], report: &mut Report) -> Option<TuningLine> {
+    let action = values.first().and_then(timeout_action);
     let values = if name.text == "timeout" { &values[1..] } else { values };
     let (subject, value) = match values.split_last() {
         Some((last, before)) if !before.is_empty() => (Some(last), before),
@@ -66,7 +74,7 @@ pub(crate) fn parse_line(name: &Word<'_>, values: &[Word<'_>], report: &mut Repo
     let setting = match name.text {
         "rise" => count.map(TuningSetting::Rise),
         "fall" => count.map(TuningSetting::Fall),
-        "timeout" => time.map(TuningSetting::Timeout),
+        "timeout" => action.zip(time).map(|(action, time)| TuningSetting::Timeout(action, time)),
         _ if text != "0" && parse_boolean(&text) == Some(false) => Some(TuningSetting::Interval(None)),
         _ => time.map(|time| TuningSetting::Interval(Some(time))),
     };
@@ -75,6 +83,9 @@ pub(crate) fn parse_line(name: &Word<'_>, values: &[Word<'_>], report: &mut Repo
         let help = match name.text {
             "rise" | "fall" => {
                 format!("write a number from 1 to {MAX_RISE_OR_FALL}, and optionally a check: {} 3 needs", name.text)
+            }
+            "timeout" => {
+                format!("write a time of at least {MIN_MONITOR_INTERVAL:?}, then a resource: timeout start 15m db")
             }
             _ => {
                 format!("write a time of at least {MIN_MONITOR_INTERVAL:?}, then a resource or check: monitor 2 needs")
@@ -91,24 +102,31 @@ pub(crate) fn parse_line(name: &Word<'_>, values: &[Word<'_>], report: &mut Repo
 }
 
 /// Applies the lines to the groups and checks of haresources. A line for one check outranks a line for several.
+/// Returns the resources and actions whose timeouts the lines set.
 pub(crate) fn apply_tunings(
     lines: &[TuningLine],
     (groups, aliases): (&mut [GroupSpec], &GroupAliases),
     checks: &mut NodeChecks,
     addressing: &mut crate::Addressing,
     report: &mut Report,
-) {
+) -> BTreeSet<(ResourceId, OpAction)> {
+    let mut timeouts = BTreeSet::new();
     let mut ordered: Vec<&TuningLine> = lines.iter().collect();
     // The default timeout follows the interval, so explicit timeouts are applied last.
     ordered.sort_by_key(|line| {
-        (matches!(line.setting, TuningSetting::Timeout(_)), line.subject.as_ref().map(|subject| subject.contains("::")))
+        (
+            matches!(line.setting, TuningSetting::Timeout(..)),
+            line.subject.as_ref().map(|subject| subject.contains("::")),
+        )
     });
 
     let mut seen = BTreeSet::new();
     for line in ordered {
         let kind = match line.setting {
             TuningSetting::Interval(_) => "monitor",
-            TuningSetting::Timeout(_) => "timeout monitor",
+            TuningSetting::Timeout(OpAction::Start, _) => "timeout start",
+            TuningSetting::Timeout(OpAction::Stop, _) => "timeout stop",
+            TuningSetting::Timeout(..) => "timeout monitor",
             TuningSetting::Rise(_) => "rise",
             TuningSetting::Fall(_) => "fall",
         };
@@ -119,7 +137,7 @@ pub(crate) fn apply_tunings(
                 error("duplicate-directive", span, format!("`{kind}` is set twice")).help("remove one of the two"),
             );
         } else if line.tune_checks(checks, report)
-            | line.tune_resources(groups, aliases)
+            | line.tune_resources(groups, aliases, &mut timeouts)
             | line.tune_providers(addressing, report)
         {
             continue;
@@ -143,6 +161,21 @@ pub(crate) fn apply_tunings(
             report.push(diagnostic.help("it applies to the needs:: and prefers:: of haresources, and there are none"));
         }
     }
+    timeouts
+}
+
+/// Returns the starts and stops that have a timeout in resources.crm, or whose action has one in ha.cf (`shared`).
+pub(crate) fn shared_and_crm_timeouts(
+    resources: &hearth_types::ResourceModel,
+    graph: &crate::Graph,
+    shared: &[OpAction],
+) -> Vec<(ResourceId, OpAction)> {
+    let all = resources.resources().flat_map(|(_, spec)| [(spec, OpAction::Start), (spec, OpAction::Stop)]);
+    let configured = all.filter(|(spec, action)| {
+        let operation = graph.operations(spec).and_then(|operations| operations.get(*action));
+        shared.contains(action) || operation.is_some_and(|operation| operation.timeout.is_some())
+    });
+    configured.map(|(spec, action)| (spec.id.clone(), action)).collect()
 }
 
 impl TuningLine {
@@ -157,6 +190,7 @@ impl TuningLine {
         {
             is_used = true;
             match self.setting {
+                TuningSetting::Timeout(OpAction::Start | OpAction::Stop, _) => return false,
                 TuningSetting::Interval(Some(time)) => {
                     (schedule.interval, schedule.timeout) = (time, time.max(Duration::from_secs(1)))
                 }
@@ -165,7 +199,7 @@ impl TuningLine {
                     report.push(diagnostic.help("remove it from haresources instead"));
                     break;
                 }
-                TuningSetting::Timeout(time) => schedule.timeout = time,
+                TuningSetting::Timeout(_, time) => schedule.timeout = time,
                 TuningSetting::Rise(count) => schedule.rise = count,
                 TuningSetting::Fall(count) => schedule.fall = count,
             }
@@ -188,8 +222,8 @@ impl TuningLine {
                     report.push(diagnostic.help("write a longer time instead"));
                     return true;
                 }
-                TuningSetting::Timeout(time) => provider.where_timeout = time,
-                TuningSetting::Rise(_) | TuningSetting::Fall(_) => return false,
+                TuningSetting::Timeout(OpAction::Monitor, time) => provider.where_timeout = time,
+                TuningSetting::Timeout(..) | TuningSetting::Rise(_) | TuningSetting::Fall(_) => return false,
             }
             is_used = true;
         }
@@ -197,7 +231,12 @@ impl TuningLine {
     }
 
     /// Applies this tuning line to the resources that it names. Returns true if there are any.
-    fn tune_resources(&self, groups: &mut [GroupSpec], aliases: &GroupAliases) -> bool {
+    fn tune_resources(
+        &self,
+        groups: &mut [GroupSpec],
+        aliases: &GroupAliases,
+        timeouts: &mut BTreeSet<(ResourceId, OpAction)>,
+    ) -> bool {
         let Some(subject) = &self.subject else { return false };
         let (matches, mut is_used) = (subject::resolve_resources(groups, aliases, subject), false);
         for resource in
@@ -205,7 +244,14 @@ impl TuningLine {
         {
             match self.setting {
                 TuningSetting::Interval(time) => resource.monitor = time,
-                TuningSetting::Timeout(time) => resource.timeouts.monitor = time,
+                TuningSetting::Timeout(action, time) => {
+                    match action {
+                        OpAction::Start => resource.timeouts.start = time,
+                        OpAction::Stop => resource.timeouts.stop = time,
+                        _ => resource.timeouts.monitor = time,
+                    }
+                    timeouts.insert((resource.id.clone(), action));
+                }
                 TuningSetting::Rise(_) | TuningSetting::Fall(_) => return false,
             }
             is_used = true;

@@ -29,6 +29,9 @@ pub struct Config {
     pub source: hearth_codec::GraphSource,
     /// The policies of native mounts that differ from the default, by mount point as configured.
     pub mounts: BTreeMap<String, hearth_types::MountPolicy>,
+    /// The operations whose timeout is configured, and is therefore obeyed even if it equals the default. Only the agents
+    /// need them, so they are neither recorded nor part of the digest.
+    pub configured_timeouts: alloc::collections::BTreeSet<(hearth_types::ResourceId, hearth_types::OpAction)>,
     /// The aliases that `name::` gives to groups of haresources. They are local, and not part of the digest.
     pub names: BTreeMap<hearth_types::GroupId, String>,
     /// The programs of `notify::`. They are local, and not part of the digest.

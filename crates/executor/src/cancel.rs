@@ -2,7 +2,7 @@
 //!
 //! Killing an agent in the middle of an action can kill its service too, or leave a database half promoted. An action
 //! that changes a service therefore runs until it finishes or times out, even if it is no longer needed. It is
-//! cancelled only if continuing would be unsafe.
+//! cancelled only if continuing would be unsafe, or if an operator revokes a start that has outlasted its timeout.
 
 use alloc::vec::Vec;
 use hearth_cib::ClusterState;
@@ -52,6 +52,7 @@ impl Executor {
             OpAction::Probe => resource.is_reprobing() && intent == ResourceIntent::Run,
             // Adding an address or waiting for a check can be cancelled without leaving partial changes.
             OpAction::Start if resource.is_address() || resource.spec.is_check() => intent != ResourceIntent::Run,
+            OpAction::Start if self.is_delayed_start_revoked(resource) => true,
             OpAction::Start | OpAction::MigrateFrom => {
                 intent != ResourceIntent::Run && self.is_unsafe_to_continue(resource)
             }

@@ -272,6 +272,8 @@ pub enum ResourceEventKind {
     Reloaded,
     /// A reload failed; a restart follows.
     ReloadFailed,
+    /// A start or stop has outlasted its timeout, and is still in progress.
+    Delayed,
 }
 
 /// An event for the timeline.
@@ -342,7 +344,7 @@ pub enum ExecutorOutput {
 /// The reason for a deadline.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum ExecutorTimer {
-    /// A stop, start or repair is tried again.
+    /// A stop, start or repair is tried again, or has outlasted its timeout.
     Retry,
     /// A monitor is due.
     Monitor,

@@ -28,6 +28,7 @@ mod changes;
 mod checks;
 mod clone_notify;
 mod definitions;
+mod delays;
 mod duplicates;
 mod evaluation;
 mod executor;

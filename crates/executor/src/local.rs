@@ -71,6 +71,8 @@ pub(crate) struct RunningOp {
     #[serde(default)]
     #[serde(rename = "watched")]
     pub delegates_monitor: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub delay: Option<crate::delays::OpDelay>,
 }
 
 /// One resource on this node.

@@ -13,6 +13,7 @@ use hearth_types::{
 
 use crate::blocker::OrderBlocker;
 use crate::changes::changed_parameters;
+use crate::delays::OpDelay;
 use crate::evaluation::{ResourceEvaluation, ResourceIntent};
 use crate::executor::emit_event;
 use crate::local::{DirtyReason, LocalResource, Presumption, ResourcePhase, RunningOp};
@@ -52,6 +53,7 @@ impl Executor {
         ids.iter().for_each(|id| self.skip_forbidden_probe(id));
         let (ids, mut evaluation) = self.resolve_intents(ids);
         for id in &ids {
+            self.detect_delay(now, id, out);
             self.cancel_obsolete_operation(id, &evaluation, out);
         }
 
@@ -339,6 +341,9 @@ impl Executor {
         };
         let lifetime = self.policy.address_lifetime.filter(|_| is_start && spec.address().is_some());
 
+        let is_urgent =
+            action == OpAction::Stop && self.resources.get(id).is_some_and(|resource| self.is_stop_urgent(resource));
+
         if let Some(resource) = self.resources.get_mut(id) {
             let settings = resource.operation_settings(action);
             let timeout = settings.and_then(|settings| settings.timeout).unwrap_or(timeout);
@@ -348,6 +353,7 @@ impl Executor {
                 changed_parameters: reloaded.map(|running| changed_parameters(running, &spec)).unwrap_or_default(),
                 explicit_monitors: !resource.operations.explicit_monitors().is_empty(),
                 presumes_running: action == OpAction::Probe && resource.presumption == Presumption::Running,
+                is_urgent,
             };
             // The next input evaluates the effect on the other members of the group.
             self.index.mark_dirty(&resource.group);
@@ -359,6 +365,7 @@ impl Executor {
                 not_after,
                 cancelled: false,
                 delegates_monitor: false,
+                delay: OpDelay::new(resource, action, timeout, self.now),
             });
             out.push(ExecutorOutput::StartOp(OpRequest {
                 id: op,
@@ -389,6 +396,7 @@ impl Executor {
                     .filter(|_| is_idle && matches!(resource.state, ResourcePhase::Running | ResourcePhase::Stopped)),
                 ExecutorTimer::Monitor,
             ),
+            (resource.op.as_ref().and_then(|op| op.delay?.delayed_at), ExecutorTimer::Retry),
             (resource.announce_at.filter(|_| is_running), ExecutorTimer::Announce),
         ];
         let due = times.into_iter().filter_map(|(at, kind)| at.filter(|at| *at > self.now).map(|at| (at, kind)));

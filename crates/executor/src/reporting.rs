@@ -153,6 +153,7 @@ impl Executor {
                 !evaluation.must_stop(id) || is_remote || (blocker.is_persistent && awaited.is_some())
             };
             let reason = blocker.as_ref().filter(is_worth_reporting).map(|blocker| blocker.reason.clone());
+            let reason = reason.or_else(|| resource.describe_delay());
             let blocks_start =
                 !evaluation.must_stop(id) && blocker.as_ref().is_some_and(|blocker| blocker.is_persistent);
             let is_stalled = !self.graph.is_empty() && blocker.is_some_and(|blocker| blocker.is_persistent);

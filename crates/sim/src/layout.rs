@@ -391,6 +391,7 @@ impl Layout {
             model: CompiledModel { failure_policy: self.failure_policy.clone(), ..CompiledModel::default() },
             source: Default::default(),
             mounts: Default::default(),
+            configured_timeouts: Default::default(),
             names: Default::default(),
             hooks: Default::default(),
             addressing: Default::default(),

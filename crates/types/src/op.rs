@@ -113,6 +113,9 @@ pub struct OpOptions {
     /// For [`OpAction::Probe`]: true if the resource counts as running unless its agent can determine its state.
     #[serde(skip_serializing_if = "core::ops::Not::not")]
     pub presumes_running: bool,
+    /// For [`OpAction::Stop`]: true if the stop follows a failure, so that it must not outlast its timeout.
+    #[serde(skip_serializing_if = "core::ops::Not::not")]
+    pub is_urgent: bool,
 }
 
 impl OpOptions {

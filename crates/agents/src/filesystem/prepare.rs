@@ -115,7 +115,7 @@ async fn run_fsck(disk: &str, fstype: &str, deadline: Instant) -> Result<()> {
             bail!("fsck exited with {code}; repair the file system on one node only: {}", finished.output)
         }
         Termination::TimedOut { .. } => {
-            bail!("fsck did not finish in time; raise the start timeout, or set run_fsck=no")
+            bail!("fsck did not finish in time; raise `timeout start`, or set run_fsck=no")
         }
         _ => bail!("fsck was killed: {}", finished.output),
     }

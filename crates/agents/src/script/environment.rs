@@ -3,10 +3,11 @@
 use super::{CallingConvention, ScriptFile};
 use crate::process::ProcessTracker;
 use crate::process::cgroup::Cgroup;
-use hearth_types::{NodeName, ResourceId};
-use std::collections::BTreeMap;
+use hearth_types::{NodeName, OpAction, OpTimeouts, ResourceId};
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 /// The shell that OCF agents receive in `SHELL`. The library of resource-agents passes bash syntax to it when an agent
 /// calls `crm_mon`.
@@ -37,6 +38,10 @@ pub struct Scripts {
     /// Additional variables by their full names, which override the defaults: `env` of ha.cf as HA_NAME,
     /// HA_LOGFACILITY, HA_LOGFILE and so on.
     pub env: BTreeMap<String, String>,
+    /// The timeouts that apply if none is configured.
+    pub default_timeouts: OpTimeouts,
+    /// The operations whose timeout is configured, and is therefore obeyed even if it equals the default.
+    pub configured_timeouts: Arc<BTreeSet<(ResourceId, OpAction)>>,
 }
 
 impl Scripts {
@@ -60,6 +65,8 @@ impl Scripts {
             systemd_dir,
             tools: None,
             env,
+            default_timeouts: OpTimeouts::default(),
+            configured_timeouts: Arc::default(),
         }
     }
 

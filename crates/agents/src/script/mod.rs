@@ -36,6 +36,7 @@ use crate::cancel::Cancel;
 use crate::operation::format_duration;
 use crate::process::procfs;
 use crate::process::{self, Invocation, ProcessResult, ProcessTracker, ProcessWatch, Termination};
+use crate::time_limit::{LONG_LIMIT, NO_LIMIT, timeout_advice};
 use hearth_types::output::{OUTPUT_SEPARATOR, REPEATED_REASON_PREFIX, extract_failure_reason};
 use hearth_types::{OpAction, OpOutcome, OpRequest, ResourceSpec, ScriptName};
 use record::{ServiceRecord, StatusQuality};
@@ -112,6 +113,8 @@ fn script_arguments(resource: &ResourceSpec, convention: CallingConvention) -> V
 struct ScriptOperation<'a> {
     scripts: &'a Scripts,
     request: &'a OpRequest,
+    /// The time after which a start or stop is killed. It is at least the request's timeout.
+    time_limit: Duration,
     script: ScriptFile,
     source: ScriptSource,
     processes: ProcessTracker,
@@ -188,7 +191,9 @@ async fn run_agent(
     let (processes, mut record) = (scripts.process_tracker(id), ServiceRecord::load(scripts, id)?);
     let script = match agent {
         Agent::Script(script) => script,
-        Agent::Unit(service) => return unit::run(scripts, &service, request, &record, remark).await,
+        Agent::Unit(service) => {
+            return unit::run(scripts, &service.with_own_limits(scripts, request), request, &record, remark).await;
+        }
         Agent::NoUnit(error) => return Ok(unit::not_installed_outcome(format!("{error:#}"))),
         Agent::NoScript(error) => {
             return absent::run(scripts, &processes, request, &record, format!("{error:#}")).await;
@@ -207,11 +212,17 @@ async fn run_agent(
         record.status = StatusQuality::Silent;
     }
 
-    let request = instance.as_ref().unwrap_or(request);
-    let extended = ocf::extend_timeout(scripts, request, &script, instance.is_some()).await;
-    let request = extended.as_ref().unwrap_or(request);
-    let service = SystemdService::for_init_script(scripts, &script, request.timeout, cancel);
-    let operation = ScriptOperation { scripts, request, script, source, processes, record, service };
+    let extended = ocf::extend_timeout(scripts, request, &script).await;
+    let timeout = extended.as_ref().unwrap_or(request).timeout;
+    let service = SystemdService::for_init_script(scripts, &script, timeout, cancel);
+    let service = service.map(|service| service.with_own_limits(scripts, request));
+    let time_limit = match script.convention {
+        CallingConvention::Ocf => timeout,
+        _ if service.is_some() && source.redirects_to_systemd => scripts.time_limit(request, NO_LIMIT),
+        _ => scripts.time_limit(request, LONG_LIMIT),
+    };
+    let request = &OpRequest { timeout, ..instance.as_ref().unwrap_or(request).clone() };
+    let operation = ScriptOperation { scripts, request, time_limit, script, source, processes, record, service };
     if instance.is_some() {
         return operation.mask_probe_failure(role::run(&operation, cancel, remark).await).await;
     }
@@ -345,8 +356,9 @@ impl ScriptOperation<'_> {
         };
         let (path, action) = (self.script.path.display(), self.action_name(action));
         format!(
-            "{path} {action} did not finish within {}; {cleanup}{}",
+            "{path} {action} did not finish within {}{}; {cleanup}{}",
             format_duration(timeout),
+            timeout_advice(self.request),
             output_suffix(&finished.output)
         )
     }

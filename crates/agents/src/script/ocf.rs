@@ -8,7 +8,7 @@ use crate::metadata::AgentMetadata;
 use crate::operation::format_duration;
 use crate::process::{self, Invocation, Termination, reason};
 use anyhow::{Result, bail};
-use hearth_types::{Instance, OpAction, OpRequest, OpTimeouts, meta_variable};
+use hearth_types::{Instance, OpAction, OpRequest, meta_variable};
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::fs;
@@ -125,17 +125,12 @@ fn instance_name(id: &str, kind: &str) -> String {
 }
 
 /// Returns the request with the timeout that the agent suggests, if that is longer and the request has the default
-/// timeout.
-pub(super) async fn extend_timeout(
-    scripts: &Scripts,
-    request: &OpRequest,
-    script: &ScriptFile,
-    is_role: bool,
-) -> Option<OpRequest> {
-    let default = OpTimeouts::default();
+/// timeout. An agent gets no more than that, because many wait in a loop until they are killed.
+pub(super) async fn extend_timeout(scripts: &Scripts, request: &OpRequest, script: &ScriptFile) -> Option<OpRequest> {
+    let default = scripts.default_timeouts;
     let (default, action) = match request.action {
-        OpAction::Start if is_role => (default.start, "promote"),
-        OpAction::Stop if is_role => (default.stop, "demote"),
+        OpAction::Start if request.resource.is_promoted_role() => (default.start, "promote"),
+        OpAction::Stop if request.resource.is_promoted_role() => (default.stop, "demote"),
         OpAction::Start => (default.start, "start"),
         OpAction::Stop => (default.stop, "stop"),
         OpAction::Probe | OpAction::Monitor => (default.monitor, "monitor"),
@@ -144,18 +139,20 @@ pub(super) async fn extend_timeout(
         OpAction::MigrateFrom => (default.start, "migrate_from"),
         OpAction::Reload => (default.start, "reload-agent"),
     };
-    if script.convention != CallingConvention::Ocf || request.timeout != default {
+    let is_configured = scripts.configured_timeouts.contains(&(request.resource.id.clone(), request.action));
+    if script.convention != CallingConvention::Ocf || request.timeout != default || is_configured {
         return None;
     }
 
-    let metadata = cached_metadata(scripts, &script.path).await?;
+    let metadata = cached_metadata(scripts, &script.path).await;
+    let timeout_for = |action| metadata.as_ref()?.timeout_for(action);
     // Some agents restart the service to change its role or to reload it.
     let fallback = match action {
-        "promote" | "reload-agent" => metadata.timeout_for("start"),
-        "demote" => metadata.timeout_for("stop"),
+        "promote" | "reload-agent" => timeout_for("start"),
+        "demote" => timeout_for("stop"),
         _ => None,
     };
-    let suggested = metadata.timeout_for(action).max(fallback)?;
+    let suggested = timeout_for(action).max(fallback).unwrap_or_default().max(scripts.time_limit(request, default));
     (suggested > default).then(|| OpRequest { timeout: suggested, ..request.clone() })
 }
 

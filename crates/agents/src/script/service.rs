@@ -10,8 +10,8 @@ use super::{ScriptFile, Scripts, drop_ins, triggers};
 use crate::cancel::Cancel;
 use crate::process::procfs::{self, ProcessStat};
 use crate::process::{ProcessResult, Termination};
-use hearth_types::OpRequest;
 use hearth_types::output::extract_failure_reason;
+use hearth_types::{OpAction, OpRequest};
 use nix::sys::signal::Signal;
 use std::io;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -59,6 +59,20 @@ impl SystemdService {
         Some(SystemdService { control, name: format!("{}.service", name.strip_suffix(".sh").unwrap_or(name)) })
     }
 
+    /// Lets `TimeoutStartSec=`, `TimeoutStopSec=` and requests for more time outrank the default timeouts.
+    pub(super) fn with_own_limits(mut self, scripts: &Scripts, request: &OpRequest) -> SystemdService {
+        let (id, timeouts) = (&request.resource.id, request.resource.timeouts);
+        self.control.has_unit_limits = match request.action {
+            // A monitor may have to wait for a restart.
+            OpAction::Monitor => {
+                scripts.is_default_timeout(id, OpAction::Start, timeouts.start)
+                    && scripts.is_default_timeout(id, OpAction::Stop, timeouts.stop)
+            }
+            _ => scripts.may_overrun(request),
+        };
+        self
+    }
+
     pub(super) async fn query_unit(&self) -> io::Result<UnitState> {
         self.control.query_unit(&self.name).await
     }
@@ -82,9 +96,10 @@ impl SystemdService {
     /// Returns the state for a monitor, after waiting for a restart that an operator or a package has requested.
     ///
     /// Returns `None` if the restart is still in progress after half of the monitor's timeout. A restart has not failed
-    /// until it takes longer than the resource's stop and start timeouts together.
+    /// until it takes longer than the unit's own limits, or the configured stop and start timeouts together.
     pub(super) async fn snapshot_after_restart(&self, monitor: &OpRequest) -> io::Result<Option<UnitSnapshot>> {
-        let limit = monitor.resource.timeouts.stop + monitor.resource.timeouts.start;
+        let timeouts = monitor.resource.timeouts;
+        let limit = if self.control.has_unit_limits { Duration::MAX } else { timeouts.stop + timeouts.start };
         let mut backoff = self.control.backoff();
         loop {
             let snapshot = self.snapshot().await?;
@@ -171,6 +186,19 @@ impl StopSet<'_> {
         Ok((names, leftovers))
     }
 
+    /// Waits while systemd is stopping one of the units within that unit's own limits, if those apply.
+    pub(super) async fn wait_for_jobs(&self) -> io::Result<()> {
+        let mut backoff = self.control.backoff();
+        while self.control.has_unit_limits {
+            self.control.restart_timeout();
+            if !self.query_units().await?.iter().any(|unit| unit.has_job || unit.state == "deactivating") {
+                break;
+            }
+            backoff.wait().await?;
+        }
+        Ok(())
+    }
+
     /// Returns true if a normal stop job could wait for hearthd to exit, while hearthd waits for that job.
     pub(super) async fn would_deadlock(&self) -> io::Result<bool> {
         Ok(self.control.is_shutting_down().await || self.control.query_unit(drop_ins::DAEMON_UNIT).await?.is_changing())
@@ -212,7 +240,7 @@ impl StopSet<'_> {
                 std::mem::swap(&mut now, &mut later);
             }
             let names: Vec<&str> = now.iter().map(|unit| unit.name.as_str()).collect();
-            last = self.control.run_job(UnitJob::StopNow, &names, self.control.time_left()).await?;
+            last = self.control.run_resource_job(UnitJob::StopNow, &names).await?;
             pending = later;
         }
         Ok(last)

@@ -39,6 +39,8 @@ pub struct ScriptSource {
     pub actions: ActionSupport,
     /// True if the script itself contains a text that reports "running". Its status may then be silent for a stopped service.
     pub(super) prints_running: bool,
+    /// True for an init script that leaves its actions to systemd, if that is running.
+    pub(super) redirects_to_systemd: bool,
 }
 
 impl ScriptSource {
@@ -54,7 +56,9 @@ impl ScriptSource {
             true => analyse_actions(&text, convention, argument_count + 1),
             false => ActionSupport::Status,
         };
-        ScriptSource { actions, prints_running: text.contains("unning") || text.contains("OK") }
+        let redirects_to_systemd = convention == CallingConvention::Lsb
+            && ["lsb/init-functions", "init.d/functions", "systemctl"].iter().any(|name| text.contains(name));
+        ScriptSource { actions, redirects_to_systemd, prints_running: text.contains("unning") || text.contains("OK") }
     }
 }
 

@@ -32,8 +32,10 @@ pub(super) async fn run(
     cancel: &Cancel,
     remark: &mut Option<String>,
 ) -> io::Result<OpOutcome> {
-    let deadline = Instant::now() + operation.request.timeout;
-    let remaining = || deadline.saturating_duration_since(Instant::now());
+    let deadline = Instant::now() + operation.time_limit;
+    let time_left = || deadline.saturating_duration_since(Instant::now());
+    // Only the start action may outlast the timeout.
+    let remaining = || time_left().min(operation.request.timeout);
 
     let has_status = operation.source.actions == ActionSupport::Status;
     let mut useless_status = (!has_status).then_some(StatusQuality::NeverRunning);
@@ -63,10 +65,11 @@ pub(super) async fn run(
     }
 
     let started_at = SystemTime::now();
-    let finished = match operation.invoke("start", remaining(), cancel).await {
+    let finished = match operation.invoke("start", time_left(), cancel).await {
         Ok(finished) => finished,
         Err(outcome) => return Ok(outcome),
     };
+    operation.service.iter().for_each(|service| service.control.restart_timeout());
     match finished.termination {
         Termination::Exited(0) => {}
         // A status call executes the script without the wrapper shell, so the kernel reports the exact reason.
@@ -99,7 +102,7 @@ pub(super) async fn run(
     match useless_status {
         Some(_) if operation.is_masked().await? => Ok(ineffective_start_outcome(MASKED_REMEDY)),
         Some(status) => accept_unconfirmed_start(operation, status, "its result does not depend on the service").await,
-        None => verify_start(operation, deadline, cancel).await,
+        None => verify_start(operation, Instant::now() + remaining(), cancel).await,
     }
 }
 

@@ -13,6 +13,7 @@ use crate::cancel::Cancel;
 use crate::operation::format_duration;
 use crate::process::ProcessResult;
 use crate::process::procfs::{self, ProcessStat};
+use crate::time_limit::{LONG_LIMIT, timeout_advice};
 use hearth_types::OpOutcome;
 use nix::sys::signal::Signal;
 use std::fmt;
@@ -176,13 +177,13 @@ async fn run_stop_action(
 }
 
 /// Runs the script's stop action up to `MAX_STOP_ATTEMPTS` times with growing delays, all within the operation's
-/// timeout.
+/// time limit.
 async fn stop_with_retries(
     operation: &ScriptOperation<'_>,
     units: Option<&StopSet<'_>>,
     cancel: &Cancel,
 ) -> io::Result<StopActionResult> {
-    let deadline = Instant::now() + operation.request.timeout;
+    let deadline = Instant::now() + operation.time_limit;
     let mut backoff = INITIAL_BACKOFF;
     let mut attempts = 0;
     loop {
@@ -200,7 +201,7 @@ async fn stop_with_retries(
 
         // Some scripts fail to stop a service that is not running, which is not an error.
         let remaining = deadline.saturating_duration_since(Instant::now());
-        match status_after_failed_stop(operation, remaining, cancel).await {
+        match status_after_failed_stop(operation, remaining.min(operation.request.timeout), cancel).await {
             OpOutcome::NotRunning if Leftovers::find_all(operation, units).await?.is_empty() => {
                 tracing::warn!(resource = %operation.request.resource.id, why, "stop failed, but it is not running");
                 return Ok(StopActionResult::Done(OpOutcome::Ok));
@@ -236,30 +237,41 @@ async fn wait_for_exit(
     deadline: Instant,
     cancel: &Cancel,
 ) -> io::Result<StopActionResult> {
-    let started_at = Instant::now();
+    if let Some(units) = units {
+        units.wait_for_jobs().await?;
+    }
+
+    let (started_at, timeout) = (Instant::now(), operation.request.timeout);
+    let limit = deadline.saturating_duration_since(started_at).min(LONG_LIMIT.max(timeout));
+    let is_ocf = operation.script.convention == CallingConvention::Ocf;
+    // The times at which processes are sent SIGTERM, each with whether those that catch it are included. They are left
+    // alone at first: the script may already have sent the signal, and they may be flushing their data.
+    let mut signal_times =
+        vec![(timeout, true), if is_ocf { (OCF_LEFTOVER_GRACE, true) } else { (LEFTOVER_GRACE, false) }];
     let mut backoff = Duration::from_millis(5);
-    let mut sent_sigterm = false;
     loop {
         let leftovers = Leftovers::find(operation, units).await?;
         if leftovers.is_empty() {
             break;
         }
-        if Instant::now() >= deadline {
+        // A unit without a job will not stop by itself.
+        let limit = if leftovers.units.is_empty() { limit } else { limit.min(timeout) };
+        if started_at.elapsed() >= limit {
             return Ok(StopActionResult::Failed(format!(
-                "stop reported success, but {leftovers} did not exit within {}",
-                format_duration(operation.request.timeout)
+                "stop reported success, but {leftovers} did not exit within {}{}",
+                format_duration(if limit > timeout { LONG_LIMIT } else { timeout }),
+                timeout_advice(operation.request)
             )));
         }
 
-        let is_ocf = operation.script.convention == CallingConvention::Ocf;
-        let grace = if is_ocf { OCF_LEFTOVER_GRACE } else { LEFTOVER_GRACE };
-        if !sent_sigterm && started_at.elapsed() >= grace {
-            sent_sigterm = true;
-            // Leave processes alone that catch SIGTERM: the script may already have sent it, and they may be flushing
-            // their data. Processes with the default action exit at once.
-            let stragglers =
-                leftovers.processes.into_iter().filter(|stat| is_ocf || procfs::has_default_sigterm_action(stat.pid));
-            let stragglers: Vec<ProcessStat> = stragglers.collect();
+        if let Some((_, includes_all)) = signal_times.pop_if(|(delay, _)| started_at.elapsed() >= *delay) {
+            let is_busy = |stat: &&ProcessStat| !includes_all && !procfs::has_default_sigterm_action(stat.pid);
+            let busy: Vec<&ProcessStat> = leftovers.processes.iter().filter(is_busy).collect();
+            // The children of such a process may be doing its last work.
+            let is_straggler =
+                |stat: &&ProcessStat| !busy.iter().any(|other| [stat.pid, stat.parent].contains(&other.pid));
+            let stragglers: Vec<ProcessStat> = leftovers.processes.iter().filter(is_straggler).cloned().collect();
+            let stragglers = if includes_all && !is_ocf { procfs::top_level_processes(stragglers) } else { stragglers };
             if !stragglers.is_empty() {
                 tracing::info!(
                     resource = %operation.request.resource.id,

@@ -11,6 +11,7 @@ use crate::process::reason::reason_suffix;
 use crate::process::{self, Invocation, ProcessResult, SpawnError, Termination};
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 use tokio::sync::Semaphore;
 
@@ -28,8 +29,11 @@ pub(super) struct SystemdClient {
     pub runtime_dir: PathBuf,
     /// The directory of runtime units, normally `/run/systemd/system`.
     pub unit_dir: PathBuf,
+    timeout: Duration,
     /// Failed queries are repeated until this time.
-    deadline: Instant,
+    deadline: Arc<Mutex<Instant>>,
+    /// True if only the units' own timeouts limit their jobs.
+    pub has_unit_limits: bool,
     cancel: Cancel,
 }
 
@@ -49,14 +53,31 @@ impl SystemdClient {
             bus_socket: runtime_dir.join("dbus/system_bus_socket"),
             runtime_dir,
             unit_dir: scripts.systemd_dir.clone(),
-            deadline: Instant::now() + timeout,
+            timeout,
+            deadline: Arc::new(Mutex::new(Instant::now() + timeout)),
+            has_unit_limits: false,
             cancel: cancel.clone(),
         })
     }
 
     /// Returns the time until the operation's deadline.
     pub(super) fn time_left(&self) -> Duration {
-        self.deadline.saturating_duration_since(Instant::now())
+        self.deadline.lock().unwrap_or_else(PoisonError::into_inner).saturating_duration_since(Instant::now())
+    }
+
+    /// Restarts the operation's timeout, so that the time of a job with its own limit does not count.
+    pub(super) fn restart_timeout(&self) {
+        if self.has_unit_limits {
+            *self.deadline.lock().unwrap_or_else(PoisonError::into_inner) = Instant::now() + self.timeout;
+        }
+    }
+
+    /// Starts or stops the units of a resource, and waits for that within the operation's timeout or the units' own.
+    pub(super) async fn run_resource_job(&self, job: UnitJob, units: &[&str]) -> io::Result<ProcessResult> {
+        let limit = if self.has_unit_limits { crate::time_limit::NO_LIMIT } else { self.time_left() };
+        let finished = self.run_job(job, units, limit).await;
+        self.restart_timeout();
+        finished
     }
 
     /// Returns the backoff for a polling loop that ends when the operation is cancelled.

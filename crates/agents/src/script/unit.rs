@@ -188,7 +188,7 @@ impl UnitOperation<'_> {
     async fn start(&self) -> io::Result<OpOutcome> {
         self.service.prepare_start().await?;
         let (name, started_at) = (&self.service.name, SystemTime::now());
-        let finished = self.control.run_job(UnitJob::Start, &[name], self.control.time_left()).await?;
+        let finished = self.control.run_resource_job(UnitJob::Start, &[name]).await?;
         Ok(match finished.termination {
             Termination::Exited(0) => match self.check_state().await? {
                 OpOutcome::NotRunning => failure_outcome(format!(
@@ -257,7 +257,7 @@ impl UnitOperation<'_> {
         procfs::resume_stopped(&service::unit_processes(&states).unwrap_or_default());
         let finished = match units.would_deadlock().await? {
             true => units.stop_now().await?,
-            false => self.control.run_job(UnitJob::Stop, &[name], self.control.time_left()).await?,
+            false => self.control.run_resource_job(UnitJob::Stop, &[name]).await?,
         };
         let reason = match finished.termination {
             Termination::Exited(0) => "systemctl stop reported success".to_owned(),
@@ -268,6 +268,7 @@ impl UnitOperation<'_> {
             Termination::Cancelled => return Ok(OpOutcome::Cancelled),
         };
 
+        units.wait_for_jobs().await?;
         let (remaining, leftovers) = self.await_stopped(units, self.control.time_left()).await?;
         if remaining.is_empty() {
             return self.kill_leftovers(units, leftovers, remark).await;
@@ -341,10 +342,11 @@ impl UnitOperation<'_> {
 
     fn timeout_message(&self) -> String {
         format!(
-            "{} of {} did not finish within {}",
+            "{} of {} did not finish within {}{}",
             self.request.action,
             self.service.name,
-            format_duration(self.request.timeout)
+            format_duration(self.request.timeout),
+            crate::time_limit::timeout_advice(self.request)
         )
     }
 }

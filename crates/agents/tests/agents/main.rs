@@ -20,6 +20,7 @@ mod reload;
 mod scripts;
 mod services;
 mod shipped;
+mod time_limits;
 mod units;
 mod units_external;
 mod unknown;

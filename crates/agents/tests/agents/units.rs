@@ -19,9 +19,11 @@ show) shift 2; echo "$*" >>"$SITE/asked"; first=; for unit; do
         echo "Id=$unit"; cat "$SITE/$unit" 2>/dev/null || printf 'LoadState=not-found\nActiveState=inactive\n'
       done ;;
 start) [ "$3" != hearth-shutdown.service ] || exec touch "$SITE/guarded"
+      [ ! -e "$SITE/slow" ] || sleep 2.5
       echo "$*" >>"$SITE/calls"; [ ! -e "$SITE/broken" ] || { echo "Job for $2 failed." >&2; exit 1; }; becomes active "$2" ;;
 stop) echo "$*" >>"$SITE/calls"; ends; [ ! -e "$SITE/hangs" ] || exec touch "$SITE/silent"
       [ ! -e "$SITE/stubborn" ] || exit 0
+      [ ! -e "$SITE/slow" ] || sleep 2.5
       for unit; do [ ! -e "$SITE/$unit" ] || becomes inactive "$unit"; done ;;
 is-system-running) cat "$SITE/system" ;;
 esac"#;

@@ -22,7 +22,18 @@ const SCORE_STEP: usize = 100;
 pub fn to_crm(config: &Config) -> String {
     // The ignored fields need no translation here. ha.cf and authkeys stay in use, `source` is derived, and the printer
     // reads the other fields itself.
-    let Config { cluster: _, keys: _, model: _, source: _, mounts: _, hooks: _, names, resources, addressing } = config;
+    let Config {
+        cluster: _,
+        keys: _,
+        model: _,
+        source: _,
+        mounts: _,
+        configured_timeouts: _,
+        hooks: _,
+        names,
+        resources,
+        addressing,
+    } = config;
     let ResourceModel { groups, auto_failback, witnesses: _ } = resources;
     let Addressing { without_reset: _, providers: _, probes: _, interface_names: _, garp_refresh: _, anycast } =
         addressing;

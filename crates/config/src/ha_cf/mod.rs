@@ -36,6 +36,8 @@ use values::parse_size;
 pub(crate) struct HaCf {
     pub(crate) cluster: ClusterConfig,
     pub(crate) defaults: ResourceDefaults,
+    /// The actions whose timeout ha.cf sets for all resources.
+    pub(crate) configured_timeouts: Vec<hearth_types::OpAction>,
     pub(crate) auto_failback: AutoFailback,
     /// The delay from `auto_failback on TIME`.
     pub(crate) failback_delay: Option<Duration>,
@@ -238,6 +240,7 @@ fn default_settings(local: NodeName) -> HaCf {
     HaCf {
         cluster,
         defaults,
+        configured_timeouts: Vec::new(),
         auto_failback: AutoFailback::Off,
         failback_delay: None,
         garp_refresh: None,

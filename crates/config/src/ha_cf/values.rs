@@ -320,8 +320,14 @@ impl HaCfReader<'_> {
 
         let timeouts = &mut self.file.defaults.timeouts;
         let key = match (name.text, rest[0].with_canonical_case(&["start", "stop", "monitor", "fence", "alert"]).text) {
-            ("timeout", "start") => return timeouts.start = value,
-            ("timeout", "stop") => return timeouts.stop = value,
+            ("timeout", "start") => {
+                self.file.configured_timeouts.push(hearth_types::OpAction::Start);
+                return timeouts.start = value;
+            }
+            ("timeout", "stop") => {
+                self.file.configured_timeouts.push(hearth_types::OpAction::Stop);
+                return timeouts.stop = value;
+            }
             ("timeout", "monitor") => return timeouts.monitor = value,
             ("timeout", "fence") => {
                 self.file.has_fence_timeout = true;

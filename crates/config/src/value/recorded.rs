@@ -36,7 +36,18 @@ pub(super) struct RecordedConfig {
 
 impl From<Config> for RecordedConfig {
     fn from(config: Config) -> RecordedConfig {
-        let Config { cluster, resources, model, source, mounts, names, hooks, addressing, keys: _ } = config;
+        let Config {
+            cluster,
+            resources,
+            model,
+            source,
+            mounts,
+            names,
+            hooks,
+            addressing,
+            configured_timeouts: _,
+            keys: _,
+        } = config;
         let CompiledModel { rules, graph, failure_policy } = model;
         RecordedConfig {
             cluster,
@@ -68,6 +79,17 @@ impl From<RecordedConfig> for Config {
             addressing,
         } = recorded;
         let model = CompiledModel { rules, graph, failure_policy };
-        Config { cluster, resources, model, source, mounts, names, hooks, addressing, keys: Keys::default() }
+        Config {
+            cluster,
+            resources,
+            model,
+            source,
+            mounts,
+            names,
+            hooks,
+            addressing,
+            configured_timeouts: Default::default(),
+            keys: Keys::default(),
+        }
     }
 }

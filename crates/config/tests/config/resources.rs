@@ -157,3 +157,36 @@ fn parameters_clone_instances_and_source_text_count_towards_the_limit() {
     assert!(!is_refused(&many));
     assert!(is_refused(&format!("{many}# {}\n", "x".repeat(200_000))));
 }
+
+/// Harm: a timeout that equals the default is not obeyed, or the timeout of one resource applies to another.
+#[test]
+fn configured_timeouts_are_known_by_resource_and_action() {
+    let parse_with = |lines: &str| {
+        let sources = Sources {
+            ha_cf: Some(format!("node alpha beta\nbcast eth0\n{lines}\n")),
+            haresources: Some("alpha systemd:db systemd:web\n".into()),
+            authkeys: Some("auth 1\n1 sha256 of-our-own\n".into()),
+            authkeys_mode: Some(0o600),
+            crm: Some("primitive mail systemd:mail op stop timeout=60s\n".into()),
+            ..Sources::default()
+        };
+        parse(&sources, &FakeEnvironment)
+    };
+    let configured = |config: &Config| -> Vec<String> {
+        config.configured_timeouts.iter().map(|(id, action)| format!("{action} {id}")).collect()
+    };
+
+    let config = parse_with("timeout start 15m systemd:db\ntimeout stop 60 systemd:db").config.expect("valid files");
+    assert_eq!(configured(&config), ["stop mail", "start systemd:db", "stop systemd:db"]);
+    let starts: Vec<u64> =
+        config.resources.groups[0].resources.iter().map(|spec| spec.timeouts.start.as_secs()).collect();
+    assert_eq!(starts, [900, 60]);
+    let config = parse_with("timeout stop 60").config.expect("valid files");
+    assert_eq!(configured(&config), ["stop mail", "stop systemd:db", "stop systemd:web"]);
+
+    for (line, code) in
+        [("timeout start 5m nothing", "unknown-resource"), ("timeout stop soon systemd:db", "bad-value")]
+    {
+        assert_eq!(diagnostic_codes(&parse_with(line), Level::Error), [code]);
+    }
+}

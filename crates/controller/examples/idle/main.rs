@@ -298,6 +298,7 @@ fn config(local: usize, count: usize) -> Config {
         model: Default::default(),
         source: Default::default(),
         mounts: Default::default(),
+        configured_timeouts: Default::default(),
         names: Default::default(),
         hooks: Default::default(),
         addressing: Default::default(),

@@ -9,7 +9,7 @@ use crate::report::latest_event::latest_event;
 use crate::report::view::ReportContext;
 use crate::requests::names::resolve_name;
 use crate::resources::Resources;
-use crate::resources::blocked_starts::start_blocker;
+use crate::resources::blocked_starts::{delayed_operation, start_blocker};
 use hearth_cib::{Assignment, ClusterState, MemberState, ResourceState};
 use hearth_control::{Explanation, GroupView, PlacementCandidate, Reply, ResourceView, RunState};
 use hearth_executor::LocalState;
@@ -232,7 +232,9 @@ impl ReportContext<'_> {
     /// Returns what the start or stop of a group is waiting for, on this node or on its owner.
     fn wait_reason<'a>(&'a self, cluster_state: &'a ClusterState, group: &GroupSpec) -> Option<&'a str> {
         let local = group.resources.iter().find_map(|member| self.resources.wait_reasons().get(&member.id));
-        local.map(String::as_str).or_else(|| start_blocker(cluster_state, group))
+        delayed_operation(cluster_state, group)
+            .or(local.map(String::as_str))
+            .or_else(|| start_blocker(cluster_state, group))
     }
 
     /// Handles `hearth why NAME`.

@@ -3,6 +3,7 @@
 use crate::report::health::root_cause_group;
 use crate::report::summary::{Headline, clause_about, describe_refused_packets};
 use crate::report::view::ReportContext;
+use crate::resources::blocked_starts::delayed_operation;
 use hearth_cib::ClusterState;
 use hearth_control::{GroupHealth, GroupView, Health, ResourceView, RunState, Status};
 use hearth_scheduler::Plan;
@@ -54,10 +55,18 @@ impl ReportContext<'_> {
             return Some(headline.with_detail(describe_refused_packets(cluster, now)));
         }
 
+        let mut changing = cluster_state.model.groups.iter().zip(&status.groups).filter(|(_, view)| view.is_down());
+        let delay = changing.find_map(|(group, view)| Some((view, delayed_operation(cluster_state, group)?)));
         let position = |health| status.groups.iter().position(|group| group.health == Some(health));
         let Some(worst) = position(GroupHealth::Failed).or_else(|| position(GroupHealth::Degraded)) else {
             let first = down.iter().find(|group| group.state != RunState::Stopped).unwrap_or(first);
-            let headline = Headline::new(Health::Degraded, format!("{}.", describe_group_outage(first, status)));
+            let text = match delay {
+                Some((group, delay)) => {
+                    format!("{}: {delay}. Hearth is waiting for it.", describe_group_outage(group, status))
+                }
+                None => format!("{}.", describe_group_outage(first, status)),
+            };
+            let headline = Headline::new(Health::Degraded, text);
             let mut groups = cluster_state.model.groups.iter().zip(&status.groups).filter(|(_, view)| view.is_down());
             let reply = groups.find_map(|(group, _)| self.epoch.describe_blocking_reply(cluster, group));
             let headline = headline.with_detail(reply.map(|reply| format!("{reply}.")));

@@ -1,4 +1,5 @@
 //! Publishes the starts that cannot proceed on this node, so that every node shows the group as blocked, with the cause.
+//! Starts and stops that outlast their timeout are published in the same way.
 
 use super::Resources;
 use crate::cluster::Cluster;
@@ -9,6 +10,8 @@ use std::time::Duration;
 
 /// The prefix of the node attribute that marks a group's start as blocked. The attribute's value is the cause.
 const START_BLOCKED_PREFIX: &str = "start-blocked::";
+/// The prefix of the node attribute that describes a delayed start or stop in a group.
+const DELAYED_PREFIX: &str = "delayed::";
 /// How long a start must be held up before it counts as blocked. Shorter waits are part of an ordinary failover.
 const START_BLOCKED_DELAY: Duration = Duration::from_secs(3);
 /// The most groups that one node publishes, because the cluster state holds only a few thousand attributes.
@@ -19,6 +22,12 @@ const MAX_CAUSE_CHARS: usize = 240;
 /// Returns why the owner of a group cannot start it.
 pub(crate) fn start_blocker<'a>(state: &'a ClusterState, group: &GroupSpec) -> Option<&'a str> {
     state.attribute(&state.assignments.get(&group.id)?.node, &format!("{START_BLOCKED_PREFIX}{}", group.id))
+}
+
+/// Returns the description of a start or stop in the group that has outlasted its timeout.
+pub(crate) fn delayed_operation<'a>(state: &'a ClusterState, group: &GroupSpec) -> Option<&'a str> {
+    let name = format!("{DELAYED_PREFIX}{}", group.id);
+    state.node_order.iter().filter(|node| state.is_admitted(node)).find_map(|node| state.attribute(node, &name))
 }
 
 impl Resources {
@@ -39,8 +48,10 @@ impl Resources {
     /// longer blocked.
     pub(crate) fn publish_blocked_starts(&mut self, cluster: &Cluster, state: &ClusterState, now: Timestamp) {
         self.blocked_since.retain(|id, _| state.spec(id).is_some());
-        let stored =
-            state.attributes.transient_names(cluster.local()).filter(|name| name.starts_with(START_BLOCKED_PREFIX));
+        let stored = state
+            .attributes
+            .transient_names(cluster.local())
+            .filter(|name| name.starts_with(START_BLOCKED_PREFIX) || name.starts_with(DELAYED_PREFIX));
         let mut values: BTreeMap<String, Option<String>> = stored.map(|name| (name.to_owned(), None)).collect();
 
         // Each member of a group waits for the previous one, so only the first blocked member has the real cause.
@@ -52,6 +63,16 @@ impl Resources {
         for ((group, _), cause) in blocked.into_iter().take(MAX_BLOCKED_GROUPS) {
             let name = format!("{START_BLOCKED_PREFIX}{}", state.model.groups[group].id);
             values.insert(name, Some(cause.chars().take(MAX_CAUSE_CHARS).collect()));
+        }
+
+        let delayed = self.wait_reasons.iter().filter(|(id, _)| self.executor.is_delayed(id));
+        for (id, text) in delayed.take(MAX_BLOCKED_GROUPS) {
+            if let Some((group, _)) = state.model.resource(id) {
+                values.insert(
+                    format!("{DELAYED_PREFIX}{}", group.id),
+                    Some(text.chars().take(MAX_CAUSE_CHARS).collect()),
+                );
+            }
         }
 
         for (name, value) in values {

@@ -239,6 +239,7 @@ pub(crate) fn log_executor_event(
         ResourceEventKind::StopFailed => (Severity::Error, "stop-failed"),
         ResourceEventKind::MonitorFailed => (Severity::Error, "monitor-failed"),
         ResourceEventKind::StartCancelled => (Severity::Warning, "start-cancelled"),
+        ResourceEventKind::Delayed => (Severity::Warning, "resource-delayed"),
         ResourceEventKind::Reloaded => (Severity::Info, "resource-reloaded"),
         ResourceEventKind::ReloadFailed => (Severity::Warning, "resource-reload-failed"),
         ResourceEventKind::Sent => (Severity::Info, "resource-sent"),

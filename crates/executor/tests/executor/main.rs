@@ -8,6 +8,7 @@ mod cancel;
 mod changes;
 mod checks;
 mod clone_notify;
+mod delays;
 mod failing;
 mod migration;
 mod monitoring;

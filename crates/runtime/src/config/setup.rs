@@ -128,5 +128,6 @@ pub(crate) fn script_settings(config: &Config, dirs: &Directories) -> Scripts {
     let tools = tools::prepare_tool_directory(&dirs.run).map(|directory| (directory, dirs.run.join("control")));
     let preceding_nodes = || config.cluster.nodes.iter().take_while(|node| **node != config.cluster.local);
     let clone_number = preceding_nodes().filter(|node| !config.resources.witnesses.contains(node)).count();
-    Scripts { tools, node_id: preceding_nodes().count() + 1, clone_number, ..scripts }
+    let configured_timeouts = config.configured_timeouts.clone().into();
+    Scripts { configured_timeouts, tools, node_id: preceding_nodes().count() + 1, clone_number, ..scripts }
 }
