@@ -153,8 +153,9 @@ impl ScriptOperation<'_> {
             Ok((response, finished)) => {
                 let outcome = self.stopped_outcome(&self.processes.cgroup_members().await?);
                 let may_report_running = self.source.prints_running && !status::is_usage_text(&finished.output);
-                if response.verdict == StatusVerdict::Unclear && !may_report_running && outcome == OpOutcome::NotRunning
-                {
+                let says_nothing = response.verdict == StatusVerdict::Broken
+                    || (response.verdict == StatusVerdict::Unclear && !may_report_running);
+                if says_nothing && outcome == OpOutcome::NotRunning {
                     self.suspend_status(StatusQuality::Silent);
                 }
                 return Ok(outcome);

@@ -21,6 +21,10 @@ const CONSTANT_COMMANDS: [&str; 6] = ["echo", "printf", "exit", ":", "true", "fa
 /// Parts of the names of included files that hold settings or helper functions, and handle no action.
 const PASSIVE_INCLUDES: [&str; 6] = ["shellfuncs", "HA_FUNCS", "/etc/default/", "/etc/sysconfig/", ".conf", "profile"];
 
+/// Parts of the names of the libraries through which an init script passes its action to systemd.
+const SYSTEMD_LIBRARIES: [&str; 3] = ["lsb/init-functions", "init.d/functions", "rc.status"];
+const PROGRAM_DIRS: [&str; 6] = ["/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin", "/sbin", "/bin"];
+
 /// The actions that a script can distinguish.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ActionSupport {
@@ -57,9 +61,15 @@ impl ScriptSource {
             false => ActionSupport::Status,
         };
         let redirects_to_systemd = convention == CallingConvention::Lsb
-            && ["lsb/init-functions", "init.d/functions", "systemctl"].iter().any(|name| text.contains(name));
-        ScriptSource { actions, redirects_to_systemd, prints_running: text.contains("unning") || text.contains("OK") }
+            && SYSTEMD_LIBRARIES.iter().chain(&["systemctl"]).any(|name| text.contains(name));
+        ScriptSource { actions, redirects_to_systemd, prints_running: mentions_running(&text) || text.contains("OK") }
     }
+}
+
+/// Returns true if the text contains "running" as a word, and not only in a name such as `is_running`.
+fn mentions_running(text: &str) -> bool {
+    text.split(|character: char| !character.is_alphanumeric() && character != '_')
+        .any(|word| word.eq_ignore_ascii_case("running"))
 }
 
 fn is_shell_script(text: &str) -> bool {
@@ -79,31 +89,37 @@ fn analyse_actions(text: &str, convention: CallingConvention, position: usize) -
     let first = if has_command(&["shift"]) { 1 } else { position };
     variables.extend((first..=position).map(|number| number.to_string()));
     let (mut reads_action, mut delegates) = (false, has_command(&["eval", "getopts"]));
+    // A function that gets the action before the script's own `case` only logs it, or uses `$1` for its own argument.
+    let mut awaits_case = has_command(&["case"]) && code.contains("start)") && code.contains("stop)");
     for words in &commands {
         let uses_action = words.iter().any(|word| variables.iter().any(|name| expands_variable(word, name)));
         match words[..] {
+            ["case", ..] if uses_action => awaits_case = false,
             // Without a list, `for` iterates over the arguments.
             ["for", name] | ["for", name, "do", ..] => variables.push(name.to_owned()),
             ["for", name, ..] if uses_action => variables.push(name.to_owned()),
             [word] if uses_action && word.contains('=') => variables.extend(word.split('=').next().map(String::from)),
-            _ if uses_action => delegates |= !PASSIVE_COMMANDS.contains(&words[0]),
+            _ if uses_action => {
+                delegates |= !PASSIVE_COMMANDS.contains(&words[0]) && (!awaits_case || is_program(words[0]))
+            }
             _ => continue,
         }
         reads_action = true;
     }
 
-    // The libraries of init scripts may pass the action to systemd before the script looks at it.
     let is_active_include = |words: &Vec<&str>| {
         matches!(words[0], "." | "source")
             && !words.iter().any(|word| PASSIVE_INCLUDES.iter().any(|part| word.contains(part)))
     };
-    if commands.iter().any(is_active_include) && (!reads_action || convention == CallingConvention::Lsb) {
+    let is_redirected =
+        convention == CallingConvention::Lsb && SYSTEMD_LIBRARIES.iter().any(|name| code.contains(name));
+    if is_redirected || (!reads_action && commands.iter().any(is_active_include)) {
         return ActionSupport::Status;
     }
 
     // A usage text may offer an action that the script lacks, so this errs on the side of a status.
     let has_status_word = code.contains("status");
-    let default_reports_state = code.split_once("*)").is_some_and(|(_, tail)| tail.contains("unning"));
+    let default_reports_state = code.split_once("*)").is_some_and(|(_, tail)| mentions_running(tail));
     match status_branch(&code) {
         _ if !reads_action && !delegates => ActionSupport::None,
         Some((branch, end)) if is_constant(branch) && is_constant(end) => ActionSupport::StartAndStop,
@@ -112,14 +128,21 @@ fn analyse_actions(text: &str, convention: CallingConvention, position: usize) -
     }
 }
 
-/// Removes the comment from a line, and each `$` in single quotes, as in the program of `awk`.
+/// Returns true if the first word of a command names a program, and not a shell function.
+fn is_program(word: &str) -> bool {
+    word == "exec" || word.contains(['/', '$']) || PROGRAM_DIRS.iter().any(|dir| Path::new(dir).join(word).exists())
+}
+
+/// Removes the comment from a line, each `$` in single quotes, as in the program of `awk`, and quoted separators.
 fn strip_line(line: &str) -> String {
     let (mut code, mut quote, mut previous) = (String::new(), None, ' ');
+    let has_substitution = line.contains("$(") || line.contains('`');
     for character in line.chars() {
         match (quote, character) {
             (None, '#') if previous.is_whitespace() => break,
             (None, '\'' | '"') if previous != '\\' => quote = Some(character),
             (Some('\''), '$') => continue,
+            (Some(_), ';' | '&' | '|' | '(' | ')' | '<') if !has_substitution => continue,
             (Some(open), _) if open == character && (open == '\'' || previous != '\\') => quote = None,
             _ => {}
         }
@@ -189,6 +212,8 @@ mod tests {
             "if [ \"$1\" = start ]; then db; else pkill db; fi",
             "verb=${1:-start}\ncase $verb in\nstop) pkill db ;;\n*) db; logger \"db $verb\" ;;\nesac\necho OK",
             "case $1 in start) db ;; stop) pkill db ;; status) exit 0 ;; esac",
+            "case $1 in start) db ;; stop) pkill db ;; status) echo \"Usage: $0 {start|stop}\"; exit 1 ;; esac",
+            ". /opt/site/lib\nsite_log $1\ncase $1 in start) db ;; stop) pkill db ;; *) is_running || db ;; esac",
             "case $1 in\nstart) db ;;\n  'status')\n echo stopped; exit 3\n ;;\nesac\nexit $?",
         ];
         assert_actions(ActionSupport::StartAndStop, &scripts);
@@ -203,6 +228,8 @@ mod tests {
             "case $1 in status) ;; esac; pgrep db && echo running",
             "case $1 in start) db ;; *) pgrep db && echo running ;; esac",
             "exec /opt/db/control \"$@\"",
+            "/opt/db/control $1\ncase $1 in start) warm_up ;; stop) sync ;; esac",
+            "case $1 in start) warm_up ;; stop) sync ;; esac; db_control $1",
             "for verb; do :; done; dbctl $verb",
             "verb=\"$1\"; echo \"it's $(dbctl $verb)\"",
             "NAME=db; . /usr/lib/site/service.sh",

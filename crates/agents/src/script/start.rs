@@ -2,7 +2,7 @@
 
 use super::file::CallingConvention;
 use super::record::{ServiceRecord, StatusQuality};
-use super::status::StatusVerdict;
+use super::status::{StatusResponse, StatusVerdict};
 use super::{ActionSupport, ScriptOperation};
 use crate::cancel::Cancel;
 use crate::process::{ProcessResult, Termination};
@@ -79,12 +79,19 @@ pub(super) async fn run(
                 _ => return Ok(operation.failure_outcome("start", finished.termination, &finished)),
             }
         }
-        // The status was not called first, and some scripts fail if their service is already running.
-        _ if has_status
-            && operation.record.status == StatusQuality::Silent
-            && operation.status_outcome(remaining(), cancel).await == OpOutcome::Ok =>
+        // The service may have been running, which makes some scripts fail. Heartbeat would not have called the start then.
+        _ if !operation.record.is_status_usable()
+            && operation.source.actions != ActionSupport::None
+            && operation
+                .invoke("status", remaining(), cancel)
+                .await
+                .is_ok_and(|status| StatusResponse::prevents_start(&status)) =>
         {
-            return Ok(trust_status(operation));
+            let reason = "it reports the service as running, although the start has failed";
+            return match useless_status {
+                Some(_) => accept_unconfirmed_start(operation, StatusQuality::AlwaysRunning, reason).await,
+                None => Ok(trust_status(operation)),
+            };
         }
         _ => return Ok(explain_failure(operation, started_at, &finished).await),
     }

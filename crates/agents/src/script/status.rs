@@ -49,6 +49,7 @@ impl StatusResponse {
             (CallingConvention::Lsb, Termination::Exited(code)) => match evaluate_lsb_code(code) {
                 // The output of a running service may mention its memory usage.
                 Some(true) if output.trim_start().to_ascii_lowercase().starts_with("usage:") => StatusVerdict::Unclear,
+                Some(true) if is_plain_stop_report(stdout) => StatusVerdict::Stopped,
                 Some(true) => StatusVerdict::Running,
                 Some(false) if is_usage_text(output) => StatusVerdict::Unclear,
                 Some(false) => StatusVerdict::Stopped,
@@ -67,6 +68,11 @@ impl StatusResponse {
 
         let text = finished.output.lines().map(str::trim).find(|line| !line.is_empty()).unwrap_or_default();
         StatusResponse { verdict, is_explicit, text: text.chars().take(MAX_QUOTED_CHARS).collect() }
+    }
+
+    /// Returns true if Heartbeat would not have started the service after this result.
+    pub(super) fn prevents_start(finished: &ProcessResult) -> bool {
+        output_reports_running(&finished.stdout)
     }
 
     /// Returns true if the script printed nothing, so that only its exit code counts.
@@ -107,6 +113,15 @@ fn output_reports_stopped(stdout: &str) -> bool {
     let text = stdout.to_ascii_lowercase();
     !is_usage_text(stdout)
         && ["not running", "stopped", "inactive", "dead", "down"].iter().any(|keyword| text.contains(keyword))
+}
+
+/// Returns true if a short output reports "stopped" and nothing else. Heartbeat ignored the exit code of an init script,
+/// so some always exit with 0. A long output may quote a log.
+fn is_plain_stop_report(stdout: &str) -> bool {
+    let is_keyword = |word: &str| ["stopped", "inactive", "dead", "down"].contains(&word.to_ascii_lowercase().as_str());
+    let has_keyword =
+        stdout.split([' ', '\n', '.', ':', '[', ']']).any(is_keyword) || output_reports_not_running(stdout);
+    has_keyword && stdout.lines().count() <= 2 && !stdout.lines().any(output_reports_running)
 }
 
 /// Returns true if a script has failed with an error of its shell, in the wording of dash, bash or BusyBox.
@@ -193,6 +208,19 @@ mod tests {
             [0, 1, 2, 3, 4, 5, 127, 150].map(evaluate_lsb_code),
             [Some(true), Some(false), Some(false), Some(false), None, None, None, None]
         );
+    }
+
+    /// Harm: after a boot, a stopped service is adopted and never started.
+    #[test]
+    fn init_script_that_reports_stopped_and_exits_with_0_is_stopped() {
+        for text in ["stopped", "db is not running.", "Checking db: [down]"] {
+            assert_eq!(verdict_of(CallingConvention::Lsb, 0, text), StatusVerdict::Stopped, "{text}");
+        }
+        for text in
+            ["", "downloader is up", "db is running\nbackup is stopped", "db.service\nactive (exited)\nStopped db"]
+        {
+            assert_eq!(verdict_of(CallingConvention::Lsb, 0, text), StatusVerdict::Running, "{text}");
+        }
     }
 
     fn verdict_of(convention: CallingConvention, code: i32, text: &str) -> StatusVerdict {

@@ -104,3 +104,13 @@ async fn emptied_script_does_not_stop_a_running_service() {
         failure_message(site.run(heartbeat_request(Stop, "job", &[])).await).contains("no longer has a stop action")
     );
 }
+
+/// Harm: a service that starts at boot is given up on every node. Heartbeat never called its start.
+#[tokio::test]
+async fn start_may_fail_if_the_status_always_reports_running() {
+    let site = TestSite::new();
+    site.write_script("job", "case $1 in start) exit 1 ;; stop) ;; esac; echo OK");
+    run_lifecycle(&site, "OK").await;
+    site.write_script("other", "case $1 in start) exit 1 ;; stop) ;; esac");
+    failure_message(site.run(heartbeat_request(Start, "other", &[])).await);
+}
