@@ -63,24 +63,49 @@ pub(crate) fn add_node(socket: &Path, options: &NodeAddOptions) -> Result<Exit, 
     // The daemon refuses an address that cannot be parsed.
     let addresses = ucast.iter().filter_map(|(interface, address)| Some((interface.clone(), address.parse().ok()?)));
     let change = NodeListChange::Add { node: NodeName::new(&options.node), ucast: addresses.collect() };
+    let mirrored = mirrored_ha_cf(socket, &change);
+    let remote_change = mirrored.as_ref().map_or(&change, |(change, _)| change);
     let new_node =
-        options.ssh.as_deref().map(|host| join::check_new_node(host, &change, options.replace)).transpose()?;
+        options.ssh.as_deref().map(|host| join::check_new_node(host, remote_change, options.replace)).transpose()?;
     confirm_change(socket, &change, options.yes)?;
 
     let request = Request::NodeAdd { node: options.node.clone(), ucast };
     let mut reply = with_history_entry(socket, "hearth node add", || {
         send_command(socket, &request, Duration::from_secs(options.timeout))
     })?;
-    // The notes list manual steps that `--ssh` performs automatically.
-    if let (Reply::Done { notes, .. }, true) = (&mut reply, new_node.is_some()) {
-        notes.clear();
+    match (&mut reply, &mirrored) {
+        // The notes list manual steps that `--ssh` performs automatically.
+        (Reply::Done { notes, .. }, _) if new_node.is_some() => notes.clear(),
+        (Reply::Done { notes, .. }, Some((NodeListChange::Add { node, ucast }, _))) => {
+            let addresses: Vec<String> = ucast.iter().map(|(name, address)| format!("{address} on {name}")).collect();
+            let note = format!(
+                "in the ha.cf of {node}, the `ucast` lines must name this node ({}) instead of {node}",
+                addresses.join(", ")
+            );
+            notes.insert(notes.len().min(1), note);
+        }
+        _ => {}
     }
 
     let exit = print_reply(reply)?;
     if let Some(new_node) = new_node.filter(|_| exit == Exit::Success) {
-        join::install_and_start(&new_node)?;
+        join::install_and_start(&new_node, mirrored.as_ref().map(|(_, text)| text.as_str()))?;
     }
     Ok(exit)
+}
+
+/// Returns the change as it applies to the new node, and the ha.cf of that node. Returns `None` if the new node can use
+/// the local file, because the `ucast` lines name this node too.
+fn mirrored_ha_cf(socket: &Path, change: &NodeListChange) -> Option<(NodeListChange, String)> {
+    let (config, sources) = running_config(socket)?;
+    let environment = files::LocalEnvironment::new(Path::new(&sources.directory));
+    let ha_cf = sources.ha_cf?;
+    let mirrored = change.for_new_node(&ha_cf, &config, &environment);
+    // If the node is already listed, the command is being repeated, and its lines are made again.
+    let NodeListChange::Add { node, ucast } = change else { return None };
+    let removal = NodeListChange::Remove { node: node.clone(), addresses: ucast.iter().map(|line| line.1).collect() };
+    let text = mirrored.apply_to_ha_cf(&removal.apply_to_ha_cf(&ha_cf).ok()?).ok()?;
+    (mirrored != *change).then_some((mirrored, text))
 }
 
 pub(crate) fn remove_node(socket: &Path, options: &NodeRemoveOptions) -> Result<Exit, CliError> {

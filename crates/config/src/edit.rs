@@ -1,7 +1,9 @@
-//! Adds a node to the text of ha.cf or removes one, and leaves all other lines unchanged.
+//! Adds a node or its `ucast` lines to the text of ha.cf, or removes them, and leaves all other lines unchanged.
 
+use crate::address::network_contains;
 use crate::directives::canonical_directive;
 use crate::lex::{Word, lines, strip_comment, words};
+use crate::{Config, Environment, HaCfChange};
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
@@ -77,6 +79,55 @@ impl NodeListChange {
             NodeListChange::Remove { node, addresses } => Ok(remove_node(ha_cf, node, addresses)),
         }
     }
+
+    /// Returns this change as it applies to the copy of the local `ha_cf` that a new node receives. Where the `ucast`
+    /// lines name only peers, the copy needs a line for the local node instead of one for the new node.
+    pub fn for_new_node(&self, ha_cf: &str, config: &Config, environment: &dyn Environment) -> NodeListChange {
+        let mut change = self.clone();
+        if let NodeListChange::Add { ucast, .. } = &mut change {
+            for (interface, address) in ucast {
+                *address = unlisted_local_address(ha_cf, interface, config, environment).unwrap_or(*address);
+            }
+        }
+        change
+    }
+}
+
+/// Returns the new text of `change`, with a `ucast` line for the local node on each new path that names only its peers.
+/// Without that line, the peers would send nothing to this node on the path. `config` is the parsed new text.
+pub fn with_local_ucast_lines(change: HaCfChange<'_>, config: &Config, environment: &dyn Environment) -> String {
+    let (mut text, mut seen) = (String::new(), Vec::new());
+    for line in change.new.split_inclusive('\n') {
+        if let Some((interface, peer)) = ucast_values(line).filter(|(interface, _)| !seen.contains(interface)) {
+            seen.push(interface);
+            let is_new = ucast_lines(change.old).all(|old| old.0 != interface && old.1 != peer);
+            let address = is_new.then(|| unlisted_local_address(change.new, interface, config, environment)).flatten();
+            text.extend(address.map(|address| ucast_line(interface, address)));
+        }
+        text.push_str(line);
+    }
+    text
+}
+
+/// Returns the local address on `interface`, unless a `ucast` line of that interface names the local node.
+fn unlisted_local_address(
+    ha_cf: &str,
+    interface: &str,
+    config: &Config,
+    environment: &dyn Environment,
+) -> Option<IpAddr> {
+    let hosts = || ucast_lines(ha_cf).filter(|line| line.0 == interface).map(|(_, host)| host);
+    let peers: Vec<IpAddr> = hosts().flat_map(|host| environment.resolve(host).unwrap_or_default()).collect();
+    let networks = environment.interface(config.addressing.interface_names.local_name(interface))?.addresses;
+    if hosts().any(|host| NodeName::new(host) == config.cluster.local)
+        || networks.iter().any(|(address, _)| peers.contains(address))
+    {
+        return None;
+    }
+
+    let peer = *peers.first()?;
+    let candidates = networks.iter().filter(|(address, _)| address.is_ipv6() == peer.is_ipv6());
+    candidates.min_by_key(|network| !network_contains(**network, peer)).map(|(address, _)| *address)
 }
 
 /// Returns true if `word` can safely be written into ha.cf as a single word. The value comes from another node.
@@ -108,6 +159,27 @@ fn ucast_values(line: &str) -> Option<(&str, &str)> {
     }
 }
 
+fn ucast_lines(ha_cf: &str) -> impl Iterator<Item = (&str, &str)> {
+    lines(ha_cf).filter_map(|(_, line)| ucast_values(line))
+}
+
+fn ucast_line(interface: &str, address: IpAddr) -> String {
+    format!("{} {interface} {address}\n", if address.is_ipv6() { "ucast6" } else { "ucast" })
+}
+
+/// Returns the interface of `ha_cf` that leads to `address`, which the operator has given for the interface `name`. The
+/// file may have another name for it, so the interface with the closest peer in the same /16 or /64 is the fallback.
+fn interface_for<'a>(ha_cf: &'a str, name: &'a str, address: IpAddr) -> &'a str {
+    if ucast_lines(ha_cf).any(|(interface, _)| interface == name) {
+        return name;
+    }
+    let leads_to_address = |length: u8| {
+        ucast_lines(ha_cf).find(|(_, peer)| peer.parse().is_ok_and(|peer| network_contains((peer, length), address)))
+    };
+    let lengths = if address.is_ipv6() { 64..128 } else { 16..32 };
+    lengths.rev().find_map(leads_to_address).map_or(name, |(interface, _)| interface)
+}
+
 fn add_node(ha_cf: &str, node: &NodeName, ucast: &[(String, IpAddr)]) -> Result<String, NodeListError> {
     if lines(ha_cf).any(|(_, line)| lists_node(line, node)) {
         return Ok(ha_cf.to_string());
@@ -117,19 +189,22 @@ fn add_node(ha_cf: &str, node: &NodeName, ucast: &[(String, IpAddr)]) -> Result<
     }
 
     let mut interfaces: Vec<&str> = Vec::new();
-    for (interface, _) in lines(ha_cf).filter_map(|(_, line)| ucast_values(line)) {
+    for (interface, _) in ucast_lines(ha_cf) {
         if !interfaces.contains(&interface) {
             interfaces.push(interface);
         }
     }
 
-    if let Some(missing) =
-        interfaces.iter().find(|name| !ucast.iter().any(|(interface_name, _)| interface_name == *name))
-    {
-        return Err(NodeListError::MissingAddress { node: node.clone(), interface: (*missing).to_string() });
+    let mut given = Vec::new();
+    for (name, address) in ucast {
+        let interface = interface_for(ha_cf, name, *address);
+        if !interfaces.contains(&interface) || (interface != name && ucast.iter().any(|other| other.0 == interface)) {
+            return Err(NodeListError::UnusedAddress { node: node.clone(), interface: name.clone() });
+        }
+        given.push((interface, *address));
     }
-    if let Some((unused, _)) = ucast.iter().find(|(interface_name, _)| !interfaces.contains(&interface_name.as_str())) {
-        return Err(NodeListError::UnusedAddress { node: node.clone(), interface: unused.clone() });
+    if let Some(missing) = interfaces.iter().find(|name| given.iter().all(|(interface, _)| interface != *name)) {
+        return Err(NodeListError::MissingAddress { node: node.clone(), interface: (*missing).to_string() });
     }
 
     let last_line_of = |kinds: &[&str]| {
@@ -153,10 +228,7 @@ fn add_node(ha_cf: &str, node: &NodeName, ucast: &[(String, IpAddr)]) -> Result<
             text.push_str(&format!("node {node}\n"));
         }
         if is_last_ucast_line {
-            for (interface, address) in ucast {
-                let kind = if address.is_ipv6() { "ucast6" } else { "ucast" };
-                text.push_str(&format!("{kind} {interface} {address}\n"));
-            }
+            text.extend(given.iter().map(|(interface, address)| ucast_line(interface, *address)));
         }
     }
     Ok(text)

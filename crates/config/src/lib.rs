@@ -27,6 +27,7 @@ mod haresources;
 mod interface_names;
 mod lex;
 mod name;
+mod node_lines;
 mod other_syntax;
 mod outage;
 mod paths;
@@ -56,12 +57,13 @@ pub use budget::{
 pub use characters::find_invisible;
 pub use crm::{crm_digest, find_changed_device, placeholder_groups, to_crm, with_devices_of, without_devices};
 pub use digest::{config_digests, local_settings_digest, node_list_refusal, reload_refusals};
-pub use edit::{NodeListChange, NodeListError};
+pub use edit::{NodeListChange, NodeListError, with_local_ucast_lines};
 pub use failure::failure_policy;
 pub use haresources::{
     AgentParameterInfo, Handling, REPLACED_AGENTS, ReplacedAgent, has_virtual_mac_script, is_built_in, is_site_script,
 };
 pub use interface_names::InterfaceNames;
+pub use node_lines::{HaCfChange, differing_directives};
 pub use paths::{first_line_of_path, kept_paths};
 pub use secret::{
     Secrets, contains_secret, display_parameter, file_contains_secret, mask_secrets, redacted_copy, spans,

@@ -29,6 +29,29 @@ pub struct ConfigFiles {
     /// directory.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub referenced: BTreeMap<String, ReferencedFile>,
+    /// The ha.cf of each node. `ha_cf` is that of the node that holds or receives these files. If the list is empty,
+    /// all nodes get `ha_cf`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub variants: Vec<HaCfVariant>,
+}
+
+/// The ha.cf that some nodes have in a configuration version.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct HaCfVariant {
+    /// The names of the nodes.
+    pub nodes: Vec<String>,
+    /// The text of ha.cf.
+    pub text: String,
+    /// For nodes that were offline, the ha.cf that they were assumed to have before. Such a node applies the
+    /// difference between `assumed` and `text` to its real file.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub assumed: Option<String>,
+}
+
+impl fmt::Debug for HaCfVariant {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("HaCfVariant").finish_non_exhaustive()
+    }
 }
 
 /// A script or another file that the configuration refers to.
@@ -52,6 +75,27 @@ impl fmt::Debug for ReferencedFile {
 }
 
 impl ConfigFiles {
+    /// Sets the ha.cf of `node`. Nodes with equal files share one variant.
+    pub fn set_variant(&mut self, node: &str, text: String, assumed: Option<String>) {
+        self.variants.iter_mut().for_each(|variant| variant.nodes.retain(|name| name != node));
+        self.variants.retain(|variant| !variant.nodes.is_empty());
+        match self.variants.iter_mut().find(|variant| variant.text == text && variant.assumed == assumed) {
+            Some(variant) => variant.nodes.push(node.into()),
+            None => self.variants.push(HaCfVariant { nodes: alloc::vec![node.into()], text, assumed }),
+        }
+    }
+
+    /// Returns the ha.cf of `node`, or `None` if the version does not list the node.
+    pub fn variant(&self, node: &str) -> Option<&HaCfVariant> {
+        self.variants.iter().find(|variant| variant.nodes.iter().any(|name| name == node))
+    }
+
+    /// Returns these files with the ha.cf of `node` in `ha_cf`.
+    pub fn for_node(&self, node: &str) -> ConfigFiles {
+        let ha_cf = self.variant(node).map(|variant| &variant.text).or(self.ha_cf.as_ref()).cloned();
+        ConfigFiles { ha_cf, ..self.clone() }
+    }
+
     /// Returns the name and text of each file.
     pub fn texts(&self) -> [(&'static str, Option<&str>); 3] {
         let [ha_cf, haresources, crm] = [&self.ha_cf, &self.haresources, &self.crm].map(Option::as_deref);
@@ -70,7 +114,8 @@ impl ConfigFiles {
     }
 }
 
-/// Compares only the texts of ha.cf, haresources and resources.crm, and ignores permissions and referenced files.
+/// Compares only the texts of ha.cf, haresources and resources.crm, and ignores permissions, referenced files and the
+/// variants of other nodes.
 impl PartialEq for ConfigFiles {
     fn eq(&self, other: &ConfigFiles) -> bool {
         self.texts() == other.texts()

@@ -42,6 +42,7 @@ pub use admin::deploy::receive_frames;
 pub use admin::reload::{try_checks, try_new_checks};
 pub use admin::versions::edit::{config_files, with_files};
 pub use admin::versions::referenced::find_referenced_files as referenced_files;
+pub use admin::versions::variants::ClusterFiles;
 pub use config::files;
 pub use config::setup::{DaemonError, Directories, load_config};
 pub use daemon::{exit, run, supervise, wait_for_names};

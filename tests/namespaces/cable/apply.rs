@@ -1,7 +1,7 @@
 //! Tests `hearth apply`, `rollback`, `key rotate` and harmful reloads, while a client uses the service (R-JOIN-6).
 
-use crate::testbed::{ADDRESS_LINE, TIMEOUT, Testbed};
-use hearth_lab::{ConfigFiles, now, wait_until};
+use crate::testbed::{ADDRESS_LINE, ECHO_PORT, TIMEOUT, Testbed};
+use hearth_lab::{ConfigFiles, Net, now, wait_until};
 use std::time::Duration;
 
 const SECOND_GROUP: &str = "a 10.77.0.51/24/eth0\n";
@@ -109,6 +109,7 @@ fn version_that_needs_a_restart_can_be_rolled_back() {
 fn node_that_was_offline_receives_the_newest_files() {
     let testbed = Testbed::start_with_address("");
     testbed.run_command("b", &["stop"]);
+    edit_config(&testbed, "b", "ha.cf", |text| format!("env SITE=b\n{text}"));
 
     edit_config(&testbed, "a", "ha.cf", |text| text + "unfenced_takeover no\n");
     edit_config(&testbed, "a", "haresources", |text| text + SECOND_GROUP);
@@ -119,7 +120,10 @@ fn node_that_was_offline_receives_the_newest_files() {
 
     testbed.cluster.start("b").unwrap();
     let is_equal = || {
-        ["ha.cf", "haresources"].iter().all(|name| read_config(&testbed, "a", name) == read_config(&testbed, "b", name))
+        let has_file = |(name, own_lines): (&str, &str)| {
+            read_config(&testbed, "b", name) == own_lines.to_owned() + &read_config(&testbed, "a", name)
+        };
+        [("ha.cf", "env SITE=b\n"), ("haresources", "")].into_iter().all(has_file)
     };
     if wait_until(TIMEOUT, Duration::from_millis(50), || is_equal().then_some(())).is_none() {
         testbed.fail("b has kept its old files");
@@ -195,6 +199,43 @@ fn heartbeat_paths_and_timing_change_in_steps() {
     assert_undisturbed(&testbed, since);
 }
 
+/// Harm: a node gets its peer's `ucast` line, sends its heartbeats to itself, and both nodes run the service.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn each_node_keeps_the_ucast_line_that_names_its_peer() {
+    let haresources = "a name::shop 10.77.0.50/24/eth0 server::one\n".into();
+    let (scripts, nets) = (vec![("server".into(), SERVER_SCRIPT.into())], vec![Net::ALL[0]]);
+    let testbed = Testbed::new_pair(ConfigFiles { haresources, scripts, nets, ..ConfigFiles::default() }, ECHO_PORT);
+    let line =
+        |node, net: Net| format!("ucast {} {}\n", net.interface(), testbed.cluster.lab.address(node, net).unwrap());
+    let second_path = ["a", "b"].map(|node| line(node, Net::ALL[1]));
+    for node in ["a", "b"] {
+        edit_config(&testbed, node, "ha.cf", |text| text.replace(&line(node, Net::ALL[0]), ""));
+    }
+    let (testbed, since) = (testbed.start_all(), now());
+    let both_files = || ["a", "b"].map(|node| read_config(&testbed, node, "ha.cf"));
+    let original = both_files();
+    assert!(run_hearth(&testbed, "a", &["apply", "--yes"], 1).contains("ha.cf on b differs in ucast"));
+
+    let with_port = |text: String| text.replace("keepalive", "udpport 1694\nkeepalive");
+    edit_config(&testbed, "b", "ha.cf", with_port);
+    assert!(run_hearth(&testbed, "b", &["apply", "--yes"], 0).contains("side by side"));
+    assert_eq!(both_files(), original.clone().map(with_port));
+    run_hearth(&testbed, "a", &["rollback", "--yes"], 0);
+    assert_eq!(both_files(), original);
+
+    edit_config(&testbed, "a", "ha.cf", |text| text + &second_path[1]);
+    run_hearth(&testbed, "a", &["apply", "--yes"], 0);
+    let extended = original.map(|text| text + &second_path.concat());
+    assert_eq!(both_files(), extended);
+    assert_undisturbed(&testbed, since);
+
+    edit_config(&testbed, "a", "ha.cf", |text| text + "debug 1\n");
+    edit_config(&testbed, "a", "haresources", |text| text.replace("::one", "::bad"));
+    assert!(run_hearth(&testbed, "a", &["apply", "--yes"], 2).contains("was reverted"));
+    assert_eq!(both_files(), extended);
+}
+
 /// Harm: the operator is sent to check the cable of a new path that is about to come up.
 #[test]
 #[ignore = "needs root: ./run test"]
@@ -254,7 +295,7 @@ fn start_with_server() -> Testbed {
     let haresources = "a name::shop 10.77.0.50/24/eth0 server::one\n".into();
     let files =
         ConfigFiles { haresources, scripts: vec![("server".into(), SERVER_SCRIPT.into())], ..ConfigFiles::default() };
-    Testbed::new_pair(files, crate::testbed::ECHO_PORT).start_all()
+    Testbed::new_pair(files, ECHO_PORT).start_all()
 }
 
 /// Harm: the probe mistakes the old instance for the new one, or the new one finds its port in use.
@@ -277,7 +318,7 @@ fn a_service_stops_before_its_edited_file_system() {
                   echo $1 $(grep -c ' /mnt/data ' /proc/mounts) >>/mnt/ha.d/log\n";
     let haresources = "a name::shop 10.77.0.50/24/eth0 Filesystem::tmpfs::/mnt/data::tmpfs::size=1m db\n".into();
     let files = ConfigFiles { haresources, scripts: vec![("db".into(), script.into())], ..ConfigFiles::default() };
-    let testbed = Testbed::new_pair(files, crate::testbed::ECHO_PORT);
+    let testbed = Testbed::new_pair(files, ECHO_PORT);
     for node in ["a", "b"] {
         testbed.cluster.lab.host(node).unwrap().run(&["mkdir", "-p", "/mnt/data"]).unwrap();
     }

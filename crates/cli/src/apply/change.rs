@@ -5,15 +5,16 @@ use super::cluster::ClusterClient;
 use super::diff::{changed_files, unified_diff};
 use super::guards::{check_transition, reject_risky_change, require_nodes_accept, validate_files};
 use super::install::{InstalledChange, install_change};
+use super::transition::{Transition, node_changes, plan_transition, require_matching_settings};
 use super::{ChangeOptions, copies};
 use crate::error::{CliError, Exit};
 use crate::output::{ask_confirmation, format_section, write_stdout};
 use crate::plan::{ChangePlan, compare_failover};
-use hearth_config::{Config, Sources, TransitionConfig};
+use hearth_config::{Config, HaCfChange, Sources, differing_directives};
 use hearth_control::{ConfigFiles, FileCheck};
 use hearth_display::sanitize_lines;
-use hearth_runtime::{files, with_files};
-use std::collections::BTreeSet;
+use hearth_runtime::{ClusterFiles, files, with_files};
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 /// The maximum length of a comment in the history, in characters.
@@ -21,7 +22,11 @@ const MAX_COMMENT_CHARS: usize = 200;
 
 /// A request to install a set of configuration files on all nodes.
 pub(super) struct ChangeRequest {
+    /// The new files, with an ha.cf for every node.
     pub(super) files: ConfigFiles,
+    pub(super) current: ClusterFiles,
+    /// True if [`with_local_paths`] has added lines, so that the files differ from those that the operator has edited.
+    pub(super) has_added_lines: bool,
     pub(super) comment: Option<String>,
     /// True for a rollback, which undoes newer changes on purpose.
     pub(super) is_rollback: bool,
@@ -37,7 +42,7 @@ pub(super) struct ReviewedChange {
     /// The files that each online node is running.
     running_files: Vec<(String, ConfigFiles)>,
     /// The intermediate configuration to install first, if heartbeat paths or timing cannot change in one step.
-    pub(super) transition: Option<TransitionConfig>,
+    pub(super) transition: Option<Transition>,
     /// The changes that take effect only after a restart of hearthd.
     pub(super) restart_reasons: Vec<String>,
     pub(super) plan: ChangePlan,
@@ -126,14 +131,26 @@ fn require_files_unchanged(cluster: &ClusterClient<'_>, change: &ReviewedChange)
     Ok(())
 }
 
-fn parse_config(
+/// Parses `files` as `node` would, but with the interfaces and programs of this node. Returns `None` if they have errors.
+pub(super) fn parse_config_as(node: &str, directory: &Path, files: &ConfigFiles) -> Result<Option<Config>, CliError> {
+    let sources = Sources { nodeinfo: Some(node.to_owned()), ..with_files(&read_sources(directory)?, files) };
+    Ok(hearth_config::parse(&sources, &files::LocalEnvironment::new(directory)).config)
+}
+
+/// Returns `files` with a `ucast` line for this node on each new heartbeat path that lacks one.
+pub(super) fn with_local_paths(
     cluster: &ClusterClient<'_>,
+    current: &ClusterFiles,
     directory: &Path,
     files: &ConfigFiles,
-) -> Result<Option<Config>, CliError> {
-    let sources =
-        Sources { nodeinfo: Some(cluster.history.local.clone()), ..with_files(&read_sources(directory)?, files) };
-    Ok(hearth_config::parse(&sources, &files::LocalEnvironment::new(directory)).config)
+) -> Result<ConfigFiles, CliError> {
+    let local = &cluster.history.local;
+    let texts = current.running_on(local).and_then(|old| old.ha_cf.as_deref()).zip(files.ha_cf.as_deref());
+    let Some((old, new)) = texts.filter(|(old, new)| old != new) else { return Ok(files.clone()) };
+    let Some(config) = parse_config_as(local, directory, files)? else { return Ok(files.clone()) };
+    let environment = files::LocalEnvironment::new(directory);
+    let ha_cf = hearth_config::with_local_ucast_lines(HaCfChange { old, new }, &config, &environment);
+    Ok(ConfigFiles { ha_cf: Some(ha_cf), ..files.clone() })
 }
 
 /// Refuses to return to a version with a different node list. That is rarely intended, and it changes how failover
@@ -147,12 +164,7 @@ pub(super) fn require_same_nodes(
     let history = &cluster.history;
     let current_nodes: BTreeSet<&str> = history.online.iter().chain(&history.offline).map(String::as_str).collect();
     // The version may not list the local node, but it can be parsed as any node that it does list.
-    let parse_as = |node: &&str| {
-        let sources =
-            Sources { nodeinfo: Some((*node).to_owned()), ..with_files(&read_sources(directory).ok()?, files) };
-        hearth_config::parse(&sources, &files::LocalEnvironment::new(directory)).config
-    };
-
+    let parse_as = |node: &&str| parse_config_as(node, directory, files).ok()?;
     let Some(config) = current_nodes.iter().find_map(parse_as) else { return Ok(()) };
     let version_nodes: BTreeSet<&str> = config.cluster.nodes.iter().map(|node| node.as_str()).collect();
     if version_nodes == current_nodes {
@@ -177,6 +189,34 @@ fn caveats(checks: &[(&str, FileCheck)], restart_reasons: &BTreeSet<&String>, of
     notes
 }
 
+/// Returns the warnings of all nodes, without those that an earlier node has too, possibly on another line.
+fn distinct_warnings(checks: &[(&str, FileCheck)]) -> Vec<String> {
+    let mut warnings: Vec<String> = Vec::new();
+    for (_, check) in checks {
+        let is_new = |new: &&String| warnings.iter().all(|earlier| earlier.lines().next() != new.lines().next());
+        let new: Vec<String> = check.warnings.iter().filter(is_new).cloned().collect();
+        warnings.extend(new);
+    }
+    warnings.sort();
+    warnings
+}
+
+/// Returns a note for each set of nodes whose ha.cf will differ from the local one.
+fn kept_line_notes(files: &ConfigFiles) -> Vec<String> {
+    let mut nodes: BTreeMap<Vec<&str>, Vec<&str>> = BTreeMap::new();
+    for variant in &files.variants {
+        let directives = differing_directives(files.ha_cf.as_deref().unwrap_or_default(), &variant.text);
+        nodes.entry(directives).or_default().extend(variant.nodes.iter().map(String::as_str));
+    }
+    let note = |(directives, nodes): (Vec<&str>, Vec<&str>)| {
+        let (nodes, directives) = (nodes.join(", "), directives.join(", "));
+        format!(
+            "ha.cf on {nodes} differs in {directives}, and each node keeps its own lines; to change one, edit it on its node"
+        )
+    };
+    nodes.into_iter().filter(|(directives, _)| !directives.is_empty()).map(note).collect()
+}
+
 /// Returns the reviewed change, or `None` if the cluster is running these files already.
 fn review_change(
     cluster: &ClusterClient<'_>,
@@ -184,18 +224,20 @@ fn review_change(
     options: &ChangeOptions,
 ) -> Result<Option<ReviewedChange>, CliError> {
     let refusal = |text: String| CliError::new(Exit::Configuration, text);
-    let ChangeRequest { files, comment, is_rollback } = request;
-    let checks = validate_files(cluster, &files)?;
-    let running: Vec<(&str, ConfigFiles)> =
-        cluster.online_nodes().map(|node| Ok((node, cluster.running_files(node)?))).collect::<Result<_, CliError>>()?;
+    let ChangeRequest { files, current, has_added_lines, comment, is_rollback } = request;
+    let (local, running) = (&cluster.history.local, &current.running);
+    let mut checks = validate_files(cluster, &files)?;
+    checks[0].1.overwrites_edits &= !has_added_lines;
 
     let overwrites_edits = checks.iter().any(|(_, check)| check.overwrites_edits);
     let copies = copies::planned_copies(&files, &checks, &cluster.history.offline);
-    let is_running =
-        running.iter().all(|(_, node_files)| *node_files == files) && cluster.history.is_current && copies.is_empty();
-    if is_running && !(overwrites_edits && options.force) {
+    let is_running = running.iter().all(|(node, old)| *old == files.for_node(node));
+    if is_running && cluster.history.is_current && copies.is_empty() && !(overwrites_edits && options.force) {
         if !options.json {
-            write_stdout(&format_section("note", &copies::kept_file_notes(&checks)))?;
+            write_stdout(&format_section(
+                "note",
+                &[copies::kept_file_notes(&checks), kept_line_notes(&files)].concat(),
+            ))?;
         }
         return Ok(None);
     }
@@ -216,17 +258,17 @@ fn review_change(
         );
     }
 
-    let config = parse_config(cluster, &options.directory, &files)?;
+    let config = parse_config_as(local, &options.directory, &files)?;
     let config = config.ok_or_else(|| refusal("the files have errors; `hearth check` shows them".to_owned()))?;
     let current_index = checks.iter().position(|(_, check)| check.is_current).unwrap_or(0);
     let (node, before) = &running[current_index];
-    let old = parse_config(cluster, &options.directory, before)?;
-    let transition = old.as_ref().and_then(|old| {
-        hearth_config::transition_config(
-            (before.ha_cf.as_deref()?, &old.cluster),
-            (files.ha_cf.as_deref()?, &config.cluster),
-        )
-    });
+    let before = current.distribute(before, node).for_node(local);
+    let old = parse_config_as(local, &options.directory, &before)?;
+    let node_changes = node_changes(cluster, &options.directory, [&before, &files])?;
+    if !options.force {
+        require_matching_settings(&node_changes)?;
+    }
+    let transition = plan_transition(&node_changes, &before);
 
     let restart_reasons: BTreeSet<&String> = checks.iter().flat_map(|(_, check)| &check.needs_restart).collect();
     let changes_nodes = old.as_ref().filter(|old| old.cluster.nodes != config.cluster.nodes);
@@ -240,18 +282,16 @@ fn review_change(
     }
 
     match &transition {
-        Some(transition) => {
-            check_transition(cluster, transition, before, changes_nodes.is_some() || !restart_reasons.is_empty())?
-        }
+        Some(step) => check_transition(cluster, step, changes_nodes.is_some() || !restart_reasons.is_empty())?,
         None => require_nodes_accept(&checks)?,
     }
 
-    let mut notes = caveats(&checks, &restart_reasons, &cluster.history.offline);
+    let mut notes = [caveats(&checks, &restart_reasons, &cluster.history.offline), kept_line_notes(&files)].concat();
 
-    let mut names: BTreeSet<&str> = running.iter().flat_map(|(_, old)| changed_files(old, &files)).collect();
+    let mut names: BTreeSet<&str> =
+        running.iter().flat_map(|(node, old)| changed_files(old, &files.for_node(node))).collect();
     names.extend(copies.iter().map(|(path, _)| path.as_str()));
     let names = if names.is_empty() { "no file changed".to_owned() } else { Vec::from_iter(names).join(", ") };
-    let warnings: BTreeSet<&String> = checks.iter().flat_map(|(_, check)| &check.warnings).collect();
 
     let plan = ChangePlan::compute(cluster.socket, &options.directory, &config)?;
     plan.reject_stranded_groups(options.force)?;
@@ -266,19 +306,16 @@ fn review_change(
 
     Ok(Some(ReviewedChange {
         comment: hearth_display::sanitize(&comment.unwrap_or(names)).chars().take(MAX_COMMENT_CHARS).collect(),
-        previous_files: (
-            (*node).to_owned(),
-            copies::with_replaced_contents(cluster.with_referenced_files(before.clone()), &checks),
-        ),
+        previous_files: (node.clone(), copies::with_replaced_contents(cluster.with_referenced_files(before), &checks)),
         copies: copies.into_iter().map(|(_, line)| line).collect(),
-        running_files: running.iter().map(|(node, files)| ((*node).to_owned(), files.clone())).collect(),
+        running_files: running.clone(),
         transition,
         restart_reasons: restart_reasons.into_iter().cloned().collect(),
         plan,
-        diff: render_diffs(&running, &files),
+        diff: render_diffs(running, &files),
         failover: changes_nodes.map(|old| compare_failover(old, &config).lines).unwrap_or_default(),
         notes,
-        warnings: warnings.into_iter().cloned().collect(),
+        warnings: distinct_warnings(&checks),
         conflict,
         may_revert: wants_revert && is_reversible,
         files,
@@ -286,22 +323,25 @@ fn review_change(
     }))
 }
 
-/// Returns one diff for each set of nodes that are running the same files.
-fn render_diffs(running: &[(&str, ConfigFiles)], new: &ConfigFiles) -> String {
-    let mut text = String::new();
-    for (index, (_, old)) in running.iter().enumerate() {
-        if running[..index].iter().all(|(_, other)| other != old) {
-            let nodes: Vec<&str> = running.iter().filter(|(_, other)| other == old).map(|(node, _)| *node).collect();
-            text.push_str(&unified_diff(old, new, (&format!("running on {}", nodes.join(", ")), "new")));
+/// Returns one diff for each set of nodes whose files change in the same way.
+fn render_diffs(running: &[(String, ConfigFiles)], new: &ConfigFiles) -> String {
+    let mut diffs: Vec<(String, Vec<&str>, &ConfigFiles)> = Vec::new();
+    for (node, old) in running {
+        let diff = unified_diff(old, &new.for_node(node), ("", ""));
+        match diffs.iter_mut().find(|(other, ..)| *other == diff) {
+            Some((_, nodes, _)) => nodes.push(node),
+            None => diffs.push((diff, vec![node], old)),
         }
     }
-    text
+    let render = |(_, nodes, old): &(String, Vec<&str>, &ConfigFiles)| {
+        unified_diff(old, &new.for_node(nodes[0]), (&format!("running on {}", nodes.join(", ")), "new"))
+    };
+    diffs.iter().map(render).collect()
 }
 
 impl ReviewedChange {
     fn step_descriptions(&self) -> Vec<String> {
-        let steps =
-            |transition: &TransitionConfig| [format!("1. {}", transition.description), "2. the new files".to_owned()];
+        let steps = |transition: &Transition| [format!("1. {}", transition.description), "2. the new files".to_owned()];
         self.transition.iter().flat_map(steps).collect()
     }
 

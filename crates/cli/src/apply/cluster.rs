@@ -3,6 +3,7 @@
 use crate::connection::{RESPONSE_TIMEOUT, query, reply_error};
 use crate::error::{CliError, Exit};
 use hearth_control::{ConfigFiles, FileCheck, FileOperation, FileResult, History, Reply, Request};
+use hearth_runtime::ClusterFiles;
 use hearth_types::ConfigVersion;
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -60,6 +61,20 @@ impl ClusterClient<'_> {
             FileResult::Running(files) => Ok(files),
             _ => Err(unexpected_response(node)),
         }
+    }
+
+    /// Returns the files that the online nodes are running, the local ones first, and what is known about the others.
+    pub(super) fn current_files(&self) -> Result<ClusterFiles, CliError> {
+        let running = self.online_nodes().map(|node| Ok((node.to_owned(), self.running_files(node)?)));
+        let offline = self.history.offline.clone();
+        let latest = self.history.versions.last().filter(|_| !offline.is_empty());
+        let latest = latest.map(|version| self.fetch_version(version)).transpose()?.flatten();
+        Ok(ClusterFiles { running: running.collect::<Result<_, CliError>>()?, offline, latest })
+    }
+
+    /// Returns true if two versions give each online node the same ha.cf, haresources and resources.crm.
+    pub(super) fn is_same_version(&self, a: &ConfigFiles, b: &ConfigFiles) -> bool {
+        self.online_nodes().all(|node| a.for_node(node) == b.for_node(node))
     }
 
     /// Returns `files` together with the local copies of the scripts and other files that they refer to. With an older

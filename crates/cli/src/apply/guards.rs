@@ -1,8 +1,8 @@
 //! Validates new files on every online node, and refuses those that would do harm.
 
 use super::cluster::ClusterClient;
+use super::transition::Transition;
 use crate::error::{CliError, Exit};
-use hearth_config::TransitionConfig;
 use hearth_control::{CONFIG_BYTES_MAX, ConfigFiles, FileCheck};
 
 /// Returns the result of checking `files` on each online node, the local one first.
@@ -67,8 +67,7 @@ pub(super) fn require_nodes_accept(checks: &[(&str, FileCheck)]) -> Result<(), C
 /// the node list.
 pub(super) fn check_transition(
     cluster: &ClusterClient<'_>,
-    transition: &TransitionConfig,
-    before: &ConfigFiles,
+    transition: &Transition,
     has_other_steps: bool,
 ) -> Result<(), CliError> {
     if has_other_steps {
@@ -82,7 +81,6 @@ pub(super) fn check_transition(
         return Err(CliError::new(Exit::Configuration, text).help(format!("start {node} first, or remove it")));
     }
 
-    let step = ConfigFiles { ha_cf: Some(transition.ha_cf.clone()), ..before.clone() };
-    let checked = cluster.check_files(&step).and_then(|checks| require_nodes_accept(&checks));
+    let checked = cluster.check_files(&transition.files).and_then(|checks| require_nodes_accept(&checks));
     checked.map_err(|error| error.help(format!("this concerns the intermediate step: {}", transition.description)))
 }

@@ -7,6 +7,7 @@ use crate::error::{CliError, Exit};
 use crate::output::write_stdout;
 use hearth_control::ConfigFiles;
 use hearth_display::{OutputStyle, sanitize, sanitize_lines};
+use hearth_runtime::ClusterFiles;
 use hearth_types::{ConfigVersion, VersionKind};
 use std::path::Path;
 
@@ -30,17 +31,18 @@ pub(crate) fn show_history(socket: &Path, options: &HistoryOptions, style: &Outp
 /// Applies the files of an earlier version again.
 pub(crate) fn roll_back_config(socket: &Path, options: &RollbackOptions) -> Result<Exit, CliError> {
     let cluster = ClusterClient::open(socket, true)?;
+    let current = cluster.current_files()?;
     let (number, files) = match options.version {
-        Some(number) => (number, version_files(&cluster, find_version(&cluster, number)?)?),
-        None => previous_version(&cluster)?,
+        Some(number) => (number, files_to_restore(&cluster, &current, find_version(&cluster, number)?)?),
+        None => previous_version(&cluster, &current)?,
     };
     change::require_same_nodes(&cluster, &options.change.directory, &files, number)?;
 
     if !options.change.json {
         write_stdout(&format!("Returning to version {number}.\n\n"))?;
     }
-    let request =
-        ChangeRequest { files, comment: Some(format!("{ROLLBACK_COMMENT_PREFIX}{number}")), is_rollback: true };
+    let comment = Some(format!("{ROLLBACK_COMMENT_PREFIX}{number}"));
+    let request = ChangeRequest { files, current, has_added_lines: false, comment, is_rollback: true };
     change::review_and_install(&cluster, request, &options.change)
 }
 
@@ -56,9 +58,21 @@ fn version_files(cluster: &ClusterClient<'_>, version: &ConfigVersion) -> Result
     cluster.fetch_version(version)?.ok_or_else(missing)
 }
 
+/// Returns the files of a version, with an ha.cf also for the nodes that were offline when it was made.
+fn files_to_restore(
+    cluster: &ClusterClient<'_>,
+    current: &ClusterFiles,
+    version: &ConfigVersion,
+) -> Result<ConfigFiles, CliError> {
+    let local = cluster.history.local.as_str();
+    let author = cluster.online_nodes().find(|node| *node == version.node.as_str()).unwrap_or(local);
+    Ok(current.distribute(&version_files(cluster, version)?.for_node(author), author).for_node(local))
+}
+
 /// Returns the version before the latest change that has not been undone.
-fn previous_version(cluster: &ClusterClient<'_>) -> Result<(u64, ConfigFiles), CliError> {
-    let running = cluster.running_files(&cluster.history.local)?;
+fn previous_version(cluster: &ClusterClient<'_>, current: &ClusterFiles) -> Result<(u64, ConfigFiles), CliError> {
+    let (local, running) = &current.running[0];
+    let running = current.distribute(running, local);
     if !cluster.history.is_current {
         let error = CliError::new(Exit::Error, "the files on this node are not those that the cluster runs");
         return Err(error.help("name a version from `hearth history`, or run this on another node"));
@@ -68,12 +82,12 @@ fn previous_version(cluster: &ClusterClient<'_>) -> Result<(u64, ConfigFiles), C
     let was_in_force = |version: &ConfigVersion| version.kind != VersionKind::Step && !version.is_superseded();
     let mut max_number = u64::MAX;
     while let Some(version) = versions.iter().rfind(|version| version.number <= max_number && was_in_force(version)) {
-        let files = version_files(cluster, version)?;
+        let files = files_to_restore(cluster, current, version)?;
         let replaces_script = || {
             let checks = cluster.check_files(&files)?;
             Ok::<_, CliError>(checks.iter().any(|(_, check)| check.copies.values().any(Option::is_some)))
         };
-        if files != running || (!files.referenced.is_empty() && replaces_script()?) {
+        if !cluster.is_same_version(&files, &running) || (!files.referenced.is_empty() && replaces_script()?) {
             return Ok((version.number, files));
         }
 
@@ -94,7 +108,8 @@ fn version_diff(cluster: &ClusterClient<'_>, version: &ConfigVersion) -> Result<
 
     let old_label = earlier.map_or_else(|| "before".to_owned(), |earlier| format!("version {}", earlier.number));
     let new_label = format!("version {}", version.number);
-    let text = diff::unified_diff(&old, &version_files(cluster, version)?, (&old_label, &new_label));
+    let [old, new] = [old, version_files(cluster, version)?].map(|files| files.for_node(version.node.as_str()));
+    let text = diff::unified_diff(&old, &new, (&old_label, &new_label));
 
     let unchanged_text =
         || format!("Version {} has the same configuration files as the one before it.", version.number);

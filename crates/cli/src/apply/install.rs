@@ -68,11 +68,10 @@ pub(super) fn install_change(
     let local = &cluster.history.local;
 
     if let Some(transition) = &change.transition {
-        let step = ConfigFiles { ha_cf: Some(transition.ha_cf.clone()), ..before.clone() };
         committer.commit_version(
             VersionKind::Step,
             local,
-            &step,
+            &transition.files,
             &format!("intermediate step: {}", transition.description),
         )?;
         let timeout = NEW_PATHS_TIMEOUT + change.config.cluster.timing.deadtime;
@@ -83,7 +82,7 @@ pub(super) fn install_change(
             committer.commit_version(VersionKind::Applied, node, before, "intermediate step undone")?;
             let text = "the new heartbeat paths or times do not work, so the old ones were restored";
             return Err(CliError::new(Exit::Configuration, text)
-                .help("check interfaces, addresses and firewalls; all nodes get the same ha.cf, so it needs a `ucast` line for each")
+                .help("check interfaces, addresses and firewalls; a new `ucast` path needs a line for each peer")
                 .help("your edited files are in /var/lib/hearth/versions/replaced")
                 .help(refusal.text));
         }
@@ -137,11 +136,17 @@ pub(crate) fn with_history_entry<T>(
 
         let local = &cluster.history.local;
         let mut committer = VersionCommitter::new(&cluster);
-        if committer.latest_files().ok()?.is_some_and(|(_, files)| files == after) {
+        let current = cluster.current_files().ok()?;
+        let after = current.distribute(&after, local);
+        if committer.latest_files().ok()?.is_some_and(|(_, files)| cluster.is_same_version(&files, &after)) {
             return None;
         }
         if cluster_before.history.is_current {
-            committer = VersionCommitter::save_running_files(&cluster, local, &before).ok()?;
+            // The peers are taken as they are now, because their own lines are not part of this change.
+            let mut earlier = current;
+            earlier.running[0].1 = before.clone();
+            committer =
+                VersionCommitter::save_running_files(&cluster, local, &earlier.distribute(&before, local)).ok()?;
         }
         committer.commit_version(VersionKind::Saved, local, &after, name).ok()
     };
@@ -170,8 +175,10 @@ impl<'a> VersionCommitter<'a> {
     ) -> Result<VersionCommitter<'a>, CliError> {
         let mut committer = VersionCommitter::new(cluster);
         match committer.latest_files()? {
-            Some((id, files)) if files == *running && files.has_same_referenced_files(running) => {
-                committer.store_on_nodes(id, &files)?
+            Some((id, files))
+                if cluster.is_same_version(&files, running) && files.has_same_referenced_files(running) =>
+            {
+                committer.store_on_nodes(id, &ConfigFiles { variants: running.variants.clone(), ..files })?
             }
             _ => committer.commit_version(VersionKind::Saved, node, running, UNRECORDED_COMMENT)?,
         }

@@ -13,6 +13,7 @@ mod guards;
 mod history;
 mod install;
 mod keys;
+mod transition;
 mod verify;
 
 pub(crate) use history::{roll_back_config, show_history};
@@ -101,6 +102,14 @@ pub(crate) fn apply_config(socket: &Path, options: &ApplyOptions) -> Result<Exit
 
     let cluster = cluster::ClusterClient::open(socket, true)?;
     let files = cluster.with_referenced_files(files);
-    let request = change::ChangeRequest { files, comment: options.message.clone(), is_rollback: false };
+    let current = cluster.current_files()?;
+    let completed = change::with_local_paths(&cluster, &current, &options.change.directory, &files)?;
+    let request = change::ChangeRequest {
+        has_added_lines: completed != files,
+        files: current.distribute(&completed, &cluster.history.local),
+        current,
+        comment: options.message.clone(),
+        is_rollback: false,
+    };
     change::review_and_install(&cluster, request, &options.change)
 }

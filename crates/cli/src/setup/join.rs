@@ -80,13 +80,15 @@ fn trial_script(copies: &str, ha_cf: &str) -> String {
     )
 }
 
-/// Copies the current local files to the new node, and starts hearthd there.
+/// Copies the current local files to the new node, and starts hearthd there. `ha_cf` replaces the local file, if the new
+/// node needs other lines.
 ///
 /// # Errors
 /// Fails if the node is no longer reachable, or refuses the files.
-pub(crate) fn install_and_start(new_node: &SurveyedNode) -> Result<(), CliError> {
+pub(crate) fn install_and_start(new_node: &SurveyedNode, ha_cf: Option<&str>) -> Result<(), CliError> {
     let name = sanitize(&new_node.name);
     let mut script = copy_files_script()?;
+    script.extend(ha_cf.map(|text| format!("printf %b '{}' >ha.cf\n", escape_for_printf(text.as_bytes()))));
     script.push_str("hearth check --json || { hearth check >&2; exit 1; }\n");
     let nodes = std::slice::from_ref(new_node);
 

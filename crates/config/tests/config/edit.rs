@@ -1,6 +1,7 @@
 //! Checks that adding or removing a node leaves all other text of ha.cf unchanged.
 
-use hearth_config::NodeListChange;
+use crate::environment::FakeEnvironment;
+use hearth_config::{HaCfChange, NodeListChange, Sources, with_local_ucast_lines};
 use hearth_types::NodeName;
 use std::net::IpAddr;
 
@@ -82,4 +83,37 @@ fn every_spelling_that_the_parser_accepts_is_edited() {
 fn removing_a_node_removes_the_ucast_lines_with_its_name() {
     let old = "node a b bb\nucast eth0 a\nucast eth0 B\nucast6 eth1 b%eth1\nucast eth0 bb\n";
     assert_eq!(remove_node("b", &[]).apply_to_ha_cf(old).unwrap(), "node a bb\nucast eth0 a\nucast eth0 bb\n");
+}
+
+#[test]
+fn an_address_finds_its_interface_under_another_name() {
+    let change = add_node("c", &[("eth0", "10.1.0.3"), ("eth1", "10.1.1.3")]);
+    let new = change.apply_to_ha_cf("node a b\nucast en7 10.1.1.1\nucast en6 10.1.0.1\n").unwrap();
+    assert!(new.ends_with("ucast en6 10.1.0.3\nucast en7 10.1.1.3\n"), "{new}");
+}
+
+/// Harm: no other node has a `ucast` line that leads to this one.
+#[test]
+fn a_new_path_and_a_new_node_get_a_line_for_the_local_node() {
+    let peer_only = "node alpha beta\nucast eth0 192.0.2.2\n";
+    let both = "node alpha beta\nucast eth0 192.0.2.1\nucast eth0 192.0.2.2\n";
+    let sources = Sources {
+        ha_cf: Some(peer_only.into()),
+        haresources: Some(String::new()),
+        authkeys: Some("auth 1\n1 sha256 a-key-for-this-test-only\n".into()),
+        authkeys_mode: Some(0o600),
+        ..Sources::default()
+    };
+    let config = hearth_config::parse(&sources, &FakeEnvironment).config.unwrap();
+
+    let completed = |old, new| with_local_ucast_lines(HaCfChange { old, new }, &config, &FakeEnvironment);
+    assert_eq!(completed("bcast eth0\n", peer_only), both);
+    assert_eq!(completed("bcast eth0\n", both), both);
+    for edited in ["ucast eth0 192.0.2.9\n", "ucast eth5 192.0.2.2\n"] {
+        assert_eq!(completed(edited, peer_only), peer_only);
+    }
+
+    let change = add_node("gamma", &[("eth0", "192.0.2.3")]);
+    assert_eq!(change.for_new_node(peer_only, &config, &FakeEnvironment), add_node("gamma", &[("eth0", "192.0.2.1")]));
+    assert_eq!(change.for_new_node(both, &config, &FakeEnvironment), change);
 }

@@ -9,6 +9,7 @@ mod extensions;
 mod failure;
 mod interfaces;
 mod native;
+mod node_lines;
 mod parse;
 mod resources;
 mod secrets;

@@ -142,7 +142,11 @@ fn evaluate_responses(now: Timestamp, command: &mut NodeListCommand, nodes: &[No
     let first = digests.next()?;
     if let Some((other, _)) = digests.find(|(_, response)| *response != first.1) {
         let reason = format!("ha.cf of {} and of {other} would differ", first.0);
-        return Some(refused(reason, Some("make the files equal, run `hearth reload` on both, then try again"), false));
+        return Some(refused(
+            reason,
+            Some("`hearth status` shows what must match; correct that, then try again"),
+            false,
+        ));
     }
 
     command.responses.clear();

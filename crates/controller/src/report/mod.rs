@@ -196,7 +196,8 @@ impl ReportContext<'_> {
                 let is_new = self.cluster.cluster_state().is_some_and(|state| state.node_order.is_empty());
                 let consequence = if is_new { ", so this new cluster will not start anything" } else { "" };
                 notes.push(format!(
-                    "ha.cf on {name} differs from ha.cf here{consequence}: make them the same, then run `hearth reload` on both."
+                    "ha.cf on {name} differs from ha.cf here{consequence}. Give both the same nodes, ping nodes, fence devices \
+                     and failover rules, and the same kinds of heartbeat paths in the same order, then run `hearth reload` on both."
                 ));
             }
             if heartbeat.config_digests.1 != self.cluster.digest().1 {

@@ -4,6 +4,7 @@
 use super::DeployService;
 use crate::admin::reload::ConfigEdit;
 use crate::admin::versions::store::VersionStore;
+use crate::admin::versions::variants;
 use anyhow::bail;
 use hearth_control::{ConfigFiles, FileOperation, FileResult};
 use hearth_controller::Input;
@@ -67,10 +68,11 @@ impl DeployService {
         }
 
         let files = match self.with_store(move |store| store.read_version(id)).await? {
-            Some(files) if is_late && version.node != self.0.local => {
-                self.download_version(version).await.unwrap_or(files)
-            }
-            Some(files) => files,
+            Some(files) if is_late && version.node != self.0.local => match self.download_version(version).await {
+                Ok(files) => files,
+                Err(_) => self.localize_and_store(id, files).await?,
+            },
+            Some(files) => self.localize_and_store(id, files).await?,
             None => self.download_version(version).await?,
         };
         if self.state().target_version != Some(id) {
@@ -99,15 +101,33 @@ impl DeployService {
             if let FileResult::Fetched { files, newer } =
                 self.run_on_node(&peer, FileOperation::Fetch(version.id)).await
             {
-                let (id, stored) = (version.id, files.clone());
                 // Store the version only if the peer has no newer files. Otherwise a retry would install the stored
                 // version instead of the newer files.
-                if newer.is_none() {
-                    self.with_store(move |store| store.write_version(id, &stored)).await??;
-                }
-                return Ok(newer.unwrap_or(files));
+                return match newer {
+                    Some(newer) => self.localize(newer).await,
+                    None => self.localize_and_store(version.id, files).await,
+                };
             }
         }
         bail!("no node that has its files is online")
+    }
+
+    /// Returns a version with the ha.cf that this node should have.
+    async fn localize(&self, files: ConfigFiles) -> anyhow::Result<ConfigFiles> {
+        let running = self.current_files().await?.ha_cf.unwrap_or_default();
+        let installed = self.with_store(VersionStore::installed_files).await?;
+        Ok(variants::localize(files, self.0.local.as_str(), &running, installed.as_ref()))
+    }
+
+    /// Localizes a version and stores the result, by which this node later recognises the installed files on disk.
+    async fn localize_and_store(&self, id: u64, files: ConfigFiles) -> anyhow::Result<ConfigFiles> {
+        let files = self.localize(files).await?;
+        self.with_store(move |store| {
+            if store.read_version(id).as_ref() != Some(&files) {
+                store.write_version(id, &files)?;
+            }
+            Ok(files)
+        })
+        .await?
     }
 }

@@ -9,8 +9,8 @@ pub use rpc::receive_frames;
 use crate::admin::control::MainRequest;
 use crate::admin::reload::{ConfigEdit, ReloadJob, ReloadOutcome};
 use crate::admin::versions::edit::config_files;
-use crate::admin::versions::referenced;
 use crate::admin::versions::store::VersionStore;
+use crate::admin::versions::{referenced, variants};
 use crate::config::setup::Directories;
 use crate::messages::LoopSender;
 use anyhow::{Context, anyhow, bail};
@@ -126,12 +126,12 @@ impl DeployService {
 
     /// Handles an RPC frame from a peer.
     pub(crate) fn receive_frame(&self, peer: NodeName, frame: &[u8]) {
-        let Some((request, responder)) = self.0.rpc.receive_frame(peer, frame) else { return };
+        let Some((request, responder)) = self.0.rpc.receive_frame(peer.clone(), frame) else { return };
 
         let this = self.clone();
         tokio::spawn(async move {
             let result = match serde_json::from_slice(&request) {
-                Ok(operation) => this.run_locally(operation).await,
+                Ok(operation) => this.run_locally(operation).await.map(|result| result_for_node(result, &peer)),
                 Err(_) => Err(anyhow!(OTHER_VERSION)),
             };
             let response = serde_json::to_vec(&result.unwrap_or_else(to_failure));
@@ -141,6 +141,11 @@ impl DeployService {
 
     /// Executes an operation on `node`, which may be the local node.
     pub(crate) async fn run_on_node(&self, node: &NodeName, operation: FileOperation) -> FileResult {
+        let operation = match operation {
+            FileOperation::Check(files) => FileOperation::Check(files.for_node(node.as_str())),
+            FileOperation::Store(id, files) => FileOperation::Store(id, files.for_node(node.as_str())),
+            other => other,
+        };
         let result = match *node == self.0.local {
             true => self.run_locally(operation).await,
             false => self.run_on_peer(node, &operation).await,
@@ -211,7 +216,7 @@ impl DeployService {
         let files = files.context("the files of that version are not stored there")?;
         let current = self.current_files().await?;
         let is_superseded = installed == Some(id) && current != files;
-        let newer = is_superseded.then(|| ConfigFiles { referenced: files.referenced.clone(), ..current });
+        let newer = is_superseded.then(|| variants::with_later_changes(&files, current));
         Ok(FileResult::Fetched { files, newer })
     }
 
@@ -244,6 +249,15 @@ impl DeployService {
     ) -> anyhow::Result<T> {
         let store = self.0.store.clone();
         Ok(tokio::task::spawn_blocking(move || work(&store)).await?)
+    }
+}
+
+/// Puts the ha.cf of `node` into a fetched version, because a node of an older release does not read the variants.
+fn result_for_node(result: FileResult, node: &NodeName) -> FileResult {
+    let FileResult::Fetched { files, newer } = result else { return result };
+    FileResult::Fetched {
+        files: files.for_node(node.as_str()),
+        newer: newer.map(|files| files.for_node(node.as_str())),
     }
 }
 

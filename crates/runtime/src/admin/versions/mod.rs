@@ -3,3 +3,4 @@
 pub(crate) mod edit;
 pub(crate) mod referenced;
 pub(super) mod store;
+pub(crate) mod variants;

@@ -110,6 +110,15 @@ mod tests {
     }
 
     #[test]
+    fn a_stored_version_with_variants_is_readable() {
+        let store =
+            VersionStore::new(Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/cargo/stored/history-3")));
+        let files = store.installed_files().unwrap();
+        assert_eq!(files.for_node("b").ha_cf.unwrap(), "node a b c\nserial /dev/ttyUSB0\n");
+        assert_eq!(files.variant("c").unwrap().assumed.as_deref(), Some("node a b c\nserial /dev/ttyS1\n"));
+    }
+
+    #[test]
     fn versions_are_private_and_bounded() {
         let state = tempfile::tempdir().unwrap();
         let store = VersionStore::new(state.path());
