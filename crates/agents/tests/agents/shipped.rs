@@ -357,3 +357,55 @@ fn routes_and_rules_leave_nothing_behind() {
         assert_eq!(state(), before);
     });
 }
+
+/// Runs an action of the resource `id`, which is written as in haresources.
+async fn run_as(site: &TestSite, id: &str, action: OpAction) -> OpOutcome {
+    let words: Vec<&str> = id.split('#').next().expect("a token").split("::").collect();
+    let mut request = heartbeat_request(action, words[0], &words[1..]);
+    std::sync::Arc::make_mut(&mut request.resource).id = id.into();
+    site.run(request).await
+}
+
+/// Harm: a group that leaves the node takes the route of a group that stays.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn a_shared_object_stays_until_its_last_resource_stops() {
+    use OpAction::{Monitor, Probe, Start, Stop};
+    in_network_namespace(async {
+        let site = TestSite::new();
+        assert!(run_shell(
+            "ip addr add 10.77.0.1/24 dev v0 && ip addr add 10.77.0.2/24 dev v0 && ip route add default via 10.77.0.9 && \
+             ip -6 route add fd00:1:2:3:4:5:6:0/112 dev v0"
+        ));
+        let state = || stdout_of("ip -4 route show table all; ip rule; ip -6 route show root fd00::/8");
+        let before = state();
+        for (first, second) in [
+            ("IProute::default::via::10.77.0.9", "IProute::default::via::10.77.0.9#2"),
+            ("IProute::0.0.0.0/0::via::10.77.0.8::dev::v0", "IProute::default::via::10.77.0.8"),
+            ("IProute::192.0.2.0/24::dev::v0", "IProute::192.0.2.0/24::dev::v0::src::10.77.0.2"),
+            ("IProute::192.0.2.0/24::dev::v0", "IProute::192.0.2.0/24::dev::v0::metric::5"),
+            ("IProute::[fd00:1:2:3:4:5:6:0]/112::dev::v0", "IProute::[fd00:1:2:3:4:5:6:0]/112::dev::v0#2"),
+            ("IPrule::from::192.0.2.7::table::7", "IPrule::from::192.0.2.7/32::lookup::7"),
+            ("Delay::0::0", "Delay::0::0#2"),
+        ] {
+            for (id, action, outcome) in [
+                (first, Start, OpOutcome::Ok),
+                (second, Probe, OpOutcome::NotRunning),
+                (second, Start, OpOutcome::Ok),
+                (first, Stop, OpOutcome::Ok),
+                (second, Monitor, OpOutcome::Ok),
+                (second, Stop, OpOutcome::Ok),
+            ] {
+                assert_eq!(run_as(&site, id, action).await, outcome, "{action} of {id}");
+            }
+            assert_eq!(state(), before, "{first}");
+        }
+
+        let ids = ["IPrule::table::8", "IPrule::table::8#2"];
+        for (action, rules) in [(Start, "1\n"), (Stop, "0\n")] {
+            let outcomes = tokio::join!(run_as(&site, ids[0], action), run_as(&site, ids[1], action));
+            assert_eq!(outcomes, (OpOutcome::Ok, OpOutcome::Ok));
+            assert_eq!(stdout_of("ip rule | grep -c 'lookup 8'"), rules);
+        }
+    });
+}

@@ -3,11 +3,16 @@
 //!
 //! Virtual servers need no step. Both programs leave existing entries of the kernel's table in place when they start.
 
-use super::system;
-use hearth_config::Config;
+use super::{files, system};
+use hearth_config::{Config, Environment};
 use hearth_runtime::NetworkSnapshot;
+use hearth_runtime::files::LocalEnvironment;
 use hearth_types::{GroupSpec, ResourceSpec};
+use std::path::Path;
 use std::process::{Command, Stdio};
+
+/// The directory in which `IProute` and `IPrule` record which resources need an object.
+const CLAIMS_DIR: &str = "/run/resource-agents/hearth-claims";
 
 /// The marks by which a cluster manager recognises its own kernel objects.
 #[derive(Clone, Copy)]
@@ -39,6 +44,8 @@ pub(super) fn pass_to_hearth(config: &Config, are_hooks_current: bool) -> anyhow
     }
 
     let absent_groups = pass_objects(config, KEEPALIVED_MARKS, HEARTH_MARKS)?;
+    let held_groups = config.resources.groups.iter().filter(|group| !absent_groups.contains(group));
+    held_groups.flat_map(|group| &group.resources).for_each(claim_object);
     // The owner of a group without an address is unknown, so all nodes begin as BACKUP.
     let is_stale =
         |group: &&GroupSpec| !are_hooks_current || group.resources.iter().all(|spec| spec.address().is_none());
@@ -48,12 +55,27 @@ pub(super) fn pass_to_hearth(config: &Config, are_hooks_current: bool) -> anyhow
 
 /// Prepares the objects of the dead hearthd for keepalived.
 pub(super) fn pass_to_keepalived(config: &Config) -> anyhow::Result<()> {
-    pass_objects(config, HEARTH_MARKS, KEEPALIVED_MARKS).map(drop)
+    pass_objects(config, HEARTH_MARKS, KEEPALIVED_MARKS)?;
+    files::ignore_missing(Path::new(CLAIMS_DIR), std::fs::remove_dir_all(CLAIMS_DIR))
+}
+
+/// Records that a running `IProute` or `IPrule` resource needs its object. Otherwise hearthd would find the object for
+/// another group that has it too, and remove it.
+fn claim_object(resource: &ResourceSpec) {
+    let environment = LocalEnvironment::new(Path::new(files::CONFIG_DIR));
+    let Some((_, script)) = RoutingObject::parse(resource).and_then(|_| environment.script(&resource.agent)) else {
+        return;
+    };
+    let variable = format!("HEARTH_RESOURCE={}", resource.id);
+    let arguments = resource.args.iter().map(String::as_str);
+    let argv: Vec<&str> = ["env", &variable, &script].into_iter().chain(arguments).chain(["start"]).collect();
+    // If the object cannot be added, hearthd finds the resource stopped, and reports the error of its own start.
+    let _ = system::run_program(&argv);
 }
 
 /// Removes the rest of a group whose addresses this node has just released, and reports the new state to its hooks.
 pub(super) fn release_group(config: &Config, group: &GroupSpec) {
-    remove_objects(group);
+    remove_objects(group, &[]);
     notify_backup(config, group);
 }
 
@@ -70,20 +92,23 @@ fn pass_objects(config: &Config, from: ObjectMarks, to: ObjectMarks) -> anyhow::
     let (held, absent): (Vec<&GroupSpec>, _) =
         config.resources.groups.iter().partition(|group| is_held(group, &network));
 
+    let mut objects = Vec::new();
     for resource in held.iter().flat_map(|group| &group.resources) {
-        if let Some(object) = RoutingObject::parse(resource) {
+        if let Some(object) = RoutingObject::parse(resource).filter(|object| !objects.contains(object)) {
             object.change_protocol(from.protocol, to.protocol)?;
+            objects.push(object);
         } else if let Some(mac) = resource.virtual_mac().filter(|mac| network.link(&mac.name).is_some()) {
             system::run_program(&["ip", "link", "set", "dev", &mac.name, "type", "macvlan", "mode", to.macvlan_mode])?;
         }
     }
-    absent.iter().copied().for_each(remove_objects);
+    absent.iter().for_each(|group| remove_objects(group, &objects));
     Ok(absent)
 }
 
-/// Removes the routes, rules and virtual MACs of a group. Errors are ignored, because most of them do not exist.
-fn remove_objects(group: &GroupSpec) {
-    for object in group.resources.iter().filter_map(RoutingObject::parse) {
+/// Removes the routes, rules and virtual MACs of a group, except those that other groups have `kept`. Errors are
+/// ignored, because most of the objects do not exist.
+fn remove_objects(group: &GroupSpec, kept: &[RoutingObject]) {
+    for object in group.resources.iter().filter_map(RoutingObject::parse).filter(|object| !kept.contains(object)) {
         for marks in [KEEPALIVED_MARKS, HEARTH_MARKS] {
             let _ = object.run("delete", marks.protocol);
         }
