@@ -116,6 +116,7 @@ pub fn main(version: &'static str) -> ExitCode {
         Some("cl_status") => ExitCode::from(compat::cl_status::run(&socket, &program_arguments())),
         Some("hb_standby") => ExitCode::from(compat::handover::run_hb_standby(&socket, &program_arguments())),
         Some("hb_takeover") => ExitCode::from(compat::handover::run_hb_takeover(&socket, &program_arguments())),
+        Some("heartbeat") => ExitCode::from(compat::heartbeat::run(&program_arguments())),
         Some("hearth-generator") => run_generator(&program_arguments()),
         Some("crm_mon") => ExitCode::from(compat::crm_mon::run(&socket, &program_arguments())),
         Some(name) if suggestions::PACEMAKER_PROGRAMS.contains(&name) => {

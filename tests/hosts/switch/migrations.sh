@@ -142,9 +142,9 @@ scene_keepalived_interrupted() {
 
 service_state() { cat "$LAB"/web?/root/root/hello.log 2>/dev/null || true; }
 
-scene_heartbeat() {
-    hosts "$@" web1 web2
-    local name before
+# Starts Heartbeat with one group on each of web1 and web2.
+start_heartbeat() {
+    local name
     for name in web1 web2; do
         put $name /etc/ha.d/ha.cf <<<$'node web1 web2\nbcast eth0 eth1\nkeepalive 1\ndeadtime 5\ninitdead 10\nauto_failback off\nlogfacility daemon'
         put $name /etc/ha.d/authkeys 600 <<<$'auth 1\n1 sha1 a-key-that-only-this-lab-knows'
@@ -162,6 +162,12 @@ SCRIPT
     done
     within 90 "Heartbeat has started both groups" is_spread
     within 30 "Heartbeat has started the service" on web1 test -e /run/hello
+}
+
+scene_heartbeat() {
+    hosts "$@" web1 web2
+    local before
+    start_heartbeat
     watch_owners $FIRST $SECOND
     before=$(service_state)
     begin_pings $FIRST $SECOND
@@ -184,6 +190,82 @@ SCRIPT
     fails_over_and_returns $FIRST
     on web2 kill -0 "$(on web2 cat /run/hello)" || fail "the service has not failed over"
     require_one_owner "the migrations"
+}
+
+unit_is() { [ "$(on "$1" systemctl is-active "$2")" = "$3" ]; }
+has_label() { on "$1" ifconfig | grep -A 1 '^eth0:[0-9]' | grep -qF " $2 "; }
+
+scene_heartbeat_scripts() {
+    hosts "$@" web1 web2
+    local command output daemon
+    start_heartbeat
+    watch_owners $FIRST $SECOND
+
+    echo "what cannot keep working is refused or named"
+    put web2 /etc/ha.d/ha.cf.good <"$LAB/web2/root/etc/ha.d/ha.cf"
+    on web2 sed -i 's/^bcast.*/bcast eth0/' /etc/ha.d/ha.cf
+    output=$(desk migrate --yes web1 web2 2>&1) && fail "files that do not match were migrated"
+    [[ $output == *"ha.cf on web2 does not match"* ]] || fail "$output"
+    on web2 mv /etc/ha.d/ha.cf.good /etc/ha.d/ha.cf
+    put web2 /srv/jobs/backup 755 <<<$'#!/bin/sh\nifconfig | grep -q eth0:0 || exit 0'
+    put web2 /etc/cron.d/backup <<<'0 3 * * * root /srv/jobs/backup'
+    output=$(desk migrate --yes web1 web2 2>&1) && fail "a script that needs a label was not reported"
+    [[ $(grep '^ *\[' <<<"$output") == "  [address-label] /srv/jobs/backup:2 on web2 "*address. ]] || fail "$output"
+    desk migrate --yes --accept address-label web1 web2
+
+    echo "the old commands act on Hearth"
+    [ "$(on web1 cl_status rscstatus)" = local ] || fail "cl_status does not report Hearth's state"
+    on web1 /usr/share/heartbeat/hb_standby
+    within 30 "hb_standby has moved the group" only_on web2 web1 $FIRST
+    for command in "/etc/init.d/heartbeat stop" "service heartbeat stop" "/usr/libexec/heartbeat/heartbeat -k" \
+        "pid=\$(pidof heartbeat) && kill \$pid && tail --pid=\$pid -f /dev/null" "systemctl stop hearthd"; do
+        on web1 /usr/share/heartbeat/hb_takeover local
+        within 30 "hb_takeover has moved the group" is_spread
+        on web1 sh -c "$command"
+        unit_is web1 hearthd inactive || fail "$command has not stopped hearthd"
+        within 30 "the group has moved after $command" only_on web2 web1 $FIRST
+        within 30 "the stand-in has ended" unit_is web1 heartbeat inactive
+        on web1 service heartbeat start
+        within 60 "hearthd has started" is_well web1
+    done
+    daemon=$(on web1 pidof hearthd)
+    on web1 systemctl restart heartbeat
+    within 60 "hearthd has restarted" is_well web1
+    [ "$(on web1 pidof hearthd)" != "$daemon" ] || fail "a restart of heartbeat has not restarted hearthd"
+    on web1 systemctl kill --kill-who=main --signal=KILL hearthd
+    within 60 "hearthd is back after a crash" is_well web1
+    unit_is web1 heartbeat active || fail "the stand-in has not survived a crash of hearthd"
+    switch_off web1
+    boot web1
+    within 120 "web1 has booted" is_well web1
+    unit_is web1 heartbeat active || fail "the stand-in has not started at boot"
+
+    echo "after the undo, Heartbeat releases an address that hearthd has added"
+    on web1 hearth move --back
+    within 30 "the groups are back" is_spread
+    begin_pings $FIRST $SECOND
+    desk migrate --undo --yes web1 web2
+    end_pings "the undo"
+    has_label web1 $FIRST || fail "Heartbeat cannot find its address"
+    on web1 systemctl is-enabled --quiet heartbeat || fail "Heartbeat will not start at boot"
+    [ -z "$(on web1 sh -c 'dpkg --verify heartbeat | grep -v /usr/share/[dm]; dpkg-divert --list "*before-hearth"')" ] ||
+        fail "Heartbeat's programs were not restored"
+    within 60 "Heartbeat is ready" on web1 sh -c 'cl_status rscstatus | grep -x local'
+    on web1 service heartbeat stop
+    within 60 "Heartbeat has moved the address" only_on web2 web1 $FIRST
+    { has_label web2 $FIRST && has_label web2 $SECOND; } || fail "web2 has lost an address"
+
+    echo "the removal of Heartbeat does not stop hearthd"
+    on web1 service heartbeat start
+    within 90 "Heartbeat has rejoined" on web1 sh -c 'cl_status rscstatus | grep -x none'
+    desk migrate --yes --accept address-label web1 web2 >/dev/null
+    daemon=$(on web2 pidof hearthd)
+    put web2 /root/old-names.deb <"$(echo "$2"/hearth-old-names_*.deb)"
+    on web2 sh -c 'dpkg --remove heartbeat && dpkg --force-conflicts --install /root/old-names.deb' >/dev/null
+    [ "$(on web2 pidof hearthd)" = "$daemon" ] || fail "the removal has stopped hearthd"
+    on web2 /usr/share/heartbeat/hb_standby foreign
+    within 30 "hb_standby has moved the group" is_spread
+    require_one_owner "the old commands"
 }
 
 pacemaker_state() {

@@ -5,6 +5,7 @@ pub(crate) mod cibadmin;
 pub(crate) mod cl_status;
 pub(crate) mod crm_mon;
 pub(crate) mod handover;
+pub(crate) mod heartbeat;
 mod heartbeat_status;
 mod status_xml;
 mod xml;

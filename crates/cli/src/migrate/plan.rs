@@ -1,7 +1,7 @@
 //! Translates the old configuration, and checks that a migration or its undo can succeed before anything is changed.
 
 use super::protocol::{
-    ConfigSummary, GroupSummary, HelperRequest, HelperResponse, NodeFacts, NodeObservation, OldManager,
+    ConfigSummary, GroupSummary, HeartbeatUse, HelperRequest, HelperResponse, NodeFacts, NodeObservation, OldManager,
 };
 use super::session::{NodeSessions, unexpected_response};
 use crate::error::{CliError, Exit};
@@ -131,7 +131,10 @@ pub(super) fn make_plan(
     }
 
     let translation = translate_old_config(nodes, from)?;
-    write_stdout(&(translation.files_text() + &translation.report_text(false)))?;
+    // Heartbeat's files are not translated, so their verdict depends on the scripts that are searched below.
+    if from != OldManager::Heartbeat {
+        write_stdout(&(translation.files_text() + &translation.report_text(false)))?;
+    }
     require_complete(&translation)?;
 
     let mut changes = translation.changes();
@@ -147,6 +150,8 @@ pub(super) fn make_plan(
         );
         return Err(refusal_error(text, "raise advert_int or deadtime on all nodes first"));
     }
+
+    require_matching_files(&nodes.facts, &inspections)?;
 
     let mut text = sanitize_lines(inspection.warnings.trim_end());
     text.push_str(if text.is_empty() { "Plan:\n" } else { "\n\nPlan:\n" });
@@ -169,9 +174,57 @@ pub(super) fn make_plan(
          will start at boot.\n  No resource is stopped or started. Failover is unavailable for a few seconds.",
         nodes.names()
     );
+    if from == OldManager::Heartbeat {
+        text.push_str(&describe_script_changes(nodes, inspection, &mut changes)?);
+        text.push_str(if changes.is_empty() { "Verdict: same behaviour\n" } else { "Verdict: changed behaviour\n" });
+    }
     write_stdout(&text)?;
     require_accepted(changes, accepted)?;
     Ok(MigrationPlan { from, files, inspections })
+}
+
+/// Fails if the nodes disagree about their settings. Heartbeat accepts that, but hearthd would start nothing.
+fn require_matching_files(nodes: &[NodeFacts], inspections: &[ConfigSummary]) -> Result<(), CliError> {
+    let differs = |(_, other): &(_, &ConfigSummary)| other.settings_digest != inspections[0].settings_digest;
+    let Some((facts, _)) = nodes.iter().zip(inspections).find(differs) else { return Ok(()) };
+    let help = "give every ha.cf the same nodes, ping nodes and `stonith_host` lines, and the same number and kinds of \
+        heartbeat paths in the same order; see hearth-from-heartbeat(7)";
+    Err(refusal_error(format!("ha.cf on {} does not match ha.cf on {}", facts.name, nodes[0].name), help))
+}
+
+/// Describes what a migration means for the scripts around Heartbeat, and adds the names of the changes to `changes`.
+fn describe_script_changes(
+    nodes: &mut NodeSessions,
+    inspection: &ConfigSummary,
+    changes: &mut BTreeSet<&str>,
+) -> Result<String, CliError> {
+    let mut text =
+        "  cl_status, hb_standby and hb_takeover will act on Hearth, and a start or stop of the service heartbeat \
+        will start or stop hearthd.\n"
+            .to_owned();
+    if inspection.loses_labels {
+        text.push_str(
+            "  An address loses its label, such as eth0:0, when it next starts, and `ifconfig` then does not show it. To keep \
+             a label, write it in haresources: ADDRESS/PREFIX/eth0:0.\n",
+        );
+    }
+
+    for (response, facts) in nodes.call_all(&HelperRequest::SearchScripts)?.into_iter().zip(&nodes.facts) {
+        let HelperResponse::Scripts(findings) = response else { return Err(unexpected_response()) };
+        for finding in findings {
+            let (name, effect) = match finding.kind {
+                HeartbeatUse::AddressLabel => ("address-label", "uses such a label, and will not find the address"),
+                HeartbeatUse::Internals => (
+                    "heartbeat-internals",
+                    "kills Heartbeat or calls one of its internal programs, which has no effect on Hearth; see \
+                     hearth-from-heartbeat(7)",
+                ),
+            };
+            changes.insert(name);
+            let _ = writeln!(text, "  [{name}] {} on {} {effect}.", sanitize(&finding.location), facts.name);
+        }
+    }
+    Ok(text)
 }
 
 /// Fails unless the operator has accepted each of these changes by its name.

@@ -66,6 +66,9 @@ pub(super) struct MigrationProgress {
     /// True if the migration has enabled keepalived's unit for the stand-in, so that an undo must disable it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) has_enabled_unit: bool,
+    /// True if the migration has disabled Heartbeat's unit, so that an undo must enable it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) has_disabled_unit: bool,
 }
 
 /// The state of a node, as its helper reports it.
@@ -99,6 +102,27 @@ pub(super) struct ConfigSummary {
     pub(super) paths: Vec<(String, u16)>,
     /// The rendered warnings of `hearth check`.
     pub(super) warnings: String,
+    /// The digest of the settings that must be equal on all nodes.
+    pub(super) settings_digest: u64,
+    /// True if Heartbeat gives a label to an address that hearthd adds without one.
+    pub(super) loses_labels: bool,
+}
+
+/// A use of Heartbeat by a script that does not work with Hearth.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(super) enum HeartbeatUse {
+    /// The script looks for a label such as `eth0:0`.
+    AddressLabel,
+    /// The script kills the daemon, or calls a program that Hearth does not emulate.
+    Internals,
+}
+
+/// A line of a script that has a [`HeartbeatUse`].
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct ScriptFinding {
+    pub(super) kind: HeartbeatUse,
+    /// `PATH:LINE`. The line itself may contain a password.
+    pub(super) location: String,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -133,6 +157,8 @@ pub(super) enum HelperRequest {
     /// Validates the given files as if they were installed in /etc/ha.d, together with the files that are already
     /// there.
     Inspect(Vec<OutputFile>),
+    /// Searches the node's scripts for uses of Heartbeat that will stop working.
+    SearchScripts,
     Prepare(OldManager, Vec<OutputFile>),
     /// Runs every node check once.
     TryChecks,
@@ -182,6 +208,7 @@ pub(super) enum HelperResponse {
     Text(String),
     Names(Vec<String>),
     Inspection(ConfigSummary),
+    Scripts(Vec<ScriptFinding>),
     /// The failing checks, each with the reason.
     Failures(BTreeMap<String, String>),
     /// The address of a machine that speaks VRRP, and the virtual IP that it has advertised.

@@ -1,6 +1,6 @@
 //! The files that a migration writes on a node: its progress, Hearth's configuration, and systemd drop-ins.
 
-use super::{agent_state, handover, hearthd, old_manager, system};
+use super::{agent_state, handover, hearthd, labels, old_manager, system};
 use crate::migrate::protocol::{ConfigSummary, GroupSummary, MigrationProgress, MigrationStep, OldManager};
 use anyhow::{Context, bail};
 use hearth_config::{Config, HeartbeatPath};
@@ -85,6 +85,17 @@ pub(super) fn enable_old_unit() -> anyhow::Result<()> {
     system::run_program(&["systemctl", "enable", unit]).map(drop)
 }
 
+/// Keeps the old manager's unit from starting at boot, and records that for an undo unless it was disabled before.
+pub(super) fn disable_old_unit() -> anyhow::Result<()> {
+    let progress = read_progress()?.context("no migration has begun here")?;
+    let unit = progress.from.units()[0];
+    if system::run_program(&["systemctl", "is-enabled", "--quiet", unit]).is_err() {
+        return Ok(());
+    }
+    save_progress(&MigrationProgress { has_disabled_unit: true, ..progress })?;
+    system::run_program(&["systemctl", "disable", unit]).map(drop)
+}
+
 /// Parses the files in /etc/ha.d, with `new_files` replacing the files of the same names. Also returns the rendered
 /// warnings.
 pub(super) fn parse_config(new_files: &[OutputFile]) -> anyhow::Result<(Config, String)> {
@@ -155,6 +166,8 @@ pub(super) fn summarize_config(new_files: &[OutputFile]) -> anyhow::Result<Confi
         groups: config.resources.groups.iter().map(group).collect(),
         paths: config.cluster.heartbeat_paths.iter().filter_map(path).collect(),
         warnings,
+        settings_digest: hearth_config::config_digests(&config).0,
+        loses_labels: !labels::interfaces_losing_labels(&config, &system::network_snapshot()?).is_empty(),
     })
 }
 
@@ -176,6 +189,7 @@ pub(super) fn install_new_files(from: OldManager, new_files: &[OutputFile]) -> a
         files: names,
         keepalived_conf: old_manager::keepalived_conf()?,
         has_enabled_unit: false,
+        has_disabled_unit: false,
     })?;
     new_files.iter().try_for_each(|file| write_file(&Path::new(CONFIG_DIR).join(&file.name), &file.text, file.mode))
 }
@@ -211,6 +225,9 @@ pub(super) fn remove_migration_files() -> anyhow::Result<()> {
 
     if progress.has_enabled_unit {
         system::run_program(&["systemctl", "disable", progress.from.units()[0]])?;
+    }
+    if progress.has_disabled_unit {
+        system::run_program(&["systemctl", "enable", progress.from.units()[0]])?;
     }
     if progress.step > MigrationStep::Prepared {
         system::run_program(&["systemctl", "disable", hearthd::HEARTHD_UNIT])?;
@@ -265,5 +282,9 @@ mod tests {
         let progress: MigrationProgress =
             serde_json::from_str(include_str!("../../../../../tests/cargo/stored/migration-2.json")).unwrap();
         assert_eq!((progress.step, progress.has_enabled_unit), (MigrationStep::Retiring, true));
+
+        let progress: MigrationProgress =
+            serde_json::from_str(include_str!("../../../../../tests/cargo/stored/migration-3.json")).unwrap();
+        assert_eq!((progress.from, progress.has_disabled_unit), (OldManager::Heartbeat, true));
     }
 }

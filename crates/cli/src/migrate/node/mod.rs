@@ -3,9 +3,12 @@
 mod agent_state;
 mod files;
 mod handover;
+mod heartbeat_tools;
 mod hearthd;
+mod labels;
 mod old_manager;
 mod owners;
+mod site_scripts;
 mod stand_in;
 mod system;
 mod vrrp;
@@ -132,7 +135,10 @@ impl MigrationHelper<'_> {
 
         // The old manager's units are in the failed state after their daemon was killed.
         let _ = system::run_program(&[&["systemctl", "reset-failed"], from.units()].concat());
-        if is_adopted { Ok(()) } else { hearthd::start_with_adopt() }
+        if !is_adopted {
+            hearthd::start_with_adopt()?;
+        }
+        if from == OldManager::Heartbeat { heartbeat_tools::redirect_to_hearth() } else { Ok(()) }
     }
 
     fn find_speaker(&mut self) -> anyhow::Result<HelperResponse> {
@@ -153,7 +159,14 @@ impl MigrationHelper<'_> {
         if *from == OldManager::Pacemaker {
             agent_state::save(socket)?;
         }
+        if *from == OldManager::Heartbeat {
+            heartbeat_tools::end_stand_in()?;
+        }
         hearthd::kill_and_keep_resources(socket, config)?;
+        if *from == OldManager::Heartbeat {
+            heartbeat_tools::restore_programs()?;
+            labels::label_for_heartbeat(config)?;
+        }
         if *from == OldManager::Keepalived && !old_manager::is_running(*from) {
             stand_in::stop()?;
             handover::pass_to_keepalived(config)?;
@@ -171,6 +184,10 @@ impl MigrationHelper<'_> {
             HelperRequest::ReadCib => return system::run_program(&["cibadmin", "--query"]).map(HelperResponse::Text),
             HelperRequest::Inspect(new_files) => {
                 return files::summarize_config(&new_files).map(HelperResponse::Inspection);
+            }
+            HelperRequest::SearchScripts => {
+                let (config, network) = (files::read_local_config()?, system::network_snapshot()?);
+                return Ok(HelperResponse::Scripts(site_scripts::find_heartbeat_uses(&config, &network)));
             }
             HelperRequest::TryChecks => {
                 return hearthd::run_checks(&self.config_and_manager()?.0).map(HelperResponse::Failures);

@@ -28,7 +28,7 @@ pub(super) fn keepalived_conf() -> anyhow::Result<PathBuf> {
 
 /// Returns true if the manager itself is running on this node.
 pub(super) fn is_running(manager: OldManager) -> bool {
-    system::is_unit_active(manager.units()[0]) && !(manager == OldManager::Keepalived && stand_in::is_running())
+    system::is_unit_active(manager.units()[0]) && !stand_in::is_running(manager)
 }
 
 /// Returns the parsed keepalived.conf from which the migration began.
@@ -56,7 +56,7 @@ pub(super) fn inhibit_old_manager(from: OldManager) -> anyhow::Result<()> {
 /// Returns the manager's own processes, with the main process last. They are selected by name, because the services
 /// that the manager has started are in the same control group.
 pub(super) fn manager_processes(from: OldManager) -> anyhow::Result<Vec<i32>> {
-    if from == OldManager::Keepalived && stand_in::is_running() {
+    if stand_in::is_running(from) {
         return Ok(Vec::new());
     }
 

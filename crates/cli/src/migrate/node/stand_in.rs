@@ -8,8 +8,8 @@ use std::time::Duration;
 
 /// The drop-in for keepalived's unit that the import generates, relative to /etc/ha.d.
 const GENERATED_DROP_IN: &str = "keepalived/stand-in.conf";
-/// The environment variable that distinguishes the stand-in from keepalived, whose name it has.
-const MARKER_VARIABLE: &str = "HEARTH_STAND_IN=1";
+/// The environment variable that distinguishes the stand-in from the old manager, whose name it has.
+pub(super) const MARKER_VARIABLE: &str = "HEARTH_STAND_IN=1";
 const UNIT: &str = OldManager::Keepalived.units()[0];
 
 /// Returns the drop-in that makes keepalived's unit run the stand-in, or `None` if the configuration needs none.
@@ -18,8 +18,9 @@ pub(super) fn drop_in() -> anyhow::Result<Option<String>> {
     Ok(generated.map(|text| format!("{text}\n[Service]\nEnvironment={MARKER_VARIABLE}\n")))
 }
 
-pub(super) fn is_running() -> bool {
-    let process = system::main_process(UNIT).ok().flatten();
+/// Returns true if a stand-in is running in the unit of `manager`.
+pub(super) fn is_running(manager: OldManager) -> bool {
+    let process = system::main_process(manager.units()[0]).ok().flatten();
     let environment = process.and_then(|pid| std::fs::read(format!("/proc/{pid}/environ")).ok()).unwrap_or_default();
     environment.split(|byte| *byte == 0).any(|variable| variable == MARKER_VARIABLE.as_bytes())
 }
@@ -29,7 +30,7 @@ pub(super) fn start() -> anyhow::Result<()> {
     let Some(text) = drop_in()? else { return Ok(()) };
 
     // Until systemd has noticed the death of keepalived, a start would do nothing.
-    system::wait_until(Duration::from_secs(10), || is_running() || !system::is_unit_active(UNIT));
+    system::wait_until(Duration::from_secs(10), || is_running(OldManager::Keepalived) || !system::is_unit_active(UNIT));
     files::write_file(&files::drop_in_path(UNIT), &text, 0o644)?;
     system::run_program(&["systemctl", "daemon-reload"])?;
     system::run_program(&["systemctl", "start", UNIT]).map(drop)
@@ -37,7 +38,7 @@ pub(super) fn start() -> anyhow::Result<()> {
 
 /// Stops the stand-in, but not the services that keepalived's scripts have left in the unit's control group.
 pub(super) fn stop() -> anyhow::Result<()> {
-    let Some(pid) = system::main_process(UNIT)?.filter(|_| is_running()) else { return Ok(()) };
+    let Some(pid) = system::main_process(UNIT)?.filter(|_| is_running(OldManager::Keepalived)) else { return Ok(()) };
     old_manager::inhibit_old_manager(OldManager::Keepalived)?;
     // A negative id selects the process group.
     old_manager::signal_processes(&[-pid], nix::sys::signal::SIGTERM);
