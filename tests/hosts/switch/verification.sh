@@ -121,6 +121,29 @@ scene_keepalived_router() {
     within 30 "keepalived has removed everything" has_objects web1 ''
 }
 
+has_shared_route() { [ -n "$(on "$1" ip route show 10.77.9.0/24)" ]; }
+
+# Two instances on different nodes have the same route.
+scene_keepalived_shared_route() {
+    hosts "$@" web1 web2
+    local name route=$'virtual_routes {\n10.77.9.0/24 via 10.77.1.100\n}'
+    keepalived_conf web1 150 100 "$route"
+    keepalived_conf web2 100 150 "$route"
+    for name in web1 web2; do on $name systemctl enable --quiet --now keepalived; done
+    within 30 "keepalived has spread the addresses" is_spread
+    # keepalived itself removes the route when one of the instances becomes a backup.
+    for name in web1 web2; do on $name ip route replace 10.77.9.0/24 via 10.77.1.100 protocol 18; done
+
+    on web1 timeout 60 ip monitor route >"$LAB/routes" &
+    OBSERVERS+=($!)
+    desk migrate --yes web1 web2 | tail -n 8
+    on web1 sh -c 'hearth move --to web1 && hearth move --back'
+    within 30 "the groups are back" is_spread
+    within 30 "the cluster has settled" is_well web1
+    { has_shared_route web1 && has_shared_route web2; } || fail "a node has lost the route"
+    ! grep 'Deleted 10.77.9.0/24.* 106' "$LAB/routes" || fail "the route was removed for a moment"
+}
+
 # A check stops keepalived when the service has died, as many published configurations do.
 scene_keepalived_stand_in() {
     hosts "$@" web1 web2

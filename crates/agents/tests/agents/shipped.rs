@@ -401,6 +401,19 @@ fn a_shared_object_stays_until_its_last_resource_stops() {
             assert_eq!(state(), before, "{first}");
         }
 
+        // The route leads through an interface that leaves with the first group.
+        let ids = ["IProute::192.0.2.0/24::via::10.78.0.9", "IProute::192.0.2.0/24::via::10.78.0.9#2"];
+        for (number, id) in ids.into_iter().enumerate() {
+            assert!(run_shell(&format!(
+                "ip link add m{number} up link v0 type macvlan && ip addr add 10.78.0.1{number}/24 dev m{number}"
+            )));
+            assert_eq!(run_as(&site, id, Start).await, OpOutcome::Ok);
+        }
+        assert_eq!(run_as(&site, ids[0], Stop).await, OpOutcome::Ok);
+        assert!(run_shell("ip link delete m0"));
+        assert_eq!(run_as(&site, ids[1], Monitor).await, OpOutcome::Ok);
+        assert!(stdout_of("ip route show 192.0.2.0/24").contains("dev m1"));
+
         let ids = ["IPrule::table::8", "IPrule::table::8#2"];
         for (action, rules) in [(Start, "1\n"), (Stop, "0\n")] {
             let outcomes = tokio::join!(run_as(&site, ids[0], action), run_as(&site, ids[1], action));
