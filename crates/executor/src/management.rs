@@ -61,7 +61,9 @@ impl Executor {
         }
 
         let group = resource.group.clone();
-        let members: Vec<ResourceId> = self.members_of_group(&group).cloned().collect();
+        // The index of the groups may be invalid while an input is being applied.
+        let members = self.resources.iter().filter(|(_, member)| member.group == group);
+        let members: Vec<ResourceId> = members.map(|(id, _)| id.clone()).collect();
         // A check may pass on any node, because it can reach the service through the network.
         let is_running = |member: &LocalResource| member.state == ResourcePhase::Running && !member.spec.is_check();
         if !members.iter().filter_map(|id| self.resources.get(id)).any(is_running) {
