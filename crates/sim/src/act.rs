@@ -196,7 +196,7 @@ impl fmt::Display for ScenarioError {
     }
 }
 
-const AGENT_FAULT_KEYWORDS: [(&str, AgentFault); 9] = [
+const AGENT_FAULT_KEYWORDS: [(&str, AgentFault); 12] = [
     ("fails to start", AgentFault::FailStart),
     ("fails to stop", AgentFault::FailStop),
     ("hangs at start", AgentFault::HangStart),
@@ -206,6 +206,9 @@ const AGENT_FAULT_KEYWORDS: [(&str, AgentFault); 9] = [
     ("is missing", AgentFault::Missing),
     ("says it runs", AgentFault::ReportsRunning),
     ("says it is stopped", AgentFault::ReportsStopped),
+    ("has no status", AgentFault::LacksStatus),
+    ("breaks after its start", AgentFault::BreaksAfterStart),
+    ("outlasts its timeouts", AgentFault::Overruns),
 ];
 
 const SWITCH_KEYWORDS: [(&str, SwitchMode); 7] = [

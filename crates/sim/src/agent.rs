@@ -3,7 +3,7 @@
 use crate::kernel::{ActiveResource, Kernel};
 use crate::layout::{ms, us};
 use crate::rng::Rng;
-use hearth_types::{OpAction, OpId, OpOptions, OpOutcome, ResourceId, ResourceSpec, Timestamp};
+use hearth_types::{OpAction, OpId, OpOptions, OpOutcome, OpRequest, ResourceId, ResourceSpec, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;
@@ -29,7 +29,16 @@ pub enum AgentFault {
     ReportsRunning,
     /// The status always reports that the resource is stopped.
     ReportsStopped,
+    /// The script has no usable status. The service is found only after a start, a stop or an adoption.
+    LacksStatus,
+    /// The script breaks once the service is running, so that a probe and a stop fail.
+    BreaksAfterStart,
+    /// A start or planned stop succeeds 1.5 s after its timeout. An urgent stop is killed at the timeout.
+    Overruns,
 }
+
+/// The time by which [`AgentFault::Overruns`] exceeds a timeout. It is long enough for the delay to be reported.
+const OVERRUN: Duration = Duration::from_millis(1500);
 
 /// The way in which an operation will end unless it is cancelled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,6 +60,8 @@ pub enum PlannedOutcome {
     ReportsRunning,
     /// A probe or monitor reports a stopped resource, regardless of the truth.
     ReportsStopped,
+    /// A probe reports a stopped resource, with the remark that it cannot determine the state.
+    CannotTell,
 }
 
 /// An agent operation in progress.
@@ -102,17 +113,12 @@ pub struct Agents {
 }
 
 impl Agents {
-    /// Decides how an operation will end and how long it will take.
-    pub fn plan_outcome(
-        &mut self,
-        rng: &mut Rng,
-        action: OpAction,
-        spec: &ResourceSpec,
-        timeout: Duration,
-    ) -> (PlannedOutcome, Duration) {
+    /// Decides how an operation will end and how long it will take. `is_running` is the true state of the resource.
+    pub fn plan_outcome(&mut self, rng: &mut Rng, request: &OpRequest, is_running: bool) -> (PlannedOutcome, Duration) {
+        let OpRequest { action, resource: ref spec, timeout, ref options, .. } = *request;
         let is_address = spec.address().is_some();
         let fault = self.faults.get(&spec.id).copied();
-        if matches!(action, OpAction::Start | OpAction::Stop) {
+        if matches!(action, OpAction::Start | OpAction::Stop) || options.presumes_running {
             self.started_or_stopped.insert(spec.id.clone());
         }
 
@@ -123,6 +129,15 @@ impl Agents {
             }
             // The status was correct right after the start, and has become wrong since.
             (Some(AgentFault::ReportsStopped), OpAction::Probe | OpAction::Monitor) => PlannedOutcome::ReportsStopped,
+            (Some(AgentFault::LacksStatus), OpAction::Probe) if options.presumes_running => {
+                PlannedOutcome::ReportsRunning
+            }
+            (Some(AgentFault::LacksStatus), OpAction::Probe) if is_status_trusted && !is_address => {
+                PlannedOutcome::CannotTell
+            }
+            (Some(AgentFault::BreaksAfterStart), OpAction::Probe | OpAction::Stop) if is_running && !is_address => {
+                PlannedOutcome::Fails { keeps_running: true }
+            }
             (Some(AgentFault::FailStart), OpAction::Start) => PlannedOutcome::Fails { keeps_running: false },
             (Some(AgentFault::FailStop), OpAction::Stop) => PlannedOutcome::Fails { keeps_running: true },
             (Some(AgentFault::Missing), OpAction::Start | OpAction::Probe) => PlannedOutcome::Missing,
@@ -138,6 +153,9 @@ impl Agents {
 
         let duration = match (planned, action) {
             (PlannedOutcome::Hangs, _) => timeout,
+            (_, OpAction::Start | OpAction::Stop) if fault == Some(AgentFault::Overruns) && !is_address => {
+                if options.is_urgent { timeout } else { timeout + OVERRUN }
+            }
             _ if fault == Some(AgentFault::Slow) => ms(400),
             (_, OpAction::Stop) if fault == Some(AgentFault::KillStop) => ms(400),
             (_, OpAction::Probe | OpAction::Monitor) => rng.duration(us(200), ms(if is_address { 2 } else { 30 })),
@@ -192,7 +210,7 @@ pub fn finish_op(
                 message: "its status does not report the service as running, but its processes still exist".into(),
             }
         }
-        (_, PlannedOutcome::ReportsStopped) => OpOutcome::NotRunning,
+        (_, PlannedOutcome::ReportsStopped | PlannedOutcome::CannotTell) => OpOutcome::NotRunning,
         (OpAction::Probe | OpAction::Monitor, PlannedOutcome::Succeeds) if kernel.is_running(id) => OpOutcome::Ok,
         (OpAction::Probe | OpAction::Monitor, PlannedOutcome::Succeeds) => OpOutcome::NotRunning,
         (OpAction::Start, PlannedOutcome::Succeeds) if is_address => {

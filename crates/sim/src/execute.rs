@@ -221,7 +221,8 @@ impl Simulator {
             host.ops.retain(|_, op| op.incarnation == incarnation || op.spec.id != spec.id);
         }
 
-        let (planned, mut duration) = host.agents.plan_outcome(&mut host.rng, request.action, &spec, request.timeout);
+        let (planned, mut duration) =
+            host.agents.plan_outcome(&mut host.rng, request, host.kernel.is_running(&spec.id));
         if self.site.mutant == Some(Mutant::MovesForever) {
             // Keep the operations short, because slow agents would interrupt the endless moves that this mutant must
             // cause.
@@ -330,6 +331,8 @@ impl Simulator {
             let needs_kill = self.site.hosts[node].agents.faults.get(&op.spec.id) == Some(&AgentFault::KillStop);
             let forced = needs_kill && op.action == OpAction::Stop && outcome == OpOutcome::Ok;
             let remark = forced.then(|| "its stop did nothing; KILL sent to it".to_owned());
+            let remark =
+                remark.or_else(|| (op.planned == PlannedOutcome::CannotTell).then(|| "it has no status".to_owned()));
             let watched = self.start_driver_monitor(node, key, &op, &outcome).then(|| op.spec.id.clone());
             self.report_result(node, OpResult { id: op.id, outcome, duration, remark }, watched);
         }

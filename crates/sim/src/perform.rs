@@ -147,7 +147,10 @@ impl Simulator {
                 match fault {
                     Some(fault) => {
                         faults.insert(id.clone(), *fault);
-                        if matches!(fault, AgentFault::ReportsRunning | AgentFault::ReportsStopped) {
+                        if matches!(
+                            fault,
+                            AgentFault::ReportsRunning | AgentFault::ReportsStopped | AgentFault::LacksStatus
+                        ) {
                             self.site.excuses.misreported.insert(id);
                         }
                     }

@@ -4,6 +4,7 @@ pub(crate) mod direct_cable;
 pub(crate) mod features;
 pub(crate) mod flapping;
 pub(crate) mod node_list;
+pub(crate) mod odd_scripts;
 pub(crate) mod rare;
 pub(crate) mod restores;
 pub(crate) mod sparse;

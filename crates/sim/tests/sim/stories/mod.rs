@@ -28,6 +28,7 @@ mod migration;
 mod more_nodes;
 mod mounts;
 mod notifications;
+mod odd_scripts;
 mod overrides;
 mod partial;
 mod ping_nodes;

@@ -4,7 +4,7 @@ use crate::seed_search::find_failing_seeds;
 use crate::seeds::seeds;
 use hearth_controller::Output;
 use hearth_recording::Replay;
-use hearth_sim::swarm::{Run, draw_direct_cable, draw_run, draw_sparse, record_run, run};
+use hearth_sim::swarm::{Run, draw_direct_cable, draw_odd_scripts, draw_run, draw_sparse, record_run, run};
 use hearth_sim::{report, shrink};
 use std::ops::Range;
 use std::path::Path;
@@ -15,6 +15,8 @@ const DEFAULT_SEED_COUNT: u64 = 600;
 const SPARSE_SEED_COUNT: u64 = 200;
 /// The number of seeds for pairs with a direct cable.
 const DIRECT_CABLE_SEED_COUNT: u64 = 100;
+/// The number of seeds for runs with odd scripts.
+const ODD_SCRIPT_SEED_COUNT: u64 = 100;
 
 /// Returns the cluster size to which `HEARTH_NODES` restricts the runs, if it is set.
 pub fn requested_node_count() -> Option<usize> {
@@ -44,6 +46,11 @@ fn whatever_fails_alone_the_cluster_recovers_without_an_operator_and_restarts_no
 #[test]
 fn whatever_fails_a_pair_with_a_direct_cable_keeps_the_same_guarantees() {
     assert_seeds_pass(seeds(0..DIRECT_CABLE_SEED_COUNT), |seed, _| draw_direct_cable(seed));
+}
+
+#[test]
+fn whatever_fails_odd_scripts_keep_the_same_guarantees() {
+    assert_seeds_pass(seeds(0..ODD_SCRIPT_SEED_COUNT), draw_odd_scripts);
 }
 
 fn assert_seeds_pass(seeds: Range<u64>, draw: fn(u64, Option<usize>) -> Run) {

@@ -53,6 +53,22 @@ fn a_group_is_completed_where_it_runs_and_stays_until_failback() {
     }
 }
 
+/// Harm: a migration interrupts a service, because a script without a status is started again.
+#[test]
+fn a_script_without_a_status_is_adopted_with_its_group() {
+    for count in [2, 3] {
+        let mut cluster = web_cluster(count, |_| ());
+        (0..count)
+            .for_each(|node| cluster.set_agent_fault(node, "web", Some(hearth_sim::agent::AgentFault::LacksStatus)));
+        mark_running_before_adoption(&mut cluster, B, &[IP, "web", "cron"]);
+        cluster.start_all();
+        cluster.run(ms(3000));
+        assert_eq!(cluster.owner(), Some(B), "{}", cluster.report());
+        assert_eq!((cluster.operation_count(A), cluster.operation_count(B)), (0, 0), "{}", cluster.report());
+        cluster.assert_healthy();
+    }
+}
+
 #[test]
 fn a_node_that_waits_for_its_peer_survives_a_restart_and_is_not_reset() {
     let mut cluster = web_cluster(3, |layout| layout.watchdog = Some(ms(3000)));
