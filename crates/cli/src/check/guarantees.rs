@@ -124,7 +124,10 @@ fn describe_takeover(config: &Config) -> Option<String> {
     });
     let start = match start_times.max().filter(|longest| !longest.is_zero()) {
         Some(longest) => {
-            format!("at most {} to start the resources (the sum of their start timeouts)", format_duration(longest))
+            format!(
+                "up to {} to start the resources (their start timeouts; a slow start may outlast the default)",
+                format_duration(longest)
+            )
         }
         None => "a few milliseconds to add a virtual IP".to_owned(),
     };
