@@ -363,7 +363,7 @@ fn resources_of_a_crm_file_are_described_by_their_constraints() {
         "follower: on h2, else h1",
         "pinned: on h2, else nowhere",
         "no other node is allowed to run the group (pinned)",
-        "at most 90.0 s to start the resources",
+        "up to 90.0 s to start the resources",
         "off: stopped by the configuration",
         "probed: on a node that depends on",
     ] {
