@@ -41,9 +41,10 @@ def run_on(script: str, *nodes: int) -> Callable[[Cluster], None]:
     return mutate
 
 
-def configure(line: str) -> Callable[[Cluster], None]:
-    """Replaces the lines of ha.cf with the same directive."""
-    return run_on(f"sed -i '/^{line.split()[0]} /d' /etc/ha.d/ha.cf\necho '{line}' >>/etc/ha.d/ha.cf", 0, 1)
+def configure(*lines: str) -> Callable[[Cluster], None]:
+    """Replaces the lines of ha.cf with the same directives."""
+    edits = (f"sed -i '/^{line.split()[0]} /d' /etc/ha.d/ha.cf\necho '{line}' >>/etc/ha.d/ha.cf\n" for line in lines)
+    return run_on("".join(edits), 0, 1)
 
 
 def drop_packets(cluster: Cluster) -> None:
@@ -73,6 +74,7 @@ def heartbeat_mutants() -> list[Mutant]:
         return Pair("mutant", ORDINARY | values, [], delay)
 
     repeat = f"for _ in 1 2 3 4 5 6 7; do {SCRIPT.replace('shop', 'renew-shop')} start; done"
+    very_late = configure("deadtime 36", "initdead 36")
     second_address = f"ip address add {FIRST.address}/32 dev eth0"
     return [
         Mutant("control", pair(), "power-owner", "no worse"),
@@ -80,7 +82,7 @@ def heartbeat_mutants() -> list[Mutant]:
         Mutant("drops-packets", pair(), "power-owner", "unserved", drop_packets),
         Mutant("wrong-excuse", pair(), "power-owner", "unserved", with_excuses(drop_packets)),
         Mutant("late-takeover", pair(), "power-owner", "outage", configure("deadtime 9")),
-        Mutant("too-late-for-its-excuse", pair(), "power-owner", "outage", with_excuses(configure("deadtime 40"))),
+        Mutant("too-late-for-its-excuse", pair(), "power-owner", "outage", with_excuses(very_late)),
         Mutant("second-service", pair(), "stop-backup", "copies", after_start(1, f"sleep 2; {SCRIPT} start")),
         Mutant("second-address", pair(), "stop-backup", "copies", after_start(1, f"sleep 2; {second_address}")),
         Mutant("killed-start", pair(8, actions="slow"), "stop-owner", "killed", configure("timeout start 3")),
