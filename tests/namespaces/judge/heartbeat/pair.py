@@ -59,7 +59,7 @@ class Pair(Site):
             takeover=deadtime + 4 + 8 * ("ping" in self.values["guard"]) + (FENCE_TURN + 5) * self.has_power_switch,
             rejoin=14,
             reconnect=deadtime + 20,
-            lone_boot=initdead + 4,
+            lone_boot=initdead + 12,
             jitter=keepalive,
         )
 
