@@ -186,7 +186,8 @@ class Cluster:
 
     def begin_event(self) -> None:
         self.began = time.monotonic()
-        self.observation = Observation()
+        # What is active now counts, or chance would decide whether the first sample still sees it.
+        self.observation = Observation(copies=Counter(resource for active in self.active for resource in active))
         self.site.begin_event(self)
         self.restart_clock()
 
