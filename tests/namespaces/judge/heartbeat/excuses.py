@@ -9,6 +9,8 @@ JOINT_START = 12
 EXCUSES = {
     # One turn, after a fault that needs a fence.
     "fence-turn": Excuse(r"\S+ (power|cables) outage", lambda site: site.fence_turn() + TOLERANCE),
+    # One start of the service on the node that takes over.
+    "starts-at-boot": Excuse(r"\S+ (stop|power|cables) outage", lambda site: site.start_time() + TOLERANCE),
     # The wait, and its end when the other node has booted.
     "wait-for-all": Excuse(r"blackout-\S+ (lone-boot unserved|return outage)", lambda _: JOINT_START),
 }

@@ -47,6 +47,9 @@ class Pair(Site):
         self.services = tuple(script.name for script in self.scripts)
         self.cost = 4 * (delay or 0) + 3 * self.timing().takeover
 
+    def start_time(self) -> float:
+        return max((script.delay for script in self.scripts), default=0)
+
     def fence_turn(self) -> float:
         return FENCE_TURN + TIMERS[self.values["timers"]][1] / 1000
 
