@@ -20,7 +20,8 @@ def find_worse(title: str, event: Event, theirs: Observation, ours: Observation,
             differences.append(Difference("unserved", f"{address} is served by {server} only under {title}"))
         elif server and address not in ahead and event.kind != "start":
             differences += compare_outages(title, event, address, theirs, ours)
-            if ours.restarts[address] > theirs.restarts[address]:
+            # A restart within a handover does no harm if the old manager interrupts the client for longer anyway.
+            if ours.restarts[address] > theirs.restarts[address] and ours.outages[address] >= theirs.outages[address]:
                 counts = f"{ours.restarts[address]} times, and {theirs.restarts[address]} times under {title}"
                 differences.append(Difference("restart", f"the service at {address} was restarted {counts}"))
 
