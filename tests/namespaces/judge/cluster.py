@@ -185,14 +185,14 @@ class Cluster:
                 marker.unlink(missing_ok=True)
 
     def begin_event(self) -> None:
-        self.began = time.monotonic()
         # What is active now counts, or chance would decide whether the first sample still sees it.
         self.observation = Observation(copies=Counter(resource for active in self.active for resource in active))
         self.site.begin_event(self)
         self.restart_clock()
 
     def restart_clock(self) -> None:
-        """Counts the outages from now on."""
+        """Counts the event's duration and outages from now on."""
+        self.began = time.monotonic()
         for requester in self.requesters:
             requester.tally = Tally()
 
