@@ -148,7 +148,9 @@ impl ScriptOperation<'_> {
                 return Ok(self.failure_outcome("status", finished.termination, &finished));
             }
             Ok((response, finished)) if !self.is_stopped_by(&response) => {
-                return Ok(self.unconfirmed_outcome(&finished));
+                // As in a monitor, a broken script is no reason to restart a service whose processes are running.
+                let is_running = response.verdict == StatusVerdict::Broken && self.has_own_processes().await?;
+                return Ok(if is_running { OpOutcome::Ok } else { self.unconfirmed_outcome(&finished) });
             }
             Ok((response, finished)) => {
                 let outcome = self.stopped_outcome(&self.processes.cgroup_members().await?);

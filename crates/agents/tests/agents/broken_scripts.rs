@@ -103,6 +103,26 @@ async fn shell_error_in_a_monitor_is_not_a_failure_of_the_service() {
     assert_eq!(site.run(request(OpAction::Monitor)).await, OpOutcome::NotRunning, "the status counts again");
 }
 
+/// Harm: a restarted daemon restarts a healthy service, because its script has broken since the start.
+#[tokio::test]
+async fn probe_finds_a_service_with_a_broken_script_by_its_processes() {
+    let site = TestSite::new();
+    let body = r#". "$SITE/settings"
+case $1 in
+start) setsid sleep 600 >/dev/null 2>&1 & : >"$SITE/up" ;;
+status) [ -e "$SITE/up" ] && echo running || echo stopped ;;
+esac"#;
+    site.write_script("db", body);
+    fs::write(site.file("settings"), "").expect("a file");
+    assert_eq!(site.run(heartbeat_request(OpAction::Start, "db", &[])).await, OpOutcome::Ok);
+    fs::remove_file(site.file("settings")).expect("a file");
+    assert_eq!(site.run(heartbeat_request(OpAction::Probe, "db", &[])).await, OpOutcome::Ok);
+
+    procfs::signal_all(&site.processes(), Signal::SIGKILL);
+    eventually("the service has exited", || site.processes().is_empty()).await;
+    assert_ne!(site.run(heartbeat_request(OpAction::Probe, "db", &[])).await, OpOutcome::Ok);
+}
+
 /// Harm: a crashed service blocks its group, because its stop fails without a process, and its status is then silent.
 #[tokio::test]
 async fn crashed_service_is_stopped_although_its_script_does_not_confirm_that() {
