@@ -55,7 +55,7 @@ fn pulled_cable_starts_nothing_on_the_backup_node_until_the_owner_is_off() {
 fn group_without_an_address_fails_over_and_starts_on_a_node_that_boots_alone() {
     let mut testbed = Testbed::new_pair(files("a web\n"), WEB_UDP_PORT);
     testbed.cluster.lab.use_direct_cable().unwrap();
-    ["a", "b"].into_iter().for_each(|node| _ = testbed.cluster.start(node).unwrap());
+    ["a", "b"].into_iter().for_each(|node| testbed.cluster.start(node).unwrap());
     wait_for_group_on(&testbed, "a");
 
     testbed.cluster.lab.power_off("a").unwrap();

@@ -188,15 +188,17 @@ impl StopSet<'_> {
 
     /// Waits while systemd is stopping one of the units within that unit's own limits, if those apply.
     pub(super) async fn wait_for_jobs(&self) -> io::Result<()> {
+        if !self.control.has_unit_limits {
+            return Ok(());
+        }
         let mut backoff = self.control.backoff();
-        while self.control.has_unit_limits {
+        loop {
             self.control.restart_timeout();
             if !self.query_units().await?.iter().any(|unit| unit.has_job || unit.state == "deactivating") {
-                break;
+                return Ok(());
             }
             backoff.wait().await?;
         }
-        Ok(())
     }
 
     /// Returns true if a normal stop job could wait for hearthd to exit, while hearthd waits for that job.
