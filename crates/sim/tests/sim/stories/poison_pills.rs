@@ -26,12 +26,12 @@ fn web_id() -> ResourceId {
     ResourceId::from("web")
 }
 
-/// Isolates the owner and pulls one of its cables, so that node b fences first, after a delay of 10.5 s. Shortly before
+/// Isolates the owner and pulls its service cable, so that node b fences first, after a delay of 10.5 s. Shortly before
 /// the fencing, the owner's disk path changes to `path`.
 fn fence_owner(mutant: Option<Mutant>, path: PathMode) -> Simulator {
     let mut world = start_pair(1, mutant);
     world.act(&Act::Split(vec![A]));
-    world.act(&Act::Pull { node: A, link: 1 });
+    world.act(&Act::Pull { node: A, link: 0 });
     world.run(ms(10_000));
 
     world.act(&Act::Path(A, path));
