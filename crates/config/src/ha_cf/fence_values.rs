@@ -1,10 +1,11 @@
-//! The parameters of a cluster-glue plugin in Heartbeat's form: values without names, in the order that the plugin defines.
+//! The two forms of a fence device's parameters: `NAME=VALUE`, and Heartbeat's values without names, whose order a
+//! cluster-glue plugin defines.
 
 use super::HaCfReader;
-use super::stonith::FenceParam;
-use crate::FenceKind;
+use super::stonith::{FenceParam, open_quotes_error};
 use crate::lex::Word;
 use crate::report::error;
+use crate::{FenceKind, quotes};
 use alloc::borrow::ToOwned;
 use alloc::format;
 use alloc::string::String;
@@ -23,6 +24,25 @@ pub(super) fn is_value_list(kind: &str, convention: FenceKind, text: &str) -> bo
 }
 
 impl HaCfReader<'_> {
+    /// Parses words of the form `NAME=VALUE`, or returns `None` after reporting an error.
+    pub(super) fn parse_named_values(&mut self, params: &[Word<'_>]) -> Option<Vec<FenceParam>> {
+        let mut list: Vec<FenceParam> = Vec::new();
+        for word in params {
+            let Some((key, value)) = word.text.split_once('=').filter(|(key, _)| !key.is_empty()) else {
+                let help = "write NAME=VALUE without spaces around `=`, and quote a value that contains spaces; `man \
+                    TYPE` and `TYPE -o metadata` list the names";
+                self.report.push(error("bad-stonith", word.span.clone(), "expected a parameter here").help(help));
+                return None;
+            };
+            let Some(value) = quotes::parse_quoted_value(value) else {
+                self.report.push(open_quotes_error(key, word.span.clone()));
+                return None;
+            };
+            list.push((key.to_owned(), value, word.span.clone()));
+        }
+        Some(list)
+    }
+
     /// Names the values in `text`, or returns `None` after reporting an error at `span`. As in Heartbeat, quotes have no
     /// meaning, and the last parameter gets the rest of the text. No diagnostic quotes a value.
     pub(super) fn name_values(

@@ -91,25 +91,6 @@ impl HaCfReader<'_> {
         self.add_device(kind, program, (user, Some(host.span.clone())), list);
     }
 
-    /// Parses words of the form `NAME=VALUE`, or returns `None` after reporting an error.
-    fn parse_named_values(&mut self, params: &[Word<'_>]) -> Option<Vec<FenceParam>> {
-        let mut list: Vec<FenceParam> = Vec::new();
-        for word in params {
-            let Some((key, value)) = word.text.split_once('=').filter(|(key, _)| !key.is_empty()) else {
-                let help = "write NAME=VALUE without spaces around `=`, and quote a value that contains spaces; `man \
-                    TYPE` and `TYPE -o metadata` list the names";
-                self.report.push(error("bad-stonith", word.span.clone(), "expected a parameter here").help(help));
-                return None;
-            };
-            let Some(value) = quotes::parse_quoted_value(value) else {
-                self.report.push(open_quotes_error(key, word.span.clone()));
-                return None;
-            };
-            list.push((key.to_owned(), value, word.span.clone()));
-        }
-        Some(list)
-    }
-
     /// Parses `stonith`. Every node can use the device, and its parameters are in a file: one `NAME=VALUE` per line, or
     /// all values in the first line.
     pub(super) fn parse_stonith(&mut self, name: &Word<'_>, words: &[Word<'_>]) {
