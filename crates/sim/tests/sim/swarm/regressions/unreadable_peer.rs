@@ -46,7 +46,8 @@ fn a_failed_start_is_not_retried_beside_an_unreadable_peer() {
 
 #[test]
 fn a_sole_voter_probes_the_sender_of_rejected_packets() {
-    // Rejected packets may come from a live peer, so their sender must be probed (R-MEM-6).
+    // Rejected packets may come from a live peer, so their sender must be probed (R-MEM-6). The peer's virtual IPs fail
+    // to start, because a reply for one of them would be a second sign of life.
     assert_only_mutant_has_two_owners(
         Mutant::IgnoresRefused,
         3_000_007_757,
@@ -56,6 +57,9 @@ fn a_sole_voter_probes_the_sender_of_rejected_packets() {
          pull a 0
          wrong-key a on
          kill a
+         agent a 10.0.0.50 fails to start
+         agent a 10.0.0.51 fails to start
+         agent a 10.0.0.53 fails to start
          start a
          run 770351us
          plug a 0
