@@ -38,6 +38,23 @@ fn valid_configuration_is_reported_with_its_timing_guarantees() {
     assert!(!text.contains("a-key-that-is-long"), "{text}");
 }
 
+/// Harm: an administrator who comes from Heartbeat first learns in a failover that a fenced pair waits.
+#[test]
+fn the_waits_of_a_fenced_pair_are_named() {
+    let dir = config_dir(HA_CF);
+    assert!(!String::from_utf8_lossy(&run_check(dir.path()).stdout).contains("[fence-turn]"));
+
+    let plugin = dir.path().join("external/strip");
+    std::fs::create_dir(dir.path().join("external")).unwrap();
+    std::os::unix::fs::symlink("/bin/true", &plugin).unwrap();
+    let ha_cf = format!("{HA_CF}timeout fence 5s\nstonith_host * {} hostlist=h1,h2\n", plugin.display());
+    std::fs::write(dir.path().join("ha.cf"), ha_cf).unwrap();
+    let text = String::from_utf8_lossy(&run_check(dir.path()).stdout).into_owned();
+    for expected in ["note[fence-turn]", "up to 7.0 s later", "note[wait-for-all]"] {
+        assert!(text.contains(expected), "no `{expected}` in {text}");
+    }
+}
+
 /// Harm: a pair with a single network appears to have a redundant one.
 #[test]
 fn ucast_lines_on_one_interface_count_as_one_path() {
