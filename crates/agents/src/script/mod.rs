@@ -156,7 +156,7 @@ async fn dispatch(
     if let Some(path) = ServiceRecord::load(scripts, &resource.id)?.script
         && is_substitute(&agent, &path)
     {
-        // The substitute may know nothing of the service, and would then confirm a stop that has not happened.
+        // The substitute may not know the service, and would then confirm a stop that has not happened.
         let probe = OpRequest { action: OpAction::Probe, ..request.clone() };
         if Box::pin(run_agent(scripts, agent, &probe, cancel, &mut None)).await? == OpOutcome::Ok {
             agent = find_agent(scripts, resource, request.timeout, cancel).await?;
