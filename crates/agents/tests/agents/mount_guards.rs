@@ -177,16 +177,18 @@ fn without_sysfs_only_a_free_disk_counts_as_stopped() {
 }
 
 /// Replaces mount(8) in this namespace with a script, and cancels a start of `mount` once `is_ready` accepts the
-/// script's process.
-async fn cancel_start(site: &TestSite, mount: &Mount, script: &str, is_ready: impl Fn(&str) -> bool) {
+/// `stat` and `syscall` files of the script's process.
+async fn cancel_start(site: &TestSite, mount: &Mount, script: &str, is_ready: impl Fn(&str, &str) -> bool) {
     let program = site.file("mount");
     write_program(&program, &format!("#!/bin/sh\necho $$ >{}\n{script}\n", site.file("pid").display()));
     assert!(run_shell(&format!("mount --bind {} /bin/mount", program.display())));
 
     let (handle, mut cancel) = Cancel::with_handle();
     let cancel_when_ready = async {
-        let stat = || std::fs::read_to_string(format!("/proc/{}/stat", site.read_file("pid").trim()));
-        eventually("the helper to block", || stat().is_ok_and(|stat| is_ready(&stat))).await;
+        let read = |name: &str| {
+            std::fs::read_to_string(format!("/proc/{}/{name}", site.read_file("pid").trim())).unwrap_or_default()
+        };
+        eventually("the helper to block", || is_ready(&read("stat"), &read("syscall"))).await;
         handle.cancel();
     };
     let mut remark = None;
@@ -213,7 +215,10 @@ fn a_stop_fails_while_the_helper_of_a_cancelled_start_hangs_in_the_kernel() {
         assert!(run_shell(&format!("fsfreeze --freeze {}", other.mount_point.display())));
         let frozen = Frozen(&other.mount_point);
         let script = format!("exec mkdir {}/blocked", other.mount_point.display());
-        cancel_start(&other.site, &mount, &script, |stat| stat.contains("(mkdir) D")).await;
+        // The state D alone is not enough: the process also has it while the program is read from the disk, and can still
+        // be killed then. The argument 0x1ff is the mode that only the call of mkdir has.
+        let is_blocked = |stat: &str, syscall: &str| stat.contains("(mkdir) D") && syscall.contains(" 0x1ff ");
+        cancel_start(&other.site, &mount, &script, is_blocked).await;
 
         let error = failure_message(run_action(&mount, OpAction::Stop, 20).await);
         assert!(error.contains("still hanging in the kernel"), "{error}");
@@ -229,7 +234,7 @@ fn a_stop_succeeds_right_after_a_cancelled_start() {
     in_mount_namespace(async {
         let site = TestSite::new();
         let mount = mount_with_policy("tmpfs", &make_dir(&site, "late"), "auto", MountPolicy::default());
-        cancel_start(&site, &mount, "exec sleep 600", |stat| stat.contains("(sleep)")).await;
+        cancel_start(&site, &mount, "exec sleep 600", |stat, _| stat.contains("(sleep)")).await;
         assert_eq!(run_action(&mount, OpAction::Stop, 20).await, OpOutcome::Ok);
     });
 }
