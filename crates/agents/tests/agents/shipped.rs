@@ -353,7 +353,9 @@ fn routes_and_rules_leave_nothing_behind() {
         let before = state();
         assert_lifecycle(&site, "IProute", &["default", "via", "10.77.0.9"]).await;
         assert_lifecycle(&site, "IProute", &["192.0.2.0/24", "via", "10.77.0.9", "table", "7"]).await;
-        assert_lifecycle(&site, "IPrule", &["from", "192.0.2.7", "table", "7"]).await;
+        for action in [&["table", "7"][..], &["prohibit"], &["type", "blackhole"], &["goto", "32766"]] {
+            assert_lifecycle(&site, "IPrule", &[&["from", "192.0.2.7"], action].concat()).await;
+        }
         assert_eq!(state(), before);
     });
 }
