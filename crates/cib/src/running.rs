@@ -1,7 +1,7 @@
 //! Finds the groups that are running, also across a change of the configuration.
 
 use alloc::collections::BTreeSet;
-use hearth_types::{GroupId, GroupSpec, NodeName, ResourceId};
+use hearth_types::{GroupId, GroupSpec, NodeName, ResourceId, ResourceKind, ResourceSpec};
 
 use crate::{ClusterState, IndexedModel};
 
@@ -20,6 +20,19 @@ impl ClusterState {
     /// Returns the node on which a resource is assigned and has started.
     pub fn running_node<'a>(&'a self, id: &'a ResourceId) -> Option<&'a NodeName> {
         self.active_nodes(id).find(|node| self.assignment_for(id, node).is_some() && self.is_started(id, node))
+    }
+
+    /// Returns the node that evidently serves an unassigned group (R-TAKE-14). That node runs an exclusive member that no
+    /// other node has, and the other nodes have only copies of its scripts, such as a service that is enabled at boot.
+    pub fn serving_node<'a>(&'a self, group: &'a GroupSpec) -> Option<&'a NodeName> {
+        let exclusive = || group.resources.iter().filter(|member| !member.exclusive_objects.is_empty());
+        let single = exclusive().find(|member| self.active_nodes(&member.id).count() == 1)?;
+        let node = self.active_nodes(&single.id).next().filter(|node| self.is_started(&single.id, node))?;
+        let has_only_copies = |member: &ResourceSpec| {
+            self.active_nodes(&member.id).all(|other| other == node)
+                || (member.kind == ResourceKind::Script && self.is_started(&member.id, node))
+        };
+        (!self.assignments.contains_key(&group.id) && exclusive().all(has_only_copies)).then_some(node)
     }
 
     /// Returns true if a resource that was removed from the configuration has not stopped yet.

@@ -5,12 +5,13 @@ use alloc::format;
 use alloc::vec::Vec;
 use hearth_cib::ReportKind;
 use hearth_model::graph::Management;
-use hearth_types::{MultipleActive, OnFail, OpAction, OpOutcome, ResourceId};
+use hearth_types::{GroupId, MultipleActive, OnFail, OpAction, OpOutcome, ResourceId};
 
 use crate::blocker::OrderBlocker;
 use crate::evaluation::ResourceIntent;
 use crate::executor::emit_event;
 use crate::local::{LocalResource, Presumption, ResourcePhase, RunningOp};
+use crate::outbox::local_member;
 use crate::outcome::failure_of;
 use crate::{Executor, ExecutorOutput, ResourceEventKind};
 
@@ -44,7 +45,23 @@ impl Executor {
         let was_found = resource.state == ResourcePhase::Running
             && resource.started_at.is_none()
             && resource.can_be_left_untouched();
-        self.context.is_adopting && was_found && !resource.is_address() && !self.stop_everything
+        self.context.is_adopting
+            && was_found
+            && !resource.is_address()
+            && !self.stop_everything
+            && !self.is_served_elsewhere(&resource.group)
+    }
+
+    /// Returns true if this node has found only copies of what another node is serving. They are stopped at once, so that
+    /// the other node can adopt the group. With a resource graph, that stop could wait for dependents that await adoption.
+    fn is_served_elsewhere(&self, group: &GroupId) -> bool {
+        let Some(state) = self.cluster_state.as_ref().filter(|_| self.graph.is_empty()) else { return false };
+        local_member(state, &self.local, self.incarnation).is_some_and(|node| node.has_probed)
+            && state
+                .model
+                .group(group)
+                .and_then(|group| state.serving_node(group))
+                .is_some_and(|node| *node != self.local)
     }
 
     /// Handles the first probe of `id`. `lacks_status` is true if its agent could not determine the state.

@@ -120,7 +120,8 @@ impl Cluster {
     }
 
     /// Returns the next step towards adopting `group` on `node`. Returns `None` if the group is already adopted, was
-    /// not found on `node`, or may also be running elsewhere. Unmanaged groups are adopted by the planner instead.
+    /// not found on `node`, or may also be running on a node that will not stop it. Unmanaged groups are adopted by the
+    /// planner instead.
     pub(crate) fn adoption_step(
         &self,
         state: &ClusterState,
@@ -137,13 +138,19 @@ impl Cluster {
         let mut step = AdoptionStep::Assign;
         for member in group.resources.iter().filter(|member| !member.exclusive_objects.is_empty()) {
             for other in state.active_nodes(&member.id).filter(|other| *other != node) {
-                let resource_state = state.states.get(&(member.id.clone(), other.clone()));
+                let will_stop = match state.states.get(&(member.id.clone(), other.clone())) {
+                    None | Some(ResourceState::Stopped) => true,
+                    Some(ResourceState::Started | ResourceState::Stale) => {
+                        self.graph().is_empty()
+                            && state.serving_node(group) == Some(node)
+                            && self.is_managed_on(state, group, other)
+                    }
+                    Some(ResourceState::Failed | ResourceState::Blocked | ResourceState::Unknown) => false,
+                };
                 let is_reachable = *other == self.local || self.members.is_alive(other);
                 let can_confirm =
                     is_reachable && state.check_node_assignable(other).is_ok() && !self.peer_cannot_write(other);
-                if !can_confirm
-                    || resource_state.is_some_and(|resource_state| *resource_state != ResourceState::Stopped)
-                {
+                if !can_confirm || !will_stop {
                     return None;
                 }
                 step = AdoptionStep::Wait;

@@ -138,6 +138,40 @@ fn a_service_that_is_found_twice_ends_up_running_once() {
     );
 }
 
+/// Harm: a migration restarts a service, because the backup node has started it at boot too.
+#[test]
+fn a_copy_on_the_backup_node_is_stopped_without_touching_the_owner() {
+    for (count, owner, backup) in [(2, A, B), (2, B, A), (3, B, C)] {
+        for copies in [&["web"][..], &["web", "cron"]] {
+            let mut cluster = web_cluster(count, |_| {});
+            mark_running_before_adoption(&mut cluster, owner, &[IP, "web", "cron"]);
+            mark_running_before_adoption(&mut cluster, backup, copies);
+            cluster.start_all();
+            run_until_single_instance(&mut cluster);
+            cluster.run(ms(2000));
+            assert_eq!((cluster.owner(), cluster.operation_count(owner)), (Some(owner), 0), "{}", cluster.report());
+            assert_eq!(cluster.nodes_running("cron"), [owner]);
+            cluster.assert_healthy();
+        }
+    }
+}
+
+/// Harm: each node waits for the other one to end its adoption.
+#[test]
+fn two_owners_stop_the_copies_of_each_others_services() {
+    let groups =
+        vec![group(&["a"], vec![address(IP), script("web")]), group(&["b"], vec![script("db"), script("cron")])];
+    let mut cluster = TestCluster::with_layout(2, groups, |_| {});
+    mark_running_before_adoption(&mut cluster, A, &[IP, "web", "cron"]);
+    mark_running_before_adoption(&mut cluster, B, &["db", "cron", "web"]);
+    cluster.start_all();
+    run_until_single_instance(&mut cluster);
+    cluster.run(ms(2000));
+    assert_eq!([cluster.nodes_running("web"), cluster.nodes_running("cron")], [[A], [B]], "{}", cluster.report());
+    assert_eq!([A, B].map(|node| cluster.operation_count(node)), [1, 1], "{}", cluster.report());
+    cluster.assert_healthy();
+}
+
 #[test]
 fn a_promoted_role_stays_against_a_location_score_until_failback() {
     let crm = "primitive db ocf:heartbeat:pgsql\nms dbs db\nprimitive app Dummy\n\
