@@ -86,10 +86,13 @@ class Excuse:
     pattern: str
     # Returns the longest additional outage on a site, in seconds.
     excess: Callable[[Any], float] = lambda _: 0
+    # The beginning of the difference's text, which is the resource that it concerns.
+    resource: str = ""
 
     def covers(self, site: Site, scene: str, event: Event, difference: Difference) -> bool:
         subject = f"{scene} {event.kind} {difference.kind}"
-        return re.fullmatch(self.pattern, subject) is not None and difference.excess <= self.excess(site)
+        is_match = re.fullmatch(self.pattern, subject) is not None and difference.text.startswith(self.resource)
+        return is_match and difference.excess <= self.excess(site)
 
 
 class Site(ABC):

@@ -23,7 +23,7 @@ pub(super) fn describe_scripts(directory: &Path, config: &Config, system: &impl 
         }
         let convention = if class == AgentClass::Lsb { CallingConvention::Lsb } else { CallingConvention::Heartbeat };
         (ScriptSource::read(Path::new(&path), convention, argument_count).actions != ActionSupport::Status).then(|| {
-            format!("{path} has no `status` action that checks the service, so a crash may go unnoticed. Add one that prints `running` or `stopped`")
+            format!("{path} has no `status` action that checks the service, so a crash may go unnoticed, and a copy that Hearth has not started keeps running [no-status]. Add one that prints `running` or `stopped`")
         })
     });
     without_status.chain(ambiguous).collect()

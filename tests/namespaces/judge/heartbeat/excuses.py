@@ -9,6 +9,8 @@ JOINT_START = 12
 EXCUSES = {
     # One turn, after a fault that needs a fence.
     "fence-turn": Excuse(r"\S+ (power|cables) outage", lambda site: site.fence_turn() + TOLERANCE),
+    # The copy that the backup node has started at boot. Heartbeat calls `stop` there when it gives up all groups.
+    "no-status": Excuse(r"(stop|cable)-backup \S+ copies", resource="shop "),
     # One start of the service on the node that takes over.
     "starts-at-boot": Excuse(r"\S+ (stop|power|cables) outage", lambda site: site.start_time() + TOLERANCE),
     # The wait, and its end when the other node has booted.
