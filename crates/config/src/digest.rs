@@ -1,6 +1,7 @@
 //! Digests that show whether two nodes have the same configuration, and the rules for what a reload may change.
 
-use crate::{Config, HeartbeatPath};
+use crate::{ClusterConfig, Config, HeartbeatPath};
+use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
@@ -52,7 +53,20 @@ impl FieldHasher {
 /// * the timing settings and `wire_version`, which may be changed on one node at a time while the cluster is running
 /// * the watchdog, `self_fence`, `realtime`, logging, `env`, alerts and keys
 pub fn config_digests(config: &Config) -> (u64, u64) {
-    let cluster = &config.cluster;
+    let resources = resources_digest(&config.resources, &config.model.rules, &config.model.graph, &config.addressing);
+    (settings_digest(&config.cluster, NodeName::as_str), resources)
+}
+
+/// Returns the digest of the cluster settings on the peer, if each node of a pair has fence devices only for the other.
+/// That digest matches too. Returns `None` unless the local file has that form.
+pub fn mirrored_digest(cluster: &ClusterConfig) -> Option<u64> {
+    let [first, second] = &cluster.nodes[..] else { return None };
+    let swap = |node: &NodeName| if node == first { second.as_str() } else { first.as_str() };
+    cluster.fencing.covers_only_peer.then(|| settings_digest(cluster, swap))
+}
+
+/// Hashes the cluster settings. `rename` is applied to the nodes that the fence devices name.
+fn settings_digest<'a>(cluster: &'a ClusterConfig, rename: impl Fn(&'a NodeName) -> &'a str) -> u64 {
     let mut hash = FieldHasher::new();
     hash.write_text(&cluster.name);
     hash.write_texts(cluster.nodes.iter().map(|node| node.as_str()));
@@ -78,9 +92,9 @@ pub fn config_digests(config: &Config) -> (u64, u64) {
     // because they are secret and may differ between nodes.
     for device in &cluster.fencing.devices {
         hash.write_text(&device.name);
-        hash.write_text(device.user.as_ref().map_or("*", |user| user.as_str()));
-        hash.write_texts(device.targets.keys().map(|target| target.as_str()));
-        device.barred.iter().for_each(|node| hash.write_text(node.as_str()));
+        hash.write_text(device.user.as_ref().map_or("*", &rename));
+        hash.write_texts(device.targets.keys().map(&rename).collect::<BTreeSet<_>>().into_iter());
+        device.barred.iter().for_each(|node| hash.write_text(rename(node)));
     }
 
     for (target, levels) in &cluster.fencing.topology {
@@ -94,8 +108,7 @@ pub fn config_digests(config: &Config) -> (u64, u64) {
             level.iter().for_each(|position| hash.write_number(*position as u64));
         }
     }
-
-    (hash.value(), resources_digest(&config.resources, &config.model.rules, &config.model.graph, &config.addressing))
+    hash.value()
 }
 
 /// Returns a digest of the address settings and hooks, or `None` if there are none. Each node reads these from its own

@@ -68,9 +68,24 @@ pub(crate) fn check_fence_devices(file: &mut HaCf, report: &mut Report) {
     file.cluster.permits = crate::Permits::default();
     file.cluster.tiebreaker_disk = None;
     let last_device = written.last().map(|device| (device.file, device.type_span.clone()));
+    let is_per_node = written.iter().all(|device| device.file == FileKind::HaCf);
     file.cluster.fencing.devices = written.into_iter().map(|written| written.device).collect();
     drop_unknown_targets(file);
     apply_default_timeout(file, report);
+
+    let (local, fencing) = (&file.cluster.local, &mut file.cluster.fencing);
+    if let [first, second] = &file.cluster.nodes[..]
+        && let peer = if first == local { second } else { first }
+        && is_per_node
+        && fencing.levels(peer, local).is_empty()
+        && !fencing.levels(local, peer).is_empty()
+    {
+        fencing.covers_only_peer = true;
+        let title = format!("no fence device in this file can fence `{local}`, so ha.cf on {peer} must have one");
+        let help =
+            format!("give ha.cf on {peer} the same types of devices, for {local}; `hearth status` verifies that");
+        return report.push(note("peer-fences", last_device.map(|(_, span)| span), title).help(help));
+    }
 
     for gap in coverage_gaps(file).into_iter().filter(|_| names_are_valid) {
         let (kind, span) = last_device.clone().unzip();
@@ -173,7 +188,10 @@ pub(crate) fn check_wait_for_all(file: &HaCf, report: &mut Report) {
 
     let reports_power =
         |position: &usize| fencing.devices.get(*position).is_some_and(|device| device.can_report_power());
-    for (user, target) in [(first, second), (second, first)].into_iter().filter(|_| fencing.starts_alone) {
+    let is_described = |(user, _): &(&NodeName, &NodeName)| !fencing.covers_only_peer || **user == cluster.local;
+    for (user, target) in
+        [(first, second), (second, first)].into_iter().filter(|it| fencing.starts_alone && is_described(it))
+    {
         if !fencing.levels(user, target).first().is_some_and(|level| level.iter().all(reports_power)) {
             let title = format!("`wait_for_all no`: {user} cannot query whether {target} is powered off");
             let help = format!(

@@ -56,7 +56,7 @@ pub use budget::{
 };
 pub use characters::find_invisible;
 pub use crm::{crm_digest, find_changed_device, placeholder_groups, to_crm, with_devices_of, without_devices};
-pub use digest::{config_digests, local_settings_digest, node_list_refusal, reload_refusals};
+pub use digest::{config_digests, local_settings_digest, mirrored_digest, node_list_refusal, reload_refusals};
 pub use edit::{NodeListChange, NodeListError, with_local_ucast_lines};
 pub use failure::failure_policy;
 pub use haresources::{

@@ -132,7 +132,7 @@ fn is_healthy_member(cluster: &Cluster, state: &ClusterState, name: &NodeName) -
     node.incarnation == heartbeat.incarnation
         && node.identity == Some(heartbeat.identity)
         && heartbeat.epoch.as_ref() == Some(&state.epoch)
-        && heartbeat.config_digests == cluster.digest()
+        && cluster.has_same_files(heartbeat)
         && heartbeat.unlisted_nodes.is_none()
         && heartbeat.status == hearth_wire::NodeStatus::Active
         && !has_pending_statement(heartbeat)

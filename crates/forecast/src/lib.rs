@@ -50,6 +50,8 @@ pub struct ForecastInputs<'a> {
     pub view: &'a LiveView,
     /// The watchdog that each node has armed.
     pub watchdogs: &'a BTreeMap<NodeName, Watchdog>,
+    /// True if the peer's own ha.cf has the fence devices for this node, which `settings` omits.
+    pub peer_has_own_devices: bool,
 }
 
 /// The effect of the loss of one node on one group.

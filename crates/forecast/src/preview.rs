@@ -130,8 +130,9 @@ impl<'a> HealthyPreview<'a> {
         let settings = &self.config.cluster;
         let armed = settings.nodes.iter().filter(|_| settings.watchdog.is_some());
         let watchdogs = armed.map(|node| (node.clone(), Watchdog::Hardware)).collect();
-        ForecastInputs { settings, cluster_state: &self.cluster_state, view: &self.view, watchdogs: &watchdogs }
-            .forecast()
+        let (cluster_state, view, peer_has_own_devices) =
+            (&self.cluster_state, &self.view, settings.fencing.covers_only_peer);
+        ForecastInputs { settings, cluster_state, view, watchdogs: &watchdogs, peer_has_own_devices }.forecast()
     }
 
     /// Returns the line that `hearth status` would show for this forecast.

@@ -215,7 +215,7 @@ impl ForecastInputs<'_> {
 
     /// Returns why the node `fencer` could not fence `target`.
     fn fencing_risk(&self, fencer: &NodeName, target: &NodeName) -> Option<Risk> {
-        if self.settings.fencing.levels(fencer, target).is_empty() {
+        if self.settings.fencing.levels(fencer, target).is_empty() && !self.peer_has_own_devices {
             return Some(Risk::NoFenceDevice { node: fencer.clone() });
         }
         let device = failing_device(self.cluster_state, fencer, target)?;

@@ -89,6 +89,8 @@ pub struct Layout {
     pub without_majority: bool,
     /// True if each node's power switch is a fence device for the other nodes. No weaker protection is configured then.
     pub stonith: bool,
+    /// The node whose power switch is the only fence device in each node's ha.cf. Empty if every file has all devices.
+    pub only_fence_targets: Vec<usize>,
     /// True if the power switches and strips are driven by fence-agents programs, which can report whether a node is
     /// off.
     pub fence_agents: bool,
@@ -180,6 +182,7 @@ impl Layout {
             unfenced_majority: false,
             without_majority: false,
             stonith: false,
+            only_fence_targets: Vec::new(),
             supplies: PowerSupplies::One,
             shared_disk: false,
             auto_failback: false,
@@ -308,9 +311,9 @@ impl Layout {
         !self.powers_off_lost_nodes() && !waits
     }
 
-    /// Returns the fencing configuration, in which every node can use the power strips and the power switch of every
-    /// other.
-    fn fencing(&self) -> Fencing {
+    /// Returns the fencing configuration of a node. By default, every node can use the power strips and the power switch
+    /// of every other.
+    fn fencing(&self, node: usize) -> Fencing {
         let device = |kind: &str, name: &NodeName| FenceDevice {
             name: format!("{kind}-{name}"),
             program: "/usr/lib/stonith/plugins/external/switch".into(),
@@ -322,6 +325,12 @@ impl Layout {
             settings: Default::default(),
             params: Vec::new(),
         };
+
+        if let Some(target) = self.only_fence_targets.get(node) {
+            let devices = vec![FenceDevice { name: "switch".into(), ..device("switch", &self.names[*target]) }];
+            let covers_only_peer = *target != node;
+            return Fencing { devices, timeout: self.fence_timeout, covers_only_peer, ..Fencing::default() };
+        }
 
         let disk = FenceDevice {
             name: "disk".into(),
@@ -371,7 +380,7 @@ impl Layout {
                 heartbeat_paths: self.heartbeat_links().map(|link| self.heartbeat_path(node, link)).collect(),
                 ping_targets: self.ping_targets(node),
                 timing: self.timing,
-                fencing: self.fencing(),
+                fencing: self.fencing(node),
                 gate: self.gate,
                 realtime: false,
                 rtprio: 1,

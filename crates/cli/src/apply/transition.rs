@@ -3,7 +3,7 @@
 use super::change::parse_config_as;
 use super::cluster::ClusterClient;
 use crate::error::{CliError, Exit};
-use hearth_config::{Config, config_digests, differing_directives, transition_config};
+use hearth_config::{Config, config_digests, differing_directives, mirrored_digest, transition_config};
 use hearth_control::ConfigFiles;
 use std::path::Path;
 
@@ -72,7 +72,8 @@ pub(super) fn plan_transition(changes: &[NodeChange<'_>], before: &ConfigFiles) 
 pub(super) fn require_matching_settings(changes: &[NodeChange<'_>]) -> Result<(), CliError> {
     let Some((first, others)) = changes.split_first() else { return Ok(()) };
     let matches = |other: &NodeChange<'_>, side: usize| {
-        config_digests(&other.configs[side]).0 == config_digests(&first.configs[side]).0
+        let (digest, local) = (config_digests(&other.configs[side]).0, &first.configs[side]);
+        digest == config_digests(local).0 || Some(digest) == mirrored_digest(&local.cluster)
     };
     let Some(other) = others.iter().find(|other| matches(other, 0) && !matches(other, 1)) else { return Ok(()) };
 

@@ -92,6 +92,9 @@ pub(crate) fn describe_fencing(cluster: &ClusterConfig) -> Vec<String> {
     let line = |target: &NodeName| {
         let levels: Vec<String> = fencing.configured_levels(target).into_iter().map(level).collect();
         match levels.is_empty() {
+            _ if fencing.covers_only_peer && *target == cluster.local => {
+                format!("{target}: the devices in its peer's ha.cf")
+            }
             true => format!(
                 "{target}: no fence device; if it goes down, an operator must run `hearth node confirm-off {target}`"
             ),

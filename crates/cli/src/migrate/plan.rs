@@ -185,9 +185,10 @@ pub(super) fn make_plan(
 
 /// Fails if the nodes disagree about their settings. Heartbeat accepts that, but hearthd would start nothing.
 fn require_matching_files(nodes: &[NodeFacts], inspections: &[ConfigSummary]) -> Result<(), CliError> {
-    let differs = |(_, other): &(_, &ConfigSummary)| other.settings_digest != inspections[0].settings_digest;
+    let matching = [Some(inspections[0].settings_digest), inspections[0].mirrored_digest];
+    let differs = |(_, other): &(_, &ConfigSummary)| !matching.contains(&Some(other.settings_digest));
     let Some((facts, _)) = nodes.iter().zip(inspections).find(differs) else { return Ok(()) };
-    let help = "give every ha.cf the same nodes, ping nodes and `stonith_host` lines, and the same number and kinds of \
+    let help = "give every ha.cf the same nodes, ping nodes and types of fence devices, and the same number and kinds of \
         heartbeat paths in the same order; see hearth-from-heartbeat(7)";
     Err(refusal_error(format!("ha.cf on {} does not match ha.cf on {}", facts.name, nodes[0].name), help))
 }

@@ -104,6 +104,9 @@ pub(super) struct ConfigSummary {
     pub(super) warnings: String,
     /// The digest of the settings that must be equal on all nodes.
     pub(super) settings_digest: u64,
+    /// Another digest that matches, if the node has fence devices only for its peer.
+    #[serde(default)]
+    pub(super) mirrored_digest: Option<u64>,
     /// True if Heartbeat gives a label to an address that hearthd adds without one.
     pub(super) loses_labels: bool,
 }

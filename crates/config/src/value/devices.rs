@@ -34,6 +34,9 @@ pub struct Fencing {
     /// no`, R-PAIR-6).
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub starts_alone: bool,
+    /// True if ha.cf of a pair has devices only for fencing the peer. The peer's ha.cf may have their counterparts.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub covers_only_peer: bool,
 }
 
 impl Default for Fencing {
@@ -45,6 +48,7 @@ impl Default for Fencing {
             recommended_timeouts: BTreeMap::new(),
             topology: BTreeMap::new(),
             starts_alone: false,
+            covers_only_peer: false,
         }
     }
 }
@@ -52,7 +56,15 @@ impl Default for Fencing {
 impl Fencing {
     /// Returns true if both have the same devices, topology and timeouts.
     pub fn has_same_devices(&self, other: &Fencing) -> bool {
-        let Fencing { devices, timeout, agent_timeout, recommended_timeouts: _, topology, starts_alone: _ } = self;
+        let Fencing {
+            devices,
+            timeout,
+            agent_timeout,
+            recommended_timeouts: _,
+            topology,
+            starts_alone: _,
+            covers_only_peer: _,
+        } = self;
         (devices, timeout, agent_timeout, topology)
             == (&other.devices, &other.timeout, &other.agent_timeout, &other.topology)
     }

@@ -223,6 +223,23 @@ fn the_digest_is_pinned() {
     );
 }
 
+/// Harm: a pair starts nothing, because each ha.cf has a fence device only for the other node.
+#[test]
+fn a_file_that_fences_only_the_peer_matches_its_mirror_image() {
+    let config = |lines: &str| valid_config(&format!("{BASE_HA_CF}{lines}\n"), "");
+    let mirror = |lines: &str| hearth_config::mirrored_digest(&config(lines).cluster);
+    for (local, on_peer) in [
+        ("stonith_host * fence_x pcmk_host_list=beta", "stonith_host * fence_x pcmk_host_list=alpha"),
+        ("stonith_host alpha fence_x pcmk_host_list=beta", "stonith_host beta fence_x pcmk_host_list=alpha"),
+        ("stonith_host alpha fence_x pcmk_host_list=alpha,beta", "stonith_host beta fence_x pcmk_host_list=alpha,beta"),
+    ] {
+        assert_eq!(mirror(local), Some(config_digests(&config(on_peer)).0), "{local}");
+        assert_eq!(mirror(on_peer), None, "{on_peer}");
+    }
+    assert_eq!(mirror("stonith_host * fence_x pcmk_host_list=alpha,beta"), None);
+    assert_eq!(mirror("node gamma\nstonith_host * fence_x pcmk_host_list=beta"), None);
+}
+
 #[test]
 fn digest_omits_settings_that_may_differ_between_nodes() {
     let baseline = config_digests(&valid_config(FULL_HA_CF, GROUPS));

@@ -40,8 +40,7 @@ fn path_change_refusal(
 
     // The peer reports on how many paths it receives this node's heartbeats. That count is comparable only while the
     // peer has the same `ha.cf` as this node. At least one of those paths must remain after the reload.
-    let heartbeat =
-        peer.last_heartbeat.as_ref().filter(|heartbeat| heartbeat.config_digests.0 == cluster.digest().0)?;
+    let heartbeat = peer.last_heartbeat.as_ref().filter(|heartbeat| cluster.has_same_settings(heartbeat))?;
     let report = heartbeat.peers.iter().find(|report| report.node == *cluster.local())?;
     let receiving_paths = report.live_link_mask.count_ones() as usize;
     (!removed.is_empty() && receiving_paths <= removed.len()).then(|| {

@@ -119,7 +119,14 @@ impl Cluster {
     /// from an unlisted node that is in contact with the peer. The fact must be durable because this node may restart
     /// before it has to decide whether to continue alone.
     pub(crate) fn note_config_mismatch(&mut self, heartbeat: &Heartbeat) {
-        if heartbeat.config_digests.0 == self.digest.0 || !self.has_no_epoch() || heartbeat.from == self.local {
+        if !self.has_no_epoch() || heartbeat.from == self.local {
+            return;
+        }
+        if self.has_same_settings(heartbeat) {
+            if self.config.cluster.fencing.covers_only_peer {
+                // The two digests may differ, but the nodes need a common one to found an epoch.
+                self.replica.reconfigure(founding_nodes(&self.config), self.digest.0.min(heartbeat.config_digests.0));
+            }
             return;
         }
 

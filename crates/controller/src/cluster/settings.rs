@@ -4,7 +4,7 @@ use crate::cluster::Cluster;
 use hearth_cib::FENCED_WIRE_VERSION;
 use hearth_config::FenceDevice;
 use hearth_types::{NodeName, PermitKind};
-use hearth_wire::Tiebreaker;
+use hearth_wire::{Heartbeat, Tiebreaker};
 use std::time::Duration;
 
 impl Cluster {
@@ -27,6 +27,34 @@ impl Cluster {
     /// of the devices that must all succeed.
     pub(crate) fn fence_levels(&self, target: &NodeName) -> Vec<Vec<usize>> {
         self.config.cluster.fencing.levels(&self.local, target)
+    }
+
+    /// Returns true if the sender's ha.cf has the same cluster settings as the local one.
+    pub(crate) fn has_same_settings(&self, heartbeat: &Heartbeat) -> bool {
+        heartbeat.config_digests.0 == self.digest.0 || self.mirrors_fence_devices(heartbeat)
+    }
+
+    /// Returns true if the sender's cluster settings and resources are the same as the local ones.
+    pub(crate) fn has_same_files(&self, heartbeat: &Heartbeat) -> bool {
+        heartbeat.config_digests.1 == self.digest.1 && self.has_same_settings(heartbeat)
+    }
+
+    /// Returns true if each node of a pair has fence devices only for the other, and the files otherwise match.
+    fn mirrors_fence_devices(&self, heartbeat: &Heartbeat) -> bool {
+        hearth_config::mirrored_digest(&self.config.cluster) == Some(heartbeat.config_digests.0)
+    }
+
+    /// Returns true if the peer is known to have the fence devices for this node that the local ha.cf omits.
+    pub(crate) fn peer_has_own_fence_devices(&self) -> bool {
+        let mut heartbeats = self.members.peers().filter_map(|(_, peer)| peer.last_heartbeat.as_ref());
+        heartbeats.any(|heartbeat| self.mirrors_fence_devices(heartbeat))
+    }
+
+    /// Returns true if the local ha.cf has no fence device for this node, and the peer is not known to have the same file.
+    pub(crate) fn peer_may_have_own_fence_devices(&self, peer: &NodeName) -> bool {
+        let heartbeat = self.members.peer(peer).and_then(|peer| peer.last_heartbeat.as_ref());
+        self.config.cluster.fencing.covers_only_peer
+            && heartbeat.is_none_or(|heartbeat| heartbeat.config_digests.0 != self.digest.0)
     }
 
     /// Returns true for a pair with `wait_for_all no`.

@@ -17,9 +17,8 @@ impl Dc {
         let is_first = state.node_order.is_empty();
         let is_due = if is_first {
             // The voters had the same ha.cf when they founded the epoch. If one has changed since, this node list may be wrong.
-            let has_other_files = |voter| {
-                cluster.voter_heartbeat(voter).is_some_and(|heartbeat| heartbeat.config_digests.0 != cluster.digest().0)
-            };
+            let has_other_files =
+                |voter| cluster.voter_heartbeat(voter).is_some_and(|heartbeat| !cluster.has_same_settings(heartbeat));
             !state.voters.iter().any(has_other_files)
         } else {
             let differs = state.digest != cluster.digest().1 || cluster.has_different_node_list(state);
@@ -64,5 +63,5 @@ fn all_nodes_have_same_files(cluster: &Cluster, state: &ClusterState, since: Ind
     let is_outdated =
         |heartbeat: &Heartbeat| heartbeat.epoch.as_ref() == Some(&state.epoch) && heartbeat.decided_index < since;
     heartbeats.len() + 1 == cluster.config().cluster.nodes.len()
-        && heartbeats.iter().all(|heartbeat| heartbeat.config_digests == cluster.digest() && !is_outdated(heartbeat))
+        && heartbeats.iter().all(|heartbeat| cluster.has_same_files(heartbeat) && !is_outdated(heartbeat))
 }

@@ -163,6 +163,6 @@ fn removed_third_voter(cluster: &Cluster, state: &ClusterState) -> Option<NodeNa
     let peer = cluster.pair_peer().filter(|_| state.voters.len() == MIN_VOTERS_FOR_LEASES)?;
     let heartbeat = cluster.voter_heartbeat(state.voters.iter().find(|voter| voter.name == peer)?)?;
     let third = state.voters.iter().map(|voter| &voter.name).find(|name| **name != peer && *name != cluster.local())?;
-    (heartbeat.config_digests.0 == cluster.digest().0 && cluster.removal_refusal_reason(state, third).is_none())
+    (cluster.has_same_settings(heartbeat) && cluster.removal_refusal_reason(state, third).is_none())
         .then(|| third.clone())
 }

@@ -60,9 +60,7 @@ impl EpochState {
             .filter(|(name, peer)| peer.is_alive() && !peer.is_duplicated() && may_found_epoch(cluster, name))
             .filter(|(_, peer)| {
                 let heartbeat = peer.last_heartbeat.as_ref();
-                heartbeat.is_some_and(|heartbeat| {
-                    heartbeat.epoch.is_none() && heartbeat.config_digests.0 == cluster.digest().0
-                })
+                heartbeat.is_some_and(|heartbeat| heartbeat.epoch.is_none() && cluster.has_same_settings(heartbeat))
             })
             .map(|(name, _)| name.clone())
             .collect();

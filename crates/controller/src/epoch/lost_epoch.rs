@@ -66,9 +66,7 @@ impl EpochState {
     /// other effect.
     pub(crate) fn record_one_way_epoch(&mut self, cluster: &Cluster, heartbeat: &Heartbeat) {
         let may_found = cluster.has_no_epoch() && cluster.is_majority_mode();
-        if let Some(epoch) =
-            heartbeat.epoch.as_ref().filter(|_| may_found && heartbeat.config_digests.0 != cluster.digest().0)
-        {
+        if let Some(epoch) = heartbeat.epoch.as_ref().filter(|_| may_found && !cluster.has_same_settings(heartbeat)) {
             self.lost_epochs.reported_epochs.entry(heartbeat.from.clone()).or_insert_with(|| epoch.clone());
         }
     }

@@ -171,7 +171,11 @@ pub(super) fn fencing_time_slots(
 ) -> Option<FenceTimeSlots> {
     let (settings, local) = (&cluster.config().cluster, cluster.local());
     let (timing, pill_delay) = (&settings.timing, lease.watchdog().pill_proof_delay(cluster));
-    let peer_fence_time = Some(settings.fencing.head_start(peer, local, pill_delay)).filter(|time| !time.is_zero())?;
+    let local_fence_time = settings.fencing.head_start(local, peer, pill_delay);
+    let peer_fence_time = match cluster.peer_may_have_own_fence_devices(peer) {
+        true => local_fence_time,
+        false => Some(settings.fencing.head_start(peer, local, pill_delay)).filter(|time| !time.is_zero())?,
+    };
 
     // The slots count from the last two-way contact. Both nodes compute nearly the same time for it, however late they
     // notice the loss.
@@ -185,7 +189,7 @@ pub(super) fn fencing_time_slots(
     let deadtime = cluster.longest_deadtime(peer);
     Some(FenceTimeSlots::new(TimeSlotInputs {
         origin: contact.filter(|at| *at > Timestamp::ZERO).map_or(now, |at| at + deadtime),
-        local_slot_length: settings.fencing.head_start(local, peer, pill_delay) + deadtime,
+        local_slot_length: local_fence_time + deadtime,
         peer_slot_length: peer_fence_time + deadtime,
         has_first_slot: local_weight > peer_weight || (local_weight == peer_weight && local < peer),
         is_connected: !cluster.connectivity().has_dark_address_interface() && (total == 0 || reached * 2 > total),

@@ -90,8 +90,8 @@ pub(crate) fn resource_requiring_fence<'a>(
 
     let is_useful =
         lost || (!cluster.leaving().contains(node) && state.nodes.keys().any(|other| can_take_over(&other)));
-    (cluster.config().cluster.fencing.devices.iter().any(targets_node) && is_useful && version_supports_fence)
-        .then_some(resource)
+    let has_device = cluster.fence_devices().iter().any(targets_node) || cluster.peer_has_own_fence_devices();
+    (has_device && is_useful && version_supports_fence).then_some(resource)
 }
 
 /// Explains in one sentence why `node` will be fenced, and which other resources that will stop.

@@ -27,8 +27,9 @@ impl ReportContext<'_> {
         let armed = armed.chain(self.lease.watchdog().armed_properties().map(|armed| (cluster.local(), armed)));
         let kind = |armed| if is_software_watchdog(armed) { Watchdog::Software } else { Watchdog::Hardware };
         let watchdogs: BTreeMap<_, _> = armed.map(|(name, armed)| (name.clone(), kind(armed))).collect();
+        let (settings, peer_has_own_devices) = (&cluster.config().cluster, cluster.peer_has_own_fence_devices());
         Some(
-            ForecastInputs { settings: &cluster.config().cluster, cluster_state: state, view, watchdogs: &watchdogs }
+            ForecastInputs { settings, cluster_state: state, view, watchdogs: &watchdogs, peer_has_own_devices }
                 .forecast(),
         )
     }

@@ -192,7 +192,7 @@ impl ReportContext<'_> {
 
         for (name, peer) in self.cluster.members().peers().filter(|(_, peer)| peer.is_alive()) {
             let Some(heartbeat) = &peer.last_heartbeat else { continue };
-            if heartbeat.config_digests.0 != self.cluster.digest().0 {
+            if !self.cluster.has_same_settings(heartbeat) {
                 let is_new = self.cluster.cluster_state().is_some_and(|state| state.node_order.is_empty());
                 let consequence = if is_new { ", so this new cluster will not start anything" } else { "" };
                 notes.push(format!(

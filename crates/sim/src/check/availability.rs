@@ -108,9 +108,10 @@ impl AvailabilityChecker {
                 site.layout.watchdog_reset_delay().filter(|_| !down.is_empty()).unwrap_or_default() * 5 / 2;
             let within = SERVICE_START_TIMEOUT.max(site.longest_deadtime * 3);
             // The survivor of a fenced pair may have to wait out the head start of the node that is down.
-            let settings = &site.hosts[*candidate].config.cluster;
-            let head_start_of =
-                |node: &usize| settings.fencing.head_start(&site.layout.names[*node], &settings.local, Duration::ZERO);
+            let head_start_of = |node: &usize| {
+                let settings = &site.hosts[*node].config.cluster;
+                settings.fencing.head_start(&settings.local, &site.layout.names[*candidate], Duration::ZERO)
+            };
             let head_start = down.first().filter(|_| site.is_pair()).map_or(Duration::ZERO, head_start_of);
             let placement_time = PLACEMENT_BATCH.1 * (groups.len() / PLACEMENT_BATCH.0) as u32;
             if site.now.since(since) > within + head_start + reset_time + placement_time {

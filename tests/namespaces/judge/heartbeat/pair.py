@@ -8,8 +8,6 @@ from model import Event, Site, Target
 
 NAMES = ["h1", "h2"]
 ROUTER = "192.0.2.254"
-# Heartbeat passes these words to the plugin in the order of its parameters.
-POWER_SWITCH = f"{ROUTER} {' '.join(NAMES)}"
 POWER_SWITCH_FILE = "/etc/ha.d/power-switch.cf"
 FIRST, SECOND = Target("192.0.2.80", 80), Target("192.0.2.81", 81)
 # keepalive, deadtime and initdead, in milliseconds.
@@ -77,12 +75,17 @@ class Pair(Site):
         disk.write("/etc/ha.d/ha.cf", self.ha_cf(host.name))
         disk.write("/etc/ha.d/haresources", self.haresources())
         disk.write("/etc/ha.d/authkeys", "auth 1\n1 sha1 a-key-that-only-the-judge-uses\n", 0o600)
-        disk.write(POWER_SWITCH_FILE, f"{POWER_SWITCH}\n", 0o600)
+        disk.write(POWER_SWITCH_FILE, f"{self.switch_values(host.name)}\n", 0o600)
         for script in self.scripts:
             script.install(disk)
         if not self.scripts:
             disk.write("/etc/systemd/system/proxy.service", f"[Service]\nExecStart=/opt/rig/server {FIRST.port}\n")
             disk.enable("proxy")
+
+    def switch_values(self, name: str) -> str:
+        """Returns the parameters of the power switch on a node, in the order in which the plugin lists them."""
+        targets = [each for each in NAMES if each != name or self.values["cabling"] != "peer"]
+        return " ".join([ROUTER, *targets])
 
     def ha_cf(self, name: str) -> str:
         values = self.values
@@ -107,7 +110,8 @@ class Pair(Site):
         if values["guard"] == "fence":
             lines.append(f"stonith external/power-switch {POWER_SWITCH_FILE}")
         elif self.has_power_switch:
-            lines.append(f"stonith_host * external/power-switch {POWER_SWITCH}")
+            user = name if values["cabling"] == "peer" else "*"
+            lines.append(f"stonith_host {user} external/power-switch {self.switch_values(name)}")
         return "".join(f"{line}\n" for line in lines)
 
     def haresources(self) -> str:

@@ -30,6 +30,7 @@ mod mounts;
 mod notifications;
 mod odd_scripts;
 mod overrides;
+mod own_fence_devices;
 mod partial;
 mod ping_nodes;
 mod poison_pills;
