@@ -9,7 +9,7 @@ use hearth_types::{ResourceId, Timestamp};
 use std::collections::BTreeSet;
 
 impl Lease {
-    /// Lets a node that is cut off continue, because an operator has confirmed that its peer is off.
+    /// Lets a node that is cut off continue, because an operator has confirmed that all other nodes are off.
     pub(crate) fn overrule_isolation(&mut self, cluster: &Cluster) {
         self.is_isolation_overruled |= self.is_cut_off(cluster);
         self.isolated = false;

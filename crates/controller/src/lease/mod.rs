@@ -64,7 +64,7 @@ pub(crate) struct Lease {
     inherited_lease_end: Option<Timestamp>,
     term: LeaseTerm,
     isolated: bool,
-    /// True if an operator has confirmed a peer as off while this node was cut off, and it has been cut off ever since.
+    /// True if an operator has confirmed all peers as off while this node was cut off, and it has been cut off ever since.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     is_isolation_overruled: bool,
     /// The addresses whose interface has had no carrier for the duration of a lease.

@@ -264,7 +264,6 @@ impl Node {
 
         let result = match is_off {
             true => {
-                self.lease.overrule_isolation(&self.cluster);
                 self.cluster.members_mut().set_reported_off(&node, true);
                 let cluster = &self.cluster;
                 let overruled = self.epoch.overrule_replies(cluster, fx, now, &node, by);
@@ -280,6 +279,13 @@ impl Node {
             }
             false => Some(self.fencing.request_manual_fence(&self.cluster, fx, now, token, node.clone(), by)),
         };
+
+        // While another node may be alive, it may take over from this isolated one.
+        let is_refused = matches!(result, Some(Err(Reply::Refused { .. })));
+        let is_confirmed = |absent: &NodeName| *absent == node || self.fencing.is_confirmed_by_operator(absent);
+        if is_off && !is_refused && self.cluster.absent_nodes().iter().all(is_confirmed) {
+            self.lease.overrule_isolation(&self.cluster);
+        }
 
         match result {
             Some(Ok(())) => {}

@@ -17,6 +17,14 @@ fn stored_start_failure_still_decodes() {
     assert_eq!(serde_json::from_str::<hearth_executor::UnclearedFailure>(stored).unwrap(), failure);
 }
 
+/// Harm: a recording of an adoption, or of the stop of a failed service, no longer matches its replay.
+#[test]
+fn stored_operation_options_still_decode() {
+    let stored = r#"{"variables":[],"changed":[],"explicit_monitors":false,"presumes_running":true,"is_urgent":true}"#;
+    let options = hearth_types::OpOptions { presumes_running: true, is_urgent: true, ..Default::default() };
+    assert_eq!(serde_json::from_str::<hearth_types::OpOptions>(stored).unwrap(), options);
+}
+
 /// Harm: a later release does not learn that its peer has withdrawn a command, and restores it in a merge.
 #[test]
 fn stored_change_stamps_message_still_decodes() {

@@ -167,3 +167,30 @@ fn confirm_off_ends_the_wait_of_an_isolated_or_booting_node() {
         cluster.assert_no_violations();
     }
 }
+
+/// Harm: one confirmation lets an isolated node run the disk, which the third node has mounted meanwhile.
+#[test]
+fn an_isolated_node_needs_a_confirmation_for_every_other_node() {
+    let groups = vec![group(&["a"], vec![filesystem(DISK), address(IP)])];
+    let mut cluster = TestCluster::with_layout(3, groups, |layout| layout.without_majority = true).start_serving();
+    cluster.pull_cables(A);
+    cluster.wait_for(ms(4000), "a stops the disk", |cluster| !cluster.is_running(A, DISK));
+    cluster.power_off(B);
+    cluster.run(ms(2000));
+    cluster.request_and_wait(A, Request::ConfirmOff { node: "b".into() });
+    assert!(cluster.status(A).notes.iter().any(|note| note.contains("has a link")), "{:?}", cluster.status(A));
+    assert_never_mounts(&mut cluster, A, 4000);
+    cluster.assert_no_violations();
+}
+
+/// The sample is the checkpoint of a node without links, whose ha.cf has a fence device only for its peer. An operator has
+/// confirmed that the peer is off, and a start is hanging.
+#[test]
+fn a_stored_checkpoint_keeps_the_confirmation_of_an_isolated_node() {
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/cargo/stored/isolated-node.cbor");
+    let controller = hearth_recording::resume(&std::fs::read(path).unwrap()).unwrap();
+    let state = hearth_recording::state_as_json(&controller).unwrap().to_string();
+    for field in [r#""is_isolation_overruled":true"#, r#""covers_only_peer":true"#, r#""delayed_at":"#] {
+        assert!(state.contains(field), "{field} is missing");
+    }
+}
