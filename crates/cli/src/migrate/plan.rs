@@ -199,10 +199,10 @@ fn describe_script_changes(
     inspection: &ConfigSummary,
     changes: &mut BTreeSet<&str>,
 ) -> Result<String, CliError> {
-    let mut text =
-        "  cl_status, hb_standby and hb_takeover will act on Hearth, and a start or stop of the service heartbeat \
+    let mut text = "  As an exception, a service that is also running on its backup node will be stopped there.\n  \
+        cl_status, hb_standby and hb_takeover will act on Hearth, and a start or stop of the service heartbeat \
         will start or stop hearthd.\n"
-            .to_owned();
+        .to_owned();
     if inspection.loses_labels {
         text.push_str(
             "  An address loses its label, such as eth0:0, when it next starts, and `ifconfig` then does not show it. To keep \
