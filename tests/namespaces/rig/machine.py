@@ -15,6 +15,7 @@ import threading
 import time
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from pathlib import Path
 
 REPOSITORY = Path(__file__).resolve().parents[3]
@@ -197,8 +198,12 @@ class Machine:
             # No process may notice that the cables go, and no peer may notice that the sockets close.
             (self.cgroup / "cgroup.freeze").write_text("1")
             run("ip", "-force", "-batch", "-", stdin="".join(f"link set {port} down\n" for port in self.ports))
-            if self.process.poll() is None:
-                os.kill(self.init, signal.SIGKILL)
+            # The death of init would end the other processes only after they have run again for a moment.
+            for path in self.cgroup.rglob("cgroup.procs"):
+                with suppress(OSError):
+                    for pid in {int(word) for word in path.read_text().split()} - {self.process.pid}:
+                        with suppress(ProcessLookupError):
+                            os.kill(pid, signal.SIGKILL)
             (self.cgroup / "cgroup.freeze").write_text("0")
             self.process.wait()
             self.process = None
