@@ -99,7 +99,7 @@ def keepalived_mutants() -> list[Mutant]:
         Mutant("control", site, "power", "no worse"),
         Mutant("drops-packets", site, "power", "unserved", drop_packets),
         Mutant("wrong-excuse", site, "power", "unserved", with_excuses(drop_packets)),
-        Mutant("late-takeover", site, "power", "outage", configure("deadtime 9")),
+        Mutant("late-takeover", site, "power", "outage", configure("deadtime 9", "initdead 9")),
         Mutant("other-owner", site, "link", "owner", swap_nodes),
         Mutant("named-control", site, "link", "named", with_excuses(swap_nodes)),
     ]
