@@ -75,6 +75,27 @@ impl StallMeter {
         overlapping.map(|(_, length)| *length).max().unwrap_or(0)
     }
 
+    /// Like [`StallMeter::longest_stall`], but joins stalls between which the meter has not woken up on time.
+    ///
+    /// A hypervisor may return a processor for only a moment. That is enough for the meter, which has the highest
+    /// priority, but not for the programs that wait behind it.
+    pub fn longest_series(&self, from: u64, to: u64) -> u64 {
+        let mut stalls = self.stalls.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        stalls.sort_unstable();
+
+        let (mut longest, mut start, mut end) = (0, 0, 0);
+        for (at, length) in stalls {
+            if at > end + WAKEUP_INTERVAL {
+                start = at;
+            }
+            end = end.max(at + length);
+            if end >= from && at <= to {
+                longest = longest.max(end - start);
+            }
+        }
+        longest
+    }
+
     /// Returns the sum of all stalls of at least 3 ms that overlap the interval, in nanoseconds. Simultaneous stalls on
     /// several processors count once.
     pub fn total_stall_time(&self, from: u64, to: u64) -> u64 {
@@ -115,5 +136,23 @@ fn record_stalls(timer: &TimerFd, stalls: &Mutex<Vec<(u64, u64)>>, stop: &Atomic
             stalls.lock().unwrap_or_else(PoisonError::into_inner).push((due, woke_at - due));
         }
         due = woke_at + WAKEUP_INTERVAL;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Harm: a daemon is blamed for a silence in which the machine has not run it, or excused although it has.
+    #[test]
+    fn only_stalls_without_a_punctual_wakeup_between_them_are_joined() {
+        let longest = |stalls: [(u64, u64); 3]| {
+            let stalls = stalls.map(|(at, length)| (at * WAKEUP_INTERVAL, length * WAKEUP_INTERVAL));
+            let meter =
+                StallMeter { stalls: Arc::new(Mutex::new(stalls.into())), stop: Arc::default(), threads: Vec::new() };
+            meter.longest_series(0, u64::MAX) / WAKEUP_INTERVAL
+        };
+        assert_eq!(longest([(100, 20), (121, 20), (105, 10)]), 41);
+        assert_eq!(longest([(100, 20), (122, 25), (149, 20)]), 25);
     }
 }

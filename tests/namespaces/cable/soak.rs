@@ -104,7 +104,7 @@ impl SoakPair {
             let deadtime = self.deadtime.unwrap_or(ms(40));
             // Search further back than `deadtime`: a node that was frozen answers again at first, and its peer probes
             // the address before taking it.
-            let stall = stalls.longest_stall(period.from.saturating_sub(deadtime + ms(500)), period.from);
+            let stall = stalls.longest_series(period.from.saturating_sub(deadtime + ms(500)), period.from);
             let excused = stall >= deadtime - deadtime / 4;
             self.excused_failovers += usize::from(excused);
             println!("{}: {} took over; the machine stalled for {:.1} ms", self.name, period.host, millis(stall));
@@ -159,7 +159,7 @@ fn healthy_pairs_do_not_fail_over_on_an_overloaded_machine() {
         from = to;
     }
 
-    let worst = millis(stalls.longest_stall(started_at, from));
+    let worst = millis(stalls.longest_series(started_at, from));
     for pair in &pairs {
         let SoakPair { name, failovers, excused_failovers, max_overlap, .. } = pair;
         record_soak(
