@@ -13,7 +13,7 @@ use crate::output::write_stdout;
 use clap::Args;
 use hearth_display::{OutputStyle, Page, Tone};
 use outcome::ScenarioOutcome;
-use runner::DemoCluster;
+use runner::{DemoCluster, MARGIN_MS};
 use scenes::DEMO_SCENARIOS;
 
 #[derive(Debug, Default, Args)]
@@ -89,7 +89,7 @@ fn render_outcome(outcome: &ScenarioOutcome, style: &OutputStyle) -> String {
     match &outcome.failure {
         None => {
             page.push("      client   ").push_styled(Tone::Good, &format!("waited {}", outcome.gap_text()));
-            page.push(&format!(" ({})", outcome.limit_text())).end_line();
+            page.push(&format!(" ({})", outcome.cause_text())).end_line();
         }
         Some(failure) => {
             page.push("      FAILED   ").push_styled(Tone::Bad, failure).end_line();
@@ -116,16 +116,17 @@ fn render_summary(outcomes: &[ScenarioOutcome], style: &OutputStyle) -> String {
             .trim_end()
             .to_owned()
     };
-    page.push_line(Tone::Dim, &row(["scene", "waited ms", "allowed ms", "two owners", "owner", ""]));
+    page.push_line(Tone::Dim, &row(["scene", "waited ms", "timer ms", "two owners", "owner", ""]));
     for outcome in outcomes {
-        let (gap, allowed) = (format!("{:.1}", outcome.gap_ms), format!("{:.0}", outcome.allowed_ms));
+        let gap = format!("{:.1}", outcome.gap_ms);
+        let timers = outcome.timers_ms.map_or("-".to_owned(), |timers_ms| timers_ms.to_string());
         let two_owners = format!("{:.0}", outcome.two_owners_ms);
         let verdict = match (&outcome.failure, &outcome.inconclusive_stall_ms) {
             (Some(_), _) => "FAILED",
             (None, Some(_)) => "inconclusive",
             (None, None) => "ok",
         };
-        page.push(&row([outcome.title, &gap, &allowed, &two_owners, &outcome.owner_sequence, verdict])).end_line();
+        page.push(&row([outcome.title, &gap, &timers, &two_owners, &outcome.owner_sequence, verdict])).end_line();
     }
 
     page.push("").end_line();
@@ -149,8 +150,10 @@ fn render_summary(outcomes: &[ScenarioOutcome], style: &OutputStyle) -> String {
     };
 
     for line in [
-        "allowed: 100 ms to stop the service on one node and start it on the other, plus deadtime (500 ms) if the owner",
-        "stops responding; 10 ms if clients should notice nothing.",
+        "The timer is deadtime if the owner stops responding, and carrier_grace if its service cable is pulled. A scene fails",
+        &format!(
+            "if two nodes respond at once, the wrong node serves, or the client waits {MARGIN_MS} ms longer than the timer."
+        ),
     ] {
         page.push(line).end_line();
     }

@@ -6,7 +6,8 @@ pub(crate) struct ScenarioOutcome {
     pub(crate) title: &'static str,
     /// The longest time for which the client received no response.
     pub(crate) gap_ms: f64,
-    pub(crate) allowed_ms: f64,
+    /// The part of that time that the timers explain, or `None` if the wait is not checked.
+    pub(crate) timers_ms: Option<u64>,
     /// The time for which two nodes responded at once.
     pub(crate) two_owners_ms: f64,
     /// The owners of the service in order, such as `alder -> birch`.
@@ -28,12 +29,15 @@ impl ScenarioOutcome {
         format!("{:.1} ms", self.gap_ms)
     }
 
-    pub(crate) fn limit_text(&self) -> String {
+    pub(crate) fn cause_text(&self) -> String {
+        let cause = match self.timers_ms {
+            None => "for the daemons to start".to_owned(),
+            Some(0) => "no timer is involved".to_owned(),
+            Some(timers_ms) => format!("after a timer of {timers_ms} ms"),
+        };
         match self.inconclusive_stall_ms {
-            Some(stalled_ms) => {
-                format!("allowed {:.0} ms; inconclusive: this machine stalled for {stalled_ms:.0} ms", self.allowed_ms)
-            }
-            None => format!("allowed {:.0} ms", self.allowed_ms),
+            Some(stalled_ms) => format!("{cause}; inconclusive: this machine stalled for {stalled_ms:.0} ms"),
+            None => cause,
         }
     }
 

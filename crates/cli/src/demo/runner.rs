@@ -2,7 +2,7 @@
 
 use super::outcome::ScenarioOutcome;
 use anyhow::Context;
-use hearth_control::{Reply, Request, RunState};
+use hearth_control::{LinkState, Reply, Request, RunState};
 use hearth_lab::{
     Client, Cluster, ConfigFiles, HelperCommand, Lab, Observer, Ownership, Programs, StallMeter, Verdict, check_limit,
     millis, now, wait_until,
@@ -18,6 +18,9 @@ pub(crate) const SERVICE_IP: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 50);
 pub(crate) const UDP_PORT: u16 = 7778;
 const HTTP_PORT: u16 = 80;
 const MILLISECOND_NS: u64 = 1_000_000;
+/// The time by which a wait may exceed its timers. It is ample for a slow machine, but shorter than a lease or a deadtime,
+/// so that a scenario fails if the cluster has needlessly waited for one of them.
+pub(super) const MARGIN_MS: u64 = 250;
 /// The time after which a demo scenario that has not finished counts as failed.
 const SCENARIO_TIMEOUT: Duration = Duration::from_secs(15);
 
@@ -53,8 +56,8 @@ pub(crate) struct DemoScenario {
     pub(crate) action: fn(&mut DemoCluster) -> anyhow::Result<u64>,
     /// The node that should own the service at the end.
     pub(crate) owner: &'static str,
-    /// The longest time for which the client may have to wait, in milliseconds.
-    pub(crate) allowed_ms: u64,
+    /// The part of the client's wait that the timers explain, in milliseconds. `None` if there is no service yet.
+    pub(crate) timers_ms: Option<u64>,
     /// The step that undoes the fault. It must not interrupt the client.
     pub(crate) recovery: Option<RecoveryStep>,
 }
@@ -119,11 +122,8 @@ impl DemoCluster {
 
     /// Runs a demo scenario to completion, and returns its evaluated outcome.
     pub(crate) fn run_scenario(&mut self, scenario: &DemoScenario) -> ScenarioOutcome {
-        let mut outcome = ScenarioOutcome {
-            title: scenario.title,
-            allowed_ms: scenario.allowed_ms as f64,
-            ..ScenarioOutcome::default()
-        };
+        let mut outcome =
+            ScenarioOutcome { title: scenario.title, timers_ms: scenario.timers_ms, ..ScenarioOutcome::default() };
         if let Err(error) = self.try_run_scenario(scenario, &mut outcome) {
             outcome.failure = Some(format!("{error:#}"));
             outcome.is_fatal = true;
@@ -132,17 +132,18 @@ impl DemoCluster {
     }
 
     fn try_run_scenario(&mut self, scenario: &DemoScenario, outcome: &mut ScenarioOutcome) -> anyhow::Result<()> {
+        let previous_owner = self.client.last_responder(now() - MARGIN_MS * MILLISECOND_NS);
         let from = (scenario.action)(self)?;
 
         // If the service should not move in this scenario, observe it for longer than a takeover would take.
-        let observe_ms = if scenario.allowed_ms < 50 { 1500 } else { 500 };
+        let observe_ms = if previous_owner.as_deref() == Some(scenario.owner) { 1500 } else { 500 };
         let first_response = wait_until(SCENARIO_TIMEOUT, Duration::from_millis(2), || {
             let recently = from.max(now() - 20 * MILLISECOND_NS);
             (self.client.last_responder(recently)? == scenario.owner).then_some(())
         });
 
         let to = sleep_ms(observe_ms);
-        self.measure_interruption(from, to, outcome);
+        self.measure_interruption(from, to, scenario.owner, outcome);
         first_response.with_context(|| {
             format!("{} did not start serving within {} s", scenario.owner, SCENARIO_TIMEOUT.as_secs())
         })?;
@@ -151,8 +152,8 @@ impl DemoCluster {
         if let Some(recovery) = &scenario.recovery {
             let recovery_start = (recovery.action)(self)?;
             self.wait_until_settled(scenario.owner)?;
-            let mut recovery_outcome = ScenarioOutcome { allowed_ms: 10.0, ..ScenarioOutcome::default() };
-            self.measure_interruption(recovery_start, now(), &mut recovery_outcome);
+            let mut recovery_outcome = ScenarioOutcome { timers_ms: Some(0), ..ScenarioOutcome::default() };
+            self.measure_interruption(recovery_start, now(), scenario.owner, &mut recovery_outcome);
             outcome.recovery = Some(format!(
                 "{}: the client waited {}, {}",
                 recovery.text,
@@ -168,33 +169,41 @@ impl DemoCluster {
         self.wait_until_settled(scenario.owner)
     }
 
-    /// Records in `outcome` what the client and the observer saw between `from` and `to`, and checks it against the
-    /// limit.
-    fn measure_interruption(&self, from: u64, to: u64, outcome: &mut ScenarioOutcome) {
+    /// Records in `outcome` what the client and the observer saw between `from` and `to`, and whether that was wrong.
+    /// The service may only have moved to `owner`.
+    fn measure_interruption(&self, from: u64, to: u64, owner: &str, outcome: &mut ScenarioOutcome) {
         let interruption = self.client.stats(from, to);
         let owners: Ownership = self.observer.ownership(from.saturating_sub(20 * MILLISECOND_NS), to);
         let stalled = self.stall_meter.total_stall_time(from, to);
         outcome.gap_ms = millis(interruption.longest_gap);
         outcome.two_owners_ms = millis(owners.overlap);
-        outcome.owner_sequence = owners.owner_sequence().join(" -> ");
+        let sequence = owners.owner_sequence();
+        outcome.owner_sequence = sequence.join(" -> ");
 
-        let allowed = outcome.allowed_ms as u64 * MILLISECOND_NS;
-        match check_limit(interruption.longest_gap, allowed, stalled) {
-            Verdict::WithinLimit => {}
-            Verdict::Inconclusive(stalled) => outcome.inconclusive_stall_ms = Some(millis(stalled)),
-            Verdict::Exceeded => {
-                let waited = outcome.gap_text();
-                outcome.failure =
-                    Some(format!("the client waited {waited}, but the limit is {:.0} ms", outcome.allowed_ms));
+        if let Some(timers_ms) = outcome.timers_ms {
+            match check_limit(interruption.longest_gap, (timers_ms + MARGIN_MS) * MILLISECOND_NS, stalled) {
+                Verdict::WithinLimit => {}
+                Verdict::Inconclusive(stalled) => outcome.inconclusive_stall_ms = Some(millis(stalled)),
+                Verdict::Exceeded => {
+                    let waited = outcome.gap_text();
+                    outcome.failure =
+                        Some(format!("the client waited {waited}, but the timers explain only {timers_ms} ms"));
+                }
             }
         }
 
+        if let Some(other) = sequence.iter().skip(1).find(|name| **name != owner) {
+            outcome.failure = Some(format!("the service moved to {other}, but belongs on {owner}"));
+        }
         if owners.overlap > 0 {
             outcome.failure = Some(format!("two nodes responded at once for {:.0} ms", outcome.two_owners_ms));
         }
     }
 
     /// Waits until both nodes have been members, with all groups running on `owner`, for 500 ms.
+    ///
+    /// Both heartbeat paths must work too. After a cable is put back, the kernel may need a second to resolve the peer's
+    /// address again, and the next fault would otherwise be a double one.
     fn wait_until_settled(&self, owner: &str) -> anyhow::Result<()> {
         let mut last_summary = String::new();
         let mut unsettled_at = now();
@@ -208,7 +217,10 @@ impl DemoCluster {
                             .groups
                             .iter()
                             .all(|group| group.state == RunState::Started && group.node.as_deref() == Some(owner));
-                        are_nodes_online && are_groups_on_owner
+                        let mut peer_links =
+                            status.nodes.iter().filter(|node| node.name != name).flat_map(|node| &node.links);
+                        let are_links_up = peer_links.all(|link| link.state == LinkState::Up);
+                        are_nodes_online && are_groups_on_owner && are_links_up
                     }
                     Err(error) => {
                         last_summary = format!("{error:#}");
