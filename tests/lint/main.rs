@@ -1,6 +1,7 @@
 //! Checks that only read the repository. They depend on no crate of the product, so they build in seconds.
 
 mod events;
+mod gate;
 mod licences;
 mod model;
 mod source;

@@ -31,8 +31,8 @@ const TESTS_ALLOWED_TO_SLEEP: &[(&str, &str)] = &[
     ("tests/cargo/cli/drill.rs", "keeps a service down for as long as must be measured"),
 ];
 
-/// The attribute that leaves a test to `./run test`, which runs all tests. Apart from the browser tests, no other test
-/// may be ignored.
+/// The attribute that leaves a test to `./run test` or `./run test-core`. Apart from the browser tests, no other test may
+/// be ignored.
 const NEEDS_ROOT: &str = "#[ignore = \"needs root: ./run test\"]";
 /// The attribute that leaves a test to `./run browser`.
 const NEEDS_BROWSER: &str = "#[ignore = \"needs Chromium: ./run browser\"]";
