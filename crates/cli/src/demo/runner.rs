@@ -200,10 +200,8 @@ impl DemoCluster {
         }
     }
 
-    /// Waits until both nodes have been members, with all groups running on `owner`, for 500 ms.
-    ///
-    /// Both heartbeat paths must work too. After a cable is put back, the kernel may need a second to resolve the peer's
-    /// address again, and the next fault would otherwise be a double one.
+    /// Waits until both nodes have been members, with all groups running on `owner`, for 500 ms. Both heartbeat paths must
+    /// work too, or the next fault would be a double one.
     fn wait_until_settled(&self, owner: &str) -> anyhow::Result<()> {
         let mut last_summary = String::new();
         let mut unsettled_at = now();
