@@ -19,8 +19,14 @@ const SEARCHED_DIRECTORIES: [&str; 9] = [
     "/root",
     "/home",
 ];
-/// The files of Heartbeat and of the network configuration, which do not use Heartbeat.
-const IGNORED_PATHS: [&str; 9] = [
+/// The files of Heartbeat and of the network configuration, which do not use Heartbeat. Heartbeat's own scripts and agents
+/// may be among the running processes.
+const IGNORED_PATHS: [&str; 14] = [
+    "/usr/lib/heartbeat",
+    "/usr/lib/ocf/resource.d/heartbeat",
+    "/usr/lib64/heartbeat",
+    "/usr/libexec/heartbeat",
+    "/usr/share/heartbeat",
     "/etc/ha.d/ha.cf",
     "/etc/ha.d/haresources",
     "/etc/ha.d/rc.d",
