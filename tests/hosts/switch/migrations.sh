@@ -261,7 +261,7 @@ scene_heartbeat_scripts() {
     desk migrate --yes --accept address-label web1 web2 >/dev/null
     daemon=$(on web2 pidof hearthd)
     put web2 /root/old-names.deb <"$(echo "$2"/hearth-old-names_*.deb)"
-    on web2 sh -c 'dpkg --remove heartbeat && dpkg --force-conflicts --install /root/old-names.deb' >/dev/null
+    on web2 sh -c 'dpkg --remove --force-depends heartbeat pacemaker-cli-utils && dpkg --install /root/old-names.deb' >/dev/null
     [ "$(on web2 pidof hearthd)" = "$daemon" ] || fail "the removal has stopped hearthd"
     on web2 /usr/share/heartbeat/hb_standby foreign
     within 30 "hb_standby has moved the group" is_spread
