@@ -58,7 +58,7 @@ pub fn config_digests(config: &Config) -> (u64, u64) {
 }
 
 /// Returns the digest of the cluster settings on the peer, if each node of a pair has fence devices only for the other.
-/// That digest matches too. Returns `None` unless the local file has that form.
+/// A peer that reports this digest has matching settings. Returns `None` unless the local file has that form.
 pub fn mirrored_digest(cluster: &ClusterConfig) -> Option<u64> {
     let [first, second] = &cluster.nodes[..] else { return None };
     let swap = |node: &NodeName| if node == first { second.as_str() } else { first.as_str() };

@@ -17,7 +17,7 @@ fn stored_start_failure_still_decodes() {
     assert_eq!(serde_json::from_str::<hearth_executor::UnclearedFailure>(stored).unwrap(), failure);
 }
 
-/// Harm: a recording of an adoption, or of the stop of a failed service, no longer matches its replay.
+/// Harm: a renamed field makes the replay of an adoption, or of the stop of a failed service, differ from its recording.
 #[test]
 fn stored_operation_options_still_decode() {
     let stored = r#"{"variables":[],"changed":[],"explicit_monitors":false,"presumes_running":true,"is_urgent":true}"#;
