@@ -52,6 +52,7 @@ fn run_supervisor() -> ExitCode {
 
 fn run_daemon(options: Options) -> ExitCode {
     let started_at = Instant::now();
+    exit::exit_on_panic(started_at, options.supervised);
     let dirs = Directories { config: options.directory, state: options.state, run: options.run };
 
     if let Some(file) = &options.director {

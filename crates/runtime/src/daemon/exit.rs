@@ -39,10 +39,26 @@ pub fn report_exit(started_at: Instant, is_supervised: bool, result: Result<Stri
         DaemonError::Storage(_) | DaemonError::System { .. } => {}
     }
 
+    delay_early_exit(started_at, is_supervised);
+    EXIT_FAILED
+}
+
+/// Makes a panic in any thread end the process with [`EXIT_FAILED`], so that the daemon is restarted.
+///
+/// A daemon that has lost a thread or a task would still send heartbeats and report a healthy status. Exiting also avoids
+/// a core dump, which would contain the keys.
+pub fn exit_on_panic(started_at: Instant, is_supervised: bool) {
+    std::panic::set_hook(Box::new(move |panic| {
+        print_error(&format!("hearthd: exiting because of a bug in Hearth; please report it: {panic}\n"));
+        delay_early_exit(started_at, is_supervised);
+        std::process::exit(EXIT_FAILED.into());
+    }));
+}
+
+fn delay_early_exit(started_at: Instant, is_supervised: bool) {
     if !is_supervised && started_at.elapsed() < STABLE_AFTER {
         std::thread::sleep(UNSUPERVISED_DELAY);
     }
-    EXIT_FAILED
 }
 
 #[cfg(test)]

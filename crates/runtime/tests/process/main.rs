@@ -21,6 +21,7 @@ type Test = (&'static str, fn());
 
 const TESTS: &[Test] = &[
     ("r_leave_2_a_killed_daemon_is_back_within_200_ms", supervisor::killed_daemon_is_restarted),
+    ("a_daemon_that_has_lost_a_thread_does_not_keep_running", supervisor::panic_in_any_thread_restarts_the_daemon),
     ("r_lease_8_a_gate_that_was_left_behind_does_not_silence", supervisor::killed_with_a_gate_that_is_now_disabled),
     ("a_wrong_configuration_is_not_tried_again", supervisor::invalid_configuration_is_not_retried),
     ("a_state_directory_that_cannot_be_used_does_not_make_systemd_spin", supervisor::unusable_state_directory),

@@ -73,9 +73,14 @@ fn run_node(root: &str, mode: &str, disk_size: &str) -> ExitCode {
     }
 }
 
-/// Runs the daemon as hearthd does.
+/// Runs the daemon as hearthd does. If there is a pipe named `panic`, an extra thread panics with the text that it receives.
 fn run_daemon(root: &Path, supervised: bool) -> ExitCode {
     let started_at = Instant::now();
+    exit::exit_on_panic(started_at, supervised);
+    if let Ok(pipe) = std::fs::canonicalize(root.join("panic")) {
+        std::thread::spawn(move || panic!("{}", std::fs::read_to_string(pipe).expect("a message")));
+    }
+
     let directories = Directories { config: root.join("ha.d"), state: root.join("state"), run: root.join("run") };
     let config = match load_config(&directories, Some("alpha")) {
         Ok((config, _)) => config,

@@ -29,6 +29,22 @@ pub fn killed_daemon_is_restarted() {
     assert!(kill(second, None).is_err(), "the daemon outlives an orderly stop");
 }
 
+pub fn panic_in_any_thread_restarts_the_daemon() {
+    let mut node = TestNode::new(HA_CF, "");
+    nix::unistd::mkfifo(&node.path("panic"), nix::sys::stat::Mode::S_IRWXU).unwrap();
+    node.start("supervised");
+    node.wait_until_up();
+
+    let first = node.daemon_pid().unwrap();
+    fs::write(node.path("panic"), "cannot use a-key-that-only-this-test-knows").unwrap();
+    wait_for("a new daemon", || node.daemon_pid().filter(|pid| *pid != first));
+    node.wait_until_up();
+
+    let log = node.log();
+    assert!(log.contains("because of a bug in Hearth") && log.contains("cannot use ***"), "{log}");
+    assert!(!log.contains("only-this-test-knows"), "{log}");
+}
+
 /// Checks that a restarted daemon keeps renewing the address gate that a killed daemon has left behind. Without
 /// renewals, that gate would block the virtual IP (R-LEASE-8).
 pub fn killed_with_a_gate_that_is_now_disabled() {
