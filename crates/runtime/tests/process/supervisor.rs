@@ -30,19 +30,19 @@ pub fn killed_daemon_is_restarted() {
 }
 
 pub fn panic_in_any_thread_restarts_the_daemon() {
-    let mut node = TestNode::new(HA_CF, "");
+    let mut node = TestNode::new(&format!("{HA_CF}env DB_PASSWORD=correct-horse-battery\n"), "");
     nix::unistd::mkfifo(&node.path("panic"), nix::sys::stat::Mode::S_IRWXU).unwrap();
     node.start("supervised");
     node.wait_until_up();
 
     let first = node.daemon_pid().unwrap();
-    fs::write(node.path("panic"), "cannot use a-key-that-only-this-test-knows").unwrap();
+    fs::write(node.path("panic"), "cannot use correct-horse-battery").unwrap();
     wait_for("a new daemon", || node.daemon_pid().filter(|pid| *pid != first));
     node.wait_until_up();
 
     let log = node.log();
     assert!(log.contains("because of a bug in Hearth") && log.contains("cannot use ***"), "{log}");
-    assert!(!log.contains("only-this-test-knows"), "{log}");
+    assert!(!log.contains("correct-horse"), "{log}");
 }
 
 /// Checks that a restarted daemon keeps renewing the address gate that a killed daemon has left behind. Without
