@@ -149,15 +149,21 @@ fn the_late_response_of_a_thawed_service_is_dropped() {
     service.bind(&SocketAddr::new(ip(V4), 0).into()).unwrap();
     let to = client.local_addr().unwrap().into();
 
-    let mut buffer = [0; 8];
+    let arrives = |sender: &Socket, payload: &[u8; 4]| {
+        drop(sender.send_to(payload, &to));
+        let mut buffer = [0; 4];
+        std::iter::from_fn(|| client.recv(&mut buffer).ok().map(|_| buffer)).any(|received| received == *payload)
+    };
+
+    // Until the link is up and the neighbour is resolved, no packet would arrive even without a gate.
+    let own = Socket::new(Domain::IPV4, Type::DGRAM, None).unwrap();
+    crate::netns::wait_until("a packet from the node's own address arrives", || arrives(&own, b"ping"));
     for _ in 0..3 {
-        drop(service.send_to(b"late", &to));
-        assert!(client.recv(&mut buffer).is_err(), "the late response left the node");
+        assert!(!arrives(&service, b"late"), "the late response left the node");
     }
 
     assert_eq!(gate.tick(&address_set([V4]), &|| LEASE).unwrap(), TickOutcome::Renewed(MAX_RENEWAL));
-    service.send_to(b"well", &to).unwrap();
-    assert_eq!(client.recv(&mut buffer).unwrap(), 4, "an open address must not be filtered");
+    assert!(arrives(&service, b"well"), "an open address must not be filtered");
 }
 
 /// Harm: the kernel of a frozen owner repeats an ARP request with the virtual IP as sender, and draws the clients back.
