@@ -5,8 +5,19 @@ use crate::source::{
 };
 
 /// Crates in which an `@` can only belong to the id of a clone instance. Others also handle systemd units and URLs.
-const CRATES_WITHOUT_AT_SIGNS: [&str; 10] =
-    ["model", "codec", "cib", "scheduler", "executor", "forecast", "dryrun", "controller", "control", "duties"];
+const CRATES_WITHOUT_AT_SIGNS: [&str; 11] = [
+    "model",
+    "codec",
+    "cib",
+    "actions",
+    "scheduler",
+    "executor",
+    "forecast",
+    "dryrun",
+    "controller",
+    "control",
+    "duties",
+];
 
 /// A source file of the product.
 struct SourceFile {

@@ -1,11 +1,10 @@
 //! The agreed resource graph, and the starts and stops that nodes can expect from each other.
 
 use hearth_codec::{AgreedGraph, GraphSource};
-use hearth_model::graph::Action;
 use hearth_types::{NodeName, ResourceId};
 use serde::{Deserialize, Serialize};
 
-use crate::{ClusterState, OVERRIDES_WIRE_VERSION, Rejection, ResourceState};
+use crate::{ClusterState, OVERRIDES_WIRE_VERSION, Rejection};
 
 /// The first wire version in which a new graph also marks promoted roles as possibly restarting. The other instances of
 /// the clone then wait for the demotion.
@@ -70,26 +69,6 @@ impl ClusterState {
             None
         } else {
             self.action_forecasts.get(&(id.clone(), node.clone())).copied()
-        }
-    }
-
-    /// Returns true if a node is performing an action on an instance, or is about to without a further decision of the planner.
-    pub fn is_action_expected(&self, action: Action, id: &ResourceId, node: &NodeName) -> bool {
-        if self.active_flag(id, node).is_none() || self.is_blocked(id, node) {
-            return false;
-        }
-
-        let is_wanted = self.assignment_for(id, node).is_some();
-        match (self.action_forecast(id, node), action) {
-            (Some(ActionForecast::Stalled), _) => false,
-            (Some(ActionForecast::MayRestart), Action::Stop) => true,
-            (Some(ActionForecast::MayRestart), Action::Start) => is_wanted,
-            (None, Action::Stop) => !is_wanted,
-            (None, Action::Start) if is_wanted => !self.is_started(id, node),
-            // A start that has begun runs to its end, even if its assignment has been withdrawn.
-            (None, Action::Start) => {
-                matches!(self.states.get(&(id.clone(), node.clone())), None | Some(ResourceState::Stopped))
-            }
         }
     }
 }

@@ -38,7 +38,7 @@ impl Executor {
 
         if let Some(op) = resource.op.as_mut().filter(|op| must_cancel && !op.cancelled) {
             op.cancelled = true;
-            self.index.mark_dirty(&resource.group);
+            self.index.mark_dirty(id);
             out.push(ExecutorOutput::CancelOp(op.id));
         }
     }

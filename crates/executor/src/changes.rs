@@ -81,6 +81,7 @@ impl Executor {
         };
         if evaluation.intent(id) == ResourceIntent::Run
             && self.can_apply_changes()
+            && !resource.needs_restart()
             && !evaluation.must_stop(id)
             && !evaluation.probing
         {

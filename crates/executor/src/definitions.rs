@@ -9,6 +9,7 @@ use hearth_types::{GroupId, Incarnation, NodeName, ResourceId, ResourceSpec};
 
 use crate::changes::is_same_definition;
 use crate::local::LocalResource;
+use crate::replacement::FormerPosition;
 use crate::{Executor, NodeContext, StartedResource};
 
 impl Executor {
@@ -46,7 +47,7 @@ impl Executor {
     /// Updates all definitions from the cluster state. An unchanged definition is kept, so the resource that runs under
     /// it is not touched.
     pub(crate) fn update_specs(&mut self, state: &ClusterState) {
-        self.record_former_dependents(state);
+        let former_positions = self.former_positions(state);
         self.resources.values_mut().for_each(|resource| resource.in_model = false);
         let is_reconfigured = self.probed_generation.is_some();
         let has_removed_resources =
@@ -60,7 +61,7 @@ impl Executor {
                 resource.needs_conflict_probe |= is_new && resource.is_address();
                 resource.is_replacement = has_removed_resources && (is_new || resource.is_replacement);
                 resource.in_model = true;
-                resource.former_dependents.clear();
+                (resource.former_predecessor, resource.former_dependents) = (None, Vec::new());
                 resource.group = group.id.clone();
                 resource.position = position;
             }
@@ -82,6 +83,12 @@ impl Executor {
             }
         }
 
+        for FormerPosition { id, predecessor, dependents } in former_positions {
+            if let Some(resource) = self.resources.get_mut(&id) {
+                (resource.former_predecessor, resource.former_dependents) = (predecessor, dependents);
+            }
+        }
+
         let obsolete = self.resources.iter().filter(|(id, resource)| !self.is_tracked(state, id, resource));
         let obsolete: Vec<ResourceId> = obsolete.map(|(id, _)| id.clone()).collect();
         obsolete.iter().for_each(|id| self.remove_resource(id));
@@ -89,10 +96,13 @@ impl Executor {
 
     /// Removes a resource and ends its recurring monitor, which the driver would otherwise run until the daemon stops.
     pub(crate) fn remove_resource(&mut self, id: &ResourceId) {
-        let monitor = self.resources.remove(id).and_then(|resource| resource.delegated_monitor);
+        let forgotten = self.resources.remove(id);
+        forgotten.iter().for_each(|resource| self.close_gap(resource));
+        let monitor = forgotten.and_then(|resource| resource.delegated_monitor);
         // The first state of a new cluster lists no resources, so do not cancel monitors before the initial probes are
         // done. The resources return with the next state, and their probes replace the monitors.
         self.obsolete_monitors.extend(monitor.filter(|_| self.probed_generation.is_some()));
+        self.index.mark_dirty(id);
         self.removed_ids.push(id.clone());
     }
 
@@ -106,7 +116,11 @@ impl Executor {
         let new = || {
             let group = adoptable.and_then(|adoptable| adoptable.group.as_ref()).unwrap_or(group);
             let mut resource = LocalResource::new(Arc::new(spec.clone()), group.clone());
-            resource.position = adoptable.map_or(0, |adoptable| adoptable.position);
+            if let Some(saved) = adoptable {
+                resource.position = saved.position;
+                resource.former_predecessor.clone_from(&saved.former_predecessor);
+                resource.former_dependents.clone_from(&saved.former_dependents);
+            }
             resource.released_assignment = spent.unwrap_or(resource.released_assignment);
             resource
         };

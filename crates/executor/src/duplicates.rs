@@ -86,7 +86,7 @@ impl Executor {
 
         if let Some(resource) = self.resources.get_mut(id) {
             resource.unexpected_instance = next;
-            next.iter().for_each(|_| self.index.reevaluate_on_next_input(&resource.group));
+            next.iter().for_each(|_| self.index.reevaluate_on_next_input(id));
         }
     }
 }

@@ -4,6 +4,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::time::Duration;
 use hearth_cib::{ClusterState, MemberState};
 use hearth_model::graph::Graph;
 use hearth_types::{
@@ -20,6 +21,9 @@ use crate::{
     ExecutorInput, ExecutorOutput, ExecutorPolicy, ExecutorTimer, LocalState, NodeContext, OutgoingReport, Permissions,
     ResourceEvent, ResourceEventKind, StartedResource, UnclearedFailure, UnmetCheck,
 };
+
+/// The time that the planner gets to revise late decisions, after the nodes have sent it their current facts.
+const REVISION_PERIOD: Duration = Duration::from_millis(250);
 
 /// The state machine that runs this node's part of the plan.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -54,6 +58,9 @@ pub struct Executor {
     /// True if this node has the attribute `maintenance`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) node_in_maintenance: bool,
+    /// The time until which the planner may take back a stop that it has decided long ago.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) revision_ends_at: Timestamp,
     pub(crate) stop_everything: bool,
     pub(crate) now: Timestamp,
     /// True if both the permissions and the cluster state allow this node to keep its resources, as of the last input.
@@ -133,6 +140,7 @@ impl Executor {
             peers: None,
             unmet_checks: BTreeMap::new(),
             node_in_maintenance: false,
+            revision_ends_at: Timestamp::ZERO,
             stop_everything: false,
             now: Timestamp::ZERO,
             has_lease: true,
@@ -218,6 +226,10 @@ impl Executor {
                     return false;
                 }
             }
+            ExecutorInput::LateDecisions => {
+                self.revision_ends_at = now + REVISION_PERIOD;
+                return false;
+            }
             ExecutorInput::Policy(policy) => self.policy = policy,
             ExecutorInput::Graph { graph, digest } => {
                 self.configured_graph = (digest, graph, false);
@@ -233,7 +245,10 @@ impl Executor {
                 }
             }
             ExecutorInput::UnmetChecks(unmet) => self.set_unmet_checks(unmet),
-            ExecutorInput::Peers(peers) => self.peers = Some(peers),
+            ExecutorInput::Peers(peers) => {
+                self.peers = Some(peers);
+                self.index.mark_remote_instances_dirty();
+            }
             ExecutorInput::FailurePolicy(failure_policy) => {
                 self.failure_policy = failure_policy;
                 self.invalidate_index();

@@ -56,6 +56,16 @@ impl Executor {
         self.failure_policy.failure_response(id, action) == response && self.has_failed(id, action)
     }
 
+    /// Returns true if a failure on this node may have led another node to fence it.
+    pub fn awaits_fence(&self) -> bool {
+        self.resources.iter().any(|(id, resource)| {
+            let is_fatal = |action| self.has_failed_with_response(id, action, OnFail::Fence);
+            (resource.is_error_reported && is_fatal(OpAction::Stop))
+                || is_fatal(OpAction::Start)
+                || is_fatal(OpAction::Monitor)
+        })
+    }
+
     /// Reports a failed start or stop without releasing the resource's assignment. Returns false if the wire version
     /// does not support this report, or if the report queue is full.
     pub(crate) fn report_failure(&mut self, op: &RunningOp, code: Option<i32>, message: String) -> bool {

@@ -1,21 +1,22 @@
-//! Tracks which resources an input affects, so that only those are evaluated. The actions for a group depend only on
-//! its own resources, the resources that it waits for, and a few node-wide conditions. Even with hundreds of groups,
-//! the cost of an input therefore depends only on the groups that have changed.
+//! Tracks which resources an input affects, so that only those are evaluated. The actions for a resource depend only on its
+//! own state, its verdict in the action graph, and a few node-wide conditions.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
-use hearth_cib::{ClusterState, MemberState};
+use hearth_actions::ActionGraph;
+use hearth_cib::{ClusterState, MemberState, NodeState};
+use hearth_model::graph::MAINTENANCE_ATTRIBUTE;
 use hearth_types::{GroupId, OpId, ResourceId, ResourceSpec, Timestamp};
 
 use crate::local::{LocalResource, ResourcePhase};
 use crate::outbox::local_member;
 use crate::{Executor, ExecutorTimer, NodeContext};
 
-/// The maximum number of groups that are evaluated for one input; each takes about 3 microseconds. The remaining groups
-/// are evaluated on a deadline that expires immediately. The limit does not apply after the lease has expired.
-const MAX_GROUPS_PER_INPUT: usize = 128;
+/// The maximum number of components of the action graph that are evaluated for one input. In haresources, each group is one.
+/// The others are evaluated on a deadline that expires immediately. The limit does not apply after the lease has expired.
+const MAX_COMPONENTS_PER_INPUT: usize = 128;
 
-/// The node-wide conditions that affect every resource. If any of them changes, all groups are evaluated again.
+/// The node-wide conditions that affect every resource. If any of them changes, all resources are evaluated again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct GlobalConditions {
     has_lease: bool,
@@ -49,46 +50,44 @@ pub(crate) struct ResourceIndex {
     conditions: Option<GlobalConditions>,
     entries: BTreeMap<ResourceId, IndexEntry>,
     groups: BTreeMap<GroupId, BTreeSet<ResourceId>>,
-    /// The groups that need to be evaluated.
-    dirty_groups: BTreeSet<GroupId>,
-    /// True if some dirty groups were left for the next input.
+    pub actions: ActionGraph,
+    /// The resources that need to be evaluated.
+    dirty: BTreeSet<ResourceId>,
+    /// True if some dirty resources were left for the next input.
     has_backlog: bool,
     deadlines: BTreeSet<(Timestamp, ExecutorTimer, ResourceId)>,
     resource_by_op: BTreeMap<OpId, ResourceId>,
     unprobed_count: usize,
     possibly_active_count: usize,
     orphans: BTreeSet<ResourceId>,
-    /// The groups with an action that is waiting for a resource of another group.
-    waiting_groups: BTreeMap<ResourceId, BTreeSet<GroupId>>,
-    /// The groups with a start that is waiting for a resource that is not assigned to this node.
-    awaiting_any_change: BTreeSet<GroupId>,
+    /// The resources that are evaluated again on the next input.
+    awaiting_any_change: BTreeSet<ResourceId>,
 }
 
 impl ResourceIndex {
-    /// Marks a group as needing evaluation.
-    pub(crate) fn mark_dirty(&mut self, group: &GroupId) {
-        self.dirty_groups.insert(group.clone());
+    /// Marks a resource as needing evaluation.
+    pub(crate) fn mark_dirty(&mut self, id: &ResourceId) {
+        self.dirty.insert(id.clone());
     }
 
-    /// Marks a group for evaluation, and requests an immediate deadline so that the evaluation happens soon.
-    pub(crate) fn reevaluate_soon(&mut self, group: &GroupId) {
-        self.mark_dirty(group);
+    pub(crate) fn mark_group_dirty(&mut self, group: &GroupId) {
+        self.dirty.extend(self.groups.get(group).into_iter().flatten().cloned());
+    }
+
+    /// Marks the resources whose instances on other nodes are in the action graph, after a change that concerns whole nodes.
+    pub(crate) fn mark_remote_instances_dirty(&mut self) {
+        self.dirty.extend(self.actions.resources_spanning_nodes().cloned());
+    }
+
+    /// Marks a resource for evaluation, and requests an immediate deadline so that the evaluation happens soon.
+    pub(crate) fn reevaluate_soon(&mut self, id: &ResourceId) {
+        self.mark_dirty(id);
         self.has_backlog = true;
     }
 
-    /// Registers `group` to be evaluated again whenever the resource `awaited` is evaluated.
-    pub(crate) fn add_waiter(&mut self, awaited: &ResourceId, group: &GroupId) {
-        self.waiting_groups.entry(awaited.clone()).or_default().insert(group.clone());
-    }
-
-    /// Registers a group to be evaluated again on the next input, whichever resource that input concerns.
-    pub(crate) fn reevaluate_on_next_input(&mut self, group: &GroupId) {
-        self.awaiting_any_change.insert(group.clone());
-    }
-
-    /// Returns the groups that are waiting for a resource. They register again if they still have to wait.
-    pub(crate) fn take_waiters(&mut self, awaited: &ResourceId) -> BTreeSet<GroupId> {
-        self.waiting_groups.remove(awaited).unwrap_or_default()
+    /// Registers a resource to be evaluated again on the next input, whichever resource that input concerns.
+    pub(crate) fn reevaluate_on_next_input(&mut self, id: &ResourceId) {
+        self.awaiting_any_change.insert(id.clone());
     }
 
     fn update_entry(&mut self, id: &ResourceId, new: IndexEntry) {
@@ -136,16 +135,14 @@ impl Executor {
         self.index = ResourceIndex::default();
     }
 
-    /// Returns the total number of group evaluations so far, as a measure of the cost of inputs.
+    /// Returns the total number of resource evaluations so far, as a measure of the cost of inputs.
     pub fn evaluation_count(&self) -> u64 {
         self.evaluation_count
     }
 
-    /// Marks the group of a resource as needing evaluation.
+    /// Marks a resource as needing evaluation.
     pub(crate) fn mark_dirty(&mut self, id: &ResourceId) {
-        if let Some(resource) = self.resources.get(id) {
-            self.index.mark_dirty(&resource.group);
-        }
+        self.index.mark_dirty(id);
     }
 
     /// Returns the resources of a group, sorted by name.
@@ -153,7 +150,7 @@ impl Executor {
         self.index.groups.get(group).into_iter().flatten()
     }
 
-    /// Returns true if dirty groups were left for the next input.
+    /// Returns true if dirty resources were left for the next input.
     pub(crate) fn has_backlog(&self) -> bool {
         self.index.has_backlog
     }
@@ -162,7 +159,7 @@ impl Executor {
     /// deferred. The controller passes several inputs in one loop iteration, and each of them would otherwise evaluate
     /// a full batch of groups.
     pub(crate) fn defer_large_evaluation(&mut self) -> bool {
-        let is_large = self.index.groups.len() > MAX_GROUPS_PER_INPUT;
+        let is_large = self.index.groups.len() > MAX_COMPONENTS_PER_INPUT;
         self.index.has_backlog |= is_large;
         is_large
     }
@@ -202,14 +199,18 @@ impl Executor {
     /// Replaces the cluster state with a later one of the same lineage, and marks only the differences as dirty.
     /// Returns false if the model or other shared data has changed; the caller must then treat the state as new.
     pub(crate) fn apply_incrementally(&mut self, state: &ClusterState) -> bool {
-        let Some(old) = self.cluster_state.take_if(|old| {
-            let is_compatible = old.maintenance == state.maintenance
-                && old.voters == state.voters
-                && old.overrides.duplicates == state.overrides.duplicates;
-            self.index.conditions.is_some() && old.model.ptr_eq(&state.model) && is_compatible
-        }) else {
+        let Some(old) = self.cluster_state.as_ref().filter(|_| self.index.conditions.is_some()) else { return false };
+        let orphans = state.orphaned_resources.changed_keys(&old.orphaned_resources);
+        let is_new_orphan =
+            |id: &&ResourceId| !self.resources.contains_key(*id) && self.tracked_orphan(state, id).is_some();
+        let is_compatible = old.model.ptr_eq(&state.model)
+            && old.maintenance == state.maintenance
+            && old.voters == state.voters
+            && old.overrides.duplicates == state.overrides.duplicates
+            && !orphans.iter().any(is_new_orphan);
+        if !is_compatible {
             return false;
-        };
+        }
 
         let mut ids: BTreeSet<&ResourceId> =
             state.may_be_active.changed_keys(&old.may_be_active).iter().map(|key| &key.0).collect();
@@ -217,27 +218,29 @@ impl Executor {
         ids.extend(state.action_forecasts.changed_keys(&old.action_forecasts).iter().map(|key| &key.0));
         ids.extend(state.migrations.changed_keys(&old.migrations));
         ids.extend(state.needs_address_probe.changed_keys(&old.needs_address_probe));
-        if !self.failure_policy.is_empty() {
-            ids.extend(state.failures.changed_keys(&old.failures).iter().map(|key| &key.0));
-        }
-
-        let orphans = state.orphaned_resources.changed_keys(&old.orphaned_resources);
-        for id in &orphans {
-            let adoptable = self.adoptable_resources.get(*id).map(|adoptable| adoptable.spec.clone());
-            let is_configured = state.spec(id).is_some();
-            let spec = self.tracked_orphan(state, id).filter(|_| state.model.resource(id).is_none()).cloned();
-            if let Some(spec) = spec.or(adoptable.filter(|_| !is_configured)) {
-                let group = self.upsert_resource(&spec, &GroupId::from(id.as_str())).group.clone();
-                self.index.groups.entry(group).or_default().insert((*id).clone());
-            }
-        }
-
         ids.extend(orphans);
-        ids.into_iter().for_each(|id| self.mark_dirty(id));
-        let groups = state.assignments.changed_keys(&old.assignments);
-        self.index
-            .dirty_groups
-            .extend(groups.into_iter().chain(state.group_limits.changed_keys(&old.group_limits)).cloned());
+
+        // A failure response, and the decision to adopt, can concern the other members of a group.
+        let failures = state.failures.changed_keys(&old.failures);
+        let failed = failures.iter().map(|key| &key.0).filter(|_| !self.failure_policy.is_empty());
+        let members = failed.chain(ids.iter().copied().filter(|_| self.context.is_adopting));
+        let mut groups: BTreeSet<&GroupId> = members.filter_map(|id| Some(&self.resources.get(id)?.group)).collect();
+        groups.extend(state.assignments.changed_keys(&old.assignments));
+        groups.extend(state.group_limits.changed_keys(&old.group_limits));
+
+        ids.into_iter().for_each(|id| self.index.mark_dirty(id));
+        groups.into_iter().for_each(|group| self.index.mark_group_dirty(group));
+        let is_same_node = |((name, node), (old_name, old_node)): ((_, &NodeState), _)| {
+            name == old_name
+                && node.eq_ignoring_reports(old_node)
+                && state.attribute(name, MAINTENANCE_ATTRIBUTE) == old.attribute(name, MAINTENANCE_ATTRIBUTE)
+        };
+        if !self.graph.is_empty()
+            && (state.wire_version != old.wire_version || !state.nodes.iter().zip(&old.nodes).all(is_same_node))
+        {
+            self.index.mark_remote_instances_dirty();
+        }
+
         for id in self.index.orphans.clone() {
             self.remove_if_obsolete(state, &id);
         }
@@ -275,7 +278,7 @@ impl Executor {
         recorded || resource.op.is_some() || resource.is_active() || self.adoptable_resources.contains_key(id)
     }
 
-    /// Returns the resources of the next batch of dirty groups, sorted by name. The other groups need no action.
+    /// Returns the next batch of dirty resources, sorted by name. It includes all dirty resources of their components.
     pub(crate) fn take_changed_resources(&mut self, now: Timestamp) -> Vec<ResourceId> {
         while let Some((.., id)) = self.index.deadlines.first().filter(|(at, ..)| *at <= now).cloned() {
             self.mark_dirty(&id);
@@ -284,56 +287,41 @@ impl Executor {
             self.index.update_entry(&id, entry);
         }
 
-        let ids = self.members_of_groups(&self.index.dirty_groups);
-        self.refresh_index(&ids);
+        self.refresh_index(&self.index.dirty.iter().cloned().collect::<Vec<_>>());
 
-        let facts = self.global_conditions(now);
-        if self.index.conditions != Some(facts) {
-            if self.index.conditions.is_none() {
-                self.index = ResourceIndex::default();
+        if self.index.conditions != Some(self.global_conditions(now)) {
+            if let Some(state) = self.cluster_state.as_ref().filter(|_| self.index.conditions.is_none()) {
+                self.index = ResourceIndex { actions: self.new_action_graph(state), ..ResourceIndex::default() };
                 for (id, resource) in &self.resources {
                     self.index.groups.entry(resource.group.clone()).or_default().insert(id.clone());
                 }
             }
-            self.index.dirty_groups = self.index.groups.keys().cloned().collect();
-            self.refresh_index(&self.resources.keys().cloned().collect::<Vec<_>>());
-            // Compute the facts again, because the complete index may reveal unprobed resources.
+            let ids: Vec<ResourceId> = self.resources.keys().cloned().collect();
+            self.refresh_index(&ids);
+            self.index.dirty.extend(ids);
+            // Compute the conditions again, because the complete index may reveal unprobed resources.
             self.index.conditions = Some(self.global_conditions(now));
         }
 
-        let mut batch = core::mem::take(&mut self.index.dirty_groups);
-        if let Some(next) = batch.iter().nth(MAX_GROUPS_PER_INPUT).filter(|_| self.has_lease).cloned() {
-            self.index.dirty_groups = batch.split_off(&next);
-        }
-        self.index.has_backlog = !self.index.dirty_groups.is_empty();
-        self.evaluation_count += batch.len() as u64;
-        self.add_related_groups(&mut batch);
-        self.members_of_groups(&batch)
-    }
+        let mut dirty = core::mem::take(&mut self.index.dirty);
+        dirty.extend(core::mem::take(&mut self.index.awaiting_any_change));
+        let mut components = BTreeSet::new();
+        let (mut batch, backlog): (BTreeSet<ResourceId>, _) = dirty.into_iter().partition(|id| {
+            let component = self.index.actions.component_of(id);
+            if components.len() < MAX_COMPONENTS_PER_INPUT || !self.has_lease {
+                components.insert(component);
+            }
+            components.contains(&component)
+        });
+        self.index.has_backlog = !backlog.is_empty();
+        self.index.dirty = backlog;
 
-    /// Adds the groups whose actions may be unblocked by a change in `groups`.
-    fn add_related_groups(&mut self, groups: &mut BTreeSet<GroupId>) {
-        let ids = self.members_of_groups(groups);
-        for resource in ids.iter().filter_map(|id| self.resources.get(id)).filter(|resource| resource.spec.is_cloned())
-        {
-            groups.extend(
-                self.promoted_roles_of(resource)
-                    .chain(self.instance_of_role(resource))
-                    .map(|other| other.group.clone()),
-            );
-        }
-        if !self.index.waiting_groups.is_empty() {
-            self.members_of_groups(groups).iter().for_each(|id| groups.append(&mut self.index.take_waiters(id)));
-        }
-        groups.append(&mut self.index.awaiting_any_change);
-    }
-
-    /// Returns the resources of the given groups, sorted by name.
-    pub(crate) fn members_of_groups(&self, groups: &BTreeSet<GroupId>) -> Vec<ResourceId> {
-        let groups = groups.iter().filter_map(|group| self.index.groups.get(group));
-        let mut ids: Vec<ResourceId> = groups.flatten().cloned().collect();
-        ids.sort_unstable();
-        ids
+        // A result for a clone instance can change the state of its promoted role, and the reverse.
+        let cloned = batch.iter().filter_map(|id| self.resources.get(id)).filter(|resource| resource.spec.is_cloned());
+        let related =
+            cloned.flat_map(|resource| self.promoted_roles_of(resource).chain(self.instance_of_role(resource)));
+        batch.extend(related.map(|resource| resource.spec.id.clone()).collect::<Vec<_>>());
+        batch.into_iter().collect()
     }
 
     fn global_conditions(&self, now: Timestamp) -> GlobalConditions {

@@ -102,6 +102,12 @@ pub struct StartedResource {
     pub group: Option<GroupId>,
     /// The position in the group, starting at 0.
     pub position: usize,
+    /// For a resource that a change has removed, the nearest earlier member of its group that is still configured.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub former_predecessor: Option<ResourceId>,
+    /// For such a resource, the later members, without the removed ones that another of them lists.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub former_dependents: Vec<ResourceId>,
 }
 
 /// A resource failure that an operator must clear (`on_fail block` or `stop`). It is saved so that it survives a daemon
@@ -122,6 +128,8 @@ pub struct UnclearedFailure {
 pub enum ExecutorInput<'a> {
     /// The current cluster state. It may be unrelated to the previous one, if a diverged epoch has won.
     ClusterStateChanged(&'a ClusterState),
+    /// The next cluster state may hold decisions that had to wait for a quorum or a disk, so their causes may have ended.
+    LateDecisions,
     /// The actions that this node is now allowed to take.
     Permissions(Permissions),
     /// The configured behaviour of the executor.

@@ -11,7 +11,7 @@
 //! * Nothing is started or stopped until every resource has been probed.
 //! * A start needs the permission to start resources, and an assignment in the cluster state. An assignment is no
 //!   longer valid once this node has released it by reporting the resource as stopped (R-TAKE-1).
-//! * Starts and stops keep the order of groups, roles and constraints (`blocker`). The exception is the end of a lease,
+//! * Starts and stops keep the order of the action graph (`order`). The exception is the end of a lease,
 //!   when addresses are removed first (R-LEASE-5).
 //! * A resource has at most one operation at a time, and a resource that is in the wanted state is not touched.
 //! * An action that changes a service is cancelled only for safety (`cancel`).
@@ -20,9 +20,8 @@
 
 extern crate alloc;
 
-mod address_runs;
 mod addresses;
-mod blocker;
+mod announcements;
 mod cancel;
 mod changes;
 mod checks;
@@ -42,11 +41,10 @@ mod migration;
 mod monitors;
 mod node_checks;
 mod op_results;
+mod order;
 mod outbox;
 mod outcome;
-mod peers;
 mod reconcile;
-mod remote;
 mod replacement;
 mod reporting;
 mod roles;

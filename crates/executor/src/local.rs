@@ -8,7 +8,6 @@ use hearth_model::graph::Operations;
 use hearth_types::{AssignmentId, GroupId, OpAction, OpId, ResourceId, ResourceSpec, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use crate::evaluation::DependentEffect;
 use crate::{AddressChange, LocalState};
 
 /// The known state of a resource on this node.
@@ -172,17 +171,13 @@ pub(crate) struct LocalResource {
     /// When each of [`Operations::explicit_monitors`] is due; empty until they are scheduled.
     #[serde(default, skip_serializing_if = "is_default")]
     pub monitors_due: Vec<Timestamp>,
-    /// True if a mandatory predecessor is down or going down.
-    #[serde(default, skip_serializing_if = "is_default")]
-    #[serde(rename = "is_undermined")]
-    pub lacks_predecessor: bool,
-    /// The resource's effect on its dependents.
-    #[serde(default, skip_serializing_if = "is_default")]
-    #[serde(rename = "effect")]
-    pub effect_on_dependents: DependentEffect,
     /// True if the resource is not expected to start soon, so that optional orders do not wait for it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_stalled: bool,
+    /// True if the resource kept running while a mandatory predecessor was gone, because a dependent could not stop. It restarts
+    /// as soon as that is possible.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub has_outlived_predecessor: bool,
     /// True if the changed parameters could not be reloaded.
     #[serde(default, skip_serializing_if = "is_default")]
     pub reload_failed: bool,
@@ -202,8 +197,11 @@ pub(crate) struct LocalResource {
     /// node.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_replacement: bool,
-    /// For a resource that a change has replaced, the later members of its group, which must stop before it.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    /// See [`crate::StartedResource::former_predecessor`].
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub former_predecessor: Option<ResourceId>,
+    /// See [`crate::StartedResource::former_dependents`].
+    #[serde(default, skip_serializing_if = "is_default")]
     pub former_dependents: Vec<ResourceId>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub presumption: Presumption,
@@ -251,11 +249,11 @@ impl LocalResource {
             last_stop_index: AssignmentId(0),
             operations: Operations::default(),
             monitors_due: Vec::new(),
-            lacks_predecessor: false,
             is_replacement: false,
+            former_predecessor: None,
             former_dependents: Vec::new(),
-            effect_on_dependents: DependentEffect::None,
             is_stalled: false,
+            has_outlived_predecessor: false,
             reload_failed: false,
             withholds_start_report: false,
             ends_with_instance: false,
@@ -317,6 +315,7 @@ impl LocalResource {
         self.stop_retry_at = Timestamp::ZERO;
         self.repair_count = 0;
         self.reload_failed = false;
+        self.has_outlived_predecessor = false;
         self.ends_with_instance = false;
         self.monitor_at = None;
         self.monitors_due.clear();

@@ -1,14 +1,11 @@
 //! Resources that Hearth must not act on: unmanaged ones, and those in maintenance.
 
-use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::vec::Vec;
 use hearth_cib::ReportKind;
 use hearth_model::graph::Management;
 use hearth_types::{GroupId, MultipleActive, OnFail, OpAction, OpOutcome, ResourceId};
 
-use crate::blocker::OrderBlocker;
-use crate::evaluation::ResourceIntent;
 use crate::executor::emit_event;
 use crate::local::{LocalResource, Presumption, ResourcePhase, RunningOp};
 use crate::outbox::local_member;
@@ -137,32 +134,6 @@ impl Executor {
         let node = self.cluster_state.as_ref().and_then(|state| state.nodes.get(&self.local));
         let may_stay = !self.context.is_releasing && node.is_some_and(|node| node.unclean.is_none());
         resource.can_be_left_untouched() && (is_assigned || may_stay)
-    }
-
-    /// Returns a blocker if the restart for a changed definition must not begin, because a direct or indirect dependent
-    /// cannot be stopped. The other dependents would be down for as long as that lasts.
-    pub(crate) fn postponed_restart(&self, resource: &LocalResource) -> Option<OrderBlocker> {
-        let is_healthy =
-            resource.state == ResourcePhase::Running && !resource.restarting && !resource.lacks_predecessor;
-        if self.graph.is_empty()
-            || !is_healthy
-            || !resource.needs_restart()
-            || self.intent_of(resource) != ResourceIntent::Run
-        {
-            return None;
-        }
-
-        let (mut pending, mut seen) = (Vec::from([resource]), BTreeSet::new());
-        while let Some(next) = pending.pop() {
-            let local = (next.is_active() && self.is_unmanaged(next, true)).then(|| next.spec.id.clone());
-            if let Some(id) = local.or_else(|| self.unstoppable_remote_dependent(next)) {
-                let reason = format!("it cannot restart while {id} is active");
-                return Some(OrderBlocker::Remote { reason, is_persistent: true });
-            }
-            let later = self.group_members(next).filter(|other| other.position > next.position);
-            pending.extend(later.chain(self.dependents(next)).filter(|other| seen.insert(&other.spec.id)));
-        }
-        None
     }
 
     /// Returns true if the resource is in maintenance or blocked by a failure, so that its monitor results are ignored.

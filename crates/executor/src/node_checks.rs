@@ -13,7 +13,9 @@ impl Executor {
     pub(crate) fn set_unmet_checks(&mut self, unmet: BTreeMap<GroupId, UnmetCheck>) {
         let before = core::mem::replace(&mut self.unmet_checks, unmet);
         let groups = before.keys().chain(self.unmet_checks.keys());
-        groups.filter(|id| before.get(*id) != self.unmet_checks.get(*id)).for_each(|id| self.index.mark_dirty(id));
+        groups
+            .filter(|id| before.get(*id) != self.unmet_checks.get(*id))
+            .for_each(|id| self.index.mark_group_dirty(id));
     }
 
     /// Returns the groups whose `needs::` checks do not all pass on this node.

@@ -48,7 +48,7 @@ impl Executor {
             }
             OpAction::Stop => {
                 self.on_stop_finished(now, &id, &op, &result, out);
-                self.wake_replacements(&op.spec);
+                self.end_replacements(&op.spec);
             }
             OpAction::Monitor => {
                 self.on_monitor_finished(now, &id, &op, result.outcome.clone(), out);

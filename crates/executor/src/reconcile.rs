@@ -11,7 +11,6 @@ use hearth_types::{
     Timestamp,
 };
 
-use crate::blocker::OrderBlocker;
 use crate::changes::changed_parameters;
 use crate::delays::OpDelay;
 use crate::evaluation::{ResourceEvaluation, ResourceIntent};
@@ -25,19 +24,17 @@ use crate::{Executor, ExecutorOutput, ExecutorTimer, ResourceEventKind};
 pub(crate) struct StartBlocker {
     /// The reason for the delay, as it is shown in the status.
     pub reason: String,
-    /// The ordering dependency that blocks the start, if that is the cause.
-    pub order_blocker: Option<OrderBlocker>,
     /// True if the cause will not go away by itself soon.
     pub is_persistent: bool,
 }
 
 impl StartBlocker {
     fn transient(reason: impl Into<String>) -> Option<StartBlocker> {
-        Some(StartBlocker { reason: reason.into(), order_blocker: None, is_persistent: false })
+        Some(StartBlocker { reason: reason.into(), is_persistent: false })
     }
 
     pub(crate) fn persistent(reason: impl Into<String>) -> Option<StartBlocker> {
-        Some(StartBlocker { reason: reason.into(), order_blocker: None, is_persistent: true })
+        Some(StartBlocker { reason: reason.into(), is_persistent: true })
     }
 }
 
@@ -51,7 +48,8 @@ impl Executor {
 
         let ids = self.take_changed_resources(now);
         ids.iter().for_each(|id| self.skip_forbidden_probe(id));
-        let (ids, mut evaluation) = self.resolve_intents(ids);
+        let mut evaluation = self.resolve_intents(ids);
+        let ids = evaluation.ids();
         for id in &ids {
             self.detect_delay(now, id, out);
             self.cancel_obsolete_operation(id, &evaluation, out);
@@ -60,49 +58,71 @@ impl Executor {
         // Stop virtual IPs first. Once the lease has expired, a peer may add them at any moment (R-LEASE-5).
         let (addresses, others): (Vec<_>, Vec<_>) = ids.iter().partition(|id| self.needs_urgent_stop(id));
         for id in addresses.into_iter().chain(others) {
-            self.stop_if_due(now, id, &evaluation, out);
+            self.issue_run(id, Action::Stop, &mut evaluation, out);
         }
-        self.extend_address_runs(now, Action::Stop, &mut evaluation, out);
 
         let before_starts = out.len();
         for id in &ids {
             self.probe_if_due(now, id, out);
             self.migrate_if_due(now, id, &evaluation, out);
-            self.start_if_due(now, id, &evaluation, out);
+            self.issue_run(id, Action::Start, &mut evaluation, out);
             self.reload_if_due(id, &evaluation, out);
             self.monitor_if_due(now, id, &evaluation, out);
             self.reprobe_if_due(now, id, &evaluation, out);
         }
-        self.extend_address_runs(now, Action::Start, &mut evaluation, out);
 
+        let ids = evaluation.ids();
         self.persist_started_resources(&ids, before_starts, out);
         self.report_changes(now, &ids, &evaluation, out);
         ids
+    }
+
+    /// Issues the start or stop of a resource if it is due, and then those of the addresses that were waiting for it to begin.
+    fn issue_run(
+        &mut self,
+        first: &ResourceId,
+        action: Action,
+        evaluation: &mut ResourceEvaluation,
+        out: &mut Vec<ExecutorOutput>,
+    ) {
+        let mut next = Some(first.clone());
+        while let Some(id) = next {
+            self.add_to_evaluation(&id, evaluation);
+            let is_issued = match action {
+                Action::Start => self.start_if_due(self.now, &id, evaluation, out),
+                Action::Stop => self.stop_if_due(self.now, &id, evaluation, out),
+            };
+
+            let is_passed = id != *first && self.index.actions.pending(&id, &self.local, action).is_none();
+            next = self.index.actions.next_in_run(&id, action).filter(|_| is_issued || is_passed).cloned();
+        }
     }
 
     fn needs_urgent_stop(&self, id: &ResourceId) -> bool {
         !self.has_lease && self.resources.get(id).is_some_and(LocalResource::is_address)
     }
 
-    pub(crate) fn stop_if_due(
+    /// Issues the stop of a resource if it is due. Returns true if it was issued.
+    fn stop_if_due(
         &mut self,
         now: Timestamp,
         id: &ResourceId,
         evaluation: &ResourceEvaluation,
         out: &mut Vec<ExecutorOutput>,
-    ) {
-        let Some(resource) = self.resources.get(id) else { return };
+    ) -> bool {
+        let Some(resource) = self.resources.get(id) else { return false };
         if resource.op.is_some()
             || !evaluation.must_stop(id)
             || resource.stop_retry_at > now
+            || self.awaits_revision(resource)
             || self.is_stop_retry_blocked(resource)
         {
-            return;
+            return false;
         }
         if !self.needs_urgent_stop(id)
             && (evaluation.probing || self.order_blocker(resource, Action::Stop, evaluation).is_some())
         {
-            return;
+            return false;
         }
 
         let spec = resource.active_spec();
@@ -119,10 +139,30 @@ impl Executor {
         };
 
         if self.awaits_notification(id, OpAction::Stop, out) {
-            return;
+            return false;
         }
         emit_event(out, ResourceEventKind::Stopping, Some(id), reason);
         self.issue_operation(id, OpAction::Stop, spec, out);
+        true
+    }
+
+    /// Returns true if the planner has stopped a healthy group by a late decision, and may still take that back. The stop is not
+    /// urgent, because no other node can start the group before it has ended.
+    fn awaits_revision(&self, resource: &LocalResource) -> bool {
+        let is_only_withdrawn = |state: &ClusterState| {
+            let id = &resource.spec.id;
+            state.nodes.get(&self.local).is_some_and(|node| node.unclean.is_none())
+                && !state.assignments.contains_key(&resource.group)
+                && state.active_nodes(id).all(|node| *node == self.local)
+        };
+        self.now < self.revision_ends_at
+            && resource.state == ResourcePhase::Running
+            && resource.in_model
+            && self.has_lease
+            && !self.stop_everything
+            && !self.context.is_releasing
+            && !self.is_banned_by_check(resource)
+            && self.cluster_state.as_ref().is_some_and(is_only_withdrawn)
     }
 
     /// Returns true if `resource-discovery` forbids a probe. A resource that Hearth may have started here is always probed.
@@ -155,28 +195,29 @@ impl Executor {
         }
     }
 
-    pub(crate) fn start_if_due(
+    /// Issues the start of a resource if it is due. Returns true if it was issued.
+    fn start_if_due(
         &mut self,
         now: Timestamp,
         id: &ResourceId,
         evaluation: &ResourceEvaluation,
         out: &mut Vec<ExecutorOutput>,
-    ) {
-        let Some(resource) = self.resources.get(id) else { return };
+    ) -> bool {
+        let Some(resource) = self.resources.get(id) else { return false };
         let is_startable = matches!(resource.state, ResourcePhase::Stopped | ResourcePhase::Missing);
         if !is_startable || resource.op.is_some() || evaluation.intent(id) != ResourceIntent::Run {
-            return;
+            return false;
         }
         if self.find_start_blocker(now, resource, evaluation).is_some() {
-            return;
+            return false;
         }
 
         let (spec, is_repair) = (resource.spec.clone(), resource.state == ResourcePhase::Missing);
         let role = self.migration_role(id);
-        let skips_dependent =
-            self.restart_concerns_peers(resource, evaluation) && self.has_unstopped_remote_dependent(resource);
+        let skips_dependent = self.restart_concerns_peers(resource, evaluation)
+            && self.index.actions.has_unstopped_dependent(id, &self.local);
         if self.awaits_notification(id, OpAction::Start, out) {
-            return;
+            return false;
         }
 
         if let Some(resource) = self.resources.get_mut(id) {
@@ -197,6 +238,7 @@ impl Executor {
             emit_event(out, ResourceEventKind::Starting, Some(id), &text);
         }
         self.issue_operation(id, action, spec, out);
+        true
     }
 
     /// Returns why a resource that is wanted here cannot start now. This is checked again immediately before the start
@@ -207,6 +249,28 @@ impl Executor {
         resource: &LocalResource,
         evaluation: &ResourceEvaluation,
     ) -> Option<StartBlocker> {
+        let obstacle = self.start_obstacle(now, resource);
+        if obstacle.is_some() || resource.state == ResourcePhase::Missing {
+            return obstacle;
+        }
+        if evaluation.probing {
+            return StartBlocker::transient("Hearth is still probing the resources on this node");
+        }
+
+        let order = self.order_blocker(resource, Action::Start, evaluation);
+        order
+            .map(|wait| StartBlocker { reason: wait.reason, is_persistent: wait.is_persistent })
+            .or_else(|| self.address_conflict(resource))
+    }
+
+    /// Returns true if something other than the order keeps a resource from starting soon.
+    pub(crate) fn is_start_stalled(&self, resource: &LocalResource) -> bool {
+        let blocker = || self.start_obstacle(self.now, resource).or_else(|| self.address_conflict(resource));
+        !self.permissions.may_start || blocker().is_some_and(|blocker| blocker.is_persistent)
+    }
+
+    /// Returns why a resource could not start now even if the order allowed it.
+    fn start_obstacle(&self, now: Timestamp, resource: &LocalResource) -> Option<StartBlocker> {
         let id = &resource.spec.id;
         if let Some(reason) = self.node_check_blocker(resource) {
             return StartBlocker::transient(reason);
@@ -246,54 +310,23 @@ impl Executor {
         let holder =
             self.cluster_state.as_ref().and_then(|state| state.active_nodes(id).find(|node| **node != self.local));
         match (self.migration_role(id), holder.filter(|_| !resource.spec.exclusive_objects.is_empty())) {
-            (Some(role), _) => {
-                if let Some(reason) = self.migration_blocker(id, &role) {
-                    return StartBlocker::transient(reason);
-                }
-            }
-            (None, Some(holder)) => return StartBlocker::persistent(format!("it may still be running on {holder}")),
-            (None, None) => {}
+            (Some(role), _) => StartBlocker::transient(self.migration_blocker(id, &role)?),
+            (None, holder) => StartBlocker::persistent(format!("it may still be running on {}", holder?)),
         }
-
-        if evaluation.probing {
-            return StartBlocker::transient("Hearth is still probing the resources on this node");
-        }
-        if let Some(old) = self.replaced_resource(resource, evaluation) {
-            return StartBlocker::transient(format!("it is waiting for {old} to stop"));
-        }
-        if let Some(wait) = self.order_blocker(resource, Action::Start, evaluation) {
-            return Some(StartBlocker {
-                reason: wait.reason(),
-                is_persistent: self.is_blocker_persistent(&wait),
-                order_blocker: Some(wait),
-            });
-        }
-
-        if self.requires_conflict_probe(id, resource) {
-            match self.conflict_results.get(id) {
-                Some(Ok(())) => {}
-                Some(Err(Some(hardware))) => {
-                    return StartBlocker::persistent(format!("another machine uses the address: {hardware}"));
-                }
-                Some(Err(None)) | None => {
-                    return StartBlocker::transient("Hearth is checking whether another machine uses the address");
-                }
-            }
-        }
-        None
     }
 
-    /// Returns true if an ordering dependency will not be resolved by itself soon.
-    pub(crate) fn is_blocker_persistent(&self, wait: &OrderBlocker) -> bool {
-        let id = match wait {
-            OrderBlocker::Local(id) => id,
-            OrderBlocker::Absent(_) => return true,
-            OrderBlocker::Remote { is_persistent, .. } => return *is_persistent,
-        };
-        let is_stuck = |resource: &LocalResource| {
-            resource.is_stalled || resource.is_error_reported || self.intent_of(resource) == ResourceIntent::HandsOff
-        };
-        self.resources.get(id).is_some_and(is_stuck)
+    /// Returns a blocker if an address has to wait for a conflict probe, or another machine has answered that probe.
+    fn address_conflict(&self, resource: &LocalResource) -> Option<StartBlocker> {
+        let id = &resource.spec.id;
+        match self.requires_conflict_probe(id, resource).then(|| self.conflict_results.get(id))? {
+            Some(Ok(())) => None,
+            Some(Err(Some(hardware))) => {
+                StartBlocker::persistent(format!("another machine uses the address: {hardware}"))
+            }
+            Some(Err(None)) | None => {
+                StartBlocker::transient("Hearth is checking whether another machine uses the address")
+            }
+        }
     }
 
     /// Returns true if an address needs a conflict probe before it starts (R-TAKE-6).
@@ -355,8 +388,8 @@ impl Executor {
                 presumes_running: action == OpAction::Probe && resource.presumption == Presumption::Running,
                 is_urgent,
             };
-            // The next input evaluates the effect on the other members of the group.
-            self.index.mark_dirty(&resource.group);
+            // The next input evaluates the effect on other resources.
+            self.index.mark_dirty(id);
             resource.op = Some(RunningOp {
                 id: op,
                 action,
@@ -396,6 +429,7 @@ impl Executor {
                     .filter(|_| is_idle && matches!(resource.state, ResourcePhase::Running | ResourcePhase::Stopped)),
                 ExecutorTimer::Monitor,
             ),
+            (Some(self.revision_ends_at).filter(|_| self.awaits_revision(resource)), ExecutorTimer::Retry),
             (resource.op.as_ref().and_then(|op| op.delay?.delayed_at), ExecutorTimer::Retry),
             (resource.announce_at.filter(|_| is_running), ExecutorTimer::Announce),
         ];

@@ -1,19 +1,18 @@
 //! Produces the outputs other than operations: reports, conflict probe requests, announcements and reasons for waiting.
 
 use alloc::format;
+use alloc::string::String;
 use alloc::vec::Vec;
 use hearth_cib::{MemberState, ReportKind, ResourceState};
 use hearth_model::graph::Action;
 use hearth_types::{OnStopFail, OpAction, ResourceId, ResourceSpec, Timestamp};
 
-use crate::blocker::OrderBlocker;
 use crate::evaluation::{ResourceEvaluation, ResourceIntent};
 use crate::local::{
     ANNOUNCE_PERIOD, DirtyReason, EARLY_ANNOUNCE_PERIOD, EARLY_ANNOUNCEMENTS, LocalResource, ResourcePhase, RunningOp,
 };
 use crate::migration::MigrationRole;
 use crate::outbox::local_member;
-use crate::reconcile::StartBlocker;
 use crate::{Executor, ExecutorOutput, StartedResource};
 
 impl Executor {
@@ -88,8 +87,7 @@ impl Executor {
         }
     }
 
-    /// Reports why resources are waiting. Also registers each waiting resource to be evaluated again when the cause may
-    /// have changed.
+    /// Reports why resources are waiting, and records which of them are stalled.
     fn report_wait_reasons(
         &mut self,
         now: Timestamp,
@@ -97,76 +95,59 @@ impl Executor {
         evaluation: &ResourceEvaluation,
         out: &mut Vec<ExecutorOutput>,
     ) {
-        let find_blocker = |id: &ResourceId| {
-            let resource = self.resources.get(id).filter(|resource| resource.op.is_none())?;
-            if evaluation.must_stop(id) {
-                let wait = self.order_blocker(resource, Action::Stop, evaluation)?;
-                let reason = match &wait {
-                    OrderBlocker::Local(other) => format!("it cannot stop while {other} is active"),
-                    other => other.reason(),
-                };
-                return Some(StartBlocker {
-                    reason,
-                    is_persistent: self.is_blocker_persistent(&wait),
-                    order_blocker: Some(wait),
-                });
-            }
-
-            let is_paused =
-                || self.cluster_state.as_ref().is_some_and(|state| state.maintenance_of(&resource.group).is_some());
-            if resource.stopped_in_maintenance
-                && resource.state == ResourcePhase::Stopped
-                && evaluation.intent(id) == ResourceIntent::HandsOff
-                && is_paused()
-            {
-                return StartBlocker::persistent(format!(
-                    "{id} was not running at its last probe, and maintenance keeps it from being started"
-                ));
-            }
-
-            let is_due = evaluation.intent(id) == ResourceIntent::Run
-                || (self.is_banned_by_check(resource) && self.is_assigned_here(id));
-            let is_waiting = matches!(resource.state, ResourcePhase::Stopped | ResourcePhase::Missing) && is_due;
-            is_waiting.then(|| self.find_start_blocker(now, resource, evaluation)).flatten()
-        };
-
-        let blockers: Vec<Option<StartBlocker>> = ids.iter().map(find_blocker).collect();
-        for (id, blocker) in ids.iter().zip(blockers) {
+        for id in ids {
             let Some(resource) = self.resources.get(id) else { continue };
-            let wait = blocker.as_ref().and_then(|blocker| blocker.order_blocker.as_ref());
-            let is_remote = matches!(wait, Some(OrderBlocker::Remote { .. }));
-            let awaited = match wait {
-                Some(OrderBlocker::Local(other)) => {
-                    self.resources.get(other).filter(|other| other.group != resource.group)
-                }
-                Some(OrderBlocker::Absent(_) | OrderBlocker::Remote { .. }) => {
-                    self.index.reevaluate_on_next_input(&resource.group);
-                    None
-                }
-                None => None,
-            };
-            awaited.iter().for_each(|other| self.index.add_waiter(&other.spec.id, &resource.group));
-
-            // A stop that merely waits for another local stop is normal, and is not reported. If a failed member of the
-            // same group is the cause, that member is reported instead.
-            let is_worth_reporting = |blocker: &&StartBlocker| {
-                !evaluation.must_stop(id) || is_remote || (blocker.is_persistent && awaited.is_some())
-            };
-            let reason = blocker.as_ref().filter(is_worth_reporting).map(|blocker| blocker.reason.clone());
+            let (reason, is_persistent) = self.wait_reason(now, resource, evaluation).unwrap_or_default();
             let reason = reason.or_else(|| resource.describe_delay());
-            let blocks_start =
-                !evaluation.must_stop(id) && blocker.as_ref().is_some_and(|blocker| blocker.is_persistent);
-            let is_stalled = !self.graph.is_empty() && blocker.is_some_and(|blocker| blocker.is_persistent);
+            let blocks_start = is_persistent && !evaluation.must_stop(id) && resource.state != ResourcePhase::Running;
+            // Whether a restart must be announced depends on the assignments of its dependents.
+            if resource.op.is_none() && self.restart_concerns_peers(resource, evaluation) {
+                self.index.reevaluate_on_next_input(id);
+            }
 
             let Some(resource) = self.resources.get_mut(id) else { continue };
-            if core::mem::replace(&mut resource.is_stalled, is_stalled) != is_stalled {
-                self.index.reevaluate_soon(&resource.group);
-            }
+            resource.is_stalled = is_persistent && !self.graph.is_empty();
             if reason != resource.waiting_reason {
                 resource.waiting_reason.clone_from(&reason);
                 out.push(ExecutorOutput::Waiting { resource: id.clone(), reason, blocks_start });
             }
         }
+    }
+
+    /// Returns the reason to show if a resource is waiting, and whether the wait will outlast the actions in progress.
+    fn wait_reason(
+        &self,
+        now: Timestamp,
+        resource: &LocalResource,
+        evaluation: &ResourceEvaluation,
+    ) -> Option<(Option<String>, bool)> {
+        let (id, intent) = (&resource.spec.id, evaluation.intent(&resource.spec.id));
+        if let Some(dependent) = self.index.actions.verdict(id, &self.local).and_then(|it| it.postponed_by.as_ref()) {
+            return Some((Some(format!("it cannot restart while {dependent} is active")), true));
+        }
+        if resource.op.is_some() {
+            return None;
+        }
+        if evaluation.must_stop(id) {
+            let wait = self.order_blocker(resource, Action::Stop, evaluation)?;
+            return Some(((!wait.is_ordinary).then_some(wait.reason), wait.is_persistent));
+        }
+
+        let is_paused =
+            self.cluster_state.as_ref().is_some_and(|state| state.maintenance_of(&resource.group).is_some());
+        if resource.stopped_in_maintenance
+            && resource.state == ResourcePhase::Stopped
+            && intent == ResourceIntent::HandsOff
+            && is_paused
+        {
+            let reason = format!("{id} was not running at its last probe, and maintenance keeps it from being started");
+            return Some((Some(reason), true));
+        }
+
+        let is_due = intent == ResourceIntent::Run || (self.is_banned_by_check(resource) && self.is_assigned_here(id));
+        let is_waiting = matches!(resource.state, ResourcePhase::Stopped | ResourcePhase::Missing) && is_due;
+        let blocker = is_waiting.then(|| self.find_start_blocker(now, resource, evaluation))??;
+        Some((Some(blocker.reason), blocker.is_persistent))
     }
 
     fn announce_addresses(
@@ -215,7 +196,8 @@ impl Executor {
                 && !self.stop_everything;
             let Some(resource) = self.resources.get(id).filter(|_| !awaits_fence) else { continue };
             let is_stale = self.should_report_restart(resource, evaluation) || self.should_report_stop(state, resource);
-            let withholds_start = resource.withholds_start_report && self.has_unstopped_remote_dependent(resource);
+            let withholds_start =
+                resource.withholds_start_report && self.index.actions.has_unstopped_dependent(id, &self.local);
             let Some(resource) = self.resources.get_mut(id) else { continue };
             resource.withholds_start_report = withholds_start;
 
@@ -243,7 +225,7 @@ impl Executor {
                     }
                     resource.released_assignment = resource.released_assignment.max(applied);
                     if stays_down {
-                        self.index.reevaluate_soon(&resource.group);
+                        self.index.reevaluate_soon(id);
                     }
                     match resource.started_at {
                         Some(_) => ReportKind::Stopped,
@@ -253,7 +235,7 @@ impl Executor {
                 _ if is_stale && is_reported_started => ReportKind::Stale,
                 _ if is_stale => continue,
                 ResourcePhase::Running if withholds_start && flag.is_some() => {
-                    self.index.reevaluate_on_next_input(&resource.group);
+                    self.index.reevaluate_on_next_input(id);
                     continue;
                 }
                 ResourcePhase::Running if state.spec(id).is_some() && !is_untouched => {
@@ -288,7 +270,7 @@ impl Executor {
 
             if !self.outbox.push(id, applied, kind) {
                 // The queue is full, so try again with the next input.
-                self.index.mark_dirty(&resource.group);
+                self.index.mark_dirty(id);
             }
         }
     }
@@ -310,7 +292,8 @@ impl Executor {
                 self.is_unmanaged(resource, true) && state.maintenance_of(&resource.group).is_none()
             }
             ResourceIntent::Run => {
-                resource.is_stalled && self.order_blocker(resource, Action::Start, evaluation).is_some()
+                (resource.is_stalled && self.order_blocker(resource, Action::Start, evaluation).is_some())
+                    || self.must_release_old_assignment(resource)
             }
             ResourceIntent::Keep | ResourceIntent::Stop => false,
         };
@@ -335,7 +318,13 @@ fn to_started_resource(resource: &LocalResource) -> Option<StartedResource> {
     let is_start = |op: &&RunningOp| matches!(op.action, OpAction::Start | OpAction::MigrateFrom);
     let starting = resource.op.as_ref().filter(is_start).map(|op| &op.spec);
     let spec = ResourceSpec::clone(starting.or(resource.started_spec.as_ref())?);
-    Some(StartedResource { spec, group: Some(resource.group.clone()), position: resource.position })
+    Some(StartedResource {
+        spec,
+        group: Some(resource.group.clone()),
+        position: resource.position,
+        former_predecessor: resource.former_predecessor.clone(),
+        former_dependents: resource.former_dependents.clone(),
+    })
 }
 
 /// Returns true if a stop is permanent. A resource that was stopped only because the lease ended starts again under the

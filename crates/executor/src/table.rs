@@ -154,6 +154,8 @@ fn is_covered_by_table(input: &ExecutorInput<'_>) -> bool {
         ExecutorInput::UnmetChecks(_) => false,
         // Address conflicts and changes of the responsive peers only delay a start.
         ExecutorInput::ConflictingAddresses(_) | ExecutorInput::Peers(_) => false,
+        // This input only delays a stop.
+        ExecutorInput::LateDecisions => false,
         // Notifications concern only clones with `notify`.
         ExecutorInput::InstancesNotified { .. } => false,
         // These inputs come from the configuration, or set up the initial state.
@@ -211,8 +213,15 @@ impl ResourceHarness {
             ResourceHarness { executor, cluster_state: ResourceHarness::initial_state(is_address, 1), is_address, now };
         if has_adoptable {
             let spec = resource_spec(is_address, &[]);
-            harness
-                .handle(ExecutorInput::Started { adoptable: vec![StartedResource { spec, group: None, position: 0 }] });
+            harness.handle(ExecutorInput::Started {
+                adoptable: vec![StartedResource {
+                    spec,
+                    group: None,
+                    position: 0,
+                    former_predecessor: None,
+                    former_dependents: Vec::new(),
+                }],
+            });
         }
         let state = harness.cluster_state.clone();
         harness.handle(ExecutorInput::ClusterStateChanged(&state));

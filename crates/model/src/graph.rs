@@ -10,7 +10,6 @@ mod cycles;
 mod discovery;
 mod operations;
 mod orders;
-mod prerequisites;
 mod priorities;
 mod stop_time;
 
@@ -90,9 +89,7 @@ pub struct VertexEdges {
     pub start: Vec<Edge>,
     /// The actions that the stop of this vertex waits for.
     pub stop: Vec<Edge>,
-    /// The vertices that stop whenever this one does: the reverse of all edges with [`Edge::propagates`].
-    pub dependents: Vec<Vertex>,
-    /// The dependents that may be running on another node.
+    /// The vertices that stop whenever this one does, and may be running on another node.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub remote_dependents: Vec<Vertex>,
     /// True if a vertex that may be on another node waits for the start of this one.
@@ -132,16 +129,15 @@ struct GraphResource {
     management: Management,
     /// The edges and operations of the started role, then those of the promoted role.
     roles: [(VertexEdges, Operations); 2],
-    /// The name of the previous member of the resource's group.
+    /// The number of instances that must be running before a dependent starts (`clone-min`).
     #[serde(default)]
-    previous: Option<String>,
+    min_instances: usize,
+    /// True if the instances of its clone start one after the other (`ordered`).
     #[serde(default)]
-    next: Option<String>,
+    has_ordered_instances: bool,
     /// True if the resource counts against the capacity of its node.
     #[serde(default)]
     uses_capacity: bool,
-    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
-    is_promotable: bool,
     #[serde(default, skip_serializing_if = "discovery::UnprobedNodes::is_empty")]
     unprobed: discovery::UnprobedNodes,
 }
@@ -175,7 +171,8 @@ impl PartialEq for Graph {
 pub const MAINTENANCE_ATTRIBUTE: &str = "maintenance";
 
 impl Graph {
-    /// Compiles a model. An order that would close a cycle is dropped, optional orders first.
+    /// Compiles a model. An order that would close a cycle is dropped, optional orders first. If a start requires it, that
+    /// vertex needs itself instead.
     pub fn compile(model: &Model) -> Graph {
         let (mut resources, discovery) = (BTreeMap::new(), discovery::DiscoveryConstraints::new(model));
         let members = model.units.iter().flat_map(|unit| (0..unit.members.len()).map(move |position| (unit, position)));
@@ -197,14 +194,16 @@ impl Graph {
             let is_promotable = unit.clone.is_some() && unit.meta(&model.defaults).promotable == Some(true);
             let roles = [role(false), if is_promotable { role(true) } else { Default::default() }];
 
-            let name = |position: Option<usize>| Some(unit.members.get(position?)?.id.text.clone());
-            let (previous, next) = (name(position.checked_sub(1)), name(Some(position + 1)));
+            let clone = unit.clone.as_ref().map(|_| unit.meta(&model.defaults));
+            let min_instances = clone.as_ref().and_then(|meta| meta.min_instances).unwrap_or(0) as usize;
+            let has_ordered_instances = clone.is_some_and(|meta| meta.ordered == Some(true));
             let uses_capacity = model.properties.strategy != PlacementStrategy::Default
                 && member.utilization.iter().any(|(_, amount)| *amount > 0);
             let names = unit.group.iter().chain(&unit.clone).map(|collective| &collective.id).chain([&member.id]);
             let unprobed = discovery.unprobed_nodes(names.map(|name| name.text.as_str()));
 
-            let resource = GraphResource { management, roles, previous, next, uses_capacity, is_promotable, unprobed };
+            let resource =
+                GraphResource { management, roles, min_instances, has_ordered_instances, uses_capacity, unprobed };
             resources.insert(member.id.text.clone(), resource);
         }
 
@@ -238,6 +237,16 @@ impl Graph {
         spec.is_promoted_role() || self.edges(spec).is_some_and(|edges| edges.is_observed)
     }
 
+    /// Returns true if a resource has a mandatory predecessor without which it may keep running (`symmetrical=false`). Its placement
+    /// then depends on whether it is running.
+    pub fn needs_predecessor_only_to_start(&self, spec: &ResourceSpec) -> bool {
+        let mut edges = self.edges(spec).into_iter().flat_map(|edges| &edges.start);
+        edges.any(|edge| {
+            let is_required = matches!(edge.strength, EdgeStrength::Mandatory | EdgeStrength::AnyOf(_));
+            edge.action == Action::Start && is_required && !edge.propagates
+        })
+    }
+
     /// Returns the operations of a resource, or `None` if the configuration does not name it.
     pub fn operations(&self, spec: &ResourceSpec) -> Option<&Operations> {
         self.role(spec).map(|(_, operations)| operations)
@@ -264,9 +273,16 @@ impl Graph {
             && self.0.resources.get(spec.primitive()).is_some_and(|resource| resource.uses_capacity)
     }
 
-    /// Returns true for an instance or a promoted role of a promotable clone.
-    pub fn is_promotable(&self, spec: &ResourceSpec) -> bool {
-        self.0.resources.get(spec.primitive()).is_some_and(|resource| resource.is_promotable)
+    /// Returns the number of a clone's instances that must be running before a dependent starts, or 0 without `clone-min`.
+    pub fn min_instances(&self, spec: &ResourceSpec) -> usize {
+        let resource = self.0.resources.get(spec.primitive()).filter(|_| !spec.is_promoted_role());
+        resource.map_or(0, |resource| resource.min_instances)
+    }
+
+    /// Returns true for an instance of a clone whose instances start one after the other.
+    pub fn has_ordered_instances(&self, spec: &ResourceSpec) -> bool {
+        let resource = self.0.resources.get(spec.primitive()).filter(|_| !spec.is_promoted_role());
+        resource.is_some_and(|resource| resource.has_ordered_instances)
     }
 
     /// Returns true unless `resource-discovery` keeps a node from probing a resource.
@@ -321,7 +337,6 @@ impl CompiledGraph {
 
     fn insert(&mut self, vertex: &Vertex, action: Action, edge: Edge) {
         if let Some(other) = self.edges_mut(&edge.other).filter(|_| edge.propagates) {
-            other.dependents.push(vertex.clone());
             other.remote_dependents.extend((!edge.same_node).then(|| vertex.clone()));
         }
 

@@ -1,4 +1,4 @@
-//! Expands order constraints into pairs of actions. The scoring engine, the planner and the executor's graph all read this result.
+//! Expands order constraints into pairs of actions. The scoring engine and the resource graph both read this result.
 
 use crate::{Action as ConfiguredAction, Constraint, Model, Name, OrderKind};
 use alloc::collections::BTreeMap;

@@ -3,12 +3,12 @@
 
 use crate::management::is_in_maintenance;
 use crate::steps::Planner;
-use crate::steps::sequence::has_sequenced_actions;
-use crate::targets::{GroupTarget, PlacementTransition, Targets, compute_targets, refresh_running};
+use crate::targets::{GroupTarget, PlacementTransition, Targets, compute_targets};
 use crate::{LiveView, PlannedAction};
 use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use hearth_actions::ActionGraph;
 use hearth_cib::ClusterState;
 use hearth_model::graph::FAILBACK_ATTRIBUTE;
 use hearth_types::{GroupId, OnFail};
@@ -25,14 +25,8 @@ pub struct IncrementalPlanner {
     inputs: Option<(ClusterState, LiveView)>,
     #[serde(skip)]
     targets: Arc<Targets>,
-    /// The promoted roles that have a target node but are not assigned yet. They may be waiting for any group that is
-    /// starting.
     #[serde(skip)]
-    pending_promotions: Vec<GroupId>,
-    /// The groups whose actions may have to wait for groups that are not their direct predecessors or dependents in
-    /// `targets`.
-    #[serde(skip)]
-    sequenced_groups: Vec<GroupId>,
+    actions: Arc<ActionGraph>,
 }
 
 /// The placement that resources.crm gives for one cluster state. This is the expensive part of a plan.
@@ -83,7 +77,7 @@ impl IncrementalPlanner {
     /// [`IncrementalPlanner::placement_job`] can do that on another thread.
     pub fn needs_placement(&self, state: &ClusterState, view: &LiveView) -> bool {
         !view.model.rules.is_empty()
-            && self.affected_groups(state, view).is_none_or(|groups| !self.is_placement_valid(state, &groups))
+            && self.affected_groups(state, view).is_none_or(|groups| !self.is_placement_valid(state, view, &groups))
     }
 
     /// Returns the groups that are affected by the changes since the cached cluster state, or `None` if all groups are.
@@ -122,82 +116,43 @@ impl IncrementalPlanner {
     ) -> Option<BTreeSet<GroupId>> {
         let affected = self.affected_groups(state, view);
         let is_valid = !view.model.rules.is_empty()
-            && affected.as_ref().is_some_and(|groups| self.is_placement_valid(state, groups));
+            && affected.as_ref().is_some_and(|groups| self.is_placement_valid(state, view, groups));
         let placement = (!is_valid).then(|| place(self));
         self.inputs = Some((state.clone(), view.clone()));
         let renewed = placement.map(|placement| self.replace_targets(placement));
 
+        if view.model.rules.is_empty() {
+            self.actions = Arc::default();
+            return affected;
+        }
+
+        let planner = Planner::with_targets(state, view, &self.targets);
         let Some(mut affected) = affected else {
-            let groups = state.model.groups.iter().filter(|group| has_sequenced_actions(&view.model.graph, group));
-            self.sequenced_groups = groups.map(|group| group.id.clone()).collect();
+            self.actions = Arc::new(planner.new_action_graph());
             return None;
         };
-        if view.model.rules.is_empty() {
-            return Some(affected);
-        }
-
-        let changed =
-            renewed.unwrap_or_else(|| refresh_running(state, view, Arc::make_mut(&mut self.targets), &affected));
-        affected.extend(changed);
-
-        let neighbours_of =
-            |target: &GroupTarget| target.successors.iter().chain(&target.stops_after).cloned().collect::<Vec<_>>();
-        let neighbours: Vec<GroupId> =
-            affected.iter().filter_map(|id| self.targets.get(id)).flat_map(neighbours_of).collect();
-        affected.extend(neighbours);
-        self.add_recovering_dependents(state, &mut affected);
-
-        if !affected.is_empty() {
-            affected.extend(self.pending_promotions.iter().cloned());
-            affected.extend(self.sequenced_groups.iter().filter(|id| !self.is_group_idle(state, id)).cloned());
-        }
+        affected.extend(renewed.into_iter().flatten());
+        affected.extend(planner.update_action_graph(Arc::make_mut(&mut self.actions), &affected));
         Some(affected)
-    }
-
-    /// Adds the direct and indirect dependents that are assigned but not running to `affected`.
-    ///
-    /// They must be planned again for two reasons. Whether such a group may restart in place depends on all of its
-    /// predecessors, and a predecessor that must move waits for the group to stop.
-    fn add_recovering_dependents(&self, state: &ClusterState, affected: &mut BTreeSet<GroupId>) {
-        let is_recovering = |id: &&GroupId| {
-            let group = state.model.group(id).filter(|_| state.assignments.contains_key(*id));
-            group
-                .zip(self.targets.get(*id))
-                .is_some_and(|(group, target)| target.running < state.included_members(group).len())
-        };
-
-        let mut stack: Vec<GroupId> = affected.iter().filter(is_recovering).cloned().collect();
-        while let Some(id) = stack.pop() {
-            let dependents = self.targets.get(&id).into_iter().flat_map(|target| &target.successors);
-            stack.extend(
-                dependents.filter(is_recovering).filter(|dependent| affected.insert((*dependent).clone())).cloned(),
-            );
-        }
-    }
-
-    /// Returns true if a group has no pending start or stop.
-    fn is_group_idle(&self, state: &ClusterState, id: &GroupId) -> bool {
-        let Some((group, target)) = state.model.group(id).zip(self.targets.get(id)) else { return true };
-        match state.assignments.get(id) {
-            Some(_) => {
-                target.node.is_some() && [target.running, state.included_members(group).len()] == [target.members; 2]
-            }
-            None => target.node.is_none(),
-        }
     }
 
     /// Returns the actions for these groups in the order of the model, based on the cluster state to which the planner
     /// was last advanced.
     pub fn plan_for<'a>(&self, groups: impl IntoIterator<Item = &'a GroupId>) -> Vec<PlannedAction> {
         let Some((state, view)) = &self.inputs else { return Vec::new() };
-        Planner::new(state, view).run_for(groups, Some(&self.targets))
+        Planner::new(state, view).run_for(groups, Some((&self.targets, &self.actions)))
     }
 
     /// Returns true if the cached placement is still valid: only the states of resources have changed, and the
     /// placement depends on none of them.
-    fn is_placement_valid(&self, state: &ClusterState, affected: &BTreeSet<GroupId>) -> bool {
+    fn is_placement_valid(&self, state: &ClusterState, view: &LiveView, affected: &BTreeSet<GroupId>) -> bool {
         let Some((previous, _)) = &self.inputs else { return false };
-        let affects_placement = |id: &GroupId| self.targets.get(id).is_some_and(GroupTarget::state_affects_placement);
+        let affects_placement = |id: &GroupId| {
+            let mut members = state.model.group(id).into_iter().flat_map(|group| &group.resources);
+            self.targets.get(id).is_some_and(|target| {
+                target.is_promotable || members.any(|member| view.model.graph.needs_predecessor_only_to_start(member))
+            })
+        };
         state.assignments == previous.assignments
             && state.placements == previous.placements
             && state.failures == previous.failures
@@ -207,16 +162,11 @@ impl IncrementalPlanner {
 
     /// Installs a new placement, and returns the groups whose target has changed.
     fn replace_targets(&mut self, placement: ComputedPlacement) -> Vec<GroupId> {
-        let ComputedPlacement { inputs: (state, _), transition, targets: next } = placement;
+        let ComputedPlacement { transition, targets: next, .. } = placement;
         let has_changed = |(id, target): &(&GroupId, &GroupTarget)| {
             !self.targets.get(*id).is_some_and(|previous| previous.is_equivalent(target))
         };
         let changed = next.iter().filter(has_changed).map(|(id, _)| id.clone()).collect();
-
-        let is_due = |(id, target): &(&GroupId, &GroupTarget)| {
-            !target.instances.is_empty() && target.node.is_some() && !state.assignments.contains_key(id)
-        };
-        self.pending_promotions = next.iter().filter(is_due).map(|(id, _)| id.clone()).collect();
 
         (self.transition, self.targets) = (transition, next);
         changed

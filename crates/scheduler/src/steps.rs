@@ -9,7 +9,6 @@ mod limit;
 mod messages;
 mod moves;
 mod order;
-pub(crate) mod sequence;
 mod unmanaged;
 
 use alloc::borrow::Cow;
@@ -18,6 +17,7 @@ use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use hearth_actions::ActionGraph;
 use hearth_cib::{ClusterState, Entry, MemberState, Rejection};
 use hearth_model::graph::Management;
 use hearth_types::{GroupId, GroupSpec, MembershipGeneration, NodeName, ResourceId};
@@ -25,7 +25,7 @@ use hearth_types::{GroupId, GroupSpec, MembershipGeneration, NodeName, ResourceI
 use crate::eligible::TierDeficit;
 use crate::management::management_mode;
 use crate::obstacles::{NodeObstacles, check_results};
-use crate::targets::{Demand, Targets, compute_targets, group_demands, missing_predecessor};
+use crate::targets::{Demand, Targets, compute_targets, group_demands};
 use crate::{Alternative, Cause, GroupPlacement, LiveView, Plan, PlannedAction};
 use candidates::{Candidate, best_tier};
 
@@ -59,6 +59,8 @@ pub(crate) struct Planner<'a> {
     plan: Plan,
     /// The targets of the groups of resources.crm.
     targets: Arc<Targets>,
+    /// The actions that lead to those targets. The entries of one plan do not complete any of them.
+    actions: Arc<ActionGraph>,
     /// Every node of the cluster state, in its order.
     nodes: Vec<NodeInfo>,
 }
@@ -79,17 +81,26 @@ impl<'a> Planner<'a> {
             cluster_state: state.clone(),
             plan: Plan::default(),
             targets: Arc::default(),
+            actions: Arc::default(),
             nodes: Vec::new(),
         }
     }
 
-    /// Computes the facts that all groups share. `cached_targets` holds the targets for this cluster state, if they are
-    /// known.
-    fn prepare_shared_facts(&mut self, cached_targets: Option<&Arc<Targets>>) {
+    /// Creates a planner that uses these targets.
+    pub(crate) fn with_targets(state: &ClusterState, view: &'a LiveView, targets: &Arc<Targets>) -> Planner<'a> {
+        Planner { targets: targets.clone(), ..Planner::new(state, view) }
+    }
+
+    /// Computes the facts that all groups share. `cached` holds the targets and their actions for this cluster state, if they
+    /// are known.
+    fn prepare_shared_facts(&mut self, cached: Option<(&Arc<Targets>, &Arc<ActionGraph>)>) {
         self.confirm_clean_nodes();
-        let cached_targets = cached_targets.filter(|_| self.plan.actions.is_empty()).cloned();
-        self.targets =
-            cached_targets.unwrap_or_else(|| Arc::new(compute_targets(&self.cluster_state, self.view, None).0));
+        if let Some((targets, actions)) = cached.filter(|_| self.plan.actions.is_empty()) {
+            (self.targets, self.actions) = (targets.clone(), actions.clone());
+        } else {
+            self.targets = Arc::new(compute_targets(&self.cluster_state, self.view, None).0);
+            self.actions = Arc::new(self.new_action_graph());
+        }
 
         let mut groups: BTreeMap<&NodeName, usize> = BTreeMap::new();
         // Only groups that resources.crm does not place are balanced by the number of groups.
@@ -129,9 +140,9 @@ impl<'a> Planner<'a> {
     pub(crate) fn run_for<'b>(
         mut self,
         groups: impl IntoIterator<Item = &'b GroupId>,
-        cached_targets: Option<&Arc<Targets>>,
+        cached: Option<(&Arc<Targets>, &Arc<ActionGraph>)>,
     ) -> Vec<PlannedAction> {
-        self.prepare_shared_facts(cached_targets);
+        self.prepare_shared_facts(cached);
         let model = self.cluster_state.model.clone();
         let positions: BTreeSet<usize> = groups.into_iter().filter_map(|id| model.group_position(id)).collect();
         for group in positions.into_iter().filter_map(|index| model.groups.get(index)) {
@@ -215,9 +226,7 @@ impl<'a> Planner<'a> {
         };
 
         let reason = self.render_reason(group, reason);
-        let waits_for = target
-            .and_then(|target| missing_predecessor(target, &targets, self.assigned_members(group)))
-            .map(|predecessor| predecessor.group.clone());
+        let waits_for = target.and_then(|target| self.awaited_predecessor(group, target));
         GroupPlacement {
             group: group.id.clone(),
             reason,

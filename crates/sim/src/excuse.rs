@@ -347,7 +347,10 @@ fn update_pair_excuses(excuses: &mut Excuses, site: &Site) {
     let has_weak_permit = layout.tiebreaker || layout.unfenced || layout.tiebreaker_disk;
     let permitted = has_weak_permit && !layout.powers_off_lost_nodes();
     excuses.allows_two_scripts |= (absent && permitted) || excuses.allows_two_addresses;
-    excuses.allows_two_mounts |= (absent && permitted && !site.layout.tiebreaker_disk) || excuses.allows_two_addresses;
+    // File systems wait for as long as the lost node's kernel answers.
+    let is_unreachable = !together || !a.is_kernel_running() || !b.is_kernel_running();
+    excuses.allows_two_mounts |=
+        (absent && permitted && is_unreachable && !layout.tiebreaker_disk) || excuses.allows_two_addresses;
 }
 
 /// Ends the excuses once all nodes agree again and no resource has run twice for 100 ms.

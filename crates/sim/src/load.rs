@@ -55,8 +55,8 @@ pub struct LoadedPair {
     hosts: Vec<Host>,
     queue: BTreeMap<(Timestamp, u64), (usize, Input)>,
     next_sequence: u64,
-    groups: usize,
-    /// The number of group evaluations since the last `take_evaluations`, and the most that a single input caused.
+    resources: usize,
+    /// The number of evaluations since the last `take_evaluations`, and the most that a single input caused.
     evaluations: (u64, u64),
 }
 
@@ -67,27 +67,29 @@ impl LoadedPair {
     /// # Panics
     /// Does not panic in practice, because a controller without stored state can always be created.
     pub fn new(scripts: usize, addresses: usize) -> LoadedPair {
+        LoadedPair::with_group_size(scripts, addresses, 1)
+    }
+
+    /// Creates a pair like [`LoadedPair::new`], but with `group_size` of the resources in each group.
+    pub fn with_group_size(scripts: usize, addresses: usize, group_size: usize) -> LoadedPair {
         let mut layout = Layout::new(2);
         let scripts = (0..scripts).map(|number| script(&format!("service::r{number}")));
         let addresses = (0..addresses).map(|number| address(&format!("10.1.{}.{}", number / 250, 1 + number % 250)));
-        let to_group = |mut spec: hearth_types::ResourceSpec| {
-            (spec.monitor, spec.timeouts) = (Some(ms(10_000)), Default::default());
-            group(&["a"], vec![spec])
-        };
-        layout.variants = vec![scripts.chain(addresses).map(to_group).collect()];
+        let mut specs: Vec<_> = scripts.chain(addresses).collect();
+        specs.iter_mut().for_each(|spec| (spec.monitor, spec.timeouts) = (Some(ms(10_000)), Default::default()));
+        layout.variants = vec![specs.chunks(group_size).map(|members| group(&["a"], members.to_vec())).collect()];
 
         let timing = &mut layout.timing;
         (timing.keepalive, timing.warntime) = (ms(200), ms(1000));
         (timing.deadtime, timing.initdead, timing.deadping) = (ms(2000), ms(4000), ms(2000));
 
-        let groups = layout.variants[0].len();
         let now = Timestamp(1_000_000_000);
         let mut pair = LoadedPair {
             now,
             hosts: Vec::new(),
             queue: BTreeMap::new(),
             next_sequence: 0,
-            groups,
+            resources: specs.len(),
             evaluations: (0, 0),
         };
 
@@ -139,7 +141,7 @@ impl LoadedPair {
         let began = self.now;
         let is_done = |pair: &LoadedPair| {
             let host = &pair.hosts[node];
-            host.running.len() == pair.groups && host.controller.groups_started()
+            host.running.len() == pair.resources && host.controller.groups_started()
         };
 
         while !is_done(self) {
@@ -194,7 +196,12 @@ impl LoadedPair {
         self.queue.retain(|_, (target, _)| *target != node);
     }
 
-    /// Returns the number of group evaluations since the last call, and the most that a single input caused.
+    /// Returns the number of log entries that the first node has applied.
+    pub fn log_entries(&self) -> u64 {
+        self.hosts[0].controller.cluster_state().map_or(0, |state| state.applied.0)
+    }
+
+    /// Returns the number of evaluations since the last call, and the most that a single input caused.
     pub fn take_evaluations(&mut self) -> (u64, u64) {
         std::mem::take(&mut self.evaluations)
     }

@@ -10,11 +10,11 @@ use crate::effects::Effects;
 use crate::lease::Lease;
 use crate::resources::Resources;
 use crate::{Output, Severity};
+use hearth_cib::ActionForecast;
 use hearth_cib::{ClusterState, MemberState};
 use hearth_control::Reply;
 use hearth_ledger::Note;
 use hearth_membership::PeerView;
-use hearth_model::graph::Action;
 use hearth_types::{NodeName, Timestamp};
 use std::time::Duration;
 
@@ -48,7 +48,11 @@ fn has_assignments(cluster: &Cluster) -> bool {
 fn has_planned_stop(cluster: &Cluster) -> bool {
     let local = cluster.local();
     let is_stopping = |state: &ClusterState| {
-        state.resources_active_on(local).any(|id| state.is_action_expected(Action::Stop, id, local))
+        state.resources_active_on(local).any(|id| {
+            let is_stuck =
+                state.is_blocked(id, local) || state.action_forecast(id, local) == Some(ActionForecast::Stalled);
+            state.assignment_for(id, local).is_none() && !is_stuck
+        })
     };
     cluster.cluster_state().is_some_and(is_stopping)
 }

@@ -112,7 +112,10 @@ impl Fencing {
 
         let is_needed = is_manual || blocks_failover(cluster, node);
         let limited = self.rate_limited_until(now, node).filter(|_| !is_needed);
-        if let (Some(until), Some(target)) = (limited, self.fences.get_mut(node)) {
+        // The peer may be fencing this node for a failure, which does not wait for a turn.
+        let yields = !is_manual && !cluster.has_majority_leases() && resources.executor().awaits_fence();
+        let yields_until = yields.then(|| end_of_first_turns(cluster, lease, now, node)).flatten();
+        if let (Some(until), Some(target)) = (limited.max(yields_until), self.fences.get_mut(node)) {
             target.fence.postpone_until(until);
         }
 
@@ -169,6 +172,21 @@ pub(super) fn fencing_time_slots(
     now: Timestamp,
     peer: &NodeName,
 ) -> Option<FenceTimeSlots> {
+    time_slot_inputs(cluster, lease, now, peer).map(FenceTimeSlots::new)
+}
+
+/// Returns the time at which both nodes have had one turn to fence, or `None` if they are in contact or have never been.
+fn end_of_first_turns(cluster: &Cluster, lease: &Lease, now: Timestamp, peer: &NodeName) -> Option<Timestamp> {
+    let inputs = time_slot_inputs(cluster, lease, now, peer).filter(|_| !cluster.members().is_alive(peer))?;
+    last_two_way_contact(cluster, peer).map(|_| inputs.origin + inputs.local_slot_length + inputs.peer_slot_length)
+}
+
+fn last_two_way_contact(cluster: &Cluster, peer: &NodeName) -> Option<Timestamp> {
+    let view = cluster.members().peer(peer)?;
+    Some(view.last_received_at.min(view.received_by_peer_at)).filter(|at| *at > Timestamp::ZERO)
+}
+
+fn time_slot_inputs(cluster: &Cluster, lease: &Lease, now: Timestamp, peer: &NodeName) -> Option<TimeSlotInputs> {
     let (settings, local) = (&cluster.config().cluster, cluster.local());
     let (timing, pill_delay) = (&settings.timing, lease.watchdog().pill_proof_delay(cluster));
     let local_fence_time = settings.fencing.head_start(local, peer, pill_delay);
@@ -179,7 +197,7 @@ pub(super) fn fencing_time_slots(
 
     // The slots count from the last two-way contact. Both nodes compute nearly the same time for it, however late they
     // notice the loss.
-    let contact = cluster.members().peer(peer).map(|view| view.last_received_at.min(view.received_by_peer_at));
+    let contact = last_two_way_contact(cluster, peer);
     let (reached, total) = cluster.connectivity().ping_counts(now, timing.lease());
     let weight = |node: &NodeName| cluster.cluster_state().map_or(0, |state| state.resources_active_on(node).count());
     let (local_weight, peer_weight) = (weight(local), weight(peer));
@@ -187,12 +205,12 @@ pub(super) fn fencing_time_slots(
     // Both nodes use the longer deadtime. If each used its own, their time slots could overlap and they could switch
     // each other off.
     let deadtime = cluster.longest_deadtime(peer);
-    Some(FenceTimeSlots::new(TimeSlotInputs {
-        origin: contact.filter(|at| *at > Timestamp::ZERO).map_or(now, |at| at + deadtime),
+    Some(TimeSlotInputs {
+        origin: contact.map_or(now, |at| at + deadtime),
         local_slot_length: local_fence_time + deadtime,
         peer_slot_length: peer_fence_time + deadtime,
         has_first_slot: local_weight > peer_weight || (local_weight == peer_weight && local < peer),
         is_connected: !cluster.connectivity().has_dark_address_interface() && (total == 0 || reached * 2 > total),
         start_window: cluster.longest_lease(peer),
-    }))
+    })
 }

@@ -19,13 +19,16 @@ pub(crate) enum FencingRight {
     /// The right to fence was used against the named node. The fence command may be repeated until that node is
     /// confirmed off.
     UsedOn(NodeName),
+    /// A second host has used the name of one node since the last two-way contact. The nodes would count their turns to fence
+    /// from different times, and could switch each other off (R-PAIR-2).
+    Suspended,
 }
 
 impl FencingRight {
     /// Returns the form that the boot note stores: whether the right is held, and the node on which it was used.
     pub(crate) fn to_boot_note(&self) -> (bool, Option<NodeName>) {
         match self {
-            FencingRight::Missing => (false, None),
+            FencingRight::Missing | FencingRight::Suspended => (false, None),
             FencingRight::Held => (true, None),
             FencingRight::UsedOn(node) => (false, Some(node.clone())),
         }
@@ -54,7 +57,7 @@ impl Fencing {
     pub(crate) fn fence_refusal(&self, cluster: &Cluster, node: &NodeName) -> Option<&'static str> {
         // In a pair, only a node that cannot have been fenced itself may fence.
         let entitled = match &self.fencing_right {
-            FencingRight::Missing => false,
+            FencingRight::Missing | FencingRight::Suspended => false,
             FencingRight::Held => true,
             FencingRight::UsedOn(used_on) => used_on == node,
         };
@@ -70,6 +73,9 @@ impl Fencing {
         }
 
         Some(match is_staying_member(cluster) {
+            true if self.fencing_right == FencingRight::Suspended => {
+                "a second host was using the name of one node when contact ended, so the nodes could switch each other off"
+            }
             true => {
                 "this node has received no heartbeat from it since booting, so this node may have been fenced \
                  and must not fence back"
@@ -92,7 +98,15 @@ impl Fencing {
         }
 
         let Some(peer) = cluster.any_pair_peer() else { return };
-        let Some(view) = cluster.members().peer(&peer).filter(|view| view.is_alive()) else { return };
+        let view = cluster.members().peer(&peer);
+        if cluster.members().is_local_name_duplicated() || view.is_some_and(|view| view.is_duplicated()) {
+            if self.fencing_right == FencingRight::Held {
+                (self.fencing_right, fx.boot_note_dirty) = (FencingRight::Suspended, true);
+            }
+            return;
+        }
+
+        let Some(view) = view.filter(|view| view.is_alive()) else { return };
         let peer_epoch = view.last_heartbeat.as_ref().and_then(|heartbeat| heartbeat.epoch.as_ref());
         let same_epoch = peer_epoch.is_some() && peer_epoch == cluster.epoch();
         let runs_alone = cluster.is_sole_voter() && lease.confirmed();

@@ -156,6 +156,9 @@ impl Node {
             self.resources.invalidate_gate();
         }
 
+        if self.resources.are_decisions_late(&self.cluster, now) && is_state_due {
+            self.send_to_executor(now, ExecutorInput::LateDecisions);
+        }
         if is_state_due {
             let state = match self.cluster.cluster_state() {
                 Some(state) => Some(state.clone()),

@@ -13,6 +13,7 @@ mod notify_variables;
 mod progress;
 
 use crate::Severity;
+use crate::agreement::RETRY_INTERVAL;
 use crate::alerts::triggers::alert_local_failure;
 use crate::cluster::Cluster;
 use crate::effects::Effects;
@@ -77,6 +78,9 @@ pub(crate) struct Resources {
     /// The last time at which this node had no quorum.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     without_quorum_at: Option<Timestamp>,
+    /// The time at which the cluster could decide again after it had lost its quorum or a disk, or `None` while it cannot.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    deciding_since: Option<Timestamp>,
     #[serde(default, skip_serializing_if = "node_checks::NodeChecks::is_empty")]
     node_checks: node_checks::NodeChecks,
     /// The state that was last reported to the hooks of each group.
@@ -188,6 +192,7 @@ impl Resources {
             notices: CloneNotices::default(),
             without_quorum_since: None,
             without_quorum_at: None,
+            deciding_since: None,
             node_checks: Default::default(),
             hook_states: BTreeMap::new(),
             watched_members: BTreeSet::new(),
@@ -346,6 +351,14 @@ impl Resources {
         };
         let input = || ExecutorInput::Peers(peers().map(|(name, incarnation)| (name.clone(), incarnation)).collect());
         (!self.executor.peers().is_some_and(is_known)).then(input)
+    }
+
+    /// Returns true if the entries that are decided now may have been proposed before an outage of the quorum or of a disk.
+    pub(crate) fn are_decisions_late(&mut self, cluster: &Cluster, now: Timestamp) -> bool {
+        let lacks_disk = cluster.pair_peer().is_some_and(|peer| cluster.peer_cannot_write(&peer));
+        let can_decide = cluster.has_quorum() && !lacks_disk && !cluster.cannot_write();
+        self.deciding_since = can_decide.then(|| self.deciding_since.unwrap_or(now));
+        self.deciding_since.is_none_or(|since| now.since(since) < RETRY_INTERVAL)
     }
 
     pub(crate) fn is_shadow_fully_probed(&self) -> bool {

@@ -110,7 +110,7 @@ fn run_case(case: &str) -> Vec<String> {
 fn places_by_pacemakers_rules() {
     let text = include_str!("rules.txt");
     let cases: Vec<&str> = text.split("\n## ").skip(1).collect();
-    assert_eq!(cases.len(), 92, "one of the rules is missing");
+    assert_eq!(cases.len(), 93, "one of the rules is missing");
     let mismatches: Vec<String> = cases.iter().flat_map(|case| run_case(case)).collect();
     assert!(mismatches.is_empty(), "\n{}\n", mismatches.join("\n"));
 }

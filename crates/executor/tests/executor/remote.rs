@@ -152,6 +152,7 @@ fn a_restart_waits_for_a_remote_start_unless_that_would_deadlock() {
             &format!("order o Mandatory: app:start disk:stop symmetrical={symmetrical}"),
             "disk",
         );
+        apply_peer_report(&mut fixture, "app", ReportKind::Stale);
         assert_eq!(fixture.run_and_take_actions(SETTLE_TIME), expected);
     }
 }

@@ -37,10 +37,60 @@ fn later_members_stop_before_a_replaced_member() {
     }
 }
 
+/// Harm: the file system of a database is removed from its group, and the unmount kills the database.
 #[test]
-fn a_removal_or_a_replaced_last_member_restarts_nothing() {
-    assert_eq!(actions_after_edit("base cache db", "base db", true), "stop cache");
+fn later_members_stop_before_a_removed_member() {
+    assert_eq!(actions_after_edit("base /old db", "base db", true), "stop db, stop /old, start db");
+    assert_eq!(actions_after_edit("/old 10.0.0.1 db", "db", true), "stop db, stop 10.0.0.1, stop /old, start db");
+    assert_eq!(actions_after_edit("/old web db", "db", true), "stop db, stop web, stop /old, start db");
+}
+
+/// Harm: a service starts again while a file system that was removed with its neighbour is being unmounted.
+#[test]
+fn later_members_start_after_every_removed_member_has_stopped() {
+    let mut fixture = ExecutorFixture::with_running_groups(&["/old web db"]);
+    fixture.configure_groups(&["db"]);
+    for expected in ["stop db", "stop web", "stop /old", "start db"] {
+        fixture.deliver_reports();
+        fixture.sync_state();
+        assert_eq!(fixture.pending_ops(), [expected]);
+        fixture.finish_op_at(0, None);
+    }
+}
+
+#[test]
+fn a_removed_address_or_a_replaced_last_member_restarts_nothing() {
+    assert_eq!(actions_after_edit("base 10.0.0.1 db", "base db", true), "stop 10.0.0.1");
     assert_eq!(actions_after_edit("base db app", "base db web", true), "stop app, start web");
+}
+
+/// Harm: a daemon that is killed during a change forgets the old order, and unmounts the file system underneath the database.
+#[test]
+fn a_new_daemon_keeps_the_order_of_a_replacement() {
+    for finished_ops in 0..4 {
+        let mut fixture = ExecutorFixture::with_running_groups(&["/old db web"]);
+        fixture.configure_groups(&["/new db web"]);
+        (0..finished_ops).for_each(|_| fixture.finish_op_at(0, None));
+        fixture.restart_daemon();
+        fixture.admit_local_node();
+
+        let actions = fixture.run_and_take_actions(SETTLE_TIME);
+        let position = |action: &str| actions.iter().position(|other| other == action).expect(action);
+        assert!(position("stop db") < position("stop /old"), "after {finished_ops} operations: {actions:?}");
+    }
+}
+
+/// The sample is the list of started resources that a daemon has saved while `web` is stopping.
+#[test]
+fn a_stored_list_of_started_resources_keeps_the_order_of_a_replacement() {
+    let mut fixture = ExecutorFixture::with_running_groups(&["/old db web"]);
+    fixture.configure_groups(&["/new db web"]);
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/cargo/stored/started-replacement.json");
+    fixture.saved_started_resources = serde_json::from_slice(&std::fs::read(path).unwrap()).unwrap();
+    fixture.op_history.clear();
+    fixture.restart_daemon();
+    fixture.admit_local_node();
+    assert_eq!(fixture.run_and_take_actions(SETTLE_TIME), ["stop web", "stop db", "stop /old"]);
 }
 
 /// The sample is the executor's part of a recording's checkpoint, taken while `web` is stopping.

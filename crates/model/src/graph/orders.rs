@@ -57,8 +57,8 @@ pub(crate) fn compile_orders(model: &Model) -> Vec<WaitingAction> {
     waits
 }
 
-/// Removes the edges between two actions of one kind that close a cycle. For the other edges, see
-/// [`crate::graph::Graph::prerequisites`].
+/// Removes the edges between two actions of one kind that close a cycle. Whether the other edges close one depends on
+/// the pending actions, so the action graph checks that.
 fn drop_cycles(waits: &mut Vec<WaitingAction>, action: Action, mut acyclic: WaitGraph) {
     let can_deadlock = |(_, waiting_action, edge): &WaitingAction| {
         *waiting_action == action && edge.action == action && edge.strength != EdgeStrength::Exclusive
@@ -67,7 +67,16 @@ fn drop_cycles(waits: &mut Vec<WaitingAction>, action: Action, mut acyclic: Wait
     waits.iter().filter(|wait| can_deadlock(wait)).for_each(|(vertex, _, edge)| all.add_edge(vertex, &edge.other));
     if all.has_cycle() {
         waits.sort_by_key(|(_, _, edge)| edge.strength == EdgeStrength::Optional);
-        waits.retain(|wait| !can_deadlock(wait) || acyclic.add_if_acyclic(&wait.0, &wait.2.other));
+        waits.retain_mut(|wait| {
+            if !can_deadlock(wait) || acyclic.add_if_acyclic(&wait.0, &wait.2.other) {
+                return true;
+            }
+
+            // As in Pacemaker, a resource that needs itself never starts.
+            let (vertex, _, edge) = wait;
+            (edge.other, edge.same_node, edge.propagates, edge.awaits_peers) = (vertex.clone(), true, false, false);
+            (action, edge.strength) == (Action::Start, EdgeStrength::Mandatory)
+        });
     }
 }
 
@@ -185,11 +194,12 @@ impl<'a> OrderCompiler<'a> {
 
         // Only a start may wait without a time limit. A stop may do so only if the predecessor's stop forces its
         // dependent to stop.
-        let strength = |then: End| match is_mandatory && (propagates || then.action == Action::Start) {
+        let strength = move |then: End| match is_mandatory && (propagates || then.action == Action::Start) {
             true => EdgeStrength::Mandatory,
             false => EdgeStrength::Optional,
         };
         let forward = pair.choice.map_or(strength(then), EdgeStrength::AnyOf);
+        let propagates = propagates || (is_choice && pair.symmetrical);
         self.add_order_edges(first, then, EdgeOptions { strength: forward, same_node, propagates, awaits_peers });
 
         if pair.symmetrical {
@@ -210,7 +220,11 @@ impl<'a> OrderCompiler<'a> {
         then: End,
         EdgeOptions { strength, same_node, propagates, awaits_peers }: EdgeOptions,
     ) {
-        let (other, action) = (self.member_of(first, true), first.action);
+        // An action that is only delayed waits for the part of a group that is enabled.
+        let is_needed = then.action == Action::Start && strength != EdgeStrength::Optional;
+        let last_enabled = self.model.units[first.unit].enabled_members(&self.model.defaults).len() - 1;
+        let member = first.member.or((first.action == Action::Start && !is_needed).then_some(last_enabled));
+        let (other, action) = (self.member_of(End { member, ..first }, true), first.action);
         let edge = Edge { other, action, strength, same_node, propagates, awaits_peers };
         // If the whole group stops with its predecessor, only the first member to act needs an edge, because the others
         // wait for that one. Any other order needs an edge to every member, because later members may act alone.

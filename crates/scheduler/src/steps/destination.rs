@@ -3,11 +3,11 @@
 use super::Planner;
 use crate::LiveView;
 use crate::management::management_mode;
+use crate::targets::GroupTarget;
 use crate::targets::facts::promotion_score;
-use crate::targets::{GroupTarget, missing_predecessor, propagate_stops};
 use alloc::string::String;
-use alloc::sync::Arc;
 use alloc::vec::Vec;
+use hearth_actions::{BlockerKind, Control, Instance, Phase};
 use hearth_cib::ClusterState;
 use hearth_model::graph::Management;
 use hearth_types::{GroupId, GroupSpec, NodeName};
@@ -55,37 +55,48 @@ pub fn destinations(
     let groups = &state.model.groups;
     let mut destinations: Vec<Destination> = groups.iter().map(|group| planner.destination(group, &is_held)).collect();
 
-    let targets = Arc::make_mut(&mut planner.targets);
-    for (group, destination) in groups.iter().zip(&destinations) {
-        targets
-            .entry(group.id.clone())
-            .and_modify(|target| (target.running, target.is_migrating_live) = (destination.members, false));
-    }
-
-    let running = |id: &GroupId| {
-        let Some(index) = state.model.group_position(id) else { return 0 };
-        let stays = state
-            .assignments
-            .get(id)
-            .is_some_and(|assignment| Some(&assignment.node) == destinations[index].node.as_ref());
-        if stays { state.included_members(&groups[index]).len() } else { 0 }
-    };
-    propagate_stops(targets, targets.keys().cloned().collect(), running);
-
-    let lacking = |group: &GroupSpec| {
-        let target = targets.get(&group.id)?;
-        Some((target.running, missing_predecessor(target, targets, running(&group.id))?.group.clone()))
-    };
-    let lacking: Vec<Option<(usize, GroupId)>> = groups.iter().map(lacking).collect();
-    for (destination, lacking) in destinations.iter_mut().zip(lacking) {
-        if let Some((members, predecessor)) = lacking.filter(|(members, _)| *members < destination.members) {
-            (destination.members, destination.blocker) = (members, Some(DestinationBlocker::Predecessor(predecessor)));
-        }
-    }
+    planner.exclude_unstartable_members(&mut destinations);
     destinations
 }
 
 impl Planner<'_> {
+    /// Reduces each destination to the members that will have their mandatory predecessors.
+    fn exclude_unstartable_members(&self, destinations: &mut [Destination]) {
+        let (state, mut actions) = (&self.cluster_state, self.empty_action_graph());
+        let groups = || state.model.groups.iter().enumerate().filter(|(_, group)| self.targets.contains_key(&group.id));
+        for (index, group) in groups() {
+            let Destination { node: Some(node), members, .. } = &destinations[index] else { continue };
+            let is_managed = management_mode(state, self.view, group) == Management::Managed;
+            let stays = state.assignments.get(&group.id).is_some_and(|assignment| assignment.node == *node);
+            let running = if stays { self.assigned_members(group) } else { 0 };
+            for (position, member) in group.resources.iter().enumerate().take(*members) {
+                let instance = Instance {
+                    phase: if position < running { Phase::Running } else { Phase::Stopped },
+                    is_wanted: true,
+                    is_assigned: position < running,
+                    control: if is_managed { Control::Managed } else { Control::Unmanaged },
+                    ..Instance::stopped(node)
+                };
+                actions.set_instances(&member.id, Vec::from([instance]));
+            }
+        }
+        actions.update();
+
+        for (index, group) in groups() {
+            let Some(node) = &destinations[index].node else { continue };
+            let lacking = group.resources.iter().enumerate().find_map(|(position, member)| {
+                let start = actions.verdict(&member.id, node)?.start.as_ref().filter(|start| !start.is_possible)?;
+                let blocker =
+                    start.outer_blocker.as_ref().filter(|blocker| blocker.kind == BlockerKind::Predecessor)?;
+                Some((position, self.group_of(&blocker.resource)?.clone()))
+            });
+            if let Some((members, predecessor)) = lacking {
+                destinations[index].members = members;
+                destinations[index].blocker = Some(DestinationBlocker::Predecessor(predecessor));
+            }
+        }
+    }
+
     /// Returns the destination of a group, without regard to its predecessors.
     fn destination(&mut self, group: &GroupSpec, is_held: &impl Fn(&GroupSpec, &NodeName) -> bool) -> Destination {
         let current = self.cluster_state.assignments.get(&group.id).map(|assignment| assignment.node.clone());

@@ -40,6 +40,16 @@ impl Planner<'_> {
         })
     }
 
+    /// Returns the node on which a group with a holding failure is started again, if that node is available.
+    pub(super) fn node_awaiting_held_group(
+        &self,
+        current: Option<&NodeName>,
+        failure: &HoldingFailure,
+    ) -> Option<NodeName> {
+        let is_available = NodeObstacles::evaluate(&self.cluster_state, self.view, &failure.node).is_available();
+        (current.is_none() && is_available).then(|| failure.node.clone())
+    }
+
     /// Keeps a group with a holding failure from starting on any other node.
     pub(super) fn keep_held_group(
         &mut self,
@@ -47,13 +57,14 @@ impl Planner<'_> {
         current: Option<&NodeName>,
         failure: HoldingFailure,
     ) -> (String, Option<String>) {
+        let is_started_again = self.node_awaiting_held_group(current, &failure).is_some();
         let HoldingFailure { node, description } = failure;
         if current.is_some() {
             return self.release_without_successor(group, &node, &description);
         }
 
         let reason = format!("{node} {description}");
-        if self.nodes.iter().any(|info| info.name == node && info.obstacles.is_available()) {
+        if is_started_again {
             if let Some(target) = self.targets.get(&group.id).cloned() {
                 let index = self.cluster_state.node_order.iter().position(|name| *name == node);
                 let members = permitted_members(&self.cluster_state, group);
@@ -76,11 +87,9 @@ impl Planner<'_> {
         node: &NodeName,
         description: &str,
     ) -> (String, Option<String>) {
-        if let Some(dependent) = self.targets.get(&group.id).and_then(|target| self.stopping_dependent(target)) {
-            return (self.assignment_reason(group), Some(format!("{dependent} must stop first")));
-        }
-        if let Some(description) = self.pending_demotion(group, 0) {
-            return (self.assignment_reason(group), Some(description));
+        if let Some((staying, reason)) = self.pending_before_stop(group, node, 0) {
+            self.withdraw_later_members(group, staying, &reason);
+            return (self.assignment_reason(group), Some(reason));
         }
 
         let reason = format!("{node} is shutting down, and it {description}, so no other node will start it");

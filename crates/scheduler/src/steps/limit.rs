@@ -4,15 +4,12 @@
 use super::{Planner, StepError, wait_reason};
 use crate::Cause;
 use crate::obstacles::NodeObstacles;
-use crate::targets::{GroupTarget, missing_predecessor, missing_predecessor_except, supports_partial_groups};
-use alloc::collections::BTreeSet;
+use crate::targets::{GroupTarget, supports_partial_groups};
 use alloc::format;
 use alloc::string::String;
-use alloc::vec;
-use alloc::vec::Vec;
 use hearth_cib::Entry;
-use hearth_model::graph::Vertex;
-use hearth_types::{GroupId, GroupSpec, NodeName, ResourceSpec};
+use hearth_model::graph::Action;
+use hearth_types::{GroupSpec, NodeName, ResourceSpec};
 
 /// The number of a group's leading members that should be running now, with the reason for any limit.
 pub(super) struct GroupExtent {
@@ -34,34 +31,12 @@ impl Planner<'_> {
 
     /// Returns how many of a group's leading members should be running now.
     pub(super) fn group_extent(&self, group: &GroupSpec, target: &GroupTarget) -> GroupExtent {
-        let extent = self.runnable_extent(group, target);
-        match self
-            .delayed_start(group, target, self.assigned_members(group))
-            .filter(|(from, _)| *from < extent.member_count)
-        {
-            Some((from, reason)) => GroupExtent {
-                member_count: if supports_partial_groups(&self.cluster_state) { from } else { 0 },
-                reason: Some(reason),
-            },
-            None => extent,
-        }
-    }
-
-    /// Returns the extent of a group's leading members that are enabled, have a node, and whose predecessors are
-    /// running.
-    fn runnable_extent(&self, group: &GroupSpec, target: &GroupTarget) -> GroupExtent {
-        let (member_count, missing) =
-            (target.members, missing_predecessor(target, &self.targets, self.assigned_members(group)));
-        let missing = missing.filter(|_| !self.recovers_locally(group));
-        if let Some(missing) = missing
-            .filter(|missing| missing.first_member <= member_count && missing.first_member < group.resources.len())
-        {
-            return GroupExtent {
-                member_count: missing.first_member,
-                reason: Some(format!("{} must run before it", missing.group)),
-            };
+        if let Some((position, reason)) = self.first_held_member(group, target) {
+            let member_count = if supports_partial_groups(&self.cluster_state) { position } else { 0 };
+            return GroupExtent { member_count, reason: Some(reason) };
         }
 
+        let member_count = target.members;
         let reason = |next: &ResourceSpec| match self.disabled_reason(next) {
             Some(reason) => reason,
             None if self.cluster_state.overrides.restarting.contains(&next.id) => {
@@ -76,61 +51,48 @@ impl Planner<'_> {
         GroupExtent { member_count, reason: group.resources.get(member_count).map(reason) }
     }
 
-    /// Returns true if every predecessor that a group lacks is being restarted on the group's own node, and no stop of
-    /// another group is waiting for this group.
-    ///
-    /// The node then restarts the groups in the right order without the DC. A member limit from the DC would arrive
-    /// after that restart, and would stop `group` a second time.
-    pub(super) fn recovers_locally(&self, group: &GroupSpec) -> bool {
-        let node_of = |id: &GroupId| self.cluster_state.assignments.get(id).map(|assignment| &assignment.node);
-        let Some(node) = node_of(&group.id) else { return false };
-        let is_local = |id: &GroupId, needs: usize| {
-            let is_ready = |spec| {
-                self.assigned_members(spec) >= needs && self.is_managed(spec) && !self.is_down_everywhere(spec, node)
-            };
-            node_of(id) == Some(node) && self.cluster_state.model.group(id).is_some_and(is_ready)
-        };
+    /// Returns the first member that must not run on its target node now, with the reason. It has lost a predecessor, or its
+    /// start has to wait.
+    fn first_held_member(&self, group: &GroupSpec, target: &GroupTarget) -> Option<(usize, String)> {
+        let node = target.node.as_ref().filter(|_| self.targets.contains_key(&group.id))?;
+        let members = group.resources.get(..target.members)?;
+        let is_released = |member: &ResourceSpec| self.cluster_state.assignment_for(&member.id, node).is_some();
+        let released = members.iter().rposition(is_released).map_or(0, |last| last + 1);
 
-        let (mut stack, mut seen) = (vec![&group.id], BTreeSet::new());
-        while let Some(id) = stack.pop() {
-            let Some((spec, target)) = self.cluster_state.model.group(id).zip(self.targets.get(id)) else { continue };
-            let included = self.assigned_members(spec);
-            if included == 0 {
-                continue;
+        let lacks = |id| Some(format!("{} must run before it", self.group_of(id)?));
+        let held = members.iter().enumerate().find_map(|(position, member)| {
+            if position >= released {
+                return Some((position, self.describe_blocker(self.blocker_of(member, node, Action::Start)?)));
             }
-            if target.node.as_ref() != node_of(id) || target.members < included {
-                return false;
-            }
-
-            if missing_predecessor(target, &self.targets, included).is_none() {
-                continue;
-            }
-            if node_of(id) != Some(node)
-                || missing_predecessor_except(target, &self.targets, included, is_local).is_some()
-            {
-                return false;
-            }
-            stack.extend(target.stops_after.iter().filter(|earlier| seen.insert(*earlier)));
-        }
-        self.assigned_members(group) > 0
+            let verdict = self.actions.verdict(&member.id, node).filter(|verdict| verdict.must_be_withdrawn)?;
+            Some((position, lacks(verdict.lost_predecessor.as_ref()?)?))
+        });
+        held.or_else(|| {
+            let next = group.resources.get(target.members)?;
+            Some((target.members, lacks(self.actions.missing_predecessor(&next.id)?)?))
+        })
     }
 
-    /// Returns true if a clone has instances on nodes other than `node`, and none of its instances is running. Each
-    /// instance can then restart only after the planner has stopped the dependents on the other nodes.
-    fn is_down_everywhere(&self, instance: &GroupSpec, node: &NodeName) -> bool {
-        let is_awaited = |member: &&ResourceSpec| {
-            self.view.model.graph.edges(member).is_some_and(|edges| !edges.remote_dependents.is_empty())
-        };
-        instance.resources.iter().filter(is_awaited).any(|member| {
-            let vertex = Vertex::from_spec(member);
-            let ids =
-                self.cluster_state.model.instances(&vertex).map(|(group, position)| &group.resources[position].id);
-            let active: Vec<_> = ids
-                .flat_map(|id| self.cluster_state.active_nodes(id).map(move |active_node| (id, active_node)))
-                .collect();
-            active.iter().any(|(_, active_node)| *active_node != node)
-                && !active.iter().any(|(id, active_node)| self.cluster_state.is_started(id, active_node))
+    /// Returns what must happen before a group on `node` may stop all but its first `kept` members, together with the number of
+    /// members that must stay until then.
+    pub(super) fn pending_before_stop(
+        &self,
+        group: &GroupSpec,
+        node: &NodeName,
+        kept: usize,
+    ) -> Option<(usize, String)> {
+        let members = group.resources.iter().enumerate().take(self.assigned_members(group)).skip(kept);
+        members.rev().find_map(|(position, member)| {
+            Some((position + 1, self.describe_blocker(self.blocker_of(member, node, Action::Stop)?)))
         })
+    }
+
+    /// Withdraws the members after the first `staying`, which must wait for `reason`. The awaited action may itself be waiting for
+    /// their stop.
+    pub(super) fn withdraw_later_members(&mut self, group: &GroupSpec, staying: usize, reason: &str) {
+        if staying < self.assigned_members(group) && supports_partial_groups(&self.cluster_state) {
+            let _ = self.set_member_limit(group, &GroupExtent { member_count: staying, reason: Some(reason.into()) });
+        }
     }
 
     fn disabled_reason(&self, member: &ResourceSpec) -> Option<String> {
@@ -176,8 +138,7 @@ impl Planner<'_> {
         let reason = self.disabled_reason(group.resources.first()?)?;
         let Some(node) = current else { return Some((reason.clone(), Some(reason))) };
 
-        let must_wait =
-            self.targets.get(&group.id).is_some_and(|target| self.pending_before_stop(group, target, 0).is_some());
+        let must_wait = self.pending_before_stop(group, node, 0).is_some();
         if must_wait || !NodeObstacles::evaluate(&self.cluster_state, self.view, node).can_run_operations() {
             return None;
         }

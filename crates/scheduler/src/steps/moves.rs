@@ -3,7 +3,7 @@
 use super::{NodeChoice, Planner, StepError, conditions, wait_reason};
 use crate::Cause;
 use crate::obstacles::{NodeObstacles, Obstacle};
-use crate::targets::{ALL_MEMBERS, GroupTarget, missing_predecessor, permitted_members, supports_partial_groups};
+use crate::targets::{GroupTarget, permitted_members, supports_partial_groups};
 use alloc::format;
 use alloc::string::{String, ToString};
 use hearth_cib::Entry;
@@ -20,11 +20,8 @@ impl Planner<'_> {
         let extent = self.group_extent(group, target);
         let missing = extent.reason.clone().filter(|_| extent.member_count == 0);
         let probing = || self.awaited_node(group, node).map(|node| format!("{node} is still probing its resources"));
-        let stale =
-            || self.stale_dependent(target).map(|dependent| format!("{dependent} must stop before it starts again"));
-        let starting = || self.starting_instance(target).map(|instance| format!("{instance} is still starting"));
         let undefined = || self.missing_definition_reason(group);
-        if let Some(wait_reason) = missing.or_else(undefined).or_else(probing).or_else(stale).or_else(starting) {
+        if let Some(wait_reason) = missing.or_else(undefined).or_else(probing) {
             return (format!("waiting: {wait_reason}"), Some(wait_reason));
         }
 
@@ -56,16 +53,12 @@ impl Planner<'_> {
         current: &NodeName,
     ) -> (String, Option<String>) {
         let obstacle = self.obstacle_on_node(group, current);
-        let missing = missing_predecessor(target, &self.targets, ALL_MEMBERS)
-            .map(|predecessor| format!("{} must run before it, and does not", predecessor.group));
+        let is_whole_or_none = !supports_partial_groups(&self.cluster_state);
+        let extent = (target.node.as_ref() == Some(current)).then(|| self.group_extent(group, target));
+        let extent = extent.filter(|extent| extent.member_count > 0 || !is_whole_or_none);
 
-        let stays = target.node.as_ref() == Some(current)
-            && (missing.is_none() || supports_partial_groups(&self.cluster_state));
-        let extent = stays.then(|| self.group_extent(group, target));
         let kept = extent.as_ref().map_or(0, |extent| extent.member_count);
-        let stop_blocker = (!stays || kept < self.assigned_members(group))
-            .then(|| self.pending_before_stop(group, target, kept))
-            .flatten();
+        let stop_blocker = self.pending_before_stop(group, current, kept);
         let is_permitted_part = kept == permitted_members(&self.cluster_state, group);
 
         if let Some(Obstacle { eviction: None, text, .. }) = &obstacle {
@@ -79,8 +72,9 @@ impl Planner<'_> {
             return (self.assignment_reason(group), Some(format!("{current} {text}")));
         }
 
-        if stop_blocker.is_some() {
-            return (self.assignment_reason(group), stop_blocker);
+        if let Some((staying, reason)) = stop_blocker {
+            self.withdraw_later_members(group, staying, &reason);
+            return (self.assignment_reason(group), Some(reason));
         }
 
         let describe_stranded = |obstacle: &Obstacle| match group.is_instance() {
@@ -100,6 +94,13 @@ impl Planner<'_> {
         }
 
         let cause = obstacle.as_ref().and_then(|obstacle| obstacle.eviction).unwrap_or(Cause::Wished);
+        let migrates = target.allows_migration && self.lost_predecessor(group, current).is_none();
+        let missing = match &target.node {
+            Some(node) if node != current && migrates => None,
+            Some(node) => self.lost_predecessor(group, node).or_else(|| self.lost_predecessor(group, current)),
+            None => self.lost_predecessor(group, current),
+        };
+        let missing = missing.map(|predecessor| format!("{predecessor} must run before it, and does not"));
         let (cause, reason) = match (&target.node, missing, &obstacle) {
             (Some(node), None, _) => {
                 let choice = match &obstacle {
@@ -110,10 +111,9 @@ impl Planner<'_> {
                     },
                     None => self.explain_choice(group, target, node, cause),
                 };
-                return match target.is_migrating_live.then(|| self.delayed_start(group, target, 0)) {
-                    Some(Some((_, wait_reason))) => (self.assignment_reason(group), Some(wait_reason)),
-                    Some(None) => self.migrate_live(group, current, choice),
-                    None => self.stop_and_move(group, current, choice),
+                return match migrates && target.members > 0 {
+                    true => self.migrate_live(group, target, current, choice),
+                    false => self.stop_and_move(group, target, current, choice),
                 };
             }
             (_, Some(reason), _) => (Cause::Wished, reason),
@@ -124,13 +124,6 @@ impl Planner<'_> {
         let entry = Entry::Unassign { group: group.id.clone(), reason: reason.clone() };
         let rejection = wait_reason(self.propose(entry, cause, &reason));
         (reason.clone(), Some(rejection.unwrap_or(reason)))
-    }
-
-    /// Returns what must happen before a group may stop all but its first `kept` members.
-    pub(super) fn pending_before_stop(&self, group: &GroupSpec, target: &GroupTarget, kept: usize) -> Option<String> {
-        let dependent =
-            self.blocking_dependent(target, kept).map(|dependent| format!("{} must stop first", dependent.group));
-        dependent.or_else(|| self.delayed_stop(group, kept)).or_else(|| self.pending_demotion(group, kept))
     }
 
     /// Returns why a group goes to `node`. `cause` applies if the scores alone have decided.
@@ -166,7 +159,13 @@ impl Planner<'_> {
     }
 
     /// Stops a group now, and starts it on the chosen node as soon as the stop is confirmed (R-TAKE-5).
-    fn stop_and_move(&mut self, group: &GroupSpec, current: &NodeName, choice: NodeChoice) -> (String, Option<String>) {
+    fn stop_and_move(
+        &mut self,
+        group: &GroupSpec,
+        target: &GroupTarget,
+        current: &NodeName,
+        choice: NodeChoice,
+    ) -> (String, Option<String>) {
         // Do not stop the group while a third node may still run one of its resources, because the group could not
         // start again until that is resolved.
         if let Some((resource, holder)) = self.active_on_third_node(group, current, &choice.node) {
@@ -187,29 +186,30 @@ impl Planner<'_> {
             return (reason, Some(format!("{} is being stopped on {current}", member.id)));
         }
 
-        let target = self.targets.get(&group.id);
-        if let Some(instance) = target.and_then(|target| self.starting_instance(target)) {
-            return (reason, Some(format!("{instance} is still starting")));
-        }
-        if let Some(lacking) = target.and_then(|target| missing_predecessor(target, &self.targets, 0)) {
-            return (reason, Some(format!("{} must run before it", lacking.group)));
-        }
-        if let Some((_, wait_reason)) = target.and_then(|target| self.delayed_start(group, target, 0)) {
-            return (reason, Some(wait_reason));
+        let extent = self.group_extent(group, target);
+        if extent.member_count == 0 && extent.reason.is_some() {
+            return (reason, extent.reason);
         }
 
-        let rejection = wait_reason(self.assign_group(group, choice));
+        let rejection =
+            wait_reason(self.set_member_limit(group, &extent).and_then(|()| self.assign_group(group, choice)));
         (reason, rejection)
     }
 
     /// Moves a group by live migration (R-TAKE-11). If the cluster state rejects that, the group is stopped and started
     /// instead.
-    fn migrate_live(&mut self, group: &GroupSpec, current: &NodeName, choice: NodeChoice) -> (String, Option<String>) {
+    fn migrate_live(
+        &mut self,
+        group: &GroupSpec,
+        target: &GroupTarget,
+        current: &NodeName,
+        choice: NodeChoice,
+    ) -> (String, Option<String>) {
         let NodeChoice { node, cause, reason } = &choice;
         let entry = Entry::Migrate { group: group.id.clone(), node: node.clone(), reason: reason.clone() };
         match self.propose(entry, *cause, reason) {
             Ok(()) => (format!("moving to {node} by live migration: {reason}"), None),
-            Err(_) => self.stop_and_move(group, current, choice),
+            Err(_) => self.stop_and_move(group, target, current, choice),
         }
     }
 

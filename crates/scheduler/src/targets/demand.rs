@@ -29,8 +29,12 @@ pub enum Demand {
 
 /// Returns the demand for every group of the cluster state, in their order.
 pub(crate) fn group_demands(state: &ClusterState, view: &LiveView, targets: &Targets) -> Vec<Demand> {
-    let is_whole =
-        |group: &GroupSpec| targets.get(&group.id).is_none_or(|target| target.running == group.resources.len());
+    let is_whole = |group: &GroupSpec| {
+        targets.get(&group.id).is_none_or(|target| {
+            let is_started = |node| group.resources.iter().all(|member| state.is_started(&member.id, node));
+            target.members == group.resources.len() && target.node.as_ref().is_some_and(is_started)
+        })
+    };
     let reduced = match state.model.groups.iter().all(is_whole) {
         true => BTreeMap::new(),
         false => PlacementContext::new(state, view).group_demands(targets),

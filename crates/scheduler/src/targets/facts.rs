@@ -183,7 +183,11 @@ impl<'a> PlacementContext<'a> {
 
     fn set_stalled_instances(&self, engine: &mut ScoringEngine<'_>) {
         let state = self.cluster_state;
-        for (key, _) in state.action_forecasts.iter().filter(|(_, forecast)| **forecast == ActionForecast::Stalled) {
+        let stalled = state.action_forecasts.iter().filter(|(_, forecast)| **forecast == ActionForecast::Stalled);
+        let limits = state.group_limits.iter();
+        let held =
+            limits.filter_map(|(group, first)| Some((first.clone(), state.assignments.get(group)?.node.clone())));
+        for key in &stalled.map(|(key, _)| key.clone()).chain(held).collect::<Vec<_>>() {
             let is_stopped = matches!(state.states.get(key), None | Some(ResourceState::Stopped));
             let node_index = state.node_order.iter().position(|node| *node == key.1);
             if let Some((spec, node_index)) = state.spec(&key.0).zip(node_index).filter(|_| is_stopped) {

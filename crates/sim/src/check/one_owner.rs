@@ -3,7 +3,7 @@
 
 use super::{Checker, ViolationReporter};
 use crate::site::Site;
-use hearth_types::Timestamp;
+use hearth_types::{ResourceKind, ResourceSpec, Timestamp};
 
 /// Detects a resource that runs on two nodes. The permitted exceptions are tracked in `Site::excuses`.
 #[derive(Clone, Debug, Default)]
@@ -31,8 +31,10 @@ fn check_pair(site: &Site, node: usize, other: usize, until: Timestamp, reporter
     let names = || format!("{} and {}", site.name(node), site.name(other));
     // In a pair without fencing or watchdogs, the scripts of an absent daemon may keep running while the peer starts
     // them under its permit.
-    let is_protected =
-        |spec| !site.layout.fails_over_unguarded(spec) || !site.is_pair() || (a.is_responsive() && b.is_responsive());
+    let has_absent_daemon = site.is_pair() && !(a.is_responsive() && b.is_responsive());
+    let is_protected = |spec: &ResourceSpec| {
+        !(has_absent_daemon && spec.kind == ResourceKind::Script && site.layout.fails_over_unguarded(spec))
+    };
     let both_write = site.can_write(node) && site.can_write(other);
 
     for (resource, active) in a.kernel.running.iter() {

@@ -18,6 +18,8 @@ const DISTURBANCE_GRACE_PERIOD: Duration = ms(3000);
 /// The time for which the local daemon or the majority may be missing. It is a third of a lease, which is enough to
 /// replace a daemon.
 const TOLERATED_LEASE_GAP: Duration = ms(130);
+/// The link of the virtual IPs and the ping nodes.
+const SERVICE_LINK: usize = 0;
 /// The interval between two samples.
 const SAMPLE_INTERVAL: Duration = ms(20);
 
@@ -31,6 +33,8 @@ pub struct NeedlessRestartChecker {
     displaced_at: BTreeMap<(usize, GroupId), Timestamp>,
     /// Since when each node has lacked its daemon, or a majority of healthy voters.
     unrenewed_since: BTreeMap<usize, Timestamp>,
+    /// The groups that each node had in its cluster state when it was last sampled.
+    groups: BTreeMap<usize, Vec<GroupSpec>>,
     /// Nodes that have a duplicate on the network.
     duplicated_nodes: BTreeSet<usize>,
     /// The unexplained stops, each with its node, group and time.
@@ -49,7 +53,10 @@ impl Checker for NeedlessRestartChecker {
                     let _ =
                         if *exists { self.duplicated_nodes.insert(*node) } else { self.duplicated_nodes.remove(node) };
                 }
-                if let Act::Stop(node) | Act::Feature(_, FeatureAct::NodeStandby(node, true)) = act {
+                if let Act::Stop(node)
+                | Act::NodeRemove(_, node)
+                | Act::Feature(_, FeatureAct::NodeStandby(node, true)) = act
+                {
                     self.disturbed_at.insert(*node, site.now);
                 }
                 if let Act::Feature(_, FeatureAct::Move(group, _)) = act {
@@ -113,16 +120,18 @@ impl NeedlessRestartChecker {
     fn sample_disturbances(&mut self, site: &Site) {
         self.next_sample_at = site.now + SAMPLE_INTERVAL;
         let excuses = &site.excuses;
-        let is_degraded = site.network.quality.iter().any(|quality| *quality != LinkQuality::GOOD);
-        let is_unsettled = is_degraded
-            || !self.duplicated_nodes.is_empty()
-            || excuses.allows_two_addresses
-            || excuses.has_false_fence();
+        let is_unsettled =
+            !self.duplicated_nodes.is_empty() || excuses.allows_two_addresses || excuses.has_false_fence();
 
         for node in site.nodes() {
             let groups = cluster_state_of(site, node).into_iter().flat_map(|state| &state.model.groups);
-            for group in groups.filter(|group| has_reason_to_leave(site, node, group)) {
+            let known = self.groups.entry(node).or_default();
+            for group in groups.clone().filter(|group| !known.contains(group) || has_reason_to_leave(site, node, group))
+            {
                 self.displaced_at.insert((node, group.id.clone()), site.now);
+            }
+            if !groups.clone().eq(known.iter()) {
+                *known = groups.cloned().collect();
             }
 
             let is_renewed = site.hosts[node].is_responsive() && (site.is_pair() || has_majority(site, node));
@@ -139,20 +148,15 @@ impl NeedlessRestartChecker {
     }
 }
 
-/// Returns true for commands of an operator, and for faults of resources and of saved state.
+/// Returns true for the commands that can stop any group, and for faults of resources and of saved state.
 fn is_intervention(act: &Act) -> bool {
     matches!(
         act,
         Act::Standby(_)
             | Act::Takeover(_)
             | Act::Failback(_)
-            | Act::Clear(_)
             | Act::Fence(..)
             | Act::ConfirmOff(..)
-            | Act::Reload(..)
-            | Act::SetNodeList(..)
-            | Act::NodeAdd(..)
-            | Act::NodeRemove(..)
             | Act::ResourceDies { .. }
             | Act::StartByHand { .. }
             | Act::LoseState(_)
@@ -170,10 +174,15 @@ fn is_operational(site: &Site, node: usize) -> bool {
 fn is_healthy(site: &Site, node: usize) -> bool {
     let host = &site.hosts[node];
     let has_good_agents = host.agents.failure_permille == 0 && host.agents.faults.is_empty();
-    let has_good_paths = host.pingable && host.slot.path == PathMode::Works && !host.carrier.contains(&false);
+    let is_good = |link: &usize| site.network.quality[*link] == LinkQuality::GOOD;
+    let reaches_ping_nodes = host.pingable && (is_good(&SERVICE_LINK) || !site.layout.has_ping_nodes());
+    let has_good_paths = reaches_ping_nodes && host.slot.path == PathMode::Works && host.carrier[SERVICE_LINK];
+    let has_good_link =
+        |from, to| (0..site.layout.links.len()).filter(is_good).any(|link| site.carries_heartbeats(from, to, link));
     // In a split, this node may be on the side that must give way.
     let mut peers = site.nodes().filter(|peer| *peer != node && site.hosts[*peer].is_responsive());
-    let is_connected = peers.all(|peer| site.can_communicate(node, peer));
+    let is_connected =
+        peers.all(|peer| site.can_communicate(node, peer) && has_good_link(node, peer) && has_good_link(peer, node));
     is_operational(site, node) && !site.is_shutting_down(node) && has_good_agents && has_good_paths && is_connected
 }
 

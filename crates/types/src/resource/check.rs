@@ -90,6 +90,12 @@ impl ResourceSpec {
     pub fn is_check(&self) -> bool {
         self.agent == CHECK_KEYWORD && self.kind == ResourceKind::Script && self.exclusive_objects.is_empty()
     }
+
+    /// Returns true if the later members of its group cannot keep running while this member is removed or replaced. They do
+    /// not depend on an address or a check in that way.
+    pub fn supports_later_members(&self) -> bool {
+        self.address().is_none() && !self.is_check()
+    }
 }
 
 impl<'a> HealthCheck<'a> {

@@ -141,7 +141,8 @@ impl JournalChecker {
         let is_isolated = |node: usize| self.isolated_nodes.contains(&node);
         let loses_lease = self.outage.is_some() && is_isolated(instance.node) && self.design.nodes > 2;
         let mut stranded = Vec::new();
-        for edge in self.binding_edges.iter().filter(|edge| instance.is_instance_of(&edge.first)) {
+        let edges = self.binding_edges.iter().chain(&self.former_edges);
+        for edge in edges.filter(|edge| instance.is_instance_of(&edge.first)) {
             // No daemon can know that another instance has died before a monitor has found out.
             let seems_served = |dependent: &Instance| {
                 self.predecessors(edge, dependent.node).any(|(other, state)| {

@@ -244,6 +244,8 @@ impl JournalChecker {
         for edge in &mut edges {
             edge.same_node &= is_cloned(&edge.first.0) && self.binding_edges.contains(edge);
         }
+        edges.extend(self.former_edges.iter().cloned());
+
         for constraint in &self.design.constraints {
             let Constraint::Colocation(name, Score::Always, with) = constraint else { continue };
             let Some((unit, first)) = self.design.unit(name).zip(self.design.unit(&with.unit)) else { continue };

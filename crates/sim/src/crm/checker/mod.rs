@@ -146,6 +146,8 @@ pub struct JournalChecker {
     edges: Vec<OrderEdge>,
     /// The edges that actions must respect. During an edit, the daemon may use either version of a changed edge.
     binding_edges: Vec<OrderEdge>,
+    /// The edges from removed members that are still active to the later members of their groups.
+    former_edges: Vec<OrderEdge>,
     /// The design at the beginning of the episode.
     previous_design: CrmDesign,
     now: Timestamp,
@@ -170,6 +172,7 @@ impl JournalChecker {
         JournalChecker {
             edges: design.edges(),
             binding_edges: design.edges(),
+            former_edges: Vec::new(),
             previous_design: design.clone(),
             design,
             now: Timestamp::ZERO,
@@ -241,6 +244,9 @@ impl JournalChecker {
         let edges = design.edges();
         let is_new = |vertex: &OrderVertex| self.design.primitive(&vertex.0).is_none();
         let is_removed = |vertex: &OrderVertex| design.primitive(&vertex.0).is_none();
+        let unit_of = |vertex: &OrderVertex| self.design.primitive(&vertex.0).map(|(unit, _)| &unit.name);
+        let is_former = |edge: &&OrderEdge| is_removed(&edge.first) && unit_of(&edge.first) == unit_of(&edge.then);
+        self.former_edges.extend(self.edges.iter().filter(is_former).cloned());
         self.binding_edges.retain(|edge| edges.contains(edge) || is_removed(&edge.then));
         self.binding_edges.extend(edges.iter().filter(|edge| is_new(&edge.then)).cloned());
 
@@ -448,6 +454,7 @@ impl JournalChecker {
             self.isolated_nodes.clear();
         }
         self.forget_reported_edges();
+        self.former_edges.retain(|edge| self.states.keys().any(|instance| instance.is_instance_of(&edge.first)));
         (self.previous_design, self.binding_edges) = (self.design.clone(), self.edges.clone());
         violations
     }

@@ -43,6 +43,24 @@ fn the_cost_per_group_does_not_grow_with_the_number_of_groups() {
     }
 }
 
+/// Harm: each result evaluates all members of its group, so that one group of 1,200 addresses takes a minute to start.
+#[test]
+fn one_large_group_costs_no_more_than_separate_groups() {
+    let cost_per_address = |addresses: usize, group_size: usize| {
+        let mut crowd = LoadedPair::with_group_size(0, addresses, group_size);
+        assert!(crowd.run_until_all_started_on(0, &mut |_, _, work| work()).is_some());
+        crowd.standby(0);
+        assert!(crowd.run_until_all_started_on(1, &mut |_, _, work| work()).is_some());
+        [crowd.take_evaluations().0, crowd.log_entries()].map(|count| count as f64 / addresses as f64)
+    };
+
+    let (separate, few, many) = (cost_per_address(120, 1), cost_per_address(120, 120), cost_per_address(1200, 1200));
+    println!(
+        "evaluations and entries for each address: {separate:.1?} separately, {few:.1?} for 120, {many:.1?} for 1200"
+    );
+    assert!((0..2).all(|kind| many[kind] < few[kind] * 1.5 && many[kind] <= separate[kind]));
+}
+
 /// Harm: each virtual IP wakes the daemon with a separate timer, so a daemon with hundreds of addresses never sleeps.
 #[test]
 fn hundreds_of_idle_addresses_cause_no_more_wakeups_than_one() {

@@ -2,7 +2,6 @@
 
 use crate::seed_search::search_seeds_in_parallel;
 use crate::seeds::seeds;
-use crate::swarm::known_failures::is_known_crm_failure;
 use crate::swarm::runs::requested_node_count;
 use hearth_sim::Mutant;
 use hearth_sim::crm::{
@@ -34,8 +33,9 @@ fn whatever_fails_or_is_edited_the_daemons_obey_the_crm_configuration() {
     println!("crm seeds {seeds:?}");
 
     let find_failure = |seed| {
-        let outcome = (!is_known_crm_failure(seed)).then(|| play_plan(&draw_plan(seed, requested_node_count()), None));
-        outcome.filter(|outcome| outcome.failures().next().is_some())
+        let outcome = play_plan(&draw_plan(seed, requested_node_count()), None);
+        let has_failed = outcome.failures().next().is_some();
+        has_failed.then_some(outcome)
     };
     let failed: BTreeMap<u64, PlanOutcome> =
         search_seeds_in_parallel(seeds, find_failure, if survey { usize::MAX } else { 1 });
@@ -67,7 +67,7 @@ fn whatever_fails_or_is_edited_the_daemons_obey_the_crm_configuration() {
 }
 
 /// The seeds that once exposed a bug, each with a description of that bug.
-const REGRESSIONS: [(u64, &str); 35] = [
+const REGRESSIONS: [(u64, &str); 49] = [
     (28, "when all nodes shut down at once, the last clone instances stop before a dependent that is moving"),
     (56, "after a blackout, a node promotes its instance while the DC is withdrawing the role"),
     (78, "a primary is demoted when a node with a resource that is colocated with its clone enters maintenance"),
@@ -103,6 +103,20 @@ const REGRESSIONS: [(u64, &str); 35] = [
     (72104, "the maintenance of a node starts an instance beyond `clone-max`"),
     (800_116, "the checker finds no cause for the stop of a colocated dependent whose predecessor is on another node"),
     (810_817, "with `symmetrical=false`, a restarted instance waits on a node that its predecessor has left"),
+    (2089, "a planned stop waits for ever for a dependent that another node has already stopped for a restart"),
+    (2244, "after maintenance, a later member keeps running although an earlier one is started again"),
+    (2329, "the restart of a clone never begins while its dependent clone has an unmanaged instance"),
+    (2483, "a clone does not restart if the demotion waits for a start that needs the clone"),
+    (2969, "without a lease, a stop waits for a start that is ordered before it, but will not happen"),
+    (3003, "a start does not wait for the stop of a group whose first member has already stopped"),
+    (3597, "a node does not shut down if the orders between two stateless groups form a cycle"),
+    (4247, "a promotion does not wait for an optional predecessor whose last member is disabled"),
+    (60286, "after a blackout, a start overlaps that of an optional predecessor which is about to move"),
+    (70649, "a later member starts during the withdrawn start of an optional predecessor on another node"),
+    (71242, "a dependent is not restarted if a new instance starts before the death of the only other one is detected"),
+    (810_023, "a group is not restarted after its predecessor if an unmanaged dependent has delayed its stop"),
+    (810_946, "after a blackout, a start overlaps that of an optional predecessor whose group has an unmanaged member"),
+    (910_285, "when the nodes shut down in quick succession, a stop overlaps a start that is ordered before it"),
 ];
 
 #[test]

@@ -1,7 +1,7 @@
 //! Regression tests for daemon bugs that seeds with optional features have found.
 
 use super::with_script;
-use hearth_sim::swarm::{Run, draw_run, draw_sparse, play_catching_panics};
+use hearth_sim::swarm::{Run, draw_odd_scripts, draw_run, draw_sparse, play_catching_panics};
 
 #[track_caller]
 fn assert_passes(run: &Run) {
@@ -132,4 +132,27 @@ fn the_checkers_allow_what_the_manual_allows() {
     assert_passes(&draw_run(12_318_728, None));
     // A former member without a vote has lost its state, and joins only after a restart without `--adopt`.
     assert_passes(&draw_run(12_324_399, None));
+}
+
+#[test]
+fn a_pair_that_has_seen_a_duplicate_does_not_switch_itself_off() {
+    assert_passes(&draw_run(12_311_078, None));
+}
+
+#[test]
+fn a_node_with_a_failed_stop_does_not_fence_the_peer_that_is_fencing_it() {
+    assert_passes(&draw_odd_scripts(30_483, None));
+}
+
+/// The decisions were delayed by a hung disk, a frozen peer and a lost quorum.
+#[test]
+fn a_late_stop_is_not_carried_out_after_its_cause_has_ended() {
+    for run in [
+        draw_run(12_311_601, None),
+        draw_run(12_316_738, None),
+        draw_sparse(12_329_903, None),
+        draw_sparse(30_308, None),
+    ] {
+        assert_passes(&run);
+    }
 }

@@ -1,0 +1,51 @@
+//! Keeps the waits free of cycles.
+//!
+//! Most waits follow the ranks: a stop waits for stops of higher rank, and a start for stops and for starts of lower rank.
+//! They cannot form a cycle. Each other wait is added only if it closes none.
+
+use alloc::vec;
+
+use crate::solver::{ActionRef, Solver, Wait};
+
+impl Solver<'_> {
+    pub(crate) fn follows_ranks(&self, action: ActionRef, wait: &Wait) -> bool {
+        wait.target().is_none_or(|target| self.position(target) < self.position(action))
+    }
+
+    pub(crate) fn add_wait(&mut self, action: ActionRef, wait: Wait) {
+        if !self.follows_ranks(action, &wait) {
+            self.breakable_waits.push((action, wait));
+        } else if let Some(node) = self.node_mut(action) {
+            node.waits.push(wait);
+        }
+    }
+
+    pub(crate) fn add_breakable_waits(&mut self) {
+        // The executors see only released actions. Adding their waits first makes the planner break a cycle where they do.
+        let mut waits = core::mem::take(&mut self.breakable_waits);
+        waits.sort_by_key(|(action, wait)| {
+            let is_released = self.is_released(*action) && wait.target().is_some_and(|target| self.is_released(target));
+            (!is_released, self.position(*action))
+        });
+
+        for (action, wait) in waits {
+            if !wait.target().is_some_and(|target| self.waits_for(target, action)) {
+                self.node_mut(action).into_iter().for_each(|node| node.waits.push(wait));
+            }
+        }
+    }
+
+    /// Returns true if `action` is `other`, or waits for it directly or indirectly.
+    fn waits_for(&self, action: ActionRef, other: ActionRef) -> bool {
+        let (mut stack, mut is_seen) = (vec![action], vec![false; 2 * self.slots.len()]);
+        while let Some(next) = stack.pop() {
+            if next == other {
+                return true;
+            }
+            if !core::mem::replace(&mut is_seen[self.position(next)], true) {
+                stack.extend(self.node(next).into_iter().flat_map(|node| &node.waits).filter_map(Wait::target));
+            }
+        }
+        false
+    }
+}

@@ -1,0 +1,224 @@
+//! Determines which actions are pending: an instance stops for a cause of its own, or because it loses a mandatory
+//! predecessor.
+
+use alloc::vec::Vec;
+use core::ops::BitOrAssign;
+
+use hearth_types::NodeName;
+
+use crate::solver::{Node, Slot, Solver};
+use crate::topology::Need;
+use crate::{Control, Instance, Phase, Presence, StopCause};
+
+/// The way in which an instance is forced to stop with a predecessor.
+///
+/// A node stops its instances for causes on that node, even without a quorum. All other stops are left to the planner. If
+/// the planner also withdrew an instance that its node restarts, that entry could arrive late and stop it a second time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Interruption {
+    /// True if the node sees the cause, and stops the instance.
+    pub by_node: bool,
+    /// True if the planner must withdraw the instance.
+    pub by_planner: bool,
+    /// True if a restart in place is among the causes.
+    pub is_restart: bool,
+}
+
+impl Interruption {
+    pub(crate) const NONE: Interruption = Interruption { by_node: false, by_planner: false, is_restart: false };
+    const RESTART: Interruption = Interruption { by_node: true, by_planner: false, is_restart: true };
+
+    pub(crate) fn is_some(self) -> bool {
+        self.by_node || self.by_planner
+    }
+}
+
+impl BitOrAssign for Interruption {
+    fn bitor_assign(&mut self, other: Interruption) {
+        self.by_node |= other.by_node;
+        self.by_planner |= other.by_planner;
+        self.is_restart |= other.is_restart;
+    }
+}
+
+impl Slot<'_> {
+    /// Returns true if running dependents can rely on the instance.
+    fn serves_dependents(&self) -> bool {
+        let is_present = matches!(self.instance.phase, Phase::Running | Phase::Unknown)
+            || self.cause == Some(StopCause::Repair)
+            || self.instance.is_migrating;
+        is_present && !self.effect.is_some() && self.instance.presence != Presence::Lost
+    }
+
+    /// Returns true if the instance is restarting. The dependents on its node are probably using it, so they restart too, even if
+    /// other instances are running.
+    pub(crate) fn is_restarting(&self) -> bool {
+        let Slot { instance, cause, effect, .. } = self;
+        effect.is_some() && (*cause == Some(StopCause::Failure) || (instance.is_active() && instance.is_wanted))
+    }
+}
+
+impl Solver<'_> {
+    pub(crate) fn propagate_interruptions(&mut self) {
+        for slot in 0..self.slots.len() {
+            if self.is_ignored(slot) {
+                let slot = &mut self.slots[slot];
+                slot.cause = None;
+                slot.is_up = slot.instance.phase == Phase::Running && slot.instance.presence == Presence::Uncoordinated;
+                continue;
+            }
+
+            if self.slots[slot].instance.presence != Presence::Lost {
+                self.find_losses(slot);
+            }
+            self.derive_effects(slot);
+            self.derive_actions(slot);
+        }
+    }
+
+    /// Returns true if an executor expects no action of an instance on another node.
+    fn is_ignored(&self, slot: usize) -> bool {
+        self.topology.observer.is_some()
+            && !matches!(self.slots[slot].instance.presence, Presence::Online | Presence::Leaving)
+    }
+
+    fn find_losses(&mut self, slot: usize) {
+        let (resource, node) = (self.resource_of(slot), &self.slots[slot].instance.node);
+        let (mut loss, mut lost_predecessor, mut lost_needs) = (Interruption::NONE, None, Vec::new());
+        let mut add = |predecessor: usize, interruption: Interruption| {
+            if interruption.is_some() {
+                loss |= interruption;
+                lost_predecessor.get_or_insert(predecessor);
+            }
+        };
+
+        for (position, need) in self.topology.vertices[resource.vertex].needs.iter().enumerate() {
+            if let Some(interruption) = self.loss_of(need, self.slots[slot].instance).filter(|_| need.propagates) {
+                add(self.preferred_provider(need, node), interruption);
+                lost_needs.push(position);
+            }
+        }
+
+        // The other members return while the stop of a removed one keeps failing.
+        let removed = resource.former_predecessors.iter().filter_map(|former| self.slot_on(*former, node));
+        for former in removed.map(|former| &self.slots[former]) {
+            let is_present = !matches!(former.instance.phase, Phase::Stopped | Phase::Unknown);
+            if former.cause.is_some() && is_present && former.instance.control == Control::Managed {
+                add(former.resource, Interruption::RESTART);
+            }
+        }
+
+        let mut earlier = core::iter::successors(resource.previous, |index| self.topology.resources[*index].previous);
+        if let Some(member) = earlier.find_map(|index| self.slot_on(index, node)).map(|member| &self.slots[member]) {
+            add(member.lost_predecessor.unwrap_or(member.resource), member.member_effect);
+        }
+
+        let down_member = resource.previous.and_then(|previous| {
+            let Some(member) = self.slot_on(previous, node).map(|member| &self.slots[member]) else {
+                return Some(previous);
+            };
+            let is_stable = member.instance.phase == Phase::Running && (member.stop.is_none() || member.is_frozen);
+            if is_stable { member.down_member } else { Some(previous) }
+        });
+
+        let slot = &mut self.slots[slot];
+        (slot.loss, slot.lost_predecessor, slot.lost_needs, slot.down_member) =
+            (loss, lost_predecessor, lost_needs, down_member);
+    }
+
+    /// Returns the resource that best explains why a need of an instance on `node` is not met.
+    pub(crate) fn preferred_provider(&self, need: &Need, node: &NodeName) -> usize {
+        let relevance = |resource: &usize| {
+            let slots = || self.slots_on(*resource, need.same_node.then_some(node)).map(|slot| &self.slots[slot]);
+            let is_here = self.topology.resources[*resource].home.as_ref() == Some(node)
+                || slots().any(|slot| slot.instance.node == *node && slot.instance.is_wanted);
+            (slots().any(|slot| slot.is_up), !slots().any(|slot| slot.instance.is_wanted), !is_here)
+        };
+        self.topology.providers(need).min_by_key(relevance).expect("a need has a provider")
+    }
+
+    /// Returns how the providers of a need interrupt a dependent, or `None` if they are serving it.
+    fn loss_of(&self, need: &Need, dependent: &Instance) -> Option<Interruption> {
+        let node = &dependent.node;
+        // A failure is noticed late. An instance that is younger than the dependent may have started only after that failure.
+        let is_younger = |provider: &Slot<'_>| {
+            dependent.phase == Phase::Running && provider.instance.assigned_at > dependent.assigned_at
+        };
+        let has_older_restart = need.choice.is_none()
+            && self
+                .providers(need, node)
+                .map(|slot| &self.slots[slot])
+                .any(|slot| slot.is_restarting() && !is_younger(slot));
+
+        let (mut local, mut is_restart) = (Interruption::NONE, false);
+        let (mut is_served, mut restarts_here, mut is_active_elsewhere) = (false, false, false);
+        for provider in self.providers(need, node).map(|provider| &self.slots[provider]) {
+            is_served |= provider.serves_dependents() && !(has_older_restart && is_younger(provider));
+            is_restart |= provider.effect.is_restart;
+            if provider.instance.node == *node {
+                local |= provider.effect;
+                restarts_here |= provider.is_restarting() && need.choice.is_none();
+            } else {
+                is_active_elsewhere |= provider.instance.is_active() && provider.instance.presence != Presence::Lost;
+            }
+        }
+        if is_served && !restarts_here {
+            return None;
+        }
+
+        // An executor does not know the planner's targets. It predicts only the stops that a restart causes.
+        let is_known = is_restart || self.topology.observer.is_none();
+        let by_planner = local.by_planner || (!is_served && (is_active_elsewhere || !local.by_node));
+        Some(Interruption { by_node: local.by_node, by_planner: by_planner && is_known, is_restart })
+    }
+
+    fn derive_effects(&mut self, index: usize) {
+        let (is_local, is_pinned) = (self.is_local(index), self.resource_of(index).is_pinned);
+        let slot = &mut self.slots[index];
+        let instance = slot.instance;
+
+        let mut effect = match instance.control {
+            Control::Unmanaged => Interruption::NONE,
+            // A node that shuts down gives up its unmanaged groups too.
+            _ if slot.cause == Some(StopCause::Placement) => slot.loss,
+            control if control == Control::Pinned || is_pinned => Interruption { by_planner: false, ..slot.loss },
+            _ => slot.loss,
+        };
+        let has_no_own_cause = matches!(slot.cause, None | Some(StopCause::Undecided));
+        slot.is_frozen = slot.loss.is_some() && !effect.is_some() && has_no_own_cause;
+        if !effect.is_some() {
+            effect = Interruption::NONE;
+        } else if !instance.is_assigned && !is_local {
+            effect = Interruption { by_node: false, by_planner: true, ..effect };
+        }
+
+        slot.member_effect = slot.loss;
+        match slot.cause {
+            Some(StopCause::Change | StopCause::Failure) => {
+                effect |= Interruption::RESTART;
+                slot.member_effect |= Interruption::RESTART;
+            }
+            // The later members of the group have causes of their own.
+            Some(StopCause::Placement)
+                if !matches!(instance.phase, Phase::Stopped | Phase::Unknown) && !instance.is_migrating =>
+            {
+                effect |= Interruption { by_node: is_local, by_planner: !is_local, is_restart: false };
+            }
+            _ => {}
+        }
+        slot.effect = effect;
+    }
+
+    fn derive_actions(&mut self, index: usize) {
+        let slot = &mut self.slots[index];
+        let instance = slot.instance;
+        let has_stop = instance.is_active() && (slot.cause.is_some() || slot.loss.is_some());
+        let stays_up = instance.phase == Phase::Running && (!has_stop || slot.is_frozen);
+        let has_start = instance.phase == Phase::Starting || (slot.is_expected_to_run() && !stays_up);
+
+        slot.is_frozen &= has_stop;
+        slot.is_up = stays_up && slot.down_member.is_none() && instance.presence != Presence::Lost;
+        slot.stop = has_stop.then(Node::default);
+        slot.start = (has_start && instance.control != Control::Unmanaged).then(Node::default);
+    }
+}

@@ -1,0 +1,5 @@
+//! Tests of the action graph.
+
+mod case;
+mod random;
+mod table;
