@@ -78,9 +78,12 @@ pub(crate) struct Resources {
     /// The last time at which this node had no quorum.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     without_quorum_at: Option<Timestamp>,
-    /// The time at which the cluster could decide again after it had lost its quorum or a disk, or `None` while it cannot.
+    /// The time since which the cluster has been unable to decide, for lack of a quorum or a disk.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    deciding_since: Option<Timestamp>,
+    undecided_since: Option<Timestamp>,
+    /// The time at which the last long outage of that kind ended.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    recovered_at: Option<Timestamp>,
     #[serde(default, skip_serializing_if = "node_checks::NodeChecks::is_empty")]
     node_checks: node_checks::NodeChecks,
     /// The state that was last reported to the hooks of each group.
@@ -192,7 +195,8 @@ impl Resources {
             notices: CloneNotices::default(),
             without_quorum_since: None,
             without_quorum_at: None,
-            deciding_since: None,
+            undecided_since: None,
+            recovered_at: None,
             node_checks: Default::default(),
             hook_states: BTreeMap::new(),
             watched_members: BTreeSet::new(),
@@ -357,8 +361,12 @@ impl Resources {
     pub(crate) fn are_decisions_late(&mut self, cluster: &Cluster, now: Timestamp) -> bool {
         let lacks_disk = cluster.pair_peer().is_some_and(|peer| cluster.peer_cannot_write(&peer));
         let can_decide = cluster.has_quorum() && !lacks_disk && !cluster.cannot_write();
-        self.deciding_since = can_decide.then(|| self.deciding_since.unwrap_or(now));
-        self.deciding_since.is_none_or(|since| now.since(since) < RETRY_INTERVAL)
+        // Every change of the epoch is a short outage, which makes no decision late.
+        if self.undecided_since.is_some_and(|since| now.since(since) >= RETRY_INTERVAL) {
+            self.recovered_at = Some(now);
+        }
+        self.undecided_since = (!can_decide).then(|| self.undecided_since.unwrap_or(now));
+        self.recovered_at.is_some_and(|at| now.since(at) < RETRY_INTERVAL)
     }
 
     pub(crate) fn is_shadow_fully_probed(&self) -> bool {

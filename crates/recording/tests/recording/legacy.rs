@@ -42,7 +42,7 @@ const MOVED_FIELDS: [(&str, &str, &str); 2] =
     [("alone", "peer_addresses", "cluster"), ("keeping", "announce_burst", "fx")];
 
 /// The fields that 0.1.0 did not have.
-const NEW_FIELDS: [&str; 16] = [
+const NEW_FIELDS: [&str; 15] = [
     "cluster boot_wall_ms",
     "cluster counted_before",
     "cluster failed_at",
@@ -53,7 +53,6 @@ const NEW_FIELDS: [&str; 16] = [
     "dc plans",
     "dc stop_reasons",
     "resources attributes",
-    "resources deciding_since",
     "resources notices",
     "resources watched_said",
     "installer",

@@ -151,3 +151,22 @@ fn a_takeover_waits_for_one_state_file_and_no_other_write() {
         assert_eq!(writes.last(), Some(&(started_at, true)), "seed {seed}");
     }
 }
+
+/// Harm: the change of the epoch counts as an outage, so the stop of every failback is delayed like a late decision.
+#[test]
+fn a_failback_stops_the_group_as_soon_as_that_is_decided() {
+    let mut world = Simulator::new(Layout { auto_failback: true, ..haresources_pair() }, 0, None);
+    (0..2).for_each(|node| world.act(&Act::Start(node)));
+    world.run(ms(5000));
+    world.act(&Act::PowerOff(0));
+    world.run(ms(3000));
+    assert_eq!(world.site.running_on(&"web".into()), [1]);
+
+    world.act(&Act::Start(0));
+    let is_withdrawn = |site: &hearth_sim::Site| {
+        let state = site.hosts[1].controller.as_ref().and_then(|controller| controller.cluster_state());
+        state.is_some_and(|state| state.assignment_for(&"web".into(), &"b".into()).is_none())
+    };
+    assert!(world.run_until(world.site.now + ms(60_000), is_withdrawn));
+    assert!(world.run_until(world.site.now + ms(150), |site| !site.running_on(&"web".into()).contains(&1)));
+}
