@@ -365,7 +365,8 @@ impl Resources {
         if self.undecided_since.is_some_and(|since| now.since(since) >= RETRY_INTERVAL) {
             self.recovered_at = Some(now);
         }
-        self.undecided_since = (!can_decide).then(|| self.undecided_since.unwrap_or(now));
+        let is_outage = !can_decide && cluster.cluster_state().is_some();
+        self.undecided_since = is_outage.then(|| self.undecided_since.unwrap_or(now));
         self.recovered_at.is_some_and(|at| now.since(at) < RETRY_INTERVAL)
     }
 
