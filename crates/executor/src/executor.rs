@@ -227,7 +227,9 @@ impl Executor {
                 }
             }
             ExecutorInput::LateDecisions => {
-                self.revision_ends_at = now + REVISION_PERIOD;
+                if self.revision_ends_at <= now {
+                    self.revision_ends_at = now + REVISION_PERIOD;
+                }
                 return false;
             }
             ExecutorInput::Policy(policy) => self.policy = policy,
