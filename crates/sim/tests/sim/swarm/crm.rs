@@ -67,7 +67,7 @@ fn whatever_fails_or_is_edited_the_daemons_obey_the_crm_configuration() {
 }
 
 /// The seeds that once exposed a bug, each with a description of that bug.
-const REGRESSIONS: [(u64, &str); 49] = [
+const REGRESSIONS: [(u64, &str); 50] = [
     (28, "when all nodes shut down at once, the last clone instances stop before a dependent that is moving"),
     (56, "after a blackout, a node promotes its instance while the DC is withdrawing the role"),
     (78, "a primary is demoted when a node with a resource that is colocated with its clone enters maintenance"),
@@ -114,6 +114,10 @@ const REGRESSIONS: [(u64, &str); 49] = [
     (60286, "after a blackout, a start overlaps that of an optional predecessor which is about to move"),
     (70649, "a later member starts during the withdrawn start of an optional predecessor on another node"),
     (71242, "a dependent is not restarted if a new instance starts before the death of the only other one is detected"),
+    (
+        800_160,
+        "a failed primary stops during a start that is ordered before that stop, if other orders connect the two",
+    ),
     (810_023, "a group is not restarted after its predecessor if an unmanaged dependent has delayed its stop"),
     (810_946, "after a blackout, a start overlaps that of an optional predecessor whose group has an unmanaged member"),
     (910_285, "when the nodes shut down in quick succession, a stop overlaps a start that is ordered before it"),

@@ -5,12 +5,8 @@
 use hearth_sim::crm;
 
 /// Seeds of `crm::draw`, each with the fault that it shows.
-const CRM_FAILURES: [(u64, &str); 6] = [
+const CRM_FAILURES: [(u64, &str); 5] = [
     (71329, "without stickiness, a group moves when the clone that it prefers becomes unmanaged"),
-    (
-        800_160,
-        "a failed primary stops during a start that is ordered before that stop, if other orders connect the two",
-    ),
     (810_083, "adopting several primaries restarts the dependent of one that is not demoted in the end"),
     (810_540, "the dependents of a clone stop although a node in maintenance keeps the clone running"),
     (910_381, "when all nodes shut down in maintenance mode, a group stops before an optional dependent is demoted"),
