@@ -4,7 +4,7 @@ use hearth_cib::{ActionForecast, ClusterState, Migration, ResourceState};
 use hearth_model::graph::{Graph, MAINTENANCE_ATTRIBUTE, Management};
 use hearth_types::{AssignmentId, FailurePolicy, MultipleActive, NodeName, OnFail, ResourceSpec};
 
-/// What an instance is doing.
+/// The current activity of an instance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Phase {
     /// The instance has not been probed since its daemon started.
@@ -26,13 +26,13 @@ pub enum Phase {
 /// The reason why an instance must stop, whatever its predecessors do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StopCause {
-    /// Its node does not know yet whether it must restart, for example because a reload is pending.
+    /// The node does not know yet whether the instance must restart, for example because a reload is pending.
     Undecided,
-    /// It is restored underneath its dependents, like an address.
+    /// The instance is restored underneath its dependents, like an address.
     Repair,
-    /// Its definition has changed. The restart is postponed while a dependent cannot stop.
+    /// The definition has changed. The restart is postponed while a dependent cannot stop.
     Change,
-    /// It has failed, or its node is restarting it for another reason.
+    /// The instance has failed, or its node is restarting it for another reason.
     Failure,
     /// The planner has withdrawn it from the node, or is going to.
     Placement,
@@ -43,11 +43,11 @@ pub enum StopCause {
 pub enum Control {
     /// There is no restriction.
     Managed,
-    /// Its node may restart it, but the planner does not withdraw it.
+    /// The node may restart the instance, but the planner does not withdraw it.
     Pinned,
-    /// It is neither started nor stopped.
+    /// The instance is neither started nor stopped.
     Unmanaged,
-    /// Its stop has failed.
+    /// The stop of the instance has failed.
     Stuck,
 }
 
@@ -73,7 +73,7 @@ pub struct Instance {
     pub node: NodeName,
     /// The state of that node.
     pub presence: Presence,
-    /// What the instance is doing.
+    /// The current activity.
     pub phase: Phase,
     /// True if the instance should be running in the end.
     pub is_wanted: bool,

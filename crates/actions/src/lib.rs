@@ -1,6 +1,6 @@
 //! The action graph: the pending starts and stops, and the order between them.
 //!
-//! It is a pure function of the [`Definitions`] and of each [`Instance`], which is a resource on one node. Nothing else
+//! The graph is a pure function of the [`Definitions`] and of each [`Instance`], which is a resource on one node. Nothing else
 //! decides which resources stop with a predecessor, which action waits for which, or which actions cannot happen. The
 //! planner and the executors describe the instances as they know them, and then ask whether an action has a [`Blocker`].
 //!

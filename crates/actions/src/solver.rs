@@ -43,15 +43,15 @@ pub(crate) struct Slot<'a> {
     pub instance: &'a Instance,
     /// The instance's own reason to stop, unless its restart is postponed or its node is ignored.
     pub cause: Option<StopCause>,
-    /// How its predecessors interrupt it.
+    /// The interruption by its predecessors.
     pub loss: Interruption,
-    /// The first predecessor that does so.
+    /// The first predecessor that interrupts it.
     pub lost_predecessor: Option<usize>,
     /// The positions of the needs that are lost.
     pub lost_needs: Vec<usize>,
-    /// How it interrupts its dependents in other groups.
+    /// The interruption of its dependents in other groups.
     pub effect: Interruption,
-    /// How it interrupts the next member of its group.
+    /// The interruption of the next member of its group.
     pub member_effect: Interruption,
     /// The nearest earlier member of its group that is not up, as a resource.
     pub down_member: Option<usize>,

@@ -18,13 +18,13 @@ pub struct Definitions<'a> {
     pub graph: &'a Graph,
     /// The node whose executor uses the graph, or `None` for the planner.
     pub observer: Option<&'a NodeName>,
-    /// The resources that are no longer configured, but may be active.
+    /// The removed resources that may be active.
     pub removed: Vec<RemovedResource<'a>>,
     /// The resources that were added while others were removed.
     pub replacements: Vec<Replacement<'a>>,
 }
 
-/// A resource that is no longer configured, with its place in its former group.
+/// A removed resource, with its place in its former group.
 pub struct RemovedResource<'a> {
     /// The definition with which it was started.
     pub spec: &'a ResourceSpec,
@@ -71,7 +71,7 @@ pub(crate) struct Resource {
     pub is_pinned: bool,
     pub uses_capacity: bool,
     pub component: usize,
-    /// Its position in the component, which comes after those of all its predecessors.
+    /// The position in the component, which comes after those of all its predecessors.
     pub rank: usize,
 }
 

@@ -57,9 +57,9 @@ pub struct Blocker {
 /// A start or stop that has not completed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PendingAction {
-    /// What the action is waiting for, or `None` if it may begin.
+    /// The awaited action, or `None` if this one may begin.
     pub blocker: Option<Blocker>,
-    /// What it is waiting for outside its group, or `None` if the planner may release it.
+    /// The awaited action outside the group, or `None` if the planner may release this one.
     pub outer_blocker: Option<Blocker>,
     /// A neighbouring address whose action must have begun first. Addresses do not wait for each other's results, because a
     /// move would then need a write to disk and a round trip for each.

@@ -69,7 +69,7 @@ impl Executor {
         groups.values().flat_map(|members| positions_in_group(state, members)).collect()
     }
 
-    /// Keeps the order between the neighbours of a removed resource that is no longer tracked.
+    /// Keeps the order between the neighbours of a removed resource when the executor forgets it.
     pub(crate) fn close_gap(&mut self, forgotten: &LocalResource) {
         let later: Vec<&ResourceId> =
             forgotten.former_dependents.iter().filter(|id| self.resources.contains_key(*id)).collect();

@@ -14,7 +14,7 @@ use hearth_actions::{
 use hearth_model::graph::{Action, Management};
 use hearth_types::{GroupId, GroupSpec, MultipleActive, NodeName, OpAction, ResourceId, ResourceSpec};
 
-/// What the planner is going to do with a group.
+/// The planner's intent for a group.
 struct GroupIntent<'a> {
     /// The node on which the group will run, or `None` if it will not.
     node: Option<NodeName>,
