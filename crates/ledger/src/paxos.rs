@@ -186,6 +186,17 @@ impl Paxos {
         self.instance_mut().handle_incoming(message);
     }
 
+    /// Returns true if `message` shows that the leader has discarded the promise of this follower.
+    ///
+    /// A synchronised follower ignores a `Prepare` for the ballot that it has promised, and the leader sends it no entries until
+    /// it has responded. It would never learn another decision (R-LEDGER-8).
+    pub(crate) fn is_promise_lost(&self, message: &Message<LogItem>) -> bool {
+        let Message::SequencePaxos(PaxosMessage { from, msg: PaxosMsg::Prepare(prepare), .. }) = message else {
+            return false;
+        };
+        self.current_leader() == Some((*from, true)) && prepare.n == self.instance().get_promise()
+    }
+
     /// Proposes an entry. Returns true if omnipaxos accepted the proposal.
     pub(crate) fn append(&mut self, item: LogItem) -> bool {
         self.update_history(|history| history.record_call(1, PaxosCall::Append(item.clone())));

@@ -403,8 +403,10 @@ impl ReplicatedLog {
             return;
         }
 
-        if let Some(paxos) = self.paxos.as_mut() {
-            paxos.handle_incoming(message);
+        match self.paxos.as_mut() {
+            Some(paxos) if paxos.is_promise_lost(&message) => paxos.reconnected(message.get_sender()),
+            Some(paxos) => paxos.handle_incoming(message),
+            None => {}
         }
     }
 

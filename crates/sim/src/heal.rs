@@ -154,8 +154,18 @@ fn end_standby(world: &mut Simulator, node: usize) {
 /// disk was repaired.
 fn recovery_blocker(site: &Site) -> Option<String> {
     let writing_node = || site.nodes().find(|node| site.hosts[*node].disk.is_writing);
-    let problem = check::health_problem(site).or_else(|| check::unmet_obligation(site));
+    let problem = check::health_problem(site).or_else(|| check::unmet_obligation(site)).or_else(|| lagging_node(site));
     problem.or_else(|| writing_node().map(|node| format!("a write of {} is in progress", site.name(node))))
+}
+
+/// Describes a member that has not yet applied the log entry that admits it.
+fn lagging_node(site: &Site) -> Option<String> {
+    let state_of = |node: usize| site.hosts[node].controller.as_ref()?.cluster_state();
+    let is_admitted_by = |node: usize, by: usize| state_of(by).map(|state| state.is_admitted(&site.layout.names[node]));
+    let is_lagging = |node: &usize| {
+        is_admitted_by(*node, *node) == Some(false) && site.nodes().any(|by| is_admitted_by(*node, by) == Some(true))
+    };
+    site.nodes().find(is_lagging).map(|node| format!("{} does not know that it has joined", site.name(node)))
 }
 
 /// Runs `hearth node confirm-off` for the lost nodes that the cluster is waiting for, on a different node every second.
