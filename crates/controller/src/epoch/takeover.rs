@@ -10,9 +10,9 @@ use crate::epoch::waiting::{WaitCondition, permit_reason};
 use crate::fencing::Fencing;
 use crate::lease::Lease;
 use crate::requests::Requests;
-use hearth_cib::Entry;
-use hearth_fencer::{TakeoverDecision, TakeoverSituation, decide_takeover};
-use hearth_types::{NodeName, PermitKind, ResourceId, Timestamp};
+use hearth_cib::{ClusterState, Entry};
+use hearth_fencer::{HostProbe, TakeoverDecision, TakeoverSituation, decide_takeover};
+use hearth_types::{NodeName, PermitKind, ResourceId, ResourceKind, Timestamp};
 
 /// A permit to continue without the peer.
 pub(super) struct TakeoverPermit<'a> {
@@ -116,13 +116,19 @@ impl EpochState {
 
         let unclean = |reason, running, identity| Entry::Unclean { node: (*peer).clone(), reason, running, identity };
         let mut entries = vec![forced.clone()];
-        if cluster.cluster_state().is_none() {
-            entries.insert(0, cluster.configuration_with_agreed_nodes());
-            let uncleared = resources_not_released(cluster, &forced, peer);
-            if !uncleared.is_empty() {
-                let reason = format!("this node has no saved state and cannot tell what {peer} has mounted");
-                entries.push(unclean(reason, uncleared, None));
+        let (unknown, cause) = match cluster.cluster_state() {
+            None => {
+                entries.insert(0, cluster.configuration_with_agreed_nodes());
+                (resources_not_released(cluster, &forced, peer), "has no saved state")
             }
+            Some(state) => {
+                let may_be_up = matches!(self.host_probe(cluster, peer, now), HostProbe::Answering { .. });
+                let may_have_taken_over = may_be_up && !permit.releases_all_resources && !lease.confirmed();
+                (if may_have_taken_over { unguarded_mounts(state, lease, peer) } else { Vec::new() }, "was down")
+            }
+        };
+        if !unknown.is_empty() {
+            entries.push(unclean(format!("this node {cause} and cannot tell what {peer} has mounted"), unknown, None));
         }
 
         let still_running =
@@ -207,6 +213,15 @@ pub(super) fn release_lost_peer_resources(
     );
     cluster.propose(entry);
     true
+}
+
+/// Returns the file systems that `peer` may have taken over while this node was down, although the saved `state` does not
+/// show them there. This node would otherwise mount them a second time.
+fn unguarded_mounts(state: &ClusterState, lease: &Lease, peer: &NodeName) -> Vec<ResourceId> {
+    let is_mounted_here = |id: &ResourceId| lease.inherited_resources().iter().any(|started| started.spec.id == *id);
+    let mounts = state.model.resources().filter(|(_, spec)| matches!(spec.kind, ResourceKind::Filesystem { .. }));
+    let ids = mounts.map(|(_, spec)| &spec.id);
+    ids.filter(|id| state.active_flag(id, peer).is_none() && !is_mounted_here(id)).cloned().collect()
 }
 
 /// Returns the resources that `permit` would not release for failover, assuming that the peer may have been running

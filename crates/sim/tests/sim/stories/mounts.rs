@@ -35,3 +35,12 @@ fn an_unrecognised_mount_causes_two_owners() {
         Mutant::ProbesReportStopped,
     );
 }
+
+/// The saved state of the returning node still assigns the file system to that node.
+#[test]
+fn a_returning_node_does_not_mount_what_a_peer_without_a_daemon_has_taken_over() {
+    let acts = "power-off a\nunwatched 3s\nexpect /srv on b\nkill b\nstart a\nunwatched 8s\nexpect /srv on b\n\
+        power-off b\nunwatched 5s\nexpect /srv on a\n";
+    let played = play_scenario(&format!("{PAIR_SCENARIO_SETUP}{acts}"), None);
+    assert_eq!(played.failures, Vec::<String>::new(), "{}", played.text);
+}
