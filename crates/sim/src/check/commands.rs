@@ -2,6 +2,7 @@
 //! success.
 
 use super::obligations::is_cluster_stable;
+use super::restart::is_sole_voter;
 use super::{Checker, Observation, ViolationReporter};
 use crate::layout::ms;
 use crate::site::{OperatorCommand, Site};
@@ -20,8 +21,9 @@ pub struct CommandChecker {
     latest_act: (Timestamp, bool),
     /// The nodes in standby, each with the time of the command, and the epoch and the node that confirmed it.
     standby_nodes: BTreeMap<usize, (Timestamp, EpochName, usize)>,
-    /// For each node, the time of the latest `hearth node online` that has ended a standby.
-    set_online_at: BTreeMap<usize, Timestamp>,
+    /// For each node, the time of the latest `hearth node online` that has ended a standby, and the node that confirmed it
+    /// if that node was running alone.
+    set_online_at: BTreeMap<usize, (Timestamp, Option<usize>)>,
 }
 
 impl Checker for CommandChecker {
@@ -39,7 +41,8 @@ impl Checker for CommandChecker {
                 if let Some(command) = site.commands.get(token) {
                     if let Some(target) = standby_target(site, command, false).filter(|_| !text.starts_with("Nothing"))
                     {
-                        self.set_online_at.insert(target, command.at);
+                        let lone_origin = Some(command.node).filter(|node| is_sole_voter(site, *node));
+                        self.set_online_at.insert(target, (command.at, lone_origin));
                     }
                     self.check_success(site, command, notes.is_empty(), reporter);
                 }
@@ -58,7 +61,9 @@ impl Checker for CommandChecker {
             return;
         }
 
-        for (target, since) in &self.set_online_at {
+        // A command from one side of a split reaches the other side only if its node returns.
+        let is_known = |lone_origin: &Option<usize>| lone_origin.is_none_or(|node| site.hosts[node].powered);
+        for (target, (since, _)) in self.set_online_at.iter().filter(|(_, (_, origin))| is_known(origin)) {
             let begins_standby = |command: &OperatorCommand| {
                 standby_target(site, command, true) == Some(*target) && (command.at >= *since || !command.done)
             };

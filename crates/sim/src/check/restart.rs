@@ -213,6 +213,8 @@ fn has_majority(site: &Site, node: usize) -> bool {
         let voters = state.voters.iter().filter_map(|voter| site.layout.node(voter.name.as_str()));
         let is_available =
             |voter: &usize| is_operational(site, *voter) && site.hosts[*voter].is_responsive() && is_in_epoch(*voter);
+        // A node ignores the acknowledgements of a voter that its own ha.cf lacks.
+        let voters = voters.filter(|voter| site.hosts[node].node_list.contains(&site.layout.names[*voter]));
         voters.filter(is_available).count() * 2 > state.voters.len()
     })
 }

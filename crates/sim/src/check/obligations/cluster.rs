@@ -140,7 +140,8 @@ fn check_versions(site: &Site, state: &ClusterState, open: &mut OpenObligations)
     for (node, host) in site.hosts.iter().enumerate() {
         let timeout =
             MOVE_TIMEOUT + host.installation.as_ref().map_or(Duration::ZERO, |installation| installation.retry_delay);
-        if host.variant != *variant {
+        // A returning node installs the version when it has joined, which a fence command in progress can delay.
+        if host.variant != *variant && state.is_admitted(&site.layout.names[node]) {
             open.push((format!("apply: {} has not installed files {variant}", site.name(node)), timeout));
         }
     }

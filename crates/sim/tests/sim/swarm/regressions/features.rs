@@ -156,3 +156,15 @@ fn a_late_stop_is_not_carried_out_after_its_cause_has_ended() {
         assert_passes(&run);
     }
 }
+
+/// R-LEDGER-8: the other nodes show the node as online, but it learns no further decision and could not take over.
+#[test]
+fn a_node_whose_disk_has_hung_follows_the_log_again() {
+    assert_passes(&draw_run(5_001_059, None));
+}
+
+#[test]
+fn a_node_that_is_absent_need_not_know_a_command_or_a_version() {
+    assert_passes(&draw_run(3_736_806_525, None));
+    assert_passes(&draw_run(3_736_807_439, None));
+}
